@@ -9,6 +9,7 @@ pub(crate) mod clock;
 pub(crate) mod dropped_texts;
 pub(crate) mod earlier_versions;
 pub(crate) mod erase_versions;
+pub(crate) mod job_revisions;
 pub(crate) mod journal_rows;
 pub(crate) mod journal_writer;
 pub(crate) mod kept_texts;

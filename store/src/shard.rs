@@ -36,6 +36,7 @@ mod fences;
 mod idempotency_keys;
 mod job;
 mod moving;
+mod operations;
 mod outcome;
 mod quota;
 mod range;
@@ -52,8 +53,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use prost::Message;
 use ranch_proto::CommandKind::{
-    self, AddParts, Calls, Commit, DropCopies, ExpireHistory, MoveStep, Ops, PrepareChanges, Purge,
-    Range, SkipRevisions, Stage,
+    self, AddParts, Calls, Cancel, Commit, DropCopies, ExpireHistory, MoveStep, Ops,
+    PrepareChanges, Purge, Range, SkipRevisions, Stage,
 };
 use ranch_proto::host;
 use ranch_proto::ids::{GroupId, RequestId, is_tenant_id};
@@ -92,9 +93,10 @@ use idempotency_keys::{IdempotencyKeys, KeyRow, Lookup, key_of};
 use job::JobHandler;
 pub use job::planner::{JobAction, JobPlanner};
 use job::rows::Jobs;
-pub(crate) use job::rows::read_job;
+pub(crate) use job::rows::read_jobs;
 pub(crate) use moving::digest_after;
 pub use moving::moving_error;
+pub use operations::{OperationId, ShardOperations};
 use outcome::Outcome;
 pub(crate) use range::copies::CopyRow;
 use range::{RangeHandler, copies};
@@ -122,6 +124,7 @@ pub(crate) struct ShardMachine {
     staging: Staging,
     fences: Fences,
     jobs: Jobs,
+    operations: ShardOperations,
     vectors: VectorWriter,
     waiters: Arc<Waiters>,
     /// Whether no batch was applied since the rows were read.
@@ -157,6 +160,9 @@ impl ShardMachine {
     ) -> Result<Self, StateError> {
         let clock = Clock::load(store, group)?;
         totals.expiry.set_timer(clock.timer());
+        let operations =
+            ShardOperations { store: Arc::clone(store), group, totals: Arc::clone(totals) };
+        operations.load()?;
         Ok(Self {
             store: Arc::clone(store),
             group,
@@ -169,6 +175,7 @@ impl ShardMachine {
             staging: Staging::load(store, group)?,
             fences: Fences::load(store, group, totals)?,
             jobs: Jobs::load(store, group, totals)?,
+            operations,
             vectors: VectorWriter::new(Arc::clone(store), group),
             waiters: Arc::clone(waiters),
             is_fresh: true,
@@ -189,22 +196,21 @@ impl ShardMachine {
     }
 
     fn range_handler(&mut self) -> RangeHandler<'_> {
-        let Self { store, group, executor, dedup, idempotency_keys, .. } = self;
-        RangeHandler { store, group: *group, executor, dedup, idempotency_keys }
+        let Self { store, group, executor, dedup, idempotency_keys, operations, .. } = self;
+        RangeHandler { store, group: *group, executor, dedup, idempotency_keys, operations }
     }
 
     fn job_handler(&mut self) -> JobHandler<'_> {
-        let Self { store, group, jobs, executor, dedup, idempotency_keys, staging, fences, .. } =
-            self;
         JobHandler {
-            store,
-            group: *group,
-            jobs,
-            executor,
-            dedup,
-            idempotency_keys,
-            staging,
-            fences,
+            store: &self.store,
+            group: self.group,
+            jobs: &mut self.jobs,
+            executor: &mut self.executor,
+            dedup: &mut self.dedup,
+            idempotency_keys: &mut self.idempotency_keys,
+            staging: &mut self.staging,
+            fences: &self.fences,
+            operations: &self.operations,
         }
     }
 
@@ -232,6 +238,8 @@ impl ShardMachine {
         if let Some(result) = self.intercept(command, kind, id, time)? {
             return Ok(result);
         }
+        self.jobs.note_write(command, batch);
+        self.executor.is_history_needed = self.jobs.need_history(command);
         if let Some(confirmed_ms) = command.confirmed_time_ms.filter(|_| command.expire_history) {
             self.clock.confirm(confirmed_ms);
         }
@@ -276,6 +284,7 @@ impl ShardMachine {
             // The request id is not remembered, because an upload takes each byte only once.
             (AddParts(add), _) => self.executor.add_parts(command, add, time.stamp_ms, batch),
             (CommandKind::Trial(trial), _) => self.try_out(command, trial, time, batch),
+            (Cancel(cancel), _) => self.range_handler().cancel(command, cancel, time, batch),
             (Range(op), Some(id)) => match self.range_handler().resume(command, op, id, time)? {
                 Break(result) => Ok(result),
                 Continue(stored) if self.begins_job(command) => {
@@ -291,8 +300,8 @@ impl ShardMachine {
         }
     }
 
-    /// The result of a command that must not run: its tenant has a job, is moving or is gone, or
-    /// the command is too old.
+    /// The result of a command that must not run: a job holds its scrolls, its tenant is moving or
+    /// gone, or the command is too old.
     fn intercept(
         &mut self,
         command: &Command,
@@ -309,7 +318,11 @@ impl ShardMachine {
         let (id, applies_once) = match (kind, id) {
             (Range(_) | Commit(_) | Ops(_), Some(id)) => (id, true),
             (
-                Stage(_) | AddParts(_) | CommandKind::Trial(_) | CommandKind::Vectors(_),
+                Stage(_)
+                | AddParts(_)
+                | Cancel(_)
+                | CommandKind::Trial(_)
+                | CommandKind::Vectors(_),
                 Some(id),
             ) => (id, false),
             _ => return Ok(None),
@@ -534,7 +547,8 @@ impl ShardMachine {
         for component in self.components() {
             component.forget_tenant(tenant);
         }
-        self.jobs.remove(tenant, batch);
+        self.jobs.remove_all(tenant, batch);
+        self.operations.forget_tenant(tenant);
         // The next entry must not find the rows in the database.
         batch.close();
         Ok(())
@@ -576,6 +590,7 @@ impl Machine for ShardMachine {
         }
         for command in &entry.commands {
             let must_wait = first_range.is_some_and(|first| range::must_wait(command, first));
+            let command = &self.jobs.within_quota(command);
             let result =
                 if must_wait { postponed() } else { self.apply_command(command, time, batch)? };
             results.push(CommandResult { index, ..result });
@@ -721,7 +736,7 @@ fn postponed() -> CommandResult {
     single_status(OpStatus::OpPostponed)
 }
 
-/// Whether a command had no effect because its entry had loaded too much, or its tenant has a job.
+/// Whether a command had no effect because its entry had loaded too much, or a job is in the way.
 /// It must be proposed again.
 pub fn is_postponed(result: &CommandResult) -> bool {
     matches!(&result.results[..], [only] if only.status() == OpStatus::OpPostponed)
@@ -729,7 +744,9 @@ pub fn is_postponed(result: &CommandResult) -> bool {
 
 /// Refuses all operations of a command.
 fn refuse(command: &Command, status: OpStatus) -> CommandResult {
-    if matches!(command.kind(), Stage(_) | AddParts(_) | Commit(_) | Range(_) | DropCopies(_)) {
+    if let Stage(_) | AddParts(_) | Commit(_) | Range(_) | Cancel(_) | DropCopies(_) =
+        command.kind()
+    {
         return single_status(status);
     }
     let refused = OpResult { status: status.into(), ..OpResult::default() };

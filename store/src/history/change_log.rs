@@ -5,7 +5,9 @@
 //! In data that was written without a journal, the changes in the history have such rows too.
 
 use std::cell::RefCell;
+use std::collections::BTreeMap;
 use std::ops::Range;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use ranch_proto::ids::GroupId;
@@ -15,6 +17,7 @@ use ranch_proto::schema::ChangeDetails;
 use crate::db::view::View;
 use crate::error::StateError;
 use crate::history::change_rows::{ChangeKind, ChangeRow};
+use crate::history::job_revisions::{JobRevisionRows, UnfinishedJob};
 use crate::history::journal_rows::{Record, page_of, split_after};
 
 /// Where a change is stored.
@@ -34,15 +37,33 @@ pub(crate) struct ChangeLog<'a> {
     tenant: &'a str,
     /// The page in which a change was last looked up, and its number.
     page: RefCell<Option<(u64, Vec<u8>)>>,
+    /// The results of [`ChangeLog::job_at`].
+    jobs: RefCell<BTreeMap<u64, Option<Arc<UnfinishedJob>>>>,
 }
 
 impl<'a> ChangeLog<'a> {
     pub(crate) fn new(view: &'a View<'a>, group: GroupId, tenant: &'a str) -> Self {
-        Self { view, group, tenant, page: RefCell::default() }
+        Self { view, group, tenant, page: RefCell::default(), jobs: RefCell::default() }
     }
 
     pub(crate) fn view(&self) -> &'a View<'a> {
         self.view
+    }
+
+    /// The job that was unfinished at a revision, if it is open or has other changes in between.
+    pub(crate) fn job_at(&self, revision: u64) -> Result<Option<Arc<UnfinishedJob>>, StateError> {
+        if let Some(known) = self.jobs.borrow().get(&revision) {
+            return Ok(known.clone());
+        }
+        let rows = JobRevisionRows { view: self.view, group: self.group, tenant: self.tenant };
+        let job = rows.around(revision)?;
+        self.jobs.borrow_mut().insert(revision, job.clone());
+        Ok(job)
+    }
+
+    /// The earliest revision whose versions a read at this revision may return.
+    pub(crate) fn start_of_job_at(&self, revision: u64) -> Result<u64, StateError> {
+        Ok(self.job_at(revision)?.map_or(revision, |job| job.start))
     }
 
     /// The key of a header of the same tenant.

@@ -131,6 +131,7 @@ impl<'a> Details<'a> {
             media_type: op.media_type.clone(),
             reverts_to: op.reverts_to,
             attributes: attributes.to_wire(),
+            operation: command.range.as_ref().map_or(0, |range| range.mark),
         };
         let encoded = details.encode_to_vec();
         // Drop details that are too long to store. Valid names never are.

@@ -21,7 +21,7 @@ impl Past<'_> {
         (from, until): (u64, u64),
         mut visit: impl FnMut(Address<'_>) -> Result<bool, StateError>,
     ) -> Result<bool, StateError> {
-        let work = self.view.meter().work();
+        let (work, from) = (self.view.meter().work(), self.changes.start_of_job_at(from)?);
         let changed = self.changed_keys(selection, from, until.min(self.usage.revision))?;
         // Each page reads the journal again.
         self.view.meter().reset_to(work);

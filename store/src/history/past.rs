@@ -10,6 +10,7 @@ use ranch_proto::ids::GroupId;
 use ranch_proto::keys::{self, Bounds, Kind};
 use ranch_proto::pattern::Pattern;
 use ranch_proto::schema::VersionInfo;
+use ranch_proto::schema::get_version::At;
 use ranch_proto::scope::Scope;
 use ranch_proto::value::{FileAttributes, ScrollHeader, parts_of};
 
@@ -108,6 +109,11 @@ impl Past<'_> {
 
     /// The tenant's revision at a time; `None` if the history does not reach back to it.
     pub(crate) fn revision_at(&self, time_ms: u64) -> Result<Option<u64>, StateError> {
+        self.last_change_at(time_ms)?.map(|revision| self.outside_of_jobs(revision)).transpose()
+    }
+
+    /// As [`Past::revision_at`], but also in the middle of a job.
+    fn last_change_at(&self, time_ms: u64) -> Result<Option<u64>, StateError> {
         let start = self.usage.change_totals().history_start;
         let (mut low, mut high) = (start, self.usage.revision);
         while low < high {
@@ -117,7 +123,14 @@ impl Past<'_> {
                 _ => high = middle - 1,
             }
         }
-        Ok((low > start || self.usage.history_covers(time_ms)).then_some(low))
+        let is_known = low > start || self.usage.history_covers(time_ms);
+        Ok(is_known.then_some(low))
+    }
+
+    /// The latest revision up to this one at which every job appears as a whole or not at all.
+    pub(crate) fn outside_of_jobs(&self, revision: u64) -> Result<u64, StateError> {
+        let Some(job) = self.changes.job_at(revision)? else { return Ok(revision) };
+        Ok(job.last_other(revision).max(self.usage.change_totals().history_start))
     }
 
     /// Revision and time of the first change from a revision on. Purges and recoveries leave gaps.
@@ -209,8 +222,36 @@ impl Past<'_> {
         EarlierVersions::new(self.changes, key)
     }
 
+    /// The revision at which to read the scroll with this key, so that no job appears half done.
+    pub(crate) fn revision_for(&self, key: &[u8], revision: u64) -> Result<u64, StateError> {
+        let Some(job) = self.changes.job_at(revision)? else { return Ok(revision) };
+        let first = self.usage.change_totals().history_start.min(revision);
+        Ok(job.revision_for(self.scroll_part(key), revision).max(first))
+    }
+
+    /// As [`Past::revision_for`], for a revision or a time.
+    pub(crate) fn moment_for(&self, key: &[u8], at: At) -> Result<At, StateError> {
+        let revision = match at {
+            At::Revision(revision) => revision,
+            At::TimeMs(time_ms) => match self.last_change_at(time_ms)? {
+                Some(last) if self.changes.job_at(last)?.is_some() => self.outside_of_jobs(last)?,
+                _ => return Ok(at),
+            },
+        };
+        self.revision_for(key, revision).map(At::Revision)
+    }
+
     /// The version that was at an address at a revision which the history [covers](Self::covers).
     pub(crate) fn version_at(
+        &self,
+        at: &Address<'_>,
+        revision: u64,
+    ) -> Result<Option<Version>, StateError> {
+        self.exact_version_at(at, self.revision_for(at.key, revision)?)
+    }
+
+    /// As [`Past::version_at`], but also in the middle of a job.
+    pub(crate) fn exact_version_at(
         &self,
         at: &Address<'_>,
         revision: u64,

@@ -162,7 +162,16 @@ pub(crate) fn page(
         unrelated: 0,
         reply,
     };
-    Ok(page.fill(&deletions)?)
+    let mut reply = page.fill(&deletions)?;
+    if list.marks_unfinished
+        && !reply.changes.is_empty()
+        && let Some(job) = ChangeLog::new(view, group, tenant).job_at(reply.complete_to)?
+    {
+        for change in &mut reply.changes {
+            change.is_unfinished = job.has_made(change.revision);
+        }
+    }
+    Ok(reply)
 }
 
 impl Deletions<'_> {

@@ -4,20 +4,33 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use ranch_proto::ids::GroupId;
+use ranch_proto::ids::{GroupId, is_tenant_id};
 use ranch_proto::keys;
+use ranch_proto::schema::job::Phase;
 use ranch_proto::schema::{Cause, EntryClock, Op, Scroll, Usage, op, read_reply};
+use ranch_proto::spans::Spans;
+use ranch_proto::value::ScrollHeader;
 
 use crate::db::store::StateStore;
 use crate::db::view::View;
 use crate::error::StateError;
 use crate::scrolls::expiry_schedule::Check;
+use crate::scrolls::open_jobs::OpenJob;
 use crate::scrolls::shard_totals::ShardTotals;
-use crate::scrolls::tenant_clock::{TenantClock, due_in_ms, ttl_ms};
+use crate::scrolls::tenant_clock::{EXPIRY_GRACE_MS, TenantClock, due_in_ms, ttl_ms};
+use crate::shard::is_storable_phext;
 
 /// Maximum scrolls that one command deletes, and the maximum bytes of their names.
 const SCROLLS_MAX: usize = 128;
 const NAME_BYTES_MAX: usize = 32 << 10;
+/// Maximum rows that a check passes over because a job holds their scrolls.
+const HELD_MAX: usize = 1_024;
+/// While older scrolls wait, a command also deletes this many that have just expired.
+const RECENT_MAX: usize = 32;
+/// Time for which a scroll counts as just expired.
+const RECENT_MS: u64 = 1_000;
+/// Time after which a tenant is checked again whose expired scrolls are held by a job.
+const HELD_RETRY_MS: u64 = 50;
 /// Time after which a tenant is checked again if none of its expired scrolls could be deleted.
 const RETRY_MS: u64 = 250;
 /// Maximum time without an entry while scrolls wait to expire. If all machines of a shard reboot
@@ -73,6 +86,19 @@ impl ShardExpiry {
         Some(DueTenant { shard: self.clone(), tenant, next })
     }
 
+    /// The operation that deletes the scroll which `op` names, if that is past its deadline.
+    pub fn overdue(&self, tenant: &str, op: &Op) -> Result<Option<Op>, StateError> {
+        if !is_tenant_id(tenant) || !is_storable_phext(&op.phext) {
+            return Ok(None);
+        }
+        let key = keys::header(self.group, tenant, &op.phext, &op.coordinate);
+        let Some(row) = self.store.get(&key)? else { return Ok(None) };
+        let (ScrollHeader { expires_ms, .. }, _) = ScrollHeader::decode(&row)
+            .map_err(|source| StateError::Value { what: "header", source })?;
+        let is_due = expires_ms > 0 && due_in_ms(expires_ms, self.tenant_ms(tenant)?) == 0;
+        Ok(is_due.then(|| expire(&op.phext, &op.coordinate)))
+    }
+
     /// The current time on the clock of a tenant.
     pub(crate) fn tenant_ms(&self, tenant: &str) -> Result<u64, StateError> {
         let clock = TenantClock::read(&View::latest(&self.store), self.group, tenant)?;
@@ -116,36 +142,45 @@ impl DueTenant {
         &self.tenant
     }
 
-    /// The operations that delete the tenant's first expired scrolls. Blocks on the disk.
+    /// The operations that delete the tenant's first expired scrolls. If there are many, the latest
+    /// ones are among them, so that a lock does not wait for all others. Blocks on the disk.
     pub fn operations(&mut self) -> Result<Vec<Op>, StateError> {
-        let ShardExpiry { store, group, .. } = &self.shard;
+        let ShardExpiry { store, group, totals } = &self.shard;
         let (view, shard_ms) = (View::latest(store), self.shard.now_ms());
         let now_ms = TenantClock::read(&view, *group, &self.tenant)?.time_ms(shard_ms);
-        let from_ms = self.next.map_or(0, |check| check.from_ms);
-        let (mut ops, mut bytes, mut first) = (Vec::new(), 0, None);
-        view.for_each(keys::expiry_queue_from(*group, &self.tenant, from_ms), |key, _| {
-            let (scroll, expires_ms) = keys::read_queued(key)
-                .map_err(|source| StateError::Key { what: "expiry queue", source })?;
+        let queue_from = |ms| keys::expiry_queue_from(*group, &self.tenant, ms);
+        let mut due = DueScrolls { jobs: totals.jobs.of(&self.tenant), ..DueScrolls::default() };
+        let (mut first, mut last) = (None, Vec::new());
+        view.for_each(queue_from(self.next.map_or(0, |check| check.from_ms)), |key, _| {
+            let (_, expires_ms) = keys::read_queued(key).map_err(malformed)?;
             first.get_or_insert(expires_ms);
             if due_in_ms(expires_ms, now_ms) > 0 {
                 return Ok(false);
             }
-            bytes += key.len();
-            ops.push(Op {
-                kind: op::Kind::Expire.into(),
-                phext: scroll.phext.to_owned(),
-                coordinate: Bytes::copy_from_slice(scroll.coordinate),
-                cause: Cause::Expiry.into(),
-                ..Op::default()
-            });
-            Ok(ops.len() < SCROLLS_MAX && bytes < NAME_BYTES_MAX)
+            due.add(key)?;
+            if due.is_full(SCROLLS_MAX, HELD_MAX) || due.bytes >= NAME_BYTES_MAX {
+                last = [key, &[0]].concat();
+            }
+            Ok(last.is_empty())
         })?;
+        if !last.is_empty() {
+            let due_ms = now_ms.saturating_sub(EXPIRY_GRACE_MS);
+            let recent = last.max(queue_from(due_ms.saturating_sub(RECENT_MS)).0);
+            let (end, ops_max) = (queue_from(due_ms + 1).0, due.ops.len() + RECENT_MAX);
+            view.for_each_reverse((recent.min(end.clone()), end), |key, _| {
+                due.add(key).map(|()| !due.is_full(ops_max, 2 * HELD_MAX))
+            })?;
+        }
         // The next check begins at the same row, in case these operations are lost.
         self.next = first.map(|from_ms| {
-            let wait_ms = if ops.is_empty() { due_in_ms(from_ms, now_ms) } else { RETRY_MS };
+            let wait_ms = match (due.ops.len(), due.held) {
+                (0, 0) => due_in_ms(from_ms, now_ms),
+                (0, _) => HELD_RETRY_MS,
+                _ => RETRY_MS,
+            };
             Check { due_ms: shard_ms.saturating_add(wait_ms), from_ms }
         });
-        Ok(ops)
+        Ok(due.ops)
     }
 
     /// Schedules the next check behind those of the other tenants that are due.
@@ -153,6 +188,54 @@ impl DueTenant {
         let due_ms = self.shard.now_ms();
         self.next = self.next.map(|check| Check { due_ms, ..check });
     }
+}
+
+/// The expired scrolls that a check has found.
+#[derive(Default)]
+struct DueScrolls {
+    jobs: Vec<OpenJob>,
+    ops: Vec<Op>,
+    /// Bytes of the names in `ops`.
+    bytes: usize,
+    /// Number of scrolls that a job holds. With one of them, the whole command would wait.
+    held: usize,
+}
+
+impl DueScrolls {
+    /// Adds the scroll of a row of the queue.
+    fn add(&mut self, key: &[u8]) -> Result<(), StateError> {
+        let (scroll, _) = keys::read_queued(key).map_err(malformed)?;
+        let op = expire(scroll.phext, scroll.coordinate);
+        let holds = |job: &OpenJob| {
+            matches!(job.row.phase(), Phase::Holding | Phase::Changing)
+                && job.overlaps(&Spans::of_ops([&op]))
+        };
+        if self.jobs.iter().any(holds) {
+            self.held += 1;
+        } else {
+            self.bytes += key.len();
+            self.ops.push(op);
+        }
+        Ok(())
+    }
+
+    fn is_full(&self, ops_max: usize, held_max: usize) -> bool {
+        self.ops.len() >= ops_max || self.held >= held_max
+    }
+}
+
+fn expire(phext: &str, coordinate: &[u8]) -> Op {
+    Op {
+        kind: op::Kind::Expire.into(),
+        phext: phext.to_owned(),
+        coordinate: Bytes::copy_from_slice(coordinate),
+        cause: Cause::Expiry.into(),
+        ..Op::default()
+    }
+}
+
+fn malformed(source: keys::KeyError) -> StateError {
+    StateError::Key { what: "expiry queue", source }
 }
 
 impl Drop for DueTenant {

@@ -37,7 +37,7 @@ use crate::error::StateError;
 use crate::read::expiry::fill_usage;
 use crate::read::reader::usage_row;
 use crate::scrolls::tenant_clock::TenantClock;
-use crate::shard::{Clock, read_job};
+use crate::shard::{Clock, read_jobs};
 use tenant::{Interruption, TenantExport};
 
 /// Maximum size of the bases that one export keeps in memory, in bytes.
@@ -226,7 +226,7 @@ fn tenants<'a>(
         let tenant =
             keys::read_usage(key).map_err(|source| StateError::Key { what: "usage", source })?;
         let (mut view, mut usage) = (Rc::clone(view), UsageRow::decode(row)?);
-        while read_job(&view, group, tenant)?.is_some_and(|job| job.has_changed) {
+        while read_jobs(&view, group, tenant)?.iter().any(|job| job.has_changed) {
             if opened.is_closed() {
                 return Ok(false);
             }

@@ -34,7 +34,10 @@ const DROPPED: Reply = Reply::Dropped(true);
 pub(crate) fn resolve(past: &Past<'_>, moment: ResolveMoment) -> Result<Reply, ReadError> {
     let revision = match moment.time_ms {
         Some(time_ms) => past.revision_at(time_ms)?,
-        None => Some(moment.revision.min(past.usage.revision)).filter(|at| past.covers(*at)),
+        None if moment.revision > past.usage.revision => {
+            Some(past.outside_of_jobs(past.usage.revision)?)
+        }
+        None => Some(moment.revision).filter(|at| past.covers(*at)),
     };
     Ok(revision.map_or(DROPPED, Reply::Revision))
 }

@@ -44,7 +44,7 @@ use crate::scrolls::open_jobs::OpenJobs;
 use crate::scrolls::shard_totals::ShardTotals;
 use crate::scrolls::stored_text::StoredText;
 use crate::scrolls::tenant_clock::TenantClock;
-use crate::shard::{CallsRow, JobPlanner, decode_fence, is_storable_phext};
+use crate::shard::{CallsRow, JobPlanner, ShardOperations, decode_fence, is_storable_phext};
 
 /// Bytes of texts after which an answer with several scrolls omits further texts.
 const MANY_BYTES_MAX: u64 = 4 << 20;
@@ -220,6 +220,10 @@ impl ShardReader {
             Some(read_request::Kind::Parts(list)) => {
                 read_reply::Kind::Parts(self.listed_parts(tenant, list)?)
             }
+            Some(read_request::Kind::Operations(list)) => {
+                check_names(tenant, None)?;
+                read_reply::Kind::Operations(self.operations().list(tenant, list)?)
+            }
             None => return Err(ReadError::UnknownRequest),
         };
         if !request.files && has_file(&kind) {
@@ -237,10 +241,16 @@ impl ShardReader {
         ShardExpiry { store, group: self.group(), totals }
     }
 
-    /// The tenants whose large commands are being applied. The other methods of a reader may see
-    /// half of such a command, so whatever answers a client must check this.
+    /// The large commands that are being applied. The other methods of a reader may see half of
+    /// such a command, so whatever answers a client must check this.
     pub fn jobs(&self) -> &OpenJobs {
         &self.totals.jobs
+    }
+
+    /// The operations on many scrolls that have begun and not ended.
+    pub fn operations(&self) -> ShardOperations {
+        let (store, totals) = (Arc::clone(&self.store), Arc::clone(&self.totals));
+        ShardOperations { store, group: self.group(), totals }
     }
 
     /// Plans the job with this id.
@@ -445,11 +455,12 @@ impl ShardReader {
     /// # Errors
     /// As [`ShardReader::read`].
     pub fn version(&self, tenant: &str, get: &GetVersion) -> Result<VersionReply, ReadError> {
-        let view = View::snapshot(&self.store);
-        let scroll = self.history_key(&view, tenant, &get.phext, &get.coordinate)?;
-        let changes = ChangeLog::new(&view, self.group(), tenant);
-        let usage = usage_row(&view, self.group(), tenant)?;
-        Ok(Versions::new(&changes, &scroll).get(get, &usage)?)
+        self.read_past(tenant, Some(&get.phext), |past| {
+            let scroll = self.history_key(past.view, tenant, &get.phext, &get.coordinate)?;
+            let at = get.at.map(|at| past.moment_for(&scroll, at)).transpose()?;
+            let get = GetVersion { at, ..get.clone() };
+            Ok(Versions::new(past.changes, &scroll).get(&get, &past.usage)?)
+        })
     }
 
     fn listed_parts(&self, tenant: &str, list: &ListParts) -> Result<PartsReply, ReadError> {

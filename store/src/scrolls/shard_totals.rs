@@ -1,7 +1,10 @@
 //! Totals over all tenants of a shard, kept in memory for status reports and for the leader.
 
+use std::collections::BTreeSet;
 use std::sync::atomic::Ordering::{Relaxed, SeqCst};
 use std::sync::atomic::{AtomicBool, AtomicU64};
+
+use parking_lot::Mutex;
 
 use crate::db::totals_rows::UsageRow;
 use crate::scrolls::expiry_schedule::ExpirySchedule;
@@ -18,6 +21,8 @@ pub(crate) struct ShardTotals {
     pub(crate) unfreed_parts: AtomicU64,
     pub(crate) expiry: ExpirySchedule,
     pub(crate) jobs: OpenJobs,
+    /// The tenants and ids of the running operations. It changes a moment before their rows.
+    pub(crate) operations: Mutex<BTreeSet<(String, [u8; 16])>>,
     /// Whether any tenant has moved from or to the shard. Set before its fence is written.
     pub(crate) has_fences: AtomicBool,
     /// The highest generation of any tenant. Set before the tenant's rows are written.

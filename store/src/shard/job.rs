@@ -1,15 +1,16 @@
-//! Applies a large command as a job: in short steps, between which other tenants' entries run.
+//! Applies a large command as a job: in short steps, between which other entries run.
 //!
-//! The first entry stores the command, and holds its tenant: its other commands are postponed. So
-//! the leader can check the whole command by [reading](planner), and then propose its changes in
-//! steps that cannot fail. Readers do not see the tenant from the first change to the last step.
-//! A job is never undone; any later leader finishes it. See docs/decisions/038.
+//! The first entry stores the command. The leader checks it by [reading](planner), and then
+//! proposes its changes in steps. The first step [claims](claim) the job's spans: other commands
+//! for these scrolls are postponed, and readers do not see them until the last step. So no later
+//! step can fail. A job is never undone; any later leader finishes it. See docs/decisions/038.
 //!
-//! Each step ends its write batch, so the next one finds all rows of the tenant in the database.
+//! Each step ends its write batch, so the next one finds all rows of the spans in the database.
 
 mod batch_planner;
 mod batch_slices;
 mod batch_steps;
+mod claim;
 pub(super) mod planner;
 mod range_planner;
 mod range_steps;
@@ -19,24 +20,29 @@ use bytes::Bytes;
 use prost::Message as _;
 use ranch_proto::host;
 use ranch_proto::ids::{GroupId, RequestId};
+use ranch_proto::schema::job::Phase;
 use ranch_proto::schema::step_plan::Action;
 use ranch_proto::schema::{
     Command, CommandResult, Job, JobCursor, JobState, JobStep, RangeProgress, StepPlan,
 };
+use ranch_proto::spans::Spans;
 use ranch_proto::versions::Feature;
 
 use super::dedup::DedupWindow;
 use super::fences::Fences;
 use super::idempotency_keys::IdempotencyKeys;
+use super::operations::ShardOperations;
 use super::range::RangeHandler;
 use super::scroll_executor::{ScrollExecutor, StepContext};
 use super::staging::Staging;
-use super::{EntryTime, answer_without_parts, dedup_id, first_answer, postponed};
+use super::{EntryTime, answer_without_parts, dedup_id, first_answer, is_postponed, postponed};
 use crate::db::batch::ApplyBatch;
 use crate::db::run_blocking::run_blocking;
 use crate::db::store::StateStore;
 use crate::db::totals_rows::UsageRow;
 use crate::error::StateError;
+use crate::scrolls::open_jobs::OpenJob;
+use claim::Verdict;
 use rows::{JobRows, Jobs};
 
 const MALFORMED: StateError = StateError::Row { what: "job" };
@@ -51,6 +57,7 @@ pub(super) struct JobHandler<'a> {
     pub(super) idempotency_keys: &'a mut IdempotencyKeys,
     pub(super) staging: &'a mut Staging,
     pub(super) fences: &'a Fences,
+    pub(super) operations: &'a ShardOperations,
 }
 
 /// One step while it is applied.
@@ -72,7 +79,11 @@ impl JobHandler<'_> {
         time: EntryTime,
         batch: &mut ApplyBatch,
     ) -> Result<CommandResult, StateError> {
-        let tenant = command.tenant.as_str();
+        let (tenant, phase) = (command.tenant.as_str(), self.first_phase(command));
+        if phase == Phase::WholeTenant && !self.jobs.of(tenant).is_empty() {
+            // The leader has not learnt the cluster version at which its predecessor began a job.
+            return Ok(postponed());
+        }
         let (upload, length, encoded) = match &command.commit {
             Some(commit) if self.staging.hand_over(tenant, commit, batch) => {
                 (commit.upload.clone(), commit.length, Vec::new())
@@ -83,26 +94,57 @@ impl JobHandler<'_> {
                 (Bytes::copy_from_slice(&id.0), encoded.len() as u64, encoded)
             }
         };
-        let job = Job {
+        let mut without_names = Command { ops: Vec::new(), range: None, ..command.clone() };
+        if let Some(commit) = &mut without_names.commit {
+            commit.spans = None;
+        }
+        let mut job = Job {
             id: time.index,
-            command: Some(Command { ops: Vec::new(), range: None, ..command.clone() }),
+            command: Some(without_names),
             upload,
             length,
-            stamp_ms: time.stamp_ms,
             age_ms: time.age_ms,
-            expiry_ms: self.executor.clocks.time_ms(tenant)?,
-            usage: self.executor.tenants.usage(tenant)?.encode().into(),
             is_repeated: self.dedup.find(&id).is_some(),
+            phase: phase.into(),
             ..Job::default()
         };
-        let rows = JobRows::new(self.group, tenant, &job)?;
+        self.observe(tenant, &mut job, time)?;
+        let (rows, spans) = (JobRows::new(self.group, tenant, &job)?, Spans::of_command(command));
+        if phase != Phase::WholeTenant {
+            let usage = self.executor.tenants.usage(tenant)?;
+            job.keeps_history =
+                phase != Phase::DryRun && range_steps::reads_history(command, &usage);
+            let has_changes = |it: &&RangeProgress| it.done.is_some_and(|done| done.scrolls() > 0);
+            job.mark = stored.as_ref().filter(has_changes).map(|earlier| earlier.mark);
+            rows.put_spans(&spans, batch);
+            self.operations.begin(command, stored.as_ref(), time.stamp_ms, batch)?;
+        }
         rows.put_command(&encoded, batch);
         rows.put_cursor(&JobCursor { stored, ..JobCursor::default() }.encode_to_vec(), batch);
         if let Some(first) = self.dedup.find(&id) {
             rows.add_outcome(first, batch);
         }
-        self.jobs.set(tenant, job, batch);
-        Ok(CommandResult { job: JobState::JobOpen.into(), ..CommandResult::default() })
+        self.jobs.set(tenant, OpenJob::new(job, spans), batch);
+        Ok(in_state(JobState::JobOpen))
+    }
+
+    fn first_phase(&self, command: &Command) -> Phase {
+        match &command.range {
+            _ if !self.executor.allows(Feature::Operations) => Phase::WholeTenant,
+            Some(op) if op.dry_run => Phase::DryRun,
+            Some(_) => Phase::Checking,
+            // The check of a batch reads the latest rows, which must not change meanwhile.
+            None => Phase::Holding,
+        }
+    }
+
+    /// Records the state of the tenant for which the leader checks a job.
+    fn observe(&mut self, tenant: &str, job: &mut Job, time: EntryTime) -> Result<(), StateError> {
+        job.stamp_ms = time.stamp_ms;
+        job.expiry_ms = self.executor.clocks.time_ms(tenant)?;
+        job.usage = self.executor.tenants.usage(tenant)?.encode().into();
+        job.others_growth = self.jobs.growth(tenant);
+        Ok(())
     }
 
     /// Applies the next step of a job. Any other step is a duplicate or comes from an earlier
@@ -114,25 +156,43 @@ impl JobHandler<'_> {
         time: EntryTime,
         batch: &mut ApplyBatch,
     ) -> Result<CommandResult, StateError> {
-        let is_next = |job: &&Job| (job.id, job.steps) == (step.job, step.number);
-        let Some(mut job) = self.jobs.get(tenant).filter(is_next).cloned() else {
+        let is_next = |job: &&OpenJob| (job.id(), job.row.steps) == (step.job, step.number);
+        let Some(mut open) = self.jobs.of(tenant).iter().find(is_next).cloned() else {
             return Ok(CommandResult::default());
         };
         if !self.executor.allows(Feature::Jobs) || self.executor.is_entry_full() {
             return Ok(postponed());
         }
-        let plan = StepPlan::decode(step.plan.clone()).map_err(|_| MALFORMED)?;
+        let mut plan = StepPlan::decode(step.plan.clone()).map_err(|_| MALFORMED)?;
+        let (mut job, before) = (open.row.clone(), self.executor.tenants.usage(tenant)?);
+        match self.claim(tenant, &mut job, &plan, &before)? {
+            Verdict::Apply => claim::adapt(&mut job, &mut plan, &before, time)?,
+            Verdict::Wait => return Ok(postponed()),
+            Verdict::CheckAgain => {
+                host::reached("a job is checked again");
+                self.observe(tenant, &mut open.row, time)?;
+                open.row.set_phase(Phase::Holding);
+                open.row.steps += 1;
+                self.jobs.set(tenant, open, batch);
+                return Ok(in_state(JobState::JobOutdated));
+            }
+        }
         let command = plan.command.as_ref().ok_or(MALFORMED)?;
         let rows = &JobRows::new(self.group, tenant, &job)?;
         let time = EntryTime { stamp_ms: job.stamp_ms, ..time };
         let mut applying = Applying { job: &mut job, command, rows, time };
         let result = run_blocking(|| self.run_step(&mut applying, &plan, batch))?;
-        if result.job() == JobState::JobEnded {
+        let has_ended = result.job() == JobState::JobEnded;
+        if !is_postponed(&result) {
+            open.row = job;
+            self.count_step(tenant, &mut open, &before, has_ended, batch)?;
+        }
+        if has_ended {
             rows.delete(batch);
-            self.jobs.remove(tenant, batch);
+            self.jobs.remove(tenant, open.id(), batch);
         } else {
             host::reached("a job takes several steps");
-            self.jobs.set(tenant, job, batch);
+            self.jobs.set(tenant, open, batch);
         }
         Ok(result)
     }
@@ -178,13 +238,25 @@ impl JobHandler<'_> {
             // The leader repeats the last step, without changes, to drop further versions.
             Some(_) if needs_trim && step.job.deferred_trims > 0 => step.job.deferred_trims -= 1,
             Some(end) => {
-                let Self { store, group, executor, dedup, idempotency_keys, .. } = self;
-                return RangeHandler { store, group: *group, executor, dedup, idempotency_keys }
-                    .end(step.command, id, end.clone(), step.time, batch)
-                    .map(ended);
+                let Self { store, group, executor, dedup, idempotency_keys, operations, .. } = self;
+                let (group, running) = (*group, operations.of_command(step.command)?);
+                return RangeHandler {
+                    store,
+                    group,
+                    executor,
+                    dedup,
+                    idempotency_keys,
+                    operations,
+                }
+                .end(step.command, id, end.clone(), running, step.time, batch)
+                .map(ended);
             }
             None => step.job.deferred_trims += u32::from(keeps_history && step.job.has_changed),
         }
         Ok(CommandResult { job: JobState::JobOpen.into(), ..first_answer(results) })
     }
+}
+
+fn in_state(state: JobState) -> CommandResult {
+    CommandResult { job: state.into(), ..CommandResult::default() }
 }

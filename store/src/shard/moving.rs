@@ -200,6 +200,9 @@ impl ShardMachine {
             && moved.digest == digest_after(fence.digest, &moved.rows);
         let Some(located) = located.filter(|_| is_next) else { return Ok(None) };
         for ((kind, key), row) in located.into_iter().zip(&moved.rows) {
+            if kind == Kind::Operation {
+                self.operations.note_row(&key, row.value.is_some())?;
+            }
             match (kind, &row.value) {
                 (_, None) => batch.delete(key),
                 (_, Some(value)) if row.continues => batch.append(key, value),
@@ -251,6 +254,7 @@ impl ShardMachine {
         for component in self.components() {
             component.forget_tenant(tenant);
         }
+        self.operations.forget_tenant(tenant);
         Ok(())
     }
 }

@@ -7,3 +7,9 @@ use ranch_proto::schema::Command;
 pub(super) fn is_over_quota(command: &Command, storage_bytes: u64) -> bool {
     command.quota_bytes.is_some_and(|quota| storage_bytes > quota)
 }
+
+/// A command whose quota leaves room for the tenant's usage to change by `growth` bytes.
+pub(super) fn without_growth(command: Command, growth: i64) -> Command {
+    let quota_bytes = command.quota_bytes.map(|quota| quota.saturating_sub_signed(growth));
+    Command { quota_bytes, ..command }
+}

@@ -5,9 +5,10 @@
 //! cluster version 5, and for an [erasure], each replica plans from its database instead. Such an
 //! entry has a batch of its own, and the tenant's other commands in it are postponed.
 //!
-//! An operation that exceeds one step first checks all scrolls, and then changes them. Its progress
-//! is stored under the command's idempotency key, and each command with this key continues it.
-//! Long texts are [copied ahead](copies). See docs/decisions/038.
+//! An operation that exceeds one command first checks all scrolls, and then changes them. Its
+//! progress is stored under the command's idempotency key, and each command with this key continues
+//! it. From cluster version 6 on, the leader proposes these [by itself](super::operations). Before,
+//! the router does, and long texts are [copied ahead](copies). See docs/decisions/038.
 
 pub(super) mod copies;
 pub(super) mod edits;
@@ -23,11 +24,14 @@ use ranch_proto::ids::{GroupId, RequestId};
 use ranch_proto::range::{ATOMIC_SCROLLS_MAX, step_copy_bytes};
 use ranch_proto::schema::range_op::Kind;
 use ranch_proto::schema::range_progress::State;
-use ranch_proto::schema::{Command, CommandResult, OpResult, OpStatus, RangeOp, RangeProgress};
+use ranch_proto::schema::{
+    CancelOperation, Command, CommandResult, OpResult, OpStatus, RangeOp, RangeProgress,
+};
 use ranch_proto::versions::Feature;
 
 use super::dedup::DedupWindow;
 use super::idempotency_keys::{IdempotencyKeys, KeyRow, Lookup, key_of};
+use super::operations::{self, ShardOperations};
 use super::outcome::Outcome;
 use super::scroll_executor::ScrollExecutor;
 use super::{EntryTime, is_storable_phext, postponed, single_status};
@@ -55,17 +59,19 @@ struct CommandOutline {
     range: Option<()>,
     #[prost(message, optional, tag = "722")]
     drop_copies: Option<()>,
+    #[prost(message, optional, tag = "810")]
+    cancel: Option<()>,
 }
 
 /// Whether a command reads its tenant's rows from the database, which lacks those of the batch.
 pub(super) fn reads_rows(command: &Command) -> bool {
-    command.range.is_some() || command.drop_copies.is_some()
+    command.range.is_some() || command.drop_copies.is_some() || command.cancel.is_some()
 }
 
 /// Whether an encoded entry has a command that [`reads_rows`].
 pub(super) fn entry_reads_rows(payload: &[u8]) -> bool {
     let merged = EntryOutline::decode(payload).ok().and_then(|entry| entry.commands);
-    merged.is_some_and(|command| command.range.is_some() || command.drop_copies.is_some())
+    merged.is_some_and(|command| command.range.or(command.drop_copies).or(command.cancel).is_some())
 }
 
 /// Whether a command must be postponed because `first` is the first in its entry that reads rows.
@@ -80,6 +86,7 @@ pub(super) struct RangeHandler<'a> {
     pub(super) executor: &'a mut ScrollExecutor,
     pub(super) dedup: &'a mut DedupWindow,
     pub(super) idempotency_keys: &'a mut IdempotencyKeys,
+    pub(super) operations: &'a ShardOperations,
 }
 
 impl RangeHandler<'_> {
@@ -98,15 +105,24 @@ impl RangeHandler<'_> {
             return Ok(Break(single_status(OpStatus::OpInvalid)));
         };
         let tenant = command.tenant.as_str();
-        let stored = match self.idempotency_keys.find(tenant, &key, time.age_ms)? {
-            Lookup::Known(row) if row.content != content => {
+        let stored = match self.operations.of_command(command)? {
+            Some(running) if !operations::has_content(&running, &content) => {
                 return Ok(Break(single_status(OpStatus::OpKeyReused)));
             }
-            Lookup::Known(row) => Some(decode(&row.progress)?),
-            Lookup::Expired { .. } | Lookup::Unknown => None,
+            Some(running) => Some(running),
+            // The operation has ended since the leader read its row.
+            None if op.continues => return Ok(Break(single_status(OpStatus::OpOk))),
+            None => match self.idempotency_keys.find(tenant, &key, time.age_ms)? {
+                Lookup::Known(row) if row.content != content => {
+                    return Ok(Break(single_status(OpStatus::OpKeyReused)));
+                }
+                Lookup::Known(row) => Some(operations::decode(&row.progress)?),
+                Lookup::Expired { .. } | Lookup::Unknown => None,
+            },
         };
-        if let Some(done) = stored.as_ref().filter(|stored| stored.state() == State::Done) {
-            return Ok(Break(CommandResult { repeated_request: true, ..answer(done.clone()) }));
+        let has_ended = |it: &&RangeProgress| matches!(it.state(), State::Done | State::Cancelled);
+        if let Some(last) = stored.as_ref().filter(has_ended) {
+            return Ok(Break(CommandResult { repeated_request: true, ..answer(last.clone()) }));
         }
         if let Some(first) = self.dedup.find(&id).and_then(|outcome| outcome.ops().first()) {
             let first = first.result();
@@ -119,7 +135,7 @@ impl RangeHandler<'_> {
         if op.until.is_some_and(|until| until < stored.as_ref().map_or(op.at, |first| first.at)) {
             return Ok(Break(single_status(OpStatus::OpInvalid)));
         }
-        Ok(Continue(stored))
+        Ok(Continue(stored.map(operations::to_continue)))
     }
 
     /// Takes the next step of an operation within one entry.
@@ -132,18 +148,24 @@ impl RangeHandler<'_> {
         time: EntryTime,
         batch: &mut ApplyBatch,
     ) -> Result<CommandResult, StateError> {
+        let mut running = self.operations.of_command(command)?;
+        if running.is_none() && !command.needs_job() && self.executor.allows(Feature::Operations) {
+            running = operations::first_row(command, stored.as_ref(), time.stamp_ms);
+        }
         match run_blocking(|| self.step(command, op, stored, time, batch))? {
-            Some(progress) => self.end(command, id, progress, time, batch),
+            Some(progress) => self.end(command, id, progress, running, time, batch),
             None => Ok(postponed()),
         }
     }
 
-    /// Stores the progress after a command, and returns its result.
+    /// Stores the progress after a command, and returns its result. `running` is the operation's
+    /// row from before the command, if the leader runs it.
     pub(super) fn end(
         &mut self,
         command: &Command,
         id: RequestId,
         mut progress: RangeProgress,
+        running: Option<RangeProgress>,
         time: EntryTime,
         batch: &mut ApplyBatch,
     ) -> Result<CommandResult, StateError> {
@@ -156,18 +178,75 @@ impl RangeHandler<'_> {
         if op.scopes().is_ok() {
             progress.revision = self.executor.tenants.usage(&command.tenant)?.revision;
         }
-        if is_stored(&progress, op) {
-            let mut row = KeyRow::new(content, Outcome::of(&[]), time.age_ms);
-            row.progress =
-                RangeProgress { scrolls: Vec::new(), ..progress.clone() }.encode_to_vec();
-            self.idempotency_keys.replace(command, key, row, batch)?;
-        }
         if !op.dry_run {
             // A late duplicate must not succeed where its first copy was refused.
             let (revision, bytes) = (progress.revision, progress.state.unsigned_abs().into());
             self.dedup.remember(id, Outcome::of(&[OpResult { revision, bytes, ..done() }]));
         }
+        let Some(mut running) = running else {
+            if is_stored(&progress, op) {
+                let mut row = KeyRow::new(content, Outcome::of(&[]), time.age_ms);
+                row.progress =
+                    RangeProgress { scrolls: Vec::new(), ..progress.clone() }.encode_to_vec();
+                self.idempotency_keys.replace(command, key, row, batch)?;
+            }
+            return Ok(answer(progress));
+        };
+        progress.operation.clone_from(&running.operation);
+        if progress.is_running() {
+            self.operations.put(&command.tenant, &progress, batch)?;
+        } else if progress.state() != State::Done {
+            // The operation keeps its position, so that the same command can try again.
+            (running.refusal, running.scrolls) = (progress.state, progress.scrolls.clone());
+            self.finish(command, running, time, batch)?;
+        } else if op.dry_run && running.state() == State::Unspecified {
+            // Nobody else waits for a dry run of one command.
+            self.finish(command, running, time, batch)?;
+        } else {
+            progress = self.finish(command, progress, time, batch)?;
+        }
         Ok(answer(progress))
+    }
+
+    /// Ends an operation between two of its commands.
+    pub(super) fn cancel(
+        &mut self,
+        command: &Command,
+        cancel: &CancelOperation,
+        time: EntryTime,
+        batch: &mut ApplyBatch,
+    ) -> Result<CommandResult, StateError> {
+        let key_id = if cancel.only_own { command.key_id.as_str() } else { "" };
+        let running = self.operations.get(&command.tenant, &cancel.id)?;
+        let Some(mut progress) = running.filter(|it| operations::was_begun_by(it, key_id)) else {
+            return Ok(single_status(OpStatus::OpOk));
+        };
+        progress.set_state(State::Cancelled);
+        self.finish(command, progress, time, batch).map(answer)
+    }
+
+    /// Replaces the row of a running operation by its result, unless it has no progress.
+    fn finish(
+        &mut self,
+        command: &Command,
+        mut progress: RangeProgress,
+        time: EntryTime,
+        batch: &mut ApplyBatch,
+    ) -> Result<RangeProgress, StateError> {
+        let (key, content) = self.operations.delete(&command.tenant, &progress, batch)?;
+        if progress.mark > 0 && progress.done.is_some_and(|done| done.scrolls() > 0) {
+            let usage = self.executor.tenants.usage(&command.tenant)?;
+            progress.undoable = Some(usage.history_complete_from() <= progress.undo_at);
+        }
+        if let Some(op) = progress.operation.as_mut().and_then(|it| it.op.as_mut()) {
+            (op.read_scope, op.write_scope) = (Vec::new(), Vec::new());
+        }
+        if progress.state() != State::Unspecified {
+            let mut row = KeyRow::new(content, Outcome::of(&[]), time.age_ms);
+            row.progress = progress.encode_to_vec();
+            self.idempotency_keys.replace(command, key, row, batch)?;
+        }
+        Ok(progress)
     }
 
     /// The progress after a step; `None` if the command must be postponed.
@@ -190,7 +269,9 @@ impl RangeHandler<'_> {
         let (is_first, expiry_ms) = (stored.is_none(), self.executor.clocks.time_ms(tenant)?);
         let is_complete = self.executor.allows(Feature::CompleteRestores);
         let (op, mut progress) = progress::begin(op, stored, usage.revision);
-        let step = Step { command, op: &op, past, writable, is_first, expiry_ms, is_complete };
+        let (op, shares_texts) = (&op, false);
+        let step =
+            Step { command, op, past, writable, is_first, expiry_ms, is_complete, shares_texts };
         if op.kind() == Kind::EraseHistory {
             if !scope.is_all() && !self.executor.allows(Feature::ErasureAcrossMoves) {
                 return Ok(None);
@@ -257,14 +338,10 @@ fn is_stored(progress: &RangeProgress, op: &RangeOp) -> bool {
     }
 }
 
-fn decode(row: &[u8]) -> Result<RangeProgress, StateError> {
-    RangeProgress::decode(row).map_err(|_| StateError::Row { what: "idempotency key" })
-}
-
 fn done() -> OpResult {
     OpResult { status: OpStatus::OpOk.into(), ..OpResult::default() }
 }
 
-fn answer(progress: RangeProgress) -> CommandResult {
+pub(super) fn answer(progress: RangeProgress) -> CommandResult {
     CommandResult { range: Some(Box::new(progress)), ..single_status(OpStatus::OpOk) }
 }

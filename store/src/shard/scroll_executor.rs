@@ -86,6 +86,8 @@ pub(super) struct ScrollExecutor {
     upload: Option<UploadedText>,
     /// Present while a step of a job runs.
     pub(super) step: Option<StepContext>,
+    /// Whether an open job of the current command's tenant reads earlier versions.
+    pub(super) is_history_needed: bool,
 }
 
 /// What a step must know about its whole job, to have the effect of one command.
@@ -225,6 +227,7 @@ impl ScrollExecutor {
             freed_parts: 0,
             upload: None,
             step: None,
+            is_history_needed: false,
         }
     }
 

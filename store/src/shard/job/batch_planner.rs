@@ -13,6 +13,7 @@ use super::batch_slices::{self, Slice, detached};
 use super::planner::Planned;
 use super::rows::JobRows;
 use crate::db::store::StateStore;
+use crate::db::totals_rows::UsageRow;
 use crate::db::view::View;
 use crate::error::StateError;
 use crate::shard::idempotency_keys::{IdempotencyKeys, Lookup, key_of};
@@ -38,7 +39,8 @@ impl BatchPlanner {
         encoded: &[u8],
     ) -> Result<Self, StateError> {
         let (mut used_after, is_remembered) = (cursor.used_after, writes(&command));
-        if job.steps == 0 {
+        let is_first = cursor.offset == 0;
+        if is_first {
             match check(store, job, rows, &command)? {
                 Ok(used) => used_after = used,
                 Err(answer) => {
@@ -52,7 +54,7 @@ impl BatchPlanner {
             slices: batch_slices::divide(encoded, &ops, cursor.offset).ok_or(MALFORMED)?,
             used_after,
             end: BatchEnd { is_remembered, ..BatchEnd::default() },
-            answer: (job.steps == 0).then(CommandResult::default),
+            answer: is_first.then(CommandResult::default),
         })
     }
 
@@ -106,6 +108,9 @@ fn check(
 ) -> Result<Result<u64, CommandResult>, StateError> {
     let timer = Clock::load(store, rows.group)?.timer();
     let mut executor = ScrollExecutor::for_checks(store, rows.group, timer);
+    // The tenant's other commands go on, so the stored totals may differ by now.
+    let usage = UsageRow::decode(&job.usage)?;
+    executor.tenants.update(&rows.tenant, |totals| *totals = usage)?;
     let keys = IdempotencyKeys::new(Arc::clone(store), rows.group);
     let first = match key_of(command) {
         _ if job.is_repeated => Some(Outcome::of(&rows.results(&View::latest(store))?)),

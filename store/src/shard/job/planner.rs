@@ -13,11 +13,12 @@ use xxhash_rust::xxh3::xxh3_128;
 use super::MALFORMED;
 use super::batch_planner::BatchPlanner;
 use super::range_planner::RangePlanner;
-use super::rows::{JobRows, read_job};
+use super::rows::{JobRows, read_jobs};
 use crate::db::meter::ROW_WORK;
 use crate::db::store::StateStore;
 use crate::db::view::View;
 use crate::error::StateError;
+use crate::shard::quota::without_growth;
 use crate::shard::{assembled, is_postponed, single_status};
 
 /// Size of a command from which a node checks only one at a time, in bytes.
@@ -61,27 +62,24 @@ impl JobPlanner {
     pub fn plan(&mut self) -> Result<JobAction, StateError> {
         let store = Arc::clone(&self.store);
         let view = &View::snapshot(&store);
-        let is_expected = |job: &Job| {
-            job.id == self.id && self.next.as_ref().is_none_or(|(next, _)| *next == job.steps)
-        };
-        let Some(job) = read_job(view, self.group, &self.tenant)?.filter(is_expected) else {
-            return Ok(JobAction::End(None));
-        };
+        let next = self.next.as_ref().map(|(next, _)| *next);
+        let Some(job) = self.read_job(view, next)? else { return Ok(JobAction::End(None)) };
         let rows = JobRows::new(self.group, &self.tenant, &job)?;
-        let (_, steps) = if let Some(next) = &mut self.next {
-            next
+        let mut steps = if let Some((_, steps)) = self.next.take() {
+            steps
         } else {
             let steps = open(&store, view, &job, &rows);
             // The check of a batch reads the latest rows, which another leader may have changed.
-            if read_job(&View::latest(&store), self.group, &self.tenant)?.as_ref() != Some(&job) {
+            if self.read_job(&View::latest(&store), Some(job.steps))?.is_none() {
                 return Ok(JobAction::End(None));
             }
-            self.next.insert((job.steps, steps?))
+            steps?
         };
-        let planned = match steps {
+        let planned = match &mut steps {
             Steps::Batch(batch) => Some(batch.plan()),
             Steps::Range(range) => range.plan(view, &job, &rows)?,
         };
+        self.next = Some((job.steps, steps));
         let Some((plan, work)) = planned else { return Ok(JobAction::Plan) };
         let (plan, work_us) = (plan.encode_to_vec().into(), work / ROW_WORK);
         let job_step = Some(Box::new(JobStep { job: job.id, number: job.steps, plan, work_us }));
@@ -89,9 +87,19 @@ impl JobPlanner {
         Ok(JobAction::Propose(Box::new(command)))
     }
 
+    /// The row of the job, if it is open and has taken this number of steps.
+    fn read_job(&self, view: &View<'_>, steps: Option<u32>) -> Result<Option<Job>, StateError> {
+        let is_expected = |job: &Job| job.id == self.id && steps.is_none_or(|it| it == job.steps);
+        Ok(read_jobs(view, self.group, &self.tenant)?.into_iter().find(is_expected))
+    }
+
     /// Takes the result of the last step.
     pub fn applied(&mut self, mut result: CommandResult) -> JobAction {
         let state = result.job();
+        if state == JobState::JobOutdated {
+            self.next = None;
+            return JobAction::Plan;
+        }
         let Some((next, steps)) = self.next.as_mut().filter(|_| state != JobState::JobNone) else {
             return JobAction::End(None);
         };
@@ -144,7 +152,7 @@ fn open(
         Some(_) => assembled(first, encoded.clone()).ok_or(OpStatus::OpInvalid),
         None => Ok(Command::decode(encoded.clone()).map_err(|_| MALFORMED)?),
     };
-    let batch = match command {
+    let batch = match command.map(|command| without_growth(command, job.others_growth)) {
         Ok(command) if command.range.is_some() => {
             return Ok(Steps::Range(Box::new(RangePlanner::new(command, job, cursor)?)));
         }

@@ -1,7 +1,8 @@
 //! Plans one command of an operation on many scrolls in slices, so that no whole plan is in memory.
 //!
 //! A first walk checks all scrolls of the command and computes its result. A second walk turns them
-//! into steps. It finds the same scrolls, because the tenant is held and no target is a source.
+//! into steps. It finds the same scrolls, because no target is a source, and no step is applied if
+//! another command has written within the spans.
 
 use std::collections::BTreeSet;
 
@@ -9,8 +10,10 @@ use bytes::Bytes;
 use prost::Message as _;
 use ranch_proto::Coordinate;
 use ranch_proto::job::{change_work, step_work};
+use ranch_proto::keys;
 use ranch_proto::range::PREVIEW_SCROLLS_MAX;
 use ranch_proto::rename::Rename;
+use ranch_proto::schema::job::Phase;
 use ranch_proto::schema::range_op::Kind;
 use ranch_proto::schema::range_progress::State;
 use ranch_proto::schema::step_plan::Action;
@@ -90,13 +93,19 @@ impl RangePlanner {
         rows: &JobRows,
     ) -> Result<Option<Planned>, StateError> {
         let Self { command, op, phases } = self;
-        let (group, tenant, usage) = (rows.group, &rows.tenant, UsageRow::decode(&job.usage)?);
+        let (group, tenant, mut usage) = (rows.group, &rows.tenant, UsageRow::decode(&job.usage)?);
+        if job.phase() == Phase::DryRun
+            && let Some(now) = view.get(&keys::usage(group, tenant))?
+        {
+            // The history may drop versions during a dry run.
+            usage.changes = UsageRow::decode(&now)?.changes;
+        }
         let changes = &ChangeLog::new(view, group, tenant);
         let next = match &op.scopes() {
             Ok((scope, writable)) => {
                 let past = &Past { view, group, tenant, usage, changes, scope };
                 let (is_first, expiry_ms) = (phases.cursor.stored.is_none(), job.expiry_ms);
-                let is_complete = true;
+                let (is_complete, shares_texts) = (true, job.phase() != Phase::WholeTenant);
                 phases.next(&Step {
                     command,
                     op,
@@ -105,6 +114,7 @@ impl RangePlanner {
                     is_first,
                     expiry_ms,
                     is_complete,
+                    shares_texts,
                 })?
             }
             Err(_) => Some((None, 0, Some(progress::out_of_scope()))),
@@ -211,7 +221,7 @@ impl Phases {
                     bytes => *room = room.saturating_sub(bytes),
                 }
             }
-            work += item.work(step.op);
+            work += step.work_of(&item);
             changes
                 .items
                 .push(PlannedItem { change: Some(item.change), expires_ms: item.expires_ms });
@@ -261,7 +271,9 @@ impl Check {
         let edits = step.op.links.iter().flat_map(|links| &links.edits);
         let edited: BTreeSet<&[u8]> = edits.map(|edit| &edit.coordinate[..]).collect();
         for item in self.plan.items.drain(..) {
-            self.copies.add(step.past, &item)?;
+            if !step.shares_texts {
+                self.copies.add(step.past, &item)?;
+            }
             let Item { change: Difference { source, coordinate, .. }, .. } = &item;
             let is_edited = edited.contains(&source[..]) || edited.contains(&coordinate[..]);
             if is_edited || kept.len() < PREVIEW_SCROLLS_MAX {

@@ -2,6 +2,7 @@
 //! only their addresses; each replica reads the texts from its own rows.
 
 use ranch_proto::keys;
+use ranch_proto::schema::job::Phase;
 use ranch_proto::schema::range_op::Kind;
 use ranch_proto::schema::{Command, PlannedChanges, PlannedItem, RangeOp};
 use ranch_proto::scope::Scope;
@@ -29,7 +30,8 @@ pub(super) fn reads_history(command: &Command, usage: &UsageRow) -> bool {
 }
 
 impl JobHandler<'_> {
-    /// Returns false if the step must be repeated. Each attempt copies a part of the long texts.
+    /// Returns false if the step must be repeated. A job of cluster version 5 copies long texts, a
+    /// part of them in each attempt.
     pub(super) fn apply_changes(
         &mut self,
         step: &mut Applying<'_>,
@@ -48,16 +50,19 @@ impl JobHandler<'_> {
         for edit in &planned.edits {
             plan.edits.extend(edits::write(past, &op.phext, edit)?);
         }
-        let room = ranch_proto::job::step_text_bytes();
-        let tenants = &mut self.executor.tenants;
-        let copies = copies::advance(past, &plan, room, time.stamp_ms, tenants, batch)?;
-        if copies.pending_bytes > 0 || planned.copies_only {
-            return Ok(copies.pending_bytes == 0);
+        let mut texts = Vec::new();
+        if step.job.phase() == Phase::WholeTenant {
+            let (room, tenants) = (ranch_proto::job::step_text_bytes(), &mut self.executor.tenants);
+            let copies = copies::advance(past, &plan, room, time.stamp_ms, tenants, batch)?;
+            if copies.pending_bytes > 0 || planned.copies_only {
+                return Ok(copies.pending_bytes == 0);
+            }
+            texts = copies.texts;
         }
         if planned.pins_history {
             self.executor.tenants.pin_history(tenant, time.expiry)?;
         }
-        let is_applied = self.executor.run_plan(command, past, &plan, copies.texts, time, batch)?;
+        let is_applied = self.executor.run_plan(command, past, &plan, texts, time, batch)?;
         step.job.has_changed |= is_applied;
         Ok(is_applied)
     }

@@ -1,13 +1,15 @@
 //! The rows of jobs.
 //!
 //! ```text
-//! job = 0x01, then the message Job
+//! job = 0x01, then the message Job            a job that holds its whole tenant
+//!     | 0x02, then the message TenantJobs     from cluster version 6 on
 //! ```
 //!
 //! The row `job` belongs to the shard, so the target of a tenant's move never receives it. Whatever
 //! has names or texts is in staged rows, which are erased with the tenant's data: the parts of the
-//! encoded command, the leader's cursor, and the outcomes of the steps so far.
+//! encoded command, the spans, the leader's cursor, and the outcomes of the steps so far.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -16,7 +18,9 @@ use prost::Message as _;
 use ranch_proto::CommandKind;
 use ranch_proto::ids::GroupId;
 use ranch_proto::keys::{self, Kind};
-use ranch_proto::schema::{Command, Job, JobCursor, OpResult, Span};
+use ranch_proto::schema::job::Phase;
+use ranch_proto::schema::{Command, HeldSpans, Job, JobCursor, OpResult, Span, TenantJobs, op};
+use ranch_proto::spans::Spans;
 use ranch_proto::stage::STAGE_PART_BYTES;
 
 use super::MALFORMED;
@@ -27,17 +31,20 @@ use crate::error::StateError;
 use crate::scrolls::open_jobs::OpenJob;
 use crate::scrolls::shard_totals::ShardTotals;
 use crate::shard::outcome::Outcome;
+use crate::shard::quota::without_growth;
 use crate::shard::scroll_executor::generation_of;
 
-const VERSION: u8 = 1;
+const WHOLE_TENANT: u8 = 1;
+const WITH_SPANS: u8 = 2;
 const CURSOR_PART: u32 = u32::MAX;
 const OUTCOMES_PART: u32 = u32::MAX - 1;
+const SPANS_PART: u32 = u32::MAX - 2;
 
-/// The open jobs of a shard, at most one for each tenant. They always match the rows.
+/// The open jobs of a shard. They always match the rows.
 pub(in crate::shard) struct Jobs {
     group: GroupId,
     totals: Arc<ShardTotals>,
-    by_tenant: BTreeMap<String, Job>,
+    by_tenant: BTreeMap<String, Vec<OpenJob>>,
     /// Tenants whose jobs have run in the current entry. That entry ends its batch.
     have_run: Vec<String>,
 }
@@ -50,66 +57,118 @@ impl Jobs {
     ) -> Result<Self, StateError> {
         let (mut by_tenant, prefix) = (BTreeMap::new(), keys::job(group, "").len());
         store.for_each(keys::kind_bounds(group, Kind::Job), |key, row| {
-            by_tenant.insert(String::from_utf8_lossy(&key[prefix..]).into_owned(), decode(row)?);
+            let tenant = String::from_utf8_lossy(&key[prefix..]).into_owned();
+            let mut jobs = Vec::new();
+            for job in decode(row)? {
+                let spans = JobRows::new(group, &tenant, &job)?.spans(&View::latest(store))?;
+                jobs.push(OpenJob::new(job, spans));
+            }
+            totals.jobs.set(&tenant, &jobs);
+            if let Some(job) = jobs.iter().find(|job| job.row.has_changed) {
+                totals.jobs.hide(&tenant, job);
+            }
+            by_tenant.insert(tenant, jobs);
             Ok(true)
         })?;
-        for (tenant, job) in &by_tenant {
-            totals.jobs.begin(tenant, as_open(job));
-            if job.has_changed {
-                totals.jobs.hide(tenant);
-            }
-        }
         totals.jobs.reveal_all();
         Ok(Self { group, totals: Arc::clone(totals), by_tenant, have_run: Vec::new() })
     }
 
-    pub(super) fn get(&self, tenant: &str) -> Option<&Job> {
-        self.by_tenant.get(tenant)
+    pub(super) fn of(&self, tenant: &str) -> &[OpenJob] {
+        self.by_tenant.get(tenant).map_or(&[], Vec::as_slice)
     }
 
     /// Whether a command must wait for a job of its tenant.
     pub(in crate::shard) fn holds(&self, command: &Command, kind: CommandKind<'_>) -> bool {
-        let (job, has_run) = (self.get(&command.tenant), self.have_run.contains(&command.tenant));
-        match kind {
-            // A recovery proposes its entries only once.
-            CommandKind::SkipRevisions => false,
-            CommandKind::JobStep(_) => has_run,
-            CommandKind::Stage(part) => job.is_some_and(|job| job.upload == part.upload),
-            _ => has_run || job.is_some(),
+        let jobs = self.of(&command.tenant);
+        let reads_no_rows = matches!(kind, CommandKind::SkipRevisions | CommandKind::Stage(_));
+        (!reads_no_rows && self.have_run.contains(&command.tenant))
+            || (!jobs.is_empty() && OpenJob::any_blocks(jobs, command, &Spans::of_command(command)))
+    }
+
+    /// Marks the jobs as disturbed that are being checked, and in whose spans a command may write.
+    pub(in crate::shard) fn note_write(&mut self, command: &Command, batch: &mut ApplyBatch) {
+        let Some(jobs) = self.by_tenant.get_mut(&command.tenant) else { return };
+        let writes =
+            command.commit.is_some() || command.ops.iter().any(|op| op.kind() != op::Kind::Read);
+        let mut is_changed = false;
+        for job in jobs.iter_mut().filter(|job| writes && job.row.phase() == Phase::Checking) {
+            if job.spans.overlaps(&Spans::of_command(command)) {
+                job.row.set_phase(Phase::Disturbed);
+                is_changed = true;
+            }
+        }
+        if is_changed {
+            batch.put(keys::job(self.group, &command.tenant), encode(jobs));
         }
     }
 
-    /// The generation of the tenant whose job is open.
+    /// Bytes by which the usage of a tenant will still change through a job that counts as applied.
+    pub(super) fn growth(&self, tenant: &str) -> i64 {
+        self.of(tenant).iter().map(|job| job.row.growth).sum()
+    }
+
+    /// A command with the quota that the jobs of its tenant leave.
+    pub(in crate::shard) fn within_quota<'a>(&self, command: &'a Command) -> Cow<'a, Command> {
+        match self.growth(&command.tenant) {
+            growth if growth == 0 || command.begins_job => Cow::Borrowed(command),
+            growth => Cow::Owned(without_growth(command.clone(), growth)),
+        }
+    }
+
+    /// Whether another job than the command's own reads earlier versions of its tenant.
+    pub(in crate::shard) fn need_history(&self, command: &Command) -> bool {
+        let own = command.job_step.as_ref().map(|step| step.job);
+        self.of(&command.tenant).iter().any(|job| job.row.keeps_history && Some(job.id()) != own)
+    }
+
+    /// The generation of the tenant whose jobs are open.
     pub(in crate::shard) fn generation(&self, tenant: &str) -> Option<u64> {
-        self.get(tenant)?.command.as_ref().map(generation_of)
+        self.of(tenant).first()?.row.command.as_ref().map(generation_of)
     }
 
-    pub(super) fn set(&mut self, tenant: &str, job: Job, batch: &mut ApplyBatch) {
-        if job.has_changed {
-            self.totals.jobs.hide(tenant);
+    /// Adds a job, or replaces it.
+    pub(super) fn set(&mut self, tenant: &str, job: OpenJob, batch: &mut ApplyBatch) {
+        if job.row.has_changed {
+            self.totals.jobs.hide(tenant, &job);
         }
-        batch.put(keys::job(self.group, tenant), [vec![VERSION], job.encode_to_vec()].concat());
+        let jobs = self.by_tenant.entry(tenant.to_owned()).or_default();
+        match jobs.iter_mut().find(|known| known.id() == job.id()) {
+            Some(known) => *known = job,
+            None => jobs.push(job),
+        }
+        self.write(tenant, batch);
+    }
+
+    pub(super) fn remove(&mut self, tenant: &str, id: u64, batch: &mut ApplyBatch) {
+        if let Some(jobs) = self.by_tenant.get_mut(tenant) {
+            jobs.retain(|job| job.id() != id);
+            self.write(tenant, batch);
+        }
+    }
+
+    pub(in crate::shard) fn remove_all(&mut self, tenant: &str, batch: &mut ApplyBatch) {
+        if self.by_tenant.remove(tenant).is_some() {
+            self.write(tenant, batch);
+        }
+    }
+
+    fn write(&mut self, tenant: &str, batch: &mut ApplyBatch) {
+        let key = keys::job(self.group, tenant);
+        if self.of(tenant).is_empty() {
+            self.by_tenant.remove(tenant);
+            batch.delete(key);
+        } else {
+            batch.put(key, encode(self.of(tenant)));
+        }
         batch.close();
-        self.by_tenant.insert(tenant.to_owned(), job);
         self.have_run.push(tenant.to_owned());
     }
 
-    pub(in crate::shard) fn remove(&mut self, tenant: &str, batch: &mut ApplyBatch) {
-        if self.by_tenant.remove(tenant).is_some() {
-            batch.delete(keys::job(self.group, tenant));
-            batch.close();
-            self.have_run.push(tenant.to_owned());
-        }
-    }
-
-    /// Announces the jobs that the written batch has begun or ended.
+    /// Announces the jobs that the written batch has changed.
     pub(in crate::shard) fn publish(&mut self) {
-        for tenant in self.have_run.drain(..) {
-            match self.by_tenant.get(&tenant) {
-                Some(job) if job.steps == 0 => self.totals.jobs.begin(&tenant, as_open(job)),
-                Some(_) => {}
-                None => self.totals.jobs.end(&tenant),
-            }
+        for tenant in std::mem::take(&mut self.have_run) {
+            self.totals.jobs.set(&tenant, self.of(&tenant));
         }
     }
 
@@ -119,21 +178,34 @@ impl Jobs {
     }
 }
 
-fn as_open(job: &Job) -> OpenJob {
-    let request_id = job.command.as_ref().map(|command| command.request_id.clone());
-    OpenJob { id: job.id, request_id: request_id.unwrap_or_default() }
-}
-
-pub(crate) fn read_job(
+/// The open jobs of a tenant.
+pub(crate) fn read_jobs(
     view: &View<'_>,
     group: GroupId,
     tenant: &str,
-) -> Result<Option<Job>, StateError> {
-    view.get(&keys::job(group, tenant))?.map(|row| decode(&row)).transpose()
+) -> Result<Vec<Job>, StateError> {
+    view.get(&keys::job(group, tenant))?.map_or(Ok(Vec::new()), |row| decode(&row))
 }
 
-fn decode(row: &[u8]) -> Result<Job, StateError> {
-    row.strip_prefix(&[VERSION]).and_then(|message| Job::decode(message).ok()).ok_or(MALFORMED)
+fn encode(jobs: &[OpenJob]) -> Vec<u8> {
+    match jobs {
+        [only] if only.row.phase() == Phase::WholeTenant => {
+            [vec![WHOLE_TENANT], only.row.encode_to_vec()].concat()
+        }
+        _ => {
+            let jobs = jobs.iter().map(|job| job.row.clone()).collect();
+            [vec![WITH_SPANS], TenantJobs { jobs }.encode_to_vec()].concat()
+        }
+    }
+}
+
+fn decode(row: &[u8]) -> Result<Vec<Job>, StateError> {
+    let jobs = match row {
+        [WHOLE_TENANT, message @ ..] => Job::decode(message).ok().map(|job| vec![job]),
+        [WITH_SPANS, message @ ..] => TenantJobs::decode(message).ok().map(|row| row.jobs),
+        _ => None,
+    };
+    jobs.ok_or(MALFORMED)
 }
 
 /// The staged rows of one job.
@@ -177,6 +249,15 @@ impl JobRows {
         Ok(Some(bytes.into()))
     }
 
+    pub(super) fn put_spans(&self, spans: &Spans, batch: &mut ApplyBatch) {
+        batch.put(self.key(SPANS_PART), spans.to_wire().encode_to_vec());
+    }
+
+    fn spans(&self, view: &View<'_>) -> Result<Spans, StateError> {
+        let Some(row) = view.get(&self.key(SPANS_PART))? else { return Ok(Spans::all()) };
+        Ok(Spans::from_wire(&HeldSpans::decode(&row[..]).map_err(|_| MALFORMED)?))
+    }
+
     pub(super) fn put_cursor(&self, cursor: &[u8], batch: &mut ApplyBatch) {
         batch.put(self.key(CURSOR_PART), cursor);
     }
@@ -204,7 +285,7 @@ impl JobRows {
     }
 
     pub(super) fn delete(&self, batch: &mut ApplyBatch) {
-        for part in (0..self.parts).chain([OUTCOMES_PART, CURSOR_PART]) {
+        for part in (0..self.parts).chain([SPANS_PART, OUTCOMES_PART, CURSOR_PART]) {
             batch.delete(self.key(part));
         }
     }

@@ -128,6 +128,7 @@ enum Decision {
 }
 
 pub(in crate::shard) struct Planner<'a> {
+    step: Step<'a>,
     past: &'a Past<'a>,
     writable: &'a Scope,
     op: &'a RangeOp,
@@ -148,6 +149,7 @@ impl<'a> Planner<'a> {
     ) -> Self {
         let Step { past, writable, op, expiry_ms, is_complete: restores_completely, .. } = *step;
         Self {
+            step: *step,
             past,
             writable,
             op,
@@ -205,7 +207,8 @@ impl<'a> Planner<'a> {
                     return Ok(false);
                 }
                 Decision::Change(item) => {
-                    meter.charge_bytes(if is_checked { item.work(op) } else { item.memory() });
+                    let work = if is_checked { self.step.work_of(&item) } else { item.memory() };
+                    meter.charge_bytes(work);
                     self.add(item, &mut plan);
                 }
                 Decision::Refuse(state, scroll) => refusal = Some((state, Some(scroll))),
@@ -332,9 +335,16 @@ impl<'a> Planner<'a> {
     /// Restores a scroll to its earlier version.
     fn restore(&mut self, at: &Address<'_>) -> Result<Decision, StateError> {
         let past = self.past;
-        let earlier = past.version_at(at, self.progress.at)?;
         let last = at.header.map(|now| now.revision).or(at.newest.map(|last| last.until));
-        let later = self.op.until.zip(last).filter(|(until, last)| last > until);
+        let (earlier, until) = if self.op.only_operation {
+            let Some((first, until)) = self.changes_of_operation(at, last)? else {
+                return Ok(Decision::Skip);
+            };
+            (past.exact_version_at(at, first - 1)?, Some(until))
+        } else {
+            (past.version_at(at, self.progress.at)?, self.op.until)
+        };
+        let later = until.zip(last).filter(|(until, last)| last > until);
         let is_changed_later = later.is_some();
         if let Some((until, last)) = later {
             let revision = |version: Option<Version>| version.map(|it| it.info().revision);
@@ -396,6 +406,32 @@ impl<'a> Planner<'a> {
             }
             _ => Decision::Change(item),
         })
+    }
+
+    /// The revisions of the first and the last change of a scroll by the operation that a restore
+    /// undoes. `last` is the revision of the scroll's latest change.
+    fn changes_of_operation(
+        &self,
+        at: &Address<'_>,
+        last: Option<u64>,
+    ) -> Result<Option<(u64, u64)>, StateError> {
+        let (past, undo_at) = (self.past, self.progress.at);
+        let Some(last) = last.filter(|last| *last > undo_at) else { return Ok(None) };
+        let mut found = None::<(u64, u64)>;
+        // Revisions come in descending order.
+        let mut examine = |revision: u64| {
+            if revision > undo_at
+                && past.changes.details(revision)?.is_some_and(|it| it.operation == undo_at + 1)
+            {
+                found = Some((revision, found.map_or(revision, |(_, latest)| latest)));
+            }
+            Ok::<_, StateError>(revision > undo_at)
+        };
+        examine(last)?;
+        past.versions(at.key).for_each_before(u64::MAX, |version| {
+            Ok(examine(version.until)? && examine(version.revision)?)
+        })?;
+        Ok(found)
     }
 
     /// Gives a scroll the text of one of its versions, or deletes it.

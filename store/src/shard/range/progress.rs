@@ -7,11 +7,12 @@ use ranch_proto::schema::range_progress::State;
 use ranch_proto::schema::{Command, RangeCounts, RangeOp, RangeProgress};
 use ranch_proto::scope::Scope;
 
-use super::plan::{Plan, Refusal};
+use super::plan::{Item, Plan, Refusal};
 use crate::history::past::Past;
 use crate::shard::quota::is_over_quota;
 
 /// One command while it is planned.
+#[derive(Clone, Copy)]
 pub(in crate::shard) struct Step<'a> {
     pub(in crate::shard) command: &'a Command,
     pub(in crate::shard) op: &'a RangeOp,
@@ -24,6 +25,19 @@ pub(in crate::shard) struct Step<'a> {
     pub(in crate::shard) expiry_ms: Option<u64>,
     /// Whether `Feature::CompleteRestores` applies.
     pub(in crate::shard) is_complete: bool,
+    /// Whether targets share the long texts of their sources, instead of getting copies.
+    pub(in crate::shard) shares_texts: bool,
+}
+
+impl Step<'_> {
+    /// The work of applying a change.
+    pub(in crate::shard) fn work_of(&self, item: &Item) -> u64 {
+        if self.shares_texts {
+            item.sharing_work(self.op, &self.past.usage)
+        } else {
+            item.work(self.op)
+        }
+    }
 }
 
 /// The operation and the progress with which a command begins, at this revision of its tenant.
@@ -62,7 +76,7 @@ pub(in crate::shard) fn decide(
     match outcome {
         Err((state, scroll)) => {
             progress.set_state(state);
-            progress.scrolls.extend(scroll);
+            progress.scrolls = scroll.into_iter().collect();
             None
         }
         Ok(plan) if progress.state() == State::Checking => {
@@ -106,8 +120,8 @@ fn check_plan(step: &Step<'_>, plan: &Plan, progress: &mut RangeProgress) -> Sta
     progress.after = plan.next.clone().unwrap_or_default();
     progress.undo_at = step.past.usage.revision;
     if op.dry_run {
-        let first = plan.items.iter().take(PREVIEW_SCROLLS_MAX);
-        progress.scrolls = first.map(|item| item.change.clone()).collect();
+        let first = plan.items.iter().take(PREVIEW_SCROLLS_MAX - progress.scrolls.len());
+        progress.scrolls.extend(first.map(|item| item.change.clone()));
     }
     if plan.next.is_some() {
         State::Checking

@@ -1,7 +1,7 @@
 //! Stores the long text of a write or an append in pieces, before its operation runs.
 //!
 //! Readers do not see the pieces: they are in new rows, or beyond the length of the scroll. The
-//! scroll does not change between the pieces, because a job holds its tenant.
+//! scroll does not change between the pieces, because its job holds it.
 
 use std::sync::Arc;
 

@@ -178,7 +178,7 @@ impl ScrollExecutor {
 
     /// Whether no version may be dropped, because later steps of a job may need it.
     fn keeps_history(&self) -> bool {
-        self.step.is_some_and(|step| step.keeps_history)
+        self.is_history_needed || self.step.is_some_and(|step| step.keeps_history)
     }
 
     /// The budget of the history after a command. Records the size of the tenant.
@@ -276,7 +276,7 @@ impl ScrollExecutor {
         let budget = Budget::unlimited(expiry).after_work(self.trim_work());
         let usage = self.tenants.get(tenant);
         let is_pinned = usage.sizes.is_some_and(|sizes| sizes.is_pinned(expiry.now_ms));
-        if !is_pinned && self.should_trim(budget, &usage) {
+        if !is_pinned && !self.keeps_history() && self.should_trim(budget, &usage) {
             self.trim_history(tenant, name, budget, batch)?;
         }
         Ok(())
