@@ -20,6 +20,7 @@ pub(crate) mod prepare_changes;
 mod purge_tenants;
 mod raise_version;
 mod replica_gc;
+pub(crate) mod run_operations;
 pub(crate) mod shard_moves;
 pub(crate) mod tenant_moves;
 

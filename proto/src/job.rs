@@ -2,7 +2,7 @@
 
 use crate::CommandKind;
 use crate::limit::Limit;
-use crate::schema::{Command, range_op};
+use crate::schema::{Command, op, range_op};
 use crate::value::INLINE_MAX;
 
 /// The work of one step, in the unit of the store's meter: about three milliseconds.
@@ -31,6 +31,12 @@ pub fn change_work(name_bytes: usize, text_bytes: u64) -> u64 {
 }
 
 impl Command {
+    /// Whether the command deletes expired scrolls.
+    #[must_use]
+    pub fn is_expiry(&self) -> bool {
+        self.ops.first().is_some_and(|op| op.kind() == op::Kind::Expire)
+    }
+
     /// Whether the leader should set `begins_job`, if the cluster version allows it.
     #[must_use]
     pub fn needs_job(&self) -> bool {

@@ -13,6 +13,7 @@ mod election_timer;
 mod fast_nodes;
 mod flow_control;
 mod heartbeats;
+mod job_queue;
 mod jobs;
 mod members;
 mod meta;

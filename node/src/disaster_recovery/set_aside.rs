@@ -67,7 +67,7 @@ impl SetAside {
         }
         shard.core().read_barrier().await?;
         let writing = Arc::clone(&self.writing).try_lock_owned().ok();
-        let Some(writing) = writing.filter(|_| shard.reader().jobs().get(&tenant).is_none()) else {
+        let Some(writing) = writing.filter(|_| !shard.reader().jobs().has_any(&tenant)) else {
             return Err(ShardError::unavailable("its leader is still setting scrolls aside"));
         };
         let path = self.folder.join(format!("{tenant}-shard{group}-{epoch}.{EXTENSION}"));

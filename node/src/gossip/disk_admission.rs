@@ -212,7 +212,7 @@ pub(crate) fn frees_space(command: &Command) -> bool {
         _ => false,
     };
     match command.kind() {
-        CommandKind::Purge => true,
+        CommandKind::Purge | CommandKind::Cancel(_) => true,
         CommandKind::AddParts(add) => add.abandons,
         CommandKind::Range(range) => {
             matches!(range.kind(), range_op::Kind::Delete | range_op::Kind::EraseHistory)

@@ -13,7 +13,7 @@ use ranch_proto::host;
 use ranch_proto::schema::{Command, Request, TenantRecord, reply, request};
 use ranch_proto::{GroupId, RequestId, ShardError};
 use ranch_raft::ShardGroup;
-use ranch_store::DueTenant;
+use ranch_store::{DueTenant, is_postponed};
 use tokio::task::{AbortHandle, JoinSet};
 
 use crate::server::request_handler::RequestHandler;
@@ -108,7 +108,9 @@ async fn expire_tenant(
     let request = Request { group: group.0, body, ..Request::default() };
     match handler.handle(Box::new(request)).await.body {
         Some(reply::Body::Refusal(refusal)) => return Err(refusal.into()),
-        Some(reply::Body::Command(done)) if done.results.iter().any(|op| op.bytes > 0) => {
+        Some(reply::Body::Command(done))
+            if is_postponed(&done) || done.results.iter().any(|op| op.bytes > 0) =>
+        {
             tenant.continue_at_once();
         }
         _ => {}

@@ -14,7 +14,7 @@ use ranch_proto::parts::FILE_BYTES_MAX;
 use ranch_proto::schema::{
     Command, GroupStatus, JoinNode, MembersReply, MetaCommand, MetaResult, MetaStatus,
     NodeStatusReply, PendingCalls, ReadRequest, RecordCall, Reply, Request, VerifyRows,
-    meta_command, op, read_request, reply, request,
+    meta_command, read_request, reply, request,
 };
 use ranch_proto::value::SCROLL_MAX;
 use ranch_proto::versions::SupportedVersions;
@@ -29,9 +29,9 @@ use crate::embeddings::Embeddings;
 use crate::gossip::disk_admission::{frees_space, is_admitted_when_full};
 use crate::gossip::exchange;
 use crate::membership::{join_server, upgrade};
-use crate::placement::dead_shards;
 use crate::placement::shard_moves::why_not_remove;
 use crate::placement::tenant_moves::{self, MoveReports};
+use crate::placement::{dead_shards, run_operations};
 use crate::replicas::Replicas;
 use crate::replication::transfer_leadership;
 use crate::server::metrics::{Refusals, node_metrics};
@@ -162,6 +162,7 @@ impl RequestHandler {
             tasks: replicas.context.tasks.statuses(),
             embedding_problem: self.embeddings.problem(),
             silence_ms: self.silences().into_iter().collect(),
+            operations: run_operations::status(&shards),
         }
     }
 
@@ -354,7 +355,7 @@ impl RequestHandler {
             None => None,
         };
         let id = command.tenant.clone();
-        let is_expiry = command.ops.first().is_some_and(|op| op.kind() == op::Kind::Expire);
+        let is_expiry = command.is_expiry();
         let result =
             shard.propose(command, admission.weight, expires).await.map(reply::Body::Command);
         if result.is_ok() && !is_expiry {

@@ -12,7 +12,7 @@ use bytes::Bytes;
 use prost::Message as _;
 use ranch_proto::schema::entry::Payload;
 use ranch_proto::schema::{CommandResult, LogId, ShardEntry};
-use ranch_proto::versions::Feature;
+use ranch_proto::versions::FORMATS;
 use ranch_proto::{Coordinate, GroupId};
 use ranch_store::{
     ApplyResult, Entry, ShardExport, ShardReader, StateError, StateMachine, StoredScroll,
@@ -139,11 +139,16 @@ pub async fn salvage(
 
 /// Finishes the large commands in the middle of which the log ends, as the next leader would.
 fn finish_jobs(machine: &mut StateMachine, reader: &ShardReader) -> Result<(), StateError> {
+    let mut jobs = Vec::new();
     for tenant in reader.jobs().tenants() {
-        let Some(job) = reader.jobs().get(&tenant) else { continue };
-        reader.job_planner(&tenant, job.id).finish(|step| {
+        jobs.extend(reader.jobs().of(&tenant).into_iter().map(|job| (tenant.clone(), job)));
+    }
+    // The other jobs of a tenant wait for the one that has begun its changes.
+    jobs.sort_by_key(|(_, job)| !job.is_changing());
+    for (tenant, job) in jobs {
+        reader.job_planner(&tenant, job.id()).finish(|step| {
             let entry = ShardEntry {
-                version: Feature::Jobs.since(),
+                version: FORMATS.max,
                 stamp_ms: now_ms(),
                 commands: vec![step.clone()],
                 clock: Some(reader.expiry().entry_clock()),

@@ -20,7 +20,7 @@ use crate::options::NodeOptions;
 use crate::periodic_tasks::{self, FlushState, Heartbeats, PurgeLogs, WatchDatabases};
 use crate::placement::{
     drop_abandoned, expire_history, expire_scrolls, growth, load_balance, prepare_changes,
-    tenant_moves,
+    run_operations, tenant_moves,
 };
 use crate::replication::failure_detector::{self, DetectFailures};
 use crate::replication::suspensions::{self, AskPeers, PreviewLog};
@@ -96,6 +96,8 @@ pub(crate) fn spawn_for_tenants(tasks: &mut Supervisor, shared: &Arc<RequestHand
         replicas.shards().iter().for_each(ShardGroup::resume_jobs);
         ready(Ok(()))
     });
+    let task = run_operations::RunOperations::new(handler());
+    tasks.spawn("run-operations", run_operations::INTERVAL, task);
     tasks.repeat("drop-abandoned", drop_abandoned::INTERVAL, &shared.replicas, drop_abandoned::run);
     let task = expire_scrolls::ExpireScrolls::new(handler());
     tasks.spawn("expire-scrolls", expire_scrolls::INTERVAL, task);

@@ -48,7 +48,7 @@ pub(crate) fn of_write(operations: usize, bytes: u64) -> Duration {
 pub(crate) fn of_command(command: &Command) -> Duration {
     let bytes = || command.encoded_len() as u64;
     match command.kind() {
-        // A job begins like a bulk command, so that it does not hold its tenant while these wait.
+        // A job begins like a bulk command, so that it holds nothing while these wait.
         _ if command.begins_job => SMALL_MAX + of_write(1, bytes()),
         CommandKind::JobStep(step) => of_write(1, bytes()) + Duration::from_micros(step.work_us),
         CommandKind::Commit(commit) => {
@@ -107,6 +107,7 @@ pub(crate) fn is_bulk_read(kind: &Kind) -> bool {
         | Kind::Usage(_)
         | Kind::Usages(_)
         | Kind::Phexts(_)
+        | Kind::Operations(_)
         | Kind::Versions(_) => false,
     }
 }

@@ -1,24 +1,25 @@
-//! Runs the jobs of a shard on its leader, and lets the other requests of their tenants wait.
+//! Runs the jobs of a shard on its leader, and lets the requests for their scrolls wait.
 //!
 //! A task plans and proposes the steps of a job, each in a turn of the tenant. It outlives its
-//! request, because the tenant is held until the job ends. The locks here only make the waiting
-//! fair: the state machine postpones whatever arrives during a job.
+//! request, because the job holds its spans until it ends. A waiting request occupies no turn.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures_util::FutureExt as _;
 use futures_util::future::{BoxFuture, Shared};
 use parking_lot::Mutex;
-use ranch_proto::schema::{Command, CommandResult, JobState};
-use ranch_proto::versions::ClusterVersion;
+use ranch_proto::schema::{Command, CommandResult, JobState, ReadRequest};
+use ranch_proto::spans::Spans;
+use ranch_proto::versions::{ClusterVersion, Feature};
 use ranch_proto::{ShardError, host};
-use ranch_store::{JobAction, ShardReader, is_postponed};
-use tokio::sync::{OwnedRwLockReadGuard, RwLock, RwLockWriteGuard};
+use ranch_store::{JobAction, OpenJob, ShardReader, is_postponed};
+use tokio::sync::{RwLock, RwLockWriteGuard};
 use tokio::time::timeout;
 
 use super::core::GroupCore;
+use super::job_queue::{JobQueue, Purpose, Ticket};
 use super::options::GroupOptions;
 use super::proposer::Proposer;
 use super::reads::Reads;
@@ -27,6 +28,8 @@ use crate::admission::{Flow, TURN_TIMEOUT};
 
 /// Pause before a step asks again for a turn that it was refused.
 const RETRY_PAUSE: Duration = Duration::from_millis(10);
+/// Time for which a request without a deadline counts as waiting for its result.
+const DEFAULT_PATIENCE: Duration = Duration::from_secs(10);
 
 /// The result of a job; `None` if its task has stopped early, or has not taken all steps.
 type JobResult = Shared<BoxFuture<'static, Option<Arc<CommandResult>>>>;
@@ -37,26 +40,11 @@ pub(super) struct Jobs {
     reader: ShardReader,
     reads: Reads,
     version: ClusterVersion,
-    gates: Mutex<BTreeMap<String, Weak<Gate>>>,
+    queue: JobQueue,
+    /// The results of the running tasks, by the tenant and the id of their jobs.
+    tasks: Mutex<BTreeMap<(String, u64), JobResult>>,
     /// Jobs share this lock while they begin, and a leadership transfer takes it alone.
     transfer: RwLock<()>,
-}
-
-/// Orders the requests of one tenant, so that jobs and other requests take turns.
-#[derive(Default)]
-struct Gate {
-    /// The queue of the jobs that have not begun.
-    queue: tokio::sync::Mutex<()>,
-    /// Requests that have met a job share this lock, and the next job takes it alone.
-    requests: Arc<RwLock<()>>,
-    /// The id of the latest job that has had a task, and the task's result.
-    task: Mutex<Option<(u64, JobResult)>>,
-}
-
-/// Keeps the next job of a tenant from beginning on this replica.
-pub(super) struct BetweenJobs {
-    _gate: Arc<Gate>,
-    _shared: OwnedRwLockReadGuard<()>,
 }
 
 impl Jobs {
@@ -73,7 +61,8 @@ impl Jobs {
             reader: reader.clone(),
             reads: reads.clone(),
             version: options.version.clone(),
-            gates: Mutex::default(),
+            queue: JobQueue::default(),
+            tasks: Mutex::default(),
             transfer: RwLock::default(),
         })
     }
@@ -85,44 +74,116 @@ impl Jobs {
         weight: u32,
         deadline: Option<Instant>,
     ) -> Result<CommandResult, ShardError> {
-        let tenant = command.tenant.as_str();
-        let (gate, open) = (self.gate(tenant), self.reader.jobs());
-        let own = open.get(tenant).filter(|job| job.request_id == command.request_id);
-        if let Some(job) = own.filter(|_| self.core.is_leader())
-            && let Some(result) = self.task(&gate, tenant, job.id, weight).await
+        let (tenant, request_id) = (command.tenant.as_str(), command.request_id.clone());
+        let patience = deadline.unwrap_or_else(|| Instant::now() + DEFAULT_PATIENCE);
+        let _awaited = self.queue.take(tenant, Purpose::Awaits { request_id, deadline: patience });
+        if let Some(id) = self.job_of(command).filter(|_| self.core.is_leader())
+            && let Some(result) = self.task(tenant, id, weight).await
         {
             return Ok(Arc::unwrap_or_clone(result));
         }
+        let spans = self.spans_in_queue(Spans::of_command(command));
+        let ticket = self.queue.take(tenant, Purpose::Begins(Arc::clone(&spans)));
+        let may_begin = || ticket.is_next(&spans) && !self.blocks(command, &spans);
         let turn = async {
-            let first = gate.queue.lock().await;
-            if self.core.is_leader() {
-                open.wait_for_end(tenant).await;
-            }
-            (first, gate.requests.write().await, self.transfer.read().await)
+            self.until(|| may_begin() || !self.core.is_leader()).await;
+            self.transfer.read().await
         };
         let turn = timeout(TURN_TIMEOUT, turn).await.map_err(|_| self.busy())?;
         let begun = self.proposer.propose(command.clone(), weight, deadline).await?;
         if begun.job() != JobState::JobOpen {
             return Ok(begun);
         }
-        let result = self.task(&gate, tenant, begun.index, weight);
-        drop(turn);
+        let result = self.task(tenant, begun.index, weight);
+        drop((turn, ticket));
         let detail = "the leader has begun the command, and could not finish it";
         let result = result.await.ok_or_else(|| ShardError::Unknown { detail: detail.into() })?;
         Ok(Arc::unwrap_or_clone(result))
     }
 
-    /// Waits for the end of a tenant's job.
-    pub(super) async fn wait(&self, tenant: &str) -> Result<BetweenJobs, ShardError> {
+    /// The id of the open job that a command has begun.
+    pub(super) fn job_of(&self, command: &Command) -> Option<u64> {
+        let jobs = self.reader.jobs().of(&command.tenant);
+        jobs.iter().find(|job| job.has_request_id(&command.request_id)).map(OpenJob::id)
+    }
+
+    /// Waits until no job is in the way of a command. If one was, `ticket` keeps the next job from
+    /// beginning.
+    pub(super) async fn wait_to_propose<'a>(
+        &'a self,
+        command: &'a Command,
+        ticket: &mut Option<Ticket<'a>>,
+    ) -> Result<(), ShardError> {
+        let spans = self.spans_in_queue(Spans::of_command(command));
+        if !self.blocks(command, &spans) {
+            return Ok(());
+        }
+        let passes = || Purpose::Passes(Arc::clone(&spans));
+        ticket.get_or_insert_with(|| self.queue.take(&command.tenant, passes()));
+        self.wait(|| !self.blocks(command, &spans)).await
+    }
+
+    /// Waits until no job hides the scrolls of a read, and keeps the next one from beginning with
+    /// `ticket`.
+    pub(super) async fn wait_to_read<'a>(
+        &'a self,
+        request: &'a ReadRequest,
+        ticket: &mut Option<Ticket<'a>>,
+    ) -> Result<(), ShardError> {
+        let passes = || Purpose::Passes(self.spans_in_queue(Spans::of_read(request)));
+        ticket.get_or_insert_with(|| self.queue.take(&request.tenant, passes()));
+        self.wait(|| !self.hides(request, self.reader.jobs().epoch())).await
+    }
+
+    /// Whether a read that begins at `epoch` must wait for a job.
+    pub(super) fn hides(&self, request: &ReadRequest, epoch: u64) -> bool {
+        let (jobs, tenant) = (self.reader.jobs(), request.tenant.as_str());
+        if !jobs.was_visible(request, epoch) {
+            return true;
+        }
+        // A job that has begun will take effect, and its client may be checking for that.
+        !request.stale && jobs.has_any(tenant) && {
+            let spans = Spans::of_read(request);
+            let holds = |job: &OpenJob| job.is_holding() || self.is_abandoned(tenant, job);
+            jobs.of(tenant).iter().any(|job| holds(job) && job.changes(&spans))
+        }
+    }
+
+    fn blocks(&self, command: &Command, spans: &Spans) -> bool {
+        let (jobs, tenant) = (self.reader.jobs().of(&command.tenant), &command.tenant);
+        OpenJob::any_blocks(&jobs, command, spans)
+            || jobs.iter().any(|job| self.is_abandoned(tenant, job) && job.overlaps(spans))
+    }
+
+    /// Whether a job is still being checked, although its client may have given up. Later requests
+    /// must run after it.
+    fn is_abandoned(&self, tenant: &str, job: &OpenJob) -> bool {
+        job.is_checking() && !self.queue.is_awaited(tenant, job)
+    }
+
+    /// Below cluster version 6, the next job would hold the whole tenant.
+    fn spans_in_queue(&self, spans: Spans) -> Arc<Spans> {
+        Arc::new(if self.version.allows(Feature::Operations) { spans } else { Spans::all() })
+    }
+
+    async fn wait(&self, may_run: impl Fn() -> bool) -> Result<(), ShardError> {
         host::reached("a request waits for a job");
-        let gate = self.gate(tenant);
-        let waiting = async {
-            let shared = Arc::clone(&gate.requests).read_owned().await;
-            self.reader.jobs().wait_for_end(tenant).await;
-            shared
-        };
-        let shared = timeout(TURN_TIMEOUT, waiting).await.map_err(|_| self.busy())?;
-        Ok(BetweenJobs { _gate: gate, _shared: shared })
+        timeout(TURN_TIMEOUT, self.until(may_run)).await.map_err(|_| self.busy())
+    }
+
+    /// Waits until a condition on the jobs and their queue is true.
+    async fn until(&self, condition: impl Fn() -> bool) {
+        loop {
+            let (jobs, queue) = (self.reader.jobs().changed(), self.queue.changed());
+            if condition() {
+                return;
+            }
+            tokio::select! {
+                biased;
+                () = jobs => {}
+                () = queue => {}
+            }
+        }
     }
 
     /// Begins no further job until the result is dropped, and waits briefly for the open ones. The
@@ -130,9 +191,7 @@ impl Jobs {
     pub(super) async fn pause(&self) -> Option<RwLockWriteGuard<'_, ()>> {
         let paused = async {
             let alone = self.transfer.write().await;
-            for tenant in self.reader.jobs().tenants() {
-                self.reader.jobs().wait_for_end(&tenant).await;
-            }
+            self.until(|| self.reader.jobs().tenants().is_empty()).await;
             alone
         };
         timeout(TURN_TIMEOUT, paused).await.ok()
@@ -140,43 +199,29 @@ impl Jobs {
 
     /// Starts a task for each job that has none, if this replica leads.
     pub(super) fn resume(self: &Arc<Self>) {
-        for tenant in self.reader.jobs().tenants() {
-            if let Some(job) = self.reader.jobs().get(&tenant).filter(|_| self.core.is_leader()) {
-                drop(self.task(&self.gate(&tenant), &tenant, job.id, 1));
+        for tenant in self.reader.jobs().tenants().iter().filter(|_| self.core.is_leader()) {
+            for job in self.reader.jobs().of(tenant) {
+                drop(self.task(tenant, job.id(), 1));
             }
         }
     }
 
-    fn gate(&self, tenant: &str) -> Arc<Gate> {
-        let mut gates = self.gates.lock();
-        gates.get(tenant).and_then(Weak::upgrade).unwrap_or_else(|| {
-            let gate = Arc::default();
-            gates.retain(|_, gate| gate.strong_count() > 0);
-            gates.insert(tenant.to_owned(), Arc::downgrade(&gate));
-            gate
-        })
-    }
-
-    /// The result of a job's task. Starts the task, unless it runs or has succeeded.
-    fn task(self: &Arc<Self>, gate: &Arc<Gate>, tenant: &str, id: u64, weight: u32) -> JobResult {
-        let mut task = gate.task.lock();
-        match &*task {
-            Some((latest, _)) if *latest > id => return std::future::ready(None).boxed().shared(),
-            Some((latest, result))
-                if *latest == id && !matches!(result.clone().now_or_never(), Some(None)) =>
-            {
-                return result.clone();
-            }
-            _ => {}
-        }
-        let (jobs, gate, tenant) = (Arc::clone(self), Arc::clone(gate), tenant.to_owned());
-        let running = tokio::spawn(async move {
-            let result = jobs.take_steps(&tenant, id, weight).await;
-            drop(gate);
-            let log = |error: &ShardError| tracing::debug!(tenant, "a job is interrupted: {error}");
-            result.inspect_err(log).ok()?.map(Arc::new)
-        });
-        task.insert((id, running.map(|result| result.ok()?).boxed().shared())).1.clone()
+    /// The result of a job's task. Starts the task, unless it runs.
+    fn task(self: &Arc<Self>, tenant: &str, id: u64, weight: u32) -> JobResult {
+        let mut tasks = self.tasks.lock();
+        let start = || {
+            let (jobs, tenant) = (Arc::clone(self), tenant.to_owned());
+            let running = tokio::spawn(async move {
+                let result = jobs.take_steps(&tenant, id, weight).await;
+                if let Err(error) = &result {
+                    tracing::debug!(tenant, "a job is interrupted: {error}");
+                }
+                jobs.tasks.lock().remove(&(tenant, id));
+                result.ok()?.map(Arc::new)
+            });
+            running.map(|result| result.ok()?).boxed().shared()
+        };
+        tasks.entry((tenant.to_owned(), id)).or_insert_with(start).clone()
     }
 
     async fn take_steps(
@@ -197,7 +242,10 @@ impl Jobs {
                 }
                 JobAction::Propose(ref step) => {
                     match self.proposer.propose(Command::clone(step), weight, None).await {
-                        Ok(result) if is_postponed(&result) => continue,
+                        Ok(result) if is_postponed(&result) => {
+                            self.wait_for_other_changes(tenant, id).await;
+                            continue;
+                        }
                         result => result.map(|result| planner.lock().applied(result)),
                     }
                 }
@@ -212,10 +260,18 @@ impl Jobs {
         }
     }
 
+    /// Waits briefly until no other job of a tenant is in the middle of its changes.
+    async fn wait_for_other_changes(&self, tenant: &str, id: u64) {
+        let is_other = |job: &OpenJob| job.is_changing() && job.id() != id;
+        let ended = self.until(|| !self.reader.jobs().of(tenant).iter().any(is_other));
+        // After a timeout, the next proposal finds out whether this replica still leads.
+        let _ = timeout(TURN_TIMEOUT, ended).await;
+    }
+
     /// The error after a long wait for a job. Unless this replica can finish the job, the router
     /// should try another one.
     fn busy(&self) -> ShardError {
-        let detail = "a large command of the tenant is being applied".to_owned();
+        let detail = "a large command is changing these scrolls".to_owned();
         if self.core.is_leader() && self.core.is_connected_to_majority() {
             ShardError::Overloaded { detail }
         } else {

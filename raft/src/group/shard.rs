@@ -11,8 +11,8 @@ use ranch_proto::schema::{
     Command, CommandResult, GroupStatus, ReadReply, ReadRequest, ShardEntry, read_reply,
 };
 use ranch_proto::stage::COMMAND_BYTES_MAX;
-use ranch_proto::versions::ClusterVersion;
-use ranch_proto::{ReplicaId, ShardError};
+use ranch_proto::versions::{ClusterVersion, Feature};
+use ranch_proto::{ReplicaId, RequestId, ShardError};
 use ranch_store::{
     ApplyResult, ReadError, ShardExpiry, ShardReader, SnapshotHandle, StateMachine, dedup_id,
     is_postponed, moving_error,
@@ -29,6 +29,9 @@ use super::transfer_leadership::{TransferError, transfer_leadership};
 use crate::admission::{Flow, work};
 use crate::log::GroupLog;
 use crate::types::TypeConfig;
+
+/// Maximum running operations of a tenant.
+const OPERATIONS_MAX: usize = 32;
 
 pub(super) struct ShardCodec(ShardExpiry);
 
@@ -134,29 +137,66 @@ impl ShardGroup {
         deadline: Option<Instant>,
     ) -> Result<CommandResult, ShardError> {
         self.0.version.check_served()?;
-        let (jobs, mut between_jobs) = (&self.0.jobs, None);
         command.begins_job = command.needs_job();
-        // The parts of the next large command may arrive during a job.
-        let mut must_wait = command.stage.is_none();
+        if let Some(result) = self.admit_operation(&command)? {
+            return Ok(result);
+        }
+        if let Some(expiry) = self.expiry_before(&command) {
+            // If a job postpones the expiry, the command finds the scroll, and its client retries.
+            Box::pin(self.0.proposer.propose(expiry, weight, deadline)).await?;
+        }
+        // The next expiry leaves out the scrolls that a job holds, so that the others do not wait.
+        let may_wait = !command.is_expiry() || !self.0.version.allows(Feature::Operations);
+        let (jobs, mut ticket) = (&self.0.jobs, None);
         loop {
             let result = if command.begins_job {
                 Box::pin(jobs.run(&command, weight, deadline)).await?
             } else {
-                if must_wait && self.has_job(&command.tenant) && self.0.core.is_leader() {
-                    drop(between_jobs.take());
-                    between_jobs = Some(Box::pin(jobs.wait(&command.tenant)).await?);
+                let has_job = self.0.reader.jobs().has_any(&command.tenant);
+                if has_job && may_wait && self.0.core.is_leader() {
+                    Box::pin(jobs.wait_to_propose(&command, &mut ticket)).await?;
                 }
                 self.0.proposer.propose(command.clone(), weight, deadline).await?
             };
-            must_wait = true;
-            if !is_postponed(&result) {
+            if !is_postponed(&result) || !may_wait {
                 return moving_error(&result).map_or(Ok(result), Err);
             }
         }
     }
 
-    fn has_job(&self, tenant: &str) -> bool {
-        self.0.reader.jobs().get(tenant).is_some()
+    /// The progress of the running operation that a client's command repeats. Refuses a new
+    /// operation if the tenant has too many.
+    fn admit_operation(&self, command: &Command) -> Result<Option<CommandResult>, ShardError> {
+        let is_from_client = command.range.as_ref().is_some_and(|op| !op.continues);
+        if !is_from_client || !self.0.core.is_leader() || self.0.jobs.job_of(command).is_some() {
+            return Ok(None);
+        }
+        let operations = self.0.reader.operations();
+        let repeated = operations.repeated_by(command);
+        let repeated = repeated.map_err(|error| self.0.reads.read_error(&error.into()))?;
+        if repeated.is_none() && operations.ids(&command.tenant).len() >= OPERATIONS_MAX {
+            let detail = format!("the tenant has {OPERATIONS_MAX} running operations");
+            return Err(ShardError::Overloaded { detail });
+        }
+        Ok(repeated)
+    }
+
+    /// The command that deletes the expired lock which a command wants to take. Otherwise, its
+    /// client would wait for all scrolls that have expired earlier.
+    fn expiry_before(&self, command: &Command) -> Option<Command> {
+        let [op] = &command.ops[..] else { return None };
+        if op.if_revision != Some(0) || op.ttl_ms.is_none() || command.restoring {
+            return None;
+        }
+        let expire = self.0.reader.expiry().overdue(&command.tenant, op).ok()??;
+        Some(Command {
+            request_id: RequestId::random().0.to_vec().into(),
+            ops: vec![expire],
+            independent: true,
+            idempotency: None,
+            key_id: String::new(),
+            ..command.clone()
+        })
     }
 
     /// Continues the jobs that an earlier leader or a cancelled request has left.
@@ -199,21 +239,20 @@ impl ShardGroup {
         request: &ReadRequest,
         weight: u32,
     ) -> Result<ReadReply, ShardError> {
-        let (jobs, tenant, mut between_jobs) = (self.0.reader.jobs(), &request.tenant, None);
+        let (open, mut ticket) = (self.0.reader.jobs(), None);
         loop {
-            let epoch = jobs.epoch();
-            // A job that has begun will take effect, and its client may be checking for that.
-            if jobs.was_visible(tenant, epoch) && (request.stale || !self.has_job(tenant)) {
+            let epoch = open.epoch();
+            if !self.0.jobs.hides(request, epoch) {
                 let reply = self.0.reads.read(request, weight).await;
-                if jobs.was_visible(tenant, epoch) {
+                if open.was_visible(request, epoch) {
                     return reply;
                 }
             }
             // Only the leader can keep the next job from beginning.
-            if between_jobs.take().is_some() && !self.0.core.is_leader() {
-                return Err(ShardError::unavailable("the tenant changes during each attempt"));
+            if ticket.is_some() && !self.0.core.is_leader() {
+                return Err(ShardError::unavailable("the scrolls change during each attempt"));
             }
-            between_jobs = Some(Box::pin(self.0.jobs.wait(tenant)).await?);
+            Box::pin(self.0.jobs.wait_to_read(request, &mut ticket)).await?;
         }
     }
 

@@ -1,0 +1,116 @@
+//! Continues the operations on many scrolls in the shards that this node leads, without their
+//! clients.
+//!
+//! Each further command is admitted like a client's, so it meets the tenant's current limits. See
+//! docs/decisions/038.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use ranch_proto::directory::Directory;
+use ranch_proto::schema::{
+    CancelOperation, Command, ListOperations, Request, TenantOperation, reply, request,
+};
+use ranch_proto::{GroupId, RequestId, ShardError, host};
+use ranch_raft::ShardGroup;
+use ranch_store::OperationId;
+use tokio::task::{AbortHandle, JoinSet};
+
+use crate::calls::now_ms;
+use crate::server::request_handler::RequestHandler;
+use crate::tasks::{Outcome, Task, TaskError};
+
+/// Time between two searches for operations without a subtask. They are listed in memory.
+pub(crate) const INTERVAL: Duration = Duration::from_millis(100);
+/// Maximum operations in the status of a node.
+const REPORTED_MAX: usize = 100;
+
+/// Has a subtask for each operation.
+pub(crate) struct RunOperations {
+    handler: Arc<RequestHandler>,
+    subtasks: JoinSet<Outcome>,
+    running: HashMap<(GroupId, String, OperationId), AbortHandle>,
+}
+
+impl RunOperations {
+    pub(crate) fn new(handler: Arc<RequestHandler>) -> Self {
+        Self { handler, subtasks: JoinSet::new(), running: HashMap::new() }
+    }
+}
+
+impl Task for RunOperations {
+    async fn run(&mut self) -> Outcome {
+        let Self { handler, subtasks, running } = self;
+        let ended = std::iter::from_fn(|| subtasks.try_join_next()).flatten();
+        let last_error = ended.filter(Result::is_err).last();
+        running.retain(|_, subtask| !subtask.is_finished());
+        for shard in handler.replicas.shards().iter().filter(|shard| shard.core().is_leader()) {
+            for (tenant, id) in shard.reader().operations().all() {
+                let key = (shard.core().group(), tenant.clone(), id);
+                let start = || subtasks.spawn(run(Arc::clone(handler), shard.clone(), tenant, id));
+                running.entry(key).or_insert_with(start);
+            }
+        }
+        last_error.unwrap_or(Ok(()))
+    }
+}
+
+/// Returns when an operation has ended, has a job of another request, or cannot continue now.
+async fn run(
+    handler: Arc<RequestHandler>,
+    shard: ShardGroup,
+    tenant: String,
+    id: OperationId,
+) -> Outcome {
+    let (group, operations) = (shard.core().group(), shard.reader().operations());
+    let deferred = |error: String| TaskError::Deferred(format!("tenant {tenant}: {error}"));
+    loop {
+        let next = operations.next_command(&tenant, &id, RequestId::random());
+        let Some(mut command) = next.map_err(|error| deferred(error.to_string()))? else {
+            return Ok(());
+        };
+        if has_lost_access(&handler.replicas.context.feed.directory().read(), &command) {
+            let cancel = CancelOperation { id: Bytes::copy_from_slice(&id), only_own: false };
+            command = Command { range: None, cancel: Some(Box::new(cancel)), ..command };
+        }
+        let body = Some(request::Body::Command(command));
+        let request = Request { group: group.0, body, ..Request::default() };
+        match handler.handle(Box::new(request)).await.body {
+            Some(reply::Body::Command(result)) if result.range.is_some() => {
+                host::reached("a leader continues an operation");
+            }
+            Some(reply::Body::Refusal(refusal)) => {
+                return match ShardError::from(refusal) {
+                    error @ ShardError::Unavailable { .. } => Err(deferred(error.to_string())),
+                    // The tenant is busy or moving, or another node leads.
+                    _ => Ok(()),
+                };
+            }
+            _ => return Ok(()),
+        }
+    }
+}
+
+/// Whether the tenant of a command is disabled, or its key is revoked or has expired. A key that
+/// this node does not know yet counts as valid.
+fn has_lost_access(directory: &Directory, command: &Command) -> bool {
+    let keys = directory.all_keys_of(&command.tenant).chain(directory.all_keys_of(""));
+    let keys: Vec<_> = keys.filter(|key| key.key_id == command.key_id).collect();
+    directory.tenants.get(&command.tenant).is_some_and(|tenant| !tenant.enabled)
+        || (!keys.is_empty() && !keys.iter().any(|key| key.is_valid_at(now_ms())))
+}
+
+/// The first running operations of the shards that this node leads.
+pub(crate) fn status(shards: &[ShardGroup]) -> Vec<TenantOperation> {
+    let led = shards.iter().filter(|shard| shard.core().is_leader());
+    let running = led.map(|shard| shard.reader().operations()).flat_map(|operations| {
+        operations.all().into_iter().filter_map(move |(tenant, id)| {
+            let list = ListOperations { id: Bytes::copy_from_slice(&id), key_id: String::new() };
+            let progress = operations.list(&tenant, &list).ok()?.operations.pop();
+            Some(TenantOperation { tenant, progress })
+        })
+    });
+    running.take(REPORTED_MAX).collect()
+}
