@@ -127,7 +127,7 @@ impl ApplyBatch {
 
     pub(crate) fn delete(&mut self, key: impl AsRef<[u8]>) {
         self.tracked.note(key.as_ref());
-        self.deleted.add(key.as_ref());
+        self.deleted.add(key.as_ref(), None);
         self.rows.delete(key);
     }
 
@@ -185,6 +185,11 @@ impl ApplyBatch {
         // This restarts a move in progress, so that the target also erases what it has received.
         self.tracked.note_range(&range.0);
         self.emptied.push(range);
+    }
+
+    /// Counts the bytes of a deleted part, so that the node reclaims their space.
+    pub(crate) fn count_deleted_part(&mut self, key: &[u8], bytes: u64) {
+        self.deleted.add(key, Some(bytes));
     }
 
     /// Counts the bytes of rows in deleted ranges.

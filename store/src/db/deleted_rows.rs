@@ -2,7 +2,7 @@
 //!
 //! Only a compaction frees it, and only writes start compactions. So each batch reports where it
 //! has deleted rows, and the node compacts these ranges once enough bytes are waiting and the
-//! deletions pause. The bytes of a row are estimated from its kind.
+//! deletions pause. Only the sizes of parts are known; those of other rows are estimated.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -47,10 +47,10 @@ struct Span {
 pub(crate) struct DeletedRows(BTreeMap<GroupAndKind, Span>);
 
 impl DeletedRows {
-    /// Notes a deleted row, if it is of a kind that holds contents.
-    pub(crate) fn add(&mut self, key: &[u8]) {
+    /// Notes a deleted row, if its size is given or can be estimated.
+    pub(crate) fn add(&mut self, key: &[u8], bytes: Option<u64>) {
         let Ok((group, kind)) = keys::read_head(key) else { return };
-        if let Some(bytes) = typical_bytes(kind) {
+        if let Some(bytes) = bytes.or(typical_bytes(kind)) {
             self.extend((group.0, kind as u8), key, key, bytes);
         }
     }
@@ -155,11 +155,10 @@ impl StateStore {
     }
 }
 
-/// The estimated size of a row, for the kinds that hold contents.
+/// The estimated size of a row, for the kinds other than parts that hold contents.
 fn typical_bytes(kind: Kind) -> Option<u64> {
     match kind {
         Kind::BodyPart | Kind::Staged => Some(256 << 10),
-        Kind::Part => Some(64 << 10),
         Kind::AppendedChunk | Kind::Journal => Some(16 << 10),
         Kind::Body | Kind::Vector => Some(1 << 10),
         _ => None,

@@ -84,7 +84,9 @@ impl Contents<'_> {
         if count.is_lent {
             self.totals.lent_bytes -= count.length;
         } else {
-            self.rows.delete(self.keys.part(&part.name), self.batch);
+            let key = self.keys.part(&part.name);
+            self.batch.count_deleted_part(&key, count.length);
+            self.rows.delete(key, self.batch);
         }
         Ok(())
     }
