@@ -69,6 +69,9 @@ export const nameOf = path => unmarked(path).slice(folderOf(path).length).replac
 export const titleOf = address =>
 	numbers(address) ? address : nameOf(address).replace(/(.)\.md$/i, '$1');
 
+/** @param {string} address */
+export const isCanvas = address => /\.canvas$/i.test(address);
+
 /**
  * The numbers of a coordinate or of its first arms; null for anything else.
  * @param {string} text

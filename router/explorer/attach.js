@@ -9,20 +9,26 @@ import {normalize} from './names.js';
  * The folder for attachments that the vault's settings name, or else that of the note.
  * @param {Client} client
  * @param {Draft} draft
+ * @param {string} vault its folder
  */
-async function folderFor(client, {p, address, tenant}) {
+async function folderFor(client, {p, address, tenant}, vault) {
 	const beside = coordinate(address) ? '' : folderOf(address);
 	const settings = await client
-		.json(`read/${encode(literal('.obsidian/app.json'))}`, {params: {p, tenant}})
+		.json(`read/${encode(literal(`${vault}.obsidian/app.json`))}`, {params: {p, tenant}})
 		.catch(() => null);
 	const given = settings?.attachmentFolderPath;
 	if (typeof given !== 'string') return beside;
-	const folder = normalize(given.startsWith('./') ? beside + given : given);
+	const folder = normalize(given.startsWith('./') ? beside + given : vault + given);
 	return folder && `${folder}/`;
 }
 
-/** A name that no file of the phext has, so that a link needs no folder. @param {File} file @param {Names} names */
-function nameFor(file, names) {
+/**
+ * A name that no file of the vault has, so that a link needs no folder.
+ * @param {File} file
+ * @param {Names} names
+ * @param {string} note
+ */
+function nameFor(file, names, note) {
 	const local = new Date(Date.now() - new Date().getTimezoneOffset() * 60_000);
 	const stamp = local.toISOString().replace(/\D/g, '').slice(0, 14);
 	// Browsers call every picture from the clipboard image.png.
@@ -33,7 +39,7 @@ function nameFor(file, names) {
 				.replace(/[[\]|#^\\`$/]/g, '-')
 				.trim();
 	let name = given;
-	for (let n = 1; names.resolve(name, '').exists; n += 1)
+	for (let n = 1; names.resolve(name, note).exists; n += 1)
 		name = given.replace(/(\.\w+)?$/, ` ${n}$1`);
 	return name;
 }
@@ -49,20 +55,21 @@ export async function attach({client, names: namesOf}, {area, draft}, file) {
 	const {p, tenant} = draft;
 	const names = namesOf(p);
 	await names.load().catch(() => {});
-	const name = nameFor(file, names);
+	const name = nameFor(file, names, draft.address);
+	const vault = names.vaultOf(draft.address) ?? '';
 	const link = `![[${name}]]`;
 	type(area, link);
-	names.set(name, true);
+	names.set(vault + name, true);
 	try {
 		const secret = (await client.secrets()).inFile(file.name, await file.arrayBuffer());
 		if (secret) throw new Error(`It ${secret}.`);
-		const address = (await folderFor(client, draft)) + name;
+		const address = (await folderFor(client, draft, vault)) + name;
 		const options = {params: {p, tenant}, headers: {'If-None-Match': '*'}, body: file};
 		await client.act('PUT', `files/${encode(literal(address))}`, options);
-		names.set(name, false);
+		names.set(vault + name, false);
 		names.set(address, true);
 	} catch (error) {
-		names.set(name, false);
+		names.set(vault + name, false);
 		const at = area.value.indexOf(link);
 		if (at >= 0) area.setRangeText('', at, at + link.length, 'preserve');
 		throw error;

@@ -1,13 +1,16 @@
 // The notes that link to a scroll. A search finds links with its name, and the page keeps those
 // that lead to this scroll and not to another of the same name.
 
-import {coordinate, folderOf, titleOf} from './address.js';
+import {coordinate, folderOf, isCanvas, titleOf} from './address.js';
 import {Refusal} from './client.js';
 import {failed, h} from './dom.js';
 import {splitTarget} from './names.js';
 import {quote} from './properties.js';
 
-const PAGES_MAX = 5;
+/** Notes whose links are examined. */
+const RESULTS_MAX = 500;
+/** A node without an index searches for two seconds at a time, so a page may have no results. */
+const PAGES_MAX = 100;
 
 /**
  * A regular expression for the beginning of links to an address, up to the end of their path.
@@ -24,16 +27,19 @@ export function linkPattern(address) {
 	});
 	const opening = '(?:\\[\\[|\\]\\(<?|\\]: <?)(?:[^\\]\\[)\\n]*/)?';
 	const folder = folderOf(address);
-	const start = folder ? `(?:${opening}|${quote(folder)})` : opening;
-	return `${start}${name.join('(?: |%20)')}(?:\\.md)?(?:[\\]|#\\\\)>,;]|\\.?\\s|\\.?$)`;
+	const inCanvas = '"file": ?"(?:[^"\\n]*/)?';
+	const start = `(?:${[opening, inCanvas, quote(folder)].filter(Boolean).join('|')})`;
+	return `${start}${name.join('(?: |%20)')}(?:\\.md)?(?:[\\]|#\\\\)>,;"]|\\.?\\s|\\.?$)`;
 }
 
 /** @param {App} app @param {string} p @param {string} address @returns {Promise<HTMLElement>} */
 export async function backlinks(app, p, address) {
 	const names = app.names(p);
 	const leadsHere = (/** @type {string} */ match, /** @type {string} */ from) => {
+		const [, file] = /^"file": ?"(.*)"$/.exec(match) ?? [];
+		if (file) return isCanvas(from) && names.fromRoot(file, from) === address;
 		const [, opening, target = ''] =
-			/^(\[\[|\]\(<?|\]: <?)?(.*?)([\]|#\\)>,;]|\.?\s|\.)?$/s.exec(match) ?? [];
+			/^(\[\[|\]\(<?|\]: <?)?(.*?)([\]|#\\)>,;"]|\.?\s|\.)?$/s.exec(match) ?? [];
 		if (!opening) return Boolean(coordinate(address)) || target === address;
 		// A wiki link may go on after a space: [[Hay store]] is no link to Hay.
 		if (opening === '[[' && !/[\]|#\\]$/.test(match)) return false;
@@ -43,15 +49,21 @@ export async function backlinks(app, p, address) {
 	try {
 		if (!coordinate(address)) await names.load();
 		const params = {p, re: linkPattern(address), order: 'coordinate', limit: 100, after: ''};
-		for (let page = 0; page < PAGES_MAX && params.after !== null; page += 1) {
+		let count = 0;
+		for (
+			let page = 0;
+			page < PAGES_MAX && count < RESULTS_MAX && params.after !== null;
+			page += 1
+		) {
 			/** @type {{ results: Result[], next: string }} */
 			const {results, next} = await app.client.json('search', {params});
 			params.after = next;
+			count += results.length;
 			for (const {coordinate: from, parts} of results) {
 				const matches = parts.filter((_, i) => i % 2);
 				if (from === address || !matches.some(m => leadsHere(m, from))) continue;
 				const link = h('a', {href: app.href(p, from), title: from, dir: 'auto'}, titleOf(from));
-				list.append(h('li', {}, link, h('p', {dir: 'auto'}, readable(parts))));
+				list.append(h('li', {}, link, !isCanvas(from) && h('p', {dir: 'auto'}, readable(parts))));
 			}
 		}
 		if (params.after) list.append(h('li', {}, 'There may be more.'));

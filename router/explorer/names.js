@@ -15,6 +15,15 @@ const LAST_COORDINATE = show(Array(9).fill(4_294_967_295));
 /** @param {string} text */
 const fold = text => text.normalize().toLowerCase();
 
+/** The folder that a scroll marks as a vault, as in `markdown/src/links/vaults.rs`. */
+const VAULT_MARK = /^(|.*?\/)(?:\.obsidian[^/]*\/|\.ranch-vault$)/s;
+
+/** The root and all folders that contain a path, from the outermost. @param {string} path */
+const foldersAbove = path => [
+	'',
+	...[...path.matchAll(/\//g)].map(({index}) => path.slice(0, index + 1))
+];
+
 /** A path without `.` and `..`. @param {string} path */
 export function normalize(path) {
 	const words = [];
@@ -50,7 +59,9 @@ export class Names {
 	/** @type {Promise<void> | null} */
 	#loading = null;
 	#asked = new Set();
-	/** Notes by their aliases in lowercase; '' if none has it. @type {Map<string, string>} */
+	/** The scrolls that mark each vault, by its folder. @type {Map<string, Set<string>>} */
+	#vaults = new Map();
+	/** Notes by their aliases in lowercase. @type {Map<string, string[]>} */
 	#aliases = new Map();
 	isComplete = false;
 
@@ -68,6 +79,9 @@ export class Names {
 				this.isComplete = paths.length < PAGE;
 				after = paths.at(-1) ?? '';
 			}
+			if (this.isComplete) return;
+			for (const mark of ['.obsidian/*', '.ranch-vault'])
+				await this.#list(`/**/${mark}`, {limit: PAGE});
 		})().catch(error => {
 			this.#loading = null;
 			throw error;
@@ -99,7 +113,49 @@ export class Names {
 		this.#paths.set(name, paths);
 		if (exists) paths.add(path);
 		else paths.delete(path);
-		for (const [alias, note] of this.#aliases) if (note === path) this.#aliases.delete(alias);
+		for (const [alias, notes] of this.#aliases)
+			if (notes.includes(path)) this.#aliases.delete(alias);
+		const vault = VAULT_MARK.exec(path)?.[1];
+		if (vault === undefined) return;
+		const marks = this.#vaults.get(vault) ?? new Set();
+		if (exists) marks.add(path);
+		else marks.delete(path);
+		if (marks.size) this.#vaults.set(vault, marks);
+		else this.#vaults.delete(vault);
+	}
+
+	/** The folder of the innermost vault that contains a scroll, if any does. @param {string} address */
+	vaultOf(address) {
+		return foldersAbove(address).findLast(folder => this.#vaults.has(folder));
+	}
+
+	/** Whether a note finds a scroll by its name. @param {string} from @param {string} address */
+	#sees(from, address) {
+		const vault = this.vaultOf(from);
+		return vault === undefined ? this.vaultOf(address) === undefined : address.startsWith(vault);
+	}
+
+	/** The scrolls that have the name of a path. @param {string} path */
+	#named(path) {
+		return [...(this.#paths.get(fold(nameOf(path))) ?? [])];
+	}
+
+	/** The path itself, or else one that differs only in case. @param {string} path */
+	#exactly(path) {
+		const named = this.#named(path);
+		return named.find(other => other === path) ?? named.find(other => fold(other) === fold(path));
+	}
+
+	/**
+	 * The address for a path that begins at the root of a vault, as in a canvas. If that root is
+	 * unknown, it is the outermost folder from which the path leads to a scroll.
+	 * @param {string} path
+	 * @param {string} from
+	 */
+	fromRoot(path, from) {
+		const vault = this.vaultOf(from);
+		const roots = vault === undefined ? foldersAbove(from) : [vault];
+		return roots.map(root => this.#exactly(root + path)).find(Boolean) ?? path;
 	}
 
 	/** All folders, as suggestions for a field. */
@@ -114,8 +170,8 @@ export class Names {
 	}
 
 	/**
-	 * The scroll that a link means: beside the note, from the top, or the nearest with that name. For
-	 * a missing one, the address at which to create it.
+	 * The scroll that a link means: beside the note, from the top of its vault, or the nearest there
+	 * with that name. For a missing one, the address at which to create it.
 	 * @param {string} path
 	 * @param {string} from the note with the link
 	 */
@@ -123,30 +179,27 @@ export class Names {
 		const numbers = coordinate(path);
 		if (!path || numbers) return {address: numbers ? show(numbers) : from, exists: true};
 		const folder = coordinate(from) ? '' : folderOf(from);
-		const top = normalize(path);
+		const words = normalize(path);
+		const top = (this.vaultOf(from) ?? '') + words;
 		const beside = path.startsWith('/') ? top : normalize(folder + path);
 		const isRelative = /^\.\.?\//.test(path);
 		const distance = (/** @type {string} */ other) =>
 			other.length - (folder.startsWith(folderOf(other)) ? 2000 * folderOf(other).length + 1e4 : 0);
 		if (path.endsWith('/')) return {address: `${beside}/`, exists: true};
-		const named = (/** @type {string} */ wanted) => [
-			...(this.#paths.get(fold(nameOf(wanted))) ?? [])
-		];
 		const exactly = (/** @type {string} */ wanted) =>
-			named(wanted).find(other => other === wanted) ??
-			named(wanted).find(other => fold(other) === fold(wanted));
+			this.#exactly(wanted) ?? this.#exactly(`${wanted}.md`);
 		const nearest = (/** @type {string} */ wanted) =>
-			named(wanted)
-				.filter(other => fold(other).endsWith(fold(`/${wanted}`)))
+			this.#named(wanted)
+				.filter(other => fold(other).endsWith(fold(`/${wanted}`)) && this.#sees(from, other))
 				.sort((a, b) => distance(a) - distance(b) || (a < b ? -1 : 1))[0];
-		const [first = '', second = ''] = nameOf(top).includes('.')
-			? [top, `${top}.md`]
-			: [`${top}.md`, top];
-		let found = exactly(beside) ?? exactly(`${beside}.md`);
-		if (!isRelative)
-			found ??= exactly(top) ?? exactly(`${top}.md`) ?? nearest(first) ?? nearest(second);
+		const [first = '', second = ''] = nameOf(words).includes('.')
+			? [words, `${words}.md`]
+			: [`${words}.md`, words];
+		let found = exactly(beside);
+		if (!isRelative) found ??= exactly(top) ?? nearest(first) ?? nearest(second);
+		if (!isRelative && words.includes('/')) found ??= exactly(words);
 		if (found) return {address: found, exists: true};
-		const address = isRelative || !top.includes('/') ? beside : top;
+		const address = isRelative || !words.includes('/') ? beside : top;
 		return {address: withEnding(address), exists: false};
 	}
 
@@ -157,14 +210,16 @@ export class Names {
 	 */
 	follow(path, from) {
 		const found = this.resolve(path, from);
-		const address = !found.exists && this.#aliases.get(fold(path));
+		const address =
+			!found.exists && this.#aliases.get(fold(path))?.find(it => this.#sees(from, it));
 		return address ? {address, exists: true} : found;
 	}
 
 	/** The shortest text for a wiki link to a scroll. @param {string} address @param {string} from */
 	spell(address, from) {
-		const isUnique = this.#paths.get(fold(nameOf(address)))?.size === 1;
-		const whole = [isUnique ? nameOf(address) : address, `/${address}`];
+		const isUnique = this.#named(address).filter(other => this.#sees(from, other)).length === 1;
+		const inVault = this.#sees(from, address) ? address.slice(this.vaultOf(from)?.length) : address;
+		const whole = [isUnique ? nameOf(address) : inVault, `/${inVault}`];
 		const forms = whole.flatMap(path => [path.replace(/\.md$/, ''), path]);
 		return forms.find(path => this.resolve(path, from).address === address) ?? address;
 	}
@@ -201,9 +256,10 @@ export class Names {
 			length += path.length + 1;
 			return length <= WANTED_LENGTH_MAX;
 		});
-		for (const path of wanted) this.#aliases.set(fold(path), '');
+		for (const path of wanted) this.#aliases.set(fold(path), []);
 		const found = wanted.length ? await this.findAliases(wanted) : [];
-		for (const {alias, address} of found) this.#aliases.set(fold(alias), address);
+		for (const {alias, address} of found)
+			this.#aliases.set(fold(alias), [address, ...(this.#aliases.get(fold(alias)) ?? [])]);
 		return found.length > 0;
 	}
 

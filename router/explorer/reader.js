@@ -1,7 +1,6 @@
 // Shows one scroll: its text with outline and backlinks, its earlier versions, and its editor.
 
-import {encode, nameOf} from './address.js';
-import {backlinks} from './backlinks.js';
+import {encode, isCanvas, nameOf} from './address.js';
 import {Refusal} from './client.js';
 import {compared} from './diff.js';
 import {TextView} from './text.js';
@@ -227,12 +226,20 @@ export class Reader {
 		const shown = {scroll, isOld, known: known.size};
 		this.#shown = shown;
 		const isPicture = !type && size > 0 && typeOf(address).startsWith('image/');
-		const isRendered = this.#isRendered ?? (isPicture || isMarkdown(address, text));
+		const canvas =
+			isCanvas(address) && this.#isRendered !== false ? await this.#canvas(text) : null;
+		const isRendered =
+			this.#isRendered ?? (isPicture || Boolean(canvas) || isMarkdown(address, text));
 		const isFile = Boolean(type) || (isPicture && isRendered);
 		const place = {p, address, known, signal: this.#loading.signal};
-		const view = new TextView(this.#app, place, isFile ? '' : text, isRendered || isFile);
+		const view = new TextView(
+			this.#app,
+			place,
+			isFile ? '' : (canvas ?? text),
+			isRendered || isFile
+		);
 		const mayEdit = this.#mayWrite && !isOld && !isCut && !type;
-		if (mayEdit) view.tick = (index, box) => this.#tick(scroll, view, index, box);
+		if (mayEdit && !canvas) view.tick = (index, box) => this.#tick(scroll, view, index, box);
 		const outline = h('div', {class: 'outline'});
 		view.grown = () => {
 			const rows = view.headings.slice(1, OUTLINE_MAX).map((heading, i) =>
@@ -296,6 +303,15 @@ export class Reader {
 		await view.mark(find.split('\n').filter(Boolean));
 	}
 
+	/** The Markdown that stands for the current canvas; null if it is invalid. @param {string} text */
+	async #canvas(text) {
+		const [names, address] = [this.#app.names(this.#p), this.#address];
+		const {canvasAsMarkdown} = await import('./canvas.js');
+		// Without the paths, the links lead to the most likely addresses.
+		await names.load().catch(() => {});
+		return canvasAsMarkdown(address, text, path => names.fromRoot(path, address));
+	}
+
 	/** Shows a file if the browser can, and offers it for download. @param {Scroll} scroll @param {boolean} isOld */
 	#file({revision, size}, isOld) {
 		const [address, at] = [this.#address, isOld ? revision : undefined];
@@ -338,6 +354,7 @@ export class Reader {
 		const element = h('div', {}, h('p', {class: 'hint'}, 'Searching …'));
 		this.#backlinks = element;
 		setTimeout(async () => {
+			const {backlinks} = await import('./backlinks.js');
 			if (this.#backlinks === element)
 				replace(element, await backlinks(this.#app, this.#p, this.#address));
 		}, PATIENCE_MS);

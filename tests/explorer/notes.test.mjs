@@ -234,6 +234,41 @@ H<sub onclick="x">2</sub>O
   assert.equal(await page.evaluate(() => 'hit' in window), false);
 });
 
+test('a canvas lists the notes of its own vault, and is their backlink', { skip }, async () => {
+  const box = { x: 0, y: 0, width: 9, height: 9 };
+  const nodes = [
+    { ...box, type: 'file', file: 'Topics/50% [a] & <b>.md', subpath: '#Feed' },
+    { ...box, type: 'file', file: 'Topics/Horses.md', x: 100 },
+    { ...box, type: 'text', text: '- [ ] Ask about [[Plan]]\n```', y: 1 },
+    { ...box, type: 'link', url: 'javascript:alert(1)' },
+    { ...box, type: 'group', label: 'Stable', x: 90, width: 50 },
+  ];
+  await ranch.write('canvas', {
+    'home/.obsidian/app.json': '{}',
+    'home/Map.canvas': JSON.stringify({ nodes }),
+    'home/Broken.canvas': '{"nodes":',
+    'home/Topics/50% [a] & <b>.md': '# Feed',
+    'home/Topics/Horses.md': 'Ours.',
+    'Topics/Horses.md': 'Theirs.',
+    'work/Plan.md': 'Of another vault.',
+  });
+  const page = await open('#canvas/home/Map.canvas');
+  const note = page.locator('.markdown');
+  await note.locator('.missing').waitFor();
+  const titles = await note
+    .locator('a')
+    .evaluateAll((all) => all.map((a) => a.getAttribute('title')));
+  const missing = 'home/Plan.md does not exist yet';
+  assert.deepEqual(titles, ['home/Topics/50% [a] & <b>.md', missing, 'home/Topics/Horses.md']);
+  assert.deepEqual(await note.getByRole('heading').allInnerTexts(), ['Map.canvas', 'Stable']);
+  assert.equal(await note.getByRole('checkbox').isDisabled(), true);
+  await follow(page, 'Horses');
+  await note.getByText('Ours.').waitFor();
+  await page.locator('.backlinks').getByText('Map.canvas').waitFor();
+  await page.goto(`${ranch.url}#canvas/home/Broken.canvas`);
+  await page.locator('pre.source').getByText('{"nodes":').waitFor();
+});
+
 test('the editor completes names and stores a pasted picture', { skip }, async () => {
   const more = { 'Facts.md': '---\naliases: [Truths]\n---', 'New.md': '.' };
   await ranch.write('paste', {

@@ -215,6 +215,13 @@ test('links lead to the same notes as in a move', async () => {
   }
   const spelled = ['c/d/Süd.md', 'a/b/Mill.md', 'Hay.md'].map((to) => names.spell(to, 'a/x.md'));
   assert.deepEqual(spelled, ['Süd', 'a/b/Mill', '/Hay']);
+  const inVault = ['work/deep/Fence.md', 'work/deep/er/Plan.md', 'home/far/away/Fence.md'];
+  assert.deepEqual(
+    inVault.map((to) => names.spell(to, 'work/x.md')),
+    ['Fence', 'deep/er/Plan', '/home/far/away/Fence'],
+  );
+  assert.equal(names.fromRoot('Plan.md', 'work/deep/er/x.canvas'), 'work/Plan.md');
+  assert.equal(names.fromRoot('b/Mill.md', 'a/b/x.canvas'), 'a/b/Mill.md');
   for (const [target, from, address, exists] of /** @type {const} */ ([
     ['todo', '1.1.1/1.1.1/1.1.1', 'todo', true],
     ['', 'a/x.md', 'a/x.md', true],
@@ -222,6 +229,7 @@ test('links lead to the same notes as in a move', async () => {
     ['./Mill.md', 'a/x.md', 'a/Mill.md', false],
     ['Barn', 'a/x.md', 'a/Barn.md', false],
     ['e/Barn', 'a/x.md', 'e/Barn.md', false],
+    ['e/Barn', 'work/a/x.md', 'work/e/Barn.md', false],
   ])) {
     assert.deepEqual(names.resolve(target, from), { address, exists }, target);
   }

@@ -49,7 +49,7 @@ static FILES: &[File] = files! {
     STYLE: "console.css" "cubes.css" "phext.css" "style.css";
     IMAGE: "icon.svg";
     JSON: "secrets.json";
-    SCRIPT: "address.js" "attach.js" "backlinks.js" "charts.js" "client.js" "cluster.js"
+    SCRIPT: "address.js" "attach.js" "backlinks.js" "canvas.js" "charts.js" "client.js" "cluster.js"
         "completion.js" "contents.js" "cubes.js" "dialogs.js" "diff.js" "dom.js" "editor.js"
         "excerpt.js" "files.js" "footnotes.js" "formula.js" "main.js" "markdown.js" "media.js"
         "menu.js" "moves.js" "names.js" "overview.js" "panes.js" "permissions.js" "phext.js"
