@@ -5,6 +5,7 @@ mod printer;
 mod progress;
 mod service;
 mod status;
+mod vault;
 
 use std::cell::RefCell;
 use std::fs;
@@ -207,7 +208,7 @@ async fn sync(mut args: SyncArgs) -> Result<(), CliError> {
         () => Deletions::Guard,
     };
     let (folder, remote) =
-        (disk.path().to_owned(), HttpRemote::new(http, location.clone(), args.watch));
+        (disk.path().to_owned(), HttpRemote::new(http.clone(), location.clone(), args.watch));
     let secrets = secrets::known(&[args.client.key.as_ref()], &LocalArgs::default());
     let SyncArgs { dry_run, reconnect, .. } = args;
     let is_prefix_guessed = args.prefix.is_none();
@@ -230,6 +231,7 @@ async fn sync(mut args: SyncArgs) -> Result<(), CliError> {
         };
         if !dry_run {
             origin::remember(&folder, &access)?;
+            vault::mark(http, folder, engine.options.location.clone()).await;
         }
         return printer.borrow_mut().finish(&outcome, &engine.options);
     }
@@ -240,9 +242,11 @@ async fn sync(mut args: SyncArgs) -> Result<(), CliError> {
         let report = |status: Status<'_>| {
             if matches!(status, Status::Synced(_) | Status::Transferring(_))
                 && !std::mem::replace(&mut is_remembered, true)
-                && let Err(error) = origin::remember(&folder, &access)
             {
-                output::notice(&format!("warning: {error}"));
+                tokio::spawn(vault::mark(http.clone(), folder.clone(), options.location.clone()));
+                if let Err(error) = origin::remember(&folder, &access) {
+                    output::notice(&format!("warning: {error}"));
+                }
             }
             printer.borrow_mut().status(&status, &options);
         };

@@ -6,7 +6,8 @@ use crate::error::SyncError;
 use crate::names::{self, Naming};
 use crate::patterns::Patterns;
 
-/// Temporary files of editors and operating systems. These rules come first, so `!` overrides them.
+/// Temporary files of editors and operating systems, and the marker of a vault. These rules come
+/// first, so `!` overrides them.
 const DEFAULTS: &str = r".DS_Store
 ._*
 Thumbs.db
@@ -20,7 +21,8 @@ lost+found/
 .~lock.*#
 .goutputstream-*
 *___jb_???___
-*.crswap";
+*.crswap
+.ranch-vault";
 
 #[derive(Debug)]
 pub struct Ignore {

@@ -169,3 +169,25 @@ async fn a_full_quota_or_disk_stops_only_the_files_that_do_not_fit() {
     assert_eq!([read(b, "large.md"), read(b, "small.md")], ["old", "small"]);
     assert_eq!(setup.sync(b).await, ["download large.md"]);
 }
+
+#[tokio::test]
+async fn a_move_leaves_another_vault_alone_although_no_settings_are_synced() {
+    let setup = Setup::new().await;
+    let Setup { a, b, .. } = &setup;
+    for (folder, note) in [(a, "Plan.md"), (b, "Diary.md")] {
+        save(folder, ".obsidian/app.json", "{}");
+        save(folder, ".ranchignore", ".obsidian/");
+        save(folder, note, "[[Plan]]");
+    }
+    setup.sync_with(a, "work/").await;
+    assert_eq!(setup.run("list").await, "work/Plan.md\n");
+    setup.sync_with(b, "home/").await;
+    setup.run("mv work/Plan.md work/Sale.md --update-links").await;
+    setup.run("append work/Sale.md --new-line hay").await;
+    for folder in [a, a, b] {
+        let output = setup.try_sync(&setup.key, folder, "").await;
+        assert!(output.status.success() && !text(&output.stderr).contains(".ranch-vault"));
+    }
+    assert_eq!([read(a, "Sale.md"), read(b, "Diary.md")], ["[[Sale]]\nhay", "[[Plan]]"]);
+    assert!(setup.run("list").await.contains("work/.ranch-vault") && files(a).len() == 3);
+}
