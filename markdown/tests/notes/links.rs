@@ -1,7 +1,7 @@
 //! What counts as a link, and which scroll it means.
 
 use proptest::prelude::*;
-use ranch_markdown::links::{Names, find, has_links, is_note, memory_bytes};
+use ranch_markdown::links::{Format, Names, find};
 use ranch_proto::Coordinate;
 use serde_json::Value;
 
@@ -73,11 +73,13 @@ fn a_common_name_is_resolved_again_after_a_change() {
 
 #[test]
 fn only_markdown_of_limited_complexity_is_examined() {
-    let is = |name: &str| is_note(&Coordinate::parse(name).unwrap());
+    let is = |name: &str| Format::of(&Coordinate::parse(name).unwrap()) == Some(Format::Note);
     assert!(["a.MD", "a.b/todo", "v1.2", "1.1.1/1.1.1/1.1.1"].into_iter().all(is));
     assert!(!["a.sh", "a.md.json", "a.mp4"].into_iter().any(is));
-    assert!(memory_bytes(&"[[a]] ".repeat(10_000)).is_some());
-    assert!(memory_bytes(&"[[a]] ".repeat(100_000)).is_none());
+    assert!(Format::Note.memory_bytes(&"[[a]] ".repeat(10_000)).is_some());
+    assert!(Format::Note.memory_bytes(&"[[a]] ".repeat(100_000)).is_none());
+    let table = format!("{}\\n{}\\n{}", "|a".repeat(600), "|-".repeat(600), "a\\n".repeat(600));
+    assert!(Format::Canvas.memory_bytes(&format!(r#"{{"text":"{table}"}}"#)).is_none());
 }
 
 proptest! {
@@ -89,9 +91,22 @@ proptest! {
     ) {
         let mut end = 0;
         for link in find(&text) {
-            prop_assert!(has_links(&text));
+            prop_assert!(Format::Note.may_have_links(&text));
             prop_assert!(end <= link.range.start && text.get(link.range.clone()).is_some());
             end = link.range.end;
+        }
+    }
+
+    #[test]
+    fn links_of_any_canvas_or_base_are_in_order(
+        text in r#"("(file|text)":"|link\(|\[\[|\]\]|\\u00e4|\\ud83d|- |[\\"'()#:/ aä\n]){0,40}"#,
+    ) {
+        for format in [Format::Canvas, Format::Base] {
+            let mut end = 0;
+            for link in format.find(&text) {
+                prop_assert!(end <= link.range.start && text.get(link.range.clone()).is_some());
+                end = link.range.end;
+            }
         }
     }
 }

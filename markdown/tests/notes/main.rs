@@ -6,3 +6,4 @@
 mod links;
 mod moves;
 mod tree;
+mod vaults;

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use proptest::prelude::*;
 use proptest::sample::{Index, select};
-use ranch_markdown::links::{Impact, Move, Names, Replacement, RewriteError, find};
+use ranch_markdown::links::{Format, Impact, Move, Names, Replacement, RewriteError, find, keys};
 use ranch_proto::Coordinate;
 use ranch_proto::rename::Rename;
 use ranch_proto::schema::Splice;
@@ -19,11 +19,11 @@ const PATHS: [&str; 7] = [
     "1.1.1/1.1.1/1.1.2",
 ];
 
-fn at(address: &str) -> Coordinate {
+pub fn at(address: &str) -> Coordinate {
     Coordinate::parse(address).unwrap()
 }
 
-fn moving<'a>(from: &str, to: &str, paths: impl IntoIterator<Item = &'a str>) -> Move {
+pub fn moving<'a>(from: &str, to: &str, paths: impl IntoIterator<Item = &'a str>) -> Move {
     let mut planned = Move::new(Rename::parse(from, to).unwrap());
     for path in paths {
         planned.set(&at(path), true);
@@ -31,8 +31,8 @@ fn moving<'a>(from: &str, to: &str, paths: impl IntoIterator<Item = &'a str>) ->
     planned
 }
 
-fn rewritten(planned: &Move, note: &str, text: &str) -> Result<String, RewriteError> {
-    let changes = planned.rewrite(&at(note), text)?;
+pub fn rewritten(planned: &Move, note: &str, text: &str) -> Result<String, RewriteError> {
+    let changes = planned.rewrite(&at(note), text)?.changes;
     let splices: Vec<_> = changes.iter().map(Replacement::to_splice).collect();
     Ok(Splice::apply_all(&splices, text.as_bytes()).unwrap())
 }
@@ -152,7 +152,8 @@ fn a_note_cannot_grow_beyond_its_memory() {
     let planned = moving("c/Vet.md", &format!("{}.md", "a*".repeat(100)), PATHS);
     // The second text would have too many bytes, and the first one too many marks.
     for links in [1_000, 5_000] {
-        let result = planned.rewrite(&at("Home.md"), &"[[Vet]] ".repeat(links)).map(|it| it.len());
+        let result =
+            planned.rewrite(&at("Home.md"), &"[[Vet]] ".repeat(links)).map(|it| it.changes.len());
         assert_eq!(result, Err(RewriteError::TooLong { note: "Home.md".into() }));
     }
 }
@@ -165,10 +166,63 @@ fn a_new_scroll_affects_other_notes_only_through_its_name() {
     assert_eq!(impacts, [Impact::None, Impact::MovedNotes, Impact::AllNotes, Impact::AllNotes]);
 }
 
+#[test]
+fn a_replaced_scroll_or_its_source_may_disappear() {
+    for (deleted, expected) in [("Home.md", "[[Home]] [[Home]]"), ("c/Vet.md", "[[Home]] [[Vet]]")]
+    {
+        let mut planned = moving("c/Vet.md", "Home.md", PATHS);
+        planned.set(&at(deleted), false);
+        assert_eq!(rewritten(&planned, "x", "[[Home]] [[Vet]]").unwrap(), expected);
+    }
+}
+
+/// The text of a note after a move that knows only the scrolls which it finds by their keys.
+fn rewritten_by_keys(from: &str, to: &str, paths: &[&str], note: &str, text: &str) -> String {
+    let mut planned = moving(from, to, []);
+    let learn = |planned: &mut Move, wanted: &[u32]| {
+        for path in paths.iter().map(|path| at(path)) {
+            let has_key = keys::of_address(&path).iter().any(|key| wanted.contains(key));
+            if has_key || planned.target(&path).is_some() {
+                planned.set(&path, true);
+            }
+        }
+    };
+    learn(&mut planned, &[]);
+    let wanted = planned.keys();
+    learn(&mut planned, &wanted);
+    let is_found = keys::of_text(Format::Note, text).iter().any(|key| wanted.contains(key));
+    if !is_found && planned.target(&at(note)).is_none() {
+        return text.to_owned();
+    }
+    let wanted = planned.keys_for(&at(note), text);
+    learn(&mut planned, &wanted);
+    rewritten(&planned, note, text).unwrap()
+}
+
+#[test]
+fn keys_find_links_to_folders_and_coordinates() {
+    for (from, to, text, expected) in [
+        ("p/", "q/", "[a](p/costs/)", "[a](q/costs/)"),
+        ("p/", "q/", "[a](./p)", "[a](./q)"),
+        ("p/", "q/", "[a](p/none.md) [b](p/Vet)", "[a](q/none.md) [b](q/Vet)"),
+        ("1.1.1", "7.1.1", "[[1.1.1/1.1.1/1.1.3]]", "[[7.1.1/1.1.1/1.1.3]]"),
+        ("1.1.1/1.1.1/1.1.2", "Two.md", "[[1.1.1/1.1.1/1.1.2]]", "[[Two.md]]"),
+        (
+            "c/Vet.md",
+            "c/Doc.md",
+            "[a](c/%56et.md) [b](c/V&#101;t.md)",
+            "[a](c/Doc.md) [b](c/Doc.md)",
+        ),
+    ] {
+        assert_eq!(rewritten_by_keys(from, to, &PATHS, "Home.md", text), expected);
+    }
+}
+
 /// Few names in few folders, so that many links are ambiguous.
 fn path() -> impl Strategy<Value = String> {
     let folders = select(&["", "a/", "b/", "a/b/", "b/a/", "ä ö/"][..]);
-    let names = select(&["N.md", "n.md", "N", "M (1).md", "it's.md", "5%.md", "N.png"][..]);
+    let names =
+        select(&["N.md", "n.md", "N", "M (1).md", "it's.md", "5%.md", "N.png", ".ranch-vault"][..]);
     (folders, names).prop_map(|(folder, name)| format!("{folder}{name}"))
 }
 
@@ -232,7 +286,19 @@ proptest! {
         let links: Vec<_> = links.collect();
         let text = format!("---\nup: \"{}\"\n---\n{0} `{0}`\n\n- {}", links[0], links.join("\n- "));
 
+        if Format::of(&at(note)).is_none() {
+            return Ok(());
+        }
         let new_text = rewritten(&planned, note, &text).unwrap();
+        // A move of a marker changes the meaning of links that the move does not concern.
+        if to.ends_with("vault") || all.iter().any(|it| it.ends_with("vault") && after(it) != *it) {
+            return Ok(());
+        }
+        prop_assert_eq!(&rewritten_by_keys(from, to, &all, note, &text), &new_text);
+        let is_reported = planned.rewrite(&at(note), &text).unwrap().is_incomplete;
+        if is_reported {
+            return Ok(());
+        }
         prop_assert_eq!(surroundings(&new_text), surroundings(&text));
         let new_paths = all.iter().map(|path| after(path)).collect();
         let found = destinations(&new_paths, &after(note), &new_text);

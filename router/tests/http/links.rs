@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use http::Method;
+use ranch_proto::versions::Feature;
 use ranch_router::Options;
 use serde_json::{Value, json};
 
@@ -206,14 +207,16 @@ async fn a_late_link_that_cannot_be_updated_is_reported() {
 }
 
 #[tokio::test]
-async fn a_growing_note_is_edited_but_one_that_is_always_replaced_stops_the_move() {
+async fn notes_that_keep_growing_or_being_replaced_do_not_stop_the_move() {
     let (router, client) = filled().await;
     let texts: Vec<_> = (0..20).map(|count| format!("{}[[Plan]]", "x".repeat(count))).collect();
     let writes: Vec<_> = texts.iter().map(|text| ("Home.md", text.as_str())).collect();
     write_before_edits(&router, &writes);
-    fails(&client.post(MOVE, "").await, 409, "change too often");
-    assert!(notes(&client).await.contains_key("p/Plan.md"));
+    let report = ok(&client.post(MOVE, "").await);
+    assert_eq!(report["links"], json!({"updated": 2, "notes": 2, "changes": []}));
+    assert_eq!(notes(&client).await["Home.md"].trim_start_matches('x'), "[[Goals]]");
 
+    let (router, client) = filled().await;
     let texts: Vec<_> = (1..20).map(|count| format!("[[Plan]]{}", "x".repeat(count))).collect();
     let writes: Vec<_> = texts.iter().map(|text| ("Home.md", text.as_str())).collect();
     write_before_edits(&router, &writes);
@@ -326,4 +329,46 @@ async fn the_error_names_a_note_that_its_links_would_make_too_large() {
     write(&client, BEFORE).await;
     fails(&client.post(MOVE, "").await, 409, "would make Home.md larger than");
     assert_eq!(notes(&client).await, map(&BEFORE));
+}
+
+#[tokio::test]
+async fn a_move_updates_canvases_and_bases_of_its_own_vault_or_names_them() {
+    let canvas = |file: &str| json!({"nodes": [{"type": "file", "file": file}]}).to_string();
+    let (old_canvas, new_canvas) = (canvas("a/Plan.md"), canvas("Sale.md"));
+    let staying = [
+        ("home/.ranch-vault", "."),
+        ("home/Diary.md", "[[Plan]]"),
+        ("home/Map.canvas", old_canvas.as_str()),
+        ("work/.obsidian/app.json", "{}"),
+        ("work/Named.base", r#"filters: file.name == "Plan""#),
+        ("work/b/Hay.md", "."),
+    ];
+    let before = [
+        ("work/All.base", r#"filters: up == link("Plan")"#),
+        ("work/Map.canvas", old_canvas.as_str()),
+        ("work/a/Plan.md", "[hay](../b/Hay.md)"),
+    ];
+    let after = [
+        ("work/All.base", r#"filters: up == link("Sale")"#),
+        ("work/Map.canvas", new_canvas.as_str()),
+        ("work/Sale.md", "[hay](b/Hay.md)"),
+    ];
+    // Without link keys, the router reads the whole phext.
+    for version in [Feature::LinkKeys.since() - 1, Feature::LinkKeys.since()] {
+        let router = Router::start().await;
+        router.set_version(version);
+        let client = router.client(WILL);
+        write(&client, staying.into_iter().chain(before)).await;
+        for path in ["home/Wide.canvas", "work/Wide.canvas"] {
+            let url = format!("/api/v2/files/{path}");
+            assert_eq!(client.send(Method::PUT, &url, &b"\xff\xfe{\0"[..]).await.status, 200);
+        }
+        let request = "/api/v2/move?from=work/a/Plan.md&to=work/Sale.md&update_links=true";
+        for dry_run in [true, false] {
+            let report = ok(&client.post(&format!("{request}&dry_run={dry_run}"), "").await);
+            let warning = "could not update all links in work/Named.base, work/Wide.canvas";
+            assert_eq!(report["links"]["warning"], warning);
+        }
+        assert_eq!(notes(&client).await, map(&[&staying[..], &after].concat()));
+    }
 }

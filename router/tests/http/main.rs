@@ -31,6 +31,7 @@ mod literal_paths;
 mod malformed_requests;
 mod mcp;
 mod metrics;
+mod new_lines;
 mod oauth;
 mod old_cluster;
 mod paths;

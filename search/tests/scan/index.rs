@@ -1,6 +1,10 @@
 //! A search with an index returns the same pages as a scan of all texts.
 
-use ranch_search::{Index, IndexError, Scope, SegmentBuilder};
+use std::io;
+use std::ops::Range;
+use std::sync::Arc;
+
+use ranch_search::{Index, IndexError, Scope, SegmentBuilder, Storage};
 
 use super::*;
 
@@ -22,6 +26,11 @@ const EXPRESSIONS: &[&str] = &[
     "ista[nN]bul$",
     "東京",
     "x*",
+    r"^(?:raft|log)s?(?:[,.-]|\s|$)",
+    r"\scafé(?: |%20)",
+    " наука ",
+    "[ .]東京(都)? ",
+    r"(^| )(a|7)?(, |-)?(a|7|log)? (straße|ёлка|fine)(s|k)?( |\n)",
 ];
 
 pub fn odd_text(random: &mut Rng, pieces: usize) -> String {
@@ -156,6 +165,39 @@ fn only_texts_that_can_be_results_are_read() {
         assert_eq!(selected(Query::words(words, Case::Ignore)), expected, "{words}");
     }
     assert_eq!(selected(Query::regex(r"(777|888)\w", Case::Ignore)), 6);
+}
+
+/// Storage that counts the bytes that are read.
+#[derive(Debug)]
+struct Counted(Vec<u8>, Arc<AtomicUsize>);
+
+impl Storage for Counted {
+    fn read(&self, range: Range<usize>) -> io::Result<Vec<u8>> {
+        self.1.fetch_add(range.len(), Relaxed);
+        self.0.read(range)
+    }
+}
+
+#[test]
+fn the_links_to_a_name_and_a_label_are_found_with_few_reads() {
+    let (mut builder, read) = (SegmentBuilder::new(1 << 30), Arc::new(AtomicUsize::new(0)));
+    for n in 0..20_000_u32 {
+        let text = format!("note [[Note {n}]] [a](Лошадь%20w{n}.md) [[{n}号]]");
+        builder.add(&n.to_be_bytes(), "", 1, |_| Ok::<_, ()>(&text)).unwrap();
+        builder.label(&[n, n / 2]);
+    }
+    let store = |bytes, _| Ok::<Box<dyn Storage>, ()>(Box::new(Counted(bytes, Arc::clone(&read))));
+    let mut index = Index::default();
+    index.add(builder.finish(store).unwrap());
+    for name in ["note(?: |%20)777", "(?:лошадь|%D0%BB)(?: |%20)w777", "777号"] {
+        let link = format!(r"(?:\[\[|\]\(<?)(?:[^\]\[)\n]*/)?{name}(?:\.md)?(?:[\])]|\.?\s|\.?$)");
+        let search = Search::new(Query::regex(&link, Case::Ignore).unwrap(), Order::Coordinate, 9);
+        assert_eq!(index.select(&search, None).unwrap().unwrap().texts().len(), 1, "{name}");
+        assert!(read.swap(0, Relaxed) < 64 << 10, "{name}");
+    }
+    index.remove(&7_u32.to_be_bytes());
+    assert_eq!(index.labelled(&[3, 90_000, 3]).unwrap(), [3_u32, 6].map(u32::to_be_bytes));
+    assert!(read.load(Relaxed) < 16 << 10);
 }
 
 #[test]

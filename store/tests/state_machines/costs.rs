@@ -17,7 +17,7 @@ use crate::support::*;
 /// The approximate size of a header row.
 const ROW_BYTES: u64 = 64;
 
-fn work(read: impl FnOnce()) -> u64 {
+pub fn work(read: impl FnOnce()) -> u64 {
     set_perf_stats(PerfStatsLevel::EnableCount);
     let mut context = PerfContext::default();
     context.reset();
@@ -29,14 +29,14 @@ fn work(read: impl FnOnce()) -> u64 {
     bytes + steps * ROW_BYTES
 }
 
-fn apply_all(replica: &mut Replica, ops: impl IntoIterator<Item = Op>) {
+pub fn apply_all(replica: &mut Replica, ops: impl IntoIterator<Item = Op>) {
     for some in ops.into_iter().collect::<Vec<_>>().chunks(500) {
         replica.run(1_000, command(some.to_vec()));
     }
 }
 
 /// A generator of numbers below a limit, which are the same in each run.
-fn numbers() -> impl FnMut(u64) -> u64 {
+pub fn numbers() -> impl FnMut(u64) -> u64 {
     let mut state = 1_u64;
     move |limit| {
         state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
@@ -44,7 +44,7 @@ fn numbers() -> impl FnMut(u64) -> u64 {
     }
 }
 
-fn ask(replica: &Replica, scope: &[&str], kind: read_request::Kind) -> read_reply::Kind {
+pub fn ask(replica: &Replica, scope: &[&str], kind: read_request::Kind) -> read_reply::Kind {
     let rule = |pattern: &&str| ScopeRule { pattern: (*pattern).into(), ..ScopeRule::default() };
     let (tenant, scope) = (TENANT.to_owned(), scope.iter().map(rule).collect());
     let request = ReadRequest { tenant, scope, kind: Some(kind), ..ReadRequest::default() };
