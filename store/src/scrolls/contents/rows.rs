@@ -227,8 +227,8 @@ mod tests {
             next_to_free: 9,
             source_until: 10,
         };
-        let golden =
-            b"\x01\x08\x01\x10\x02\x18\x03\x20\x04\x2A\x01h\x30\x06\x38\x01\x40\x08\x48\x09\x50\x0A";
+        let golden = b"\x01\x08\x01\x10\x02\x18\x03\x20\x04\x2A\x01h\
+                       \x30\x06\x38\x01\x40\x08\x48\x09\x50\x0A";
         assert_eq!(encode_row(&contents), golden[..]);
         assert_eq!(decode_row::<ContentsRow>(golden).unwrap(), contents);
         assert!(decode_row::<ContentsRow>(&golden[1..]).is_err());

@@ -84,7 +84,12 @@ impl ScrollExecutor {
             }
             let own = self.find(tenant, &op.phext, &op.coordinate, true)?;
             for slot in std::iter::once(own).chain(self.find_legacy(tenant, op, true)?) {
-                self.entry_bytes += self.scrolls.move_to_rows(slot, batch);
+                let moved_bytes = self.scrolls.move_to_rows(slot, batch);
+                if moved_bytes > 0 {
+                    // A later step of a job asks the database whether the text has rows to share.
+                    batch.close();
+                }
+                self.entry_bytes += moved_bytes;
                 let scroll = self.scrolls.meta(slot).filter(|_| !self.scrolls.is_in_rows(slot));
                 inline_bytes += scroll.map_or(0, |scroll| scroll.length);
             }

@@ -47,8 +47,6 @@ impl ScrollExecutor {
         let mut whole =
             Command { ops, independent: true, quota_bytes, scroll_max_bytes, ..command.clone() };
         if !self.prepare(&whole, batch)? {
-            // The next attempt must find the texts that have left their body rows in the database.
-            batch.close();
             return Ok(false);
         }
         let (copy_rows, mut texts): (Vec<_>, Vec<_>) =
