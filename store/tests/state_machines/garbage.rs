@@ -5,12 +5,14 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use ranch_proto::limit::{Limit, lower_on_this_thread};
 use ranch_proto::schema::range_op::Kind;
 use ranch_proto::schema::{Command, Op, OpStatus, TenantGeneration};
 use ranch_store::{DiskSpace, StateOptions, StateStore};
 use xxhash_rust::xxh3::xxh3_128;
 
-use crate::ranges::{range, transfer};
+use crate::parts_support::{Leader, noise};
+use crate::ranges::{range, restore, transfer};
 use crate::support::*;
 
 /// Size of a blob file, which holds 64 texts. They have 16 KiB, so they are stored in blob files.
@@ -250,6 +252,32 @@ fn the_texts_of_a_moved_scroll_are_erased_from_the_files_under_all_names() {
         replica.run(4, range(Kind::EraseHistory, path, |_| ()));
     }
     erase(&replica, u64::MAX, &secrets);
+}
+
+#[test]
+fn an_erasure_frees_parts_in_steps_and_spares_those_of_other_scrolls() {
+    lower_on_this_thread(&[(Limit::PartBytes, 4_096), (Limit::StepWork, 6 << 10)]);
+    let (mut leader, public) = (Leader::new(), noise(1, 100_000));
+    let secrets = [noise(2, 60_000), noise(3, 100)];
+    leader.change(write("public", &public));
+    let harmless = leader.change(write("a/setup", &public));
+    leader.change(append("a/setup", &secrets[1]));
+    leader.finish(&transfer(Kind::Move, "a/", "b/"));
+    leader.change(write("b/setup", &[&public[..], &secrets[0]].concat()));
+    leader.finish(&restore("a/setup", harmless));
+    leader.change(delete("b/setup"));
+    leader.replica.store().flush().unwrap();
+    let secrets = [secrets[0][50_000..].to_owned(), secrets[1].clone()];
+    assert!(secrets.iter().all(|secret| is_on_disk(&leader.replica, secret)));
+    leader.finish(&range(Kind::EraseHistory, "b/setup", |_| ()));
+    assert!(leader.replica.reader().unfreed_parts() > 0);
+    erase(&leader.replica, u64::MAX, &[]);
+    leader.clean_up(0);
+    erase(&leader.replica, u64::MAX, &secrets);
+    assert!(
+        ["public", "a/setup"].iter().all(|at| leader.replica.text(at).as_ref() == Some(&public))
+    );
+    leader.assert_sound();
 }
 
 #[test]

@@ -258,7 +258,7 @@ fn a_version_that_cannot_fit_does_not_displace_others() {
     // The marker of the text expires like a version.
     idle(&mut replica, START + 1, HISTORY_MS + 2 * HOUR);
     assert_eq!(replica.reader().history_bytes(), 0);
-    assert_eq!(rows_of(&replica, Kind::BodyPart), 1);
+    assert_eq!([Kind::Contents, Kind::BodyPart].map(|kind| rows_of(&replica, kind)), [1, 0]);
     assert_eq!(rows_of(&replica, Kind::AppendedChunk), 0);
 }
 
@@ -303,7 +303,8 @@ proptest! {
         prop_assert!(replica.reader().history_bytes() < 200_000);
         idle(&mut replica, START, HISTORY_MS + 2 * HOUR);
         prop_assert_eq!(replica.reader().history_bytes(), 0);
-        prop_assert_eq!(rows_of(&replica, Kind::BodyPart), 1);
+        prop_assert_eq!(rows_of(&replica, Kind::Contents), 1);
+        prop_assert_eq!(rows_of(&replica, Kind::BodyPart), 0);
         prop_assert_eq!(rows_of(&replica, Kind::AppendedChunk), 0);
     }
 }

@@ -107,7 +107,8 @@ fn check_appends(entry: fn(u64, Vec<Command>) -> ShardEntry) {
 fn parts_are_deleted_when_the_text_shrinks_or_is_deleted() {
     let mut replica = Replica::new();
     let mut pairs = Vec::new();
-    for length in [3 * PART_BYTES, PART_BYTES + 1, PART_BYTES, 5, 2 * PART_BYTES + 1] {
+    let lengths = [3 * PART_BYTES, PART_BYTES + 1, PART_BYTES, 5, 2 * PART_BYTES + 1];
+    for length in lengths {
         let expected = text(length);
         replica.run(1, limited(vec![write(A, &expected)]));
         replica.run(1, without_history(vec![write(A, &expected)]));
@@ -115,7 +116,9 @@ fn parts_are_deleted_when_the_text_shrinks_or_is_deleted() {
         // Each command leaves a row with its request id.
         pairs.push(replica.rows().pairs - replica.next);
     }
-    assert_eq!([0, 1, 2, 4].map(|with| pairs[with] - pairs[3]), [3, 2, 1, 3]);
+    // Contents have one row, and each of their parts has three.
+    let rows = |length| 1 + 3 * ranch_proto::parts::cut(text(length).into()).count() as u64;
+    assert!([0, 1, 2, 4].iter().all(|&at| pairs[at] - pairs[3] == rows(lengths[at])), "{pairs:?}");
     replica.run(1, without_history(vec![delete(A)]));
     assert_eq!(scroll(&replica, A), None);
     // Header, body and the totals of the phext are deleted. The deletion takes the place of the

@@ -210,5 +210,6 @@ proptest! {
             }
         }
         prop_assert_eq!(steady.rows(), shaken.rows());
+        prop_assert_eq!(ranch_store::audit(steady.store(), GROUP).unwrap().problems, [""; 0]);
     }
 }

@@ -109,6 +109,7 @@ fn writes_during_the_copy_arrive_and_revisions_and_history_continue() {
     let Move { mut source, mut target, rows } = moving;
     drop(rows);
     target.reopen();
+    assert_eq!(ranch_store::audit(target.store(), GROUP).unwrap().problems, [""; 0]);
     let arrived = target.reader().usage(TENANT).unwrap();
     assert_eq!((arrived.scrolls, arrived.storage_bytes), (usage.scrolls, usage.storage_bytes));
     assert_eq!(target.reader().bytes(), target_bytes + source_bytes);

@@ -1,0 +1,169 @@
+//! Uploads of parts: their commands, their limits, and their end.
+
+use bytes::Bytes;
+use ranch_proto::keys::Kind as Row;
+use ranch_proto::limit::{Limit, lower_on_this_thread};
+use ranch_proto::schema::{
+    AddParts, ByteRange, Command, GetUpload, ListParts, Op, OpStatus, Part, TenantGeneration,
+    read_reply, read_request,
+};
+use ranch_proto::versions::Feature;
+use ranch_store::is_postponed;
+
+use crate::journal::rows_of;
+use crate::parts_support::{Leader, MIB, adding, cut, file, noise};
+use crate::support::*;
+
+const HOUR: u64 = 3_600_000;
+
+fn status(leader: &mut Leader, add: AddParts) -> OpStatus {
+    leader.add(add).results[0].status()
+}
+
+fn without_bytes(parts: &[Part]) -> Vec<Part> {
+    parts.iter().map(|part| Part { bytes: Bytes::new(), ..part.clone() }).collect()
+}
+
+#[test]
+fn an_upload_takes_each_byte_once_and_can_be_read() {
+    let (mut leader, text) = (Leader::new(), noise(1, 500_000));
+    let parts = cut(&text);
+    let (start, end) = (u64::from(parts[0].length), text.len() as u64);
+    let rest = adding(1, text.len(), start, &parts[1..]);
+    let first = leader.add(rest.clone());
+    assert_eq!(first.results, [ok(0, end - start)]);
+    assert_eq!(first.upload.as_ref().unwrap().received, [ByteRange { start, end }]);
+    assert_eq!(leader.add(rest.clone()).results, [ok(0, 0)]);
+    for (add, refusal) in [
+        (adding(1, text.len(), 0, &parts[..2]), OpStatus::OpOverlap),
+        (adding(1, text.len(), 0, &without_bytes(&parts[..1])), OpStatus::OpNotStaged),
+        (AddParts { number: 99, ..rest.clone() }, OpStatus::OpNotStaged),
+        (AddParts { length: end + 1, ..rest.clone() }, OpStatus::OpInvalid),
+        (AddParts { offset: u64::MAX, ..rest.clone() }, OpStatus::OpInvalid),
+        (AddParts { upload: "short".into(), ..rest }, OpStatus::OpInvalid),
+        (
+            adding(2, 9, 0, &[Part { length: 9, ..without_bytes(&parts)[1].clone() }]),
+            OpStatus::OpInvalid,
+        ),
+    ] {
+        assert_eq!(status(&mut leader, add), refusal);
+    }
+    for (start, expected) in [(start + 5, &text[start as usize + 5..]), (0, "")] {
+        let get = GetUpload { upload: vec![1; 16].into(), range: Some(ByteRange { start, end }) };
+        let read_reply::Kind::Upload(reply) = leader.read(read_request::Kind::Upload(get)) else {
+            panic!("not an upload")
+        };
+        assert!(reply.bytes == expected && reply.upload.as_ref() == first.upload.as_deref());
+    }
+    let complete = leader.add(adding(1, text.len(), 0, &parts[..1])).upload.unwrap();
+    assert_eq!(complete.received, [ByteRange { start: 0, end }]);
+    assert_eq!(rows_of(&leader.replica, Row::PartUpload), 1);
+    leader.assert_all_is_freed();
+}
+
+#[test]
+fn only_a_successful_write_ends_its_upload() {
+    for length in [0, 100, 5_000, 300_000] {
+        let (mut leader, text) = (Leader::new(), noise(1, length));
+        let op = leader.upload(1, file("video", &text));
+        let refusal = leader.op(at_revision(7, op.clone())).status();
+        assert_eq!(refusal, OpStatus::OpPreconditionFailed);
+        let batch = leader.propose(&command(vec![op.clone(), write("note", "x")]));
+        assert_eq!(batch.results[0].status(), OpStatus::OpInvalid);
+        let commit = command(vec![op.clone()]);
+        for _ in 0..2 {
+            assert_eq!(leader.propose(&commit).results, [ok(1, length as u64)]);
+        }
+        assert_eq!(leader.op(op).status(), OpStatus::OpNotStaged);
+        // On the follower, this read finds the parts only in its write batch.
+        assert!(leader.op(Op { reads_files: true, ..read("video") }).text.unwrap() == text);
+        leader.change(delete("video"));
+        leader.assert_all_is_freed();
+    }
+}
+
+#[test]
+fn the_listed_parts_of_a_version_can_be_uploaded_without_their_bytes() {
+    let (mut leader, text) = (Leader::new(), noise(1, 500_000));
+    let revision = leader.change(write("book", &text));
+    leader.change(write("book", "gone"));
+    let list = |offset| {
+        let list =
+            ListParts { phext: PHEXT.into(), coordinate: key("book").into(), revision, offset };
+        let read_reply::Kind::Parts(reply) = leader.read(read_request::Kind::Parts(list)) else {
+            panic!("not parts")
+        };
+        (reply.offset, reply.parts)
+    };
+    let parts = without_bytes(&cut(&text));
+    let second = u64::from(parts[0].length);
+    assert_eq!(list(0), (0, parts.clone()));
+    assert_eq!(list(second + 1), (second, parts[1..].to_vec()));
+    assert_eq!(list(500_000), (500_000, Vec::new()));
+    assert_eq!(status(&mut leader, adding(1, text.len(), 0, &parts)), OpStatus::OpOk);
+    let add_parts = Some(Box::new(adding(1, text.len(), 0, &parts)));
+    let of_other = Command { tenant: "ann".into(), add_parts, ..command(Vec::new()) };
+    assert_eq!(leader.propose(&of_other).results[0].status(), OpStatus::OpNotStaged);
+    assert_eq!(rows_of(&leader.replica, Row::Part), parts.len() as u64);
+    leader.assert_sound();
+}
+
+#[test]
+fn resumable_uploads_count_against_the_quota_until_they_expire() {
+    let mut leader = Leader::with_quota(10 * MIB);
+    assert_eq!(status(&mut leader, adding(1, 6 * MIB, 0, &cut("start"))), OpStatus::OpOk);
+    assert_eq!(leader.usage().upload_bytes, 6 * MIB as u64);
+    let second = adding(2, 6 * MIB, 0, &[]);
+    assert_eq!(status(&mut leader, second.clone()), OpStatus::OpQuotaExceeded);
+    let replacing = AddParts { replaced_bytes: 3 * MIB as u64, ..adding(3, 6 * MIB, 0, &[]) };
+    assert_eq!(status(&mut leader, replacing.clone()), OpStatus::OpOk);
+    assert_eq!(status(&mut leader, AddParts { abandons: true, ..replacing }), OpStatus::OpOk);
+    let short_lived = |id| AddParts { is_resumable: false, ..adding(id, 100 * MIB, 0, &[]) };
+    assert_eq!(status(&mut leader, short_lived(4)), OpStatus::OpOk);
+    assert_eq!(status(&mut leader, short_lived(5)), OpStatus::OpStagingFull);
+    leader.clean_up(23 * HOUR);
+    assert_eq!(rows_of(&leader.replica, Row::PartUpload), 1);
+    leader.clean_up(2 * HOUR);
+    assert_eq!(status(&mut leader, second), OpStatus::OpOk);
+    leader.assert_all_is_freed();
+}
+
+#[test]
+fn an_upload_cannot_consist_of_tiny_parts() {
+    let (mut leader, parts) = (Leader::new(), vec![Part::of("x".into()); 64]);
+    assert_eq!(status(&mut leader, adding(1, 200, 0, &parts)), OpStatus::OpOk);
+    assert_eq!(status(&mut leader, adding(1, 200, 64, &parts[..1])), OpStatus::OpInvalid);
+    leader.assert_all_is_freed();
+}
+
+#[test]
+fn an_entry_frees_few_parts_and_an_idle_shard_frees_the_rest() {
+    lower_on_this_thread(&[(Limit::PartBytes, 1_024), (Limit::StepWork, 30 << 10)]);
+    let mut leader = Leader::new();
+    leader.put_file("video", &noise(1, 200_000));
+    let parts = rows_of(&leader.replica, Row::Part);
+    leader.propose(&Command { drop_history: true, ..command(vec![delete("video")]) });
+    assert_eq!(rows_of(&leader.replica, Row::Part), parts - 10);
+    leader.replica.reopen();
+    assert_eq!(leader.replica.reader().unfreed_parts(), parts - 10);
+    // The new file has parts that are about to be freed.
+    leader.put_file("again", &noise(1, 150_000));
+    leader.clean_up(0);
+    assert_eq!(leader.replica.reader().unfreed_parts(), 0);
+    assert!(leader.replica.text("again") == Some(noise(1, 150_000)));
+    leader.assert_sound();
+}
+
+#[test]
+fn parts_wait_for_the_leader_to_learn_the_version_and_end_with_their_tenant() {
+    let mut leader = Leader::new();
+    let op = leader.upload(1, file("video", &noise(1, 100_000)));
+    leader.version = Feature::Parts.since() - 1;
+    assert!(is_postponed(&leader.add(adding(2, 1, 0, &[]))));
+    assert!(is_postponed(&leader.propose(&command(vec![op]))));
+    let generation = Some(TenantGeneration { number: 0, purge: true });
+    leader.propose(&Command { generation, ..command(Vec::new()) });
+    assert_eq!(status(&mut leader, adding(2, 1, 0, &[])), OpStatus::OpTenantGone);
+    assert_eq!(rows_of(&leader.replica, Row::Part), 0);
+    leader.assert_all_is_freed();
+}
