@@ -183,6 +183,27 @@ def test_a_large_operation_is_continued_under_one_key() -> None:
     assert len({request.headers["idempotency-key"] for request in server.received}) == 1
 
 
+def test_waiting_asks_until_the_operation_has_ended() -> None:
+    counts = dict.fromkeys(["scrolls", "total", "bytes", "created", "replaced", "deleted"], 9)
+    report = {**counts, "skipped": 0, "revision": 20, "undo_at": 11, "changes": []}
+    move = {"id": "ab", "kind": "move", "p": "notes", "from": "a/", "to": "b/", "started": TIME}
+    running, done = ({**move, "state": state, "report": report} for state in ("running", "done"))
+    with (
+        Server(*map(json_answer, ({"operations": [running]}, running, done))) as server,
+        Ranch(server.url) as ranch,
+    ):
+        (listed,) = ranch.operations()
+        ended = ranch.wait(listed.id)
+    assert ended
+    assert (ended.state, ended.source, ended.target, ended.report.undo_at) == (
+        "done",
+        "a/",
+        "b/",
+        11,
+    )
+    assert server.received[2].path == "/api/v2/operations/ab"
+
+
 def test_a_server_that_ignores_the_moment_is_an_error() -> None:
     with (
         Server(json_answer({"results": [], "next": None})) as server,

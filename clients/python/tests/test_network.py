@@ -6,6 +6,7 @@ change nothing, and succeed when it is repeated.
 
 from __future__ import annotations
 
+import io
 import os
 import subprocess
 import threading
@@ -48,6 +49,8 @@ FAILING = {
     "body-limit=2": "accept larger bodies",
 }
 OUTAGE_S = 0.5
+# Large enough for an upload in parts.
+LARGE = b"\xff" * 500_000
 
 
 class Relay:
@@ -105,6 +108,8 @@ ROWS: dict[str, Callable[[Case], Any]] = {
     "read_file": lambda it: (file := it.ranch.read_file("a")) and file.data,
     "write": lambda it: it.ranch.write("new", "hay", if_revision=0) > it.first,
     "write_file": lambda it: it.ranch.write_file("new", b"\xff\0\1") > it.first,
+    "upload": lambda it: it.ranch.upload("new", LARGE) > it.first,
+    "download": lambda it: (entry := it.ranch.download("a", io.BytesIO())) and entry.size,
     "append": lambda it: it.ranch.append("a", "hay") > it.first,
     "touch": lambda it: [it.ranch.touch(path, 600) for path in ("a", "none")],
     "lock": lock,
@@ -120,6 +125,10 @@ ROWS: dict[str, Callable[[Case], Any]] = {
     "copy": lambda it: it.ranch.copy("dir/", "new/").created,
     "delete_all": lambda it: it.ranch.delete_all("dir/").deleted,
     "restore_all": lambda it: it.ranch.restore_all("*", it.first).scrolls,
+    "operations": lambda it: [one for one in it.ranch.operations() if one.phext == it.name],
+    "wait": lambda it: it.ranch.wait("0" * 32),
+    "cancel": lambda it: it.ranch.cancel("0" * 32),
+    "usage": lambda it: bool(it.ranch.usage().used),
     "erase_history": lambda it: it.ranch.erase_history("a"),
     "erase_versions": lambda it: it.ranch.erase_versions("a").scrolls,
     "diff": lambda it: [one.path for one in it.ranch.diff("", it.first)],

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any
 import httpx
 
 from ._steps import Reply, Request, Retry
+from ._times import from_ms
 from ._types import Change
 
 if TYPE_CHECKING:
@@ -101,4 +102,7 @@ class Follower:
             cause=change.get("cause"),
             key_id=change.get("key_id"),
             media_type=change.get("media_type"),
+            mtime=from_ms(change.get("mtime_ms")),
+            executable=change.get("executable", False),
+            hash=change.get("hash"),
         )

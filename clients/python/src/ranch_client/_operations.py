@@ -17,6 +17,7 @@ from ._errors import ChangedError, RanchError, document, not_ranch
 from ._events import parse_time
 from ._paths import encode
 from ._steps import PATIENCE_MAX_S, Call, Pause, Request, Steps, success, unless
+from ._times import from_ms, to_ms
 from ._types import (
     Append,
     Delete,
@@ -33,6 +34,7 @@ from ._types import (
     Result,
     Scroll,
     Touch,
+    Usage,
     Version,
     Write,
     WriteFile,
@@ -145,6 +147,10 @@ class Operations:
         given = {"p": self.phext if phext is None else phext, **more}
         return {name: value for name, value in given.items() if value is not None}
 
+    def params_at(self, phext: str | None, at: At | None) -> dict[str, str]:
+        """Return the parameters for a read now, or at a moment."""
+        return self.params(phext, at=_moment(at))
+
     def read(
         self, path: str, phext: str | None, at: At | None = None, *, stale: bool = False
     ) -> Steps[Scroll | None]:
@@ -168,14 +174,33 @@ class Operations:
         response = yield from unless("no-scroll", request, self.patience)
         if response is None:
             return None
-        revision, modified = _revision(response), response.headers.get("last-modified")
+        entry = self.entry_of(path, response, len(response.content))
         return File(
             path=path,
             data=response.content,
-            media_type=response.headers.get(_MEDIA_TYPE),
-            revision=revision,
-            modified=parsedate_to_datetime(modified) if modified else None,
-            ttl_s=int(ttl) if (ttl := response.headers.get("x-ranch-ttl")) else None,
+            media_type=entry.media_type,
+            revision=entry.revision,
+            modified=entry.modified if "last-modified" in response.headers else None,
+            ttl_s=entry.ttl_s,
+            mtime=entry.mtime,
+            executable=entry.executable,
+            hash=entry.hash,
+        )
+
+    @staticmethod
+    def entry_of(path: str, response: httpx.Response, size: int) -> Entry:
+        """Return what the headers of a read say about the scroll."""
+        headers, modified = response.headers, response.headers.get("last-modified")
+        return Entry(
+            path=path,
+            size=size,
+            revision=_revision(response),
+            modified=parsedate_to_datetime(modified) if modified else datetime.now(timezone.utc),
+            ttl_s=int(ttl) if (ttl := headers.get("x-ranch-ttl")) else None,
+            media_type=headers.get(_MEDIA_TYPE),
+            mtime=from_ms(headers.get("x-ranch-mtime-ms")),
+            executable=headers.get("x-ranch-executable") == "true",
+            hash=headers.get("x-ranch-hash"),
         )
 
     def write(
@@ -189,7 +214,7 @@ class Operations:
         keep_ttl: bool = False,
     ) -> Steps[int]:
         """Replace a scroll with a text."""
-        return self._put(
+        return self.put(
             "write", WriteFile(path, text.encode(), phext, if_revision, ttl_s, keep_ttl)
         )
 
@@ -198,25 +223,36 @@ class Operations:
         # Without this check, `None` would become an empty file.
         if not isinstance(op.data, (bytes, bytearray, memoryview)):
             raise TypeError(f"the data must be bytes, not {type(op.data).__name__}")
-        return self._put("files", op)
+        return self.put("files", op)
 
-    def _put(self, route: Literal["write", "files"], op: WriteFile) -> Steps[int]:
+    def put(
+        self, route: Literal["write", "files"], op: WriteFile, upload: str | None = None
+    ) -> Steps[int]:
+        """Store the data of `op`, or the contents of a complete upload."""
         ttl = None if op.ttl_s is None else str(op.ttl_s)
         flags = _ranges.flags(keep_ttl=op.keep_ttl)
-        params = self.params(op.phext, ttl_s=ttl, media_type=op.media_type, **flags)
+        params = self.params(op.phext, ttl_s=ttl, media_type=op.media_type, upload=upload, **flags)
+        params |= {name: json.dumps(value) for name, value in _attributes(op).items()}
         path, headers = f"{route}/{encode(op.path)}", _condition(op.if_revision)
         request = Request("PUT", path, params, headers, bytes(op.data))
         response = yield from success(request.once(), self.patience)
         return _revision(response)
 
     def append(
-        self, path: str, text: str, phext: str | None, ttl_s: int | None = None
+        self,
+        path: str,
+        text: str,
+        phext: str | None,
+        ttl_s: int | None = None,
+        *,
+        new_line: bool = False,
     ) -> Steps[int]:
         """Append to a scroll.
 
         Uses a batch because `insert` replaces the scroll for tenants with the profile `memory`.
         """
-        results = yield from self.batch([Append(path, text, phext, ttl_s=ttl_s)], atomic=True)
+        op = Append(path, text, phext, ttl_s=ttl_s, new_line=new_line)
+        results = yield from self.batch([op], atomic=True)
         return results[0].revision
 
     def touch(
@@ -307,6 +343,8 @@ class Operations:
                 item.get("ttl_s"),
                 data=base64.b64decode(item["base64"]) if "base64" in item else None,
                 media_type=item.get("media_type"),
+                mtime=from_ms(item.get("mtime_ms")),
+                executable=item.get("executable", False),
             )
             for item in answer["results"]
         ]
@@ -336,6 +374,8 @@ class Operations:
             "keep_ttl": getattr(op, "keep_ttl", None) or None,
             "base64": base64.b64encode(op.data).decode() if isinstance(op, WriteFile) else None,
             "media_type": getattr(op, "media_type", None),
+            "new_line": getattr(op, "new_line", None) or None,
+            **(_attributes(op) if isinstance(op, (Write, WriteFile)) else {}),
         }
         return {name: value for name, value in given.items() if value is not None}
 
@@ -383,9 +423,12 @@ class Operations:
         dry_run: bool,
         skip_lost: bool,
         until: At | None,
+        operation: bool = False,
     ) -> Steps[Report]:
         """Put the scrolls of a pattern back."""
-        flags = _ranges.flags(recursive=True, dry_run=dry_run, skip_lost=skip_lost)
+        flags = _ranges.flags(
+            recursive=True, dry_run=dry_run, skip_lost=skip_lost, operation=operation
+        )
         params = self.params(phext, at=_moment(at), until=_moment(until), **flags)
         request = Request("POST", f"restore/{encode(pattern)}", params)
         return _ranges.run(request, self.patience, on_progress)
@@ -410,6 +453,7 @@ class Operations:
         *,
         at: At | None = None,
         deleted: bool = False,
+        hashes: bool = False,
     ) -> Pages[Entry]:
         """List scrolls."""
         path = f"list/{encode(pattern)}" if pattern else "list"
@@ -422,10 +466,15 @@ class Operations:
                 parse_time(item["modified"]),
                 item.get("ttl_s"),
                 item.get("media_type"),
+                from_ms(item.get("mtime_ms")),
+                item.get("executable", False),
+                item.get("hash"),
             )
 
         moment = _moment(0 if deleted and at is None else at)
-        params = self.params(phext, after=after, at=moment, **_ranges.flags(deleted=deleted))
+        params = self.params(
+            phext, after=after, at=moment, **_ranges.flags(deleted=deleted, hashes=hashes)
+        )
         request = Request("GET", path, params)
         return self._pages(request, entry, limit=limit)
 
@@ -500,6 +549,9 @@ class Operations:
                 phext=item.get("p"),
                 path=item.get("c"),
                 media_type=item.get("media_type"),
+                mtime=from_ms(item.get("mtime_ms")),
+                executable=item.get("executable", False),
+                dropped=item.get("dropped", False),
             )
 
         request = Request("GET", f"history/{encode(path)}", self.params(phext))
@@ -513,6 +565,21 @@ class Operations:
             return Phext(item["p"], item["scrolls"], item["bytes"], item["revision"], modified)
 
         return self._pages(Request("GET", "phexts"), phext, limit=None)
+
+    def usage(self) -> Steps[Usage]:
+        """Ask for the storage of the tenant."""
+        response = yield from success(Request("GET", "usage"), self.patience)
+        answer = document(response, "history_complete_from")
+        storage, since = answer["storage"] or {}, answer["history_complete_since"]
+        return Usage(
+            complete_from=answer["history_complete_from"],
+            complete_since=parse_time(since) if since else None,
+            scrolls=storage.get("scrolls"),
+            used=storage.get("used_bytes"),
+            uploads=storage.get("upload_bytes"),
+            history=storage.get("history_bytes"),
+            quota=storage.get("quota_bytes"),
+        )
 
     def watch_params(
         self,
@@ -543,6 +610,11 @@ def _as_text(file: File | None) -> Scroll | None:
     if file is None:
         return None
     return Scroll(file.path, file.data.decode(), file.revision, file.modified, file.ttl_s)
+
+
+def _attributes(op: Write | WriteFile) -> dict[str, int | bool]:
+    given = {"mtime_ms": to_ms(op.mtime) if op.mtime else None, "executable": op.executable}
+    return {name: value for name, value in given.items() if value is not None}
 
 
 def _condition(if_revision: int | None) -> dict[str, str]:

@@ -2,16 +2,23 @@
 
 from __future__ import annotations
 
+import math
+import time
 from typing import TYPE_CHECKING, Any
+from urllib.parse import quote
 
 from ._errors import document
-from ._steps import Request, Steps, success
-from ._types import Difference, Erased, Erasure, Kept, LinkChange, Report
+from ._events import parse_time
+from ._steps import Request, Steps, success, unless
+from ._types import Difference, Erased, Erasure, Kept, LinkChange, Operation, Report
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
     OnProgress = Callable[[Report], object] | None
+
+# The longest that one request waits for an operation, in seconds.
+_WAIT_MAX_S = 20
 
 
 def run(request: Request, patience: float, on_progress: OnProgress) -> Steps[Report]:
@@ -21,29 +28,81 @@ def run(request: Request, patience: float, on_progress: OnProgress) -> Steps[Rep
     while True:
         response = yield from success(request, patience, has_begun=has_begun)
         answer, has_begun = document(response, "done"), True
-        links = answer.get("links", {})
-        report = Report(
-            scrolls=answer["scrolls"],
-            total=answer["total"],
-            size=answer["bytes"],
-            created=answer["created"],
-            replaced=answer["replaced"],
-            deleted=answer["deleted"],
-            skipped=answer["skipped"],
-            revision=answer["revision"],
-            undo_at=answer["undo_at"],
-            changes=tuple(difference(item) for item in answer["changes"]),
-            links=links.get("updated", 0),
-            link_changes=tuple(
-                LinkChange(item["c"], item["old"], item["new"]) for item in links.get("changes", ())
-            ),
-            link_warning=links.get("warning"),
-            erasure=_erasure(answer["erasure"]) if "erasure" in answer else None,
-        )
         if answer["done"]:
-            return report
+            return _report(answer)
         if on_progress:
-            on_progress(report)
+            on_progress(_report(answer))
+
+
+def running(patience: float) -> Steps[list[Operation]]:
+    """List the operations that have not ended."""
+    response = yield from success(Request("GET", "operations"), patience)
+    return [_operation(item) for item in document(response, "operations")["operations"]]
+
+
+def wait(operation_id: str, timeout_s: float | None, patience: float) -> Steps[Operation | None]:
+    """Ask for an operation until it has ended, or the time is over."""
+    deadline = time.monotonic() + (math.inf if timeout_s is None else timeout_s)
+    while True:
+        seconds = math.ceil(max(0, min(deadline - time.monotonic(), _WAIT_MAX_S)))
+        request = Request("GET", _path(operation_id), {"wait": str(seconds)})
+        operation = yield from _find(request, patience)
+        if not operation or operation.state != "running" or time.monotonic() >= deadline:
+            return operation
+
+
+def cancel(operation_id: str, patience: float) -> Steps[Operation | None]:
+    """Cancel an operation. Doing this twice does no harm."""
+    return _find(Request("DELETE", _path(operation_id), is_write=True), patience)
+
+
+def _path(operation_id: str) -> str:
+    return f"operations/{quote(operation_id, safe='')}"
+
+
+def _find(request: Request, patience: float) -> Steps[Operation | None]:
+    response = yield from unless("no-operation", request, patience)
+    return None if response is None else _operation(document(response, "state"))
+
+
+def _operation(item: dict[str, Any]) -> Operation:
+    return Operation(
+        id=item["id"],
+        kind=item["kind"],
+        state=item["state"],
+        phext=item["p"],
+        source=item["from"],
+        started=parse_time(item["started"]),
+        report=_report(item["report"]),
+        to_phext=item.get("to_p"),
+        target=item.get("to"),
+        key_id=item.get("key_id"),
+        error=item.get("error"),
+    )
+
+
+def _report(answer: dict[str, Any]) -> Report:
+    links = answer.get("links", {})
+    return Report(
+        scrolls=answer["scrolls"],
+        total=answer["total"],
+        size=answer["bytes"],
+        created=answer["created"],
+        replaced=answer["replaced"],
+        deleted=answer["deleted"],
+        skipped=answer["skipped"],
+        revision=answer["revision"],
+        undo_at=answer["undo_at"],
+        changes=tuple(difference(item) for item in answer["changes"]),
+        links=links.get("updated", 0),
+        link_changes=tuple(
+            LinkChange(item["c"], item["old"], item["new"]) for item in links.get("changes", ())
+        ),
+        link_warning=links.get("warning"),
+        erasure=_erasure(answer["erasure"]) if "erasure" in answer else None,
+        id=answer.get("id"),
+        undoable=answer.get("undoable"),
+    )
 
 
 def _erasure(report: dict[str, Any]) -> Erasure:

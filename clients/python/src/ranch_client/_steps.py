@@ -1,8 +1,8 @@
 """The client without I/O.
 
-Each method of a client is a generator of *steps*: requests, pauses and calls of the user's
-function. `Ranch` carries them out with blocking calls and `AsyncRanch` with asynchronous ones, so
-that both behave alike.
+Each method of a client is a generator of *steps*: requests, pauses, work on files and calls of the
+user's function. `Ranch` carries them out with blocking calls and `AsyncRanch` with asynchronous
+ones, so that both behave alike.
 """
 
 from __future__ import annotations
@@ -16,6 +16,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from typing import Any, NoReturn, TypeVar
 
+import anyio.to_thread
 import httpx
 
 from ._errors import RanchError, UnavailableError, is_web_page, refusal
@@ -113,8 +114,19 @@ class Call:
         return await result if inspect.isawaitable(result) else result
 
 
+@dataclass(frozen=True, slots=True)
+class Work:
+    """Reads, writes or hashes a file, which `AsyncRanch` does in another thread."""
+
+    run: Callable[[], Any]
+
+    async def async_run(self) -> Any:
+        """Return the result of the function."""
+        return await anyio.to_thread.run_sync(self.run)
+
+
 Reply = httpx.Response | httpx.TransportError
-Steps = Generator[Request | Pause | Call, Any, T]
+Steps = Generator[Request | Pause | Call | Work, Any, T]
 
 
 class Retry:

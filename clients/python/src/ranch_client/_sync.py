@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any, TypeVar, cast
 
 import httpx
 
-from . import _keys
+from . import _download, _keys, _ranges, _upload
 from ._connection import connection
 from ._events import SILENCE_MAX_S, Follower
 from ._lock import Lease
@@ -25,6 +25,7 @@ if TYPE_CHECKING:
     from typing_extensions import Self
 
     from ._keys import Key, Role, Rule
+    from ._link import OnBytes
     from ._lock import Lock
     from ._operations import At, Match, Order
     from ._ranges import OnProgress
@@ -36,10 +37,12 @@ if TYPE_CHECKING:
         Hit,
         Meaning,
         Op,
+        Operation,
         Phext,
         Report,
         Result,
         Scroll,
+        Usage,
         Version,
     )
 
@@ -150,14 +153,66 @@ class Ranch:
         op = WriteFile(path, data, phext, if_revision, ttl_s, keep_ttl, media_type)
         return self._run(self._operations.write_file(op))
 
+    def upload(
+        self,
+        path: str,
+        source: _upload.Source,
+        *,
+        media_type: str | None = None,
+        phext: str | None = None,
+        if_revision: int | None = None,
+        ttl_s: int | None = None,
+        keep_ttl: bool = False,
+        mtime: datetime | None = None,
+        executable: bool | None = None,
+        on_progress: OnBytes = None,
+    ) -> int:
+        """Store a local file, a binary stream or bytes of any size, and return the revision.
+
+        Sends only the parts that the scroll lacks. The same call continues an interrupted upload,
+        also in another process. `mtime` and `executable` are those of a local file by default.
+        `on_progress` gets the bytes that have arrived, and the size. The other arguments are those
+        of `write_file`.
+        """
+        op = WriteFile(
+            path, b"", phext, if_revision, ttl_s, keep_ttl, media_type, mtime, executable
+        )
+        return self._run(_upload.upload(self._operations, op, source, on_progress))
+
+    def download(
+        self,
+        path: str,
+        target: _download.Target,
+        *,
+        phext: str | None = None,
+        at: At | None = None,
+        on_progress: OnBytes = None,
+    ) -> Entry | None:
+        """Write a scroll to a local file or a binary stream; `None` if there is no scroll.
+
+        A file is replaced once it is complete, and gets the scroll's attributes. Only the parts
+        that it lacks are fetched. The same call continues an interrupted download.
+        """
+        steps = _download.download(
+            self._operations, path, target, phext=phext, at=at, on_progress=on_progress
+        )
+        return self._run(steps)
+
     def append(
-        self, path: str, text: str, *, phext: str | None = None, ttl_s: int | None = None
+        self,
+        path: str,
+        text: str,
+        *,
+        phext: str | None = None,
+        ttl_s: int | None = None,
+        new_line: bool = False,
     ) -> int:
         """Append to a scroll and return its revision. Creates the scroll if there is none.
 
-        Without `ttl_s`, the scroll keeps its expiry.
+        Without `ttl_s`, the scroll keeps its expiry. With `new_line`, a line break comes first,
+        unless the scroll is empty or ends with one.
         """
-        return self._run(self._operations.append(path, text, phext, ttl_s))
+        return self._run(self._operations.append(path, text, phext, ttl_s, new_line=new_line))
 
     def touch(
         self, path: str, ttl_s: int, *, phext: str | None = None, if_revision: int | None = None
@@ -202,15 +257,18 @@ class Ranch:
         after: str | None = None,
         at: At | None = None,
         deleted: bool = False,
+        hashes: bool = False,
     ) -> Iterator[Entry]:
         """List scrolls in order: `notes/` covers a folder, `1.5.*` a part of the coordinates.
 
         The list begins behind the path `after`, which need not have a scroll. `at` lists the
         scrolls as they were. `deleted` lists deleted scrolls with their last revisions, since `at`
-        if given.
+        if given. `hashes` also computes the hashes that the server does not know yet.
         """
         return self._each(
-            self._operations.list(pattern, phext, limit, after, at=at, deleted=deleted)
+            self._operations.list(
+                pattern, phext, limit, after, at=at, deleted=deleted, hashes=hashes
+            )
         )
 
     def batch(
@@ -399,19 +457,40 @@ class Ranch:
         dry_run: bool = False,
         skip_lost: bool = False,
         until: At | None = None,
+        operation: bool = False,
         on_progress: OnProgress = None,
     ) -> Report:
         """Put the scrolls of a pattern back as they were, and delete those created since then.
 
         The phext `*` stands for all phexts. Raises `GoneError` if the history lacks some of them;
         `skip_lost` leaves out those whose text was erased or too large to keep. With `until`, only
-        the changes up to that moment are undone.
+        the changes up to that moment are undone. With `operation`, only those of the operation
+        whose `undo_at` is `at`.
         """
         return self._run(
             self._operations.restore_all(
-                pattern, at, phext, on_progress, dry_run=dry_run, skip_lost=skip_lost, until=until
+                pattern,
+                at,
+                phext,
+                on_progress,
+                dry_run=dry_run,
+                skip_lost=skip_lost,
+                until=until,
+                operation=operation,
             )
         )
+
+    def operations(self) -> builtins.list[Operation]:
+        """List the moves, copies, deletions, restores and erasures that are running."""
+        return self._run(_ranges.running(self._operations.patience))
+
+    def wait(self, operation_id: str, *, timeout_s: float | None = None) -> Operation | None:
+        """Wait until an operation has ended, or for `timeout_s`; `None` if it is unknown."""
+        return self._run(_ranges.wait(operation_id, timeout_s, self._operations.patience))
+
+    def cancel(self, operation_id: str) -> Operation | None:
+        """End an operation after its current step; `None` if it is unknown."""
+        return self._run(_ranges.cancel(operation_id, self._operations.patience))
 
     def erase_versions(self, path: str, *, phext: str | None = None) -> Report:
         """Erase the earlier versions of a scroll permanently, also under its other names.
@@ -434,6 +513,10 @@ class Ranch:
     def phexts(self) -> Iterator[Phext]:
         """List the phexts of the tenant."""
         return self._each(self._operations.phexts())
+
+    def usage(self) -> Usage:
+        """Return the storage of the tenant, and how far back its history is complete."""
+        return self._run(self._operations.usage())
 
     def add_key(
         self,

@@ -36,6 +36,11 @@ class File:
     revision: int
     modified: datetime | None = None
     ttl_s: int | None = None
+    # The time of modification that the writer has stated.
+    mtime: datetime | None = None
+    executable: bool = False
+    # The XXH3-128 of the contents in hexadecimal, if the server knows it.
+    hash: str | None = field(default=None, compare=False)
 
 
 @dataclass(frozen=True, slots=True)
@@ -48,6 +53,11 @@ class Entry:
     modified: datetime
     ttl_s: int | None = None
     media_type: str | None = None
+    # The time of modification that the writer has stated.
+    mtime: datetime | None = None
+    executable: bool = False
+    # The XXH3-128 of the contents in hexadecimal, if the server knows it.
+    hash: str | None = field(default=None, compare=False)
 
 
 @dataclass(frozen=True, slots=True)
@@ -130,6 +140,11 @@ class Version:
     path: str | None = None
     # Given if the version is a file.
     media_type: str | None = None
+    # The time of modification that the writer has stated.
+    mtime: datetime | None = None
+    executable: bool = False
+    # Whether the history has dropped the contents, so that they cannot be read or restored.
+    dropped: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -209,6 +224,43 @@ class Report:
     erasure: Erasure | None = None
     # Given if links that were written during a move could not be updated.
     link_warning: str | None = None
+    # Given while the operation runs, for `wait` and `cancel`.
+    id: str | None = field(default=None, compare=False)
+    # Whether the history has all that an undo needs, from cluster version 6 on.
+    undoable: bool | None = field(default=None, compare=False)
+
+
+@dataclass(frozen=True, slots=True)
+class Operation:
+    """An operation on many scrolls. The server finishes it, even if its client has ended."""
+
+    id: str
+    kind: Literal["move", "copy", "delete", "restore", "erase"]
+    state: Literal["running", "done", "cancelled", "failed"]
+    phext: str
+    source: str
+    started: datetime
+    report: Report
+    to_phext: str | None = None
+    target: str | None = None
+    key_id: str | None = None
+    error: str | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class Usage:
+    """The storage of a tenant in bytes, which a key with a scope does not see.
+
+    A restore to the revision `complete_from` or a later one finds every version.
+    """
+
+    complete_from: int
+    complete_since: datetime | None = None
+    scrolls: int | None = None
+    used: int | None = None
+    uploads: int | None = None
+    history: int | None = None
+    quota: int | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -231,6 +283,11 @@ class Change:
     key_id: str | None = None
     # Given for a file, which never has a `text`.
     media_type: str | None = None
+    # The time of modification that the writer has stated.
+    mtime: datetime | None = None
+    executable: bool = False
+    # The XXH3-128 of the contents in hexadecimal, if the server knows it.
+    hash: str | None = field(default=None, compare=False)
 
 
 @dataclass(frozen=True, slots=True)
@@ -252,6 +309,9 @@ class Write:
     if_revision: int | None = None
     ttl_s: int | None = None
     keep_ttl: bool = False
+    mtime: datetime | None = None
+    # `None` keeps the flag.
+    executable: bool | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -265,6 +325,9 @@ class WriteFile:
     ttl_s: int | None = None
     keep_ttl: bool = False
     media_type: str | None = None
+    mtime: datetime | None = None
+    # `None` keeps the flag.
+    executable: bool | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -276,6 +339,8 @@ class Append:
     phext: str | None = None
     if_revision: int | None = None
     ttl_s: int | None = None
+    # Whether a line break comes first, unless the scroll is empty or ends with one.
+    new_line: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -315,6 +380,9 @@ class Result:
     ttl_s: int | None = None
     data: bytes | None = field(default=None, repr=False)
     media_type: str | None = None
+    # The time of modification that the writer has stated.
+    mtime: datetime | None = None
+    executable: bool = False
 
     @property
     def ok(self) -> bool:
