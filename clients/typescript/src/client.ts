@@ -2,10 +2,19 @@
 
 import { fromBase64, toBase64 } from './base64.js';
 import { type ConnectionSettings, connection } from './connection.js';
-import { type Answer, ChangedError, documentOf, notRanch, RanchError } from './errors.js';
+import { type Answer, ChangedError, documentOf, RanchError } from './errors.js';
 import { EventParser, type ServerEvent } from './events.js';
 import { type Key, type KeyJson, type KeyOptions, keyOf, keyRequest, keysPath } from './keys.js';
 import { Lease, type Lock, type LockOptions } from './lock.js';
+import {
+  attributes,
+  fileProperties,
+  MEDIA_TYPE,
+  mediaType,
+  properties,
+  revision,
+} from './metadata.js';
+import { hex } from './parts.js';
 import { encode } from './paths.js';
 import type {
   Batch,
@@ -15,18 +24,23 @@ import type {
   SearchResult,
   WatchChange,
 } from './schema.js';
+import { SMALL_BYTES, Transfer } from './transfer.js';
 import { PATIENCE_MS_MAX, type Request, Retry, sleep, Transport } from './transport.js';
 import type {
   At,
+  Attributes,
   Change,
   Difference,
+  Download,
   Entry,
   Erasure,
   Expiry,
   Hit,
   Meaning,
   MoveOptions,
+  OnBytes,
   Op,
+  Operation,
   Options,
   Phext,
   RangeOptions,
@@ -35,6 +49,7 @@ import type {
   Scroll,
   StoredFile,
   TransferOptions,
+  Usage,
   Version,
 } from './types.js';
 
@@ -48,7 +63,9 @@ const EMPTY_PAGES_MAX = 10;
 const EDIT_PAUSE_MS_MAX = 100;
 /** The server sends a bookmark every 10 s, so a longer silence is a broken connection. */
 const SILENCE_MS_MAX = 35_000;
-const MEDIA_TYPE = 'x-ranch-media-type';
+
+/** The longest that one request waits for an operation, in seconds. */
+const WAIT_S_MAX = 20;
 
 /** Settings of a client. */
 export interface Settings extends ConnectionSettings {
@@ -69,6 +86,7 @@ export interface Condition {
   ifRevision?: number;
 }
 
+type FileOptions = Options & Condition & Expiry & Attributes & { mediaType?: string };
 type ReadOptions = Options & { at?: At; stale?: boolean };
 
 /** A connection to a ranch with the key of a tenant. */
@@ -98,8 +116,7 @@ export class Ranch {
   async readFile(path: string, options: ReadOptions = {}): Promise<StoredFile | null> {
     const answer = await this.#find('files', path, options);
     if (!answer) return null;
-    const { bytes: data = new Uint8Array(), headers } = answer;
-    return { path, data, ...properties(answer), ...mediaType(headers.get(MEDIA_TYPE)) };
+    return { path, data: answer.bytes ?? new Uint8Array(), ...fileProperties(answer) };
   }
 
   /**
@@ -126,18 +143,69 @@ export class Ranch {
   async writeFile(
     path: string,
     data: Uint8Array | Blob,
-    options: Options & Condition & Expiry & { mediaType?: string } = {},
+    options: FileOptions = {},
   ): Promise<number> {
     const body = data instanceof Blob ? data : checkedBytes(data);
-    const more = { ...expiry(options), media_type: options.mediaType };
-    const request = this.#request('PUT', `files/${encode(path)}`, options, more);
-    return revision(await this.#once({ ...request, headers: condition(options), body }, options));
+    return revision(await this.#once({ ...this.#putFile(path, options), body }, options));
   }
 
-  /** Appends to a scroll and returns its revision. Creates the scroll if there is none. */
-  async append(path: string, text: string, options: Options & Expiry = {}): Promise<number> {
+  /**
+   * Stores contents of any size, and returns the revision. Sends only the parts that the scroll
+   * lacks. The same call continues an interrupted upload, also in another process. `mtime` is that
+   * of a `File` by default. The other options are those of `writeFile`.
+   */
+  async upload(
+    path: string,
+    data: Uint8Array | Blob,
+    options: FileOptions & { onProgress?: OnBytes } = {},
+  ): Promise<number> {
+    const blob = data instanceof Blob ? data : new Blob([checkedBytes(data) as BlobPart]);
+    const asked = { method: 'GET', path: 'identity' };
+    const identity = await this.#transport.unless('not-found', asked, options.signal);
+    const hasParts = identity && 'file_max_bytes' in documentOf(identity, 'tenant_id');
+    const modified = 'lastModified' in blob ? new Date(Number(blob.lastModified)) : undefined;
+    const all = hasParts
+      ? { ...options, mtime: options.mtime ?? modified }
+      : { ...options, mtime: undefined, executable: undefined };
+    if (!hasParts || blob.size <= SMALL_BYTES) {
+      const written = await this.writeFile(path, blob, all);
+      options.onProgress?.(blob.size, blob.size);
+      return written;
+    }
+    const transfer = new Transfer(this.#transport, path, this.#p(options), options);
+    return transfer.upload(blob, async (upload) => {
+      const request = this.#putFile(path, all);
+      const headers = { ...request.headers, ...(blob.type && { 'Content-Type': blob.type }) };
+      const params = { ...request.params, upload };
+      return revision(await this.#once({ ...request, headers, params }, options));
+    });
+  }
+
+  /**
+   * Opens a scroll of any size as a stream; null if there is none. The stream continues after
+   * interruptions, and after a move or a write. It takes the parts that `base` has from there, so
+   * pass an earlier version, or what an interrupted download has saved.
+   */
+  async download(
+    path: string,
+    options: Options & { at?: At; base?: Blob; onProgress?: OnBytes } = {},
+  ): Promise<Download | null> {
+    const transfer = new Transfer(this.#transport, path, this.#p(options), options);
+    return transfer.download(moment(options.at), options.base);
+  }
+
+  /**
+   * Appends to a scroll and returns its revision. Creates the scroll if there is none. With
+   * `newLine`, a line break comes first, unless the scroll is empty or ends with one.
+   */
+  async append(
+    path: string,
+    text: string,
+    options: Options & Expiry & { newLine?: boolean } = {},
+  ): Promise<number> {
+    const { ttlS, newLine } = options;
     // `insert` replaces the scroll for tenants with the profile `memory`.
-    const [result] = await this.batch([{ op: 'append', path, text, ttlS: options.ttlS }], options);
+    const [result] = await this.batch([{ op: 'append', path, text, ttlS, newLine }], options);
     return result?.revision ?? 0;
   }
 
@@ -210,11 +278,18 @@ export class Ranch {
   /**
    * Lists scrolls in order: `notes/` covers a folder, `1.5.*` a part of the coordinates. The list
    * begins behind the path `after`, which need not have a scroll. `at` lists the scrolls as they
-   * were. `deleted` lists deleted scrolls with their last revisions, since `at` if given.
+   * were. `deleted` lists deleted scrolls with their last revisions, since `at` if given. `hashes`
+   * also computes the hashes that the server does not know yet.
    */
   list(
     pattern = '',
-    options: Options & { limit?: number; after?: string; at?: At; deleted?: boolean } = {},
+    options: Options & {
+      limit?: number;
+      after?: string;
+      at?: At;
+      deleted?: boolean;
+      hashes?: boolean;
+    } = {},
   ): AsyncGenerator<Entry> {
     const path = pattern ? `list/${encode(pattern)}` : 'list';
     const convert = (item: Required<ListResult>) => ({
@@ -224,10 +299,12 @@ export class Ranch {
       modified: new Date(item.modified),
       ...(item.ttl_s && { ttlS: item.ttl_s }),
       ...mediaType(item.media_type),
+      ...attributes(item),
     });
     const deleted = options.deleted || undefined;
     const at = moment(options.at ?? (deleted && 0));
-    const request = this.#request('GET', path, options, { after: options.after, at, deleted });
+    const more = { after: options.after, at, deleted, hashes: options.hashes || undefined };
+    const request = this.#request('GET', path, options, more);
     return this.#pages(request, LIST_PAGE, options, convert);
   }
 
@@ -252,6 +329,8 @@ export class Ranch {
       keep_ttl: ('keepTtl' in op && op.keepTtl) || undefined,
       base64: 'data' in op ? toBase64(checkedBytes(op.data)) : undefined,
       media_type: 'mediaType' in op ? op.mediaType : undefined,
+      new_line: ('newLine' in op && op.newLine) || undefined,
+      ...(op.op === 'write' && attributeParams(op)),
     }));
     const request = {
       method: 'POST',
@@ -265,11 +344,12 @@ export class Ranch {
       ? await this.#transport.success(request, signal)
       : await this.#once(request, options);
     const { results }: Batch = documentOf(answer, 'results');
-    return results.map(({ ttl_s: ttlS, base64, media_type, ...result }) => ({
+    return results.map(({ ttl_s: ttlS, base64, media_type, mtime_ms, executable, ...result }) => ({
       ...result,
       ...(ttlS && { ttlS }),
       ...(base64 !== undefined && { data: fromBase64(base64) }),
       ...mediaType(media_type),
+      ...attributes({ mtime_ms, executable }),
     }));
   }
 
@@ -404,6 +484,8 @@ export class Ranch {
       ...(item.key_label && { keyLabel: item.key_label }),
       ...(item.c && { phext: item.p, path: item.c }),
       ...mediaType(item.media_type),
+      ...attributes(item),
+      ...(item.dropped && { dropped: true }),
     });
     return this.#pages(request, SEARCH_PAGE, options, convert);
   }
@@ -438,18 +520,44 @@ export class Ranch {
    * Puts the scrolls of a pattern back as they were, and deletes those created since then. The phext
    * `*` stands for all phexts. Throws a `GoneError` if the history lacks some of them; `skipLost`
    * leaves out those whose text was erased or too large to keep. With `until`, only the changes up to
-   * that moment are undone.
+   * that moment are undone. With `operation`, only those of the operation whose `undoAt` is `at`.
    */
   async restoreAll(
     pattern: string,
     at: At,
-    options: RangeOptions & { skipLost?: boolean; until?: At } = {},
+    options: RangeOptions & { skipLost?: boolean; until?: At; operation?: boolean } = {},
   ): Promise<Report> {
     const more = { recursive: true, at: moment(at), skip_lost: options.skipLost || undefined };
     return this.#range('POST', `restore/${encode(pattern)}`, options, {
       ...more,
       until: moment(options.until),
+      operation: options.operation || undefined,
     });
+  }
+
+  /** Lists the moves, copies, deletions, restores and erasures that are running. */
+  async operations({ signal }: Pick<Options, 'signal'> = {}): Promise<Operation[]> {
+    const answer = await this.#transport.success({ method: 'GET', path: 'operations' }, signal);
+    return documentOf(answer, 'operations').operations.map(toOperation);
+  }
+
+  /** Waits until an operation has ended, or for `timeoutS`; null if it is unknown. */
+  async wait(
+    id: string,
+    options: Pick<Options, 'signal'> & { timeoutS?: number } = {},
+  ): Promise<Operation | null> {
+    const deadline = performance.now() + 1_000 * (options.timeoutS ?? Number.POSITIVE_INFINITY);
+    for (;;) {
+      const left = Math.max(0, Math.ceil((deadline - performance.now()) / 1_000));
+      const params = { wait: Math.min(left, WAIT_S_MAX) };
+      const operation = await this.#operation(id, { method: 'GET', params }, options.signal);
+      if (operation?.state !== 'running' || performance.now() >= deadline) return operation;
+    }
+  }
+
+  /** Ends an operation after its current step; null if it is unknown. */
+  cancel(id: string, { signal }: Pick<Options, 'signal'> = {}): Promise<Operation | null> {
+    return this.#operation(id, { method: 'DELETE', isWrite: true }, signal);
   }
 
   /**
@@ -486,6 +594,24 @@ export class Ranch {
       modified: new Date(item.modified),
     });
     return this.#pages({ method: 'GET', path: 'phexts' }, LIST_PAGE, options, convert);
+  }
+
+  /** Returns the storage of the tenant, and how far back its history is complete. */
+  async usage({ signal }: Pick<Options, 'signal'> = {}): Promise<Usage> {
+    const answer = await this.#transport.success({ method: 'GET', path: 'usage' }, signal);
+    const body = documentOf(answer, 'history_complete_from');
+    const { storage, history_complete_since: since } = body;
+    return {
+      completeFrom: body.history_complete_from,
+      ...(since && { completeSince: new Date(since) }),
+      ...(storage && {
+        scrolls: storage.scrolls,
+        used: storage.used_bytes,
+        uploads: storage.upload_bytes,
+        history: storage.history_bytes,
+        ...(storage.quota_bytes !== null && { quota: storage.quota_bytes }),
+      }),
+    };
   }
 
   /** Creates a key of a tenant, and returns it with its secret. The client needs an admin key. */
@@ -545,6 +671,22 @@ export class Ranch {
     return { method, path, params: { p: this.#p(options), ...more } };
   }
 
+  #putFile(path: string, options: FileOptions): Request {
+    const more = { ...expiry(options), media_type: options.mediaType, ...attributeParams(options) };
+    const request = this.#request('PUT', `files/${encode(path)}`, options, more);
+    return { ...request, headers: condition(options) };
+  }
+
+  async #operation(
+    id: string,
+    request: Omit<Request, 'path'>,
+    signal: AbortSignal | undefined,
+  ): Promise<Operation | null> {
+    const path = `operations/${encodeURIComponent(id)}`;
+    const answer = await this.#transport.unless('no-operation', { ...request, path }, signal);
+    return answer && toOperation(documentOf(answer, 'state'));
+  }
+
   /** Reads a scroll; null if there is none. */
   async #find(route: 'read' | 'files', path: string, options: ReadOptions): Promise<Answer | null> {
     const more = { at: moment(options.at), consistency: options.stale ? 'stale' : undefined };
@@ -586,21 +728,7 @@ export class Ranch {
     for (let hasBegun = false; ; hasBegun = true) {
       const reply = await this.#transport.success({ ...request, hasBegun }, options.signal);
       const answer = documentOf(reply, 'done');
-      const { scrolls, total, bytes: size, created, replaced, deleted, skipped } = answer;
-      const counts = { scrolls, total, size, created, replaced, deleted, skipped };
-      const report = {
-        ...counts,
-        revision: answer.revision,
-        undoAt: answer.undo_at,
-        changes: answer.changes.map(toDifference),
-        links: answer.links?.updated ?? 0,
-        linkChanges: (answer.links?.changes ?? []).map(({ c, ...link }: { c: string }) => ({
-          path: c,
-          ...link,
-        })),
-        ...(answer.links?.warning && { linkWarning: answer.links.warning }),
-        ...(answer.erasure && { erasure: toErasure(answer.erasure) }),
-      };
+      const report = toReport(answer);
       if (answer.done) return report;
       options.onProgress?.(report);
     }
@@ -648,8 +776,7 @@ function withIdempotencyKey(request: Request): Request {
 
 function randomHex(bytes: number): string {
   // `crypto.randomUUID` only exists on pages from HTTPS and localhost.
-  const random = crypto.getRandomValues(new Uint8Array(bytes));
-  return Array.from(random, (byte) => byte.toString(16).padStart(2, '0')).join('');
+  return hex(crypto.getRandomValues(new Uint8Array(bytes)));
 }
 
 /** The revisions of a page of the past. Further pages are read at these, because an age moves on. */
@@ -658,6 +785,44 @@ function pinned({ headers }: Answer, page: { at?: number; until?: number }): Req
   if (at === null)
     throw new RanchError('the server is too old to list scrolls of the past: upgrade it');
   return { at, until: page.until };
+}
+
+// biome-ignore lint/suspicious/noExplicitAny: JSON of the server
+function toReport(answer: any): Report {
+  const { scrolls, total, bytes: size, created, replaced, deleted, skipped } = answer;
+  const counts = { scrolls, total, size, created, replaced, deleted, skipped };
+  return {
+    ...counts,
+    revision: answer.revision,
+    undoAt: answer.undo_at,
+    changes: answer.changes.map(toDifference),
+    links: answer.links?.updated ?? 0,
+    linkChanges: (answer.links?.changes ?? []).map(({ c, ...link }: { c: string }) => ({
+      path: c,
+      ...link,
+    })),
+    ...(answer.links?.warning && { linkWarning: answer.links.warning }),
+    ...(answer.id && { id: answer.id }),
+    ...(answer.undoable !== undefined && { undoable: answer.undoable }),
+    ...(answer.erasure && { erasure: toErasure(answer.erasure) }),
+  };
+}
+
+// biome-ignore lint/suspicious/noExplicitAny: JSON of the server
+function toOperation(item: any): Operation {
+  return {
+    id: item.id,
+    kind: item.kind,
+    state: item.state,
+    phext: item.p,
+    source: item.from,
+    started: new Date(item.started),
+    report: toReport(item.report),
+    ...(item.to_p && { toPhext: item.to_p }),
+    ...(item.to && { target: item.to }),
+    ...(item.key_id && { keyId: item.key_id }),
+    ...(item.error && { error: item.error }),
+  };
 }
 
 function toErasure({ erased, kept, complete }: ErasureJson): Erasure {
@@ -711,28 +876,8 @@ function expiry({ ttlS, keepTtl }: Expiry): Request['params'] {
   return { ttl_s: ttlS, keep_ttl: keepTtl || undefined };
 }
 
-function mediaType(given: string | null | undefined): { mediaType?: string } {
-  return given ? { mediaType: given } : {};
-}
-
-/** What the headers of a read say about the scroll. */
-function properties(answer: Answer): Omit<Scroll, 'path' | 'text'> {
-  const modified = answer.headers.get('last-modified');
-  const ttlS = Number(answer.headers.get('x-ranch-ttl'));
-  return {
-    revision: revision(answer),
-    ...(ttlS && { ttlS }),
-    ...(modified && { modified: new Date(modified) }),
-  };
-}
-
-/** The revision in an answer about a scroll. Without one, the answer is not Ranch's. */
-function revision(answer: Answer): number {
-  const header = answer.headers.get('x-ranch-revision') ?? answer.headers.get('etag') ?? '';
-  // Proxies that compress an answer add to its entity tag.
-  const found = /^(?:W\/)?"?(\d+)(?:-(?:gzip|br|zstd))?"?$/.exec(header);
-  if (!found) throw notRanch(answer);
-  return Number(found[1]);
+function attributeParams({ mtime, executable }: Attributes): Request['params'] {
+  return { mtime_ms: checked(mtime?.getTime(), 'mtime must be a valid date'), executable };
 }
 
 function moment(at: At | undefined): string | undefined {
@@ -757,5 +902,6 @@ function toChange({ p, coordinate, bytes, modified, text, ...change }: WatchChan
     ...(change.cause && { cause: change.cause }),
     ...(change.key_id && { keyId: change.key_id }),
     ...mediaType(change.media_type),
+    ...attributes(change),
   };
 }

@@ -16,16 +16,20 @@ export type { Lock, LockOptions } from './lock.js';
 export { canonical, literal } from './paths.js';
 export type {
   At,
+  Attributes,
   Cause,
   Change,
   Difference,
+  Download,
   Entry,
   Erasure,
   Expiry,
   Hit,
   Meaning,
   MoveOptions,
+  OnBytes,
   Op,
+  Operation,
   Options,
   Phext,
   RangeOptions,
@@ -34,5 +38,6 @@ export type {
   Scroll,
   StoredFile,
   TransferOptions,
+  Usage,
   Version,
 } from './types.js';

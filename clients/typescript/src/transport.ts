@@ -172,8 +172,9 @@ function now(): Moment {
   return { monotonic: performance.now(), wall: Date.now() };
 }
 
-function isSuccess({ status, headers }: Answer): boolean {
-  return status >= 200 && status < 300 && !isWebPage(headers);
+export function isSuccess(reply: Failure): reply is Answer {
+  if (reply instanceof ConnectionError) return false;
+  return reply.status >= 200 && reply.status < 300 && !isWebPage(reply.headers);
 }
 
 function isTemporary(failure: Failure): boolean {
@@ -235,8 +236,8 @@ export class Transport {
   async success(request: Request, signal: AbortSignal | undefined): Promise<Answer> {
     const retry = new Retry(this.patience, request);
     for (;;) {
-      const reply = await this.#attempt(request, signal);
-      if (!(reply instanceof ConnectionError) && isSuccess(reply)) return reply;
+      const reply = await this.attempt(request, signal);
+      if (isSuccess(reply)) return reply;
       await sleep(retry.pause(reply), signal);
       retry.resume(reply);
     }
@@ -284,7 +285,8 @@ export class Transport {
     }
   }
 
-  async #attempt(request: Request, signal: AbortSignal | undefined): Promise<Failure> {
+  /** Sends a request once. */
+  async attempt(request: Request, signal: AbortSignal | undefined): Promise<Failure> {
     const watchdog = new Watchdog(this.#timeout, signal);
     const sent = upload(request.body, this.#timeout, (ms) => watchdog.reset(ms));
     try {

@@ -14,6 +14,17 @@ export interface Expiry {
   keepTtl?: boolean;
 }
 
+/** What a file system knows about a file besides its contents. */
+export interface Attributes {
+  /** The time of modification that the writer has stated. */
+  mtime?: Date;
+  /** A write without it keeps the flag. */
+  executable?: boolean;
+}
+
+/** Is called with the bytes that have arrived, and with the size. */
+export type OnBytes = (done: number, size: number) => void;
+
 /** A text and its revision. */
 export interface Scroll {
   path: string;
@@ -25,14 +36,22 @@ export interface Scroll {
 }
 
 /** The bytes of a file or a text. */
-export interface StoredFile extends Omit<Scroll, 'text'> {
+export interface StoredFile extends Omit<Scroll, 'text'>, Attributes {
   data: Uint8Array;
   /** Missing for a text. */
   mediaType?: string;
+  /** The XXH3-128 of the contents in hexadecimal, if the server knows it. */
+  hash?: string;
+}
+
+/** A file or a text whose bytes are still to be read. */
+export interface Download extends Omit<StoredFile, 'data'> {
+  size: number;
+  body: ReadableStream<Uint8Array>;
 }
 
 /** A scroll in a list. */
-export interface Entry {
+export interface Entry extends Attributes {
   path: string;
   size: number;
   revision: number;
@@ -41,6 +60,8 @@ export interface Entry {
   ttlS?: number;
   /** Given for a file. */
   mediaType?: string;
+  /** The XXH3-128 of the contents in hexadecimal, if the server knows it. */
+  hash?: string;
 }
 
 /** A phext, which is a named set of scrolls. */
@@ -87,7 +108,7 @@ export interface Meaning {
 }
 
 /** An earlier or the current version of a scroll. */
-export interface Version {
+export interface Version extends Attributes {
   revision: number;
   op: 'write' | 'append' | 'delete';
   size: number;
@@ -101,6 +122,8 @@ export interface Version {
   path?: string;
   /** Given if the version is a file. */
   mediaType?: string;
+  /** Set if the history has dropped the contents, so that they cannot be read or restored. */
+  dropped?: boolean;
 }
 
 /** A scroll that differs between two moments, or that a dry run would change. */
@@ -143,6 +166,10 @@ export interface Report {
   revision: number;
   /** `restoreAll` at this revision undoes the operation. */
   undoAt: number;
+  /** Whether the history has all that an undo needs, from cluster version 6 on. */
+  undoable?: boolean;
+  /** Given while the operation runs, for `wait` and `cancel`. */
+  id?: string;
   /** Given for an erasure, from cluster version 6 on. */
   erasure?: Erasure;
   /** Given if links that were written during a move could not be updated. */
@@ -153,6 +180,33 @@ export interface Report {
   links: number;
   /** The first 100 of these links in a dry run. `path` is the note that has the link. */
   linkChanges: { path: string; old: string; new: string }[];
+}
+
+/** An operation on many scrolls. The server finishes it, even if its client has ended. */
+export interface Operation {
+  id: string;
+  kind: 'move' | 'copy' | 'delete' | 'restore' | 'erase';
+  state: 'running' | 'done' | 'cancelled' | 'failed';
+  phext: string;
+  source: string;
+  toPhext?: string;
+  target?: string;
+  keyId?: string;
+  started: Date;
+  error?: string;
+  report: Report;
+}
+
+/** The storage of a tenant, which a key with a scope does not see, and the reach of its history. */
+export interface Usage {
+  /** A restore to this revision or a later one finds every version. */
+  completeFrom: number;
+  completeSince?: Date;
+  scrolls?: number;
+  used?: number;
+  uploads?: number;
+  history?: number;
+  quota?: number;
 }
 
 /** Options of operations on many scrolls. */
@@ -178,7 +232,7 @@ export interface MoveOptions extends TransferOptions {
 }
 
 /** A change of a scroll. */
-export interface Change {
+export interface Change extends Attributes {
   revision: number;
   op: 'write' | 'delete';
   phext: string;
@@ -194,6 +248,8 @@ export interface Change {
   keyId?: string;
   /** Given for a file, which never has a `text`. */
   mediaType?: string;
+  /** The XXH3-128 of the contents in hexadecimal, if the server knows it. */
+  hash?: string;
 }
 
 interface Target {
@@ -206,12 +262,12 @@ interface Target {
 /** An operation of a batch. Writing an empty text deletes the scroll. `data` is as in `writeFile`. */
 export type Op =
   | ({ op: 'read' | 'delete' } & Target)
-  | ({ op: 'write' | 'append'; text: string } & Target & Expiry)
-  | ({ op: 'write'; data: Uint8Array; mediaType?: string } & Target & Expiry)
+  | ({ op: 'write' | 'append'; text: string; newLine?: boolean } & Target & Expiry & Attributes)
+  | ({ op: 'write'; data: Uint8Array; mediaType?: string } & Target & Expiry & Attributes)
   | ({ op: 'touch'; ttlS: number } & Target);
 
 /** The result of one operation of a batch. */
-export interface Result {
+export interface Result extends Attributes {
   /** An HTTP status. */
   status: number;
   /** The revision of the scroll, 0 if there is none. */

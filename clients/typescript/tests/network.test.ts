@@ -4,12 +4,11 @@
 // change nothing, and succeed when it is repeated.
 
 import assert from 'node:assert/strict';
-import { spawn } from 'node:child_process';
 import { randomBytes, randomUUID } from 'node:crypto';
-import { createInterface } from 'node:readline';
 import { test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Ranch, type Settings } from 'ranch-client';
+import { type Relay, withRelay } from './relay.js';
 
 /** Rules under which each method must succeed. The relay ends an outage after a moment. */
 const PASSING = [
@@ -35,27 +34,6 @@ const FAILING = {
 };
 const OUTAGE_MS = 500;
 
-interface Relay {
-  url: string;
-  /** Replaces the rule, and returns how often the last one was applied. */
-  set(rule: string): Promise<number>;
-}
-
-async function withRelay<T>(use: (relay: Relay) => Promise<T>): Promise<T> {
-  const server = new URL(process.env.RANCH_URL ?? '').host;
-  const child = spawn(process.env.RANCH_CHAOS ?? '', ['relay', server]);
-  const lines = createInterface({ input: child.stdout })[Symbol.asyncIterator]();
-  const set = async (rule: string) => {
-    child.stdin.write(`${rule}\n`);
-    return Number((await lines.next()).value);
-  };
-  try {
-    return await use({ url: (await lines.next()).value, set });
-  } finally {
-    child.stdin.end();
-  }
-}
-
 /** What a row needs: clients behind the relay, and things that exist. */
 interface Case {
   ranch: Ranch;
@@ -80,6 +58,9 @@ const ROWS: Record<string, (it: Case) => Promise<unknown>> = {
   readFile: async ({ ranch }) => (await ranch.readFile('a'))?.data,
   write: async (it) => (await it.ranch.write('new', 'hay', { ifRevision: 0 })) > it.first,
   writeFile: async (it) => (await it.ranch.writeFile('new', Uint8Array.of(255, 0, 1))) > it.first,
+  upload: async (it) =>
+    (await it.ranch.upload('new', new Uint8Array(500_000).fill(255))) > it.first,
+  download: async ({ ranch }) => new Response((await ranch.download('a'))?.body).text(),
   append: async (it) => (await it.ranch.append('a', 'hay')) > it.first,
   touch: async ({ ranch }) => [await ranch.touch('a', 600), await ranch.touch('none', 600)],
   lock: ({ ranch }) => ranch.lock('lock', (lock) => lock.signal.aborted, { ttlS: 60, waitS: 0 }),
@@ -95,6 +76,10 @@ const ROWS: Record<string, (it: Case) => Promise<unknown>> = {
   copy: async ({ ranch }) => (await ranch.copy('dir/', 'new/')).created,
   deleteAll: async ({ ranch }) => (await ranch.deleteAll('dir/')).deleted,
   restoreAll: async (it) => (await it.ranch.restoreAll('*', it.first)).scrolls,
+  operations: async (it) => (await it.ranch.operations()).filter((one) => one.phext === it.name),
+  wait: ({ ranch }) => ranch.wait('0'.repeat(32)),
+  cancel: ({ ranch }) => ranch.cancel('0'.repeat(32)),
+  usage: async ({ ranch }) => Boolean((await ranch.usage()).used),
   eraseHistory: ({ ranch }) => ranch.eraseHistory('a'),
   eraseVersions: async ({ ranch }) => (await ranch.eraseVersions('a')).scrolls,
   diff: (it) => all(it.ranch.diff('', it.first), pathOf),
