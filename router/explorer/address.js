@@ -181,3 +181,9 @@ export function links(text, known) {
 	plain(text.length);
 	return parts;
 }
+
+/** The note of which a scroll is a conflict copy, as a sync names them; or ''. @param {string} path */
+export function originalOf(path) {
+	const found = /^(.*) \(conflict \d{4}-\d\d-\d\d [\da-f]{6}(?: \d+)?\)(\.[^/]*)?$/.exec(path);
+	return found ? addressOf(unmarked(`${found[1]}${found[2] ?? ''}`)) : '';
+}

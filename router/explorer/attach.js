@@ -61,11 +61,12 @@ export async function attach({client, names: namesOf}, {area, draft}, file) {
 	type(area, link);
 	names.set(vault + name, true);
 	try {
-		const secret = (await client.secrets()).inFile(file.name, await file.arrayBuffer());
+		const secret = await (await client.secrets()).inBlob(file.name, file);
 		if (secret) throw new Error(`It ${secret}.`);
 		const address = (await folderFor(client, draft, vault)) + name;
-		const options = {params: {p, tenant}, headers: {'If-None-Match': '*'}, body: file};
-		await client.act('PUT', `files/${encode(literal(address))}`, options);
+		const {fileBytesMax, store} = await import('./transfer.js');
+		const hasParts = (await fileBytesMax(client)) > 0;
+		await store(client, {p, tenant, address: literal(address)}, file, {hasParts});
 		names.set(vault + name, false);
 		names.set(address, true);
 	} catch (error) {

@@ -59,15 +59,21 @@ export class Files {
 	items(address) {
 		const hasPaths = isFolder(address) && !numbers(address);
 		const kind = address ? 'folder' : 'phext';
-		if (!this.#mayWrite)
-			return [isFolder(address) && ['Deleted notes', () => this.deleted(address)]];
+		const showConflicts = async () =>
+			(await import('./conflicts.js')).list(this.#app, this.#p, address);
+		/** @type {MenuItem[]} */
+		const lists = [
+			isFolder(address) && ['Deleted notes', () => this.deleted(address)],
+			hasPaths && ['Conflict copies', showConflicts]
+		];
+		if (!this.#mayWrite) return lists;
 		return [
 			hasPaths && ['New note', () => this.create(address), 'n'],
 			hasPaths && ['Upload files', () => choose(this.#app, this.#p, address, false)],
 			hasPaths && ['Upload a folder', () => choose(this.#app, this.#p, address, true)],
 			!!address && !numbers(address) && ['Rename', () => this.rename(address), 'F2'],
 			!!address && ['Move', () => this.move(address), 'm'],
-			isFolder(address) && ['Deleted notes', () => this.deleted(address)],
+			...lists,
 			isFolder(address) && [`Put this ${kind} back to…`, () => this.putBack(address)],
 			[address ? 'Delete' : 'Delete this phext', () => this.delete(address), address && 'Del']
 		];
@@ -210,7 +216,8 @@ export class Files {
 					skipped && `(${plural(skipped, 'note')} could not be checked)`,
 					links?.warning && `(${links.warning})`
 				];
-				const undo = links && button('Undo', () => this.#undo(done, from, to));
+				const mayUndo = links && done.undoable !== false;
+				const undo = mayUndo && button('Undo', () => this.#undo(done, from, to));
 				this.#app.say(sentences.filter(Boolean).join(' '), undo);
 				return () => this.#app.moved(this.#p, from, to);
 			}
@@ -280,7 +287,11 @@ export class Files {
 				const {revision} = await client.act('DELETE', `delete/${encode(address)}`, {params});
 				const undo = () =>
 					this.#restore(address, revision - 1).then(say, error => say(error.message));
-				say(`Deleted ${address}.`, button('Undo', undo));
+				const versions = await client
+					.json(`history/${encode(address)}`, {params: {...params, limit: 2}})
+					.catch(() => null);
+				const before = versions?.results[1];
+				say(`Deleted ${address}.`, before && !before.dropped && button('Undo', undo));
 			}
 		});
 	}

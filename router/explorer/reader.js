@@ -1,6 +1,6 @@
 // Shows one scroll: its text with outline and backlinks, its earlier versions, and its editor.
 
-import {encode, isCanvas, nameOf} from './address.js';
+import {encode, isCanvas, nameOf, originalOf} from './address.js';
 import {Refusal} from './client.js';
 import {compared} from './diff.js';
 import {TextView} from './text.js';
@@ -26,6 +26,8 @@ import {movedAway} from './moves.js';
 
 /** Bytes up to which a text is loaded and can be edited, and those that are shown of a longer one. */
 const [WHOLE_BYTES_MAX, CUT_BYTES] = [8 << 20, 1 << 20];
+/** Bytes up to which a file is shown, because the browser has to load all of it first. */
+const SHOWN_BYTES_MAX = 64 << 20;
 /** The status with which `read` refuses a file. */
 const IS_FILE = 409;
 const VERSIONS_MAX = 200;
@@ -283,6 +285,11 @@ export class Reader {
 		const whole = button('Download all of it', () => this.download(isOld ? revision : undefined));
 		if (isFile) replace(view.content, this.#file(scroll, isOld));
 		else if (isCut) view.element.prepend(h('p', {class: 'cut'}, cut, whole));
+		if (originalOf(address) && !isOld) {
+			const compare = async () => (await import('./conflicts.js')).compare(this.#app, p, address);
+			const offer = button('Compare with the note', compare);
+			view.element.prepend(h('p', {class: 'cut'}, 'This is a conflict copy. ', offer));
+		}
 		if (!revision)
 			replace(view.element, isOld ? note('There was no scroll here then.') : this.#absent());
 		const section = (/** @type {string} */ name, /** @type {Node} */ content) =>
@@ -316,12 +323,11 @@ export class Reader {
 	#file({revision, size}, isOld) {
 		const [address, at] = [this.#address, isOld ? revision : undefined];
 		const download = button(`Download, ${bytes(size)}`, () => this.download(at));
-		const shown = h(
-			'p',
-			{class: 'hint'},
-			typeOf(address) ? 'Loading …' : 'This kind of file cannot be shown here.'
-		);
-		if (typeOf(address)) {
+		const obstacle = !typeOf(address)
+			? 'This kind of file cannot be shown here.'
+			: size > SHOWN_BYTES_MAX && 'This file is too large to be shown here.';
+		const shown = h('p', {class: 'hint'}, obstacle || 'Loading …');
+		if (!obstacle) {
 			this.#app.media.element(this.#p, address, {at: revision}).then(
 				element => replace(shown, element),
 				error =>

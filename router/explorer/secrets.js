@@ -3,6 +3,8 @@
 
 /** Minimum characters of a key that is also found within a text. */
 const KEY_MIN = 16;
+/** Bytes that are searched at once, and those that the next search repeats. No secret is longer. */
+const [PIECE_BYTES, OVERLAP_BYTES] = [4 << 20, 16 << 10];
 
 export class Secrets {
 	#rules;
@@ -20,11 +22,23 @@ export class Secrets {
 		return new Secrets(await response.json(), key);
 	}
 
+	/** As `inFile`, piece by piece. @param {string} path @param {Blob} file */
+	async inBlob(path, file) {
+		for (let start = 0, lines = 0; start < file.size; start += PIECE_BYTES) {
+			const piece = await file.slice(start, start + PIECE_BYTES + OVERLAP_BYTES).arrayBuffer();
+			const found = this.inFile(path, piece, lines);
+			if (found || start + piece.byteLength === file.size) return found;
+			lines += narrowed(piece.slice(0, PIECE_BYTES)).split('\n').length - 1;
+		}
+		return '';
+	}
+
 	/** Why a file must not be uploaded, or ''. @param {string} path @param {ArrayBuffer} content */
-	inFile(path, content) {
+	inFile(path, content, linesBefore = 0) {
 		const [name, text] = [nameOf(path).toLowerCase(), narrowed(content)];
 		/** @type {(what: string, at: number) => string} */
-		const found = (what, at) => `contains ${what} in line ${text.slice(0, at).split('\n').length}`;
+		const found = (what, at) =>
+			`contains ${what} in line ${linesBefore + text.slice(0, at).split('\n').length}`;
 		const placeholder = new RegExp(this.#rules.placeholder);
 		for (const rule of this.#rules.contents) {
 			if (!name.match(rule.name ?? '') || (rule.except && name.match(rule.except))) continue;

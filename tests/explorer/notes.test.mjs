@@ -1,6 +1,7 @@
 // Notes in the explorer, as a real ranch of three nodes serves it. Each test has its own phext.
 
 import assert from 'node:assert/strict';
+import { randomBytes } from 'node:crypto';
 import { mkdir, mkdtemp, readFile, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -401,6 +402,60 @@ test('files and folders are uploaded as people save them', { skip }, async (t) =
   await page.keyboard.press('Tab');
   await answer(page, ' ');
   await page.locator('.text').getByText('theirs').waitFor();
+});
+
+test('a large upload continues, and skips the parts of the last version', { skip }, async () => {
+  const video = randomBytes(3 << 20);
+  await ranch.write('parts', { 'a.md': 'a' });
+  const page = await open('#parts');
+  await page.evaluate(() => Object.defineProperty(crypto, 'subtle', { value: undefined }));
+  let [sent, requests] = [0, 0];
+  await page.route('**/api/v2/uploads/**', async (route) => {
+    requests += 1;
+    if (requests === 4) return route.abort();
+    sent += route.request().postDataBuffer()?.length ?? 0;
+    return route.continue();
+  });
+  /** @param {Buffer} buffer */
+  const upload = async (buffer) => {
+    sent = 0;
+    await press(page, 'Upload');
+    const chooser = page.waitForEvent('filechooser');
+    await press(page, 'Upload files');
+    await (await chooser).setFiles({ name: 'ride.bin', mimeType: 'video/mp4', buffer });
+    await page.getByRole('checkbox', { name: 'Replace notes that exist' }).check();
+    await page.locator('dialog').getByRole('button', { name: 'Upload' }).click();
+    await page.locator('dialog').waitFor({ state: 'detached' });
+    return sent;
+  };
+  assert.equal(await upload(video), video.length);
+  const edited = Buffer.concat([
+    video.subarray(0, 1 << 20),
+    Buffer.from('hay'),
+    video.subarray(1 << 20),
+  ]);
+  assert.ok((await upload(edited)) < 1 << 20);
+  const headers = { authorization: `Bearer ${ranch.keys.demo}` };
+  const stored = await fetch(`${ranch.url}api/v2/files/ride.bin?p=parts`, { headers });
+  assert.ok(edited.equals(Buffer.from(await stored.arrayBuffer())));
+  assert.equal(stored.headers.get('content-type'), 'video/mp4');
+});
+
+test('conflict copies are listed beside their notes', { skip }, async () => {
+  const copy = 'Farm/Plan (conflict 2026-01-31 1a2b3c).md';
+  const other = { 'War (conflict of 1812).md': 'History' };
+  await ranch.write('conflict', { 'Farm/Plan.md': 'Buy hay', [copy]: 'Buy <b>oats', ...other });
+  const page = await open('#conflict');
+  await press(page, 'Actions for this phext');
+  await press(page, 'Conflict copies');
+  await page.locator('dialog .compared').waitFor();
+  assert.deepEqual(await page.locator('dialog summary bdi').allInnerTexts(), [copy]);
+  assert.deepEqual(await page.locator('dialog mark').allInnerTexts(), ['hay', '<b>oats']);
+  assert.deepEqual(await violations(page), []);
+  await page.getByRole('link', { name: 'Open the copy' }).click();
+  await press(page, 'Compare with the note');
+  await page.getByRole('link', { name: 'Open the note' }).click();
+  await shows(page, 'Farm/Plan.md');
 });
 
 test('keys and data of Ranch are not uploaded', { skip }, async (t) => {

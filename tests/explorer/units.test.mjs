@@ -1,17 +1,27 @@
 // What the explorer computes, without a browser.
 
 import assert from 'node:assert/strict';
+import { createHash, randomBytes } from 'node:crypto';
 import { readFile } from 'node:fs/promises';
 import { test } from 'node:test';
-import { ancestors, compare, coordinate, links, numbers } from '../../router/explorer/address.js';
+import {
+  ancestors,
+  compare,
+  coordinate,
+  links,
+  numbers,
+  originalOf,
+} from '../../router/explorer/address.js';
 import { p99, Traffic } from '../../router/explorer/charts.js';
 import { changes, merge } from '../../router/explorer/diff.js';
 import { excerpt, withoutComments } from '../../router/explorer/excerpt.js';
 import { pieces } from '../../router/explorer/markdown.js';
 import { Names } from '../../router/explorer/names.js';
+import { cut } from '../../router/explorer/parts.js';
 import { aliasesOf, parse as parseProperties } from '../../router/explorer/properties.js';
 import { format, parse } from '../../router/explorer/route.js';
 import { Secrets } from '../../router/explorer/secrets.js';
+import { sha256 } from '../../router/explorer/sha256.js';
 import { events } from '../../router/explorer/watch.js';
 
 const FILES = new URL('../../router/explorer/', import.meta.url);
@@ -294,4 +304,40 @@ test('secrets are recognized as by the commands', async () => {
       assert.equal(reason, found ? `contains ${found}` : '', name);
     }
   }
+});
+
+test('files are cut at the golden positions of proto/src/parts.rs', async () => {
+  let state = 1;
+  const noise = Uint8Array.from({ length: 400_000 }, () => {
+    state = (Math.imul(state, 1_664_525) + 1_013_904_223) >>> 0;
+    return state >>> 24;
+  });
+  const lengths = (await cut(new Blob([noise]))).map(({ start, end }) => end - start);
+  assert.deepEqual(lengths, [84_832, 56_512, 47_292, 37_670, 127_552, 46_142]);
+});
+
+test('SHA-256 without crypto.subtle equals that of Node.js', () => {
+  for (const bytes of [0, 55, 56, 64, 100_000].map((length) => randomBytes(length))) {
+    assert.deepEqual(Buffer.from(sha256(bytes)), createHash('sha256').update(bytes).digest());
+  }
+});
+
+test('a secret is found across the pieces of a large file', async () => {
+  const secrets = new Secrets(
+    JSON.parse(await readFile(new URL('secrets.json', FILES), 'utf8')),
+    '',
+  );
+  for (const lines of [(1 << 20) - 2, 1_100_000]) {
+    const file = new Blob(['hay\n'.repeat(lines), `pmb-v1-${'5a'.repeat(20)}`]);
+    assert.equal(
+      await secrets.inBlob('a.md', file),
+      `contains a key of Ranch in line ${lines + 1}`,
+    );
+  }
+});
+
+test('a conflict copy names its note', () => {
+  assert.equal(originalOf('a/Plan (conflict 2026-01-31 1a2b3c).md'), 'a/Plan.md');
+  assert.equal(originalOf('Todo (conflict 2026-01-31 1a2b3c 2)'), 'Todo');
+  assert.equal(originalOf('War (conflict of 1812).md'), '');
 });

@@ -50,11 +50,12 @@ static FILES: &[File] = files! {
     IMAGE: "icon.svg";
     JSON: "secrets.json";
     SCRIPT: "address.js" "attach.js" "backlinks.js" "canvas.js" "charts.js" "client.js" "cluster.js"
-        "completion.js" "contents.js" "cubes.js" "dialogs.js" "diff.js" "dom.js" "editor.js"
-        "excerpt.js" "files.js" "footnotes.js" "formula.js" "main.js" "markdown.js" "media.js"
-        "menu.js" "moves.js" "names.js" "overview.js" "panes.js" "permissions.js" "phext.js"
-        "position.js" "properties.js" "reader.js" "route.js" "search.js" "secrets.js" "session.js"
-        "shards.js" "start.js" "tenant.js" "tenants.js" "text.js" "tree.js" "upload.js" "watch.js";
+        "completion.js" "conflicts.js" "contents.js" "cubes.js" "dialogs.js" "diff.js" "dom.js"
+        "editor.js" "excerpt.js" "files.js" "footnotes.js" "formula.js" "main.js" "markdown.js"
+        "media.js" "menu.js" "moves.js" "names.js" "overview.js" "panes.js" "parts.js"
+        "permissions.js" "phext.js" "position.js" "properties.js" "reader.js" "route.js" "search.js"
+        "secrets.js" "session.js" "sha256.js" "shards.js" "start.js" "tenant.js" "tenants.js"
+        "text.js" "transfer.js" "tree.js" "upload.js" "uploader.js" "watch.js";
 };
 
 impl File {
