@@ -45,12 +45,15 @@ def has_text(file: Path, text: str) -> bool:
     return file.exists() and file.read_text() == text
 
 
-def measure_delays(ranch: Ranch, key: str, first: Path, second: Path, saves: int) -> list[float]:
+def measure_delays(
+    ranch: Ranch, key: str, folders: list[Path], urls: list[str], saves: int
+) -> list[float]:
     """Return the seconds until each saved text is in the second folder."""
+    first, second = folders
     delays = []
     with (
-        ranch.start("sync --watch", first, key=key),
-        ranch.start("sync --watch", second, key=key),
+        ranch.start(f"sync --watch --url {urls[0]}", first, key=key),
+        ranch.start(f"sync --watch --url {urls[1]}", second, key=key),
     ):
         for number in range(saves + 1):
             (first / "saved.md").write_text(f"version {number}\n")
@@ -78,6 +81,7 @@ def main(notes: int, saves: int) -> None:
         row("first download", *sync(ranch, key, second))
         runs = [sync(ranch, key, folder) for folder in [second, first] * 3]
         row("run without changes", *map(median, zip(*runs, strict=True)))
-        delays = measure_delays(ranch, key, first, second, saves)
+        urls = [ranch.environment()["RANCH_URL"]] * 2
+        delays = measure_delays(ranch, key, [first, second], urls, saves)
         table("delay of `--watch`, seconds", "median", "90th percentile", "maximum")
         row(f"{saves} saves", median(delays), percentile(delays, 90), max(delays))
