@@ -12,7 +12,7 @@ use ranch_sync::{Damage, Deletions, Problem, SyncError};
 
 use crate::notes::{canvas, markdown, tokens};
 use crate::world::folder::DiskFolder;
-use crate::world::{CLIENT, Chances, Format, MemoryFolder, Syncable, World};
+use crate::world::{CLIENT, Chances, Format, LOCK, MemoryFolder, Syncable, World};
 
 const TURNS: usize = 40;
 /// Syncs of each folder after the last fault, after which both must be in step.
@@ -156,6 +156,7 @@ fn check<F: Syncable>(world: &Rc<World<F>>) {
     }
     for (who, machine) in world.machines.iter().enumerate() {
         let files = machine.folder.files();
+        assert!(!files.contains_key(LOCK), "a lock has become a file in folder {who}");
         world.stop(who);
         let outcome = world.sync(who).unwrap();
         assert_eq!(machine.folder.files(), files, "folder {who} does not come to rest");
@@ -167,6 +168,7 @@ fn check<F: Syncable>(world: &Rc<World<F>>) {
                     | Problem::SameButForCase { .. }
                     | Problem::ForbiddenOnWindows
                     | Problem::Reserved
+                    | Problem::ExpiresSoon
                     | Problem::OutsideOfFolder
             );
             assert!(is_about_name && expected.remove(path).is_some(), "{path}: {problem}");

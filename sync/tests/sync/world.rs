@@ -20,7 +20,7 @@ use crate::notes::{Author, Tokens};
 use faulty::{FaultyLocal, FaultyRemote};
 use folder::{DiskFolder, Folder};
 pub use memory::MemoryFolder;
-pub use people::{CLIENT, Format};
+pub use people::{CLIENT, Format, LOCK};
 use tenant::Tenant;
 
 /// Maximum times that a sync waits for a part of a transfer.

@@ -31,6 +31,7 @@ const NAMES: [&str; 17] = [
 /// Paths that only the API can write.
 const DANGEROUS_NAMES: [&str; 4] = ["../x", ".git/hooks/x", ".ranch-sync/state", "d/.GIT/config"];
 const FOLDERS: [&str; 4] = ["d", "D", "e", "f/g"];
+pub const LOCK: &str = "locks/job";
 /// The author who uses the API.
 pub const CLIENT: usize = 2;
 
@@ -90,6 +91,10 @@ impl<F: Syncable> World<F> {
                 }
             }
             _ if who != CLIENT => {}
+            _ if self.happens(300) => {
+                self.tenant.borrow_mut().ttl_s.insert(LOCK.to_owned(), 300);
+                self.change_lines(who, LOCK, &files);
+            }
             _ if self.happens(500) => {
                 self.change_lines(who, self.pick(DANGEROUS_NAMES).unwrap(), &files);
             }
