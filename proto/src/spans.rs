@@ -113,10 +113,12 @@ impl Spans {
         let edits = op.links.iter().flat_map(|links| &links.edits);
         let mut spans = Self::of_scrolls(edits.map(|edit| (&*op.phext, &*edit.coordinate)));
         let is_only_read = op.kind() == range_op::Kind::Copy;
-        let sources = Area::within(&op.phext, rename.pattern().clone(), &op.read_scope);
+        // In a stored pattern, a star of a name would become a wildcard.
+        let storable = |it: Pattern| if it.to_wire().contains('*') { Pattern::ALL } else { it };
+        let sources = Area::within(&op.phext, storable(rename.pattern().clone()), &op.read_scope);
         spans.areas.extend(sources.into_iter().map(|area| Area { is_only_read, ..area }));
         for pattern in rename.target_patterns() {
-            spans.areas.extend(Area::within(&op.to_phext, pattern, &op.read_scope));
+            spans.areas.extend(Area::within(&op.to_phext, storable(pattern), &op.read_scope));
         }
         spans
     }
@@ -288,6 +290,8 @@ mod tests {
             ("a.md", "old/", "old/a.md", true),
             ("a.md", "old/", "old/b.md", false),
             ("notes/", "/", "anything", true),
+            ("a*", "b*", "b*/x", true),
+            ("./1.2", "b", "1.2/x", true),
             ("2.1", "7.7", "7.7.5/1.1.1/1.1.1", true),
             ("2.1", "7.7", "7.8.5/1.1.1/1.1.1", false),
             ("2", "cow", "cow.1.1/1.1.1/1.1.1", true),
@@ -323,7 +327,7 @@ mod tests {
 
     #[test]
     fn many_addresses_are_shortened_to_their_beginnings() {
-        let path = |n| format!("{}/note {n:05} about hay.md", ["a", "z"][n % 2]);
+        let path = |n: usize| format!("{}/note {n:05} about hay.md", ["a", "z"][n % 2]);
         let spans = scrolls((0..10_000).map(path));
         assert!(spans.scrolls.iter().map(Bytes::len).sum::<usize>() <= SCROLLS_BYTES_MAX);
         assert!((0..10_000).step_by(37).all(|n| spans.overlaps(&scrolls([path(n)]))));

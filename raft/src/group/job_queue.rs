@@ -5,20 +5,26 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
+use ranch_proto::schema::Op;
 use ranch_proto::spans::Spans;
 use ranch_store::OpenJob;
 use tokio::sync::Notify;
 use tokio::sync::futures::Notified;
+
+/// Longer than a request waits for a job, plus the pause before its router sends it again.
+const RENEWAL_GRACE: Duration = Duration::from_secs(2);
 
 /// The tickets of all tenants of a shard.
 #[derive(Default)]
 pub(super) struct JobQueue {
     tenants: Mutex<BTreeMap<String, BTreeMap<u64, Purpose>>>,
     changed: Notify,
+    /// By tenant and address: until when a scroll waits for a renewal that has met a job.
+    renewals: Mutex<BTreeMap<(String, Vec<u8>), Instant>>,
 }
 
 /// Why a request has a ticket.
@@ -58,6 +64,19 @@ impl JobQueue {
         self.tenants.lock().get(tenant).is_some_and(|tickets| tickets.values().any(awaits))
     }
 
+    /// Keeps a scroll from expiring until its renewal has been sent again.
+    pub(super) fn note_renewal(&self, tenant: &str, op: &Op) {
+        let (mut renewals, now) = (self.renewals.lock(), Instant::now());
+        renewals.retain(|_, until| now < *until);
+        let address = Spans::address(&op.phext, &op.coordinate);
+        renewals.insert((tenant.to_owned(), address), now + RENEWAL_GRACE);
+    }
+
+    pub(super) fn awaits_renewal(&self, tenant: &str, op: &Op) -> bool {
+        let key = (tenant.to_owned(), Spans::address(&op.phext, &op.coordinate));
+        self.renewals.lock().get(&key).is_some_and(|until| Instant::now() < *until)
+    }
+
     /// Completes when a ticket is dropped after this call.
     pub(super) fn changed(&self) -> Notified<'_> {
         self.changed.notified()
@@ -92,8 +111,6 @@ impl Drop for Ticket<'_> {
 
 #[cfg(test)]
 mod tests {
-    use ranch_proto::schema::Op;
-
     use super::*;
 
     fn spans(phext: &str) -> Arc<Spans> {

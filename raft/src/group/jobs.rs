@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use futures_util::FutureExt as _;
 use futures_util::future::{BoxFuture, Shared};
 use parking_lot::Mutex;
-use ranch_proto::schema::{Command, CommandResult, JobState, ReadRequest};
+use ranch_proto::schema::{Command, CommandResult, JobState, Op, ReadRequest};
 use ranch_proto::spans::Spans;
 use ranch_proto::versions::{ClusterVersion, Feature};
 use ranch_proto::{ShardError, host};
@@ -107,20 +107,36 @@ impl Jobs {
         jobs.iter().find(|job| job.has_request_id(&command.request_id)).map(OpenJob::id)
     }
 
-    /// Waits until no job is in the way of a command. If one was, `ticket` keeps the next job from
-    /// beginning.
+    /// Waits until no job is in the way of a command, and returns its `may_disturb`. If one was,
+    /// `ticket` keeps the next job from beginning.
     pub(super) async fn wait_to_propose<'a>(
         &'a self,
         command: &'a Command,
         ticket: &mut Option<Ticket<'a>>,
-    ) -> Result<(), ShardError> {
-        let spans = self.spans_in_queue(Spans::of_command(command));
-        if !self.blocks(command, &spans) {
-            return Ok(());
+    ) -> Result<bool, ShardError> {
+        let (tenant, spans) = (&command.tenant, self.spans_in_queue(Spans::of_command(command)));
+        if self.blocks(command, &spans) {
+            if let [op] = &command.ops[..]
+                && op.ttl_ms.is_some()
+                && op.if_revision != Some(0)
+            {
+                self.queue.note_renewal(tenant, op);
+            }
+            let passes = || Purpose::Passes(Arc::clone(&spans));
+            ticket.get_or_insert_with(|| self.queue.take(tenant, passes()));
+            self.wait(|| !self.blocks(command, &spans)).await?;
         }
-        let passes = || Purpose::Passes(Arc::clone(&spans));
-        ticket.get_or_insert_with(|| self.queue.take(&command.tenant, passes()));
-        self.wait(|| !self.blocks(command, &spans)).await
+        Ok(self
+            .reader
+            .jobs()
+            .of(tenant)
+            .iter()
+            .any(|job| job.is_checking() && job.overlaps(&spans)))
+    }
+
+    /// Whether the renewal of a scroll has just met a job, so that the scroll must not expire yet.
+    pub(super) fn awaits_renewal(&self, tenant: &str, op: &Op) -> bool {
+        self.queue.awaits_renewal(tenant, op)
     }
 
     /// Waits until no job hides the scrolls of a read, and keeps the next one from beginning with
@@ -151,7 +167,7 @@ impl Jobs {
 
     fn blocks(&self, command: &Command, spans: &Spans) -> bool {
         let (jobs, tenant) = (self.reader.jobs().of(&command.tenant), &command.tenant);
-        OpenJob::any_blocks(&jobs, command, spans)
+        OpenJob::any_blocks(&jobs, command, spans, true)
             || jobs.iter().any(|job| self.is_abandoned(tenant, job) && job.overlaps(spans))
     }
 

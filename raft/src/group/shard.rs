@@ -137,31 +137,61 @@ impl ShardGroup {
         deadline: Option<Instant>,
     ) -> Result<CommandResult, ShardError> {
         self.0.version.check_served()?;
-        command.begins_job = command.needs_job();
+        command.begins_job = command.needs_job() && !command.is_expiry();
         if let Some(result) = self.admit_operation(&command)? {
             return Ok(result);
         }
-        if let Some(expiry) = self.expiry_before(&command) {
-            // If a job postpones the expiry, the command finds the scroll, and its client retries.
-            Box::pin(self.0.proposer.propose(expiry, weight, deadline)).await?;
+        if command.is_expiry() {
+            return Box::pin(self.expire(command, weight, deadline)).await;
         }
-        // The next expiry leaves out the scrolls that a job holds, so that the others do not wait.
-        let may_wait = !command.is_expiry() || !self.0.version.allows(Feature::Operations);
+        if let Some(expiry) = self.expiry_before(&command) {
+            Box::pin(self.expire(expiry, weight, deadline)).await?;
+        }
+        self.propose_between_jobs(&command, weight, deadline).await
+    }
+
+    /// Proposes a command until it is not postponed.
+    async fn propose_between_jobs(
+        &self,
+        command: &Command,
+        weight: u32,
+        deadline: Option<Instant>,
+    ) -> Result<CommandResult, ShardError> {
         let (jobs, mut ticket) = (&self.0.jobs, None);
         loop {
             let result = if command.begins_job {
-                Box::pin(jobs.run(&command, weight, deadline)).await?
+                Box::pin(jobs.run(command, weight, deadline)).await?
             } else {
-                let has_job = self.0.reader.jobs().has_any(&command.tenant);
-                if has_job && may_wait && self.0.core.is_leader() {
-                    Box::pin(jobs.wait_to_propose(&command, &mut ticket)).await?;
-                }
-                self.0.proposer.propose(command.clone(), weight, deadline).await?
+                let may_disturb = self.0.reader.jobs().has_any(&command.tenant)
+                    && self.0.core.is_leader()
+                    && Box::pin(jobs.wait_to_propose(command, &mut ticket)).await?;
+                let command = Command { may_disturb, ..command.clone() };
+                self.0.proposer.propose(command, weight, deadline).await?
             };
-            if !is_postponed(&result) || !may_wait {
+            if !is_postponed(&result) {
                 return moving_error(&result).map_or(Ok(result), Err);
             }
         }
+    }
+
+    /// Deletes expired scrolls. From cluster version 6 on, the result may be a postponement: the
+    /// next attempt leaves out the scrolls that a job holds, so that the others do not wait.
+    async fn expire(
+        &self,
+        mut command: Command,
+        weight: u32,
+        deadline: Option<Instant>,
+    ) -> Result<CommandResult, ShardError> {
+        command.ops.retain(|op| !self.0.jobs.awaits_renewal(&command.tenant, op));
+        if command.ops.is_empty() {
+            return Ok(CommandResult::default());
+        }
+        if !self.0.version.allows(Feature::Operations) {
+            return self.propose_between_jobs(&command, weight, deadline).await;
+        }
+        command.may_disturb = true;
+        let result = self.0.proposer.propose(command, weight, deadline).await?;
+        moving_error(&result).map_or(Ok(result), Err)
     }
 
     /// The progress of the running operation that a client's command repeats. Refuses a new

@@ -4,9 +4,9 @@
 //! job revisions = 0x01, then the message JobRevisions
 //! ```
 //!
-//! At the revision of such another change, the scrolls of the job read as they were before the job.
-//! Its own revisions show a part of it, as those of any batch do, so no time resolves to them. A
-//! tenant has one job at a time that changes scrolls in several steps, so its rows never overlap.
+//! At all revisions before the last one of such a job, its scrolls read as they were before it.
+//! Only the request for a single version finds one of its own changes. A tenant has one job at a
+//! time that changes scrolls in several steps, so its rows never overlap.
 
 use std::sync::Arc;
 
@@ -31,8 +31,8 @@ pub(crate) struct UnfinishedJob {
     /// The tenant's revision before the job.
     pub(crate) start: u64,
     runs: Vec<Span>,
-    /// Empty while the job is open, because reads of these scrolls then wait.
-    spans: Spans,
+    /// `None` while the job is open, because reads of its scrolls then wait.
+    pub(crate) spans: Option<Spans>,
 }
 
 impl UnfinishedJob {
@@ -48,7 +48,11 @@ impl UnfinishedJob {
 
     /// The revision at which to read a scroll, given by its phext and coordinate as in keys.
     pub(crate) fn revision_for(&self, scroll: &[u8], revision: u64) -> u64 {
-        if !self.has_made(revision) && self.spans.contains(scroll) { self.start } else { revision }
+        if self.spans.as_ref().is_some_and(|it| it.contains(scroll)) {
+            self.start
+        } else {
+            revision
+        }
     }
 
     fn run_of(&self, revision: u64) -> Option<&Span> {
@@ -77,7 +81,7 @@ impl JobRevisionRows<'_> {
         })?;
         let JobRevisions { runs, spans } = next.unwrap_or_default();
         let start = runs.first().map(|run| run.start).filter(|start| *start < revision);
-        let spans = || spans.as_ref().map(Spans::from_wire).unwrap_or_default();
+        let spans = || spans.as_ref().map(Spans::from_wire);
         Ok(start.map(|start| Arc::new(UnfinishedJob { start, runs, spans: spans() })))
     }
 

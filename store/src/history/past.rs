@@ -103,8 +103,9 @@ pub(crate) struct Past<'a> {
 
 impl Past<'_> {
     /// Whether the history has all versions that were current at this revision or later.
-    pub(crate) fn covers(&self, revision: u64) -> bool {
-        revision >= self.usage.change_totals().history_start
+    pub(crate) fn covers(&self, revision: u64) -> Result<bool, StateError> {
+        let ended = self.changes.job_at(revision)?.filter(|job| job.spans.is_some());
+        Ok(ended.map_or(revision, |job| job.start) >= self.usage.change_totals().history_start)
     }
 
     /// The tenant's revision at a time; `None` if the history does not reach back to it.
@@ -225,13 +226,15 @@ impl Past<'_> {
     /// The revision at which to read the scroll with this key, so that no job appears half done.
     pub(crate) fn revision_for(&self, key: &[u8], revision: u64) -> Result<u64, StateError> {
         let Some(job) = self.changes.job_at(revision)? else { return Ok(revision) };
-        let first = self.usage.change_totals().history_start.min(revision);
-        Ok(job.revision_for(self.scroll_part(key), revision).max(first))
+        Ok(job.revision_for(self.scroll_part(key), revision))
     }
 
-    /// As [`Past::revision_for`], for a revision or a time.
+    /// As [`Past::revision_for`], for the request for a single version.
     pub(crate) fn moment_for(&self, key: &[u8], at: At) -> Result<At, StateError> {
         let revision = match at {
+            At::Revision(own) if self.changes.job_at(own)?.is_some_and(|it| it.has_made(own)) => {
+                return Ok(at);
+            }
             At::Revision(revision) => revision,
             At::TimeMs(time_ms) => match self.last_change_at(time_ms)? {
                 Some(last) if self.changes.job_at(last)?.is_some() => self.outside_of_jobs(last)?,

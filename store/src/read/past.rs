@@ -37,7 +37,7 @@ pub(crate) fn resolve(past: &Past<'_>, moment: ResolveMoment) -> Result<Reply, R
         None if moment.revision > past.usage.revision => {
             Some(past.outside_of_jobs(past.usage.revision)?)
         }
-        None => Some(moment.revision).filter(|at| past.covers(*at)),
+        None => past.covers(moment.revision)?.then_some(moment.revision),
     };
     Ok(revision.map_or(DROPPED, Reply::Revision))
 }
@@ -46,7 +46,7 @@ pub(crate) fn resolve(past: &Past<'_>, moment: ResolveMoment) -> Result<Reply, R
 /// request.
 pub(crate) fn scan(past: &Past<'_>, scan: &ScanScrolls, files: bool) -> Result<Reply, ReadError> {
     let revision = scan.at();
-    if !scan.deleted && !past.covers(revision) {
+    if !scan.deleted && !past.covers(revision)? {
         return Ok(DROPPED);
     }
     let pattern = Pattern::from_wire(&scan.pattern)?;
@@ -104,7 +104,7 @@ pub(crate) fn many(
     many: &GetMany,
     key_of: impl Fn(&GetScroll) -> Result<Vec<u8>, ReadError>,
 ) -> Result<Reply, ReadError> {
-    if !past.covers(many.at()) {
+    if !past.covers(many.at())? {
         return Ok(DROPPED);
     }
     let mut room = at_most(many.max_bytes, PAGE_BYTES);
@@ -127,7 +127,7 @@ pub(crate) fn many(
 }
 
 pub(crate) fn differences(past: &Past<'_>, list: &ListDifferences) -> Result<Reply, ReadError> {
-    if !past.covers(list.at.min(list.until)) {
+    if !past.covers(list.at.min(list.until))? {
         return Ok(DROPPED);
     }
     let pattern = Pattern::from_wire(&list.pattern)?;

@@ -93,13 +93,14 @@ impl OpenJob {
         self.changed.overlaps(spans)
     }
 
-    /// Whether a command with these spans must wait for the jobs of its tenant.
-    pub fn any_blocks(jobs: &[Self], command: &Command, spans: &Spans) -> bool {
+    /// Whether a command with these spans must wait for the jobs of its tenant. `may_disturb` is as
+    /// in [`Command`].
+    pub fn any_blocks(jobs: &[Self], command: &Command, spans: &Spans, may_disturb: bool) -> bool {
         (command.begins_job && jobs.len() >= JOBS_MAX)
-            || jobs.iter().any(|job| job.blocks(command, spans))
+            || jobs.iter().any(|job| job.blocks(command, spans, may_disturb))
     }
 
-    fn blocks(&self, command: &Command, spans: &Spans) -> bool {
+    fn blocks(&self, command: &Command, spans: &Spans, may_disturb: bool) -> bool {
         match (self.row.phase(), command.kind()) {
             // A recovery proposes its entries only once.
             (_, SkipRevisions | JobStep(_)) => false,
@@ -107,8 +108,10 @@ impl OpenJob {
             (Phase::WholeTenant, _) | (_, MoveStep(_) | Purge | Cancel(_)) => true,
             _ if command.begins_job && self.excludes(command) => true,
             (Phase::DryRun, _) => false,
-            (Phase::Checking | Phase::Disturbed, Ops(_) | Commit(_) | Trial(_)) => {
-                command.begins_job && self.spans.overlaps(spans)
+            (Phase::Checking | Phase::Disturbed, Ops(_) | Commit(_) | Trial(_))
+                if may_disturb && !command.begins_job =>
+            {
+                false
             }
             _ => self.spans.overlaps(spans),
         }

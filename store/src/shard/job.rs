@@ -109,7 +109,9 @@ impl JobHandler<'_> {
             ..Job::default()
         };
         self.observe(tenant, &mut job, time)?;
-        let (rows, spans) = (JobRows::new(self.group, tenant, &job)?, Spans::of_command(command));
+        let rows = JobRows::new(self.group, tenant, &job)?;
+        // A replica that restarts has only the stored form.
+        let spans = Spans::from_wire(&Spans::of_command(command).to_wire());
         if phase != Phase::WholeTenant {
             let usage = self.executor.tenants.usage(tenant)?;
             job.keeps_history =

@@ -82,8 +82,9 @@ impl Jobs {
     pub(in crate::shard) fn holds(&self, command: &Command, kind: CommandKind<'_>) -> bool {
         let jobs = self.of(&command.tenant);
         let reads_no_rows = matches!(kind, CommandKind::SkipRevisions | CommandKind::Stage(_));
+        let blocks = |spans: Spans| OpenJob::any_blocks(jobs, command, &spans, command.may_disturb);
         (!reads_no_rows && self.have_run.contains(&command.tenant))
-            || (!jobs.is_empty() && OpenJob::any_blocks(jobs, command, &Spans::of_command(command)))
+            || (!jobs.is_empty() && blocks(Spans::of_command(command)))
     }
 
     /// Marks the jobs as disturbed that are being checked, and in whose spans a command may write.

@@ -172,7 +172,8 @@ impl<'a> Planner<'a> {
     ) -> Result<Result<Plan, Refusal>, StateError> {
         let (past, op, progress) = (self.past, self.op, self.progress);
         let is_restore = op.kind() == Kind::Restore;
-        if is_restore && !past.covers(progress.at) {
+        let is_checked = matches!(self.slice, Slice::Changing { .. });
+        if is_restore && !is_checked && !past.covers(progress.at)? {
             return Ok(Err((State::HistoryDropped, None)));
         }
         let Some((pattern, rename)) = parse(op, progress) else {
@@ -186,7 +187,7 @@ impl<'a> Planner<'a> {
         };
         (plan.kinds, plan.is_cut) = ([progress.has_paths, progress.has_coordinates], false);
         let (mut last, mut refusal) = (progress.after.to_vec(), None);
-        let (meter, is_checked) = (past.view.meter(), matches!(self.slice, Slice::Changing { .. }));
+        let meter = past.view.meter();
         let slice_end = meter.work().saturating_add(self.slice.work());
         let has_ended = past.walk(selection, |at| {
             let scroll = past.scroll_part(at.key);
@@ -348,7 +349,9 @@ impl<'a> Planner<'a> {
         let is_changed_later = later.is_some();
         if let Some((until, last)) = later {
             let revision = |version: Option<Version>| version.map(|it| it.info().revision);
-            if revision(past.version_at(at, until)?) == revision(earlier) {
+            let end =
+                if self.op.only_operation { until } else { past.revision_for(at.key, until)? };
+            if revision(past.exact_version_at(at, end)?) == revision(earlier) {
                 return Ok(Decision::Skip);
             }
             // Only an earlier run of this restore may have changed the scroll since.
