@@ -233,7 +233,7 @@ fn a_large_move_is_checked_first_and_continues_on_another_replica() {
     shard.change(vec![delete(&last)]);
 
     while shard.step(&moving, ATOMIC_SCROLLS_MAX).state() == State::Checking {}
-    assert_eq!(shard.step(&moving, STEP).done.unwrap().created, STEP.into());
+    assert_eq!(shard.step(&moving, STEP).done.unwrap().created, u64::from(STEP));
     assert_eq!(shard.texts(None).unwrap().len(), before.len());
     let mut successor = Replica::new();
     install(&mut successor, &send(shard.replica.store()));
