@@ -152,7 +152,7 @@ impl<'a> Searcher<'a> {
 
     fn candidates(self, start: &[u8]) -> Result<Candidates<'a>, ReadError> {
         let Self { texts, group, tenant, usage, request, scope, .. } = self;
-        Candidates::new(texts.view, group, tenant, usage, request, scope, start)
+        Candidates::new(texts.view, group, tenant, &usage, request, scope, start)
     }
 }
 

@@ -283,10 +283,10 @@ impl ScrollExecutor {
     pub(super) fn replace_totals(
         &mut self,
         tenant: &str,
-        usage: UsageRow,
+        usage: &UsageRow,
     ) -> Result<UsageRow, StateError> {
         self.phexts.evict_range(&keys::tenant_bounds(RowKind::Phext, self.group, tenant));
-        self.tenants.update(tenant, |totals| std::mem::replace(totals, usage))
+        self.tenants.update(tenant, |totals| std::mem::replace(totals, *usage))
     }
 
     /// Runs a command of a valid tenant, and returns a result for each operation.
@@ -356,7 +356,7 @@ impl ScrollExecutor {
         for at in 0..run.command.ops.len() {
             let result = self.run_op(run, at)?;
             if result.status != i32::from(OpStatus::OpOk) {
-                return Ok(self.roll_back(run, before, at, result));
+                return Ok(self.roll_back(run, &before, at, result));
             }
             results.push(result);
         }
@@ -366,7 +366,7 @@ impl ScrollExecutor {
             && is_over_quota(run.command, now)
         {
             let result = refused(OpStatus::OpQuotaExceeded, 0);
-            return Ok(self.roll_back(run, before, at, result));
+            return Ok(self.roll_back(run, &before, at, result));
         }
         Ok(results)
     }
@@ -375,7 +375,7 @@ impl ScrollExecutor {
     fn roll_back(
         &mut self,
         run: &mut Run<'_>,
-        usage_before: UsageRow,
+        usage_before: &UsageRow,
         at: usize,
         result: OpResult,
     ) -> Vec<OpResult> {
@@ -385,14 +385,14 @@ impl ScrollExecutor {
         results
     }
 
-    fn revert(&mut self, run: &mut Run<'_>, usage_before: UsageRow) {
+    fn revert(&mut self, run: &mut Run<'_>, usage_before: &UsageRow) {
         for step in run.undo.take().into_iter().flatten().rev() {
             self.scrolls.undo(step.scroll);
             if let Some((phext, before)) = step.phext {
                 self.phexts.set(phext, before);
             }
         }
-        self.tenants.set(run.tenant, usage_before);
+        self.tenants.set(run.tenant, *usage_before);
         self.history.roll_back();
     }
 

@@ -41,6 +41,7 @@ impl TenantTotals {
         self.rows.get(slot)
     }
 
+    #[expect(clippy::large_types_passed_by_value, reason = "the table keeps the row")]
     pub(super) fn set(&mut self, slot: usize, usage: UsageRow) {
         self.rows.set(slot, usage);
     }

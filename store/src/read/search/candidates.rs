@@ -69,7 +69,7 @@ impl<'a> Candidates<'a> {
         view: &'a View<'a>,
         group: GroupId,
         tenant: &str,
-        usage: UsageRow,
+        &usage: &UsageRow,
         request: &SearchScrolls,
         scope: &Scope,
         start: &[u8],

@@ -65,7 +65,7 @@ impl ScrollExecutor {
             ..Run::new(command, stamp_ms, tenant)
         };
         let results = self.run_all(&mut run)?;
-        self.revert(&mut run, before);
+        self.revert(&mut run, &before);
         let is_refused = results.iter().all(|result| result.status() != OpStatus::OpOk);
         Ok(if is_refused { results } else { Vec::new() })
     }
