@@ -93,7 +93,7 @@ pub struct LinkReport {
     pub notes: u64,
     /// The first 100 links of a dry run.
     pub changes: Vec<LinkChange>,
-    /// Present if links that were written during the move could not be updated.
+    /// Names the notes, canvases and bases in which links could not be updated.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub warning: Option<String>,
