@@ -44,6 +44,7 @@ mod login;
 mod mcp;
 #[cfg(feature = "server")]
 mod node;
+mod operations;
 mod options;
 mod output;
 mod parallel;
@@ -70,6 +71,7 @@ mod text_folder;
 mod time;
 #[cfg(feature = "server")]
 mod tls;
+mod undo;
 #[cfg(feature = "server")]
 mod up;
 #[cfg(feature = "server")]
@@ -200,6 +202,8 @@ enum Command {
     History(history::HistoryArgs),
     /// Put a scroll, a folder or the whole tenant back as it was.
     Revert(history::RevertArgs),
+    /// List, await or cancel large moves, copies, deletions and reverts.
+    Operations(operations::OperationsArgs),
     /// Show what has changed since a revision or time.
     Diff(diff::DiffArgs),
     /// Print changes of scrolls as they happen.
@@ -360,6 +364,7 @@ impl Command {
             Self::Search(args) => search::run(args).await,
             Self::History(args) => history::history(args).await,
             Self::Revert(args) => history::revert(args).await,
+            Self::Operations(args) => operations::run(args).await,
             Self::Diff(args) => diff::run(args).await,
             Self::Watch(args) => watch::run(args).await,
             Self::Sync(args) => Box::pin(sync::run(args)).await,

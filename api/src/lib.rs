@@ -13,6 +13,7 @@ pub mod identity;
 pub mod keys;
 pub mod list;
 pub mod meaning;
+pub mod operations;
 pub mod phext;
 pub mod ranges;
 pub mod search;

@@ -8,8 +8,12 @@ use utoipa::ToSchema;
 /// What a move, copy, deletion, restore or erasure has done, or would do.
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize, ToSchema)]
 pub struct RangeReport {
-    /// False if the request must be repeated to continue.
+    /// False if the operation is not complete. Repeat the request to wait for it.
     pub done: bool,
+    /// Its id in `operations`. Present from cluster version 6 on, unless it is done.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub id: Option<String>,
     pub dry_run: bool,
     /// Scrolls changed so far; for an erasure, versions.
     pub scrolls: u64,
@@ -29,8 +33,8 @@ pub struct RangeReport {
     /// The tenant's revision before the first change. A restore to this revision undoes the
     /// operation.
     pub undo_at: u64,
-    /// Whether the history has all versions that a restore to `undo_at` needs. Present from cluster
-    /// version 6 on, once scrolls have been changed.
+    /// Whether a restore to `undo_at` with `operation=true` undoes all changes: the history has the
+    /// versions that it needs. Present from cluster version 6 on, once scrolls have been changed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub undoable: Option<bool>,

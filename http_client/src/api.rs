@@ -21,7 +21,7 @@ pub use ranch_api::Contents;
 pub use ranch_api::admin::NewTenant;
 pub use ranch_api::batch::{Action, Op, batches};
 pub use ranch_api::list::Entry;
-pub use ranges::RangeRequest;
+pub use ranges::{RangeCall, RangeRequest};
 pub use scrolls::{Precondition, Reply, Scroll};
 pub use transfer::{
     Download, Hasher, Metadata, Reader, SMALL_BYTES, Source, TransferError, Transfers, Upload,

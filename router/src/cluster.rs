@@ -6,10 +6,12 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use ranch_api::admin::{Check, Cluster, Node, Shard, split_build_name};
+use ranch_api::operations::TenantOperation;
 use ranch_proto::schema::{DiskStatus, GroupStatus, NodeRecord, NodeStatusReply};
 use ranch_proto::{Directory, GroupId, NodeId, ReplicaId, ShardError, hex};
 
 use crate::core::app::App;
+use crate::core::scrolls::range_report;
 use crate::http::date;
 
 /// Nodes that do not respond in this time count as down.
@@ -91,6 +93,7 @@ fn summarize(directory: &Directory, replies: &StatusReplies, distrust: &Distrust
     }
     cluster.moves = moves::summarize(directory, replies);
     tenant_moves::describe(directory, replies, now_ms, &mut cluster);
+    cluster.operations = operations(replies);
     majority::check(directory, replies, now_ms, &mut cluster);
     redundancy::check(directory, replies, &mut cluster);
     recovery::check(directory, replies, &mut cluster);
@@ -99,6 +102,21 @@ fn summarize(directory: &Directory, replies: &StatusReplies, distrust: &Distrust
     versions::describe(directory, &mut cluster);
     cluster.notes.extend(settings::notes(directory, &cluster.nodes));
     cluster
+}
+
+/// The running operations on many scrolls, by tenant.
+fn operations(replies: &StatusReplies) -> Vec<TenantOperation> {
+    // A deposed leader may still report an operation.
+    let mut by_id = BTreeMap::new();
+    for reported in replies.values().flatten().flat_map(|reply| &reply.operations) {
+        if let Some(Ok(operation)) = reported.progress.clone().map(range_report::operation) {
+            by_id.insert((reported.tenant.clone(), operation.id.clone()), operation);
+        }
+    }
+    by_id
+        .into_iter()
+        .map(|((tenant, _), operation)| TenantOperation { tenant, operation })
+        .collect()
 }
 
 fn check_node(

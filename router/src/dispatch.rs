@@ -29,7 +29,7 @@ use crate::core::wait_for_directory::DIRECTORY_TIMEOUT;
 use crate::core::{audit, call_accounting, known_length, open_tenant, tokens};
 use crate::front::admin::{health, reload};
 use crate::front::explorer::{markdown, permissions};
-use crate::front::rest::{batch, identity, phexts, ranges, search, usage, watch};
+use crate::front::rest::{batch, identity, operations, phexts, ranges, search, usage, watch};
 use crate::front::sq::whole;
 use crate::front::{admin, explorer, mcp, oauth, rest, sq};
 use crate::http::body::Incoming;
@@ -305,6 +305,10 @@ async fn serve(
         }
         (Route::Transfer(transfer), Some(caller)) => {
             Box::pin(ranges::transfer(&call, caller, *transfer)).await
+        }
+        (Route::Operations, Some(caller)) => Box::pin(operations::list(&call, caller)).await,
+        (Route::Operation(id), Some(caller)) => {
+            Box::pin(operations::respond(&call, caller, id)).await
         }
         (Route::Phexts, Some(caller)) => Box::pin(phexts::respond(&call, caller)).await,
         (Route::Identity, Some(caller)) => identity::respond(&call, caller),

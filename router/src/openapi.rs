@@ -25,7 +25,7 @@ use crate::front::admin::{
     admin_keys, backup, growth, health, lifecycle, overview, reload, tenants, verify,
 };
 use crate::front::explorer::{markdown, permissions};
-use crate::front::rest::{batch, diff, identity, phexts, ranges, search, usage, watch};
+use crate::front::rest::{batch, diff, identity, operations, phexts, ranges, search, usage, watch};
 use crate::front::sq::whole;
 use crate::front::{admin, rest, sq};
 use crate::http::response::{self, JSON, Response};
@@ -68,7 +68,7 @@ pub fn operations() -> impl Iterator<Item = &'static Operation> {
         .chain([markdown::OPERATIONS, permissions::OPERATIONS, overview::OPERATIONS])
         .chain([growth::OPERATIONS, identity::OPERATIONS, usage::OPERATIONS])
         .chain([tenants::usage::OPERATIONS])
-        .chain([ranges::OPERATIONS, diff::OPERATIONS])
+        .chain([ranges::OPERATIONS, operations::OPERATIONS, diff::OPERATIONS])
         .flatten()
 }
 

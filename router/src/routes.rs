@@ -29,6 +29,10 @@ pub(crate) enum Route<'a> {
     Batch,
     /// Moves or copies scrolls.
     Transfer(Transfer),
+    /// The running operations on many scrolls.
+    Operations,
+    /// The operation with this id.
+    Operation(&'a str),
     /// The tenant's phexts.
     Phexts,
     /// The tenant and the key of the request.
@@ -93,6 +97,7 @@ impl<'a> Route<'a> {
         };
         let found = match argument {
             Some(argument) if name == "admin" => admin::Endpoint::find(argument).map(Self::Admin),
+            Some(id) if name == "operations" => Some(Self::Operation(id)),
             Some(argument) => {
                 rest::Endpoint::find(name).map(|endpoint| Self::Rest(endpoint, argument))
             }
@@ -104,6 +109,7 @@ impl<'a> Route<'a> {
                 .or_else(|| (name == "phexts").then_some(Self::Phexts))
                 .or_else(|| (name == "identity").then_some(Self::Identity))
                 .or_else(|| (name == "usage").then_some(Self::Usage))
+                .or_else(|| (name == "operations").then_some(Self::Operations))
                 .or_else(|| (name == "search").then_some(Self::Search))
                 .or_else(|| (name == "watch").then_some(Self::Watch))
                 .or_else(|| (name == "markdown").then_some(Self::Markdown))
@@ -131,6 +137,8 @@ impl<'a> Route<'a> {
             | Self::Phexts
             | Self::Identity
             | Self::Usage
+            | Self::Operations
+            | Self::Operation(_)
             | Self::Markdown
             | Self::Permissions
             | Self::Mcp
@@ -165,7 +173,8 @@ impl<'a> Route<'a> {
             Self::Health(_) | Self::OpenApi | Self::Permissions | Self::Phexts | Self::Watch => {
                 Methods::READ.usage(method)
             }
-            Self::Identity | Self::Usage => Methods::READ.usage(method),
+            Self::Identity | Self::Operations | Self::Usage => Methods::READ.usage(method),
+            Self::Operation(_) => Methods::READ_AND_DELETE.usage(method),
             Self::Search => Methods::ASK.usage(method),
             Self::Whole(endpoint) => endpoint.methods().usage(method),
             Self::Sq(endpoint) => endpoint.methods().usage(method),
@@ -204,7 +213,13 @@ impl<'a> Route<'a> {
     pub fn is_strict(&self, query: Option<&str>) -> bool {
         match self {
             // Whether a batch writes is known only after its body has been read.
-            Self::Batch | Self::Permissions | Self::Phexts | Self::Search | Self::Watch => true,
+            Self::Batch
+            | Self::Operations
+            | Self::Operation(_)
+            | Self::Permissions
+            | Self::Phexts
+            | Self::Search
+            | Self::Watch => true,
             Self::Rest(endpoint, _) => endpoint.is_strict(query),
             _ => false,
         }
@@ -219,6 +234,8 @@ impl<'a> Route<'a> {
             | Self::Phexts
             | Self::Identity
             | Self::Usage
+            | Self::Operations
+            | Self::Operation(_)
             | Self::Search
             | Self::Watch
             | Self::Markdown

@@ -66,17 +66,27 @@ pub struct RevertArgs {
     /// Do so in all phexts.
     #[arg(long, requires = "recursive", conflicts_with = "phext")]
     all: bool,
-    /// Undo only the changes up to this moment; fail if one of their scrolls has changed again.
-    #[arg(long, requires = "recursive", value_name = "REVISION|TIME|AGE")]
-    #[arg(value_parser = time::past_moment())]
-    until: Option<String>,
-    /// Leave out scrolls whose earlier text was erased or too large to keep.
-    #[arg(long, requires = "recursive")]
-    skip_lost: bool,
+    #[command(flatten)]
+    extent: ExtentArgs,
     #[command(flatten)]
     report: ReportArgs,
     #[command(flatten)]
     client: ClientArgs,
+}
+
+/// What `ranch revert -r` leaves as it is.
+#[derive(Debug, Args)]
+struct ExtentArgs {
+    /// Undo only the changes up to this moment; fail if one of their scrolls has changed again.
+    #[arg(long, requires = "recursive", value_name = "REVISION|TIME|AGE")]
+    #[arg(value_parser = time::past_moment())]
+    until: Option<String>,
+    /// Undo only the move, copy, deletion or revert that began after the revision of --at.
+    #[arg(long, requires = "recursive", conflicts_with = "until")]
+    operation: bool,
+    /// Leave out scrolls whose earlier text was erased or too large to keep.
+    #[arg(long, requires = "recursive")]
+    skip_lost: bool,
 }
 
 /// Prints the versions of a scroll, newest first.
@@ -133,8 +143,11 @@ pub async fn revert(args: RevertArgs) -> Result<(), CliError> {
     if args.all {
         client.phext = Some("*".to_owned());
     }
-    let options = (args.moment.as_str(), args.until.as_deref(), args.skip_lost);
-    ranges::revert(&client, selection, options, &args.report).await
+    let mut pairs = vec![("recursive", "true"), ("at", args.moment.as_str())];
+    pairs.extend(args.extent.until.as_deref().map(|until| ("until", until)));
+    pairs.extend(args.extent.operation.then_some(("operation", "true")));
+    pairs.extend(args.extent.skip_lost.then_some(("skip_lost", "true")));
+    ranges::revert(&client, selection, pairs, &args.report).await
 }
 
 /// The shell command that restores a revision of the scroll at `at`.

@@ -1,9 +1,10 @@
 //! Commands that change many scrolls: `ranch mv`, `cp`, `delete -r`, `revert -r` and
 //! `history --erase`.
 
+mod follow;
+
 use clap::Args;
 use http::Method;
-use indicatif::ProgressBar;
 use ranch_api::ranges::{
     ErasedVersions, ErasureReport, KeptReason, KeptText, LinkChange, LinkReport, RangeReport,
 };
@@ -13,9 +14,9 @@ use ranch_proto::{Coordinate, Pattern};
 
 use super::api::{PhextClient, RangeRequest};
 use super::error::{CliError, CommandError, USAGE};
-use super::http::{ClientError, Effect};
 use super::options::ClientArgs;
 use super::scroll::{check_phext, phext_clause, phext_client};
+use super::undo::Undo;
 use super::{output, windows_paths};
 
 pub const COPY_EXAMPLES: &str = "Examples:
@@ -80,18 +81,13 @@ pub enum RangeError {
     ReportWithoutRecursive,
     #[error("no scroll matches {pattern}{place}; nothing was deleted")]
     NoMatch { pattern: String, place: String },
-    #[error(
-        "{source}. The operation may be partly done{}: run the command again to finish it",
-        if *done > 0 { format!(" ({done} or more scrolls)") } else { String::new() }
-    )]
-    Interrupted { source: Box<ClientError>, done: u64 },
 }
 
 impl CommandError for RangeError {
     fn exit_status(&self) -> u8 {
         match self {
             Self::NotRecursive { .. } | Self::ReportWithoutRecursive => USAGE,
-            Self::NoMatch { .. } | Self::Interrupted { .. } => super::error::FAILURE,
+            Self::NoMatch { .. } => super::error::FAILURE,
         }
     }
 }
@@ -139,7 +135,8 @@ async fn transfer(
     pairs.extend(update_links.then_some(("update_links", "true")));
     let request = RangeRequest { method: Method::POST, endpoint, argument: None, pairs, verb };
     let client = phext_client(client)?;
-    let done = run(&client, request, &report).await?;
+    let undo = Undo::of_transfer(endpoint == "move", client.phext.as_deref(), to_phext.as_deref());
+    let done = run(&client, request, &report, (past, &undo)).await?;
     let replaced = (done.replaced > 0).then(|| format!(", replacing {}", done.replaced));
     let links = done.links.as_ref().map(|LinkReport { updated, notes, .. }| {
         format!(", and updated {} in {}", counted(*updated, "link"), counted(*notes, "note"))
@@ -154,7 +151,7 @@ async fn transfer(
         if let Some(warning) = done.links.as_ref().and_then(|links| links.warning.as_ref()) {
             output::notice(warning);
         }
-        show_undo(&client, "*", &done);
+        undo.show(&done);
     }
     Ok(())
 }
@@ -168,15 +165,15 @@ pub async fn delete(
     let (argument, pairs) = (Some(pattern.clone()), vec![("recursive", "true")]);
     let (endpoint, verb) = ("delete", "deleting");
     let request = RangeRequest { method: Method::DELETE, endpoint, argument, pairs, verb };
-    let done = run(client, request, report).await?;
+    let undo = Undo::of_pattern(client.phext.as_deref(), &pattern);
+    let done = run(client, request, report, ("deleted", &undo)).await?;
     if done.scrolls == 0 {
         // Deleting what is already gone is not an error.
-        let absent =
-            RangeError::NoMatch { pattern: pattern.clone(), place: phext_clause("in", client) };
+        let absent = RangeError::NoMatch { pattern, place: phext_clause("in", client) };
         output::notice(&check_phext(client).await.err().unwrap_or(absent.into()).to_string());
     }
     print(&done, "deleted", "")?;
-    show_undo(client, &pattern, &done);
+    undo.show(&done);
     Ok(())
 }
 
@@ -184,15 +181,13 @@ pub async fn delete(
 pub async fn revert(
     client: &PhextClient,
     pattern: String,
-    (moment, until, skip_lost): (&str, Option<&str>, bool),
+    pairs: Vec<(&'static str, &str)>,
     report: &ReportArgs,
 ) -> Result<(), CliError> {
-    let mut pairs = vec![("recursive", "true"), ("at", moment)];
-    pairs.extend(until.map(|until| ("until", until)));
-    pairs.extend(skip_lost.then_some(("skip_lost", "true")));
-    let (argument, endpoint, verb) = (Some(pattern.clone()), "restore", "restoring");
+    let undo = Undo::of_pattern(client.phext.as_deref(), &pattern);
+    let (argument, endpoint, verb) = (Some(pattern), "restore", "restoring");
     let request = RangeRequest { method: Method::POST, endpoint, argument, pairs, verb };
-    let done = run(client, request, report).await?;
+    let done = run(client, request, report, ("reverted", &undo)).await?;
     let RangeReport { created, replaced, deleted, .. } = done;
     let details = format!(": {created} brought back, {replaced} replaced, {deleted} deleted");
     print(&done, "reverted", &details)?;
@@ -200,7 +195,7 @@ pub async fn revert(
         let reason = "whose versions have expired, or whose texts are lost";
         output::notice(&format!("left out {} {reason}", counted(done.skipped, "scroll")));
     }
-    show_undo(client, &pattern, &done);
+    undo.show(&done);
     Ok(())
 }
 
@@ -208,7 +203,7 @@ pub async fn revert(
 pub async fn erase_history(client: &PhextClient, at: &Coordinate) -> Result<(), CliError> {
     let (argument, endpoint, verb) = (Some(at.to_string()), "history", "erasing the history of");
     let request = RangeRequest { method: Method::DELETE, endpoint, argument, pairs: vec![], verb };
-    let done = client.run_range(request, |_| ()).await?;
+    let done = client.run_range(request).await?;
     if output::is_json() {
         return output::json(&done);
     }
@@ -247,30 +242,24 @@ fn place(coordinate: &str, phext: &str) -> String {
     if is_default { coordinate.to_owned() } else { format!("{coordinate} in the phext {phext}") }
 }
 
+/// Runs an operation to its end. If it ends early, prints what was done (`past`), and the undo.
 async fn run(
     client: &PhextClient,
     mut request: RangeRequest<'_>,
     report: &ReportArgs,
+    (past, undo): (&str, &Undo),
 ) -> Result<RangeReport, CliError> {
-    request.pairs.extend(report.dry_run.then_some(("dry_run", "true")));
-    let (verb, mut bar) = (request.verb, None::<ProgressBar>);
-    let mut changed = 0;
-    let show = |progress: &RangeReport| {
-        changed = if progress.dry_run { 0 } else { progress.scrolls };
-        let bar = bar.get_or_insert_with(|| output::progress(0, verb));
-        bar.set_length(progress.total);
-        bar.set_position(progress.scrolls);
-    };
-    let done = client.run_range(request, show).await;
-    if let Some(bar) = bar {
-        bar.finish_and_clear();
+    if report.dry_run {
+        request.pairs.push(("dry_run", "true"));
+        return Ok(client.run_range(request).await?);
     }
-    done.map_err(|error| match error {
-        ClientError::GaveUp { effect, .. } if effect == Effect::Unknown || changed > 0 => {
-            RangeError::Interrupted { source: Box::new(error), done: changed }.into()
-        }
-        error => error.into(),
-    })
+    let (report, error) = match follow::follow(client, request).await? {
+        follow::End::Done(report) => return Ok(report),
+        follow::End::Early(report, error) => (report, error),
+    };
+    print(&report, past, "")?;
+    undo.show(&report);
+    Err(error)
 }
 
 /// Prints a result. `past` says what was done, as in "moved".
@@ -298,24 +287,4 @@ fn print(done: &RangeReport, past: &str, details: &str) -> Result<(), CliError> 
     let (scrolls, bytes) = (counted(done.scrolls, "scroll"), output::human_bytes(done.bytes));
     let would = if done.dry_run { "would have " } else { "" };
     output::line(&format!("{would}{past} {scrolls} ({bytes}){details}"))
-}
-
-fn show_undo(client: &PhextClient, pattern: &str, done: &RangeReport) {
-    if done.dry_run || done.scrolls == 0 {
-        return;
-    }
-    let phext = match client.phext.as_deref() {
-        None | Some(DEFAULT_PHEXT) => String::new(),
-        Some("*") => " --all".to_owned(),
-        Some(phext) => format!(" --phext={}", output::quoted(phext)),
-    };
-    let (end, pattern) =
-        (if pattern.starts_with('-') { " --" } else { "" }, output::quoted(pattern));
-    let revision = done.undo_at;
-    // A move with links changes notes anywhere in the phext, and later changes must stay.
-    let until = done.links.as_ref().map(|_| format!(" --until {}", done.revision));
-    let options = until.unwrap_or_default() + &phext;
-    output::notice(&format!(
-        "to undo this, run: ranch revert -r --at {revision}{options}{end} {pattern}"
-    ));
 }

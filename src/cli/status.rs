@@ -4,13 +4,14 @@ use clap::Args;
 use ranch_api::admin::{
     Cluster, ClusterResponse, Finding, LastBackup, Moves, Node, Router, Severity, Shard, Task,
 };
+use ranch_api::operations::TenantOperation;
 use ranch_proto::plural::counted;
 use serde_json::Value;
 
 use super::error::CliError;
 use super::http::Call;
 use super::options::AdminArgs;
-use super::{ineffective, local, output};
+use super::{ineffective, local, operations, output};
 
 /// Width of the progress bar for moves, in characters.
 const BAR: u64 = 30;
@@ -78,7 +79,7 @@ fn text(response: &ClusterResponse) -> String {
     let version = if version > 0 { format!("cluster version {version}\n") } else { String::new() };
     let tenants = format!("{version}{}\n", counted(count, "tenant"));
     let moves = cluster.moves.as_ref().map(moves_text).unwrap_or_default();
-    let moves = moves + &super::cluster::progress_text(cluster);
+    let moves = moves + &super::cluster::progress_text(cluster) + &operations_text(cluster);
     let messages = [prefixed("NOTE", &cluster.notes), findings_text(cluster)].concat();
     let backup = cluster.backup.as_ref().map(backup_text).unwrap_or_default();
     [nodes, shards, moves + &tenants + &backup, messages].join("\n")
@@ -181,6 +182,13 @@ fn state_and_duty(node: &Node) -> String {
         "" | "serving" => node.state.clone(),
         duty => format!("{}, {duty}", node.state),
     }
+}
+
+fn operations_text(cluster: &Cluster) -> String {
+    let line = |TenantOperation { tenant, operation }: &TenantOperation| {
+        format!("tenant {tenant}, operation {}: {}\n", operation.id, operations::summary(operation))
+    };
+    cluster.operations.iter().map(line).collect()
 }
 
 fn moves_text(moves: &Moves) -> String {

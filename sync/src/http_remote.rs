@@ -133,7 +133,7 @@ impl HttpRemote {
         pairs.extend(dry_run.then_some(("dry_run", "true")));
         let (method, endpoint) = (Method::POST, "move");
         let request = RangeRequest { method, endpoint, argument: None, pairs, verb: "moving" };
-        self.client.run_range(request, |_| ()).await.map(drop)
+        self.client.run_range(request).await.map(drop)
     }
 
     async fn download(&self, path: &str, version: RemoteFile) -> Result<Bytes, ClientError> {

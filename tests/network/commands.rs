@@ -87,6 +87,7 @@ pub const SCROLLS: &[Row] = &[
     row("delete -r notes/", &["deleted 2 scroll", "!scroll notes/"]),
     row("mv notes/ old/", &["moved 2 scroll", "scroll old/a.md = hay", "!scroll notes/"]),
     row("cp notes/ old/", &["copied 2 scroll", "scroll old/b.md = oats", "scroll notes/b.md"]),
+    row("operations --json", &["\"operations\": []"]),
     row("list", &["stdout = notes/a.md\nnotes/b.md\n"]),
     row("phexts", &["stdout = index\n"]),
     row("search oats --json", &["\"notes/b.md\""]),

@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::{Check, Finding, Growth, Severity, TenantMove};
+use crate::operations::TenantOperation;
 
 /// The response: the status of the cluster and the tenants on it.
 #[derive(Clone, Debug, Deserialize, Serialize, ToSchema)]
@@ -86,6 +87,9 @@ pub struct Cluster {
     /// The tenants that are moving to other shards.
     #[serde(default)]
     pub tenant_moves: Vec<TenantMove>,
+    /// The first running operations on many scrolls.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub operations: Vec<TenantOperation>,
     /// Progress of the moves to added shards; absent if all tenants are in place.
     pub growth: Option<Growth>,
     /// Number of replicas that each shard should have.

@@ -1,15 +1,19 @@
-//! Requests that change many scrolls, and `diff`.
+//! Requests that change many scrolls, their operations, and `diff`.
 
 use std::time::Duration;
 
 use http::Method;
+use ranch_api::operations::{Operation, Operations};
 use ranch_api::ranges::{Differences, RangeReport};
 
 use super::{PhextClient, resource};
-use crate::{ClientError, with_idempotency_key};
+use crate::{Call, ClientError, Http, with_idempotency_key};
 
 /// Time for which a router may plan the updates of links before it responds.
 const PLANNING_TIME: Duration = Duration::from_secs(25);
+
+/// Time for which a router waits for the end of an operation before it responds.
+const WAIT_TIME: Duration = Duration::from_secs(1);
 
 /// A request that changes many scrolls.
 pub struct RangeRequest<'a> {
@@ -22,13 +26,33 @@ pub struct RangeRequest<'a> {
     pub verb: &'static str,
 }
 
+/// A [`RangeRequest`] with its idempotency key, which is repeated until its operation is done.
+pub struct RangeCall {
+    http: Http,
+    call: Call,
+}
+
+impl RangeCall {
+    /// Waits for the end of the operation, or for about a second.
+    pub async fn report(&self) -> Result<RangeReport, ClientError> {
+        self.http.ask_json(&self.call).await
+    }
+}
+
 impl PhextClient {
-    /// Repeats a request until its operation is done. Calls `on_progress` in between.
-    pub async fn run_range(
-        &self,
-        request: RangeRequest<'_>,
-        mut on_progress: impl FnMut(&RangeReport),
-    ) -> Result<RangeReport, ClientError> {
+    /// Runs an operation to its end.
+    pub async fn run_range(&self, request: RangeRequest<'_>) -> Result<RangeReport, ClientError> {
+        let call = self.range_call(request);
+        loop {
+            let report = call.report().await?;
+            if report.done {
+                return Ok(report);
+            }
+        }
+    }
+
+    #[must_use]
+    pub fn range_call(&self, request: RangeRequest<'_>) -> RangeCall {
         let endpoint = match &request.argument {
             Some(argument) => resource(request.endpoint, argument),
             None => request.endpoint.to_owned(),
@@ -39,13 +63,31 @@ impl PhextClient {
         call.changes = !request.pairs.contains(&("dry_run", "true"));
         let plans_links = request.pairs.contains(&("update_links", "true"));
         let http = self.http.held_for(if plans_links { PLANNING_TIME } else { Duration::ZERO });
-        loop {
-            let report: RangeReport = http.ask_json(&call).await?;
-            if report.done {
-                return Ok(report);
-            }
-            on_progress(&report);
-        }
+        RangeCall { http, call }
+    }
+
+    /// The running operations of the tenant.
+    pub async fn operations(&self) -> Result<Operations, ClientError> {
+        let call = self.tenant_call(Method::GET, "operations", "listing the operations");
+        self.http.ask_json(&call).await
+    }
+
+    /// An operation after its end, or after about a second.
+    pub async fn wait_for_operation(&self, id: &str) -> Result<Operation, ClientError> {
+        let endpoint = resource("operations", id);
+        let call = self.tenant_call(Method::GET, &endpoint, "waiting for the operation");
+        self.http.held_for(WAIT_TIME).ask_json(&call.with("wait", WAIT_TIME.as_secs())).await
+    }
+
+    /// Ends an operation after its current atomic step.
+    pub async fn cancel_operation(&self, id: &str) -> Result<Operation, ClientError> {
+        let endpoint = resource("operations", id);
+        let call = self.tenant_call(Method::DELETE, &endpoint, "cancelling the operation");
+        self.http.ask_json(&call).await
+    }
+
+    fn tenant_call(&self, method: Method, endpoint: &str, what: &str) -> Call {
+        Self { phext: None, ..self.clone() }.call(method, endpoint, what)
     }
 
     /// One page of the scrolls that differ between two moments.

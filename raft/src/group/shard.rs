@@ -137,7 +137,7 @@ impl ShardGroup {
         deadline: Option<Instant>,
     ) -> Result<CommandResult, ShardError> {
         self.0.version.check_served()?;
-        command.begins_job = command.needs_job() && !command.is_expiry();
+        command.begins_job = command.needs_job();
         if let Some(result) = self.admit_operation(&command)? {
             return Ok(result);
         }
@@ -186,7 +186,7 @@ impl ShardGroup {
         if command.ops.is_empty() {
             return Ok(CommandResult::default());
         }
-        if !self.0.version.allows(Feature::Operations) {
+        if command.begins_job || !self.0.version.allows(Feature::Operations) {
             return self.propose_between_jobs(&command, weight, deadline).await;
         }
         command.may_disturb = true;

@@ -276,6 +276,10 @@ pub enum ApiError {
     NoteOutOfScope { note: String },
     #[error("cannot undo this, because {coordinate:?} has changed again since then")]
     ChangedLater { coordinate: String },
+    #[error("the operation was cancelled")]
+    Cancelled,
+    #[error("there is no such operation, or it has ended more than 10 minutes ago")]
+    NoOperation,
     /// An error in a later step of a large operation.
     #[error("stopped after changing {scrolls} scrolls. The next step was rejected: {error}")]
     Stopped { scrolls: u64, error: Box<Self> },

@@ -7,6 +7,7 @@ mod groups;
 mod history;
 pub(crate) mod identity;
 pub(crate) mod list;
+pub(crate) mod operations;
 mod parts;
 pub(crate) mod phexts;
 pub(crate) mod ranges;
@@ -34,7 +35,9 @@ use crate::core::scrolls::expiry::{self, KEEP_TTL, TTL_S};
 use crate::core::scrolls::past::{self, AS_OF, MOMENT};
 use crate::core::scrolls::{self, ScrollAddress};
 use crate::core::{params, preconditions};
-use crate::front::rest::ranges::{CONTINUES, DRY_RUN, PROGRESS, RECURSIVE, SKIP_LOST, UNTIL};
+use crate::front::rest::ranges::{
+    CONTINUES, DRY_RUN, ONLY_OPERATION, PROGRESS, RECURSIVE, SKIP_LOST, UNTIL,
+};
 use crate::http::body::Incoming;
 use crate::http::date;
 use crate::http::response::{self, Response};
@@ -254,6 +257,7 @@ pub static OPERATIONS: &[Operation] = &[
             PROGRESS,
             SKIP_LOST,
             UNTIL,
+            ONLY_OPERATION,
             IDEMPOTENCY_KEY,
             IF_MATCH,
             IF_NONE_MATCH,

@@ -79,8 +79,9 @@ impl Delivery {
             let (mut selected, mut unknown) = (Vec::new(), Vec::new());
             for (id, filter) in candidates {
                 match filter.test(&change, &at) {
-                    Verdict::Selected => selected.push(id),
-                    Verdict::Unknown => unknown.push(id),
+                    Verdict::Selected if !change.is_unfinished => selected.push(id),
+                    // At the shard, a watcher waits for the end of the job.
+                    Verdict::Selected | Verdict::Unknown => unknown.push(id),
                     Verdict::Unrelated => {}
                 }
             }

@@ -107,6 +107,8 @@ impl Window {
             limit: Limit::FeedChanges.of(CHANGES_MAX).div_ceil(2) as u32,
             texts,
             every: true,
+            // A job must not delay the watchers of other scrolls.
+            marks_unfinished: true,
             ..ListChanges::default()
         }
     }

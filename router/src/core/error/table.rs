@@ -85,6 +85,8 @@ impl ApiError {
             }
             Self::NoteOutOfScope { .. } => (S::FORBIDDEN, "out-of-scope", None),
             Self::ChangedLater { .. } => (S::CONFLICT, "changed-later", Some("until")),
+            Self::Cancelled => (S::CONFLICT, "cancelled", None),
+            Self::NoOperation => (S::NOT_FOUND, "no-operation", Some("id")),
             Self::Stopped { error, .. } => error.row(),
             Self::ChangesGone { .. } => (S::GONE, "changes-gone", Some("from")),
             Self::NoTenant { .. } => (S::NOT_FOUND, "no-tenant", Some("tenant")),

@@ -4,6 +4,7 @@
 //! - A request that selects scrolls carries the scope, and the shard treats all other scrolls as
 //!   absent. Its reply is checked again.
 //! - A request about an upload needs an id, which a key gets only for a scroll that it may write.
+//! - A key sees and cancels only the operations that it has begun.
 //! - Any other request is refused, including kinds of requests that are added later.
 
 use std::mem::take;
@@ -70,6 +71,7 @@ impl TenantLocation {
 /// What a key with a scope may do.
 #[derive(Clone, Debug)]
 pub struct Permissions {
+    key_id: String,
     rules: Vec<ScopeRule>,
     write_rules: Vec<ScopeRule>,
     read: Scope,
@@ -120,6 +122,9 @@ impl<S: Shards> Forward<S> {
             return Err(ForwardError::OutOfScope);
         }
         read.scope.clone_from(&permissions.rules);
+        if let Some(read_request::Kind::Operations(list)) = &mut read.kind {
+            list.key_id.clone_from(&permissions.key_id);
+        }
         let phext = match &read.kind {
             Some(read_request::Kind::Scan(scan)) => scan.phext.clone(),
             Some(read_request::Kind::Counts(count)) => count.phext.clone(),
@@ -139,7 +144,8 @@ impl Permissions {
     fn of(key: KeyRecord) -> Option<Self> {
         let write_rules: Vec<_> = key.write_rules().cloned().collect();
         let (read, write) = (Scope::new(&key.scope).ok()?, Scope::new(&write_rules).ok()?);
-        (!key.scope.is_empty()).then_some(Self { rules: key.scope, write_rules, read, write })
+        let KeyRecord { key_id, scope: rules, .. } = key;
+        (!rules.is_empty()).then_some(Self { key_id, rules, write_rules, read, write })
     }
 
     pub fn rules(&self) -> &[ScopeRule] {
@@ -153,7 +159,11 @@ impl Permissions {
 
     fn restrict_command(&self, command: &mut Command) -> Result<(), ForwardError> {
         let (mut ops, mut range) = (take(&mut command.ops), command.range.take());
+        if let Some(cancel) = &mut command.cancel {
+            cancel.only_own = true;
+        }
         let rest = Command {
+            cancel: command.cancel.clone(),
             request_id: command.request_id.clone(),
             tenant: command.tenant.clone(),
             independent: command.independent,
@@ -219,6 +229,7 @@ impl Permissions {
                 | Kind::Changes(_)
                 | Kind::Search(_)
                 | Kind::Differences(_)
+                | Kind::Operations(_)
                 | Kind::Moment(_),
             ) => true,
             _ => false,
@@ -269,6 +280,9 @@ impl Permissions {
             Some(Kind::Search(page)) => {
                 page.hits.iter().all(|hit| has(&hit.phext, &hit.coordinate))
             }
+            Some(Kind::Operations(list)) => list.operations.iter().all(|progress| {
+                progress.operation.as_ref().is_some_and(|it| it.key_id == self.key_id)
+            }),
             Some(Kind::Differences(page)) => {
                 page.differences.iter().all(|one| has(&one.phext, &one.coordinate))
             }

@@ -1,27 +1,20 @@
-//! Runs an operation on many scrolls, one command after the other, until its shard says that it is
-//! done.
+//! Begins an operation on many scrolls, and waits for its end.
 //!
-//! The shard stores the progress under the idempotency key. So any step can be sent again, and any
-//! router can continue an operation.
+//! The shard stores the progress under the idempotency key, so the command can be sent again, and
+//! any router can wait. At cluster version 5, the leader does not run the operation by itself, and
+//! each repetition of the command takes a step.
 
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::future::OptionFuture;
 use prost::Message as _;
-use ranch_api::ranges::{
-    ErasedVersions, ErasureReport, KeptReason, KeptText, LinkReport, PlannedChange, RangeReport,
-};
-use ranch_proto::pattern::{as_given, unambiguous};
-use ranch_proto::range::{PREVIEW_SCROLLS_MAX, atomic_scrolls_max};
+use ranch_api::ranges::RangeReport;
+use ranch_proto::pattern::as_given;
+use ranch_proto::range::PREVIEW_SCROLLS_MAX;
 use ranch_proto::rename::{Rename, RenameError};
-use ranch_proto::schema::erasure::Erased;
-use ranch_proto::schema::erasure::kept::Reason;
 use ranch_proto::schema::range_op::Kind;
 use ranch_proto::schema::range_progress::State;
-use ranch_proto::schema::{
-    Command, Difference, Erasure, Idempotency, OpStatus, RangeOp, RangeProgress,
-};
+use ranch_proto::schema::{Command, Idempotency, OpStatus, RangeOp, RangeProgress};
 use ranch_proto::versions::Feature;
 use ranch_proto::{Coordinate, Pattern, RequestId};
 use tokio::time::Instant;
@@ -31,21 +24,14 @@ use crate::core::call::Call;
 use crate::core::error::ApiError;
 use crate::core::forward::ForwardError;
 use crate::core::scrolls::links::{self, LinkPlanner};
-use crate::core::scrolls::past::printed;
 use crate::core::scrolls::source::Source;
-use crate::core::scrolls::{self, exclusions, history, past};
+use crate::core::scrolls::{self, exclusions, history, operations, range_report};
 
-/// Maximum number of scrolls that an operation first tries to handle in one command. Most
-/// operations fit, and a small command delays other writes only briefly.
-const FEW_SCROLLS: u32 = 256;
-/// Maximum scrolls in each step of a large operation. The tenant's other requests wait for one
-/// step at most.
-const STEP_SCROLLS: u32 = 2_000;
 /// Time after which a request that asks for progress is answered.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
-/// Time without progress after which an operation that has begun is given up.
+/// Time without progress after which a request stops waiting for its operation.
 const STALL_TIMEOUT: Duration = Duration::from_secs(45);
-/// Pause before a step is sent again, after the shard has not answered it in time.
+/// Pause before the shard is asked again, after it has not answered in time.
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -136,6 +122,15 @@ impl Operation {
         Ok(Self { until: until.map(str::to_owned), ..self })
     }
 
+    /// Lets a restore undo only the operation whose `undo_at` is its moment.
+    pub fn only_operation(self, only_operation: bool) -> Result<Self, ApiError> {
+        if only_operation && self.until.is_some() {
+            let expected = "omitted with operation=true";
+            return Err(ApiError::BadParameter { field: "until", expected });
+        }
+        Ok(self.with(|op| RangeOp { only_operation, ..op }))
+    }
+
     pub fn dry_run(self, dry_run: bool) -> Self {
         self.with(|op| RangeOp { dry_run, ..op })
     }
@@ -159,29 +154,48 @@ impl Operation {
         if matches!(self.op.kind(), Kind::Move | Kind::Copy) {
             Box::pin(exclusions::check_transfer(call, caller, &self.op)).await?;
         }
-        let mut idempotency = self.idempotency(call, caller)?;
+        if self.op.only_operation {
+            scrolls::require(call, Feature::Operations, "undoing an operation")?;
+        }
+        let idempotency = self.idempotency(call, caller)?;
         if self.op.kind() == Kind::Restore {
             self.resolve_moments(call, caller).await?;
         }
         let mut planner = self.link_planner(call, caller)?;
         // The request that continues a move with links must plan it again, so it is answered late.
         let interval = if planner.is_some() { links::PLANNING_TIMEOUT } else { PROGRESS_INTERVAL };
-        let atomic_scrolls = atomic_scrolls_max();
-        // The shard applies a step of an erasure in one entry.
-        let is_erasure = self.op.kind() == Kind::EraseHistory;
-        let step_scrolls = atomic_scrolls.min(if is_erasure { FEW_SCROLLS } else { STEP_SCROLLS });
-        self.op.limit = FEW_SCROLLS.min(atomic_scrolls);
-        let (began, mut advanced, mut preview) = (Instant::now(), Instant::now(), Vec::new());
-        let (mut last, mut is_unknown) = (None::<RangeProgress>, false);
+        let until = reports_progress.then(|| Instant::now() + interval);
+        let mut progress = self.follow(call, caller, idempotency, planner.as_mut(), until).await?;
+        operations::check_retention(call, caller, &mut progress);
+        let (dry_run, mut links) = (self.op.dry_run, None);
+        if let Some(planner) = planner {
+            links = Some(Box::pin(planner.finish(call, caller, &mut progress, dry_run)).await);
+        }
+        Ok(RangeReport { links, ..range_report::report(&progress, dry_run)? })
+    }
+
+    /// The progress at the end of the operation, or at the time `until`.
+    async fn follow(
+        &mut self,
+        call: &Call<'_>,
+        caller: &Caller,
+        mut idempotency: Idempotency,
+        mut planner: Option<&mut LinkPlanner>,
+        until: Option<Instant>,
+    ) -> Result<RangeProgress, ApiError> {
+        let (mut advanced, mut last, mut is_unknown) =
+            (Instant::now(), None::<RangeProgress>, false);
         loop {
             let is_stalled = advanced.elapsed() >= STALL_TIMEOUT;
             let changed = last.as_ref().and_then(|last| last.done).unwrap_or_default().scrolls();
-            let mut progress = match self.step(call, caller, &idempotency).await {
+            let continues = last.as_ref().is_some_and(|last| last.operation.is_some());
+            let progress = match self.next(call, caller, &idempotency, last.as_ref(), until).await {
                 Ok(progress) => progress,
                 Err(ApiError::Forward(error)) if last.is_some() && is_transient(error) => {
                     is_unknown |= error == ForwardError::OutcomeUnknown;
                     if is_stalled {
-                        let has_effect = !self.op.dry_run && (is_unknown || changed > 0);
+                        let has_effect =
+                            !self.op.dry_run && (is_unknown || continues || changed > 0);
                         let error = if has_effect { ForwardError::OutcomeUnknown } else { error };
                         return Err(error.into());
                     }
@@ -198,53 +212,61 @@ impl Operation {
                 (progress.state(), &mut planner)
             {
                 self.op.links = Some(Box::pin(planner.plan(&progress)).await?);
-            }
-            self.op.limit = match progress.state() {
-                State::Outdated if planner.is_some() => continue,
-                State::TooMany if self.op.limit < atomic_scrolls => {
-                    self.op.limit = atomic_scrolls;
+                if progress.state() == State::Outdated {
                     continue;
                 }
-                State::Copying => self.op.limit.max(step_scrolls),
-                _ if progress.is_running() || progress.state() == State::Done => step_scrolls,
-                _ => {
-                    let changed = progress.done.unwrap_or_default().scrolls();
-                    return Err(self.refusal(&progress)?.after_changing(changed));
-                }
-            };
-            let room = PREVIEW_SCROLLS_MAX - preview.len();
-            for scroll in std::mem::take(&mut progress.scrolls).into_iter().take(room) {
-                preview.push(planned(scroll)?);
+            }
+            if let Some(error) = range_report::error(&self.op, &progress)? {
+                let is_done = progress.state() == State::Done;
+                let done = progress.done.filter(|_| !is_done).unwrap_or_default();
+                return Err(error.after_changing(done.scrolls()));
             }
             let found = progress.planned.unwrap_or_default().scrolls();
-            if self.op.dry_run && preview.len() < PREVIEW_SCROLLS_MAX.min(found as usize) {
+            if self.op.dry_run && progress.scrolls.len() < PREVIEW_SCROLLS_MAX.min(found as usize) {
                 // A reply was lost, and the shard does not store the scrolls that it had.
-                (idempotency.key, self.op.limit) = (random_id(), atomic_scrolls);
-                preview.clear();
+                (idempotency.key, last) = (random_id(), None);
                 continue;
             }
-            if !progress.is_running() || (reports_progress && began.elapsed() >= interval) {
-                if !progress.is_running()
-                    && progress.erasure.as_ref().is_some_and(|it| it.has_skipped)
-                {
-                    let reason = "the scroll was moved and restored too often, so only some of its \
-                                  versions are erased; also erase its other addresses";
-                    return Err(ApiError::NotNow { reason: reason.to_owned() });
-                }
-                let dry_run = self.op.dry_run;
-                let links =
-                    planner.map(|it| Box::pin(it.finish(call, caller, &mut progress, dry_run)));
-                let links = OptionFuture::from(links).await;
-                return Ok(report(&progress, dry_run, preview, links)?);
+            if !progress.is_running() || until.is_some_and(|until| Instant::now() >= until) {
+                return Ok(progress);
             }
             if last.as_ref().is_none_or(|last| has_advanced(last, &progress)) {
                 (advanced, last) = (Instant::now(), Some(progress));
+            } else if is_stalled && continues {
+                return Err(ForwardError::OutcomeUnknown.into());
             } else if is_stalled {
                 let reason = "long texts are replaced faster than they can be copied; try again \
                               when they change less";
                 return Err(ApiError::NotNow { reason: reason.to_owned() }.after_changing(changed));
             }
         }
+    }
+
+    /// The progress that follows `last`. Sends the command, unless the leader runs the operation.
+    async fn next(
+        &self,
+        call: &Call<'_>,
+        caller: &Caller,
+        idempotency: &Idempotency,
+        last: Option<&RangeProgress>,
+        until: Option<Instant>,
+    ) -> Result<RangeProgress, ApiError> {
+        if let Some(operation) = last.and_then(|last| last.operation.as_ref()) {
+            let left = until.map(|until| until.saturating_duration_since(Instant::now()));
+            let time = left.unwrap_or(PROGRESS_INTERVAL).min(PROGRESS_INTERVAL);
+            // An operation that was refused at once leaves no result.
+            if let Some(found) = operations::wait(call, caller, operation.id.clone(), time).await? {
+                return Ok(found);
+            }
+        }
+        let limit = self.op.limit_after(last.map_or(State::Unspecified, RangeProgress::state));
+        let mut progress = self.send(call, caller, idempotency, limit).await?;
+        let is_accepted = progress.is_running() || progress.state() == State::Done;
+        if let Some(last) = last.filter(|last| last.operation.is_none() && is_accepted) {
+            progress.scrolls.splice(..0, last.scrolls.iter().cloned());
+            progress.scrolls.truncate(PREVIEW_SCROLLS_MAX);
+        }
+        Ok(progress)
     }
 
     async fn resolve_moments(&mut self, call: &Call<'_>, caller: &Caller) -> Result<(), ApiError> {
@@ -285,17 +307,18 @@ impl Operation {
         Ok(given.filter(|_| !self.op.dry_run).unwrap_or_else(random))
     }
 
-    async fn step(
+    async fn send(
         &self,
         call: &Call<'_>,
         caller: &Caller,
         idempotency: &Idempotency,
+        limit: u32,
     ) -> Result<RangeProgress, ApiError> {
         let command = Command {
             request_id: random_id(),
             tenant: caller.tenant.clone(),
             idempotency: Some(idempotency.clone()),
-            range: Some(Box::new(self.op.clone())),
+            range: Some(Box::new(RangeOp { limit, ..self.op.clone() })),
             ..Command::default()
         };
         let result = call.app.forward.command(caller.shard, command).await?;
@@ -307,38 +330,6 @@ impl Operation {
         scrolls::check(first)?;
         result.range.map(|progress| *progress).ok_or(ApiError::InvalidReply)
     }
-
-    /// The error for a step that the shard has refused. The stored result that a retry receives
-    /// does not name the scroll.
-    fn refusal(&self, progress: &RangeProgress) -> Result<ApiError, ForwardError> {
-        let (mut from, mut to) = (as_given(&self.op.from).to_owned(), self.op.to.clone());
-        let scroll = progress.scrolls.first();
-        if let Some(Difference { coordinate, source, .. }) = scroll {
-            for (name, key) in [(&mut from, source), (&mut to, coordinate)] {
-                if !key.is_empty() {
-                    *name = printed(key)?;
-                }
-            }
-        }
-        Ok(match progress.state() {
-            State::NoSource => ApiError::NoSource { from },
-            State::Ambiguous => {
-                let [paths, coordinates] = unambiguous(&from);
-                ApiError::Ambiguous { from, paths, coordinates }
-            }
-            State::TargetExists => ApiError::TargetExists { to },
-            State::IntoItself => ApiError::IntoItself { from, to },
-            State::InvalidTarget => ApiError::InvalidTarget { from, to },
-            State::HistoryDropped if scroll.is_some() => ApiError::TextLost { coordinate: to },
-            State::HistoryDropped => ForwardError::HistoryDropped.into(),
-            State::QuotaExceeded => ApiError::QuotaExceeded,
-            State::TooMany if self.op.links.is_some() => links::too_large(),
-            State::NoteOutOfScope => ApiError::NoteOutOfScope { note: to },
-            State::ChangedLater => ApiError::ChangedLater { coordinate: to },
-            State::OutOfScope => ForwardError::OutOfScope.into(),
-            _ => ApiError::InvalidReply,
-        })
-    }
 }
 
 fn is_transient(error: ForwardError) -> bool {
@@ -348,62 +339,11 @@ fn is_transient(error: ForwardError) -> bool {
 
 fn has_advanced(last: &RangeProgress, now: &RangeProgress) -> bool {
     let is_copying_more = last.pending_bytes == 0 || now.pending_bytes < last.pending_bytes;
-    (last.state, &last.after) != (now.state, &now.after) || is_copying_more
+    (last.state, &last.after, last.done) != (now.state, &now.after, now.done)
+        || last.operation != now.operation
+        || (now.operation.is_none() && is_copying_more)
 }
 
 fn random_id() -> Bytes {
     Bytes::copy_from_slice(&RequestId::random().0)
-}
-
-fn planned(scroll: Difference) -> Result<PlannedChange, ForwardError> {
-    let from = (!scroll.source.is_empty()).then(|| printed(&scroll.source)).transpose()?;
-    let (c, change) = (printed(&scroll.coordinate)?, past::effect(&scroll));
-    Ok(PlannedChange { p: scroll.phext, coordinate: c.clone(), c, change, from })
-}
-
-fn report(
-    progress: &RangeProgress,
-    dry_run: bool,
-    changes: Vec<PlannedChange>,
-    links: Option<LinkReport>,
-) -> Result<RangeReport, ForwardError> {
-    let (counts, done) = (progress.done.unwrap_or_default(), !progress.is_running());
-    let planned = progress.planned.filter(|_| !done).unwrap_or_default();
-    Ok(RangeReport {
-        done,
-        dry_run,
-        scrolls: counts.scrolls(),
-        total: counts.scrolls().max(planned.scrolls()),
-        bytes: counts.bytes,
-        created: counts.created,
-        replaced: counts.replaced,
-        deleted: counts.deleted,
-        skipped: counts.skipped,
-        revision: progress.revision,
-        undo_at: progress.undo_at,
-        undoable: None,
-        changes,
-        links,
-        erasure: progress.erasure.as_deref().map(erasure_report).transpose()?,
-    })
-}
-
-fn erasure_report(erasure: &Erasure) -> Result<ErasureReport, ForwardError> {
-    let mut report = ErasureReport { complete: !erasure.is_incomplete, ..ErasureReport::default() };
-    for Erased { phext, coordinate, versions } in &erasure.erased {
-        let (p, coordinate) = (phext.clone(), printed(coordinate)?);
-        report.erased.push(ErasedVersions { p, coordinate, versions: *versions });
-    }
-    for kept in &erasure.kept {
-        let reason = match kept.reason() {
-            Reason::Copy => KeptReason::Copy,
-            Reason::Current => KeptReason::Current,
-            Reason::ReadOnly => KeptReason::ReadOnly,
-            Reason::OtherVersions => KeptReason::OtherVersions,
-            Reason::Unspecified => return Err(ForwardError::InvalidReply),
-        };
-        let (p, coordinate) = (kept.phext.clone(), printed(&kept.coordinate)?);
-        report.kept.push(KeptText { p, coordinate, reason });
-    }
-    Ok(report)
 }

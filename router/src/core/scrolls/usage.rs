@@ -1,6 +1,5 @@
 //! The storage of a tenant, and how far back its history is complete.
 
-use ranch_api::ranges::RangeReport;
 use ranch_api::usage::{TenantStorage, TenantUsage};
 use ranch_proto::schema::{self, ReadRequest, read_reply, read_request};
 use ranch_proto::versions::Feature;
@@ -37,15 +36,4 @@ pub async fn read(call: &Call<'_>, caller: &Caller) -> Result<TenantUsage, ApiEr
         history_complete_from: usage.history_complete_from,
         history_complete_since: (since_ms > 0).then(|| date::rfc3339(since_ms)),
     })
-}
-
-/// Adds to the report of a finished operation whether a restore can undo it. The operation has
-/// succeeded, so an error only leaves that unknown.
-pub async fn with_undoable(call: &Call<'_>, caller: &Caller, report: RangeReport) -> RangeReport {
-    if !report.done || report.dry_run || report.scrolls == 0 || report.erasure.is_some() {
-        return report;
-    }
-    let usage = read(call, caller).await.ok();
-    let undoable = usage.map(|usage| usage.history_complete_from <= report.undo_at);
-    RangeReport { undoable, ..report }
 }

@@ -97,7 +97,10 @@ impl Watcher {
 
     /// Moves to the last revision, so that only later changes follow.
     pub async fn skip_to_now(&mut self) -> Result<(), ApiError> {
-        let reply = read_revision(&self.app, &self.caller).await?;
+        // With its selection, the request waits only for the jobs that concern the client.
+        let ListChanges { phext, pattern, .. } = self.position.request();
+        let list = ListChanges { phext, pattern, after: u64::MAX, ..ListChanges::default() };
+        let reply = read_changes(&self.app, &self.caller, list).await?;
         self.position.skip_to_end(&reply);
         Ok(())
     }

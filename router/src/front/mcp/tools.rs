@@ -195,6 +195,7 @@ static DEFINITIONS: &[Definition] = &[
             "pattern": {"type": "string", "description": "As for phext_toc."},
             "at": {"type": "string", "description": "A revision, time or age (10m)."},
             "until": {"type": "string", "description": "Keep changes after this revision."},
+            "operation": {"type": "boolean", "description": "Undo only the call of this undo_at."},
             "dry_run": {"type": "boolean"}
         }"#,
         required: &["pattern", "at"],

@@ -15,7 +15,7 @@ use crate::core::describe::{
 use crate::core::error::ApiError;
 use crate::core::params::Query;
 use crate::core::scrolls::steps::{Operation, Transfer};
-use crate::core::scrolls::{self, REVISION, ScrollAddress, past, usage};
+use crate::core::scrolls::{self, REVISION, ScrollAddress, past};
 use crate::http::response::{self, Response};
 
 /// `move` and `copy`.
@@ -57,7 +57,8 @@ pub async fn restore(
     let (phext, at) = (past::phext_or_all(call.query)?, call.query.get("at").unwrap_or_default());
     let skip_lost = call.query.flag("skip_lost")?;
     let operation = Operation::restore(phext, pattern, at, skip_lost)?;
-    respond(call, caller, operation.until(call.query.get("until"))?).await
+    let operation = operation.until(call.query.get("until"))?;
+    respond(call, caller, operation.only_operation(call.query.flag("operation")?)?).await
 }
 
 /// `DELETE history/{c}`.
@@ -80,7 +81,7 @@ pub fn is_recursive(query: &Query<'_>) -> Result<bool, ApiError> {
     if query.get("until").is_some() {
         return Err(ApiError::BadParameter { field: "until", expected });
     }
-    for field in ["dry_run", "progress", "skip_lost"] {
+    for field in ["dry_run", "operation", "progress", "skip_lost"] {
         if query.flag(field)? {
             return Err(ApiError::BadParameter { field, expected });
         }
@@ -107,7 +108,6 @@ async fn respond(
         return Err(ApiError::BadParameter { field: "Idempotency-Key", expected });
     }
     let report = operation.dry_run(dry_run).run(call, caller, reports_progress).await?;
-    let report = usage::with_undoable(call, caller, report).await;
     let status = if report.done { StatusCode::OK } else { StatusCode::ACCEPTED };
     let mut response = response::json(status, &report);
     response.headers_mut().insert(REVISION, HeaderValue::from(report.revision));
@@ -123,7 +123,9 @@ pub const SKIP_LOST: Parameter =
     query("skip_lost", FLAG, "Leave out scrolls whose earlier text was erased or not kept.");
 pub const UNTIL: Parameter =
     query("until", STRING, "With `recursive`: undo only the changes up to this moment.");
-pub const CONTINUES: Reply = json::<RangeReport>(202, "Repeat the request to continue.");
+pub const ONLY_OPERATION: Parameter =
+    query("operation", FLAG, "With `recursive`: undo only the operation whose `undo_at` is `at`.");
+pub const CONTINUES: Reply = json::<RangeReport>(202, "Repeat the request to wait for the end.");
 const REPORT: &[Reply] = &[json::<RangeReport>(200, "What was changed."), CONTINUES];
 const FROM: Parameter =
     query("from", STRING, "A scroll and all below it, a folder, or a prefix of coordinates.");

@@ -79,6 +79,8 @@ impl LinkPlanner {
                 let note = LateNote { coordinate: at.to_key().into(), old };
                 match self.correct(call, caller, &note, edit).await {
                     Ok(()) => {
+                        // An undo of the operation would not include this write.
+                        progress.undoable = progress.undoable.and(Some(false));
                         counts.edited += u64::from(old.is_empty());
                         counts.links += edit.splices.len().saturating_sub(old.len()) as u64;
                     }

@@ -7,7 +7,6 @@ use super::{ToolError, phext};
 use crate::core::auth::Caller;
 use crate::core::call::Call;
 use crate::core::scrolls::steps::{Operation, Transfer};
-use crate::core::scrolls::usage;
 
 /// Maximum changes that a dry run shows to an agent.
 const PREVIEW_MAX: usize = 20;
@@ -43,6 +42,7 @@ pub struct Restore {
     pattern: String,
     at: Moment,
     until: Option<Moment>,
+    operation: Option<bool>,
     dry_run: Option<bool>,
 }
 
@@ -94,7 +94,8 @@ pub async fn restore_scrolls(
     };
     let (at, until) = (text(given.at), given.until.map(text));
     let operation = Operation::restore(phext(given.phext.as_deref())?, &given.pattern, &at, false)?;
-    let operation = operation.until(until.as_deref())?;
+    let operation =
+        operation.until(until.as_deref())?.only_operation(given.operation == Some(true))?;
     run(call, caller, operation.dry_run(given.dry_run == Some(true))).await
 }
 
@@ -103,8 +104,7 @@ async fn run(
     caller: &Caller,
     operation: Operation,
 ) -> Result<CallToolResult, ToolError> {
-    let report = operation.run(call, caller, false).await?;
-    let mut report = usage::with_undoable(call, caller, report).await;
+    let mut report = operation.run(call, caller, false).await?;
     report.changes.truncate(PREVIEW_MAX);
     if let Some(links) = &mut report.links {
         links.changes.truncate(PREVIEW_MAX);

@@ -1,0 +1,148 @@
+//! Converts the progress of an operation on many scrolls to what clients get: a report or an error.
+
+use ranch_api::operations::{Operation, OperationKind, OperationState};
+use ranch_api::ranges::{
+    ErasedVersions, ErasureReport, KeptReason, KeptText, PlannedChange, RangeReport,
+};
+use ranch_proto::hex;
+use ranch_proto::pattern::{as_given, unambiguous};
+use ranch_proto::schema::erasure::Erased;
+use ranch_proto::schema::erasure::kept::Reason;
+use ranch_proto::schema::range_op::Kind;
+use ranch_proto::schema::range_progress::State;
+use ranch_proto::schema::{Difference, Erasure, RangeOp, RangeProgress};
+
+use crate::core::error::ApiError;
+use crate::core::forward::ForwardError;
+use crate::core::scrolls::links;
+use crate::core::scrolls::past::{self, printed};
+use crate::http::date;
+
+/// Describes an operation that its leader runs or has run.
+pub fn operation(mut progress: RangeProgress) -> Result<Operation, ForwardError> {
+    let operation = progress.operation.clone().ok_or(ForwardError::InvalidReply)?;
+    let op = operation.op.ok_or(ForwardError::InvalidReply)?;
+    let kind = match op.kind() {
+        Kind::Move => OperationKind::Move,
+        Kind::Copy => OperationKind::Copy,
+        Kind::Delete => OperationKind::Delete,
+        Kind::Restore => OperationKind::Restore,
+        Kind::EraseHistory => OperationKind::Erase,
+        Kind::Unspecified => return Err(ForwardError::InvalidReply),
+    };
+    let (state, error) = match (error(&op, &progress)?, progress.is_running()) {
+        (None, true) => (OperationState::Running, None),
+        (None, false) => (OperationState::Done, None),
+        (Some(ApiError::Cancelled), _) => (OperationState::Cancelled, None),
+        (Some(error), _) => (OperationState::Failed, Some(error.to_string())),
+    };
+    if state == OperationState::Failed {
+        progress.scrolls.clear();
+    }
+    let is_transfer = matches!(kind, OperationKind::Move | OperationKind::Copy);
+    Ok(Operation {
+        id: hex::encode(&operation.id),
+        kind,
+        state,
+        report: report(&progress, op.dry_run)?,
+        from: as_given(&op.from).to_owned(),
+        p: if op.phext.is_empty() { "*".to_owned() } else { op.phext },
+        to_p: is_transfer.then_some(op.to_phext),
+        to: is_transfer.then_some(op.to),
+        key_id: operation.key_id,
+        started: date::rfc3339(operation.started_ms),
+        error,
+    })
+}
+
+/// The reason why an operation has ended early. The stored result that a retry receives may not
+/// name the scroll.
+pub fn error(op: &RangeOp, progress: &RangeProgress) -> Result<Option<ApiError>, ForwardError> {
+    let (mut from, mut to) = (as_given(&op.from).to_owned(), op.to.clone());
+    let scroll = progress.scrolls.first();
+    if let Some(Difference { coordinate, source, .. }) = scroll {
+        for (name, key) in [(&mut from, source), (&mut to, coordinate)] {
+            if !key.is_empty() {
+                *name = printed(key)?;
+            }
+        }
+    }
+    let is_refused = progress.refusal() != State::Unspecified;
+    Ok(Some(match if is_refused { progress.refusal() } else { progress.state() } {
+        State::Done if progress.erasure.as_ref().is_some_and(|it| it.has_skipped) => {
+            let reason = "the scroll was moved and restored too often, so only some of its \
+                          versions are erased; also erase its other addresses";
+            ApiError::NotNow { reason: reason.to_owned() }
+        }
+        State::Checking | State::Copying | State::Deleting | State::Changing | State::Done => {
+            return Ok(None);
+        }
+        State::Cancelled => ApiError::Cancelled,
+        State::NoSource => ApiError::NoSource { from },
+        State::Ambiguous => {
+            let [paths, coordinates] = unambiguous(&from);
+            ApiError::Ambiguous { from, paths, coordinates }
+        }
+        State::TargetExists => ApiError::TargetExists { to },
+        State::IntoItself => ApiError::IntoItself { from, to },
+        State::InvalidTarget => ApiError::InvalidTarget { from, to },
+        State::HistoryDropped if scroll.is_some() => ApiError::TextLost { coordinate: to },
+        State::HistoryDropped => ForwardError::HistoryDropped.into(),
+        State::QuotaExceeded => ApiError::QuotaExceeded,
+        State::TooMany if op.links.is_some() => links::too_large(),
+        State::NoteOutOfScope => ApiError::NoteOutOfScope { note: to },
+        State::ChangedLater => ApiError::ChangedLater { coordinate: to },
+        State::OutOfScope => ForwardError::OutOfScope.into(),
+        State::Unspecified | State::TooMany | State::Outdated => ApiError::InvalidReply,
+    }))
+}
+
+/// The report of an operation, without its links.
+pub fn report(progress: &RangeProgress, dry_run: bool) -> Result<RangeReport, ForwardError> {
+    let (counts, done) = (progress.done.unwrap_or_default(), progress.state() == State::Done);
+    let planned = progress.planned.filter(|_| !done).unwrap_or_default();
+    Ok(RangeReport {
+        done,
+        id: progress.operation.as_ref().filter(|_| !done).map(|it| hex::encode(&it.id)),
+        dry_run,
+        scrolls: counts.scrolls(),
+        total: counts.scrolls().max(planned.scrolls()),
+        bytes: counts.bytes,
+        created: counts.created,
+        replaced: counts.replaced,
+        deleted: counts.deleted,
+        skipped: counts.skipped,
+        revision: progress.revision,
+        undo_at: progress.undo_at,
+        undoable: progress.undoable,
+        changes: progress.scrolls.iter().map(planned_change).collect::<Result<_, _>>()?,
+        links: None,
+        erasure: progress.erasure.as_deref().map(erasure_report).transpose()?,
+    })
+}
+
+fn planned_change(scroll: &Difference) -> Result<PlannedChange, ForwardError> {
+    let from = (!scroll.source.is_empty()).then(|| printed(&scroll.source)).transpose()?;
+    let (c, change) = (printed(&scroll.coordinate)?, past::effect(scroll));
+    Ok(PlannedChange { p: scroll.phext.clone(), coordinate: c.clone(), c, change, from })
+}
+
+fn erasure_report(erasure: &Erasure) -> Result<ErasureReport, ForwardError> {
+    let mut report = ErasureReport { complete: !erasure.is_incomplete, ..ErasureReport::default() };
+    for Erased { phext, coordinate, versions } in &erasure.erased {
+        let (p, coordinate) = (phext.clone(), printed(coordinate)?);
+        report.erased.push(ErasedVersions { p, coordinate, versions: *versions });
+    }
+    for kept in &erasure.kept {
+        let reason = match kept.reason() {
+            Reason::Copy => KeptReason::Copy,
+            Reason::Current => KeptReason::Current,
+            Reason::ReadOnly => KeptReason::ReadOnly,
+            Reason::OtherVersions => KeptReason::OtherVersions,
+            Reason::Unspecified => return Err(ForwardError::InvalidReply),
+        };
+        let (p, coordinate) = (kept.phext.clone(), printed(&kept.coordinate)?);
+        report.kept.push(KeptText { p, coordinate, reason });
+    }
+    Ok(report)
+}

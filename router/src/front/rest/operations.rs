@@ -1,0 +1,72 @@
+//! `operations`: lists the operations on many scrolls, waits for one, or cancels it.
+
+use std::time::Duration;
+
+use http::{Method, StatusCode};
+use ranch_api::operations::{Operation, Operations};
+use ranch_proto::hex;
+use ranch_proto::versions::Feature;
+
+use crate::core::auth::Caller;
+use crate::core::call::Call;
+use crate::core::describe::{
+    self, HttpMethod, NUMBER, Parameter, STRING, argument, json, operation, query,
+};
+use crate::core::error::ApiError;
+use crate::core::scrolls::{self, operations, range_report};
+use crate::http::response::{self, Response};
+
+/// Maximum value of the parameter `wait`, in seconds.
+const WAIT_S_MAX: u64 = 25;
+
+/// `GET operations`.
+pub async fn list(call: &Call<'_>, caller: &Caller) -> Result<Response, ApiError> {
+    scrolls::require(call, Feature::Operations, "the list of operations")?;
+    let running = operations::running(call, caller).await?;
+    let operations = running.into_iter().map(range_report::operation).collect::<Result<_, _>>()?;
+    Ok(response::json(StatusCode::OK, &Operations { operations }))
+}
+
+/// `GET` and `DELETE` of `operations/{id}`.
+pub async fn respond(call: &Call<'_>, caller: &Caller, id: &str) -> Result<Response, ApiError> {
+    scrolls::require(call, Feature::Operations, "a request for an operation")?;
+    let id = hex::decode(id).filter(|id| id.len() == 16).ok_or(ApiError::NoOperation)?.into();
+    let progress = if call.method == Method::DELETE {
+        operations::cancel(call, caller, id).await?
+    } else {
+        let wait_s = call.query.number("wait")?.unwrap_or(0);
+        if wait_s > WAIT_S_MAX {
+            return Err(ApiError::BadParameter { field: "wait", expected: "0 to 25 seconds" });
+        }
+        operations::wait(call, caller, id, Duration::from_secs(wait_s)).await?
+    };
+    let mut progress = progress.ok_or(ApiError::NoOperation)?;
+    operations::check_retention(call, caller, &mut progress);
+    Ok(response::json(StatusCode::OK, &range_report::operation(progress)?))
+}
+
+const ID: Parameter = argument("id", STRING, "The `id` from a list, or from a report with 202.");
+
+pub static OPERATIONS: &[describe::Operation] = &[
+    operation(
+        HttpMethod::Get,
+        "operations",
+        "List the running operations on many scrolls",
+        &[],
+        &[json::<Operations>(200, "For a key with a scope, only those that it has begun.")],
+    ),
+    operation(
+        HttpMethod::Get,
+        "operations/{id}",
+        "Show an operation, also for ten minutes after its end",
+        &[ID, query("wait", NUMBER, "Wait up to this many seconds for its end; at most 25.")],
+        &[json::<Operation>(200, "The operation.")],
+    ),
+    operation(
+        HttpMethod::Delete,
+        "operations/{id}",
+        "Cancel an operation after its current atomic step",
+        &[ID],
+        &[json::<Operation>(200, "The ended operation. It is `done` if that step was its last.")],
+    ),
+];

@@ -1,0 +1,133 @@
+//! Follows an operation on many scrolls with a progress bar, and cancels it on Ctrl-C.
+
+use indicatif::ProgressBar;
+use ranch_api::operations::OperationState;
+use ranch_api::ranges::RangeReport;
+
+use crate::cli::api::{PhextClient, RangeCall, RangeRequest};
+use crate::cli::error::{CliError, CommandError, FAILURE};
+use crate::cli::http::{ClientError, Effect};
+use crate::cli::output;
+use crate::cli::shutdown::StopSignals;
+
+/// The exit status with which shells report Ctrl-C.
+const INTERRUPTED: u8 = 130;
+
+pub enum End {
+    Done(RangeReport),
+    /// The operation has stopped after the changes of the report.
+    Early(RangeReport, CliError),
+}
+
+#[derive(Debug, thiserror::Error)]
+enum FollowError {
+    #[error("cannot handle Ctrl-C: {0}")]
+    Signals(std::io::Error),
+    #[error("cancelled before all scrolls were changed")]
+    Cancelled,
+    #[error("the operation may still be running: `ranch operations` lists and cancels it")]
+    Left,
+    #[error("{source}. The operation goes on: `ranch operations --wait {id}` shows its result")]
+    Continues { source: Box<ClientError>, id: String },
+    #[error(
+        "{source}. The operation may be partly done{}: run the command again to finish it",
+        if *done > 0 { format!(" ({done} or more scrolls)") } else { String::new() }
+    )]
+    Interrupted { source: Box<ClientError>, done: u64 },
+}
+
+impl CommandError for FollowError {
+    fn exit_status(&self) -> u8 {
+        if matches!(self, Self::Cancelled | Self::Left) { INTERRUPTED } else { FAILURE }
+    }
+}
+
+/// A request, and its latest report.
+struct Follower<'a> {
+    client: &'a PhextClient,
+    call: RangeCall,
+    verb: &'static str,
+    bar: Option<ProgressBar>,
+    last: RangeReport,
+}
+
+pub async fn follow(client: &PhextClient, request: RangeRequest<'_>) -> Result<End, CliError> {
+    let mut signals = StopSignals::new().map_err(FollowError::Signals)?;
+    let (verb, call) = (request.verb, client.range_call(request));
+    let mut follower = Follower { client, call, verb, bar: None, last: RangeReport::default() };
+    let end = follower.run(&mut signals).await;
+    if let Some(bar) = follower.bar {
+        bar.finish_and_clear();
+    }
+    end
+}
+
+impl Follower<'_> {
+    async fn run(&mut self, signals: &mut StopSignals) -> Result<End, CliError> {
+        loop {
+            let mut response = Box::pin(self.call.report());
+            let report = tokio::select! {
+                report = &mut response => report,
+                () = signals.next() => {
+                    output::notice("cancelling after this step; Ctrl-C again leaves at once");
+                    return tokio::select! {
+                        end = self.cancel(response) => end,
+                        () = signals.next() => Err(FollowError::Left.into()),
+                    };
+                }
+            };
+            self.last = match report {
+                Ok(report) if report.done => return Ok(End::Done(report)),
+                Ok(report) => report,
+                Err(error) => return self.fail(error).await,
+            };
+            let bar = self.bar.get_or_insert_with(|| output::progress(0, self.verb));
+            bar.set_length(self.last.total);
+            bar.set_position(self.last.scrolls);
+        }
+    }
+
+    /// Ends the operation. Until its id is known, that takes the pending `response`.
+    async fn cancel(
+        &self,
+        response: impl Future<Output = Result<RangeReport, ClientError>>,
+    ) -> Result<End, CliError> {
+        let mut report = match self.last.id {
+            Some(_) => self.last.clone(),
+            None => match response.await {
+                Ok(report) => report,
+                Err(error) => return self.fail(error).await,
+            },
+        };
+        // Below cluster version 6, there is no id, and only a further request takes a step.
+        if let Some(id) = &report.id {
+            report = self.client.cancel_operation(id).await?.report;
+        }
+        if report.done {
+            return Ok(End::Done(report));
+        }
+        Ok(End::Early(report, FollowError::Cancelled.into()))
+    }
+
+    /// Finds out what the operation has changed before an error.
+    async fn fail(&self, error: ClientError) -> Result<End, CliError> {
+        let done = self.last.scrolls;
+        match (&error, self.last.id.clone()) {
+            (ClientError::GaveUp { .. }, Some(id)) => {
+                Err(FollowError::Continues { source: Box::new(error), id }.into())
+            }
+            (ClientError::GaveUp { effect, .. }, None)
+                if *effect == Effect::Unknown || done > 0 =>
+            {
+                Err(FollowError::Interrupted { source: Box::new(error), done }.into())
+            }
+            (_, Some(id)) => match self.client.wait_for_operation(&id).await {
+                Ok(ended) if ended.state != OperationState::Running && ended.report.scrolls > 0 => {
+                    Ok(End::Early(ended.report, error.into()))
+                }
+                _ => Err(error.into()),
+            },
+            (_, None) => Err(error.into()),
+        }
+    }
+}
