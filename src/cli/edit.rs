@@ -65,13 +65,8 @@ impl CommandError for EditError {}
 
 pub async fn run(args: EditArgs) -> Result<(), CliError> {
     let (client, at) = (phext_client(args.client)?, args.at);
-    let before = client.read_current(&at).await?;
-    let original = before.as_ref().map(|scroll| scroll.contents.bytes.clone()).unwrap_or_default();
-    // An empty note is a file, too.
-    let media_type = before.as_ref().and_then(|scroll| scroll.contents.media_type.clone());
-    if let Some(media_type) = media_type.filter(|_| !original.is_empty()) {
-        return Err(EditError::File { at, media_type }.into());
-    }
+    let (original, revision) = Box::pin(read_text(&client, &at)).await?.unzip();
+    let original = original.unwrap_or_default();
     let dir = private_dir().map_err(CliError::file("create a directory in", &env::temp_dir()))?;
     let file = dir.path().join(file_name(&at));
     fs::write(&file, &original).map_err(CliError::file("write", &file))?;
@@ -84,7 +79,6 @@ pub async fn run(args: EditArgs) -> Result<(), CliError> {
             return Err(CliError::file("read", &file)(error));
         }
     };
-    let revision = before.map(|scroll| scroll.revision);
     if text == original {
         outcome?;
         let result = json!({"coordinate": at.to_string(), "revision": revision, "bytes": null});
@@ -102,6 +96,29 @@ pub async fn run(args: EditArgs) -> Result<(), CliError> {
             Err(EditError::Unsaved { source: Box::new(error), file }.into())
         }
     }
+}
+
+/// The text and the revision of a scroll, if there is one. A large file is not downloaded.
+async fn read_text(
+    client: &PhextClient,
+    at: &Coordinate,
+) -> Result<Option<(Bytes, u64)>, EditError> {
+    // An empty note is a file, too.
+    let check = |media_type: Option<String>, size: u64| match media_type.filter(|_| size > 0) {
+        Some(media_type) => Err(EditError::File { at: at.clone(), media_type }),
+        None => Ok(()),
+    };
+    let opened = match client.open(&at.to_string(), None).await {
+        Err(error) if error.is_not_found() => return Ok(None),
+        opened => opened?,
+    };
+    if let (Some(found), reader) = opened {
+        check(found.media_type, found.size)?;
+        return Ok(Some((reader.read_to_end().await?, found.revision)));
+    }
+    let Some(scroll) = client.read_current(at).await? else { return Ok(None) };
+    check(scroll.contents.media_type, scroll.contents.bytes.len() as u64)?;
+    Ok(Some((scroll.contents.bytes, scroll.revision)))
 }
 
 fn private_dir() -> io::Result<tempfile::TempDir> {
