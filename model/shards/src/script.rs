@@ -40,7 +40,7 @@ pub enum Fault {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Trigger {
     Call,
-    /// A command for a shard.
+    /// A command for a shard, or the read that lets an operation advance.
     Command,
     /// The last command of an upload.
     Commit,
@@ -58,7 +58,11 @@ impl Trigger {
                 range.links.as_ref().is_some_and(|links| !links.edits.is_empty())
             }
             (Self::Call, _)
-            | (Self::Command, Body::Command(_))
+            | (
+                Self::Command,
+                Body::Command(_)
+                | Body::Read(ReadRequest { kind: Some(read_request::Kind::Operations(_)), .. }),
+            )
             | (Self::Commit, Body::Command(Command { commit: Some(_), .. }))
             | (
                 Self::Part,

@@ -238,7 +238,15 @@ impl MemoryShards {
                 self.changed.send_replace(());
                 reply::Body::Command(result)
             }
-            request::Body::Read(read) => reply::Body::Read(self.state.lock().read(read)?),
+            request::Body::Read(read) => {
+                // No task runs here, so an operation advances whenever somebody asks for it.
+                if let Some(read_request::Kind::Operations(list)) = &read.kind {
+                    let directory = self.directory.read();
+                    self.state.lock().continue_operation(&read.tenant, &list.id, &directory);
+                    self.changed.send_replace(());
+                }
+                reply::Body::Read(self.state.lock().read(read)?)
+            }
             request::Body::Meta(command) if *self.directory_lags.lock() => {
                 let mut changed = self.directory.read().clone();
                 let result = meta::apply_command(&mut changed, *command);

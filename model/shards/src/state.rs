@@ -52,6 +52,8 @@ pub struct State {
     pub entry_version: Option<u32>,
     /// Whether the next command meets [`Fault::Restart`](crate::Fault::Restart).
     pub(crate) restarts: bool,
+    /// Number of commands that the leader still proposes for running operations; `None` for all.
+    pub commands_until_pause: Option<u32>,
     pub scroll_max_bytes: u64,
     /// Whether each revision of a tenant adds a millisecond to the time of its next entry.
     pub has_revision_times: bool,
@@ -91,6 +93,7 @@ impl State {
             version: FORMATS.max,
             entry_version: None,
             restarts: false,
+            commands_until_pause: None,
             scroll_max_bytes: SCROLL_MAX,
             has_revision_times: false,
             has_short_pages: false,
@@ -134,11 +137,24 @@ impl State {
         command.generation.get_or_insert_default().number = tenant.generation;
         (command.history_ms, command.quota_bytes) = (tenant.history_ms(), tenant.quota_bytes);
         self.version = self.entry_version.unwrap_or(directory.version());
-        let result = self.execute(command);
+        let is_from_client = command.range.as_ref().is_some_and(|op| !op.continues);
+        let repeated = self.reader().operations().repeated_by(&command).unwrap();
+        let result = repeated.filter(|_| is_from_client).unwrap_or_else(|| self.execute(command));
         if std::mem::take(&mut self.restarts) {
             self.restart();
         }
         result
+    }
+
+    /// Proposes the next command of an operation, as a leader does by itself.
+    pub(crate) fn continue_operation(&mut self, tenant: &str, id: &[u8], directory: &Directory) {
+        let Ok(id) = id.try_into() else { return };
+        let next =
+            self.reader().operations().next_command(tenant, id, RequestId::random()).unwrap();
+        if let Some(command) = next.filter(|_| self.commands_until_pause != Some(0)) {
+            self.commands_until_pause = self.commands_until_pause.map(|left| left - 1);
+            self.admit(command, directory);
+        }
     }
 
     fn execute(&mut self, mut command: Command) -> CommandResult {
@@ -148,8 +164,8 @@ impl State {
         command.begins_job = command.needs_job() && self.version >= Feature::Jobs.since();
         let result = loop {
             let result = self.propose(&command);
-            let Some(job) = self.reader().jobs().get(&command.tenant) else { break result };
-            if let Some(result) = self.finish_job(&command.tenant, job.id) {
+            let Some(job) = self.reader().jobs().of(&command.tenant).pop() else { break result };
+            if let Some(result) = self.finish_job(&command.tenant, job.id()) {
                 break result;
             }
         };

@@ -2,6 +2,7 @@
 
 use http::Method;
 use ranch_proto::limit::{Limit, lower_on_this_thread};
+use ranch_proto::versions::{FORMATS, Feature};
 use serde_json::{Value, json};
 
 use crate::support::{ADMIN, Client, Fault, READER, Router, WILL, send, succeed};
@@ -10,7 +11,7 @@ const NOTES: [&str; 5] =
     ["2.1.1/1.1.1/1.1.1", "notes", "notes/deep/plan", "notes/todo", "notes2/todo"];
 
 /// A router with [`NOTES`] at revisions 1 to 5. The text of each is its address.
-async fn filled() -> (Router, Client) {
+pub async fn filled() -> (Router, Client) {
     let router = Router::start().await;
     let client = router.client(WILL);
     for path in NOTES {
@@ -20,7 +21,7 @@ async fn filled() -> (Router, Client) {
 }
 
 /// The lines of a list, sorted and separated by spaces.
-async fn listed(client: &Client, target: &str) -> String {
+pub async fn listed(client: &Client, target: &str) -> String {
     let reply = succeed(client, &format!("GET {target}")).await;
     let mut lines: Vec<_> = reply.text().lines().collect();
     lines.sort_unstable();
@@ -53,6 +54,10 @@ async fn invalid_requests_change_nothing() {
         ("POST restore/notes?recursive=true", 400, "at"),
         ("POST restore/notes?recursive=true&at=yesterday", 400, "at"),
         ("POST restore/notes?at=1&dry_run=true", 400, "recursive"),
+        ("POST restore/notes?at=1&operation=true", 400, "recursive"),
+        ("POST restore/notes?recursive=true&at=1&until=2&operation=true", 400, "until"),
+        ("GET operations/0123456789abcdef0123456789abcdef?wait=26", 400, "wait"),
+        ("GET operations/0123", 404, "no-operation"),
         ("DELETE history/notes?dry_run=true", 400, "dry_run"),
         ("GET diff", 400, "at"),
         ("GET diff?at=1&until=-1", 400, "until"),
@@ -84,10 +89,13 @@ async fn a_dry_run_lists_all_changes_although_a_reply_is_lost() {
     let request = "DELETE delete/*?recursive=true&dry_run=true";
     let expected = succeed(&client, request).await.json();
     assert_eq!(expected["changes"].as_array().unwrap().len(), NOTES.len());
-    for faults in [[Fault::LostAnswer, Fault::None], [Fault::None, Fault::LostAnswer]] {
-        router.shards.fail_next(&faults);
-        assert_eq!(succeed(&client, request).await.json(), expected, "{faults:?}");
-        assert!(router.shards.script.lock().is_empty(), "the dry run took only one step");
+    for version in [Feature::Jobs.since(), FORMATS.max] {
+        router.set_version(version);
+        for faults in [[Fault::LostAnswer, Fault::None], [Fault::None, Fault::LostAnswer]] {
+            router.shards.fail_next(&faults);
+            assert_eq!(succeed(&client, request).await.json(), expected, "{version} {faults:?}");
+            assert!(router.shards.script.lock().is_empty(), "the dry run took only one step");
+        }
     }
 }
 
@@ -119,7 +127,8 @@ async fn retention_is_a_setting_of_the_tenant() {
         assert_eq!(patch(invalid).await.status, 400);
     }
     assert_eq!(patch(json!(0)).await.json()["history_s"], 0);
-    succeed(&client, "DELETE delete/notes?recursive=true").await;
+    let deletion = succeed(&client, "DELETE delete/notes?recursive=true").await;
+    assert_eq!(deletion.json()["undoable"], false);
     router.shards.state.lock().advance_clock(5_000);
     succeed(&client, "POST write/later x").await;
     for request in ["GET list?at=5", "GET diff?at=5", "POST restore/*?recursive=true&at=5"] {

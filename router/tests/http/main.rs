@@ -34,6 +34,7 @@ mod metrics;
 mod new_lines;
 mod oauth;
 mod old_cluster;
+mod operations;
 mod paths;
 mod rest;
 mod revocation;

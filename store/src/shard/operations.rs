@@ -24,6 +24,7 @@ use super::idempotency_keys::{IdempotencyKeys, Lookup};
 use super::range::answer;
 use crate::db::batch::ApplyBatch;
 use crate::db::store::StateStore;
+use crate::db::totals_rows::UsageRow;
 use crate::error::StateError;
 use crate::scrolls::shard_totals::ShardTotals;
 
@@ -113,8 +114,11 @@ impl ShardOperations {
         {
             found.push(decode(&row.progress)?);
         }
+        let usage = self.store.get(&keys::usage(self.group, tenant))?;
+        let usage = usage.map(|row| UsageRow::decode(&row)).transpose()?.unwrap_or_default();
         let visible = found.into_iter().filter(|it| was_begun_by(it, &list.key_id));
-        Ok(OperationsReply { operations: visible.map(as_running).collect() })
+        let operations = visible.map(|it| with_undoable(as_running(it), &usage)).collect();
+        Ok(OperationsReply { operations })
     }
 
     /// Finds the running operations among the rows.
@@ -205,7 +209,15 @@ pub(super) fn to_continue(mut stored: RangeProgress) -> RangeProgress {
     if std::mem::take(&mut stored.refusal) != 0 {
         stored.scrolls.clear();
     }
-    RangeProgress { operation: None, undoable: None, ..stored }
+    RangeProgress { operation: None, ..stored }
+}
+
+/// Says whether an operation that has ended can be undone now. `usage` has the tenant's totals.
+pub(super) fn with_undoable(progress: RangeProgress, usage: &UsageRow) -> RangeProgress {
+    let has_changed = progress.done.is_some_and(|done| done.scrolls() > 0);
+    let is_known = has_changed && progress.mark > 0 && !progress.is_running();
+    let undoable = is_known.then(|| usage.history_complete_from() <= progress.undo_at);
+    RangeProgress { undoable, ..progress }
 }
 
 /// Gives a state to an operation whose first job has not ended.

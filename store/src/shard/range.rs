@@ -122,7 +122,9 @@ impl RangeHandler<'_> {
         };
         let has_ended = |it: &&RangeProgress| matches!(it.state(), State::Done | State::Cancelled);
         if let Some(last) = stored.as_ref().filter(has_ended) {
-            return Ok(Break(CommandResult { repeated_request: true, ..answer(last.clone()) }));
+            let last =
+                operations::with_undoable(last.clone(), &self.executor.tenants.usage(tenant)?);
+            return Ok(Break(CommandResult { repeated_request: true, ..answer(last) }));
         }
         if let Some(first) = self.dedup.find(&id).and_then(|outcome| outcome.ops().first()) {
             let first = first.result();
@@ -234,10 +236,6 @@ impl RangeHandler<'_> {
         batch: &mut ApplyBatch,
     ) -> Result<RangeProgress, StateError> {
         let (key, content) = self.operations.delete(&command.tenant, &progress, batch)?;
-        if progress.mark > 0 && progress.done.is_some_and(|done| done.scrolls() > 0) {
-            let usage = self.executor.tenants.usage(&command.tenant)?;
-            progress.undoable = Some(usage.history_complete_from() <= progress.undo_at);
-        }
         if let Some(op) = progress.operation.as_mut().and_then(|it| it.op.as_mut()) {
             (op.read_scope, op.write_scope) = (Vec::new(), Vec::new());
         }
@@ -246,7 +244,7 @@ impl RangeHandler<'_> {
             row.progress = progress.encode_to_vec();
             self.idempotency_keys.replace(command, key, row, batch)?;
         }
-        Ok(progress)
+        Ok(operations::with_undoable(progress, &self.executor.tenants.usage(&command.tenant)?))
     }
 
     /// The progress after a step; `None` if the command must be postponed.

@@ -244,10 +244,34 @@ fn many_scrolls_expire_in_steps_between_those_of_other_tenants() {
         tenant: "ann".into(),
         ..command(vec![expiring(1_500, write("a", "x"))])
     });
-    node.pass(2_000);
+    node.pass(5_000);
     let expected = [(TENANT, 128), ("ann", 1), (TENANT, 128), (TENANT, 44)];
     assert_eq!(node.expire(), expected.map(|(tenant, count)| (tenant.to_owned(), count)));
     assert_eq!(node.reader.scrolls(), 0);
+}
+
+#[test]
+fn a_lock_does_not_wait_for_the_scrolls_that_expired_before_it() {
+    let mut node = Node::new();
+    let many = (0..300).map(|number| expiring(1_000, write(&format!("n/{number}"), "x")));
+    node.propose(command(many.collect()));
+    node.op(expiring(5_000, write("lock", "x")));
+    let overdue = |node: &Node| node.reader.expiry().overdue(TENANT, &read("lock")).unwrap();
+    node.pass(4_000);
+    assert_eq!(overdue(&node), None);
+    node.pass(1_001 + EXPIRY_GRACE_MS);
+    let first = node.reader.expiry().take_due().unwrap().operations().unwrap();
+    assert!(first.len() < 200 && first.contains(&overdue(&node).unwrap()));
+}
+
+#[test]
+fn scrolls_outside_a_job_expire_while_it_holds_others() {
+    let mut node = Node::new();
+    node.propose(command(["held", "lock"].map(|path| expiring(1_000, write(path, "x"))).into()));
+    node.propose(Command { begins_job: true, ..command(vec![read("held"), write("other", "x")]) });
+    node.pass(5_000);
+    assert_eq!(node.expire(), [(TENANT.to_owned(), 1)]);
+    assert_eq!(["held", "lock"].map(|path| node.scroll(path).is_some()), [true, false]);
 }
 
 #[test]

@@ -7,8 +7,9 @@ use ranch_proto::limit::{Limit, lower_on_this_thread};
 use ranch_proto::schema::range_op::Kind;
 use ranch_proto::schema::range_progress::State;
 use ranch_proto::schema::{
-    Command, CommandResult, JobState, Op, OpStatus, ShardEntry, TenantGeneration,
+    Command, CommandResult, JobState, Op, OpStatus, ReadRequest, ShardEntry, TenantGeneration,
 };
+use ranch_proto::versions::{FORMATS, Feature};
 use ranch_store::{JobAction, ShardExport, is_postponed};
 
 use crate::journal::rows_of;
@@ -20,27 +21,36 @@ const MIB: usize = 1 << 20;
 const NOTES: u64 = 1_500;
 
 /// A replica that plans its jobs, and its log.
-struct Leader {
-    replica: Replica,
+pub struct Leader {
+    pub replica: Replica,
     log: Vec<ShardEntry>,
-    now_ms: u64,
+    pub now_ms: u64,
+    /// The cluster version of new entries.
+    pub version: u32,
 }
 
 impl Leader {
-    fn new() -> Self {
-        Self { replica: Replica::new(), log: Vec::new(), now_ms: 1 << 40 }
+    pub fn new() -> Self {
+        Self { replica: Replica::new(), log: Vec::new(), now_ms: 1 << 40, version: FORMATS.max }
     }
 
-    fn propose(&mut self, command: &Command) -> CommandResult {
+    pub fn propose(&mut self, command: &Command) -> CommandResult {
         let (begins_job, scroll_max_bytes) = (command.needs_job(), Some(64 << 20));
         let command = Command { begins_job, scroll_max_bytes, ..command.clone() };
         self.now_ms += 1;
-        self.log.push(entry(self.now_ms, vec![command.clone()]));
-        self.replica.run(self.now_ms, command)
+        self.log.push(ShardEntry { version: self.version, ..entry(self.now_ms, vec![command]) });
+        self.replica.apply(&self.log[self.log.len() - 1..]).remove(0).remove(0)
+    }
+
+    /// Continues with another replica, which has received a snapshot.
+    pub fn fail_over(&mut self) {
+        let snapshot = send(self.replica.store());
+        self.replica = Replica::new();
+        install(&mut self.replica, &snapshot);
     }
 
     /// Stages a batch and begins its job, or begins the job of a range.
-    fn begin(&mut self, command: &Command) -> u64 {
+    pub fn begin(&mut self, command: &Command) -> u64 {
         let commands =
             if command.ops.is_empty() { vec![command.clone()] } else { in_parts(command) };
         let results: Vec<_> = commands.iter().map(|command| self.propose(command)).collect();
@@ -49,17 +59,17 @@ impl Leader {
         begun.index
     }
 
-    fn finish(&mut self, id: u64) -> Option<CommandResult> {
+    pub fn finish(&mut self, id: u64) -> Option<CommandResult> {
         self.replica.reader().job_planner(TENANT, id).finish(|it| Ok(self.propose(it))).unwrap()
     }
 
-    fn run(&mut self, command: &Command) -> CommandResult {
+    pub fn run(&mut self, command: &Command) -> CommandResult {
         let id = self.begin(command);
         self.finish(id).unwrap()
     }
 
     /// Takes one step as a new leader does, and returns it; `None` if the job has ended.
-    fn take_step(&mut self, id: u64) -> Option<Command> {
+    pub fn take_step(&mut self, id: u64) -> Option<Command> {
         let mut planner = self.replica.reader().job_planner(TENANT, id);
         loop {
             match planner.plan().unwrap() {
@@ -75,11 +85,14 @@ impl Leader {
 
     fn is_visible(&self) -> bool {
         let jobs = self.replica.reader().jobs();
-        jobs.was_visible(TENANT, jobs.epoch())
+        jobs.was_visible(
+            &ReadRequest { tenant: TENANT.into(), ..ReadRequest::default() },
+            jobs.epoch(),
+        )
     }
 
-    fn assert_clean_and_replicated(&self) {
-        for kind in [Row::Job, Row::Staged, Row::Upload, Row::Copy] {
+    pub fn assert_clean_and_replicated(&self) {
+        for kind in [Row::Job, Row::Operation, Row::Staged, Row::Upload, Row::Copy] {
             assert_eq!(rows_of(&self.replica, kind), 0, "{kind:?}");
         }
         let mut follower = Replica::new();
@@ -125,27 +138,25 @@ fn a_refused_batch_changes_nothing_and_stays_refused() {
 }
 
 #[test]
-fn each_step_may_have_another_leader_and_holds_only_its_tenant() {
+fn each_step_may_have_another_leader() {
     let (mut leader, long) = (Leader::new(), "x".repeat(3 * MIB));
     let batch = command([notes("a", 100), vec![append("a/n7", &long)]].concat());
     let moved = transfer(Kind::Move, "a/", "b/");
-    for (job, changes) in [
-        (batch, NOTES + 1),
-        (moved, 2 * NOTES),
-        (remove("b/"), NOTES),
-        (restore("a/", NOTES + 1), NOTES),
+    for (job, held, changes) in [
+        (batch, "a/n0", NOTES + 1),
+        (moved, "a/n0", 2 * NOTES),
+        (remove("b/"), "b/n0", NOTES),
+        (restore("a/", NOTES + 1), "a/n0", NOTES),
     ] {
         let before = leader.replica.reader().usage(TENANT).unwrap().revision;
         let (id, mut steps) = (leader.begin(&job), 0);
         while let Some(step) = leader.take_step(id) {
             steps += 1;
             assert_eq!(leader.propose(&step).job(), JobState::JobNone, "a duplicate");
-            let snapshot = send(leader.replica.store());
-            leader.replica = Replica::new();
-            install(&mut leader.replica, &snapshot);
-            let is_open = leader.replica.reader().jobs().get(TENANT).is_some();
+            leader.fail_over();
+            let is_open = leader.replica.reader().jobs().has_any(TENANT);
             assert_eq!(leader.is_visible(), !is_open);
-            assert_eq!(is_postponed(&leader.propose(&command(vec![read("a/n0")]))), is_open);
+            assert_eq!(is_postponed(&leader.propose(&command(vec![read(held)]))), is_open);
             let other = Command { tenant: "ann".into(), ..command(vec![write("a", "b")]) };
             assert_eq!(leader.propose(&other).results[0].status(), OpStatus::OpOk);
         }
@@ -240,20 +251,22 @@ async fn an_export_waits_for_the_end_of_a_job() {
 
 #[test]
 fn abandoned_copies_fit_into_the_quota_and_are_dropped_with_the_uploads() {
-    drop_abandoned_copies(|command| command);
+    drop_abandoned_copies(FORMATS.max, |command| command);
 }
 
 #[test]
 fn abandoned_copies_are_dropped_by_the_commands_of_cluster_version_5() {
-    drop_abandoned_copies(|command| {
+    drop_abandoned_copies(Feature::Jobs.since(), |command| {
         let old = command.for_version_5();
         assert!(old.expire_history && old.range.is_some() && old.drop_copies.is_none());
         old
     });
 }
 
-fn drop_abandoned_copies(encode: fn(Command) -> Command) {
+/// Only the jobs of cluster version 5 make copies. The cleanup has entries of this `version`.
+fn drop_abandoned_copies(version: u32, encode: fn(Command) -> Command) {
     let (mut leader, quota_mib) = (Leader::new(), 40);
+    leader.version = Feature::Jobs.since();
     for round in 0..4 {
         for n in 0..19 {
             let text = round.to_string().repeat(MIB);
@@ -266,7 +279,7 @@ fn drop_abandoned_copies(encode: fn(Command) -> Command) {
     }
     leader.propose(&in_parts(&command(notes("c", 1_000)))[0]);
     assert_eq!(leader.replica.reader().cleanup_commands(leader.now_ms + 40_000).unwrap(), []);
-    leader.now_ms += 60_000;
+    (leader.now_ms, leader.version) = (leader.now_ms + 60_000, version);
     for cleanup in leader.replica.reader().cleanup_commands(leader.now_ms).unwrap() {
         leader.propose(&encode(cleanup));
     }

@@ -212,6 +212,9 @@ const REQUESTS: &[(&str, u16, &str)] = &[
     ("POST restore/agents/bob/?recursive=true&at=1", 403, "scope"),
     ("POST restore/*?recursive=true&at=1&p=*", 403, "scope"),
     ("POST restore/*?recursive=true&at=16&p=*", 200, r#""created":3"#),
+    ("GET operations", 200, r#""operations":[]"#),
+    ("GET operations/0123456789abcdef0123456789abcdef", 404, "no-operation"),
+    ("DELETE operations/0123456789abcdef0123456789abcdef", 404, "no-operation"),
 ];
 
 /// Calls of tools, each with a part of its result.

@@ -1,0 +1,111 @@
+//! Operations that take several jobs, which a leader runs without their client.
+
+use ranch_proto::RequestId;
+use ranch_proto::limit::{Limit, lower_on_this_thread};
+use ranch_proto::schema::range_op::Kind;
+use ranch_proto::schema::range_progress::State;
+use ranch_proto::schema::{CancelOperation, Command, ListOperations, RangeProgress};
+use ranch_proto::versions::{FORMATS, Feature};
+
+use crate::job_spans::{NOTES, a_to_b, paths, put, with_notes};
+use crate::jobs::Leader;
+use crate::ranges::range;
+use crate::support::*;
+
+/// A leader with notes, and a move that takes one job for each of them.
+fn with_move(version: u32) -> (Leader, Command) {
+    let leader = with_notes(version);
+    lower_on_this_thread(&[(Limit::StepScrolls, 1)]);
+    let mut moving = Command { key_id: "k-anna".into(), ..a_to_b(Kind::Move) };
+    moving.range.as_mut().unwrap().limit = 1;
+    (leader, moving)
+}
+
+fn again(command: &Command) -> Command {
+    Command { request_id: RequestId::random().0.to_vec().into(), ..command.clone() }
+}
+
+/// Runs the next job of the only operation; `None` if there is none.
+fn continue_operation(leader: &mut Leader) -> Option<RangeProgress> {
+    let operations = leader.replica.reader().operations();
+    let id = operations.ids(TENANT).pop()?;
+    let next = operations.next_command(TENANT, &id, RequestId::random()).unwrap().unwrap();
+    leader.run(&next).range.map(|progress| *progress)
+}
+
+fn continue_until(leader: &mut Leader, moved: u64) {
+    while continue_operation(leader).unwrap().done.unwrap_or_default().scrolls() < moved {}
+}
+
+fn undo(leader: &mut Leader, at: u64) -> State {
+    let undo = range(Kind::Restore, "*", |op| (op.at, op.only_operation) = (at, true));
+    let mut progress = *leader.run(&undo).range.unwrap();
+    while progress.is_running() {
+        progress = continue_operation(leader).unwrap();
+    }
+    progress.state()
+}
+
+#[test]
+fn any_leader_finishes_an_operation_and_its_undo_spares_other_writes() {
+    let (mut leader, moving) = with_move(FORMATS.max);
+    leader.run(&moving);
+    continue_until(&mut leader, 1);
+    put(&mut leader, "c");
+    leader.fail_over();
+    while continue_operation(&mut leader).is_some() {}
+    assert_eq!(paths(&leader, None), "b/n0 b/n1 b/n2 b/n3 c");
+    put(&mut leader, "b/new");
+
+    let done = leader.propose(&again(&moving)).range.unwrap();
+    assert_eq!((done.state(), done.undo_at, done.undoable), (State::Done, 4, Some(true)));
+    assert_eq!(undo(&mut leader, 4), State::Done);
+    assert_eq!(paths(&leader, None), format!("{NOTES} b/new c"));
+    leader.assert_clean_and_replicated();
+}
+
+#[test]
+fn an_undo_is_refused_if_it_would_overwrite_a_later_change() {
+    let mut leader = with_notes(FORMATS.max);
+    leader.run(&a_to_b(Kind::Move));
+    leader.propose(&command(vec![append("b/n2", " and oats")]));
+    assert_eq!(undo(&mut leader, 4), State::ChangedLater);
+    assert_eq!(paths(&leader, None), "b/n0 b/n1 b/n2 b/n3");
+}
+
+#[test]
+fn a_cancelled_operation_stays_cancelled() {
+    let (mut leader, moving) = with_move(FORMATS.max);
+    leader.run(&moving);
+    continue_until(&mut leader, 2);
+    let (operations, id) = (leader.replica.reader().operations(), moving.idempotency.clone());
+    let (id, late) = (id.unwrap().key, operations.ids(TENANT)[0]);
+    let late = operations.next_command(TENANT, &late, RequestId::random()).unwrap().unwrap();
+    for (key_id, expected) in [("k-bob", None), ("k-anna", Some(State::Cancelled))] {
+        let cancel = Some(Box::new(CancelOperation { id: id.clone(), only_own: true }));
+        let cancel = Command { cancel, key_id: key_id.into(), ..command(Vec::new()) };
+        assert_eq!(leader.propose(&cancel).range.map(|it| it.state()), expected);
+        let list = ListOperations { id: id.clone(), key_id: key_id.into() };
+        let found = operations.list(TENANT, &list).unwrap().operations.pop();
+        assert_eq!(found.map(|it| it.state()), expected);
+    }
+    assert_eq!(leader.propose(&late).range, None);
+    assert_eq!(leader.propose(&again(&moving)).range.unwrap().state(), State::Cancelled);
+    assert_eq!(paths(&leader, None), "a/n2 a/n3 b/n0 b/n1");
+    assert_eq!(undo(&mut leader, 4), State::Done);
+    assert_eq!(paths(&leader, None), NOTES);
+    leader.assert_clean_and_replicated();
+}
+
+#[test]
+fn the_leader_takes_over_an_operation_of_cluster_version_5() {
+    let (mut leader, moving) = with_move(Feature::Jobs.since());
+    while leader.run(&again(&moving)).range.unwrap().done.is_none() {}
+    assert_eq!(leader.replica.reader().operations().all(), []);
+    leader.version = FORMATS.max;
+    leader.run(&again(&moving));
+    let done = std::iter::from_fn(|| continue_operation(&mut leader)).last().unwrap();
+    assert_eq!((done.done.unwrap().created, done.undo_at, done.undoable), (4, 4, None));
+    assert_eq!(paths(&leader, None), "b/n0 b/n1 b/n2 b/n3");
+    leader.assert_clean_and_replicated();
+}
