@@ -1,5 +1,12 @@
 //! Commands that change many scrolls, and those that show a tenant as it was.
 
+use std::process::Stdio;
+use std::time::{Duration, Instant};
+
+use rustix::process::{Pid, Signal, kill_process};
+use serde_json::{Value, json};
+
+use crate::shell::Shell;
 use crate::support::{cli, refusal, small_ranch, stdout, text};
 
 #[tokio::test]
@@ -33,7 +40,7 @@ async fn a_mistake_with_a_folder_is_found_and_undone() {
 
     assert!(refusal(&run("delete notes/").await).contains("-r"));
     let deletion = run("delete -r notes/").await;
-    assert!(text(&deletion.stderr).contains("ranch revert -r --at 7 'notes/'"), "{deletion:?}");
+    assert!(text(&deletion.stderr).contains("--at 7 --operation 'notes/'"), "{deletion:?}");
     output("write archive/todo oats").await;
     assert_eq!(output("list notes/ --deleted").await, "notes/deep/plan\nnotes/todo\n");
     assert_eq!(output("list notes/ --at 7").await, "notes/deep/plan\nnotes/todo\n");
@@ -52,4 +59,57 @@ async fn a_mistake_with_a_folder_is_found_and_undone() {
     assert_eq!(output("list").await, "");
     output("tenant set will --history 30d").await;
     assert!(output("tenant show will --json").await.contains("2592000"));
+}
+
+#[tokio::test]
+async fn the_printed_undo_spares_the_writes_of_others() {
+    let shell = Shell::start().await;
+    shell.out("ranch write notes/todo hay").await;
+    let deletion = shell.notices("ranch delete -r notes/").await;
+    shell.out("ranch write notes/new oats").await;
+    shell.undo(&deletion).await;
+    assert_eq!(shell.out("ranch list").await, "notes/new\nnotes/todo\n");
+}
+
+#[tokio::test]
+async fn ctrl_c_cancels_a_large_move_and_prints_its_undo() {
+    const NOTES: u64 = 30_000;
+    let shell = Shell::start().await;
+    let mut client = shell.ranch.client(Some(&shell.key));
+    for first in (0..NOTES).step_by(2_000) {
+        let write = |n| json!({"op": "write", "c": format!("a/n{n}"), "text": "hay"});
+        let body = json!({"ops": (first..first + 2_000).map(write).collect::<Vec<_>>()});
+        let written = client.send(http::Method::POST, "/api/v2/batch", &[], body.to_string()).await;
+        assert_eq!(written.unwrap().status, 200);
+    }
+    let mut command = shell.command("exec \"$0\" mv a/ b/ --json");
+    let moving = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
+    let deadline = Instant::now() + Duration::from_mins(1);
+    let id = loop {
+        let list = client.get("/api/v2/operations").await.unwrap();
+        let running = &serde_json::from_str::<Value>(&list.text()).unwrap()["operations"][0];
+        if running["report"]["scrolls"].as_u64() > Some(0) {
+            break running["id"].as_str().unwrap().to_owned();
+        }
+        assert!(Instant::now() < deadline, "the move is not listed");
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    };
+    let status = text(&shell.run("ranch status").await.stdout);
+    let pid = Pid::from_raw(moving.id().unwrap().cast_signed()).unwrap();
+    kill_process(pid, Signal::INT).unwrap();
+    assert!(
+        status.contains(&format!("operation {id}: move \"a/\" to \"b/\": running")),
+        "{status}"
+    );
+
+    let output = moving.wait_with_output().await.unwrap();
+    assert_eq!(output.status.code(), Some(130), "{output:?}");
+    let moved = serde_json::from_slice::<Value>(&output.stdout).unwrap()["scrolls"].as_u64();
+    assert_eq!(Some(shell.out("ranch list b/").await.lines().count() as u64), moved);
+    assert!(moved < Some(NOTES));
+    shell.fails(&format!("ranch operations --wait {id}"), "cancelled").await;
+    shell.out("ranch write b/other oats").await;
+    shell.undo(&text(&output.stderr)).await;
+    assert_eq!(shell.out("ranch list b/").await, "b/other\n");
+    assert_eq!(shell.out("ranch list a/").await.lines().count() as u64, NOTES);
 }

@@ -3,18 +3,97 @@
 use std::cell::Cell;
 use std::time::Duration;
 
-use ranch_proto::schema::{Request, request::Body};
+use bytes::Bytes;
+use ranch_proto::limit::Limit;
+use ranch_proto::schema::range_progress::State;
+use ranch_proto::schema::{
+    Command, Idempotency, ListOperations, Op, RangeOp, Request, range_op, read_reply, read_request,
+    request::Body,
+};
+use ranch_proto::{Coordinate, GroupId};
 
-use crate::ranch::{BRIEFLY, NODES, simulate};
-use crate::tenant::{Tenant, usage_of};
+use crate::ranch::{BRIEFLY, NODES, Ranch, simulate, wait_until};
+use crate::tenant::{Tenant, read_kind, usage_of};
+use crate::tenant_moves::move_tenant;
 
 const APPENDS: usize = 5_000;
+/// A phext that the tenant's other requests do not use.
+const OTHER_PHEXT: &str = "notes";
+const OPERATION: Bytes = Bytes::from_static(&[7; 16]);
 
 fn batch(tenant: &Tenant) -> Request {
+    edited(tenant, |command| command.ops = vec![command.ops[0].clone(); APPENDS])
+}
+
+/// An append, after a change of its command.
+fn edited(tenant: &Tenant, edit: impl FnOnce(&mut Command)) -> Request {
     let mut request = tenant.append("x");
     let Some(Body::Command(command)) = &mut request.body else { unreachable!() };
-    command.ops = vec![command.ops[0].clone(); APPENDS];
+    edit(command);
     request
+}
+
+fn create_notes(tenant: &Tenant, count: usize) -> Request {
+    edited(tenant, |command| {
+        let note = |n| {
+            let coordinate = Coordinate::parse(&format!("n{n}")).unwrap().to_key().into();
+            Op { phext: OTHER_PHEXT.to_owned(), coordinate, ..command.ops[0].clone() }
+        };
+        command.ops = (0..count).map(note).collect();
+    })
+}
+
+fn delete_notes(tenant: &Tenant, limit: u32) -> Request {
+    edited(tenant, |command| {
+        let (kind, phext) = (range_op::Kind::Delete.into(), OTHER_PHEXT.to_owned());
+        let op = RangeOp { kind, phext, from: "*".to_owned(), limit, ..RangeOp::default() };
+        command.idempotency = Some(Idempotency { key: OPERATION, content: OPERATION });
+        (command.ops, command.range) = (Vec::new(), Some(Box::new(op)));
+    })
+}
+
+/// The state of [`OPERATION`], and the number of its changes.
+async fn progress(ranch: &Ranch, tenant: &Tenant) -> (State, u64) {
+    let list = ListOperations { id: OPERATION, key_id: String::new() };
+    let reply = ranch.call(tenant.query(read_request::Kind::Operations(list), false)).await;
+    let read_reply::Kind::Operations(found) = read_kind(reply) else { panic!("no operations") };
+    (found.operations[0].state(), found.operations[0].done.unwrap_or_default().scrolls())
+}
+
+#[test]
+fn a_tenant_writes_elsewhere_during_its_own_jobs() {
+    simulate(async |ranch| {
+        let (tenant, _) = ranch.first_tenant().await;
+        ranch.set_fsync_ms(5);
+        for job in [create_notes(&tenant, APPENDS), delete_notes(&tenant, 10_000)] {
+            let job = Box::pin(async { drop(ranch.call(job).await) });
+            let written = ranch.write_during(&tenant, job).await;
+            assert!(written.matches(';').count() > 5, "the tenant wrote only {written}");
+        }
+    });
+}
+
+#[test]
+fn an_operation_outlives_its_client_its_leader_and_its_shard() {
+    simulate(async |ranch| {
+        ranch.cluster.set_limit(Limit::StepScrolls, 2);
+        for node in NODES {
+            ranch.kill(node);
+            ranch.start(node).await;
+        }
+        let (tenant, leader) = ranch.first_tenant().await;
+        ranch.call(create_notes(&tenant, 300)).await;
+        ranch.set_fsync_ms(10);
+        ranch.call(delete_notes(&tenant, 2)).await;
+        wait_until("the first changes", async || progress(ranch, &tenant).await.1 > 0).await;
+        ranch.kill(leader);
+        ranch.start(leader).await;
+        let tenant = move_tenant(ranch, leader, &tenant, GroupId(2)).await;
+        assert_eq!(progress(ranch, &tenant).await.0, State::Changing, "it has ended too early");
+        ranch.set_fsync_ms(1);
+        wait_until("the end", async || progress(ranch, &tenant).await == (State::Done, 300)).await;
+        assert_eq!(usage_of(ranch.call(tenant.usage(false)).await).scrolls, 1);
+    });
 }
 
 #[test]
