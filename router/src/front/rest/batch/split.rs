@@ -14,8 +14,8 @@ use futures_util::StreamExt;
 use futures_util::stream::FuturesOrdered;
 use prost::Message as _;
 use ranch_proto::schema::{
-    Command, Idempotency, Op, OpResult, OpStatus, ReadRequest, TenantUsage, op::Kind, read_reply,
-    read_request,
+    Command, Idempotency, Op, OpResult, OpStatus, ReadReply, ReadRequest, TenantUsage, op::Kind,
+    read_reply, read_request,
 };
 use ranch_proto::value::SCROLL_COST;
 use ranch_proto::{Coordinate, RequestId};
@@ -32,6 +32,8 @@ const BYTES_MAX: usize = 256 << 10;
 const IN_FLIGHT: usize = 8;
 /// Time that each command adds to the deadline of the batch.
 const TIME_PER_COMMAND: Duration = Duration::from_millis(250);
+/// Maximum wait for the usage of the tenant, which any of its jobs delays.
+const USAGE_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// The result of an operation, or why its command failed.
 pub type Outcome = Result<OpResult, ForwardError>;
@@ -179,8 +181,8 @@ async fn fits_quota(app: &App, caller: &Caller, ops: &[Op]) -> bool {
     let Some(quota) = quota else { return true };
     let kind = Some(read_request::Kind::Usage(TenantUsage {}));
     let request = ReadRequest { tenant: caller.tenant.clone(), kind, ..ReadRequest::default() };
-    let reply = app.forward.read(caller.shard, request).await;
-    let Ok(Some(read_reply::Kind::Usage(usage))) = reply.map(|reply| reply.kind) else {
+    let reply = tokio::time::timeout(USAGE_TIMEOUT, app.forward.read(caller.shard, request)).await;
+    let Ok(Ok(ReadReply { kind: Some(read_reply::Kind::Usage(usage)), .. })) = reply else {
         return false;
     };
     let added: u64 = ops.iter().map(|op| op.encoded_len() as u64 + SCROLL_COST).sum();
