@@ -1,11 +1,12 @@
 //! Rule 9: a historical read shows the scroll as the last write up to the requested revision left
 //! it. Its text is checked by rule 3.
 //!
-//! The client knew the requested revision, so all writes up to it had been committed.
+//! The client knew the requested revision, so all writes up to it had been committed. An atomic
+//! batch has not happened yet at the revision of another request between its own.
 
-use super::index::{Index, Scroll};
+use super::index::{Index, Position, Scroll};
 use super::violation::Violation;
-use crate::history::Action;
+use crate::history::{Action, Outcome};
 
 /// Checks the historical reads of a scroll.
 pub fn scroll(index: &Index<'_>, scroll: &Scroll, violations: &mut Vec<Violation>) {
@@ -20,10 +21,9 @@ pub fn scroll(index: &Index<'_>, scroll: &Scroll, violations: &mut Vec<Violation
         }
         let end = scroll.writes.partition_point(|&(revision, _)| revision <= at);
         // Parts of batches of unknown outcome do not have an exact revision.
-        let mut exact = scroll.writes[..end]
-            .iter()
-            .rev()
-            .filter(|(_, write)| index.revisions[*write].is_some());
+        let mut exact = scroll.writes[..end].iter().rev().filter(|(_, write)| {
+            index.revisions[*write].is_some() && !may_end_after(index, *write, at)
+        });
         let Some(&(revision, last)) = exact.next() else { continue };
         let is_explained = if shown > 0 {
             revision <= shown
@@ -37,4 +37,16 @@ pub fn scroll(index: &Index<'_>, scroll: &Scroll, violations: &mut Vec<Violation
             violations.push(Violation::PastTooOld { scroll, at, shown, revision });
         }
     }
+}
+
+/// Whether a write belongs to an atomic batch that may have been unfinished when another request
+/// got a revision.
+fn may_end_after(index: &Index<'_>, write: Position, revision: u64) -> bool {
+    let Some(batch) = index.history[write].batch.filter(|batch| batch.atomic) else { return false };
+    let parts = &index.batches[&batch.id];
+    let is_later = |&part: &Position| match index.revisions[part] {
+        Some(own) => own > revision,
+        None => matches!(index.history[part].outcome, Outcome::Unknown { .. }),
+    };
+    parts.iter().any(is_later) && !parts.iter().any(|&part| index.revisions[part] == Some(revision))
 }

@@ -407,7 +407,19 @@ fn atomic_batches_apply_completely_and_at_once() {
     assert_fails!(end(half, &["x", "a"], &["y"]), Violation::PartialBatch { id: 1, .. });
     let between = pair(acked(3), acked(6)).append(12, "z", 5).of("z").read(90, 5, &["z"]).of("z");
     let between = between.read(90, 3, &["x", "a"]).of("x").read(90, 6, &["y", "b"]).of("y");
-    assert_fails!(between, Violation::Interrupted { revision: 5, .. });
+    between.passes();
+    let within = pair(acked(3), acked(6)).append(12, "z", 5).of("x");
+    let within = within.read(90, 5, &["x", "a", "z"]).of("x").read(90, 6, &["y", "b"]).of("y");
+    assert_fails!(within, Violation::Interrupted { revision: 5, .. });
+    // The batch has not happened at a revision between its own.
+    let before = |at| {
+        let builder = pair(acked(3), acked(6)).read(30, 1, &["x"]).past(at).of("x");
+        builder.read(90, 3, &["x", "a"]).of("x").read(90, 6, &["y", "b"]).of("y")
+    };
+    before(5).passes();
+    for at in [3, 6] {
+        assert_fails!(before(at), Violation::PastTooOld { shown: 1, revision: 3, .. });
+    }
     // A read shows one part of a batch of unknown outcome, so the other part must be there, too.
     let unknown = || pair(Outcome::Unknown { status: None }, Outcome::Unknown { status: None });
     end(unknown(), &["x"], &["y"]).passes();
