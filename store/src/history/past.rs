@@ -128,10 +128,10 @@ impl Past<'_> {
         Ok(is_known.then_some(low))
     }
 
-    /// The latest revision up to this one at which every job appears as a whole or not at all.
+    /// The latest revision up to this one at which every job appears as a whole or not at all. The
+    /// history may no longer cover it.
     pub(crate) fn outside_of_jobs(&self, revision: u64) -> Result<u64, StateError> {
-        let Some(job) = self.changes.job_at(revision)? else { return Ok(revision) };
-        Ok(job.last_other(revision).max(self.usage.change_totals().history_start))
+        Ok(self.changes.job_at(revision)?.map_or(revision, |job| job.last_other(revision)))
     }
 
     /// Revision and time of the first change from a revision on. Purges and recoveries leave gaps.

@@ -37,9 +37,12 @@ pub(crate) fn resolve(past: &Past<'_>, moment: ResolveMoment) -> Result<Reply, R
         None if moment.revision > past.usage.revision => {
             Some(past.outside_of_jobs(past.usage.revision)?)
         }
-        None => past.covers(moment.revision)?.then_some(moment.revision),
+        None => Some(moment.revision),
     };
-    Ok(revision.map_or(DROPPED, Reply::Revision))
+    Ok(match revision {
+        Some(revision) if past.covers(revision)? => Reply::Revision(revision),
+        _ => DROPPED,
+    })
 }
 
 /// A page of the scrolls at `scan.at`, or of those deleted since then. `files` is that of the
