@@ -134,6 +134,17 @@ fn a_watcher_takes_large_changes_one_by_one() {
 }
 
 #[test]
+fn a_watcher_is_consistent_only_at_the_end_of_a_page() {
+    let window = Window::new(0, 1_024);
+    let all = subscribe(&window, "", "*", Scope::ALL);
+    for _ in 0..2 {
+        deliver(&window, &["a/x", "a/y", "a/z"], 25 << 10);
+    }
+    let take = |after| all.after(after).map(|it| (it.changes.len(), it.complete_to, it.as_of));
+    assert_eq!([take(0), take(2), take(3)], [Some((2, 2, 3)), Some((1, 3, 3)), Some((2, 5, 6))]);
+}
+
+#[test]
 fn changes_count_as_memory_until_the_last_watcher_has_sent_them() {
     let (window, memory) = (Window::new(0, 1_024), Shares::new(250 << 10, 0, 1));
     let all = subscribe(&window, "", "*", Scope::ALL);

@@ -163,15 +163,32 @@ pub(crate) fn page(
         reply,
     };
     let mut reply = page.fill(&deletions)?;
-    if list.marks_unfinished
-        && !reply.changes.is_empty()
-        && let Some(job) = ChangeLog::new(view, group, tenant).job_at(reply.complete_to)?
-    {
-        for change in &mut reply.changes {
-            change.is_unfinished = job.has_made(change.revision);
-        }
+    if list.marks_unfinished && !reply.changes.is_empty() {
+        mark_unfinished(&ChangeLog::new(view, group, tenant), &mut reply)?;
     }
     Ok(reply)
+}
+
+/// Marks the changes whose command or job continues after the page.
+fn mark_unfinished(log: &ChangeLog<'_>, reply: &mut ChangesReply) -> Result<(), StateError> {
+    if reply.complete_to < reply.revision {
+        // The changes of a command have one time, unless others lie between them.
+        let next_ms = log.get(reply.complete_to + 1)?.map(|(_, stamp_ms)| stamp_ms);
+        let open_ms = next_ms.or(reply.changes.last().map(|last| last.modified_ms));
+        let last_other = reply.changes.iter().rposition(|it| Some(it.modified_ms) != open_ms);
+        match last_other.map(|at| reply.changes.split_off(at + 1)).as_deref() {
+            // The next page may have room for the whole command.
+            Some([first, ..]) => reply.complete_to = first.revision - 1,
+            Some([]) => {}
+            None => reply.changes.iter_mut().for_each(|change| change.is_unfinished = true),
+        }
+    }
+    if let Some(job) = log.job_at(reply.complete_to)? {
+        for change in &mut reply.changes {
+            change.is_unfinished |= job.has_made(change.revision);
+        }
+    }
+    Ok(())
 }
 
 impl Deletions<'_> {

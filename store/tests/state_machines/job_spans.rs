@@ -6,8 +6,8 @@ use ranch_proto::schema::get_version::At;
 use ranch_proto::schema::range_op::Kind;
 use ranch_proto::schema::range_progress::State;
 use ranch_proto::schema::{
-    Command, CommandResult, JobState, ListChanges, OpStatus, ReadRequest, ScanScrolls, read_reply,
-    read_request,
+    Command, CommandResult, JobState, ListChanges, OpStatus, ReadRequest, ResolveMoment,
+    ScanScrolls, read_reply, read_request,
 };
 use ranch_proto::versions::{FORMATS, Feature};
 use ranch_proto::{Coordinate, Pattern};
@@ -155,6 +155,29 @@ fn no_moment_between_the_steps_shows_half_of_a_job() {
         assert_eq!([text("a/n0"), text("b/n0")], [Some("hay".to_owned()), None], "{at:?}");
     }
     leader.assert_clean_and_replicated();
+}
+
+#[test]
+fn the_present_is_not_the_middle_of_a_job_that_has_trimmed_the_history() {
+    let mut leader = with_notes(FORMATS.max);
+    let id = leader.begin(&Command { drop_history: true, ..a_to_b(Kind::Move) });
+    leader.take_step(id);
+    let now = read_request::Kind::Moment(ResolveMoment { revision: u64::MAX, time_ms: None });
+    let reply = leader.replica.reader().read(&request(now)).unwrap();
+    assert_eq!(reply.kind, Some(read_reply::Kind::Dropped(true)));
+}
+
+#[test]
+fn a_page_of_a_feed_ends_between_commands_or_marks_its_changes() {
+    let mut leader = with_notes(FORMATS.max);
+    leader.run(&a_to_b(Kind::Move));
+    let feed = ListChanges { every: true, marks_unfinished: true, ..ListChanges::default() };
+    let page = |after, limit| {
+        let list = ListChanges { after, limit, ..feed.clone() };
+        let reply = leader.replica.reader().changes(TENANT, &list, false).unwrap();
+        (reply.complete_to, reply.changes.iter().filter(|it| it.is_unfinished).count())
+    };
+    assert_eq!([page(2, 2), page(2, 4), page(4, 4), page(4, 8)], [(4, 0), (4, 0), (8, 4), (12, 0)]);
 }
 
 #[test]

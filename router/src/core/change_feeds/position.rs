@@ -15,7 +15,8 @@ use crate::core::forward::ForwardError;
 
 #[derive(Debug)]
 pub struct Position {
-    /// The client's request. Its `after` is the revision that the client has reached.
+    /// The client's request. Its `after` is the revision that the client has reached, and its
+    /// `as_of` is the target if the shard has chosen that.
     list: ListChanges,
     /// `None` until the shard has replied, because an earlier watch may have omitted changes.
     target: Option<u64>,
@@ -32,7 +33,7 @@ impl Position {
     pub fn move_to(&mut self, cursor: Cursor) {
         self.list.after = cursor.revision;
         self.list.deletions_after = cursor.listed().unwrap_or(0);
-        self.list.generation = 0;
+        (self.list.generation, self.list.as_of) = (0, 0);
         self.target = None;
     }
 
@@ -60,7 +61,7 @@ impl Position {
 
     /// The request for the next page from the shard.
     pub fn request(&self) -> ListChanges {
-        let as_of = self.target.filter(|_| !self.is_consistent()).unwrap_or(0);
+        let as_of = if self.is_consistent() { 0 } else { self.list.as_of };
         ListChanges { as_of, ..self.list.clone() }
     }
 
@@ -90,7 +91,7 @@ impl Position {
         }
         (self.list.after, self.list.deletions_after) = (reply.complete_to, listed);
         self.learn_generation(&reply);
-        self.target = Some(as_of);
+        (self.target, self.list.as_of) = (Some(as_of), as_of);
         Ok(changes)
     }
 
@@ -101,7 +102,10 @@ impl Position {
         if recent.complete_to == self.list.after && !self.is_consistent() {
             return None;
         }
-        self.target = Some(target.max(recent.as_of));
+        if recent.as_of > target {
+            // The feed does not wait for jobs, so its target may lie in the middle of one.
+            (self.target, self.list.as_of) = (Some(recent.as_of), 0);
+        }
         // A feed includes writes that later changes have replaced.
         (self.list.after, self.list.deletions_after) = (recent.complete_to, 0);
         Some(recent.changes)

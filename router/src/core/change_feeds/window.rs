@@ -28,7 +28,8 @@ pub struct Recent {
     pub changes: Vec<Arc<SharedChange>>,
     /// The revision up to which they are complete.
     pub complete_to: u64,
-    /// A change is omitted only if another one up to this revision has replaced it.
+    /// A change is omitted only if another one up to this revision has replaced it. A command
+    /// that `changes` have begun ends by then, too.
     pub as_of: u64,
 }
 
@@ -76,6 +77,8 @@ struct Entry {
     change: Arc<SharedChange>,
     /// In order.
     filters: Box<[FilterId]>,
+    /// The end of the change's page, which divides no command of these filters.
+    page_end: u64,
 }
 
 /// The watchers that have one filter.
@@ -173,7 +176,8 @@ impl Window {
     pub(super) fn add(&self, change: SharedChange, filters: Vec<FilterId>) {
         let mut state = self.0.lock();
         state.concerned.extend(&filters);
-        let entry = Entry { change: Arc::new(change), filters: filters.into() };
+        let page_end = state.next_end;
+        let entry = Entry { change: Arc::new(change), filters: filters.into(), page_end };
         state.bytes += entry.bytes();
         state.entries.push_back(entry);
         while state.entries.len() > 1
@@ -243,17 +247,26 @@ impl Subscription {
         let mut recent = Recent { changes: Vec::new(), complete_to, as_of };
         let first = state.entries.partition_point(|entry| entry.change.revision <= revision);
         let visible = state.entries.range(first..).take_while(|it| it.change.revision <= state.end);
-        let mut bytes = 0;
+        let (mut bytes, mut taken) = (0, Vec::<&Entry>::new());
         for entry in visible.filter(|entry| entry.filters.binary_search(&self.id).is_ok()) {
             bytes += entry.change.size();
-            if bytes > TAKE_BYTES_MAX
-                && let Some(last) = recent.changes.last()
-            {
-                recent.complete_to = last.revision;
+            if bytes > TAKE_BYTES_MAX && !taken.is_empty() {
+                // Prefer the end of a page, where a watcher that keeps lagging is consistent.
+                if taken[0].page_end < entry.page_end {
+                    taken.retain(|earlier| earlier.page_end < entry.page_end);
+                }
+                let last = taken.last()?;
+                recent.complete_to = if last.page_end < entry.page_end {
+                    last.page_end
+                } else {
+                    last.change.revision
+                };
+                recent.as_of = as_of.max(last.page_end);
                 break;
             }
-            recent.changes.push(Arc::clone(&entry.change));
+            taken.push(entry);
         }
+        recent.changes = taken.iter().map(|entry| Arc::clone(&entry.change)).collect();
         Some(recent)
     }
 
