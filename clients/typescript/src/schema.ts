@@ -4,7 +4,9 @@
 export interface BatchResult {
   base64?: string;
   error?: string;
+  executable?: boolean;
   media_type?: string;
+  mtime_ms?: number;
   revision: number;
   status: number;
   text?: string;
@@ -30,10 +32,14 @@ export interface HistoryResult {
   c?: string;
   cause?: 'expiry' | 'move' | 'copy' | 'restore';
   coordinate?: string;
+  dropped?: boolean;
+  executable?: boolean;
+  hash?: string;
   key_id?: string;
   key_label?: string;
   media_type?: string;
   modified: string;
+  mtime_ms?: number;
   op: 'write' | 'append' | 'delete';
   origin?: HistoryResultOrigin;
   p?: string;
@@ -51,10 +57,13 @@ export interface ListResult {
   bytes: number;
   cause?: 'expiry' | 'move' | 'copy' | 'restore';
   coordinate?: string;
+  executable?: boolean;
   folder?: boolean;
   group?: string;
+  hash?: string;
   media_type?: string;
   modified?: string;
+  mtime_ms?: number;
   revision?: number;
   scrolls?: number;
   size?: number;
@@ -126,9 +135,13 @@ export interface WatchChange {
   cause?: 'expiry' | 'move' | 'copy' | 'restore';
   coordinate: string;
   cursor?: string;
+  executable?: boolean;
+  expires?: boolean;
+  hash?: string;
   key_id?: string;
   media_type?: string;
   modified: string;
+  mtime_ms?: number;
   op: 'write' | 'delete';
   p: string;
   revision: number;

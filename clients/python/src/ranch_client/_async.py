@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, closing
 from typing import TYPE_CHECKING, Any, TypeVar, cast
 
 import anyio
@@ -574,17 +574,19 @@ class AsyncRanch:
 
     async def _run(self, steps: Steps[T]) -> T:
         answer: Any = None
-        while True:
-            try:
-                step = steps.send(answer)
-            except StopIteration as end:
-                return cast("T", end.value)
-            if isinstance(step, Request):
-                answer = await self._send(step)
-            elif isinstance(step, Pause):
-                await anyio.sleep(step.seconds)
-            else:
-                answer = await step.async_run()
+        # After a failure or a cancellation, the steps must close their files at once.
+        with closing(steps):
+            while True:
+                try:
+                    step = steps.send(answer)
+                except StopIteration as end:
+                    return cast("T", end.value)
+                if isinstance(step, Request):
+                    answer = await self._send(step)
+                elif isinstance(step, Pause):
+                    await anyio.sleep(step.seconds)
+                else:
+                    answer = await step.async_run()
 
     async def _each(self, pages: Pages[T]) -> AsyncIterator[T]:
         while not pages.is_complete:

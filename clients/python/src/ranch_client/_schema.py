@@ -10,7 +10,9 @@ class BatchResult(TypedDict):
 
     base64: NotRequired[str]
     error: NotRequired[str]
+    executable: NotRequired[bool]
     media_type: NotRequired[str]
+    mtime_ms: NotRequired[int]
     revision: int
     status: int
     text: NotRequired[str]
@@ -39,10 +41,14 @@ class HistoryResult(TypedDict):
     c: NotRequired[str]
     cause: NotRequired[Literal["expiry", "move", "copy", "restore"]]
     coordinate: NotRequired[str]
+    dropped: NotRequired[bool]
+    executable: NotRequired[bool]
+    hash: NotRequired[str]
     key_id: NotRequired[str]
     key_label: NotRequired[str]
     media_type: NotRequired[str]
     modified: str
+    mtime_ms: NotRequired[int]
     op: Literal["write", "append", "delete"]
     origin: NotRequired[HistoryResultOrigin]
     p: NotRequired[str]
@@ -62,10 +68,13 @@ class ListResult(TypedDict):
     bytes: int
     cause: NotRequired[Literal["expiry", "move", "copy", "restore"]]
     coordinate: NotRequired[str]
+    executable: NotRequired[bool]
     folder: NotRequired[bool]
     group: NotRequired[str]
+    hash: NotRequired[str]
     media_type: NotRequired[str]
     modified: NotRequired[str]
+    mtime_ms: NotRequired[int]
     revision: NotRequired[int]
     scrolls: NotRequired[int]
     size: NotRequired[int]
@@ -145,9 +154,13 @@ class WatchChange(TypedDict):
     cause: NotRequired[Literal["expiry", "move", "copy", "restore"]]
     coordinate: str
     cursor: NotRequired[str]
+    executable: NotRequired[bool]
+    expires: NotRequired[bool]
+    hash: NotRequired[str]
     key_id: NotRequired[str]
     media_type: NotRequired[str]
     modified: str
+    mtime_ms: NotRequired[int]
     op: Literal["write", "delete"]
     p: str
     revision: int

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import time
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
 from typing import TYPE_CHECKING, Any, TypeVar, cast
 
 import httpx
@@ -567,17 +567,19 @@ class Ranch:
 
     def _run(self, steps: Steps[T]) -> T:
         answer: Any = None
-        while True:
-            try:
-                step = steps.send(answer)
-            except StopIteration as end:
-                return cast("T", end.value)
-            if isinstance(step, Request):
-                answer = self._send(step)
-            elif isinstance(step, Pause):
-                time.sleep(step.seconds)
-            else:
-                answer = step.run()
+        # After a failure or a cancellation, the steps must close their files at once.
+        with closing(steps):
+            while True:
+                try:
+                    step = steps.send(answer)
+                except StopIteration as end:
+                    return cast("T", end.value)
+                if isinstance(step, Request):
+                    answer = self._send(step)
+                elif isinstance(step, Pause):
+                    time.sleep(step.seconds)
+                else:
+                    answer = step.run()
 
     def _each(self, pages: Pages[T]) -> Iterator[T]:
         while not pages.is_complete:
