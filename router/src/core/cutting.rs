@@ -16,11 +16,11 @@ use tokio::time::Instant;
 use crate::core::app::App;
 use crate::core::budget::BudgetExhausted;
 
-/// Size at which a group is complete, in bytes. With its last part, it still fits into a command.
-const GROUP_BYTES: usize = 192 << 10;
-const _: () = assert!(GROUP_BYTES + PART_BYTES_MAX < COMMAND_BYTES_MAX);
-/// Groups that are sent at once. More would only wait at a node that other tenants use.
-pub const IN_FLIGHT: usize = 4;
+/// Maximum size of a group, in bytes.
+const GROUP_BYTES_MAX: usize = 320 << 10;
+const _: () = assert!(PART_BYTES_MAX <= GROUP_BYTES_MAX && GROUP_BYTES_MAX < COMMAND_BYTES_MAX);
+/// Commands with parts that are sent at once: enough to keep the disks busy while replies travel.
+pub const IN_FLIGHT: usize = 8;
 /// Bytes that are collected before they are cut.
 const COLLECTED_BYTES: usize = 512 << 10;
 /// Maximum time for collecting these bytes. A slow client loses little if its link breaks.
@@ -35,9 +35,9 @@ const MEMORY_FACTOR: u64 = 3;
 pub fn take_group(bytes: &mut Bytes, is_end: bool) -> Vec<Bytes> {
     let (mut group, mut size) = (Vec::new(), 0);
     while !bytes.is_empty()
-        && size < Limit::CommandBytes.of(GROUP_BYTES)
         && group.len() < COMMAND_PARTS_MAX
         && let Some(length) = parts::first_length(bytes).or(is_end.then_some(bytes.len()))
+        && (group.is_empty() || size + length <= Limit::CommandBytes.of(GROUP_BYTES_MAX))
     {
         size += length;
         group.push(bytes.split_to(length));

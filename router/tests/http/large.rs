@@ -21,9 +21,9 @@ async fn large_scrolls_are_written_and_read_in_parts() {
     let (path, text) = (format!("/api/v2/write/{A}"), text());
     router.learn_leaders().await;
     client.post(&path, text.clone()).await.is(200, &format!("Updated {} bytes", text.len()));
-    // Between the trial and the commit, each command has 192 to 448 KiB.
+    // Between the trial and the commit, each command has up to 320 KiB, and two have more.
     let commands = router.shards.take_calls().len() - 2;
-    assert!((LENGTH / (448 << 10)..=LENGTH.div_ceil(192 << 10)).contains(&commands), "{commands}");
+    assert!((LENGTH / (320 << 10)..=LENGTH.div_ceil(160 << 10)).contains(&commands), "{commands}");
     client.post(&format!("/api/v2/insert?c={A}"), "end").await.is(200, "Inserted 3 bytes");
     let whole = format!("{text}end");
     let read = client.get(&format!("/api/v2/read/{A}")).await;

@@ -20,9 +20,8 @@ use ranch_proto::stage::{CommandParts, STAGE_PART_BYTES, STAGED_BYTES_MAX};
 use ranch_proto::{RequestId, Shards};
 
 use super::{Forward, ForwardError, RequestKind, TenantLocation, invalid_reply, jittered};
+use crate::core::cutting::IN_FLIGHT;
 
-/// Parts in flight: enough to keep the disks busy while replies travel.
-const IN_FLIGHT: usize = 8;
 /// Maximum operations of a command that gets a trial.
 const TRIAL_OPS_MAX: usize = 1_024;
 /// Maximum number of times that all parts are sent.
