@@ -370,8 +370,8 @@ fn missed_deletions_are_noticed() {
 #[test]
 fn a_page_moves_on_to_the_last_revision_if_the_history_lacks_a_text() {
     let mut replica = Replica::new();
-    let large = |letter: &str| write(PLACES[1], &letter.repeat(600_000));
-    for op in [write(PLACES[0], "small"), large("a"), large("b")] {
+    let large = |seed| write(PLACES[1], &crate::parts_support::noise(seed, 600_000));
+    for op in [write(PLACES[0], "small"), large(1), large(2)] {
         replica.run(1, within(700_000, vec![op]));
     }
     let list = ListChanges { after: 1, as_of: 2, ..ListChanges::default() };

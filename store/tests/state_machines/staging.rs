@@ -55,9 +55,9 @@ fn a_command_runs_once_whatever_the_order_of_its_parts() {
     let again = replica.run(5, commit);
     assert_eq!((again.repeated_request, &again.results), (true, &first.results));
     assert_eq!(replica.text(A).unwrap().len(), LENGTH);
-    // The four rows of an empty shard, then usage, phext, header, manifest, two parts, and the
-    // change; no rows of the upload.
-    assert_eq!(other_rows(&replica, 1) - bare, BARE + 7);
+    // The four rows of an empty shard, then usage, phext, header, manifest and the change. The
+    // contents have five list rows, and two different parts with their counts. No row is staged.
+    assert_eq!(other_rows(&replica, 1) - bare, BARE + 5 + (1 + 5 + 2 * 2));
 }
 
 #[test]

@@ -34,9 +34,12 @@ fn a_change_costs_the_same_whatever_the_length_of_the_old_text() {
     for op in [append(A, &"x".repeat(100)), write(A, "short"), delete(A)] {
         let (short_read, short_held) = cost(10_000, &op);
         assert!(short_read < 1_000 && short_held < 2_000, "{short_read} {short_held}");
+        // Longer texts have contents with a row of counts, whose numbers grow by a few bytes.
+        let (long_read, long_held) = cost(100_000, &op);
+        assert!(long_read < 1_000 && long_held < short_held + 500, "{long_read} {long_held}");
         for length in [900_000, 3_000_000] {
             let (read, held) = cost(length, &op);
-            assert!(read <= short_read && held <= short_held, "{length}: {read} {held}");
+            assert!(read <= long_read + 16 && held <= long_held + 16, "{length}: {read} {held}");
         }
     }
 }
