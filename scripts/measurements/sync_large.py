@@ -1,7 +1,8 @@
 """Measure `ranch sync` with large files: bytes on the link, memory, and the delay of notes.
 
 Bytes include all requests and headers, in both directions. For the delay, each of two watching
-folders has a link of 2 Mbit/s, and both upload and download a file of 100 MB meanwhile.
+folders has a link of 2 Mbit/s, and both upload and download a file of 100 MiB meanwhile. The
+relay is that of the measurement `transfers`.
 """
 
 import os
@@ -12,79 +13,71 @@ from tempfile import TemporaryDirectory
 
 from .support.cluster import Ranch, start_ranch
 from .support.common import add_count, row, table
-from .support.link import Link
 from .sync import measure_delays, sync
+from .transfers import relayed, write_file
 
-SLOW_BYTES_PER_S = 250_000
-
-
-def write_noise(file: Path, megabytes: int) -> None:
-    """Write random bytes."""
-    file.parent.mkdir(parents=True, exist_ok=True)
-    with file.open("wb") as output:
-        for _ in range(megabytes):
-            output.write(os.urandom(10**6))
+SLOW_LINK = "rate=250000"
 
 
 def measure_bytes(ranch: Ranch, folders: list[Path]) -> None:
     """Print the megabytes of changes to a text of 20 MB."""
-    key, link = ranch.add_tenant("bytes").key, Link(ranch.port)
-
-    def sync_both(change: str) -> None:
-        megabytes = []
-        for folder in folders:
-            link.bytes = 0
-            ranch.run(f"sync --init --url {link.url}", folder, key=key)
-            megabytes.append(link.bytes / 10**6)
-        row(change, *megabytes)
-
-    table("text of 20 MB", "first folder, MB", "second folder, MB")
+    key, file = ranch.add_tenant("bytes").key, folders[0] / "old/log.txt"
     lines = [os.urandom(32).hex() + "\n" for _ in range(20 * 10**6 // 65)]
-    file = folders[0] / "old/log.txt"
-    file.parent.mkdir(parents=True)
-    file.write_text("".join(lines))
-    sync_both("new")
-    lines.insert(len(lines) // 2, "a new line\n")
-    file.write_text("".join(lines))
-    sync_both("one line inserted")
-    file.parent.rename(folders[0] / "new")
-    sync_both("folder renamed")
+    table("text of 20 MB", "first folder, MB", "second folder, MB")
+    with relayed(ranch) as (behind, set_rule):
+
+        def megabytes(folder: Path) -> float:
+            set_rule("count")
+            behind.run("sync", folder, key=key)
+            return set_rule("none") / 10**6
+
+        file.parent.mkdir()
+        file.write_text("".join(lines))
+        row("new", *map(megabytes, folders))
+        lines.insert(len(lines) // 2, "a new line\n")
+        file.write_text("".join(lines))
+        row("one line inserted", *map(megabytes, folders))
+        file.parent.rename(folders[0] / "new")
+        row("folder renamed", *map(megabytes, folders))
 
 
-def measure_memory(ranch: Ranch, folders: list[Path], megabytes: int) -> None:
+def measure_memory(ranch: Ranch, folders: list[Path], mib: int) -> None:
     """Print the costs of one large file."""
     key = ranch.add_tenant("memory").key
-    write_noise(folders[0] / "video.mp4", megabytes)
-    table(f"{megabytes:,} MB", "seconds", "processor seconds", "peak memory, MiB", "read, MiB")
+    write_file(folders[0] / "video.mp4", mib)
+    table(f"{mib:,} MiB", "seconds", "processor seconds", "peak memory, MiB", "read, MiB")
     for name, folder in zip(["upload", "download"], folders, strict=True):
         row(name, *sync(ranch, key, folder))
 
 
 def measure_notes(ranch: Ranch, folders: list[Path], saves: int) -> None:
-    """Print the delay of notes beside large files."""
+    """Print the delay of notes beside large files. The last folder uploads the one to download."""
     key = ranch.add_tenant("notes").key
     for folder in folders:
-        folder.mkdir()
         sync(ranch, key, folder)
-    other = folders[0].with_name("other")
-    for folder in [other, *folders]:
-        write_noise(folder / f"{folder.name}.mp4", 100)
-    sync(ranch, key, other)
-    urls = [Link(ranch.port, SLOW_BYTES_PER_S).url for _ in folders]
-    delays = measure_delays(ranch, key, folders, urls, saves)
+        write_file(folder / f"{folder.name}.mp4", 100)
+    sync(ranch, key, folders[-1])
+    with relayed(ranch) as (first, set_first), relayed(ranch) as (second, set_second):
+        set_first(SLOW_LINK)
+        set_second(SLOW_LINK)
+        delays = measure_delays([first, second], key, folders[:-1], saves)
     table("delay of a note at 2 Mbit/s, seconds", "median", "maximum")
     row(f"{saves} saves", median(delays), max(delays))
 
 
 def add_arguments(parser: ArgumentParser) -> None:
     """Add the options."""
-    add_count(parser, "--megabytes", 1_000, "size of the file for the memory")
+    add_count(parser, "--mib", 1024, "MiB of the file for the memory")
     add_count(parser, "--saves", 20, "saves for the delay")
 
 
-def main(megabytes: int, saves: int) -> None:
+def main(mib: int, saves: int) -> None:
     """Print the three tables."""
     with TemporaryDirectory() as scratch, start_ranch(nodes=1) as ranch:
-        measure_bytes(ranch, [Path(scratch, name) for name in "ab"])
-        measure_memory(ranch, [Path(scratch, name) for name in "cd"], megabytes)
-        measure_notes(ranch, [Path(scratch, name) for name in "ef"], saves)
+        folders = [Path(scratch, str(number)) for number in range(7)]
+        for folder in folders:
+            folder.mkdir()
+        # First, because the peak of a command includes that of this script.
+        measure_memory(ranch, folders[:2], mib)
+        measure_bytes(ranch, folders[2:4])
+        measure_notes(ranch, folders[4:], saves)
