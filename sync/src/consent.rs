@@ -166,6 +166,12 @@ impl Consent {
         self.check_change(ignore, path, None)
     }
 
+    /// Whether an editor may start a file by itself, if the file is executable.
+    pub fn is_tool(&self, path: &str) -> bool {
+        let [.., tools] = &*LISTS;
+        names::prefixes_of(path).any(|entry| self.is_in(tools, entry))
+    }
+
     /// Whether the contents of a path can need consent at all.
     pub fn concerns(&self, path: &str) -> bool {
         !self.hidden_root.is_empty() || names::is_hidden(path)

@@ -142,6 +142,10 @@ impl Row {
         self.remote.map(|scroll| scroll.revision) != self.synced.map(|synced| synced.revision)
     }
 
+    pub fn has_executable_file(&self) -> bool {
+        self.local.is_some_and(|file| file.is_executable == Some(true))
+    }
+
     /// The side that lacks the other side's change of the executable bit.
     pub fn outdated_bit(&self) -> Option<Side> {
         let (file, synced) = (self.local?.is_executable?, self.synced?);

@@ -139,6 +139,7 @@ impl<L: Local, R: Remote> Engine<L, R> {
     /// Whether the other side may cause a file to move to this path.
     fn may_follow(&mut self, from: &str, to: &str) -> bool {
         self.consent.prepare(&self.local, to);
+        let is_executable = self.state.trees.get(from).has_executable_file();
         let has_other_case = || {
             let (mut spellings, top) = (Spellings::default(), to.split('/').next().unwrap_or(to));
             for (path, _) in self.state.trees.below(top).filter(|(_, row)| row.remote.is_some()) {
@@ -147,13 +148,9 @@ impl<L: Local, R: Remote> Engine<L, R> {
             names::folded(from) == names::folded(to) || spellings.claim(to).is_some()
         };
         [from, to].iter().all(|path| self.check_change(path, None).is_ok())
-            && self.consent.check_bit(&self.ignore, to, self.is_executable(from)).is_ok()
+            && self.consent.check_bit(&self.ignore, to, is_executable).is_ok()
             && self.consent.private(&self.ignore, to).is_none()
             && !(self.local.naming().ignores_case && has_other_case())
-    }
-
-    fn is_executable(&self, path: &str) -> bool {
-        self.state.trees.get(path).local.is_some_and(|file| file.is_executable == Some(true))
     }
 
     pub(super) async fn announce(

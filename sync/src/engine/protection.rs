@@ -56,6 +56,9 @@ impl<L: Local, R: Remote> Engine<L, R> {
         {
             return Err(Problem::Reserved);
         }
+        if self.state.trees.get(path).has_executable_file() && self.consent.is_tool(path) {
+            self.consent.check_bit(&self.ignore, path, true)?;
+        }
         self.consent.check_change(&self.ignore, path, contents)
     }
 

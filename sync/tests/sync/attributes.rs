@@ -115,3 +115,17 @@ fn a_file_becomes_executable_only_with_consent_where_editors_start_it() {
         assert!(world.tenant.borrow().is_executable(path));
     }
 }
+
+#[test]
+fn neither_a_move_nor_a_write_puts_a_program_where_editors_start_it() {
+    let world = world();
+    world.write(0, "mvnw", b"mine");
+    set_bit(&world, 0, "mvnw", true);
+    world.tenant.borrow_mut().put_with("run.sh", Some(b"theirs"), OLD_SCRIPT);
+    sync_both(&world);
+    world.tenant.borrow_mut().rename("run.sh", "gradlew").unwrap();
+    world.write(CLIENT, "mvnw", b"theirs");
+    sync_both(&world);
+    assert_eq!(bits(&world, "gradlew"), [false; 2]);
+    assert_eq!(world.machines[0].folder.files()["mvnw"], b"mine");
+}
