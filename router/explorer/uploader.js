@@ -8,7 +8,7 @@ import {fileBytesMax, store} from './transfer.js';
 
 /** Limits of one batch. A larger file is sent by itself. */
 const [BATCH_FILES, BATCH_BYTES] = [200, 1 << 20];
-/** The limit of a server that cannot receive files in parts. */
+/** The limit for texts, and for files if the server cannot receive them in parts. */
 const WHOLE_BYTES_MAX = 64 << 20;
 
 /** @param {App} app @param {string} p @param {string} folder @param {Upload[]} chosen */
@@ -86,7 +86,7 @@ async function send({client}, p, files, {overwrite, secrets, skipped, bytesMax},
 	for (const [path, file] of files) {
 		const address = literal(path);
 		try {
-			const isTooLarge = file.size > (bytesMax || WHOLE_BYTES_MAX);
+			const isTooLarge = file.size > Math.max(bytesMax, WHOLE_BYTES_MAX);
 			const obstacle = isTooLarge ? 'too large' : await secrets.inBlob(path, file);
 			if (obstacle) skipped.set(path, obstacle);
 			else if (file.size > BATCH_BYTES) {

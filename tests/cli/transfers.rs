@@ -2,7 +2,10 @@
 
 use std::fs;
 
+use ranch_chaos::Layout;
+
 use crate::shell::Shell;
+use crate::support::launch;
 
 /// More than a command holds in memory.
 const SIZE: usize = 5 << 20;
@@ -30,6 +33,18 @@ async fn large_input_is_checked_and_stored_also_from_a_pipe() {
     shell.fails("(cat long.md; echo $RANCH_KEY) | ranch write b.md", "line 1310721").await;
     shell.fails("ranch read missing -o saved", "no scroll at").await;
     assert!(shell.out("ranch usage --json").await.contains("\"upload_bytes\": 0"));
+}
+
+#[tokio::test]
+async fn the_limit_for_files_does_not_apply_to_texts() {
+    let limits = "file_max_bytes = 1000000".to_owned();
+    let layout = Layout { nodes: 1, shards: 1, replicas: 1, limits, ..Layout::default() };
+    let (ranch, key) = launch(&layout, "will").await;
+    let shell = Shell { dir: ranch.dir().to_owned(), ranch, key };
+    shell.save("long.md", "hay\n".repeat(SIZE / 4));
+    shell.out("cat long.md | ranch write a.md && ranch read a.md | cmp - long.md").await;
+    shell.fails("ranch write a.bin --media-type a/b < long.md", "413").await;
+    shell.fails("cat /dev/zero | ranch write a.bin --allow-secrets", "413").await;
 }
 
 #[tokio::test]

@@ -17,6 +17,7 @@ use std::io;
 use http::Method;
 use ranch_api::batch::BATCH_BYTES;
 use ranch_api::identity::TenantIdentity;
+use ranch_proto::phext::SCROLL_BYTES_MAX;
 
 pub use download::Download;
 pub use metadata::Metadata;
@@ -57,6 +58,12 @@ impl Transfers {
             identity => identity?.file_max_bytes,
         };
         Ok(Self { client: client.clone(), file_max_bytes })
+    }
+
+    /// The size above which the ranch accepts nothing. Its limit for texts may exceed that for
+    /// files.
+    pub fn size_max(&self) -> u64 {
+        self.file_max_bytes.unwrap_or(0).max(SCROLL_BYTES_MAX as u64)
     }
 
     /// Whether the ranch accepts uploads in parts, and attributes.

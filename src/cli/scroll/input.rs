@@ -4,7 +4,6 @@ use std::io::{self, Read as _, Seek as _, Write as _};
 
 use bytes::Bytes;
 use ranch_proto::Coordinate;
-use ranch_proto::phext::SCROLL_BYTES_MAX;
 
 use super::super::api::{Source, Transfers};
 use super::super::error::CliError;
@@ -55,8 +54,7 @@ async fn standard_input(client: &ClientArgs) -> Result<Source, CliError> {
         return Ok(Bytes::from(start).into());
     }
     // Endless input must not fill the disk. One byte over the limit makes the upload fail.
-    let transfers = Transfers::new(&phext_client(client.clone())?).await?;
-    let limit = transfers.file_max_bytes.unwrap_or(SCROLL_BYTES_MAX as u64);
+    let limit = Transfers::new(&phext_client(client.clone())?).await?.size_max();
     let copy = || {
         let mut file = tempfile::tempfile()?;
         file.write_all(&start)?;

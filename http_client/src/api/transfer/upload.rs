@@ -186,7 +186,8 @@ struct Sender<'a> {
 impl<'a> Sender<'a> {
     /// Cuts the contents, and finds their parts in the base.
     async fn plan(transfers: &'a Transfers, upload: Upload<'a>) -> Result<Self, TransferError> {
-        if let Some(limit) = transfers.file_max_bytes.filter(|limit| upload.source.size() > *limit)
+        if let Some(limit) = transfers.file_max_bytes
+            && upload.source.size() > transfers.size_max()
         {
             let detail = format!("it exceeds the limit of {} for a file", counted(limit, "byte"));
             return Err(upload.refusal(StatusCode::PAYLOAD_TOO_LARGE, &detail));
