@@ -258,12 +258,14 @@ async fn a_purge_frees_full_disks(mib: u64, left: u64) {
     let free_bytes = disks.iter().map(Disk::free_bytes).min().unwrap();
     // The texts are hardly compressible, because others would not fill a disk.
     let mut random = fastrand::Rng::with_seed(16);
-    let text: String = (0..256 << 10).map(|_| random.alphanumeric()).collect();
+    let mut piece = || (0..16 << 10).map(|_| random.alphanumeric()).collect::<String>();
+    let pieces: Vec<_> = (0..16).map(|_| piece()).collect();
     let mut stored = 0;
     let mut client = ranch.client(Some(&big)).with_limit(LIMIT);
     loop {
         let at = format!("1.1.1/1.1.1/1.1.{}", stored + 1);
-        match client.write("p", &at, text.clone()).await.unwrap().status {
+        // Each part differs from those of the other texts, because equal parts are stored once.
+        match client.write("p", &at, pieces.join(&at)).await.unwrap().status {
             200 => stored += 1,
             status => break assert_eq!(status, 507, "{stored} are stored"),
         }
