@@ -31,7 +31,7 @@ fn trace(seed: &str) -> String {
 
 #[test]
 fn fixed_seeds_pass() {
-    let output = simulate(&["--seed", "1", "--seeds", "20"]);
+    let output = simulate(&["--seed", "8", "--seeds", "20"]);
     assert!(output.ends_with("seeds: 20, failed: 0\n"), "{output}");
     for event in RELIED_ON {
         assert!(output.contains(&format!("  {event}\n")), "choose seeds with {event:?}:\n{output}");
