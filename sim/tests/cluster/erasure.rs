@@ -33,6 +33,8 @@ fn purged_texts_are_erased_on_idle_and_restarted_nodes() {
         let (secrets, text) = ([random_text(100), random_text(20_000)], random_text(20_000));
         let purged = ranch.add_tenant("ann", GroupId(1), &secrets[0]).await;
         ranch.call(purged.append(&secrets[1])).await;
+        // Only a write to the log causes a flush, so one must follow the apply of the secrets.
+        ranch.wait_until_converged().await;
         let kept = ranch.add_tenant("bob", GroupId(1), &text).await;
         // Reading all files takes much longer than simulating a second.
         let wait_for_secret = async |node: NodeId, folder, expected| {
