@@ -52,6 +52,8 @@ const DELETIONS_KEPT: u64 = 4_096;
 /// On average, one of this many overwritten small versions gets a row. To find a version, a reader
 /// looks up about this many records of the journal.
 const VERSIONS_PER_ROW: u64 = 8;
+/// Changes for which the buffer keeps its memory, so that a small command allocates none.
+const REUSED_CHANGES: usize = 4;
 /// Work of a trim apart from its changes: it seeks the journal, and rewrites a page.
 const TRIM_WORK: u64 = 64 * ROW_WORK;
 /// Work of finding the largest version, without its rows.
@@ -268,7 +270,7 @@ impl History {
             change.store_text(&mut texts.contents)?;
         }
         let (mut deleted_bytes, mut adopted) = (0, 0);
-        for mut change in changes {
+        for mut change in changes.drain(..) {
             // A move writes its target before it deletes its source, whose bytes the target keeps.
             adopted = if change.adopted > 0 { change.adopted } else { adopted };
             let target = if change.is_moved { std::mem::take(&mut adopted) } else { 0 };
@@ -320,6 +322,8 @@ impl History {
                 }
             }
         }
+        changes.shrink_to(REUSED_CHANGES);
+        self.changes = changes;
         Ok(deleted_bytes)
     }
 
