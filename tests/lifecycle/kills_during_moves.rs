@@ -55,7 +55,8 @@ async fn moves_finish_although_involved_nodes_are_killed() {
 
 /// Writes texts into every shard, with a tenant for each.
 async fn fill(growing: &GrowingRanch) {
-    let text = Bytes::from(vec![b'x'; TEXT_BYTES]);
+    // Equal parts would be stored only once.
+    let text = || (0..TEXT_BYTES / 16).map(|_| format!("{:016x}", fastrand::u64(..)));
     let mut filled = BTreeSet::new();
     for number in 1.. {
         if filled.len() == SHARDS as usize {
@@ -72,7 +73,8 @@ async fn fill(growing: &GrowingRanch) {
         let mut client = growing.ranch.client(Some(&key));
         for scroll in 1..=TEXTS {
             let at = format!("1.1.1/1.1.1/1.1.{scroll}");
-            let answer = client.write("p", &at, text.clone()).await.unwrap();
+            let answer =
+                client.write("p", &at, Bytes::from(text().collect::<String>())).await.unwrap();
             assert_eq!(answer.status, 200, "{}", answer.text());
         }
     }
