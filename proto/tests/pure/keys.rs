@@ -274,6 +274,8 @@ fn everything_of_a_tenant_is_within_its_rows_and_nothing_of_another() {
             keys::journal(SHARD, tenant, u64::MAX),
             keys::version(&keys::body(SHARD, tenant, "\u{10FFFF}", &origin), u64::MAX),
             keys::idempotent(SHARD, tenant, &[0xFF; 16]),
+            keys::operation(SHARD, tenant, &[0xFF; 16]),
+            keys::job_revisions(SHARD, tenant, u64::MAX),
             keys::upload(SHARD, tenant, &[0xFF; 16]),
             keys::staged(SHARD, tenant, &[0xFF; 16], u32::MAX),
             keys::calls(SHARD, tenant),
