@@ -24,8 +24,8 @@ pub(super) mod rows;
 mod tests;
 
 use std::path::Path;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::{Arc, OnceLock};
 
 use parking_lot::Mutex;
 use ranch_proto::schema::MetricFamily;
@@ -50,8 +50,8 @@ pub(super) struct Segments {
     /// it runs.
     cleaning: Mutex<Vec<SegmentId>>,
     appender: Mutex<Appender>,
-    /// A write has failed, so that the end of the log is unknown.
-    has_failed: AtomicBool,
+    /// Why a write has failed. The end of the log is unknown then, so all later writes fail, too.
+    failure: OnceLock<String>,
     /// [`Appender::allocated_bytes`], for callers that must not wait for an fsync.
     allocated_bytes: AtomicU64,
 }
@@ -89,7 +89,7 @@ impl Segments {
             cleaning: Mutex::default(),
             allocated_bytes: AtomicU64::new(appender.allocated_bytes()),
             appender: Mutex::new(appender),
-            has_failed: AtomicBool::new(false),
+            failure: OnceLock::new(),
         })
     }
 
@@ -99,14 +99,16 @@ impl Segments {
 
     /// Makes a batch durable, then visible. Returns its sequence number.
     fn write(&self, appender: &mut Appender, batch: &Batch) -> Result<u64, EngineError> {
-        if self.has_failed.load(Relaxed) {
-            return Err(EngineError::Failed { detail: "an earlier write has failed".to_owned() });
+        if let Some(detail) = self.failure.get() {
+            return Err(EngineError::Failed { detail: detail.clone() });
         }
         let frame = self.rows.index.read().next_frame(batch);
         let result = appender.append(&frame).map_err(EngineError::from);
         self.allocated_bytes.store(appender.allocated_bytes(), Relaxed);
         let at = result.inspect_err(|error| {
-            self.has_failed.store(!matches!(error, EngineError::NoSpace { .. }), Relaxed);
+            if !matches!(error, EngineError::NoSpace { .. }) {
+                self.failure.get_or_init(|| error.to_string());
+            }
         })?;
         self.rows.index.write().apply(at, &frame)?;
         Ok(frame.sequence)
@@ -128,7 +130,7 @@ impl Segments {
     }
 
     pub(super) fn background_errors(&self) -> u64 {
-        self.has_failed.load(Relaxed).into()
+        self.failure.get().is_some().into()
     }
 
     /// Reports the log under the metric names of `RocksDB`, which dashboards and alerts use. The

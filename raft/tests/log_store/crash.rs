@@ -188,7 +188,10 @@ async fn child() {
     }
     for round in 0..ROUNDS {
         join_all(groups.iter_mut().map(|group| group.round(round))).await;
-        store.collect_garbage(DiskSpace::default()).unwrap();
+        // As in a node, a failed fsync of the cleaner stops the process at the next write.
+        if let Err(error) = store.collect_garbage(DiskSpace::default()) {
+            assert!(error.to_string().contains("a failure injected"), "{error}");
+        }
     }
     store.close().await;
 }
