@@ -78,8 +78,10 @@ pub fn find_local_renames<'a>(input: Input<'a>, plan: &mut Plan<'a>) {
 /// Whether the ranch would move just this scroll to just this path. It also moves the scrolls below
 /// the source, and takes a target with scrolls below it for a folder.
 pub fn is_single_move(trees: &Trees, from: &str, to: &str) -> bool {
-    let is_folder = |path| scrolls_below(trees, path).next().is_some();
-    !names::is_inside(to, from) && !is_folder(from) && !is_folder(to)
+    // A file below the source may become a scroll first.
+    !names::is_inside(to, from)
+        && trees.below(from).next().is_none()
+        && scrolls_below(trees, to).next().is_none()
 }
 
 /// Renames the files of moved scrolls, so that their edits move along.

@@ -383,3 +383,11 @@ fn a_reconnect_keeps_the_file_of_a_lost_scroll_that_had_an_expiry() {
     let copy = setup.folder.files().into_keys().next_back().unwrap();
     setup.assert_both(&[("a.md", "a.md"), (&copy, "only copy")]);
 }
+
+#[test]
+fn a_renamed_file_does_not_take_along_the_folder_that_has_got_its_name() {
+    let setup = setup(&["a.md", "d"]);
+    assert!(setup.folder.move_file("d", "e") && setup.folder.move_file("a.md", "d/a.md"));
+    setup.sync().unwrap();
+    setup.assert_both(&[("d/a.md", "a.md"), ("e", "d")]);
+}
