@@ -80,7 +80,9 @@ impl<L: Local, R: Remote> Engine<L, R> {
         scrolls: &[(&str, RemoteFile)],
     ) -> Result<BTreeMap<String, Origin>, SyncError> {
         let size_of = |row: &Row| row.local.unwrap_or_default().size;
-        let sizes: BTreeSet<_> = files.iter().map(|(_, row)| size_of(row)).collect();
+        let mut sizes: BTreeSet<_> = files.iter().map(|(_, row)| size_of(row)).collect();
+        // All empty files look alike, so only the history shows where one has gone.
+        sizes.remove(&0);
         let (mut hinted, mut unknown) = (Vec::new(), Vec::new());
         for &(path, scroll) in scrolls.iter().filter(|(_, scroll)| sizes.contains(&scroll.size)) {
             match self.hints.get(path, scroll) {
