@@ -57,9 +57,10 @@ def add_arguments(parser: ArgumentParser) -> None:
 def main(notes: int, nodes: int) -> None:
     """Import the folder, and change it with one command after another."""
     with TemporaryDirectory() as folder, start_ranch(nodes=nodes) as ranch:
-        tenant = ranch.add_tenant("will")
         for number in range(notes):
             Path(folder, f"note{number}.md").write_text(os.urandom(500).hex())
+        # Connect only now: the router closes a connection that is idle for so long.
+        tenant = ranch.add_tenant("will")
         for name in ["memory", "lock"]:
             tenant.send(f"write/agents/{name}", "hay")
         waits = (f"longest {name}, ms" for name in REQUESTS)
