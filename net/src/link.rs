@@ -31,6 +31,7 @@ mod peer_liveness;
 mod pending_requests;
 mod presence;
 mod remote_shards;
+mod round_trips;
 mod task;
 
 use std::sync::Arc;
@@ -60,6 +61,7 @@ use active_connection::ActiveConnection;
 use addresses::Addresses;
 use dial::Dialer;
 use peer_liveness::PeerLiveness;
+use round_trips::RoundTrips;
 use task::LinkTask;
 
 use crate::tls::Security;
@@ -137,6 +139,7 @@ struct LinkState {
     /// See [`Links::peer_refused`].
     refused: Arc<Notify>,
     liveness: PeerLiveness,
+    round_trips: RoundTrips,
 }
 
 impl Link {
@@ -154,6 +157,7 @@ impl Link {
             connected: Notify::new(),
             refused,
             liveness: PeerLiveness::new(),
+            round_trips: RoundTrips::default(),
         });
         let task = LinkTask { node, addresses, options, dialer, state: Arc::clone(&state) };
         Self { state, task: tokio::spawn(task.run()) }
@@ -200,6 +204,19 @@ impl Link {
     #[must_use]
     pub fn silence(&self) -> Duration {
         self.state.liveness.silence()
+    }
+
+    /// The round-trip time of the path to the peer: the shortest of the last seconds. `None` until
+    /// the peer has answered. The value stays while the link is down.
+    #[must_use]
+    pub fn round_trip(&self) -> Option<Duration> {
+        self.state.round_trips.shortest()
+    }
+
+    /// As [`Link::round_trip`], but a long one of the last seconds, with queues and jitter.
+    #[must_use]
+    pub fn round_trip_max(&self) -> Option<Duration> {
+        self.state.round_trips.long()
     }
 
     /// If the peer has restarted: when its previous process last sent anything.

@@ -2,7 +2,7 @@
 //! others use the node's links.
 
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use ranch_proto::directory::SharedDirectory;
 use ranch_proto::schema::{NodeStatusReply, Reply, Request};
@@ -44,6 +44,14 @@ impl Shards for LocalShards {
             return Ok(self.handler.status());
         }
         context.links.node_status(node, deadline).await
+    }
+
+    fn round_trip(&self, node: NodeId) -> Option<Duration> {
+        self.handler.replicas.context.links.round_trip(node)
+    }
+
+    fn round_trip_max(&self, node: NodeId) -> Option<Duration> {
+        self.handler.replicas.context.links.round_trip_max(node)
     }
 
     fn directory(&self) -> &SharedDirectory {

@@ -5,7 +5,7 @@
 mod any;
 
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use tokio::sync::watch;
 
@@ -88,6 +88,17 @@ pub trait Shards: Send + Sync + 'static {
         node: NodeId,
         deadline: Instant,
     ) -> impl Future<Output = Result<NodeStatusReply, ShardError>> + Send;
+
+    /// The round-trip time of the path to a node, without queues. `None` if it is not measured, as
+    /// for the node in which the router is embedded.
+    fn round_trip(&self, _node: NodeId) -> Option<Duration> {
+        None
+    }
+
+    /// As [`Shards::round_trip`], but a long one of the last seconds, for timeouts.
+    fn round_trip_max(&self, _node: NodeId) -> Option<Duration> {
+        None
+    }
 
     /// The directory, which is updated in the background.
     fn directory(&self) -> &SharedDirectory;

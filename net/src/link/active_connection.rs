@@ -59,13 +59,14 @@ impl ActiveConnection {
         Ok(PendingReply { id, flow, connection: Arc::downgrade(self), reply })
     }
 
-    /// Sends a ping with id 0, whose reply nobody waits for: any message shows that the peer is
-    /// alive.
-    pub(super) fn ping(&self) {
+    /// Sends a ping whose reply no caller waits for. Returns whether there was room for it.
+    pub(super) fn ping(&self, id: u64) -> bool {
         let request = Request { body: Some(request::Body::Ping(true)), ..Request::default() };
-        if self.queue.has_room(Flow::LINK) {
-            self.queue.push(Outgoing::small(Flow::LINK, 0, frame::Body::Request(request)));
+        let has_room = self.queue.has_room(Flow::LINK);
+        if has_room {
+            self.queue.push(Outgoing::small(Flow::LINK, id, frame::Body::Request(request)));
         }
+        has_room
     }
 
     /// Ends the connection and all requests on it.

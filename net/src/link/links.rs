@@ -1,7 +1,7 @@
 //! The links of one process, by peer and lane.
 
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
 use parking_lot::RwLock;
@@ -99,6 +99,18 @@ impl Links {
     #[must_use]
     pub fn is_connected(&self, node: NodeId) -> bool {
         self.get(node, Lane::Control).is_some_and(|link| link.is_connected())
+    }
+
+    /// [`Link::round_trip`] to a peer. Starts no link.
+    #[must_use]
+    pub fn round_trip(&self, node: NodeId) -> Option<Duration> {
+        self.peers.read().get(&node)?.measure(Link::round_trip)
+    }
+
+    /// [`Link::round_trip_max`] to a peer. Starts no link.
+    #[must_use]
+    pub fn round_trip_max(&self, node: NodeId) -> Option<Duration> {
+        self.peers.read().get(&node)?.measure(Link::round_trip_max)
     }
 
     /// The link to a peer on one lane, which is started if necessary; `None` for an unknown peer.
@@ -215,6 +227,11 @@ fn no_address(node: NodeId) -> ShardError {
 }
 
 impl PeerLinks {
+    /// Prefers the control lane, where no ping waits behind large messages. A router has none.
+    fn measure(&self, of: fn(&Link) -> Option<Duration>) -> Option<Duration> {
+        [&self.control, &self.data].into_iter().flatten().find_map(|link| of(link))
+    }
+
     fn lane(&self, lane: Lane) -> Option<Arc<Link>> {
         match lane {
             Lane::Control => self.control.clone(),

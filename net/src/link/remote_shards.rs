@@ -75,6 +75,14 @@ impl Shards for RemoteShards {
         self.links.node_status(node, deadline).await
     }
 
+    fn round_trip(&self, node: NodeId) -> Option<Duration> {
+        self.links.round_trip(node)
+    }
+
+    fn round_trip_max(&self, node: NodeId) -> Option<Duration> {
+        self.links.round_trip_max(node)
+    }
+
     fn directory(&self) -> &SharedDirectory {
         &self.directory
     }

@@ -1,4 +1,5 @@
-//! The task that keeps a link connected: it connects, delivers replies, and detects a dead peer.
+//! The task that keeps a link connected: it connects, delivers replies, measures the round-trip
+//! time, and detects a dead peer.
 
 use std::error::Error;
 use std::sync::Arc;
@@ -25,8 +26,11 @@ use crate::service::ranch_client::RanchClient;
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// Silence of the peer after which the link sends a ping.
 const PING_AFTER: Duration = Duration::from_millis(210);
-/// Silence of the peer after which the link disconnects. The round-trip time is added to this
-/// value.
+/// Maximum time between two pings that measure the round-trip time.
+const MEASURE_INTERVAL: Duration = Duration::from_millis(500);
+/// Id of such a ping, which no request reaches. Other pings have the id 0.
+const MEASURING_ID: u64 = u64::MAX;
+/// Silence of the peer after which the link disconnects. Two long round trips are added to it.
 const DEAD_AFTER: Duration = Duration::from_millis(500);
 /// Timeout for opening the stream on a new connection, and for the peer's hello.
 const OPEN_TIMEOUT: Duration = Duration::from_millis(500);
@@ -50,8 +54,6 @@ pub(super) struct LinkTask {
 struct NewConnection {
     active: Arc<ActiveConnection>,
     inbound: Inbound,
-    /// Time until the hello of the peer arrived.
-    round_trip: Duration,
 }
 
 /// Why a link could not connect, or why its connection ended.
@@ -140,12 +142,12 @@ impl LinkTask {
 
     /// Uses a connection until it ends, and returns why.
     async fn serve(&self, addr: &str, connection: NewConnection) -> LinkError {
-        let NewConnection { active, inbound, round_trip } = connection;
+        let NewConnection { active, inbound } = connection;
         tracing::debug!(node = %self.node, peer = %addr, "link up");
         self.addresses.succeeded(addr);
         *self.state.active.write() = Some(Arc::clone(&active));
         self.state.connected.notify_waiters();
-        self.deliver_replies(&active, inbound, DEAD_AFTER + round_trip).await
+        self.deliver_replies(&active, inbound).await
     }
 
     /// Exchanges hellos over gRPC, which reports the reason for a refusal, and then opens a framed
@@ -154,7 +156,10 @@ impl LinkTask {
         self.connect_grpc(addr).await?;
         let connection = self.dialer.dial_framed(self.node, addr).await?;
         let (queue, frames) = self.queue_with_hello();
-        self.receive_hello(queue, start_framed(connection, frames)).await
+        let sent = Instant::now();
+        let connection = self.receive_hello(queue, start_framed(connection, frames)).await?;
+        self.state.round_trips.record(sent, Instant::now());
+        Ok(connection)
     }
 
     async fn connect_grpc(&self, addr: &str) -> Result<NewConnection, LinkError> {
@@ -182,7 +187,6 @@ impl LinkTask {
         queue: FrameSender,
         mut inbound: Inbound,
     ) -> Result<NewConnection, LinkError> {
-        let began = Instant::now();
         let first = tokio::time::timeout(OPEN_TIMEOUT, inbound.next()).await;
         let first = first.map_err(|_| LinkError::Silent)?.ok_or(LinkError::Closed)?;
         let first = first.map_err(|status| LinkError::Stream { status: Box::new(status) })?;
@@ -198,25 +202,27 @@ impl LinkTask {
         self.state.liveness.record_message();
         let active = ActiveConnection::new(queue, self.node);
         deliver(&active, frames)?;
-        Ok(NewConnection { active, inbound, round_trip: began.elapsed().min(OPEN_TIMEOUT) })
+        Ok(NewConnection { active, inbound })
     }
 
-    /// Delivers replies until the stream ends or the peer is silent for `dead_after`.
-    async fn deliver_replies(
-        &self,
-        active: &ActiveConnection,
-        mut inbound: Inbound,
-        dead_after: Duration,
-    ) -> LinkError {
-        let opened = Instant::now();
+    /// Delivers replies until the stream ends or the peer is silent for too long.
+    async fn deliver_replies(&self, active: &ActiveConnection, mut inbound: Inbound) -> LinkError {
+        let (opened, round_trips) = (Instant::now(), &self.state.round_trips);
+        // One measuring ping is in flight at a time, so a pause of the peer spoils only one sample.
+        let mut measuring_since = None;
+        let mut next_measurement = opened;
         let mut tick = ranch_proto::ticker(CHECK_INTERVAL);
         loop {
             tokio::select! {
                 biased;
                 message = inbound.next() => match message {
                     Some(Ok(envelope)) => {
-                        if let Err(error) = deliver(active, envelope.frames()) {
-                            return error;
+                        let is_measured = match deliver(active, envelope.frames()) {
+                            Ok(is_measured) => is_measured,
+                            Err(error) => return error,
+                        };
+                        if let Some(sent) = measuring_since.take_if(|_| is_measured) {
+                            round_trips.record(sent, Instant::now());
                         }
                         self.state.liveness.record_message();
                     }
@@ -226,11 +232,15 @@ impl LinkTask {
                 _ = tick.tick() => {
                     // Count silence only from the start of this connection.
                     let silence = self.state.liveness.silence().min(opened.elapsed());
-                    if silence >= dead_after {
+                    if silence >= DEAD_AFTER + round_trips.long().unwrap_or_default() * 2 {
                         return LinkError::Silent;
                     }
-                    if silence >= PING_AFTER {
-                        active.ping();
+                    let (now, is_silent) = (Instant::now(), silence >= PING_AFTER);
+                    if measuring_since.is_none() && (is_silent || now >= next_measurement) {
+                        measuring_since = active.ping(MEASURING_ID).then_some(now);
+                        next_measurement = now + MEASURE_INTERVAL;
+                    } else if is_silent {
+                        active.ping(0);
                     }
                 }
             }
@@ -238,19 +248,22 @@ impl LinkTask {
     }
 }
 
+/// Returns whether one of the frames answers a measuring ping.
 fn deliver(
     active: &ActiveConnection,
     frames: impl Iterator<Item = Result<Frame, prost::DecodeError>>,
-) -> Result<(), LinkError> {
+) -> Result<bool, LinkError> {
+    let mut is_measured = false;
     for frame in frames {
         let Frame { id, body } = frame?;
         match body {
+            Some(frame::Body::Reply(_)) if id == MEASURING_ID => is_measured = true,
             Some(frame::Body::Reply(reply)) => active.pending.complete(id, reply),
             Some(frame::Body::ClockUs(peer_us)) => active.clock.record(peer_us, Instant::now()),
             _ => {}
         }
     }
-    Ok(())
+    Ok(is_measured)
 }
 
 /// A client for the stream of a link or for single calls.

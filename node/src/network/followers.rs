@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use ranch_net::link::{Lane, PendingReply};
@@ -79,6 +79,14 @@ impl Followers for Network {
 }
 
 impl Members for Network {
+    fn round_trip(&self, replica: ReplicaId) -> Option<Duration> {
+        self.links.round_trip(replica.node())
+    }
+
+    fn round_trip_max(&self, replica: ReplicaId) -> Option<Duration> {
+        self.links.round_trip_max(replica.node())
+    }
+
     fn is_apply_lagging(&self, replica: ReplicaId) -> bool {
         self.followers.apply_lagging.lock().contains(&replica)
     }

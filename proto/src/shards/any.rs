@@ -2,7 +2,7 @@
 
 use std::pin::Pin;
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use tokio::sync::watch;
 
@@ -40,6 +40,10 @@ trait DynShards: Send + Sync + 'static {
         deadline: Instant,
     ) -> BoxFuture<'_, Result<NodeStatusReply, ShardError>>;
 
+    fn round_trip(&self, node: NodeId) -> Option<Duration>;
+
+    fn round_trip_max(&self, node: NodeId) -> Option<Duration>;
+
     fn directory(&self) -> &SharedDirectory;
 
     fn leaders(&self) -> &Arc<LeaderTable>;
@@ -63,6 +67,14 @@ impl<S: Shards> DynShards for Arc<S> {
         deadline: Instant,
     ) -> BoxFuture<'_, Result<NodeStatusReply, ShardError>> {
         Box::pin(S::node_status(self, node, deadline))
+    }
+
+    fn round_trip(&self, node: NodeId) -> Option<Duration> {
+        S::round_trip(self, node)
+    }
+
+    fn round_trip_max(&self, node: NodeId) -> Option<Duration> {
+        S::round_trip_max(self, node)
     }
 
     fn directory(&self) -> &SharedDirectory {
@@ -94,6 +106,14 @@ impl Shards for AnyShards {
         deadline: Instant,
     ) -> Result<NodeStatusReply, ShardError> {
         self.0.node_status(node, deadline).await
+    }
+
+    fn round_trip(&self, node: NodeId) -> Option<Duration> {
+        self.0.round_trip(node)
+    }
+
+    fn round_trip_max(&self, node: NodeId) -> Option<Duration> {
+        self.0.round_trip_max(node)
     }
 
     fn directory(&self) -> &SharedDirectory {

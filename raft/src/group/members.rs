@@ -1,5 +1,7 @@
 //! What a replica's network knows about the other members of its group.
 
+use std::time::Duration;
+
 use ranch_proto::ReplicaId;
 
 use super::flow_control::Backlogs;
@@ -9,6 +11,13 @@ use super::heartbeats::Heartbeats;
 pub trait Members: Send + Sync + 'static {
     /// Whether there is a connection to a replica.
     fn is_connected(&self, replica: ReplicaId) -> bool;
+
+    /// The round-trip time of the path to a replica, without queues. `None` if it is not measured,
+    /// as for this replica.
+    fn round_trip(&self, replica: ReplicaId) -> Option<Duration>;
+
+    /// As [`Members::round_trip`], but a long one of the last seconds, for timeouts.
+    fn round_trip_max(&self, replica: ReplicaId) -> Option<Duration>;
 
     /// Whether the last response of a replica said that it applies entries late.
     fn is_apply_lagging(&self, replica: ReplicaId) -> bool;
