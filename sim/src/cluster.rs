@@ -23,6 +23,7 @@ use ranch_proto::schema::Request;
 use crate::counters::Counter;
 use crate::servers;
 use crate::world::World;
+pub use crate::world::distance::Path;
 use crate::world::process::Ending;
 
 /// The admin key of every simulated cluster.
@@ -263,7 +264,19 @@ impl Cluster {
         self.world.network.lock().delay(from, to, time.as_millis() as u64);
     }
 
-    /// Gives all further packets the shortest latency instead of a random one.
+    /// Makes one machine distant from another, in one direction. [`Cluster::heal`] keeps this.
+    pub fn set_path(&self, from: Host, to: Host, path: Path) {
+        self.trace(format_args!("path {from} > {to}: {path:?}"));
+        self.world.network.lock().distances.set_path(from, to, path);
+    }
+
+    /// Limits the rate at which a machine sends to all distant machines together.
+    pub fn set_uplink(&self, host: Host, bytes_per_s: u64) {
+        self.trace(format_args!("uplink of {host}: {bytes_per_s} bytes per second"));
+        self.world.network.lock().distances.set_uplink(host, bytes_per_s);
+    }
+
+    /// Gives all further packets within a site the shortest latency instead of a random one.
     pub fn fix_latency(&self) {
         self.world.network.lock().has_fixed_latency = true;
     }

@@ -5,6 +5,7 @@
 //! or after [`LAG_MS_MAX`]. Its timers still fire at their exact times. A packet that it sends
 //! meanwhile is only delayed, so no effect precedes its cause.
 
+pub(crate) mod distance;
 pub(crate) mod machine;
 pub(crate) mod network;
 pub(crate) mod process;

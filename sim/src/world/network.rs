@@ -11,11 +11,16 @@ use std::task::Waker;
 use bytes::Bytes;
 use ranch_proto::schema::Request;
 
+use super::distance::Distances;
 use crate::cluster::Host;
 use crate::trace::Trace;
 
-/// Time that a packet takes without faults, in milliseconds.
+/// Time that a packet takes within a site and without faults, in milliseconds.
 const LATENCY_MS: RangeInclusive<u64> = 1..=3;
+/// Maximum bytes that a socket has sent and its peer has not read.
+const WINDOW_BYTES: usize = 256 << 10;
+/// The same between distant machines, where Linux enlarges the window up to this size.
+const DISTANT_WINDOW_BYTES: usize = 4 << 20;
 /// Maximum bytes of a connection that are kept for [`Network::duplicate`].
 const RECORDED_BYTES_MAX: usize = 256 << 10;
 /// Time for which a duplicated connection stays open, in milliseconds.
@@ -45,6 +50,7 @@ pub(crate) struct Network {
     cuts: BTreeSet<(Host, Host)>,
     delays_ms: BTreeMap<(Host, Host), u64>,
     powered_off: BTreeSet<Host>,
+    pub(crate) distances: Distances,
     pub(crate) has_fixed_latency: bool,
     pub(crate) request_filter: Option<RequestFilter>,
 }
@@ -187,10 +193,25 @@ impl Network {
         id
     }
 
+    fn route(&self, from: EndId) -> (Host, Host) {
+        (self.ends[from].host, self.ends[from ^ 1].host)
+    }
+
+    /// Whether an end must wait until its peer has read more.
+    pub(super) fn is_window_full(&self, from: EndId) -> bool {
+        let is_distant = self.distances.are_distant(self.route(from));
+        self.ends[from].unread_bytes >= if is_distant { DISTANT_WINDOW_BYTES } else { WINDOW_BYTES }
+    }
+
     pub(super) fn send(&mut self, from: EndId, kind: Kind) {
-        let route = (self.ends[from].host, self.ends[from ^ 1].host);
+        let route = self.route(from);
+        let bytes = if let Kind::Data(bytes) = &kind { bytes.len() } else { 0 };
         let base_ms =
-            if self.has_fixed_latency { *LATENCY_MS.start() } else { fastrand::u64(LATENCY_MS) };
+            match self.distances.send(route, self.now_ms, bytes, self.ends[from].unread_bytes) {
+                Some(ms) => ms,
+                None if self.has_fixed_latency => *LATENCY_MS.start(),
+                None => fastrand::u64(LATENCY_MS),
+            };
         let latency_ms = base_ms + self.delays_ms.get(&route).unwrap_or(&0);
         let end = &mut self.ends[from];
         if let Kind::Data(bytes) = &kind

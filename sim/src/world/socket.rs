@@ -16,8 +16,8 @@ use super::process::Process;
 use crate::cluster::Host;
 use crate::counters::Counter;
 
-/// Maximum bytes that a socket has sent and its peer has not read.
-const WINDOW_BYTES: usize = 256 << 10;
+/// Maximum bytes that a socket accepts in one write.
+const PACKET_BYTES_MAX: usize = 256 << 10;
 
 struct SimulatedListener {
     world: &'static World,
@@ -151,16 +151,17 @@ impl AsyncWrite for SimulatedSocket {
         slices: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
         let mut network = self.world.network.lock();
+        let is_full = network.is_window_full(self.id);
         let end = &mut network.ends[self.id];
         if end.state != State::Open || end.has_sent_all {
             return Poll::Ready(Err(ErrorKind::BrokenPipe.into()));
         }
-        if end.unread_bytes >= WINDOW_BYTES {
+        if is_full {
             return wait(&mut end.writer, cx);
         }
         let mut bytes = Vec::new();
         for slice in slices {
-            bytes.extend_from_slice(&slice[..slice.len().min(WINDOW_BYTES - bytes.len())]);
+            bytes.extend_from_slice(&slice[..slice.len().min(PACKET_BYTES_MAX - bytes.len())]);
         }
         let count = bytes.len();
         if count > 0 {

@@ -22,6 +22,7 @@ mod recovery;
 mod request_costs;
 mod restores;
 mod revocations;
+mod sites;
 mod sleep;
 mod tenant;
 mod tenant_moves;

@@ -37,26 +37,36 @@ pub fn simulate_with(tune: fn(&mut Config), test: impl AsyncFnOnce(&Ranch) + Sen
     ranch_sim::script::run(async move |cluster| {
         let mut config = base_config();
         config.nodes = NODES.map(|node| node_config(node.0, false)).into();
-        config.cluster.shards = SHARDS;
         config.cluster.heartbeat_ms = 100;
         (config.cluster.election_min_ms, config.cluster.election_max_ms) = (400, 800);
         config.storage.flush_interval_ms = 250;
-        tune(&mut config);
-        let ranch = Ranch { cluster, config: Arc::new(config) };
-        for node in NODES {
-            ranch.start(node).await;
-        }
-        let is_ready = |it: &Directory| it.shards.values().filter(|it| it.initialized).count() == 3;
-        for (group, shard) in ranch.wait_for_directory(NODES[0], "shards", is_ready).await.shards {
-            ranch.wait_for_leader(&[ReplicaId(shard.replicas[0]).node()], group).await;
-        }
-        ranch.wait_until_converged().await;
-        test(&ranch).await;
-        assert_eq!(ranch.cluster.take_exits(), []);
+        Ranch::new(cluster, config, tune).run(test).await;
     });
 }
 
 impl Ranch {
+    pub fn new(cluster: Cluster, mut config: Config, tune: fn(&mut Config)) -> Self {
+        config.cluster.shards = SHARDS;
+        tune(&mut config);
+        Self { cluster, config: Arc::new(config) }
+    }
+
+    /// Starts the nodes, and runs a test when the preferred replicas lead their shards.
+    pub async fn run(&self, test: impl AsyncFnOnce(&Self)) {
+        for node in NODES {
+            self.start(node).await;
+        }
+        let count = self.config.cluster.shards as usize;
+        let is_ready =
+            |it: &Directory| it.shards.values().filter(|it| it.initialized).count() == count;
+        for (group, shard) in self.wait_for_directory(NODES[0], "shards", is_ready).await.shards {
+            self.wait_for_leader(&[ReplicaId(shard.replicas[0]).node()], group).await;
+        }
+        self.wait_until_converged().await;
+        test(self).await;
+        assert_eq!(self.cluster.take_exits(), []);
+    }
+
     pub async fn start(&self, node: NodeId) {
         self.cluster.start(node.into(), Arc::clone(&self.config));
         wait_until("the node listens", async || self.cluster.shards(node).is_some()).await;

@@ -1,0 +1,93 @@
+//! The distances between machines, and their slow uplinks. Unlike faults, these never heal.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use crate::cluster::Host;
+
+/// Maximum time for which the large transfers on an uplink delay other packets, in microseconds.
+/// TCP keeps the rest of a transfer in the buffer of its socket.
+const QUEUE_US_MAX: u64 = 50_000;
+/// A connection with more bytes on their way than this counts as a large transfer.
+const SMALL_BYTES_MAX: usize = 16 << 10;
+
+/// The way of packets from one machine to a distant one.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Path {
+    /// The shortest time that a packet takes. It counts in whole milliseconds, at least one.
+    pub delay: Duration,
+    /// The maximum of a random time that is added for each packet.
+    pub jitter: Duration,
+}
+
+#[derive(Default)]
+pub(crate) struct Distances {
+    paths: BTreeMap<(Host, Host), Path>,
+    uplinks: BTreeMap<Host, Uplink>,
+}
+
+/// The line that all packets from a machine to distant ones share.
+struct Uplink {
+    bytes_per_s: u64,
+    /// The time at which it has sent all earlier packets.
+    idle_us: u64,
+}
+
+impl Distances {
+    pub(crate) fn set_path(&mut self, from: Host, to: Host, path: Path) {
+        self.paths.insert((from, to), path);
+    }
+
+    pub(crate) fn set_uplink(&mut self, host: Host, bytes_per_s: u64) {
+        self.uplinks.insert(host, Uplink { bytes_per_s, idle_us: 0 });
+    }
+
+    pub(super) fn are_distant(&self, route: (Host, Host)) -> bool {
+        self.paths.contains_key(&route)
+    }
+
+    /// The time that a packet takes, in milliseconds; `None` if the machines are not distant.
+    /// `unread_bytes` are those of its connection, including its own.
+    pub(super) fn send(
+        &mut self,
+        route: (Host, Host),
+        now_ms: u64,
+        bytes: usize,
+        unread_bytes: usize,
+    ) -> Option<u64> {
+        let path = self.paths.get(&route)?;
+        let uplink = self.uplinks.get_mut(&route.0);
+        let wait_us = uplink.map_or(0, |it| it.send(now_ms * 1_000, bytes, unread_bytes));
+        let jitter_ms = fastrand::u64(..=path.jitter.as_millis() as u64);
+        Some(wait_us / 1_000 + (path.delay.as_millis() as u64).max(1) + jitter_ms)
+    }
+}
+
+impl Uplink {
+    /// The time until a packet has left, in microseconds.
+    fn send(&mut self, now_us: u64, bytes: usize, unread_bytes: usize) -> u64 {
+        let own_us = bytes as u64 * 1_000_000 / self.bytes_per_s;
+        let queue_us = self.idle_us.saturating_sub(now_us);
+        self.idle_us = now_us + queue_us + own_us;
+        let is_large = unread_bytes > SMALL_BYTES_MAX;
+        own_us + if is_large { queue_us } else { queue_us.min(QUEUE_US_MAX) }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_uplink_limits_large_transfers_and_lets_small_packets_pass() {
+        let (route, mut distances) = ((Host::Node(1), Host::Node(2)), Distances::default());
+        let path = Path { delay: Duration::from_millis(20), ..Path::default() };
+        distances.set_path(route.0, route.1, path);
+        distances.set_uplink(route.0, 1_000_000);
+        assert_eq!(distances.send(route, 0, 500_000, 500_000), Some(520));
+        assert_eq!(distances.send(route, 0, 500_000, 1_000_000), Some(1_020));
+        assert_eq!(distances.send(route, 0, 1_000, 1_000), Some(71));
+        assert_eq!(distances.send(route, 2_000, 1_000, 1_000), Some(21));
+        assert_eq!(distances.send((route.1, route.0), 0, 1_000, 1_000), None);
+    }
+}
