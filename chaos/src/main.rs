@@ -8,7 +8,7 @@ use std::time::Duration;
 use clap::{Args, Parser, Subcommand};
 use ranch_chaos::bugs::{self, Bug, CatchOutcome};
 use ranch_chaos::check::search::{Sampling, search};
-use ranch_chaos::relay::Relay;
+use ranch_chaos::relay::{Distance, Relay};
 use ranch_chaos::run::Plan;
 use ranch_chaos::scenario::Topology;
 use ranch_chaos::world::hold_alive_fifo;
@@ -45,6 +45,25 @@ enum Command {
         /// Address of the server, such as 127.0.0.1:1337.
         server: SocketAddr,
     },
+    /// Relay TCP with a delay. Prints the relay's address for each server, and runs until standard
+    /// input ends.
+    Delay(DelayArgs),
+}
+
+#[derive(Debug, Args)]
+struct DelayArgs {
+    /// Addresses of the servers, such as 127.0.0.1:7101.
+    #[arg(required = true)]
+    servers: Vec<SocketAddr>,
+    /// Shortest round trip.
+    #[arg(long, value_name = "MS")]
+    round_trip_ms: u32,
+    /// Maximum random time that is added to a round trip.
+    #[arg(long, value_name = "MS", default_value_t = 0)]
+    jitter_ms: u32,
+    /// Limit for each direction of each server; none if omitted.
+    #[arg(long, value_name = "BYTES_PER_S", value_parser = clap::value_parser!(u64).range(1..))]
+    rate: Option<u64>,
 }
 
 #[derive(Debug, Args)]
@@ -112,6 +131,7 @@ fn main() -> ExitCode {
         Command::Bugs(args) => catch_bugs(args).map(code),
         Command::Check { history } => check(&history).map(code),
         Command::Relay { server } => relay(server).map(|()| ExitCode::SUCCESS),
+        Command::Delay(args) => delay(&args).map(|()| ExitCode::SUCCESS),
     };
     match outcome {
         Ok(code) => code,
@@ -255,4 +275,20 @@ async fn relay(server: SocketAddr) -> Result<(), HarnessError> {
         println!("{hits}");
     }
     Ok(())
+}
+
+#[tokio::main(flavor = "current_thread")]
+async fn delay(args: &DelayArgs) -> Result<(), HarnessError> {
+    let distance = Distance {
+        round_trip: Duration::from_millis(args.round_trip_ms.into()),
+        jitter: Duration::from_millis(args.jitter_ms.into()),
+        bytes_per_s: args.rate,
+    };
+    let relays = args.servers.iter().map(|server| Relay::start_distant(*server, distance));
+    let relays = relays.collect::<Result<Vec<_>, _>>()?;
+    for relay in &relays {
+        println!("{}", relay.addr());
+    }
+    let ended = tokio::io::copy(&mut tokio::io::stdin(), &mut tokio::io::sink()).await;
+    ended.map(drop).map_err(HarnessError::io("reading standard input"))
 }

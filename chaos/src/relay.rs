@@ -3,8 +3,11 @@
 //!
 //! One [`Rule`] is in effect at a time. The relay reads only the heads of HTTP/1.1 requests, and
 //! passes all other bytes on unchanged, so signatures stay valid.
+//!
+//! A relay with a [`Distance`] has no rules. It only delays bytes, so it suits any protocol.
 
 mod connection;
+mod distance;
 mod head;
 mod rule;
 
@@ -19,6 +22,7 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
+pub use distance::Distance;
 pub use rule::{Extent, Fault, InvalidRule, Rule};
 
 use crate::error::HarnessError;
@@ -39,6 +43,7 @@ pub struct Relay {
 /// What the connections of a relay have in common.
 struct Shared {
     server: SocketAddr,
+    distance: Option<Distance>,
     state: Mutex<State>,
 }
 
@@ -70,14 +75,23 @@ enum End {
 impl Relay {
     /// Starts a relay to `server`, without a fault.
     pub fn start(server: SocketAddr) -> Result<Self, HarnessError> {
+        Self::start_with(server, None)
+    }
+
+    /// Starts a relay through which `server` appears to be far away.
+    pub fn start_distant(server: SocketAddr, distance: Distance) -> Result<Self, HarnessError> {
+        Self::start_with(server, Some(distance))
+    }
+
+    fn start_with(server: SocketAddr, distance: Option<Distance>) -> Result<Self, HarnessError> {
+        let shared = Arc::new(Shared { server, distance, state: Mutex::default() });
         let bound = || {
             let reservation = bind((Ipv4Addr::LOCALHOST, 0).into())?;
             let addr = reservation.local_addr()?;
-            Ok((reservation, addr, listen(addr)?))
+            Ok((reservation, addr, shared.listen(addr)?))
         };
         let (reservation, addr, listener) =
             bound().map_err(HarnessError::io("starting a relay"))?;
-        let shared = Arc::new(Shared { server, state: Mutex::default() });
         let (rules, received) = mpsc::channel(1);
         let serving = serve(Arc::clone(&shared), addr, listener, received);
         tokio::spawn(async move {
@@ -152,13 +166,22 @@ impl Shared {
 
     /// Waits until the link has carried `bytes`, after those of other connections.
     async fn carry(&self, direction: Direction, bytes: usize) {
-        let arrival = {
-            let state = self.state();
-            let Fault::Rate(bytes_per_s) = state.rule.fault else { return };
-            let (now, slot) = (Instant::now(), time_for(bytes as u64, bytes_per_s));
-            now + state.links[direction as usize].reserve(now, slot) + slot
-        };
-        tokio::time::sleep_until(arrival).await;
+        let Fault::Rate(bytes_per_s) = self.state().rule.fault else { return };
+        tokio::time::sleep_until(self.reserve(direction, bytes, bytes_per_s)).await;
+    }
+
+    /// Queues bytes at the link, and returns when it will have carried them.
+    fn reserve(&self, direction: Direction, bytes: usize, bytes_per_s: u64) -> Instant {
+        let (now, slot) = (Instant::now(), time_for(bytes as u64, bytes_per_s));
+        now + self.state().links[direction as usize].reserve(now, slot) + slot
+    }
+
+    fn listen(&self, addr: SocketAddr) -> io::Result<TcpListener> {
+        let socket = bind(addr)?;
+        if self.distance.is_none_or(|distance| distance.bytes_per_s.is_some()) {
+            socket.set_recv_buffer_size(RECEIVE_BUFFER_BYTES)?;
+        }
+        socket.listen(BACKLOG)
     }
 }
 
@@ -173,7 +196,11 @@ async fn serve(
     loop {
         tokio::select! {
             Some(accepted) = async { Some(listener.as_ref()?.accept().await) } => {
-                connections.spawn(connection::serve(Arc::clone(&shared), accepted?.0));
+                let (shared, client) = (Arc::clone(&shared), accepted?.0);
+                match shared.distance {
+                    Some(distance) => connections.spawn(distance::serve(shared, distance, client)),
+                    None => connections.spawn(connection::serve(shared, client)),
+                };
             }
             Some(end) = connections.join_next() => {
                 if matches!(end, Ok(Ok(End::Crashed))) {
@@ -187,7 +214,7 @@ async fn serve(
                     listener = None;
                     connections.shutdown().await;
                 } else if listener.is_none() {
-                    listener = Some(listen(addr)?);
+                    listener = Some(shared.listen(addr)?);
                 }
                 *shared.state() = State { rule, ..State::default() };
                 // The caller may have stopped waiting.
@@ -200,11 +227,6 @@ async fn serve(
 fn bind(addr: SocketAddr) -> io::Result<TcpSocket> {
     let socket = TcpSocket::new_v4()?;
     socket.set_reuseaddr(true)?;
-    socket.set_recv_buffer_size(RECEIVE_BUFFER_BYTES)?;
     socket.bind(addr)?;
     Ok(socket)
-}
-
-fn listen(addr: SocketAddr) -> io::Result<TcpListener> {
-    bind(addr)?.listen(BACKLOG)
 }
