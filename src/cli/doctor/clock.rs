@@ -9,7 +9,8 @@ use std::time::Duration;
 
 use ranch_proto::plural::counted;
 
-use super::finding::{Finding, format_ms};
+use super::finding::Finding;
+use crate::cli::output::human_ms;
 
 /// Offset above which clocks cause a warning. It is larger than network jitter and the error of
 /// NTP.
@@ -55,11 +56,8 @@ pub fn judge(offsets: &[Offset], synchronized: Option<bool>) -> Finding {
         } else {
             ""
         };
-        let says = format!(
-            "the clock of {} is {} {way} this machine's{blame}",
-            worst.node,
-            format_ms(off)
-        );
+        let says =
+            format!("the clock of {} is {} {way} this machine's{blame}", worst.node, human_ms(off));
         let remedy = format!("on the machine whose clock is wrong: {remedy}");
         return if worst.minimum() >= WRONG {
             Finding::problem("clock", says, remedy)
@@ -71,7 +69,7 @@ pub fn judge(offsets: &[Offset], synchronized: Option<bool>) -> Finding {
         None => "no other node to compare with".to_owned(),
         Some(worst) => {
             let off = Duration::from_micros(worst.ahead_us.unsigned_abs());
-            format!("within {} of {}", format_ms(off), counted(offsets.len(), "other node"))
+            format!("within {} of {}", human_ms(off), counted(offsets.len(), "other node"))
         }
     };
     let says = format!("{compared}, {synchronization}");

@@ -3,7 +3,8 @@
 use ranch_node::{LongText, ModelTrial};
 use ranch_proto::config::EmbeddingsConfig;
 
-use super::finding::{Finding, format_ms};
+use super::finding::Finding;
+use crate::cli::output::human_ms;
 
 const CHECK: &str = "model";
 
@@ -35,7 +36,7 @@ fn judge(config: &EmbeddingsConfig, trial: &ModelTrial) -> Finding {
             Finding::warning(CHECK, says, "check the server's log and its rate limit")
         }
         ModelTrial::Works { dimensions, time, long_text: LongText::Accepted } => {
-            let time = format_ms(*time);
+            let time = human_ms(*time);
             Finding::ok(CHECK, format!("{model} returns {dimensions} dimensions in {time}"))
         }
     }

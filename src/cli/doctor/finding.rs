@@ -91,12 +91,6 @@ impl Report {
     }
 }
 
-/// Formats a duration in milliseconds.
-pub fn format_ms(time: std::time::Duration) -> String {
-    let ms = time.as_secs_f64() * 1e3;
-    if ms < 10.0 { format!("{ms:.2} ms") } else { format!("{ms:.0} ms") }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -14,7 +14,8 @@ use std::time::{Duration, Instant};
 
 use ranch_proto::config::ClusterConfig;
 
-use super::finding::{Finding, format_ms};
+use super::finding::Finding;
+use crate::cli::output::human_ms;
 
 /// Number of measurements; the p99 needs a hundred.
 const SAMPLES: usize = 100;
@@ -59,7 +60,7 @@ pub fn judge(dir: &Path, measured: &io::Result<Latencies>, cluster: &ClusterConf
         }
     };
     let figures =
-        format!("{}: p50 {}, p99 {} of {times}", dir.display(), format_ms(p50), format_ms(p99));
+        format!("{}: p50 {}, p99 {} of {times}", dir.display(), human_ms(p50), human_ms(p99));
     let threshold = Duration::from_millis(cluster.election_min_ms / 2);
     if p50 < DURABLE_MIN {
         let says = format!("{figures}: no disk is that fast, so a power failure can lose data");

@@ -13,7 +13,8 @@ use ranch_proto::schema::{ProbeReply, ProbeRequest};
 use tokio::net::TcpStream;
 
 use super::clock::Offset;
-use super::finding::{Finding, format_ms};
+use super::finding::Finding;
+use crate::cli::output::human_ms;
 use crate::cli::{build, tls};
 
 /// Maximum time for a connection, after which a node counts as unreachable.
@@ -177,7 +178,7 @@ pub fn judge(node: &NodeConfig, config: &Config, probed: &ProbeResult) -> Findin
         return Finding::problem(CHECK, format!("{name}: {mismatch}"), remedy);
     }
     let version = answer.version.as_deref().unwrap_or("unknown version");
-    let says = format!("{name} answers in {}, {version}", format_ms(answer.round_trip));
+    let says = format!("{name} answers in {}, {version}", human_ms(answer.round_trip));
     let remedy = "in [cluster] on all machines, raise heartbeat_ms to at least twice the \
                   round-trip time, and election_min_ms and election_max_ms to at least six times";
     if answer.round_trip >= Duration::from_millis(config.cluster.election_min_ms / 2) {
