@@ -11,6 +11,7 @@ mod growth;
 mod load;
 mod nodes;
 mod recovery;
+mod round_trips;
 mod tenants;
 mod verify;
 
@@ -34,5 +35,6 @@ pub use nodes::{
     TokenResponse, TransferResponse,
 };
 pub use recovery::{Loss, RecoverRequest, RecoverResponse, RestartedGroup};
+pub use round_trips::{RoundTrip, ShortTimeout};
 pub use tenants::{NewTenant, ProfileName};
 pub use verify::{Verdict, VerifiedReplica, VerifiedShard, VerifyResponse};

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use ranch_api::admin::{Check, Cluster, Node, Shard, split_build_name};
+use ranch_api::admin::{Check, Cluster, Node, RoundTrip, Shard, split_build_name};
 use ranch_api::operations::TenantOperation;
 use ranch_proto::schema::{DiskStatus, GroupStatus, NodeRecord, NodeStatusReply};
 use ranch_proto::{Directory, GroupId, NodeId, ReplicaId, ShardError, hex};
@@ -14,8 +14,10 @@ use crate::core::app::App;
 use crate::core::scrolls::range_report;
 use crate::http::date;
 
-/// Nodes that do not respond in this time count as down.
+/// Nodes that do not respond in this time and [`NODE_ROUND_TRIPS`] count as down.
 const NODE_TIMEOUT: Duration = Duration::from_secs(1);
+/// Round trips that the status of a node may take: it has many packets, and TCP starts slowly.
+const NODE_ROUND_TRIPS: u32 = 4;
 /// Maximum entries that a replica may lack without being a problem.
 const LAG_MAX: u64 = 1_000;
 /// Maximum shards, nodes or tenants that one finding names.
@@ -40,7 +42,10 @@ pub async fn node_statuses(app: &App) -> Vec<(NodeId, Option<NodeStatusReply>)> 
 
 async fn ask_nodes(app: &App) -> Vec<(NodeId, Result<NodeStatusReply, ShardError>)> {
     let nodes: Vec<NodeId> = app.directory().read().nodes.keys().copied().collect();
-    let ask = |node| async move { (node, app.try_node_status(node, NODE_TIMEOUT).await) };
+    let ask = |node| async move {
+        let timeout = NODE_TIMEOUT + app.round_trip(node) * NODE_ROUND_TRIPS;
+        (node, app.try_node_status(node, timeout).await)
+    };
     join_all(nodes.into_iter().map(ask)).await
 }
 
@@ -78,6 +83,7 @@ fn summarize(directory: &Directory, replies: &StatusReplies, distrust: &Distrust
             settings: reply.iter().flat_map(|reply| reply.settings.clone()).collect(),
             formats: versions::formats(record, reply),
             protocols: versions::protocols(reply),
+            round_trips: reply.iter().flat_map(|it| &it.round_trips).map(RoundTrip::from).collect(),
         });
         check_node(record, reply, distrust.get(id), &mut cluster);
         cluster.notes.extend(data_loss_note(record));
@@ -99,6 +105,7 @@ fn summarize(directory: &Directory, replies: &StatusReplies, distrust: &Distrust
     recovery::check(directory, replies, &mut cluster);
     backup::check(directory, now_ms, &mut cluster);
     scopes::check(directory, now_ms, &mut cluster);
+    timeouts::check(&mut cluster);
     versions::describe(directory, &mut cluster);
     cluster.notes.extend(settings::notes(directory, &cluster.nodes));
     cluster
@@ -308,6 +315,7 @@ mod scopes;
 mod settings;
 pub mod shared_query;
 pub mod tenant_moves;
+mod timeouts;
 mod verified;
 mod versions;
 

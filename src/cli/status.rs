@@ -1,5 +1,7 @@
 //! `ranch status`: the machines, the shards, and what is wrong, in words.
 
+mod round_trips;
+
 use clap::Args;
 use ranch_api::admin::{
     Cluster, ClusterResponse, Finding, LastBackup, Moves, Node, Router, Severity, Shard, Task,
@@ -82,7 +84,8 @@ fn text(response: &ClusterResponse) -> String {
     let moves = moves + &super::cluster::progress_text(cluster) + &operations_text(cluster);
     let messages = [prefixed("NOTE", &cluster.notes), findings_text(cluster)].concat();
     let backup = cluster.backup.as_ref().map(backup_text).unwrap_or_default();
-    [nodes, shards, moves + &tenants + &backup, messages].join("\n")
+    let round_trips = round_trips::text(&cluster.nodes);
+    [nodes, shards, round_trips + &moves + &tenants + &backup, messages].join("\n")
 }
 
 fn tasks_text(tasks: &[Task]) -> String {

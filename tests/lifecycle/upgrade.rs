@@ -105,7 +105,14 @@ async fn an_upgrade_goes_through_all_processes_without_a_failed_request() {
 async fn an_impossible_upgrade_is_refused_or_stops_at_the_first_node() {
     let up = RunningUp::start(&Layout::default()).await;
     let dir = up.deployment.dir.path().canonicalize().unwrap();
-    let before = up.status().await.unwrap()["nodes"].clone();
+    let nodes = async || {
+        let mut nodes = up.status().await.unwrap()["nodes"].take();
+        for node in nodes.as_array_mut().unwrap() {
+            node["round_trips"].take();
+        }
+        nodes
+    };
+    let before = nodes().await;
     let script = |name: &str, text: &str| {
         use std::os::unix::fs::PermissionsExt;
         let file = dir.join(name);
@@ -140,7 +147,7 @@ async fn an_impossible_upgrade_is_refused_or_stops_at_the_first_node() {
         let refused = refusal(&up.cli(&["upgrade", "--binary", &binary]).await);
         assert!(refused.contains(words) && refused.contains("nothing was changed"), "{refused}");
     }
-    assert_eq!(up.status().await.unwrap()["nodes"], before);
+    assert_eq!(nodes().await, before);
 
     let broken = script("broken", &print_versions(all, released));
     let stopped = up.cli(&["upgrade", "--binary", &broken, "--wait-s", "5"]).await;

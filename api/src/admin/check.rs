@@ -118,6 +118,11 @@ checks! {
         "shared_zone",
         "spread the nodes over at least three zones; the cluster then moves the replicas",
     );
+    TIMEOUT_SHORT = warning(
+        "timeout_short",
+        "raise the timeout in ranch.toml on all machines, and restart the nodes and routers one \
+         after the other",
+    );
     META_VOTERS_MISSING = blocking(
         "meta_voters_missing",
         "start all nodes, or remove those that are lost; nodes vote once all have caught up",

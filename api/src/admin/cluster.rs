@@ -8,7 +8,7 @@ use ranch_proto::versions::VersionRange;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use super::{Check, Finding, Growth, Severity, TenantMove};
+use super::{Check, Finding, Growth, RoundTrip, Severity, TenantMove};
 use crate::operations::TenantOperation;
 
 /// The response: the status of the cluster and the tenants on it.
@@ -155,6 +155,9 @@ pub struct Node {
     /// The settings with which the node was started, for example `"[cluster] shards": "12"`.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub settings: BTreeMap<String, String>,
+    /// Its round trips to the nodes to which it is connected; absent for 0.4.0 and older.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub round_trips: Vec<RoundTrip>,
 }
 
 /// A stand-alone router.
@@ -193,6 +196,12 @@ impl Node {
     #[must_use]
     pub fn build(&self) -> String {
         build_name(&self.version, self.commit.as_deref())
+    }
+
+    /// What it reports about its connection to another node.
+    #[must_use]
+    pub fn round_trip_to(&self, node: u32) -> Option<RoundTrip> {
+        self.round_trips.iter().find(|trip| trip.node == node).copied()
     }
 }
 
@@ -389,6 +398,7 @@ mod tests {
                 "id": 1, "name": "a", "addr": "127.0.0.1:7101", "pid": 42, "state": "up",
                 "duty": "serving", "version": "0.1.0", "formats": {"min": 1, "max": 3},
                 "protocols": {"min": 1, "max": 2},
+                "round_trips": [{"node": 3, "min_us": 20_100, "high_us": 31_000}],
             }, {
                 "id": 2, "name": "b", "addr": "127.0.0.1:7102", "pid": null, "state": "down",
                 "duty": "leaving", "version": "0.1.0", "formats": {"min": 1, "max": 3},

@@ -1,12 +1,12 @@
 //! Metrics of a node that do not belong to one of its groups: its process, its log, its databases,
-//! and the requests it refused.
+//! its round trips, and the requests it refused.
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use ranch_net::tls::CertificateHealth as _;
 use ranch_proto::ShardError;
 use ranch_proto::process;
-use ranch_proto::schema::{DiskStatus, MetricFamily};
+use ranch_proto::schema::{DiskStatus, MetricFamily, PeerRoundTrip};
 use ranch_raft::GroupCore;
 use ranch_raft::log::{FSYNC_BUCKETS_US, LogStats};
 
@@ -87,6 +87,19 @@ pub(crate) fn node_metrics(replicas: &Replicas, started_ms: u64) -> Vec<MetricFa
         all.extend(credentials.metrics());
     }
     all
+}
+
+pub(crate) fn round_trip_metrics(round_trips: &[PeerRoundTrip]) -> [MetricFamily; 2] {
+    let help = "The shortest round trip to a connected node in the last ten seconds.";
+    let mut min = MetricFamily::gauge("ranch_peer_round_trip_seconds", help);
+    let help = "The second longest round trip to a connected node in the last ten seconds.";
+    let mut high = MetricFamily::gauge("ranch_peer_round_trip_high_seconds", help);
+    for PeerRoundTrip { node, min_us, high_us } in round_trips {
+        let peer = node.to_string();
+        min.push(&[("peer", &peer)], *min_us as f64 / 1e6);
+        high.push(&[("peer", &peer)], *high_us as f64 / 1e6);
+    }
+    [min, high]
 }
 
 fn held_entries(replicas: &Replicas) -> MetricFamily {

@@ -13,8 +13,8 @@ use ranch_proto::CommandKind;
 use ranch_proto::parts::FILE_BYTES_MAX;
 use ranch_proto::schema::{
     Command, GroupStatus, JoinNode, MembersReply, MetaCommand, MetaResult, MetaStatus,
-    NodeStatusReply, PendingCalls, ReadRequest, RecordCall, Reply, Request, VerifyRows,
-    meta_command, read_request, reply, request,
+    NodeStatusReply, PeerRoundTrip, PendingCalls, ReadRequest, RecordCall, Reply, Request,
+    VerifyRows, meta_command, read_request, reply, request,
 };
 use ranch_proto::value::SCROLL_MAX;
 use ranch_proto::versions::SupportedVersions;
@@ -34,7 +34,7 @@ use crate::placement::tenant_moves::{self, MoveReports};
 use crate::placement::{dead_shards, run_operations};
 use crate::replicas::Replicas;
 use crate::replication::transfer_leadership;
-use crate::server::metrics::{Refusals, node_metrics};
+use crate::server::metrics::{Refusals, node_metrics, round_trip_metrics};
 use crate::server::raft_requests;
 use crate::server::tenant_admission::{TenantAdmission, TenantRef, admit};
 use crate::verify::Verifier;
@@ -142,6 +142,8 @@ impl RequestHandler {
         metrics.push(self.refusals.metric());
         metrics.extend(self.verifier.metrics());
         metrics.extend(self.embeddings.metrics());
+        let round_trips = self.round_trips();
+        metrics.extend(round_trip_metrics(&round_trips));
         NodeStatusReply {
             node: replicas.context.node.0,
             pid: std::process::id(),
@@ -163,7 +165,23 @@ impl RequestHandler {
             embedding_problem: self.embeddings.problem(),
             silence_ms: self.silences().into_iter().collect(),
             operations: run_operations::status(&shards),
+            round_trips,
         }
+    }
+
+    /// The round trips to the connected nodes. Those of a broken link would be outdated.
+    fn round_trips(&self) -> Vec<PeerRoundTrip> {
+        let context = &self.replicas.context;
+        let nodes: Vec<_> = context.feed.directory().read().nodes.keys().copied().collect();
+        let measure = |node: NodeId| {
+            let link = context.links.get(node, Lane::Control).filter(|link| link.is_connected())?;
+            Some(PeerRoundTrip {
+                node: node.0,
+                min_us: link.round_trip()?.as_micros() as u64,
+                high_us: link.round_trip_max()?.as_micros() as u64,
+            })
+        };
+        nodes.into_iter().filter(|node| *node != context.node).filter_map(measure).collect()
     }
 
     /// The milliseconds since the last message from each other node.

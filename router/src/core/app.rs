@@ -130,6 +130,11 @@ impl App {
         reply.unwrap_or_else(|elapsed| Err(ShardError::unavailable(elapsed.to_string())))
     }
 
+    /// The shortest recent round trip to a node; zero if it is not measured.
+    pub fn round_trip(&self, node: NodeId) -> Duration {
+        self.shards.round_trip(node).unwrap_or_default()
+    }
+
     /// Asks all nodes for their loads.
     pub async fn survey(&self) -> Survey {
         Survey::take(&*self.shards).await

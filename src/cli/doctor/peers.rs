@@ -6,6 +6,7 @@ use std::io::ErrorKind;
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
+use ranch_api::admin::ShortTimeout;
 use ranch_net::link::{LinkOptions, Links};
 use ranch_proto::NodeId;
 use ranch_proto::config::{Config, NodeConfig};
@@ -19,10 +20,12 @@ use crate::cli::{build, tls};
 
 /// Maximum time for a connection, after which a node counts as unreachable.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
-/// Maximum time for an answer, after which the process does not count as a node.
+/// Maximum time for each answer, after which the process does not count as a node.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(3);
 /// Number of probes. The fastest one gives the best estimate of clock and round-trip time.
 const TIMES: usize = 5;
+/// Round trips for the status of a node, including the handshakes of a new link.
+const STATUS_ROUND_TRIPS: u32 = 12;
 
 /// Result of probing a node's address.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -179,15 +182,16 @@ pub fn judge(node: &NodeConfig, config: &Config, probed: &ProbeResult) -> Findin
     }
     let version = answer.version.as_deref().unwrap_or("unknown version");
     let says = format!("{name} answers in {}, {version}", human_ms(answer.round_trip));
-    let remedy = "in [cluster] on all machines, raise heartbeat_ms to at least twice the \
-                  round-trip time, and election_min_ms and election_max_ms to at least six times";
-    if answer.round_trip >= Duration::from_millis(config.cluster.election_min_ms / 2) {
-        return Finding::problem(CHECK, format!("{says}: too slow to keep a leader"), remedy);
+    let short = ShortTimeout::all(&config.node_settings(), answer.round_trip);
+    if short.is_empty() {
+        return Finding::ok(CHECK, says);
     }
-    if answer.round_trip >= Duration::from_millis(config.cluster.heartbeat_ms / 2) {
-        return Finding::warning(CHECK, format!("{says}: slow for heartbeat_ms"), remedy);
+    let short: Vec<_> = short.iter().map(ToString::to_string).collect();
+    let remedy = format!("in ranch.toml on all machines, {}", short.join(", and "));
+    if answer.round_trip >= Duration::from_millis(config.cluster.election_min_ms) {
+        return Finding::problem(CHECK, format!("{says}: too slow to elect a leader"), remedy);
     }
-    Finding::ok(CHECK, says)
+    Finding::warning(CHECK, format!("{says}: a timeout is too short for this"), remedy)
 }
 
 /// Judges whether all nodes run the same version.
@@ -214,20 +218,22 @@ async fn probe(links: &Links, node: &NodeConfig, me: u32) -> ProbeResult {
         Ok(Err(error)) => return ProbeResult::Unreachable(error.to_string()),
         Ok(Ok(_)) => {}
     }
-    match tokio::time::timeout(REPLY_TIMEOUT, query(links, node, me)).await {
-        Err(_) => ProbeResult::OtherProcess("no answer".to_owned()),
-        Ok(Err(reason)) => ProbeResult::OtherProcess(reason),
-        Ok(Ok(answer)) => ProbeResult::Node(answer),
-    }
+    query(links, node, me).await.map_or_else(ProbeResult::OtherProcess, ProbeResult::Node)
+}
+
+/// Each step has its own deadline, because all of them together take long at a distant node.
+async fn in_time<T>(step: impl Future<Output = T>) -> Result<T, String> {
+    tokio::time::timeout(REPLY_TIMEOUT, step).await.map_err(|_| "no answer".to_owned())
 }
 
 async fn query(links: &Links, node: &NodeConfig, me: u32) -> Result<NodeAnswer, String> {
     let id = NodeId(node.id);
-    let mut client = links.client(id).await.map_err(|error| error.to_string())?;
+    let mut client = in_time(links.client(id)).await?.map_err(|error| error.to_string())?;
     let mut best: Option<(Duration, u64, ProbeReply)> = None;
     for _ in 0..TIMES {
         let (asked, asked_us) = (Instant::now(), now_us());
-        let reply = client.probe(ProbeRequest { node: me, ..ProbeRequest::default() }).await;
+        let reply =
+            in_time(client.probe(ProbeRequest { node: me, ..ProbeRequest::default() })).await?;
         let reply = reply.map_err(|status| status.message().to_owned())?.into_inner();
         let round_trip = asked.elapsed();
         if best.as_ref().is_none_or(|(shortest, ..)| round_trip < *shortest) {
@@ -236,7 +242,8 @@ async fn query(links: &Links, node: &NodeConfig, me: u32) -> Result<NodeAnswer, 
     }
     let (round_trip, asked_us, reply) = best.ok_or("it was not asked")?;
     // A busy node may not return its status in time, but it has identified itself.
-    let status = links.node_status(id, Instant::now() + REPLY_TIMEOUT / 2).await.ok();
+    let deadline = Instant::now() + REPLY_TIMEOUT / 2 + round_trip * STATUS_ROUND_TRIPS;
+    let status = links.node_status(id, deadline).await.ok();
     Ok(NodeAnswer {
         node: reply.node,
         ranch: reply.cluster_name,
@@ -286,8 +293,12 @@ mod tests {
     #[test]
     fn a_node_must_be_the_expected_one_and_fast_enough() {
         assert_eq!(level(&ProbeResult::Node(answer(1))), Level::Ok);
-        assert_eq!(level(&ProbeResult::Node(answer(50))), Level::Warning);
-        assert_eq!(level(&ProbeResult::Node(answer(150))), Level::Problem);
+        assert_eq!(level(&ProbeResult::Node(answer(150))), Level::Ok);
+        assert_eq!(level(&ProbeResult::Node(answer(300))), Level::Problem);
+        let far = judge(&NodeConfig::local(2), &Config::default(), &ProbeResult::Node(answer(250)));
+        let remedy = "in ranch.toml on all machines, raise [cluster] election_min_ms from 300 to \
+                      500, and raise [cluster] election_max_ms from 600 to 1000";
+        assert_eq!((far.level, far.remedy.as_deref()), (Level::Warning, Some(remedy)));
         let other = NodeAnswer { node: 3, ..answer(1) };
         assert_eq!(level(&ProbeResult::Node(other)), Level::Problem);
         let elsewhere = NodeAnswer { ranch: "other".to_owned(), ..answer(1) };
