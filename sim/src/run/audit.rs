@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use ranch_node::{Dump, DumpFilter};
 use ranch_proto::host::Cost;
@@ -13,7 +14,7 @@ use super::failure::Failure;
 use super::machines::Machines;
 use super::plan::{Files, Plan};
 use super::rare_paths::Counts;
-use super::{admin, files};
+use super::{admin, files, recovery};
 use crate::cluster::Host;
 
 /// Maximum size of a tenant's scrolls and history, in percent of its quota.
@@ -23,6 +24,8 @@ const CHARGED: &str = "percent of a quota that scrolls and history are charged";
 /// many bytes (`docs/how-to/folders.md`). Only writes after the end of the pin shrink it again.
 const PINNED_BYTES_MIN: u64 = 192 << 20;
 const MARKER_BYTES_MAX: u64 = 4;
+/// Time in which an upload that cannot be resumed expires, and its parts are freed.
+const UPLOAD_EXPIRY: Duration = Duration::from_secs(80);
 /// No document limits this, so it is only reported.
 const STORED: &str = "percent of a quota that all rows of its tenant take";
 
@@ -41,6 +44,27 @@ pub fn check_costs(peaks: &BTreeMap<Cost, u64>, counts: &Counts) -> Result<(), F
 /// Stops nodes of a healthy cluster, and checks that each row of a tenant is on its shard.
 /// So no data remains after a purge or a move. Nor may bytes remain of files that were all removed.
 pub async fn check_rows(
+    plan: &Plan,
+    machines: &Machines,
+    ids: &[u32],
+    counts: &Counts,
+) -> Result<(), Failure> {
+    match stop_and_check(plan, machines, ids, counts).await {
+        // A router that gives up on a write may leave its upload, which no response shows.
+        Err(Failure::UploadLeft { .. }) => {
+            let stopped = ids.iter().map(|id| Host::Node(*id));
+            for host in stopped.filter(|host| !machines.cluster.is_running(*host)) {
+                machines.start_process(host);
+            }
+            tokio::time::sleep(UPLOAD_EXPIRY).await;
+            recovery::wait_until_healthy(machines, None).await?;
+            stop_and_check(plan, machines, ids, counts).await
+        }
+        result => result,
+    }
+}
+
+async fn stop_and_check(
     plan: &Plan,
     machines: &Machines,
     ids: &[u32],
@@ -67,9 +91,13 @@ pub async fn check_rows(
                 failure = Some(Failure::StrayRow { host: Host::Node(id), row: row.to_string() });
                 return false;
             };
-            if emptied == Some(*tenant) && belongs_to_contents(row) {
-                failure = Some(Failure::NotFreed { host: Host::Node(id), row: row.to_string() });
+            if emptied == Some(*tenant) && row["kind"] == "PartUpload" {
+                failure = Some(Failure::UploadLeft { host: Host::Node(id) });
                 return false;
+            }
+            if emptied == Some(*tenant) && failure.is_none() && belongs_to_contents(row) {
+                // The row of an upload that holds it would follow.
+                failure = Some(Failure::NotFreed { host: Host::Node(id), row: row.to_string() });
             }
             let number = |value: &Value| value.as_u64().unwrap_or(0);
             let key_bytes = admin::text(&row["key"]).len() as u64 / 2;
@@ -103,7 +131,7 @@ pub async fn check_rows(
 
 fn belongs_to_contents(row: &Value) -> bool {
     match admin::text(&row["kind"]) {
-        "Part" | "PartCount" | "ListedPart" | "PartUpload" | "AppendedChunk" => true,
+        "Part" | "PartCount" | "ListedPart" | "AppendedChunk" => true,
         // The marker of a dropped text stays as long as its version.
         "BodyPart" => row["bytes"].as_u64() > Some(MARKER_BYTES_MAX),
         _ => false,

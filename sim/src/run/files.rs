@@ -9,7 +9,7 @@ mod upload;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use fastrand::Rng;
 use http::Method;
@@ -21,7 +21,7 @@ use serde_json::json;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
-use super::admin::{get_json, insist};
+use super::admin::insist;
 use super::failure::{Failure, ensure};
 use super::fault::Fault;
 use super::plan::{Files, Plan, chance, pick};
@@ -33,8 +33,6 @@ const NAMES: [&str; 4] = ["one", "two", "three", "four"];
 /// Size of the text from which all contents are cut, in bytes.
 const POOL_BYTES: usize = 12_000;
 const PAUSE: Duration = Duration::from_millis(300);
-/// Maximum time until an upload expires that cannot be resumed.
-const EXPIRY_TIMEOUT: Duration = Duration::from_secs(90);
 /// Time in which the leader of an idle shard frees the parts that earlier entries have left.
 const FREEING_TIME: Duration = Duration::from_secs(17);
 /// Number of changes after the faults, which may follow an upgrade.
@@ -235,12 +233,6 @@ impl FileClient {
         }
         for upload in &self.uploads {
             self.send(Method::DELETE, &format!("uploads/{upload}&"), "", &[200]).await?;
-        }
-        // A router that was killed during a restore may have left an upload of its own.
-        let deadline = Instant::now() + EXPIRY_TIMEOUT;
-        while get_json(&self.key, "usage").await?["storage"]["upload_bytes"] != 0 {
-            ensure(Instant::now() < deadline, || "R10: an upload does not expire".to_owned())?;
-            sleep(EXPIRY_TIMEOUT / 20).await;
         }
         sleep(FREEING_TIME).await;
         self.reached.push(EMPTIED);
