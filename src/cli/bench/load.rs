@@ -84,13 +84,6 @@ impl Measurements {
         Self { reads, writes, failures: BTreeMap::new(), stolen: Duration::ZERO }
     }
 
-    pub fn clear(&mut self) {
-        self.reads.reset();
-        self.writes.reset();
-        self.failures.clear();
-        self.stolen = Duration::ZERO;
-    }
-
     pub fn add(&mut self, other: &Self) {
         // This cannot fail, because both have the same bounds.
         let _ = self.reads.add(&other.reads);

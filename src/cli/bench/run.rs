@@ -69,7 +69,8 @@ struct Run {
     start: Instant,
     /// Set to end the run early.
     over: Arc<AtomicBool>,
-    measurements_by_client: Vec<Arc<Mutex<Measurements>>>,
+    /// Shared by all clients: histograms are large, and one thread runs the clients.
+    measurements: Arc<Mutex<Measurements>>,
     clients: Vec<JoinHandle<()>>,
     /// Total steal time at the end of the last interval, or of the warm-up.
     stolen: Option<Duration>,
@@ -82,14 +83,13 @@ impl Run {
         let mut run = Self {
             start,
             over,
-            measurements_by_client: Vec::new(),
+            measurements: Arc::new(Mutex::new(Measurements::new())),
             clients: Vec::new(),
             stolen: None,
         };
         for (target, index) in clients.into_iter().zip(0..) {
             let schedule = plan.rate.map(|rate| Schedule::new(start, rate, count, index));
-            let measurements = Arc::new(Mutex::new(Measurements::new()));
-            run.measurements_by_client.push(Arc::clone(&measurements));
+            let measurements = Arc::clone(&run.measurements);
             let (plan, over) = (Arc::clone(plan), Arc::clone(&run.over));
             let client = Client { plan, target, measurements, start, over };
             run.clients.push(tokio::spawn(client.run(schedule)));
@@ -99,12 +99,7 @@ impl Run {
 
     /// Takes the measurements since the last call.
     fn take_interval(&mut self, counted_from: Instant, from: Instant, until: Instant) -> Interval {
-        let mut sum = Measurements::new();
-        for measurements in &self.measurements_by_client {
-            let mut measurements = measurements.lock();
-            sum.add(&measurements);
-            measurements.clear();
-        }
+        let mut sum = std::mem::replace(&mut *self.measurements.lock(), Measurements::new());
         let stolen = steal_time::total();
         let since = stolen.zip(self.stolen).map(|(now, then)| now.saturating_sub(then));
         sum.stolen = since.unwrap_or_default();
