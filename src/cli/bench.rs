@@ -13,6 +13,7 @@ mod nats;
 mod ranch;
 mod report;
 mod run;
+mod seats;
 mod steal_time;
 mod temporary_tenants;
 
@@ -95,6 +96,14 @@ pub struct BenchArgs {
     /// temporary tenant with the admin key].
     #[arg(long, env = "RANCH_KEY", hide_env_values = true, value_parser = parse_secret)]
     key: Option<Secret>,
+    /// Addresses of several routers of the ranch, separated by commas, to spread the clients over
+    /// [default: that of --url].
+    #[arg(long, value_name = "URL", value_delimiter = ',')]
+    ranch_url: Vec<String>,
+    /// Connect all clients of a tenant to the same address [default: spread them evenly over the
+    /// addresses].
+    #[arg(long, requires = "tenants")]
+    pin_tenants: bool,
     /// Addresses of etcd, separated by commas, for `--target etcd`.
     #[arg(
         long,
@@ -103,7 +112,7 @@ pub struct BenchArgs {
         default_value = "http://127.0.0.1:2379"
     )]
     etcd_url: Vec<String>,
-    /// Number of connections to etcd, shared by the clients.
+    /// Number of connections to etcd, shared by the clients; at least one for each address.
     #[arg(long, value_name = "N", default_value_t = 8,
           value_parser = clap::value_parser!(u32).range(1..=1024))]
     etcd_connections: u32,
@@ -118,6 +127,21 @@ pub struct BenchArgs {
     nats_url: Vec<String>,
     #[command(flatten)]
     admin: AdminArgs,
+}
+
+impl BenchArgs {
+    /// The addresses to which the clients of a ranch connect.
+    fn ranch_urls(&self) -> Vec<&str> {
+        if self.ranch_url.is_empty() {
+            return vec![self.admin.url.url()];
+        }
+        self.ranch_url.iter().map(String::as_str).collect()
+    }
+
+    /// Scrolls of each tenant.
+    fn keys_per_tenant(&self) -> u32 {
+        self.keys.div_ceil(self.tenants.unwrap_or(1))
+    }
 }
 
 /// The system to benchmark.
@@ -170,6 +194,9 @@ impl CommandError for BenchError {}
 /// Measures, and prints the results.
 pub async fn run(mut args: BenchArgs) -> Result<(), CliError> {
     if args.target.contains(&TargetKind::Ranch) {
+        if let Some(first) = args.ranch_url.first() {
+            args.admin.url = args.admin.url.or_url(first);
+        }
         let AdminArgs { url, key, local } = &args.admin;
         let (role, key) =
             (Role::of_key(args.key.is_none()), args.key.as_ref().or(key.admin_key.as_ref()));

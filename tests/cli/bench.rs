@@ -1,4 +1,4 @@
-//! `ranch bench` deletes the tenants that it creates.
+//! `ranch bench` spreads its clients, and deletes the tenants that it creates.
 
 use std::process::Stdio;
 use std::time::Duration;
@@ -67,4 +67,16 @@ async fn temporary_tenants_are_deleted_after_a_run_and_after_an_interrupt() {
     let compared: Value = serde_json::from_slice(&compared.stdout).unwrap();
     assert!(compared["summary"][1]["ratio"]["median"].as_f64() > Some(0.0), "{compared}");
     assert_eq!(tenants(&ranch).await.len(), 3);
+}
+
+#[tokio::test]
+async fn clients_are_spread_over_all_addresses() {
+    let (ranch, _) = small_ranch("will").await;
+    let addresses = format!("{0},{0}/wrong", ranch.url());
+    let args = ["--ranch-url", &addresses, "--mode", "write", "--seconds", "1", "--rate", "20"];
+    let ended = bench(&ranch, &args).wait_with_output().await.unwrap();
+    assert!(ended.status.success(), "{}", text(&ended.stderr));
+    let report: Value = serde_json::from_slice(&ended.stdout).unwrap();
+    assert_eq!(report["operations"]["write"]["count"], 10, "{report}");
+    assert_eq!(report["failures"]["404 Not Found"], 10, "{report}");
 }

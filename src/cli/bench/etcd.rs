@@ -1,6 +1,8 @@
 //! etcd 3 as a target, over gRPC. Only the two calls that are measured are defined: put, and a
 //! linearizable range of one key. The field numbers are those of etcd's `rpc.proto` and `kv.proto`.
 
+use std::collections::VecDeque;
+
 use bytes::Bytes;
 use http::uri::PathAndQuery;
 use ranch_proto::plural::counted;
@@ -12,6 +14,7 @@ use tonic_prost::ProstCodec;
 use super::super::error::CliError;
 use super::super::http::root_cause;
 use super::load::Target;
+use super::seats::{Seat, seats};
 use super::{BenchArgs, BenchError};
 
 const PUT: PathAndQuery = PathAndQuery::from_static("/etcdserverpb.KV/Put");
@@ -52,29 +55,29 @@ pub struct EtcdClient {
     grpc: Grpc<Channel>,
     url: String,
     /// Each tenant has its own keys, as in a ranch.
-    tenant: u32,
+    tenant: usize,
     size: usize,
 }
 
-/// Creates all clients. Distributes the clients over the connections, and the connections over the
-/// addresses.
+/// Creates all clients. Distributes them over the addresses, and those of an address over its
+/// connections.
 pub async fn clients(args: &BenchArgs) -> Result<Vec<EtcdClient>, CliError> {
-    let urls = args.etcd_url.iter().cycle().take(args.etcd_connections as usize);
-    let mut connections = Vec::new();
-    for url in urls {
+    let urls = &args.etcd_url;
+    let mut connections = vec![VecDeque::new(); urls.len()];
+    let count = urls.len().max(args.etcd_connections as usize);
+    for (address, url) in urls.iter().enumerate().cycle().take(count) {
         let channel = connect(url).await.map_err(|error| BenchError::Unusable {
             target: url.clone(),
             reason: root_cause(&error),
         })?;
-        connections.push((channel, url));
+        connections[address].push_back(channel);
     }
-    let client = |((channel, url), index): (&(Channel, &String), u32)| EtcdClient {
-        grpc: Grpc::new(channel.clone()),
-        url: (*url).clone(),
-        tenant: index % args.tenants.unwrap_or(1),
-        size: args.size as usize,
+    let client = |Seat { tenant, address }| {
+        connections[address].rotate_left(1);
+        let grpc = Grpc::new(connections[address][0].clone());
+        EtcdClient { grpc, url: urls[address].clone(), tenant, size: args.size as usize }
     };
-    Ok(connections.iter().cycle().zip(0..args.clients).map(client).collect())
+    Ok(seats(args, urls.len()).map(client).collect())
 }
 
 async fn connect(url: &str) -> Result<Channel, tonic::transport::Error> {
@@ -95,7 +98,7 @@ impl EtcdClient {
     }
 }
 
-fn key_bytes(tenant: u32, key: u32) -> Bytes {
+fn key_bytes(tenant: usize, key: u32) -> Bytes {
     format!("ranch-bench/{tenant}/{key:08}").into()
 }
 

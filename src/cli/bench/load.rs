@@ -55,7 +55,7 @@ impl Plan {
         Self {
             mode: args.mode,
             read_percent: args.read_percent,
-            keys: args.keys.div_ceil(args.tenants.unwrap_or(1)),
+            keys: args.keys_per_tenant(),
             texts: texts(args.size as usize).collect(),
             warmup: Duration::from_secs(args.warmup_seconds),
             measured: Duration::from_secs(args.seconds),

@@ -13,6 +13,7 @@ use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, Buf
 use tokio::net::TcpStream;
 
 use super::load::Target;
+use super::seats::{Seat, seats};
 use super::{BenchArgs, BenchError};
 
 /// Maximum time for a reply.
@@ -34,14 +35,13 @@ pub struct NatsClient {
 /// Creates the buckets, and distributes the clients over them and over the addresses.
 pub async fn clients(args: &BenchArgs) -> Result<Vec<NatsClient>, BenchError> {
     let buckets = args.tenants.unwrap_or(1);
-    let client = |(url, index): (&String, u32)| NatsClient {
-        url: url.clone(),
-        bucket: format!("ranch-bench-{}", index % buckets),
+    let client = |Seat { tenant, address }| NatsClient {
+        url: args.nats_url[address].clone(),
+        bucket: format!("ranch-bench-{tenant}"),
         size: args.size as usize,
         connection: None,
     };
-    let mut clients: Vec<_> =
-        args.nats_url.iter().cycle().zip(0..args.clients).map(client).collect();
+    let mut clients: Vec<_> = seats(args, args.nats_url.len()).map(client).collect();
     for client in clients.iter_mut().take(buckets as usize) {
         let created = client.create_bucket(args.nats_url.len().min(REPLICAS_MAX)).await;
         created.map_err(|reason| BenchError::Unusable { target: client.name(), reason })?;

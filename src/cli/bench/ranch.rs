@@ -19,8 +19,9 @@ use tokio_rustls::{TlsConnector, TlsStream};
 
 use super::super::api::{Page, PhextClient};
 use super::super::error::CliError;
-use super::super::http::authorization;
+use super::super::http::{Http, authorization};
 use super::load::{self, Target};
+use super::seats::{Seat, seats};
 use super::{BenchArgs, BenchError};
 
 /// The phext with the scrolls.
@@ -32,8 +33,8 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_mins(1);
 /// Maximum URIs that are built in advance for each endpoint. Each takes about 200 bytes.
 const PREPARED_URIS_MAX: u32 = 100_000;
 
-/// What all clients share.
-struct Shared {
+/// What the clients of one router share.
+struct Router {
     authority: String,
     /// For https://, the connector and the host name that the certificate must match.
     tls: Option<(TlsConnector, ServerName<'static>)>,
@@ -71,29 +72,28 @@ impl Uris {
 }
 
 pub struct RanchClient {
-    shared: Arc<Shared>,
+    router: Arc<Router>,
     authorization: HeaderValue,
     /// `None` before the first request and after a failure.
     connection: Option<SendRequest<Full<Bytes>>>,
 }
 
-/// Creates all clients and distributes them over the keys. Each key is checked first.
+/// Creates all clients, and distributes them over the keys and the routers. Each key is checked
+/// first.
 pub async fn clients(args: &BenchArgs, keys: &[Secret]) -> Result<Vec<RanchClient>, CliError> {
-    let unusable =
-        |reason: String| BenchError::Unusable { target: args.admin.url.url().to_owned(), reason };
-    let shared = Shared::new(args).map_err(unusable)?;
+    let mut routers = Vec::new();
+    for url in args.ranch_urls() {
+        let unusable = |reason: String| BenchError::Unusable { target: url.to_owned(), reason };
+        routers.push(Router::new(args, url).map_err(unusable)?);
+    }
     let headers: Result<Vec<_>, _> = keys.iter().map(authorization).collect();
     let headers = headers?;
-    let clients: Vec<_> = headers
-        .iter()
-        .cycle()
-        .take(args.clients as usize)
-        .map(|authorization| RanchClient {
-            shared: Arc::clone(&shared),
-            authorization: authorization.clone(),
-            connection: None,
-        })
-        .collect();
+    let client = |seat: Seat| RanchClient {
+        router: Arc::clone(&routers[seat.address]),
+        authorization: headers[seat.tenant].clone(),
+        connection: None,
+    };
+    let clients = seats(args, routers.len()).map(client).collect();
     for key in keys {
         // Reports a wrong key as one error, instead of many failed requests.
         let http = args.admin.url.http(Some(key))?;
@@ -116,9 +116,10 @@ async fn check_phext(scrolls: &PhextClient) -> Result<(), CliError> {
     Ok(())
 }
 
-impl Shared {
-    fn new(args: &BenchArgs) -> Result<Arc<Self>, String> {
-        let http = args.admin.url.http(None).map_err(|error| error.to_string())?;
+impl Router {
+    fn new(args: &BenchArgs, url: &str) -> Result<Arc<Self>, String> {
+        let http = Http::new(url, &args.admin.url.trust(), None);
+        let http = http.map_err(|error| error.to_string())?;
         let base: Uri = http.base().parse().map_err(|_| "it is not a valid address".to_owned())?;
         let host = base.host().unwrap_or_default();
         let secure = base.scheme_str() == Some("https");
@@ -129,8 +130,8 @@ impl Shared {
             host: HeaderValue::try_from(&authority).map_err(|error| error.to_string())?,
             authority,
             tls,
-            reads: Uris::new(&base, "read", args.keys)?,
-            writes: Uris::new(&base, "write", args.keys)?,
+            reads: Uris::new(&base, "read", args.keys_per_tenant())?,
+            writes: Uris::new(&base, "write", args.keys_per_tenant())?,
             size: args.size as usize,
         }))
     }
@@ -155,7 +156,7 @@ impl RanchClient {
         let mut request = Request::new(Full::new(body));
         *request.method_mut() = method;
         *request.uri_mut() = uri;
-        request.headers_mut().insert(HOST, self.shared.host.clone());
+        request.headers_mut().insert(HOST, self.router.host.clone());
         request.headers_mut().insert(AUTHORIZATION, self.authorization.clone());
         let connection = self.connection().await?;
         connection.ready().await.map_err(|error| error.to_string())?;
@@ -174,7 +175,7 @@ impl RanchClient {
     async fn connection(&mut self) -> Result<&mut SendRequest<Full<Bytes>>, String> {
         let connection = match self.connection.take().filter(|open| !open.is_closed()) {
             Some(open) => open,
-            None => connect(&self.shared).await.map_err(|error| error.to_string())?,
+            None => connect(&self.router).await.map_err(|error| error.to_string())?,
         };
         Ok(self.connection.insert(connection))
     }
@@ -189,11 +190,11 @@ fn tls(args: &BenchArgs, host: &str) -> Result<(TlsConnector, ServerName<'static
 }
 
 async fn connect(
-    shared: &Shared,
+    router: &Router,
 ) -> Result<SendRequest<Full<Bytes>>, Box<dyn std::error::Error + Send + Sync>> {
-    let stream = TcpStream::Real(tokio::net::TcpStream::connect(&shared.authority).await?);
+    let stream = TcpStream::Real(tokio::net::TcpStream::connect(&router.authority).await?);
     stream.set_nodelay(true)?;
-    let stream: Stream = match &shared.tls {
+    let stream: Stream = match &router.tls {
         None => stream.into(),
         Some((tls, name)) => TlsStream::from(tls.connect(name.clone(), stream).await?).into(),
     };
@@ -205,13 +206,13 @@ async fn connect(
 
 impl Target for RanchClient {
     fn name(&self) -> String {
-        self.shared.authority.clone()
+        self.router.authority.clone()
     }
 
     async fn read(&mut self, key: u32) -> Result<(), String> {
-        let uri = self.shared.reads.get(key)?;
+        let uri = self.router.reads.get(key)?;
         let length = self.request(Method::GET, uri, Bytes::new()).await?;
-        let expected = self.shared.size;
+        let expected = self.router.size;
         if length == expected {
             Ok(())
         } else {
@@ -220,7 +221,7 @@ impl Target for RanchClient {
     }
 
     async fn write(&mut self, key: u32, text: Bytes) -> Result<(), String> {
-        let uri = self.shared.writes.get(key)?;
+        let uri = self.router.writes.get(key)?;
         self.request(Method::PUT, uri, text).await.map(drop)
     }
 }

@@ -63,7 +63,7 @@ impl Report {
         measurements: &Measurements,
     ) -> Self {
         let target = match target {
-            TargetKind::Ranch => format!("ranch {}", args.admin.url.url()),
+            TargetKind::Ranch => format!("ranch {}", args.ranch_urls().join(",")),
             TargetKind::Etcd => format!("etcd {}", args.etcd_url.join(",")),
             TargetKind::Nats => format!("nats {}", args.nats_url.join(",")),
         };
