@@ -48,7 +48,7 @@ def processor_seconds(ranch: Ranch) -> float:
     return ranch.processor_seconds() + commands.ru_utime + commands.ru_stime
 
 
-def measure(binary: str, notes: Path, names: list[str]) -> Times:
+def measure(binary: str, notes: Path, names: list[str], *, only_import: bool) -> Times:
     """Run all steps with one binary, and check their results."""
     times: Times = {}
 
@@ -64,6 +64,8 @@ def measure(binary: str, notes: Path, names: list[str]) -> Times:
         with start_ranch(binary=binary) as ranch:
             key = ranch.add_tenant("bulk").key
             run(ranch, "import of the folder", "import --at notes/", notes, key)
+            if only_import:
+                return times
             run(ranch, "export to JSON Lines", "export", Path(disk, "notes.jsonl"), key)
             run(ranch, "backup", "backup --rate-mb-s 0", backups)
             run(ranch, "`delete -r`", "delete -r", "notes/", key)
@@ -88,16 +90,20 @@ def add_arguments(parser: ArgumentParser) -> None:
     add_baseline(parser)
     add_count(parser, "--notes", 100_000, "files")
     add_count(parser, "--runs", 1, "runs for each median")
+    parser.add_argument("--only-import", action="store_true", help="omit the other steps")
     parser.add_argument("--folder", default=IN_MEMORY, help=f"place of the folders ({IN_MEMORY})")
 
 
-def main(baseline: str | None, notes: int, runs: int, folder: str) -> None:
+def main(baseline: str | None, notes: int, runs: int, folder: str, *, only_import: bool) -> None:
     """Print a row for each step."""
     binaries = [absolute(binary) for binary in (BINARY, baseline) if binary]
     with TemporaryDirectory(dir=folder) as place:
         names = write_notes(Path(place, "notes"), notes)
         rounds = [
-            [measure(binary, Path(place, "notes"), names) for binary in binaries]
+            [
+                measure(binary, Path(place, "notes"), names, only_import=only_import)
+                for binary in binaries
+            ]
             for _ in range(runs)
         ]
     compared = ["baseline, s", "baseline, processor s", "times as fast"] if baseline else []

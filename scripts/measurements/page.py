@@ -2,6 +2,7 @@
 
 Runs each block of the page that has a command of this program, and replaces the tables after the
 block with the output. If a command fails, its tables stay, and the other commands still run.
+A selection is the beginning of commands, in whole words: `compare`, or `"compare --h2load"`.
 """
 
 import re
@@ -14,13 +15,13 @@ ROOT = Path(__file__).parents[2]
 PAGE = ROOT / "docs/reference/performance.md"
 # A command, and the tables that follow it.
 BLOCK = re.compile(
-    r"```sh\n(?P<command>scripts/measure (?P<name>\S+)[^`]*)```\n(?P<tables>(?:\n(?:\|.*\n)+)*)"
+    r"```sh\n(?P<command>scripts/measure (?P<words>[^`]*))```\n(?P<tables>(?:\n(?:\|.*\n)+)*)"
 )
 
 
 def add_arguments(parser: ArgumentParser) -> None:
     """Add the options."""
-    parser.add_argument("names", metavar="NAME", nargs="*", help="only these measurements")
+    parser.add_argument("selections", metavar="SELECTION", nargs="*", help="only these commands")
 
 
 def regenerate(command: str) -> bool:
@@ -38,11 +39,17 @@ def regenerate(command: str) -> bool:
     return True
 
 
-def main(names: list[str]) -> None:
+def selects(selection: str, block: re.Match[str]) -> bool:
+    """Tell whether the command of a block begins with the words of a selection."""
+    words = selection.split()
+    return block["words"].split()[: len(words)] == words
+
+
+def main(selections: list[str]) -> None:
     """Run the commands in the order of the page."""
     blocks = list(BLOCK.finditer(PAGE.read_text()))
-    if unknown := set(names) - {block["name"] for block in blocks}:
-        sys.exit(f"the page has no table of {', '.join(sorted(unknown))}")
-    chosen = (block for block in blocks if not names or block["name"] in names)
-    if failed := [block["name"] for block in chosen if not regenerate(block["command"])]:
-        sys.exit(f"these measurements have failed, and keep their tables: {', '.join(failed)}")
+    if unknown := [it for it in selections if not any(selects(it, block) for block in blocks)]:
+        sys.exit(f"the page has no table of {', '.join(unknown)}")
+    chosen = (block for block in blocks if any(selects(it, block) for it in selections or [""]))
+    if failed := [block["command"] for block in chosen if not regenerate(block["command"])]:
+        sys.exit(f"these commands have failed, and keep their tables:\n{''.join(failed)}".strip())

@@ -1,7 +1,7 @@
-"""Measure the time, the bytes and the memory that transfers of large files take.
+"""Measure the bytes and the memory that transfers of large files take.
 
-Files have random bytes, and each binary gets a new cluster of three nodes. Bytes are counted in
-both directions by the relay of `ranch-chaos`, which must be beside the binary or in RANCH_CHAOS.
+Files have random bytes, and the cluster has three nodes. Bytes are counted in both directions
+by the relay of `ranch-chaos`, which must be beside the binary or in RANCH_CHAOS.
 Additional memory is the peak of anonymous resident memory, sampled 20 times a second, minus that
 before the transfer. For a command, it is the whole peak.
 """
@@ -9,17 +9,15 @@ before the transfer. For a command, it is the whole peak.
 import filecmp
 import os
 import subprocess
-import time
 from argparse import ArgumentParser
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import replace
 from pathlib import Path
-from statistics import median
 from tempfile import TemporaryDirectory
 
-from .support.cluster import BINARY, Ranch, absolute, start_ranch
-from .support.common import add_baseline, add_count, row, table
+from .support.cluster import BINARY, CHAOS, Ranch, absolute, start_ranch
+from .support.common import add_count, row, table
 
 MIB = 1 << 20
 FILE_MIB = 50
@@ -41,10 +39,10 @@ def anonymous_mib(process: Path) -> float:
     return 0
 
 
-def transfer(ranch: Ranch, key: str, verb: str, file: Path) -> tuple[float, dict[Path, float]]:
-    """Run `write` or `read`. Return its seconds, and the additional memory of each process."""
+def transfer(ranch: Ranch, key: str, verb: str, file: Path) -> dict[Path, float]:
+    """Run `write` or `read`. Return the additional memory of each process."""
     before = {process: anonymous_mib(process) for process in ranch.processes()[1:]}
-    copy, began = file.with_suffix(".copy"), time.monotonic()
+    copy = file.with_suffix(".copy")
     command, environment = [ranch.binary, verb, file.name], ranch.environment() | {"RANCH_KEY": key}
     with (
         file.open("rb") as source,
@@ -57,26 +55,15 @@ def transfer(ranch: Ranch, key: str, verb: str, file: Path) -> tuple[float, dict
             added = {it: max(added[it], anonymous_mib(it) - before[it]) for it in before}
             with suppress(subprocess.TimeoutExpired):
                 client.wait(SAMPLE_S)
-    seconds = time.monotonic() - began
     if client.returncode or (verb == "read" and not filecmp.cmp(file, copy, shallow=False)):
         raise RuntimeError(f"`ranch {verb}` has failed")
-    return seconds, added
-
-
-def median_seconds(binary: str, folder: Path, runs: int) -> list[float]:
-    """Time the upload and the download of new files."""
-    with start_ranch(binary=binary) as ranch:
-        key = ranch.add_tenant("speed").key
-        files = (write_file(folder / f"{number}.bin", FILE_MIB) for number in range(runs))
-        times = [[transfer(ranch, key, verb, it)[0] for verb in ("write", "read")] for it in files]
-    return [median(column) for column in zip(*times, strict=True)]
+    return added
 
 
 @contextmanager
 def relayed(ranch: Ranch) -> Iterator[tuple[Ranch, Callable[[str], int]]]:
     """Return the ranch behind a relay, and a function that sets a rule and returns the bytes."""
-    program = os.environ.get("RANCH_CHAOS", f"{ranch.binary}-chaos")
-    command, pipe = [program, "relay", f"127.0.0.1:{ranch.port}"], subprocess.PIPE
+    command, pipe = [CHAOS, "relay", f"127.0.0.1:{ranch.port}"], subprocess.PIPE
     with subprocess.Popen(command, stdin=pipe, stdout=pipe, text=True) as relay:
         lines: Iterator[str] = relay.stdout or iter([])
 
@@ -105,25 +92,18 @@ def print_bytes(ranch: Ranch, key: str, folder: Path) -> None:
 
 def add_arguments(parser: ArgumentParser) -> None:
     """Add the options."""
-    add_baseline(parser)
     add_count(parser, "--mib", 1024, "MiB of the file for the memory")
-    add_count(parser, "--runs", 3, "runs for each median")
 
 
-def main(baseline: str | None, mib: int, runs: int) -> None:
-    """Print three tables."""
-    with TemporaryDirectory() as place:
-        table(f"{FILE_MIB} MiB, seconds", "upload", "download")
-        for name, binary in (("this binary", BINARY), ("baseline", baseline)):
-            if binary:
-                row(name, *median_seconds(absolute(binary), Path(place), runs))
-        with start_ranch(binary=absolute(BINARY)) as ranch:
-            key = ranch.add_tenant("transfers").key
-            print_bytes(ranch, key, Path(place))
-            file = write_file(Path(place, "large.bin"), mib)
-            table(f"{mib:,} MiB, additional memory in MiB", "command", "router", "largest node")
-            for verb in ("write", "read"):
-                *servers, (_, command) = transfer(ranch, key, verb, file)[1].items()
-                added = [((it / "cmdline").read_text().split("\0")[1], n) for it, n in servers]
-                peaks = (max(n for it, n in added if it == kind) for kind in ("router", "node"))
-                row(f"`{verb}`", command, *peaks)
+def main(mib: int) -> None:
+    """Print two tables."""
+    with TemporaryDirectory() as place, start_ranch(binary=absolute(BINARY)) as ranch:
+        key = ranch.add_tenant("transfers").key
+        print_bytes(ranch, key, Path(place))
+        file = write_file(Path(place, "large.bin"), mib)
+        table(f"{mib:,} MiB, additional memory in MiB", "command", "router", "largest node")
+        for verb in ("write", "read"):
+            *servers, (_, command) = transfer(ranch, key, verb, file).items()
+            added = [((it / "cmdline").read_text().split("\0")[1], n) for it, n in servers]
+            peaks = (max(n for it, n in added if it == kind) for kind in ("router", "node"))
+            row(f"`{verb}`", command, *peaks)

@@ -14,14 +14,20 @@ def connect(port: int) -> socket.socket:
 
 
 def request(key: str, path: str, body: object = None, method: str = "") -> bytes:
-    """Encode a request, by default a GET or a POST with JSON. A path is relative to /api/v2."""
-    usual, text = ("GET", "") if body is None else ("POST", json.dumps(body))
+    """Encode a request, by default a GET or a POST. A path is relative to /api/v2.
+
+    A body is sent as JSON, unless it consists of bytes.
+    """
+    usual, data, media_type = "POST", body, "application/octet-stream"
+    if not isinstance(data, bytes):
+        usual, data = ("GET", b"") if body is None else ("POST", json.dumps(body).encode())
+        media_type = "application/json"
     target = path if path.startswith("/") else f"/api/v2/{path}"
     return (
         f"{method or usual} {target} HTTP/1.1\r\nHost: localhost\r\n"
         f"Authorization: Bearer {key}\r\n"
-        f"Content-Type: application/json\r\nContent-Length: {len(text)}\r\n\r\n{text}"
-    ).encode()
+        f"Content-Type: {media_type}\r\nContent-Length: {len(data)}\r\n\r\n"
+    ).encode() + data
 
 
 class Client:

@@ -7,17 +7,18 @@ import socket
 import subprocess
 import sys
 import time
-from collections.abc import Iterator, Mapping
-from contextlib import ExitStack, contextmanager
+from collections.abc import Iterable, Iterator, Mapping
+from contextlib import AbstractContextManager, ExitStack, contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 from tempfile import TemporaryDirectory, TemporaryFile
-from typing import Any
+from typing import Any, NamedTuple
 
 from .client import Tenant, exchange_all, request
 
 TARGET = os.environ.get("CARGO_TARGET_DIR", Path.home() / ".cache/ranch/target")
 BINARY = os.environ.get("RANCH", f"{TARGET}/release/ranch")
+CHAOS = os.environ.get("RANCH_CHAOS", f"{BINARY}-chaos")
 # Connections with which many tenants are added.
 CONNECTIONS = 200
 
@@ -27,6 +28,17 @@ def free_ports(count: int) -> list[int]:
     with ExitStack() as stack:
         servers = [socket.create_server(("127.0.0.1", 0)) for _ in range(count)]
         return [stack.enter_context(server).getsockname()[1] for server in servers]
+
+
+def urls(scheme: str, ports: list[int]) -> str:
+    """Join the addresses of a service on loopback."""
+    return ",".join(f"{scheme}://127.0.0.1:{port}" for port in ports)
+
+
+def processor_seconds(pids: Iterable[int]) -> float:
+    """Sum the processor time of processes."""
+    stats = [Path(f"/proc/{pid}/stat").read_text().rsplit(")", 1)[1].split() for pid in pids]
+    return sum(int(stat[11]) + int(stat[12]) for stat in stats) / os.sysconf("SC_CLK_TCK")
 
 
 def absolute(binary: str) -> str:
@@ -42,13 +54,24 @@ def output_of(process: subprocess.Popen[bytes]) -> bytes:
     return output
 
 
+def node_section(number: int, port: int) -> str:
+    """Make the section of a node in ranch.toml."""
+    text = f"[[node]]\nid = {number}\nname = 'node{number}'\ndata_dir = 'node{number}'\n"
+    return f"{text}addr = '127.0.0.1:{port}'\n"
+
+
 def configuration(port: int, peers: Mapping[int, int], sections: str, log_level: str) -> str:
     """Make a ranch.toml. `peers` has the ports of the nodes by their numbers."""
     text = f"[log]\nlevel = '{log_level}'\n[router]\nlisten = '127.0.0.1:{port}'\n{sections}"
-    for number, peer in peers.items():
-        text += f"[[node]]\nid = {number}\nname = 'node{number}'\ndata_dir = 'node{number}'\n"
-        text += f"addr = '127.0.0.1:{peer}'\n"
-    return text
+    return text + "".join(node_section(number, peer) for number, peer in peers.items())
+
+
+class Servers(NamedTuple):
+    """The ports of any system for its clients, its processes, and that of its relay, if any."""
+
+    ports: list[int]
+    pids: list[int]
+    relay_pids: list[int]
 
 
 @dataclass
@@ -120,16 +143,18 @@ class Ranch:
         """Send the same request with each key."""
         exchange_all(self.port, [request(key, path, body) for key in keys], CONNECTIONS)
 
+    def pids(self) -> list[int]:
+        """List all its processes."""
+        lists = Path(f"/proc/{self.pid}/task").glob("*/children")
+        return [self.pid, *(int(pid) for file in lists for pid in file.read_text().split())]
+
     def processes(self) -> list[Path]:
         """List the directories of all its processes in /proc."""
-        lists = Path(f"/proc/{self.pid}/task").glob("*/children")
-        children = [pid for file in lists for pid in file.read_text().split()]
-        return [Path(f"/proc/{pid}") for pid in [self.pid, *children]]
+        return [Path(f"/proc/{pid}") for pid in self.pids()]
 
     def processor_seconds(self) -> float:
         """Sum the processor time of all processes."""
-        stats = [(one / "stat").read_text().rsplit(")", 1)[1].split() for one in self.processes()]
-        return sum(int(stat[11]) + int(stat[12]) for stat in stats) / os.sysconf("SC_CLK_TCK")
+        return processor_seconds(self.pids())
 
     def memory_mib(self) -> float:
         """Sum the resident memory of all processes, without mapped files."""
@@ -137,14 +162,19 @@ class Ranch:
         return sum(int(status.split("RssAnon:")[1].split()[0]) for status in statuses) / 1024
 
 
-@contextmanager
 def start_ranch(
     nodes: int = 3, binary: str = BINARY, sections: str = "", log_level: str = "warn"
-) -> Iterator[Ranch]:
+) -> AbstractContextManager[Ranch]:
     """Run a new ranch, with further sections in its ranch.toml."""
     port, *peers = free_ports(1 + nodes)
     sections = f"[cluster]\nreplicas = {nodes}\n{sections}"
     config = configuration(port, dict(enumerate(peers, 1)), sections, log_level)
+    return run_ranch(binary, config, port)
+
+
+@contextmanager
+def run_ranch(binary: str, config: str, port: int) -> Iterator[Ranch]:
+    """Run `ranch up` with a ranch.toml whose stand-alone router has this port."""
     environment = {name: text for name, text in os.environ.items() if not name.startswith("RANCH")}
     with TemporaryDirectory() as data:
         Path(data, "ranch.toml").write_text(config)

@@ -13,10 +13,13 @@ from http.client import HTTPConnection
 from tempfile import TemporaryDirectory
 
 from .client import connect
-from .cluster import free_ports
+from .cluster import Servers, free_ports, urls
+from .relay import delayed
 
 DATA, HEADERS, SETTINGS, WINDOW_UPDATE = 0, 1, 4, 8
 END_STREAM, ACK, END_HEADERS = 1, 1, 4
+# The longest round trip for which etcd keeps its timeouts, which are meant for a local network.
+LOCAL_MS = 10
 
 
 def _frame(kind: int, flags: int, stream: int, payload: bytes) -> bytes:
@@ -81,18 +84,30 @@ def _find_leader(ports: list[int]) -> int:
     raise RuntimeError("etcd did not start")
 
 
+def _timeouts(round_trip_ms: int) -> list[str]:
+    """Follow https://etcd.io/docs/v3.5/tuning, and keep at least the default election timeout."""
+    if round_trip_ms <= LOCAL_MS:
+        return []
+    election_ms = max(1000, 10 * round_trip_ms)
+    return [f"--heartbeat-interval={round_trip_ms}", f"--election-timeout={election_ms}"]
+
+
 @contextmanager
-def start_members() -> Iterator[list[int]]:
-    """Run three members with the default settings, and return their ports, the leader's first."""
-    ports = free_ports(6)
-    urls = [f"http://127.0.0.1:{port}" for port in ports]
-    members = ",".join(f"m{number}={url}" for number, url in enumerate(urls[3:]))
-    with TemporaryDirectory() as data, ExitStack() as stack:
-        for number, (client, peer) in enumerate(zip(urls[:3], urls[3:], strict=True)):
+def start_members(round_trip_ms: int = 0) -> Iterator[Servers]:
+    """Run three members with a delay between them. The first port is that of the leader."""
+    ports, pids = free_ports(6), []
+    clients, peers = ports[:3], ports[3:]
+    with TemporaryDirectory() as data, delayed(peers, round_trip_ms) as relay, ExitStack() as stack:
+        advertised = [urls("http", [port]) for port in relay.ports]
+        members = ",".join(f"m{number}={url}" for number, url in enumerate(advertised))
+        for number, url in enumerate(advertised):
+            client, peer = urls("http", [clients[number]]), urls("http", [peers[number]])
             command = ["etcd", f"--name=m{number}", f"--initial-cluster={members}"]
             command += [f"--listen-client-urls={client}", f"--advertise-client-urls={client}"]
-            command += [f"--listen-peer-urls={peer}", f"--initial-advertise-peer-urls={peer}"]
+            command += [f"--listen-peer-urls={peer}", f"--initial-advertise-peer-urls={url}"]
+            command += _timeouts(round_trip_ms)
             member = subprocess.Popen(command, cwd=data, stderr=subprocess.DEVNULL)
             stack.callback(stack.enter_context(member).kill)
-        leader = _find_leader(ports[:3])
-        yield sorted(ports[:3], key=lambda port: port != leader)
+            pids.append(member.pid)
+        leader = _find_leader(clients)
+        yield Servers(sorted(clients, key=lambda port: port != leader), pids, relay.pids)

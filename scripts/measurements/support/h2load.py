@@ -10,8 +10,11 @@ import string
 import subprocess
 from contextlib import ExitStack
 from pathlib import Path
+from tempfile import TemporaryDirectory
 
-from .cluster import Ranch
+from .cluster import Ranch, start_ranch
+from .etcd import start_members
+from .systems import Load, Result
 
 TENANTS, VALUE_BYTES = 8, 1024
 VALUE = "".join(random.Random(1).choices(string.ascii_letters + string.digits, k=VALUE_BYTES))
@@ -51,7 +54,6 @@ class RanchLoad:
     def __init__(self, ranch: Ranch, folder: Path, scrolls: int) -> None:
         self._keys = [ranch.add_tenant(f"h2load{number}").key for number in range(TENANTS)]
         self._folder = folder
-        folder.mkdir()
         (folder / "value").write_text(VALUE)
         for mode in ("read", "write"):
             base = f"http://127.0.0.1:{ranch.port}/api/v2/{mode}/1.1.1/1.1.1"
@@ -77,7 +79,6 @@ class EtcdLoad:
 
     def __init__(self, ports: list[int], folder: Path) -> None:
         self._ports, self._folder = ports, folder
-        folder.mkdir()
         for tenant in range(TENANTS):
             key = b"\x0a\x08h2load/%d" % tenant
             put = key + b"\x12" + VALUE_LENGTH + VALUE.encode()
@@ -96,3 +97,17 @@ class EtcdLoad:
         tenants = range(min(clients, TENANTS))
         each = f"--max-concurrent-streams={clients // len(tenants)}"
         return _rate([[each, *self._words(tenant, mode)] for tenant in tenants], mode, seconds)
+
+
+def h2load_on_ranch(binary: str, load: Load) -> Result:
+    """Measure the rate of a build of Ranch."""
+    with start_ranch(binary=binary, log_level="info") as ranch, TemporaryDirectory() as folder:
+        requests = RanchLoad(ranch, Path(folder), load.keys)
+        return Result(requests.rate(load.mode, load.clients, load.seconds))
+
+
+def h2load_on_etcd(load: Load) -> Result:
+    """Measure the rate of etcd."""
+    with start_members() as etcd, TemporaryDirectory() as folder:
+        requests = EtcdLoad(etcd.ports, Path(folder))
+        return Result(requests.rate(load.mode, load.clients, load.seconds))

@@ -1,0 +1,150 @@
+"""One run of `ranch bench` on a new cluster of Ranch, etcd or NATS."""
+
+import json
+import math
+import subprocess
+import time
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass
+from itertools import islice
+from typing import NamedTuple
+
+from .bench import TENANTS, workload
+from .cluster import BINARY, Servers, processor_seconds, start_ranch, urls
+from .etcd import start_members
+from .nats import start_nats
+from .sites import SITES, Sites, start_sites, zone
+
+# Maximum wait for leaders to move to their clients, in seconds. They begin after 75.
+FOLLOW_S = 100
+
+
+@dataclass(frozen=True)
+class Load:
+    """What all systems get in a run. `keys` counts the scrolls of each tenant."""
+
+    mode: str
+    clients: int
+    keys: int
+    seconds: int
+    placement: str
+    round_trip_ms: int
+
+    @property
+    def is_pinned(self) -> bool:
+        """Whether all clients of a tenant are at one site."""
+        return self.placement in {"sites", "homes"}
+
+
+class Result(NamedTuple):
+    """The figures of a run. h2load gives only the rate."""
+
+    rate: float
+    mean_ms: float = 0
+    # Processor time for a request: that of the servers, the relay and the generator.
+    processor_us: Sequence[float] = ()
+    # Tenants whose clients are all at their leader at the end.
+    local_tenants: int | None = None
+
+
+def _run(
+    load: Load,
+    target: str,
+    servers: Servers,
+    environment: dict[str, str],
+    is_settled: Callable[[], bool] | None = None,
+) -> Result:
+    """Apply the load, and measure it after a second of warm-up, or once it has settled."""
+    words = f"bench --json {target} {workload(load.mode, load.clients, load.keys)}"
+    words += f" --warmup-seconds 0 --interval 1 --seconds {2 * FOLLOW_S + load.seconds}"
+    command = [BINARY, *words.split(), *(["--pin-tenants"] if load.is_pinned else [])]
+    with subprocess.Popen(command, cwd="/", env=environment, stdout=subprocess.PIPE) as bench:
+        try:
+            seconds = map(_parse_second, bench.stdout or [])
+            if next(seconds, None) and is_settled:
+                _skip_until(is_settled, seconds)
+            groups = servers.pids, servers.relay_pids, [bench.pid]
+            before = [processor_seconds(pids) for pids in groups]
+            measured = list(islice(seconds, load.seconds))
+            used = [processor_seconds(pids) - at for pids, at in zip(groups, before, strict=True)]
+        finally:
+            bench.kill()
+    requests, total_ms = sum(count for count, _ in measured), sum(ms for _, ms in measured)
+    if len(measured) < load.seconds or not requests:
+        raise RuntimeError(f"`ranch {words}` has ended early, or has got no response")
+    processor_us = [each * 1e6 / requests for each in used]
+    return Result(requests / load.seconds, total_ms / requests, processor_us)
+
+
+def _skip_until(is_settled: Callable[[], bool], seconds: Iterator[object]) -> None:
+    """Skip the reports of the generator, up to the first one after the load has settled."""
+    began = time.monotonic()
+    while not is_settled() and time.monotonic() - began < FOLLOW_S:
+        time.sleep(1)
+    for _ in range(math.ceil(time.monotonic() - began)):
+        next(seconds, None)
+
+
+def _parse_second(line: bytes) -> tuple[int, float]:
+    """Return the requests of an interval, and the sum of their latencies in milliseconds."""
+    interval = json.loads(line)
+    if interval["failures"]:
+        raise RuntimeError(interval)
+    kinds = interval["operations"].values()
+    return sum(it["count"] for it in kinds), sum(it["count"] * it["mean_ms"] for it in kinds)
+
+
+def _site(tenant: str) -> int:
+    """Return the site of a pinned tenant, whose id ends with its number from 1."""
+    return (int(tenant.rpartition("-")[2]) - 1) % SITES
+
+
+class _PinnedTenants:
+    """The tenants that `ranch bench` has added, each with its clients at one site."""
+
+    def __init__(self, sites: Sites, load: Load) -> None:
+        self._sites, self._count = sites, min(load.clients, TENANTS)
+        self._needs_homes = load.placement == "homes"
+
+    def count_local(self) -> int:
+        """Count the tenants that are led from the site of their clients."""
+        leaders = self._sites.leaders().items()
+        return sum(name.startswith("bench-") and _site(name) == site for name, site in leaders)
+
+    def are_local(self) -> bool:
+        """Tell whether all are led from their sites. The first call sets their home zones."""
+        if self._needs_homes:
+            self._needs_homes, ranch = False, self._sites.at(0)
+            for name in (tenant["id"] for tenant in ranch.admin("cluster")["tenants"]):
+                if name.startswith("bench-"):
+                    ranch.run(f"tenant set {name} --home-zone {zone(_site(name))}")
+        return self.count_local() == self._count
+
+
+def run_on_ranch(binary: str, load: Load) -> Result:
+    """Measure a build of Ranch."""
+    if load.placement == "router":
+        with start_ranch(binary=binary, log_level="info") as ranch:
+            return _run(load, "", Servers([ranch.port], ranch.pids(), []), ranch.environment())
+    with start_sites(binary, load.round_trip_ms) as sites:
+        servers = Servers(sites.ports, sites.ranch.pids(), sites.relay.pids)
+        target, environment = f"--ranch-url {urls('http', sites.ports)}", sites.at(0).environment()
+        if not load.is_pinned:
+            return _run(load, target, servers, environment)
+        tenants = _PinnedTenants(sites, load)
+        result = _run(load, target, servers, environment, tenants.are_local)
+        return result._replace(local_tenants=tenants.count_local())
+
+
+def run_on_etcd(load: Load) -> Result:
+    """Measure etcd. Its leader is at the site with the most clients."""
+    with start_members(load.round_trip_ms) as etcd:
+        result = _run(load, f"--target etcd --etcd-url {urls('http', etcd.ports)}", etcd, {})
+    at_first_site = len(range(0, min(load.clients, TENANTS), SITES))
+    return result._replace(local_tenants=at_first_site if load.is_pinned else None)
+
+
+def run_on_nats(load: Load) -> Result:
+    """Measure NATS, without a delay."""
+    with start_nats() as nats:
+        return _run(load, f"--target nats --nats-url {urls('nats', nats.ports)}", nats, {})
