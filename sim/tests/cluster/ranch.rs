@@ -53,7 +53,7 @@ impl Ranch {
 
     /// Starts the nodes, and runs a test when the preferred replicas lead their shards.
     pub async fn run(&self, test: impl AsyncFnOnce(&Self)) {
-        for node in NODES {
+        for node in self.nodes() {
             self.start(node).await;
         }
         let count = self.config.cluster.shards as usize;
@@ -86,12 +86,17 @@ impl Ranch {
         self.cluster.kill(node.into());
     }
 
+    /// The nodes of the configuration, which are [`NODES`] unless a test has added others.
+    pub fn nodes(&self) -> Vec<NodeId> {
+        self.config.nodes.iter().map(|node| NodeId(node.id)).collect()
+    }
+
     pub fn running(&self) -> Vec<NodeId> {
-        NODES.into_iter().filter(|node| self.cluster.is_running(Host::from(*node))).collect()
+        self.nodes().into_iter().filter(|node| self.cluster.is_running(Host::from(*node))).collect()
     }
 
     pub fn isolate(&self, node: NodeId) {
-        for other in others_than(node) {
+        for other in self.nodes().into_iter().filter(|other| *other != node) {
             self.cluster.cut(node.into(), other.into());
             self.cluster.cut(other.into(), node.into());
         }
@@ -116,7 +121,7 @@ impl Ranch {
 
     pub fn set_fsync_ms(&self, ms: u64) {
         let time = Duration::from_millis(ms);
-        for node in NODES {
+        for node in self.nodes() {
             self.cluster.set_fsync_time(node.into(), time..=time);
         }
     }
@@ -232,8 +237,13 @@ impl Ranch {
     /// Waits until the running nodes agree on the term, leader and voters of every group, and have
     /// applied all entries.
     pub async fn wait_until_converged(&self) {
-        let nodes = self.running();
-        for group in (0..=self.directory(nodes[0]).shards.len() as u32).map(GroupId) {
+        let directory = self.directory(self.running()[0]);
+        let has_spare_nodes = self.config.nodes.len() > self.config.cluster.replicas as usize;
+        for group in (0..=directory.shards.len() as u32).map(GroupId) {
+            let mut nodes = self.running();
+            if has_spare_nodes && group != GroupId::META {
+                nodes.retain(|node| directory.nodes_of(group).contains(node));
+            }
             let view = |it: &GroupStatus| (it.term, it.leader, it.last_index, it.voters.clone());
             let is_done = |it: &GroupStatus| it.leader != 0 && it.applied == it.last_index;
             let has_converged = async || {

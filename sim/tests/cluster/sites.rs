@@ -9,7 +9,7 @@ use ranch_proto::config::Config;
 use ranch_sim::cluster::{ADMIN_KEY, Host, Path, base_config, node_config};
 use serde_json::Value;
 
-use crate::ranch::{NODES, Ranch, others_than, wait_until};
+use crate::ranch::{NODES, Ranch, wait_until};
 
 /// Runs a test with `round_trip` between any two nodes, and the default timeouts. Node `n` is in
 /// the zone `site{n}`, and has an embedded router. Clients are 1 ms away from every node.
@@ -30,8 +30,8 @@ pub fn simulate_sites_with(
         }
         let ranch = Ranch::new(cluster, config, tune);
         ranch.cluster.fix_latency();
-        for one in NODES {
-            for other in others_than(one) {
+        for one in ranch.nodes() {
+            for other in ranch.nodes().into_iter().filter(|other| *other > one) {
                 ranch.set_round_trip(one, other, round_trip);
             }
         }
