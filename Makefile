@@ -120,11 +120,13 @@ reference: deps ## Generate the references of commands and settings, and the man
 	scripts/reference $(CARGO_TARGET_DIR)/debug/ranch
 
 REQUEST_COSTS = $(CURDIR)/sim/tests/cluster/request_costs.txt
+ROUND_TRIPS = $(CURDIR)/sim/tests/cluster/round_trips.txt
 
-request-costs: deps ## Record the counts of a small write and read, which a test guards.
-	rm -f $(REQUEST_COSTS)
+request-costs: deps ## Record the costs and round trips of requests, which tests guard.
+	rm -f $(REQUEST_COSTS) $(ROUND_TRIPS)
 	for seed in 1 2 3 4 5 6; do \
-		RANCH_SIM_SEED=$$seed RANCH_RECORD_COSTS=$(REQUEST_COSTS) scripts/nextest --test cluster request_costs || exit; \
+		RANCH_SIM_SEED=$$seed RANCH_RECORD_COSTS=$(REQUEST_COSTS) RANCH_RECORD_ROUND_TRIPS=$(ROUND_TRIPS) \
+			scripts/nextest --test cluster than_recorded || exit; \
 	done
 
 bench: build ## Measure throughput and latency of a running cluster (RANCH_URL, RANCH_KEY).

@@ -1,13 +1,9 @@
 //! Guards the cost of a small write and a small read against slow growth.
 //!
 //! If a change needs a higher count, or has lowered one, `make request-costs` records the new ones.
-//! A seed always gives the same counts, but any change of the code acts like another seed. So the
-//! recorded counts are the highest of several seeds, which differ by a few percent.
 
 use std::alloc::System;
-use std::collections::BTreeMap;
 use std::time::Duration;
-use std::{env, fs};
 
 use futures_util::future::join_all;
 use http::Method;
@@ -18,17 +14,18 @@ use ranch_sim::counters::{COUNTING_ALLOCATOR, Counter, StatsAlloc};
 use serde_json::{Value, json};
 
 use crate::ranch::{NODES, Ranch, simulate_with};
+use crate::recorded::{Guard, Table};
 
 #[global_allocator]
 static ALLOCATOR: &StatsAlloc<System> = &COUNTING_ALLOCATOR;
 
-const RECORDED: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/cluster/request_costs.txt");
-/// The variable that names a file whose counts are raised to the measured ones, instead of a test.
-const RECORD_IN: &str = "RANCH_RECORD_COSTS";
-/// Factor by which a count may exceed its recorded value.
-const FACTOR_MAX: f64 = 1.03;
-/// Tolerance for counts near zero, which come from periodic tasks and not from the requests.
-const NOISE: f64 = 0.02;
+/// Counts near zero come from periodic tasks and not from the requests, so they are noise.
+const GUARD: Guard = Guard {
+    file: "request_costs.txt",
+    record_in: "RANCH_RECORD_COSTS",
+    factor_max: 1.03,
+    noise: 0.02,
+};
 
 const ROUTER: Host = Host::Router(1);
 const TENANTS: usize = 10;
@@ -47,9 +44,6 @@ const OF_ALL: [Counter; 6] = [
 ];
 const OF_STORES: [Counter; 4] =
     [Counter::LogSyncs, Counter::RowsRead, Counter::StateWrites, Counter::StateBytes];
-
-/// The counts for one request, by name.
-type Table = BTreeMap<String, f64>;
 
 /// The counts so far that concern reads or writes, by name.
 async fn counts(ranch: &Ranch, writes: bool) -> Vec<(String, u64)> {
@@ -125,45 +119,12 @@ async fn measure(ranch: &Ranch) -> Table {
     table
 }
 
-fn parse(table: &str) -> Table {
-    let pairs = table.lines().map(|line| line.rsplit_once(' ').unwrap());
-    pairs.map(|(name, value)| (name.trim_end().to_owned(), value.parse().unwrap())).collect()
-}
-
-/// Describes the counts that are too high, or were never recorded.
-fn excesses(recorded: &Table, measured: &Table) -> Vec<String> {
-    let excess = |(name, &value): (&String, &f64)| match recorded.get(name) {
-        Some(old) if value <= (old * FACTOR_MAX).max(old + NOISE) => None,
-        Some(old) => Some(format!("{name} has risen from {old} to {value}")),
-        None => Some(format!("{name} has no recorded value")),
-    };
-    measured.iter().filter_map(excess).collect()
-}
-
-#[test]
-fn a_count_may_rise_by_three_percent() {
-    let excess = |measured| excesses(&parse("a b  200.00\nc  0.00\n"), &parse(measured));
-    assert_eq!(excess("a b 205.90\nc 0.01\n"), [""; 0]);
-    assert_eq!(excess("a b 206.10\n"), ["a b has risen from 200 to 206.1"]);
-    assert_eq!(excess("d 1.00\n"), ["d has no recorded value"]);
-}
-
 #[test]
 fn small_requests_cost_no_more_than_recorded() {
     let tune = |config: &mut Config| config.storage.flush_interval_ms = 60_000;
     simulate_with(tune, async |ranch| {
         let measured = measure(ranch).await;
         assert!(measured["write of  1: router Allocations"] > 1.0, "nothing is counted");
-        if let Some(file) = env::var_os(RECORD_IN) {
-            let earlier = parse(&fs::read_to_string(&file).unwrap_or_default());
-            let line = |(name, value): (&String, &f64)| {
-                format!("{name:<36} {:>10.2}", value.max(earlier.get(name).copied().unwrap_or(0.0)))
-            };
-            let lines: Vec<_> = measured.iter().map(line).collect();
-            return fs::write(file, lines.join("\n") + "\n").unwrap();
-        }
-        let recorded = parse(&fs::read_to_string(RECORDED).unwrap());
-        let excesses = excesses(&recorded, &measured).join("\n");
-        assert!(excesses.is_empty(), "{excesses}\nif this is intended, run `make request-costs`");
+        GUARD.check(&measured);
     });
 }

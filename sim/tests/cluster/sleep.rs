@@ -12,7 +12,7 @@ use crate::tenant::usage_of;
 const EXPIRED_MS: u64 = 1_200;
 
 /// Waits until the lease of a healthy leader has expired, and returns its term.
-async fn wait_until_asleep(ranch: &Ranch, leader: NodeId, group: GroupId) -> u64 {
+pub async fn wait_until_asleep(ranch: &Ranch, leader: NodeId, group: GroupId) -> u64 {
     let status = async || ranch.status(leader, group).await;
     wait_until("the shard sleeps", async || status().await.acked_ms_ago > Some(EXPIRED_MS)).await;
     assert!(!status().await.lost_majority);
