@@ -34,6 +34,9 @@ pub const POWER_OFF: &str = "a machine loses power";
 /// The name of cuts of the network in [`Cluster::log_counts`].
 pub const CUT: &str = "a link is cut";
 
+/// The name of [`Cluster::elections`] in [`Cluster::log_counts`].
+pub(crate) const ELECTION: &str = "a candidate asks for a vote";
+
 const VERSION: &str = "simulated";
 const NODE_PORT: u16 = 7_100;
 const HTTP_PORT: u16 = 1_337;
@@ -376,6 +379,12 @@ impl Cluster {
     /// Writes a line to the trace.
     pub fn trace(&self, text: impl Display) {
         self.world.note(&text);
+    }
+
+    /// How many requests for votes the replicas have sent. Pre-Votes and transfers of leadership
+    /// do not count.
+    pub fn elections(&self) -> u64 {
+        self.log_counts().get(ELECTION).copied().unwrap_or(0)
     }
 
     /// How often the servers have logged each message, and reached each rare path.

@@ -14,6 +14,7 @@ pub mod pairs;
 mod plan;
 mod rare_paths;
 mod recovery;
+mod sites;
 mod team;
 
 use std::cell::Cell;
@@ -38,6 +39,8 @@ pub use rare_paths::never_reached;
 
 /// Time without faults after each episode, in which locks must expire in time.
 const CALM: Duration = Duration::from_secs(2);
+/// Time for which distant sites serve their load before the first fault.
+const BEFORE_FAULTS: Duration = Duration::from_secs(2);
 
 /// The result of a run.
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -79,10 +82,18 @@ async fn run_plan(
     rng: &mut Rng,
 ) -> Result<(), Failure> {
     recovery::wait_until_healthy(machines, None).await?;
+    let elections = machines.cluster.elections();
     let model = ModelClient::open(plan).await?;
     let mut operator = Operator::start(plan, machines, counts, rng.fork()).await?;
     let (load, has_faults) = (Load::start(plan, rng).await?, Cell::new(true));
     let episodes = async {
+        if plan.sites.is_some() {
+            tokio::time::sleep(BEFORE_FAULTS).await;
+            counts.add(rare_paths::DISTANT, 1);
+        }
+        if machines.cluster.elections() > elections {
+            return Err(Failure::ElectionWithoutFault);
+        }
         let outages = run_episodes(plan, machines, &load, counts, rng).await?;
         has_faults.set(false);
         load.finish(&machines.cluster, plan, &outages, counts).await

@@ -146,7 +146,8 @@ impl RequestHandler {
         metrics.extend(round_trip_metrics(&round_trips));
         NodeStatusReply {
             node: replicas.context.node.0,
-            pid: std::process::id(),
+            // The size of this reply must not differ between two runs of a simulated seed.
+            pid: if ranch_proto::host::simulator().is_some() { 0 } else { std::process::id() },
             version: replicas.context.version.clone(),
             started_ms: self.started_ms,
             groups,

@@ -26,6 +26,8 @@ pub enum Failure {
     ReadyWithoutMajority { after: Duration },
     #[error("R6: the term of shard {shard} rose, although only a follower was cut off")]
     NeedlessElection { shard: u32 },
+    #[error("R6: a replica stood for election, although there was no fault")]
+    ElectionWithoutFault,
     #[error("R10: not recovered after {timeout:?} without faults: {state}")]
     NotRecovered { timeout: Duration, state: String },
     #[error("R10: {host} ended by itself: {error}")]

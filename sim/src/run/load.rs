@@ -21,6 +21,7 @@ use super::fault::Fault;
 use super::files::{self, FileClients};
 use super::plan::{AMPLE_QUOTA_KB, Files, Plan, pick};
 use super::rare_paths::Counts;
+use super::sites::Sites;
 use super::team::Team;
 use crate::cluster::{ADMIN_KEY, Cluster};
 
@@ -29,7 +30,7 @@ const CIRCLE: u32 = 4;
 /// Maximum size of a text in an import, in bytes. Texts over 4 KiB have rows of their own.
 const LARGE_BYTES: u64 = 6 << 10;
 const LOCKER_PAUSE: Duration = Duration::from_millis(300);
-/// Time in which all routers learn of new keys.
+/// Time in which all routers learn of new keys, apart from round trips between sites.
 const KEY_DELAY: Duration = Duration::from_millis(100);
 const RECONNECT_DELAY: Duration = Duration::from_millis(500);
 const TOO_MANY_REQUESTS: u16 = 429;
@@ -63,7 +64,8 @@ impl Load {
         if load.has_scoped_watcher {
             scoped_key = Some(admin::add_scoped_key(&tenants[0].0, "unused").await?);
         }
-        sleep(KEY_DELAY).await;
+        sleep(KEY_DELAY + 2 * plan.sites.as_ref().map_or(Duration::ZERO, Sites::round_trip_max))
+            .await;
         // The first tenant's other watcher uses the same router.
         let scoped_watcher = scoped_key
             .map(|key| tokio::spawn(watch_empty_scope(Client::new(routers[0], Some(&key)))));

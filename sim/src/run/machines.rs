@@ -12,6 +12,7 @@ use ranch_proto::config::Config;
 
 use super::failure::Failure;
 use super::plan::Plan;
+use super::sites::Sites;
 use crate::cluster::{Cluster, Host, node_config};
 
 const SUPERVISION_INTERVAL: Duration = Duration::from_millis(500);
@@ -21,6 +22,7 @@ const STOP_TIMEOUT: Duration = Duration::from_mins(5);
 pub struct Machines {
     pub cluster: Cluster,
     routers: u32,
+    sites: Option<Sites>,
     state: Mutex<State>,
 }
 
@@ -51,10 +53,10 @@ impl Machines {
             removed: BTreeSet::new(),
             claimed: BTreeSet::new(),
         };
-        let machines =
-            Self { cluster: cluster.clone(), routers: plan.routers, state: Mutex::new(state) };
+        let (routers, sites) = (plan.routers, plan.sites.clone());
+        let machines = Self { cluster: cluster.clone(), routers, sites, state: Mutex::new(state) };
         for host in machines.servers() {
-            machines.start_process(host);
+            machines.start_new(host);
         }
         machines
     }
@@ -112,7 +114,14 @@ impl Machines {
         let id = state.last_id;
         state.config.nodes.push(node_config(id, false));
         drop(state);
-        self.start_process(Host::Node(id));
+        self.start_new(Host::Node(id));
+    }
+
+    fn start_new(&self, host: Host) {
+        if let Some(sites) = &self.sites {
+            sites.place(&self.cluster, host, &self.servers());
+        }
+        self.start_process(host);
     }
 
     /// Allows a node to end, because its removal is about to be requested.

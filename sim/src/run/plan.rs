@@ -17,6 +17,7 @@ use ranch_proto::versions::FORMATS;
 use super::fault::Fault;
 use super::operator::ERASE_WITHIN_S;
 use super::pairs;
+use super::sites::Sites;
 use crate::cluster::{ADMIN_KEY, Host, base_config, node_config};
 
 /// Minimum size of a piece of a move or snapshot in runs with large tenants, in bytes.
@@ -47,6 +48,14 @@ const LONG_PERCENT: u32 = 1;
 /// Percentage of the other runs that concentrate on a situation that independent choices of the
 /// load, the limits and the faults would rarely produce.
 const CONCENTRATED_PERCENT: u32 = 25;
+/// Percentage of the suitable runs whose servers are at distant sites.
+const DISTANT_PERCENT: u32 = 40;
+/// Maximum delay of a packet between sites, in milliseconds.
+const DELAY_MS_MAX: u64 = 64;
+/// The same in runs whose clients need many round trips in a row, or rely on short times.
+const SHORT_DELAY_MS_MAX: u64 = 8;
+/// Minimum number of round trips within the deadline of a request.
+const DEADLINE_ROUND_TRIPS: u32 = 12;
 /// Maximum delay of an expiry after a power cut. The clients of locks check the usual delay.
 const EXPIRY_DELAY_MS_MAX: u64 = 11 * 60_000;
 const FAULT_MS: RangeInclusive<u64> = 200..=4_000;
@@ -54,10 +63,12 @@ const LONG_FAULT_MS: RangeInclusive<u64> = 15_000..=150_000;
 
 #[derive(Debug)]
 pub struct Plan {
-    /// `ranch.toml` with the initial nodes. Only the first may have an embedded router.
+    /// `ranch.toml` with the initial nodes.
     pub config: Config,
     /// Number of stand-alone routers.
     pub routers: u32,
+    /// `None` if all servers are at one site.
+    pub sites: Option<Sites>,
     pub limits: Vec<(Limit, u64)>,
     /// Whether the cluster begins with the previous cluster version.
     pub is_upgraded: bool,
@@ -138,6 +149,7 @@ impl Plan {
         let mut plan = Self {
             config,
             routers,
+            sites: None,
             limits,
             is_upgraded,
             load,
@@ -174,6 +186,14 @@ impl Plan {
         let has_long_texts = load.folder_clients > 0 || load.has_team || load.files != Files::None;
         if has_long_texts || plan.model.is_some() || plan.has_operator {
             plan.enlarge_transfers();
+        }
+        // With numbers of their own, the sites do not change what else a seed chooses.
+        let mut own_rng = Rng::with_seed(!rng.get_seed());
+        // With the model's limits, a restore takes a round trip for each scroll, and times out.
+        let restores_model = plan.has_operator && plan.model.is_some();
+        let may_spread = !is_long && !restores_model && plan.config.nodes.len() > 1;
+        if may_spread && chance(&mut own_rng, DISTANT_PERCENT) {
+            plan.spread_over_sites(&mut own_rng);
         }
         plan
     }
@@ -254,6 +274,50 @@ impl Plan {
     fn enlarge_transfers(&mut self) {
         for (_, bytes) in self.limits.iter_mut().filter(|(it, _)| *it == Limit::TransferBytes) {
             *bytes = FOLDER_TRANSFER_BYTES_MIN.max(*bytes);
+        }
+    }
+
+    /// Puts the servers at distant sites, and most clients at the routers of the nodes.
+    fn spread_over_sites(&mut self, rng: &mut Rng) {
+        let load = &self.load;
+        let has_simple_load = !(self.model.is_some()
+            || self.has_operator
+            || load.has_team
+            || load.files != Files::None
+            || load.lockers + load.folder_clients > 0
+            || self.has(Fault::SlowWatcher));
+        let sites =
+            Sites::choose(rng, if has_simple_load { DELAY_MS_MAX } else { SHORT_DELAY_MS_MAX });
+        let round_trip = sites.round_trip_max();
+        if round_trip > Duration::from_millis(4 * SHORT_DELAY_MS_MAX) {
+            // Each page or piece may take a round trip, so tiny ones cannot keep up with the load.
+            let pieces = [Limit::PageChanges, Limit::PageBytes, Limit::TransferBytes];
+            self.limits.retain(|(limit, _)| !pieces.contains(limit));
+            self.config.limits.max_queue = Config::default().limits.max_queue;
+        }
+        self.enlarge_transfers();
+        if self.load.has_team {
+            // Slow operations in many steps overlap in more orders than the checker can search.
+            self.limits.retain(|(limit, _)| *limit != Limit::StepScrolls);
+        }
+        // No election may happen with the default timeouts, or with longer ones.
+        let (cluster, default) = (&mut self.config.cluster, Config::default().cluster);
+        cluster.election_min_ms = cluster.election_min_ms.max(default.election_min_ms);
+        cluster.election_max_ms = cluster.election_max_ms.max(default.election_max_ms);
+        let deadline = self.request_deadline().max(DEADLINE_ROUND_TRIPS * round_trip);
+        self.config.limits.request_deadline_ms = deadline.as_millis() as u64;
+        self.sites = Some(sites);
+
+        // A node with clients is never removed.
+        let spared = usize::from(self.has(Fault::Leave) || self.has(Fault::Replace));
+        let with_routers = self.config.nodes.len() - spared;
+        for node in &mut self.config.nodes[..with_routers] {
+            *node = node_config(node.id, true);
+        }
+        if !self.has(Fault::SlowWatcher) {
+            let embedded = (1..=with_routers as u32).map(Host::Node);
+            self.load.routers = embedded.chain([Host::Router(1)]).collect();
+            rng.shuffle(&mut self.load.routers);
         }
     }
 
@@ -435,6 +499,10 @@ mod tests {
             assert!(faults().any(|planned| planned.fault == *fault), "{fault:?}");
         }
         assert!(faults().any(|planned| planned.duration > Duration::from_mins(2)));
+        let distant = plans.iter().filter_map(|plan| plan.sites.as_ref());
+        assert!((500..1_000).contains(&distant.clone().count()));
+        let is_far = |sites: &&Sites| sites.round_trip_max() > Duration::from_millis(100);
+        assert!(distant.filter(is_far).count() > 20);
         for (limit, range) in TINY_LIMITS {
             let lowered =
                 plans.iter().filter(|plan| plan.model.is_none()).flat_map(|plan| &plan.limits);

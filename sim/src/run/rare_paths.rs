@@ -53,6 +53,7 @@ const IN_SERVERS: [&str; 34] = [
 
 pub const CLOCK_UNKNOWN: &str = "a leader has no reading of the previous clock";
 pub const VERSION_RAISED: &str = "the cluster version rises";
+pub const DISTANT: &str = "distant sites serve without an election";
 const UNKNOWN_APPLIED: &str = "a write of unknown outcome is applied";
 const UNKNOWN_UNSEEN: &str = "a write of unknown outcome is never seen";
 const KEY_REPEATED: &str = "an idempotency key gets its first result";
@@ -64,9 +65,10 @@ const LOCK_EXPIRED: &str = "a holder loses its lock";
 const FENCED_OFF: &str = "a write with an expired lock is rejected";
 const FOLDER_RESTORED: &str = "a folder is restored";
 /// Paths that the responses to clients show.
-const IN_CLIENTS: [&str; 12] = [
+const IN_CLIENTS: [&str; 13] = [
     model::OPERATIONS,
     VERSION_RAISED,
+    DISTANT,
     UNKNOWN_APPLIED,
     UNKNOWN_UNSEEN,
     KEY_REPEATED,

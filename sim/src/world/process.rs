@@ -21,6 +21,7 @@ use ranch_proto::boot_clock::BootClocks;
 use ranch_proto::host::{self, Cost, Listener, Simulator, Socket};
 use ranch_proto::limit::Limit;
 use ranch_proto::schema::Request;
+use ranch_proto::schema::request::Body;
 use tokio::runtime::{EnterGuard, Runtime};
 use tokio::sync::Notify;
 use tokio::task::LocalSet;
@@ -29,7 +30,7 @@ use tokio::time::Instant;
 use super::machine::{self, DISK_BYTES};
 use super::threads::Threads;
 use super::{World, socket};
-use crate::cluster::Host;
+use crate::cluster::{ELECTION, Host};
 use crate::counters::{Counter, Counters};
 
 /// The time of day at which every simulation begins: 2030-01-01, in milliseconds since 1970.
@@ -244,6 +245,11 @@ impl Simulator for Process {
     }
 
     fn loses(&self, to: NodeId, request: &Request) -> bool {
+        if let Some(Body::Vote(vote)) = &request.body
+            && !(vote.pre_vote || vote.leadership_transfer)
+        {
+            self.reached(ELECTION);
+        }
         let network = self.world.network.lock();
         network.request_filter.as_ref().is_some_and(|loses| loses(self.host, to.into(), request))
     }

@@ -76,11 +76,15 @@ impl Nemesis<'_> {
     }
 
     /// One node is removed in an episode. It was a member before, and no client uses its router.
-    fn claim_for_removal(&self, host: Host) -> Option<(u32, Claim<'_>)> {
-        let Host::Node(id) = host else { return None };
-        let has_router = self.plan.config.nodes.iter().any(|n| n.id == id && n.listen.is_some());
-        let is_removable = self.initial_ids.contains(&id) && !has_router;
-        let claim = self.machines.claim(host).filter(|_| is_removable)?;
+    /// If the target has clients, another node takes its place.
+    fn claim_for_removal(&self, target: Host) -> Option<(u32, Claim<'_>)> {
+        let Host::Node(target) = target else { return None };
+        let nodes = &self.plan.config.nodes;
+        let has_router = |id: u32| nodes.iter().any(|node| node.id == id && node.listen.is_some());
+        let mut candidates = [target].into_iter().chain(self.initial_ids.iter().copied());
+        let id = candidates.find(|id| !has_router(*id))?;
+        let claim =
+            self.machines.claim(Host::Node(id)).filter(|_| self.initial_ids.contains(&id))?;
         self.may_remove_node.swap(false, Relaxed).then_some((id, claim))
     }
 
