@@ -21,7 +21,7 @@ use crate::simulate::{Report, real_time};
 /// Minimum number of seeds that must reach every rare path.
 const COVERAGE_SEEDS_MIN: u64 = 100;
 /// Number of seeds between two lines that report the progress.
-const PROGRESS_SEEDS: u64 = 250;
+const PROGRESS_SEEDS: u64 = 50;
 /// A file system in memory, where an fsync takes no time.
 const MEMORY_DIR: &str = "/dev/shm";
 /// The command that builds and runs this binary.
@@ -149,7 +149,8 @@ impl Totals {
             println!("  replay: {MAKE} ARGS=\"--seed {seed} --seeds 1 --trace trace.txt\"");
         }
         if self.seeds.is_multiple_of(PROGRESS_SEEDS) {
-            println!("{} seeds so far, {} failed", self.seeds, self.failed.len());
+            let (failed, used) = (self.failed.len(), self.processor_time.as_secs());
+            println!("{} seeds so far, {failed} failed, {used} s of processor time", self.seeds);
         }
     }
 
