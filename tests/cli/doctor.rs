@@ -4,11 +4,13 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 use std::time::Duration;
 
-use ranch_chaos::Ranch;
+use ranch_chaos::ranch::ADMIN_KEY;
+use ranch_chaos::relay::{Distance, Relay};
+use ranch_chaos::{Cluster, Layout, Ranch};
 use serde_json::Value;
 use tokio::net::TcpListener;
 
-use crate::support::{cli, ranch_with, refusal, stdout};
+use crate::support::{BINARY, cli, ranch_with, refusal, stdout};
 
 /// Maximum time until the ranch reports a missing node.
 const LIMIT: Duration = Duration::from_secs(30);
@@ -40,7 +42,7 @@ fn messages(findings: &[Value], check: &str) -> String {
 #[tokio::test]
 async fn doctor_finds_no_problem_until_a_node_is_missing() {
     let (mut ranch, _) = ranch_with("demo").await;
-    let is_healthy = |cluster: &ranch_chaos::Cluster| cluster.problems.is_empty();
+    let is_healthy = |cluster: &Cluster| cluster.problems.is_empty();
     ranch.wait_cluster("no problem", LIMIT, is_healthy).await.unwrap();
     let (findings, _) = examine(&ranch, &[]).await;
     for (check, count) in [
@@ -65,7 +67,7 @@ async fn doctor_finds_no_problem_until_a_node_is_missing() {
     assert!(text.lines().any(|line| line.starts_with("ok") && line.contains("answers")), "{text}");
 
     ranch.node(2).unwrap().kill().unwrap();
-    let down = |cluster: &ranch_chaos::Cluster| !cluster.problems.is_empty();
+    let down = |cluster: &Cluster| !cluster.problems.is_empty();
     ranch.wait_cluster("a problem", LIMIT, down).await.unwrap();
     let (findings, succeeded) = examine(&ranch, &[]).await;
     assert!(!succeeded);
@@ -85,6 +87,53 @@ async fn doctor_finds_no_problem_until_a_node_is_missing() {
     assert_eq!(levels(&findings, "peer"), ["ok", "ok"]);
     assert!(messages(&findings, "clock").contains("of 2 other nodes"), "{findings:#?}");
     closing.abort();
+}
+
+/// Puts a relay with this round trip in front of each node.
+fn move_apart(ranch: &Ranch, round_trip: Duration) -> Vec<Relay> {
+    let distance = Distance { round_trip, jitter: Duration::ZERO, bytes_per_s: None };
+    let (mut config, mut relays) = (fs::read_to_string(ranch.config()).unwrap(), Vec::new());
+    for node in ranch.node_ids() {
+        let addr = ranch.node_config(node).unwrap().addr;
+        let relay = Relay::start_distant(addr, distance).unwrap();
+        let both = format!("addr = \"{}\"\nbind = \"{addr}\"", relay.addr());
+        config = config.replace(&format!("addr = \"{addr}\""), &both);
+        relays.push(relay);
+    }
+    fs::write(ranch.config(), config).unwrap();
+    relays
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn distant_nodes_show_their_round_trips_and_a_short_timeout() {
+    let limits = "request_deadline_ms = 500".to_owned();
+    let layout = Layout { shards: 1, limits, ..Layout::default() };
+    let mut ranch = Ranch::prepare(BINARY, &layout).unwrap();
+    let _relays = move_apart(&ranch, Duration::from_millis(60));
+    ranch.start_all().unwrap();
+    let is_measured = |cluster: &Cluster| {
+        cluster.nodes.iter().flat_map(|node| &node.round_trips).count() == 6
+            && cluster.problems.is_empty()
+            && cluster.fails("timeout_short")
+    };
+    let cluster = ranch.wait_cluster("all round trips", LIMIT, is_measured).await.unwrap();
+    let mut all = cluster.nodes.iter().flat_map(|node| &node.round_trips);
+    assert!(all.all(|trip| (60_000..=trip.high_us).contains(&trip.min_us)), "{cluster:?}");
+
+    let advice = "raise [limits] request_deadline_ms from 500 to ";
+    let status = String::from_utf8(cli(&ranch, "", ["status"]).await.stdout).unwrap();
+    assert!(status.contains("\nROUND TRIP  node1 ") && status.contains(advice), "{status}");
+    let (findings, _) = examine(&ranch, &["--name", "node1"]).await;
+    assert_eq!(levels(&findings, "peer"), ["warning"; 2], "{findings:#?}");
+    assert!(messages(&findings, "ranch").contains(advice), "{findings:#?}");
+    let metrics = ranch.client(Some(ADMIN_KEY)).get("/api/v2/metrics").await.unwrap().text();
+    let series = "ranch_peer_round_trip_seconds{node=\"1\",peer=\"2\"} ";
+    let seconds = metrics.lines().find_map(|line| line.strip_prefix(series)).expect(&metrics);
+    assert!((0.06..3.0).contains(&seconds.parse::<f64>().unwrap()), "{seconds}");
+
+    ranch.node(3).unwrap().kill().unwrap();
+    let is_gone = |it: &Cluster| it.nodes.iter().all(|node| node.round_trip_to(3).is_none());
+    ranch.wait_cluster("no round trip to the killed node", LIMIT, is_gone).await.unwrap();
 }
 
 #[tokio::test]
