@@ -153,7 +153,7 @@ SCENARIOS = kill-leader pause-leader partition-leader bridge majority-gone unkno
     power-cut-all full-disk bit-rot-minority stale-backup rolling-restart rolling-upgrade \
     swap-addresses cert-rotation grow-shrink replace-dead kill-while-moving slow-follower \
     majority-lost big-shard-moves move-tenants add-shards flood noisy-neighbour locks folders \
-    mixed
+    three-sites mixed
 
 chaos: build tools ## Run the main fault scenarios, a minute each, and check the responses.
 	@failed=; for scenario in $(SCENARIOS); do \

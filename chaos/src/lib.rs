@@ -30,6 +30,7 @@ pub mod relay;
 pub mod report;
 pub mod run;
 pub mod scenario;
+pub mod sites;
 pub mod states;
 pub mod token;
 pub mod tool;

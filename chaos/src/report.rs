@@ -24,6 +24,9 @@ pub fn text(plan: &Plan, outcome: &Outcome) -> String {
             None => writeln!(text, "  {promise:<4?} not judged here"),
         };
     }
+    if let Some(verdict) = &outcome.calm {
+        let _ = writeln!(text, "  calm {verdict}");
+    }
     text += &isolation::table(&outcome.turns, &outcome.history);
     for (kind, times) in &outcome.recovery {
         let kind = kind.map_or_else(|| "several at once".to_owned(), |kind| format!("{kind:?}"));

@@ -1,5 +1,6 @@
 //! Runs a scenario: starts a ranch and a load, injects faults, and judges the result.
 
+use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -19,6 +20,7 @@ use crate::neighbour::{self, Turn};
 use crate::nemesis::{Nemesis, RECOVERY_WAIT};
 use crate::ranch::{ADMIN_KEY, OLD_BACKUP, Ranch};
 use crate::scenario::{Promise, RanchShape, Scenario};
+use crate::sites::{self, CalmPhase};
 use crate::states::States;
 use crate::verdict::{Evidence, FaultRecord, Times, Verdict};
 use crate::workload::{Mix, RunningWorkload, Workload};
@@ -58,6 +60,8 @@ pub struct Outcome {
     pub turns: Vec<Turn>,
     /// A verdict on each promise of the scenario.
     pub verdicts: Vec<(Promise, Verdict)>,
+    /// The verdict on the calm phase of distant sites.
+    pub calm: Option<Verdict>,
     /// The result of the search for an order.
     pub sample: Sample,
     /// How long writes failed after each kind of fault; the kind is `None` for overlapping faults.
@@ -77,9 +81,10 @@ impl Outcome {
     /// identical.
     #[must_use]
     pub fn is_good(&self) -> bool {
-        let kept = |(_, verdict): &_| matches!(verdict, Verdict::Kept(_));
+        let mut verdicts = self.verdicts.iter().map(|(_, verdict)| verdict).chain(&self.calm);
+        let kept = verdicts.all(|verdict| matches!(verdict, Verdict::Kept(_)));
         let identical = self.states.faults.is_empty();
-        identical && self.ineffective.is_empty() && self.verdicts.iter().all(kept)
+        identical && self.ineffective.is_empty() && kept
     }
 }
 
@@ -95,48 +100,18 @@ pub async fn run(plan: &Plan, say: impl Fn(String)) -> Result<Outcome, HarnessEr
 }
 
 async fn run_under_load(plan: &Plan, say: impl Fn(String)) -> Result<Outcome, HarnessError> {
-    let Scenario { workload: load, .. } = &plan.scenario;
     let mut ranch = launch(plan).await?;
     if plan.scenario.faults.iter().any(|fault| fault.kind == FaultKind::Upgrade) {
         ranch.provide_other_binary(plan.other_binary.as_deref())?;
     }
-    let mut tenants = Vec::new();
-    for number in 1..=load.tenants {
-        let id = format!("tenant-{number}");
-        let quota_mb = load.quota_kb.map_or(1024.0, |kb| f64::from(kb) / 1024.0);
-        let rate_per_s = load.tenant_rate_per_s;
-        let key = ranch.add_tenant_with(&id, quota_mb, rate_per_s).await?;
-        tenants.push((id, key));
-    }
-    if plan.scenario.ranch.ballast_mib > 0 {
-        let key = ranch.add_tenant("ballast").await?;
-        store_ballast(&ranch, &key, plan.scenario.ranch.ballast_mib).await?;
-    }
-    let indexed_mib = if load.quota_kb.is_none() { INDEXED_MIB } else { 0 };
-    let ballast_bytes = store_ballast(&ranch, &tenants[0].1, indexed_mib).await?;
-    let workload = Workload {
-        tenants,
-        admin: Some(ADMIN_KEY.to_owned()),
-        clients: load.clients,
-        scrolls: load.scrolls,
-        circle: load.circle,
-        seed: plan.seed,
-        mix: if plan.scenario.disasters.is_empty() { load.mix } else { Mix::APPENDS },
-        keyed_percent: load.keyed_percent,
-        large_bytes: load.large_bytes,
-        rate_per_s: load.rate_per_s.map(f64::from),
-        open_loop: load.open_loop,
-        flood: load.flood,
-        watchers: load.watchers,
-        ballast_bytes,
-        ..Workload::new(ranch.addr(), "", "")
-    };
+    let workload = prepare_workload(plan, &ranch).await?;
     let (first_tenant, first_key) = workload.tenants[0].clone();
     let running = workload.start();
     running.progress(FIRST_WRITES, RECOVERY_WAIT).await?;
     running.wait_for_flood(RECOVERY_WAIT).await?;
     let lockers = start_lockers(plan, &ranch, &running).await?;
     let folder_clients = start_folder_clients(plan, &ranch).await?;
+    let calm = stay_calm(plan, &ranch, &running).await?;
     let before = Footprint::of(ranch.node_pids());
     let mut turns = Vec::new();
     if let Some(neighbour) = &plan.scenario.neighbour {
@@ -167,10 +142,11 @@ async fn run_under_load(plan: &Plan, say: impl Fn(String)) -> Result<Outcome, Ha
     let states = States::compare(&mut ranch, plan.scenario.needs(Need::Disks, plan.world)).await?;
     let after = Footprint::of(ranch.node_pids());
     let (snapshots, backups_detected) = (ranch.snapshots_sent(), ranch.restarted_empty(OLD_BACKUP));
+    let calm = calm.map(|calm| calm.judge(sites::elections(&ranch).len()));
     let logs = ranch.logs();
     drop(ranch);
     let mut outcome = judge(plan, history, violations, faults, turns, backups_detected, states);
-    outcome.logs = logs;
+    (outcome.calm, outcome.logs) = (calm, logs);
     outcome.ineffective.extend(incomplete);
     for (_, verdict) in outcome.verdicts.iter_mut().filter(|(one, _)| *one == Promise::R10) {
         *verdict = after.judge(&before, verdict.clone());
@@ -191,6 +167,60 @@ async fn run_under_load(plan: &Plan, say: impl Fn(String)) -> Result<Outcome, Ha
         outcome.ineffective.push(few);
     }
     Ok(outcome)
+}
+
+/// Adds the tenants and their ballast.
+async fn prepare_workload(plan: &Plan, ranch: &Ranch) -> Result<Workload, HarnessError> {
+    let Scenario { workload: load, .. } = &plan.scenario;
+    let mut tenants = Vec::new();
+    for number in 1..=load.tenants {
+        let id = format!("tenant-{number}");
+        let quota_mb = load.quota_kb.map_or(1024.0, |kb| f64::from(kb) / 1024.0);
+        let rate_per_s = load.tenant_rate_per_s;
+        let key = ranch.add_tenant_with(&id, quota_mb, rate_per_s).await?;
+        tenants.push((id, key));
+    }
+    if plan.scenario.ranch.ballast_mib > 0 {
+        let key = ranch.add_tenant("ballast").await?;
+        store_ballast(ranch, &key, plan.scenario.ranch.ballast_mib).await?;
+    }
+    let indexed_mib = if load.quota_kb.is_none() { INDEXED_MIB } else { 0 };
+    let ballast_bytes = store_ballast(ranch, &tenants[0].1, indexed_mib).await?;
+    Ok(Workload {
+        routers: routers(plan, ranch)?,
+        tenants,
+        admin: Some(ADMIN_KEY.to_owned()),
+        clients: load.clients,
+        scrolls: load.scrolls,
+        circle: load.circle,
+        seed: plan.seed,
+        mix: if plan.scenario.disasters.is_empty() { load.mix } else { Mix::APPENDS },
+        keyed_percent: load.keyed_percent,
+        large_bytes: load.large_bytes,
+        rate_per_s: load.rate_per_s.map(f64::from),
+        open_loop: load.open_loop,
+        flood: load.flood,
+        watchers: load.watchers,
+        ballast_bytes,
+        ..Workload::new(ranch.addr(), "", "")
+    })
+}
+
+/// The routers of the clients: that of each site, or else the stand-alone one.
+fn routers(plan: &Plan, ranch: &Ranch) -> Result<Vec<SocketAddr>, HarnessError> {
+    if plan.scenario.sites.is_none() {
+        return Ok(vec![ranch.addr()]);
+    }
+    ranch.node_ids().into_iter().map(|node| sites::router_of(ranch, node)).collect()
+}
+
+async fn stay_calm(
+    plan: &Plan,
+    ranch: &Ranch,
+    running: &RunningWorkload,
+) -> Result<Option<CalmPhase>, HarnessError> {
+    let Some(sites) = &plan.scenario.sites else { return Ok(None) };
+    sites.stay_calm(ranch, running, Rng::with_seed(plan.seed)).await.map(Some)
 }
 
 async fn start_folder_clients(plan: &Plan, ranch: &Ranch) -> Result<FolderClients, HarnessError> {
@@ -221,6 +251,9 @@ async fn launch(plan: &Plan) -> Result<Ranch, HarnessError> {
     if let Some(neighbour) = &plan.scenario.neighbour {
         neighbour.configure(&mut ranch)?;
     }
+    if let Some(sites) = &plan.scenario.sites {
+        sites.separate(&ranch)?;
+    }
     ranch.start_all()?;
     ranch.wait_ready().await?;
     Ok(ranch)
@@ -246,8 +279,11 @@ fn layout(plan: &Plan) -> Layout {
     let Plan { scenario, world, seed, .. } = plan;
     let RanchShape { nodes, shards, replicas, disk_mib, .. } = scenario.ranch;
     let RanchShape { flush_interval_ms, log_keep_entries, verify_interval_s, .. } = scenario.ranch;
+    let has_sites = scenario.sites.is_some();
     Layout {
         nodes,
+        embedded: has_sites,
+        zones: if has_sites { nodes } else { 0 },
         spare: scenario.ranch.spare,
         replace_dead_after_s: scenario.ranch.replace_dead_after_s,
         shards,
@@ -260,7 +296,7 @@ fn layout(plan: &Plan) -> Layout {
         disk_mib,
         tls: scenario.ranch.tls,
         clocks: scenario.needs(Need::Clocks, *world),
-        detour_seed: scenario.needs(Need::Detour, *world).then_some(*seed),
+        detour_seed: (has_sites || scenario.needs(Need::Detour, *world)).then_some(*seed),
         ..Layout::default()
     }
 }
@@ -299,6 +335,7 @@ fn judge(
         faults,
         turns,
         verdicts,
+        calm: None,
         sample,
         recovery,
         states,

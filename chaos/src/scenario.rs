@@ -12,13 +12,14 @@ use crate::error::HarnessError;
 use crate::fault::{FaultKind, FaultSpec, Need, Target, clock};
 use crate::growth::Growth;
 use crate::neighbour::{LoudLoad, Neighbour};
+use crate::sites::Sites;
 use crate::workload::Mix;
 use crate::world::World;
 use crate::world::network::NODES_MAX;
 use crate::world::relay::Relay;
 
 /// The built-in scenarios, by name.
-const CATALOG: [(&str, &str); 45] = [
+const CATALOG: [(&str, &str); 46] = [
     ("kill-leader", include_str!("../scenarios/kill-leader.toml")),
     ("kill-minority", include_str!("../scenarios/kill-minority.toml")),
     ("kill-all", include_str!("../scenarios/kill-all.toml")),
@@ -33,6 +34,7 @@ const CATALOG: [(&str, &str); 45] = [
     ("router-cut", include_str!("../scenarios/router-cut.toml")),
     ("unknown-outcomes", include_str!("../scenarios/unknown-outcomes.toml")),
     ("flaky-links", include_str!("../scenarios/flaky-links.toml")),
+    ("three-sites", include_str!("../scenarios/three-sites.toml")),
     ("clock-skew", include_str!("../scenarios/clock-skew.toml")),
     ("locks", include_str!("../scenarios/locks.toml")),
     ("folders", include_str!("../scenarios/folders.toml")),
@@ -133,6 +135,8 @@ pub struct Scenario {
     pub minutes: f64,
     #[serde(default)]
     pub ranch: RanchShape,
+    /// The distances between its nodes, if they are at different sites.
+    pub sites: Option<Sites>,
     /// The load.
     #[serde(default)]
     pub workload: Load,
@@ -381,6 +385,9 @@ impl Scenario {
         }
         scenario.fits_its_topology().map_err(wrong)?;
         scenario.check_machines().map_err(wrong)?;
+        if let Some(sites) = &scenario.sites {
+            sites.fits(&scenario).map_err(|reason| wrong(reason.to_owned()))?;
+        }
         Ok(scenario)
     }
 

@@ -13,6 +13,7 @@ pub mod relay;
 
 use std::ffi::OsString;
 use std::fs::File;
+use std::path::Path;
 use std::process::{ExitCode, ExitStatus};
 
 use rustix::fs::{CWD, FileType, Mode, mknodat};
@@ -51,7 +52,7 @@ impl World {
         let try_one = |world: Self| {
             tool::run("unshare", &[&world.flags()[..], &["true"]].concat()).map(|_| world)
         };
-        let loops = std::path::Path::new("/dev/loop-control").exists();
+        let loops = Path::new("/dev/loop-control").exists();
         let rooted = if loops { try_one(Self::Root).ok() } else { None };
         rooted
             .map_or_else(|| try_one(Self::User), Ok)
@@ -70,6 +71,15 @@ impl World {
             Self::Root => "root",
             Self::User => "user",
         }
+    }
+
+    /// A command that runs `program` as the first process of a new world. The world ends with the
+    /// thread that starts it.
+    #[must_use]
+    pub fn command(self, program: &Path) -> Command {
+        let mut command = Command::new("setpriv");
+        command.args(["--pdeathsig", "KILL", "unshare"]).args(self.flags()).arg(program);
+        command
     }
 
     /// Runs this program again in a new world, with the same arguments and `--world`, and waits for
@@ -93,10 +103,8 @@ impl World {
         // thread ends.
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
         let status = runtime.map_err(HarnessError::io(starting))?.block_on(async {
-            let child = Command::new("setpriv")
-                .args(["--pdeathsig", "KILL", "unshare"])
-                .args(world.flags())
-                .arg(this)
+            let child = world
+                .command(&this)
                 .args(std::env::args_os().skip(1))
                 .args([OsString::from("--world"), world.name().into()])
                 .env("TMPDIR", scratch.path())

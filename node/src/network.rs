@@ -163,6 +163,10 @@ impl Peer {
         rpc: VoteRequest<TypeConfig>,
         pre_vote: bool,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
+        if !pre_vote && !rpc.leadership_transfer {
+            let (group, term) = (self.network.group, rpc.vote.leader_id.term);
+            tracing::info!(%group, term, voter = %self.target, "standing for election");
+        }
         let message = wire::VoteRequest {
             vote: Some(vote_to_wire(&rpc.vote)),
             last: rpc.last_log_id.as_ref().map(log_id_to_wire),

@@ -13,8 +13,10 @@ use std::time::Duration;
 use ranch_chaos::run::{Plan, run};
 use ranch_chaos::scenario::{Promise, Topology};
 use ranch_chaos::workload::Mix;
-use ranch_chaos::{Scenario, Workload, check, report};
+use ranch_chaos::world::relay::Relay;
+use ranch_chaos::{Scenario, Workload, World, check, report};
 
+use crate::support::programs::skip;
 use crate::support::{BINARY, small_ranch};
 
 /// Factor for promised times, because these are debug builds on any machine.
@@ -22,10 +24,14 @@ const SLACK: f64 = 10.0;
 const FAULTS: Duration = Duration::from_secs(12);
 /// Requests per second in scenarios without a rate, which would use the whole machine.
 const RATE_PER_S: u32 = 200;
+/// Set for a test that runs in namespaces of its own.
+const IN_WORLD: &str = "RANCH_TEST_IN_WORLD";
 
 /// Runs a scenario, and fails unless each of its promises was tested and kept.
 async fn check_scenario(mut scenario: Scenario, seed: u64, duration: Duration) {
     scenario.workload.rate_per_s.get_or_insert(RATE_PER_S);
+    // No test needs disks of its own, so each world counts as that of a user.
+    let world = std::env::var_os(IN_WORLD).map(|_| World::User);
     let plan = Plan {
         scenario,
         seed,
@@ -33,7 +39,7 @@ async fn check_scenario(mut scenario: Scenario, seed: u64, duration: Duration) {
         binary: BINARY.into(),
         other_binary: None,
         slack: SLACK,
-        world: None,
+        world,
     };
     let outcome = run(&plan, |line| println!("{line}")).await.expect("the ranch can be run");
     println!("{}", report::text(&plan, &outcome));
@@ -42,6 +48,16 @@ async fn check_scenario(mut scenario: Scenario, seed: u64, duration: Duration) {
         report::save(&kept, &plan, &outcome).expect("the history can be kept");
         panic!("history and logs are kept in {}", kept.display());
     }
+}
+
+/// Runs the test `name` again in namespaces in which packets can be delayed.
+async fn run_in_world(name: &str) {
+    let Some(world) = World::granted().ok().filter(|_| Relay::is_possible()) else {
+        return skip("delaying packets needs namespaces and /dev/net/tun");
+    };
+    let mut test = world.command(&std::env::current_exe().unwrap());
+    let status = test.args([name, "--exact", "--nocapture"]).env(IN_WORLD, "1").status().await;
+    assert!(status.unwrap().success(), "the test in the namespaces failed");
 }
 
 /// R1, R2, R3, R4, R6, R10.
@@ -77,6 +93,21 @@ async fn a_lost_majority() {
     let mut scenario = Scenario::find("majority-lost").unwrap();
     scenario.disasters.truncate(2);
     check_scenario(scenario, 6, Duration::ZERO).await;
+}
+
+/// R1, R2, R3, R4, R10, and a calm phase with the default timeouts. Then one site is cut off.
+#[tokio::test(flavor = "multi_thread")]
+async fn three_sites() {
+    if std::env::var_os(IN_WORLD).is_none() {
+        return run_in_world("three_sites").await;
+    }
+    let mut scenario = Scenario::find("three-sites").unwrap();
+    scenario.faults.truncate(1);
+    (scenario.workload.tenants, scenario.workload.clients) = (2, 12);
+    scenario.workload.scrolls = 2;
+    let sites = scenario.sites.as_mut().unwrap();
+    (sites.calm_s, sites.upload_bytes) = (6, 2_000_000);
+    check_scenario(scenario, 3, Duration::from_secs(1)).await;
 }
 
 /// A client deletes scrolls without recording it, like a ranch that loses writes.

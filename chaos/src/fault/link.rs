@@ -7,6 +7,10 @@ use crate::error::HarnessError;
 use crate::ranch::Ranch;
 use crate::tool;
 use crate::world::network::{CLIENTS, ROUTER, ROUTER_NAME, node_ip, node_name};
+use crate::world::relay::Slowness;
+
+/// The number of links that are never healed. Faults are numbered from 1.
+const PERMANENT: usize = 0;
 
 #[derive(Debug)]
 pub struct SlowLinks {
@@ -24,12 +28,24 @@ impl SlowLinks {
     /// When there is no relay for packets, or a route cannot be set.
     pub fn begin(injection: Injection<'_>, ranch: &Ranch) -> Result<Self, HarnessError> {
         let Injection { spec, nodes, number } = injection;
-        let pairs = pairs(nodes, &ranch.node_ids());
-        let addresses: Vec<_> = pairs.iter().map(|(one, other)| (one.1, other.1)).collect();
-        ranch.relay()?.slow(number, &addresses, spec.slowness());
-        let links = Self { number, pairs };
-        links.route("replace", ranch)?;
+        let links = Self { number, pairs: pairs(nodes, &ranch.node_ids()) };
+        links.slow(spec.slowness(), ranch)?;
         Ok(links)
+    }
+
+    /// Slows the link between two nodes for the whole run.
+    pub fn for_good(
+        nodes: [u32; 2],
+        slowness: Slowness,
+        ranch: &Ranch,
+    ) -> Result<(), HarnessError> {
+        Self { number: PERMANENT, pairs: vec![nodes.map(node).into()] }.slow(slowness, ranch)
+    }
+
+    fn slow(&self, slowness: Slowness, ranch: &Ranch) -> Result<(), HarnessError> {
+        let addresses: Vec<_> = self.pairs.iter().map(|(one, other)| (one.1, other.1)).collect();
+        ranch.relay()?.slow(self.number, &addresses, slowness);
+        self.route("replace", ranch)
     }
 
     /// Restores the links. Returns the number of delayed packets.
@@ -58,9 +74,12 @@ impl SlowLinks {
     }
 }
 
+fn node(id: u32) -> Machine {
+    (node_name(id), node_ip(id))
+}
+
 /// Pairs each target once with each other machine.
 fn pairs(targets: &[u32], all: &[u32]) -> Vec<(Machine, Machine)> {
-    let node = |id: u32| (node_name(id), node_ip(id));
     let router = || (ROUTER_NAME.to_owned(), ROUTER);
     let mut pairs = Vec::new();
     for (at, &target) in targets.iter().enumerate() {

@@ -91,6 +91,17 @@ impl Relay {
         self.shared.links().slow(fault, pairs, slowness);
     }
 
+    /// Limits the rate at which a machine sends on all its slow links together.
+    pub fn limit_uplink(&self, machine: Ipv4Addr, bytes_per_s: u64) {
+        self.shared.links().limit_uplink(machine, bytes_per_s);
+    }
+
+    /// The bytes that the limited uplink of a machine has carried.
+    #[must_use]
+    pub fn sent_bytes(&self, machine: Ipv4Addr) -> u64 {
+        self.shared.links().sent_bytes(machine)
+    }
+
     /// Ends a fault. Returns the number of packets that it delayed.
     pub fn heal(&self, fault: usize) -> u64 {
         let delayed = self.shared.links().heal(fault);

@@ -7,6 +7,7 @@ use std::net::Ipv4Addr;
 use std::time::{Duration, Instant};
 
 use fastrand::Rng;
+use ranch_proto::rate_limiter::{RateLimiter, time_for};
 
 /// The properties of a slow link.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -21,12 +22,16 @@ pub struct Slowness {
 
 /// Maximum number of packets in transit; further ones are lost, as in any queue.
 const QUEUE_MAX: usize = 10_000;
+/// Maximum time for which a packet waits at a limited uplink; later ones are lost, as in a modem.
+const UPLINK_WAIT_MAX: Duration = Duration::from_millis(100);
 
 /// Packets in transit, and the slow links.
 #[derive(Debug)]
 pub struct Links {
     rng: Rng,
     slow: Vec<LinkFault>,
+    /// The uplinks with a limited rate, by their machine.
+    uplinks: BTreeMap<Ipv4Addr, Uplink>,
     /// By due time, then by order of arrival.
     queue: BinaryHeap<Reverse<(Instant, u64, Vec<u8>)>>,
     /// When the last packet of each direction is due; later packets wait for it unless they
@@ -43,12 +48,30 @@ struct LinkFault {
     delayed: u64,
 }
 
+#[derive(Debug, Default)]
+struct Uplink {
+    bytes_per_s: u64,
+    queue: RateLimiter,
+    sent_bytes: u64,
+}
+
 impl Links {
     /// A relay without slow links.
     #[must_use]
     pub fn new(seed: u64) -> Self {
         let (slow, queue, last) = (Vec::new(), BinaryHeap::new(), BTreeMap::new());
-        Self { rng: Rng::with_seed(seed), slow, queue, last, admitted: 0 }
+        Self { rng: Rng::with_seed(seed), slow, uplinks: BTreeMap::new(), queue, last, admitted: 0 }
+    }
+
+    /// Limits the rate at which a machine sends on all its slow links together.
+    pub fn limit_uplink(&mut self, machine: Ipv4Addr, bytes_per_s: u64) {
+        self.uplinks.insert(machine, Uplink { bytes_per_s, ..Uplink::default() });
+    }
+
+    /// The bytes that the limited uplink of a machine has carried.
+    #[must_use]
+    pub fn sent_bytes(&self, machine: Ipv4Addr) -> u64 {
+        self.uplinks.get(&machine).map_or(0, |uplink| uplink.sent_bytes)
     }
 
     /// Slows links in both directions, as part of a fault. If a link is already slow, the latest
@@ -80,7 +103,10 @@ impl Links {
         };
         slow.delayed += 1;
         let Slowness { delay_ms: [low, high], reorder_percent, duplicate_percent } = slow.slowness;
-        let due = now + Duration::from_millis(self.rng.u64(low..=high));
+        let uplink = self.uplinks.get_mut(&direction.0);
+        let sent = uplink.map_or(Some(now), |uplink| uplink.send(now, packet.len() as u64));
+        let Some(sent) = sent else { return };
+        let due = sent + Duration::from_millis(self.rng.u64(low..=high));
         let overtakes = self.rng.u32(0..100) < reorder_percent;
         let due = match self.last.get(&direction) {
             Some(last) if !overtakes => due.max(*last),
@@ -112,6 +138,16 @@ impl Links {
     fn push(&mut self, due: Instant, packet: &[u8]) {
         self.admitted += 1;
         self.queue.push(Reverse((due, self.admitted, packet.to_vec())));
+    }
+}
+
+impl Uplink {
+    /// When a packet has left; `None` if the queue is full.
+    fn send(&mut self, now: Instant, bytes: u64) -> Option<Instant> {
+        let slot = time_for(bytes, self.bytes_per_s);
+        let wait = self.queue.try_reserve(now.into(), slot, UPLINK_WAIT_MAX)?;
+        self.sent_bytes += bytes;
+        Some(now + wait + slot)
     }
 }
 
@@ -182,6 +218,22 @@ mod tests {
         assert!(!mixed.is_sorted(), "overtaking");
         let distinct: std::collections::BTreeSet<_> = mixed.iter().collect();
         assert_eq!(distinct.len(), 100, "none is lost");
+    }
+
+    #[test]
+    fn the_packets_of_a_machine_share_its_uplink_and_overflow_its_queue() {
+        let mut links = Links::new(1);
+        links.slow(1, &[(A, B), (A, C)], Slowness { delay_ms: [0, 0], ..slowness(0, 0) });
+        // A packet has 21 bytes, and takes 40 ms.
+        links.limit_uplink(A, 525);
+        let now = Instant::now();
+        for (number, (from, to)) in (0..).zip([(A, B), (A, C), (A, B), (A, C), (B, A)]) {
+            links.admit(now, &packet(from, to, number));
+        }
+        let arrived = [0, 39, 41, 81, 121, 999]
+            .map(|ms| links.pop_due(now + Duration::from_millis(ms)).map(|packet| packet[20]));
+        assert_eq!(arrived, [Some(4), None, Some(0), Some(1), Some(2), None]);
+        assert_eq!((links.sent_bytes(A), links.sent_bytes(B)), (63, 0));
     }
 
     #[test]
