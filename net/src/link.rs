@@ -18,6 +18,7 @@
 mod active_connection;
 mod addresses;
 mod clock;
+mod confirmed_reads;
 mod connection;
 mod dial;
 mod envelope;
@@ -42,6 +43,7 @@ use tokio::sync::Notify;
 
 pub use active_connection::PendingReply;
 pub use clock::{clock_us, expiry};
+pub use confirmed_reads::ConfirmedReads;
 pub use connection::{Caller, Connection};
 pub use dial::warn_refused;
 pub use envelope::Envelope;

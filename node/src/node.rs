@@ -12,9 +12,10 @@ use ranch_net::service::ranch_server::RanchServer;
 use ranch_proto::config::Config;
 use ranch_proto::directory::{Freshness, SharedDirectory};
 use ranch_proto::host;
+use ranch_proto::node_ranking::NodeRanking;
 use ranch_proto::tenant_load::TenantLoad;
 use ranch_proto::{GroupId, NodeId, ReplicaId};
-use ranch_raft::group::{self, FastNodes, Timers};
+use ranch_raft::group::{self, Timers};
 use ranch_raft::{Admission, GroupCore};
 use ranch_store::MetaFeed;
 use tokio::sync::{mpsc, oneshot};
@@ -250,7 +251,7 @@ fn request_handler(
         leaders: LeaderTracker::new(),
         raft_config,
         tenant_load: TenantLoad::default(),
-        fast_nodes: FastNodes::default(),
+        ranking: NodeRanking::default(),
         tasks: Arc::default(),
         queue_max: config.limits.max_queue as usize,
         scroll_max_bytes: config.limits.scroll_max_bytes,

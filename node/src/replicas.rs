@@ -12,9 +12,10 @@ use parking_lot::{Mutex, RwLock};
 use ranch_net::link::Links;
 use ranch_proto::config::NodeConfig;
 use ranch_proto::host;
+use ranch_proto::node_ranking::NodeRanking;
 use ranch_proto::tenant_load::TenantLoad;
 use ranch_proto::{GroupId, NodeId, ReplicaId, ShardError};
-use ranch_raft::group::{FastNodes, GroupOptions, MetaGroup, ShardGroup};
+use ranch_raft::group::{GroupOptions, MetaGroup, ShardGroup};
 use ranch_raft::log::LogStore;
 use ranch_raft::{Admission, GroupCore};
 use ranch_store::{DamageMarker, MetaFeed, StateMachine, StateStore};
@@ -56,7 +57,7 @@ pub(crate) struct NodeContext {
     pub(crate) leaders: LeaderTracker,
     pub(crate) raft_config: Arc<openraft::Config>,
     pub(crate) tenant_load: TenantLoad,
-    pub(crate) fast_nodes: FastNodes,
+    pub(crate) ranking: NodeRanking,
     pub(crate) tasks: Arc<TaskRecords>,
     /// Maximum requests in the queue of a group.
     pub(crate) queue_max: usize,
@@ -265,7 +266,7 @@ impl Replicas {
             admission: Arc::clone(&self.context.work_admission),
             version: self.context.feed.version().clone(),
             tenant_load: self.context.tenant_load.clone(),
-            fast_nodes: self.context.fast_nodes.clone(),
+            ranking: self.context.ranking.clone(),
         }
     }
 

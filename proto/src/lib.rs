@@ -28,6 +28,7 @@ pub mod limit;
 pub mod media_type;
 pub mod memory;
 pub mod metrics;
+pub mod node_ranking;
 pub mod open_files;
 pub mod parts;
 mod patch;

@@ -30,6 +30,13 @@ impl LeaderTable {
         self.leaders.read().get(group.0 as usize).and_then(|(_, leader)| *leader)
     }
 
+    /// The term in which `node` leads `group`; `None` if it is not known to lead.
+    #[must_use]
+    pub fn term_of(&self, group: GroupId, node: NodeId) -> Option<u64> {
+        let (term, leader) = *self.leaders.read().get(group.0 as usize)?;
+        (leader == Some(node)).then_some(term)
+    }
+
     /// Records the leader in a term. Ignored if a later term is known, and if `leader` is `None`
     /// and the term is not newer.
     pub fn learn(&self, group: GroupId, term: u64, leader: Option<NodeId>) {
@@ -62,7 +69,7 @@ impl LeaderTable {
 
 /// Access to all replicas of the ranch.
 ///
-/// Implementations send each request exactly once. The router finds leaders and retries
+/// Implementations send each command exactly once. The router finds leaders and retries
 /// (`router/src/core/forward.rs`).
 pub trait Shards: Send + Sync + 'static {
     /// Sends one request to one node and waits for its reply until `deadline`.
@@ -123,6 +130,7 @@ mod tests {
         routes.learn(GROUP, 5, Some(NodeId(1)));
         routes.learn(GROUP, 4, Some(NodeId(2)));
         assert_eq!(routes.leader(GROUP), Some(NodeId(1)));
+        assert_eq!([1, 2].map(|node| routes.term_of(GROUP, NodeId(node))), [Some(5), None]);
         routes.learn(GROUP, 5, None);
         assert_eq!(routes.leader(GROUP), Some(NodeId(1)));
         routes.learn(GROUP, 6, None);

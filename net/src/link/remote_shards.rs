@@ -13,7 +13,7 @@ use ranch_proto::shards::{LeaderTable, Shards};
 use ranch_proto::suspensions::Suspensions;
 use tokio::sync::watch;
 
-use super::{LinkOptions, Links, warn_refused};
+use super::{ConfirmedReads, LinkOptions, Links, warn_refused};
 
 /// Delay between attempts to follow a node.
 const RETRY_DELAY: Duration = Duration::from_millis(100);
@@ -23,6 +23,7 @@ const SILENCE_TIMEOUT: Duration = Duration::from_secs(3);
 
 pub struct RemoteShards {
     links: Arc<Links>,
+    reads: ConfirmedReads,
     directory: SharedDirectory,
     leaders: Arc<LeaderTable>,
     epochs: watch::Receiver<u64>,
@@ -47,7 +48,9 @@ impl RemoteShards {
             epoch,
             last_events: BTreeMap::new(),
         };
-        Self { links, directory, leaders, epochs, follower: tokio::spawn(follower.run()) }
+        let reads =
+            ConfirmedReads::new(Arc::clone(&links), Arc::clone(&directory), Arc::clone(&leaders));
+        Self { links, reads, directory, leaders, epochs, follower: tokio::spawn(follower.run()) }
     }
 }
 
@@ -64,7 +67,7 @@ impl Shards for RemoteShards {
         request: Request,
         deadline: Instant,
     ) -> impl Future<Output = Result<Reply, ShardError>> + Send {
-        self.links.call(node, request, deadline)
+        self.reads.call(node, request, deadline)
     }
 
     async fn node_status(

@@ -93,6 +93,8 @@ impl Embeddings {
         mut read: ReadRequest,
         weight: u32,
     ) -> Result<ReadReply, ShardError> {
+        // The barrier comes first, because only the leader should ask the model.
+        shard.barrier(&read).await?;
         let tenant = read.tenant.clone();
         let rules = {
             let directory = replicas.context.feed.directory().read();
@@ -107,17 +109,13 @@ impl Embeddings {
                 && rules.is_some()
                 && (search.after.is_empty() || MeaningSearch::is_cursor(&search.after))
             {
-                if !read.stale {
-                    // Only the leader should ask the model.
-                    shard.core().tenant_read_barrier(&tenant).await?;
-                }
                 let timeout = TIMEOUT.min(Duration::from_millis(search.time_ms.into()));
                 let embedded = self.embed_query(&tenant, text, timeout).await;
                 vector = embedded.map_err(|error| failure = Some(error)).unwrap_or_default();
             }
             search.query_vector = Some(QueryVector { model, vector, rules: rules.unwrap_or(0) });
         }
-        let mut reply = shard.read(read, weight).await?;
+        let mut reply = shard.read_after_barrier(&read, weight).await?;
         if let Some(read_reply::Kind::Search(found)) = &mut reply.kind
             && let Some(status) = &mut found.meaning
         {

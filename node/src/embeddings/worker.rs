@@ -197,7 +197,7 @@ impl Job {
             return Ok(false);
         }
         // A new leader may not have applied the vectors that the previous one has stored.
-        self.shard.core().tenant_read_barrier(&self.tenant).await?;
+        self.shard.core().tenant_read_barrier(&self.tenant, None).await?;
         if !self.shard.has_generation(&self.tenant, self.generation) {
             return Ok(false);
         }

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
@@ -11,23 +11,38 @@ use ranch_net::link::{Lane, PendingReply};
 use ranch_proto::ReplicaId;
 use ranch_proto::schema::{Reply, reply, request};
 use ranch_raft::convert::vote_to_wire;
-use ranch_raft::group::{Backlogs, Followers, Heartbeats, Members};
+use ranch_raft::group::{Backlogs, Followers, Heartbeats, Members, READ_ROUNDS_MAX};
 use ranch_raft::types::{LogId, Vote};
 use rustc_hash::FxHashMap;
 
 use super::Network;
 
-/// The request in flight to one follower.
-type RequestSlot = Arc<tokio::sync::Mutex<Option<PendingReply>>>;
+/// The requests in flight to one follower, which use the slots in turn. Without this limit,
+/// thousands might queue up at a slow follower, in front of heartbeats.
+struct RequestSlots {
+    slots: [tokio::sync::Mutex<Option<PendingReply>>; READ_ROUNDS_MAX],
+    next: AtomicUsize,
+}
+
+impl Default for RequestSlots {
+    fn default() -> Self {
+        let slots = std::array::from_fn(|_| tokio::sync::Mutex::default());
+        Self { slots, next: AtomicUsize::new(0) }
+    }
+}
+
+impl RequestSlots {
+    fn next(&self) -> &tokio::sync::Mutex<Option<PendingReply>> {
+        &self.slots[self.next.fetch_add(1, Ordering::Relaxed) % READ_ROUNDS_MAX]
+    }
+}
 
 /// State that the connections of this replica to its followers share.
 #[derive(Default)]
 pub(super) struct FollowerState {
     /// The highest commit index that was sent to any follower.
     announced_commit: AtomicU64,
-    /// Allows one request at a time to each follower. Otherwise thousands might queue up at a slow
-    /// one, in front of heartbeats.
-    requests: Mutex<FxHashMap<ReplicaId, RequestSlot>>,
+    requests: Mutex<FxHashMap<ReplicaId, Arc<RequestSlots>>>,
     /// The followers that apply entries late.
     apply_lagging: Mutex<BTreeSet<ReplicaId>>,
     pub(super) backlogs: Backlogs,
@@ -51,14 +66,15 @@ impl FollowerState {
         }
     }
 
-    fn request_slot(&self, at: ReplicaId) -> RequestSlot {
+    fn request_slots(&self, at: ReplicaId) -> Arc<RequestSlots> {
         Arc::clone(self.requests.lock().entry(at).or_default())
     }
 }
 
 impl Followers for Network {
     async fn still_follows(&self, leader: Vote, at: ReplicaId) -> bool {
-        let mut in_flight = self.followers.request_slot(at).lock_owned().await;
+        let slots = self.followers.request_slots(at);
+        let mut in_flight = slots.next().lock().await;
         if let Some(earlier) = &mut *in_flight {
             // The caller of the earlier request has stopped waiting, and its reply is too old for
             // this call.
@@ -71,10 +87,6 @@ impl Followers for Network {
         let reply = in_flight.insert(sent).await;
         *in_flight = None;
         matches!(reply, Ok(Reply { body: Some(reply::Body::StillFollows(true)) }))
-    }
-
-    fn announced_commit(&self) -> u64 {
-        self.followers.announced_commit.load(Ordering::Acquire)
     }
 }
 
@@ -89,6 +101,10 @@ impl Members for Network {
 
     fn is_apply_lagging(&self, replica: ReplicaId) -> bool {
         self.followers.apply_lagging.lock().contains(&replica)
+    }
+
+    fn announced_commit(&self) -> u64 {
+        self.followers.announced_commit.load(Ordering::Acquire)
     }
 
     fn backlogs(&self) -> &Backlogs {

@@ -75,9 +75,6 @@ impl CallerRole {
             (_, Some(request::Body::Vote(vote))) => {
                 self.authorize_replica(request.from, vote.vote.as_ref())
             }
-            (_, Some(request::Body::StillFollows(leader))) => {
-                self.authorize_replica(request.from, Some(leader))
-            }
             (_, Some(request::Body::Transfer(transfer))) => {
                 self.authorize_replica(request.from, transfer.from.as_ref())
             }
@@ -120,7 +117,6 @@ fn is_for_nodes(body: &request::Body) -> bool {
         | Body::Vote(_)
         | Body::Transfer(_)
         | Body::Confirm(_)
-        | Body::StillFollows(_)
         | Body::HashRows(_)
         | Body::MoveStep(_)
         | Body::HashTenantRows(_)
@@ -132,6 +128,8 @@ fn is_for_nodes(body: &request::Body) -> bool {
         Body::Ping(_)
         | Body::Command(_)
         | Body::Read(_)
+        // The question changes nothing, and its answer counts only for the caller's own read.
+        | Body::StillFollows(_)
         | Body::Meta(_)
         | Body::PendingCalls(_)
         | Body::TenantLoads(_)
@@ -291,6 +289,7 @@ mod tests {
             Body::Ping(true),
             Body::Command(Command::default()),
             Body::Read(ReadRequest::default()),
+            Body::StillFollows(Vote::default()),
             Body::PendingCalls(PendingCalls::default()),
             // Metrics and `ranch tenant top`.
             Body::TenantLoads(true),
@@ -328,7 +327,6 @@ mod tests {
             Body::Vote(VoteRequest::default()),
             Body::Transfer(TransferRequest::default()),
             Body::Confirm(true),
-            Body::StillFollows(Vote::default()),
             Body::HashRows(HashRows::default()),
             Body::DivergentRows(DivergentRows::default()),
             Body::MayDiscardData(2),

@@ -19,17 +19,29 @@ use ranch_raft::types::{TypeConfig, Vote};
 use crate::replicas::Replicas;
 use crate::replication::failure_detector::is_leader_alive;
 
-/// Whether the replica has voted for no later leader than the one that asks. A node that has just
-/// started does not answer, because it may still find out that it has lost votes.
+/// Whether the replica has voted for no later leader than this one.
 pub(crate) fn still_follows(
     replicas: &Replicas,
     group: GroupId,
     target: ReplicaId,
     leader: &wire::Vote,
 ) -> bool {
-    let leader = vote_from_wire(leader);
-    !replicas.is_starting()
-        && replicas.find(group, target).is_ok_and(|core| core.latest_vote().still_follows(&leader))
+    let core = with_all_votes(replicas, group).filter(|core| core.replica() == target);
+    core.is_some_and(|core| core.latest_vote().still_follows(&vote_from_wire(leader)))
+}
+
+/// States which leader this node's replica follows now. It is valid only for a read that has
+/// already begun, and so must not be kept.
+pub(crate) fn own_confirmation(replicas: &Replicas, group: GroupId) -> Option<wire::Confirmation> {
+    let core = with_all_votes(replicas, group)?;
+    let vote = core.latest_vote().latest().filter(|vote| vote.committed)?;
+    Some(wire::Confirmation { leader: Some(vote_to_wire(&vote)), replicas: vec![core.replica().0] })
+}
+
+/// The replica of a group, unless the node has just started and may still find out that it has lost
+/// votes.
+fn with_all_votes(replicas: &Replicas, group: GroupId) -> Option<GroupCore> {
+    if replicas.is_starting() { None } else { replicas.core(group) }
 }
 
 /// Appends entries. The first poll queues them at the replica, which keeps appends in order.

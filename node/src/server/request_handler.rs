@@ -7,8 +7,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use ranch_net::link::Lane;
-use ranch_net::link::expiry;
+use ranch_net::link::{ConfirmedReads, Lane, expiry};
 use ranch_proto::CommandKind;
 use ranch_proto::parts::FILE_BYTES_MAX;
 use ranch_proto::schema::{
@@ -54,6 +53,7 @@ pub(crate) struct RequestHandler {
     pub(crate) tenant_moves: MoveReports,
     pub(crate) embeddings: Embeddings,
     pub(crate) set_aside: SetAside,
+    reads: ConfirmedReads,
     refusals: Refusals,
     /// When this process started, in milliseconds since the Unix epoch.
     started_ms: u64,
@@ -67,7 +67,11 @@ impl RequestHandler {
         verify_bytes_per_s: u64,
         data_dir: &Path,
     ) -> Self {
+        let context = &replicas.context;
+        let (directory, leaders) = (context.feed.directory(), context.leaders.table());
+        let links = Arc::clone(&context.links);
         Self {
+            reads: ConfirmedReads::new(links, Arc::clone(directory), Arc::clone(leaders)),
             replicas,
             embeddings,
             calls: CallCounters::default(),
@@ -112,13 +116,30 @@ impl RequestHandler {
                 |_| ShardError::Unknown { detail: "no answer before the deadline".to_owned() };
             handling.await.map_err(timed_out)?
         } else {
-            self.replicas.context.links.call(node, request, deadline).await?
+            self.send(node, request, deadline).await?
         };
         match reply.body {
             Some(reply::Body::Refusal(refusal)) => Err(refusal.into()),
             Some(body) => Ok(body),
             None => Err(ShardError::Unknown { detail: "an empty reply".to_owned() }),
         }
+    }
+
+    /// Sends a request to another node. A linearizable read carries the vote that this node's
+    /// replica has now, so that its leader need not ask for it.
+    fn send(
+        &self,
+        node: NodeId,
+        mut request: Request,
+        deadline: Instant,
+    ) -> impl Future<Output = Result<Reply, ShardError>> + Send {
+        if let Some(request::Body::Read(read)) = &mut request.body
+            && !read.stale
+        {
+            let group = GroupId(request.group);
+            read.confirmation = raft_requests::own_confirmation(&self.replicas, group);
+        }
+        self.reads.call(node, request, deadline)
     }
 
     /// The status of this node and of its replicas.
@@ -219,7 +240,7 @@ impl RequestHandler {
             ms => FORWARD_TIMEOUT.min(Duration::from_millis(ms.into())),
         };
         let request = Request { relay: false, ..*request };
-        let reply = context.links.call(leader, request, Instant::now() + wait).await?;
+        let reply = self.send(leader, request, Instant::now() + wait).await?;
         reply.body.ok_or_else(|| ShardError::Unknown { detail: "an empty reply".to_owned() })
     }
 
@@ -430,7 +451,7 @@ impl RequestHandler {
         let result = if matches!(&read.kind, Some(read_request::Kind::Search(it)) if it.meaning) {
             Box::pin(self.embeddings.search(&self.replicas, &shard, read, weight)).await
         } else {
-            shard.read(read, weight).await
+            shard.read(&read, weight).await
         };
         let result = result.map(reply::Body::Read);
         self.count_rejection(&id, &result);

@@ -14,12 +14,12 @@ use openraft::async_runtime::WatchReceiver as _;
 use openraft::errors::{ForwardToLeader, InitializeError, RaftError};
 use openraft::{EmptyNode, Raft, RaftMetrics, RaftNetworkFactory, ServerState};
 use parking_lot::Mutex;
-use ranch_proto::schema::{ApplyProgress, GroupStatus, ReplicaProgress};
+use ranch_proto::schema::{ApplyProgress, Confirmation, GroupStatus, ReplicaProgress};
 use ranch_proto::{GroupId, NodeId, ReplicaId, ShardError};
 use ranch_store::{Progress, SnapshotHandle, StateMachine};
 
 use super::apply_lag::ApplyLag;
-use super::barrier::{Barrier, Followers, Leadership, confirm_by_heartbeats, wait_until_applied};
+use super::barrier::{Barrier, Followers, Leadership};
 use super::election_timer::ElectionTimer;
 use super::heartbeats::SLEEP_LEASES;
 use super::members::Members;
@@ -97,15 +97,9 @@ impl GroupCore {
         let built = Raft::build(replica.0, config, network, log, StateAdapter(machine)).await;
         let raft = built.map_err(|fatal| GroupError::Fatal { group, detail: fatal.to_string() })?;
         let pending = Arc::<PendingProposals>::default();
-        let leadership = Leadership {
-            replica,
-            raft: raft.clone(),
-            latest_vote: latest_vote.clone(),
-            pending: Arc::clone(&pending),
-            followers: followers.clone(),
-            fast_nodes: options.fast_nodes.clone(),
-        };
-        let barrier = Barrier::start(group, leadership, Arc::clone(&progress));
+        let members: Arc<dyn Members> = Arc::new(followers.clone());
+        let leadership = Leadership::new(options, &raft, &latest_vote, &pending, &members);
+        let barrier = Barrier::start(group, leadership, followers, Arc::clone(&progress));
         Ok(Self(Arc::new(Parts {
             group,
             replica,
@@ -116,7 +110,7 @@ impl GroupCore {
             election_timer: ElectionTimer::default(),
             apply_lag: Mutex::default(),
             progress,
-            members: Arc::new(followers),
+            members,
         })))
     }
 
@@ -244,12 +238,17 @@ impl GroupCore {
     /// [`ShardError::NotLeader`] when this replica does not lead, and [`ShardError::Unavailable`]
     /// when no majority confirms that it does, or a write with an unknown outcome is undecided.
     pub async fn read_barrier(&self) -> Result<(), ShardError> {
-        self.barrier.wait(None).await
+        self.barrier.wait(None, None).await
     }
 
     /// As [`GroupCore::read_barrier`], for the writes of one tenant. The empty id stands for all.
-    pub async fn tenant_read_barrier(&self, tenant: &str) -> Result<(), ShardError> {
-        self.barrier.wait((!tenant.is_empty()).then(|| tenant_hash(tenant))).await
+    /// If a `confirmation` names enough voters, no follower is asked.
+    pub async fn tenant_read_barrier(
+        &self,
+        tenant: &str,
+        confirmation: Option<&Confirmation>,
+    ) -> Result<(), ShardError> {
+        self.barrier.wait((!tenant.is_empty()).then(|| tenant_hash(tenant)), confirmation).await
     }
 
     /// As [`GroupCore::read_barrier`], but each replica of the majority answers only after
@@ -260,7 +259,7 @@ impl GroupCore {
     /// As [`GroupCore::read_barrier`].
     pub async fn disk_barrier(&self) -> Result<(), ShardError> {
         self.wake().await;
-        wait_until_applied(&self.raft, confirm_by_heartbeats(&self.raft).await?).await
+        self.barrier.wait_for_disks().await
     }
 
     /// Creates the group with these members, which include this replica. Does nothing if the group

@@ -3,11 +3,11 @@
 use std::sync::Arc;
 
 use openraft::{Config, ConfigError, SnapshotPolicy};
+use ranch_proto::node_ranking::NodeRanking;
 use ranch_proto::tenant_load::TenantLoad;
 use ranch_proto::versions::ClusterVersion;
 use ranch_proto::{GroupId, ReplicaId};
 
-use super::fast_nodes::FastNodes;
 use crate::admission::Admission;
 
 /// Timeouts of Raft, in milliseconds.
@@ -38,8 +38,8 @@ pub struct GroupOptions {
     pub version: ClusterVersion,
     /// The node's counters of work, waiting time and rejections.
     pub tenant_load: TenantLoad,
-    /// Shared by all groups of the node.
-    pub fast_nodes: FastNodes,
+    /// Which followers are asked first before a read. Shared by all groups of the node.
+    pub ranking: NodeRanking,
 }
 
 /// openraft's configuration, the same for all groups of a node.

@@ -250,17 +250,32 @@ impl ShardGroup {
     /// # Errors
     /// As [`GroupCore::read_barrier`]; [`ShardError::Invalid`] for a malformed request;
     /// [`ShardError::Overloaded`] if the tenant has too many reads waiting.
-    pub async fn read(&self, request: ReadRequest, weight: u32) -> Result<ReadReply, ShardError> {
-        if !request.stale {
-            self.0.core.tenant_read_barrier(&request.tenant).await?;
+    pub async fn read(&self, request: &ReadRequest, weight: u32) -> Result<ReadReply, ShardError> {
+        self.barrier(request).await?;
+        self.read_after_barrier(request, weight).await
+    }
+
+    /// The first half of [`ShardGroup::read`].
+    pub async fn barrier(&self, request: &ReadRequest) -> Result<(), ShardError> {
+        if request.stale {
+            return Ok(());
         }
+        self.0.core.tenant_read_barrier(&request.tenant, request.confirmation.as_ref()).await
+    }
+
+    /// The second half of [`ShardGroup::read`].
+    pub async fn read_after_barrier(
+        &self,
+        request: &ReadRequest,
+        weight: u32,
+    ) -> Result<ReadReply, ShardError> {
         if let Some(Kind::Changes(list)) = &request.kind
             && list.wait_ms > 0
         {
             let wait = Duration::from_millis(list.wait_ms.into());
-            return Box::pin(self.read_changes(request, weight, wait)).await;
+            return Box::pin(self.read_changes(request.clone(), weight, wait)).await;
         }
-        self.read_whole(&request, weight).await
+        self.read_whole(request, weight).await
     }
 
     /// Reads a state that has all changes of each job, or none.

@@ -17,6 +17,7 @@ mod relocate;
 mod retry_policy;
 mod scope;
 mod staged;
+mod stale_reads;
 mod uploads;
 
 pub use error::ForwardError;
@@ -31,6 +32,7 @@ use std::time::{Duration, Instant};
 use prost::Message as _;
 use ranch_net::link::clock_us;
 use ranch_proto::limit::Limit;
+use ranch_proto::node_ranking::NodeRanking;
 use ranch_proto::schema::{
     Command, CommandResult, ListUsages, MetaCommand, MetaResult, OpResult, OpStatus, PendingCalls,
     ReadReply, ReadRequest, RecordCall, RecoveryPlan, RecoveryRequest, Reply, Request, TenantCalls,
@@ -108,6 +110,7 @@ pub struct Forward<S> {
     deadline: Duration,
     /// Distributes first attempts and stale reads over the replicas.
     turn: AtomicUsize,
+    ranking: NodeRanking,
     applied: AppliedIndexes,
     metrics: Arc<Metrics>,
 }
@@ -115,8 +118,8 @@ pub struct Forward<S> {
 impl<S: Shards> Forward<S> {
     /// Sends requests over `shards`, each for at most `deadline`.
     pub fn new(shards: Arc<S>, deadline: Duration, metrics: Arc<Metrics>) -> Self {
-        let applied = AppliedIndexes::default();
-        Self { shards, deadline, turn: AtomicUsize::new(0), applied, metrics }
+        let (ranking, applied) = (NodeRanking::default(), AppliedIndexes::default());
+        Self { shards, deadline, turn: AtomicUsize::new(0), ranking, applied, metrics }
     }
 
     /// Executes a tenant's command on its shard exactly once, however often it is sent.
@@ -375,7 +378,7 @@ impl<S: Shards> Forward<S> {
             request.relay = asked.is_some_and(|target| target.relay);
             let asked = asked.map(|target| target.node);
             let error = match asked {
-                Some(node) => match body_of(self.shards.call(node, request.clone(), until).await) {
+                Some(node) => match self.attempt(node, request, kind, until).await {
                     Ok(body) if policy.is_outcome_unknown() && staged::lacks_parts(&body) => {
                         // An earlier attempt may still arrive, together with delayed copies of the
                         // parts, and succeed.
@@ -446,8 +449,23 @@ impl<S: Shards> Forward<S> {
         }
     }
 
+    async fn attempt(
+        &self,
+        node: NodeId,
+        request: &Request,
+        kind: RequestKind,
+        until: Instant,
+    ) -> Result<reply::Body, ShardError> {
+        let outcome = body_of(self.shards.call(node, request.clone(), until).await);
+        if kind == RequestKind::StaleRead {
+            self.note_stale_read(GroupId(request.group), node, &outcome);
+        }
+        outcome
+    }
+
     /// The node to ask next: the leader that the last answer named, or a node that can relay to it;
-    /// then the known leader, unless it has just failed; then the replicas in turn.
+    /// then the known leader, unless it has just failed; then the replicas in turn. A stale read
+    /// begins with the nearest replica instead of the leader.
     fn choose(
         &self,
         group: GroupId,
@@ -464,6 +482,10 @@ impl<S: Shards> Forward<S> {
             {
                 return Some(directly(leader));
             }
+        } else if policy.is_first_attempt()
+            && let Some(nearest) = self.nearest_replica(group)
+        {
+            return Some(directly(nearest));
         }
         let nodes = self.shards.directory().read().nodes_of(group);
         let start = self.turn.fetch_add(1, Ordering::Relaxed);

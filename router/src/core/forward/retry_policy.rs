@@ -66,6 +66,10 @@ impl RetryPolicy {
         }
     }
 
+    pub fn is_first_attempt(&self) -> bool {
+        self.failures == 0 && self.hops == 0 && self.overloads == 0
+    }
+
     /// Whether an attempt to write got no answer.
     pub fn is_outcome_unknown(&self) -> bool {
         self.outcome_unknown
