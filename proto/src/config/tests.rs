@@ -142,6 +142,23 @@ fn unencrypted_connections_can_be_allowed_outside_of_loopback() {
 }
 
 #[test]
+fn embedded_routers_of_different_machines_may_listen_on_the_same_local_address() {
+    let is_valid = |hosts: [&str; 2], listen: &str| {
+        let node = |id: usize| {
+            let addr = format!("addr = '{}:710{id}'\nlisten = '{listen}'", hosts[id - 1]);
+            format!("[[node]]\nid = {id}\nname = 'n{id}'\n{addr}\ndata_dir = 'd{id}'\n")
+        };
+        Config::parse(&format!("[tls]\nallow_plaintext = true\n{}{}", node(1), node(2))).is_ok()
+    };
+    for listen in ["0.0.0.0:1337", "[::]:1337", "127.0.0.1:1337"] {
+        assert!(is_valid(["a.example", "b.example"], listen), "{listen}");
+        assert!(!is_valid(["a.example", "a.example"], listen), "{listen}");
+        assert!(!is_valid(["127.0.0.1", "127.0.0.2"], listen), "{listen}");
+    }
+    assert!(!is_valid(["a.example", "b.example"], "a.example:1337"));
+}
+
+#[test]
 fn encrypted_connections_are_allowed_outside_of_loopback() {
     let node = |name: &str| {
         format!("[[node]]\nid = 7\nname = '{name}'\naddr = 'far.example:7101'\ndata_dir = 'd'\n")

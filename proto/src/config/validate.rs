@@ -76,7 +76,7 @@ impl Config {
         let router = ("[router] listen".to_owned(), self.router.listen.clone());
         let addrs = self.nodes.iter().map(|node| (key_of(node, "addr"), node.addr.clone()));
         let embedded = self.nodes.iter().filter_map(|node| {
-            node.listen.as_ref().map(|addr| (key_of(node, "listen"), addr.clone()))
+            node.listen.as_ref().map(|addr| (key_of(node, "listen"), on_machine_of(node, addr)))
         });
         unique(std::iter::once(router).chain(addrs).chain(embedded))
     }
@@ -146,6 +146,17 @@ fn ensure(
     rule: &str,
 ) -> Result<(), ConfigError> {
     if is_valid { Ok(()) } else { Err(ConfigError::invalid(key, value, rule)) }
+}
+
+/// Adds the host of a node to a wildcard or loopback address, which each machine has for itself.
+fn on_machine_of(node: &NodeConfig, addr: &str) -> String {
+    let is_local = host_and_port(addr).is_some_and(|(host, port)| {
+        port != 0 && (matches!(host, "0.0.0.0" | "::") || is_loopback(addr))
+    });
+    match host_and_port(&node.addr) {
+        Some((host, _)) if is_local && !is_loopback(&node.addr) => format!("{addr} on {host}"),
+        _ => addr.to_owned(),
+    }
 }
 
 fn cluster(c: &ClusterConfig) -> Result<(), ConfigError> {
