@@ -58,6 +58,7 @@ mod ticker;
 pub mod value;
 pub mod versions;
 pub mod web_url;
+pub mod window;
 
 pub use command::CommandKind;
 pub use coordinate::Coordinate;

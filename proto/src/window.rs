@@ -1,0 +1,149 @@
+//! Decides how many requests of one transfer are in flight, by the time that they take.
+//!
+//! The fastest request so far shows the delay of the path, and any time beyond that was spent in
+//! queues. A window aims at queues that last as long as the delay: the path then never idles. On a
+//! slow link or a busy server, it shrinks until other requests wait only briefly behind its own.
+
+use std::task::{Poll, ready};
+use std::time::Duration;
+
+use futures_util::stream::{self, BoxStream, FuturesOrdered};
+use futures_util::{FutureExt as _, Stream, StreamExt as _};
+use tokio::time::Instant;
+
+/// Maximum requests before the first one has ended.
+const FIRST_MAX: usize = 4;
+/// Delay from which a window may exceed its usual size.
+const DISTANT: Duration = Duration::from_millis(20);
+/// Maximum delay of a path. If all requests take longer, the link is slow.
+const DELAY_MAX: Duration = Duration::from_secs(1);
+/// Maximum time that requests should spend in queues.
+const QUEUED_MAX: Duration = Duration::from_millis(250);
+
+/// The number of requests that a transfer may have in flight. They should be of similar size.
+#[derive(Clone, Debug)]
+pub struct Window {
+    size: usize,
+    usual: usize,
+    max: usize,
+    delay: Duration,
+}
+
+impl Window {
+    /// `usual` requests keep a nearby server busy, and a distant one gets up to `max`.
+    pub fn new(usual: usize, max: usize) -> Self {
+        Self { size: usual.min(FIRST_MAX), usual, max, delay: DELAY_MAX }
+    }
+
+    /// At least 1.
+    pub fn size(&self) -> usize {
+        self.size
+    }
+
+    /// Records the time of a request that began as one of `in_flight`.
+    pub fn record(&mut self, in_flight: usize, took: Duration) {
+        self.delay = self.delay.min(took);
+        // At the observed rate, this many requests would be queued for the given time.
+        let filling = |queued: Duration| {
+            let (allowed, took) = ((self.delay + queued).as_micros(), took.as_micros().max(1));
+            ((in_flight as u128 * allowed + took / 2) / took) as usize
+        };
+        let distant = if self.delay < DISTANT { 0 } else { filling(self.delay.min(QUEUED_MAX)) };
+        let goal = filling(QUEUED_MAX).min(self.usual).max(distant).clamp(1, self.max);
+        // A request that began beside few others says nothing against a larger window.
+        self.size = if goal < in_flight { goal } else { goal.max(self.size) };
+    }
+
+    /// Runs the requests within the window, and yields their results in order.
+    pub fn run<'a, F>(self, requests: impl Stream<Item = F> + Send + 'a) -> BoxStream<'a, F::Output>
+    where
+        F: Future<Output: Send> + Send + 'a,
+    {
+        self.run_reserving(|| Some(()), requests)
+    }
+
+    /// As [`Window::run`], but each request beyond the usual number needs memory from `reserve`.
+    pub fn run_reserving<'a, F, Memory: Send + 'a>(
+        mut self,
+        mut reserve: impl FnMut() -> Option<Memory> + Send + 'a,
+        requests: impl Stream<Item = F> + Send + 'a,
+    ) -> BoxStream<'a, F::Output>
+    where
+        F: Future<Output: Send> + Send + 'a,
+    {
+        let mut requests = Box::pin(requests.fuse());
+        let (mut running, mut reserved) = (FuturesOrdered::new(), Vec::new());
+        let results = stream::poll_fn(move |context| {
+            let wanted = self.size.max(running.len()).saturating_sub(self.usual);
+            reserved.truncate(wanted);
+            reserved.extend(std::iter::from_fn(&mut reserve).take(wanted - reserved.len()));
+            while running.len() < self.size.min(self.usual + reserved.len())
+                && let Poll::Ready(Some(request)) = requests.poll_next_unpin(context)
+            {
+                let (in_flight, began) = (running.len() + 1, Instant::now());
+                running.push_back(request.map(move |result| (in_flight, began.elapsed(), result)));
+            }
+            match ready!(running.poll_next_unpin(context)) {
+                Some((in_flight, took, result)) => {
+                    self.record(in_flight, took);
+                    Poll::Ready(Some(result))
+                }
+                None if requests.is_done() => Poll::Ready(None),
+                None => Poll::Pending,
+            }
+        });
+        results.boxed()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::shares::{Owner, Shares};
+
+    const REQUESTS: u32 = 400;
+
+    /// Sends requests through a window of 8 to 64, with memory for `spare` beyond the 8, to a
+    /// server that works on one at a time. Returns the time of all, and that of the slowest.
+    async fn transfer(delay_ms: u64, work_ms: u64, spare: u64) -> (u128, u128) {
+        let (server, began) = (&tokio::sync::Mutex::new(()), Instant::now());
+        let request = move |number| async move {
+            let sent = Instant::now();
+            let turn = server.lock().await;
+            tokio::time::sleep(Duration::from_millis(work_ms)).await;
+            drop(turn);
+            tokio::time::sleep(Duration::from_millis(delay_ms)).await;
+            (number, sent.elapsed().as_millis())
+        };
+        let memory = Shares::new(spare + 1, 0, spare);
+        let requests = stream::iter(0..REQUESTS).map(request);
+        let results =
+            Window::new(8, 64).run_reserving(|| memory.try_take(Owner::Admin, 1), requests);
+        let (numbers, times): (Vec<_>, Vec<_>) = results.unzip().await;
+        assert!(numbers.into_iter().eq(0..REQUESTS));
+        assert_eq!(memory.used(), 0);
+        (began.elapsed().as_millis(), times.into_iter().max().unwrap())
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_distant_server_stays_busy() {
+        for delay_ms in [2, 80, 300] {
+            let (total_ms, _) = transfer(delay_ms, 10, 64).await;
+            assert!(total_ms < 4_100 + 5 * u128::from(delay_ms), "{delay_ms}: {total_ms} ms");
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn queues_stay_short() {
+        assert!(transfer(2, 5, 64).await.1 < 60, "the usual number for a nearby server");
+        assert!(transfer(40, 150, 64).await.1 < 700, "less than that on a slow link");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_window_grows_only_with_memory() {
+        for (spare, rounds) in [(0, 50), (12, 20)] {
+            let (total_ms, _) = transfer(100, 0, spare).await;
+            assert!((rounds..rounds + 4).contains(&(total_ms / 100)), "{spare}: {total_ms} ms");
+        }
+    }
+}
