@@ -72,6 +72,7 @@ impl Flow {
 
 fn is_small(command: &Command) -> bool {
     command.stage.is_none()
+        && command.add_parts.as_ref().is_none_or(|add| add.parts.is_empty())
         && command.ops.len() <= SMALL_OPS_MAX
         && command.ops.iter().map(|op| op.text.len()).sum::<usize>() <= SMALL_BYTES_MAX
 }
@@ -150,7 +151,15 @@ impl Drop for FlowShares {
 
 #[cfg(test)]
 mod tests {
+    use ranch_proto::schema::{AddParts, Part};
+
     use super::*;
+
+    #[test]
+    fn small_commands_do_not_wait_behind_the_parts_of_an_upload() {
+        let add = AddParts { parts: vec![Part::default()], ..AddParts::default() };
+        assert!(!is_small(&Command { add_parts: Some(Box::new(add)), ..Command::default() }));
+    }
 
     #[test]
     fn busy_flows_leave_room_for_another_one() {
