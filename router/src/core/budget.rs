@@ -32,6 +32,8 @@ pub struct Budget {
     pub read_buffers: Shares,
     /// Memory for request bodies, their parsed form, and assembled texts.
     pub texts: Shares,
+    /// Use of `texts` up to which transfers may widen their windows, in bytes.
+    spare_bytes: u64,
     /// Memory for the recent changes that watchers share.
     pub changes: Shares,
     /// Temporary files with responses.
@@ -61,6 +63,7 @@ impl Budget {
             // A tenant may take two thirds. With 512 MiB, the remaining third has room for the
             // largest scroll.
             texts: Shares::new(sixteenths(7), 0, 2),
+            spare_bytes: sixteenths(7) / 4,
             files: Shares::new(FILES_MAX, 0, 2),
             pages: Shares::new(sixteenths(3), PAGE_MEMORY_BYTES, 3),
             threads: Shares::new(processors.max(2), 1, 7),
@@ -71,6 +74,13 @@ impl Budget {
     /// Takes memory for a text.
     pub async fn text(&self, owner: Owner, bytes: u64) -> Result<Share, BudgetExhausted> {
         self.in_time(self.texts.take(owner, bytes)).await
+    }
+
+    /// Returns a function that takes memory for one more part in flight, as long as most memory
+    /// for texts is free. So wide windows never use up the memory, even if their clients stall.
+    pub fn spare(&self, owner: Owner, bytes: usize) -> impl Fn() -> Option<Share> + use<> {
+        let (texts, limit, bytes) = (self.texts.clone(), self.spare_bytes, bytes as u64);
+        move || (texts.used() + bytes <= limit).then(|| texts.try_take(owner, bytes))?
     }
 
     /// Takes memory for the pages of a response.

@@ -17,15 +17,17 @@ use crate::core::app::App;
 use crate::core::budget::BudgetExhausted;
 
 /// Maximum size of a group, in bytes.
-const GROUP_BYTES_MAX: usize = 320 << 10;
+pub const GROUP_BYTES_MAX: usize = 320 << 10;
 const _: () = assert!(PART_BYTES_MAX <= GROUP_BYTES_MAX && GROUP_BYTES_MAX < COMMAND_BYTES_MAX);
-/// Commands with parts that are sent at once: enough to keep the disks busy while replies travel.
+/// Commands with parts that are sent at once to a nearby leader: enough to keep the disks busy.
 pub const IN_FLIGHT: usize = 8;
+/// Maximum groups that are sent at once to a distant leader.
+pub const IN_FLIGHT_MAX: usize = 48;
 /// Bytes that are collected before they are cut.
 const COLLECTED_BYTES: usize = 512 << 10;
 /// Maximum time for collecting these bytes. A slow client loses little if its link breaks.
 const COLLECTION_TIME: Duration = Duration::from_millis(100);
-/// Maximum memory of the collected bytes and of the groups that are being sent, in bytes.
+/// Maximum memory of the collected bytes and of [`IN_FLIGHT`] groups, in bytes.
 const MEMORY_BYTES_MAX: u64 = 4 << 20;
 /// Memory for each byte that has arrived, up to that maximum: as received, cut and sent.
 const MEMORY_FACTOR: u64 = 3;

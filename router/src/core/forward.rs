@@ -13,6 +13,7 @@
 mod applied;
 mod error;
 mod export;
+mod nearby;
 mod relocate;
 mod retry_policy;
 mod scope;
@@ -21,6 +22,7 @@ mod stale_reads;
 mod uploads;
 
 pub use error::ForwardError;
+pub use nearby::ReadSeries;
 pub use scope::{Permissions, RequestKey};
 pub use uploads::UploadId;
 pub(crate) use uploads::text_of_upload;
@@ -135,10 +137,13 @@ impl<S: Shards> Forward<S> {
         self.authorize(location, &mut command)?;
         crate::core::access::note_write();
         command.generation = Some(TenantGeneration { number: location.generation, purge: false });
+        if command.ops.first().is_some_and(|op| op.uploaded.is_some()) {
+            return Box::pin(self.adopt(location, command)).await;
+        }
         let bytes = command.encoded_len() + ADDED_BYTES_MAX;
         if bytes > Limit::CommandBytes.of(COMMAND_BYTES_MAX)
             && command.range.is_none()
-            && command.ops.first().is_some_and(|op| op.uploaded.is_none())
+            && !command.ops.is_empty()
         {
             // These paths are rare and their futures are large. With the boxes, the future of a
             // plain write stays small.
@@ -180,7 +185,8 @@ impl<S: Shards> Forward<S> {
     ) -> Result<ReadReply, ForwardError> {
         let kind = if read.stale { RequestKind::StaleRead } else { RequestKind::Read };
         if location.scoped_key().is_some() {
-            return Box::pin(self.read_in_scope(location, read, kind)).await;
+            let send = |read| self.send_read(location, read, kind);
+            return Box::pin(self.read_in_scope(location, read, send)).await;
         }
         self.send_read(location, read, kind).await
     }

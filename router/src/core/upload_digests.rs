@@ -18,9 +18,9 @@ use crate::core::forward::{UploadId, text_of_upload};
 
 /// Maximum uploads whose digests are kept. Each takes about 5 KiB.
 const UPLOADS_MAX: usize = 256;
-/// How far bytes may be ahead of a digest and still wait for their turn. This covers two large
-/// requests that run in parallel.
-const AHEAD_BYTES_MAX: u64 = 12 << 20;
+/// How far bytes may be ahead of a digest and still wait for their turn. This covers the large
+/// requests that a client sends in parallel.
+const AHEAD_BYTES_MAX: u64 = 32 << 20;
 
 /// Tenant, generation, id and number of an upload.
 type Key = (String, u64, Bytes, u64);

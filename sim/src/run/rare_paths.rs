@@ -14,7 +14,7 @@ use super::{files, model, pairs, team};
 
 /// Paths in the servers: parts of their log messages, or the names that they pass to
 /// [`ranch_proto::host::reached`].
-const IN_SERVERS: [&str; 34] = [
+const IN_SERVERS: [&str; 35] = [
     "a known request id gets its first result",
     "a command is older than the window of request ids",
     "a command is postponed to a later entry",
@@ -29,6 +29,7 @@ const IN_SERVERS: [&str; 34] = [
     "a page of changes has a replaced write",
     "a request is relayed to the leader",
     "a command is sent in parts",
+    "a nearby replica continues a read",
     "a part is stored already",
     "own rows are lent to contents",
     "a lent row outlives its owner",

@@ -1,8 +1,8 @@
 //! Exports of shards for backups: opening one, and requesting its pieces.
 //!
 //! An export contains everything that was acknowledged before it was requested: the leader reports
-//! its applied index, and the node that serves the export must have applied as much. Followers are
-//! asked first, to relieve the leader.
+//! its applied index, and the node that serves the export must have applied as much. Among distant
+//! nodes, the nearest is asked first. Then come the followers, to relieve the leader.
 
 use std::time::{Duration, Instant};
 
@@ -33,7 +33,8 @@ impl<S: Shards> Forward<S> {
         let leader = self.shards.leaders().leader(shard);
         let mut nodes = self.shards.directory().read().nodes_of(shard);
         fastrand::shuffle(&mut nodes);
-        nodes.sort_by_key(|node| Some(*node) == leader);
+        let nearest = self.nearby_replica(shard);
+        nodes.sort_by_key(|node| (Some(*node) != nearest, Some(*node) == leader));
         let mut last = ForwardError::Unavailable;
         for node in nodes {
             let asked = ExportRequest { at_least, slices, ..ExportRequest::default() };

@@ -19,7 +19,7 @@ use ranch_proto::schema::{
 use ranch_proto::scope::Scope;
 use ranch_proto::{Coordinate, Pattern, Shards};
 
-use super::{Forward, ForwardError, RequestKind, TenantLocation};
+use super::{Forward, ForwardError, TenantLocation};
 use crate::core::hash::hash;
 
 /// Memory of a request for a rule of its scope, and for each byte of the rule, in bytes. A rule is
@@ -110,12 +110,12 @@ impl<S: Shards> Forward<S> {
         Ok(())
     }
 
-    /// Reads within the scope of a key.
-    pub(super) async fn read_in_scope(
+    /// Reads within the scope of a key, by means of `send`.
+    pub(super) async fn read_in_scope<F: Future<Output = Result<ReadReply, ForwardError>>>(
         &self,
         location: TenantLocation,
         mut read: ReadRequest,
-        kind: RequestKind,
+        send: impl FnOnce(ReadRequest) -> F,
     ) -> Result<ReadReply, ForwardError> {
         let permissions = self.permissions(location)?.ok_or(ForwardError::OutOfScope)?;
         if !permissions.may_request(&read) {
@@ -130,7 +130,7 @@ impl<S: Shards> Forward<S> {
             Some(read_request::Kind::Counts(count)) => count.phext.clone(),
             _ => String::new(),
         };
-        let mut reply = self.send_read(location, read, kind).await?;
+        let mut reply = send(read).await?;
         if !permissions.may_receive(&phext, &mut reply) {
             tracing::error!(shard = %location.shard, "a reply has scrolls outside its scope");
             return Err(ForwardError::InvalidReply);

@@ -11,12 +11,12 @@
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use futures_util::stream::FuturesUnordered;
-use futures_util::{FutureExt, StreamExt};
+use futures_util::{StreamExt, TryStreamExt, stream};
 use prost::Message as _;
 use ranch_proto::host;
 use ranch_proto::schema::{Command, CommandResult, Op, OpStatus, Trial, reply, request};
 use ranch_proto::stage::{CommandParts, STAGE_PART_BYTES, STAGED_BYTES_MAX};
+use ranch_proto::window::Window;
 use ranch_proto::{RequestId, Shards};
 
 use super::{Forward, ForwardError, RequestKind, TenantLocation, invalid_reply, jittered};
@@ -24,6 +24,8 @@ use crate::core::cutting::IN_FLIGHT;
 
 /// Maximum operations of a command that gets a trial.
 const TRIAL_OPS_MAX: usize = 1_024;
+/// Maximum parts that are sent at once to a distant leader. Each is a copy.
+const IN_FLIGHT_MAX: usize = 16;
 /// Maximum number of times that all parts are sent.
 const ROUNDS: u32 = 3;
 /// Additional time for each MiB of a command.
@@ -90,19 +92,9 @@ impl<S: Shards> Forward<S> {
         cut: &CommandParts,
         until: Instant,
     ) -> Result<(), ForwardError> {
-        let mut left = 0..cut.parts();
-        let mut under_way = FuturesUnordered::new();
-        loop {
-            while under_way.len() < IN_FLIGHT
-                && let Some(part) = left.next()
-            {
-                under_way.push(self.stage_part(location, cut, part, until).boxed());
-            }
-            match under_way.next().await {
-                Some(staged) => staged?,
-                None => return Ok(()),
-            }
-        }
+        let send = move |part| self.stage_part(location, cut, part, until);
+        let parts = stream::iter(0..cut.parts()).map(send);
+        Window::new(IN_FLIGHT, IN_FLIGHT_MAX).run(parts).try_collect().await
     }
 
     async fn stage_part(

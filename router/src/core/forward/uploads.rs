@@ -14,12 +14,13 @@ use ranch_proto::schema::{
 };
 use ranch_proto::value::{FIRST_LINE_MAX, INLINE_MAX};
 use ranch_proto::versions::Feature;
+use ranch_proto::window::Window;
 use ranch_proto::{RequestId, Shards, host, parts};
 use xxhash_rust::xxh3::xxh3_128;
 
 use super::staged::{is, without_effect};
 use super::{Forward, ForwardError, RequestKind, TenantLocation, invalid_reply};
-use crate::core::cutting::{IN_FLIGHT, take_group};
+use crate::core::cutting::{IN_FLIGHT, IN_FLIGHT_MAX, take_group};
 
 /// Size of the id of an upload, in bytes.
 const ID_BYTES: usize = 16;
@@ -169,14 +170,31 @@ impl<S: Shards> Forward<S> {
         let hash = Bytes::copy_from_slice(&hash.await.map_err(|_| ForwardError::Unavailable)?);
         let uploaded = UploadedContents { upload: upload.id(), number, length, hash };
         command.ops[0].uploaded = Some(Box::new(uploaded));
-        command.sent_after = Some(self.sent_after(location.shard).await);
-        let until = Instant::now() + self.deadline;
-        let result = self.command_by(location, command, RequestKind::Write, until).await?;
-        if result.repeated_request || !is(&result, OpStatus::OpOk) {
+        let result = self.adopt(location, command).await?;
+        if !is(&result, OpStatus::OpOk) {
             // Ignore an error: the upload also expires.
             let _ = self.abandon(&upload, 0).await;
         }
         if is(&result, OpStatus::OpNotStaged) { Err(ForwardError::Unavailable) } else { Ok(result) }
+    }
+
+    /// Executes a write whose contents are a complete upload. The upload ends if it succeeds.
+    pub(super) async fn adopt(
+        &self,
+        location: TenantLocation,
+        mut command: Command,
+    ) -> Result<CommandResult, ForwardError> {
+        let named = command.ops[0].uploaded.clone().unwrap_or_default();
+        let upload = UploadId { location, tenant: command.tenant.clone(), id: named.upload };
+        command.sent_after = Some(self.sent_after(location.shard).await);
+        let until = Instant::now() + self.deadline;
+        let result = self.command_by(location, command, RequestKind::Write, until).await?;
+        // A client that has sent everything again gets the first result, which adopts nothing.
+        if result.repeated_request && is(&result, OpStatus::OpOk) {
+            // Ignore an error: the upload also expires.
+            let _ = self.abandon(&upload, named.number).await;
+        }
+        Ok(result)
     }
 
     /// Sends all parts of some contents. Returns the first refusal, or else the last result.
@@ -197,8 +215,10 @@ impl<S: Shards> Forward<S> {
             // Use another thread: cutting and hashing would block this worker.
             host::spawn_blocking(move || cut(rest)).await.map_err(|_| ForwardError::Unavailable)
         });
-        let sent = groups.boxed().map_ok(move |parts| self.add_parts(upload, parts));
-        let mut results = sent.try_buffered(IN_FLIGHT).boxed();
+        let sent =
+            groups.boxed().map(move |parts| async move { self.add_parts(upload, parts?).await });
+        // The parts share the buffer of the contents, so they need no memory of their own.
+        let mut results = Window::new(IN_FLIGHT, IN_FLIGHT_MAX).run(sent);
         let mut last = CommandResult::default();
         while let Some(result) = results.try_next().await? {
             last = result;

@@ -12,6 +12,7 @@ use http::header::{HeaderName, HeaderValue};
 use ranch_proto::schema::get_version::At;
 use ranch_proto::schema::{self, GetScroll, ListParts, Scroll, read_reply, read_request};
 use ranch_proto::value::PART_BYTES;
+use ranch_proto::window::Window;
 use ranch_proto::{Coordinate, ScrollType, media_type};
 use xxhash_rust::xxh3::xxh3_128;
 
@@ -22,14 +23,14 @@ use crate::core::forward::ForwardError;
 use crate::core::scrolls::ScrollAddress;
 use crate::core::scrolls::followed::FollowedVersion;
 use crate::core::scrolls::history::{self, Part};
-use crate::core::scrolls::source::Source;
+use crate::core::scrolls::source::{PARTS_IN_FLIGHT_MAX, Source};
 use crate::core::version_info;
 use crate::http::SMALL_BYTES;
 use crate::http::response::Response;
 
 /// The media type of a file. Responses about texts lack it.
 const MEDIA_TYPE: HeaderName = HeaderName::from_static("x-ranch-media-type");
-/// Maximum parts of a download that are requested at once.
+/// Parts of a download that are requested at once from a nearby replica.
 const IN_FLIGHT: usize = 2;
 
 /// Parses the media type in a parameter or header.
@@ -164,25 +165,22 @@ impl Download {
             first = None;
             source.budget().text(source.owner(), memory).await?
         };
-        let parts = range.start / part_bytes..range.end.div_ceil(part_bytes);
-        let pieces = stream::iter(parts).map(move |number| {
+        let Range { start, end } = range;
+        let within_range = move |number: u64, part: &Bytes| {
+            let offset = number * part_bytes;
+            let wanted =
+                start.saturating_sub(offset) as usize..(end - offset).min(part_bytes) as usize;
+            (wanted.end <= part.len()).then(|| part.slice(wanted)).ok_or(ForwardError::InvalidReply)
+        };
+        let mut numbers = start / part_bytes..end.div_ceil(part_bytes);
+        let first = first.and_then(|part| Some(within_range(numbers.next()?, &part)));
+        let reads = stream::iter(numbers).map(move |number| {
             let _held = &share;
             let version = Arc::clone(&version);
-            let (known, offset) = (first.take(), number * part_bytes);
-            let start = range.start.saturating_sub(offset) as usize;
-            let end = (range.end - offset).min(part_bytes) as usize;
-            async move {
-                let part = match known {
-                    Some(part) => part,
-                    None => version.part(number as u32).await?,
-                };
-                if part.len() < end {
-                    Err(ForwardError::InvalidReply)
-                } else {
-                    Ok(part.slice(start..end))
-                }
-            }
+            async move { within_range(number, &version.part(number as u32).await?) }
         });
-        Ok(pieces.buffered(IN_FLIGHT).boxed())
+        let reserve = source.budget().spare(source.owner(), PART_BYTES);
+        let rest = Window::new(IN_FLIGHT, PARTS_IN_FLIGHT_MAX).run_reserving(reserve, reads);
+        Ok(stream::iter(first).chain(rest).boxed())
     }
 }

@@ -10,7 +10,7 @@ use ranch_api::history::{Version, VersionOp, VersionOrigin};
 use ranch_proto::Coordinate;
 use ranch_proto::history_retention::parse_period;
 use ranch_proto::schema::{
-    Change, ChangeKind, GetVersion, ListVersions, ReadRequest, VersionReply, VersionsReply,
+    Change, ChangeKind, GetVersion, ListVersions, ReadRequest, Scroll, VersionReply, VersionsReply,
     get_version::At, read_reply, read_request,
 };
 
@@ -20,6 +20,7 @@ use crate::core::error::ApiError;
 use crate::core::forward::ForwardError;
 use crate::core::params::Query;
 use crate::core::scrolls::ScrollAddress;
+use crate::core::scrolls::source::Source;
 use crate::core::version_info;
 use crate::http::date;
 
@@ -182,16 +183,14 @@ pub async fn complete(
         return Ok(CompleteVersion { version, text });
     }
     let share = call.app.budget.text(caller.owner(), version.length).await?;
-    let mut text = Vec::from(text);
-    text.reserve_exact((version.length as usize).saturating_sub(text.len()));
-    for number in 1..parts {
-        let at = At::Revision(version.revision);
-        text.extend_from_slice(&part_at(call, caller, &address, at, number).await?.text);
-    }
-    if text.len() as u64 != version.length {
-        return Err(ApiError::InvalidReply);
-    }
-    Ok(CompleteVersion { version, text: share.attach(text.into()) })
+    let (coordinate, revision, length) = (address.key(), version.revision, version.length);
+    let scroll =
+        Scroll { coordinate, revision, length, parts, text: Some(text), ..Scroll::default() };
+    let Some(text) = Source::new(call, caller)?.text(&address.phext, &scroll).await? else {
+        let (coordinate, at) = (address.coordinate.to_string(), printed(At::Revision(revision)));
+        return Err(ApiError::VersionDropped { coordinate, at });
+    };
+    Ok(CompleteVersion { version, text: share.attach(text) })
 }
 
 /// A part of the text that a scroll had at a revision or time. A version from before a move is

@@ -42,7 +42,7 @@ impl Source {
     /// The scrolls that `scan` selects, at most `limit`.
     pub fn pages(&self, scan: ScanScrolls, limit: Option<u64>) -> Pages {
         Pages {
-            source: self.clone(),
+            source: self.clone().in_series(),
             scan,
             left: limit,
             rest: Vec::new().into_iter(),

@@ -5,26 +5,29 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use futures_util::stream::FuturesOrdered;
-use futures_util::{FutureExt, StreamExt};
+use futures_util::{StreamExt, stream};
 use ranch_proto::schema::{
-    GetMany, GetPart, GetScroll, ReadRequest, Scroll, TenantRecord, read_reply, read_request,
+    GetMany, GetPart, GetScroll, PartReply, ReadRequest, Scroll, TenantRecord, read_reply,
+    read_request,
 };
 use ranch_proto::shares::Owner;
 use ranch_proto::value::{PART_BYTES, SCROLL_MAX};
 use ranch_proto::versions::Feature;
+use ranch_proto::window::Window;
 
 use crate::core::app::App;
 use crate::core::auth::Caller;
 use crate::core::budget::Budget;
 use crate::core::call::Call;
 use crate::core::error::ApiError;
-use crate::core::forward::{ForwardError, TenantLocation};
+use crate::core::forward::{ForwardError, ReadSeries, TenantLocation};
 use crate::core::scrolls;
 use crate::http::SMALL_BYTES;
 
-/// Maximum parts requested at once.
+/// Parts of a text that are requested at once from a nearby replica.
 const IN_FLIGHT: usize = 4;
+/// Maximum parts that are requested at once from a distant replica.
+pub const PARTS_IN_FLIGHT_MAX: usize = 16;
 /// Maximum attempts to read a text that keeps changing.
 const ATTEMPTS: u32 = 8;
 
@@ -39,11 +42,14 @@ pub struct Source {
     at: Option<u64>,
     /// Whether replies may have the bytes of files.
     files: bool,
+    /// See [`Source::in_series`].
+    series: Option<ReadSeries>,
 }
 
 impl Clone for Source {
     fn clone(&self) -> Self {
-        Self { app: Arc::clone(&self.app), tenant: self.tenant.clone(), ..*self }
+        let (tenant, series) = (self.tenant.clone(), self.series.clone());
+        Self { app: Arc::clone(&self.app), tenant, series, ..*self }
     }
 }
 
@@ -57,25 +63,40 @@ impl Source {
             stale: scrolls::is_stale(call.query)?,
             at: None,
             files: false,
+            series: None,
         })
     }
 
     /// A reader for an administrator.
     pub fn of_tenant(app: &Arc<App>, tenant: &TenantRecord) -> Self {
         let (id, shard) = (tenant.id.clone(), TenantLocation::from(tenant));
-        Self { app: Arc::clone(app), tenant: id, shard, stale: false, at: None, files: false }
+        Self {
+            app: Arc::clone(app),
+            tenant: id,
+            shard,
+            stale: false,
+            at: None,
+            files: false,
+            series: None,
+        }
     }
 
     /// Returns a copy of this reader that reads at an earlier revision. It always asks the leader,
     /// because other replicas may not have reached that revision.
     pub fn pinned(self, revision: u64) -> Self {
-        Self { at: Some(revision), stale: false, ..self }
+        Self { at: Some(revision), stale: false, series: None, ..self }
     }
 
     /// Returns a reader that also reads the bytes of files. Other readers omit files from scans for
     /// texts or hashes, and fail if a request names one.
     pub fn with_files(self) -> Self {
         Self { files: true, ..self }
+    }
+
+    /// Returns a reader for one long response. Only its first page or batch is linearizable, and
+    /// each later one is at least as recent. So a nearby replica can serve them.
+    pub fn in_series(self) -> Self {
+        Self { series: Some(self.series.unwrap_or_default()), ..self }
     }
 
     pub fn at(&self) -> Option<u64> {
@@ -116,9 +137,18 @@ impl Source {
             _ => {}
         }
         let (tenant, stale, files) = (self.tenant.clone(), self.stale, self.files);
+        let is_for_any_replica = match &kind {
+            // Only the leader keeps an index of links.
+            read_request::Kind::Scan(scan) => scan.link_keys.is_empty(),
+            other => matches!(other, read_request::Kind::Many(_)),
+        };
         let request =
             ReadRequest { tenant, stale, files, kind: Some(kind), ..ReadRequest::default() };
-        let reply = self.app.forward.read(self.shard, request).await?;
+        let forward = &self.app.forward;
+        let reply = match self.series.as_ref().filter(|_| is_for_any_replica && !stale) {
+            Some(series) => Box::pin(forward.read_in_series(self.shard, request, series)).await?,
+            None => forward.read(self.shard, request).await?,
+        };
         if matches!(reply.kind, Some(read_reply::Kind::Dropped(_))) {
             return Err(ForwardError::HistoryDropped);
         }
@@ -207,23 +237,15 @@ impl Source {
         if let Some(first) = &scroll.text {
             text.extend_from_slice(first);
         }
-        let mut left = u32::from(scroll.text.is_some())..scroll.parts;
-        let mut under_way = FuturesOrdered::new();
-        loop {
-            while under_way.len() < IN_FLIGHT
-                && let Some(part) = left.next()
-            {
-                under_way.push_back(self.part(phext, scroll, part).boxed());
-            }
-            match under_way.next().await {
-                Some(part) => match part? {
-                    Some(bytes) => text.extend_from_slice(&bytes),
-                    None => return Ok(None),
-                },
-                None if text.len() == length => return Ok(Some(text.into())),
-                None => return Err(ForwardError::InvalidReply),
-            }
+        let numbers = u32::from(scroll.text.is_some())..scroll.parts;
+        let reads = stream::iter(numbers).map(move |number| self.part(phext, scroll, number));
+        // A wide window needs no more memory: the room of its parts in `text` is still untouched.
+        let mut parts = Window::new(IN_FLIGHT, PARTS_IN_FLIGHT_MAX).run(reads);
+        while let Some(part) = parts.next().await {
+            let Some(part) = part? else { return Ok(None) };
+            text.extend_from_slice(&part);
         }
+        if text.len() == length { Ok(Some(text.into())) } else { Err(ForwardError::InvalidReply) }
     }
 
     /// Reads one part of a text; `None` if the shard no longer has the scroll's revision.
@@ -236,8 +258,14 @@ impl Source {
         let (phext, coordinate) = (phext.to_owned(), scroll.coordinate.clone());
         let get = GetPart { phext, coordinate, revision: scroll.revision, part };
         let kind = Some(read_request::Kind::Part(get));
-        // Always from the leader: another replica may not have this revision yet.
         let request = ReadRequest { tenant: self.tenant.clone(), kind, ..ReadRequest::default() };
+        // A revision has the same bytes on every replica. One that lacks it may just be behind.
+        let nearby = self.app.forward.read_nearby(self.shard, request.clone()).await;
+        if let Some(read_reply::Kind::Part(PartReply { text: Some(part) })) =
+            nearby.and_then(|reply| reply.kind)
+        {
+            return Ok(Some(part));
+        }
         match self.app.forward.read(self.shard, request).await?.kind {
             Some(read_reply::Kind::Part(reply)) => Ok(reply.text),
             _ => Err(ForwardError::InvalidReply),

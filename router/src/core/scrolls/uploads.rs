@@ -9,7 +9,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use futures_util::stream::BoxStream;
+use futures_util::stream::{self, BoxStream};
 use futures_util::{StreamExt, TryStreamExt};
 use parking_lot::Mutex;
 use ranch_api::uploads::{self, UploadState};
@@ -17,14 +17,16 @@ use ranch_proto::schema::{self, AddParts, ByteRange, OpStatus, Part, UploadedCon
 use ranch_proto::shares::{Owner, Share};
 use ranch_proto::value::PART_BYTES;
 use ranch_proto::versions::Feature;
+use ranch_proto::window::Window;
 
 use crate::core::app::App;
 use crate::core::auth::Caller;
 use crate::core::call::Call;
-use crate::core::cutting::{self, IN_FLIGHT};
+use crate::core::cutting::{self, GROUP_BYTES_MAX, IN_FLIGHT, IN_FLIGHT_MAX};
 use crate::core::error::ApiError;
 use crate::core::forward::UploadId;
 use crate::core::scrolls::files::Download;
+use crate::core::scrolls::source::PARTS_IN_FLIGHT_MAX;
 use crate::core::scrolls::{self, ScrollAddress, history};
 use crate::core::upload_digests::{Digest, SharedDigest};
 use ranges::{Run, gaps};
@@ -143,7 +145,8 @@ impl<'a> Upload<'a> {
             run
         });
         let stored = runs.map(move |run| async move { self.store(run?).await });
-        let mut stored = stored.buffered(IN_FLIGHT).boxed();
+        let spare = self.app.budget.spare(self.owner(), GROUP_BYTES_MAX);
+        let mut stored = Window::new(IN_FLIGHT, IN_FLIGHT_MAX).run_reserving(spare, stored);
         while let Some(outcome) = stored.next().await {
             outcome?;
         }
@@ -191,20 +194,34 @@ impl<'a> Upload<'a> {
         if let Some(gap) = self.gaps(0..end).first() {
             return Err(ApiError::UploadIncomplete { start: gap.start, end: gap.end });
         }
-        let mut start = self.digest.get().length();
-        while start < end {
-            let _memory = self.app.budget.text(self.owner(), 2 * PART_BYTES as u64).await?;
-            let reply = self.app.forward.read_upload(&self.id, Some(ByteRange { start, end }));
-            let reply = reply.await?;
+        let start = self.digest.get().length();
+        if start < end {
+            self.read_back(start..end).await?;
+        }
+        Ok(self.digest.get())
+    }
+
+    /// Adds stored bytes to the digest.
+    async fn read_back(&self, range: Range<u64>) -> Result<(), ApiError> {
+        let (budget, end) = (&self.app.budget, range.end);
+        let _memory = budget.text(self.owner(), 2 * PART_BYTES as u64).await?;
+        let read = move |start: u64| async move {
+            (start, self.app.forward.read_upload(&self.id, Some(ByteRange { start, end })).await)
+        };
+        let reads = stream::iter(range.step_by(PART_BYTES)).map(read);
+        let spare = budget.spare(self.owner(), PART_BYTES);
+        let mut replies = Window::new(1, PARTS_IN_FLIGHT_MAX).run_reserving(spare, reads);
+        while let Some((start, reply)) = replies.next().await {
+            let reply = reply?;
             if reply.upload.is_none_or(|state| state.number != self.command.number) {
                 return Err(ApiError::UploadEnded);
             }
-            if reply.bytes.is_empty() {
+            if reply.bytes.len() != PART_BYTES.min((end - start) as usize) {
                 return Err(ApiError::InvalidReply);
             }
-            start = self.add_to_digest(start, vec![reply.bytes], None).await?;
+            self.add_to_digest(start, vec![reply.bytes], None).await?;
         }
-        Ok(self.digest.get())
+        Ok(())
     }
 
     /// What a write needs to adopt the complete upload, whose XXH3-128 is `hash`.

@@ -43,6 +43,8 @@ pub struct Watcher {
     feed: Option<(Arc<Feed>, Subscription)>,
     /// The memory of the last page from the shard, until the client asks for more.
     page: Option<Share>,
+    /// The tenant's revision on the last page, if that page did not reach it.
+    backlog_end: Option<u64>,
 }
 
 /// The scrolls that a client asks for.
@@ -86,6 +88,7 @@ impl Watcher {
             epoch,
             feed: None,
             page: None,
+            backlog_end: None,
         })
     }
 
@@ -108,7 +111,7 @@ impl Watcher {
     /// Moves to a revision, so that the changes after it follow.
     pub fn move_to(&mut self, revision: u64) {
         self.position.move_to(revision.into());
-        self.feed = None;
+        (self.feed, self.backlog_end) = (None, None);
     }
 
     /// The revision that the client has reached.
@@ -204,10 +207,24 @@ impl Watcher {
     async fn read_page(&mut self, list: ListChanges) -> Result<ChangesReply, ForwardError> {
         let bytes = if list.texts { 2 * PAGE_MEMORY_BYTES } else { PAGE_MEMORY_BYTES / 2 };
         let mut share = self.app.budget.pages(self.caller.owner(), bytes).await?;
-        let reply = read_changes(&self.app, &self.caller, list).await?;
+        let reply = match self.read_backlog(&list).await {
+            Some(reply) => reply,
+            None => read_changes(&self.app, &self.caller, list).await?,
+        };
+        self.backlog_end = Some(reply.revision).filter(|end| reply.complete_to < *end);
         share.shrink_to(RENDERED_FACTOR * reply.encoded_len() as u64);
         self.page = Some(share);
         Ok(reply)
+    }
+
+    /// Continues an incomplete page at a nearby replica, if that has all changes of the backlog.
+    async fn read_backlog(&self, list: &ListChanges) -> Option<ChangesReply> {
+        let end = self.backlog_end?;
+        let request = request_of(&self.caller, list.clone());
+        match self.app.forward.read_nearby(self.caller.shard, request).await?.kind? {
+            read_reply::Kind::Changes(page) if page.revision >= end && !page.too_old => Some(page),
+            _ => None,
+        }
     }
 
     fn join(&self) -> (Arc<Feed>, Subscription) {
@@ -240,10 +257,13 @@ pub async fn read_changes(
     caller: &Caller,
     list: ListChanges,
 ) -> Result<ChangesReply, ForwardError> {
-    let kind = Some(read_request::Kind::Changes(list));
-    let request = ReadRequest { tenant: caller.tenant.clone(), kind, ..ReadRequest::default() };
-    match app.forward.read(caller.shard, request).await?.kind {
+    match app.forward.read(caller.shard, request_of(caller, list)).await?.kind {
         Some(read_reply::Kind::Changes(reply)) => Ok(reply),
         _ => Err(ForwardError::InvalidReply),
     }
+}
+
+fn request_of(caller: &Caller, list: ListChanges) -> ReadRequest {
+    let kind = Some(read_request::Kind::Changes(list));
+    ReadRequest { tenant: caller.tenant.clone(), kind, ..ReadRequest::default() }
 }

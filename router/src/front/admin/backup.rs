@@ -4,6 +4,7 @@
 mod last;
 
 use bytes::{Bytes, BytesMut};
+use futures_util::{StreamExt, stream};
 use http::header::HeaderValue;
 use http::{Method, StatusCode};
 use prost::Message as _;
@@ -18,6 +19,7 @@ use ranch_proto::schema::{
 };
 use ranch_proto::shares::Owner;
 use ranch_proto::versions::Feature;
+use ranch_proto::window::Window;
 use ranch_proto::{Directory, GroupId, NodeId, ShardError, hex};
 
 use crate::core::call::{Call, Methods};
@@ -28,6 +30,7 @@ use crate::core::describe::{
 use crate::core::error::ApiError;
 use crate::core::forward::ForwardError;
 use crate::core::params::path_argument;
+use crate::core::scrolls::source::PARTS_IN_FLIGHT_MAX;
 use crate::front::admin::tenants::audit;
 use crate::http::date;
 use crate::http::response::{self, Response};
@@ -275,13 +278,18 @@ async fn bytes(call: &Call<'_>, export: &ExportName, piece: u64) -> Result<Respo
     }
     let share = call.app.budget.text(Owner::Admin, chunk.length).await?;
     let mut whole = BytesMut::with_capacity(chunk.length as usize);
-    while (whole.len() as u64) < chunk.length {
-        let offset = Some(whole.len() as u64);
-        let request = ExportRequest { piece, offset, ..ExportRequest::default() };
-        match export.request(call, request).await?.content {
-            Some(Content::Bytes(part)) if !part.is_empty() => whole.extend_from_slice(&part),
-            _ => return Err(ApiError::InvalidReply),
-        }
+    let read = move |offset| {
+        let offset = Some(offset);
+        export.request(call, ExportRequest { piece, offset, ..ExportRequest::default() })
+    };
+    let reads = stream::iter((0..chunk.length).step_by(PART_BYTES)).map(read);
+    let mut replies = Window::new(2, PARTS_IN_FLIGHT_MAX).run(reads);
+    while let Some(reply) = replies.next().await {
+        let Some(Content::Bytes(part)) = reply?.content else { return Err(ApiError::InvalidReply) };
+        whole.extend_from_slice(&part);
+    }
+    if whole.len() as u64 != chunk.length {
+        return Err(ApiError::InvalidReply);
     }
     Ok(response::of(BYTES, share.attach(whole.freeze())))
 }

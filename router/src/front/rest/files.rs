@@ -110,7 +110,7 @@ async fn commit(
     body::refuse(call, caller, body, "omitted with upload; send the bytes to uploads/").await?;
     let reference = COMMIT_PARAMETERS.map(|name| call.query.get(name).unwrap_or("-")).join("\n");
     let committed = async {
-        let upload = Upload::find(call.app, id.clone()).await?.ok_or(ApiError::UploadEnded)?;
+        let upload = Upload::find(call.app, id).await?.ok_or(ApiError::UploadEnded)?;
         let digest = upload.digest().await?;
         let (hash, length) = (digest.hash(), upload.length());
         if expected.is_some_and(|expected| hash != expected) {
@@ -127,14 +127,7 @@ async fn commit(
             reference: Some(&reference),
             ..Change::new(Kind::Write, digest.text())
         };
-        let response = scrolls::change(call, caller, address.clone(), change, updated).await?;
-        // A client that has sent everything again gets the first response, which adopts nothing.
-        if scrolls::has_idempotency_key(call)
-            && matches!(Upload::find(call.app, id).await, Ok(Some(_)))
-        {
-            upload.abandon().await;
-        }
-        Ok(response)
+        scrolls::change(call, caller, address.clone(), change, updated).await
     };
     match committed.await {
         Err(gone @ (ApiError::UploadEnded | ApiError::UploadIncomplete { .. })) => {

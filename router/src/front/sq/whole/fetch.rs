@@ -55,7 +55,7 @@ pub async fn respond(
         (requested(vec![single(call).ok_or_else(nothing)?])?, None)
     };
     let mut fetch = Fetch {
-        source: Source::new(call, caller)?.with_files(),
+        source: Source::new(call, caller)?.with_files().in_series(),
         phext,
         wanted: wanted.into_iter(),
         read: VecDeque::new(),

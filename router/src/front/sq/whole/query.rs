@@ -45,7 +45,7 @@ pub async fn respond(
     let (set, share) =
         listing::read(call, caller, body, given(call.query, "set"), LIMIT, parse).await?;
     let wanted = QueryParameters::parse(call.query, set)?;
-    let source = Source::new(call, caller)?;
+    let source = Source::new(call, caller)?.in_series();
     let mut results = Results {
         source,
         applied: None,
