@@ -1,14 +1,18 @@
 //! One attempt of a move, up to the switch: copies the rows, compares them, catches up, holds the
 //! tenant's requests, and sends the last rows.
 
+use std::mem::take;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
+use futures_util::future::join_all;
 use prost::Message as _;
 use ranch_proto::GroupId;
 use ranch_proto::schema::{
-    MoveProgress, move_progress::Stage, move_step::Step, reply, request, tenant_move::Phase,
+    MoveProgress, MovedRows, move_progress::Stage, move_step::Step, reply, request,
+    tenant_move::Phase,
 };
+use ranch_proto::window::Window;
 use ranch_raft::ShardGroup;
 use ranch_store::{MovePass, MovePiece, TenantSource};
 
@@ -24,6 +28,8 @@ const HOLD_TIMEOUT: Duration = Duration::from_secs(3);
 const CAUGHT_UP: Duration = Duration::from_millis(25);
 /// Approximate bytes of keys and headers that the rows of a scroll have beyond its counted size.
 const SCROLL_OVERHEAD_BYTES: u64 = 250;
+/// Maximum pieces of copied rows that are sent at once to a distant target.
+const COPIED_IN_FLIGHT_MAX: usize = 16;
 /// Maximum size of a small tenant, whose rows fit into about one command.
 pub(super) const SMALL_BYTES_MAX: u64 = 256 << 10;
 
@@ -79,6 +85,7 @@ impl Mover {
     ) -> Result<Duration, MoveError> {
         let (to, began) = (GroupId(self.record.to), Instant::now());
         rows.begin(pass)?;
+        let (mut window, mut copied) = (Window::new(1, COPIED_IN_FLIGHT_MAX), Vec::new());
         let mut piece_began = began;
         while let Some(piece) = rows.next().await? {
             if self.is_cancelled() || is_recovering(&self.handler.replicas) {
@@ -89,19 +96,20 @@ impl Mover {
             }
             match piece {
                 MovePiece::Changed(moved) => {
+                    if !copied.is_empty() {
+                        self.send_copied(rows, take(&mut copied), &mut window).await?;
+                        piece_began = Instant::now();
+                    }
                     self.step(to, Step::Rows(moved)).await?;
                     throttle.add_piece(piece_began.elapsed());
                 }
                 MovePiece::Copied(moved) => {
                     let bytes = moved.encoded_len() as u64;
                     self.handler.replicas.context.snapshots.throttle(bytes).await;
-                    let sent = Instant::now();
-                    self.step(to, Step::Rows(moved)).await?;
-                    self.report(|progress| {
-                        progress.copied_bytes += bytes;
-                        progress.total_bytes = progress.total_bytes.max(progress.copied_bytes);
-                    });
-                    self.yield_to_clients(rows, sent.elapsed()).await;
+                    copied.push(moved);
+                    if copied.len() >= window.size() {
+                        self.send_copied(rows, take(&mut copied), &mut window).await?;
+                    }
                 }
                 MovePiece::Hash(range, expected) => {
                     let found = self.call(to, request::Body::HashTenantRows(range)).await?;
@@ -113,8 +121,38 @@ impl Mover {
             }
             piece_began = Instant::now();
         }
+        if !copied.is_empty() {
+            self.send_copied(rows, copied, &mut window).await?;
+        }
         throttle.end_round();
         Ok(began.elapsed())
+    }
+
+    /// Sends consecutive pieces at once. The target refuses a piece that overtakes an earlier one,
+    /// so refused pieces are sent again, in order.
+    async fn send_copied(
+        &self,
+        rows: &TenantSource,
+        pieces: Vec<MovedRows>,
+        window: &mut Window,
+    ) -> Result<(), MoveError> {
+        let (to, count, began) = (GroupId(self.record.to), pieces.len(), Instant::now());
+        let send = |moved: MovedRows| self.step(to, Step::Rows(moved));
+        let results = join_all(pieces.clone().into_iter().map(send)).await;
+        for (moved, result) in pieces.into_iter().zip(results) {
+            let bytes = moved.encoded_len() as u64;
+            match result {
+                Err(MoveError::Refused { .. }) => send(moved).await?,
+                result => result?,
+            }
+            self.report(|progress| {
+                progress.copied_bytes += bytes;
+                progress.total_bytes = progress.total_bytes.max(progress.copied_bytes);
+            });
+        }
+        window.record(count, began.elapsed());
+        self.yield_to_clients(rows, began.elapsed()).await;
+        Ok(())
     }
 
     /// Pauses after a piece that took this long, if other requests may have waited for it. Changed
