@@ -1,8 +1,9 @@
 //! Uploads and downloads of any size. They need little memory, continue after an interruption, and
 //! skip the parts that the other side has.
 //!
-//! A transfer has one request in flight, so other requests get their share of a slow link. Dropping
-//! its future cancels it, and the next transfer of the same contents continues where it stopped.
+//! On a slow link, a transfer has one request in flight, so other requests get their share.
+//! Dropping its future cancels it, and the next transfer of the same contents continues where it
+//! stopped.
 
 mod download;
 mod metadata;

@@ -5,6 +5,8 @@ use std::collections::HashMap;
 use std::ops::Range;
 use std::time::Duration;
 
+use futures_util::StreamExt as _;
+use futures_util::stream::FuturesUnordered;
 use http::{Method, StatusCode};
 use ranch_api::Contents;
 use ranch_api::uploads::UploadState;
@@ -172,6 +174,19 @@ impl Span {
     }
 }
 
+fn received_bytes(state: &UploadState) -> u64 {
+    state.received.iter().map(|it| it.end.saturating_sub(it.start)).sum()
+}
+
+/// How an attempt to send all missing parts has ended.
+enum Pass {
+    Complete,
+    /// All requests have succeeded, but no response has shown all bytes.
+    Unconfirmed,
+    /// The first request that has failed, with its span if it had one.
+    Failed(Option<Span>, ClientError),
+}
+
 /// An upload in progress.
 struct Sender<'a> {
     transfers: &'a Transfers,
@@ -242,45 +257,89 @@ impl<'a> Sender<'a> {
     async fn send(&mut self, progress: &impl Fn(u64)) -> Result<(), TransferError> {
         let (transfers, question) = (self.transfers, self.put(0));
         let http = &transfers.client.http;
-        let (mut attempts, mut size) = (Attempts::new(http, &question), RequestSize::new());
-        let (mut arrived, mut most_bytes) = (None::<UploadState>, 0);
+        let mut attempts = Attempts::new(http, &question);
+        let (mut size, mut most_bytes) = (RequestSize::new(self.brevity), 0);
         loop {
-            // After a failure, only the ranch knows what has arrived.
-            let span = match arrived.take().map(|it| Span::next(&self.parts, &it, size.bytes())) {
-                Some(None) => return Ok(()),
-                span => span.flatten(),
+            let bytes_before = most_bytes;
+            let report = |bytes: u64| {
+                most_bytes = most_bytes.max(bytes);
+                progress(bytes);
             };
-            let call = span.as_ref().map_or_else(|| Ok(question.clone()), |it| self.request(it))?;
-            let (sent_bytes, began) = (call.body.len() as u64, Instant::now());
+            let pass = self.send_missing(&mut size, report).await?;
+            if most_bytes > bytes_before {
+                attempts = Attempts::new(http, &question);
+            }
+            let (span, error) = match pass {
+                Pass::Complete => return Ok(()),
+                Pass::Unconfirmed => continue,
+                Pass::Failed(span, error) => (span, error),
+            };
             let is_copy = span.as_ref().is_some_and(|span| span.in_base.is_some());
-            match self.ask_once(&call).await {
-                Ok(now) if span.as_ref().is_some_and(|span| !span.is_in(&now)) => {
-                    return Err(http.malformed(&call.what, "sent bytes are missing").into());
+            let sent_bytes = span.filter(|_| !is_copy).map_or(0, |span| span.length());
+            if error.is_too_large() && size.refused(sent_bytes) {
+                continue;
+            }
+            if is_copy && !error.is_transient() {
+                // The history has dropped the base meanwhile.
+                for part in &mut self.parts {
+                    part.in_base = None;
+                }
+                continue;
+            }
+            if sent_bytes > 0 && !matches!(error, ClientError::RateLimited { .. }) {
+                size.failed();
+            }
+            attempts.retry(error).await?;
+        }
+    }
+
+    /// Asks the ranch what it has, and sends each other part once. After a failure, it still waits
+    /// for the running requests, because their bytes would compete with those of the next pass.
+    async fn send_missing(
+        &self,
+        size: &mut RequestSize,
+        mut progress: impl FnMut(u64),
+    ) -> Result<Pass, TransferError> {
+        let (question, began) = (self.put(0), Instant::now());
+        let mut state = match self.ask_once(&question).await {
+            Ok(state) => state,
+            Err(error) => return Ok(Pass::Failed(None, error)),
+        };
+        size.set_delay(began.elapsed());
+        let (mut unsent, mut running, mut failed) =
+            (&self.parts[..], FuturesUnordered::new(), None);
+        loop {
+            progress(received_bytes(&state));
+            while failed.is_none()
+                && running.len() < size.at_once()
+                && let Some(span) = Span::next(unsent, &state, size.bytes())
+            {
+                unsent = &unsent[unsent.partition_point(|it| it.range.start < span.range.end)..];
+                let (call, in_flight) = (self.request(&span)?, running.len() + 1);
+                running.push(async move {
+                    let began = Instant::now();
+                    let reply = self.ask_once(&call).await;
+                    (span, reply, in_flight, began.elapsed())
+                });
+            }
+            let Some((span, reply, in_flight, took)) = running.next().await else { break };
+            match reply {
+                Ok(now) if !span.is_in(&now) => {
+                    let http = &self.transfers.client.http;
+                    return Err(http.malformed(&question.what, "sent bytes are missing").into());
                 }
                 Ok(now) => {
-                    size.succeeded(sent_bytes, began.elapsed() * self.brevity);
-                    let bytes = now.received.iter().map(|it| it.end.saturating_sub(it.start)).sum();
-                    progress(bytes);
-                    if bytes > most_bytes {
-                        (attempts, most_bytes) = (Attempts::new(http, &question), bytes);
+                    if span.in_base.is_none() {
+                        size.succeeded(span.length(), in_flight, took);
                     }
-                    arrived = Some(now);
+                    // Responses can overtake each other.
+                    state = std::cmp::max_by_key(state, now, received_bytes);
                 }
-                Err(error) if error.is_too_large() && size.refused(sent_bytes) => {}
-                // The history has dropped the base meanwhile.
-                Err(error) if is_copy && !error.is_transient() => {
-                    for part in &mut self.parts {
-                        part.in_base = None;
-                    }
-                }
-                Err(error) => {
-                    if sent_bytes > 0 && !matches!(error, ClientError::RateLimited { .. }) {
-                        size.failed();
-                    }
-                    attempts.retry(error).await?;
-                }
+                Err(error) => failed = failed.or(Some(Pass::Failed(Some(span), error))),
             }
         }
+        let is_complete = self.parts.iter().all(|part| part.is_in(&state));
+        Ok(failed.unwrap_or(if is_complete { Pass::Complete } else { Pass::Unconfirmed }))
     }
 
     async fn ask_once(&self, call: &Call) -> Result<UploadState, ClientError> {
