@@ -1,8 +1,9 @@
 //! A folder of scrolls in a ranch, through its HTTP API.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use futures_util::future::join_all;
 use http::{Method, StatusCode};
 use ranch_api::changes::{self, ChangeCause, ChangeOp};
 use ranch_api::history::{self, History, VersionOp};
@@ -13,8 +14,10 @@ use ranch_http_client::api::{
 use ranch_http_client::{ClientError, Http};
 use ranch_proto::Coordinate;
 use ranch_proto::coordinate::PATH_MARK;
+use ranch_proto::window::Window;
 use serde::Deserialize;
 
+use crate::batches::batches;
 use crate::contents::Checksum;
 use crate::error::SyncError;
 use crate::local::Failure;
@@ -30,6 +33,8 @@ use crate::trees::RemoteFile;
 const CLUSTER_VERSION_MIN: u32 = 5;
 /// Duration of a long poll. Proxies end a silent request after a minute.
 const POLL: Duration = Duration::from_secs(50);
+/// Maximum batches that are sent at once to a distant ranch.
+const BATCHES_IN_FLIGHT_MAX: usize = 8;
 const VERSIONS_LISTED: u64 = 200;
 /// Distinguishes the refusal to expose excluded scrolls from the other conflicts of a move.
 const EXCLUDED: &str = "is excluded from the search by meaning";
@@ -69,6 +74,7 @@ pub struct HttpRemote {
     /// For the first request of a run.
     first: Http,
     location: Location,
+    window: Window,
 }
 
 impl HttpRemote {
@@ -76,7 +82,8 @@ impl HttpRemote {
     pub fn new(http: Http, location: Location, is_watching: bool) -> Self {
         let first = if is_watching { http.without_retries() } else { http.clone() };
         let client = PhextClient { http, phext: Some(location.phext.clone()), tenant: None };
-        Self { client, file_max_bytes: None, first, location }
+        let window = Window::new(1, BATCHES_IN_FLIGHT_MAX);
+        Self { client, file_max_bytes: None, first, location, window }
     }
 
     /// Checks the address, the key and the version of the cluster.
@@ -136,6 +143,58 @@ impl HttpRemote {
         self.client.run_range(request).await.map(drop)
     }
 
+    async fn read_batch(
+        &self,
+        scrolls: &[(&str, RemoteFile)],
+    ) -> Result<Vec<Result<Scroll, Failure>>, ClientError> {
+        if let [(path, version)] = *scrolls
+            && version.size > SMALL_BYTES
+        {
+            let (revision, attributes) = (version.revision, Attributes::default());
+            let scroll = |contents| Scroll { revision, contents, ttl_s: None, attributes };
+            return Ok(vec![separate(self.download(path, version).await.map(scroll))?]);
+        }
+        let reads: Vec<_> =
+            scrolls.iter().map(|(path, _)| Op::new(Action::Read, self.address(path))).collect();
+        let found = self.client.read_many(&reads, None, "downloading files").await?;
+        let convert = |found: Result<api::Scroll, ClientError>| match found {
+            Ok(api::Scroll { revision, contents, ttl_s, attributes }) => {
+                Ok(Ok(Scroll { revision, contents: contents.bytes, ttl_s, attributes }))
+            }
+            // The scroll has grown since it was listed.
+            Err(error) if error.is_too_large() => Ok(Err(Failure::Changed)),
+            Err(error) => failure(error).map(Err),
+        };
+        found.into_iter().map(convert).collect()
+    }
+
+    async fn write_batch(
+        &self,
+        writes: &[ScrollWrite<'_>],
+    ) -> Result<Vec<Result<u64, Failure>>, ClientError> {
+        let ops = writes.iter().map(|ScrollWrite { path, contents, if_revision, attributes }| {
+            let action = contents.clone().map(Contents::new).map_or(Action::Delete, Action::Write);
+            let op = Op::new(action, self.address(path));
+            let (if_rev, Attributes { mtime_ms, executable }) = (Some(*if_revision), *attributes);
+            Op { if_rev, keep_ttl: contents.is_some(), mtime_ms, executable, ..op }
+        });
+        let results = self.client.change_many(&ops.collect::<Vec<_>>(), "uploading changes").await;
+        results.into_iter().map(separate).collect()
+    }
+
+    /// Joins the results of batches that have run at once, and adapts the window to their time.
+    fn joined<T>(
+        &mut self,
+        batches: Vec<Result<Vec<T>, ClientError>>,
+        took: Duration,
+    ) -> Result<Vec<T>, ClientError> {
+        let batches = batches.into_iter().collect::<Result<Vec<_>, _>>()?;
+        if !batches.is_empty() {
+            self.window.record(batches.len(), took);
+        }
+        Ok(batches.into_iter().flatten().collect())
+    }
+
     async fn download(&self, path: &str, version: RemoteFile) -> Result<Bytes, ClientError> {
         self.client
             .reader(&self.address(path), version.revision, 0..version.size)
@@ -180,6 +239,10 @@ fn upload_of<'a>(write: &'a LargeWrite, address: &'a str) -> Upload<'a> {
 impl Remote for HttpRemote {
     const SIZES: Sizes = Sizes { prompt: 16 << 10, batched: SMALL_BYTES, large: 16 << 20 };
 
+    fn window(&self) -> usize {
+        self.window.size()
+    }
+
     async fn identity(&mut self) -> Result<Identity, ClientError> {
         let found = api::identity(&self.first).await?;
         self.file_max_bytes = found.file_max_bytes;
@@ -205,39 +268,19 @@ impl Remote for HttpRemote {
         &mut self,
         scrolls: &[(&str, RemoteFile)],
     ) -> Result<Vec<Result<Scroll, Failure>>, ClientError> {
-        if let [(path, version)] = *scrolls
-            && version.size > SMALL_BYTES
-        {
-            let (revision, attributes) = (version.revision, Attributes::default());
-            let scroll = |contents| Scroll { revision, contents, ttl_s: None, attributes };
-            return Ok(vec![separate(self.download(path, version).await.map(scroll))?]);
-        }
-        let reads: Vec<_> =
-            scrolls.iter().map(|(path, _)| Op::new(Action::Read, self.address(path))).collect();
-        let found = self.client.read_many(&reads, None, "downloading files").await?;
-        let convert = |found: Result<api::Scroll, ClientError>| match found {
-            Ok(api::Scroll { revision, contents, ttl_s, attributes }) => {
-                Ok(Ok(Scroll { revision, contents: contents.bytes, ttl_s, attributes }))
-            }
-            // The scroll has grown since it was listed.
-            Err(error) if error.is_too_large() => Ok(Err(Failure::Changed)),
-            Err(error) => failure(error).map(Err),
-        };
-        found.into_iter().map(convert).collect()
+        let (batches, began) = (batches(scrolls, |(_, scroll)| scroll.size), Instant::now());
+        let results = join_all(batches.into_iter().map(|batch| self.read_batch(batch))).await;
+        self.joined(results, began.elapsed())
     }
 
     async fn write(
         &mut self,
         writes: &[ScrollWrite<'_>],
     ) -> Result<Vec<Result<u64, Failure>>, ClientError> {
-        let ops = writes.iter().map(|ScrollWrite { path, contents, if_revision, attributes }| {
-            let action = contents.clone().map(Contents::new).map_or(Action::Delete, Action::Write);
-            let op = Op::new(action, self.address(path));
-            let (if_rev, Attributes { mtime_ms, executable }) = (Some(*if_revision), *attributes);
-            Op { if_rev, keep_ttl: contents.is_some(), mtime_ms, executable, ..op }
-        });
-        let results = self.client.change_many(&ops.collect::<Vec<_>>(), "uploading changes").await;
-        results.into_iter().map(separate).collect()
+        let size = |write: &ScrollWrite<'_>| write.contents.as_ref().map_or(0, Bytes::len) as u64;
+        let (batches, began) = (batches(writes, size), Instant::now());
+        let results = join_all(batches.into_iter().map(|batch| self.write_batch(batch))).await;
+        self.joined(results, began.elapsed())
     }
 
     async fn describe(&mut self, path: &str) -> Result<Result<Metadata, Failure>, ClientError> {

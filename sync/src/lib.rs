@@ -5,6 +5,7 @@
 //! these out through the interfaces [`Local`] and [`Remote`]. Each action checks that its file or
 //! scroll is still the one that the planner saw. See docs/decisions/047-sync.md.
 
+mod batches;
 mod consent;
 mod contents;
 mod damage;

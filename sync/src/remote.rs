@@ -143,6 +143,11 @@ pub struct Version {
 pub trait Remote {
     const SIZES: Sizes;
 
+    /// The number of batches that the next read or write should have. They travel at once.
+    fn window(&self) -> usize {
+        1
+    }
+
     async fn identity(&mut self) -> Result<Identity, ClientError>;
 
     /// The changes after a revision, or all scrolls for the revision 0. Returns `None` if the

@@ -59,7 +59,7 @@ impl<L: Local, R: Remote> Engine<L, R> {
     }
 
     /// Completes the large transfers that have ended, begins the next ones, and carries out one
-    /// batch of smaller ones. The last run must have succeeded.
+    /// window of smaller ones. The last run must have succeeded.
     pub async fn continue_transfers(&mut self) -> Result<(), SyncError> {
         let _ = self.queue.poll(&mut Context::from_waker(Waker::noop()));
         while let Some((Running { step, work, .. }, ending)) = self.queue.take_ended() {
@@ -76,7 +76,7 @@ impl<L: Local, R: Remote> Engine<L, R> {
             }
             self.advance(1, step.size);
         }
-        let mut batch = self.queue.take_batch(R::SIZES.batched);
+        let mut batch = self.queue.take_batch(R::SIZES.batched * self.remote.window() as u64);
         batch.retain(|step| self.is_current(step));
         let paths: Vec<_> = batch.iter().map(|step| step.path.as_str()).collect();
         match batch.first() {

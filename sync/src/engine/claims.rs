@@ -12,7 +12,7 @@ use prost::Message;
 
 use super::Engine;
 use super::pull::Update;
-use super::transfer::batches;
+use crate::batches::batches;
 use crate::contents::{HELD_BYTES, WHOLE_BYTES_MAX};
 use crate::earlier::fingerprint;
 use crate::error::SyncError;

@@ -4,7 +4,7 @@
 //! action is stored before the action begins, and the version after its file is durable.
 
 use super::Engine;
-use super::transfer::batches;
+use crate::batches::batches;
 use crate::contents::WHOLE_BYTES_MAX;
 use crate::error::SyncError;
 use crate::local::Local;

@@ -5,8 +5,8 @@
 
 use std::collections::BTreeSet;
 
-use super::transfer::batches;
 use super::{Engine, Steps};
+use crate::batches::batches;
 use crate::error::SyncError;
 use crate::local::{Failure, Local};
 use crate::names;

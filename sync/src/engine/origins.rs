@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 
-use super::transfer::batches;
 use super::{Engine, Steps};
+use crate::batches::batches;
 use crate::error::SyncError;
 use crate::local::Local;
 use crate::plan::{Action, Origin};

@@ -5,8 +5,8 @@ use std::collections::HashMap;
 use bytes::Bytes;
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::transfer::batches;
 use super::{Engine, Steps};
+use crate::batches::batches;
 use crate::contents::{Contents, HELD_BYTES};
 use crate::damage::{Damage, is_readable};
 use crate::error::SyncError;

@@ -3,7 +3,7 @@
 use std::collections::{HashMap, HashSet};
 
 use super::Engine;
-use super::transfer::batches;
+use crate::batches::batches;
 use crate::error::SyncError;
 use crate::local::{Failure, Local};
 use crate::remote::{Change, Changes, Remote};

@@ -1,7 +1,7 @@
 //! The actions that delete and move files and scrolls.
 
 use super::Engine;
-use super::transfer::batches;
+use crate::batches::batches;
 use crate::error::SyncError;
 use crate::local::{Failure, Local};
 use crate::names;

@@ -3,10 +3,10 @@
 use std::ops::RangeInclusive;
 
 use bytes::Bytes;
-use ranch_api::batch::BATCH_BYTES;
 
 use super::Engine;
 use super::locks::{LOCK_BYTES_MAX, is_lock, is_short_lived};
+use crate::batches::take_batches;
 use crate::contents::{Contents, HELD_BYTES, WHOLE_BYTES_MAX};
 use crate::damage::is_readable;
 use crate::earlier::fingerprint;
@@ -20,28 +20,10 @@ use crate::report::{Event, Problem, Side};
 use crate::state::Intent;
 use crate::trees::{Digest, LocalFile, RemoteFile, Synced};
 
-/// Maximum files in one request.
-const BATCH_FILES: usize = 1_000;
 /// Maximum scrolls about which a dry run asks one by one.
 const DESCRIBED_MAX: usize = 50;
 /// The times of modification that a ranch accepts, in milliseconds: the years 1 to 9999.
 const TIMES_MS: RangeInclusive<i64> = -62_135_596_800_000..=253_402_300_799_999;
-
-/// Splits items into groups that fit into one request.
-pub(super) fn batches<T>(mut items: &[T], size: impl Fn(&T) -> u64) -> Vec<&[T]> {
-    let mut batches = Vec::new();
-    while !items.is_empty() {
-        let mut bytes = 0;
-        let fitting = items.iter().take(BATCH_FILES).take_while(|item| {
-            bytes += size(item);
-            bytes <= BATCH_BYTES as u64
-        });
-        let (batch, rest) = items.split_at(fitting.count().max(1));
-        batches.push(batch);
-        items = rest;
-    }
-    batches
-}
 
 /// Bytes that a merge holds of a version. Even a long text may differ only in its line endings.
 pub(super) fn held_for_merge(size: u64) -> u64 {
@@ -82,7 +64,8 @@ impl<L: Local, R: Remote> Engine<L, R> {
         }
         let size = |path: &str| self.state.trees.get(path).local.map_or(0, |file| file.size);
         let sized: Vec<_> = paths.iter().map(|path| (*path, size(path))).collect();
-        for batch in batches(&sized, |(_, size)| *size) {
+        let mut left = &sized[..];
+        while let Some(batch) = take_batches(&mut left, self.remote.window(), |(_, size)| *size) {
             let (mut writes, mut intents) = (Vec::new(), Vec::new());
             for &(path, _) in batch {
                 let (stat, contents) = match self.read_file(path, WHOLE_BYTES_MAX) {
@@ -191,7 +174,9 @@ impl<L: Local, R: Remote> Engine<L, R> {
         }
         let wanted =
             paths.iter().filter_map(|path| Some((*path, self.state.trees.get(path).remote?)));
-        for batch in batches(&wanted.collect::<Vec<_>>(), |(_, scroll)| scroll.size) {
+        let wanted: Vec<_> = wanted.collect();
+        let mut left = &wanted[..];
+        while let Some(batch) = take_batches(&mut left, self.remote.window(), |(_, it)| it.size) {
             let scrolls = self.remote.read(batch).await?;
             let arrivals = scrolls.into_iter().map(|scroll| scroll.map(Arrival::from));
             self.receive(batch.iter().map(|(path, _)| *path).zip(arrivals))?;
