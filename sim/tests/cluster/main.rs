@@ -28,4 +28,5 @@ mod sites;
 mod sleep;
 mod tenant;
 mod tenant_moves;
+mod transfers;
 mod unknown_outcomes;
