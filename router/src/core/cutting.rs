@@ -36,11 +36,12 @@ const MEMORY_FACTOR: u64 = 3;
 /// bytes, the last ones stay, because their part may continue.
 pub fn take_group(bytes: &mut Bytes, is_end: bool) -> Vec<Bytes> {
     let (mut group, mut size) = (Vec::new(), 0);
-    while !bytes.is_empty()
-        && group.len() < COMMAND_PARTS_MAX
-        && let Some(length) = parts::first_length(bytes).or(is_end.then_some(bytes.len()))
-        && (group.is_empty() || size + length <= Limit::CommandBytes.of(GROUP_BYTES_MAX))
-    {
+    while !bytes.is_empty() && group.len() < COMMAND_PARTS_MAX {
+        // The search ends where the group is full. The next group would repeat the rest of it.
+        let room = Limit::CommandBytes.of(GROUP_BYTES_MAX).saturating_sub(size);
+        let end = if group.is_empty() { bytes.len() } else { bytes.len().min(room) };
+        let last = (is_end && end == bytes.len()).then_some(end);
+        let Some(length) = parts::first_length(&bytes[..end]).or(last) else { break };
         size += length;
         group.push(bytes.split_to(length));
     }
