@@ -11,7 +11,7 @@ mod turns;
 pub(crate) mod work;
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use ranch_proto::ShardError;
 use ranch_proto::memory::NodeMemory;
@@ -76,7 +76,9 @@ impl Admission {
     /// neighbour. Otherwise it would saturate the processors, and each step of a small request
     /// would wait for one.
     pub(crate) fn pace(&self, flow: Flow) -> Option<Duration> {
-        self.neighbours.has_other_than(flow.id).then(|| self.paced_work * flow.weight)
+        self.neighbours
+            .has_other_than(flow.id, Instant::now())
+            .then(|| self.paced_work * flow.weight)
     }
 
     /// Reserves memory for a command of a tenant that has this size in an entry.

@@ -60,13 +60,13 @@ impl CallCounters {
     pub(crate) async fn read_usage(
         &self,
         shard: &ShardGroup,
-        read: ReadRequest,
+        read: &ReadRequest,
     ) -> Result<ReadReply, ShardError> {
         let counters = self.shard(shard.core().group());
         // The lock comes after the barrier, so that no read waits for the round of another.
-        shard.barrier(&read).await?;
+        shard.barrier(read).await?;
         let _flushing = counters.flushing.lock().await;
-        let mut reply = shard.read_after_barrier(&read, 1).await?;
+        let mut reply = shard.read_after_barrier(read, 1).await?;
         if let Some(read_reply::Kind::Usage(usage)) = &mut reply.kind {
             counters.add_pending(&read.tenant, now_ms(), usage);
         }
@@ -77,12 +77,12 @@ impl CallCounters {
     pub(crate) async fn read_usages(
         &self,
         shard: &ShardGroup,
-        read: ReadRequest,
+        read: &ReadRequest,
     ) -> Result<ReadReply, ShardError> {
         let counters = self.shard(shard.core().group());
-        shard.barrier(&read).await?;
+        shard.barrier(read).await?;
         let _flushing = counters.flushing.lock().await;
-        let mut reply = shard.read_after_barrier(&read, 1).await?;
+        let mut reply = shard.read_after_barrier(read, 1).await?;
         if let Some(read_reply::Kind::Usages(page)) = &mut reply.kind {
             let now_ms = now_ms();
             for row in &mut page.tenants {

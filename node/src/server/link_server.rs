@@ -5,13 +5,15 @@ use std::time::{Duration, Instant};
 
 use futures_util::StreamExt as _;
 use ranch_net::link::{Envelope, Flow, FrameSender, Inbound};
-use ranch_proto::schema::{Frame, Reply, Request, frame};
+use ranch_proto::schema::{Frame, Reply, Request, frame, reply, request};
+use ranch_proto::{GroupId, ReplicaId};
 
 use crate::membership::removed_node::CLEARING_MAX;
 use crate::replicas::Replicas;
 use crate::server::caller_role::CallerRole;
 use crate::server::link_budget::LinkBudget;
 use crate::server::link_requests::LinkRequests;
+use crate::server::raft_requests::still_follows;
 use crate::server::request_handler::RequestHandler;
 use crate::server::revocation::{Peer, check_member};
 
@@ -67,6 +69,17 @@ async fn receive(
         out.room(Flow::LINK).await;
         let Frame { id, body } = frame?;
         match body {
+            // Every round of reads asks this. Any peer may ask it, and the answer needs no future.
+            Some(frame::Body::Request(Request {
+                group,
+                target,
+                body: Some(request::Body::StillFollows(leader)),
+                ..
+            })) => {
+                let (group, target) = (GroupId(group), ReplicaId(target));
+                let follows = still_follows(&handler.replicas, group, target, &leader);
+                requests.reply_at_once(id, reply::Body::StillFollows(follows));
+            }
             Some(frame::Body::Request(request)) => match requests.admit(id, &request) {
                 Ok(admitted) => {
                     let answer = answer(Arc::clone(handler), peer, Box::new(request));

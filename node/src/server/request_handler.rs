@@ -284,7 +284,7 @@ impl RequestHandler {
                 self.command(group, command, call, expires).await
             }
             request::Body::Read(read) => {
-                self.read(group, (request.generation, request.arrived), read, call).await
+                self.read(group, (request.generation, request.arrived), &read, call).await
             }
             request::Body::MoveStep(command) => {
                 Box::pin(tenant_moves::propose_step(self, group, command)).await
@@ -410,7 +410,7 @@ impl RequestHandler {
         &self,
         group: GroupId,
         (generation, arrived): (u64, Option<u64>),
-        read: ReadRequest,
+        read: &ReadRequest,
         call: Option<RecordCall>,
     ) -> HandlerResult {
         let shard = self.replicas.shard(group).ok_or(ShardError::NoReplica)?;
@@ -423,21 +423,21 @@ impl RequestHandler {
                 return Box::pin(self.calls.read_usages(&shard, read)).await.map(reply::Body::Read);
             }
             Some(read_request::Kind::Usage(_)) => {
-                let (id, is_stale) = (read.tenant.clone(), read.stale);
-                let admission = self.admit(TenantRef::current(group, &id))?;
-                admission.check_fence(&shard, &id, is_stale)?;
+                let (id, is_stale) = (read.tenant.as_str(), read.stale);
+                let admission = self.admit(TenantRef::current(group, id))?;
+                admission.check_fence(&shard, id, is_stale)?;
                 let usage = Box::pin(self.calls.read_usage(&shard, read)).await?;
-                admission.check_fence(&shard, &id, is_stale)?;
+                admission.check_fence(&shard, id, is_stale)?;
                 return Ok(reply::Body::Read(usage));
             }
             _ => {}
         }
-        let id = read.tenant.clone();
-        let tenant = TenantRef { generation, arrived, ..TenantRef::current(group, &id) };
+        let id = read.tenant.as_str();
+        let tenant = TenantRef { generation, arrived, ..TenantRef::current(group, id) };
         let (admission, is_stale) = (self.admit(tenant)?, read.stale);
         let TenantAdmission { limits, generation, weight, .. } = admission;
-        admission.check_fence(&shard, &id, is_stale)?;
-        if read.stale && !shard.has_generation(&id, generation) {
+        admission.check_fence(&shard, id, is_stale)?;
+        if read.stale && !shard.has_generation(id, generation) {
             // This replica may still have the rows of a purged tenant. Other replicas have caught
             // up and can answer.
             return Err(ShardError::unavailable(
@@ -445,19 +445,19 @@ impl RequestHandler {
             ));
         }
         let recorded = match call {
-            Some(call) => self.calls.record(&shard, &id, call.method(), limits)?,
+            Some(call) => self.calls.record(&shard, id, call.method(), limits)?,
             None => None,
         };
         let result = if matches!(&read.kind, Some(read_request::Kind::Search(it)) if it.meaning) {
-            Box::pin(self.embeddings.search(&self.replicas, &shard, read, weight)).await
+            Box::pin(self.embeddings.search(&self.replicas, &shard, read.clone(), weight)).await
         } else {
-            shard.read(&read, weight).await
+            shard.read(read, weight).await
         };
         let result = result.map(reply::Body::Read);
-        self.count_rejection(&id, &result);
-        let result = admission.check_fence(&shard, &id, is_stale).and(result);
+        self.count_rejection(id, &result);
+        let result = admission.check_fence(&shard, id, is_stale).and(result);
         let is_directory_lost = self.replicas.fence.is_pending();
-        let result = admission.check_generation(&shard, &id, is_directory_lost).and(result);
+        let result = admission.check_generation(&shard, id, is_directory_lost).and(result);
         // If the id was reused meanwhile, the reply could contain the text of the new tenant.
         let is_same = self.admit(TenantRef { generation, ..tenant });
         let result = result.and_then(|body| is_same.map(|_| body));

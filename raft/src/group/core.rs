@@ -10,6 +10,7 @@ use std::ops::Deref;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use openraft::alias::WatchReceiverOf;
 use openraft::async_runtime::WatchReceiver as _;
 use openraft::errors::{ForwardToLeader, InitializeError, RaftError};
 use openraft::{EmptyNode, Raft, RaftMetrics, RaftNetworkFactory, ServerState};
@@ -65,6 +66,8 @@ pub struct Parts {
     group: GroupId,
     replica: ReplicaId,
     raft: RaftHandle,
+    /// For checks of each request. `RaftHandle::metrics` would clone a receiver each time.
+    watched_metrics: WatchReceiverOf<TypeConfig, RaftMetrics<TypeConfig>>,
     latest_vote: LatestVote,
     barrier: Barrier,
     pending: Arc<PendingProposals>,
@@ -103,6 +106,7 @@ impl GroupCore {
         Ok(Self(Arc::new(Parts {
             group,
             replica,
+            watched_metrics: raft.metrics(),
             raft,
             latest_vote,
             barrier,
@@ -145,7 +149,7 @@ impl GroupCore {
     /// Whether this replica leads, as far as it knows.
     #[must_use]
     pub fn is_leader(&self) -> bool {
-        self.raft.metrics().borrow_watched().state == ServerState::Leader
+        self.watched_metrics.borrow_watched().state == ServerState::Leader
     }
 
     /// Whether this replica leads without a majority that follows it. openraft's leader stays in
