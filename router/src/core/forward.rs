@@ -513,12 +513,12 @@ impl<S: Shards> Forward<S> {
                 }
                 // Older nodes send 0.
                 if result.index != 0 {
-                    self.applied.learn(group, result.index);
+                    self.applied.learn(group, result.index, Instant::now());
                 }
                 too_old.then_some(result.index)
             }
             reply::Body::Read(read) => {
-                self.applied.learn(group, read.applied);
+                self.applied.learn(group, read.applied, Instant::now());
                 None
             }
             _ => None,

@@ -3,6 +3,7 @@
 //! A shard remembers only recent request ids, and refuses a command that is so old that its id may
 //! have been forgotten. So each command carries the applied index that was known when it was first
 //! sent. Any applied index is correct; the newest one allows retries for the longest time.
+//! The indexes also show which replicas are too far behind for stale reads.
 
 use std::time::{Duration, Instant};
 
@@ -15,37 +16,59 @@ const AGE_MAX: Duration = Duration::from_secs(20);
 /// Replies within this time after another one are ignored, to avoid contention for the lock.
 const UPDATE_INTERVAL_MIN: Duration = Duration::from_millis(100);
 
-/// The newest known index of each group, and when it was received.
+/// Time after which every healthy replica has applied an entry that one replica has applied.
+const LAG_MAX: Duration = Duration::from_secs(2);
+
+/// What is known of each group.
 #[derive(Debug, Default)]
 pub(super) struct AppliedIndexes {
-    groups: RwLock<Vec<Option<(u64, Instant)>>>,
+    groups: RwLock<Vec<Option<Known>>>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Known {
+    newest: u64,
+    /// When the last reply was recorded.
+    heard: Instant,
+    /// An index that was known at least [`LAG_MAX`] ago.
+    due: u64,
+    /// The index that becomes due next, and since when it is known.
+    next_due: (u64, Instant),
 }
 
 impl AppliedIndexes {
     /// The newest known index, which may be slightly outdated. `None` if no reply has arrived for a
     /// while.
     pub(super) fn get(&self, group: GroupId) -> Option<u64> {
-        let known = self.groups.read().get(group.0 as usize).copied().flatten();
-        known.filter(|(_, heard)| heard.elapsed() < AGE_MAX).map(|(index, _)| index)
+        self.known(group).filter(|known| known.heard.elapsed() < AGE_MAX).map(|known| known.newest)
+    }
+
+    /// Whether a replica that has applied `index` lacks entries that have been known for a while.
+    pub(super) fn is_behind(&self, group: GroupId, index: u64) -> bool {
+        self.known(group).is_some_and(|known| index < known.due)
     }
 
     /// Records a reply that reflects `index`.
-    pub(super) fn learn(&self, group: GroupId, index: u64) {
-        let (at, now) = (group.0 as usize, Instant::now());
-        let known = self.groups.read().get(at).copied().flatten();
-        if known
-            .is_some_and(|(_, heard)| now.saturating_duration_since(heard) < UPDATE_INTERVAL_MIN)
-        {
+    pub(super) fn learn(&self, group: GroupId, index: u64, now: Instant) {
+        let age = |time| now.saturating_duration_since(time);
+        if self.known(group).is_some_and(|known| age(known.heard) < UPDATE_INTERVAL_MIN) {
             return;
         }
-        let mut groups = self.groups.write();
+        let (at, mut groups) = (group.0 as usize, self.groups.write());
         if groups.len() <= at {
             groups.resize(at + 1, None);
         }
-        let known = &mut groups[at];
+        let first = Known { newest: index, heard: now, due: 0, next_due: (index, now) };
+        let known = groups[at].get_or_insert(first);
         // An older index would be correct, too, but a stale read must not replace a newer one.
-        let newest = known.map_or(index, |(newest, _)| newest.max(index));
-        *known = Some((newest, now));
+        (known.newest, known.heard) = (known.newest.max(index), now);
+        if age(known.next_due.1) >= LAG_MAX {
+            (known.due, known.next_due) = (known.next_due.0, (known.newest, now));
+        }
+    }
+
+    fn known(&self, group: GroupId) -> Option<Known> {
+        self.groups.read().get(group.0 as usize).copied().flatten()
     }
 
     /// Forgets a group whose log indexes may have restarted.
@@ -65,11 +88,23 @@ mod tests {
         let applied = AppliedIndexes::default();
         let group = GroupId(3);
         assert_eq!(applied.get(group), None);
-        applied.learn(group, 7);
-        applied.learn(group, 9);
+        applied.learn(group, 7, Instant::now());
+        applied.learn(group, 9, Instant::now());
         assert_eq!((applied.get(group), applied.get(GroupId(2))), (Some(7), None), "one at a time");
         applied.forget(group);
-        applied.learn(group, 5);
+        applied.learn(group, 5, Instant::now());
         assert_eq!(applied.get(group), Some(5));
+    }
+
+    #[test]
+    fn a_replica_is_behind_if_it_lacks_an_index_for_some_seconds() {
+        let (applied, group, start) = (AppliedIndexes::default(), GroupId(3), Instant::now());
+        applied.learn(group, 7, start);
+        applied.learn(group, 5, start + LAG_MAX / 2);
+        assert!(!applied.is_behind(group, 5));
+        applied.learn(group, 9, start + LAG_MAX);
+        assert_eq!([5, 7].map(|index| applied.is_behind(group, index)), [true, false]);
+        applied.learn(group, 7, start + LAG_MAX * 2);
+        assert_eq!([7, 9].map(|index| applied.is_behind(group, index)), [true, false]);
     }
 }

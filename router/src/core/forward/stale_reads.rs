@@ -8,9 +8,6 @@ use ranch_proto::{GroupId, NodeId, ReplicaId, ShardError, Shards};
 
 use super::Forward;
 
-/// Number of entries by which a replica may be behind the newest state that this router has seen.
-const LAG_ENTRIES_MAX: u64 = 1_000;
-
 impl<S: Shards> Forward<S> {
     /// Equally near replicas take turns.
     pub(super) fn nearest_replica(&self, group: GroupId) -> Option<NodeId> {
@@ -33,10 +30,7 @@ impl<S: Shards> Forward<S> {
         outcome: &Result<reply::Body, ShardError>,
     ) {
         let has_failed = match outcome {
-            Ok(reply::Body::Read(read)) => {
-                let newest = self.applied.get(group).unwrap_or(0);
-                newest.saturating_sub(read.applied) > LAG_ENTRIES_MAX
-            }
+            Ok(reply::Body::Read(read)) => self.applied.is_behind(group, read.applied),
             Err(
                 ShardError::NoReplica | ShardError::Unavailable { .. } | ShardError::Unknown { .. },
             ) => true,
