@@ -28,6 +28,7 @@ mod framed;
 mod host_names;
 mod join_call;
 mod links;
+mod nearest_node;
 mod peer_liveness;
 mod pending_requests;
 mod presence;

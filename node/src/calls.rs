@@ -15,7 +15,7 @@ use std::sync::Arc;
 
 use parking_lot::{Mutex, RwLock};
 use ranch_proto::host;
-use ranch_proto::schema::{CallMethod, MethodCalls, TenantCalls, TenantRecord, Usage};
+use ranch_proto::schema::{CallMethod, MethodCalls, OriginCalls, TenantCalls, TenantRecord, Usage};
 use ranch_proto::{GroupId, ShardError};
 
 use tenant_counter::TenantCounter;
@@ -48,6 +48,8 @@ pub(crate) struct ShardCounters {
     tenants: Mutex<HashMap<Box<str>, TenantCounter>>,
     /// Tenants for which a quota warning was logged, until they are well below their quota again.
     warned: Mutex<HashSet<String>>,
+    /// All calls since the start of the process, by their origin. They are never written.
+    origins: Mutex<BTreeMap<u32, u64>>,
 }
 
 impl CallCounters {
@@ -56,6 +58,20 @@ impl CallCounters {
             return Arc::clone(counters);
         }
         Arc::clone(self.shards.write().entry(group).or_default())
+    }
+
+    /// Where the calls of each shard have come from.
+    pub(crate) fn origins(&self) -> Vec<OriginCalls> {
+        let mut all = Vec::new();
+        for (GroupId(shard), counters) in self.all() {
+            let origins = counters.origins.lock();
+            all.extend(origins.iter().map(|(&origin, &calls)| OriginCalls {
+                shard,
+                origin,
+                calls,
+            }));
+        }
+        all
     }
 
     fn all(&self) -> Vec<(GroupId, Arc<ShardCounters>)> {

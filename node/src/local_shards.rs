@@ -27,9 +27,12 @@ impl Shards for LocalShards {
     async fn call(
         &self,
         node: NodeId,
-        request: Request,
+        mut request: Request,
         deadline: Instant,
     ) -> Result<Reply, ShardError> {
+        if let Some(call) = &mut request.record_call {
+            call.origin = self.handler.replicas.context.node.0;
+        }
         let body = self.handler.call(node, request, deadline).await?;
         Ok(Reply { body: Some(body) })
     }

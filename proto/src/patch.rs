@@ -1,7 +1,7 @@
 //! Applying a [`PatchTenant`] to a tenant.
 
 use crate::schema::patch_tenant::Field;
-use crate::schema::{PatchTenant, TenantRecord};
+use crate::schema::{MoveReason, PatchTenant, TenantRecord};
 
 impl PatchTenant {
     /// Changes the listed fields of `tenant`. Returns `false` if a field is unknown. The tenant may
@@ -34,6 +34,13 @@ impl PatchTenant {
                     }
                 }
                 Field::InPlace => tenant.in_place.clone_from(&values.in_place),
+                Field::HomeZone => {
+                    tenant.home_zone.clone_from(&values.home_zone);
+                    // The administrator's later wish replaces the earlier one.
+                    if !tenant.home_zone.is_empty() && tenant.placed_by() == MoveReason::Manual {
+                        tenant.set_placed_by(MoveReason::Balance);
+                    }
+                }
                 Field::Unspecified => return false,
             }
         }

@@ -63,6 +63,8 @@ pub enum Feature {
     Parts,
     /// A job holds only its spans, and the leader runs an operation on many scrolls to its end.
     Operations,
+    /// Leaders follow their clients, and tenants can have a home zone.
+    NearLeaders,
 
     // Every served cluster has these. Only apply asks for them, to replay older entries.
     /// A path that resembles a coordinate is stored as it is written. Patterns and prefixes select
@@ -126,6 +128,7 @@ impl Feature {
             | Self::LinkKeys
             | Self::InPlaceRestores
             | Self::Parts
+            | Self::NearLeaders
             | Self::Operations => 6,
             Self::LiteralPaths
             | Self::Grants

@@ -13,6 +13,7 @@ use ranch_proto::shards::{LeaderTable, Shards};
 use ranch_proto::suspensions::Suspensions;
 use tokio::sync::watch;
 
+use super::nearest_node::NearestNode;
 use super::{ConfirmedReads, LinkOptions, Links, warn_refused};
 
 /// Delay between attempts to follow a node.
@@ -27,6 +28,7 @@ pub struct RemoteShards {
     directory: SharedDirectory,
     leaders: Arc<LeaderTable>,
     epochs: watch::Receiver<u64>,
+    nearest: Arc<NearestNode>,
     follower: tokio::task::JoinHandle<()>,
 }
 
@@ -41,7 +43,9 @@ impl RemoteShards {
         let (epoch, epochs) = watch::channel(0);
         let directory = SharedDirectory::default();
         let leaders = Arc::new(LeaderTable::default());
+        let nearest = Arc::new(NearestNode::default());
         let follower = Follower {
+            nearest: Arc::clone(&nearest),
             links: Arc::clone(&links),
             directory: Arc::clone(&directory),
             leaders: Arc::clone(&leaders),
@@ -50,7 +54,8 @@ impl RemoteShards {
         };
         let reads =
             ConfirmedReads::new(Arc::clone(&links), Arc::clone(&directory), Arc::clone(&leaders));
-        Self { links, reads, directory, leaders, epochs, follower: tokio::spawn(follower.run()) }
+        let follower = tokio::spawn(follower.run());
+        Self { links, reads, directory, leaders, epochs, nearest, follower }
     }
 }
 
@@ -64,9 +69,12 @@ impl Shards for RemoteShards {
     fn call(
         &self,
         node: NodeId,
-        request: Request,
+        mut request: Request,
         deadline: Instant,
     ) -> impl Future<Output = Result<Reply, ShardError>> + Send {
+        if let Some(call) = &mut request.record_call {
+            call.origin = self.nearest.id();
+        }
         self.reads.call(node, request, deadline)
     }
 
@@ -99,12 +107,13 @@ impl Shards for RemoteShards {
     }
 }
 
-/// The task that keeps the directory and the leaders up to date.
+/// The task that keeps the directory, the leaders and the nearest node up to date.
 struct Follower {
     links: Arc<Links>,
     directory: SharedDirectory,
     leaders: Arc<LeaderTable>,
     epoch: watch::Sender<u64>,
+    nearest: Arc<NearestNode>,
     /// When each node last sent an event.
     last_events: BTreeMap<NodeId, Instant>,
 }
@@ -147,6 +156,7 @@ impl Follower {
         {
             self.last_events.insert(node, Instant::now());
             self.apply(event);
+            self.nearest.update(&self.links);
         }
     }
 

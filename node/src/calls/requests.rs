@@ -1,7 +1,7 @@
 //! Records the calls of requests, and adds call counts to reports of a tenant's usage.
 
 use ranch_proto::calls::day_of;
-use ranch_proto::schema::{CallMethod, ReadReply, ReadRequest, read_reply};
+use ranch_proto::schema::{CallMethod, ReadReply, ReadRequest, RecordCall, read_reply};
 use ranch_proto::{GroupId, ShardError};
 use ranch_raft::ShardGroup;
 
@@ -21,7 +21,7 @@ impl CallCounters {
         &self,
         shard: &ShardGroup,
         tenant: &str,
-        method: CallMethod,
+        call: RecordCall,
         limits: CallLimits,
     ) -> Result<Option<RecordedCall>, ShardError> {
         if !shard.core().is_leader() {
@@ -33,7 +33,9 @@ impl CallCounters {
             // An unreadable row is no reason to refuse here: the request itself will fail.
             Ok(_) | Err(_) => 0,
         };
-        self.shard(group).record(tenant, method, limits, now_ms, written_today)?;
+        let (counters, method) = (self.shard(group), call.method());
+        counters.record(tenant, method, limits, now_ms, written_today)?;
+        *counters.origins.lock().entry(call.origin).or_default() += 1;
         Ok(Some(RecordedCall { group, tenant: tenant.to_owned(), method }))
     }
 

@@ -1,30 +1,43 @@
-//! Keeps new tenants away from shards that cannot serve them.
+//! Keeps new tenants away from shards that cannot serve them, or that they would have to leave.
 
-use std::collections::HashSet;
+use std::collections::{BTreeSet, HashSet};
 
+use ranch_proto::placement::shards_away_from;
 use ranch_proto::schema::{MetaCommand, ShardRecord, meta_command::Action};
-use ranch_proto::{NodeId, ReplicaId};
+use ranch_proto::{Directory, NodeId, ReplicaId};
 
 use crate::replicas::Replicas;
 
 /// If a command creates a tenant, adds to the command the shards that have no connected majority.
-/// The state machine cannot determine them itself.
+/// The state machine cannot determine them itself. Also adds the shards away from the tenant's home
+/// zone, unless no shard would be left.
 pub(crate) fn add_to(command: &mut MetaCommand, replicas: &Replicas) {
-    let dead_shards = match &mut command.action {
-        Some(Action::AddTenant(put)) => &mut put.dead_shards,
-        Some(Action::RestoreTenant(restore)) => &mut restore.dead_shards,
+    let (tenant, excluded) = match &mut command.action {
+        Some(Action::AddTenant(put)) => (&put.tenant, &mut put.dead_shards),
+        Some(Action::RestoreTenant(restore)) => (&restore.tenant, &mut restore.dead_shards),
         _ => return,
     };
-    dead_shards.clear();
     let directory = replicas.context.feed.directory().read();
+    let mut shards = dead_shards(&directory, replicas);
+    if let Some(tenant) = tenant.as_ref().filter(|tenant| !tenant.home_zone.is_empty()) {
+        let mut unsuitable = shards.clone();
+        unsuitable.extend(shards_away_from(&directory, &tenant.home_zone).iter().map(|id| id.0));
+        if unsuitable.len() < directory.shards.len() {
+            shards = unsuitable;
+        }
+    }
+    *excluded = shards.into_iter().collect();
+}
+
+fn dead_shards(directory: &Directory, replicas: &Replicas) -> BTreeSet<u32> {
     let is_down = |node: &NodeId| *node != replicas.context.node && !replicas.is_connected(*node);
     let down: HashSet<NodeId> = directory.nodes.keys().copied().filter(is_down).collect();
     if down.is_empty() {
-        return;
+        return BTreeSet::new();
     }
     let is_dead = |shard: &&ShardRecord| {
         let nodes = shard.replicas.iter().map(|replica| ReplicaId(*replica).node());
         nodes.filter(|node| down.contains(node)).count() * 2 >= shard.replicas.len()
     };
-    dead_shards.extend(directory.shards.values().filter(is_dead).map(|shard| shard.id));
+    directory.shards.values().filter(is_dead).map(|shard| shard.id).collect()
 }

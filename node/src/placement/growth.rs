@@ -1,6 +1,7 @@
-//! Moves tenants to added shards, a few at a time, while this node leads the meta group.
+//! Moves tenants to added shards and to the shards of their home zones, a few at a time, while this
+//! node leads the meta group.
 //!
-//! The remaining tenants are derived from the hash ring and the directory, so the next leader can
+//! The remaining tenants are derived from the hash rings and the directory, so the next leader can
 //! continue.
 
 use std::sync::Arc;
@@ -9,8 +10,8 @@ use std::time::{Duration, Instant};
 use futures_util::future::join_all;
 use ranch_proto::GroupId;
 use ranch_proto::directory::Directory;
-use ranch_proto::placement::tenants_to_grow;
-use ranch_proto::schema::{MoveReason, MoveTenant, TenantMove, meta_command::Action};
+use ranch_proto::placement::{plan_home_zones, tenants_to_grow, tenants_to_move_home};
+use ranch_proto::schema::{HomeZones, MoveReason, MoveTenant, TenantMove, meta_command::Action};
 use ranch_proto::shards::LeaderTable;
 use tokio::sync::watch;
 use tokio::time::Interval;
@@ -32,9 +33,11 @@ struct Queue {
     moves: Vec<MoveTenant>,
     /// The number of shards at the last search, and its time.
     searched: Option<(usize, Instant)>,
+    /// The epoch of a directory in which the search has found nothing to do.
+    settled_epoch: Option<u64>,
 }
 
-/// Fills added shards while this node leads the meta group.
+/// Fills added shards and those of home zones while this node leads the meta group.
 pub(crate) struct Growth {
     replicas: Arc<Replicas>,
     epochs: watch::Receiver<u64>,
@@ -72,8 +75,7 @@ impl Task for Growth {
 
 impl Queue {
     fn next_commands(&mut self, directory: &Directory, leaders: &LeaderTable) -> Vec<Action> {
-        let is_growing = directory.cluster.as_ref().is_some_and(|it| it.growth.is_some());
-        if !is_growing
+        if self.settled_epoch == Some(directory.epoch)
             || directory.reconciliation().is_some()
             || directory.shards.values().any(|shard| !shard.initialized)
         {
@@ -83,18 +85,8 @@ impl Queue {
         let must_search = self.searched.is_none_or(|(searched, at)| {
             searched != shards || (self.moves.is_empty() && at.elapsed() >= SEARCH_INTERVAL)
         });
-        if must_search {
-            let left = tenants_to_grow(directory);
-            if left.is_empty() && recorded.values().all(|it| it.reason() != MoveReason::Growth) {
-                return vec![Action::FinishGrowth(shards as u32)];
-            }
-            let reason = MoveReason::Growth.into();
-            self.moves = left
-                .into_iter()
-                .filter(|(tenant, _)| !tenant.is_restoring() && !recorded.contains_key(&tenant.id))
-                .map(|(tenant, to)| MoveTenant { tenant: tenant.id.clone(), to: to.0, reason })
-                .collect();
-            self.searched = Some((shards, Instant::now()));
+        if must_search && let Some(first) = self.search(directory) {
+            return vec![first];
         }
         let makes_progress = |it: &&TenantMove| {
             it.failures == 0
@@ -105,5 +97,40 @@ impl Queue {
         let free = free.min(RECORDED_MAX.saturating_sub(recorded.len()));
         let rest = self.moves.len().saturating_sub(free);
         self.moves.drain(rest..).map(Action::MoveTenant).collect()
+    }
+
+    /// Fills the queue, or returns a command that must precede all further moves.
+    fn search(&mut self, directory: &Directory) -> Option<Action> {
+        let (shards, recorded) = (directory.shards.len(), &directory.tenant_moves);
+        self.searched = Some((shards, Instant::now()));
+        self.moves.clear();
+        // Only a tenant with a home zone leads to this command, so the cluster version allows it.
+        let homes = plan_home_zones(directory);
+        if homes != directory.home_zones() {
+            return Some(Action::SetHomeZones(HomeZones { shards: homes }));
+        }
+        let is_growing = directory.cluster.as_ref().is_some_and(|it| it.growth.is_some());
+        let growing = tenants_to_grow(directory);
+        if is_growing
+            && growing.is_empty()
+            && recorded.values().all(|it| it.reason() != MoveReason::Growth)
+        {
+            return Some(Action::FinishGrowth(shards as u32));
+        }
+        // The queue is emptied from its end, so home zones come first.
+        for (reason, tenants) in
+            [(MoveReason::Growth, growing), (MoveReason::Balance, tenants_to_move_home(directory))]
+        {
+            let movable = tenants
+                .into_iter()
+                .filter(|(tenant, _)| !tenant.is_restoring() && !recorded.contains_key(&tenant.id));
+            self.moves.extend(movable.map(|(tenant, GroupId(to))| MoveTenant {
+                tenant: tenant.id.clone(),
+                to,
+                reason: reason.into(),
+            }));
+        }
+        self.settled_epoch = self.moves.is_empty().then_some(directory.epoch);
+        None
     }
 }

@@ -1,6 +1,6 @@
 //! Transfers leaderships to the preferred replicas. Each shard's record lists its replicas in order
-//! of preference, and these lists are balanced over the nodes. A leader transfers its leadership to
-//! the first replica in the list that is connected and has all entries.
+//! of preference, which follows its clients and the balance of the nodes. A leader transfers its
+//! leadership to the first replica in the list that is connected and has all entries.
 
 use std::collections::{HashMap, HashSet};
 use std::time::{Duration, Instant};

@@ -1,13 +1,14 @@
-//! Measures the loads of shards while this node leads the meta group, and records them for the
-//! placement of replicas and leaders. If the cluster allows it, also moves tenants off overloaded
-//! shards.
+//! Measures the loads of shards and the origins of their calls while this node leads the meta
+//! group, and records them for the placement of replicas and leaders. If the cluster allows it,
+//! also moves tenants off overloaded shards.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use ranch_proto::placement::{Separation, Survey, settle};
+use ranch_proto::placement::{ClientTracker, Separation, Survey, goals, settle};
 use ranch_proto::schema::{Loads, MoveReason, MoveTenant, meta_command::Action};
-use ranch_proto::{GroupId, Shards as _};
+use ranch_proto::versions::Feature;
+use ranch_proto::{Directory, GroupId, Shards as _};
 
 use crate::calls::now_ms;
 use crate::local_shards::LocalShards;
@@ -44,6 +45,7 @@ impl Task for BalanceLoad {
         let survey = Box::pin(Survey::take(&shards)).await;
         let commands =
             [state.record_loads(&shards, &survey), state.move_tenant(&shards, &survey).await];
+        state.last_survey = survey;
         let mut outcome = Ok(());
         for command in commands.into_iter().flatten() {
             outcome = outcome.and(replicas.propose_meta(command).await.map(drop));
@@ -55,6 +57,8 @@ impl Task for BalanceLoad {
 #[derive(Default)]
 struct Balancer {
     smoothed: Option<Loads>,
+    last_survey: Survey,
+    clients: ClientTracker,
     /// The tenant that the last measurement would have moved.
     proposed: Option<String>,
 }
@@ -64,6 +68,9 @@ impl Balancer {
         let directory = shards.directory().read();
         let recorded = directory.loads.clone().unwrap_or_default();
         let mut measured = survey.loads(&directory);
+        if directory.allows(Feature::NearLeaders) {
+            self.follow_clients(&directory, survey, &mut measured);
+        }
         let before = self.smoothed.as_ref().unwrap_or(&recorded);
         for load in &mut measured.shards {
             let before = before.of_shard(GroupId(load.shard)).work_us;
@@ -73,6 +80,16 @@ impl Balancer {
         self.smoothed = Some(measured);
         let matters = directory.loads.is_some() || settled.is_significant();
         (matters && settled != recorded).then_some(Action::SetLoads(settled))
+    }
+
+    /// Updates the nodes that are near the clients of each shard.
+    fn follow_clients(&mut self, directory: &Directory, survey: &Survey, loads: &mut Loads) {
+        let traffic = survey.traffic_since(&self.last_survey, directory);
+        let chosen = self.clients.update(&goals(directory), loads, &traffic);
+        for near in chosen.iter().filter(|near| !loads.near_clients.contains(near)) {
+            tracing::info!(group = near.shard, nodes = ?near.nodes, "the leader follows its clients");
+        }
+        loads.near_clients = chosen;
     }
 
     /// Moves one tenant at a time, and only one that two measurements in a row have chosen.

@@ -157,6 +157,7 @@ fn is_command_for_nodes(action: &meta_command::Action) -> bool {
         | Action::AdvanceTenantMove(_)
         | Action::FinishGrowth(_)
         | Action::SetLoads(_)
+        | Action::SetHomeZones(_)
         | Action::ForgetNode(_)
         | Action::Recover(_)
         | Action::Reconcile(_)

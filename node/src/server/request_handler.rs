@@ -187,6 +187,7 @@ impl RequestHandler {
             embedding_problem: self.embeddings.problem(),
             silence_ms: self.silences().into_iter().collect(),
             operations: run_operations::status(&shards),
+            origins: self.calls.origins(),
             round_trips,
         }
     }
@@ -389,9 +390,7 @@ impl RequestHandler {
         };
         command.scroll_max_bytes = Some(if admission.restoring { highest } else { configured });
         let recorded = match call {
-            Some(call) => {
-                self.calls.record(&shard, &command.tenant, call.method(), admission.limits)?
-            }
+            Some(call) => self.calls.record(&shard, &command.tenant, call, admission.limits)?,
             None => None,
         };
         let id = command.tenant.clone();
@@ -445,7 +444,7 @@ impl RequestHandler {
             ));
         }
         let recorded = match call {
-            Some(call) => self.calls.record(&shard, id, call.method(), limits)?,
+            Some(call) => self.calls.record(&shard, id, call, limits)?,
             None => None,
         };
         let result = if matches!(&read.kind, Some(read_request::Kind::Search(it)) if it.meaning) {
@@ -504,7 +503,7 @@ impl RequestHandler {
                 return Err(ShardError::invalid("a call without a tenant"));
             };
             let admission = self.admit(TenantRef::current(group, &calls.tenant))?;
-            self.calls.record(&shard, &calls.tenant, call.method(), admission.limits)?;
+            self.calls.record(&shard, &calls.tenant, call, admission.limits)?;
         }
         let counters = self.calls.shard(group);
         for calls in &pending.tenants {

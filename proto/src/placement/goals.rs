@@ -1,5 +1,6 @@
 //! The inputs of a plan that come from the directory.
 
+use super::home_zones::HomeRings;
 use super::{ShardPlacement, ShardRing};
 use crate::directory::Directory;
 use crate::ids::{GroupId, NodeId, ReplicaId};
@@ -38,10 +39,14 @@ pub fn tenants_to_grow(directory: &Directory) -> Vec<(&TenantRecord, GroupId)> {
         return Vec::new();
     };
     let ring = ShardRing::new(directory.shards.keys().copied());
+    let homes = HomeRings::new(directory);
+    let shard_for = |tenant: &TenantRecord| {
+        homes.shard_for(tenant).unwrap_or_else(|| ring.shard_for_new_tenant(&tenant.id))
+    };
     let tenants = directory.tenants.values();
     tenants
         .filter(|tenant| tenant.placed_by() == MoveReason::Growth && !tenant.purging)
-        .map(|tenant| (tenant, ring.shard_for_new_tenant(&tenant.id)))
+        .map(|tenant| (tenant, shard_for(tenant)))
         .filter(|(tenant, shard)| shard.0 > growth.from_shards && shard.0 != tenant.shard)
         .collect()
 }

@@ -25,9 +25,23 @@ impl Loads {
         at.ok().map(|at| self.nodes[at].bytes)
     }
 
-    /// Whether any shard is large or busy enough to change a plan.
+    /// The zone from which a shard must be led, if any.
+    pub fn home_zone(&self, GroupId(shard): GroupId) -> Option<&str> {
+        let at = self.home_zones.binary_search_by_key(&shard, |home| home.shard);
+        at.ok().map(|at| self.home_zones[at].zone.as_str())
+    }
+
+    /// The nodes that serve the clients of a shard fastest; none if it has no such nodes.
+    pub fn near_clients(&self, GroupId(shard): GroupId) -> impl Iterator<Item = NodeId> {
+        let at = self.near_clients.binary_search_by_key(&shard, |near| near.shard);
+        at.into_iter().flat_map(move |at| &self.near_clients[at].nodes).copied().map(NodeId)
+    }
+
+    /// Whether these loads can change a plan.
     pub fn is_significant(&self) -> bool {
-        self.shards.iter().any(|load| load.bytes >= SIZE_UNIT_BYTES || load.work_us >= WORK_UNIT_US)
+        let weighs =
+            |load: &ShardLoad| load.bytes >= SIZE_UNIT_BYTES || load.work_us >= WORK_UNIT_US;
+        self.shards.iter().any(weighs) || !self.near_clients.is_empty()
     }
 }
 
@@ -51,5 +65,7 @@ pub fn settle(recorded: &Loads, measured: &Loads) -> Loads {
     Loads {
         shards: measured.shards.iter().map(shard).collect(),
         nodes: measured.nodes.iter().map(node).collect(),
+        near_clients: measured.near_clients.clone(),
+        home_zones: measured.home_zones.clone(),
     }
 }

@@ -11,6 +11,10 @@
 //!    first, regardless of the small ones, which then fill the gaps.
 //! 5. Busy shards spread their leaders by work, and the other shards by number.
 //!
+//! A shard may have a *site*: its home zone, or else the nodes near its clients. Step 5 chooses its
+//! leader only there, and step 4 leaves it a replica there. Only a home zone also gets a replica
+//! that it lacks, because clients may be gone before the replica is copied.
+//!
 //! Each move of steps 4 and 5 lowers a sum of squared weights, so the plan ends and never returns
 //! to an earlier placement.
 //!
@@ -58,12 +62,20 @@ pub fn replan(
     // A later step can free the disk space that an earlier one lacked.
     while std::mem::take(&mut plan.is_changed) {
         (0..shards.len()).for_each(|at| plan.spread_over_zones(at));
+        (0..shards.len()).for_each(|at| plan.reach_home_zone(at));
         (0..nodes.len()).for_each(|node| plan.free_space(node));
         plan.balance(true);
         plan.balance(false);
     }
-    plan.balance_leaders();
+    plan.choose_leaders();
     plan.result(shards, replicas)
+}
+
+/// From where a shard should be led. Nodes and zones are indexes.
+enum Site {
+    HomeZone(usize),
+    /// Empty if any node may lead.
+    NearClients(Vec<usize>),
 }
 
 /// The plan in progress. Nodes are indexes into `ids`, and shards into `shards`.
@@ -73,6 +85,7 @@ struct Replan {
     zone_of: Vec<usize>,
     capacity: Vec<Option<u64>>,
     shards: Vec<ShardLoad>,
+    sites: Vec<Site>,
     placed: Vec<Vec<usize>>,
     /// For each node: its shards, their total weight, and their total bytes.
     hosted: Vec<Vec<usize>>,
@@ -85,8 +98,18 @@ impl Replan {
     fn new(nodes: &[(NodeId, &str)], shards: &[ShardPlacement], loads: &Loads) -> Self {
         let (_, zone_of) = distinct(nodes.iter().map(|&(_, zone)| zone));
         let ids: Vec<NodeId> = nodes.iter().map(|&(id, _)| id).collect();
+        let index_of: HashMap<NodeId, usize> = ids.iter().copied().zip(0..).collect();
+        let site = |shard: GroupId| {
+            let home = loads.home_zone(shard);
+            if let Some(node) = home.and_then(|home| nodes.iter().position(|it| it.1 == home)) {
+                return Site::HomeZone(zone_of[node]);
+            }
+            let near = loads.near_clients(shard).filter_map(|id| index_of.get(&id).copied());
+            Site::NearClients(near.collect())
+        };
         Self {
-            index_of: ids.iter().copied().zip(0..).collect(),
+            sites: shards.iter().map(|(id, _)| site(*id)).collect(),
+            index_of,
             capacity: ids.iter().map(|id| loads.capacity(*id)).collect(),
             ids,
             zone_of,
@@ -112,14 +135,29 @@ impl Replan {
         self.is_within(node, self.shards[at].bytes, FILL_PERCENT)
     }
 
+    fn is_at_site(&self, at: usize, node: usize) -> bool {
+        match &self.sites[at] {
+            Site::HomeZone(zone) => self.zone_of[node] == *zone,
+            Site::NearClients(nodes) => nodes.contains(&node),
+        }
+    }
+
+    /// Whether a move would take the last replica of a shard away from its site.
+    fn leaves_site(&self, at: usize, from: usize, to: usize) -> bool {
+        let mut after = self.placed[at].iter().map(|&node| if node == from { to } else { node });
+        self.is_at_site(at, from) && !after.any(|node| self.is_at_site(at, node))
+    }
+
     /// Keeps a shard on its current nodes, as far as they are available. If there are too many, it
-    /// prefers nodes in different zones.
+    /// prefers nodes in different zones, and then those at its site.
     fn keep(&mut self, at: usize, current: &[NodeId], replicas: usize) {
         let current: Vec<usize> =
             current.iter().filter_map(|id| self.index_of.get(id).copied()).collect();
         while self.placed[at].len() < replicas {
             let left = current.iter().copied().filter(|node| !self.placed[at].contains(node));
-            let rank = |&node: &usize| (self.shares_zone(at, node, None), self.load[node]);
+            let rank = |&node: &usize| {
+                (self.shares_zone(at, node, None), !self.is_at_site(at, node), self.load[node])
+            };
             let Some(node) = left.min_by_key(rank) else { break };
             self.add(at, node);
         }
@@ -149,6 +187,24 @@ impl Replan {
                 .filter(|&node| !self.shares_zone(at, node, None) && self.has_space(at, node));
             let rank = |&node: &usize| (self.load[node], self.tie_breaker(at, node));
             let Some(to) = alone.min_by_key(rank) else { return };
+            self.replace(at, from, to);
+        }
+    }
+
+    /// Moves a replica of a shard to its home zone, if it has none there.
+    fn reach_home_zone(&mut self, at: usize) {
+        let mine = self.placed[at].iter().copied();
+        if !matches!(self.sites[at], Site::HomeZone(_))
+            || mine.clone().any(|node| self.is_at_site(at, node))
+        {
+            return;
+        }
+        let from =
+            mine.max_by_key(|&node| (self.shares_zone(at, node, Some(node)), self.load[node]));
+        let targets = (0..self.ids.len())
+            .filter(|&node| self.is_at_site(at, node) && self.has_space(at, node));
+        let to = targets.min_by_key(|&node| (self.load[node], self.tie_breaker(at, node)));
+        if let Some((from, to)) = from.zip(to) {
             self.replace(at, from, to);
         }
     }
@@ -210,6 +266,7 @@ impl Replan {
             targets.find_map(|&(light, _, to)| {
                 let is_due = |at: usize| gaps[at].is_some_and(|gap| light + gap <= heavy);
                 let movable = hosted().filter(|&at| is_due(at) && self.can_move(at, from, to));
+                let movable = movable.filter(|&at| !self.leaves_site(at, from, to));
                 let at = movable.min_by_key(|&at| (Reverse(gaps[at]), self.tie_breaker(at, to)))?;
                 Some((at, from, to))
             })
@@ -248,6 +305,22 @@ impl Replan {
 
     fn tie_breaker(&self, at: usize, node: usize) -> u64 {
         tie_breaker(self.shards[at].shard, self.ids[node])
+    }
+
+    /// Puts the replicas at the site of each shard first, and balances the leaders among them.
+    fn choose_leaders(&mut self) {
+        let mut distant = vec![Vec::new(); self.placed.len()];
+        for (at, distant) in distant.iter_mut().enumerate() {
+            let (near, far): (Vec<usize>, Vec<usize>) =
+                self.placed[at].iter().partition(|&&node| self.is_at_site(at, node));
+            if !near.is_empty() {
+                (self.placed[at], *distant) = (near, far);
+            }
+        }
+        self.balance_leaders();
+        for (nodes, distant) in self.placed.iter_mut().zip(distant) {
+            nodes.extend(distant);
+        }
     }
 
     /// Distributes preferred leaders evenly, with as few changes as possible.

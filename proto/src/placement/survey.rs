@@ -1,16 +1,18 @@
-//! Measures the sizes and the work of shards and tenants, and the free space of nodes.
+//! Measures the sizes and the work of shards and tenants, and the free space of nodes, and the
+//! traffic between them.
 
 use std::collections::{BTreeMap, HashMap};
 use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
 
-use super::{Separation, TenantSize, overloaded_shards, separate_tenants};
+use super::{Separation, TenantSize, Traffic, overloaded_shards, separate_tenants};
 use crate::directory::Directory;
 use crate::ids::{GroupId, NodeId};
 use crate::schema::{
-    GroupStatus, ListUsages, Loads, MoveReason, NodeCapacity, NodeStatusReply, ReadRequest,
-    Request, ShardLoad, TenantLoads, TenantUsageRow, read_reply, read_request, reply, request,
+    GroupStatus, ListUsages, Loads, MoveReason, NodeCapacity, NodeStatusReply, OriginCalls,
+    ReadRequest, Request, ShardLoad, TenantLoads, TenantUsageRow, read_reply, read_request, reply,
+    request,
 };
 use crate::shards::Shards;
 
@@ -79,7 +81,37 @@ impl Survey {
         Loads {
             shards: directory.shards.keys().map(shard).collect(),
             nodes: directory.nodes.keys().filter_map(node).collect(),
+            ..recorded
         }
+    }
+
+    /// The calls since an `earlier` survey, and the current delays.
+    pub fn traffic_since(&self, earlier: &Self, directory: &Directory) -> Traffic {
+        let mut traffic = Traffic::default();
+        for (&node, status) in &self.statuses {
+            if !directory.is_draining(node) && !status.disk.is_some_and(|disk| disk.full) {
+                traffic.may_lead.insert(node);
+            }
+            for peer in &status.round_trips {
+                if self.statuses.contains_key(&NodeId(peer.node)) {
+                    traffic.delays.insert(node, NodeId(peer.node), peer.min_us);
+                }
+            }
+            let Some(before) = earlier.statuses.get(&node).filter(|it| it.boot == status.boot)
+            else {
+                continue;
+            };
+            let before: HashMap<_, _> =
+                before.origins.iter().map(|it| ((it.shard, it.origin), it.calls)).collect();
+            for &OriginCalls { shard, origin, calls } in &status.origins {
+                let new = calls.saturating_sub(before.get(&(shard, origin)).copied().unwrap_or(0));
+                if new > 0 {
+                    let of_shard = traffic.calls.entry(GroupId(shard)).or_default();
+                    *of_shard.entry(NodeId(origin)).or_default() += new;
+                }
+            }
+        }
+        traffic
     }
 
     /// The moves of tenants that would relieve overloaded shards, when the clock shows `now_ms`.
@@ -93,6 +125,7 @@ impl Survey {
         let size = |(shard, row): (GroupId, TenantUsageRow)| {
             let record = directory.tenants.get(&row.tenant).filter(|it| it.shard == shard.0)?;
             let is_movable = record.placed_by() != MoveReason::Manual
+                && record.home_zone.is_empty()
                 && !record.purging
                 && !record.is_restoring()
                 && !directory.tenant_moves.contains_key(&record.id)

@@ -26,7 +26,7 @@ fn plan(nodes: &Nodes, now: &[ShardPlacement], count: usize, loads: &Loads) -> V
 
 fn of_sizes(sizes: impl IntoIterator<Item = u64>) -> Loads {
     let shards = (1..).zip(sizes).map(|(shard, bytes)| ShardLoad { shard, bytes, work_us: 0 });
-    Loads { shards: shards.collect(), nodes: Vec::new() }
+    Loads { shards: shards.collect(), ..Loads::default() }
 }
 
 fn bytes_by_node(placed: &[ShardPlacement], loads: &Loads) -> BTreeMap<NodeId, u64> {

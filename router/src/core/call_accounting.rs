@@ -51,7 +51,7 @@ pub async fn check_limits(app: &App, caller: &Caller) -> Result<(), ForwardError
 /// Counts a call of a limited tenant that reached no leader. If the tenant is over its limits, the
 /// error replaces the response. If the leader cannot be reached, the response is sent anyway.
 async fn record_now(app: &App, caller: &Caller, method: CallMethod) -> Result<(), ForwardError> {
-    let call = RecordCall { method: method.into() };
+    let call = RecordCall { method: method.into(), ..RecordCall::default() };
     match app.forward.record_call(caller.shard.shard, &caller.tenant, call).await {
         Err(error) if error.is_over_limit() => return Err(error),
         Err(_) => app.pending_calls.add(caller.shard.shard, &caller.tenant, method),

@@ -37,7 +37,7 @@ pub fn take() -> Option<RecordCall> {
         let pending = token.state.get() == State::Pending;
         pending.then(|| {
             token.state.set(State::Recorded);
-            RecordCall { method: token.method.into() }
+            RecordCall { method: token.method.into(), ..RecordCall::default() }
         })
     });
     taken.ok().flatten()

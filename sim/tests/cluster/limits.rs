@@ -15,7 +15,7 @@ const CALLS_PER_DAY: u64 = 30;
 /// A request that only counts as a call.
 fn call(tenant: &Tenant) -> Request {
     let tenants = vec![TenantCalls { tenant: tenant.id.clone(), ..TenantCalls::default() }];
-    let record_call = Some(RecordCall { method: CallMethod::Load.into() });
+    let record_call = Some(RecordCall { method: CallMethod::Load.into(), ..RecordCall::default() });
     Request { record_call, ..request(tenant.group, Body::PendingCalls(PendingCalls { tenants })) }
 }
 

@@ -98,6 +98,7 @@ const COMMANDS_NOT_GENERATED: &[(&str, &[&str])] = &[
             "meta ChangeCluster",
             "meta FinishGrowth",
             "meta SetLoads",
+            "meta SetHomeZones",
             "shard MoveStep",
         ],
     ),

@@ -1,11 +1,11 @@
-//! Changes of the numbers of shards and replicas.
+//! Changes of the numbers of shards and replicas, and of the inputs for their placement.
 
 use std::collections::BTreeSet;
 
 use ranch_proto::directory::Directory;
 use ranch_proto::ids::NodeId;
 use ranch_proto::schema::{
-    ChangeCluster, ClusterRecord, Growth, NewShard, ShardRecord, record::Entity,
+    ChangeCluster, ClusterRecord, Growth, HomeZones, Loads, NewShard, ShardRecord, record::Entity,
 };
 
 use super::{Plan, Refusal, put};
@@ -74,4 +74,15 @@ pub(super) fn finish(directory: &Directory, shards: u32) -> Plan {
         }
         _ => Plan::default(),
     }
+}
+
+/// Records measured loads. The home zones stay, because they may have changed meanwhile.
+pub(super) fn set_loads(directory: &Directory, loads: Loads) -> Plan {
+    let home_zones = directory.home_zones().to_vec();
+    Plan::single(put(Entity::Loads(Loads { home_zones, ..loads })))
+}
+
+pub(super) fn set_home_zones(directory: &Directory, homes: HomeZones) -> Plan {
+    let loads = directory.loads.clone().unwrap_or_default();
+    Plan::single(put(Entity::Loads(Loads { home_zones: homes.shards, ..loads })))
 }

@@ -1,0 +1,59 @@
+//! Finds the node at the site of a stand-alone router. The router names it as the origin of its
+//! calls, so that leaders can move there.
+
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::time::Duration;
+
+use ranch_proto::ids::NodeId;
+use ranch_proto::placement::SAVING_MIN_US;
+
+use super::{Lane, Links};
+
+/// Round trip from which a node counts as distant.
+const DISTANT: Duration = Duration::from_micros(SAVING_MIN_US);
+
+#[derive(Default)]
+pub(super) struct NearestNode(AtomicU32);
+
+impl NearestNode {
+    /// The id of the node; 0 if no node is much nearer than the others.
+    pub(super) fn id(&self) -> u32 {
+        self.0.load(Ordering::Relaxed)
+    }
+
+    /// Compares the measured round trips. A router connects only to the nodes that it needs, so
+    /// this connects to the others once it has met a distant node.
+    pub(super) fn update(&self, links: &Links) {
+        let nodes: Vec<NodeId> = links.peers().into_iter().map(|(node, _)| node).collect();
+        let mut times = Vec::new();
+        if nodes.iter().any(|node| links.round_trip(*node).is_some_and(|time| time >= DISTANT)) {
+            let is_connected =
+                |node: &NodeId| links.get(*node, Lane::Data).is_some_and(|it| it.is_connected());
+            let connected = nodes.into_iter().filter(is_connected);
+            times.extend(connected.filter_map(|node| Some((links.round_trip(node)?, node))));
+        }
+        self.0.store(much_nearer(&times).map_or(0, |node| node.0), Ordering::Relaxed);
+    }
+}
+
+/// The nearest node, if it is less than half as far away as the farthest.
+fn much_nearer(times: &[(Duration, NodeId)]) -> Option<NodeId> {
+    let (&(shortest, nearest), &(longest, _)) = times.iter().min().zip(times.iter().max())?;
+    (shortest < longest / 2).then_some(nearest)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_router_that_is_far_from_all_nodes_has_no_nearest_one() {
+        let nearest = |ms: [u64; 3]| {
+            let times = ms.map(Duration::from_millis).into_iter().zip([1, 2, 3].map(NodeId));
+            much_nearer(&times.collect::<Vec<_>>())
+        };
+        assert_eq!(nearest([40, 1, 40]), Some(NodeId(2)));
+        assert_eq!(nearest([40, 38, 45]), None);
+        assert_eq!(much_nearer(&[]), None);
+    }
+}
