@@ -30,6 +30,7 @@ pub struct FileTenant {
     pub quota: Option<Quota>,
     /// Whether the tenant has access; `None` if the file does not say.
     pub enabled: Option<bool>,
+    pub home_zone: Option<String>,
     /// Where SQ stored its phexts. Only needed to migrate them.
     pub data_dir: Option<String>,
 }

@@ -230,6 +230,12 @@ export class TenantPage {
 			required: true,
 			hint: `It is on shard ${this.#tenant.shard} of ${view.status.cluster.shards.length}.`
 		});
+		const homeZone = () => ({
+			title: `Home zone of ${id}`,
+			text: 'Nodes of this zone lead its shard. An empty field removes the zone.',
+			fields: [{name: 'zone', label: 'Zone', value: this.#tenant.home_zone}],
+			action: 'Save'
+		});
 		/** The limits when the form was opened, so that only the user's changes are sent. @type {any} */
 		let before;
 		const limits = () => {
@@ -251,6 +257,11 @@ export class TenantPage {
 					'PATCH',
 					'',
 					{json: changedLimits(values, before)}
+				]),
+				this.#action('Set home zone', homeZone, ({zone}) => [
+					'PATCH',
+					'',
+					{json: {home_zone: zone || null}}
 				]),
 				move
 					? this.#action(
@@ -303,6 +314,7 @@ export class TenantPage {
 		if (!tenant) return [card(id, note((id === this.#id && this.#error) || 'Loading …'))];
 		const limit = (/** @type {string} */ name, /** @type {string} */ unit) =>
 			tenant[name] === null ? 'no limit' : `at most ${count(tenant[name])} ${unit}`;
+		const home = tenant.home_zone ? `home zone ${tenant.home_zone}, ` : '';
 		return [
 			card(
 				id,
@@ -329,7 +341,7 @@ export class TenantPage {
 					count(tenant.weight),
 					tenant.rate_per_s ? limit('rate_per_s', 'calls a second') : 'no rate limit'
 				),
-				figure('Shard', count(tenant.shard), `created ${tenant.created.slice(0, 10)}`)
+				figure('Shard', count(tenant.shard), `${home}created ${tenant.created.slice(0, 10)}`)
 			),
 			card('Keys', this.#newKey(), this.#keyTable())
 		];

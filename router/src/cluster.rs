@@ -102,6 +102,7 @@ fn summarize(directory: &Directory, replies: &StatusReplies, distrust: &Distrust
     cluster.operations = operations(replies);
     majority::check(directory, replies, now_ms, &mut cluster);
     redundancy::check(directory, replies, &mut cluster);
+    home_zones::check(directory, &mut cluster);
     recovery::check(directory, replies, &mut cluster);
     backup::check(directory, now_ms, &mut cluster);
     scopes::check(directory, now_ms, &mut cluster);
@@ -306,6 +307,7 @@ fn lag_of(leader: &GroupStatus, adding: u64) -> Option<u64> {
 
 mod backlog;
 pub mod backup;
+mod home_zones;
 mod majority;
 pub mod monitor;
 mod moves;

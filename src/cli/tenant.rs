@@ -33,7 +33,7 @@ pub enum TenantCommand {
     List(AdminArgs),
     /// Show state, limits, profile and number of keys of a tenant.
     Show(TenantArgs),
-    /// Change limits, weight, language, retention, profile or contact of a tenant.
+    /// Change limits, weight, language, home zone, retention, profile or contact of a tenant.
     Set(change::SetArgs),
     /// Set the storage quota of a tenant.
     Quota(change::QuotaArgs),
@@ -88,6 +88,9 @@ pub struct AddArgs {
     /// Default language of searches, such as `german` or `de` [default: english].
     #[arg(long, value_name = "NAME")]
     language: Option<String>,
+    /// Zone whose nodes lead the tenant's shard [default: wherever the clients are].
+    #[arg(long, value_name = "ZONE")]
+    home_zone: Option<String>,
     /// Time for which earlier versions are kept, such as `12h` or `30d` [default: 7d].
     #[arg(long, value_name = "PERIOD", value_parser = parse_retention)]
     history: Option<u64>,
@@ -185,6 +188,7 @@ async fn add(args: AddArgs) -> Result<(), CliError> {
         calls_per_day: args.calls_per_day,
         weight: args.weight.map(u64::from),
         language: args.language,
+        home_zone: args.home_zone,
         history_s: args.history,
         embeddings_exclude: Vec::new(),
         profile: args.profile.map(ProfileName::from),
@@ -204,7 +208,7 @@ async fn list(access: &AdminArgs) -> Result<(), CliError> {
 }
 
 /// Columns of the list of tenants.
-const COLUMNS: [&str; 10] = [
+const COLUMNS: [&str; 11] = [
     "tenant_id",
     "status",
     "shard",
@@ -215,6 +219,7 @@ const COLUMNS: [&str; 10] = [
     "keys",
     "created",
     "weight",
+    "home_zone",
 ];
 
 fn parse_retention(text: &str) -> Result<u64, &'static str> {

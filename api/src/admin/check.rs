@@ -132,6 +132,11 @@ checks! {
         "tenant_move_failing",
         "remove the cause, or end the move with `ranch tenant move ID --cancel`",
     );
+    HOME_ZONE = warning(
+        "home_zone",
+        "wait if the tenant or its leader is moving; otherwise remove the cause, or choose another \
+         zone with `ranch tenant set ID --home-zone ZONE`",
+    );
     UPGRADE_PENDING = problem(
         "upgrade_pending",
         "start all nodes with this version; the cluster then raises its version. If a node is lost \

@@ -39,7 +39,8 @@ pub struct TenantMove {
     pub error: Option<String>,
 }
 
-/// The cause of a move: an administrator's request, added shards, or load balancing.
+/// The cause of a move: an administrator's request, added shards, or the cluster's choice of a
+/// shard with less load or in the tenant's home zone.
 #[derive(Clone, Copy, Debug, Deserialize, PartialEq, Eq, Serialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum MoveReason {

@@ -31,6 +31,9 @@ pub struct NewTenant {
     pub weight: Option<u64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub language: Option<String>,
+    /// The zone from which the tenant's shard is led.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub home_zone: Option<String>,
     /// The scrolls that the model for searches by meaning never gets.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub embeddings_exclude: Vec<ScopeRule>,

@@ -10,8 +10,9 @@
 //!
 //! SQ's gateway uses TOML. Every shape may be written in TOML, too (`syntax.rs`).
 //!
-//! All shapes accept `enabled`, also called `active`, and `quota_mb`. `"confirm_removals": true`
-//! goes next to `tenants`, or in an element of its own if the file is a list.
+//! All shapes accept `enabled`, also called `active`, `quota_mb` and `home_zone`.
+//! `"confirm_removals": true` goes next to `tenants`, or in an element of its own if the file is a
+//! list.
 //!
 //! Every key can be replaced by its hash: `blake3:` and 64 hex digits. In the first shape, the
 //! field is usually called `api_key_hash`.
@@ -238,7 +239,8 @@ impl Reader {
         self.unknown_of(element, &KNOWN, id, at);
         let (quota, enabled) = (quota(element, at)?, self.enabled(element, id, at)?);
         let data_dir = text(element, at, "data_dir")?.map(str::to_owned);
-        Ok(FileTenant { id: id.to_owned(), keys, quota, enabled, data_dir })
+        let home_zone = text(element, at, HOME_ZONE)?.map(str::to_owned);
+        Ok(FileTenant { id: id.to_owned(), keys, quota, enabled, home_zone, data_dir })
     }
 
     /// SQ 0.6: the names of the fields are keys, so errors identify elements by their `name`.
@@ -262,14 +264,17 @@ impl Reader {
             self.claim_keys(&keys, id, &at)?;
             self.unknown_of(element, &["name", "data_dir", "port"], id, &at);
             let (quota, enabled) = (quota(element, &at)?, self.enabled(element, id, &at)?);
+            let home_zone = text(element, &at, HOME_ZONE)?.map(str::to_owned);
             if let Some(known) = tenants.get_mut(id) {
                 known.keys.extend(keys);
                 known.quota = known.quota.or(quota);
                 known.enabled = known.enabled.or(enabled);
+                known.home_zone = known.home_zone.take().or(home_zone);
                 continue;
             }
             let (id, data_dir) = (id.to_owned(), data_dir.map(str::to_owned));
-            tenants.insert(id.clone(), FileTenant { id, keys, quota, enabled, data_dir });
+            tenants
+                .insert(id.clone(), FileTenant { id, keys, quota, enabled, home_zone, data_dir });
         }
         for rejected in &self.contents.rejected {
             tenants.remove(&rejected.id);
@@ -284,7 +289,7 @@ impl Reader {
 
     /// Ignores fields that are not `known` in this shape, unless one may concern access.
     fn unknown_of(&mut self, element: &Map<String, Value>, known: &[&str], id: &str, at: &str) {
-        let everywhere = |name: &str| name == QUOTA || ACCESS.contains(&name);
+        let everywhere = |name: &str| [QUOTA, HOME_ZONE].contains(&name) || ACCESS.contains(&name);
         for (name, value) in element {
             if everywhere(name) || known.contains(&name.as_str()) {
                 continue;
@@ -339,6 +344,7 @@ pub const KEYS: [&str; 3] = ["api_key", "api_key_hash", "token"];
 pub const ACCESS: [&str; 2] = ["enabled", "active"];
 /// The field with the storage quota.
 pub(super) const QUOTA: &str = "quota_mb";
+pub const HOME_ZONE: &str = "home_zone";
 /// Confirms that most tenants are to be disabled.
 pub const CONFIRMATION: &str = "confirm_removals";
 /// Maximum bytes of an unknown field's name in a message.

@@ -310,6 +310,12 @@ pub enum ApiError {
         /// The number asked for.
         shard: u32,
     },
+    /// No node is in the zone that a tenant should get as its home.
+    #[error("home_zone must be the zone of a node: {}", zone_choices(zones))]
+    NoZone {
+        /// The zones of the nodes.
+        zones: Vec<String>,
+    },
     /// The current state does not allow the request. A node or the meta group says why.
     #[error("{reason}")]
     NotNow {
@@ -418,4 +424,11 @@ impl From<BudgetExhausted> for ApiError {
     fn from(error: BudgetExhausted) -> Self {
         Self::Forward(error.into())
     }
+}
+
+fn zone_choices(zones: &[String]) -> String {
+    if zones.is_empty() {
+        return "no node has one; set `zone` in ranch.toml, and restart the nodes".to_owned();
+    }
+    format!("choose one of {}", zones.join(", "))
 }

@@ -1,9 +1,11 @@
 //! Builds records of tenants and keys, for the API and the tenants file.
 
 use bytes::Bytes;
+use ranch_proto::Directory;
 use ranch_proto::api_key::KeyHash;
 use ranch_proto::schema::{KeyRecord, Role};
 
+use crate::core::error::ApiError;
 use crate::http::date;
 
 /// A key as the meta group stores it. Its id is derived from the hash, which reveals nothing.
@@ -17,4 +19,13 @@ pub fn key_record(hash: KeyHash, tenant: &str, role: Role) -> KeyRecord {
         created_ms: date::now_ms(),
         ..KeyRecord::default()
     }
+}
+
+/// Refuses a home zone in which there is no node.
+pub fn check_zone(directory: &Directory, zone: &str) -> Result<(), ApiError> {
+    let zones = directory.zones();
+    if zones.contains(zone) {
+        return Ok(());
+    }
+    Err(ApiError::NoZone { zones: zones.into_iter().map(str::to_owned).collect() })
 }

@@ -18,6 +18,7 @@ use ranch_proto::Directory;
 use ranch_proto::api_key::KeyHash;
 use ranch_proto::hex;
 use ranch_proto::schema::{FileEntry, FileState};
+use ranch_proto::versions::Feature;
 use xxhash_rust::xxh3::xxh3_128;
 
 /// Maximum states of an entry. The first is the operator's edit and is never dropped.
@@ -38,6 +39,7 @@ pub(super) enum Listing {
 
 /// What an operator changed in one entry.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[allow(clippy::struct_excessive_bools)] // one for each field of an entry
 pub(super) struct Edit {
     pub(super) listing: Listing,
     /// Whether the access field of the entry has changed.
@@ -48,6 +50,8 @@ pub(super) struct Edit {
     pub(super) quota: bool,
     /// The keys changed.
     pub(super) keys: bool,
+    /// The home zone was added, changed or removed.
+    pub(super) home_zone: bool,
 }
 
 /// All edits, and entries that only look edited.
@@ -81,6 +85,7 @@ pub(super) fn states(
         let all: Vec<u8> = hashes.into_iter().flatten().collect();
         hex::encode(&xxh3_128(&all).to_be_bytes())
     };
+    let has_zones = directory.allows(Feature::NearLeaders);
     let tenants = contents.tenants.iter().map(|tenant| {
         let state = FileState {
             listed: true,
@@ -91,6 +96,7 @@ pub(super) fn states(
             },
             unlimited: tenant.quota == Some(Quota::Unlimited),
             keys: digest(&tenant.keys),
+            home_zone: tenant.home_zone.clone().filter(|_| has_zones).unwrap_or_default(),
         };
         (tenant.id.clone(), state)
     });
@@ -165,6 +171,9 @@ fn compare(recorded: &[FileState], previous: Option<&FileState>, now: &FileState
     let access = is_edit(recorded, previous, now, |state| state.enabled);
     // A tenant has access unless its entry says otherwise.
     let requested = now.enabled.or((previous_access == Some(false)).then_some(true));
+    // An entry that never had a home zone does not remove one that was set through the API.
+    let mut versions = previous.or(recorded.last()).into_iter().chain([now]);
+    let names_zone = versions.any(|state| !state.home_zone.is_empty());
     let is_added = listed && (was_unlisted || !recorded.is_empty());
     Edit {
         listing: if is_added { Listing::Added } else { Listing::Same },
@@ -172,6 +181,7 @@ fn compare(recorded: &[FileState], previous: Option<&FileState>, now: &FileState
         enabled: requested.filter(|_| access),
         quota: is_edit(recorded, previous, now, |state| (state.quota_bytes, state.unlimited)),
         keys: is_edit(recorded, previous, now, |state| state.keys.clone()),
+        home_zone: names_zone && is_edit(recorded, previous, now, |state| state.home_zone.clone()),
     }
 }
 
@@ -219,6 +229,9 @@ pub(super) fn after_edit(
         }
         if edit.keys {
             state.keys.clone_from(&now.keys);
+        }
+        if edit.home_zone {
+            state.home_zone.clone_from(&now.home_zone);
         }
     }
     entry.states.dedup();

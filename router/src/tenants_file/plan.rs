@@ -9,10 +9,11 @@ use ranch_proto::schema::patch_tenant::Field;
 use ranch_proto::schema::{
     KeyRecord, PatchTenant, PutTenant, RemoveKey, Role, TenantRecord, meta_command::Action,
 };
+use ranch_proto::versions::Feature;
 
 use super::TenantsFileError;
 use super::edits::{Edit, Edits, Listing};
-use crate::core::tenant_records::key_record;
+use crate::core::tenant_records::{check_zone, key_record};
 use crate::http::date;
 
 /// With at least this many tenants, disabling most of them needs a confirmation.
@@ -59,6 +60,12 @@ pub(super) fn plan(
         }
     }
     for tenant in &contents.tenants {
+        if tenant.home_zone.is_some() && !directory.allows(Feature::NearLeaders) {
+            plan.warnings.push(format!(
+                "the home zone of tenant {:?} takes effect when all nodes are upgraded",
+                tenant.id
+            ));
+        }
         match edits.by_id.get(&tenant.id) {
             Some(edit) => plan.tenant(directory, tenant, edit)?,
             None => plan.unchanged += 1,
@@ -118,6 +125,7 @@ impl Plan {
         if edit.keys || current.is_none() {
             commands = keys(directory, id, &entry.keys, Role::ReadWrite, &mut self.warnings)?;
         }
+        let home_zone = self.home_zone(directory, entry);
         let kind = match current {
             Some(current) => {
                 let is_added = edit.listing == Listing::Added;
@@ -128,7 +136,7 @@ impl Plan {
                          `ranch tenant restore {id}` enables it"
                     ));
                 }
-                commands.extend(settings(current, entry, edit, added_again));
+                commands.extend(settings(current, entry, edit, home_zone, added_again));
                 Kind::Changes
             }
             None if commands.is_empty() => {
@@ -139,7 +147,7 @@ impl Plan {
                 return Ok(());
             }
             None => {
-                commands = vec![Action::AddTenant(add(entry, commands))];
+                commands = vec![Action::AddTenant(add(entry, home_zone, commands))];
                 Kind::Adds
             }
         };
@@ -150,6 +158,16 @@ impl Plan {
         }
         Ok(())
     }
+
+    /// The home zone of an entry, as it is stored. An unknown zone must not hold up the other edits
+    /// of the file, which may revoke keys.
+    fn home_zone(&mut self, directory: &Directory, entry: &FileTenant) -> String {
+        let zone = entry.home_zone.as_ref().filter(|_| directory.allows(Feature::NearLeaders));
+        if let Some(Err(error)) = zone.map(|zone| check_zone(directory, zone)) {
+            self.warnings.push(format!("tenant {:?} is led from any zone: {error}", entry.id));
+        }
+        zone.cloned().unwrap_or_default()
+    }
 }
 
 /// Whether a tenant is disabled only because a file lacked its entry. Below cluster version 3 this
@@ -158,7 +176,7 @@ const fn is_disabled_by_file(current: &TenantRecord) -> bool {
     !current.enabled && current.from_file && current.disabled_by_file
 }
 
-fn add(entry: &FileTenant, keys: Vec<Action>) -> PutTenant {
+fn add(entry: &FileTenant, home_zone: String, keys: Vec<Action>) -> PutTenant {
     let keys = keys.into_iter().filter_map(|action| match action {
         Action::AddKey(key) => Some(key),
         _ => None,
@@ -167,6 +185,7 @@ fn add(entry: &FileTenant, keys: Vec<Action>) -> PutTenant {
         id: entry.id.clone(),
         enabled: entry.enabled.unwrap_or(true),
         quota_bytes: entry.quota.and_then(bytes),
+        home_zone,
         created_ms: date::now_ms(),
         from_file: true,
         ..TenantRecord::default()
@@ -179,6 +198,7 @@ fn settings(
     current: &TenantRecord,
     entry: &FileTenant,
     edit: &Edit,
+    home_zone: String,
     added_again: bool,
 ) -> Option<Action> {
     let mut fields = Vec::new();
@@ -192,6 +212,10 @@ fn settings(
     {
         values.quota_bytes = bytes(quota);
         fields.push(Field::QuotaBytes);
+    }
+    if edit.home_zone && home_zone != current.home_zone {
+        values.home_zone = home_zone;
+        fields.push(Field::HomeZone);
     }
     let restored = (added_again && entry.enabled != Some(false)).then_some(true);
     if let Some(enabled) = edit.enabled.or(restored)

@@ -6,13 +6,14 @@ use std::collections::{HashMap, HashSet};
 
 use ranch_api::MB;
 use ranch_api::tenants_file::shapes::{
-    ACCESS, CONFIRMATION, KEYS, confirmation, file_key, is_ambiguous, last_component, list_id,
-    sq_id,
+    ACCESS, CONFIRMATION, HOME_ZONE, KEYS, confirmation, file_key, is_ambiguous, last_component,
+    list_id, sq_id,
 };
 use ranch_api::tenants_file::{FileKey, hash_text};
 use ranch_proto::Directory;
 use ranch_proto::api_key::KeyHash;
 use ranch_proto::schema::{Role, TenantRecord};
+use ranch_proto::versions::Feature;
 use serde_json::{Map, Value, json};
 
 /// Generations of the tenants when a file and the directory last agreed.
@@ -78,9 +79,7 @@ impl<'a> Render<'a> {
             } else {
                 json!({"id": tenant.id, "api_key_hash": hash})
             };
-            if let Some(bytes) = tenant.quota_bytes {
-                element["quota_mb"] = mb(bytes);
-            }
+            add_settings(&mut element, tenant);
             list.push(element);
             self.changed = true;
         }
@@ -123,9 +122,7 @@ impl<'a> Render<'a> {
             // A tenant without a key cannot be represented in this shape.
             let Some(hash) = self.unused_key(&tenant.id, by_key) else { continue };
             let mut element = json!({"name": tenant.id, "data_dir": data_dir(tenant)});
-            if let Some(bytes) = tenant.quota_bytes {
-                element["quota_mb"] = mb(bytes);
-            }
+            add_settings(&mut element, tenant);
             by_key.insert(hash, element);
             self.changed = true;
         }
@@ -169,7 +166,7 @@ impl<'a> Render<'a> {
         self.changed = true;
     }
 
-    /// Updates the quota and the access of an entry. A field that is absent stays absent.
+    /// Updates the settings of an entry. A field that is absent stays absent.
     fn update_settings(&mut self, element: &mut Map<String, Value>, id: &str) {
         let Some(known) = self.directory.tenants.get(id) else { return };
         if let Some(current) = element.get_mut("quota_mb") {
@@ -179,6 +176,16 @@ impl<'a> Render<'a> {
                 *current = known.quota_bytes.map_or(Value::Null, mb);
                 self.changed = true;
             }
+        }
+        if text(element, HOME_ZONE).is_some_and(|zone| zone != known.home_zone)
+            && self.directory.allows(Feature::NearLeaders)
+        {
+            if known.home_zone.is_empty() {
+                element.shift_remove(HOME_ZONE);
+            } else {
+                element.insert(HOME_ZONE.to_owned(), json!(known.home_zone));
+            }
+            self.changed = true;
         }
         for name in ACCESS {
             if let Some(current) = element.get_mut(name)
@@ -222,6 +229,16 @@ impl<'a> Render<'a> {
     fn unused_key(&self, id: &str, by_key: &Map<String, Value>) -> Option<String> {
         let keys = self.valid_keys(id).into_iter().map(|hash| hash_text(&hash));
         keys.into_iter().find(|hash| !by_key.contains_key(hash))
+    }
+}
+
+/// Adds the settings that a tenant has to its new entry.
+fn add_settings(element: &mut Value, tenant: &TenantRecord) {
+    if let Some(bytes) = tenant.quota_bytes {
+        element["quota_mb"] = mb(bytes);
+    }
+    if !tenant.home_zone.is_empty() {
+        element[HOME_ZONE] = json!(tenant.home_zone);
     }
 }
 

@@ -132,10 +132,11 @@ impl<S: Shards> Synchronizer<S> {
             let directory = self.shards.directory().read();
             let before = sidecar.contents.states();
             let states = states(&directory, &contents, before.as_ref());
+            let edited = edited || before.as_ref().is_some_and(|it| has_new_zones(it, &states));
             let edits = edited.then(|| edits(&directory, before.as_ref(), &states, changed_ms));
             ReadFile { text, changed_ms, edited, states, edits: edits.unwrap_or_default() }
         };
-        let mut summary = if edited {
+        let mut summary = if read.edited {
             apply(&self.shards, &self.forward, &contents, &read.edits).await?
         } else {
             Summary { unchanged: contents.tenants.len(), ..Summary::default() }
@@ -280,6 +281,13 @@ impl<S: Shards> Synchronizer<S> {
         };
         execute_all(&self.shards, &self.forward, changes).await.map(drop)
     }
+}
+
+/// Whether a file has home zones that were ignored when it was last read, before an upgrade.
+fn has_new_zones(before: &States, now: &States) -> bool {
+    now.iter().any(|(id, state)| {
+        !state.home_zone.is_empty() && before.get(id).is_some_and(|it| it.home_zone.is_empty())
+    })
 }
 
 fn cluster(directory: &Directory) -> String {

@@ -128,6 +128,8 @@ impl TenantSettings {
             history_s: self
                 .history_s
                 .filter(|it| *it != ranch_proto::history_retention::HISTORY_S_DEFAULT),
+            // The archive may come from a cluster with other zones.
+            home_zone: None,
             embeddings_exclude: self.embeddings_exclude,
             profile: (self.profile.as_deref() == Some("memory")).then_some(ProfileName::Memory),
         }

@@ -1,4 +1,4 @@
-//! Changes limits, weight, language, retention, profile and contact of a tenant, or purges it.
+//! Changes the limits and other settings of a tenant, or purges it.
 
 use std::str::FromStr;
 
@@ -25,6 +25,7 @@ pub(super) const EXCLUDED: &str = "embeddings_exclude";
   ranch tenant set will --rate-per-s 50 --calls-per-day 100000
   ranch tenant set will --calls-per-day none --email will@example.org
   ranch tenant set will --profile memory --weight 4
+  ranch tenant set will --home-zone house
   ranch tenant set will --embeddings on --embeddings-exclude private/")]
 pub struct SetArgs {
     /// Id of the tenant.
@@ -45,6 +46,9 @@ pub struct SetArgs {
     /// Default language of searches, such as `german` or `de`.
     #[arg(long, value_name = "NAME")]
     language: Option<String>,
+    /// Zone whose nodes lead the tenant's shard, or `none`. The tenant may move to another shard.
+    #[arg(long, value_name = "ZONE|none")]
+    home_zone: Option<Limit<String>>,
     /// Search by meaning. With `on`, nodes send the texts and questions of the tenant to the model
     /// of `[embeddings]`. `off` deletes the vectors.
     #[arg(long, value_name = "on|off", hide_possible_values = true)]
@@ -140,6 +144,7 @@ pub async fn set(args: SetArgs) -> Result<(), CliError> {
     put("calls_per_day", args.calls_per_day.map(Value::from));
     put("weight", args.weight.map(Value::from));
     put("language", args.language.map(Value::from));
+    put("home_zone", args.home_zone.map(Value::from));
     put("embeddings", args.embeddings.map(Value::from));
     put(EXCLUDED, list(&args.embeddings_exclude));
     put("embeddings_include", list(&args.embeddings_include));

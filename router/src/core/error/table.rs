@@ -92,6 +92,7 @@ impl ApiError {
             Self::NoTenant { .. } => (S::NOT_FOUND, "no-tenant", Some("tenant")),
             Self::NoNode { .. } => (S::NOT_FOUND, "no-node", Some("node")),
             Self::NoShard { .. } => (S::NOT_FOUND, "no-shard", Some("shard")),
+            Self::NoZone { .. } => (S::BAD_REQUEST, "no-zone", Some("home_zone")),
             Self::NotNow { .. } => (S::CONFLICT, "not-now", None),
             Self::MethodNotAllowed { .. } => (S::METHOD_NOT_ALLOWED, "method", None),
             Self::Changed { .. } => (S::PRECONDITION_FAILED, "changed", Some("If-Match")),

@@ -28,6 +28,7 @@ use crate::core::call::Call;
 use crate::core::error::ApiError;
 use crate::core::forward::ForwardError;
 use crate::core::scrolls;
+use crate::core::tenant_records::check_zone;
 use crate::core::wait_for_directory::DIRECTORY_TIMEOUT;
 
 /// Proposes a change to the meta group, logs who requested it, and waits until this router's
@@ -94,6 +95,17 @@ fn check_exclusions(call: &Call<'_>, tenant: &TenantRecord) -> Result<(), ApiErr
         return Ok(());
     }
     scrolls::require(call, Feature::EmbeddingRules, "excluding scrolls from the model")
+}
+
+/// Refuses home zones if the cluster version does not support them.
+fn require_home_zones(call: &Call<'_>) -> Result<(), ApiError> {
+    scrolls::require(call, Feature::NearLeaders, "a home zone")
+}
+
+/// Refuses a home zone that a tenant cannot get.
+fn check_home_zone(call: &Call<'_>, zone: &str) -> Result<(), ApiError> {
+    require_home_zones(call)?;
+    check_zone(&call.app.directory().read(), zone)
 }
 
 /// The location of a tenant's data, as the API shows it.

@@ -7,6 +7,7 @@ use http::StatusCode;
 use ranch_api::admin::{ClusterPlan, PlanStep, PlannedNode, StepKind};
 use ranch_proto::placement::{
     Separation, Survey, WORK_UNIT_US, available_nodes, goals, replan, settle, tenants_to_grow,
+    tenants_to_move_home,
 };
 use ranch_proto::schema::{Loads, ShardRecord};
 use ranch_proto::{Directory, GroupId, NodeId};
@@ -16,7 +17,7 @@ use crate::cluster::tenant_moves;
 use crate::core::call::Call;
 use crate::http::response::{self, Response};
 
-/// Maximum number of moves to added shards that a plan lists.
+/// Maximum number of moves to added shards, and to home zones, that a plan lists.
 const GROWTH_STEPS_MAX: usize = 100;
 
 pub async fn respond(call: &Call<'_>) -> Response {
@@ -71,6 +72,11 @@ fn plan(directory: &Directory, survey: &Survey, separations: Vec<Separation>) ->
         let reason = "the ring assigns the tenant to an added shard".to_owned();
         tenant_step(tenant.id.clone(), (GroupId(tenant.shard), to), 0, reason)
     }));
+    let homeward = tenants_to_move_home(directory).into_iter().take(GROWTH_STEPS_MAX);
+    steps.extend(homeward.map(|(tenant, to)| {
+        let reason = format!("the tenant has the home zone {:?}", tenant.home_zone);
+        tenant_step(tenant.id.clone(), (GroupId(tenant.shard), to), 0, reason)
+    }));
     steps.extend(separations.into_iter().map(|Separation { tenant, to, overload }| {
         let reason = format!(
             "shard {} has {overload:.1} times the mean load; the tenant has {} and works {} ms/s",
@@ -122,9 +128,11 @@ impl Explainer<'_> {
         loop {
             let (from, to) = (leaving.next(), coming.next());
             let (kind, bytes, reason) = match (from, to) {
-                (Some(from), Some(to)) => {
-                    (StepKind::MoveReplica, load.bytes, self.why_replica_moves(now, from, to))
-                }
+                (Some(from), Some(to)) => (
+                    StepKind::MoveReplica,
+                    load.bytes,
+                    self.why_replica_moves(shard, now, from, to),
+                ),
                 (None, Some(_)) => (StepKind::AddReplica, load.bytes, count()),
                 (Some(_), None) => (StepKind::RemoveReplica, 0, count()),
                 (None, None) => break,
@@ -135,7 +143,9 @@ impl Explainer<'_> {
             && from != to
             && then.contains(&from)
         {
-            let reason = if load.work_us >= WORK_UNIT_US {
+            let reason = if let Some(reason) = self.why_site_attracts(shard, from, to) {
+                reason
+            } else if load.work_us >= WORK_UNIT_US {
                 self.compare(from, to, |it| format!("{} ms/s of work", it.work_us / 1_000))
             } else {
                 self.compare(from, to, |it| format!("{} leaders", it.leads))
@@ -145,7 +155,25 @@ impl Explainer<'_> {
         steps
     }
 
-    fn why_replica_moves(&self, now: &[NodeId], from: NodeId, to: NodeId) -> String {
+    /// The reason for a move to the home zone or to the clients of a shard, if it is one.
+    fn why_site_attracts(&self, shard: GroupId, from: NodeId, to: NodeId) -> Option<String> {
+        let name = node_name(self.directory, to);
+        if let Some(zone) = self.loads.home_zone(shard) {
+            let is_home = |node| self.directory.is_in_zone(node, zone);
+            return (is_home(to) && !is_home(from))
+                .then(|| format!("{name} is in {zone:?}, the home zone of the shard's tenants"));
+        }
+        let is_near = |node| self.loads.near_clients(shard).any(|near| near == node);
+        (is_near(to) && !is_near(from)).then(|| format!("{name} is nearer to the shard's clients"))
+    }
+
+    fn why_replica_moves(
+        &self,
+        shard: GroupId,
+        now: &[NodeId],
+        from: NodeId,
+        to: NodeId,
+    ) -> String {
         let (nodes, name) = (&self.directory.nodes, node_name(self.directory, from));
         let zone = |id: &NodeId| nodes.get(id).map(|node| &node.zone);
         let in_zone = |of: NodeId| now.iter().filter(|id| zone(id) == zone(&of)).count();
@@ -154,6 +182,8 @@ impl Explainer<'_> {
             format!("{name} is leaving")
         } else if nodes.get(&from).is_some_and(|node| node.lost) {
             format!("{name} has been down for too long")
+        } else if let Some(reason) = self.why_site_attracts(shard, from, to) {
+            reason
         } else if in_zone(from) > 1 && in_zone(to) == 0 {
             format!("{name} is in the zone of another replica")
         } else if self.loads.capacity(from).is_some_and(is_full) {

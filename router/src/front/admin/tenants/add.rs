@@ -8,7 +8,10 @@ use ranch_proto::schema::{PutTenant, Role, TenantRecord, meta_command::Action};
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use super::{TenantStatus, check_exclusions, data_dir, input, keys, propose_for_tenant, status};
+use super::{
+    TenantStatus, check_exclusions, check_home_zone, data_dir, input, keys, propose_for_tenant,
+    status,
+};
 use crate::core::call::Call;
 use crate::core::error::ApiError;
 use crate::core::scrolls::exclusions;
@@ -28,6 +31,9 @@ pub async fn add(call: &Call<'_>, body: &Bytes) -> Result<Response, ApiError> {
     let new: NewTenant = input::json(body)?;
     let id = new.tenant_id.clone();
     let secret = keys::secret(new.key.as_deref())?;
+    if let Some(zone) = &new.home_zone {
+        check_home_zone(call, zone)?;
+    }
     let excluded = exclusions::parse("embeddings_exclude", &new.embeddings_exclude)?;
     let tenant = TenantRecord { embeddings_exclude: excluded, ..record_of(new)? };
     check_exclusions(call, &tenant)?;
@@ -58,6 +64,7 @@ fn record_of(new: NewTenant) -> Result<TenantRecord, ApiError> {
         weight: input::weight(new.weight)?,
         history_s: input::history_s(new.history_s)?,
         language: input::language(new.language.as_deref())?,
+        home_zone: new.home_zone.unwrap_or_default(),
         created_ms: date::now_ms(),
         ..TenantRecord::default()
     };

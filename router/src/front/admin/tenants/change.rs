@@ -11,7 +11,9 @@ use serde::Deserialize;
 use utoipa::ToSchema;
 
 use super::input::{self, PatchField};
-use super::{State, check_exclusions, propose_for_tenant, show, status};
+use super::{
+    State, check_exclusions, check_home_zone, propose_for_tenant, require_home_zones, show, status,
+};
 use crate::core::call::Call;
 use crate::core::error::ApiError;
 use crate::core::scrolls::exclusions;
@@ -31,6 +33,9 @@ pub(super) struct Changes {
     weight: PatchField<u64>,
     #[schema(value_type = Option<String>)]
     language: PatchField<String>,
+    /// The zone from which the tenant's shard is led.
+    #[schema(value_type = Option<String>)]
+    home_zone: PatchField<String>,
     /// Search by meaning: whether nodes send texts and queries to the model of `[embeddings]`.
     #[schema(value_type = Option<bool>)]
     embeddings: PatchField<bool>,
@@ -52,6 +57,11 @@ pub(super) struct Changes {
 /// Changes the given fields.
 pub async fn patch(call: &Call<'_>, id: &str, body: &Bytes) -> Result<Response, ApiError> {
     let changes: Changes = input::json(body)?;
+    match &changes.home_zone {
+        PatchField::Value(zone) => check_home_zone(call, zone)?,
+        PatchField::Null => require_home_zones(call)?,
+        PatchField::Absent => {}
+    }
     let exclusions = changed_exclusions(call, id, &changes).await?;
     let mut patch = changes.patch(id)?;
     if let Some((field, rules)) = exclusions {
@@ -129,6 +139,10 @@ impl Changes {
         if self.language.is_present() {
             values.language = input::language(self.language.value().as_deref())?;
             fields.push(Field::Language);
+        }
+        if self.home_zone.is_present() {
+            values.home_zone = self.home_zone.value().unwrap_or_default();
+            fields.push(Field::HomeZone);
         }
         if self.embeddings.is_present() {
             values.embeddings = self.embeddings.value().unwrap_or_default();

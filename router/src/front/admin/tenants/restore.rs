@@ -26,7 +26,9 @@ use ranch_proto::{RequestId, hex};
 
 pub use operations::OPERATIONS;
 
-use super::{check_exclusions, input, keys, propose, propose_for_tenant, status};
+use super::{
+    check_exclusions, input, keys, propose, propose_for_tenant, require_home_zones, status,
+};
 use crate::core::body::{self, BodyLimit};
 use crate::core::call::{Call, Methods};
 use crate::core::error::ApiError;
@@ -145,6 +147,10 @@ async fn begin(call: &Call<'_>, body: Bytes) -> Result<Response, ApiError> {
     let tenant = request.tenant.as_ref().ok_or_else(|| malformed("the body has no tenant id"))?;
     let id = tenant.id.clone();
     check_exclusions(call, tenant)?;
+    // The zone need not exist: its nodes may join later, and the status reports it until then.
+    if !tenant.home_zone.is_empty() {
+        require_home_zones(call)?;
+    }
     let action = Action::RestoreTenant(request);
     let tenant = propose_for_tenant(call, action, "begin to restore tenant", &id).await?;
     let response = BeginRestoreResponse {

@@ -48,6 +48,9 @@ pub(crate) struct TenantInfo {
     #[schema(minimum = 1)]
     weight: u32,
     language: &'static str,
+    /// The zone from which the tenant's shard should be led.
+    #[schema(required)]
+    home_zone: Option<String>,
     /// Whether the tenant searches by meaning.
     embeddings: bool,
     /// The scrolls that the model never gets.
@@ -101,6 +104,7 @@ pub(super) fn tenant_info(tenant: &TenantRecord, keys: usize) -> TenantInfo {
         calls_per_day: tenant.calls_per_day,
         profile: tenant.profile().into(),
         admin_email: (!tenant.admin_email.is_empty()).then(|| tenant.admin_email.clone()),
+        home_zone: (!tenant.home_zone.is_empty()).then(|| tenant.home_zone.clone()),
         created: date::rfc3339(tenant.created_ms),
         keys,
         loss: tenant.loss.map(Loss::from),
