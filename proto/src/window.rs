@@ -4,11 +4,13 @@
 //! queues. A window aims at queues that last as long as the delay: the path then never idles. On a
 //! slow link or a busy server, it shrinks until other requests wait only briefly behind its own.
 
+use std::sync::Arc;
 use std::task::{Poll, ready};
 use std::time::Duration;
 
 use futures_util::stream::{self, BoxStream, FuturesOrdered};
 use futures_util::{FutureExt as _, Stream, StreamExt as _};
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 /// Maximum requests before the first one has ended.
@@ -21,37 +23,46 @@ const DELAY_MAX: Duration = Duration::from_secs(1);
 const QUEUED_MAX: Duration = Duration::from_millis(250);
 
 /// The number of requests that a transfer may have in flight. They should be of similar size.
+/// Clones share what they learn.
 #[derive(Clone, Debug)]
 pub struct Window {
-    size: usize,
     usual: usize,
     max: usize,
+    learned: Arc<Mutex<Learned>>,
+}
+
+#[derive(Debug)]
+struct Learned {
+    size: usize,
     delay: Duration,
 }
 
 impl Window {
     /// `usual` requests keep a nearby server busy, and a distant one gets up to `max`.
     pub fn new(usual: usize, max: usize) -> Self {
-        Self { size: usual.min(FIRST_MAX), usual, max, delay: DELAY_MAX }
+        let first = Learned { size: usual.min(FIRST_MAX), delay: DELAY_MAX };
+        Self { usual, max, learned: Arc::new(Mutex::new(first)) }
     }
 
     /// At least 1.
     pub fn size(&self) -> usize {
-        self.size
+        self.learned.lock().size
     }
 
     /// Records the time of a request that began as one of `in_flight`.
-    pub fn record(&mut self, in_flight: usize, took: Duration) {
-        self.delay = self.delay.min(took);
+    pub fn record(&self, in_flight: usize, took: Duration) {
+        let mut learned = self.learned.lock();
+        let delay = learned.delay.min(took);
         // At the observed rate, this many requests would be queued for the given time.
         let filling = |queued: Duration| {
-            let (allowed, took) = ((self.delay + queued).as_micros(), took.as_micros().max(1));
+            let (allowed, took) = ((delay + queued).as_micros(), took.as_micros().max(1));
             ((in_flight as u128 * allowed + took / 2) / took) as usize
         };
-        let distant = if self.delay < DISTANT { 0 } else { filling(self.delay.min(QUEUED_MAX)) };
+        let distant = if delay < DISTANT { 0 } else { filling(delay.min(QUEUED_MAX)) };
         let goal = filling(QUEUED_MAX).min(self.usual).max(distant).clamp(1, self.max);
         // A request that began beside few others says nothing against a larger window.
-        self.size = if goal < in_flight { goal } else { goal.max(self.size) };
+        let size = if goal < in_flight { goal } else { goal.max(learned.size) };
+        *learned = Learned { size, delay };
     }
 
     /// Runs the requests within the window, and yields their results in order.
@@ -64,7 +75,7 @@ impl Window {
 
     /// As [`Window::run`], but each request beyond the usual number needs memory from `reserve`.
     pub fn run_reserving<'a, F, Memory: Send + 'a>(
-        mut self,
+        self,
         mut reserve: impl FnMut() -> Option<Memory> + Send + 'a,
         requests: impl Stream<Item = F> + Send + 'a,
     ) -> BoxStream<'a, F::Output>
@@ -74,10 +85,11 @@ impl Window {
         let mut requests = Box::pin(requests.fuse());
         let (mut running, mut reserved) = (FuturesOrdered::new(), Vec::new());
         let results = stream::poll_fn(move |context| {
-            let wanted = self.size.max(running.len()).saturating_sub(self.usual);
+            let size = self.size();
+            let wanted = size.max(running.len()).saturating_sub(self.usual);
             reserved.truncate(wanted);
             reserved.extend(std::iter::from_fn(&mut reserve).take(wanted - reserved.len()));
-            while running.len() < self.size.min(self.usual + reserved.len())
+            while running.len() < size.min(self.usual + reserved.len())
                 && let Poll::Ready(Some(request)) = requests.poll_next_unpin(context)
             {
                 let (in_flight, began) = (running.len() + 1, Instant::now());

@@ -184,7 +184,7 @@ impl HttpRemote {
 
     /// Joins the results of batches that have run at once, and adapts the window to their time.
     fn joined<T>(
-        &mut self,
+        &self,
         batches: Vec<Result<Vec<T>, ClientError>>,
         took: Duration,
     ) -> Result<Vec<T>, ClientError> {

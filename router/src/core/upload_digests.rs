@@ -3,6 +3,8 @@
 //!
 //! A digest takes only bytes that the shard has confirmed as stored. The received bytes of an
 //! upload never change, so the digest cannot become outdated.
+//!
+//! The cache also keeps the window of each upload, so that its next request begins at full speed.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
@@ -12,8 +14,10 @@ use parking_lot::Mutex;
 use ranch_proto::phext::find_delimiter;
 use ranch_proto::shares::Share;
 use ranch_proto::value::INLINE_MAX;
+use ranch_proto::window::Window;
 use xxhash_rust::xxh3::Xxh3;
 
+use crate::core::cutting;
 use crate::core::forward::{UploadId, text_of_upload};
 
 /// Maximum uploads whose digests are kept. Each takes about 5 KiB.
@@ -36,6 +40,7 @@ struct Entry {
     digest: Arc<Mutex<Digest>>,
     /// Exists only while a request for the upload runs.
     ahead: Weak<Ahead>,
+    window: Option<Window>,
     /// Higher for more recently used entries.
     rank: u64,
 }
@@ -60,7 +65,7 @@ pub struct Digest {
 }
 
 impl UploadDigests {
-    pub fn of(&self, upload: &UploadId, number: u64) -> SharedDigest {
+    pub fn of(&self, upload: &UploadId, number: u64) -> (SharedDigest, Window) {
         let key = (upload.tenant().to_owned(), upload.generation(), upload.id(), number);
         let mut entries = self.0.lock();
         let rank = entries.values().map(|entry| entry.rank + 1).max().unwrap_or(0);
@@ -68,11 +73,12 @@ impl UploadDigests {
         let ahead = entry.ahead.upgrade().unwrap_or_default();
         (entry.ahead, entry.rank) = (Arc::downgrade(&ahead), rank);
         let shared = SharedDigest { digest: Arc::clone(&entry.digest), ahead };
+        let window = entry.window.get_or_insert_with(cutting::window).clone();
         if entries.len() > UPLOADS_MAX {
             let oldest = entries.values().map(|entry| entry.rank).min();
             entries.retain(|_, entry| Some(entry.rank) != oldest);
         }
-        shared
+        (shared, window)
     }
 }
 

@@ -85,7 +85,7 @@ impl Mover {
     ) -> Result<Duration, MoveError> {
         let (to, began) = (GroupId(self.record.to), Instant::now());
         rows.begin(pass)?;
-        let (mut window, mut copied) = (Window::new(1, COPIED_IN_FLIGHT_MAX), Vec::new());
+        let (window, mut copied) = (Window::new(1, COPIED_IN_FLIGHT_MAX), Vec::new());
         let mut piece_began = began;
         while let Some(piece) = rows.next().await? {
             if self.is_cancelled() || is_recovering(&self.handler.replicas) {
@@ -97,7 +97,7 @@ impl Mover {
             match piece {
                 MovePiece::Changed(moved) => {
                     if !copied.is_empty() {
-                        self.send_copied(rows, take(&mut copied), &mut window).await?;
+                        self.send_copied(rows, take(&mut copied), &window).await?;
                         piece_began = Instant::now();
                     }
                     self.step(to, Step::Rows(moved)).await?;
@@ -108,7 +108,7 @@ impl Mover {
                     self.handler.replicas.context.snapshots.throttle(bytes).await;
                     copied.push(moved);
                     if copied.len() >= window.size() {
-                        self.send_copied(rows, take(&mut copied), &mut window).await?;
+                        self.send_copied(rows, take(&mut copied), &window).await?;
                     }
                 }
                 MovePiece::Hash(range, expected) => {
@@ -122,7 +122,7 @@ impl Mover {
             piece_began = Instant::now();
         }
         if !copied.is_empty() {
-            self.send_copied(rows, copied, &mut window).await?;
+            self.send_copied(rows, copied, &window).await?;
         }
         throttle.end_round();
         Ok(began.elapsed())
@@ -134,7 +134,7 @@ impl Mover {
         &self,
         rows: &TenantSource,
         pieces: Vec<MovedRows>,
-        window: &mut Window,
+        window: &Window,
     ) -> Result<(), MoveError> {
         let (to, count, began) = (GroupId(self.record.to), pieces.len(), Instant::now());
         let send = |moved: MovedRows| self.step(to, Step::Rows(moved));

@@ -22,7 +22,7 @@ use ranch_proto::window::Window;
 use crate::core::app::App;
 use crate::core::auth::Caller;
 use crate::core::call::Call;
-use crate::core::cutting::{self, GROUP_BYTES_MAX, IN_FLIGHT, IN_FLIGHT_MAX};
+use crate::core::cutting::{self, GROUP_BYTES_MAX};
 use crate::core::error::ApiError;
 use crate::core::forward::UploadId;
 use crate::core::scrolls::files::Download;
@@ -43,6 +43,7 @@ pub struct Upload<'a> {
     /// The most complete of the states that the shard has reported.
     received: Mutex<Vec<ByteRange>>,
     digest: SharedDigest,
+    window: Window,
 }
 
 /// The upload that the parameter `upload` names.
@@ -115,8 +116,8 @@ impl<'a> Upload<'a> {
     fn new(app: &'a Arc<App>, id: UploadId, state: schema::Upload, is_resumable: bool) -> Self {
         let schema::Upload { number, length, received } = state;
         let command = AddParts { number, length, is_resumable, ..AddParts::default() };
-        let digest = app.upload_digests.of(&id, number);
-        Self { app, id, command, received: Mutex::new(received), digest }
+        let (digest, window) = app.upload_digests.of(&id, number);
+        Self { app, id, command, received: Mutex::new(received), digest, window }
     }
 
     pub fn length(&self) -> u64 {
@@ -146,7 +147,7 @@ impl<'a> Upload<'a> {
         });
         let stored = runs.map(move |run| async move { self.store(run?).await });
         let spare = self.app.budget.spare(self.owner(), GROUP_BYTES_MAX);
-        let mut stored = Window::new(IN_FLIGHT, IN_FLIGHT_MAX).run_reserving(spare, stored);
+        let mut stored = self.window.clone().run_reserving(spare, stored);
         while let Some(outcome) = stored.next().await {
             outcome?;
         }
