@@ -136,8 +136,8 @@ impl Config {
         }
     }
 
-    /// The settings that a node uses, as pairs such as `[cluster] shards` and `12`. Addresses and
-    /// paths are left out, because flags often override them.
+    /// The settings that a node uses, as pairs such as `[cluster] replicas` and `3`. Unset keys
+    /// are left out. So are addresses and paths, because flags often override them.
     #[must_use]
     pub fn node_settings(&self) -> BTreeMap<String, String> {
         let embeddings = EmbeddingsConfig { url: None, key_file: None, ..self.embeddings.clone() };

@@ -13,7 +13,7 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 use ranch_net::link::{Lane, Links};
 use ranch_proto::api_key::{KeyHash, Secret};
-use ranch_proto::config::{Config, NodeConfig};
+use ranch_proto::config::{Config, NodeConfig, SHARDS_MAX};
 use ranch_proto::placement::place_replicas;
 use ranch_proto::schema::{
     Bootstrap, ClusterRecord, JoinNode, MetaCommand, MetaResult, MetaStatus, NodeRecord,
@@ -40,6 +40,16 @@ const MISCONFIGURED_AFTER: Duration = Duration::from_secs(3);
 const PROBE_TIMEOUT: Duration = Duration::from_millis(700);
 /// Maximum wait for the answer to a proposal.
 const PROPOSE_TIMEOUT: Duration = Duration::from_secs(2);
+/// Minimum nodes for which a new ranch gets shards, because a single node is often joined by more.
+const PLANNED_NODES_MIN: usize = 3;
+/// Processors of a machine for each shard that it leads by default. The machine also applies two
+/// shards as a follower, and writes its log and its files.
+const PROCESSORS_PER_LEADER: usize = 4;
+/// Maximum shards that a node leads by default.
+const LEADERS_MAX: usize = 4;
+/// The default number of shards in binaries up to the cluster version [`FIXED_SHARDS_UNTIL`].
+const FIXED_SHARDS: u32 = 12;
+const FIXED_SHARDS_UNTIL: u32 = 5;
 
 /// Makes a node a member of a ranch.
 pub(crate) struct Bootstrapper<'a> {
@@ -288,7 +298,11 @@ impl Bootstrapper<'_> {
         let zones: Vec<(NodeId, &str)> =
             self.config.nodes.iter().map(|node| (NodeId(node.id), node.zone.as_str())).collect();
         let replicas = self.config.cluster.replicas as usize;
-        let placed = place_replicas(&zones, self.config.cluster.shards, replicas);
+        let count = self.config.cluster.shards.unwrap_or_else(|| {
+            let processors = std::thread::available_parallelism().map_or(1, usize::from);
+            default_shards(zones.len(), processors, cluster.version)
+        });
+        let placed = place_replicas(&zones, count, replicas);
         let shards = (1..).zip(placed).map(|(id, nodes)| ShardRecord {
             id,
             replicas: nodes.into_iter().map(|node| ReplicaId::new(node, 1).0).collect(),
@@ -304,6 +318,17 @@ impl Bootstrapper<'_> {
             keys: vec![key],
         }
     }
+}
+
+/// The number of shards of a new ranch whose `ranch.toml` names none. With fewer shards, more
+/// writes share a log entry, but fewer processors apply them: see docs/decisions/061.
+fn default_shards(nodes: usize, processors: usize, cluster_version: u32) -> u32 {
+    if cluster_version <= FIXED_SHARDS_UNTIL {
+        // An older node would report that its own default has no effect.
+        return FIXED_SHARDS;
+    }
+    let leaders = (processors / PROCESSORS_PER_LEADER).clamp(1, LEADERS_MAX);
+    ((nodes.max(PLANNED_NODES_MIN) * leaders) as u32).min(SHARDS_MAX)
 }
 
 /// The newest format that the binaries of all nodes can write.
@@ -392,6 +417,19 @@ mod tests {
         assert!(other_ranch.contains(&node.addr) && other_ranch.contains("`farm`"));
         let other_node = check_peer("ranch", &node, &reply(3, "ranch")).unwrap_err();
         assert!(other_node.contains("is node 3: correct the addresses"), "{other_node}");
+    }
+
+    #[test]
+    fn the_default_number_of_shards_follows_nodes_and_processors() {
+        let shards = |(nodes, processors)| default_shards(nodes, processors, 6);
+        assert_eq!([(1, 1), (3, 2), (3, 7), (5, 4)].map(shards), [3, 3, 3, 5]);
+        assert_eq!([(3, 8), (3, 16), (3, 128), (5, 16)].map(shards), [6, 12, 12, 20]);
+        assert_eq!(shards((2_000, 16)), SHARDS_MAX);
+    }
+
+    #[test]
+    fn a_ranch_with_an_older_node_gets_the_default_of_that_node() {
+        assert_eq!(default_shards(3, 2, 5), 12);
     }
 
     #[test]

@@ -15,12 +15,13 @@ use tonic::Status;
 use crate::replicas::Replicas;
 use crate::server::caller_role::CallerRole;
 
-/// The settings that a joining machine must share with all nodes.
+/// The settings that a joining machine must share with all nodes. [`admit`] adds the number of
+/// shards, which only the directory knows.
 pub(crate) fn settings_of(config: &Config) -> RanchSettings {
     let cluster = &config.cluster;
     RanchSettings {
         name: cluster.name.clone(),
-        shards: cluster.shards,
+        shards: 0,
         replicas: cluster.replicas,
         heartbeat_ms: cluster.heartbeat_ms,
         election_min_ms: cluster.election_min_ms,
@@ -53,12 +54,13 @@ pub(crate) async fn admit(
             tracing::info!(node = id, %name, %addr, "a machine joined");
             let directory = replicas.context.feed.directory().read();
             let others = directory.nodes.values().filter(|other| other.id != node.id);
+            let shards = directory.shards.len() as u32;
             Ok(JoinReply {
                 refused: String::new(),
                 peers: others.cloned().collect(),
                 node: Some(node),
                 cluster_id,
-                settings: Some(settings.clone()),
+                settings: Some(RanchSettings { shards, ..settings.clone() }),
             })
         }
         (MetaStatus::MetaNotBootstrapped, _) => Err(Status::unavailable(result.reason)),

@@ -82,9 +82,8 @@ where
 {
     let mut table = Table::try_from(section).map_err(|error| error.to_string())?;
     let value = match table.get(key) {
-        Some(Value::Integer(_)) => {
-            text.trim().parse().map(Value::Integer).map_err(|_| "expected a whole number")?
-        }
+        Some(Value::Integer(_)) => whole_number(text)?,
+        None if accepts_number::<T>(table.clone(), key) => whole_number(text)?,
         Some(Value::Boolean(_)) => {
             text.trim().parse().map(Value::Boolean).map_err(|_| "expected `true` or `false`")?
         }
@@ -95,9 +94,19 @@ where
         Some(Value::Table(_)) => {
             text.trim().parse().map_err(|_| "expected an inline TOML table")?
         }
-        // The key is a string, or is optional and unset. All optional keys are strings.
+        // The key is a string, which may be unset.
         _ => Value::String(text.to_owned()),
     };
     table.insert(key.to_owned(), value);
     table.try_into().map_err(|error| error.message().trim().to_owned())
+}
+
+fn whole_number(text: &str) -> Result<Value, &'static str> {
+    text.trim().parse().map(Value::Integer).map_err(|_| "expected a whole number")
+}
+
+/// Whether a key of a section takes a number. An unset key has no value that would show its type.
+fn accepts_number<T: DeserializeOwned>(mut section: Table, key: &str) -> bool {
+    section.insert(key.to_owned(), Value::Integer(1));
+    section.try_into::<T>().is_ok()
 }

@@ -36,10 +36,10 @@ section! {
     ClusterConfig {
         /// Name of the cluster. Nodes of clusters with different names refuse each other.
         name: String = "ranch".to_owned(),
-        /// Number of shards, the Raft groups that store tenants: 1 to 1024. 12 suit one machine,
-        /// and 48 to 96 a cluster of several. After the first start, use
-        /// `ranch cluster set --shards`.
-        shards: u32 = 12,
+        /// Number of shards, the Raft groups that store tenants: 1 to 1024. By default, a new
+        /// cluster gets 1 to 4 for each node, depending on its processors, and at least 3. After
+        /// the first start, use `ranch cluster set --shards`.
+        shards: Option<u32> = None,
         /// Number of replicas of each shard: 1, 3, 5 or 7. If there are fewer nodes, each node has
         /// one replica. After the first start, use `ranch cluster set --replicas`.
         replicas: u32 = 3,

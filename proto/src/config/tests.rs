@@ -41,6 +41,7 @@ fn the_shipped_file_mentions_every_key() {
 #[test]
 fn the_lists_of_keys_are_complete() {
     let mut config = Config::default();
+    config.cluster.shards = Some(3);
     config.cluster.read_mode = Some(ReadMode::Index);
     config.router.tenants = Some("t".into());
     config.router.open_tenant = Some("o".into());
@@ -206,7 +207,7 @@ fn environment_variables_override_the_file() {
         variables.iter().find(|(variable, _)| *variable == name).map(|(_, v)| (*v).to_owned())
     };
     let config = Config::default().with_environment(&lookup).unwrap();
-    assert_eq!(config.cluster.shards, 5);
+    assert_eq!(config.cluster.shards, Some(5));
     assert_eq!(config.router.listen, "127.0.0.1:9");
     assert_eq!(config.router.tenants.as_deref(), Some(Path::new("t.json")));
     assert_eq!(config.router.cors_origins, ["https://a.example", "https://b.example"]);

@@ -163,8 +163,10 @@ fn cluster(c: &ClusterConfig) -> Result<(), ConfigError> {
     let key = |name: &str| format!("[cluster] {name}");
     let is_valid = !c.name.is_empty() && c.name.len() <= 64 && !c.name.contains(char::is_control);
     ensure(is_valid, key("name"), &c.name, "a name has 1 to 64 bytes and no control characters")?;
-    let is_valid = (1..=SHARDS_MAX).contains(&c.shards);
-    ensure(is_valid, key("shards"), c.shards, "there must be 1 to 1024 shards")?;
+    if let Some(shards) = c.shards {
+        let is_valid = (1..=SHARDS_MAX).contains(&shards);
+        ensure(is_valid, key("shards"), shards, "there must be 1 to 1024 shards")?;
+    }
     let is_valid = c.replicas % 2 == 1 && c.replicas <= REPLICAS_MAX;
     let rule = "only 1, 3, 5 or 7 are allowed: an even number survives no more failures than \
                 the odd one below it";

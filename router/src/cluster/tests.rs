@@ -402,7 +402,7 @@ fn settings_that_are_not_in_effect_are_noted() {
     cluster.replicas = 1;
     let mut config = ranch_proto::config::Config::default();
     config.cluster.name.clone_from(&cluster.name);
-    (config.cluster.shards, config.cluster.replicas) = (directory.shards.len() as u32, 1);
+    config.cluster.replicas = 1;
     let notes = |configs: [&ranch_proto::config::Config; 3]| {
         let replies = (1..).zip(configs).map(|(id, config)| {
             let (node, reply) = status_reply(id, Vec::new());
@@ -413,8 +413,9 @@ fn settings_that_are_not_in_effect_are_noted() {
     };
     let mut other = config.clone();
     other.storage.block_cache_mb += 1;
+    other.cluster.shards = Some(directory.shards.len() as u32);
     assert!(notes([&config, &other, &other]).is_empty());
-    (other.cluster.name, other.cluster.shards, other.cluster.replicas) = ("x".into(), 99, 3);
+    (other.cluster.name, other.cluster.shards, other.cluster.replicas) = ("x".into(), Some(99), 3);
     other.placement.moves_at_once = 5;
     let found = notes([&config, &other, &other]);
     let expected = [

@@ -382,7 +382,7 @@ fn config(rng: &mut Rng) -> Config {
     config.nodes = (1..=nodes).map(|id| node_config(id, id == 1 && has_embedded_router)).collect();
 
     let cluster = &mut config.cluster;
-    cluster.shards = pick(rng, &[1, 1, 2, 2, 2, 3]);
+    cluster.shards = Some(pick(rng, &[1, 1, 2, 2, 2, 3]));
     cluster.replicas = if nodes == 5 && rng.bool() { 5 } else { 3 };
     cluster.heartbeat_ms = pick(rng, &[50, 100, 100, 100, 200]);
     cluster.election_min_ms = cluster.heartbeat_ms * rng.u64(2..=5);

@@ -46,7 +46,7 @@ pub fn simulate_with(tune: fn(&mut Config), test: impl AsyncFnOnce(&Ranch) + Sen
 
 impl Ranch {
     pub fn new(cluster: Cluster, mut config: Config, tune: fn(&mut Config)) -> Self {
-        config.cluster.shards = SHARDS;
+        config.cluster.shards = Some(SHARDS);
         tune(&mut config);
         Self { cluster, config: Arc::new(config) }
     }
@@ -56,7 +56,7 @@ impl Ranch {
         for node in self.nodes() {
             self.start(node).await;
         }
-        let count = self.config.cluster.shards as usize;
+        let count = self.config.cluster.shards.unwrap_or(SHARDS) as usize;
         let is_ready =
             |it: &Directory| it.shards.values().filter(|it| it.initialized).count() == count;
         for (group, shard) in self.wait_for_directory(NODES[0], "shards", is_ready).await.shards {
