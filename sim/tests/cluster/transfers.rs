@@ -158,7 +158,8 @@ fn long_reads_continue_at_the_own_replica_only_if_it_is_current() {
         user.write_notes("barley").await;
         user.send(Method::PUT, FILM, film.clone()).await;
         assert!(user.get(FILM).await.1 == film);
-        assert_eq!(occurrences("barley", &user.get("json-export").await.1), NOTES);
+        let current = occurrences("barley", &user.get("json-export").await.1);
+        assert_eq!(current, NOTES, "a page has overwritten texts");
         assert!(occurrences("\"n/", &user.get(reads[1].0).await.1) >= NOTES);
     });
 }
