@@ -14,7 +14,7 @@ use super::{files, model, pairs, team};
 
 /// Paths in the servers: parts of their log messages, or the names that they pass to
 /// [`ranch_proto::host::reached`].
-const IN_SERVERS: [&str; 35] = [
+const IN_SERVERS: [&str; 38] = [
     "a known request id gets its first result",
     "a command is older than the window of request ids",
     "a command is postponed to a later entry",
@@ -28,6 +28,9 @@ const IN_SERVERS: [&str; 35] = [
     "a retry gets its first result after its tenant has moved",
     "a page of changes has a replaced write",
     "a request is relayed to the leader",
+    "a read needs no round",
+    "a read is repeated without its confirmation",
+    "rounds of reads overlap",
     "a command is sent in parts",
     "a nearby replica continues a read",
     "a part is stored already",
