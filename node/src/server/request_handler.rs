@@ -436,9 +436,9 @@ impl RequestHandler {
         let (admission, is_stale) = (self.admit(tenant)?, read.stale);
         let TenantAdmission { limits, generation, weight, .. } = admission;
         admission.check_fence(&shard, id, is_stale)?;
-        if read.stale && !shard.has_generation(id, generation) {
-            // This replica may still have the rows of a purged tenant. Other replicas have caught
-            // up and can answer.
+        if read.stale && (shard.reader().applied() == 0 || !shard.has_generation(id, generation)) {
+            // This replica is still empty, or may have the rows of a purged tenant. Other replicas
+            // have caught up and can answer.
             return Err(ShardError::unavailable(
                 "this replica has not applied the creation of the tenant yet",
             ));
