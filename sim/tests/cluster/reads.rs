@@ -1,15 +1,59 @@
 //! Linearizable reads: what they wait for, and when they are refused.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
+use ranch_chaos::Client;
+use ranch_net::link::{ConfirmedReads, Lane};
+use ranch_proto::config::Config;
+use ranch_proto::directory::SharedDirectory;
 use ranch_proto::schema::{
-    ListChanges, Request, Vote, read_reply, read_request, reply, request::Body,
+    Confirmation, ListChanges, Request, Vote, read_reply, read_request, reply, request::Body,
 };
-use ranch_sim::cluster::Host;
+use ranch_proto::shards::LeaderTable;
+use ranch_proto::{GroupId, NodeId, ReplicaId, ShardError, Shards as _};
+use ranch_sim::cluster::{Host, Path, node_config};
+use tokio::time::sleep;
 
-use crate::ranch::{BRIEFLY, SOON, others_than, request, simulate, wait_until};
-use crate::tenant::read_kind;
+use crate::ranch::{BRIEFLY, NODES, Ranch, SOON, others_than, request, simulate, wait_until};
+use crate::sites::{client_at, round_trips, simulate_sites, simulate_sites_with};
+use crate::tenant::{Tenant, read_kind, text_of};
+
+const ROUND_TRIP: Duration = Duration::from_millis(100);
+
+/// Loses all requests between a leader and the other nodes, except reads.
+fn pass_only_reads(ranch: &Ranch, leader: NodeId) {
+    ranch.cluster.lose_requests(move |from, to, request| {
+        let is_read = matches!(request.body, Some(Body::Read(_)));
+        !is_read && [from, to].contains(&leader.into())
+    });
+}
+
+/// Appends "second;" at the successor of a leader that the other nodes do not hear.
+async fn write_at_successor(ranch: &Ranch, leader: NodeId, tenant: &Tenant) {
+    let next = ranch.wait_for_leader(&others_than(leader), tenant.group).await;
+    ranch.ask(next, tenant.append("second;")).await.expect("two are enough");
+}
+
+/// One attempt of a linearizable read that the router of one node sends to another.
+async fn forward(
+    ranch: &Ranch,
+    (from, to): (NodeId, NodeId),
+    tenant: &Tenant,
+) -> Result<String, ShardError> {
+    let (shards, read) = (ranch.cluster.shards(from).expect("the node runs"), tenant.get(false));
+    let call = async move { shards.call(to, read, Instant::now() + 2 * BRIEFLY).await };
+    Ok(text_of(ranch.cluster.run_on(from.into(), call).await?.body.unwrap()))
+}
+
+/// The round trips of a read of the tenant's scroll.
+async fn count_read(client: &mut Client, consistency: &str) -> f64 {
+    let target = format!("/api/v2/read/1.1.1/1.1.1/1.1.1?p=herd&consistency={consistency}");
+    let (count, response) = round_trips(ROUND_TRIP, client.get(&target)).await;
+    assert_eq!(response.unwrap().text(), "first;");
+    count
+}
 
 /// R2: a deposed leader can still ask the followers for their latest votes, and learns from the
 /// answers that it no longer leads.
@@ -27,14 +71,165 @@ fn a_deposed_leader_answers_no_read_after_checking_votes() {
         });
         ranch.read_at(leader, &tenant).await.expect("it still leads");
         assert!(VOTE_CHECKS.swap(0, Relaxed) > 0, "the followers were not asked");
-        let next = ranch.wait_for_leader(&others_than(leader), tenant.group).await;
-        ranch.ask(next, tenant.append("second;")).await.expect("two are enough");
+        write_at_successor(ranch, leader, &tenant).await;
         let read = ranch.read_at(leader, &tenant).await;
         assert!(read.is_err(), "a deposed leader answered {read:?}");
         assert!(VOTE_CHECKS.load(Relaxed) > 0, "it knew already");
         ranch.cluster.heal();
         assert_eq!(ranch.converged_text(&tenant).await, "first;second;");
     });
+}
+
+/// R2: a leader and the follower that forwards a read are a majority, but only while that follower
+/// has voted for no other leader.
+#[test]
+fn a_deposed_leader_answers_no_forwarded_read() {
+    simulate(async |ranch| {
+        let (tenant, leader) = ranch.first_tenant().await;
+        let way = (others_than(leader)[0], leader);
+        ranch.read_at(leader, &tenant).await.expect("it leads");
+        wait_until("the link is up", async || forward(ranch, way, &tenant).await.is_ok()).await;
+        pass_only_reads(ranch, leader);
+        let read = forward(ranch, way, &tenant).await;
+        assert_eq!(read.as_deref(), Ok("first;"), "the leader needs no further message");
+        write_at_successor(ranch, leader, &tenant).await;
+        let read = forward(ranch, way, &tenant).await;
+        assert!(read.is_err(), "a deposed leader answered {read:?}");
+    });
+}
+
+/// R2: a node that has returned without its data has forgotten its votes. Its new replica does not
+/// count as the old one, and the leader does not count twice.
+#[test]
+fn a_leader_counts_only_the_votes_of_other_voters() {
+    simulate(async |ranch| {
+        let (tenant, leader) = ranch.first_tenant().await;
+        ranch.read_at(leader, &tenant).await.expect("it leads");
+        let leading = ranch.status(leader, tenant.group).await;
+        let vote = Vote { term: leading.term, replica: leading.replica, committed: true };
+        let voter = ReplicaId(ranch.status(others_than(leader)[0], tenant.group).await.replica);
+        let returned = ReplicaId::new(voter.node(), voter.incarnation() + 1);
+        pass_only_reads(ranch, leader);
+        let read_with = async |replica| {
+            let mut request = tenant.get(false);
+            let Some(Body::Read(read)) = &mut request.body else { panic!("not a read") };
+            read.confirmation = Some(Confirmation { leader: Some(vote), replicas: vec![replica] });
+            ranch.ask(leader, request).await.is_ok()
+        };
+        assert!(read_with(voter.0).await);
+        let answered = tokio::join!(read_with(returned.0), read_with(leading.replica));
+        assert_eq!(answered, (false, false), "a leader without a majority answered");
+    });
+}
+
+/// R2: a distant router asks a follower itself, and uses no reply that the follower does not
+/// confirm.
+#[test]
+fn a_router_drops_the_reply_of_a_deposed_leader() {
+    simulate(async |ranch| {
+        let (tenant, leader) = ranch.first_tenant().await;
+        ranch.read_at(leader, &tenant).await.expect("it leads");
+        ranch.cluster.delay(leader.into(), Host::Clients, Duration::from_millis(20));
+        let links = Arc::new(ranch.router_links());
+        for node in NODES {
+            links.get(node, Lane::Data).unwrap().connected().await;
+        }
+        // This router never learns of another leader.
+        let (directory, leaders) = (SharedDirectory::default(), LeaderTable::default());
+        *directory.write() = ranch.directory(leader);
+        leaders.learn(tenant.group, ranch.status(leader, tenant.group).await.term, Some(leader));
+        let reads = ConfirmedReads::new(links, directory, Arc::new(leaders));
+        let read = async || {
+            let reply = reads.call(leader, tenant.get(false), Instant::now() + 2 * BRIEFLY).await;
+            reply.map(|reply| text_of(reply.body.unwrap()))
+        };
+        ranch.cluster.lose_requests(|from, _, request| {
+            from == Host::Clients && matches!(request.body, Some(Body::StillFollows(_)))
+        });
+        assert_eq!(read().await.as_deref(), Ok("first;"), "the leader can ask its followers");
+        assert_eq!(ranch.logged("a read is repeated without its confirmation"), 1);
+        pass_only_reads(ranch, leader);
+        assert_eq!(read().await.as_deref(), Ok("first;"), "the router can ask the other follower");
+        write_at_successor(ranch, leader, &tenant).await;
+        let stale = read().await;
+        assert!(stale.is_err(), "a router used the reply of a deposed leader: {stale:?}");
+    });
+}
+
+/// R2: a read at a leader needs answers that are given after it has arrived. It does not wait for
+/// the rounds of earlier reads either.
+#[test]
+fn each_read_at_a_leader_takes_a_round_trip_of_its_own() {
+    simulate_sites(ROUND_TRIP, async |ranch| {
+        let (tenant, leader) = ranch.first_tenant().await;
+        ranch.read_at(leader, &tenant).await.expect("it leads");
+        let read = async |number: u32| {
+            sleep(ROUND_TRIP * number / 10).await;
+            let (count, read) = round_trips(ROUND_TRIP, ranch.read_at(leader, &tenant)).await;
+            read.expect("it leads");
+            count
+        };
+        let counts = futures_util::future::join_all((0..20).map(read)).await;
+        assert!(counts.iter().all(|it| *it > 0.95), "a read joined an earlier round: {counts:?}");
+        assert!(counts.iter().all(|it| *it < 1.3), "a read waited for another: {counts:?}");
+    });
+}
+
+#[test]
+fn a_leader_asks_its_nearest_follower() {
+    simulate_sites(ROUND_TRIP, async |ranch| {
+        let (tenant, leader) = ranch.first_tenant().await;
+        ranch.read_at(leader, &tenant).await.expect("it leads");
+        for (follower, part) in others_than(leader).into_iter().zip([0.6, 0.2]) {
+            ranch.set_round_trip(leader, follower, ROUND_TRIP.mul_f64(part));
+            sleep(BRIEFLY).await;
+            let (count, read) = round_trips(ROUND_TRIP, ranch.read_at(leader, &tenant)).await;
+            assert!(read.is_ok() && count < part + 0.2, "{read:?} after {count} round trips");
+        }
+    });
+}
+
+fn five_nodes<const REPLICAS: u32>(config: &mut Config) {
+    config.nodes = (1..=5).map(|id| node_config(id, true)).collect();
+    config.cluster.replicas = REPLICAS;
+}
+
+/// Reads through all nodes, and through a router at a site of its own.
+async fn reads_take_one_round_trip(ranch: &Ranch) {
+    let (router, path) = (Host::Router(1), Path { delay: ROUND_TRIP / 2, ..Path::default() });
+    for node in ranch.nodes() {
+        ranch.cluster.set_path(router, node.into(), path);
+        ranch.cluster.set_path(node.into(), router, path);
+    }
+    let tenant = ranch.add_tenant("will", GroupId(1), "first;").await;
+    let key = ranch.add_key(&tenant.id).await;
+    ranch.start_router().await;
+    let replicas = ranch.directory(NODES[0]).nodes_of(tenant.group);
+    for host in ranch.nodes().into_iter().map(Host::from).chain([router]) {
+        let mut client = Client::new(host.http_addr(), Some(&key));
+        // These reads open the links.
+        for _ in 0..3 {
+            count_read(&mut client, "linearizable").await;
+        }
+        let count = count_read(&mut client, "linearizable").await;
+        assert!(count < 1.3, "a read through {host} took {count} round trips");
+    }
+    for node in replicas {
+        let count = count_read(&mut client_at(node, &key), "stale").await;
+        assert!(count < 0.3, "a stale read at node {node} took {count} round trips");
+    }
+}
+
+#[test]
+fn a_read_takes_one_round_trip_also_without_a_local_replica() {
+    let test = async |ranch: &Ranch| reads_take_one_round_trip(ranch).await;
+    simulate_sites_with(ROUND_TRIP, five_nodes::<3>, test);
+}
+
+#[test]
+fn a_read_takes_one_round_trip_also_with_five_replicas() {
+    let test = async |ranch: &Ranch| reads_take_one_round_trip(ranch).await;
+    simulate_sites_with(ROUND_TRIP, five_nodes::<5>, test);
 }
 
 /// R2, R14: while the leader has not applied an entry that a follower already shows, reads of its
@@ -82,6 +277,33 @@ fn a_node_that_has_just_started_confirms_no_leader() {
         assert!(!confirms().await && ranch.node_status(follower).await.starting);
         wait_until("it confirms its leader again", confirms).await;
         assert!(!ranch.node_status(follower).await.starting, "it confirmed while it started");
+    });
+}
+
+/// R2: for the same reason, such a node states no vote when it forwards a read.
+#[test]
+fn a_node_that_has_just_started_states_no_vote() {
+    static STATED: AtomicU64 = AtomicU64::new(0);
+
+    simulate(async |ranch| {
+        let (tenant, leader) = ranch.first_tenant().await;
+        let follower = others_than(leader)[0];
+        ranch.kill(follower);
+        ranch.cluster.lose_requests(move |from, _, request| {
+            if let Some(Body::Read(read)) = &request.body
+                && let Some(confirmation) = &read.confirmation
+            {
+                let is_own = |id: &u64| Host::from(ReplicaId(*id).node()) == from;
+                STATED.fetch_add(u64::from(confirmation.replicas.iter().any(is_own)), Relaxed);
+            }
+            false
+        });
+        ranch.start(follower).await;
+        let reads = async || forward(ranch, (follower, leader), &tenant).await.is_ok();
+        wait_until("it forwards a read", reads).await;
+        assert!(ranch.node_status(follower).await.starting);
+        assert_eq!(STATED.load(Relaxed), 0, "it stated its vote while it started");
+        wait_until("it states its vote", async || reads().await && STATED.load(Relaxed) > 0).await;
     });
 }
 

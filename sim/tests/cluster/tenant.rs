@@ -51,7 +51,7 @@ impl Tenant {
         request(self.group, Body::Read(ReadRequest { tenant, stale, kind, ..Default::default() }))
     }
 
-    fn get(&self, stale: bool) -> Request {
+    pub fn get(&self, stale: bool) -> Request {
         let (phext, coordinate) = (PHEXT.to_owned(), Coordinate::ORIGIN.to_key().into());
         self.query(read_request::Kind::Get(GetScroll { phext, coordinate }), stale)
     }
@@ -135,7 +135,7 @@ pub fn usage_of(reply: reply::Body) -> Usage {
     usage
 }
 
-fn text_of(reply: reply::Body) -> String {
+pub fn text_of(reply: reply::Body) -> String {
     let read_reply::Kind::Get(get) = read_kind(reply) else { panic!("not a scroll") };
     String::from_utf8(get.scroll.and_then(|scroll| scroll.text).unwrap_or_default().into()).unwrap()
 }
