@@ -21,7 +21,9 @@ use openraft::raft::{
     AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult,
     TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
 };
+use parking_lot::Mutex;
 use ranch_net::link::{Lane, Link, Links};
+use ranch_proto::round_trip::is_distant;
 use ranch_proto::schema::{self as wire, Reply, Request, append_reply, reply, request};
 use ranch_proto::{GroupId, ReplicaId, ShardError};
 use ranch_raft::convert::{
@@ -41,8 +43,11 @@ type BoxStream<'s, T> = Pin<Box<dyn Stream<Item = T> + Send + 's>>;
 
 /// Maximum appends in flight to one replica.
 const IN_FLIGHT_MAX: usize = 64;
-/// Maximum wait for the answer to an append, before it is sent again. Longer than a slow fsync.
+/// Time without any accepted append after which the others are sent again. Longer than a slow
+/// fsync.
 const APPEND_TIMEOUT: Duration = Duration::from_secs(5);
+/// The same for a distant replica, whose link may take seconds for a large append.
+const DISTANT_APPEND_TIMEOUT: Duration = Duration::from_secs(20);
 /// Maximum wait of an append for a disconnected replica. Meanwhile nothing is read from the log,
 /// and the replica gets its entries as soon as it is connected again.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(200);
@@ -93,7 +98,8 @@ impl RaftNetworkFactory<TypeConfig> for Network {
 
     async fn new_client(&mut self, target: u64, _node: &openraft::EmptyNode) -> Peer {
         let (network, refuses) = (self.clone(), Arc::default());
-        Peer { network, target: ReplicaId(target), appends: Lane::Data, refuses }
+        let accepted = Arc::new(Mutex::new(Instant::now()));
+        Peer { network, target: ReplicaId(target), appends: Lane::Data, refuses, accepted }
     }
 
     async fn new_heartbeat_client(&mut self, target: u64, node: &openraft::EmptyNode) -> Peer {
@@ -109,6 +115,8 @@ pub(crate) struct Peer {
     appends: Lane,
     /// Whether the replica's last reply refused entries or a snapshot.
     refuses: Arc<AtomicBool>,
+    /// When the replica last accepted an append.
+    accepted: Arc<Mutex<Instant>>,
 }
 
 impl Peer {
@@ -153,7 +161,7 @@ impl Peer {
         body: request::Body,
         timeout: Duration,
     ) -> Result<Reply, RPCError<TypeConfig>> {
-        let deadline = Instant::now() + timeout;
+        let deadline = Instant::now() + self.network.links.timeout(self.target.node(), timeout);
         let request = self.request(body);
         self.link(Lane::Control)?.call(request, deadline).await.map_err(|e| rpc_error(&e))
     }
@@ -222,9 +230,12 @@ impl RaftNetworkV2<TypeConfig> for Peer {
             } else {
                 commit_delay::coalesce(input.map(commit_delay::throttle())).right_stream()
             };
-            // A heartbeat that waits for a slow disk must not delay the next one.
-            let is_heartbeat = peer.appends == Lane::Control;
-            let timeout = if is_heartbeat { option.hard_ttl() } else { APPEND_TIMEOUT };
+            let timeout = match peer.appends {
+                // A heartbeat that waits for a slow disk must not delay the next one.
+                Lane::Control => peer.network.links.timeout(peer.target.node(), option.hard_ttl()),
+                Lane::Data if link.round_trip().is_some_and(is_distant) => DISTANT_APPEND_TIMEOUT,
+                Lane::Data => APPEND_TIMEOUT,
+            };
             // `send_append` queues the request before it returns, which keeps openraft's order.
             let sent = input.map(move |rpc| peer.send_append(&link, &rpc, timeout));
             let results = sent.buffered(IN_FLIGHT_MAX);
@@ -335,15 +346,25 @@ impl Peer {
         };
         let retention = Arc::clone(&self.network.retention);
         let (followers, target) = (Arc::clone(&self.network.followers), self.target);
+        let accepted = Arc::clone(&self.accepted);
         async move {
-            let sent = sent.map_err(|error| rpc_error(&error))?;
-            let reply = tokio::time::timeout(timeout, sent)
-                .await
-                .map_err(|_| network("an append was not answered in time"))?;
+            let mut sent = sent.map_err(|error| rpc_error(&error))?;
+            let reply = loop {
+                if let Ok(reply) = tokio::time::timeout(timeout, &mut sent).await {
+                    break reply;
+                }
+                // On a slow link, this append may still wait behind earlier ones.
+                if accepted.lock().elapsed() >= timeout {
+                    return Err(network("an append was not answered in time"));
+                }
+            };
             refuses.store(matches!(reply, Err(ShardError::DiskFull { .. })), Relaxed);
             let reply = reply.map_err(|error| rpc_error(&error))?;
             followers.record_reply(target, &reply);
             let result = stream_result(&reply, prev, last)?;
+            if result.is_ok() {
+                *accepted.lock() = Instant::now();
+            }
             let matched = result.as_ref().map(|id| id.map_or(0, |id| id.index));
             if carries_entries && matched.is_ok_and(|matched| retention.needs_snapshot(matched)) {
                 // openraft purges nothing while this stream runs, and sends a snapshot after it.

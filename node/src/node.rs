@@ -375,6 +375,7 @@ impl BackgroundTasks {
         let mut cores = vec![replicas.open_meta(own_replica).await?];
         if !groups.is_empty() {
             addresses::update_links(replicas);
+            exchange::start_links(replicas);
             removed_node::check_not_lost(replicas).await?;
         }
         for group in groups.iter().filter(|group| **group != GroupId::META) {

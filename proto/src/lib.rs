@@ -42,6 +42,7 @@ pub mod rate_limiter;
 pub mod redirect_uri;
 pub mod refusal;
 pub mod rename;
+pub mod round_trip;
 pub mod schema;
 pub mod scope;
 pub mod scroll_counts;

@@ -9,6 +9,7 @@ mod apply_lag;
 mod barrier;
 mod command_queue;
 mod core;
+mod distances;
 mod election_timer;
 mod flow_control;
 mod heartbeats;

@@ -11,6 +11,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use ranch_proto::host::TcpStream;
 use ranch_proto::ids::NodeId;
+use ranch_proto::round_trip::stretch;
 use rustls::pki_types::ServerName;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, ReadBuf};
 use tokio_rustls::{TlsAcceptor, TlsConnector, TlsStream};
@@ -143,15 +144,17 @@ async fn with_timeout<T>(
 
 impl Connection {
     /// Connects to `addr`. With TLS, it checks that the peer is `node`, or any node of the ranch if
-    /// `node` is `None`.
+    /// `node` is `None`. The timeouts follow `round_trip`.
     pub(super) async fn dial(
         addr: &str,
         node: Option<NodeId>,
         security: &Security,
         faults: FaultReporter,
+        round_trip: Duration,
     ) -> io::Result<Self> {
         let connecting = super::host_names::connect(addr);
-        let stream = with_timeout(CONNECT_TIMEOUT, "connecting", connecting).await?;
+        let timeout = stretch(CONNECT_TIMEOUT, round_trip);
+        let stream = with_timeout(timeout, "connecting", connecting).await?;
         configure(&stream)?;
         let peer = stream.peer_addr().ok();
         let Security::Tls(credentials) = security else {
@@ -169,7 +172,8 @@ impl Connection {
         // rustls requires a name. The verifier ignores it and checks the identity instead.
         let name = ServerName::try_from("ranch").map_err(io::Error::other)?;
         let handshake = TlsConnector::from(config).connect(name, stream);
-        let stream = with_timeout(CLIENT_HANDSHAKE_TIMEOUT, "the TLS handshake", handshake).await;
+        let timeout = stretch(CLIENT_HANDSHAKE_TIMEOUT, round_trip);
+        let stream = with_timeout(timeout, "the TLS handshake", handshake).await;
         let stream = TlsStream::from(stream.map_err(|error| faults.report(error))?).into();
         let caller = Caller { addr: peer, identity: expected, certificate: None };
         Ok(Self { stream, caller, first_tls_byte: None, faults })

@@ -3,6 +3,7 @@
 use std::io;
 use std::pin::Pin;
 use std::task::{Context, Poll};
+use std::time::Duration;
 
 use hyper_util::rt::TokioIo;
 use ranch_proto::ids::NodeId;
@@ -24,6 +25,8 @@ const WINDOW_BYTES: u32 = 8 << 20;
 #[derive(Clone, Default)]
 pub(super) struct Dialer {
     security: Security,
+    /// The round-trip time for which the timeouts allow.
+    round_trip: Duration,
 }
 
 /// A gRPC channel to a node, with the last fault of its connection.
@@ -35,7 +38,12 @@ pub(super) struct PeerChannel {
 
 impl Dialer {
     pub(super) fn new(security: Security) -> Self {
-        Self { security }
+        Self { security, round_trip: Duration::ZERO }
+    }
+
+    /// A dialer for a peer with this round-trip time, if that is known.
+    pub(super) fn with_round_trip(&self, round_trip: Option<Duration>) -> Self {
+        Self { security: self.security.clone(), round_trip: round_trip.unwrap_or_default() }
     }
 
     /// Connects to `node`, which is expected at `addr`.
@@ -47,7 +55,8 @@ impl Dialer {
     pub(super) async fn dial_framed(&self, node: NodeId, addr: &str) -> io::Result<Connection> {
         let peer = format!("node {node} at {addr}");
         let faults = FaultReporter::new(peer);
-        let mut connection = Connection::dial(addr, Some(node), &self.security, faults).await?;
+        let mut connection =
+            Connection::dial(addr, Some(node), &self.security, faults, self.round_trip).await?;
         connection.write_u8(PREFACE).await?;
         Ok(connection)
     }
@@ -64,8 +73,8 @@ impl Dialer {
         addr: &str,
     ) -> Result<PeerChannel, LinkError> {
         let faults = FaultReporter::new(peer);
-        let security = self.security.clone();
-        let connector = Connector { node, addr: addr.to_owned(), security, faults: faults.clone() };
+        let dialer = self.clone();
+        let connector = Connector { node, addr: addr.to_owned(), dialer, faults: faults.clone() };
         let endpoint = Endpoint::from_shared(format!("http://{addr}"));
         let channel = endpoint
             .map_err(|source| LinkError::Address { source })?
@@ -125,7 +134,7 @@ impl From<PeerFault> for LinkError {
 struct Connector {
     node: Option<NodeId>,
     addr: String,
-    security: Security,
+    dialer: Dialer,
     faults: FaultReporter,
 }
 
@@ -142,9 +151,9 @@ impl Service<Uri> for Connector {
 
     fn call(&mut self, _uri: Uri) -> Connecting {
         let (node, addr) = (self.node, self.addr.clone());
-        let (security, faults) = (self.security.clone(), self.faults.clone());
+        let (Dialer { security, round_trip }, faults) = (self.dialer.clone(), self.faults.clone());
         Box::pin(async move {
-            let connection = Connection::dial(&addr, node, &security, faults).await?;
+            let connection = Connection::dial(&addr, node, &security, faults, round_trip).await?;
             Ok(TokioIo::new(connection))
         })
     }

@@ -7,6 +7,7 @@ use futures_util::future::join_all;
 use parking_lot::RwLock;
 use ranch_proto::ids::NodeId;
 use ranch_proto::refusal::ShardError;
+use ranch_proto::round_trip::stretch;
 use ranch_proto::schema::{NodeStatusReply, NodeStatusRequest, ProbeRequest, Reply, Request};
 use rustc_hash::FxHashMap;
 use tokio::sync::Notify;
@@ -18,6 +19,9 @@ use super::presence::{self, Presence};
 use super::task::{LinkError, client_on};
 use super::{Link, LinkOptions};
 use crate::service::ranch_client::RanchClient;
+
+/// Round-trip time for which a timeout allows until the link has measured one.
+const UNMEASURED: Duration = Duration::from_millis(300);
 
 /// Selects one of two links to a peer, so that urgent messages do not wait behind large ones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -113,6 +117,16 @@ impl Links {
         self.peers.read().get(&node)?.measure(Link::round_trip_max)
     }
 
+    /// The timeout for a call to a peer, given the one for a LAN.
+    #[must_use]
+    pub fn timeout(&self, node: NodeId, on_lan: Duration) -> Duration {
+        stretch(on_lan, self.round_trip_max(node).unwrap_or(UNMEASURED))
+    }
+
+    fn dialer_for(&self, node: NodeId) -> Dialer {
+        self.dialer.with_round_trip(self.round_trip_max(node))
+    }
+
     /// The link to a peer on one lane, which is started if necessary; `None` for an unknown peer.
     #[must_use]
     pub fn get(&self, node: NodeId, lane: Lane) -> Option<Arc<Link>> {
@@ -139,7 +153,7 @@ impl Links {
     pub async fn client(&self, node: NodeId) -> Result<RanchClient<Channel>, ShardError> {
         let mut last = no_address(node);
         for addr in self.addresses(node)? {
-            match self.dialer.dial(node, &addr).await {
+            match self.dialer_for(node).dial(node, &addr).await {
                 Ok(channel) => return Ok(client_on(&channel)),
                 Err(error) => last = ShardError::unavailable(error.to_string()),
             }
@@ -158,7 +172,7 @@ impl Links {
     ) -> Result<RanchClient<Channel>, ShardError> {
         let mut last = no_address(node);
         for addr in self.addresses(node)? {
-            match self.dialer.dial_any(&addr).await {
+            match self.dialer_for(node).dial_any(&addr).await {
                 Ok(channel) => return Ok(client_on(&channel)),
                 Err(error) => last = ShardError::unavailable(error.to_string()),
             }
@@ -216,7 +230,7 @@ impl Links {
     }
 
     async fn status_at(&self, node: NodeId, addr: &str) -> Result<NodeStatusReply, LinkError> {
-        let channel = self.dialer.dial(node, addr).await?;
+        let channel = self.dialer_for(node).dial(node, addr).await?;
         let reply = client_on(&channel).node_status(NodeStatusRequest {}).await;
         reply.map(tonic::Response::into_inner).map_err(|status| channel.explain(status))
     }

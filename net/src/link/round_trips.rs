@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 
 /// Age at which a new sample replaces an old one.
 const WINDOW: Duration = Duration::from_secs(10);
-/// Upper limit of a sample, and so of all waits that follow the delay.
+/// Upper limit of a sample, and so of the windows that follow it.
 const SAMPLE_MAX: Duration = Duration::from_secs(3);
 
 /// The samples of a link, over all its connections.

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use std::{io, iter};
 
 use ranch_proto::ids::NodeId;
+use ranch_proto::round_trip::stretch;
 use ranch_proto::schema::{Frame, frame};
 use ranch_proto::versions::Incompatible;
 use tokio_stream::StreamExt as _;
@@ -30,7 +31,7 @@ const PING_AFTER: Duration = Duration::from_millis(210);
 const MEASURE_INTERVAL: Duration = Duration::from_millis(500);
 /// Id of such a ping, which no request reaches. Other pings have the id 0.
 const MEASURING_ID: u64 = u64::MAX;
-/// Silence of the peer after which the link disconnects. Two long round trips are added to it.
+/// Silence of the peer after which the link disconnects.
 const DEAD_AFTER: Duration = Duration::from_millis(500);
 /// Timeout for opening the stream on a new connection, and for the peer's hello.
 const OPEN_TIMEOUT: Duration = Duration::from_millis(500);
@@ -154,7 +155,7 @@ impl LinkTask {
     /// link.
     async fn connect(&self, addr: &str) -> Result<NewConnection, LinkError> {
         self.connect_grpc(addr).await?;
-        let connection = self.dialer.dial_framed(self.node, addr).await?;
+        let connection = self.dialer().dial_framed(self.node, addr).await?;
         let (queue, frames) = self.queue_with_hello();
         let sent = Instant::now();
         let connection = self.receive_hello(queue, start_framed(connection, frames)).await?;
@@ -163,16 +164,28 @@ impl LinkTask {
     }
 
     async fn connect_grpc(&self, addr: &str) -> Result<NewConnection, LinkError> {
-        let channel = self.dialer.dial(self.node, addr).await?;
+        let channel = self.dialer().dial(self.node, addr).await?;
         let mut client = client_on(&channel);
         let (queue, frames) = self.queue_with_hello();
-        let opening = client.link(frames);
-        let opened = tokio::time::timeout(OPEN_TIMEOUT, opening).await;
+        let (sent, opening) = (Instant::now(), client.link(frames));
+        let opened = tokio::time::timeout(self.timeout(OPEN_TIMEOUT), opening).await;
         let response = opened.map_err(|_| LinkError::Silent)?.map_err(|status| {
             warn_refused(self.node, &status);
             channel.explain(status)
         })?;
+        if self.state.round_trips.shortest().is_none() {
+            // A first estimate, for those who wait until this link connects.
+            self.state.round_trips.record(sent, Instant::now());
+        }
         self.receive_hello(queue, Box::pin(response.into_inner())).await
+    }
+
+    fn dialer(&self) -> Dialer {
+        self.dialer.with_round_trip(self.state.round_trips.long())
+    }
+
+    fn timeout(&self, on_lan: Duration) -> Duration {
+        stretch(on_lan, self.state.round_trips.long().unwrap_or_default())
     }
 
     fn queue_with_hello(&self) -> (FrameSender, FrameReceiver) {
@@ -187,7 +200,7 @@ impl LinkTask {
         queue: FrameSender,
         mut inbound: Inbound,
     ) -> Result<NewConnection, LinkError> {
-        let first = tokio::time::timeout(OPEN_TIMEOUT, inbound.next()).await;
+        let first = tokio::time::timeout(self.timeout(OPEN_TIMEOUT), inbound.next()).await;
         let first = first.map_err(|_| LinkError::Silent)?.ok_or(LinkError::Closed)?;
         let first = first.map_err(|status| LinkError::Stream { status: Box::new(status) })?;
         let mut frames = first.frames();
@@ -232,7 +245,7 @@ impl LinkTask {
                 _ = tick.tick() => {
                     // Count silence only from the start of this connection.
                     let silence = self.state.liveness.silence().min(opened.elapsed());
-                    if silence >= DEAD_AFTER + round_trips.long().unwrap_or_default() * 2 {
+                    if silence >= self.timeout(DEAD_AFTER) {
                         return LinkError::Silent;
                     }
                     let (now, is_silent) = (Instant::now(), silence >= PING_AFTER);

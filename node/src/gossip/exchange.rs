@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use futures_util::future::join_all;
 use ranch_net::link::Lane;
 use ranch_proto::host;
+use ranch_proto::round_trip::stretch;
 use ranch_proto::schema::{Gossip, Request, reply, request};
 use ranch_proto::{GroupId, NodeId, ReplicaId};
 use tokio::time::Interval;
@@ -21,8 +22,8 @@ use crate::tasks::{Outcome, Task, TaskError};
 pub(crate) const INTERVAL: Duration = Duration::from_millis(200);
 /// Time between two rounds before the replicas of this node run.
 const START_INTERVAL: Duration = Duration::from_millis(20);
-/// Maximum time spent on the rounds at the start. Later answers still arrive before this node
-/// votes.
+/// Maximum time spent on the rounds at the start, on a LAN. Later answers still arrive before this
+/// node votes.
 const START_MAX: Duration = Duration::from_millis(250);
 /// Maximum wait for a peer's answer.
 const REPLY_TIMEOUT: Duration = Duration::from_millis(300);
@@ -82,10 +83,10 @@ struct Round {
 
 async fn run_round(replicas: &Replicas) -> Round {
     let links = &replicas.context.links;
-    let deadline = Instant::now() + REPLY_TIMEOUT;
     let answers = links.peers().into_iter().map(|(node, _)| async move {
         let body = Some(request::Body::Gossip(own_gossip(replicas)));
         let request = Request { body, ..Request::default() };
+        let deadline = Instant::now() + links.timeout(node, REPLY_TIMEOUT);
         let reply = links.get(node, Lane::Control)?.call(request, deadline).await.ok()?;
         let reply::Body::Gossip(received) = reply.body? else { return None };
         merge(replicas, &received);
@@ -99,16 +100,26 @@ async fn run_round(replicas: &Replicas) -> Round {
     }
 }
 
+/// Starts the links to all peers, so that [`check_for_rollback`] knows how distant these are.
+pub(crate) fn start_links(replicas: &Replicas) {
+    let links = &replicas.context.links;
+    for (node, _) in links.peers() {
+        drop(links.get(node, Lane::Control));
+    }
+}
+
 /// Asks the peers whether this node has lost a part of its log, before this node starts its
 /// replicas. Returns when all have answered, or after [`START_MAX`].
 pub(crate) async fn check_for_rollback(replicas: &Replicas) -> Result<(), NodeError> {
-    let until = tokio::time::Instant::now() + START_MAX;
+    let (links, began) = (&replicas.context.links, Instant::now());
     loop {
         let round = run_round(replicas).await;
         if round.is_rolled_back {
             return Err(rolled_back(replicas));
         }
-        if round.all_answered || tokio::time::Instant::now() >= until {
+        let round_trips = links.peers().into_iter().filter_map(|(node, _)| links.round_trip(node));
+        let limit = stretch(START_MAX, round_trips.max().unwrap_or_default());
+        if round.all_answered || began.elapsed() >= limit {
             return Ok(());
         }
         tokio::time::sleep(START_INTERVAL).await;

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use ranch_proto::round_trip::stretch;
 use ranch_proto::{NodeId, ReplicaId};
 use ranch_raft::GroupCore;
 use tokio::time::Interval;
@@ -57,12 +58,14 @@ async fn transfer_leaderships(replicas: &Replicas) {
     let transfers = cores.map(|core| async move {
         let group = core.group();
         let candidates = voters(&core).filter(|voter| can_lead(voter.node())).collect();
-        if let Ok(to) = transfer_to_first(replicas, group, candidates).await {
+        let limit = stretch(TRANSFER_MAX, core.majority_round_trip_max());
+        let transfer = transfer_to_first(replicas, group, candidates);
+        // A transfer that takes longer is tried again in the next round.
+        if let Ok(Ok(to)) = tokio::time::timeout(limit, transfer).await {
             tracing::info!(%group, %to, "transferred leadership, because the disk here is full");
         }
     });
-    // A transfer that takes longer is tried again in the next round.
-    let _ = tokio::time::timeout(TRANSFER_MAX, join_all(transfers)).await;
+    join_all(transfers).await;
 }
 
 fn voters(core: &GroupCore) -> impl Iterator<Item = ReplicaId> + use<> {

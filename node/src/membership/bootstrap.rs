@@ -186,7 +186,8 @@ impl Bootstrapper<'_> {
                     .inspect_err(|status| ranch_net::link::warn_refused(NodeId(other.id), status))
                     .ok()
             };
-            let reply = tokio::time::timeout(PROBE_TIMEOUT, probe).await.ok().flatten()?;
+            let timeout = self.links.timeout(NodeId(other.id), PROBE_TIMEOUT);
+            let reply = tokio::time::timeout(timeout, probe).await.ok().flatten()?;
             Some((other, reply.into_inner()))
         });
         let mut probes = Probes::default();

@@ -131,7 +131,7 @@ pub(crate) async fn send_probe(
     timeout: Duration,
 ) -> Option<ProbeReply> {
     let probe = async { links.client(node).await.ok()?.probe(request).await.ok() };
-    let reply = tokio::time::timeout(timeout, probe).await.ok().flatten();
+    let reply = tokio::time::timeout(links.timeout(node, timeout), probe).await.ok().flatten();
     reply.map(tonic::Response::into_inner)
 }
 

@@ -8,6 +8,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use ranch_proto::round_trip::stretch;
 use ranch_proto::schema::{Request, reply, request};
 use ranch_proto::{GroupId, ReplicaId, ShardError};
 
@@ -100,7 +101,8 @@ async fn fetch_members(
     let context = &handler.replicas.context;
     let mut leader = context.leaders.leader(group);
     let nodes = context.feed.directory().read().nodes_of(group);
-    let deadline = Instant::now() + REPLY_TIMEOUT;
+    let round_trips = nodes.iter().filter_map(|node| context.links.round_trip_max(*node));
+    let deadline = Instant::now() + stretch(REPLY_TIMEOUT, round_trips.max().unwrap_or_default());
     for turn in 0..=nodes.len() {
         let Some(node) = leader.take().or(nodes.get(turn).copied()) else { break };
         let body = Some(request::Body::Members(true));

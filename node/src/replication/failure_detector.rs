@@ -12,13 +12,15 @@
 //!
 //! This is safe, because it only starts a Pre-Vote, and a voter that still hears from the leader
 //! refuses it. The voters start one after the other, so that they do not split the vote. A replica
-//! that has voted waits for the result, which takes long on slow disks.
+//! that has voted waits for the result, which takes long on slow disks. Between distant sites, a
+//! voter may start before the vote of the previous one arrives; the higher id then wins.
 
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use ranch_net::link::Lane;
+use ranch_proto::round_trip::stretch;
 use ranch_proto::{GroupId, ReplicaId};
 use ranch_raft::GroupCore;
 use tokio::sync::watch;
@@ -95,8 +97,10 @@ impl Task for DetectFailures {
                 core.end_lease(leader).await;
             }
             let detector = detectors.entry(core.group()).or_default();
-            let overdue = detector.election_overdue(&failure);
-            let delay = if core.is_apply_lagging() { LAGGING_DELAY } else { Duration::ZERO };
+            let round_trip = core.majority_round_trip_max();
+            let overdue = detector.election_overdue(&failure, round_trip);
+            let lagging_delay = stretch(LAGGING_DELAY, round_trip);
+            let delay = if core.is_apply_lagging() { lagging_delay } else { Duration::ZERO };
             let wait = stagger_position(&core).map(|position| delay + STAGGER * position);
             let is_due = detector.may_retry() && wait.is_some_and(|wait| overdue >= Some(wait));
             if is_due && !core.awaits_election_result() {
@@ -143,7 +147,7 @@ struct FailureDetector {
 
 impl FailureDetector {
     /// The time since an election became due. `None` if it is not due yet.
-    fn election_overdue(&mut self, failure: &Failure) -> Option<Duration> {
+    fn election_overdue(&mut self, failure: &Failure, round_trip: Duration) -> Option<Duration> {
         match *failure {
             Failure::LeaderExited(_, ago) => {
                 self.leaderless_since = None;
@@ -155,7 +159,7 @@ impl FailureDetector {
             }
             Failure::NoLeader => {
                 let since = self.leaderless_since.get_or_insert_with(Instant::now);
-                since.elapsed().checked_sub(ELECTION_MAX)
+                since.elapsed().checked_sub(stretch(ELECTION_MAX, round_trip))
             }
         }
     }
@@ -187,7 +191,7 @@ fn detect_failure(replicas: &Replicas, core: &GroupCore) -> Option<Failure> {
         return Some(Failure::LeaderExited(leader, exited.elapsed()));
     }
     let silence = link.silence();
-    let overdue = silence.checked_sub(core.lease() + LEASE_MARGIN)?;
+    let overdue = silence.checked_sub(core.stretched_lease() + LEASE_MARGIN)?;
     (silence >= ASLEEP_SILENCE_MIN || !core.is_asleep()).then_some(Failure::LeaderSilent(overdue))
 }
 

@@ -119,7 +119,9 @@ impl AskPeers {
         let since = self.compared.1;
         let peers = context.links.peers().into_iter().map(|(node, _)| node);
         let peers = peers.filter(|node| self.replicas.is_connected(*node));
-        let rounds = peers.map(|node| timeout(PEER_INTERVAL, first_round(context, node, since)));
+        let rounds = peers.map(|node| {
+            timeout(context.links.timeout(node, PEER_INTERVAL), first_round(context, node, since))
+        });
         for round in join_all(rounds).await {
             if let Ok(Some(events)) = round {
                 self.compared.1 = self.compared.1.max(suspend_ended(context, events));

@@ -96,6 +96,9 @@ pub(crate) async fn vote(
     if vote.pre_vote && core.is_asleep() && is_leader_alive(replicas, &core) {
         return Err(ShardError::unavailable("the group is asleep and has a leader"));
     }
+    if vote.pre_vote && core.is_lease_extended() && is_leader_alive(replicas, &core) {
+        return Err(ShardError::unavailable("the group has a distant leader"));
+    }
     let request = VoteRequest::<TypeConfig> {
         vote: required_vote(vote.vote.as_ref())?,
         last_log_id: vote.last.as_ref().map(log_id_from_wire),

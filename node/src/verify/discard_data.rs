@@ -51,9 +51,9 @@ pub(crate) async fn may_discard_data(
 async fn statuses_of_others(replicas: &Replicas) -> BTreeMap<NodeId, NodeStatusReply> {
     let context = &replicas.context;
     let nodes: Vec<_> = context.feed.directory().read().nodes.keys().copied().collect();
-    let deadline = Instant::now() + STATUS_TIMEOUT;
     let others = nodes.into_iter().filter(|node| *node != context.node);
     let statuses = others.map(|node| async move {
+        let deadline = Instant::now() + context.links.timeout(node, STATUS_TIMEOUT);
         Some((node, context.links.node_status(node, deadline).await.ok()?))
     });
     join_all(statuses).await.into_iter().flatten().collect()

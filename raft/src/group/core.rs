@@ -21,6 +21,7 @@ use ranch_store::{Progress, SnapshotHandle, StateMachine};
 
 use super::apply_lag::ApplyLag;
 use super::barrier::{Barrier, Followers, Leadership};
+use super::distances::Distances;
 use super::election_timer::ElectionTimer;
 use super::heartbeats::SLEEP_LEASES;
 use super::members::Members;
@@ -72,6 +73,7 @@ pub struct Parts {
     barrier: Barrier,
     pending: Arc<PendingProposals>,
     election_timer: ElectionTimer,
+    distances: Distances,
     apply_lag: Mutex<ApplyLag>,
     progress: Arc<Progress>,
     members: Arc<dyn Members>,
@@ -112,6 +114,7 @@ impl GroupCore {
             barrier,
             pending,
             election_timer: ElectionTimer::default(),
+            distances: Distances::default(),
             apply_lag: Mutex::default(),
             progress,
             members,

@@ -5,12 +5,13 @@
 //! before the lease of its leader has expired, or while the group is asleep.
 //!
 //! A replica that has voted does not stand for election while that election may still succeed. The
-//! length of this wait depends on the speed of its disk, and on the number of elections that have
-//! failed. With a fast disk, the first election causes no wait.
+//! length of this wait depends on the speed of its disk, the distance of a majority, and the number
+//! of elections that have failed. With a fast disk on a LAN, the first election causes no wait.
 
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
+use ranch_proto::round_trip::stretch;
 
 use super::core::RaftHandle;
 use crate::log::VoteWrite;
@@ -59,6 +60,10 @@ impl ElectionTimer {
         self.elections.lock().count = 0;
     }
 
+    pub(super) fn last_append_age(&self) -> Option<Duration> {
+        self.last_append.lock().map(|last| last.arrived.elapsed())
+    }
+
     /// Counts an election if the term has changed.
     pub(super) fn record_term(&self, term: u64, is_leader: bool) {
         let mut elections = self.elections.lock();
@@ -67,7 +72,12 @@ impl ElectionTimer {
     }
 
     /// Whether the election in which this replica has last voted may still succeed.
-    pub(super) fn awaits_result(&self, vote: Option<VoteWrite>, now: Instant) -> bool {
+    pub(super) fn awaits_result(
+        &self,
+        vote: Option<VoteWrite>,
+        round_trip: Duration,
+        now: Instant,
+    ) -> bool {
         let Some(VoteWrite { began, ended }) = vote else { return false };
         let Some(ended) = ended else { return true };
         if self.last_append.lock().is_some_and(|last| last.arrived >= began) {
@@ -75,7 +85,8 @@ impl ElectionTimer {
         }
         let doublings = self.elections.lock().count.checked_sub(2);
         let backoff = doublings.map_or(Duration::ZERO, |times| BACKOFF_MIN * (1 << times.min(8)));
-        now < ended + PATIENCE_MAX.min((ended - began) * ELECTION_WRITES + backoff)
+        let wait = stretch((ended - began) * ELECTION_WRITES + backoff, round_trip);
+        now < ended + PATIENCE_MAX.min(wait)
     }
 
     /// Whether the leader has put the group to sleep, and its next heartbeat is not overdue.
@@ -99,19 +110,23 @@ impl ElectionTimer {
 mod tests {
     use super::*;
 
+    const NEAR: Duration = Duration::ZERO;
+
     /// The wait after a vote that took this long to store, in milliseconds.
     fn wait_ms(timer: &ElectionTimer, began: Instant, write_ms: u64) -> u64 {
         let ended = began + Duration::from_millis(write_ms);
         let vote = Some(VoteWrite { began, ended: Some(ended) });
-        let waits = |ms: &u64| timer.awaits_result(vote, ended + Duration::from_millis(*ms));
+        let waits = |ms: &u64| timer.awaits_result(vote, NEAR, ended + Duration::from_millis(*ms));
         (0..60_000).take_while(waits).count() as u64
     }
 
     #[test]
     fn wait_grows_with_slow_disks_and_failed_elections() {
         let (timer, now) = (ElectionTimer::default(), Instant::now());
-        assert!(!timer.awaits_result(None, now));
-        assert!(timer.awaits_result(Some(VoteWrite { began: now, ended: None }), now));
+        assert!(!timer.awaits_result(None, NEAR, now));
+        assert!(timer.awaits_result(Some(VoteWrite { began: now, ended: None }), NEAR, now));
+        let (vote, far) = (VoteWrite { began: now, ended: Some(now) }, Duration::from_millis(150));
+        assert!(timer.awaits_result(Some(vote), far, now + 2 * far));
         assert_eq!([1, 250, 13_000].map(|ms| wait_ms(&timer, now, ms)), [3, 750, 4_000]);
         let waits = [1, 2, 3, 3, 4, 5, 6, 7, 8].map(|term| {
             timer.record_term(term, false);

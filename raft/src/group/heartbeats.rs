@@ -4,7 +4,7 @@
 //! | the group | heartbeats |
 //! |---|---|
 //! | has new entries | at every tick, to announce commits |
-//! | has none | three in each lease |
+//! | has none | three in each lease, or at every tick if a round trip takes a third of it |
 //! | is asleep | one every three leases, marked as asleep: see decision 027 |
 //! | has lost its majority | muted half of the time |
 //!
@@ -16,11 +16,15 @@
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
+use ranch_proto::round_trip::{is_distant, stretch};
 
 use super::election_timer::PATIENCE_MAX;
 
 /// Leases without a change after which a group falls asleep.
 const IDLE_LEASES: u32 = 5;
+/// Minimum time without a change after which a group with a distant majority falls asleep. Waking
+/// it costs a round trip, which its clients notice.
+const DISTANT_IDLE_MIN: Duration = Duration::from_mins(5);
 /// Leases between the heartbeats of a sleeping group.
 pub(super) const SLEEP_LEASES: u32 = 3;
 /// Leases for which a leader is muted: one for its lease to expire, one for an election.
@@ -57,6 +61,8 @@ pub(super) struct LeaderState {
     pub(super) is_connected: bool,
     /// All members are connected, have all entries, and support sleeping.
     pub(super) may_sleep: bool,
+    /// The round-trip time to a majority.
+    pub(super) round_trip: Duration,
 }
 
 /// The heartbeats of one replica, which it shares with its network.
@@ -146,20 +152,27 @@ impl Schedule {
         if (has_changed || !leader.may_sleep || unanswered >= limit) && self.wake(tick.now) {
             return true;
         }
-        if tick.now - self.idle_since >= lease * IDLE_LEASES && tick.begins(sleep) {
+        let mut idle_min = lease * IDLE_LEASES;
+        if is_distant(leader.round_trip) {
+            idle_min = idle_min.max(DISTANT_IDLE_MIN);
+        }
+        if tick.now - self.idle_since >= idle_min && tick.begins(sleep) {
             self.mode = Mode::Asleep(sleep);
             return true;
         }
         if self.is_asleep() {
             return false;
         }
-        let patience = if leader.is_connected { lease.max(PATIENCE_MAX) } else { lease };
+        // The followers wait this long before they vote for another candidate.
+        let stretched = stretch(lease, leader.round_trip);
+        let patience = if leader.is_connected { stretched.max(PATIENCE_MAX) } else { stretched };
         let is_muted = unanswered.checked_sub(patience).is_some_and(|lost| {
-            (lost.as_millis() / (lease * MUTED_LEASES).as_millis()).is_multiple_of(2)
+            (lost.as_millis() / (stretched * MUTED_LEASES).as_millis()).is_multiple_of(2)
         });
         let was_muted = self.mode == Mode::Muted;
         self.mode = if is_muted { Mode::Muted } else { Mode::Awake };
-        !is_muted && (has_changed || was_muted || tick.begins(lease / 3))
+        let is_due = tick.begins(lease / 3) || leader.round_trip >= lease / 3;
+        !is_muted && (has_changed || was_muted || is_due)
     }
 }
 
@@ -186,6 +199,7 @@ mod tests {
                     acked: None,
                     is_connected: true,
                     may_sleep: true,
+                    round_trip: Duration::ZERO,
                 },
                 tick: HeartbeatTick { number: 0, interval, now },
                 has_majority: true,
@@ -224,6 +238,17 @@ mod tests {
             assert_eq!(leader.run(6), "xx.x.x");
             assert_eq!(leader.heartbeats.sleep(), None);
         }
+    }
+
+    #[test]
+    fn a_distant_group_stays_awake_for_minutes() {
+        let mut leader = Leader::asleep();
+        (leader.state.term, leader.state.round_trip) = (2, Duration::from_millis(40));
+        assert_eq!(leader.run(3_000), "x.".repeat(1_500));
+        leader.run(20);
+        assert!(leader.heartbeats.sleep().is_some());
+        (leader.state.term, leader.state.round_trip) = (3, Duration::from_millis(300));
+        assert_eq!(leader.run(6), "xxxxxx");
     }
 
     #[test]

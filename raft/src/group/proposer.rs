@@ -17,6 +17,7 @@ use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
 use openraft::raft::ClientWriteResponse;
 use ranch_proto::host;
+use ranch_proto::round_trip::{is_distant, stretch};
 use ranch_proto::tenant_load::TenantLoad;
 use ranch_proto::versions::ClusterVersion;
 use ranch_proto::{GroupId, ShardError};
@@ -91,8 +92,8 @@ impl<C: EntryCodec> QueuedCommand<C> {
 
     /// Whether the command has waited so long that it should be rejected, and wait in its router
     /// instead.
-    fn is_overdue(&self, now: Instant) -> bool {
-        self.is_tenants_bulk() && now - self.arrived > TURN_TIMEOUT
+    fn is_overdue(&self, round_trip: Duration, now: Instant) -> bool {
+        self.is_tenants_bulk() && now - self.arrived > stretch(TURN_TIMEOUT, round_trip)
     }
 }
 
@@ -160,7 +161,8 @@ impl<C: EntryCodec> Proposer<C> {
         let now = Instant::now();
         let left =
             deadline.map_or(DEFAULT_TIMEOUT, |deadline| deadline.saturating_duration_since(now));
-        let propose_before = now + left.saturating_sub(DEADLINE_MARGIN.min(left / 4));
+        let margin = stretch(DEADLINE_MARGIN, self.core.majority_round_trip_max());
+        let propose_before = now + left.saturating_sub(margin.min(left / 4));
         let (flow, work) = (Flow::new(C::tenant(&command), weight), C::work(&command));
         if Class::of(work) == Class::Small && !C::tenant(&command).is_empty() {
             self.admission.neighbours.record(flow.id, now);
@@ -270,6 +272,9 @@ impl<C: EntryCodec> Batcher<C> {
                 () = sleep_until(held_until) => self.waiting.end_hold(),
                 () = std::future::ready(()), if has_room => {
                     self.core.wake().await;
+                    if is_distant(self.core.majority_round_trip()) {
+                        self.core.await_lease().await;
+                    }
                     self.enqueue_arrived(&mut commands);
                     self.propose_next().await;
                 }
@@ -320,10 +325,10 @@ impl<C: EntryCodec> Batcher<C> {
             // Fails only if the replica has stopped, which the next proposal reports.
             let _ = self.core.raft().trigger().heartbeat().await;
         }
-        let now = Instant::now();
-        let expired = self
-            .waiting
-            .remove_expired(|(queued, _)| queued.is_overdue(now) || queued.propose_before < now);
+        let (round_trip, now) = (self.core.majority_round_trip(), Instant::now());
+        let expired = self.waiting.remove_expired(|(queued, _)| {
+            queued.is_overdue(round_trip, now) || queued.propose_before < now
+        });
         let callers = expired.into_iter().map(|(_, caller)| caller).collect();
         self.fail(callers, &overloaded(self.core.group()));
     }

@@ -3,11 +3,13 @@
 //! openraft's own transfer panics if the target lacks entries. It also rejects all writes from then
 //! on, and does not resume if the target never takes over. Therefore proposals are paused first,
 //! and openraft is asked only after the target has all entries. If the target still does not take
-//! over, the followers elect a leader, because openraft also stops sending heartbeats.
+//! over, the followers elect a leader, because openraft also stops sending heartbeats. The
+//! timeouts are those for a LAN, and follow the distance of the target.
 
 use std::time::Duration;
 
 use openraft::ServerState;
+use ranch_proto::round_trip::stretch;
 use ranch_proto::{GroupId, ReplicaId};
 
 use super::core::GroupCore;
@@ -68,7 +70,9 @@ pub(super) async fn transfer_leadership(
     }
     core.wake().await;
     let pause = proposals.begin().ok_or(TransferError::Busy { group })?;
-    let caught_up = tokio::time::timeout(CATCH_UP_TIMEOUT, async {
+    let to_target = core.members().round_trip_max(to).unwrap_or_default();
+    let round_trip = to_target.max(core.majority_round_trip_max());
+    let caught_up = tokio::time::timeout(stretch(CATCH_UP_TIMEOUT, round_trip), async {
         pause.drained().await;
         has_all_entries(core, to).await
     });
@@ -78,17 +82,17 @@ pub(super) async fn transfer_leadership(
     check_target(core, to)?;
     let timed_out = TransferError::TimedOut { group, to };
     core.raft().trigger().transfer_leader(to.0).await.map_err(|_| timed_out.clone())?;
-    let mut leader = next_leader(core, PAUSE_AFTER_TRANSFER_MAX).await;
+    let mut leader = next_leader(core, stretch(PAUSE_AFTER_TRANSFER_MAX, round_trip)).await;
     drop(pause);
     if leader.is_none() {
-        leader = next_leader(core, NEXT_LEADER_TIMEOUT).await;
+        leader = next_leader(core, stretch(NEXT_LEADER_TIMEOUT, round_trip)).await;
     }
     if leader == Some(to.0) { Ok(()) } else { Err(timed_out) }
 }
 
 /// Waits until `to` has all entries and this replica has applied them.
 async fn has_all_entries(core: &GroupCore, to: ReplicaId) -> bool {
-    let wait = core.raft().wait(Some(CATCH_UP_TIMEOUT));
+    let wait = core.raft().wait(None);
     let caught_up = wait.metrics(
         |now| {
             let matched = now.replication.as_ref().and_then(|all| all.get(&to.0));

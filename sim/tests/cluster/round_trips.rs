@@ -14,7 +14,6 @@ use tokio::time::sleep;
 use crate::ranch::{NODES, Ranch, others_than};
 use crate::recorded::{Guard, Table};
 use crate::sites::{client_at, round_trips, simulate_sites};
-use crate::sleep::wait_until_asleep;
 
 const GUARD: Guard = Guard {
     file: "round_trips.txt",
@@ -23,6 +22,8 @@ const GUARD: Guard = Guard {
     noise: 0.2,
 };
 const ROUND_TRIP: Duration = Duration::from_millis(100);
+/// Time without a write after which a shard on a LAN sleeps.
+const IDLE: Duration = Duration::from_secs(6);
 /// Number of small requests of which a count is the mean.
 const SAMPLES: u32 = 4;
 const FILE_BYTES: usize = 8 << 20;
@@ -166,8 +167,8 @@ async fn measure(ranch: &Ranch) -> Table {
     for (place, probe) in &mut probes {
         probe.count_all(&format!("alone at {place}:"), &mut table).await;
         for kind in [Kind::Write, Kind::Read] {
-            wait_until_asleep(ranch, leader, tenant.group).await;
-            table.insert(format!("asleep at {place}: {kind:?}"), probe.count(kind).await);
+            sleep(IDLE).await;
+            table.insert(format!("idle at {place}: {kind:?}"), probe.count(kind).await);
         }
     }
     let key = ranch.add_key(&tenant.id).await;

@@ -4,7 +4,8 @@ use std::time::{Duration, Instant};
 
 use openraft::async_runtime::WatchReceiver as _;
 use openraft::raft::TransferLeaderRequest;
-use openraft::{ReadPolicy, ServerState};
+use openraft::{LinearizerOption, ReadPolicy, ServerState};
+use ranch_proto::round_trip::stretch;
 use ranch_proto::{GroupId, NodeId, ReplicaId};
 
 use super::{GroupCore, acked_ago};
@@ -17,6 +18,49 @@ impl GroupCore {
     #[must_use]
     pub fn lease(&self) -> Duration {
         Duration::from_millis(self.raft.config().election_timeout_max)
+    }
+
+    /// The lease as Ranch applies it: longer than openraft's if the leader is distant, because
+    /// each heartbeat waits for the reply to the previous one.
+    #[must_use]
+    pub fn stretched_lease(&self) -> Duration {
+        let to_leader = self.leading_replica().and_then(|id| self.members.round_trip_max(id));
+        stretch(self.lease(), to_leader.unwrap_or_else(|| self.majority_round_trip_max()))
+    }
+
+    /// Whether openraft's lease has expired, but not the stretched one.
+    #[must_use]
+    pub fn is_lease_extended(&self) -> bool {
+        let age = if self.is_leader() {
+            acked_ago(&self.raft.metrics().borrow_watched())
+        } else {
+            self.election_timer.last_append_age()
+        };
+        age.is_some_and(|age| (self.lease()..self.stretched_lease()).contains(&age))
+    }
+
+    /// The round-trip time to the nearest connected majority, without queues: the time for which an
+    /// entry of this replica travels. Takes no lock.
+    #[must_use]
+    pub fn majority_round_trip(&self) -> Duration {
+        self.distances.shortest()
+    }
+
+    /// As [`GroupCore::majority_round_trip`], but a long one of the last seconds, for timeouts.
+    #[must_use]
+    pub fn majority_round_trip_max(&self) -> Duration {
+        self.distances.long()
+    }
+
+    fn update_distances(&self) {
+        let measure = |voter| match ReplicaId(voter) {
+            id if id == self.replica => Some((Duration::ZERO, Duration::ZERO)),
+            id if !self.members.is_connected(id) => None,
+            id => self.members.round_trip(id).zip(self.members.round_trip_max(id)),
+        };
+        let metrics = self.raft.metrics();
+        let metrics = metrics.borrow_watched();
+        self.distances.update(metrics.membership_config.membership().get_joint_config(), measure);
     }
 
     /// Sends a heartbeat if one is due. A shard sleeps only while all its members are on `ready`
@@ -50,7 +94,8 @@ impl GroupCore {
             acked_ago(&metrics).and_then(|ago| Instant::now().checked_sub(ago))
         };
         let (term, progress) = (metrics.current_term, (last, applied));
-        Some(LeaderState { term, progress, acked, is_connected, may_sleep })
+        let round_trip = self.majority_round_trip();
+        Some(LeaderState { term, progress, acked, is_connected, may_sleep, round_trip })
     }
 
     /// Wakes a sleeping group and renews its leader's lease, without which openraft accepts no
@@ -65,6 +110,19 @@ impl GroupCore {
         if heartbeats.wake(Instant::now()) || is_waking() {
             // Takes at most a lease. If it fails, openraft rejects the caller's next request.
             let _ = self.raft.get_read_linearizer(ReadPolicy::ReadIndex).await;
+        }
+    }
+
+    /// If openraft's lease is about to end, waits for the heartbeat that is on its way to a distant
+    /// majority. Otherwise openraft would reject the next entry.
+    pub(in crate::group) async fn await_lease(&self) {
+        let age_max = self.lease() * 7 / 8;
+        let age = acked_ago(&self.raft.metrics().borrow_watched());
+        if age.is_none_or(|age| (age_max..self.stretched_lease()).contains(&age)) {
+            let option = LinearizerOption::new(Some(age_max), true);
+            let option = option.with_wait_timeout(2 * self.majority_round_trip_max());
+            // Fails at once on a follower. After any failure, openraft rejects the next entry.
+            let _ = self.raft.get_read_linearizer(option).await;
         }
     }
 
@@ -93,19 +151,21 @@ impl GroupCore {
         if !is_leader {
             self.members.heartbeats().stop();
         }
+        self.update_distances();
         self.apply_lag.lock().update(committed, applied, now);
         let term = self.latest_vote.latest().map_or(0, |vote| vote.leader_id.term);
         self.election_timer.record_term(term, is_leader);
         // Also ignores the ticks that have queued up while openraft waited for the disk.
         self.raft.runtime_config().elect(!self.awaits_election_result());
-        self.election_timer.update(&self.raft, is_leader, self.lease(), now);
+        self.election_timer.update(&self.raft, is_leader, self.stretched_lease(), now);
     }
 
     /// Whether this replica has voted in an election that may still succeed. Another election would
     /// abort it.
     #[must_use]
     pub fn awaits_election_result(&self) -> bool {
-        self.election_timer.awaits_result(self.latest_vote.write(), Instant::now())
+        let (vote, round_trip) = (self.latest_vote.write(), self.majority_round_trip_max());
+        self.election_timer.awaits_result(vote, round_trip, Instant::now())
     }
 
     /// Whether this replica applies entries so late that another replica should lead.
