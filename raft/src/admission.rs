@@ -24,7 +24,7 @@ pub(crate) use self::turns::{TURN_TIMEOUT, Turn, Turns};
 use ranch_store::StateStore;
 
 /// Maximum work of bulk writes in progress, for each processor. It includes the time for
-/// replication.
+/// replication to a near majority.
 const WRITES_PER_PROCESSOR: Duration = Duration::from_millis(128);
 /// Heavy work that a tenant may have in progress while others send small requests, for each
 /// processor and unit of its weight. With the pauses between turns, this is about a quarter of the
@@ -49,6 +49,8 @@ pub struct Admission {
     pub(crate) searches: Arc<Turns>,
     search_helpers: Arc<Semaphore>,
     pub(crate) neighbours: Neighbours,
+    /// The groups count their ticks from this time.
+    pub(crate) started: Instant,
     paced_work: Duration,
     /// Memory of the commands that wait or are in flight.
     commands: Shares,
@@ -66,6 +68,7 @@ impl Admission {
             searches: Turns::new("searches", work::SEARCH * SEARCHES),
             search_helpers: Arc::new(Semaphore::new(helpers as usize)),
             neighbours: Neighbours::default(),
+            started: Instant::now(),
             paced_work: PACED_WORK_PER_PROCESSOR * memory.processors,
             commands: Shares::new(memory.commands_bytes, 0, SHARE_OF_FREE),
             store,

@@ -19,6 +19,7 @@ mod members;
 mod meta;
 mod options;
 mod pending_proposals;
+mod pipeline;
 mod proposal_pause;
 mod proposer;
 mod read_rounds;

@@ -7,16 +7,19 @@
 //! once small commands have done a comparable amount of work.
 //!
 //! An entry costs as much as several small commands. So while a group is busy, small commands are
-//! held until its entries in flight are applied, and then share one entry.
+//! held until its entries in flight are applied, and then share one entry. With a distant majority,
+//! they are held until the next tick, and the limits grow by what travels: see [`Pipeline`].
 
 use std::time::{Duration, Instant};
 
 use ranch_proto::limit::Limit;
 
 use super::flow_control::{BULK_BACKLOG_MAX, SMALL_BACKLOG_MAX};
+use super::pipeline::{Pipeline, REPORT_ROUND_TRIPS};
 use crate::admission::{FairQueue, Flow, work};
 
-/// Maximum entries of each class in flight. At this limit, commands wait for the next entry.
+/// Maximum entries of each class in flight to a near majority. At this limit, commands wait for the
+/// next entry.
 const IN_FLIGHT_MAX: usize = 4;
 /// Small commands in flight from which further ones are held. Fewer clients never wait.
 const BUSY_COMMANDS: usize = 3;
@@ -31,6 +34,8 @@ const COMMANDS_MAX: usize = 256;
 const ENTRY_WORK_TARGET: Duration = Duration::from_millis(8);
 /// Bulk work in flight from which further bulk commands wait, while the group has small commands.
 const SHARED_BULK_TARGET: Duration = Duration::from_millis(6);
+/// The same for a group without small commands, if its majority is distant.
+const LONE_BULK_TARGET: Duration = ENTRY_WORK_TARGET.saturating_mul(IN_FLIGHT_MAX as u32);
 /// Time after a small command during which further small commands are expected.
 const SHARED_FOR: Duration = Duration::from_secs(5);
 
@@ -59,7 +64,7 @@ pub(super) struct Pressure {
 /// The class and the work of an entry.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct EntryCost {
-    class: Class,
+    pub(super) class: Class,
     commands: usize,
     pub(super) work: Duration,
 }
@@ -80,11 +85,12 @@ pub(super) struct CommandQueue<T> {
     small_allowance: Duration,
     /// The end of the time in which small commands may be held.
     hold_end: Option<Instant>,
+    pub(super) pipeline: Pipeline,
 }
 
 impl<T> CommandQueue<T> {
     /// A queue for at most `commands_max` commands of each class.
-    pub(super) fn new(commands_max: usize) -> Self {
+    pub(super) fn new(commands_max: usize, pipeline: Pipeline) -> Self {
         let queue = || ClassQueue {
             waiting: FairQueue::new(commands_max as u64),
             entries_in_flight: 0,
@@ -97,6 +103,7 @@ impl<T> CommandQueue<T> {
             shared_until: None,
             small_allowance: ENTRY_WORK_TARGET,
             hold_end: None,
+            pipeline,
         }
     }
 
@@ -119,12 +126,12 @@ impl<T> CommandQueue<T> {
         self.shared_until = Some(now + SHARED_FOR);
     }
 
-    /// If small commands are held: the time at which the caller must call [`Self::end_hold`]. They
-    /// are not held while bulk commands wait, which would overtake them.
+    /// If small commands are held: the time at which the caller must call [`Self::end_hold`]. With
+    /// a near majority, they are not held while bulk commands wait, which would overtake them.
     pub(super) fn held_until(&self) -> Option<Instant> {
         let is_held = self.small.commands_in_flight >= BUSY_COMMANDS
             && (1..HELD_COMMANDS_MAX).contains(&self.small.waiting.size())
-            && !self.has_bulk();
+            && (self.pipeline.is_distant() || !self.has_bulk());
         self.hold_end.filter(|_| is_held)
     }
 
@@ -134,9 +141,9 @@ impl<T> CommandQueue<T> {
 
     /// The class of the next entry; `None` if no command may be proposed now.
     pub(super) fn next_class(&self, pressure: Pressure) -> Option<Class> {
-        let is_ready = |queue: &ClassQueue<T>| {
+        let is_ready = |queue: &ClassQueue<T>, entries_max: usize| {
             !queue.waiting.is_empty()
-                && queue.entries_in_flight < Limit::EntriesInFlight.of(IN_FLIGHT_MAX)
+                && queue.entries_in_flight < Limit::EntriesInFlight.of(entries_max)
         };
         if pressure.backlog >= SMALL_BACKLOG_MAX {
             return None;
@@ -144,12 +151,15 @@ impl<T> CommandQueue<T> {
         if self.has_bulk() && self.small_allowance.is_zero() && self.bulk.entries_in_flight == 0 {
             return Some(Class::Bulk);
         }
-        if is_ready(&self.small) && self.held_until().is_none() {
+        let small_max = IN_FLIGHT_MAX + self.pipeline.travelling_entries();
+        if is_ready(&self.small, small_max) && self.held_until().is_none() {
             return Some(Class::Small);
         }
-        let has_room = is_ready(&self.bulk)
+        // With a distant majority, only their work limits bulk entries.
+        let bulk_max = if self.pipeline.is_distant() { usize::MAX } else { IN_FLIGHT_MAX };
+        let has_room = is_ready(&self.bulk, bulk_max)
             && !pressure.is_stall_near
-            && pressure.backlog + self.bulk.work_in_flight < BULK_BACKLOG_MAX
+            && pressure.backlog + self.bulk_in_progress() < BULK_BACKLOG_MAX
             && !self.bulk_target().is_zero();
         has_room.then_some(Class::Bulk)
     }
@@ -174,7 +184,12 @@ impl<T> CommandQueue<T> {
         if class == Class::Bulk {
             self.small_allowance = work.clamp(ENTRY_WORK_TARGET, BULK_BACKLOG_MAX);
         } else {
-            self.hold_end = Some(Instant::now() + HOLD_TIME_MAX);
+            let now = Instant::now();
+            self.hold_end = Some(if self.pipeline.is_distant() {
+                self.pipeline.next_tick(now)
+            } else {
+                now + HOLD_TIME_MAX
+            });
             if self.has_bulk() {
                 self.small_allowance = self.small_allowance.saturating_sub(work);
             }
@@ -199,11 +214,25 @@ impl<T> CommandQueue<T> {
 
     /// The work from which the next bulk entry gets no further command.
     fn bulk_target(&self) -> Duration {
-        if self.shared_until.is_some_and(|until| Instant::now() < until) {
-            SHARED_BULK_TARGET.saturating_sub(self.bulk.work_in_flight)
+        if self.is_shared() {
+            SHARED_BULK_TARGET.saturating_sub(self.bulk_in_progress())
+        } else if self.pipeline.is_distant() {
+            LONE_BULK_TARGET.saturating_sub(self.bulk_in_progress()).min(ENTRY_WORK_TARGET)
         } else {
             ENTRY_WORK_TARGET
         }
+    }
+
+    /// The bulk work in flight that does not merely travel. Without small commands to delay, twice
+    /// as much counts as travelling, so that a transfer reaches its full rate sooner.
+    fn bulk_in_progress(&self) -> Duration {
+        let round_trips = if self.is_shared() { 1 } else { REPORT_ROUND_TRIPS };
+        let travelling = self.pipeline.recent_bulk(round_trips, Instant::now());
+        self.bulk.work_in_flight.saturating_sub(travelling)
+    }
+
+    fn is_shared(&self) -> bool {
+        self.shared_until.is_some_and(|until| Instant::now() < until)
     }
 
     fn class(&mut self, class: Class) -> &mut ClassQueue<T> {
@@ -224,7 +253,7 @@ mod tests {
     const BULK: Duration = Duration::from_millis(4);
 
     fn queue_of(commands: &[Duration]) -> CommandQueue<usize> {
-        let mut queue = CommandQueue::new(10_000);
+        let mut queue = CommandQueue::new(10_000, Pipeline::new(Instant::now()));
         for (number, work) in commands.iter().enumerate() {
             queue.push(Flow::new("t", 1), *work, number).unwrap();
         }
@@ -278,6 +307,28 @@ mod tests {
     }
 
     #[test]
+    fn bulk_work_in_flight_to_a_distant_majority_grows_by_what_has_arrived() {
+        for (is_shared, expected) in [(true, [2, 4, 8]), (false, [8, 16, 32])] {
+            let mut queue = queue_of(&[BULK; 100]);
+            // So long that all entries of the test are applied within it.
+            queue.pipeline.set_round_trip(Duration::from_hours(1));
+            if is_shared {
+                queue.shared_until = Some(Instant::now() + Duration::from_hours(1));
+            }
+            let commands = expected.map(|_| {
+                let next = || queue.next_class(Pressure::default()).map(|it| queue.take_entry(it));
+                let flight: Vec<_> = std::iter::from_fn(next).collect();
+                for (_, cost) in &flight {
+                    queue.complete(*cost);
+                    queue.pipeline.record(0, *cost, Instant::now());
+                }
+                flight.iter().map(|(commands, _)| commands.len()).sum::<usize>()
+            });
+            assert_eq!(commands, expected);
+        }
+    }
+
+    #[test]
     fn pressure_stops_bulk_commands_before_small_ones() {
         let proposed = |backlog, is_stall_near| {
             entries(&mut queue_of(&[BULK, SMALL]), Pressure { backlog, is_stall_near }).concat()
@@ -304,7 +355,7 @@ mod tests {
 
     #[test]
     fn entries_stay_within_their_limits() {
-        let mut queue = CommandQueue::new(10_000);
+        let mut queue = CommandQueue::new(10_000, Pipeline::new(Instant::now()));
         let mut left = 0;
         for size in [1, 3_000, 16_000, 500_000, COMMAND_BYTES_MAX as u64] {
             for number in 0..1_000 {

@@ -19,10 +19,14 @@ use ranch_proto::ReplicaId;
 use ranch_proto::schema::ApplyProgress;
 use rustc_hash::FxHashMap;
 
+use super::command_queue::Class;
+
 /// Backlog from which bulk commands wait: 4 MiB, or 6,400 operations.
 pub(super) const BULK_BACKLOG_MAX: Duration = Duration::from_millis(64);
 /// Backlog from which small commands wait, too. Bulk commands alone cannot reach it.
 pub(super) const SMALL_BACKLOG_MAX: Duration = Duration::from_millis(320);
+/// Backlog up to which bulk entries count. A distant leader learns late that it must stop them.
+const BULK_COUNTED_MAX: Duration = Duration::from_millis(192);
 /// Work that a follower beyond the limit must apply for each unit that the leader proposes. Even
 /// if several such followers take turns in the majority, all of them catch up.
 const CATCH_UP_FACTOR: u32 = 4;
@@ -114,8 +118,8 @@ impl Backlogs {
             && others.count() >= voters.len().div_ceil(2).max(1)
     }
 
-    /// Records an entry that this leader has applied.
-    pub(super) fn record_entry(&self, index: u64, work: Duration) {
+    /// Records an entry that this leader has applied, as soon as followers can have reported it.
+    pub(super) fn record_entry(&self, index: u64, class: Class, work: Duration) {
         // A single entry must not stop small commands.
         let work = work.min(BULK_BACKLOG_MAX);
         let State { entries, followers, .. } = &mut *self.0.lock();
@@ -126,8 +130,9 @@ impl Backlogs {
         let index = entries.starts.back().map_or(index, |(last, _)| index.max(*last));
         entries.starts.push_back((index, entries.total));
         entries.total += work;
-        for follower in followers.values_mut() {
-            follower.backlog = SMALL_BACKLOG_MAX.min(follower.backlog + work);
+        let limit = if class == Class::Bulk { BULK_COUNTED_MAX } else { SMALL_BACKLOG_MAX };
+        for follower in followers.values_mut().filter(|follower| follower.applied < Some(index)) {
+            follower.backlog = limit.min(follower.backlog + work).max(follower.backlog);
         }
     }
 
@@ -178,7 +183,7 @@ mod tests {
                 for _ in 0..10 {
                     if self.backlog() < BULK_BACKLOG_MAX {
                         self.last += 1;
-                        self.backlogs.record_entry(self.last, WORK);
+                        self.backlogs.record_entry(self.last, Class::Bulk, WORK);
                     }
                 }
                 for ((id, applied), pace) in (2..).zip(&mut self.applied).zip(paces) {
@@ -227,11 +232,13 @@ mod tests {
     }
 
     #[test]
-    fn the_largest_entry_stops_only_bulk_commands() {
+    fn bulk_entries_stop_only_bulk_commands() {
         let group = Group::default();
         assert_eq!(group.backlog(), Duration::ZERO);
-        group.backlogs.record_entry(1, Duration::from_secs(2));
-        assert!((BULK_BACKLOG_MAX..SMALL_BACKLOG_MAX).contains(&group.backlog()));
+        for index in 1..=10 {
+            group.backlogs.record_entry(index, Class::Bulk, Duration::from_secs(2));
+            assert!((BULK_BACKLOG_MAX..SMALL_BACKLOG_MAX).contains(&group.backlog()));
+        }
         group.backlogs.record_progress(ReplicaId(2), None, Instant::now());
         assert_eq!(group.backlog(), Duration::ZERO, "an older follower never slows a leader down");
     }

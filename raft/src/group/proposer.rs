@@ -29,6 +29,7 @@ use super::command_queue::{Class, CommandQueue, EntryCost, Pressure};
 use super::core::GroupCore;
 use super::options::GroupOptions;
 use super::pending_proposals::{PendingWrite, tenant_hash};
+use super::pipeline::Pipeline;
 use super::proposal_pause::ProposalPause;
 use super::retries::{Caller, Retries};
 use crate::admission::{Admission, Flow, TURN_TIMEOUT, work};
@@ -46,6 +47,9 @@ const DEFAULT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Minimum time between the proposal of a command and its deadline, but at most a quarter of the
 /// time that the command has. A later proposal would probably end with an unknown outcome.
 const DEADLINE_MARGIN: Duration = Duration::from_millis(200);
+/// With a distant majority, a turn ends this multiple of a command's work after its proposal. The
+/// command then only travels. It is processed twice: when it leaves, and when it is applied.
+const TURN_FACTOR: u32 = 2;
 
 /// Encodes the entries of a state machine, and decodes their results.
 pub(super) trait EntryCodec: Send + Sync + 'static {
@@ -61,6 +65,10 @@ pub(super) trait EntryCodec: Send + Sync + 'static {
     fn size(command: &Self::Command) -> usize;
     /// Whether a command may exceed the maximum size, because it finishes an accepted one.
     fn is_continuation(_command: &Self::Command) -> bool {
+        false
+    }
+    /// Whether a command is part of a transfer, so that it announces no further small commands.
+    fn is_transfer(_command: &Self::Command) -> bool {
         false
     }
     /// Estimated time that a node works on a command.
@@ -83,9 +91,18 @@ struct QueuedCommand<C: EntryCodec> {
     arrived: Instant,
     /// The command must be proposed before this time, or not at all.
     propose_before: Instant,
+    /// Dropped when the command leaves the queue.
+    leaves: Option<oneshot::Sender<()>>,
 }
 
 impl<C: EntryCodec> QueuedCommand<C> {
+    /// Whether a client waits for this small command, and will probably send more of them.
+    fn is_interactive(&self) -> bool {
+        Class::of(self.work) == Class::Small
+            && !C::tenant(&self.command).is_empty()
+            && !C::is_transfer(&self.command)
+    }
+
     fn is_tenants_bulk(&self) -> bool {
         Class::of(self.work) == Class::Bulk && !C::tenant(&self.command).is_empty()
     }
@@ -129,7 +146,7 @@ impl<C: EntryCodec> Proposer<C> {
             stamp_ms: 0,
             admission: Arc::clone(&admission),
             load: options.tenant_load.clone(),
-            waiting: CommandQueue::new(options.queue),
+            waiting: CommandQueue::new(options.queue, Pipeline::new(admission.started)),
             pressure: Pressure::default(),
             retries: Retries::new(),
             in_flight: FuturesUnordered::new(),
@@ -163,26 +180,39 @@ impl<C: EntryCodec> Proposer<C> {
             deadline.map_or(DEFAULT_TIMEOUT, |deadline| deadline.saturating_duration_since(now));
         let margin = stretch(DEADLINE_MARGIN, self.core.majority_round_trip_max());
         let propose_before = now + left.saturating_sub(margin.min(left / 4));
-        let (flow, work) = (Flow::new(C::tenant(&command), weight), C::work(&command));
-        if Class::of(work) == Class::Small && !C::tenant(&command).is_empty() {
-            self.admission.neighbours.record(flow.id, now);
-        }
-        let pace = if work > work::LIGHT_MAX { self.admission.pace(flow) } else { None };
+        let (tenant, work) = (Flow::new(C::tenant(&command), weight), C::work(&command));
+        let pace = if work > work::LIGHT_MAX { self.admission.pace(tenant) } else { None };
         // Lighter commands do not wait behind their tenant's heavy ones, nor share their memory.
-        let flow = if work > work::LIGHT_MAX { flow } else { flow.sibling() };
-        let queued = QueuedCommand { command, flow, work, arrived: now, propose_before };
+        let flow = if work > work::LIGHT_MAX { tenant } else { tenant.sibling() };
+        let mut queued =
+            QueuedCommand { command, flow, work, arrived: now, propose_before, leaves: None };
+        if queued.is_interactive() {
+            self.admission.neighbours.record(tenant.id, now);
+        }
         let _memory = self.admission.reserve_memory(flow, size)?;
         // Only a leader waits for a turn. Any other replica replies `NotLeader` immediately.
-        let _turn = if queued.is_tenants_bulk() && self.core.is_leader() {
+        let turn = if queued.is_tenants_bulk() && self.core.is_leader() {
             Some(Box::pin(self.admission.writes.take(flow, work, pace)).await?)
         } else {
             None
         };
+        let round_trip = self.core.majority_round_trip();
+        let leaving = (turn.is_some() && is_distant(round_trip)).then(|| {
+            let (leaves, leaving) = oneshot::channel();
+            queued.leaves = Some(leaves);
+            leaving
+        });
         let (reply, outcome) = oneshot::channel();
         self.queue.try_send((queued, reply)).map_err(|error| match error {
             mpsc::error::TrySendError::Full(_) => overloaded(self.core.group()),
             mpsc::error::TrySendError::Closed(_) => unavailable("the replica is stopping"),
         })?;
+        if let Some(leaving) = leaving {
+            // Always an error, because nothing is sent.
+            let _ = leaving.await;
+            Box::pin(tokio::time::sleep(round_trip.min(work * TURN_FACTOR))).await;
+            drop(turn);
+        }
         outcome.await.unwrap_or_else(|_| Err(unknown("the replica stopped")))
     }
 }
@@ -246,6 +276,7 @@ impl<C: EntryCodec> Batcher<C> {
         let mut ticks = tokio::time::interval(PRESSURE_INTERVAL);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
+            self.waiting.pipeline.set_round_trip(self.core.majority_round_trip());
             let is_paused = self.pause.is_paused();
             if is_paused && self.in_flight.is_empty() {
                 self.pause.set_drained();
@@ -258,9 +289,8 @@ impl<C: EntryCodec> Batcher<C> {
                 biased;
                 Some((result, replies, cost)) = self.in_flight.next() => {
                     if let Ok(response) = &result {
-                        let backlogs = self.core.members().backlogs();
-                        backlogs.record_entry(response.log_id.index, cost.work);
-                        self.pressure.backlog = self.core.majority_backlog();
+                        self.waiting.pipeline.record(response.log_id.index, cost, Instant::now());
+                        self.pressure.backlog = self.update_backlog();
                     }
                     self.waiting.complete(cost);
                     self.acknowledge_writes(result, replies);
@@ -272,7 +302,7 @@ impl<C: EntryCodec> Batcher<C> {
                 () = sleep_until(held_until) => self.waiting.end_hold(),
                 () = std::future::ready(()), if has_room => {
                     self.core.wake().await;
-                    if is_distant(self.core.majority_round_trip()) {
+                    if self.waiting.pipeline.is_distant() {
                         self.core.await_lease().await;
                     }
                     self.enqueue_arrived(&mut commands);
@@ -304,7 +334,7 @@ impl<C: EntryCodec> Batcher<C> {
         let Some(caller) = self.retries.add(C::retry_id(&queued.command), reply, may_wait) else {
             return;
         };
-        if Class::of(queued.work) == Class::Small && !C::tenant(&queued.command).is_empty() {
+        if queued.is_interactive() {
             self.waiting.expect_small(queued.arrived);
         }
         if let Err((_, caller)) = self.waiting.push(queued.flow, queued.work, (queued, caller)) {
@@ -312,11 +342,20 @@ impl<C: EntryCodec> Batcher<C> {
         }
     }
 
+    /// The work that a majority should have applied by now, but has not.
+    fn update_backlog(&mut self) -> Duration {
+        let now = Instant::now();
+        while let Some((index, cost)) = self.waiting.pipeline.pop_reportable(now) {
+            self.core.members().backlogs().record_entry(index, cost.class, cost.work);
+        }
+        self.core.majority_backlog()
+    }
+
     /// Finds out whether waiting commands may be proposed, and rejects those that have waited for
     /// too long.
     async fn check_pressure(&mut self) {
         self.pressure = Pressure {
-            backlog: self.core.majority_backlog(),
+            backlog: self.update_backlog(),
             is_stall_near: self.waiting.has_bulk()
                 && self.core.is_leader()
                 && self.admission.is_stall_near(),

@@ -12,7 +12,7 @@ use ranch_proto::schema::{
 };
 use ranch_proto::stage::COMMAND_BYTES_MAX;
 use ranch_proto::versions::{ClusterVersion, Feature};
-use ranch_proto::{ReplicaId, RequestId, ShardError};
+use ranch_proto::{CommandKind, ReplicaId, RequestId, ShardError};
 use ranch_store::{
     ApplyResult, ReadError, ShardExpiry, ShardReader, SnapshotHandle, StateMachine, dedup_id,
     is_postponed, moving_error,
@@ -47,6 +47,10 @@ impl EntryCodec for ShardCodec {
 
     fn is_continuation(command: &Command) -> bool {
         command.job_step.is_some()
+    }
+
+    fn is_transfer(command: &Command) -> bool {
+        matches!(command.kind(), CommandKind::AddParts(_) | CommandKind::Trial(_))
     }
 
     fn work(command: &Command) -> Duration {
