@@ -6,6 +6,7 @@
 
 mod commit_delay;
 mod followers;
+mod voter_logs;
 
 use std::future::Future;
 use std::pin::Pin;
@@ -13,7 +14,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
-use futures_util::{Stream, StreamExt as _};
+use futures_util::{FutureExt as _, Stream, StreamExt as _};
 use openraft::alias::SnapshotOf;
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::{Backoff, RPCOption, RaftNetworkFactory, RaftNetworkV2};
@@ -36,6 +37,7 @@ use ranch_store::SnapshotHandle;
 
 use crate::gossip::disk_admission::DiskAdmission;
 use crate::network::followers::FollowerState;
+use crate::network::voter_logs::VoterLogs;
 use crate::replication::snapshot::{SendError, SnapshotSender};
 
 type BoxFuture<'s, T> = Pin<Box<dyn Future<Output = T> + Send + 's>>;
@@ -71,6 +73,7 @@ pub(crate) struct Network {
     group: GroupId,
     from: ReplicaId,
     followers: Arc<FollowerState>,
+    voter_logs: Arc<VoterLogs>,
     retention: Arc<Retention>,
 }
 
@@ -84,7 +87,8 @@ impl Network {
         from: ReplicaId,
     ) -> Self {
         let retention = snapshots.retention(group);
-        Self { links, snapshots, admission, group, from, followers: Arc::default(), retention }
+        let (followers, voter_logs) = (Arc::default(), Arc::default());
+        Self { links, snapshots, admission, group, from, followers, voter_logs, retention }
     }
 
     fn request(&self, target: ReplicaId, body: request::Body) -> Request {
@@ -184,7 +188,11 @@ impl Peer {
         match self.call(request::Body::Vote(message), VOTE_TIMEOUT).await?.body {
             Some(reply::Body::Vote(wire::VoteReply { vote: Some(vote), granted, last })) => {
                 let last = last.as_ref().map(log_id_from_wire);
-                Ok(VoteResponse::new(vote_from_wire(&vote), last, granted))
+                let response = VoteResponse::new(vote_from_wire(&vote), last, granted);
+                if !pre_vote {
+                    self.network.voter_logs.record(self.target, &rpc, &response);
+                }
+                Ok(response)
             }
             _ => Err(unexpected("a vote")),
         }
@@ -237,7 +245,12 @@ impl RaftNetworkV2<TypeConfig> for Peer {
                 Lane::Data => APPEND_TIMEOUT,
             };
             // `send_append` queues the request before it returns, which keeps openraft's order.
-            let sent = input.map(move |rpc| peer.send_append(&link, &rpc, timeout));
+            let sent = input.map(move |mut rpc| {
+                match peer.network.voter_logs.answer_or_shorten(peer.target, &mut rpc) {
+                    Some(matched) => std::future::ready(Ok(Ok(Some(matched)))).left_future(),
+                    None => peer.send_append(&link, &rpc, timeout).right_future(),
+                }
+            });
             let results = sent.buffered(IN_FLIGHT_MAX);
             let until_error = results.scan(false, |ended, result| {
                 let is_running = !*ended;
