@@ -86,11 +86,13 @@ pub(super) struct CommandQueue<T> {
     /// The end of the time in which small commands may be held.
     hold_end: Option<Instant>,
     pub(super) pipeline: Pipeline,
+    /// Whether no command may follow this one in its entry.
+    ends_entry: fn(&T) -> bool,
 }
 
 impl<T> CommandQueue<T> {
     /// A queue for at most `commands_max` commands of each class.
-    pub(super) fn new(commands_max: usize, pipeline: Pipeline) -> Self {
+    pub(super) fn new(commands_max: usize, pipeline: Pipeline, ends_entry: fn(&T) -> bool) -> Self {
         let queue = || ClassQueue {
             waiting: FairQueue::new(commands_max as u64),
             entries_in_flight: 0,
@@ -104,6 +106,7 @@ impl<T> CommandQueue<T> {
             small_allowance: ENTRY_WORK_TARGET,
             hold_end: None,
             pipeline,
+            ends_entry,
         }
     }
 
@@ -167,11 +170,13 @@ impl<T> CommandQueue<T> {
     /// Removes the commands of the next entry. It is in flight until [`Self::complete`] is called.
     pub(super) fn take_entry(&mut self, class: Class) -> (Vec<T>, EntryCost) {
         let target = if class == Class::Bulk { self.bulk_target() } else { ENTRY_WORK_TARGET };
+        let ends_entry = self.ends_entry;
         let queue = self.class(class);
         let capacity = COMMANDS_MAX.min(queue.waiting.size() as usize);
         let (mut entry, mut work) = (Vec::with_capacity(capacity), Duration::ZERO);
         while entry.len() < COMMANDS_MAX
             && work < target
+            && !entry.last().is_some_and(ends_entry)
             && let Some((added, command)) = queue.waiting.pop()
         {
             work += added;
@@ -253,7 +258,7 @@ mod tests {
     const BULK: Duration = Duration::from_millis(4);
 
     fn queue_of(commands: &[Duration]) -> CommandQueue<usize> {
-        let mut queue = CommandQueue::new(10_000, Pipeline::new(Instant::now()));
+        let mut queue = CommandQueue::new(10_000, Pipeline::new(Instant::now()), |_| false);
         for (number, work) in commands.iter().enumerate() {
             queue.push(Flow::new("t", 1), *work, number).unwrap();
         }
@@ -271,6 +276,12 @@ mod tests {
         let mut queue = queue_of(&[BULK, BULK, SMALL, BULK, SMALL]);
         assert_eq!(entries(&mut queue, Pressure::default()), [vec![2, 4], vec![0, 1], vec![3]]);
         assert!(queue.is_empty());
+    }
+
+    #[test]
+    fn a_command_can_end_its_entry() {
+        let mut queue = CommandQueue { ends_entry: |number| *number < 2, ..queue_of(&[SMALL; 4]) };
+        assert_eq!(entries(&mut queue, Pressure::default()), [vec![0], vec![1], vec![2, 3]]);
     }
 
     #[test]
@@ -355,7 +366,7 @@ mod tests {
 
     #[test]
     fn entries_stay_within_their_limits() {
-        let mut queue = CommandQueue::new(10_000, Pipeline::new(Instant::now()));
+        let mut queue = CommandQueue::new(10_000, Pipeline::new(Instant::now()), |_| false);
         let mut left = 0;
         for size in [1, 3_000, 16_000, 500_000, COMMAND_BYTES_MAX as u64] {
             for number in 0..1_000 {

@@ -3,18 +3,19 @@
 //! A task plans and proposes the steps of a job, each in a turn of the tenant. It outlives its
 //! request, because the job holds its spans until it ends. A waiting request occupies no turn.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures_util::FutureExt as _;
-use futures_util::future::{BoxFuture, Shared};
+use futures_util::future::{BoxFuture, Shared, join_all};
 use parking_lot::Mutex;
+use ranch_proto::round_trip::is_distant;
 use ranch_proto::schema::{Command, CommandResult, JobState, Op, ReadRequest};
 use ranch_proto::spans::Spans;
 use ranch_proto::versions::{ClusterVersion, Feature};
 use ranch_proto::{ShardError, host};
-use ranch_store::{JobAction, OpenJob, ShardReader, is_postponed};
+use ranch_store::{JobAction, JobPlanner, OpenJob, ShardReader, is_postponed};
 use tokio::sync::{RwLock, RwLockWriteGuard};
 use tokio::time::timeout;
 
@@ -28,6 +29,8 @@ use crate::admission::{Flow, TURN_TIMEOUT};
 
 /// Pause before a step asks again for a turn that it was refused.
 const RETRY_PAUSE: Duration = Duration::from_millis(10);
+/// Maximum number of steps that travel to a distant majority together: about 70 ms of work.
+const STEPS_AHEAD_MAX: usize = 24;
 /// Time for which a request without a deadline counts as waiting for its result.
 const DEFAULT_PATIENCE: Duration = Duration::from_secs(10);
 
@@ -248,32 +251,57 @@ impl Jobs {
     ) -> Result<Option<CommandResult>, ShardError> {
         self.version.check_served()?;
         let planner = Arc::new(Mutex::new(self.reader.job_planner(tenant, id)));
-        let (flow, mut action) = (Flow::new(tenant, weight).sibling(), JobAction::Plan);
+        let (flow, mut steps) = (Flow::new(tenant, weight).sibling(), VecDeque::new());
         loop {
-            let next = match action {
-                JobAction::Plan => {
-                    let planner = Arc::clone(&planner);
-                    let plan = move |_: &ShardReader| Ok(planner.lock().plan()?);
-                    self.reads.in_turn(flow, tenant.to_owned(), plan).await
-                }
-                JobAction::Propose(ref step) => {
-                    match self.proposer.propose(Command::clone(step), weight, None).await {
-                        Ok(result) if is_postponed(&result) => {
-                            self.wait_for_other_changes(tenant, id).await;
-                            continue;
-                        }
-                        result => result.map(|result| planner.lock().applied(result)),
-                    }
-                }
-                JobAction::End(result) => return Ok(result),
+            let plans_ahead = is_distant(self.core.majority_round_trip())
+                && steps.len() < STEPS_AHEAD_MAX
+                && planner.lock().may_plan_ahead();
+            let action = if steps.is_empty() || plans_ahead {
+                let (planner, waiting) = (Arc::clone(&planner), steps.len() as u32);
+                let plan = move |_: &ShardReader| Ok(planner.lock().plan_ahead(waiting)?);
+                self.reads.in_turn(flow, tenant.to_owned(), plan).await
+            } else {
+                self.propose_steps((tenant, id), &mut steps, &planner, weight).await
             };
-            match next {
+            match action {
+                Ok(JobAction::Plan) => {}
+                Ok(JobAction::Propose(step)) => steps.push_back(*step),
+                Ok(JobAction::End(result)) => return Ok(result),
                 Err(ShardError::Overloaded { .. }) if self.core.is_leader() => {
                     tokio::time::sleep(RETRY_PAUSE).await;
                 }
-                next => action = next?,
+                Err(error) => return Err(error),
             }
         }
+    }
+
+    /// Proposes the waiting steps of a job together, and removes those that were applied.
+    async fn propose_steps(
+        &self,
+        (tenant, id): (&str, u64),
+        steps: &mut VecDeque<Command>,
+        planner: &Mutex<JobPlanner>,
+        weight: u32,
+    ) -> Result<JobAction, ShardError> {
+        let proposals: Vec<_> =
+            steps.iter().map(|step| self.proposer.propose(step.clone(), weight, None)).collect();
+        for (position, result) in join_all(proposals).await.into_iter().enumerate() {
+            let result = result?;
+            if is_postponed(&result) {
+                self.wait_for_other_changes(tenant, id).await;
+                break;
+            }
+            // A step that overtakes its predecessor has no effect.
+            if position > 0 && result.job() == JobState::JobNone {
+                break;
+            }
+            steps.pop_front();
+            let action = planner.lock().applied(result);
+            if matches!(action, JobAction::End(_)) {
+                return Ok(action);
+            }
+        }
+        Ok(JobAction::Plan)
     }
 
     /// Waits briefly until no other job of a tenant is in the middle of its changes.

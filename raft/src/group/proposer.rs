@@ -63,7 +63,8 @@ pub(super) trait EntryCodec: Send + Sync + 'static {
 
     /// Approximate size of a command within an entry, in bytes.
     fn size(command: &Self::Command) -> usize;
-    /// Whether a command may exceed the maximum size, because it finishes an accepted one.
+    /// Whether a command continues an accepted one. It may exceed the maximum size. It also ends
+    /// its entry, because the next continuation reads what it has written.
     fn is_continuation(_command: &Self::Command) -> bool {
         false
     }
@@ -139,6 +140,10 @@ impl<C: EntryCodec> Proposer<C> {
         let (queue, commands) = mpsc::channel(options.queue);
         let admission = Arc::clone(&options.admission);
         let pause = ProposalPause::new();
+        let pipeline = Pipeline::new(admission.started);
+        let ends_entry = |(queued, _): &(QueuedCommand<C>, Caller<Reply<C>>)| {
+            C::is_continuation(&queued.command)
+        };
         let batcher = Batcher {
             codec,
             core: core.clone(),
@@ -146,7 +151,7 @@ impl<C: EntryCodec> Proposer<C> {
             stamp_ms: 0,
             admission: Arc::clone(&admission),
             load: options.tenant_load.clone(),
-            waiting: CommandQueue::new(options.queue, Pipeline::new(admission.started)),
+            waiting: CommandQueue::new(options.queue, pipeline, ends_entry),
             pressure: Pressure::default(),
             retries: Retries::new(),
             in_flight: FuturesUnordered::new(),

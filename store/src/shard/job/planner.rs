@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use prost::Message as _;
 use ranch_proto::ids::GroupId;
+use ranch_proto::schema::job::Phase;
 use ranch_proto::schema::{
     Command, CommandResult, Job, JobState, JobStep, OpStatus, Span, StepPlan,
 };
@@ -51,15 +52,30 @@ pub struct JobPlanner {
     id: u64,
     /// The number of the next step, and its planner; `None` before the first plan.
     next: Option<(u32, Steps)>,
+    may_plan_ahead: bool,
 }
 
 impl JobPlanner {
     pub(crate) fn new(store: &Arc<StateStore>, group: GroupId, tenant: &str, id: u64) -> Self {
-        Self { store: Arc::clone(store), group, tenant: tenant.to_owned(), id, next: None }
+        let (store, tenant) = (Arc::clone(store), tenant.to_owned());
+        Self { store, group, tenant, id, next: None, may_plan_ahead: false }
     }
 
     /// Plans for one slice of work. Blocks on the disk.
     pub fn plan(&mut self) -> Result<JobAction, StateError> {
+        self.plan_ahead(0)
+    }
+
+    /// Whether another step can be planned before the last one is proposed. This is so once the job
+    /// is changing scrolls, because no step can then make the plan outdated.
+    #[must_use]
+    pub const fn may_plan_ahead(&self) -> bool {
+        self.may_plan_ahead
+    }
+
+    /// As [`JobPlanner::plan`], after a number of `waiting` steps that are not proposed yet. Each
+    /// step needs an entry of its own, because it reads what the previous one has written.
+    pub fn plan_ahead(&mut self, waiting: u32) -> Result<JobAction, StateError> {
         let store = Arc::clone(&self.store);
         let view = &View::snapshot(&store);
         let next = self.next.as_ref().map(|(next, _)| *next);
@@ -81,8 +97,11 @@ impl JobPlanner {
         };
         self.next = Some((job.steps, steps));
         let Some((plan, work)) = planned else { return Ok(JobAction::Plan) };
+        let is_last = plan.range_end.is_some() || plan.batch_end.is_some();
+        self.may_plan_ahead = job.phase() == Phase::Changing && !is_last;
         let (plan, work_us) = (plan.encode_to_vec().into(), work / ROW_WORK);
-        let job_step = Some(Box::new(JobStep { job: job.id, number: job.steps, plan, work_us }));
+        let number = job.steps + waiting;
+        let job_step = Some(Box::new(JobStep { job: job.id, number, plan, work_us }));
         let command = Command { tenant: rows.tenant, job_step, ..Command::default() };
         Ok(JobAction::Propose(Box::new(command)))
     }
@@ -93,7 +112,7 @@ impl JobPlanner {
         Ok(read_jobs(view, self.group, &self.tenant)?.into_iter().find(is_expected))
     }
 
-    /// Takes the result of the last step.
+    /// Takes the result of the oldest waiting step.
     pub fn applied(&mut self, mut result: CommandResult) -> JobAction {
         let state = result.job();
         if state == JobState::JobOutdated {
