@@ -9,6 +9,7 @@ use futures_util::future::join_all;
 use super::{Separation, TenantSize, Traffic, overloaded_shards, separate_tenants};
 use crate::directory::Directory;
 use crate::ids::{GroupId, NodeId};
+use crate::round_trip::stretch;
 use crate::schema::{
     GroupStatus, ListUsages, Loads, MoveReason, NodeCapacity, NodeStatusReply, OriginCalls,
     ReadRequest, Request, ShardLoad, TenantLoads, TenantUsageRow, read_reply, read_request, reply,
@@ -33,8 +34,9 @@ impl Survey {
     pub async fn take<S: Shards>(shards: &S) -> Self {
         let nodes: Vec<NodeId> = shards.directory().read().nodes.keys().copied().collect();
         let measure = |node| async move {
-            let status = shards.node_status(node, Instant::now() + RESPONSE_TIMEOUT);
-            let status = tokio::time::timeout(RESPONSE_TIMEOUT, status).await.ok()?.ok()?;
+            let limit = stretch(RESPONSE_TIMEOUT, shards.round_trip_max(node).unwrap_or_default());
+            let status = shards.node_status(node, Instant::now() + limit);
+            let status = tokio::time::timeout(limit, status).await.ok()?.ok()?;
             Some((node, status, tenant_loads_of(shards, node).await))
         };
         let mut survey = Self::default();

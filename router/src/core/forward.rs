@@ -35,6 +35,7 @@ use prost::Message as _;
 use ranch_net::link::clock_us;
 use ranch_proto::limit::Limit;
 use ranch_proto::node_ranking::NodeRanking;
+use ranch_proto::round_trip::{is_distant, stretch};
 use ranch_proto::schema::{
     Command, CommandResult, ListUsages, MetaCommand, MetaResult, OpResult, OpStatus, PendingCalls,
     ReadReply, ReadRequest, RecordCall, RecoveryPlan, RecoveryRequest, Reply, Request, TenantCalls,
@@ -54,6 +55,11 @@ use retry_policy::{Next, RetryPolicy, Target};
 const FIRST_ATTEMPT_TIMEOUT: Duration = Duration::from_secs(1);
 /// Maximum duration of later attempts. It is longer, so that retries do not overload a slow shard.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_millis(2_500);
+/// Additional time for an attempt with a large command, if its shard has a distant replica. A slow
+/// uplink takes seconds for the commands in flight, and a retry would only add to them.
+const DISTANT_BULK_TIME: Duration = Duration::from_secs(6);
+/// Size from which a command gets this time, in bytes.
+const BULK_BYTES_MIN: usize = 16 << 10;
 
 /// Maximum time that a search waits for other searches on its node.
 const SEARCH_WAIT_MAX: Duration = Duration::from_secs(1);
@@ -169,8 +175,9 @@ impl<S: Shards> Forward<S> {
         let read = ReadRequest { kind, stale: true, ..ReadRequest::default() };
         let mut request = request(shard, request::Body::Read(read));
         // Without the index, a write that is sent twice may have an unknown outcome.
-        let (kind, deadline) = (RequestKind::StaleRead, Instant::now() + INDEX_TIMEOUT);
-        let asked = Box::pin(self.send_to_group(&mut request, kind, deadline, INDEX_TIMEOUT)).await;
+        let limit = stretch(INDEX_TIMEOUT, self.farthest_replica(shard));
+        let (kind, deadline) = (RequestKind::StaleRead, Instant::now() + limit);
+        let asked = Box::pin(self.send_to_group(&mut request, kind, deadline, limit)).await;
         if asked.is_ok() { self.applied.get(shard).unwrap_or(0) } else { 0 }
     }
 
@@ -291,9 +298,8 @@ impl<S: Shards> Forward<S> {
         let calls = TenantCalls { tenant: tenant.to_owned(), ..TenantCalls::default() };
         let body = request::Body::PendingCalls(PendingCalls { tenants: vec![calls] });
         let request = Request { record_call: Some(call), ..request(shard, body) };
-        self.send_with_retries(request, RequestKind::Read, self.deadline.min(RECORD_CALL_TIMEOUT))
-            .await
-            .map(drop)
+        let limit = stretch(RECORD_CALL_TIMEOUT, self.farthest_replica(shard));
+        self.send_with_retries(request, RequestKind::Read, self.deadline.min(limit)).await.map(drop)
     }
 
     /// Asks the leader to record calls that were served without it.
@@ -369,20 +375,21 @@ impl<S: Shards> Forward<S> {
         request.expires_at_us = clock_us(deadline);
         let group = GroupId(request.group);
         let mut policy = RetryPolicy::new(kind == RequestKind::Write);
-        let work = work_time(request);
-        let mut longest = FIRST_ATTEMPT_TIMEOUT + work;
+        let work = work_time(request) + self.bulk_time(request);
+        let mut on_lan = FIRST_ATTEMPT_TIMEOUT;
         loop {
             let now = Instant::now();
             if now >= deadline {
                 return Err(policy.timeout_error());
             }
-            let until = deadline.min(now + longest);
-            longest = ATTEMPT_TIMEOUT + work;
-            // 0 would mean no limit.
-            request.deadline_ms = ((until - now).as_millis() as u32).max(1);
             let asked = self.choose(group, kind, &mut policy);
             request.relay = asked.is_some_and(|target| target.relay);
             let asked = asked.map(|target| target.node);
+            let round_trip = asked.and_then(|node| self.shards.round_trip_max(node));
+            let until = deadline.min(now + stretch(on_lan, round_trip.unwrap_or_default()) + work);
+            on_lan = ATTEMPT_TIMEOUT;
+            // 0 would mean no limit.
+            request.deadline_ms = ((until - now).as_millis() as u32).max(1);
             let error = match asked {
                 Some(node) => match self.attempt(node, request, kind, until).await {
                     Ok(body) if policy.is_outcome_unknown() && staged::lacks_parts(&body) => {
@@ -467,6 +474,20 @@ impl<S: Shards> Forward<S> {
             self.note_stale_read(GroupId(request.group), node, &outcome);
         }
         outcome
+    }
+
+    /// How long a request may take for a slow link between the sites of its group.
+    fn bulk_time(&self, request: &Request) -> Duration {
+        let is_slow = matches!(request.body, Some(request::Body::Command(_)))
+            && request.encoded_len() >= BULK_BYTES_MIN
+            && is_distant(self.farthest_replica(GroupId(request.group)));
+        if is_slow { DISTANT_BULK_TIME } else { Duration::ZERO }
+    }
+
+    /// The longest round-trip time that is known to a replica of a group.
+    fn farthest_replica(&self, group: GroupId) -> Duration {
+        let nodes = self.shards.directory().read().nodes_of(group);
+        nodes.into_iter().filter_map(|node| self.shards.round_trip(node)).max().unwrap_or_default()
     }
 
     /// The node to ask next: the leader that the last answer named, or a node that can relay to it;
