@@ -36,9 +36,9 @@ impl PatchTenant {
                 Field::InPlace => tenant.in_place.clone_from(&values.in_place),
                 Field::HomeZone => {
                     tenant.home_zone.clone_from(&values.home_zone);
-                    // The administrator's later wish replaces the earlier one.
-                    if !tenant.home_zone.is_empty() && tenant.placed_by() == MoveReason::Manual {
-                        tenant.set_placed_by(MoveReason::Balance);
+                    // The ring of the zone places the tenant, even if it was moved by hand before.
+                    if !tenant.home_zone.is_empty() {
+                        tenant.set_placed_by(MoveReason::Growth);
                     }
                 }
                 Field::Unspecified => return false,

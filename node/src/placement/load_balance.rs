@@ -87,7 +87,8 @@ impl Balancer {
         let traffic = survey.traffic_since(&self.last_survey, directory);
         let chosen = self.clients.update(&goals(directory), loads, &traffic);
         for near in chosen.iter().filter(|near| !loads.near_clients.contains(near)) {
-            tracing::info!(group = near.shard, nodes = ?near.nodes, "the leader follows its clients");
+            let (group, nodes) = (near.shard, &near.nodes);
+            tracing::info!(group, ?nodes, "the leader follows its clients");
         }
         loads.near_clients = chosen;
     }

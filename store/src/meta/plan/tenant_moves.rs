@@ -129,7 +129,11 @@ fn switch(directory: &Directory, switched: TenantMove, stamp_ms: u64) -> Plan {
     let tenant = directory.tenants.get(&switched.tenant).map(|tenant| TenantRecord {
         shard: switched.to,
         arrived: switched.attempt,
-        placed_by: switched.reason,
+        placed_by: match switched.reason() {
+            // The ring of its home zone has chosen the shard, and may later choose an added one.
+            MoveReason::Balance if !tenant.home_zone.is_empty() => MoveReason::Growth.into(),
+            _ => switched.reason,
+        },
         moved_ms: stamp_ms,
         ..tenant.clone()
     });
