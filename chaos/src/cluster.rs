@@ -80,16 +80,21 @@ impl Cluster {
         self.shards.iter().filter(|shard| shard.replicas.contains(&node)).count()
     }
 
-    /// Whether exactly these nodes are members, each shard has its replicas, the numbers of
-    /// replicas per node differ by at most one, and no replica is moving.
+    /// Whether exactly these nodes are members, each shard has its replicas, and none is moving.
     #[must_use]
-    pub fn is_settled_on(&self, members: &[u32], replicas: usize) -> bool {
+    pub fn is_complete_on(&self, members: &[u32], replicas: usize) -> bool {
         let there: Vec<u32> = self.nodes.iter().map(|node| node.id).collect();
         let replicas = replicas.min(members.len());
         let complete = self.shards.iter().all(|shard| shard.replicas.len() == replicas);
+        there == members && complete && self.moves.is_none()
+    }
+
+    /// As [`Self::is_complete_on`], and the numbers of replicas per node differ by at most one.
+    #[must_use]
+    pub fn is_settled_on(&self, members: &[u32], replicas: usize) -> bool {
         let shares = members.iter().map(|member| self.replicas_on(*member));
         let spread = shares.clone().max().unwrap_or(0) - shares.min().unwrap_or(0);
-        there == members && complete && spread <= 1 && self.moves.is_none()
+        self.is_complete_on(members, replicas) && spread <= 1
     }
 
     /// The shard of a tenant.

@@ -23,6 +23,8 @@ pub struct Machines {
     pub cluster: Cluster,
     routers: u32,
     sites: Option<Sites>,
+    /// Whether the first nodes have zones, which may be the home zones of tenants.
+    pub has_zones: bool,
     state: Mutex<State>,
 }
 
@@ -54,7 +56,9 @@ impl Machines {
             claimed: BTreeSet::new(),
         };
         let (routers, sites) = (plan.routers, plan.sites.clone());
-        let machines = Self { cluster: cluster.clone(), routers, sites, state: Mutex::new(state) };
+        let has_zones = plan.config.nodes.iter().any(|node| !node.zone.is_empty());
+        let machines =
+            Self { cluster: cluster.clone(), routers, sites, has_zones, state: Mutex::new(state) };
         for host in machines.servers() {
             machines.start_new(host);
         }

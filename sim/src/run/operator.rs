@@ -37,6 +37,8 @@ pub enum Operation {
     Write,
     EraseHistory,
     RevokeKey,
+    /// Or removes it.
+    SetHomeZone,
     Purge,
     /// With pruning.
     Backup,
@@ -49,11 +51,12 @@ pub enum Operation {
 }
 
 impl Operation {
-    pub const ALL: [Self; 12] = [
+    pub const ALL: [Self; 13] = [
         Self::AddTenant,
         Self::Write,
         Self::EraseHistory,
         Self::RevokeKey,
+        Self::SetHomeZone,
         Self::Purge,
         Self::Backup,
         Self::RestoreCopy,
@@ -166,6 +169,7 @@ impl<'a> Operator<'a> {
             (Operation::Write, Some(id)) => self.write(&id).await,
             (Operation::EraseHistory, Some(id)) => self.erase_history(&id).await,
             (Operation::RevokeKey, Some(id)) => self.revoke_key(&id).await.map(|()| true),
+            (Operation::SetHomeZone, Some(id)) => self.set_home_zone(&id).await,
             (Operation::Purge, Some(id)) => self.purge(&id).await.map(|()| true),
             (Operation::Backup, _) => self.back_up().await.map(|()| true),
             (Operation::RestoreCopy, _) if has_room => self.restore_copy().await,

@@ -195,6 +195,11 @@ impl Plan {
         if may_spread && chance(&mut own_rng, DISTANT_PERCENT) {
             plan.spread_over_sites(&mut own_rng);
         }
+        if plan.has_operator {
+            for node in &mut plan.config.nodes {
+                node.zone = format!("zone{}", node.id);
+            }
+        }
         plan
     }
 

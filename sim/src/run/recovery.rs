@@ -14,6 +14,8 @@ use super::machines::Machines;
 
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(30);
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
+/// The end of the finding for a tenant that must still move to a shard of its home zone.
+const MOVING_HOME: &str = "the move to a shard of the zone has not ended";
 
 /// Waits until the cluster has exactly its members, all replicas vote and have the same rows, and
 /// each tenant of the load has written.
@@ -30,7 +32,14 @@ pub async fn wait_until_healthy(machines: &Machines, load: Option<&Load>) -> Res
             Ok(status) => status,
             Err(error) => return Ok(Some(error.to_string())),
         };
-        let is_settled = status.is_settled_on(&machines.member_ids(), machines.replicas());
+        let (members, replicas) = (machines.member_ids(), machines.replicas());
+        let is_settled = if machines.has_zones {
+            // A home zone keeps its replicas, even if its node then has more than its share.
+            let is_moving_home = status.checks.iter().any(|it| it.message.ends_with(MOVING_HOME));
+            status.is_complete_on(&members, replicas) && !is_moving_home
+        } else {
+            status.is_settled_on(&members, replicas)
+        };
         if !(is_settled && status.is_grown() && is_healthy(&status)) {
             return Ok(Some(format!("{status:?}")));
         }
