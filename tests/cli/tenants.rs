@@ -1,9 +1,13 @@
 //! All commands of `ranch tenant`.
 
+use std::time::Duration;
+
 use ranch_chaos::ranch::ADMIN_KEY;
+use ranch_chaos::wait::until;
+use ranch_chaos::{Cluster, Layout};
 use serde_json::Value;
 
-use crate::support::{cli, ranch_with, refusal, stdout};
+use crate::support::{cli, launch, ranch_with, refusal, stdout, text};
 
 fn object(text: &str) -> Value {
     serde_json::from_str(text).unwrap_or_else(|_| panic!("{text}"))
@@ -76,4 +80,38 @@ async fn a_tenant_from_creation_to_purge() {
         "the purge is not in the audit log"
     );
     assert!(!log.contains(&key) && !log.contains(&reader) && !log.contains(ADMIN_KEY));
+}
+
+#[tokio::test]
+async fn a_tenant_is_led_from_its_home_zone() {
+    let (ranch, _) = launch(&Layout { shards: 2, zones: 3, ..Layout::default() }, "other").await;
+    let run = async |line: &str| cli(&ranch, "", line.split_whitespace()).await;
+    let out = async |line: &str| stdout(&run(line).await);
+    let wait_for_leader = async |tenant: &str, node: u32| {
+        let mut admin = ranch.client(Some(ADMIN_KEY));
+        let is_home = async || {
+            let status = Cluster::ask(&mut admin).await.ok()?;
+            (status.leader_of(tenant) == Some(node) && !status.fails("home_zone")).then_some(())
+        };
+        until("a leader in the home zone", Duration::from_mins(1), is_home).await.unwrap();
+    };
+    let unknown = refusal(&run("tenant add will --home-zone barn").await);
+    assert!(unknown.contains("choose one of zone1, zone2, zone3"), "{unknown}");
+    out("tenant add will --home-zone zone3").await;
+    out("tenant set other --home-zone zone2").await;
+    wait_for_leader("will", 3).await;
+    wait_for_leader("other", 2).await;
+    assert!(out("tenant list").await.contains("zone3"));
+
+    out("tenant add third --home-zone zone1").await;
+    let status = text(&run("status").await.stdout);
+    assert!(status.contains("not in effect for third: each home zone needs a shard"), "{status}");
+    let removed = object(&out("tenant set third --home-zone none --json").await);
+    assert_eq!(removed["home_zone"], Value::Null);
+
+    let backups = ranch.dir().join("backups");
+    out(&format!("backup {}", backups.display())).await;
+    out(&format!("restore {} --tenant will --as copy", backups.display())).await;
+    assert_eq!(object(&out("tenant show copy --json").await)["home_zone"], "zone3");
+    wait_for_leader("copy", 3).await;
 }

@@ -7,9 +7,13 @@ mod arbitrary;
 mod coordinate;
 #[cfg(test)]
 mod grant;
+#[cfg(test)]
+mod home_zones;
 mod keys;
 #[cfg(test)]
 mod matching;
+#[cfg(test)]
+mod near_leaders;
 #[cfg(test)]
 mod old_pattern;
 #[cfg(test)]

@@ -22,6 +22,7 @@ mod folders;
 mod fuzz;
 mod fuzz_batch;
 mod history;
+mod home_zones;
 mod keys;
 mod large;
 mod lifecycle;

@@ -15,6 +15,7 @@ mod jobs;
 mod leaders;
 mod limits;
 mod members;
+mod near_leaders;
 mod partitions;
 mod ranch;
 mod reads;

@@ -1,6 +1,8 @@
 //! The checks of redundancy, lost majorities, backups and recoveries.
 
-use ranch_proto::schema::{BackupRecord, Loss, RecoveryStatus, RemovedNode, TenantRecord};
+use ranch_proto::schema::{
+    BackupRecord, HomeZone, Loads, Loss, MoveReason, RecoveryStatus, RemovedNode, TenantRecord,
+};
 
 use super::*;
 
@@ -151,4 +153,30 @@ fn pending_recoveries_splits_and_marked_losses_are_problems() {
 fn long_lists_are_cut() {
     assert_eq!(listed(&[1, 2]), "1, 2");
     assert!(listed(&(1..=1_000).collect::<Vec<_>>()).ends_with(" 9, 10 and 990 more"));
+}
+
+#[test]
+fn a_home_zone_that_is_not_in_effect_is_a_warning_with_its_reason() {
+    let reason = |home: &str, assigned: &[&str], placed_by: MoveReason| {
+        let mut directory = directory_of(&["a", "b", "c", "d"], 3, 3);
+        let assign = |zone: &&str| HomeZone { shard: 1, zone: (*zone).to_owned() };
+        let home_zones = assigned.iter().map(assign).collect();
+        directory.loads = Some(Loads { home_zones, ..Loads::default() });
+        let (home_zone, placed_by) = (home.to_owned(), placed_by.into());
+        add_tenant(&mut directory, TenantRecord { home_zone, placed_by, ..Default::default() });
+        let findings = summarize(&directory, &replies_of(&directory)).checks;
+        findings.into_iter().find(|it| it.code == "home_zone").map(|it| it.message)
+    };
+    assert_eq!(reason("a", &["a"], MoveReason::Growth), None);
+    for (home, assigned, placed_by, words) in [
+        ("e", &[][..], MoveReason::Growth, "\"e\" is not in effect for ann: the zone has no node"),
+        ("b", &["a"], MoveReason::Growth, "add shards"),
+        ("b", &[], MoveReason::Manual, "set the zone again"),
+        ("b", &[], MoveReason::Growth, "has not ended"),
+        ("d", &["d"], MoveReason::Growth, "no replica there"),
+        ("b", &["b"], MoveReason::Growth, "down, draining"),
+    ] {
+        let message = reason(home, assigned, placed_by).unwrap_or_default();
+        assert!(message.contains(words), "{words}: {message}");
+    }
 }
