@@ -16,7 +16,9 @@ use ranch_proto::{GroupId, NodeId, ReplicaId, ShardError, Shards as _};
 use ranch_sim::cluster::{Host, Path, node_config};
 use tokio::time::sleep;
 
-use crate::ranch::{BRIEFLY, NODES, Ranch, SOON, others_than, request, simulate, wait_until};
+use crate::ranch::{
+    BRIEFLY, NODES, Ranch, SOON, others_than, request, simulate, simulate_with, wait_until,
+};
 use crate::sites::{client_at, round_trips, simulate_sites, simulate_sites_with};
 use crate::tenant::{Tenant, read_kind, text_of};
 
@@ -192,6 +194,51 @@ fn a_leader_asks_its_nearest_follower() {
 fn five_nodes<const REPLICAS: u32>(config: &mut Config) {
     config.nodes = (1..=5).map(|id| node_config(id, true)).collect();
     config.cluster.replicas = REPLICAS;
+}
+
+/// R2: of five replicas, a leader and a follower that has missed the election are no majority.
+#[test]
+fn a_deposed_leader_and_one_of_four_followers_answer_no_read() {
+    simulate_with(five_nodes::<5>, async |ranch| {
+        let tenant = ranch.add_tenant("will", GroupId(1), "first;").await;
+        let mut majority = ranch.nodes();
+        let leader = ranch.wait_for_leader(&majority, tenant.group).await;
+        majority.retain(|node| *node != leader);
+        let follower = majority.remove(0);
+        let read = async || forward(ranch, (follower, leader), &tenant).await;
+        wait_until("it forwards a read", async || read().await.is_ok()).await;
+        for (one, other) in majority.iter().flat_map(|it| [(leader, *it), (follower, *it)]) {
+            ranch.cluster.cut(one.into(), other.into());
+            ranch.cluster.cut(other.into(), one.into());
+        }
+        let next = ranch.wait_for_leader(&majority, tenant.group).await;
+        ranch.ask(next, tenant.append("second;")).await.expect("three are enough");
+        let stale = read().await;
+        assert!(stale.is_err(), "a deposed leader answered {stale:?}");
+    });
+}
+
+/// R2: a forwarded read needs no round, but still waits for an entry that its own node has shown.
+#[test]
+fn a_forwarded_read_is_as_new_as_an_earlier_stale_read() {
+    simulate(async |ranch| {
+        let (tenant, leader) = ranch.first_tenant().await;
+        let follower = others_than(leader)[0];
+        let read = async || forward(ranch, (follower, leader), &tenant).await;
+        let without_round = || ranch.logged("a read needs no round");
+        wait_until("it states its vote", async || read().await.is_ok() && without_round() > 0)
+            .await;
+        ranch.cluster.set_apply_delay(leader.into(), Duration::from_millis(900));
+        let (written, ()) = tokio::join!(ranch.ask(leader, tenant.append("second;")), async {
+            let is_shown = async || ranch.stale_read(follower, &tenant).await == "first;second;";
+            wait_until("the follower applies it", is_shown).await;
+            assert_eq!(ranch.stale_read(leader, &tenant).await, "first;", "the leader is not late");
+            let before = without_round();
+            assert_eq!(read().await.as_deref(), Ok("first;second;"));
+            assert!(without_round() > before, "the read had a round");
+        });
+        written.unwrap();
+    });
 }
 
 /// Reads through all nodes, and through a router at a site of its own.
