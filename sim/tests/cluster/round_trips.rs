@@ -7,13 +7,14 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use http::Method;
 use ranch_chaos::Client;
-use ranch_proto::NodeId;
+use ranch_proto::{GroupId, NodeId};
 use serde_json::json;
 use tokio::time::sleep;
 
 use crate::ranch::{NODES, Ranch, others_than};
 use crate::recorded::{Guard, Table};
 use crate::sites::{client_at, round_trips, simulate_sites};
+use crate::sleep::wait_until_asleep;
 
 const GUARD: Guard = Guard {
     file: "round_trips.txt",
@@ -155,6 +156,20 @@ async fn load(key: &str) {
     let _: Vec<()> = join_all(nodes.enumerate().map(run)).await;
 }
 
+/// Counts the first request to a sleeping shard. A distant shard stays awake for minutes, so the
+/// nodes are near until it sleeps.
+async fn count_wake_up(
+    ranch: &Ranch,
+    shard: (NodeId, GroupId),
+    probe: &mut Probe,
+    kind: Kind,
+) -> f64 {
+    ranch.set_all_round_trips(Duration::ZERO);
+    wait_until_asleep(ranch, shard.0, shard.1).await;
+    ranch.set_all_round_trips(ROUND_TRIP);
+    probe.count(kind).await
+}
+
 async fn measure(ranch: &Ranch) -> Table {
     let (tenant, leader) = ranch.first_tenant().await;
     let mut table = Table::new();
@@ -181,6 +196,12 @@ async fn measure(ranch: &Ranch) -> Table {
         biased;
         () = Box::pin(under_load) => {}
         () = load(&key) => {}
+    }
+    for (place, probe) in &mut probes {
+        for kind in [Kind::Write, Kind::Read] {
+            let count = count_wake_up(ranch, (leader, tenant.group), probe, kind).await;
+            table.insert(format!("asleep at {place}: {kind:?}"), count);
+        }
     }
     assert_eq!(
         ranch.wait_for_leader(&NODES, tenant.group).await,

@@ -30,11 +30,7 @@ pub fn simulate_sites_with(
         }
         let ranch = Ranch::new(cluster, config, tune);
         ranch.cluster.fix_latency();
-        for one in ranch.nodes() {
-            for other in ranch.nodes().into_iter().filter(|other| *other > one) {
-                ranch.set_round_trip(one, other, round_trip);
-            }
-        }
+        ranch.set_all_round_trips(round_trip);
         ranch.run(test).await;
     });
 }
@@ -56,6 +52,14 @@ impl Ranch {
         let path = Path { delay: round_trip / 2, ..Path::default() };
         self.cluster.set_path(one.into(), other.into(), path);
         self.cluster.set_path(other.into(), one.into(), path);
+    }
+
+    pub fn set_all_round_trips(&self, round_trip: Duration) {
+        for one in self.nodes() {
+            for other in self.nodes().into_iter().filter(|other| *other > one) {
+                self.set_round_trip(one, other, round_trip);
+            }
+        }
     }
 
     /// Adds a key with which a tenant reads and writes. Returns it when all nodes accept it.
