@@ -218,6 +218,12 @@ impl Link {
 
     /// As [`Link::round_trip`], but a long one of the last seconds, with queues and jitter.
     #[must_use]
+    pub fn round_trip_high(&self) -> Option<Duration> {
+        self.state.round_trips.high()
+    }
+
+    /// The time that timeouts follow: [`Link::round_trip_high`], but only a short time on a LAN.
+    #[must_use]
     pub fn round_trip_max(&self) -> Option<Duration> {
         self.state.round_trips.long()
     }

@@ -8,11 +8,14 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
+use ranch_proto::round_trip::is_distant;
 
 /// Age at which a new sample replaces an old one.
 const WINDOW: Duration = Duration::from_secs(10);
 /// Upper limit of a sample, and so of the windows that follow it.
 const SAMPLE_MAX: Duration = Duration::from_secs(3);
+/// The longest time for which timeouts on a LAN allow. Longer samples only show busy processors.
+const LAN_MAX: Duration = Duration::from_millis(25);
 
 /// The samples of a link, over all its connections.
 #[derive(Debug, Default)]
@@ -20,7 +23,7 @@ pub(super) struct RoundTrips {
     samples: Mutex<VecDeque<(Instant, Duration)>>,
     /// In microseconds; 0 before the first sample.
     shortest_us: AtomicU64,
-    long_us: AtomicU64,
+    high_us: AtomicU64,
 }
 
 impl RoundTrips {
@@ -33,7 +36,7 @@ impl RoundTrips {
             samples.iter().map(|(_, time)| (time.as_micros() as u64).max(1)).collect();
         sorted_us.sort_unstable();
         self.shortest_us.store(sorted_us[0], Relaxed);
-        self.long_us.store(sorted_us[sorted_us.len().saturating_sub(2)], Relaxed);
+        self.high_us.store(sorted_us[sorted_us.len().saturating_sub(2)], Relaxed);
     }
 
     pub(super) fn shortest(&self) -> Option<Duration> {
@@ -41,8 +44,14 @@ impl RoundTrips {
     }
 
     /// The second longest sample. The longest may only show that a process has paused once.
+    pub(super) fn high(&self) -> Option<Duration> {
+        load(&self.high_us)
+    }
+
+    /// The time that timeouts follow.
     pub(super) fn long(&self) -> Option<Duration> {
-        load(&self.long_us)
+        let high = self.high()?;
+        Some(if is_distant(self.shortest()?) { high } else { high.min(LAN_MAX) })
     }
 }
 
@@ -68,6 +77,7 @@ mod tests {
         assert_eq!(record(2, 70), [40, 70]);
         assert_eq!(record(11, 150), [70, 150]);
         assert_eq!(record(60, 20_000), [3_000, 3_000]);
-        assert_eq!(record(81, 1), [1, 1]);
+        assert_eq!(record(91, 1), [1, 1]);
+        assert_eq!([record(92, 400), record(93, 400)], [[1, 1], [1, 25]], "a busy peer on a LAN");
     }
 }

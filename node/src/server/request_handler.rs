@@ -201,7 +201,7 @@ impl RequestHandler {
             Some(PeerRoundTrip {
                 node: node.0,
                 min_us: link.round_trip()?.as_micros() as u64,
-                high_us: link.round_trip_max()?.as_micros() as u64,
+                high_us: link.round_trip_high()?.as_micros() as u64,
             })
         };
         nodes.into_iter().filter(|node| *node != context.node).filter_map(measure).collect()

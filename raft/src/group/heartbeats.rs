@@ -63,6 +63,8 @@ pub(super) struct LeaderState {
     pub(super) may_sleep: bool,
     /// The round-trip time to a majority.
     pub(super) round_trip: Duration,
+    /// A long round-trip time to the farthest voter.
+    pub(super) farthest: Duration,
 }
 
 /// The heartbeats of one replica, which it shares with its network.
@@ -77,6 +79,9 @@ struct Schedule {
     elected: Instant,
     idle_since: Instant,
     woke: Option<Instant>,
+    /// The longest lease of any follower. It stays the same without a majority, so that the muted
+    /// periods are regular.
+    stretched: Duration,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -125,7 +130,9 @@ impl Heartbeats {
             return schedule.tick(leader, tick, lease);
         }
         let (mode, elected, idle_since) = (Mode::Awake, tick.now, tick.now);
-        *schedule = Some(Schedule { last: leader, mode, elected, idle_since, woke: None });
+        let stretched = stretch(lease, leader.farthest);
+        *schedule =
+            Some(Schedule { last: leader, mode, elected, idle_since, woke: None, stretched });
         true
     }
 }
@@ -163,8 +170,10 @@ impl Schedule {
         if self.is_asleep() {
             return false;
         }
-        // The followers wait this long before they vote for another candidate.
-        let stretched = stretch(lease, leader.round_trip);
+        if unanswered < lease {
+            self.stretched = stretch(lease, leader.farthest);
+        }
+        let stretched = self.stretched;
         let patience = if leader.is_connected { stretched.max(PATIENCE_MAX) } else { stretched };
         let is_muted = unanswered.checked_sub(patience).is_some_and(|lost| {
             (lost.as_millis() / (stretched * MUTED_LEASES).as_millis()).is_multiple_of(2)
@@ -200,6 +209,7 @@ mod tests {
                     is_connected: true,
                     may_sleep: true,
                     round_trip: Duration::ZERO,
+                    farthest: Duration::ZERO,
                 },
                 tick: HeartbeatTick { number: 0, interval, now },
                 has_majority: true,

@@ -95,7 +95,10 @@ impl GroupCore {
         };
         let (term, progress) = (metrics.current_term, (last, applied));
         let round_trip = self.majority_round_trip();
-        Some(LeaderState { term, progress, acked, is_connected, may_sleep, round_trip })
+        let voters = metrics.membership_config.membership().voter_ids().map(ReplicaId);
+        let farthest = voters.filter_map(|id| self.members.round_trip_max(id)).max();
+        let farthest = farthest.unwrap_or_default();
+        Some(LeaderState { term, progress, acked, is_connected, may_sleep, round_trip, farthest })
     }
 
     /// Wakes a sleeping group and renews its leader's lease, without which openraft accepts no
