@@ -13,6 +13,7 @@ use ranch_proto::schema::{
 use ranch_proto::{Coordinate, GroupId};
 
 use crate::ranch::{BRIEFLY, NODES, Ranch, simulate, wait_until};
+use crate::sites::{round_trips, simulate_sites};
 use crate::tenant::{Tenant, read_kind, usage_of};
 use crate::tenant_moves::move_tenant;
 
@@ -69,6 +70,24 @@ fn a_tenant_writes_elsewhere_during_its_own_jobs() {
             let job = Box::pin(async { drop(ranch.call(job).await) });
             let written = ranch.write_during(&tenant, job).await;
             assert!(written.matches(';').count() > 5, "the tenant wrote only {written}");
+        }
+    });
+}
+
+/// Each of these jobs has more than 25 steps.
+#[test]
+fn the_steps_of_a_distant_leader_overlap() {
+    const ROUND_TRIP: Duration = Duration::from_millis(150);
+
+    simulate_sites(ROUND_TRIP, async |ranch| {
+        let (tenant, leader) = ranch.first_tenant().await;
+        ranch.set_fsync_ms(1);
+        let jobs = [(create_notes(&tenant, 10_000), 10_001), (delete_notes(&tenant, 10_000), 1)];
+        for (job, scrolls) in jobs {
+            let (count, answer) = round_trips(ROUND_TRIP, ranch.ask(leader, job)).await;
+            answer.unwrap();
+            assert!(count < 16.0, "a job took {count} round trips");
+            assert_eq!(usage_of(ranch.call(tenant.usage(false)).await).scrolls, scrolls);
         }
     });
 }
