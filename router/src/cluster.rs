@@ -14,10 +14,8 @@ use crate::core::app::App;
 use crate::core::scrolls::range_report;
 use crate::http::date;
 
-/// Nodes that do not respond in this time and [`NODE_ROUND_TRIPS`] count as down.
+/// Nodes that do not respond in this time count as down. It is longer for distant nodes.
 const NODE_TIMEOUT: Duration = Duration::from_secs(1);
-/// Round trips that the status of a node may take: it has many packets, and TCP starts slowly.
-const NODE_ROUND_TRIPS: u32 = 4;
 /// Maximum entries that a replica may lack without being a problem.
 const LAG_MAX: u64 = 1_000;
 /// Maximum shards, nodes or tenants that one finding names.
@@ -42,10 +40,7 @@ pub async fn node_statuses(app: &App) -> Vec<(NodeId, Option<NodeStatusReply>)> 
 
 async fn ask_nodes(app: &App) -> Vec<(NodeId, Result<NodeStatusReply, ShardError>)> {
     let nodes: Vec<NodeId> = app.directory().read().nodes.keys().copied().collect();
-    let ask = |node| async move {
-        let timeout = NODE_TIMEOUT + app.round_trip(node) * NODE_ROUND_TRIPS;
-        (node, app.try_node_status(node, timeout).await)
-    };
+    let ask = |node| async move { (node, app.try_node_status(node, NODE_TIMEOUT).await) };
     join_all(nodes.into_iter().map(ask)).await
 }
 

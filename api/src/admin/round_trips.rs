@@ -1,5 +1,5 @@
 //! The round trips between nodes, and the timeouts that are too short for them. `ranch status` and
-//! `ranch doctor` share these rules. The waits that have no setting follow the round trip.
+//! `ranch doctor` share these rules. All other waits follow the round trip.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -11,14 +11,12 @@ use utoipa::ToSchema;
 
 /// Each setting, with the number of round trips that it needs, and the number that is advised. The
 /// gap between them keeps a small change of the delay from raising the warning again.
-const TIMEOUTS: [(&str, f64, f64); 3] = [
-    // A candidate waits this long for a vote, which takes a round trip and an fsync.
-    ("[cluster] election_min_ms", 1.5, 2.0),
-    // A leader needs an acknowledged heartbeat of at most this age. Heartbeats wait for each other,
-    // so the last one is up to two round trips old.
-    ("[cluster] election_max_ms", 3.0, 4.0),
+const TIMEOUTS: [(&str, u32, u32); 2] = [
+    // A leader accepts writes only with an acknowledged heartbeat of at most this age. Heartbeats
+    // wait for each other, so the last one is up to two round trips old.
+    ("[cluster] election_max_ms", 2, 4),
     // A request must outlast the failure of a leader and the election of the next one.
-    ("[limits] request_deadline_ms", 10.0, 20.0),
+    ("[limits] request_deadline_ms", 15, 20),
 ];
 
 /// What a node has measured on its connection to another node, in the last ten seconds.
@@ -50,7 +48,7 @@ impl ShortTimeout {
     /// Those of a node's `settings` that are too short for this round trip.
     #[must_use]
     pub fn all(settings: &BTreeMap<String, String>, round_trip: Duration) -> Vec<Self> {
-        let ms = |count: f64| round_trip.mul_f64(count).as_millis() as u64;
+        let ms = |count: u32| (round_trip * count).as_millis() as u64;
         let check = |(setting, needed, advised)| {
             let value_ms: u64 = settings.get(setting)?.parse().ok()?;
             let advised_ms = ms(advised).next_multiple_of(10);
@@ -78,37 +76,28 @@ mod tests {
     }
 
     #[test]
-    fn the_defaults_suit_round_trips_of_up_to_200_ms() {
+    fn the_defaults_suit_round_trips_of_up_to_300_ms() {
         let advice = |ms| -> Vec<String> {
             short(&Config::default(), ms).iter().map(ToString::to_string).collect()
         };
-        assert!(advice(0).is_empty() && advice(200).is_empty());
-        let elections = [
-            "raise [cluster] election_min_ms from 300 to 510",
-            "raise [cluster] election_max_ms from 600 to 1010",
-        ];
-        assert_eq!(advice(251), elections);
-        assert_eq!(advice(1_500)[2], "raise [limits] request_deadline_ms from 10000 to 30000");
+        assert!(advice(0).is_empty() && advice(300).is_empty());
+        assert_eq!(advice(301), ["raise [cluster] election_max_ms from 600 to 1210"]);
+        assert_eq!(advice(1_500)[1], "raise [limits] request_deadline_ms from 10000 to 30000");
         assert!(ShortTimeout::all(&BTreeMap::new(), Duration::from_secs(3)).is_empty());
     }
 
     #[test]
     fn the_advice_is_valid_and_ends_the_warning() {
-        for (min_ms, max_ms) in [(20, 21), (20, 500), (150, 300), (300, 600), (900, 901)] {
-            for round_trip_ms in (1..3_000).step_by(37) {
-                let mut config = Config::default();
-                config.cluster.heartbeat_ms = 10;
-                (config.cluster.election_min_ms, config.cluster.election_max_ms) = (min_ms, max_ms);
-                for ShortTimeout { setting, advised_ms, .. } in short(&config, round_trip_ms) {
-                    match setting {
-                        "[cluster] election_min_ms" => config.cluster.election_min_ms = advised_ms,
-                        "[cluster] election_max_ms" => config.cluster.election_max_ms = advised_ms,
-                        _ => config.limits.request_deadline_ms = advised_ms,
-                    }
+        for round_trip_ms in (1..3_000).step_by(37) {
+            let mut config = Config::default();
+            for ShortTimeout { setting, advised_ms, .. } in short(&config, round_trip_ms) {
+                match setting {
+                    "[cluster] election_max_ms" => config.cluster.election_max_ms = advised_ms,
+                    _ => config.limits.request_deadline_ms = advised_ms,
                 }
-                config.validate().unwrap();
-                assert_eq!(short(&config, round_trip_ms), []);
             }
+            config.validate().unwrap();
+            assert_eq!(short(&config, round_trip_ms), []);
         }
     }
 }

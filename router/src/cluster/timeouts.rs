@@ -65,15 +65,16 @@ mod tests {
     #[test]
     fn each_short_timeout_is_named_once_with_its_value() {
         let mut cluster = Cluster {
-            nodes: nodes([[0, 20, 250], [20, 0, 300], [250, 310, 0]]),
+            nodes: nodes([[0, 20, 400], [20, 0, 700], [400, 710, 0]]),
             ..Cluster::default()
         };
         check(&mut cluster);
         let found: Vec<_> = cluster.checks.iter().map(|it| it.message.as_str()).collect();
-        let expected = ["min_ms from 300 to 600", "max_ms from 600 to 1200"].map(|end| {
-            let path = "a round trip between node2 and node3 takes 300 ms";
-            format!("{path}: raise [cluster] election_{end}")
-        });
+        let expected = [
+            "[cluster] election_max_ms from 600 to 2800",
+            "[limits] request_deadline_ms from 10000 to 14000",
+        ]
+        .map(|end| format!("a round trip between node2 and node3 takes 700 ms: raise {end}"));
         assert_eq!(found, expected);
         assert!(cluster.problems.is_empty());
     }

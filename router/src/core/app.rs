@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use ranch_proto::directory::SharedDirectory;
 use ranch_proto::placement::{Separation, Survey};
+use ranch_proto::round_trip::stretch;
 use ranch_proto::schema::{NodeStatusReply, TenantRecord};
 use ranch_proto::shards::{AnyShards, LeaderTable};
 use ranch_proto::{Directory, NodeId, ShardError, Shards};
@@ -114,7 +115,8 @@ impl App {
         self.shards.leaders()
     }
 
-    /// The status of a node; `None` if it does not respond within `timeout`.
+    /// The status of a node; `None` if it does not respond within `timeout`, which grows with its
+    /// distance.
     pub async fn node_status(&self, node: NodeId, timeout: Duration) -> Option<NodeStatusReply> {
         self.try_node_status(node, timeout).await.ok()
     }
@@ -125,14 +127,11 @@ impl App {
         node: NodeId,
         timeout: Duration,
     ) -> Result<NodeStatusReply, ShardError> {
+        // Twice the usual room, because the reply has many packets, and a new connection is slow.
+        let timeout = stretch(timeout, self.shards.round_trip_max(node).unwrap_or_default() * 2);
         let reply = self.shards.node_status(node, Instant::now() + timeout);
         let reply = tokio::time::timeout(timeout, reply).await;
         reply.unwrap_or_else(|elapsed| Err(ShardError::unavailable(elapsed.to_string())))
-    }
-
-    /// The shortest recent round trip to a node; zero if it is not measured.
-    pub fn round_trip(&self, node: NodeId) -> Duration {
-        self.shards.round_trip(node).unwrap_or_default()
     }
 
     /// Asks all nodes for their loads.

@@ -188,8 +188,12 @@ pub fn judge(node: &NodeConfig, config: &Config, probed: &ProbeResult) -> Findin
     }
     let short: Vec<_> = short.iter().map(ToString::to_string).collect();
     let remedy = format!("in ranch.toml on all machines, {}", short.join(", and "));
-    if answer.round_trip >= Duration::from_millis(config.cluster.election_min_ms) {
-        return Finding::problem(CHECK, format!("{says}: too slow to elect a leader"), remedy);
+    if answer.round_trip >= Duration::from_millis(config.cluster.election_max_ms) {
+        return Finding::problem(
+            CHECK,
+            format!("{says}: too slow for a leader to accept writes"),
+            remedy,
+        );
     }
     Finding::warning(CHECK, format!("{says}: a timeout is too short for this"), remedy)
 }
@@ -294,10 +298,10 @@ mod tests {
     fn a_node_must_be_the_expected_one_and_fast_enough() {
         assert_eq!(level(&ProbeResult::Node(answer(1))), Level::Ok);
         assert_eq!(level(&ProbeResult::Node(answer(150))), Level::Ok);
-        assert_eq!(level(&ProbeResult::Node(answer(300))), Level::Problem);
-        let far = judge(&NodeConfig::local(2), &Config::default(), &ProbeResult::Node(answer(250)));
-        let remedy = "in ranch.toml on all machines, raise [cluster] election_min_ms from 300 to \
-                      500, and raise [cluster] election_max_ms from 600 to 1000";
+        assert_eq!(level(&ProbeResult::Node(answer(600))), Level::Problem);
+        let far = judge(&NodeConfig::local(2), &Config::default(), &ProbeResult::Node(answer(350)));
+        let remedy =
+            "in ranch.toml on all machines, raise [cluster] election_max_ms from 600 to 1400";
         assert_eq!((far.level, far.remedy.as_deref()), (Level::Warning, Some(remedy)));
         let other = NodeAnswer { node: 3, ..answer(1) };
         assert_eq!(level(&ProbeResult::Node(other)), Level::Problem);
