@@ -92,10 +92,7 @@ impl<S: Shards> Forward<S> {
     /// The nearest replica of a shard; `None` if all are on the local network. There, it would
     /// save little, and a follower that hangs would delay the read.
     pub(super) fn nearby_replica(&self, shard: GroupId) -> Option<NodeId> {
-        let nodes = self.shards.directory().read().nodes_of(shard);
-        let is_distant =
-            nodes.into_iter().any(|node| self.shards.round_trip(node) > Some(LOCAL_MAX));
-        is_distant.then(|| self.nearest_replica(shard))?
+        (self.farthest_replica(shard) > LOCAL_MAX).then(|| self.nearest_replica(shard))?
     }
 
     fn tenure(&self, tenant: &str) -> Tenure {
