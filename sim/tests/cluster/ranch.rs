@@ -147,7 +147,7 @@ impl Ranch {
             _ => 1,
         };
         let call = async move { shards.call(node, request, Instant::now() + limit).await };
-        let body = self.cluster.run_on(node.into(), call).await?.body.unwrap();
+        let body = self.cluster.run_on(node.into(), Box::pin(call)).await?.body.unwrap();
         if let reply::Body::Command(command) = &body {
             let statuses: Vec<_> = command.results.iter().map(|result| result.status).collect();
             assert_eq!(statuses, vec![i32::from(OpStatus::OpOk); ops]);

@@ -46,7 +46,7 @@ async fn forward(
 ) -> Result<String, ShardError> {
     let (shards, read) = (ranch.cluster.shards(from).expect("the node runs"), tenant.get(false));
     let call = async move { shards.call(to, read, Instant::now() + 2 * BRIEFLY).await };
-    Ok(text_of(ranch.cluster.run_on(from.into(), call).await?.body.unwrap()))
+    Ok(text_of(ranch.cluster.run_on(from.into(), Box::pin(call)).await?.body.unwrap()))
 }
 
 /// The round trips of a read of the tenant's scroll.
