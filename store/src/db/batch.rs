@@ -26,6 +26,8 @@ const ENTRIES_MAX: usize = 256;
 const BYTES_MAX: usize = 4 << 20;
 /// Initial capacity of a batch, in bytes, so that most batches never reallocate.
 const RESERVED_BYTES: usize = 16 << 10;
+/// The same for a batch that begins with a large entry. Its entries take the rest of the maximum.
+const RESERVED_LARGE_BYTES: usize = BYTES_MAX / 4 * 3;
 /// Size of an entry or a batch that can have thousands of operations, in bytes.
 pub(crate) const SLOW_BYTES: usize = 128 << 10;
 /// Size of a batch from which writing it is worth a switch to another thread, in bytes. The batch
@@ -66,6 +68,10 @@ impl Default for ApplyBatch {
 impl ApplyBatch {
     /// Counts an entry, and the bytes of memory that it holds until the batch is written.
     pub(crate) fn count_entry(&mut self, bytes: usize) {
+        if bytes >= SLOW_BYTES && self.rows.is_empty() {
+            // A batch that grows row by row copies its bytes about twice more.
+            self.rows = WriteBatch::with_capacity_bytes(RESERVED_LARGE_BYTES);
+        }
         self.entries += 1;
         self.held_bytes += bytes;
     }
