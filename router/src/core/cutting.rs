@@ -18,12 +18,12 @@ use crate::core::app::App;
 use crate::core::budget::BudgetExhausted;
 
 /// Maximum size of a group, in bytes.
-pub const GROUP_BYTES_MAX: usize = 320 << 10;
+pub const GROUP_BYTES_MAX: usize = 448 << 10;
 const _: () = assert!(PART_BYTES_MAX <= GROUP_BYTES_MAX && GROUP_BYTES_MAX < COMMAND_BYTES_MAX);
 /// Commands with parts that are sent at once to a nearby leader: enough to keep the disks busy.
-pub const IN_FLIGHT: usize = 8;
+const IN_FLIGHT: usize = 7;
 /// Maximum groups that are sent at once to a distant leader.
-const IN_FLIGHT_MAX: usize = 48;
+const IN_FLIGHT_MAX: usize = 36;
 /// Bytes that are collected before they are cut.
 const COLLECTED_BYTES: usize = 512 << 10;
 /// Maximum time for collecting these bytes. A slow client loses little if its link breaks.
@@ -101,7 +101,7 @@ impl<E: From<BudgetExhausted>> Cutter<'_, E> {
         describe: fn(Bytes) -> T,
     ) -> Result<Option<Vec<T>>, E> {
         loop {
-            if self.end.is_none() && self.uncut.len() < PART_BYTES_MAX {
+            if self.end.is_none() && self.uncut.len() < GROUP_BYTES_MAX {
                 self.collect().await?;
             }
             let (mut uncut, is_end) = (self.uncut.clone(), matches!(self.end, Some(Ok(()))));

@@ -20,10 +20,11 @@ use ranch_proto::window::Window;
 use ranch_proto::{RequestId, Shards};
 
 use super::{Forward, ForwardError, RequestKind, TenantLocation, invalid_reply, jittered};
-use crate::core::cutting::IN_FLIGHT;
 
 /// Maximum operations of a command that gets a trial.
 const TRIAL_OPS_MAX: usize = 1_024;
+/// Parts that are sent at once to a nearby leader.
+const IN_FLIGHT: usize = 8;
 /// Maximum parts that are sent at once to a distant leader. Each is a copy.
 const IN_FLIGHT_MAX: usize = 16;
 /// Maximum number of times that all parts are sent.
