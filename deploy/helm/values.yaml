@@ -5,7 +5,8 @@ image: ""
 secret: ""
 
 # Number of shards and of replicas at the first start. Later, use `ranch cluster set`.
-shards: 48
+# With null, the number of shards follows the nodes and their processors.
+shards: null
 replicas: 3
 # Further sections of ranch.toml, other than [cluster], [router], [tls] and [[node]].
 config: ""

@@ -19,7 +19,7 @@ def add_arguments(parser: ArgumentParser) -> None:
 
 def main(tenants: int, rest: int) -> None:
     """Print the table."""
-    with start_ranch() as ranch:
+    with start_ranch(sections="shards = 12\n") as ranch:
         others = [ranch.add_tenant(name) for name in OTHERS]
         for name, shard in OTHERS.items():
             # A tenant stays on the shard to which it was moved by hand.

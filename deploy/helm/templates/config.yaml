@@ -5,7 +5,9 @@ metadata:
 data:
   ranch.toml: |
     [cluster]
+    {{- if .Values.shards }}
     shards = {{ int .Values.shards }}
+    {{- end }}
     replicas = {{ int .Values.replicas }}
     {{- include "ranch.settings" . | nindent 4 }}
     {{- range $ordinal := until (int .Values.nodes.count) }}

@@ -13,7 +13,7 @@ use super::parse_tenant_id;
 /// Arguments of `ranch tenant move`.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
-  ranch tenant move will --shard 7 --wait
+  ranch tenant move will --shard 2 --wait
   ranch tenant move will --cancel
 
 The tenant's requests wait briefly at the end of the move. It then stays on that shard, also when
