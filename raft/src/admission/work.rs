@@ -71,7 +71,9 @@ pub(crate) fn of_command(command: &Command) -> Duration {
         CommandKind::ExpireHistory if !command.tenant.is_empty() => EXPIRY,
         CommandKind::MoveStep(step) => match &step.step {
             Some(move_step::Step::Rows(moved)) => {
-                of_write(moved.rows.len() / ROWS_PER_OPERATION, bytes())
+                // A light piece would overtake the earlier ones, and the target would refuse it.
+                let work = of_write(moved.rows.len() / ROWS_PER_OPERATION, bytes());
+                if work > SMALL_MAX { work.max(LIGHT_MAX + OPERATION) } else { work }
             }
             Some(move_step::Step::Release(_) | move_step::Step::Discard(_)) => REMOVAL,
             _ => of_write(1, bytes()),

@@ -129,27 +129,30 @@ impl Mover {
     }
 
     /// Sends consecutive pieces at once. The target refuses a piece that overtakes an earlier one,
-    /// so refused pieces are sent again, in order.
+    /// so that piece and the later ones are sent again.
     async fn send_copied(
         &self,
         rows: &TenantSource,
-        pieces: Vec<MovedRows>,
+        mut pieces: Vec<MovedRows>,
         window: &Window,
     ) -> Result<(), MoveError> {
         let (to, count, began) = (GroupId(self.record.to), pieces.len(), Instant::now());
-        let send = |moved: MovedRows| self.step(to, Step::Rows(moved));
-        let results = join_all(pieces.clone().into_iter().map(send)).await;
-        for (moved, result) in pieces.into_iter().zip(results) {
-            let bytes = moved.encoded_len() as u64;
-            match result {
-                Err(MoveError::Refused { .. }) => send(moved).await?,
-                result => result?,
+        let bytes: u64 = pieces.iter().map(|moved| moved.encoded_len() as u64).sum();
+        while !pieces.is_empty() {
+            let send = |moved: MovedRows| self.step(to, Step::Rows(moved));
+            let results = join_all(pieces.clone().into_iter().map(send)).await;
+            let stored = results.iter().take_while(|result| result.is_ok()).count();
+            if let Some(Err(error)) = results.into_iter().nth(stored)
+                && (stored == 0 || !matches!(error, MoveError::Refused { .. }))
+            {
+                return Err(error);
             }
-            self.report(|progress| {
-                progress.copied_bytes += bytes;
-                progress.total_bytes = progress.total_bytes.max(progress.copied_bytes);
-            });
+            pieces.drain(..stored);
         }
+        self.report(|progress| {
+            progress.copied_bytes += bytes;
+            progress.total_bytes = progress.total_bytes.max(progress.copied_bytes);
+        });
         window.record(count, began.elapsed());
         self.yield_to_clients(rows, began.elapsed()).await;
         Ok(())
