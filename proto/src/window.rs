@@ -15,12 +15,14 @@ use tokio::time::Instant;
 
 /// Maximum requests before the first one has ended.
 const FIRST_MAX: usize = 4;
+/// Minimum requests, unless fewer are usual. The queues may be those of other clients.
+const SIZE_MIN: usize = 2;
 /// Delay from which a window may exceed its usual size.
 const DISTANT: Duration = Duration::from_millis(20);
 /// Maximum delay of a path. If all requests take longer, the link is slow.
 const DELAY_MAX: Duration = Duration::from_secs(1);
 /// Maximum time that requests should spend in queues.
-const QUEUED_MAX: Duration = Duration::from_millis(250);
+const QUEUED_MAX: Duration = Duration::from_millis(500);
 
 /// The number of requests that a transfer may have in flight. They should be of similar size.
 /// Clones share what they learn.
@@ -59,7 +61,7 @@ impl Window {
             ((in_flight as u128 * allowed + took / 2) / took) as usize
         };
         let distant = if delay < DISTANT { 0 } else { filling(delay.min(QUEUED_MAX)) };
-        let goal = filling(QUEUED_MAX).min(self.usual).max(distant).clamp(1, self.max);
+        let goal = filling(QUEUED_MAX).max(SIZE_MIN).min(self.usual).max(distant).min(self.max);
         // A request that began beside few others says nothing against a larger window.
         let size = if goal < in_flight { goal } else { goal.max(learned.size) };
         *learned = Learned { size, delay };
@@ -111,13 +113,12 @@ impl Window {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::shares::{Owner, Shares};
 
     const REQUESTS: u32 = 400;
 
     /// Sends requests through a window of 8 to 64, with memory for `spare` beyond the 8, to a
     /// server that works on one at a time. Returns the time of all, and that of the slowest.
-    async fn transfer(delay_ms: u64, work_ms: u64, spare: u64) -> (u128, u128) {
+    async fn transfer(delay_ms: u64, work_ms: u64, spare: usize) -> (u128, u128) {
         let (server, began) = (&tokio::sync::Mutex::new(()), Instant::now());
         let request = move |number| async move {
             let sent = Instant::now();
@@ -127,13 +128,12 @@ mod tests {
             tokio::time::sleep(Duration::from_millis(delay_ms)).await;
             (number, sent.elapsed().as_millis())
         };
-        let memory = Shares::new(spare + 1, 0, spare);
+        let memory = tokio::sync::Semaphore::new(spare);
         let requests = stream::iter(0..REQUESTS).map(request);
-        let results =
-            Window::new(8, 64).run_reserving(|| memory.try_take(Owner::Admin, 1), requests);
+        let results = Window::new(8, 64).run_reserving(|| memory.try_acquire().ok(), requests);
         let (numbers, times): (Vec<_>, Vec<_>) = results.unzip().await;
         assert!(numbers.into_iter().eq(0..REQUESTS));
-        assert_eq!(memory.used(), 0);
+        assert_eq!(memory.available_permits(), spare);
         (began.elapsed().as_millis(), times.into_iter().max().unwrap())
     }
 
@@ -148,7 +148,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn queues_stay_short() {
         assert!(transfer(2, 5, 64).await.1 < 60, "the usual number for a nearby server");
-        assert!(transfer(40, 150, 64).await.1 < 700, "less than that on a slow link");
+        assert!(transfer(40, 150, 64).await.1 < 900, "less than that on a slow link");
     }
 
     #[tokio::test(start_paused = true)]
