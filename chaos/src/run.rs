@@ -142,7 +142,7 @@ async fn run_under_load(plan: &Plan, say: impl Fn(String)) -> Result<Outcome, Ha
     let states = States::compare(&mut ranch, plan.scenario.needs(Need::Disks, plan.world)).await?;
     let after = Footprint::of(ranch.node_pids());
     let (snapshots, backups_detected) = (ranch.snapshots_sent(), ranch.restarted_empty(OLD_BACKUP));
-    let calm = calm.map(|calm| calm.judge(sites::elections(&ranch).len()));
+    let calm = calm.map(|calm| calm.judge(sites::elections(&ranch).len(), plan.slack));
     let logs = ranch.logs();
     drop(ranch);
     let mut outcome = judge(plan, history, violations, faults, turns, backups_detected, states);

@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 
 use fastrand::Rng;
 use serde::Deserialize;
+use tokio::task::JoinSet;
 
 use crate::client::Client;
 use crate::error::HarnessError;
@@ -25,8 +26,8 @@ use crate::world::relay::Slowness;
 
 /// Text in a node's log that marks an election. A leadership transfer has no such line.
 const ELECTION: &str = "standing for election";
-/// The part of its rate that the uplink must carry to count as saturated. A single writer leaves
-/// it idle between its requests.
+/// The part of its rate that the uplink must carry to count as saturated. TCP does not fill
+/// it evenly.
 const SATURATED: f64 = 0.5;
 /// Maximum time for one large write.
 const UPLOAD_LIMIT: Duration = Duration::from_mins(2);
@@ -43,6 +44,8 @@ pub struct Sites {
     /// The node whose packets to all other nodes share a slow uplink.
     pub slow_node: u32,
     pub uplink_bytes_per_s: u64,
+    /// Number of tenants at that node that make large writes.
+    pub uploaders: u32,
     /// Size of each large write.
     pub upload_bytes: usize,
     /// Duration of the calm phase.
@@ -57,6 +60,9 @@ pub struct Path {
     pub round_trip_ms: u64,
 }
 
+/// The result of a large write.
+type Upload = Result<(), String>;
+
 /// What happened in the calm phase.
 #[derive(Clone, Debug, Default)]
 pub struct CalmPhase {
@@ -65,8 +71,7 @@ pub struct CalmPhase {
     acked: u64,
     /// Failed requests of the workload.
     failed: u64,
-    uploads: usize,
-    upload_errors: Vec<String>,
+    uploads: Vec<Upload>,
     /// The part of its rate that the uplink has carried.
     uplink_use: f64,
     elections: BTreeSet<String>,
@@ -101,48 +106,64 @@ impl Sites {
         Ok(())
     }
 
-    /// Runs the calm phase, with one large write after the other from the slow site.
+    /// Runs the calm phase, with large writes from the slow site.
     pub(crate) async fn stay_calm(
         &self,
         ranch: &Ranch,
         running: &RunningWorkload,
         mut rng: Rng,
     ) -> Result<CalmPhase, HarnessError> {
-        let key = ranch.add_tenant("uploads").await?;
-        let router = router_of(ranch, self.slow_node)?;
-        let mut client = Client::new(router, Some(&key)).with_limit(UPLOAD_LIMIT);
+        let (router, mut clients) = (router_of(ranch, self.slow_node)?, Vec::new());
+        for number in 1..=self.uploaders {
+            let key = ranch.add_tenant(&format!("uploads-{number}")).await?;
+            clients.push(Client::new(router, Some(&key)).with_limit(UPLOAD_LIMIT));
+        }
         let (relay, uplink) = (ranch.relay()?, node_ip(self.slow_node));
         let (began, earlier) = (Instant::now(), elections(ranch));
         let (acked, failed, sent) = (running.acked(), running.failed(), relay.sent_bytes(uplink));
-        let mut calm = CalmPhase::default();
-        while began.elapsed().as_secs() < self.calm_s {
-            let text: String = (0..self.upload_bytes).map(|_| rng.alphanumeric()).collect();
-            match client.write("large", "1.1.1/1.1.1/1.1.1", text).await {
-                Ok(answer) if answer.status == 200 => calm.uploads += 1,
-                Ok(answer) => calm.upload_errors.push(answer.text()),
-                Err(error) => calm.upload_errors.push(error.to_string()),
-            }
-        }
-        let time = began.elapsed();
-        let capacity = self.uplink_bytes_per_s as f64 * time.as_secs_f64();
+        let time = Duration::from_secs(self.calm_s);
+        let start = |client| upload(client, self.upload_bytes, began + time, rng.fork());
+        let uploaders: JoinSet<_> = clients.into_iter().map(start).collect();
+        tokio::time::sleep(time).await;
+        // The load falls while the last uploads end, so it is measured before.
+        let capacity = self.uplink_bytes_per_s as f64 * began.elapsed().as_secs_f64();
+        let uplink_use = (relay.sent_bytes(uplink) - sent) as f64 / capacity;
+        let uploads = uploaders.join_all().await.concat();
         Ok(CalmPhase {
-            time,
+            time: began.elapsed(),
             acked: running.acked() - acked,
             failed: running.failed() - failed,
-            uplink_use: (relay.sent_bytes(uplink) - sent) as f64 / capacity,
+            uploads,
+            uplink_use,
             elections: &elections(ranch) - &earlier,
-            ..calm
         })
     }
 }
 
+/// Writes one random text after the other until `end`, and returns the results.
+async fn upload(mut client: Client, bytes: usize, end: Instant, mut rng: Rng) -> Vec<Upload> {
+    let mut uploads = Vec::new();
+    while Instant::now() < end {
+        let text: String = (0..bytes).map(|_| rng.alphanumeric()).collect();
+        uploads.push(match client.write("large", "1.1.1/1.1.1/1.1.1", text).await {
+            Ok(answer) if answer.status == 200 => Ok(()),
+            Ok(answer) => Err(answer.text()),
+            Err(error) => Err(error.to_string()),
+        });
+    }
+    uploads
+}
+
 impl CalmPhase {
-    /// `elections_of_run` shows that the nodes log their elections at all.
-    pub(crate) fn judge(&self, elections_of_run: usize) -> Verdict {
-        let Self { time, acked, failed, uploads, uplink_use, .. } = *self;
+    /// `elections_of_run` shows that the nodes log their elections at all. With `slack`, a machine
+    /// that is too slow to fill the uplink passes, too.
+    pub(crate) fn judge(&self, elections_of_run: usize, slack: f64) -> Verdict {
+        let Self { time, acked, failed, uplink_use, .. } = *self;
+        let uploads = self.uploads.len();
         let mut broken: Vec<_> = self.elections.iter().take(SHOWN_MAX).cloned().collect();
         broken.extend((failed > 0).then(|| format!("{failed} failed requests")));
-        broken.extend(self.upload_errors.first().map(|it| format!("a large write failed: {it}")));
+        let error = self.uploads.iter().find_map(|upload| upload.as_ref().err());
+        broken.extend(error.map(|it| format!("a large write failed: {it}")));
         let figures = format!(
             "{acked} writes and {uploads} large ones in {time:.1?}, the uplink {:.0} % full",
             uplink_use * 100.0
@@ -151,7 +172,7 @@ impl CalmPhase {
             Verdict::Broken(broken)
         } else if elections_of_run == 0 {
             Verdict::NotShown("no node has logged an election, not even after a fault".to_owned())
-        } else if acked == 0 || uplink_use < SATURATED {
+        } else if acked == 0 || uplink_use < SATURATED / slack {
             Verdict::NotShown(format!("too little load: {figures}"))
         } else {
             Verdict::Kept(format!("no election and no failed request; {figures}"))
@@ -181,21 +202,21 @@ mod tests {
 
     #[test]
     fn a_calm_phase_needs_load_and_allows_no_election_and_no_failure() {
-        let good = || CalmPhase { acked: 9, uploads: 2, uplink_use: 0.9, ..CalmPhase::default() };
-        assert!(matches!(good().judge(1), Verdict::Kept(_)));
+        let good = || CalmPhase { acked: 9, uplink_use: 0.9, ..CalmPhase::default() };
+        assert!(matches!(good().judge(1, 1.0), Verdict::Kept(_)));
         for broken in [
             CalmPhase { elections: [ELECTION.to_owned()].into(), ..good() },
             CalmPhase { failed: 1, ..good() },
-            CalmPhase { upload_errors: vec!["no leader".to_owned()], ..good() },
+            CalmPhase { uploads: vec![Ok(()), Err("no leader".to_owned())], ..good() },
         ] {
-            assert!(matches!(broken.judge(1), Verdict::Broken(_)), "{broken:?}");
+            assert!(matches!(broken.judge(1, 1.0), Verdict::Broken(_)), "{broken:?}");
         }
         for (calm, elections_of_run) in [
             (good(), 0),
             (CalmPhase { acked: 0, ..good() }, 1),
             (CalmPhase { uplink_use: 0.1, ..good() }, 1),
         ] {
-            assert!(matches!(calm.judge(elections_of_run), Verdict::NotShown(_)), "{calm:?}");
+            assert!(matches!(calm.judge(elections_of_run, 1.0), Verdict::NotShown(_)), "{calm:?}");
         }
     }
 

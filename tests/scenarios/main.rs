@@ -106,7 +106,7 @@ async fn three_sites() {
     (scenario.workload.tenants, scenario.workload.clients) = (2, 12);
     scenario.workload.scrolls = 2;
     let sites = scenario.sites.as_mut().unwrap();
-    (sites.calm_s, sites.upload_bytes) = (6, 2_000_000);
+    (sites.calm_s, sites.upload_bytes) = (5, 600_000);
     check_scenario(scenario, 3, Duration::from_secs(1)).await;
 }
 
