@@ -63,9 +63,12 @@ pub(super) trait EntryCodec: Send + Sync + 'static {
 
     /// Approximate size of a command within an entry, in bytes.
     fn size(command: &Self::Command) -> usize;
-    /// Whether a command continues an accepted one. It may exceed the maximum size. It also ends
-    /// its entry, because the next continuation reads what it has written.
+    /// Whether a command continues an accepted one. It may exceed the maximum size.
     fn is_continuation(_command: &Self::Command) -> bool {
+        false
+    }
+    /// Whether a command ends its entry, because its successor reads what it has written.
+    fn ends_entry(_command: &Self::Command) -> bool {
         false
     }
     /// Whether a command is part of a transfer, so that it announces no further small commands.
@@ -141,9 +144,8 @@ impl<C: EntryCodec> Proposer<C> {
         let admission = Arc::clone(&options.admission);
         let pause = ProposalPause::new();
         let pipeline = Pipeline::new(admission.started);
-        let ends_entry = |(queued, _): &(QueuedCommand<C>, Caller<Reply<C>>)| {
-            C::is_continuation(&queued.command)
-        };
+        let ends_entry =
+            |(queued, _): &(QueuedCommand<C>, Caller<Reply<C>>)| C::ends_entry(&queued.command);
         let batcher = Batcher {
             codec,
             core: core.clone(),

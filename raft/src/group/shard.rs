@@ -49,6 +49,12 @@ impl EntryCodec for ShardCodec {
         command.job_step.is_some()
     }
 
+    fn ends_entry(command: &Command) -> bool {
+        // The short steps of small moves still share entries.
+        Self::is_continuation(command)
+            || (command.move_step.is_some() && Self::work(command) > work::LIGHT_MAX)
+    }
+
     fn is_transfer(command: &Command) -> bool {
         matches!(command.kind(), CommandKind::AddParts(_) | CommandKind::Trial(_))
     }
