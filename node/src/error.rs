@@ -12,10 +12,7 @@ use ranch_store::StateError;
 pub enum NodeError {
     /// The address on which the node listens for other nodes is in use, or belongs to another
     /// machine.
-    #[error(
-        "cannot listen on {addr}: {source}; is another node running there? Choose another `addr` \
-         for this [[node]] or stop that process"
-    )]
+    #[error("cannot listen on {addr}: {source}; {}", listen_remedy(.source))]
     Listen {
         /// As configured.
         addr: String,
@@ -217,6 +214,14 @@ pub enum NodeError {
     },
 }
 
+fn listen_remedy(error: &std::io::Error) -> &'static str {
+    if error.kind() == std::io::ErrorKind::AddrNotAvailable {
+        return "this machine does not have that address. Start its network or VPN, or correct \
+                `addr` or `bind` of this [[node]]";
+    }
+    "is another node running there? Choose another `addr` for this [[node]] or stop that process"
+}
+
 impl NodeError {
     /// Whether a restart would fail in the same way until an operator changes something.
     #[must_use]
@@ -248,5 +253,21 @@ impl NodeError {
             Self::State(error) => error.loss().map(str::to_owned),
             _ => None,
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::ErrorKind;
+
+    use super::*;
+
+    #[test]
+    fn a_missing_address_is_not_blamed_on_another_node() {
+        let message = |kind: ErrorKind| {
+            NodeError::Listen { addr: "192.0.2.1:7100".to_owned(), source: kind.into() }.to_string()
+        };
+        assert!(message(ErrorKind::AddrNotAvailable).contains("Start its network or VPN"));
+        assert!(message(ErrorKind::AddrInUse).contains("is another node running there?"));
     }
 }
