@@ -144,7 +144,11 @@ impl Sites {
 async fn upload(mut client: Client, bytes: usize, end: Instant, mut rng: Rng) -> Vec<Upload> {
     let mut uploads = Vec::new();
     while Instant::now() < end {
-        let text: String = (0..bytes).map(|_| rng.alphanumeric()).collect();
+        let mut text = vec![0; bytes];
+        rng.fill(&mut text);
+        for byte in &mut text {
+            *byte = b'0' + *byte % 64;
+        }
         uploads.push(match client.write("large", "1.1.1/1.1.1/1.1.1", text).await {
             Ok(answer) if answer.status == 200 => Ok(()),
             Ok(answer) => Err(answer.text()),

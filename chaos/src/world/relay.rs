@@ -3,6 +3,8 @@
 //! Machines with a slow link get a route to each other through the address of the bridge. The
 //! kernel hands their packets to this process, which returns them later, sometimes reordered or
 //! duplicated, as its seed decides. Packets of other links do not come here.
+//!
+//! The relay has a thread of its own. If it waited for busy clients, all links would stall at once.
 
 mod links;
 
@@ -10,8 +12,9 @@ use std::net::Ipv4Addr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 
+use rustix::process::setpriority_process;
+use tokio::runtime::{Builder, Runtime};
 use tokio::sync::Notify;
-use tokio::task::JoinHandle;
 use tokio_tun::Tun;
 
 pub use links::{Links, Slowness};
@@ -25,6 +28,8 @@ const DEVICE: &str = "detour0";
 const TABLE: &str = "77";
 /// Maximum packet size, above the 1500 bytes that a link carries.
 const PACKET_MAX: usize = 4096;
+/// Nice value of the relay's thread, so that a busy machine does not stall the links either.
+const PRIORITY: i32 = -10;
 /// Kernel settings: forward packets, accept asymmetric routes, and send no redirects.
 const SETTINGS: [(&str, &str); 7] = [
     ("ipv4/ip_forward", "1"),
@@ -40,8 +45,12 @@ const SETTINGS: [(&str, &str); 7] = [
 #[derive(Debug)]
 pub struct Relay {
     shared: Arc<Shared>,
-    task: JoinHandle<()>,
+    _thread: OwnThread,
 }
+
+/// A runtime that may be dropped within another one.
+#[derive(Debug)]
+struct OwnThread(Option<Runtime>);
 
 #[derive(Debug)]
 struct Shared {
@@ -69,6 +78,13 @@ impl Relay {
     /// When the kernel does not support such devices, or a tool fails.
     pub fn start(seed: u64) -> Result<Self, HarnessError> {
         let failed = |error| HarnessError::io("making a detour for packets")(error);
+        // Only root may raise a priority. The relay also works without.
+        let hurry = || _ = setpriority_process(None, PRIORITY);
+        let mut builder = Builder::new_multi_thread();
+        let runtime = builder.worker_threads(1).on_thread_start(hurry).enable_all().build();
+        let runtime = runtime.map_err(failed)?;
+        let (handle, thread) = (runtime.handle().clone(), OwnThread(Some(runtime)));
+        let _entered = handle.enter();
         let built = Tun::builder().name(DEVICE).up().build();
         let mut devices =
             built.map_err(|error| failed(std::io::Error::other(error.to_string())))?;
@@ -82,8 +98,8 @@ impl Relay {
         tool::run("ip", &["rule", "add", "iif", BRIDGE, "lookup", TABLE])?;
         let shared = Shared { links: Mutex::new(Links::new(seed)), changed: Notify::new() };
         let shared = Arc::new(shared);
-        let task = tokio::spawn(relay(device, Arc::clone(&shared)));
-        Ok(Self { shared, task })
+        handle.spawn(relay(device, Arc::clone(&shared)));
+        Ok(Self { shared, _thread: thread })
     }
 
     /// Slows links in both directions, as part of the fault with this number.
@@ -110,9 +126,11 @@ impl Relay {
     }
 }
 
-impl Drop for Relay {
+impl Drop for OwnThread {
     fn drop(&mut self) {
-        self.task.abort();
+        if let Some(runtime) = self.0.take() {
+            runtime.shutdown_background();
+        }
     }
 }
 
