@@ -7,8 +7,9 @@
 //! once small commands have done a comparable amount of work.
 //!
 //! An entry costs as much as several small commands. So while a group is busy, small commands are
-//! held until its entries in flight are applied, and then share one entry. With a distant majority,
-//! they are held until the next tick, and the limits grow by what travels: see [`Pipeline`].
+//! held until its entries in flight are applied, and then share one entry. After a slow entry, they
+//! also wait briefly for the next commands of its clients. With a distant majority, they are held
+//! until the next tick instead, and the limits grow by what travels: see [`Pipeline`].
 
 use std::time::{Duration, Instant};
 
@@ -26,7 +27,12 @@ const BUSY_COMMANDS: usize = 3;
 /// Number of held commands that are worth an entry of their own.
 const HELD_COMMANDS_MAX: u64 = 64;
 /// Maximum time after an entry for which small commands are held. Slower entries overlap.
-const HOLD_TIME_MAX: Duration = Duration::from_millis(10);
+const HOLD_TIME_MAX: Duration = Duration::from_millis(20);
+/// Time that an entry must have taken for the next one to wait for its clients. Faster entries show
+/// that processors and disks keep up, so a wait would only add latency.
+const SLOW_ENTRY_MIN: Duration = Duration::from_millis(2);
+/// Maximum wait for the clients of an entry. The wait also ends after the time that the entry took.
+const CLIENT_WAIT_MAX: Duration = Duration::from_millis(8);
 /// Maximum number of commands in one entry.
 const COMMANDS_MAX: usize = 256;
 /// An entry with this much work gets no further command. This work corresponds to less than 512
@@ -67,6 +73,7 @@ pub(super) struct EntryCost {
     pub(super) class: Class,
     commands: usize,
     pub(super) work: Duration,
+    proposed: Instant,
 }
 
 struct ClassQueue<T> {
@@ -85,6 +92,8 @@ pub(super) struct CommandQueue<T> {
     small_allowance: Duration,
     /// The end of the time in which small commands may be held.
     hold_end: Option<Instant>,
+    /// Number of small commands that the next entry waits for, see [`Self::await_clients`].
+    expected_commands: u64,
     pub(super) pipeline: Pipeline,
     /// Whether no command may follow this one in its entry.
     ends_entry: fn(&T) -> bool,
@@ -105,6 +114,7 @@ impl<T> CommandQueue<T> {
             shared_until: None,
             small_allowance: ENTRY_WORK_TARGET,
             hold_end: None,
+            expected_commands: 0,
             pipeline,
             ends_entry,
         }
@@ -132,8 +142,10 @@ impl<T> CommandQueue<T> {
     /// If small commands are held: the time at which the caller must call [`Self::end_hold`]. With
     /// a near majority, they are not held while bulk commands wait, which would overtake them.
     pub(super) fn held_until(&self) -> Option<Instant> {
-        let is_held = self.small.commands_in_flight >= BUSY_COMMANDS
-            && (1..HELD_COMMANDS_MAX).contains(&self.small.waiting.size())
+        let waiting = self.small.waiting.size();
+        let is_held = (self.small.commands_in_flight >= BUSY_COMMANDS
+            || waiting < self.expected_commands)
+            && (1..HELD_COMMANDS_MAX).contains(&waiting)
             && (self.pipeline.is_distant() || !self.has_bulk());
         self.hold_end.filter(|_| is_held)
     }
@@ -182,14 +194,14 @@ impl<T> CommandQueue<T> {
             work += added;
             entry.push(command);
         }
-        let commands = entry.len();
+        let (commands, now) = (entry.len(), Instant::now());
         queue.entries_in_flight += 1;
         queue.commands_in_flight += commands;
         queue.work_in_flight += work;
         if class == Class::Bulk {
             self.small_allowance = work.clamp(ENTRY_WORK_TARGET, BULK_BACKLOG_MAX);
         } else {
-            let now = Instant::now();
+            self.expected_commands = 0;
             self.hold_end = Some(if self.pipeline.is_distant() {
                 self.pipeline.next_tick(now)
             } else {
@@ -199,7 +211,7 @@ impl<T> CommandQueue<T> {
                 self.small_allowance = self.small_allowance.saturating_sub(work);
             }
         }
-        (entry, EntryCost { class, commands, work })
+        (entry, EntryCost { class, commands, work, proposed: now })
     }
 
     /// Records that an entry was applied or has failed.
@@ -208,6 +220,18 @@ impl<T> CommandQueue<T> {
         queue.entries_in_flight -= 1;
         queue.commands_in_flight -= cost.commands;
         queue.work_in_flight -= cost.work;
+    }
+
+    /// Holds small commands until three quarters of the clients of a completed entry have written
+    /// again. Otherwise busy clients form two groups that take turns, with entries half as large.
+    pub(super) fn await_clients(&mut self, entry: EntryCost, now: Instant) {
+        let took = now.saturating_duration_since(entry.proposed);
+        let was_busy = entry.class == Class::Small && entry.commands >= BUSY_COMMANDS;
+        let is_last = self.small.entries_in_flight == 0;
+        if was_busy && is_last && took >= SLOW_ENTRY_MIN && !self.pipeline.is_distant() {
+            self.expected_commands = self.small.waiting.size() + entry.commands as u64 * 3 / 4;
+            self.hold_end = Some(now + took.min(CLIENT_WAIT_MAX));
+        }
     }
 
     /// Removes the oldest commands of each tenant as long as `has_expired` is true for them.
@@ -304,6 +328,43 @@ mod tests {
         assert_eq!([63, 1, 1].map(|count| add(&mut queue, SMALL, count)), [0, 64, 0]);
         queue.push(Flow::new("t", 1), BULK, 9).unwrap();
         assert_eq!(entries(&mut queue, Pressure::default()), [[0], [9]]);
+    }
+
+    /// A queue with two waiting commands, after an entry that `took` this long. Also returns when
+    /// the entry completed.
+    fn queue_after_entry(commands: usize, took: Duration) -> (CommandQueue<usize>, Instant) {
+        let mut queue = queue_of(&vec![SMALL; commands]);
+        let (_, cost) = queue.take_entry(Class::Small);
+        (0..2).for_each(|number| queue.push(Flow::new("t", 1), SMALL, number).unwrap());
+        queue.complete(cost);
+        let now = cost.proposed + took;
+        queue.await_clients(cost, now);
+        (queue, now)
+    }
+
+    #[test]
+    fn the_clients_of_a_slow_entry_share_the_next_one_with_the_held_commands() {
+        let (mut queue, _) = queue_after_entry(8, SLOW_ENTRY_MIN);
+        let add = |number| {
+            queue.push(Flow::new("t", 1), SMALL, number).unwrap();
+            entries(&mut queue, Pressure::default()).concat().len()
+        };
+        assert_eq!([2, 3, 4, 5, 6, 7].map(add), [0, 0, 0, 0, 0, 8]);
+    }
+
+    #[test]
+    fn the_wait_for_clients_is_short_and_follows_only_busy_and_slow_entries() {
+        let wait_ms = |(commands, took_ms)| {
+            let (queue, now) = queue_after_entry(commands, Duration::from_millis(took_ms));
+            queue.held_until().map(|end| (end - now).as_millis())
+        };
+        assert_eq!([(8, 5), (8, 500), (8, 1), (2, 5)].map(wait_ms), [Some(5), Some(8), None, None]);
+
+        let (mut queue, _) = queue_after_entry(8, SLOW_ENTRY_MIN);
+        queue.end_hold();
+        assert_eq!(entries(&mut queue, Pressure::default()), [[0, 1]], "no client has returned");
+        queue.push(Flow::new("t", 1), SMALL, 2).unwrap();
+        assert_eq!(entries(&mut queue, Pressure::default()), [[2]], "none is expected any more");
     }
 
     #[test]

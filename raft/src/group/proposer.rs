@@ -295,11 +295,13 @@ impl<C: EntryCodec> Batcher<C> {
             tokio::select! {
                 biased;
                 Some((result, replies, cost)) = self.in_flight.next() => {
+                    self.waiting.complete(cost);
                     if let Ok(response) = &result {
-                        self.waiting.pipeline.record(response.log_id.index, cost, Instant::now());
+                        let now = Instant::now();
+                        self.waiting.pipeline.record(response.log_id.index, cost, now);
+                        self.waiting.await_clients(cost, now);
                         self.pressure.backlog = self.update_backlog();
                     }
-                    self.waiting.complete(cost);
                     self.acknowledge_writes(result, replies);
                 }
                 () = self.pause.changed() => {}
