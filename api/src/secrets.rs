@@ -133,7 +133,8 @@ impl Secrets {
             if key.len() < CHOSEN_KEY_MIN {
                 (text.trim_ascii() == key).then_some(0)
             } else {
-                memchr::memmem::find(text, key)
+                // Preparing a search for the whole key takes longer than this search of a note.
+                memchr::memchr_iter(key[0], text).find(|at| text[*at..].starts_with(key))
             }
         })
     }
