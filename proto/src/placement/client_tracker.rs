@@ -5,7 +5,7 @@
 //! change needs twice as many rounds, so clients that alternate between sites are followed only a
 //! few times. Rounds without calls count neither for nor against a change.
 //!
-//! The choices are recorded in [`Loads`]. A new tracker keeps them, and collects evidence anew.
+//! The choices are recorded in [`Loads`]. A new tracker keeps them, but starts without evidence.
 
 use std::collections::{BTreeMap, BTreeSet};
 
