@@ -111,9 +111,15 @@ test('the conformance scenarios pass', async () => {
   });
   const closed = once(run, 'close');
   const lines = [];
+  let page;
   for await (const line of createInterface({ input: run.stdout })) {
     lines.push(line);
-    if (line.startsWith(`${url}/oauth/authorize?`)) await (await fetch(await consent(line))).text();
+    if (line.startsWith(`${url}/oauth/authorize?`)) page = line;
+    // The program prints the page before it listens for the redirect.
+    if (page && lines.some((it) => it.startsWith('Callback server started'))) {
+      await (await fetch(await consent(page))).text();
+      page = undefined;
+    }
   }
   const output = lines.join('\n');
   assert.deepEqual(await closed, [0, null], output);
