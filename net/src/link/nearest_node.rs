@@ -21,25 +21,22 @@ impl NearestNode {
         self.0.load(Ordering::Relaxed)
     }
 
-    /// Compares the measured round trips. A router connects only to the nodes that it needs, so
-    /// this connects to the others once it has met a distant node.
+    /// Compares the measured round trips. Connects to all nodes, also to those that get no
+    /// requests, because the timeouts for their status follow the round trips, too.
     pub(super) fn update(&self, links: &Links) {
-        let nodes: Vec<NodeId> = links.peers().into_iter().map(|(node, _)| node).collect();
-        let mut times = Vec::new();
-        if nodes.iter().any(|node| links.round_trip(*node).is_some_and(|time| time >= DISTANT)) {
-            let is_connected =
-                |node: &NodeId| links.get(*node, Lane::Data).is_some_and(|it| it.is_connected());
-            let connected = nodes.into_iter().filter(is_connected);
-            times.extend(connected.filter_map(|node| Some((links.round_trip(node)?, node))));
-        }
+        let measure = |(node, _)| {
+            let link = links.get(node, Lane::Data).filter(|link| link.is_connected())?;
+            Some((link.round_trip()?, node))
+        };
+        let times: Vec<_> = links.peers().into_iter().filter_map(measure).collect();
         self.0.store(much_nearer(&times).map_or(0, |node| node.0), Ordering::Relaxed);
     }
 }
 
-/// The nearest node, if it is less than half as far away as the farthest.
+/// The nearest node, if the farthest is distant and more than twice as far away.
 fn much_nearer(times: &[(Duration, NodeId)]) -> Option<NodeId> {
     let (&(shortest, nearest), &(longest, _)) = times.iter().min().zip(times.iter().max())?;
-    (shortest < longest / 2).then_some(nearest)
+    (longest >= DISTANT && shortest < longest / 2).then_some(nearest)
 }
 
 #[cfg(test)]
@@ -47,13 +44,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_router_that_is_far_from_all_nodes_has_no_nearest_one() {
+    fn a_router_that_is_far_from_all_nodes_or_near_all_has_no_nearest_one() {
         let nearest = |ms: [u64; 3]| {
             let times = ms.map(Duration::from_millis).into_iter().zip([1, 2, 3].map(NodeId));
             much_nearer(&times.collect::<Vec<_>>())
         };
         assert_eq!(nearest([40, 1, 40]), Some(NodeId(2)));
         assert_eq!(nearest([40, 38, 45]), None);
+        assert_eq!(nearest([0, 2, 2]), None);
         assert_eq!(much_nearer(&[]), None);
     }
 }
