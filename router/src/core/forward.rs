@@ -175,7 +175,7 @@ impl<S: Shards> Forward<S> {
         let read = ReadRequest { kind, stale: true, ..ReadRequest::default() };
         let mut request = request(shard, request::Body::Read(read));
         // Without the index, a write that is sent twice may have an unknown outcome.
-        let limit = stretch(INDEX_TIMEOUT, self.farthest_replica(shard));
+        let limit = self.timeout(shard, INDEX_TIMEOUT);
         let (kind, deadline) = (RequestKind::StaleRead, Instant::now() + limit);
         let asked = Box::pin(self.send_to_group(&mut request, kind, deadline, limit)).await;
         if asked.is_ok() { self.applied.get(shard).unwrap_or(0) } else { 0 }
@@ -482,6 +482,11 @@ impl<S: Shards> Forward<S> {
             && request.encoded_len() >= BULK_BYTES_MIN
             && is_distant(self.farthest_replica(GroupId(request.group)));
         if is_slow { DISTANT_BULK_TIME } else { Duration::ZERO }
+    }
+
+    /// The timeout for a request to a group, given the one for a LAN.
+    pub fn timeout(&self, group: GroupId, on_lan: Duration) -> Duration {
+        stretch(on_lan, self.farthest_replica(group))
     }
 
     /// The longest round-trip time that is known to a replica of a group.

@@ -9,6 +9,7 @@
 mod admission;
 mod catch_up;
 mod costs;
+mod distant_routers;
 mod distant_writes;
 mod erasure;
 mod freshness;

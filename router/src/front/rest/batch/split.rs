@@ -32,7 +32,7 @@ const BYTES_MAX: usize = 256 << 10;
 const IN_FLIGHT: usize = 8;
 /// Time that each command adds to the deadline of the batch.
 const TIME_PER_COMMAND: Duration = Duration::from_millis(250);
-/// Maximum wait for the usage of the tenant, which any of its jobs delays.
+/// Maximum wait on a LAN for the usage of the tenant, which any of its jobs delays.
 const USAGE_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// The result of an operation, or why its command failed.
@@ -181,7 +181,8 @@ async fn fits_quota(app: &App, caller: &Caller, ops: &[Op]) -> bool {
     let Some(quota) = quota else { return true };
     let kind = Some(read_request::Kind::Usage(TenantUsage {}));
     let request = ReadRequest { tenant: caller.tenant.clone(), kind, ..ReadRequest::default() };
-    let reply = tokio::time::timeout(USAGE_TIMEOUT, app.forward.read(caller.shard, request)).await;
+    let limit = app.forward.timeout(caller.shard.shard, USAGE_TIMEOUT);
+    let reply = tokio::time::timeout(limit, app.forward.read(caller.shard, request)).await;
     let Ok(Ok(ReadReply { kind: Some(read_reply::Kind::Usage(usage)), .. })) = reply else {
         return false;
     };
