@@ -324,8 +324,9 @@ impl Totals {
     fn of(payload: &Payload) -> Self {
         let is_lossy = |text: &str| text.contains(char::REPLACEMENT_CHARACTER);
         let text = payload.source.in_memory().filter(|_| payload.media_type.is_none());
-        let text = text.filter(|text| media_type::is_text(text));
-        let with_lost_text = text.is_some_and(|it| str::from_utf8(it).is_ok_and(is_lossy)).into();
+        // Few texts are lossy, so few are checked twice.
+        let lossy = text.filter(|text| str::from_utf8(text).is_ok_and(is_lossy));
+        let with_lost_text = lossy.is_some_and(|text| media_type::is_text(text)).into();
         Self { scrolls: 1, bytes: payload.size(), with_lost_text, checksum: None }
     }
 

@@ -136,8 +136,14 @@ pub fn list(folder: &Path) -> io::Result<Vec<FolderEntry>> {
     if let Some((path, error)) = unreadable.into_iter().next() {
         return Err(io::Error::new(error.kind(), format!("{path}: {error}")));
     }
-    entries.sort_unstable_by(|one, other| one.path.cmp(&other.path));
+    entries.sort_by_cached_key(|entry| sort_key(&entry.path));
     Ok(entries)
+}
+
+/// Bytes that sort like the path. Comparing paths would split them into their names each time.
+fn sort_key(path: &Path) -> Vec<u8> {
+    let key = |&byte: &u8| if std::path::is_separator(byte.into()) { 0 } else { byte };
+    path.as_os_str().as_encoded_bytes().iter().map(key).collect()
 }
 
 #[cfg(test)]
@@ -145,6 +151,14 @@ mod tests {
     use std::fs;
 
     use super::*;
+
+    #[test]
+    fn sort_keys_have_the_order_of_their_paths() {
+        let paths = ["a", "a/b", "a/b/c", "a b", "a-b/c", "a.md", "a0", "B", "ä/b"].map(Path::new);
+        for (one, other) in paths.iter().flat_map(|one| paths.map(|other| (one, other))) {
+            assert_eq!(sort_key(one).cmp(&sort_key(other)), one.cmp(&other), "{one:?}, {other:?}");
+        }
+    }
 
     #[test]
     fn files_and_scrolls_correspond() {
