@@ -13,6 +13,8 @@ pub struct Interval {
     pub invoked_us: u64,
     /// The latest moment at which it took effect; absent if it may never have.
     pub due_us: Option<u64>,
+    /// Whether the operation leaves every state as it is.
+    pub only_reads: bool,
 }
 
 /// The result of a search.
@@ -63,6 +65,8 @@ struct ConcurrentOperations {
     places: [Option<usize>; PLACES],
     /// The concurrent operations that may never take effect, as a bit set.
     optional: u64,
+    /// The concurrent operations that only read and must take effect, as a bit set.
+    reads: u64,
     left: u64,
 }
 
@@ -77,13 +81,14 @@ pub fn search<S: Copy + Default + Eq + Hash>(
     let mut due: Vec<(u64, usize)> = due.collect();
     due.sort_unstable();
     let mut asked = intervals.iter().enumerate().peekable();
-    let mut concurrent = ConcurrentOperations { places: [None; PLACES], optional: 0, left: budget };
+    let mut concurrent =
+        ConcurrentOperations { places: [None; PLACES], optional: 0, reads: 0, left: budget };
     let mut frontier = Frontier::default();
     frontier.add((0, S::default()), 0);
     for (due_us, at) in due {
         // An operation sent at the instant of an answer is concurrent with it.
         while let Some((next, interval)) = asked.next_if(|(_, it)| it.invoked_us <= due_us) {
-            if !concurrent.enter(next, interval.due_us.is_none()) {
+            if !concurrent.enter(next, interval) {
                 return SearchOutcome::GaveUp;
             }
         }
@@ -99,11 +104,13 @@ pub fn search<S: Copy + Default + Eq + Hash>(
 }
 
 impl ConcurrentOperations {
-    fn enter(&mut self, at: usize, is_optional: bool) -> bool {
+    fn enter(&mut self, at: usize, interval: &Interval) -> bool {
         let Some(free) = self.places.iter().position(Option::is_none) else { return false };
         self.places[free] = Some(at);
-        if is_optional {
+        if interval.due_us.is_none() {
             self.optional |= 1 << free;
+        } else if interval.only_reads {
+            self.reads |= 1 << free;
         }
         true
     }
@@ -128,16 +135,24 @@ impl ConcurrentOperations {
                 continue;
             }
             self.left = self.left.checked_sub(1)?;
-            for (other, operation) in self.places.iter().enumerate() {
-                let waiting = operation.filter(|_| done & (1 << other) == 0);
-                let Some(state) = waiting.and_then(|at| apply(at, state)) else { continue };
-                let after = (done | 1 << other, state);
+            let step = |candidates: u64| {
+                let places = (0..PLACES).filter(move |place| candidates & !done & 1 << place != 0);
+                places.filter_map(|place| {
+                    Some((done | 1 << place, apply(self.places[place]?, state)?))
+                })
+            };
+            // No order needs to postpone a read that is possible now. Otherwise each concurrent
+            // read would double the configurations.
+            let read = step(self.reads).map(|(done, _)| done).reduce(|one, other| one | other);
+            let others = step(if read.is_some() { 0 } else { !self.reads });
+            for after in read.map(|done| (done, state)).into_iter().chain(others) {
                 if visited.add(after, self.optional) {
                     open.push(after);
                 }
             }
         }
         self.places[place] = None;
+        self.reads &= !bit;
         Some(next)
     }
 }

@@ -63,7 +63,8 @@ impl Entries {
             let seen = operation.action.token().and_then(|token| seen_us.get(token).copied());
             let due_us = if unknown { seen } else { operation.returned_us };
             let unseen = unknown && operation.action.token().is_some() && seen.is_none();
-            let interval = Interval { invoked_us: operation.invoked_us, due_us };
+            let only_reads = matches!(effect, Effect::Show(_) | Effect::Mismatch(_));
+            let interval = Interval { invoked_us: operation.invoked_us, due_us, only_reads };
             Some(Entry { at, interval, unseen, effect })
         };
         let mut entries: Vec<_> = operations.iter().enumerate().filter_map(entry).collect();

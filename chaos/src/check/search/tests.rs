@@ -64,6 +64,17 @@ fn overlapping_appends_go_either_way_but_not_both() {
 }
 
 #[test]
+fn the_orders_of_concurrent_reads_do_not_multiply() {
+    let read = |at: u64, tokens| operation(2, (at, 100 + at), Action::Read, seen(tokens));
+    let mut history = vec![operation(1, (0, 1), append("a"), acked(1))];
+    history.extend((2..42).map(|at| read(at, if at % 2 == 0 { &["a"] } else { &["a", "b"] })));
+    history.push(operation(1, (50, 55), append("b"), acked(2)));
+    assert!(search(&history, Sampling { budget: 100, ..Sampling::default() }).is_ok());
+    history.push(read(60, &["a"]));
+    assert!(!is_explained(&history));
+}
+
+#[test]
 fn the_orders_of_appends_that_nobody_reads_do_not_multiply() {
     let overlapping = |number: u64| {
         let (client, at) = (u32::from(number.is_multiple_of(2)), number / 2 * 10);

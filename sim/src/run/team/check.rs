@@ -34,14 +34,18 @@ pub enum Start {
 pub fn check(records: &[Record]) -> Result<(), String> {
     let mut timed: Vec<_> = records.iter().map(|it| (invoked_us(it, records), it)).collect();
     timed.sort_by_key(|(invoked_us, record)| (*invoked_us, record.returned_us));
-    // A lagging replica shows one state many times. Each copy would double the configurations.
+    // A lagging replica shows one state many times. The search has no room for all copies.
     let mut shown = HashSet::new();
     timed.retain(|&(invoked_us, record)| {
         matches!(record.start, Start::Sent(_)) || shown.insert((invoked_us, &record.effect))
     });
     let intervals: Vec<_> = timed
         .iter()
-        .map(|&(invoked_us, record)| Interval { invoked_us, due_us: Some(record.returned_us) })
+        .map(|&(invoked_us, record)| Interval {
+            invoked_us,
+            due_us: Some(record.returned_us),
+            only_reads: record.effect.only_reads(),
+        })
         .collect();
     let apply = |at: usize, state| timed[at].1.effect.apply(state);
     match search(&intervals, apply, Sampling::default().budget) {

@@ -119,6 +119,10 @@ pub enum Effect {
 }
 
 impl Effect {
+    pub fn only_reads(&self) -> bool {
+        matches!(self, Self::Show(..) | Self::RefusedBatch(_) | Self::TargetExists(_))
+    }
+
     /// The state after the request; `None` if its response contradicts the state before.
     pub fn apply(&self, mut state: State) -> Option<State> {
         let State { scrolls, series } = &mut state;
