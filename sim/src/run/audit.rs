@@ -50,8 +50,9 @@ pub async fn check_rows(
     counts: &Counts,
 ) -> Result<(), Failure> {
     match stop_and_check(plan, machines, ids, counts).await {
-        // A router that gives up on a write may leave its upload, which no response shows.
-        Err(Failure::UploadLeft { .. }) => {
+        // A router that gives up on a write may leave its upload, which no response shows. The
+        // upload may also have expired just now, so that its parts are still being freed.
+        Err(Failure::NotFreed { .. }) => {
             let stopped = ids.iter().map(|id| Host::Node(*id));
             for host in stopped.filter(|host| !machines.cluster.is_running(*host)) {
                 machines.start_process(host);
@@ -91,13 +92,9 @@ async fn stop_and_check(
                 failure = Some(Failure::StrayRow { host: Host::Node(id), row: row.to_string() });
                 return false;
             };
-            if emptied == Some(*tenant) && row["kind"] == "PartUpload" {
-                failure = Some(Failure::UploadLeft { host: Host::Node(id) });
-                return false;
-            }
-            if emptied == Some(*tenant) && failure.is_none() && belongs_to_contents(row) {
-                // The row of an upload that holds it would follow.
+            if emptied == Some(*tenant) && belongs_to_contents(row) {
                 failure = Some(Failure::NotFreed { host: Host::Node(id), row: row.to_string() });
+                return false;
             }
             let number = |value: &Value| value.as_u64().unwrap_or(0);
             let key_bytes = admin::text(&row["key"]).len() as u64 / 2;
@@ -131,7 +128,7 @@ async fn stop_and_check(
 
 fn belongs_to_contents(row: &Value) -> bool {
     match admin::text(&row["kind"]) {
-        "Part" | "PartCount" | "ListedPart" | "AppendedChunk" => true,
+        "Part" | "PartCount" | "ListedPart" | "PartUpload" | "AppendedChunk" => true,
         // The marker of a dropped text stays as long as its version.
         "BodyPart" => row["bytes"].as_u64() > Some(MARKER_BYTES_MAX),
         _ => false,

@@ -38,8 +38,6 @@ pub enum Failure {
     TooCostly { name: String, value: u64, max: u64 },
     #[error("{host} has a row of a tenant that is purged or on another shard: {row}")]
     StrayRow { host: Host, row: String },
-    #[error("R10: an upload on {host} does not expire")]
-    UploadLeft { host: Host },
     #[error("{host} has not freed the bytes of deleted and erased files: {row}")]
     NotFreed { host: Host, row: String },
     #[error("{} still has a text that was purged or erased", file.display())]
