@@ -83,8 +83,10 @@ impl Nemesis<'_> {
         self.cut_off(injection, &self.machines.nodes()).await;
         let after = admin::status().await?;
         for (before, after) in before.shards.iter().zip(&after.shards) {
-            // Any other leader transfers its leadership to the preferred replica.
-            let is_preferred = before.leader == before.replicas.first().copied();
+            // Any other leader transfers its leadership to the preferred replica, which changes
+            // when the operator sets a home zone.
+            let preferred = [before, after].map(|shard| shard.replicas.first().copied());
+            let is_preferred = preferred == [before.leader; 2];
             let is_stable = is_preferred && before.leader.map(Host::Node) != Some(target);
             if is_stable && after.term > before.term {
                 return Err(Failure::NeedlessElection { shard: before.id });
