@@ -227,7 +227,10 @@ impl Ranch {
         let text =
             self.layout.config(self.deployment.router, nodes, self.deployment.certs.as_deref());
         let config = &self.deployment.config;
-        std::fs::write(config, text)
+        // A node that is starting must not read a truncated file.
+        let new = config.with_extension("new");
+        std::fs::write(&new, text)
+            .and_then(|()| std::fs::rename(&new, config))
             .map_err(HarnessError::io(format!("writing {}", config.display())))
     }
 }
