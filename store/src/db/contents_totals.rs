@@ -41,6 +41,10 @@ pub(crate) struct ContentsTotals {
     /// Bytes of the quota that uploads have reserved.
     #[prost(uint64, tag = "12")]
     pub(crate) reserved_bytes: u64,
+    /// Uploads with numbers up to this one began before the last erasure of versions, and may hold
+    /// the parts of an erased text.
+    #[prost(uint64, tag = "13")]
+    pub(crate) erased_uploads_until: u64,
 }
 
 impl ContentsTotals {

@@ -257,9 +257,14 @@ impl Tally {
 
     fn problems(&self, view: &View<'_>, keys: ContentsKeys<'_>) -> Vec<String> {
         let stored = self.stored.contents;
-        let ContentsTotals { last_number, next_to_free, is_erasing, dropped_until, .. } = stored;
-        let found =
-            ContentsTotals { last_number, next_to_free, is_erasing, dropped_until, ..self.found };
+        let found = ContentsTotals {
+            last_number: stored.last_number,
+            next_to_free: stored.next_to_free,
+            is_erasing: stored.is_erasing,
+            dropped_until: stored.dropped_until,
+            erased_uploads_until: stored.erased_uploads_until,
+            ..self.found
+        };
         let is_stacked = self.stacked_parts(view, keys).is_ok_and(|it| it == found.unfreed_parts);
         let history_bytes = self.stored.change_totals().history_bytes;
         let checks = [

@@ -280,6 +280,26 @@ fn an_erasure_frees_parts_in_steps_and_spares_those_of_other_scrolls() {
     leader.assert_sound();
 }
 
+/// An attempt of a write that failed leaves such an upload behind.
+#[test]
+fn an_erased_text_leaves_the_files_when_an_upload_of_it_expires() {
+    let (mut leader, secrets) = (Leader::new(), [noise(1, 60_000)]);
+    leader.upload(1, write("setup", &secrets[0]));
+    leader.put_file("setup", &secrets[0]);
+    leader.change(delete("setup"));
+    leader.replica.store().flush().unwrap();
+    leader.finish(&range(Kind::EraseHistory, "setup", |_| ()));
+    erase(&leader.replica, u64::MAX, &[]);
+    assert!(is_on_disk(&leader.replica, &secrets[0]));
+    leader.clean_up(60_000);
+    erase(&leader.replica, u64::MAX, &secrets);
+
+    leader.upload(2, write("later", &noise(2, 60_000)));
+    leader.clean_up(60_000);
+    assert!(leader.replica.store().pending_erasure().unwrap().is_none());
+    leader.assert_sound();
+}
+
 #[test]
 fn the_erasure_of_small_texts_rewrites_no_blob_file() {
     let mut replica = Replica::with(StateOptions { blob_file_bytes: FILE_BYTES, ..options() });

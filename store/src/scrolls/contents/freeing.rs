@@ -24,14 +24,22 @@ impl Contents<'_> {
             *freed += 1 + self.free_next(entry_parts_max() - *freed)?;
         }
         if self.totals.is_erasing && self.totals.next_to_free == 0 {
-            self.erase_from_files();
+            self.mark_for_erasure();
         }
         Ok(())
     }
 
-    /// Marks all rows that can have held freed bytes or their hashes, so that the node erases them
-    /// from its files. This is repeated after the parts that are not free yet.
+    /// Makes the node erase freed bytes from its files. This is repeated after the parts that are
+    /// not free yet, and after each of the present uploads that no write adopts.
     pub(crate) fn erase_from_files(&mut self) {
+        if self.totals.uploads > 0 {
+            self.totals.erased_uploads_until = self.totals.last_number;
+        }
+        self.mark_for_erasure();
+    }
+
+    /// Marks all rows that can have held freed bytes or their hashes.
+    fn mark_for_erasure(&mut self) {
         use Kind::{AppendedChunk, BodyPart, ListedPart, Part, PartCount};
         self.totals.is_erasing = self.totals.next_to_free > 0;
         if self.totals.last_number > 0 {

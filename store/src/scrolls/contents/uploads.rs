@@ -77,7 +77,7 @@ impl Contents<'_> {
         let is_other = add.number > 0 && known.as_ref().is_none_or(|it| it.number != add.number);
         if add.abandons {
             if let Some(upload) = known.filter(|_| !is_other) {
-                self.end_upload(&add.upload, &upload)?;
+                self.drop_upload(&add.upload, &upload)?;
             }
             return Ok(Ok(0));
         }
@@ -210,9 +210,15 @@ impl Contents<'_> {
         })?;
         for (id, upload) in idle {
             host::reached("an idle upload expires");
-            self.end_upload(&id, &upload)?;
+            self.drop_upload(&id, &upload)?;
         }
         Ok(())
+    }
+
+    /// Ends an upload that no write has adopted.
+    fn drop_upload(&mut self, id: &[u8], upload: &UploadRow) -> Result<(), StateError> {
+        self.totals.is_erasing |= upload.number <= self.totals.erased_uploads_until;
+        self.end_upload(id, upload)
     }
 
     fn end_upload(&mut self, id: &[u8], upload: &UploadRow) -> Result<(), StateError> {
