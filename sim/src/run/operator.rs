@@ -190,8 +190,8 @@ impl<'a> Operator<'a> {
         let is_kept = |secret: &String| self.tenants.values().any(|it| it.secrets.contains(secret));
         let erased = self.secrets.iter().filter(|secret| !is_kept(secret)).collect();
         let mut found = None;
-        // Parts may wait 15 s until they are freed.
-        for round in 0..10 {
+        // The upload of a failed attempt may take a minute to expire, and its parts 15 s more.
+        for round in 0..25 {
             sleep(Duration::from_secs(ERASE_WITHIN_S)).await;
             found = audit::find_in_files(self.machines, &erased);
             if found.is_none() {
