@@ -10,6 +10,8 @@ use crate::cluster::Host;
 const QUEUE_US_MAX: u64 = 50_000;
 /// A connection with more bytes on their way than this counts as a large transfer.
 const SMALL_BYTES_MAX: usize = 16 << 10;
+/// Maximum size of a packet on an uplink, so that its receiver sees a long message arrive.
+const PACKET_BYTES_MAX: usize = 8 << 10;
 
 /// The way of packets from one machine to a distant one.
 #[derive(Clone, Copy, Debug, Default)]
@@ -44,6 +46,16 @@ impl Distances {
 
     pub(super) fn are_distant(&self, route: (Host, Host)) -> bool {
         self.paths.contains_key(&route)
+    }
+
+    /// The bytes that a connection may send now, if an uplink limits them. As with TCP, it has no
+    /// more on their way than keep the line busy. So connections share the line, and a closed one
+    /// soon stops using it.
+    pub(super) fn room(&self, route: (Host, Host), unread_bytes: usize) -> Option<usize> {
+        let (path, uplink) = (self.paths.get(&route)?, self.uplinks.get(&route.0)?);
+        let way_us = (path.delay + path.jitter).as_micros() as u64 + QUEUE_US_MAX;
+        let window_bytes = (uplink.bytes_per_s * way_us / 1_000_000) as usize;
+        Some(if unread_bytes < window_bytes.max(SMALL_BYTES_MAX) { PACKET_BYTES_MAX } else { 0 })
     }
 
     /// The time that a packet takes, in milliseconds; `None` if the machines are not distant.
@@ -89,5 +101,8 @@ mod tests {
         assert_eq!(distances.send(route, 0, 1_000, 1_000), Some(71));
         assert_eq!(distances.send(route, 2_000, 1_000, 1_000), Some(21));
         assert_eq!(distances.send((route.1, route.0), 0, 1_000, 1_000), None);
+        assert_eq!(distances.room(route, 69_000), Some(PACKET_BYTES_MAX));
+        assert_eq!(distances.room(route, 70_000), Some(0));
+        assert_eq!(distances.room((route.1, route.0), 70_000), None);
     }
 }

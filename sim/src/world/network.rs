@@ -17,6 +17,8 @@ use crate::trace::Trace;
 
 /// Time that a packet takes within a site and without faults, in milliseconds.
 const LATENCY_MS: RangeInclusive<u64> = 1..=3;
+/// Maximum bytes that a socket accepts in one write.
+const PACKET_BYTES_MAX: usize = 256 << 10;
 /// Maximum bytes that a socket has sent and its peer has not read.
 const WINDOW_BYTES: usize = 256 << 10;
 /// The same between distant machines, where Linux enlarges the window up to this size.
@@ -197,10 +199,14 @@ impl Network {
         (self.ends[from].host, self.ends[from ^ 1].host)
     }
 
-    /// Whether an end must wait until its peer has read more.
-    pub(super) fn is_window_full(&self, from: EndId) -> bool {
-        let is_distant = self.distances.are_distant(self.route(from));
-        self.ends[from].unread_bytes >= if is_distant { DISTANT_WINDOW_BYTES } else { WINDOW_BYTES }
+    /// The maximum size of an end's next packet; 0 if it must wait until its peer has read more.
+    pub(super) fn room(&self, from: EndId) -> usize {
+        let (route, unread_bytes) = (self.route(from), self.ends[from].unread_bytes);
+        let is_distant = self.distances.are_distant(route);
+        if unread_bytes >= if is_distant { DISTANT_WINDOW_BYTES } else { WINDOW_BYTES } {
+            return 0;
+        }
+        self.distances.room(route, unread_bytes).unwrap_or(PACKET_BYTES_MAX)
     }
 
     pub(super) fn send(&mut self, from: EndId, kind: Kind) {

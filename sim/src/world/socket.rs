@@ -16,9 +16,6 @@ use super::process::Process;
 use crate::cluster::Host;
 use crate::counters::Counter;
 
-/// Maximum bytes that a socket accepts in one write.
-const PACKET_BYTES_MAX: usize = 256 << 10;
-
 struct SimulatedListener {
     world: &'static World,
     addr: SocketAddr,
@@ -151,17 +148,17 @@ impl AsyncWrite for SimulatedSocket {
         slices: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
         let mut network = self.world.network.lock();
-        let is_full = network.is_window_full(self.id);
+        let room = network.room(self.id);
         let end = &mut network.ends[self.id];
         if end.state != State::Open || end.has_sent_all {
             return Poll::Ready(Err(ErrorKind::BrokenPipe.into()));
         }
-        if is_full {
+        if room == 0 {
             return wait(&mut end.writer, cx);
         }
         let mut bytes = Vec::new();
         for slice in slices {
-            bytes.extend_from_slice(&slice[..slice.len().min(PACKET_BYTES_MAX - bytes.len())]);
+            bytes.extend_from_slice(&slice[..slice.len().min(room - bytes.len())]);
         }
         let count = bytes.len();
         if count > 0 {
