@@ -1,10 +1,8 @@
-//! The search for an order, one answer at a time. The caller defines the states and the effects.
+//! The search for an order. It proceeds to the next answer as soon as it has explained one, and
+//! backtracks if necessary. The caller defines the states and the effects.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, VecDeque};
 use std::hash::Hash;
-
-/// Maximum number of concurrent operations, including those that may never take effect.
-const PLACES: usize = 64;
 
 /// The time in which an operation may take effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -27,20 +25,21 @@ pub enum SearchOutcome {
         /// The position.
         at: usize,
     },
-    /// The search exceeded its budget.
+    /// The search exceeded its budget, or over 64 operations were concurrent. Those that may never
+    /// take effect stay concurrent.
     GaveUp,
 }
 
-/// The concurrent operations that have taken effect, and the resulting state.
+/// The concurrent operations that have taken effect, as a bit set, and the resulting state.
 type Configuration<S> = (u64, S);
 
-/// Configurations from which the search continues. If two differ only in optional operations, the
-/// one in which fewer took effect can reach everything that the other can, so the other is dropped.
+/// The configurations that the search has reached before one answer. If two differ only in optional
+/// operations, the one in which fewer took effect can reach everything that the other can.
 #[derive(Default)]
-struct Frontier<S>(HashMap<Configuration<S>, Vec<u64>>);
+struct Visited<S>(HashMap<Configuration<S>, Vec<u64>>);
 
-impl<S: Copy + Eq + Hash> Frontier<S> {
-    /// Adds a configuration unless an equivalent one exists. `optional` has the operations that may
+impl<S: Copy + Eq + Hash> Visited<S> {
+    /// Adds a configuration unless it can reach nothing new. `optional` has the operations that may
     /// never take effect.
     fn add(&mut self, (done, state): Configuration<S>, optional: u64) -> bool {
         let used = done & optional;
@@ -52,22 +51,26 @@ impl<S: Copy + Eq + Hash> Frontier<S> {
         others.push(used);
         true
     }
-
-    fn all(&self) -> impl Iterator<Item = Configuration<S>> {
-        self.0
-            .iter()
-            .flat_map(|((done, state), used)| used.iter().map(move |used| (done | used, *state)))
-    }
 }
 
-struct ConcurrentOperations {
-    /// The position of each operation.
-    places: [Option<usize>; PLACES],
-    /// The concurrent operations that may never take effect, as a bit set.
+/// An operation that may take effect before an answer.
+#[derive(Clone, Copy)]
+struct Concurrent {
+    /// Its position.
+    at: usize,
+    /// Its bit in a configuration.
+    bit: u64,
+}
+
+/// The moment by which an operation must have taken effect.
+struct Answer {
+    due: Concurrent,
+    /// The operations that only read and must take effect.
+    reads: Vec<Concurrent>,
+    /// The other ones, in the order in which they are due.
+    changes: Vec<Concurrent>,
+    /// The operations that may never take effect, as a bit set.
     optional: u64,
-    /// The concurrent operations that only read and must take effect, as a bit set.
-    reads: u64,
-    left: u64,
 }
 
 /// Searches for an order of operations, whose intervals are sorted by their beginnings. `apply`
@@ -77,82 +80,62 @@ pub fn search<S: Copy + Default + Eq + Hash>(
     apply: impl Fn(usize, S) -> Option<S>,
     budget: u64,
 ) -> SearchOutcome {
+    let Some(answers) = answers(intervals) else { return SearchOutcome::GaveUp };
+    let mut visited: Vec<Visited<S>> = answers.iter().map(|_| Visited::default()).collect();
+    // A queue for each answer, so that the fewest operations that can explain it are tried first.
+    let mut open = vec![VecDeque::from([(0, S::default())])];
+    let (mut left, mut farthest) = (budget, 0);
+    while let Some(number) = open.len().checked_sub(1) {
+        let Some(answer) = answers.get(number) else { return SearchOutcome::Found };
+        farthest = farthest.max(number);
+        let Some((done, state)) = open[number].pop_front() else {
+            open.pop();
+            continue;
+        };
+        if done & answer.due.bit != 0 {
+            open.push(VecDeque::from([(done & !answer.due.bit, state)]));
+        } else if visited[number].add((done, state), answer.optional) {
+            let Some(less) = left.checked_sub(1) else { return SearchOutcome::GaveUp };
+            left = less;
+            let take = |it: &Concurrent| {
+                (done & it.bit == 0).then(|| Some((done | it.bit, apply(it.at, state)?)))?
+            };
+            // No order needs to postpone a read that is possible now. Otherwise each concurrent
+            // read would double the configurations.
+            let reads = answer.reads.iter().filter_map(take).map(|(done, _)| done);
+            match reads.reduce(|one, other| one | other) {
+                Some(done) => open[number].push_front((done, state)),
+                None => open[number].extend(answer.changes.iter().filter_map(take)),
+            }
+        }
+    }
+    SearchOutcome::Stuck { at: answers[farthest].due.at }
+}
+
+/// The answers in their order. `None` if too many operations are concurrent.
+fn answers(intervals: &[Interval]) -> Option<Vec<Answer>> {
     let due = intervals.iter().enumerate().filter_map(|(at, it)| Some((it.due_us?, at)));
     let mut due: Vec<(u64, usize)> = due.collect();
     due.sort_unstable();
     let mut asked = intervals.iter().enumerate().peekable();
-    let mut concurrent =
-        ConcurrentOperations { places: [None; PLACES], optional: 0, reads: 0, left: budget };
-    let mut frontier = Frontier::default();
-    frontier.add((0, S::default()), 0);
-    for (due_us, at) in due {
+    let (mut concurrent, mut free_bits) = (Vec::new(), u64::MAX);
+    let answer = |(due_us, at)| {
         // An operation sent at the instant of an answer is concurrent with it.
-        while let Some((next, interval)) = asked.next_if(|(_, it)| it.invoked_us <= due_us) {
-            if !concurrent.enter(next, interval) {
-                return SearchOutcome::GaveUp;
-            }
+        while let Some((at, _)) = asked.next_if(|(_, it)| it.invoked_us <= due_us) {
+            let bit = 1_u64.checked_shl(free_bits.trailing_zeros())?;
+            free_bits &= !bit;
+            concurrent.push(Concurrent { at, bit });
         }
-        let Some(next) = concurrent.answer(at, &frontier, &apply) else {
-            return SearchOutcome::GaveUp;
-        };
-        if next.0.is_empty() {
-            return SearchOutcome::Stuck { at };
-        }
-        frontier = next;
-    }
-    SearchOutcome::Found
-}
-
-impl ConcurrentOperations {
-    fn enter(&mut self, at: usize, interval: &Interval) -> bool {
-        let Some(free) = self.places.iter().position(Option::is_none) else { return false };
-        self.places[free] = Some(at);
-        if interval.due_us.is_none() {
-            self.optional |= 1 << free;
-        } else if interval.only_reads {
-            self.reads |= 1 << free;
-        }
-        true
-    }
-
-    /// Returns the configurations in which the operation at `at` has taken effect, and removes it
-    /// from the concurrent ones. `None` if the budget is exceeded.
-    fn answer<S: Copy + Default + Eq + Hash>(
-        &mut self,
-        at: usize,
-        frontier: &Frontier<S>,
-        apply: impl Fn(usize, S) -> Option<S>,
-    ) -> Option<Frontier<S>> {
-        let Some(place) = self.places.iter().position(|place| *place == Some(at)) else {
-            return Some(Frontier::default());
-        };
-        let bit = 1 << place;
-        let (mut next, mut visited) = (Frontier::default(), Frontier::default());
-        let mut open: Vec<_> = frontier.all().collect();
-        while let Some((done, state)) = open.pop() {
-            if done & bit != 0 {
-                next.add((done & !bit, state), self.optional);
-                continue;
-            }
-            self.left = self.left.checked_sub(1)?;
-            let step = |candidates: u64| {
-                let places = (0..PLACES).filter(move |place| candidates & !done & 1 << place != 0);
-                places.filter_map(|place| {
-                    Some((done | 1 << place, apply(self.places[place]?, state)?))
-                })
-            };
-            // No order needs to postpone a read that is possible now. Otherwise each concurrent
-            // read would double the configurations.
-            let read = step(self.reads).map(|(done, _)| done).reduce(|one, other| one | other);
-            let others = step(if read.is_some() { 0 } else { !self.reads });
-            for after in read.map(|done| (done, state)).into_iter().chain(others) {
-                if visited.add(after, self.optional) {
-                    open.push(after);
-                }
-            }
-        }
-        self.places[place] = None;
-        self.reads &= !bit;
-        Some(next)
-    }
+        concurrent.sort_by_key(|it| intervals[it.at].due_us.unwrap_or(u64::MAX));
+        let is_optional = |it: &&Concurrent| intervals[it.at].due_us.is_none();
+        let optional = concurrent.iter().filter(is_optional).map(|it| it.bit).sum();
+        let is_read = |it: &Concurrent| intervals[it.at].only_reads && it.bit & optional == 0;
+        let (reads, changes) = concurrent.iter().copied().partition(is_read);
+        // An operation that was due before it was sent has no bit, and cannot take effect.
+        let bit = concurrent.iter().find(|it| it.at == at).map_or(0, |it| it.bit);
+        concurrent.retain(|it| it.at != at);
+        free_bits |= bit;
+        Some(Answer { due: Concurrent { at, bit }, reads, changes, optional })
+    };
+    due.into_iter().map(answer).collect()
 }

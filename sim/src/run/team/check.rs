@@ -25,9 +25,10 @@ pub struct Record {
 pub enum Start {
     /// The time at which the request was first sent.
     Sent(u64),
-    /// A watch or a stale read may show an old state, but that includes all writes up to this
-    /// revision.
+    /// A stale read may show an old state, but that includes all writes up to this revision.
     AfterRevision(u64),
+    /// The same for a watch, whose state includes no later write.
+    AtRevision(u64),
 }
 
 /// Returns the violation, if the records have one.
@@ -43,7 +44,7 @@ pub fn check(records: &[Record]) -> Result<(), String> {
         .iter()
         .map(|&(invoked_us, record)| Interval {
             invoked_us,
-            due_us: Some(record.returned_us),
+            due_us: Some(due_us(record, records)),
             only_reads: record.effect.only_reads(),
         })
         .collect();
@@ -60,7 +61,7 @@ pub fn check(records: &[Record]) -> Result<(), String> {
 fn invoked_us(record: &Record, all: &[Record]) -> u64 {
     match record.start {
         Start::Sent(us) => us,
-        Start::AfterRevision(revision) => {
+        Start::AfterRevision(revision) | Start::AtRevision(revision) => {
             let included = all.iter().filter_map(|other| match (other.start, other.written) {
                 (Start::Sent(us), Some(written)) if written <= revision => Some(us),
                 _ => None,
@@ -68,6 +69,13 @@ fn invoked_us(record: &Record, all: &[Record]) -> u64 {
             included.max().unwrap_or(0)
         }
     }
+}
+
+/// The earlier a state is due, the sooner the search notices an order that does not explain it.
+fn due_us(record: &Record, all: &[Record]) -> u64 {
+    let Start::AtRevision(revision) = record.start else { return record.returned_us };
+    let later = all.iter().filter(|other| other.written.is_some_and(|written| written > revision));
+    later.map(|other| other.returned_us).fold(record.returned_us, u64::min)
 }
 
 #[cfg(test)]

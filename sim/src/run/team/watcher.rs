@@ -60,7 +60,7 @@ pub async fn watch(
         }
         from = revision;
         shared.add(Record {
-            start: Start::AfterRevision(revision),
+            start: Start::AtRevision(revision),
             returned_us: shared.now_us(),
             effect: Effect::Show(slots.clone(), copy),
             written: None,
