@@ -87,10 +87,11 @@ impl Task for FlushState {
     async fn run(&mut self) -> Outcome {
         let (replicas, (last_flush, flushed_bytes)) = (&self.replicas, self.last);
         let (began, log_bytes) = (Instant::now(), replicas.context.log.stats().batch_bytes_sum);
+        let disk = replicas.admission.disk();
         // On a full disk, an early flush lets the log be purged, which frees space.
-        let is_due = last_flush.elapsed() >= self.interval || replicas.admission.disk().is_full();
+        let is_due = last_flush.elapsed() >= self.interval || disk.is_full();
         let written = log_bytes - flushed_bytes;
-        if written == 0 || !(is_due || written >= self.log_bytes_max) {
+        if written == 0 || disk.is_filling() || !(is_due || written >= self.log_bytes_max) {
             return Ok(());
         }
         if !flush_if_possible(replicas).await {
@@ -104,14 +105,22 @@ impl Task for FlushState {
 
 /// Flushes the state store if the disk has space for it. Returns whether all rows are durable.
 pub(crate) async fn flush_if_possible(replicas: &Replicas) -> bool {
-    if replicas.admission.disk().has_stopped_database() {
+    let disk = replicas.admission.disk();
+    if disk.has_stopped_database() || disk.is_filling() {
         return false;
     }
     let store = Arc::clone(&replicas.context.store);
-    let flush = move || store.has_space_to_flush().then(|| store.flush_and_publish());
+    let flush = move || {
+        let flush = || store.flush_and_publish().map_err(|error| (error, store.status()));
+        store.has_space_to_flush().then(flush)
+    };
     match host::spawn_blocking(flush).await {
         Ok(Some(Ok(()))) => return true,
-        Ok(Some(Err(error))) => tracing::warn!("cannot flush the state: {error}"),
+        Ok(Some(Err((error, status)))) => {
+            tracing::warn!("cannot flush the state: {error}");
+            // At once, so that this node accepts no entries and leaderships that it cannot apply.
+            disk.set_stopped_database(status == DatabaseStatus::AwaitsSpace);
+        }
         Ok(None) => {}
         Err(error) => tracing::warn!("the flush did not finish: {error}"),
     }
@@ -240,6 +249,10 @@ fn held_bytes_max(free: u64, reserve: u64, groups: u64) -> u64 {
 /// live values for nothing.
 pub(crate) async fn collect_garbage(replicas: Arc<Replicas>) -> Outcome {
     let (store, log) = (Arc::clone(&replicas.context.store), replicas.context.log.clone());
+    if replicas.admission.disk().is_filling() {
+        // Compactions begin with a flush.
+        return Ok(());
+    }
     let disk = replicas.admission.disk().space();
     let collecting = host::spawn_blocking(move || {
         store.expire_search_indexes(disk.scarce);

@@ -12,6 +12,7 @@ use ranch_chaos::Cluster;
 use ranch_chaos::layout::{Layout, scratch_dir};
 use ranch_chaos::ranch::{ADMIN_KEY, Ranch};
 use ranch_chaos::wait::until;
+use ranch_proto::config::StorageConfig;
 use tempfile::TempDir;
 
 use crate::support::BINARY;
@@ -104,7 +105,9 @@ async fn ranch_on_disks(mib: u64) -> Option<(Ranch, String, Vec<Disk>, TempDir)>
         return None;
     }
     let place = scratch_dir().unwrap();
-    let mut ranch = Ranch::prepare(BINARY, &Layout::default()).unwrap();
+    let flush_interval_ms = StorageConfig::default().flush_interval_ms;
+    let layout = Layout { flush_interval_ms, ..Layout::default() };
+    let mut ranch = Ranch::prepare(BINARY, &layout).unwrap();
     let disks = ranch.node_ids().into_iter().map(|id| Disk::make(place.path(), id, mib));
     let disks: Vec<_> = disks.collect();
     for (id, disk) in ranch.node_ids().into_iter().zip(&disks) {

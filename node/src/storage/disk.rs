@@ -51,6 +51,8 @@ const DATA_INTERVAL: u32 = 20;
 /// Consecutive measurements above the reserve after which a disk is no longer full, even if the
 /// free space is only slightly above the reserve.
 const RECOVERED_AFTER: u32 = 100;
+/// Number of measurements for which a disk that has become full counts as still filling.
+const FILLING_FOR: u32 = 30;
 
 /// The kinds of writes that the free space allows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -68,6 +70,7 @@ pub(crate) struct Disk {
     level: AtomicU8,
     /// The state database has stopped for lack of space, and has not resumed yet.
     has_stopped_database: AtomicBool,
+    is_filling: AtomicBool,
     free: AtomicU64,
     reserve: AtomicU64,
     changed: Notify,
@@ -79,6 +82,7 @@ impl Disk {
         let disk = Arc::new(Self {
             level: AtomicU8::new(Level::Free as u8),
             has_stopped_database: AtomicBool::new(false),
+            is_filling: AtomicBool::new(false),
             free: AtomicU64::new(0),
             reserve: AtomicU64::new(0),
             changed: Notify::new(),
@@ -96,6 +100,7 @@ impl Disk {
             data: 0,
             measurements: 0,
             above_reserve: 0,
+            while_full: 0,
             can_allocate: true,
         };
         watcher.update(&disk).map_err(failed("measure the disk of"))?;
@@ -137,6 +142,12 @@ impl Disk {
     /// Whether only the reserve is left, or less.
     pub(crate) fn is_full(&self) -> bool {
         self.level() != Level::Free
+    }
+
+    /// Whether the disk has only just become full. Whatever has filled it may also take the space
+    /// of the reserve file. A flush that loses this race stops the state database.
+    pub(crate) fn is_filling(&self) -> bool {
+        self.is_filling.load(Relaxed)
     }
 
     /// The free space, for databases that decide when to release unused space.
@@ -192,6 +203,8 @@ struct Watcher {
     measurements: u32,
     /// Consecutive measurements at which the reserve was free.
     above_reserve: u32,
+    /// Consecutive measurements at which the disk was full.
+    while_full: u32,
     /// Whether the file system can allocate space for a file before it is written.
     can_allocate: bool,
 }
@@ -225,6 +238,8 @@ impl Watcher {
         let is_above = usage.free + usage.allocated >= usage.reserve;
         self.above_reserve = if is_above { self.above_reserve.saturating_add(1) } else { 0 };
         let (level, action) = usage.assess(before);
+        self.while_full = if level == Level::Free { 0 } else { self.while_full.saturating_add(1) };
+        disk.is_filling.store((1..=FILLING_FOR).contains(&self.while_full), Relaxed);
         disk.free.store(usage.free + usage.allocated, Relaxed);
         disk.reserve.store(usage.reserve, Relaxed);
         match action {

@@ -13,6 +13,7 @@ mod distant_routers;
 mod distant_writes;
 mod erasure;
 mod freshness;
+mod full_disks;
 mod jobs;
 mod leaders;
 mod limits;
