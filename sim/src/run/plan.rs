@@ -56,6 +56,8 @@ const DELAY_MS_MAX: u64 = 64;
 const SHORT_DELAY_MS_MAX: u64 = 8;
 /// Minimum number of round trips within the deadline of a request.
 const DEADLINE_ROUND_TRIPS: u32 = 12;
+/// Maximum size of a request of a restore, which must cross a slow uplink within its deadline.
+const RESTORED_BYTES_MAX: u64 = 400_000;
 /// Maximum delay of an expiry after a power cut. The clients of locks check the usual delay.
 const EXPIRY_DELAY_MS_MAX: u64 = 11 * 60_000;
 const FAULT_MS: RangeInclusive<u64> = 200..=4_000;
@@ -309,7 +311,8 @@ impl Plan {
         let (cluster, default) = (&mut self.config.cluster, Config::default().cluster);
         cluster.election_min_ms = cluster.election_min_ms.max(default.election_min_ms);
         cluster.election_max_ms = cluster.election_max_ms.max(default.election_max_ms);
-        let deadline = self.request_deadline().max(DEADLINE_ROUND_TRIPS * round_trip);
+        let sending = sites.sending_time(if self.has_operator { RESTORED_BYTES_MAX } else { 0 });
+        let deadline = self.request_deadline().max(DEADLINE_ROUND_TRIPS * round_trip).max(sending);
         self.config.limits.request_deadline_ms = deadline.as_millis() as u64;
         self.sites = Some(sites);
 
