@@ -27,23 +27,23 @@ pub(super) struct Backup {
 }
 
 impl Operator<'_> {
-    /// Takes backups until one is complete, and checks what the pruning has left.
+    /// Repeats a backup and its pruning until both succeed, and checks what is left.
     pub(super) async fn back_up(&mut self) -> Result<(), Failure> {
         let keep = self.rng.u32(1..=3);
         let retention = Retention { last: Some(keep), ..Retention::default() };
         let options = BackupOptions { repository: repository(), retention, rate_mb_s: 0.0 };
         let run = repeat(async |api| {
             let run = ranch_backup::back_up(api, &options).await?;
-            run.taken.failure().map_or(Ok(run), Err)
+            run.taken.failure().map_or(Ok(()), Err)?;
+            Ok((run.taken.name, run.pruned?))
         });
-        let run = run.await?;
+        let (name, pruned) = run.await?;
         let mut stored = Vec::new();
         ranch_backup::verify(&repository(), None, |backup| {
             stored.push(backup.name);
             Ok::<_, BackupError>(())
         })
         .await?;
-        let (name, pruned) = (run.taken.name, run.pruned?);
         ensure(stored.contains(&name), || format!("R19: the new backup {name} is missing"))?;
         let last_copies = pruned.map_or(0, |it| it.last_copies.len() + it.being_restored.len());
         // Pruning leaves the backups of an earlier cluster.
