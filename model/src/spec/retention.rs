@@ -133,8 +133,12 @@ impl Tenant {
             }
             retention.charges.push((time, charge));
             retention.charged += charge;
-            while retention.charged > budget - budget / 16 {
+            // Versions that the history need not keep may still fill it, and large ones go first.
+            let held = retention.charges.iter().skip(retention.dropped_until as usize);
+            if held.map(|(_, charge)| charge).sum::<u64>() > budget - budget / 16 {
                 retention.too_large.extend(retention.large.drain(..));
+            }
+            while retention.charged > budget - budget / 16 {
                 retention.release();
             }
         }
