@@ -33,5 +33,6 @@ pub(crate) mod tenant_loads;
 pub(crate) mod tenant_records;
 pub(crate) mod tokens;
 pub(crate) mod upload_digests;
+pub(crate) mod upload_writers;
 pub(crate) mod version_info;
 pub(crate) mod wait_for_directory;

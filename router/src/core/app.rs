@@ -18,6 +18,7 @@ use crate::core::forward::{Forward, ForwardError};
 use crate::core::pending_calls::PendingCalls;
 use crate::core::tokens::Issuer;
 use crate::core::upload_digests::UploadDigests;
+use crate::core::upload_writers::UploadWriters;
 use crate::core::wait_for_directory::{DIRECTORY_TIMEOUT, wait_for_directory};
 use crate::http::cors::{Cors, OriginError};
 use crate::http::date;
@@ -44,6 +45,7 @@ pub struct App {
     pub budget: Budget,
     pub checksums: ChecksumCache,
     pub upload_digests: UploadDigests,
+    pub upload_writers: UploadWriters,
 }
 
 impl App {
@@ -62,6 +64,7 @@ impl App {
             budget: Budget::new(&options),
             checksums: ChecksumCache::default(),
             upload_digests: UploadDigests::default(),
+            upload_writers: UploadWriters::default(),
             shards,
             options,
         })

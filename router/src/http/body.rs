@@ -11,6 +11,8 @@ use http_body::{Body, Frame, SizeHint};
 use http_body_util::BodyExt;
 use parking_lot::Mutex;
 
+use crate::http::client_timeouts::Activity;
+
 /// Maximum unread bytes of a body that are discarded so that the connection can be reused.
 const REST_MAX: u64 = 64 << 10;
 /// Maximum wait for these bytes. Clients have usually sent them by the time they get a response.
@@ -23,6 +25,7 @@ pub struct Incoming {
     /// Set when nothing more arrives.
     end: Option<End>,
     rest: Arc<Mutex<Remainder>>,
+    activity: Arc<Activity>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -45,10 +48,16 @@ enum Remainder {
 
 impl Incoming {
     /// Wraps a body. Also returns the handle to its unread remainder.
-    pub fn new(body: hyper::body::Incoming) -> (Self, Rest) {
+    pub fn new(body: hyper::body::Incoming, activity: Arc<Activity>) -> (Self, Rest) {
         let rest = Arc::default();
         let end = body.is_end_stream().then_some(End::Read);
-        (Self { body: Some(body), end, rest: Arc::clone(&rest) }, Rest(rest))
+        (Self { body: Some(body), end, rest: Arc::clone(&rest), activity }, Rest(rest))
+    }
+
+    /// Keeps the request running if its HTTP/1 client leaves, so that it can use all bytes that
+    /// have arrived.
+    pub fn outlast_client(&self) {
+        self.activity.outlast_client();
     }
 }
 

@@ -34,6 +34,8 @@ pub struct Activity {
     unread: AtomicBool,
     responded: AtomicBool,
     probe_requested: AtomicBool,
+    /// The running request continues if its client leaves.
+    outlasts_client: AtomicBool,
     /// The read buffer has grown, and the budget has no room for it.
     oversized: AtomicBool,
 }
@@ -52,14 +54,22 @@ impl Activity {
         }
         self.unread.store(false, Ordering::Relaxed);
         self.responded.store(false, Ordering::Relaxed);
+        self.outlasts_client.store(false, Ordering::Relaxed);
         InFlight(Arc::clone(self))
     }
 
-    /// The number of the running request, unless the connection is idle or multiplexed.
-    pub fn exclusive_request(&self) -> Option<u64> {
-        let is_running = self.running.load(Ordering::Relaxed) > 0;
-        (is_running && !self.multiplexed.load(Ordering::Relaxed))
-            .then(|| self.begun.load(Ordering::Relaxed))
+    /// The number of the running request if it ends when its client leaves. `None` for a
+    /// multiplexed connection.
+    pub fn cancellable_request(&self) -> Option<u64> {
+        let is_cancellable = self.running.load(Ordering::Relaxed) > 0
+            && !self.multiplexed.load(Ordering::Relaxed)
+            && !self.outlasts_client.load(Ordering::Relaxed);
+        is_cancellable.then(|| self.begun.load(Ordering::Relaxed))
+    }
+
+    /// Exempts the running request from the checks of [`Departure`].
+    pub fn outlast_client(&self) {
+        self.outlasts_client.store(true, Ordering::Relaxed);
     }
 
     /// Whether the response to the last request has begun.

@@ -152,7 +152,7 @@ impl Protocol {
                 // A client that sends `Expect` sends its body only if it is told to.
                 let may_read_rest = !multiplexed && !request.headers().contains_key(EXPECT);
                 let (head, body) = request.into_parts();
-                let (body, rest) = Incoming::new(body);
+                let (body, rest) = Incoming::new(body, Arc::clone(&activity));
                 let request = Request::from_parts(head, body);
                 let mut response = handler.respond(peer, &slot, request).await;
                 let is_read = rest.discard(may_read_rest).await;

@@ -58,7 +58,7 @@ impl Departure {
         activity: &Activity,
         cx: &mut Context<'_>,
     ) -> io::Result<()> {
-        let Some(request) = activity.exclusive_request() else { return Ok(()) };
+        let Some(request) = activity.cancellable_request() else { return Ok(()) };
         while self.timer.as_mut().poll(cx).is_ready() {
             if std::mem::replace(&mut self.request, request) == request {
                 // While nothing has arrived, the socket itself wakes the task, so no timer is

@@ -1,6 +1,7 @@
 //! Uploads in several requests, lists of parts, and what else works without copying a large file.
 
 use std::ops::Range;
+use std::time::Duration;
 
 use bytes::Bytes;
 use http::Method;
@@ -104,24 +105,71 @@ async fn a_file_may_exceed_the_memory_of_the_router_and_is_not_read_back() {
     is_stored(&will, FILM, &film).await;
 }
 
+/// Begins a request with all of `film`, and sends the first bytes.
+async fn begin_request(router: &Router, film: &Bytes, sent: usize) -> TcpStream {
+    let size = film.len();
+    let head = format!(
+        "PUT /api/v2/uploads/{FILM}?upload=u&size={size} HTTP/1.1\r\nhost: x\r\n\
+         authorization: {WILL}\r\ncontent-length: {size}\r\n\r\n"
+    );
+    let mut stream = TcpStream::connect(router.addr).await.unwrap();
+    stream.write_all(&[head.as_bytes(), &film[..sent]].concat()).await.unwrap();
+    stream
+}
+
+fn in_complete_parts(film: &Bytes, sent: usize) -> usize {
+    sent - parts::cut(film.slice(..sent)).last().unwrap().length as usize
+}
+
 #[tokio::test]
 async fn complete_parts_survive_a_broken_connection() {
     let router = Router::start().await;
     let (will, film, sent) = (router.client(WILL), noise(2_000_000), 700_000);
-    let head = format!(
-        "PUT /api/v2/uploads/{FILM}?upload=u&size=2000000 HTTP/1.1\r\nhost: x\r\n\
-         authorization: {WILL}\r\ncontent-length: 2000000\r\n\r\n"
-    );
-    let mut stream = TcpStream::connect(router.addr).await.unwrap();
-    stream.write_all(&[head.as_bytes(), &film[..sent]].concat()).await.unwrap();
+    let mut stream = begin_request(&router, &film, sent).await;
     stream.shutdown().await.unwrap();
     assert!(read_to_end(&mut stream).await.contains("the body ended early"));
-    let lengths: Vec<_> = parts::cut(film.slice(..sent)).map(|part| part.length).collect();
-    let kept = sent - *lengths.last().unwrap() as usize;
+    let kept = in_complete_parts(&film, sent);
     has(&send(&will, "GET uploads/v/film.mp4?upload=u").await, film.len(), &[(0, kept)]);
     add(&will, FILM, &film, kept..film.len()).await;
     succeed(&will, "PUT files/v/film.mp4?upload=u").await;
     is_stored(&will, FILM, &film).await;
+}
+
+#[tokio::test]
+async fn a_slow_shard_gets_the_parts_of_a_client_that_has_left() {
+    let router = Router::with(patient()).await;
+    let (will, film, sent) = (router.client(WILL), noise(2_000_000), 300_000);
+    add(&will, FILM, &film, 0..0).await;
+    router.shards.fail_at(Trigger::Command, &[Fault::Hang]);
+    drop(begin_request(&router, &film, sent).await);
+    while !router.shards.script.lock().is_empty() {
+        tokio::time::sleep(Duration::from_millis(10)).await;
+    }
+    has(&add(&will, FILM, &film, 0..0).await, film.len(), &[(0, in_complete_parts(&film, sent))]);
+}
+
+fn patient() -> Options {
+    Options { request_deadline: Duration::from_mins(1), ..Router::options() }
+}
+
+/// Sends half of a request, and asks for the state of its upload while the other half follows.
+async fn state_during_a_request(options: Options, is_silent: bool) -> Value {
+    let router = Router::with(options).await;
+    let (will, film) = (router.client(WILL), noise(2_000_000));
+    let mut stream = begin_request(&router, &film, 1_000_000).await;
+    while !send(&will, "GET uploads/v/film.mp4?upload=u").await.status.is_success() {}
+    let rest = async {
+        tokio::time::sleep(Duration::from_millis(200)).await;
+        stream.write_all(if is_silent { &[] } else { &film[1_000_000..] }).await.unwrap();
+    };
+    tokio::join!(add(&will, FILM, &film, 0..0), rest).0.json()
+}
+
+#[tokio::test]
+async fn a_request_without_bytes_waits_briefly_for_those_with_bytes() {
+    let state = state_during_a_request(patient(), false).await;
+    assert_eq!(state["received"], json!([{"start": 0, "end": 2_000_000}]));
+    assert_eq!(state_during_a_request(Router::options(), true).await["size"], 2_000_000);
 }
 
 #[tokio::test]

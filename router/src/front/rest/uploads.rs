@@ -32,6 +32,9 @@ pub const METHODS: Methods = Methods {
     names: "GET, HEAD, PUT, DELETE",
 };
 
+/// A request without bytes waits for those with bytes for the request deadline divided by this.
+const WAIT_DIVISOR: u32 = 4;
+
 const BEYOND_END: ApiError =
     ApiError::BadParameter { field: "size", expected: "at least offset plus the bytes to add" };
 
@@ -82,6 +85,13 @@ async fn add(
         return Err(BEYOND_END);
     }
     let Some(CopiedRange { address: source, revision, range }) = copied else {
+        let writers = &call.app.upload_writers;
+        let writer = (announced != Some(0)).then(|| writers.enter(&id));
+        if writer.is_some() {
+            body.outlast_client();
+        } else {
+            writers.wait(&id, call.app.options.request_deadline / WAIT_DIVISOR).await;
+        }
         let upload = Upload::open(call, caller, address, id, size).await?;
         let pieces = body::pieces(call, body, end - offset).map_err(|error| match error {
             ApiError::BodyTooLarge { .. } => BEYOND_END,
