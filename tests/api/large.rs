@@ -1,11 +1,15 @@
 //! Scrolls of up to 64 MiB: reading, appending, the limit, and large batches.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use http::Method;
 use ranch_chaos::client::resource;
+use ranch_chaos::ranch::START_LIMIT;
+use ranch_chaos::{Cluster, Layout, Ranch};
 use ranch_proto::phext::Checksum;
 
-use crate::support::{assert_answer, ranch_with, small_ranch};
+use crate::support::{BINARY, assert_answer, move_apart, ranch_with, small_ranch};
 
 const AT: &str = "1.1.1/1.1.1/1.1.1";
 const LARGEST: usize = 64 << 20;
@@ -66,6 +70,28 @@ async fn the_largest_scroll_is_stored_read_and_removed() {
     let removed = client.delete("large", AT).await.unwrap();
     assert_answer(&removed, 200, &format!("Removed {} bytes", whole.len()));
     assert_answer(&client.get("/api/v2/get?p=large").await.unwrap(), 200, "");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_batch_may_take_longer_than_the_deadline_on_a_slow_link() {
+    let limits = "request_deadline_ms = 5000".to_owned();
+    let mut ranch =
+        Ranch::prepare(BINARY, &Layout { shards: 1, limits, ..Layout::default() }).unwrap();
+    let _relays = move_apart(&ranch, Duration::from_millis(40), Some(800_000));
+    ranch.start_all().unwrap();
+    let is_healthy = |cluster: &Cluster| cluster.problems.is_empty();
+    ranch.wait_cluster("a healthy ranch", START_LIMIT, is_healthy).await.unwrap();
+    let mut client = ranch.client(Some(&ranch.add_tenant("will").await.unwrap()));
+    // The link needs more than 6 s for these bytes.
+    let mut rng = fastrand::Rng::with_seed(1);
+    let write = |n| {
+        let text: String = std::iter::repeat_with(|| rng.alphanumeric()).take(250_000).collect();
+        serde_json::json!({"op": "write", "c": format!("1.1.1/1.1.1/1.1.{n}"), "text": text})
+    };
+    let batch = serde_json::json!({"ops": (1..=22).map(write).collect::<Vec<_>>()});
+    let answer = client.send(Method::POST, "/api/v2/batch", &[], batch.to_string()).await.unwrap();
+    let body: serde_json::Value = serde_json::from_slice(&answer.body).unwrap();
+    assert_eq!((answer.status, &body["results"][21]["revision"]), (200, &22.into()), "{body}");
 }
 
 #[tokio::test]

@@ -5,12 +5,11 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::time::Duration;
 
 use ranch_chaos::ranch::ADMIN_KEY;
-use ranch_chaos::relay::{Distance, Relay};
 use ranch_chaos::{Cluster, Layout, Ranch};
 use serde_json::Value;
 use tokio::net::TcpListener;
 
-use crate::support::{BINARY, cli, ranch_with, refusal, stdout};
+use crate::support::{BINARY, cli, move_apart, ranch_with, refusal, stdout};
 
 /// Maximum time until the ranch reports a missing node.
 const LIMIT: Duration = Duration::from_secs(30);
@@ -89,27 +88,12 @@ async fn doctor_finds_no_problem_until_a_node_is_missing() {
     closing.abort();
 }
 
-/// Puts a relay with this round trip in front of each node.
-fn move_apart(ranch: &Ranch, round_trip: Duration) -> Vec<Relay> {
-    let distance = Distance { round_trip, jitter: Duration::ZERO, bytes_per_s: None };
-    let (mut config, mut relays) = (fs::read_to_string(ranch.config()).unwrap(), Vec::new());
-    for node in ranch.node_ids() {
-        let addr = ranch.node_config(node).unwrap().addr;
-        let relay = Relay::start_distant(addr, distance).unwrap();
-        let both = format!("addr = \"{}\"\nbind = \"{addr}\"", relay.addr());
-        config = config.replace(&format!("addr = \"{addr}\""), &both);
-        relays.push(relay);
-    }
-    fs::write(ranch.config(), config).unwrap();
-    relays
-}
-
 #[tokio::test(flavor = "multi_thread")]
 async fn distant_nodes_show_their_round_trips_and_a_short_timeout() {
     let limits = "request_deadline_ms = 500".to_owned();
     let layout = Layout { shards: 1, limits, ..Layout::default() };
     let mut ranch = Ranch::prepare(BINARY, &layout).unwrap();
-    let _relays = move_apart(&ranch, Duration::from_millis(60));
+    let _relays = move_apart(&ranch, Duration::from_millis(60), None);
     ranch.start_all().unwrap();
     let is_measured = |cluster: &Cluster| {
         cluster.nodes.iter().flat_map(|node| &node.round_trips).count() == 6

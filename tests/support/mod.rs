@@ -7,11 +7,13 @@ pub mod programs;
 pub mod up;
 
 use std::ffi::OsStr;
+use std::fs;
 use std::process::Output;
 use std::time::Duration;
 
 use ranch_chaos::history::{self, Operation};
 use ranch_chaos::ranch::{ADMIN_KEY, START_LIMIT};
+use ranch_chaos::relay::{Distance, Relay};
 use ranch_chaos::verdict::latency;
 use ranch_chaos::wait::until;
 use ranch_chaos::workload::RunningWorkload;
@@ -43,6 +45,21 @@ pub async fn launch(layout: &Layout, tenant: &str) -> (Ranch, String) {
         wait_until_applied(&ranch, 0).await;
     }
     (ranch, key)
+}
+
+/// Puts a relay with this round trip and rate in front of each node. The nodes must not run yet.
+pub fn move_apart(ranch: &Ranch, round_trip: Duration, bytes_per_s: Option<u64>) -> Vec<Relay> {
+    let distance = Distance { round_trip, jitter: Duration::ZERO, bytes_per_s };
+    let (mut config, mut relays) = (fs::read_to_string(ranch.config()).unwrap(), Vec::new());
+    for node in ranch.node_ids() {
+        let addr = ranch.node_config(node).unwrap().addr;
+        let relay = Relay::start_distant(addr, distance).unwrap();
+        let both = format!("addr = \"{}\"\nbind = \"{addr}\"", relay.addr());
+        config = config.replace(&format!("addr = \"{addr}\""), &both);
+        relays.push(relay);
+    }
+    fs::write(ranch.config(), config).unwrap();
+    relays
 }
 
 /// Waits until all nodes have applied the whole log of a group of which each has a replica.

@@ -3,8 +3,9 @@
 //! comes first, so that a command over the quota or the size limit is refused before any part is
 //! sent.
 //!
-//! Each part finds the leader on its own, so a change of the leader needs no handling here. If the
-//! parts are gone when they are to be executed, all are sent again.
+//! Each part has its own deadline and finds the leader on its own, so a slow link and a change of
+//! the leader need no handling here. If the parts are gone when they are to be executed, all are
+//! sent again.
 //!
 //! From cluster version 6 on, a command with a single write is sent as an upload instead.
 
@@ -14,6 +15,7 @@ use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use prost::Message as _;
 use ranch_proto::host;
+use ranch_proto::round_trip::is_distant;
 use ranch_proto::schema::{Command, CommandResult, Op, OpStatus, Trial, reply, request};
 use ranch_proto::stage::{CommandParts, STAGE_PART_BYTES, STAGED_BYTES_MAX};
 use ranch_proto::window::Window;
@@ -29,7 +31,7 @@ const IN_FLIGHT: usize = 8;
 const IN_FLIGHT_MAX: usize = 16;
 /// Maximum number of times that all parts are sent.
 const ROUNDS: u32 = 3;
-/// Additional time for each MiB of a command.
+/// Additional time that a part waits for room, for each MiB of its command.
 const TIME_PER_MIB: Duration = Duration::from_millis(250);
 /// Wait between attempts while the shard has no room for more parts.
 const WAIT: Duration = Duration::from_millis(100);
@@ -51,14 +53,14 @@ impl<S: Shards> Forward<S> {
         if cut.length() > STAGED_BYTES_MAX {
             return Err(ForwardError::Invalid);
         }
-        let until = self.staging_deadline(cut.length());
         for _ in 0..ROUNDS {
             host::reached("a command is sent in parts");
-            self.stage(location, &cut, until).await?;
+            self.stage(location, &cut).await?;
             let mut commit = Command { key_id: key_id.clone(), ..cut.commit() };
             // Read the index only now, because staging takes a long time. That is safe, because the
             // commits of earlier rounds were refused.
             commit.sent_after = Some(self.sent_after(location.shard).await);
+            let until = Instant::now() + self.deadline;
             let result = self.command_by(location, commit, RequestKind::Write, until).await?;
             if !is(&result, OpStatus::OpNotStaged) {
                 return Ok(result);
@@ -68,7 +70,7 @@ impl<S: Shards> Forward<S> {
         Err(ForwardError::Unavailable)
     }
 
-    /// The time by which all parts of a command with this many bytes must have been stored.
+    /// The time until which a part of a command with this many bytes waits for room in its shard.
     pub(super) fn staging_deadline(&self, length: u64) -> Instant {
         let mib = (length.min(STAGED_BYTES_MAX) >> 20) as u32;
         Instant::now() + self.deadline + TIME_PER_MIB * mib
@@ -91,11 +93,12 @@ impl<S: Shards> Forward<S> {
         &self,
         location: TenantLocation,
         cut: &CommandParts,
-        until: Instant,
     ) -> Result<(), ForwardError> {
-        let send = move |part| self.stage_part(location, cut, part, until);
+        let send = move |part| self.stage_part(location, cut, part);
         let parts = stream::iter(0..cut.parts()).map(send);
-        Window::new(IN_FLIGHT, IN_FLIGHT_MAX).run(parts).try_collect().await
+        // The uplink of a distant leader may carry only one part within a deadline.
+        let usual = if is_distant(self.farthest_replica(location.shard)) { 1 } else { IN_FLIGHT };
+        Window::new(usual, IN_FLIGHT_MAX).run(parts).try_collect().await
     }
 
     async fn stage_part(
@@ -103,8 +106,8 @@ impl<S: Shards> Forward<S> {
         location: TenantLocation,
         cut: &CommandParts,
         part: u32,
-        until: Instant,
     ) -> Result<(), ForwardError> {
+        let until = self.staging_deadline(cut.length());
         let result = self.send_part(location, cut.part(part), until).await?;
         // If the tenant is gone, the commit reports it.
         if is(&result, OpStatus::OpOk) || is(&result, OpStatus::OpTenantGone) {
