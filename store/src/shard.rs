@@ -61,8 +61,8 @@ use ranch_proto::ids::{GroupId, RequestId, is_tenant_id};
 use ranch_proto::keys;
 use ranch_proto::phext::PHEXT_NAME_BYTES_MAX;
 use ranch_proto::schema::{
-    Command, CommandResult, Op, OpResult, OpStatus, ShardEntry, StageCommit, TenantCalls, Trial,
-    op::Kind as OpKind,
+    self, Command, CommandResult, Op, OpResult, OpStatus, ShardEntry, StageCommit, TenantCalls,
+    Trial, op::Kind as OpKind,
 };
 use ranch_proto::versions::Feature;
 use xxhash_rust::xxh3::xxh3_128;
@@ -281,8 +281,7 @@ impl ShardMachine {
                 Ok(single_status(self.staging.stage(tenant, part, time.age_ms, batch)))
             }
             (AddParts(_), _) if !self.executor.allows(Feature::Parts) => Ok(postponed()),
-            // The request id is not remembered, because an upload takes each byte only once.
-            (AddParts(add), _) => self.executor.add_parts(command, add, time.stamp_ms, batch),
+            (AddParts(add), Some(id)) => self.add_parts(command, id, add, time, batch),
             (CommandKind::Trial(trial), _) => self.try_out(command, trial, time, batch),
             (Cancel(cancel), _) => self.range_handler().cancel(command, cancel, time, batch),
             (Range(op), Some(id)) => match self.range_handler().resume(command, op, id, time)? {
@@ -316,15 +315,10 @@ impl ShardMachine {
             return Ok(Some(result));
         }
         let (id, applies_once) = match (kind, id) {
-            (Range(_) | Commit(_) | Ops(_), Some(id)) => (id, true),
-            (
-                Stage(_)
-                | AddParts(_)
-                | Cancel(_)
-                | CommandKind::Trial(_)
-                | CommandKind::Vectors(_),
-                Some(id),
-            ) => (id, false),
+            (Range(_) | Commit(_) | Ops(_) | AddParts(_), Some(id)) => (id, true),
+            (Stage(_) | Cancel(_) | CommandKind::Trial(_) | CommandKind::Vectors(_), Some(id)) => {
+                (id, false)
+            }
             _ => return Ok(None),
         };
         if !self.executor.is_current(&command.tenant, generation_of(command))? {
@@ -373,6 +367,26 @@ impl ShardMachine {
             return Ok(postponed());
         }
         Ok(first_answer(self.executor.try_out(&outline, &trial.text_bytes, time.stamp_ms)?))
+    }
+
+    /// Runs a command of an upload. Only those with `sent_after` are remembered. The others may be
+    /// repeated, because an upload takes each byte only once.
+    fn add_parts(
+        &mut self,
+        command: &Command,
+        id: RequestId,
+        add: &schema::AddParts,
+        time: EntryTime,
+        batch: &mut ApplyBatch,
+    ) -> Result<CommandResult, StateError> {
+        if let Some(outcome) = self.dedup.find(&id) {
+            return Ok(repeated_answer_without_texts(outcome));
+        }
+        let result = self.executor.add_parts(command, add, time.stamp_ms, batch)?;
+        if command.sent_after.is_some() {
+            self.dedup.remember(id, Outcome::of(&result.results));
+        }
+        Ok(result)
     }
 
     /// Runs a command whose parts have been staged.

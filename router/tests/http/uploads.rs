@@ -148,6 +148,14 @@ async fn a_slow_shard_gets_the_parts_of_a_client_that_has_left() {
     has(&add(&will, FILM, &film, 0..0).await, film.len(), &[(0, in_complete_parts(&film, sent))]);
 }
 
+#[tokio::test]
+async fn an_upload_begins_although_the_reply_of_its_shard_is_lost() {
+    let router = Router::start().await;
+    let film = noise(100);
+    router.shards.fail_at(Trigger::Command, &[Fault::LostAnswer]);
+    has(&add(&router.client(WILL), FILM, &film, 0..100).await, 100, &[(0, 100)]);
+}
+
 fn patient() -> Options {
     Options { request_deadline: Duration::from_mins(1), ..Router::options() }
 }

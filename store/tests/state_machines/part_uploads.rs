@@ -129,6 +129,22 @@ fn resumable_uploads_count_against_the_quota_until_they_expire() {
 }
 
 #[test]
+fn late_copies_neither_begin_an_upload_again_nor_abandon_a_later_one() {
+    let mut leader = Leader::new();
+    let sent_after = Some(leader.propose(&command(vec![write("note", "x")])).index);
+    let once = |add| Command { add_parts: Some(Box::new(add)), sent_after, ..command(Vec::new()) };
+    let begin = adding(1, 100, 0, &[]);
+    let abandon = once(AddParts { abandons: true, ..begin.clone() });
+    let (first, second) = (once(begin.clone()), once(begin));
+    for (command, uploads) in [(&first, 1), (&abandon, 0), (&first, 0), (&second, 1), (&abandon, 1)]
+    {
+        assert_eq!(leader.propose(command).results, [ok(0, 0)]);
+        assert_eq!(rows_of(&leader.replica, Row::PartUpload), uploads);
+        leader.replica.reopen();
+    }
+}
+
+#[test]
 fn an_upload_cannot_consist_of_tiny_parts() {
     let (mut leader, parts) = (Leader::new(), vec![Part::of("x".into()); 64]);
     assert_eq!(status(&mut leader, adding(1, 200, 0, &parts)), OpStatus::OpOk);

@@ -98,18 +98,30 @@ impl<S: Shards> Forward<S> {
     ) -> Result<CommandResult, ForwardError> {
         let UploadId { location, tenant, id } = upload.clone();
         let (until, is_resumable) = (self.staging_deadline(parts.length), parts.is_resumable);
+        // Clients reuse names. Without a number, a late copy of this command could reserve the quota
+        // again for an upload that has ended, or delete a later one. So it must apply only once.
+        let applies_once = parts.number == 0 && (is_resumable || parts.abandons);
+        let sent_after =
+            if applies_once { Some(self.sent_after(location.shard).await) } else { None };
         let command = Command {
             request_id: random_id(),
             tenant,
+            sent_after,
             generation: Some(TenantGeneration { number: location.generation, purge: false }),
             add_parts: Some(Box::new(AddParts { upload: id, ..parts })),
             ..Command::default()
         };
-        if is_resumable {
-            let sent = self.command_by(location, command, RequestKind::Write, until).await;
-            return sent.map_err(without_effect);
+        if !is_resumable {
+            return self.send_part(location, command, until).await;
         }
-        self.send_part(location, command, until).await
+        let sent = self.command_by(location, command, RequestKind::Write, until).await;
+        let mut result = sent.map_err(without_effect)?;
+        if result.repeated_request && is(&result, OpStatus::OpOk) {
+            // The shard remembers only the status.
+            let state = self.read_upload(upload, None).await?.upload;
+            result.upload = Some(Box::new(state.ok_or(ForwardError::Unavailable)?));
+        }
+        Ok(result)
     }
 
     /// Deletes an upload, if it has this number or `number` is 0.
