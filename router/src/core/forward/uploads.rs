@@ -98,8 +98,8 @@ impl<S: Shards> Forward<S> {
     ) -> Result<CommandResult, ForwardError> {
         let UploadId { location, tenant, id } = upload.clone();
         let (until, is_resumable) = (self.staging_deadline(parts.length), parts.is_resumable);
-        // Clients reuse names. Without a number, a late copy of this command could reserve the quota
-        // again for an upload that has ended, or delete a later one. So it must apply only once.
+        // Without a number, a late copy of this command could reserve the quota again for an upload
+        // that has ended, or delete a later one with the same name.
         let applies_once = parts.number == 0 && (is_resumable || parts.abandons);
         let sent_after =
             if applies_once { Some(self.sent_after(location.shard).await) } else { None };
