@@ -70,7 +70,7 @@ use task::LinkTask;
 use crate::tls::Security;
 use ranch_proto::ids::NodeId;
 use ranch_proto::refusal::ShardError;
-use ranch_proto::schema::{Hello, Reply, Request, WatchRequest, Watcher};
+use ranch_proto::schema::{Hello, Reply, Request, WatchRequest, Watcher, request};
 use ranch_proto::versions::SupportedVersions;
 
 /// Maximum size of a message on a link, in bytes.
@@ -80,6 +80,8 @@ const HELLO_BYTES_MAX: usize = 4 << 10;
 /// Interval at which an incomplete message or a pending reply counts as a sign of life, as long as
 /// bytes keep arriving.
 pub const PROGRESS_INTERVAL: Duration = Duration::from_millis(100);
+/// Time without further bytes of an incomplete message after which an overdue read gives up.
+const PROGRESS_TIMEOUT: Duration = Duration::from_millis(500);
 /// Interval between HTTP/2 pings, which both ends of a connection send. Without them, a process
 /// that only waits for a reply would never notice that the other machine has disappeared.
 pub const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(5);
@@ -182,6 +184,9 @@ impl Link {
 
     /// Sends a request when its flow has room, and waits for its reply until `deadline`.
     ///
+    /// While a message arrives slowly, a read waits longer, at most until it expires. That message
+    /// is its reply or precedes it, so the reply to a retry could only come later.
+    ///
     /// # Errors
     /// As [`Link::send`], the refusal of the peer, and [`ShardError::Unknown`] if the deadline
     /// passes or the connection breaks before the reply.
@@ -191,11 +196,20 @@ impl Link {
             let room = tokio::time::timeout_at(deadline.into(), connection.queue.room(flow));
             Box::pin(room).await.map_err(|_| queue_full())?;
         }
-        let pending = connection.send(flow, request)?;
+        let is_read = matches!(request.body, Some(request::Body::Read(_)));
+        let latest = if is_read { expiry(&request) } else { None };
+        let (mut pending, mut until) = (connection.send(flow, request)?, deadline);
         drop(connection);
-        tokio::time::timeout_at(deadline.into(), pending)
-            .await
-            .unwrap_or_else(|_| Err(unknown("no reply before the deadline")))
+        loop {
+            if let Ok(reply) = tokio::time::timeout_at(until.into(), &mut pending).await {
+                return reply;
+            }
+            let stalls = self.state.liveness.last_progress().map(|at| at + PROGRESS_TIMEOUT);
+            match stalls.zip(latest).map(|(stalls, latest)| stalls.min(latest)) {
+                Some(later) if later > until => until = later,
+                _ => return Err(unknown("no reply before the deadline")),
+            }
+        }
     }
 
     fn connection(&self) -> Result<Arc<ActiveConnection>, ShardError> {

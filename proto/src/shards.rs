@@ -72,7 +72,8 @@ impl LeaderTable {
 /// Implementations send each command exactly once. The router finds leaders and retries
 /// (`router/src/core/forward.rs`).
 pub trait Shards: Send + Sync + 'static {
-    /// Sends one request to one node and waits for its reply until `deadline`.
+    /// Sends one request to one node and waits for its reply until `deadline`. A read waits until
+    /// its expiry instead, as long as replies keep arriving over a slow link.
     ///
     /// # Errors
     /// The refusal of the node, [`ShardError::Unavailable`] if the request was not sent, or

@@ -22,6 +22,9 @@ pub(super) struct PeerLiveness {
     start: Instant,
     /// When the last message arrived, in milliseconds since `start`.
     last_message_ms: AtomicU64,
+    /// When bytes of an incomplete message last arrived, in milliseconds since `start`, plus one;
+    /// 0 if none have.
+    progress_ms: AtomicU64,
     /// `boot` of the peer's process; 0 before its first hello.
     boot: AtomicU64,
     /// When the previous process of the peer last sent anything, in milliseconds since `start`,
@@ -38,6 +41,7 @@ impl PeerLiveness {
         Self {
             start: Instant::now(),
             last_message_ms: AtomicU64::new(0),
+            progress_ms: AtomicU64::new(0),
             boot: AtomicU64::new(0),
             died_ms: AtomicU64::new(0),
             refused_ms: AtomicU64::new(0),
@@ -47,6 +51,16 @@ impl PeerLiveness {
 
     pub(super) fn record_message(&self) {
         self.last_message_ms.store(self.start.elapsed().as_millis() as u64, Ordering::Relaxed);
+    }
+
+    /// Records that a message is arriving slowly.
+    pub(super) fn record_progress(&self) {
+        self.progress_ms.store(self.start.elapsed().as_millis() as u64 + 1, Ordering::Relaxed);
+    }
+
+    /// The time of the last call of [`PeerLiveness::record_progress`].
+    pub(super) fn last_progress(&self) -> Option<Instant> {
+        self.instant(&self.progress_ms)
     }
 
     /// Records a refused connection at an address where the peer had answered before. Returns

@@ -230,6 +230,9 @@ impl LinkTask {
                 biased;
                 message = inbound.next() => match message {
                     Some(Ok(envelope)) => {
+                        if envelope.0.is_empty() {
+                            self.state.liveness.record_progress();
+                        }
                         let is_measured = match deliver(active, envelope.frames()) {
                             Ok(is_measured) => is_measured,
                             Err(error) => return error,

@@ -153,7 +153,12 @@ impl LinkRequests {
         let Admitted { id, flow, bytes, is_read_only, .. } = admitted;
         if let Some(shares) = self.shares(flow) {
             shares.release(flow, bytes);
-            self.cancellable.remove(&id);
+            let has_caller = self.cancellable.remove(&id).is_some();
+            if has_caller && is_read_only && reply.is_none() {
+                // On a slow link, the caller would otherwise keep waiting for the dropped read.
+                let error = ShardError::Unknown { detail: "the read has timed out".to_owned() };
+                self.reply_at_once(id, reply::Body::Refusal(error.into()));
+            }
         } else {
             self.internal -= 1;
         }

@@ -92,7 +92,10 @@ async fn reads_end_with_their_callers_and_appends_do_not() {
     assert!(cancelled.is_closed() && !overdue.is_closed());
     requests.finish_next().await;
     assert!(overdue.is_closed() && !appending.is_closed());
-    assert!(requests.cancellable.is_empty() && sent.next().now_or_never().is_none());
+    assert!(requests.cancellable.is_empty());
+    let frames = sent.next().now_or_never().flatten().unwrap().frames();
+    let refused: Vec<_> = frames.map(|frame| frame.unwrap().id).collect();
+    assert_eq!(refused, [2], "only the caller of the overdue read may still wait");
 }
 
 /// R14.
