@@ -15,7 +15,8 @@ use tokio::time::Instant;
 
 /// Maximum requests before the first one has ended.
 const FIRST_MAX: usize = 4;
-/// Minimum requests, unless fewer are usual. The queues may be those of other clients.
+/// Minimum requests, unless fewer are usual or the link is slow. The queues may be those of other
+/// clients.
 const SIZE_MIN: usize = 2;
 /// Delay from which a window may exceed its usual size.
 const DISTANT: Duration = Duration::from_millis(20);
@@ -46,6 +47,13 @@ impl Window {
         Self { usual, max, learned: Arc::new(Mutex::new(first)) }
     }
 
+    /// Begins with one request, for a link that may carry no more within their deadline.
+    #[must_use]
+    pub fn with_slow_start(self) -> Self {
+        self.learned.lock().size = 1;
+        self
+    }
+
     /// At least 1.
     pub fn size(&self) -> usize {
         self.learned.lock().size
@@ -61,7 +69,8 @@ impl Window {
             ((in_flight as u128 * allowed + took / 2) / took) as usize
         };
         let distant = if delay < DISTANT { 0 } else { filling(delay.min(QUEUED_MAX)) };
-        let goal = filling(QUEUED_MAX).max(SIZE_MIN).min(self.usual).max(distant).min(self.max);
+        let min = if took < DELAY_MAX * in_flight as u32 { SIZE_MIN } else { 1 };
+        let goal = filling(QUEUED_MAX).max(min).min(self.usual).max(distant).min(self.max);
         // A request that began beside few others says nothing against a larger window.
         let size = if goal < in_flight { goal } else { goal.max(learned.size) };
         *learned = Learned { size, delay };
@@ -149,6 +158,23 @@ mod tests {
     async fn queues_stay_short() {
         assert!(transfer(2, 5, 64).await.1 < 60, "the usual number for a nearby server");
         assert!(transfer(40, 150, 64).await.1 < 900, "less than that on a slow link");
+    }
+
+    #[test]
+    fn the_first_request_of_a_slow_start_shows_how_many_may_follow() {
+        for (took_ms, size) in [(50, 8), (900, 2), (4_000, 1)] {
+            let window = Window::new(8, 64).with_slow_start();
+            window.record(window.size(), Duration::from_millis(took_ms));
+            assert_eq!(window.size(), size, "{took_ms} ms");
+        }
+    }
+
+    #[test]
+    fn one_short_request_does_not_hide_a_slow_link() {
+        let window = Window::new(8, 64).with_slow_start();
+        window.record(1, Duration::from_millis(600));
+        window.record(window.size(), Duration::from_secs(7));
+        assert_eq!(window.size(), 1);
     }
 
     #[tokio::test(start_paused = true)]

@@ -11,7 +11,6 @@ use ranch_proto::limit::Limit;
 use ranch_proto::parts::{self, COMMAND_PARTS_MAX, PART_BYTES_MAX};
 use ranch_proto::shares::{Owner, Share};
 use ranch_proto::stage::COMMAND_BYTES_MAX;
-use ranch_proto::window::Window;
 use tokio::time::Instant;
 
 use crate::core::app::App;
@@ -21,9 +20,9 @@ use crate::core::budget::BudgetExhausted;
 pub const GROUP_BYTES_MAX: usize = 448 << 10;
 const _: () = assert!(PART_BYTES_MAX <= GROUP_BYTES_MAX && GROUP_BYTES_MAX < COMMAND_BYTES_MAX);
 /// Commands with parts that are sent at once to a nearby leader: enough to keep the disks busy.
-const IN_FLIGHT: usize = 7;
+pub const IN_FLIGHT: usize = 7;
 /// Maximum groups that are sent at once to a distant leader.
-const IN_FLIGHT_MAX: usize = 36;
+pub const IN_FLIGHT_MAX: usize = 36;
 /// Bytes that are collected before they are cut.
 const COLLECTED_BYTES: usize = 512 << 10;
 /// Maximum time for collecting these bytes. A slow client loses little if its link breaks.
@@ -32,11 +31,6 @@ const COLLECTION_TIME: Duration = Duration::from_millis(100);
 const MEMORY_BYTES_MAX: u64 = 4 << 20;
 /// Memory for each byte that has arrived, up to that maximum: as received, cut and sent.
 const MEMORY_FACTOR: u64 = 3;
-
-/// The window for the groups of an upload.
-pub fn window() -> Window {
-    Window::new(IN_FLIGHT, IN_FLIGHT_MAX)
-}
 
 /// Removes one group of parts from the beginning of `bytes`. Unless the contents end with these
 /// bytes, the last ones stay, because their part may continue.

@@ -43,6 +43,7 @@ use ranch_proto::schema::{
     VerifyRows, read_request, reply, request,
 };
 use ranch_proto::stage::COMMAND_BYTES_MAX;
+use ranch_proto::window::Window;
 use ranch_proto::{GroupId, NodeId, ShardError, Shards};
 
 use crate::core::{call_token, tenant_loads};
@@ -487,6 +488,13 @@ impl<S: Shards> Forward<S> {
     /// The timeout for a request to a group, given the one for a LAN.
     pub fn timeout(&self, group: GroupId, on_lan: Duration) -> Duration {
         stretch(on_lan, self.farthest_replica(group))
+    }
+
+    /// As [`Window::new`], for a transfer to or from a shard. The uplink of a distant replica may
+    /// carry only one request within a deadline, so the window then starts slowly.
+    pub fn window(&self, shard: GroupId, usual: usize, max: usize) -> Window {
+        let window = Window::new(usual, max);
+        if is_distant(self.farthest_replica(shard)) { window.with_slow_start() } else { window }
     }
 
     /// The longest round-trip time that is known to a replica of a group.

@@ -17,7 +17,6 @@ use ranch_proto::value::INLINE_MAX;
 use ranch_proto::window::Window;
 use xxhash_rust::xxh3::Xxh3;
 
-use crate::core::cutting;
 use crate::core::forward::{UploadId, text_of_upload};
 
 /// Maximum uploads whose digests are kept. Each takes about 5 KiB.
@@ -65,7 +64,8 @@ pub struct Digest {
 }
 
 impl UploadDigests {
-    pub fn of(&self, upload: &UploadId, number: u64) -> (SharedDigest, Window) {
+    /// The digest and the window of an upload. It gets `window` unless it has one already.
+    pub fn of(&self, upload: &UploadId, number: u64, window: Window) -> (SharedDigest, Window) {
         let key = (upload.tenant().to_owned(), upload.generation(), upload.id(), number);
         let mut entries = self.0.lock();
         let rank = entries.values().map(|entry| entry.rank + 1).max().unwrap_or(0);
@@ -73,7 +73,7 @@ impl UploadDigests {
         let ahead = entry.ahead.upgrade().unwrap_or_default();
         (entry.ahead, entry.rank) = (Arc::downgrade(&ahead), rank);
         let shared = SharedDigest { digest: Arc::clone(&entry.digest), ahead };
-        let window = entry.window.get_or_insert_with(cutting::window).clone();
+        let window = entry.window.get_or_insert(window).clone();
         if entries.len() > UPLOADS_MAX {
             let oldest = entries.values().map(|entry| entry.rank).min();
             entries.retain(|_, entry| Some(entry.rank) != oldest);

@@ -19,6 +19,8 @@ use crate::tenant::Tenant;
 use crate::tenant_moves::move_tenant;
 
 const ROUND_TRIP: Duration = Duration::from_millis(100);
+/// 2 Mbit/s, the slowest uplink that the manual allows.
+const SLOW_BYTES_PER_S: u64 = 250_000;
 const FILM: &str = "files/film.mp4";
 /// Number of notes that fill several pages of a list, and of the changes.
 const NOTES: usize = 1_200;
@@ -28,6 +30,7 @@ struct User {
     tenant: Tenant,
     key: String,
     node: NodeId,
+    leader: NodeId,
     client: Client,
 }
 
@@ -41,7 +44,8 @@ impl User {
         ranch.cluster.set_path(node.into(), Host::Clients, path);
         // Until then, the leader keeps room for further small writes.
         tokio::time::sleep(Duration::from_secs(6)).await;
-        Self { client: client_at(node, &key), tenant, key, node }
+        let client = client_at(node, &key).with_limit(Duration::from_mins(1));
+        Self { tenant, key, node, leader, client }
     }
 
     /// Returns the round trips of a request, and the body of its response.
@@ -71,6 +75,10 @@ fn noise(mib: usize) -> Bytes {
     let mut bytes = vec![0; mib << 20];
     fastrand::fill(&mut bytes);
     bytes.into()
+}
+
+fn long_text(mib: usize) -> Bytes {
+    noise(mib).iter().map(|byte| b'a' + byte % 26).collect()
 }
 
 fn occurrences(word: &str, body: &[u8]) -> usize {
@@ -142,6 +150,37 @@ fn an_upload_leaves_room_for_small_writes_on_a_slow_uplink() {
         let (count, longest) = tokio::join!(upload, write);
         assert!(count < 55.0, "the bytes alone take 40 round trips, the upload {count}");
         assert!(longest < Duration::from_millis(1_300), "{longest:?}");
+    });
+}
+
+/// R21.
+#[test]
+fn large_writes_pass_the_slow_uplink_of_their_leader() {
+    simulate_sites(ROUND_TRIP, async |ranch| {
+        let mut user = User::new(ranch).await;
+        ranch.cluster.set_uplink(user.leader.into(), SLOW_BYTES_PER_S);
+        for (path, body) in [(FILM, noise(3)), ("write/long.md", long_text(3))] {
+            let (count, _) = user.send(Method::PUT, path, body).await;
+            assert!(count < 320.0, "the bytes alone take 252 round trips, {path} {count}");
+        }
+    });
+}
+
+/// R21: one MiB takes longer than an attempt of the router, and three exceed its deadline.
+#[test]
+fn large_reads_pass_the_slow_uplink_of_their_leader() {
+    simulate_sites(ROUND_TRIP, async |ranch| {
+        let (mut user, film, text) = (User::new(ranch).await, noise(3), long_text(4));
+        user.send(Method::PUT, FILM, film.clone()).await;
+        ranch.wait_until_converged().await;
+        // The user's replica has the file, but not the text.
+        ranch.exclude(user.node, user.tenant.group);
+        user.send(Method::PUT, "write/1.1.1/1.1.1/1.1.1?p=long", text.clone()).await;
+        ranch.cluster.set_uplink(user.leader.into(), SLOW_BYTES_PER_S);
+        let (count, body) = user.get(FILM).await;
+        assert!(count < 55.0 && body == film, "one MiB takes 42 round trips, the read {count}");
+        let (count, body) = user.get("select?p=long&c=1.1.1/1.1.1/1.1.1").await;
+        assert!(count < 200.0 && body == text, "the text takes 168 round trips, the read {count}");
     });
 }
 

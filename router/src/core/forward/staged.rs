@@ -15,10 +15,8 @@ use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use prost::Message as _;
 use ranch_proto::host;
-use ranch_proto::round_trip::is_distant;
 use ranch_proto::schema::{Command, CommandResult, Op, OpStatus, Trial, reply, request};
 use ranch_proto::stage::{CommandParts, STAGE_PART_BYTES, STAGED_BYTES_MAX};
-use ranch_proto::window::Window;
 use ranch_proto::{RequestId, Shards};
 
 use super::{Forward, ForwardError, RequestKind, TenantLocation, invalid_reply, jittered};
@@ -96,9 +94,8 @@ impl<S: Shards> Forward<S> {
     ) -> Result<(), ForwardError> {
         let send = move |part| self.stage_part(location, cut, part);
         let parts = stream::iter(0..cut.parts()).map(send);
-        // The uplink of a distant leader may carry only one part within a deadline.
-        let usual = if is_distant(self.farthest_replica(location.shard)) { 1 } else { IN_FLIGHT };
-        Window::new(usual, IN_FLIGHT_MAX).run(parts).try_collect().await
+        let window = self.window(location.shard, IN_FLIGHT, IN_FLIGHT_MAX);
+        window.run(parts).try_collect().await
     }
 
     async fn stage_part(

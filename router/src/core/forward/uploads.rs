@@ -14,12 +14,13 @@ use ranch_proto::schema::{
 };
 use ranch_proto::value::{FIRST_LINE_MAX, INLINE_MAX};
 use ranch_proto::versions::Feature;
+use ranch_proto::window::Window;
 use ranch_proto::{RequestId, Shards, host, parts};
 use xxhash_rust::xxh3::xxh3_128;
 
 use super::staged::{is, without_effect};
 use super::{Forward, ForwardError, RequestKind, TenantLocation, invalid_reply};
-use crate::core::cutting::{self, take_group};
+use crate::core::cutting::{IN_FLIGHT, IN_FLIGHT_MAX, take_group};
 
 /// Size of the id of an upload, in bytes.
 const ID_BYTES: usize = 16;
@@ -84,6 +85,11 @@ impl<S: Shards> Forward<S> {
         let fields = [&key[..], phext.as_bytes(), coordinate, name.as_bytes()].map(parts::hash);
         let id = Bytes::copy_from_slice(&parts::hash(fields.as_flattened())[..ID_BYTES]);
         Ok(UploadId { location, tenant: tenant.to_owned(), id })
+    }
+
+    /// A new window for the commands of an upload.
+    pub fn upload_window(&self, upload: &UploadId) -> Window {
+        self.window(upload.location.shard, IN_FLIGHT, IN_FLIGHT_MAX)
     }
 
     /// Begins, continues or abandons an upload. One that is not resumable waits until the shard has
@@ -229,7 +235,7 @@ impl<S: Shards> Forward<S> {
         let sent =
             groups.boxed().map(move |parts| async move { self.add_parts(upload, parts?).await });
         // The parts share the buffer of the contents, so they need no memory of their own.
-        let mut results = cutting::window().run(sent);
+        let mut results = self.upload_window(upload).run(sent);
         let mut last = CommandResult::default();
         while let Some(result) = results.try_next().await? {
             last = result;

@@ -12,7 +12,6 @@ use http::header::{HeaderName, HeaderValue};
 use ranch_proto::schema::get_version::At;
 use ranch_proto::schema::{self, GetScroll, ListParts, Scroll, read_reply, read_request};
 use ranch_proto::value::PART_BYTES;
-use ranch_proto::window::Window;
 use ranch_proto::{Coordinate, ScrollType, media_type};
 use xxhash_rust::xxh3::xxh3_128;
 
@@ -23,7 +22,7 @@ use crate::core::forward::ForwardError;
 use crate::core::scrolls::ScrollAddress;
 use crate::core::scrolls::followed::FollowedVersion;
 use crate::core::scrolls::history::{self, Part};
-use crate::core::scrolls::source::{PARTS_IN_FLIGHT_MAX, Source};
+use crate::core::scrolls::source::Source;
 use crate::core::version_info;
 use crate::http::SMALL_BYTES;
 use crate::http::response::Response;
@@ -180,7 +179,7 @@ impl Download {
             async move { within_range(number, &version.part(number as u32).await?) }
         });
         let reserve = source.budget().spare(source.owner(), PART_BYTES);
-        let rest = Window::new(IN_FLIGHT, PARTS_IN_FLIGHT_MAX).run_reserving(reserve, reads);
+        let rest = source.window(IN_FLIGHT).run_reserving(reserve, reads);
         Ok(stream::iter(first).chain(rest).boxed())
     }
 }

@@ -240,12 +240,17 @@ impl Source {
         let numbers = u32::from(scroll.text.is_some())..scroll.parts;
         let reads = stream::iter(numbers).map(move |number| self.part(phext, scroll, number));
         // A wide window needs no more memory: the room of its parts in `text` is still untouched.
-        let mut parts = Window::new(IN_FLIGHT, PARTS_IN_FLIGHT_MAX).run(reads);
+        let mut parts = self.window(IN_FLIGHT).run(reads);
         while let Some(part) = parts.next().await {
             let Some(part) = part? else { return Ok(None) };
             text.extend_from_slice(&part);
         }
         if text.len() == length { Ok(Some(text.into())) } else { Err(ForwardError::InvalidReply) }
+    }
+
+    /// A window for reading parts, of which `usual` keep a nearby replica busy.
+    pub fn window(&self, usual: usize) -> Window {
+        self.app.forward.window(self.shard.shard, usual, PARTS_IN_FLIGHT_MAX)
     }
 
     /// Reads one part of a text; `None` if the shard no longer has the scroll's revision.

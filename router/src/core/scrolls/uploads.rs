@@ -116,7 +116,7 @@ impl<'a> Upload<'a> {
     fn new(app: &'a Arc<App>, id: UploadId, state: schema::Upload, is_resumable: bool) -> Self {
         let schema::Upload { number, length, received } = state;
         let command = AddParts { number, length, is_resumable, ..AddParts::default() };
-        let (digest, window) = app.upload_digests.of(&id, number);
+        let (digest, window) = app.upload_digests.of(&id, number, app.forward.upload_window(&id));
         Self { app, id, command, received: Mutex::new(received), digest, window }
     }
 

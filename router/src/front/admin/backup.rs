@@ -19,7 +19,6 @@ use ranch_proto::schema::{
 };
 use ranch_proto::shares::Owner;
 use ranch_proto::versions::Feature;
-use ranch_proto::window::Window;
 use ranch_proto::{Directory, GroupId, NodeId, ShardError, hex};
 
 use crate::core::call::{Call, Methods};
@@ -283,7 +282,7 @@ async fn bytes(call: &Call<'_>, export: &ExportName, piece: u64) -> Result<Respo
         export.request(call, ExportRequest { piece, offset, ..ExportRequest::default() })
     };
     let reads = stream::iter((0..chunk.length).step_by(PART_BYTES)).map(read);
-    let mut replies = Window::new(2, PARTS_IN_FLIGHT_MAX).run(reads);
+    let mut replies = call.app.forward.window(export.shard, 2, PARTS_IN_FLIGHT_MAX).run(reads);
     while let Some(reply) = replies.next().await {
         let Some(Content::Bytes(part)) = reply?.content else { return Err(ApiError::InvalidReply) };
         whole.extend_from_slice(&part);
