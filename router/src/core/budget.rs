@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 
 use ranch_proto::host;
 use ranch_proto::shares::{Owner, Share, Shares};
+use tokio::task::JoinSet;
 
 use crate::core::forward::ForwardError;
 use crate::core::tenant_loads;
@@ -129,12 +130,23 @@ impl Budget {
         owner: Owner,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, BudgetExhausted> {
-        let thread = self.in_time(self.threads.take(owner, 1)).await?;
-        let began = Instant::now();
-        let running = host::spawn_blocking(move || {
-            let _thread = thread;
-            work()
-        });
+        let start = move |thread: Share| {
+            let began = Instant::now();
+            let running = host::spawn_blocking(move || {
+                let _thread = thread;
+                work()
+            });
+            (began, running)
+        };
+        let (began, running) = if let Some(thread) = self.threads.try_take(owner, 1) {
+            start(thread)
+        } else {
+            // Wait in another task, which ends with this future. A stream may leave this future
+            // unpolled, and an unused grant would block all other work of the owner.
+            let (threads, mut waiting) = (self.threads.clone(), JoinSet::new());
+            waiting.spawn(async move { start(threads.take(owner, 1).await) });
+            self.in_time(waiting.join_next()).await?.and_then(Result::ok).ok_or(BudgetExhausted)?
+        };
         let result = running.await;
         tenant_loads::charge(began.elapsed(), Duration::ZERO);
         result.map_err(|error| match error.try_into_panic() {
@@ -149,5 +161,29 @@ impl Budget {
         let result = tokio::time::timeout(self.wait_max, waiting).await;
         tenant_loads::charge(Duration::ZERO, began.elapsed());
         result.map_err(|_| BudgetExhausted)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::pin::pin;
+
+    use futures_util::FutureExt as _;
+
+    use super::*;
+
+    /// An upload does not poll its next group while its window is full, and the groups in that
+    /// window need a thread to finish.
+    #[tokio::test]
+    async fn work_that_is_not_polled_keeps_no_thread() {
+        let budget = Budget { threads: Shares::new(1, 0, 1), ..Budget::new(&Options::default()) };
+        let owner = Owner::tenant("will");
+        let busy = budget.threads.take(owner, 1).await;
+        let mut paused = pin!(budget.on_thread(owner, || "paused"));
+        assert_eq!(paused.as_mut().now_or_never(), None);
+        tokio::task::yield_now().await;
+        drop(busy);
+        assert_eq!(budget.on_thread(owner, || "later").await, Ok("later"));
+        assert_eq!(paused.await, Ok("paused"));
     }
 }
