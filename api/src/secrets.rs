@@ -7,6 +7,7 @@ use std::borrow::Cow;
 use std::fmt;
 use std::sync::LazyLock;
 
+use memchr::memmem::Finder;
 use ranch_proto::api_key::{CHOSEN_KEY_MIN, Secret};
 use ranch_proto::text_file::{UTF8_MARK, Utf16};
 use regex_automata::meta::Regex;
@@ -74,14 +75,23 @@ pub struct Finding {
 
 /// Finds secrets by their form. A key that an operator has chosen can have any form, so it is also
 /// found if it is among the known keys.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Default)]
 pub struct Secrets {
-    known: Vec<Secret>,
+    /// Prepared once, because preparing a search takes longer than searching a note.
+    known: Vec<Finder<'static>>,
+}
+
+impl fmt::Debug for Secrets {
+    /// Omits the keys.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Secrets").finish_non_exhaustive()
+    }
 }
 
 impl Secrets {
     pub fn knowing(keys: impl IntoIterator<Item = Secret>) -> Self {
-        Self { known: keys.into_iter().filter(|key| !key.expose().is_empty()).collect() }
+        let keys = keys.into_iter().filter(|key| !key.expose().is_empty());
+        Self { known: keys.map(|key| Finder::new(key.expose()).into_owned()).collect() }
     }
 
     /// Searches a file, which has this name or path.
@@ -128,13 +138,12 @@ impl Secrets {
     }
 
     fn find_known(&self, text: &[u8]) -> Option<usize> {
-        self.known.iter().map(|key| key.expose().as_bytes()).find_map(|key| {
+        self.known.iter().find_map(|key| {
             // A short key may be an ordinary word.
-            if key.len() < CHOSEN_KEY_MIN {
-                (text.trim_ascii() == key).then_some(0)
+            if key.needle().len() < CHOSEN_KEY_MIN {
+                (text.trim_ascii() == key.needle()).then_some(0)
             } else {
-                // Preparing a search for the whole key takes longer than this search of a note.
-                memchr::memchr_iter(key[0], text).find(|at| text[*at..].starts_with(key))
+                key.find(text)
             }
         })
     }
