@@ -5,6 +5,7 @@
 use std::collections::{HashMap, HashSet};
 use std::time::{Duration, Instant};
 
+use ranch_proto::schema::tenant_move::Phase;
 use ranch_proto::{GroupId, ReplicaId};
 use ranch_raft::GroupCore;
 
@@ -50,11 +51,14 @@ impl LeaderBalance {
 fn preferred_leader(replicas: &Replicas, group: GroupId, leader: ReplicaId) -> Option<ReplicaId> {
     let directory = replicas.context.feed.directory().read();
     let order = directory.shards.get(&group)?.replicas.iter().copied().map(ReplicaId);
-    let mut preferred = order.take_while(|replica| *replica != leader);
-    preferred.find(|replica| {
+    let preferred = order.take_while(|replica| *replica != leader).find(|replica| {
         let node = replica.node();
         !directory.is_draining(node)
             && !replicas.admission.is_full(node)
             && replicas.is_connected(node)
-    })
+    })?;
+    // Another leader would copy a moving tenant again from the beginning.
+    let mut moves = directory.tenant_moves.values();
+    let is_copying = moves.any(|it| it.from == group.0 && it.phase() == Phase::Copying);
+    (!is_copying).then_some(preferred)
 }

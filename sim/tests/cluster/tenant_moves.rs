@@ -3,11 +3,12 @@
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use ranch_proto::config::Config;
 use ranch_proto::placement::ShardRing;
 use ranch_proto::schema::{ChangeCluster, MoveReason, MoveTenant, NewShard, meta_command::Action};
 use ranch_proto::{Directory, GroupId, NodeId, ticker};
 
-use crate::ranch::{NODES, Ranch, simulate};
+use crate::ranch::{NODES, Ranch, others_than, simulate, simulate_with, wait_until};
 use crate::tenant::Tenant;
 
 /// Returns the tenant with its future shard.
@@ -105,6 +106,29 @@ fn a_tenant_that_writes_faster_than_it_is_copied_moves() {
             _ = join_all([Box::pin(write()), Box::pin(write())]) => {}
         }
         assert!(ranch.logged("throttling a tenant that moves") > 0);
+    });
+}
+
+/// The copy takes 8 s, and the preferred leader returns at its beginning.
+#[test]
+fn a_shard_keeps_its_leader_until_a_tenant_is_copied() {
+    let slow = |config: &mut Config| config.storage.snapshot_rate_mb_s = 1;
+    simulate_with(slow, async |ranch| {
+        let (tenant, preferred) = ranch.first_tenant().await;
+        for number in 0..32 {
+            ranch.call(tenant.append(&format!("{number:02}").repeat(128 << 10))).await;
+        }
+        ranch.kill(preferred);
+        let source = ranch.wait_for_leader(&others_than(preferred), tenant.group).await;
+        ranch.start(preferred).await;
+        begin_move(ranch, &tenant, GroupId(2)).await;
+        let has_moved = |it: &Directory| {
+            assert_eq!(it.tenant_moves.values().find(|it| it.failures > 0), None);
+            it.tenants[&tenant.id].shard == 2
+        };
+        ranch.wait_for_directory(source, "the move", has_moved).await;
+        let is_back = async || ranch.wait_for_leader(&NODES, tenant.group).await == preferred;
+        wait_until("the preferred leader", is_back).await;
     });
 }
 
