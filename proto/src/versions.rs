@@ -65,6 +65,8 @@ pub enum Feature {
     Operations,
     /// Leaders follow their clients, and tenants can have a home zone.
     NearLeaders,
+    /// The move of a tenant passes erasures on to its target.
+    ForwardedErasures,
 
     // Every served cluster has these. Only apply asks for them, to replay older entries.
     /// A path that resembles a coordinate is stored as it is written. Patterns and prefixes select
@@ -129,6 +131,7 @@ impl Feature {
             | Self::InPlaceRestores
             | Self::Parts
             | Self::NearLeaders
+            | Self::ForwardedErasures
             | Self::Operations => 6,
             Self::LiteralPaths
             | Self::Grants

@@ -180,7 +180,7 @@ impl ApplyBatch {
             for key in found {
                 self.delete(key);
             }
-            self.emptied.push(bounds);
+            self.mark_for_erasure(bounds);
         }
         Ok(())
     }
@@ -188,8 +188,7 @@ impl ApplyBatch {
     /// Marks a range, so that the node later erases the previous contents of its rows from the
     /// files.
     pub(crate) fn mark_for_erasure(&mut self, range: Bounds) {
-        // This restarts a move in progress, so that the target also erases what it has received.
-        self.tracked.note_range(&range.0);
+        self.tracked.note_erasure(&range.0);
         self.emptied.push(range);
     }
 

@@ -97,9 +97,12 @@ pub(crate) struct KeyTracker {
     changes: Mutex<Changes>,
 }
 
+/// What a tenant has changed since the last [`KeyTracker::take`].
 #[derive(Debug, Default)]
-struct Changes {
-    keys: BTreeSet<Vec<u8>>,
+pub(crate) struct Changes {
+    pub(crate) keys: BTreeSet<Vec<u8>>,
+    /// Whether the previous contents of its rows must be erased from the files.
+    pub(crate) erases: bool,
     bytes: usize,
     /// Why `keys` is incomplete.
     failure: Option<&'static str>,
@@ -138,23 +141,29 @@ impl KeyTracker {
     pub(crate) fn take<V>(
         &self,
         open_view: impl FnOnce() -> V,
-    ) -> Result<(BTreeSet<Vec<u8>>, V), StateError> {
+    ) -> Result<(Changes, V), StateError> {
         let mut changes = self.changes.lock();
         if let Some(reason) = changes.failure {
             return Err(StateError::ChangesLost { reason });
         }
-        Ok((std::mem::take(&mut *changes).keys, open_view()))
+        Ok((std::mem::take(&mut *changes), open_view()))
     }
 }
 
 /// The keys of tracked tenants in one batch.
 #[derive(Default)]
-pub(super) struct BatchKeys(Vec<(Arc<KeyTracker>, Vec<Vec<u8>>)>);
+pub(super) struct BatchKeys(Vec<(Arc<KeyTracker>, Unpublished)>);
+
+#[derive(Default)]
+struct Unpublished {
+    keys: Vec<Vec<u8>>,
+    erases: bool,
+}
 
 impl BatchKeys {
     pub(super) fn begin(&mut self, trackers: &KeyTrackers, group: GroupId) {
         if self.0.is_empty() {
-            self.0.extend(trackers.of(group).into_iter().map(|tracker| (tracker, Vec::new())));
+            self.0.extend(trackers.of(group).into_iter().map(|tracker| (tracker, <_>::default())));
         }
     }
 
@@ -165,8 +174,16 @@ impl BatchKeys {
         let Some((kind, tenant)) = keys::tenant_of(key) else { return };
         for (tracker, changed) in &mut self.0 {
             if tenant == tracker.tenant.as_bytes() && kind.transfer() != Transfer::Last {
-                changed.push(key.to_vec());
+                changed.keys.push(key.to_vec());
             }
+        }
+    }
+
+    /// Records that a range is marked for erasure.
+    pub(super) fn note_erasure(&mut self, low: &[u8]) {
+        let owner = keys::tenant_of(low).map(|(_, tenant)| tenant);
+        for (tracker, changed) in &mut self.0 {
+            changed.erases |= owner == Some(tracker.tenant.as_bytes());
         }
     }
 
@@ -180,12 +197,13 @@ impl BatchKeys {
 
     /// Calls `write`, and passes the keys to their trackers in the same step.
     pub(super) fn publish<T>(mut self, write: impl FnOnce() -> T) -> T {
-        let changed = self.0.iter_mut().filter(|(_, keys)| !keys.is_empty());
+        let changed = self.0.iter_mut().filter(|(_, new)| new.erases || !new.keys.is_empty());
         let locked: Vec<_> =
-            changed.map(|(tracker, keys)| (&**tracker, tracker.changes.lock(), keys)).collect();
+            changed.map(|(tracker, new)| (&**tracker, tracker.changes.lock(), new)).collect();
         let written = write();
-        for (tracker, mut changes, keys) in locked {
-            for key in std::mem::take(keys) {
+        for (tracker, mut changes, new) in locked {
+            changes.erases |= new.erases;
+            for key in std::mem::take(&mut new.keys) {
                 tracker.add(&mut changes, key);
             }
         }

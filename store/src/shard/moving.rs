@@ -223,6 +223,9 @@ impl ShardMachine {
                 (_, Some(value)) => batch.put(key, value),
             }
         }
+        if moved.erases {
+            keys::tenant_rows(self.group, tenant).for_each(|range| batch.mark_for_erasure(range));
+        }
         let mut fence = TenantFence { sequence: moved.sequence, digest: moved.digest, ..fence };
         if let Some(handover) = moved.last {
             fence.set_state(State::Open);

@@ -189,14 +189,14 @@ fn space_of_deleted_scrolls_is_reclaimed_without_further_writes() {
 }
 
 /// Whether a file of the database has the beginning of a text.
-fn is_on_disk(replica: &Replica, text: &str) -> bool {
+pub(crate) fn is_on_disk(replica: &Replica, text: &str) -> bool {
     let files = std::fs::read_dir(replica.path().join("db")).unwrap();
     // Compactions remove files meanwhile.
     let mut files = files.filter_map(|file| std::fs::read(file.unwrap().path()).ok());
     files.any(|bytes| String::from_utf8_lossy(&bytes).contains(&text[..24]))
 }
 
-fn erase(replica: &Replica, free_bytes: u64, texts: &[String]) {
+pub(crate) fn erase(replica: &Replica, free_bytes: u64, texts: &[String]) {
     let (store, disk) = (replica.store(), DiskSpace { free_bytes, scarce: false });
     let erasure = store.pending_erasure().unwrap().unwrap();
     assert!(store.erase_from_tables(&erasure));

@@ -5,15 +5,19 @@ use ranch_proto::schema::{
     AdvanceTenantMove, Command, CommandResult, Idempotency, MetaStatus, MoveReason, MoveStep,
     MoveTenant, Op, OpStatus, RestoreTenant, RestoredFrom, ShardEntry, TenantGeneration,
     TenantRecord, advance_tenant_move::Step as Advance, get_version::At, meta_command::Action,
-    move_step::Step, tenant_move::Phase,
+    move_step::Step, range_op, tenant_move::Phase,
 };
 use ranch_proto::stage::CommandParts;
-use ranch_store::{MovePass, MovePiece, TenantSource, hash_tenant_rows};
+use ranch_proto::versions::{ClusterVersion, FORMATS};
+use ranch_store::{MovePass, MovePiece, StateError, TenantSource, hash_tenant_rows};
 use rocksdb::perf::{PerfContext, PerfMetric, PerfStatsLevel, set_perf_stats};
 
 use crate::changes::text_at;
+use crate::garbage::{erase, is_on_disk};
 use crate::journal::rows_of;
 use crate::meta_support::{self, Meta};
+use crate::parts_support::noise;
+use crate::ranges::range;
 use crate::support::*;
 
 const A: &str = "log/a";
@@ -56,10 +60,16 @@ struct Move {
 impl Move {
     /// Begins to move a tenant that has the text "1" at [`A`].
     fn begin() -> Self {
+        Self::at_version(FORMATS.max)
+    }
+
+    fn at_version(number: u32) -> Self {
+        let version = ClusterVersion::default();
+        version.learn(number);
         let (mut source, mut target) = (Replica::new(), Replica::new());
         assert_eq!(status(&mut source, routed(0, vec![write(A, "1")])), OpStatus::OpOk);
         run(&mut target, Command { tenant: "other".into(), ..command(vec![write(A, "theirs")]) });
-        let rows = TenantSource::open(source.reader(), TENANT);
+        let rows = TenantSource::open(source.reader(), TENANT, version);
         step(&mut source, Step::Prepare(true));
         step(&mut target, Step::Begin(true));
         Self { rows, source, target }
@@ -82,6 +92,12 @@ impl Move {
             }
         }
         is_equal
+    }
+
+    fn erase_history(&mut self, path: &str) {
+        let generation = routed(0, Vec::new()).generation;
+        let erasure = range(range_op::Kind::EraseHistory, path, |_| ());
+        run(&mut self.source, Command { generation, ..erasure });
     }
 
     /// Completes an attempt whose rows are copied.
@@ -122,10 +138,40 @@ fn writes_during_the_copy_arrive_and_revisions_and_history_continue() {
 }
 
 #[test]
+fn a_move_continues_after_an_erasure_and_the_target_erases_its_copy() {
+    for next in [MovePass::Compare, MovePass::Last] {
+        let (mut moving, secrets) = (Move::begin(), [noise(1, 2_000), noise(2, 20_000)]);
+        for text in [&secrets[0], &secrets[1], "public"] {
+            run(&mut moving.source, routed(0, vec![write(B, text)]));
+        }
+        moving.pass(MovePass::Copy);
+        moving.target.store().flush().unwrap();
+        assert!(secrets.iter().all(|secret| is_on_disk(&moving.target, secret)));
+        assert!(moving.target.store().pending_erasure().unwrap().is_none());
+
+        moving.erase_history(B);
+        step(&mut moving.source, Step::Hold(true));
+        assert!(moving.pass(next));
+        erase(&moving.target, u64::MAX, &secrets);
+        assert_eq!(moving.target.text(B).as_deref(), Some("public"));
+    }
+}
+
+#[test]
+fn an_erasure_ends_the_attempt_while_the_target_may_have_older_nodes() {
+    let mut moving = Move::at_version(5);
+    run(&mut moving.source, routed(0, vec![write(A, "2")]));
+    moving.pass(MovePass::Copy);
+    moving.erase_history(A);
+    moving.rows.begin(MovePass::CatchUp).unwrap();
+    assert!(matches!(block_on(moving.rows.next()), Err(StateError::ChangesLost { .. })));
+}
+
+#[test]
 fn the_moves_of_a_node_share_the_memory_for_changed_keys() {
     let mut moving = Move::begin();
     assert!(moving.pass(MovePass::Copy));
-    let other = TenantSource::open(moving.source.reader(), "ann");
+    let other = TenantSource::open(moving.source.reader(), "ann", ClusterVersion::default());
     let folder = format!("{}/", "a".repeat(250)).repeat(4);
     // The keys take about 10 MiB.
     let writes = || (0..5_000).map(|n| write(&format!("{folder}{n}"), "x")).collect();
