@@ -62,6 +62,12 @@ async fn the_printed_example_works_and_a_restart_keeps_all_data() {
     let process_status = std::fs::read_to_string(format!("/proc/{pid}/status")).unwrap();
     let huge_pages = process_status.lines().find_map(|line| line.strip_prefix("THP_enabled:"));
     assert!(huge_pages.is_none_or(|enabled| enabled.trim() == "0"), "a node uses huge pages");
+    // Some versions of glibc split the variable in place.
+    let variables = std::fs::read(format!("/proc/{pid}/environ")).unwrap();
+    let variables = String::from_utf8_lossy(&variables).replace('\0', ":");
+    let mut unit = include_str!("../../deploy/ranch-node.service").lines();
+    let tuning = unit.find_map(|line| line.strip_prefix("Environment=")).unwrap();
+    assert!(variables.contains(tuning), "a node lacks {tuning}");
 
     // A node that was killed is restarted.
     Command::new("kill").args(["-9", &pid.to_string()]).status().unwrap();

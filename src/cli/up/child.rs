@@ -28,6 +28,10 @@ pub const LOG_CHECK_INTERVAL: Duration = Duration::from_secs(10);
 const TAIL: u64 = 8 << 10;
 /// tokio's variable for the number of worker threads.
 const THREADS_VARIABLE: &str = "TOKIO_WORKER_THREADS";
+/// Makes glibc return the write buffers of `RocksDB`, which have blocks of 1 MiB, after a flush.
+/// Otherwise, the heap of each thread that has written keeps them.
+const MALLOC_TUNING: (&str, &str) =
+    ("GLIBC_TUNABLES", "glibc.malloc.mmap_threshold=1048576:glibc.malloc.trim_threshold=4194304");
 
 /// How to start a process.
 #[derive(Clone, Debug)]
@@ -86,9 +90,9 @@ impl ChildSpec {
             .stderr(log)
             .process_group(0)
             .kill_on_drop(true);
-        if std::env::var_os(THREADS_VARIABLE).is_none() {
-            command.env(THREADS_VARIABLE, self.threads.to_string());
-        }
+        let threads = self.threads.to_string();
+        let defaults = [(THREADS_VARIABLE, threads.as_str()), MALLOC_TUNING];
+        command.envs(defaults.into_iter().filter(|(name, _)| std::env::var_os(name).is_none()));
         if let Some(key) = &self.admin_key {
             command.env("RANCH_ADMIN_KEY", key.expose());
         }
