@@ -16,7 +16,10 @@ use crate::world::network::{ROUTER, node_ip, node_name, socket};
 
 /// Ports that the harness uses. They are below the range for outgoing connections, so a stopped
 /// process finds its port free when it returns.
-const PORTS: std::ops::Range<u16> = 12_000..30_000;
+const PORTS: std::ops::Range<u16> = 15_000..27_000;
+/// Ports of a ranch whose data becomes that of a release in the tests. Nodes with such data call
+/// its old addresses, where no other test may listen. The data of 0.3.0 has ports below [`PORTS`].
+const RELEASED_PORTS: std::ops::Range<u16> = 27_000..30_000;
 /// Environment variable that enables TLS between the processes of every ranch under test if it is
 /// 1, as `docs/how-to/deploy.md` recommends.
 pub const TLS: &str = "RANCH_TEST_TLS";
@@ -286,15 +289,17 @@ fn refuse_memory(path: &Path) -> Result<(), HarnessError> {
 /// # Errors
 /// When the range has too few free ports.
 pub fn free_ports(count: usize) -> Result<Vec<SocketAddr>, HarnessError> {
-    let start = fastrand::u16(PORTS);
-    let candidates = (start..PORTS.end).chain(PORTS.start..start);
+    let is_released = std::env::var_os("RANCH_RELEASED_DIR").is_some();
+    let range = if is_released { RELEASED_PORTS } else { PORTS };
+    let start = fastrand::u16(range.clone());
+    let candidates = (start..range.end).chain(range.start..start);
     let ports: Vec<SocketAddr> = candidates
         .map(|port| SocketAddr::from((Ipv4Addr::LOCALHOST, port)))
         .filter(|addr| reserve(addr.port()) && TcpListener::bind(addr).is_ok())
         .take(count)
         .collect();
     if ports.len() < count {
-        return Err(HarnessError::NoPort { low: PORTS.start, high: PORTS.end - 1 });
+        return Err(HarnessError::NoPort { low: range.start, high: range.end - 1 });
     }
     Ok(ports)
 }
