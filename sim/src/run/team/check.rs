@@ -5,10 +5,12 @@
 
 use std::collections::HashSet;
 
-use ranch_chaos::check::search::Sampling;
 use ranch_chaos::check::search::order::{Interval, SearchOutcome, search};
 
 use super::model::Effect;
+
+/// Maximum configurations of a search. Stale reads during operations in steps can need millions.
+const SEARCH_BUDGET: u64 = 12_000_000;
 
 /// A request or an observation of one client.
 #[derive(Clone, Debug)]
@@ -49,7 +51,7 @@ pub fn check(records: &[Record]) -> Result<(), String> {
         })
         .collect();
     let apply = |at: usize, state| timed[at].1.effect.apply(state);
-    match search(&intervals, apply, Sampling::default().budget) {
+    match search(&intervals, apply, SEARCH_BUDGET) {
         SearchOutcome::Found => Ok(()),
         SearchOutcome::GaveUp => Err("the search for an order of a team is too long".to_owned()),
         SearchOutcome::Stuck { at } => {
