@@ -11,6 +11,7 @@ use fastrand::Rng;
 use ranch_chaos::workload::Mix;
 use ranch_model::{Environment, Feature, Features, Setup};
 use ranch_proto::config::Config;
+use ranch_proto::job::change_work;
 use ranch_proto::limit::Limit;
 use ranch_proto::versions::FORMATS;
 
@@ -311,8 +312,8 @@ impl Plan {
         let (cluster, default) = (&mut self.config.cluster, Config::default().cluster);
         cluster.election_min_ms = cluster.election_min_ms.max(default.election_min_ms);
         cluster.election_max_ms = cluster.election_max_ms.max(default.election_max_ms);
-        let sending = sites.sending_time(if self.has_operator { RESTORED_BYTES_MAX } else { 0 });
-        let deadline = self.request_deadline().max(DEADLINE_ROUND_TRIPS * round_trip).max(sending);
+        let restore = if self.has_operator { self.restore_time(&sites) } else { Duration::ZERO };
+        let deadline = self.request_deadline().max(DEADLINE_ROUND_TRIPS * round_trip).max(restore);
         self.config.limits.request_deadline_ms = deadline.as_millis() as u64;
         self.sites = Some(sites);
 
@@ -327,6 +328,16 @@ impl Plan {
             self.load.routers = embedded.chain([Host::Router(1)]).collect();
             rng.shuffle(&mut self.load.routers);
         }
+    }
+
+    /// The time of a request of a restore. It is one step with the real limits, but lowered ones
+    /// make it many steps that do not overlap.
+    fn restore_time(&self, sites: &Sites) -> Duration {
+        let lowered = self.limits.iter().find(|(limit, _)| *limit == Limit::StepWork);
+        // A step changes at least one scroll.
+        let step_work = lowered.map(|(_, work)| change_work(0, 0).max(*work));
+        let steps = step_work.map_or(0, |work| change_work(0, RESTORED_BYTES_MAX) / work);
+        sites.sending_time(RESTORED_BYTES_MAX) + sites.round_trip_max() * steps as u32
     }
 
     /// Lets the clients of two routers work on the same scrolls.
