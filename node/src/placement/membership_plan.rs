@@ -131,6 +131,8 @@ pub(super) fn next_change(
     is_connected: impl Fn(u64) -> bool,
 ) -> Option<MembershipChange> {
     let membership = metrics.membership_config.membership();
+    // A leader that has removed itself still leads briefly, but openraft allows it no changes.
+    membership.get_node(&metrics.id)?;
     let enough = metrics.last_log_index.unwrap_or(0).saturating_sub(LAG_MAX);
     let progress = metrics.replication.iter().flatten();
     let caught_up =
@@ -176,6 +178,8 @@ fn can_promote_learners(
 
 #[cfg(test)]
 mod tests {
+    use openraft::{Membership, StoredMembership};
+
     use super::*;
 
     fn set(ids: &[u64]) -> BTreeSet<u64> {
@@ -208,6 +212,17 @@ mod tests {
         assert_eq!(change(&current(&[&[1, 2, 3]], &[4], &[1, 3, 4])), swap);
         assert_eq!(change(&current(&[&[1, 2, 3], &[1, 3, 4]], &[], &[])), swap);
         assert_eq!(change(&current(&[&[1, 3, 4]], &[], &[])), None);
+    }
+
+    #[test]
+    fn a_removed_leader_does_not_add_itself_again() {
+        let change = |leader| {
+            let members = Membership::new_with_defaults(vec![set(&[1, 2, 3])], []);
+            let mut metrics = RaftMetrics::<TypeConfig>::new_initial(leader);
+            metrics.membership_config = StoredMembership::new(None, members).into();
+            next_change(&metrics, &target(&[1, 2, 4], &[]), |_| true)
+        };
+        assert_eq!([1, 4].map(change), [Some(MembershipChange::AddLearner(4)), None]);
     }
 
     #[test]
