@@ -1,14 +1,18 @@
 //! Replicas that catch up from a snapshot or from the log, and one whose log is behind its state.
 
+use std::collections::BTreeMap;
+use std::sync::mpsc;
+
 use openraft::storage::{IOFlushed, RaftLogStorage as _};
 use openraft::{EntryPayload, RaftLogReader as _};
 use ranch_proto::config::Config;
-use ranch_proto::{GroupId, NodeId};
+use ranch_proto::schema::{Request, request::Body};
+use ranch_proto::{GroupId, NodeId, ReplicaId};
 use ranch_raft::TypeConfig;
 use ranch_raft::log::{LogOptions, LogStore};
 use ranch_raft::types::Entry;
 
-use crate::ranch::{NODES, Ranch, others_than, simulate, simulate_with, wait_until};
+use crate::ranch::{BRIEFLY, NODES, Ranch, others_than, simulate, simulate_with, wait_until};
 use crate::tenant::Tenant;
 
 const SNAPSHOT: &str = "installing a snapshot";
@@ -60,6 +64,50 @@ fn one_snapshot_is_enough_during_writes() {
         };
         let written = ranch.write_during(&tenant, Box::pin(steps)).await;
         assert_eq!(ranch.converged_text(&tenant).await, format!("first;{written}"));
+    });
+}
+
+/// Delayed entries reach a follower just before a snapshot that ends earlier than they do.
+#[test]
+fn a_snapshot_is_not_installed_over_a_log_that_contains_it() {
+    simulate_with(short_log_and_slow_snapshots, async |ranch| {
+        let (tenant, leader) = ranch.first_tenant().await;
+        let (group, follower) = (tenant.group, others_than(leader)[0]);
+        let status = |node| ranch.status(node, group);
+        let (sender, appends) = mpsc::sync_channel(10_000);
+        let record_appends = |are_lost: bool| {
+            let sender = sender.clone();
+            ranch.cluster.lose_requests(move |_, _, request| {
+                let Some(Body::Append(append)) = &request.body else { return false };
+                let has_entries = request.group == group.0 && !append.entries.is_empty();
+                let after = append.prev.map(|id| id.index);
+                has_entries && sender.try_send((after, request.clone())).is_ok() && are_lost
+            });
+        };
+        ranch.isolate(follower);
+        record_appends(false);
+        let missed = status(leader).await.last_index;
+        let purge = wait_until("the log is purged", async || status(leader).await.purged > missed);
+        let written = ranch.write_during(&tenant, Box::pin(purge)).await;
+        record_appends(true);
+        let last = tenant.append("last;");
+        ranch.ask_within(leader, last.clone(), BRIEFLY / 10).await.unwrap_err();
+        for mut request in appends.try_iter().collect::<BTreeMap<_, _>>().into_values() {
+            if let Some(Body::Append(append)) = &mut request.body {
+                append.commit = None;
+            }
+            let target = ReplicaId::new(follower, 1).0;
+            ranch.ask(follower, Request { target, ..request }).await.unwrap();
+        }
+        assert!(status(follower).await.last_index > status(leader).await.applied);
+        let (sent, installed) = (ranch.logged("sending a snapshot"), ranch.logged(SNAPSHOT));
+        ranch.cluster.heal();
+        ranch.lose_entries();
+        wait_until("a snapshot is sent", async || ranch.logged("sending a snapshot") > sent).await;
+        ranch.cluster.heal();
+        ranch.call(last).await;
+        assert_eq!(ranch.converged_text(&tenant).await, format!("first;{written}last;"));
+        assert_eq!(ranch.logged(SNAPSHOT), installed);
     });
 }
 
