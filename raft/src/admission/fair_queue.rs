@@ -90,12 +90,17 @@ impl<T> FairQueue<T> {
         if occupied >= self.size_max.saturating_sub(self.size) * SHARE_OF_FREE {
             return Err(item);
         }
+        self.force_push(flow, work, size, item);
+        Ok(())
+    }
+
+    /// Adds an item even if there is no space for it.
+    pub(crate) fn force_push(&mut self, flow: Flow, work: Duration, size: u64, item: T) {
         let size = size.max(1);
         self.size += size;
         let lane = self.lane(flow);
         lane.size += size;
         lane.items.push_back(Queued { item, time: flow.time_for(work), size });
-        Ok(())
     }
 
     /// Removes the next item.

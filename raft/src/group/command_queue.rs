@@ -134,6 +134,11 @@ impl<T> CommandQueue<T> {
         waiting.push(flow, work, 1, (work, command)).map_err(|(_, command)| command)
     }
 
+    /// Adds a command even if the queue is full.
+    pub(super) fn force_push(&mut self, flow: Flow, work: Duration, command: T) {
+        self.class(Class::of(work)).waiting.force_push(flow, work, 1, (work, command));
+    }
+
     /// Keeps the bulk work in flight short for a while, because a client has sent a small command.
     pub(super) fn expect_small(&mut self, now: Instant) {
         self.shared_until = Some(now + SHARED_FOR);

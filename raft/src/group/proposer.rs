@@ -75,6 +75,10 @@ pub(super) trait EntryCodec: Send + Sync + 'static {
     fn is_transfer(_command: &Self::Command) -> bool {
         false
     }
+    /// Whether a command deletes expired scrolls.
+    fn is_expiry(_command: &Self::Command) -> bool {
+        false
+    }
     /// Estimated time that a node works on a command.
     fn work(command: &Self::Command) -> Duration;
     /// A value that only retries of this command share.
@@ -95,6 +99,8 @@ struct QueuedCommand<C: EntryCodec> {
     arrived: Instant,
     /// The command must be proposed before this time, or not at all.
     propose_before: Instant,
+    /// The command may exceed the length of the queue.
+    ignores_limit: bool,
     /// Dropped when the command leaves the queue.
     leaves: Option<oneshot::Sender<()>>,
 }
@@ -191,8 +197,18 @@ impl<C: EntryCodec> Proposer<C> {
         let pace = if work > work::LIGHT_MAX { self.admission.pace(tenant) } else { None };
         // Lighter commands do not wait behind their tenant's heavy ones, nor share their memory.
         let flow = if work > work::LIGHT_MAX { tenant } else { tenant.sibling() };
-        let mut queued =
-            QueuedCommand { command, flow, work, arrived: now, propose_before, leaves: None };
+        // Locks must also end under overload (R17). An expiry without a deadline comes from the
+        // leader's own task, which has at most one in flight for each tenant.
+        let ignores_limit = deadline.is_none() && C::is_expiry(&command);
+        let mut queued = QueuedCommand {
+            command,
+            flow,
+            work,
+            arrived: now,
+            propose_before,
+            ignores_limit,
+            leaves: None,
+        };
         if queued.is_interactive() {
             self.admission.neighbours.record(tenant.id, now);
         }
@@ -210,7 +226,12 @@ impl<C: EntryCodec> Proposer<C> {
             leaving
         });
         let (reply, outcome) = oneshot::channel();
-        self.queue.try_send((queued, reply)).map_err(|error| match error {
+        let sent = if ignores_limit {
+            Box::pin(self.queue.send((queued, reply))).await.map_err(Into::into)
+        } else {
+            self.queue.try_send((queued, reply))
+        };
+        sent.map_err(|error| match error {
             mpsc::error::TrySendError::Full(_) => overloaded(self.core.group()),
             mpsc::error::TrySendError::Closed(_) => unavailable("the replica is stopping"),
         })?;
@@ -346,7 +367,10 @@ impl<C: EntryCodec> Batcher<C> {
         if queued.is_interactive() {
             self.waiting.expect_small(queued.arrived);
         }
-        if let Err((_, caller)) = self.waiting.push(queued.flow, queued.work, (queued, caller)) {
+        let (flow, work) = (queued.flow, queued.work);
+        if queued.ignores_limit {
+            self.waiting.force_push(flow, work, (queued, caller));
+        } else if let Err((_, caller)) = self.waiting.push(flow, work, (queued, caller)) {
             self.fail(vec![caller], &overloaded(self.core.group()));
         }
     }

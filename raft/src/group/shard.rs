@@ -59,6 +59,10 @@ impl EntryCodec for ShardCodec {
         matches!(command.kind(), CommandKind::AddParts(_) | CommandKind::Trial(_))
     }
 
+    fn is_expiry(command: &Command) -> bool {
+        command.is_expiry()
+    }
+
     fn work(command: &Command) -> Duration {
         work::of_command(command)
     }

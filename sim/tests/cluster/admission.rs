@@ -1,13 +1,14 @@
 //! Admission control and flow control: bulk writes wait or are rejected, and small ones continue.
 
 use std::cell::Cell;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
 use ranch_proto::ShardError;
+use ranch_proto::config::Config;
 use ranch_proto::schema::{reply, request::Body};
 
-use crate::ranch::{Answer, SOON, others_than, request, simulate};
+use crate::ranch::{Answer, SOON, others_than, request, simulate, simulate_with};
 use crate::tenant::usage_of;
 
 /// Size of a bulk write: 4 ms of estimated work.
@@ -69,5 +70,31 @@ fn excess_bulk_writes_are_rejected_and_small_ones_overtake_them() {
         let Ok(reply::Body::TenantLoads(loads)) = loads else { panic!("{loads:?}") };
         let load = loads.tenants[&tenant.id];
         assert!(load.rejections == rejected && load.work_ns > 0 && load.wait_ns > 0, "{load:?}");
+    });
+}
+
+/// R17: a lock ends in time while clients keep the queue of its shard full.
+#[test]
+fn a_full_queue_does_not_delay_an_expiry() {
+    let short_queue = |config: &mut Config| config.limits.max_queue = 1;
+    simulate_with(short_queue, async |ranch| {
+        let (loud, leader) = ranch.first_tenant().await;
+        let holder = ranch.add_tenant("holder", loud.group, "held").await;
+        ranch.call(holder.append_with_ttl(";", Some(1_000))).await;
+        ranch.set_fsync_ms(70);
+        let (end, rejected) = (Instant::now() + Duration::from_secs(2), Cell::new(0));
+        let flood = async |_| {
+            while Instant::now() < end {
+                let is_rejected = ranch.ask(leader, loud.append("x")).await.is_err();
+                rejected.set(rejected.get() + u32::from(is_rejected));
+            }
+        };
+        let read = async {
+            tokio::time::sleep_until(end.into()).await;
+            ranch.stale_read(leader, &holder).await
+        };
+        let (_, text) = tokio::join!(join_all((0..16).map(flood)), read);
+        assert!(rejected.get() > 0, "the queue was never full");
+        assert_eq!(text, "");
     });
 }
