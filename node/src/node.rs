@@ -378,11 +378,15 @@ impl BackgroundTasks {
             exchange::start_links(replicas);
             removed_node::check_not_lost(replicas).await?;
         }
-        for group in groups.iter().filter(|group| **group != GroupId::META) {
-            let local = replicas.context.manifest.local_replica(*group);
+        let manifest = &replicas.context.manifest;
+        for &group in groups.iter().filter(|group| **group != GroupId::META) {
+            let local = manifest.local_replica(group);
             let replica = local.map_or(own_replica, |local| local.replica);
-            // This also adds the replicas that are older than the manifest to the manifest.
-            cores.extend(replicas.open_assigned_shard(*group, replica, 0).await?);
+            if manifest.may_open(group, replica) {
+                // This lists a replica that is older than the manifest.
+                manifest.add(&[(group, replica)], 0)?;
+                cores.push(replicas.open_shard(group, replica).await?);
+            }
         }
         if !groups.is_empty() {
             exchange::check_for_rollback(replicas).await?;

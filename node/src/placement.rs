@@ -159,22 +159,27 @@ impl Placement {
     /// its leader.
     async fn open_assigned(&self) {
         let node = self.own_replica.node();
-        let (epoch, assigned): (u64, Vec<(GroupId, ReplicaId)>) = self.directory(|directory| {
+        let (epoch, mut assigned): (u64, Vec<(GroupId, ReplicaId)>) = self.directory(|directory| {
             let assigned = directory.shards.keys().filter_map(|group| {
                 directory.replica_of(*group, node).map(|replica| (*group, replica))
             });
             (directory.epoch, assigned.collect())
         });
-        for (group, replica) in assigned {
+        let (replicas, manifest) = (self.replicas(), &self.replicas().context.manifest);
+        assigned.retain(|&(group, replica)| {
             // After a loss of data, the directory may still list replicas of earlier incarnations.
             // They must not return, because their votes are lost.
             let is_lost = replica.incarnation() < self.own_replica.incarnation();
-            if is_lost || self.replicas().shard(group).is_some() {
-                continue;
-            }
-            match self.replicas().open_assigned_shard(group, replica, epoch).await {
-                Ok(Some(core)) => core.run(),
-                Ok(None) => {}
+            !is_lost && replicas.shard(group).is_none() && manifest.may_open(group, replica)
+        });
+        self.directory(|directory| new_shards::postpone_excess(directory, &mut assigned));
+        if let Err(error) = manifest.add(&assigned, epoch) {
+            tracing::error!("cannot record the new replicas of this node yet: {error}");
+            assigned.retain(|(group, _)| manifest.local_replica(*group).is_some());
+        }
+        for (group, replica) in assigned {
+            match replicas.open_shard(group, replica).await {
+                Ok(core) => core.run(),
                 Err(error) => tracing::error!(%group, "cannot open the replica: {error}"),
             }
         }

@@ -238,7 +238,7 @@ impl Replicas {
         Ok(core)
     }
 
-    /// Opens the replica of a shard. It does not run yet.
+    /// Opens the replica of a shard, which the manifest must list. It does not run yet.
     pub(crate) async fn open_shard(
         &self,
         group: GroupId,

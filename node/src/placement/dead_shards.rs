@@ -9,8 +9,8 @@ use ranch_proto::{Directory, NodeId, ReplicaId};
 use crate::replicas::Replicas;
 
 /// If a command creates a tenant, adds to the command the shards that have no connected majority.
-/// The state machine cannot determine them itself. Also adds the shards away from the tenant's home
-/// zone, unless no shard would be left.
+/// The state machine cannot determine them itself. Also adds the shards that are still starting or
+/// are away from the tenant's home zone, unless no shard would be left.
 pub(crate) fn add_to(command: &mut MetaCommand, replicas: &Replicas) {
     let (tenant, excluded) = match &mut command.action {
         Some(Action::AddTenant(put)) => (&put.tenant, &mut put.dead_shards),
@@ -19,6 +19,11 @@ pub(crate) fn add_to(command: &mut MetaCommand, replicas: &Replicas) {
     };
     let directory = replicas.context.feed.directory().read();
     let mut shards = dead_shards(&directory, replicas);
+    let starting = starting_shards(&directory);
+    // A starting shard is a better place than a dead one.
+    if shards.union(&starting).count() < directory.shards.len() {
+        shards.extend(starting);
+    }
     if let Some(tenant) = tenant.as_ref().filter(|tenant| !tenant.home_zone.is_empty()) {
         let mut unsuitable = shards.clone();
         unsuitable.extend(shards_away_from(&directory, &tenant.home_zone).iter().map(|id| id.0));
@@ -27,6 +32,14 @@ pub(crate) fn add_to(command: &mut MetaCommand, replicas: &Replicas) {
         }
     }
     *excluded = shards.into_iter().collect();
+}
+
+/// The added shards that do not work yet. A tenant that belongs on one moves there later.
+fn starting_shards(directory: &Directory) -> BTreeSet<u32> {
+    let growth = directory.cluster.as_ref().and_then(|cluster| cluster.growth);
+    let is_added = |id: &u32| growth.is_some_and(|growth| *id > growth.from_shards);
+    let starting = directory.shards.values().filter(|shard| !shard.initialized);
+    starting.map(|shard| shard.id).filter(is_added).collect()
 }
 
 fn dead_shards(directory: &Directory, replicas: &Replicas) -> BTreeSet<u32> {

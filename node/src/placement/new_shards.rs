@@ -21,6 +21,9 @@ use crate::error::NodeError;
 
 /// Time for which an empty replica waits for entries before it starts its group.
 const FIRST_REPLICA_WAIT: Duration = Duration::from_secs(3);
+/// Maximum replicas of new shards that one iteration opens. Hundreds of elections at once would
+/// delay requests.
+const OPENED_MAX: usize = 32;
 
 /// Since when the replicas of new shards have been ready to start their groups.
 #[derive(Default)]
@@ -86,15 +89,24 @@ impl Placement {
     }
 }
 
+/// Removes the replicas of new shards that a later iteration should open. A shard that has lost a
+/// replica does not wait, because [`may_start`] relies on the replicas of all connected nodes.
+pub(super) fn postpone_excess(directory: &Directory, closed: &mut Vec<(GroupId, ReplicaId)>) {
+    let mut count = 0;
+    closed.retain(|(group, _)| {
+        let may_wait = directory.shards.get(group).is_some_and(|shard| {
+            !shard.initialized && shard.restart.is_none() && !has_lost_replica(directory, shard)
+        });
+        count += usize::from(may_wait);
+        !may_wait || count <= OPENED_MAX
+    });
+}
+
 /// Whether the empty replica on `own_node` may write the members into its log if no entries arrive.
 /// The first replica must ask too, because it may have voted before it became the first. If the
 /// shard has lost a replica, its successor has forgotten its votes and entries, and could begin a
 /// second history together with other empty replicas. In that case, every replica must be
 /// connected, and must get the time to send its entries.
-///
-/// The successor of a lost replica has forgotten its votes and entries. With other empty replicas,
-/// it could form a majority that begins a second history. So every replica must then be connected,
-/// and have the time to send its entries.
 fn may_start(
     shard: &ShardRecord,
     own_node: NodeId,
@@ -136,6 +148,24 @@ mod tests {
         };
         assert_eq!([0, 1, 3].map(|down| starters(false, down)), [vec![1], vec![2, 3], vec![1]]);
         assert_eq!([0, 1, 3].map(|down| starters(true, down)), [vec![1], vec![], vec![]]);
+    }
+
+    #[test]
+    fn a_shard_that_works_or_has_lost_a_replica_is_not_postponed() {
+        let (works, has_lost) = (50, 60);
+        let mut directory = Directory::default();
+        let mut put = |entity| directory.apply(Record { entity: Some(entity), removed: false });
+        put(Entity::Node(NodeRecord { id: 2, incarnation: 2, ..Default::default() }));
+        let mut closed = Vec::new();
+        for id in 1..=70 {
+            let replica = ReplicaId::new(NodeId(if id == has_lost { 2 } else { 1 }), 1);
+            let (replicas, initialized) = (vec![replica.0], id == works);
+            put(Entity::Shard(ShardRecord { id, replicas, initialized, ..Default::default() }));
+            closed.push((GroupId(id), replica));
+        }
+        postpone_excess(&directory, &mut closed);
+        let opened: Vec<u32> = closed.iter().map(|(group, _)| group.0).collect();
+        assert_eq!(opened, (1..=OPENED_MAX as u32).chain([works, has_lost]).collect::<Vec<_>>());
     }
 
     #[test]

@@ -1,18 +1,16 @@
-//! The life cycle of shard replicas that move to or from this node: they are listed in the
-//! manifest, opened, closed and deleted.
+//! The life cycle of shard replicas that move to or from this node: they get their first members,
+//! and are closed and deleted.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use ranch_proto::host;
 use ranch_proto::{GroupId, ReplicaId};
-use ranch_raft::GroupCore;
 use ranch_raft::group::GroupError;
 use ranch_store::StateError;
 
 use super::{Replicas, joined};
 use crate::error::NodeError;
-use crate::storage::replica_manifest::LocalReplica;
 
 /// Maximum wait for a replica to stop, and for the last request that uses it.
 const STOP_TIMEOUT: Duration = Duration::from_secs(5);
@@ -20,26 +18,6 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 const INTERVAL: Duration = Duration::from_millis(5);
 
 impl Replicas {
-    /// Opens the replica that the directory of this epoch assigns to this node. Returns `None` if
-    /// it has a tombstone, or if another replica of the group must be deleted first.
-    pub(crate) async fn open_assigned_shard(
-        &self,
-        group: GroupId,
-        replica: ReplicaId,
-        epoch: u64,
-    ) -> Result<Option<GroupCore>, NodeError> {
-        let manifest = &self.context.manifest;
-        if manifest.has_tombstone(group, replica) {
-            return Ok(None);
-        }
-        match manifest.local_replica(group) {
-            Some(local) if local.replica != replica => return Ok(None),
-            Some(_) => {}
-            None => manifest.add(group, LocalReplica { replica, epoch })?,
-        }
-        self.open_shard(group, replica).await.map(Some)
-    }
-
     /// Makes `members` the first entry of a replica's log, if that log is empty. The replica is
     /// closed meanwhile, because openraft does not initialize a replica that has voted.
     pub(crate) async fn write_first_members(

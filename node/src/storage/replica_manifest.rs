@@ -112,9 +112,31 @@ impl ReplicaManifest {
         self.entries.lock().get(&group).is_some_and(|entry| Some(replica) <= entry.tombstone)
     }
 
-    /// Lists a replica before it is opened for the first time.
-    pub(crate) fn add(&self, group: GroupId, local: LocalReplica) -> Result<(), NodeError> {
-        self.change(group, |entry| entry.local = Some(local))
+    /// Whether a replica has no tombstone, and no other replica of its group must be deleted first.
+    pub(crate) fn may_open(&self, group: GroupId, replica: ReplicaId) -> bool {
+        !self.has_tombstone(group, replica)
+            && self.local_replica(group).is_none_or(|local| local.replica == replica)
+    }
+
+    /// Lists the replicas that the directory of this epoch assigns, before they are opened for the
+    /// first time. A group that is listed already keeps its entry.
+    pub(crate) fn add(
+        &self,
+        replicas: &[(GroupId, ReplicaId)],
+        epoch: u64,
+    ) -> Result<(), NodeError> {
+        if replicas.iter().all(|(group, _)| self.local_replica(*group).is_some()) {
+            return Ok(());
+        }
+        self.change(|entries| {
+            for &(group, replica) in replicas {
+                entries
+                    .entry(group)
+                    .or_default()
+                    .local
+                    .get_or_insert(LocalReplica { replica, epoch });
+            }
+        })
     }
 
     /// Records that a replica never returns, before it is deleted.
@@ -123,18 +145,21 @@ impl ReplicaManifest {
         group: GroupId,
         replica: ReplicaId,
     ) -> Result<(), NodeError> {
-        self.change(group, |entry| entry.tombstone = entry.tombstone.max(Some(replica)))
+        self.change(|entries| {
+            let entry = entries.entry(group).or_default();
+            entry.tombstone = entry.tombstone.max(Some(replica));
+        })
     }
 
     /// Records that nothing of the group is stored here any more.
     pub(crate) fn remove(&self, group: GroupId) -> Result<(), NodeError> {
-        self.change(group, |entry| entry.local = None)
+        self.change(|entries| entries.entry(group).or_default().local = None)
     }
 
-    fn change(&self, group: GroupId, change: impl FnOnce(&mut Entry)) -> Result<(), NodeError> {
+    fn change(&self, change: impl FnOnce(&mut BTreeMap<GroupId, Entry>)) -> Result<(), NodeError> {
         let mut entries = self.entries.lock();
         let mut changed = entries.clone();
-        change(changed.entry(group).or_default());
+        change(&mut changed);
         replace_file(&self.path, render(&changed).as_bytes())?;
         *entries = changed;
         Ok(())
@@ -192,7 +217,8 @@ mod tests {
         let local = LocalReplica { replica: replica(5), epoch: 17 };
         let manifest = ReplicaManifest::open(dir.path()).unwrap();
         assert_eq!(manifest.local_replica(GROUP), None);
-        manifest.add(GROUP, local).unwrap();
+        manifest.add(&[(GROUP, local.replica)], local.epoch).unwrap();
+        assert!(manifest.may_open(GROUP, replica(5)) && !manifest.may_open(GROUP, replica(6)));
         let manifest = ReplicaManifest::open(dir.path()).unwrap();
         assert_eq!(manifest.local_replica(GROUP), Some(local));
         assert!(manifest.tombstoned().is_empty() && !manifest.has_tombstone(GROUP, replica(5)));
@@ -209,7 +235,7 @@ mod tests {
         assert!(manifest.has_tombstone(GROUP, replica(5)));
         assert!(!manifest.has_tombstone(GROUP, replica(6)));
         assert!(!manifest.has_tombstone(GroupId(1), replica(5)));
-        manifest.add(GROUP, LocalReplica { replica: replica(6), epoch: 20 }).unwrap();
+        manifest.add(&[(GROUP, replica(6))], 20).unwrap();
         assert!(manifest.tombstoned().is_empty());
     }
 
@@ -218,7 +244,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let manifest = ReplicaManifest::open(dir.path()).unwrap();
         manifest.mark_tombstone(GROUP, ReplicaId(7)).unwrap();
-        manifest.add(GROUP, LocalReplica { replica: ReplicaId(9), epoch: 4 }).unwrap();
+        manifest.add(&[(GROUP, ReplicaId(9))], 4).unwrap();
         let text = fs::read_to_string(dir.path().join(FILE)).unwrap();
         assert_eq!(text, "version = 1\n\n[[shard]]\nid = 3\nreplica = 9\nepoch = 4\ngone = 7\n");
         for damage in ["", "version = 1\nshard = 3\n"] {

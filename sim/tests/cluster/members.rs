@@ -1,12 +1,14 @@
 //! Changes of the members of groups: removed nodes and added shards.
 
 use ranch_node::NodeError;
+use ranch_proto::placement::ShardRing;
 use ranch_proto::schema::{
     ChangeCluster, NewShard, Request, Vote, VoteRequest, meta_command::Action, reply, request::Body,
 };
 use ranch_proto::{Directory, GroupId, ReplicaId};
 
 use crate::ranch::{NODES, others_than, request, simulate, wait_until};
+use crate::tenant::Tenant;
 
 #[test]
 fn a_node_stops_voting_in_the_meta_group_before_it_is_removed() {
@@ -63,5 +65,42 @@ fn added_shards_start_without_their_first_replica() {
         ranch.start(first).await;
         ranch.wait_for_directory(first, "the added shards", has_grown).await;
         ranch.wait_until_converged().await;
+    });
+}
+
+/// Hundreds of added shards take seconds to start.
+#[test]
+fn a_new_tenant_does_not_wait_for_an_added_shard() {
+    const ADDED: GroupId = GroupId(4);
+
+    simulate(async |ranch| {
+        let leader = ranch.wait_for_leader(&NODES, GroupId::META).await;
+        ranch.cluster.lose_requests(|_, _, request| request.group == ADDED.0);
+        ranch.add_shards(ADDED.0).await;
+        let ring = ShardRing::new((1..=ADDED.0).map(GroupId));
+        let mut ids = (0..1_000).map(|number| format!("will-{number}"));
+        let id = ids.find(|id| ring.shard_for_new_tenant(id) == ADDED).unwrap();
+        ranch.add_record(&id, None).await;
+        let tenant = Tenant { group: GroupId(ranch.directory(leader).tenants[&id].shard), id };
+        ranch.call(tenant.append("first;")).await;
+        ranch.cluster.heal();
+        let has_moved =
+            |it: &Directory| it.tenant_moves.is_empty() && it.tenants[&tenant.id].shard == ADDED.0;
+        ranch.wait_for_directory(leader, "the move", has_moved).await;
+        assert_eq!(ranch.read(&Tenant { group: ADDED, ..tenant }).await, "first;");
+    });
+}
+
+#[test]
+fn the_first_of_many_added_shards_start_before_the_last_ones_are_open() {
+    const SHARDS: u32 = 200;
+
+    simulate(async |ranch| {
+        ranch.add_shards(SHARDS).await;
+        let started = |it: &Directory| it.shards.values().filter(|it| it.initialized).count();
+        ranch.wait_for_directory(NODES[0], "an added shard", |it| started(it) > 3).await;
+        let open = ranch.node_status(NODES[0]).await.groups.len();
+        assert!(open < SHARDS as usize, "all replicas were opened at once");
+        ranch.wait_for_directory(NODES[0], "all shards", |it| started(it) == SHARDS as usize).await;
     });
 }

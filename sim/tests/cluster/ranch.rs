@@ -8,8 +8,8 @@ use ranch_chaos::wait::until;
 use ranch_net::link::Links;
 use ranch_proto::config::Config;
 use ranch_proto::schema::{
-    GroupStatus, MetaCommand, MetaStatus, NodeStatusReply, OpStatus, Request, meta_command, reply,
-    request::Body,
+    ChangeCluster, GroupStatus, MetaCommand, MetaStatus, NewShard, NodeStatusReply, OpStatus,
+    Request, meta_command, reply, request::Body,
 };
 use ranch_proto::{Directory, GroupId, NodeId, ReplicaId, RequestId, ShardError, Shards as _};
 use ranch_sim::cluster::{ADMIN_KEY, Cluster, Host, base_config, node_config, router_link_options};
@@ -175,6 +175,14 @@ impl Ranch {
         let reply = self.call(meta_request(action)).await;
         let reply::Body::Meta(result) = reply else { panic!("{reply:?}") };
         assert_eq!(result.status(), MetaStatus::MetaOk, "{}", result.reason);
+    }
+
+    pub async fn add_shards(&self, total: u32) {
+        let new_shard =
+            |id: u32| NewShard { id, nodes: (id..id + 3).map(|at| at % 3 + 1).collect() };
+        let new_shards = (SHARDS + 1..=total).map(new_shard).collect();
+        let change = ChangeCluster { shards: Some(total), new_shards, ..ChangeCluster::default() };
+        self.propose(meta_command::Action::ChangeCluster(change)).await;
     }
 
     /// Gives the leader of the meta group entries that no other node receives, until the network

@@ -5,7 +5,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use ranch_proto::config::Config;
 use ranch_proto::placement::ShardRing;
-use ranch_proto::schema::{ChangeCluster, MoveReason, MoveTenant, NewShard, meta_command::Action};
+use ranch_proto::schema::{ChangeCluster, MoveReason, MoveTenant, meta_command::Action};
 use ranch_proto::{Directory, GroupId, NodeId, ticker};
 
 use crate::ranch::{NODES, Ranch, others_than, simulate, simulate_with, wait_until};
@@ -37,11 +37,7 @@ fn many_small_tenants_move_to_added_shards_at_a_time() {
             ranch.add_tenant(&name, GroupId(n % 3 + 1), &name).await
         };
         let tenants = join_all((0..80).map(add)).await;
-        let new_shard =
-            |id: u32| NewShard { id, nodes: (id..id + 3).map(|at| at % 3 + 1).collect() };
-        let new_shards = (4..=6).map(new_shard).collect();
-        let change = ChangeCluster { shards: Some(6), new_shards, ..ChangeCluster::default() };
-        ranch.propose(Action::ChangeCluster(change)).await;
+        ranch.add_shards(6).await;
         let mut concurrent = 0;
         let has_grown = |it: &Directory| {
             concurrent = it.tenant_moves.len().max(concurrent);
