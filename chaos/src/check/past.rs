@@ -1,8 +1,9 @@
 //! Rule 9: a historical read shows the scroll as the last write up to the requested revision left
 //! it. Its text is checked by rule 3.
 //!
-//! The client knew the requested revision, so all writes up to it had been committed. An atomic
-//! batch has not happened yet at the revision of another request between its own.
+//! The client knew the requested revision, so all writes up to it had been committed. A batch that
+//! runs as a job has not happened yet at the revision of another request between its own. Its size
+//! makes a batch a job, whether or not it is atomic (decision 038).
 
 use super::index::{Index, Position, Scroll};
 use super::violation::Violation;
@@ -39,10 +40,10 @@ pub fn scroll(index: &Index<'_>, scroll: &Scroll, violations: &mut Vec<Violation
     }
 }
 
-/// Whether a write belongs to an atomic batch that may have been unfinished when another request
-/// got a revision.
+/// Whether a write belongs to a batch that may have been unfinished when another request got a
+/// revision.
 fn may_end_after(index: &Index<'_>, write: Position, revision: u64) -> bool {
-    let Some(batch) = index.history[write].batch.filter(|batch| batch.atomic) else { return false };
+    let Some(batch) = index.history[write].batch else { return false };
     let parts = &index.batches[&batch.id];
     let is_later = |&part: &Position| match index.revisions[part] {
         Some(own) => own > revision,

@@ -417,7 +417,9 @@ fn atomic_batches_apply_completely_and_at_once() {
         builder.read(90, 3, &["x", "a"]).of("x").read(90, 6, &["y", "b"]).of("y")
     };
     before(5).passes();
+    before(5).not_atomic().passes();
     for at in [3, 6] {
+        assert_fails!(before(at).not_atomic(), Violation::PastTooOld { revision: 3, .. });
         assert_fails!(before(at), Violation::PastTooOld { shown: 1, revision: 3, .. });
     }
     // A read shows one part of a batch of unknown outcome, so the other part must be there, too.

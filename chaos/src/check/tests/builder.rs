@@ -40,6 +40,12 @@ impl HistoryBuilder {
         self.add(at_us, Action::Measure, Outcome::Measured { used_bytes, quota_bytes })
     }
 
+    /// Makes all batches so far non-atomic.
+    pub fn not_atomic(mut self) -> Self {
+        self.0.iter_mut().flat_map(|it| &mut it.batch).for_each(|batch| batch.atomic = false);
+        self
+    }
+
     /// Makes the last operation part of an atomic batch, on a scroll of its own.
     pub fn part(mut self, id: u64, scroll: &str) -> Self {
         let last = self.0.last_mut().unwrap();
