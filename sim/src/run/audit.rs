@@ -118,7 +118,8 @@ async fn stop_and_check(
             counts.add_peak(STORED, percent(stored[tenant]));
             counts.add_peak(CHARGED, percent(charged));
             if percent(charged) > CHARGED_PERCENT_MAX {
-                let (name, value) = (format!("{CHARGED} ({tenant})"), percent(charged));
+                let name = format!("{CHARGED} ({tenant}: {scrolls} + {history} of {quota} bytes)");
+                let value = percent(charged);
                 return Err(Failure::TooCostly { name, value, max: CHARGED_PERCENT_MAX });
             }
         }
