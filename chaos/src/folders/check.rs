@@ -3,7 +3,8 @@
 //! 1. Each request gets the same status as in the model, and changes the same number of scrolls.
 //! 2. A read of the phext at any revision between two requests shows the result of the earlier
 //!    requests.
-//! 3. No read sees an intermediate state of an operation on up to 10,000 scrolls.
+//! 3. No read sees an intermediate state of an operation on up to 10,000 scrolls. Other clients can
+//!    get revisions between its own, at which it has not happened yet (decision 038).
 //! 4. During a larger move, no scroll is missing or doubled.
 
 use std::collections::BTreeMap;
@@ -156,7 +157,7 @@ impl FolderHistory {
         let before = digests[next.unwrap_or(self.steps.len())];
         let (is_right, what) = match next.map(|next| &self.steps[next]) {
             Some(step) if step.undo_at < revision && !step.is_large() => {
-                (false, "is within an atomic operation")
+                (digest == before, "shows changes of an unfinished atomic operation")
             }
             Some(step) if step.undo_at < revision => {
                 let is_move = matches!(step.request, Request::Transfer { is_move: true, .. });
@@ -295,8 +296,20 @@ mod tests {
         };
         finds("step 1 had status and count (404, 2)", |it| it.steps[1].status = 404);
         finds("step 3 had status and count (200, 2)", |it| it.steps[3].scrolls = 2);
-        finds("5 is within an atomic", |it| it.snapshots[0].revision = 5);
         finds("8 differs", |it| it.snapshots[1].digest = digest(&[("b/x", 2), ("b/y", 1)]));
         finds("not read after revision 12", |it| it.snapshots.truncate(2));
+    }
+
+    #[test]
+    fn an_atomic_operation_is_invisible_before_its_last_revision() {
+        let check_during_move = |scrolls| {
+            let mut history = history();
+            history.snapshots[0] = Snapshot { revision: 5, digest: digest(scrolls) };
+            history.check()
+        };
+        assert_eq!(check_during_move(&[("a/x", 1), ("a/y", 2)]), Ok(()));
+        let violation = Err("revision 5 shows changes of an unfinished atomic operation".into());
+        assert_eq!(check_during_move(&[("b/x", 1), ("a/y", 2)]), violation);
+        assert_eq!(check_during_move(&[("b/x", 1), ("b/y", 2)]), violation);
     }
 }
