@@ -536,6 +536,7 @@ impl ShardMachine {
         batch: &mut ApplyBatch,
     ) -> Result<(), StateError> {
         self.executor.with_contents(tenant, batch, |it| it.end_idle_uploads(time.stamp_ms))?;
+        self.executor.continue_trim(tenant, time.expiry, batch)?;
         let view = &View::latest(&self.store);
         if self.executor.allows(Feature::Jobs) {
             self.staging.drop_abandoned(tenant, time.age_ms, batch);

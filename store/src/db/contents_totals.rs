@@ -45,6 +45,10 @@ pub(crate) struct ContentsTotals {
     /// the parts of an erased text.
     #[prost(uint64, tag = "13")]
     pub(crate) erased_uploads_until: u64,
+    /// The history's budget at the last write, while a trim waits for its parts to be freed. The
+    /// trim gains less than it has expected if other versions share them.
+    #[prost(uint64, optional, tag = "14")]
+    pub(crate) trim_budget: Option<u64>,
 }
 
 impl ContentsTotals {

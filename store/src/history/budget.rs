@@ -135,6 +135,19 @@ impl Budget {
         Self { bytes: u64::MAX, expiry, dropped_max, is_legacy: false, ..Self::NONE }
     }
 
+    /// Continues the trim of an earlier write, whose budget had this size. Nothing expires, because
+    /// the tenant's retention is not known.
+    pub(crate) fn continued(bytes: u64, expiry: Expiry) -> Self {
+        let unlimited = Self::unlimited(expiry.keeping(Some(u64::MAX)));
+        Self { bytes, keeps_prefixes: true, drops_large_first: true, ..unlimited }
+    }
+
+    /// The size with which later entries may continue a trim. The empty budget on a full disk
+    /// applies only to its own command.
+    pub(crate) fn bytes_to_continue(self) -> Option<u64> {
+        Some(self.bytes).filter(|bytes| *bytes > 0)
+    }
+
     fn of_command(command: &Command, bytes: u64, expiry: Expiry, is_legacy: bool) -> Self {
         let (bytes, dropped_max) = if command.drop_history {
             (0, DROPPED_TO_FREE_SPACE_MAX)

@@ -27,7 +27,7 @@ pub(crate) fn commands(
     store: &StateStore,
     group: GroupId,
     now_ms: u64,
-    has_unfreed_parts: bool,
+    is_freeing: bool,
 ) -> Result<Vec<Command>, StateError> {
     let command = |tenant: &str, copies: &[u64]| Command {
         tenant: tenant.to_owned(),
@@ -50,18 +50,19 @@ pub(crate) fn commands(
     for (tenant, (_, copies)) in tenants.iter().filter(|(_, (is_copying, _))| !is_copying) {
         commands.extend(copies.chunks(DROPPED_MAX).map(|copies| command(tenant, copies)));
     }
-    for (tenant, count) in commands_for_parts(store, group, now_ms, has_unfreed_parts)? {
+    for (tenant, count) in commands_for_parts(store, group, now_ms, is_freeing)? {
         commands.extend((0..count).map(|_| command(&tenant, &[])));
     }
     Ok(commands)
 }
 
-/// The tenants with idle uploads or unfreed parts, each with the number of commands that it needs.
+/// The tenants with idle uploads, unfreed parts or an unfinished trim, each with the number of
+/// commands that it needs.
 fn commands_for_parts(
     store: &StateStore,
     group: GroupId,
     now_ms: u64,
-    has_unfreed_parts: bool,
+    is_freeing: bool,
 ) -> Result<BTreeMap<String, u64>, StateError> {
     let malformed = |source| StateError::Key { what: "tenant", source };
     let mut counts: BTreeMap<String, u64> = BTreeMap::new();
@@ -75,11 +76,12 @@ fn commands_for_parts(
     for count in counts.values_mut() {
         *count = count.div_ceil(EXPIRED_MAX as u64);
     }
-    if has_unfreed_parts {
+    if is_freeing {
         store.for_each(keys::kind_bounds(group, Kind::Usage), |key, row| {
+            let contents = UsageRow::decode(row)?.contents;
             // Contents with a single part count twice against the limit of an entry.
-            let needed =
-                (2 * UsageRow::decode(row)?.contents.unfreed_parts).div_ceil(entry_parts_max());
+            let needed = (2 * contents.unfreed_parts).div_ceil(entry_parts_max());
+            let needed = needed.max(contents.trim_budget.is_some().into());
             if needed > 0 {
                 let tenant = keys::read_usage(key).map_err(malformed)?;
                 *counts.entry(tenant.to_owned()).or_default() += needed.min(FREEING_COMMANDS_MAX);

@@ -260,7 +260,8 @@ impl ShardReader {
 
     /// The commands that drop the uploads and copies whose clients have left, and free parts.
     pub fn cleanup_commands(&self, now_ms: u64) -> Result<Vec<Command>, ReadError> {
-        Ok(super::abandoned::commands(&self.store, self.group(), now_ms, self.unfreed_parts() > 0)?)
+        let is_freeing = self.unfreed_parts() + self.totals.open_trims.load(Relaxed) > 0;
+        Ok(super::abandoned::commands(&self.store, self.group(), now_ms, is_freeing)?)
     }
 
     /// The vectors by which tenants search by meaning.

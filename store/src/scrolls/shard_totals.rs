@@ -19,6 +19,8 @@ pub(crate) struct ShardTotals {
     last_write_ms: AtomicU64,
     /// Parts of dropped contents that are still to be freed.
     pub(crate) unfreed_parts: AtomicU64,
+    /// Number of tenants with a `ContentsTotals::trim_budget`.
+    pub(crate) open_trims: AtomicU64,
     pub(crate) expiry: ExpirySchedule,
     pub(crate) jobs: OpenJobs,
     /// The tenants and ids of the running operations. It changes a moment before their rows.
@@ -44,6 +46,10 @@ impl ShardTotals {
         self.bytes.fetch_add(after.used_bytes().wrapping_sub(before.used_bytes()), Relaxed);
         let history_bytes = after.history_bytes().wrapping_sub(before.history_bytes());
         self.history_bytes.fetch_add(history_bytes, Relaxed);
+        let [was, is] = [before, after].map(|it| u64::from(it.contents.trim_budget.is_some()));
+        if is != was {
+            self.open_trims.fetch_add(is.wrapping_sub(was), Relaxed);
+        }
         if after.contents.unfreed_parts != before.contents.unfreed_parts {
             let parts = after.contents.unfreed_parts.wrapping_sub(before.contents.unfreed_parts);
             self.unfreed_parts.fetch_add(parts, Relaxed);

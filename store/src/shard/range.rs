@@ -244,7 +244,13 @@ impl RangeHandler<'_> {
             row.progress = progress.encode_to_vec();
             self.idempotency_keys.replace(command, key, row, batch)?;
         }
-        Ok(operations::with_undoable(progress, &self.executor.tenants.usage(&command.tenant)?))
+        let usage = self.executor.tenants.usage(&command.tenant)?;
+        let progress = operations::with_undoable(progress, &usage);
+        if progress.undoable == Some(true) && usage.contents.trim_budget.is_some() {
+            // The undo must work at least until the next write.
+            self.executor.tenants.update(&command.tenant, |it| it.contents.trim_budget = None)?;
+        }
+        Ok(progress)
     }
 
     /// The progress after a step; `None` if the command must be postponed.

@@ -186,19 +186,21 @@ impl ScrollExecutor {
         waiters: &Arc<Waiters>,
     ) -> Result<Self, StateError> {
         let (mut scrolls, mut bytes, mut history_bytes, mut last_write_ms) = (0, 0, 0, 0);
-        let mut unfreed_parts = 0;
+        let (mut unfreed_parts, mut open_trims) = (0, 0);
         store.for_each(keys::kind_bounds(group, RowKind::Usage), |_, row| {
             let usage = UsageRow::decode(row)?;
             scrolls += usage.scrolls;
             bytes += usage.used_bytes();
             history_bytes += usage.history_bytes();
             unfreed_parts += usage.contents.unfreed_parts;
+            open_trims += u64::from(usage.contents.trim_budget.is_some());
             last_write_ms = last_write_ms.max(usage.last_write_ms);
             shard_totals.add_generation(usage.generation);
             Ok(true)
         })?;
         shard_totals.set(scrolls, bytes, history_bytes, last_write_ms);
         shard_totals.unfreed_parts.store(unfreed_parts, Relaxed);
+        shard_totals.open_trims.store(open_trims, Relaxed);
         TenantClocks::schedule_all(store, group, &shard_totals.expiry)?;
         Ok(Self::new(store, group, shard_totals, waiters))
     }

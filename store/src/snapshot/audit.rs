@@ -263,6 +263,7 @@ impl Tally {
             is_erasing: stored.is_erasing,
             dropped_until: stored.dropped_until,
             erased_uploads_until: stored.erased_uploads_until,
+            trim_budget: stored.trim_budget,
             ..self.found
         };
         let is_stacked = self.stacked_parts(view, keys).is_ok_and(|it| it == found.unfreed_parts);

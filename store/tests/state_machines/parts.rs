@@ -132,6 +132,90 @@ fn an_earlier_version_costs_only_the_parts_that_have_changed() {
     assert!((32_000..600_000).contains(&leader.usage().history_bytes), "{:?}", leader.usage());
 }
 
+/// The history exceeds its budget with versions that share almost all their parts. Dropping one
+/// of them seems to be enough until its parts are freed, which takes several entries.
+fn leader_with_similar_versions() -> Leader {
+    lower_on_this_thread(&[(Limit::StepWork, 1)]);
+    let (mut leader, text) = (Leader::with_quota(3 * MIB), noise(1, 2 * MIB));
+    leader.change(write("note", "first"));
+    leader.change(write("note", "second"));
+    for end in ["a", "b"] {
+        leader.put_file("video", &format!("{text}{end}"));
+    }
+    leader.put_file("video", &noise(2, 2 * MIB));
+    assert!(leader.replica.reader().unfreed_parts() > 0);
+    leader
+}
+
+#[track_caller]
+fn assert_only_small_versions_remain(leader: &Leader) {
+    assert_eq!(leader.replica.reader().cleanup_commands(leader.now_ms).unwrap(), []);
+    assert!(leader.usage().history_bytes < 1_000, "{:?}", leader.usage());
+    assert_eq!(leader.text_at("note", 1).unwrap(), "first");
+    leader.assert_sound();
+}
+
+#[test]
+fn the_history_of_an_idle_tenant_returns_to_its_budget() {
+    let mut leader = leader_with_similar_versions();
+    leader.clean_up(0);
+    assert_only_small_versions_remain(&leader);
+}
+
+#[test]
+fn the_history_returns_to_its_budget_if_an_upload_frees_its_parts() {
+    let mut leader = leader_with_similar_versions();
+    for _ in 0..100 {
+        leader.add(adding(1, 10_000, 0, &[]));
+    }
+    assert_eq!(leader.replica.reader().unfreed_parts(), 0);
+    assert_eq!(leader.replica.reader().cleanup_commands(leader.now_ms).unwrap().len(), 1);
+    leader.replica.reopen();
+    leader.clean_up(0);
+    assert_only_small_versions_remain(&leader);
+}
+
+#[test]
+fn a_trim_continues_with_the_budget_of_the_last_write() {
+    let mut leader = leader_with_similar_versions();
+    leader.quota_bytes = Some(5 * MIB as u64);
+    leader.change(write("note", "third"));
+    leader.quota_bytes = Some(1);
+    leader.clean_up(0);
+    assert!(leader.usage().history_bytes > 2 * MIB as u64, "{:?}", leader.usage());
+    assert_eq!(leader.replica.reader().cleanup_commands(leader.now_ms).unwrap(), []);
+}
+
+#[test]
+fn a_trim_does_not_continue_after_the_promise_of_an_undo() {
+    lower_on_this_thread(&[(Limit::StepWork, 1)]);
+    let (mut leader, text) = (Leader::with_quota(5 * MIB), noise(1, 2 * MIB));
+    leader.put_file("picture", &noise(3, 700_000));
+    leader.change(delete("picture"));
+    leader.put_file("a/video", &noise(2, 2 * MIB));
+    leader.put_file("b/video", &format!("{text}a"));
+    let replaced = leader.put_file("b/video", &format!("{text}b"));
+    leader.quota_bytes = Some(4 * MIB as u64);
+    let moving = overwriting(Kind::Move, "a/", "b/");
+    assert_eq!(leader.finish(&moving), State::Done);
+    assert!(leader.replica.reader().unfreed_parts() > 0);
+    assert_eq!(leader.propose(&moving).range.unwrap().undoable, Some(true));
+    leader.clean_up(0);
+    assert!(!leader.is_dropped("b/video", replaced));
+}
+
+#[test]
+fn small_versions_that_share_their_parts_are_dropped_together() {
+    let mut leader = Leader::with_quota(100_000);
+    for _ in 0..3 {
+        leader.put_file("picture", &noise(1, 60_000));
+    }
+    leader.put_file("picture", &noise(2, 60_000));
+    let usage = leader.usage();
+    assert!(usage.storage_bytes + usage.history_bytes <= 110_000, "{usage:?}");
+    leader.assert_sound();
+}
+
 /// The rows of these versions cost almost as much as their texts.
 #[test]
 fn many_short_versions_stay_while_their_texts_fit() {

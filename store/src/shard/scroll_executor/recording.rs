@@ -163,17 +163,72 @@ impl ScrollExecutor {
         let deleted_bytes = self.with_history((tenant, name), batch, write)?;
         self.entry_bytes += deleted_bytes as u64;
         if !keeps_history {
-            self.drop_large_versions(tenant, name, budget, batch)?;
-            let budget = budget.after_work(self.trim_work());
-            if self.should_trim(budget, &self.tenants.get(tenant)) {
-                self.trim_history(tenant, name, budget, batch)?;
-            }
+            self.enforce_budget(tenant, name, budget, batch)?;
+        } else if self.tenants.get(tenant).contents.trim_budget.is_some() {
+            self.set_trim_budget(tenant, budget.bytes_to_continue());
         }
         if let Some(step) = &mut self.step {
             let usage = self.tenants.get(tenant);
             step.needs_trim = budget.is_exceeded(&usage.change_totals(), &usage.contents);
         }
         Ok(())
+    }
+
+    /// Continues the trim of the tenant's last write. It keeps the budget of that write, because
+    /// lowering a quota must delete nothing.
+    pub(in crate::shard) fn continue_trim(
+        &mut self,
+        name: &str,
+        expiry: Expiry,
+        batch: &mut ApplyBatch,
+    ) -> Result<(), StateError> {
+        let tenant = self.tenants.slot(name)?;
+        let usage = self.tenants.get(tenant);
+        let Some(bytes) = usage.contents.trim_budget else { return Ok(()) };
+        if usage.sizes.is_some_and(|sizes| sizes.is_pinned(expiry.now_ms)) {
+            self.set_trim_budget(tenant, None);
+        } else if !self.keeps_history() {
+            let budget = Budget::continued(bytes, expiry).after_work(self.trim_work());
+            self.enforce_budget(tenant, name, budget, batch)?;
+        }
+        Ok(())
+    }
+
+    /// Drops versions until the history is within its budget, as far as the entry may.
+    fn enforce_budget(
+        &mut self,
+        tenant: usize,
+        name: &str,
+        budget: Budget,
+        batch: &mut ApplyBatch,
+    ) -> Result<(), StateError> {
+        loop {
+            self.drop_large_versions(tenant, name, budget, batch)?;
+            let (budget, freed_before) = (budget.after_work(self.trim_work()), self.freed_parts);
+            if self.should_trim(budget, &self.tenants.get(tenant)) {
+                self.trim_history(tenant, name, budget, batch)?;
+            }
+            // Only the freeing of parts shows whether other versions share them.
+            if self.freed_parts == freed_before {
+                break;
+            }
+        }
+        let (usage, budget) = (self.tenants.get(tenant), budget.after_work(self.trim_work()));
+        let is_freeing = usage.contents.unfreed_parts > 0;
+        if is_freeing || usage.contents.trim_budget.is_some() {
+            let bytes = budget.charged_bytes(&usage.change_totals(), &usage.contents);
+            let is_cut_short =
+                budget.is_exceeded_by(bytes) && !budget.allows_more(TrimCost::default(), 0, bytes);
+            let continued = budget.bytes_to_continue().filter(|_| is_freeing || is_cut_short);
+            self.set_trim_budget(tenant, continued);
+        }
+        Ok(())
+    }
+
+    fn set_trim_budget(&mut self, tenant: usize, bytes: Option<u64>) {
+        let mut usage = self.tenants.get(tenant);
+        usage.contents.trim_budget = bytes;
+        self.tenants.set(tenant, usage);
     }
 
     /// Whether no version may be dropped, because later steps of a job may need it.
