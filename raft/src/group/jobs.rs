@@ -46,7 +46,7 @@ pub(super) struct Jobs {
     queue: JobQueue,
     /// The results of the running tasks, by the tenant and the id of their jobs.
     tasks: Mutex<BTreeMap<(String, u64), JobResult>>,
-    /// Jobs share this lock while they begin, and a leadership transfer takes it alone.
+    /// Jobs share this lock while they begin, and a transfer or a move takes it alone.
     transfer: RwLock<()>,
 }
 
@@ -214,6 +214,14 @@ impl Jobs {
             alone
         };
         timeout(TURN_TIMEOUT, paused).await.ok()
+    }
+
+    /// Begins no further job of a tenant until the result is dropped. Waits briefly for the jobs
+    /// that are just beginning, so that the caller sees them as open.
+    pub(super) async fn delay<'a>(&'a self, tenant: &'a str) -> Ticket<'a> {
+        let ticket = self.queue.take(tenant, Purpose::Passes(Arc::new(Spans::all())));
+        drop(timeout(TURN_TIMEOUT, self.transfer.write()).await);
+        ticket
     }
 
     /// Starts a task for each job that has none, if this replica leads.

@@ -248,6 +248,11 @@ impl ShardGroup {
         self.0.jobs.resume();
     }
 
+    /// Begins no further job of a tenant until the result is dropped. Open jobs continue.
+    pub async fn delay_jobs<'a>(&'a self, tenant: &'a str) -> impl Sized + 'a {
+        self.0.jobs.delay(tenant).await
+    }
+
     /// Transfers leadership to the replica `to` when it has all entries, and returns when it leads.
     /// Commands that arrive during the transfer wait, or fail with [`ShardError::NotLeader`].
     ///

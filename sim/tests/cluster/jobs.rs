@@ -10,12 +10,12 @@ use ranch_proto::schema::{
     Command, Idempotency, ListOperations, Op, RangeOp, Request, range_op, read_reply, read_request,
     request::Body,
 };
-use ranch_proto::{Coordinate, GroupId};
+use ranch_proto::{Coordinate, Directory, GroupId};
 
 use crate::ranch::{BRIEFLY, NODES, Ranch, simulate, wait_until};
 use crate::sites::{round_trips, simulate_sites};
 use crate::tenant::{Tenant, read_kind, usage_of};
-use crate::tenant_moves::move_tenant;
+use crate::tenant_moves::{begin_move, move_tenant};
 
 const APPENDS: usize = 5_000;
 /// A phext that the tenant's other requests do not use.
@@ -112,6 +112,34 @@ fn an_operation_outlives_its_client_its_leader_and_its_shard() {
         ranch.set_fsync_ms(1);
         wait_until("the end", async || progress(ranch, &tenant).await == (State::Done, 300)).await;
         assert_eq!(usage_of(ranch.call(tenant.usage(false)).await).scrolls, 1);
+    });
+}
+
+/// Each job takes longer than a move may hold its tenant, and the next one is already waiting.
+#[test]
+fn a_tenant_with_long_jobs_moves_at_the_first_attempt() {
+    simulate(async |ranch| {
+        ranch.cluster.set_limit(Limit::StepWork, 1);
+        for node in NODES {
+            ranch.kill(node);
+            ranch.start(node).await;
+        }
+        let (tenant, leader) = ranch.first_tenant().await;
+        ranch.set_fsync_ms(10);
+        let write = async || loop {
+            // The source rejects a batch that has waited too long, and all after the move.
+            let _ = ranch.ask(leader, create_notes(&tenant, 500)).await;
+        };
+        let has_moved = |it: &Directory| {
+            assert_eq!(it.tenant_moves.values().find(|it| it.failures > 0), None);
+            it.tenants[&tenant.id].shard == 2
+        };
+        let moved = begin_move(ranch, &tenant, GroupId(2)).await;
+        tokio::select! {
+            _ = ranch.wait_for_directory(leader, "the move", has_moved) => {}
+            _ = futures_util::future::join(write(), write()) => {}
+        }
+        assert_eq!(usage_of(ranch.call(moved.usage(false)).await).scrolls, 501);
     });
 }
 

@@ -26,6 +26,8 @@ const HOLD_TIMEOUT: Duration = Duration::from_secs(3);
 /// The tenant is held once a catch-up pass takes no longer than this. The final pass then takes
 /// about as long. The threshold grows by this time with each pass, up to [`LONG_ROUND`].
 const CAUGHT_UP: Duration = Duration::from_millis(25);
+/// Pause in which the tenant's jobs can end or begin.
+const JOB_POLL: Duration = Duration::from_millis(25);
 /// Approximate bytes of keys and headers that the rows of a scroll have beyond its counted size.
 const SCROLL_OVERHEAD_BYTES: u64 = 250;
 /// Maximum pieces of copied rows that are sent at once to a distant target.
@@ -60,13 +62,7 @@ impl Mover {
         });
         self.send_pass(&mut rows, &throttle, MovePass::Compare).await?;
         self.report(|progress| progress.set_stage(Stage::CatchingUp));
-        let mut accepted = CAUGHT_UP;
-        // The last changes of a small tenant fit into one command, which no further pass shortens.
-        while estimated_bytes(&self.source, tenant) > SMALL_BYTES_MAX
-            && self.send_pass(&mut rows, &throttle, MovePass::CatchUp).await? > accepted
-        {
-            accepted = LONG_ROUND.min(accepted + CAUGHT_UP);
-        }
+        let _no_jobs = self.catch_up(&mut rows, &throttle).await?;
         self.report(|progress| progress.set_stage(Stage::Switching));
         let held = Instant::now();
         let last = async {
@@ -75,6 +71,42 @@ impl Mover {
         };
         tokio::time::timeout(HOLD_TIMEOUT, last).await.map_err(|_| MoveError::HoldTimeout)??;
         Ok(held)
+    }
+
+    /// Sends changed rows until few are left and the tenant has no job. No further job begins until
+    /// the result is dropped: the hold would have to wait for it, and then for all its rows.
+    async fn catch_up<'a>(
+        &'a self,
+        rows: &mut TenantSource,
+        throttle: &Throttle<'_>,
+    ) -> Result<impl Sized + use<'a>, MoveError> {
+        let (tenant, mut accepted) = (&self.record.tenant, CAUGHT_UP);
+        let delay_jobs = || async { (self.source.delay_jobs(tenant).await, Instant::now()) };
+        let mut no_jobs = None;
+        loop {
+            // The last changes of a small tenant fit into one command, which no pass shortens.
+            let is_behind = estimated_bytes(&self.source, tenant) > SMALL_BYTES_MAX
+                && self.send_pass(rows, throttle, MovePass::CatchUp).await? > accepted;
+            if is_behind {
+                accepted = LONG_ROUND.min(accepted + CAUGHT_UP);
+            } else {
+                if no_jobs.is_none() {
+                    no_jobs = Some(delay_jobs().await);
+                }
+                if !self.source.reader().jobs().has_any(tenant) {
+                    return Ok(no_jobs);
+                }
+                tokio::time::sleep(JOB_POLL).await;
+            }
+            if self.is_cancelled() || !self.source.core().is_leader() {
+                return Err(MoveError::Superseded);
+            }
+            // Jobs that wait only for this move begin before their routers give up.
+            if no_jobs.take_if(|(_, since)| since.elapsed() > HOLD_TIMEOUT).is_some() {
+                tokio::time::sleep(JOB_POLL).await;
+                no_jobs = Some(delay_jobs().await);
+            }
+        }
     }
 
     /// Sends the rows of one pass to the target, and returns how long that took.
@@ -89,7 +121,7 @@ impl Mover {
         let (window, mut copied) = (Window::new(1, COPIED_IN_FLIGHT_MAX), Vec::new());
         let mut piece_began = began;
         while let Some(piece) = rows.next().await? {
-            if self.is_cancelled() || is_recovering(&self.handler.replicas) {
+            if self.is_cancelled() {
                 return Err(MoveError::Superseded);
             }
             if !matches!(piece, MovePiece::Changed(_)) {
@@ -172,6 +204,9 @@ impl Mover {
 
     /// Whether this node's directory shows that the attempt will not switch.
     fn is_cancelled(&self) -> bool {
+        if is_recovering(&self.handler.replicas) {
+            return true;
+        }
         let directory = self.handler.replicas.context.feed.directory().read();
         let known = directory.tenant_moves.get(&self.record.tenant);
         let is_running = known
