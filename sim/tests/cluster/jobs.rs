@@ -53,6 +53,14 @@ fn delete_notes(tenant: &Tenant, limit: u32) -> Request {
     })
 }
 
+async fn restart_with_limit(ranch: &Ranch, limit: Limit, value: u64) {
+    ranch.cluster.set_limit(limit, value);
+    for node in NODES {
+        ranch.kill(node);
+        ranch.start(node).await;
+    }
+}
+
 /// The state of [`OPERATION`], and the number of its changes.
 async fn progress(ranch: &Ranch, tenant: &Tenant) -> (State, u64) {
     let list = ListOperations { id: OPERATION, key_id: String::new() };
@@ -95,11 +103,7 @@ fn the_steps_of_a_distant_leader_overlap() {
 #[test]
 fn an_operation_outlives_its_client_its_leader_and_its_shard() {
     simulate(async |ranch| {
-        ranch.cluster.set_limit(Limit::StepScrolls, 2);
-        for node in NODES {
-            ranch.kill(node);
-            ranch.start(node).await;
-        }
+        restart_with_limit(ranch, Limit::StepScrolls, 2).await;
         let (tenant, leader) = ranch.first_tenant().await;
         ranch.call(create_notes(&tenant, 300)).await;
         ranch.set_fsync_ms(10);
@@ -119,11 +123,7 @@ fn an_operation_outlives_its_client_its_leader_and_its_shard() {
 #[test]
 fn a_tenant_with_long_jobs_moves_at_the_first_attempt() {
     simulate(async |ranch| {
-        ranch.cluster.set_limit(Limit::StepWork, 1);
-        for node in NODES {
-            ranch.kill(node);
-            ranch.start(node).await;
-        }
+        restart_with_limit(ranch, Limit::StepWork, 1).await;
         let (tenant, leader) = ranch.first_tenant().await;
         ranch.set_fsync_ms(10);
         let write = async || loop {
