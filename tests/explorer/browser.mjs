@@ -62,26 +62,57 @@ export async function signIn(page, key) {
   await page.locator('dialog.key').waitFor({ state: 'detached' });
 }
 
+/** The narrowest phone, and the narrowest window that gets the desktop layout, in pixels. */
+const NARROW_WIDTHS = [320, 721];
 /**
- * What axe reports, and whether anything is wider than the window.
+ * Text that is wider than in any system font. Monospace fonts have almost the same width on all
+ * machines, so the result does not depend on the installed fonts. Each date is longer than the
+ * longest real one.
+ */
+const WIDE_TEXT = `* { font-family: monospace !important; letter-spacing: 0.1em !important }
+  time::after { content: ' 2026-12-31' }`;
+
+/**
+ * The boxes whose content is wider than they are.
+ * @param {import('playwright-core').Page} page
+ * @param {string} [css] applies during the measurement
+ */
+const overflows = (page, css = '') =>
+  page.evaluate((rules) => {
+    const sheet = new CSSStyleSheet();
+    sheet.replaceSync(rules);
+    document.adoptedStyleSheets = [sheet];
+    const boxes = 'html, main, main > section, header, footer, .card, .text, dialog';
+    const found = [...document.querySelectorAll(boxes)]
+      .filter((box) => box.scrollWidth > box.clientWidth + 1)
+      .map((box) => `too wide: ${box.tagName} ${box.className}`);
+    document.adoptedStyleSheets = [];
+    return found;
+  }, css);
+
+/**
+ * What axe reports, and whether anything is too wide, even with wide text in a narrow window.
  * @param {import('playwright-core').Page} page
  * @returns {Promise<string[]>}
  */
 export async function violations(page) {
   // Injected by the debugger, so the content security policy stays as it is.
   if (!(await page.evaluate(() => 'axe' in window))) await page.evaluate(AXE);
-  return page.evaluate(async () => {
+  const found = await page.evaluate(async () => {
     const { axe } = /** @type {any} */ (window);
     const { violations: all } = await axe.run(document, { resultTypes: ['violations'] });
-    const found = all.map(
+    return all.map(
       (/** @type {any} */ one) => `${one.id}: ${one.nodes[0].html} ${one.nodes[0].failureSummary}`,
     );
-    for (const box of document.querySelectorAll('html, main, .text, dialog')) {
-      if (box.scrollWidth > box.clientWidth + 1)
-        found.push(`too wide: ${box.tagName} ${box.className}`);
-    }
-    return found;
   });
+  found.push(...(await overflows(page)));
+  const size = page.viewportSize() ?? { width: 1440, height: 900 };
+  for (const width of [...NARROW_WIDTHS, size.width]) {
+    await page.setViewportSize({ ...size, width });
+    const wide = await overflows(page, WIDE_TEXT);
+    found.push(...wide.map((box) => `${box}, with wide text at ${width} px`));
+  }
+  return found;
 }
 
 /** A running mock with an almanac, notes, and a phext of 1,000,000 scrolls. */

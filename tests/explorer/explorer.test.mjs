@@ -469,10 +469,14 @@ for (const [colorScheme, width] of /** @type {['light' | 'dark', number][]} */ (
   ['light', 360],
 ])) {
   test(`no accessibility violations: ${colorScheme}, ${width} px`, async () => {
+    mock.write('w'.repeat(60), `${'w'.repeat(60)}.md`, 'Old.', {
+      modified: '2020-12-28T23:59:59Z',
+    });
     const page = await open('', {
       colorScheme,
       viewport: { width, height: 800 },
-      reducedMotion: 'reduce',
+      locale: 'de-DE',
+      timezoneId: 'Pacific/Kiritimati',
     });
     const check = async (/** @type {string} */ view) =>
       assert.deepEqual(await violations(page), [], view);
