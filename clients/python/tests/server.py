@@ -89,7 +89,7 @@ class Server:
                 self.end_headers()
                 self.wfile.write(answer.body)
 
-            do_GET = do_PUT = do_POST = do_DELETE = answer  # noqa: N815 (names of the library)
+            do_GET = do_HEAD = do_PUT = do_POST = do_DELETE = answer  # noqa: N815 (names of the library)
 
             def log_message(self, format: str, *args: Any) -> None:  # noqa: A002
                 """Print nothing."""

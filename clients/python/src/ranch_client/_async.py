@@ -3,17 +3,19 @@
 from __future__ import annotations
 
 from contextlib import asynccontextmanager, closing
+from functools import partial
 from typing import TYPE_CHECKING, Any, TypeVar, cast
 
 import anyio
 import httpx
 
-from . import _download, _keys, _ranges, _upload
+from . import _download, _keys, _process, _ranges, _upload
 from ._connection import connection
 from ._events import SILENCE_MAX_S, Follower
 from ._lock import Lease
 from ._operations import Operations, Pages
-from ._steps import Pause, Reply, Request, Steps
+from ._pools import Pools
+from ._steps import Pause, Reply, Request, Steps, verified
 from ._types import WriteFile
 
 if TYPE_CHECKING:
@@ -60,6 +62,9 @@ class AsyncRanch:
     for up to `patience` seconds while the server cannot be reached or asks to come back later; a
     write is still applied only once. `timeout` is the maximum time without a byte in either
     direction, in seconds.
+
+    A client can be used after a `fork`, and can be pickled with its key. Each process then opens
+    its own connections.
     """
 
     def __init__(
@@ -75,8 +80,8 @@ class AsyncRanch:
     ) -> None:
         self._operations = Operations(phext, patience)
         found = connection(url, key, context, verify=verify)
-        self._http = httpx.AsyncClient(
-            base_url=found.base_url, headers=found.headers, timeout=timeout, verify=found.verify
+        self._pools: _process.PerProcess[Pools[httpx.AsyncClient]] = _process.PerProcess(
+            partial(Pools, httpx.AsyncClient, found, timeout)
         )
 
     async def __aenter__(self) -> Self:
@@ -86,8 +91,10 @@ class AsyncRanch:
         await self.close()
 
     async def close(self) -> None:
-        """Close all connections."""
-        await self._http.aclose()
+        """Close all connections of this process."""
+        pools = self._pools.get()
+        await pools.queued.aclose()
+        await pools.unlimited.aclose()
 
     async def read(
         self,
@@ -171,6 +178,7 @@ class AsyncRanch:
 
         Sends only the parts that the scroll lacks. The same call continues an interrupted upload,
         also in another process. `mtime` and `executable` are those of a local file by default.
+        Raises an error if the file changes meanwhile.
         `on_progress` gets the bytes that have arrived, and the size. The other arguments are those
         of `write_file`.
         """
@@ -190,8 +198,9 @@ class AsyncRanch:
     ) -> Entry | None:
         """Write a scroll to a local file or a binary stream; `None` if there is no scroll.
 
-        A file is replaced once it is complete, and gets the scroll's attributes. Only the parts
-        that it lacks are fetched. The same call continues an interrupted download.
+        A file is replaced once it is complete and verified, and gets the scroll's attributes. Only
+        the parts that it lacks are fetched. The same call continues an interrupted download. A
+        stream cannot be repaired: if its bytes were damaged, the error has the kind `damaged`.
         """
         steps = _download.download(
             self._operations, path, target, phext=phext, at=at, on_progress=on_progress
@@ -232,7 +241,8 @@ class AsyncRanch:
         The block must not stall the event loop.
         """
         lease = Lease(self._operations, path, ttl_s, phext)
-        async with lease.async_hold(wait_s, self._run) as lock:
+        await self._run(lease.acquire(wait_s))
+        async with lease.async_hold(partial(self._run, is_queued=False)) as lock:
             yield lock
 
     async def edit(
@@ -361,16 +371,27 @@ class AsyncRanch:
         follower = Follower(params, self._operations.patience, on_ready)
         while True:
             reply: Reply | None = None
+            process = _process.current()
             try:
-                async with self._stream(follower.request()) as response:
+                response = await self._open(follower.request())
+                pieces = response.aiter_bytes()
+                try:
                     if follower.is_open(response):
-                        async for data in response.aiter_bytes():
+                        async for data in pieces:
                             for change in follower.receive(data):
                                 yield change
+                            # A child that continues the watch must not read the parent's stream.
+                            if process != _process.current():
+                                break
                     else:
                         await response.aread()
                         reply = response
-            except httpx.TransportError as error:
+                finally:
+                    if process == _process.current():
+                        await response.aclose()
+                    else:
+                        _process.abandon(response, pieces)
+            except httpx.RequestError as error:
                 reply = error
             await anyio.sleep(follower.pause(reply))
 
@@ -493,7 +514,8 @@ class AsyncRanch:
 
     async def wait(self, operation_id: str, *, timeout_s: float | None = None) -> Operation | None:
         """Wait until an operation has ended, or for `timeout_s`; `None` if it is unknown."""
-        return await self._run(_ranges.wait(operation_id, timeout_s, self._operations.patience))
+        steps = _ranges.wait(operation_id, timeout_s, self._operations.patience)
+        return await self._run(steps, is_queued=False)
 
     async def cancel(self, operation_id: str) -> Operation | None:
         """End an operation after its current step; `None` if it is unknown."""
@@ -556,23 +578,27 @@ class AsyncRanch:
         """Revoke a key, and return whether the tenant had it. The client needs an admin key."""
         return await self._run(_keys.revoke(tenant, key_id, self._operations.patience))
 
-    def _stream(self, request: Request) -> Any:
-        timeout = httpx.Timeout(self._http.timeout.connect, read=SILENCE_MAX_S)
-        return self._http.stream(
+    async def _open(self, request: Request) -> httpx.Response:
+        http = self._pools.get().unlimited
+        timeout = httpx.Timeout(http.timeout.connect, read=SILENCE_MAX_S)
+        built = http.build_request(
             request.method,
             request.path,
             params=request.params,
             headers=request.headers,
             timeout=timeout,
         )
+        return await http.send(built, stream=True)
 
-    async def _send(self, request: Request) -> Reply:
+    async def _send(self, request: Request, *, is_queued: bool) -> Reply:
+        pools = self._pools.get()
+        http = pools.queued if is_queued else pools.unlimited
         try:
-            return await self._http.send(request.build(self._http))
-        except httpx.TransportError as error:
+            return verified(await http.send(request.build(http)))
+        except httpx.RequestError as error:
             return error
 
-    async def _run(self, steps: Steps[T]) -> T:
+    async def _run(self, steps: Steps[T], *, is_queued: bool = True) -> T:
         answer: Any = None
         # After a failure or a cancellation, the steps must close their files at once.
         with closing(steps):
@@ -582,7 +608,7 @@ class AsyncRanch:
                 except StopIteration as end:
                     return cast("T", end.value)
                 if isinstance(step, Request):
-                    answer = await self._send(step)
+                    answer = await self._send(step, is_queued=is_queued)
                 elif isinstance(step, Pause):
                     await anyio.sleep(step.seconds)
                 else:

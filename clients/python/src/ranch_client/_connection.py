@@ -4,12 +4,18 @@ from __future__ import annotations
 
 import json
 import os
-import ssl
 import sys
 from dataclasses import dataclass, field
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 import httpx
+
+from ._trust import Trust
+
+if TYPE_CHECKING:
+    import ssl
+    from collections.abc import Mapping
 
 _DEFAULT_URL = "http://127.0.0.1:1337"
 # The version of the file of contexts that this library reads.
@@ -22,7 +28,7 @@ class Connection:
 
     base_url: str
     headers: dict[str, str] = field(repr=False)
-    verify: ssl.SSLContext | bool
+    trust: Trust
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,24 +43,28 @@ def connection(
     url: str | None, key: str | None, name: str | None, *, verify: ssl.SSLContext | bool
 ) -> Connection:
     """Combine the settings. Arguments win over variables, and these over the context."""
-    variables = {} if name else dict(os.environ)
+    variables: Mapping[str, str] = {} if name else os.environ
     url, key = url or variables.get("RANCH_URL"), key or variables.get("RANCH_KEY")
     name = name or variables.get("RANCH_CONTEXT")
     # A program that has its own key is not redirected because somebody has logged in.
     context = _context(name) if name or not key else None
     url = url or (context.url if context else _DEFAULT_URL)
     if not url.startswith(("http://", "https://")):
-        raise ValueError(f"invalid address {url!r}: begin it with http:// or https://")
+        # It is not quoted, because it may be a key in the wrong place.
+        raise ValueError(
+            "invalid address in `url` or $RANCH_URL: begin it with http:// or https://"
+        )
     if context and _canonical(context.url) != _canonical(url):
         if name and not key:
             raise ValueError(f"the key of the context {name} is only for {context.url}, not {url}")
         context = None
-    if verify is True and url.startswith("https://"):
-        verify = _trust(variables.get("RANCH_CA"), context.ca if context else None)
+    # Without HTTPS, no CAs are loaded. No redirect can lead to another scheme.
+    verify = url.startswith("https://") and verify
+    trust = Trust(variables.get("RANCH_CA"), context.ca if context else None, given=verify)
     key = key or (context.key if context else None)
-    authorization = {"Authorization": f"Bearer {key}"} if key else {}
+    authorization = {"Authorization": f"Bearer {_sendable(key)}"} if key else {}
     headers = {"Accept": "application/json", "User-Agent": "ranch-client", **authorization}
-    return Connection(f"{url.rstrip('/')}/api/v2/", headers, verify)
+    return Connection(f"{url.rstrip('/')}/api/v2/", headers, trust)
 
 
 def _canonical(url: str) -> tuple[str, str, int | None, bytes]:
@@ -62,14 +72,12 @@ def _canonical(url: str) -> tuple[str, str, int | None, bytes]:
     return parsed.scheme, parsed.host, parsed.port, parsed.raw_path.rstrip(b"/")
 
 
-def _trust(file: str | None, stored: str | None) -> ssl.SSLContext | bool:
-    try:
-        if file:
-            return ssl.create_default_context(cafile=file)
-        return ssl.create_default_context(cadata=stored) if stored else True
-    except OSError as error:
-        source = f"{file}, which $RANCH_CA names" if file else "the context"
-        raise ValueError(f"cannot load CA certificates from {source}: {error}") from error
+def _sendable(key: str) -> str:
+    """Remove the line break of a key from a file. httpx would quote an invalid key in its error."""
+    key = key.removeprefix("\ufeff").strip()
+    if not (key and key.isascii() and key.isprintable()):
+        raise ValueError("invalid key: it must be one line of printable ASCII characters")
+    return key
 
 
 def _context(name: str | None) -> _Context | None:

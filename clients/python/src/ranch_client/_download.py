@@ -1,11 +1,11 @@
-"""Downloads in ranges of one revision, so they also continue after a move or a write."""
+"""Verified downloads in ranges of one revision, so they continue after a move or a write."""
 
 from __future__ import annotations
 
+import io
 import os
 import re
-import stat
-from contextlib import suppress
+from contextlib import closing
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, BinaryIO
@@ -13,11 +13,12 @@ from typing import TYPE_CHECKING, BinaryIO
 import httpx
 
 from ._errors import RanchError, not_ranch
+from ._hashes import ATTEMPTS, Check, damaged, pieces
+from ._hidden_file import HiddenFile
 from ._link import SMALL_BYTES, Link, OnBytes, stored_parts
 from ._parts import Part, digest, match, read_at
 from ._paths import encode
 from ._steps import Request, Steps, Work, unless
-from ._times import to_ms
 
 if TYPE_CHECKING:
     from ._operations import At, Operations
@@ -54,10 +55,10 @@ def download(
     entry = operations.entry_of(path, response, _range(response)[1])
     transfer = _Download(operations, entry, phext, response.content, on_progress)
     if not isinstance(target, (str, os.PathLike)):
-        yield from transfer.fetch(target, 0, entry.size)
+        yield from transfer.stream(target)
     elif Path(target).exists() and not Path(target).is_file():
         with Path(target).open("wb") as device:
-            yield from transfer.fetch(device, 0, entry.size)
+            yield from transfer.stream(device)
     else:
         yield from transfer.replace(Path(target).resolve())
     return entry
@@ -96,15 +97,56 @@ class _Download:
         # The offset and the bytes of the last response.
         self._last = 0, first
 
-    def fetch(self, file: BinaryIO, start: int, end: int) -> Steps[None]:
-        """Write a range at the position of the file."""
+    def stream(self, file: BinaryIO) -> Steps[None]:
+        """Write all bytes in order. The last ones are written only if all are intact."""
+        yield from self._fetch(file, 0, self._entry.size, (yield from self._check()))
+
+    def replace(self, target: Path) -> Steps[None]:
+        """Fill a hidden file, verify it, and rename it. An attempt repairs the previous one."""
+        with closing(HiddenFile(target)) as hidden:
+            for _ in range(ATTEMPTS):
+                yield from self._fill(hidden.file, target)
+                check = yield from self._check()
+                if (yield Work(partial(_is_intact, hidden.file, self._entry.size, check))):
+                    yield Work(partial(hidden.replace_target, self._entry))
+                    return
+                self._last = 0, b""
+        raise damaged(self._entry.path, f"{target} was not changed")
+
+    def _check(self) -> Steps[Check]:
+        # Appended texts and earlier versions may lack a hash.
+        return Check(self._entry.hash, [] if self._entry.hash else (yield from self._parts()))
+
+    def _parts(self) -> Steps[list[Part]]:
+        _, parts = yield from stored_parts(self._entry.path, self._params, self._patience)
+        return parts
+
+    def _fill(self, file: BinaryIO, base: Path) -> Steps[None]:
+        missing = [(0, self._entry.size)]
+        is_worth_comparing = self._entry.size > SMALL_BYTES and (
+            base.exists() or file.seek(0, os.SEEK_END)
+        )
+        if is_worth_comparing and (stored := (yield from self._parts())):
+            missing = yield Work(partial(_use_local_parts, file, base, stored))
+        for start, end in missing:
+            file.seek(start)
+            yield from self._fetch(file, start, end)
+
+    def _fetch(
+        self, file: BinaryIO, start: int, end: int, check: Check | None = None
+    ) -> Steps[None]:
+        """Write a range at the position of the file. `check` is given for the caller's stream."""
         request = Request("GET", f"files/{encode(self._entry.path)}", self._params)
         while start < end:
             offset, data = self._last
             if offset <= start < offset + len(data):
                 data = data[start - offset : end - offset]
-                yield Work(partial(file.write, data))
                 start += len(data)
+                if check:
+                    yield Work(partial(check.update, data))
+                    if start == end and not check.has_passed():
+                        raise damaged(self._entry.path, "discard what was written")
+                yield Work(partial(_write, file, data), may_block=check is not None)
                 self._link.progressed()
                 if self._on_progress:
                     self._on_progress(start, self._entry.size)
@@ -118,33 +160,15 @@ class _Download:
                 if not offset <= start < offset + len(data):
                     raise not_ranch(response)
 
-    def replace(self, target: Path) -> Steps[None]:
-        """Fill a hidden file, which stays after a failure, and rename it."""
-        hidden = target.with_name(f".ranch-{digest(os.fsencode(target.name))[:16]}.download")
-        with _open_hidden(hidden, target) as file:
-            stored: list[Part] = []
-            if self._entry.size > SMALL_BYTES and (target.exists() or hidden.stat().st_size):
-                _, stored = yield from stored_parts(self._entry.path, self._params, self._patience)
-            missing = [(0, self._entry.size)]
-            if stored:
-                missing = yield Work(partial(_use_local_parts, file, target, stored))
-            for start, end in missing:
-                file.seek(start)
-                yield from self.fetch(file, start, end)
-            yield Work(partial(_complete, file, self._entry.size))
-        _set_attributes(hidden, target, self._entry)
-        hidden.replace(target)
 
-
-def _open_hidden(hidden: Path, target: Path) -> BinaryIO:
-    """Open or create the file. Its name is predictable, so it must be this user's own."""
-    flags = os.O_RDWR | getattr(os, "O_BINARY", 0) | os.O_CREAT | os.O_EXCL
-    with suppress(FileNotFoundError):
-        found = hidden.lstat()
-        if stat.S_ISREG(found.st_mode) and (os.name == "nt" or found.st_uid == os.geteuid()):
-            flags &= ~os.O_EXCL
-    mode = target.stat().st_mode & 0o666 | 0o600 if target.exists() else 0o666
-    return os.fdopen(os.open(hidden, flags, mode), "r+b")
+def _write(file: BinaryIO, data: bytes) -> None:
+    """Write all bytes. An unbuffered stream may take only some at a time."""
+    written = file.write(data)
+    while isinstance(file, io.RawIOBase) and written != len(data):
+        if written is None:
+            raise BlockingIOError("the target must be a blocking stream")
+        data = data[written:]
+        written = file.write(data)
 
 
 def _use_local_parts(file: BinaryIO, base: Path, stored: list[Part]) -> list[tuple[int, int]]:
@@ -168,22 +192,8 @@ def _use_local_parts(file: BinaryIO, base: Path, stored: list[Part]) -> list[tup
     return missing
 
 
-def _complete(file: BinaryIO, size: int) -> None:
+def _is_intact(file: BinaryIO, size: int, check: Check) -> bool:
     file.truncate(size)
-    file.flush()
-    os.fsync(file.fileno())
-
-
-def _set_attributes(file: Path, replaced: Path, entry: Entry) -> None:
-    mode = stat.S_IMODE((replaced if replaced.exists() else file).stat().st_mode)
-    # Only those who may read the file may execute it, so the umask applies.
-    if entry.executable:
-        mode |= (mode & 0o444) >> 2
-    elif entry.mtime:
-        mode &= ~0o111
-    # Some file systems have no executable bit, or no such time.
-    with suppress(OSError):
-        file.chmod(mode)
-    if entry.mtime:
-        with suppress(OSError):
-            os.utime(file, ns=(file.stat().st_atime_ns, to_ms(entry.mtime) * 1_000_000))
+    for piece in pieces(file, 0):
+        check.update(piece)
+    return check.has_passed()

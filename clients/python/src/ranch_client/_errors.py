@@ -14,6 +14,8 @@ _TOO_LARGE = 413
 _CHECK_URL = "check `url` or $RANCH_URL"
 # Maximum characters of another server's text in a message.
 _QUOTED_MAX = 200
+# A shorter key could be a word of the message.
+_HIDDEN_MIN = 8
 
 
 class RanchError(Exception):
@@ -80,8 +82,8 @@ def not_ranch(response: httpx.Response) -> RanchError:
         message = "a proxy rejects the request as too large: let it accept larger bodies (HTTP 413)"
         return RanchError(message, status=status, problem={"type": "not-ranch"})
     # The query may contain what the user has searched for.
-    target = response.headers.get("location", "").partition("?")[0]
-    text = response.text.strip().partition("\n")[0][:_QUOTED_MAX]
+    target = _without_key(response.headers.get("location", "").partition("?")[0], response)
+    text = _without_key(response.text.strip().partition("\n")[0], response)[:_QUOTED_MAX]
     if response.is_redirect:
         message = f"the server redirects to {target!r}: {_CHECK_URL}"
     elif response.is_success and is_web_page(response):
@@ -110,7 +112,7 @@ def refusal(response: httpx.Response) -> RanchError:
     if not isinstance(problem, dict) or not str(problem.get("type")).startswith(_PROBLEM):
         if not _is_plain_error(response):
             return not_ranch(response)
-        problem = {"detail": response.text.strip()}
+        problem = {"detail": _without_key(response.text.strip(), response)}
     message = problem.get("detail") or problem.get("title") or "the server gave no reason"
     kinds = {410: GoneError, 412: ChangedError}
     kind = kinds.get(status, RanchError)
@@ -119,6 +121,12 @@ def refusal(response: httpx.Response) -> RanchError:
     elif problem.get("type") == f"{_PROBLEM}not-found" or message == "Not Found":
         message = f"no such route: {_CHECK_URL}, without /api/v2 or /mcp, or upgrade the server"
     return kind(f"{message} (HTTP {status})", status=status, problem=problem)
+
+
+def _without_key(text: str, response: httpx.Response) -> str:
+    """Hide the key of the request, which a proxy may quote."""
+    key = response.request.headers.get("authorization", "").partition(" ")[2]
+    return text.replace(key, "***") if len(key) >= _HIDDEN_MIN else text
 
 
 def _is_plain_error(response: httpx.Response) -> bool:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import random
 import socket
 import threading
 import time
@@ -12,9 +11,10 @@ from typing import TYPE_CHECKING, Any
 
 import anyio
 
+from . import _process
 from ._errors import ChangedError, LockLostError, LockTimeoutError, RanchError, UnavailableError
 from ._operations import Operations
-from ._steps import Pause, Steps
+from ._steps import Pause, Steps, jitter
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
@@ -31,6 +31,7 @@ class Lock:
     """A lock that this process has acquired.
 
     `token` is its fencing token, the revision of its scroll. Each holder gets a higher one.
+    A child process does not hold it, and neither renews nor releases it.
     """
 
     def __init__(self, path: str, token: int, ttl_s: int, renewed: float) -> None:
@@ -40,11 +41,16 @@ class Lock:
         # The server counts from a moment after the request was sent.
         self._renewed = renewed
         self._has_ended = False
+        self._holder = _process.current()
 
     @property
     def held(self) -> bool:
         """Whether the lock cannot have expired, and was not found to be lost."""
-        return not self._has_ended and time.monotonic() < self._renewed + self._ttl_s
+        is_fresh = time.monotonic() < self._renewed + self._ttl_s
+        return self._is_own() and not self._has_ended and is_fresh
+
+    def _is_own(self) -> bool:
+        return self._holder == _process.current()
 
 
 class Lease:
@@ -60,10 +66,9 @@ class Lease:
         self.lock = Lock(path, 0, ttl_s, float("-inf"))
 
     @contextmanager
-    def hold(self, wait_s: float | None, run: Callable[[Steps[Any]], Any]) -> Iterator[Lock]:
-        """Hold the lock for a block, while a thread renews it. `run` carries out steps."""
-        lock = run(self.acquire(wait_s))
-        ended = threading.Event()
+    def hold(self, run: Callable[[Steps[Any]], Any]) -> Iterator[Lock]:
+        """Hold the acquired lock for a block, while a thread renews it. `run` carries out steps."""
+        lock, ended, lost = self.lock, threading.Event(), None
 
         def keep() -> None:
             while (pause := self.pause()) and not ended.wait(pause):
@@ -74,23 +79,25 @@ class Lease:
             renewals.start()
             yield lock
         finally:
-            ended.set()
-            lost = run(self.release())
-            renewals.join()
+            # A child lacks the thread, which may have held the mutex of the event at the fork.
+            if lock._is_own():
+                ended.set()
+                lost = run(self.release())
+                renewals.join()
         if lost:
             raise lost
 
     @asynccontextmanager
-    async def async_hold(
-        self, wait_s: float | None, run: Callable[[Steps[Any]], Awaitable[Any]]
-    ) -> AsyncIterator[Lock]:
-        """Hold the lock for a block, while a task renews it. `run` carries out steps."""
-        lock = await run(self.acquire(wait_s))
+    async def async_hold(self, run: Callable[[Steps[Any]], Awaitable[Any]]) -> AsyncIterator[Lock]:
+        """Hold the acquired lock for a block, while a task renews it. `run` carries out steps."""
+        lock, lost = self.lock, None
         failure: Exception | None = None
 
         async def keep() -> None:
             while pause := self.pause():
                 await anyio.sleep(pause)
+                if not lock._is_own():
+                    return
                 await run(self.renew())
 
         try:
@@ -102,8 +109,9 @@ class Lease:
                     failure = error
                 tasks.cancel_scope.cancel()
         finally:
-            with anyio.CancelScope(shield=True):
-                lost = await run(self.release())
+            if lock._is_own():
+                with anyio.CancelScope(shield=True):
+                    lost = await run(self.release())
         if failure := failure or lost:
             raise failure
 
@@ -118,7 +126,7 @@ class Lease:
             elif wait_s is not None and time.monotonic() - began >= wait_s:
                 raise LockTimeoutError(f"{lock.path} is locked by {holder.text[:100]!r}")
             else:
-                yield Pause(_POLL_S * random.uniform(0.5, 1.5))  # noqa: S311 (only jitter)
+                yield Pause(_POLL_S * jitter(0.5, 1.5))
 
     def _claim(self) -> Steps[bool]:
         lock, operations = self.lock, self._operations

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import base64
 import json
-import random
 import re
 import time
 from dataclasses import replace
@@ -16,7 +15,7 @@ from . import _ranges
 from ._errors import ChangedError, RanchError, document, not_ranch
 from ._events import parse_time
 from ._paths import encode
-from ._steps import PATIENCE_MAX_S, Call, Pause, Request, Steps, success, unless
+from ._steps import PATIENCE_MAX_S, Call, Pause, Request, Steps, jitter, success, unless
 from ._times import from_ms, to_ms
 from ._types import (
     Append,
@@ -194,7 +193,7 @@ class Operations:
         return Entry(
             path=path,
             size=size,
-            revision=_revision(response),
+            revision=revision_of(response),
             modified=parsedate_to_datetime(modified) if modified else datetime.now(timezone.utc),
             ttl_s=int(ttl) if (ttl := headers.get("x-ranch-ttl")) else None,
             media_type=headers.get(_MEDIA_TYPE),
@@ -225,18 +224,21 @@ class Operations:
             raise TypeError(f"the data must be bytes, not {type(op.data).__name__}")
         return self.put("files", op)
 
-    def put(
-        self, route: Literal["write", "files"], op: WriteFile, upload: str | None = None
-    ) -> Steps[int]:
-        """Store the data of `op`, or the contents of a complete upload."""
+    def put(self, route: Literal["write", "files"], op: WriteFile, **more: str) -> Steps[int]:
+        """Store the data of `op`, or the contents of the complete upload that `more` names."""
+        return revision_of((yield from self.send_put(route, op, **more)))
+
+    def send_put(
+        self, route: Literal["write", "files"], op: WriteFile, **more: str
+    ) -> Steps[httpx.Response]:
+        """Do the same as `put`, but return the response."""
         ttl = None if op.ttl_s is None else str(op.ttl_s)
         flags = _ranges.flags(keep_ttl=op.keep_ttl)
-        params = self.params(op.phext, ttl_s=ttl, media_type=op.media_type, upload=upload, **flags)
+        params = self.params(op.phext, ttl_s=ttl, media_type=op.media_type, **more, **flags)
         params |= {name: json.dumps(value) for name, value in _attributes(op).items()}
         path, headers = f"{route}/{encode(op.path)}", _condition(op.if_revision)
         request = Request("PUT", path, params, headers, bytes(op.data))
-        response = yield from success(request.once(), self.patience)
-        return _revision(response)
+        return success(request.once(), self.patience)
 
     def append(
         self,
@@ -264,7 +266,7 @@ class Operations:
         request = Request("POST", f"touch/{encode(path)}", params, headers, is_write=True)
         response = yield from unless("no-scroll", request, self.patience)
         if response is not None:
-            _revision(response)
+            revision_of(response)
         return response is not None
 
     def delete(self, path: str, phext: str | None, if_revision: int | None) -> Steps[bool]:
@@ -272,7 +274,7 @@ class Operations:
         headers = _condition(if_revision)
         request = Request("DELETE", f"delete/{encode(path)}", self.params(phext), headers)
         response = yield from success(request.once(), self.patience)
-        _revision(response)
+        revision_of(response)
         # A file may be empty.
         return _MEDIA_TYPE in response.headers or not response.text.startswith("Removed 0 ")
 
@@ -302,7 +304,7 @@ class Operations:
         def pauses() -> Iterator[float]:
             pause = 0.0
             while time.monotonic() <= deadline:
-                yield random.uniform(0, pause)  # noqa: S311 (only jitter)
+                yield jitter(0, pause)
                 pause = min(pause * 2 + 0.01, _EDIT_PAUSE_MAX_S)
 
         return pauses()
@@ -384,7 +386,7 @@ class Operations:
         params = self.params(phext, at=_moment(at))
         request = Request("POST", f"restore/{encode(path)}", params)
         response = yield from success(request.once(), self.patience)
-        return _revision(response)
+        return revision_of(response)
 
     def transfer(
         self,
@@ -623,7 +625,7 @@ def _condition(if_revision: int | None) -> dict[str, str]:
     return {"If-Match": f'"{if_revision}"'} if if_revision else {"If-None-Match": "*"}
 
 
-def _revision(response: httpx.Response) -> int:
+def revision_of(response: httpx.Response) -> int:
     """Return the revision in an answer about a scroll. Without one, the answer is not Ranch's."""
     header = response.headers.get("x-ranch-revision") or response.headers.get("etag", "")
     # Proxies that compress an answer add to its entity tag.

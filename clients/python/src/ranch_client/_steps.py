@@ -16,9 +16,11 @@ from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from typing import Any, NoReturn, TypeVar
 
+import anyio
 import anyio.to_thread
 import httpx
 
+from . import _hashes
 from ._errors import RanchError, UnavailableError, is_web_page, refusal
 
 T = TypeVar("T")
@@ -35,6 +37,9 @@ _PIECE_BYTES = 16 << 10
 # The most that the buffers of a connection hold, in MiB.
 _BUFFERED_MIB_MAX = 4
 
+# It has no state that workers could share, and leaves a program's seeded sequence alone.
+jitter = random.SystemRandom().uniform
+
 
 @dataclass(frozen=True, slots=True)
 class Request:
@@ -43,8 +48,9 @@ class Request:
     method: str
     path: str
     params: dict[str, str] = field(default_factory=dict)
-    headers: dict[str, str] = field(default_factory=dict)
-    content: bytes | None = None
+    # Both may contain a key.
+    headers: dict[str, str] = field(default_factory=dict, repr=False)
+    content: bytes | None = field(default=None, repr=False)
     is_write: bool = False
 
     def once(self) -> Request:
@@ -66,7 +72,7 @@ class Request:
             self.method,
             self.path,
             params=self.params,
-            headers=self.headers,
+            headers={**self.headers, _hashes.HEADER: _hashes.of_bytes(self.content or b"")},
             content=self.content,
             timeout=timeout,
         )
@@ -119,14 +125,26 @@ class Work:
     """Reads, writes or hashes a file, which `AsyncRanch` does in another thread."""
 
     run: Callable[[], Any]
+    # Work on a pipe may wait forever, so it must not occupy one of the few shared threads.
+    may_block: bool = False
 
     async def async_run(self) -> Any:
         """Return the result of the function."""
-        return await anyio.to_thread.run_sync(self.run)
+        limiter = anyio.CapacityLimiter(1) if self.may_block else None
+        return await anyio.to_thread.run_sync(self.run, limiter=limiter)
 
 
-Reply = httpx.Response | httpx.TransportError
+Reply = httpx.Response | httpx.RequestError
 Steps = Generator[Request | Pause | Call | Work, Any, T]
+
+
+def verified(response: httpx.Response) -> Reply:
+    """Turn a response whose body differs from its hash into a failure of the connection."""
+    is_whole = response.status_code == httpx.codes.OK and response.request.method != "HEAD"
+    expected = response.headers.get(_hashes.HEADER)
+    if is_whole and expected and _hashes.of_bytes(response.content) != expected:
+        return httpx.ReadError("the response was damaged on the way", request=response.request)
+    return response
 
 
 class Retry:
@@ -154,7 +172,7 @@ class Retry:
             self._fail(reply)
         if left <= requested:
             self._fail(reply, f" within {self._patience:g} s")
-        seconds = requested + self._pause * random.uniform(0.5, 1)  # noqa: S311 (only jitter)
+        seconds = requested + self._pause * jitter(0.5, 1)
         self._pause = min(self._pause * 2, _PAUSE_MAX_S)
         return min(seconds, left)
 
@@ -202,7 +220,7 @@ def _now() -> tuple[float, float]:
     return time.monotonic(), time.time()
 
 
-def _describe(error: httpx.TransportError) -> str:
+def _describe(error: httpx.RequestError) -> str:
     reason = str(error) or type(error).__name__
     if isinstance(error, (httpx.ConnectError, httpx.ConnectTimeout)):
         return f"cannot connect to {error.request.url.netloc.decode()} ({reason})"
@@ -214,6 +232,8 @@ def _describe(error: httpx.TransportError) -> str:
 def _is_temporary(reply: Reply) -> bool:
     if isinstance(reply, httpx.Response):
         status = reply.status_code
+        if status == httpx.codes.UNPROCESSABLE_ENTITY:
+            return refusal(reply).kind == "body-hash"
         return status in _TEMPORARY or (status == _DISK_FULL and "retry-after" in reply.headers)
     # An invalid certificate or URL stays invalid.
     return not (

@@ -4,16 +4,18 @@ from __future__ import annotations
 
 import time
 from contextlib import closing, contextmanager
+from functools import partial
 from typing import TYPE_CHECKING, Any, TypeVar, cast
 
 import httpx
 
-from . import _download, _keys, _ranges, _upload
+from . import _download, _keys, _process, _ranges, _upload
 from ._connection import connection
 from ._events import SILENCE_MAX_S, Follower
 from ._lock import Lease
 from ._operations import Operations, Pages
-from ._steps import Pause, Reply, Request, Steps
+from ._pools import Pools
+from ._steps import Pause, Reply, Request, Steps, verified
 from ._types import WriteFile
 
 if TYPE_CHECKING:
@@ -60,6 +62,9 @@ class Ranch:
     for up to `patience` seconds while the server cannot be reached or asks to come back later; a
     write is still applied only once. `timeout` is the maximum time without a byte in either
     direction, in seconds.
+
+    A client can be used after a `fork`, and can be pickled with its key. Each process then opens
+    its own connections.
     """
 
     def __init__(
@@ -75,8 +80,8 @@ class Ranch:
     ) -> None:
         self._operations = Operations(phext, patience)
         found = connection(url, key, context, verify=verify)
-        self._http = httpx.Client(
-            base_url=found.base_url, headers=found.headers, timeout=timeout, verify=found.verify
+        self._pools: _process.PerProcess[Pools[httpx.Client]] = _process.PerProcess(
+            partial(Pools, httpx.Client, found, timeout)
         )
 
     def __enter__(self) -> Self:
@@ -86,8 +91,10 @@ class Ranch:
         self.close()
 
     def close(self) -> None:
-        """Close all connections."""
-        self._http.close()
+        """Close all connections of this process."""
+        pools = self._pools.get()
+        pools.queued.close()
+        pools.unlimited.close()
 
     def read(
         self,
@@ -171,6 +178,7 @@ class Ranch:
 
         Sends only the parts that the scroll lacks. The same call continues an interrupted upload,
         also in another process. `mtime` and `executable` are those of a local file by default.
+        Raises an error if the file changes meanwhile.
         `on_progress` gets the bytes that have arrived, and the size. The other arguments are those
         of `write_file`.
         """
@@ -190,8 +198,9 @@ class Ranch:
     ) -> Entry | None:
         """Write a scroll to a local file or a binary stream; `None` if there is no scroll.
 
-        A file is replaced once it is complete, and gets the scroll's attributes. Only the parts
-        that it lacks are fetched. The same call continues an interrupted download.
+        A file is replaced once it is complete and verified, and gets the scroll's attributes. Only
+        the parts that it lacks are fetched. The same call continues an interrupted download. A
+        stream cannot be repaired: if its bytes were damaged, the error has the kind `damaged`.
         """
         steps = _download.download(
             self._operations, path, target, phext=phext, at=at, on_progress=on_progress
@@ -231,7 +240,8 @@ class Ranch:
         the end of a block that has lost it.
         """
         lease = Lease(self._operations, path, ttl_s, phext)
-        with lease.hold(wait_s, self._run) as lock:
+        self._run(lease.acquire(wait_s))
+        with lease.hold(partial(self._run, is_queued=False)) as lock:
             yield lock
 
     def edit(self, path: str, change: Callable[[str], str], *, phext: str | None = None) -> int:
@@ -357,15 +367,26 @@ class Ranch:
         follower = Follower(params, self._operations.patience, on_ready)
         while True:
             reply: Reply | None = None
+            process = _process.current()
             try:
-                with self._stream(follower.request()) as response:
+                response = self._open(follower.request())
+                pieces = response.iter_bytes()
+                try:
                     if follower.is_open(response):
-                        for data in response.iter_bytes():
+                        for data in pieces:
                             yield from follower.receive(data)
+                            # A child that continues the watch must not read the parent's stream.
+                            if process != _process.current():
+                                break
                     else:
                         response.read()
                         reply = response
-            except httpx.TransportError as error:
+                finally:
+                    if process == _process.current():
+                        response.close()
+                    else:
+                        _process.abandon(response, pieces)
+            except httpx.RequestError as error:
                 reply = error
             time.sleep(follower.pause(reply))
 
@@ -486,7 +507,8 @@ class Ranch:
 
     def wait(self, operation_id: str, *, timeout_s: float | None = None) -> Operation | None:
         """Wait until an operation has ended, or for `timeout_s`; `None` if it is unknown."""
-        return self._run(_ranges.wait(operation_id, timeout_s, self._operations.patience))
+        steps = _ranges.wait(operation_id, timeout_s, self._operations.patience)
+        return self._run(steps, is_queued=False)
 
     def cancel(self, operation_id: str) -> Operation | None:
         """End an operation after its current step; `None` if it is unknown."""
@@ -549,23 +571,27 @@ class Ranch:
         """Revoke a key, and return whether the tenant had it. The client needs an admin key."""
         return self._run(_keys.revoke(tenant, key_id, self._operations.patience))
 
-    def _stream(self, request: Request) -> Any:
-        timeout = httpx.Timeout(self._http.timeout.connect, read=SILENCE_MAX_S)
-        return self._http.stream(
+    def _open(self, request: Request) -> httpx.Response:
+        http = self._pools.get().unlimited
+        timeout = httpx.Timeout(http.timeout.connect, read=SILENCE_MAX_S)
+        built = http.build_request(
             request.method,
             request.path,
             params=request.params,
             headers=request.headers,
             timeout=timeout,
         )
+        return http.send(built, stream=True)
 
-    def _send(self, request: Request) -> Reply:
+    def _send(self, request: Request, *, is_queued: bool) -> Reply:
+        pools = self._pools.get()
+        http = pools.queued if is_queued else pools.unlimited
         try:
-            return self._http.send(request.build(self._http))
-        except httpx.TransportError as error:
+            return verified(http.send(request.build(http)))
+        except httpx.RequestError as error:
             return error
 
-    def _run(self, steps: Steps[T]) -> T:
+    def _run(self, steps: Steps[T], *, is_queued: bool = True) -> T:
         answer: Any = None
         # After a failure or a cancellation, the steps must close their files at once.
         with closing(steps):
@@ -575,7 +601,7 @@ class Ranch:
                 except StopIteration as end:
                     return cast("T", end.value)
                 if isinstance(step, Request):
-                    answer = self._send(step)
+                    answer = self._send(step, is_queued=is_queued)
                 elif isinstance(step, Pause):
                     time.sleep(step.seconds)
                 else:

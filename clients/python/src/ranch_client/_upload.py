@@ -1,10 +1,13 @@
-"""Uploads in parts. A hash of the contents names the upload, so another process can continue it."""
+"""Uploads in parts. The hash of the contents names the upload, so another process can continue it.
+
+The server stores the parts only if together they have this hash.
+"""
 
 from __future__ import annotations
 
-import hashlib
 import io
 import os
+import secrets
 import shutil
 import stat
 import tempfile
@@ -14,8 +17,12 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, BinaryIO
 
+import httpx
+
+from . import _hashes
 from ._errors import RanchError, UnavailableError, document
 from ._link import SMALL_BYTES, Link, OnBytes, stored_parts
+from ._operations import revision_of
 from ._parts import Part, last_cut, match, read_at
 from ._paths import encode
 from ._steps import Request, Steps, Work, success, unless
@@ -28,7 +35,7 @@ if TYPE_CHECKING:
 # The path of a file, an open binary file or stream, or bytes.
 Source = str | os.PathLike[str] | BinaryIO | bytes
 
-_PIECE_BYTES = 1 << 20
+_CHANGED = "the file has changed during its upload; nothing was changed"
 # Maximum bytes that one request copies from the stored version.
 _COPIED_BYTES_MAX = 64 << 20
 
@@ -38,23 +45,40 @@ def upload(
 ) -> Steps[int]:
     """Store the contents of `source` with the other arguments of `op`."""
     with ExitStack() as stack:
-        file: BinaryIO = yield Work(partial(_open, source, stack))
+        file: BinaryIO = yield Work(partial(_open, source, stack), may_block=True)
         if isinstance(source, (str, os.PathLike)):
             op = _with_attributes(op, os.fstat(file.fileno()))
         start = file.tell()
-        size = file.seek(0, os.SEEK_END) - start
         identity = yield from unless("not-found", Request("GET", "identity"), operations.patience)
         has_parts = identity is not None and "file_max_bytes" in document(identity, "tenant_id")
+        expected, size = yield Work(partial(_hashes.of_file, file, start))
         if has_parts and size > SMALL_BYTES:
-            name = yield Work(partial(_name, file, start))
-            return (yield from _Upload(operations, op, file, start, size, name, on_progress).run())
+            transfer = _Upload(operations, op, file, start, size, expected, expected, on_progress)
+            return (yield from transfer.run())
         if not has_parts:
             op = replace(op, mtime=None, executable=None)
-        data = yield Work(partial(read_at, file, start, size))
-        revision = yield from operations.write_file(replace(op, data=data))
+        data = yield Work(partial(read_at, file, start, size + 1))
+        if _hashes.of_bytes(data) != expected:
+            raise RanchError(_CHANGED)
+        response = yield from operations.send_put("files", replace(op, data=data))
+        revision = revision_of(response)
+        if has_parts and _hashes.HEADER not in response.headers:
+            yield from _verify(operations, op, revision, expected)
         if on_progress:
             on_progress(size, size)
         return revision
+
+
+def _verify(operations: Operations, op: WriteFile, revision: int, expected: str) -> Steps[None]:
+    """Compare the stored hash, because a router of 0.5.0 does not verify the body of a write."""
+    request = Request("HEAD", f"files/{encode(op.path)}", operations.params_at(op.phext, revision))
+    try:
+        response = yield from success(request, operations.patience)
+    except RanchError:
+        # The write has succeeded, but its version may be gone already.
+        return
+    if response.headers.get(_hashes.HEADER, expected) != expected:
+        raise _hashes.damaged(op.path, f"revision {revision} has them, so upload it again")
 
 
 def _open(source: Source, stack: ExitStack) -> BinaryIO:
@@ -85,14 +109,6 @@ def _with_attributes(op: WriteFile, file: os.stat_result) -> WriteFile:
     )
 
 
-def _name(file: BinaryIO, start: int) -> str:
-    hasher = hashlib.sha256()
-    file.seek(start)
-    while piece := file.read(_PIECE_BYTES):
-        hasher.update(piece)
-    return hasher.hexdigest()
-
-
 @dataclass(slots=True)
 class _Span:
     """Bytes of the contents. The stored version has them at their offset plus `shift`, if given."""
@@ -109,18 +125,33 @@ class _Upload:
     file: BinaryIO
     start: int
     size: int
+    hash: str
     name: str
     on_progress: OnBytes
 
     def run(self) -> Steps[int]:
+        for _ in range(_hashes.ATTEMPTS - 1):
+            try:
+                return (yield from self._attempt())
+            except RanchError as error:  # noqa: PERF203
+                # Another process has ended an upload with the same name.
+                if error.status == httpx.codes.CONFLICT:
+                    self.name = secrets.token_hex(16)
+                # The bytes were damaged on the way, or an earlier call has sent others.
+                elif error.kind != "upload-hash":
+                    raise
+        return (yield from self._attempt())
+
+    def _attempt(self) -> Steps[int]:
         operations, op = self.operations, self.op
         params = operations.params(op.phext)
         revision, stored = yield from stored_parts(op.path, params, operations.patience)
         try:
             yield from self._send((yield Work(partial(self._plan, stored))), revision)
-            if (yield Work(partial(_name, self.file, self.start))) != self.name:
-                raise RanchError("the file has changed during its upload; nothing was changed")  # noqa: TRY301
-            return (yield from operations.put("files", op, upload=self.name))
+            found, _ = yield Work(partial(_hashes.of_file, self.file, self.start))
+            if found != self.hash:
+                raise RanchError(_CHANGED)  # noqa: TRY301
+            return (yield from operations.put("files", op, upload=self.name, hash=self.hash))
         except UnavailableError:
             raise
         except RanchError:
@@ -139,6 +170,8 @@ class _Upload:
                 spans[-1].end += size
             else:
                 spans.append(_Span(offset, offset + size, shift))
+        if not spans or spans[-1].end != self.size:
+            raise RanchError(_CHANGED)
         return spans
 
     def _send(self, spans: list[_Span], revision: int) -> Steps[None]:
