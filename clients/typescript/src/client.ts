@@ -4,6 +4,7 @@ import { fromBase64, toBase64 } from './base64.js';
 import { type ConnectionSettings, connection } from './connection.js';
 import { type Answer, ChangedError, documentOf, RanchError } from './errors.js';
 import { EventParser, type ServerEvent } from './events.js';
+import { HASH, hashOf } from './hashes.js';
 import { type Key, type KeyJson, type KeyOptions, keyOf, keyRequest, keysPath } from './keys.js';
 import { Lease, type Lock, type LockOptions } from './lock.js';
 import {
@@ -22,10 +23,11 @@ import type {
   ListResult,
   PhextsResult,
   SearchResult,
+  Watch,
   WatchChange,
 } from './schema.js';
 import { SMALL_BYTES, Transfer } from './transfer.js';
-import { PATIENCE_MS_MAX, type Request, Retry, sleep, Transport } from './transport.js';
+import { isSuccess, PATIENCE_MS_MAX, type Request, Retry, sleep, Transport } from './transport.js';
 import type {
   At,
   Attributes,
@@ -66,6 +68,8 @@ const SILENCE_MS_MAX = 35_000;
 
 /** The longest that one request waits for an operation, in seconds. */
 const WAIT_S_MAX = 20;
+/** The pause between the requests of a watch or a wait that cannot hold a connection. */
+const POLL_MS = 1_000;
 
 /** Settings of a client. */
 export interface Settings extends ConnectionSettings {
@@ -167,16 +171,19 @@ export class Ranch {
     const all = hasParts
       ? { ...options, mtime: options.mtime ?? modified }
       : { ...options, mtime: undefined, executable: undefined };
+    const transfer = new Transfer(this.#transport, path, this.#p(options), options);
     if (!hasParts || blob.size <= SMALL_BYTES) {
-      const written = await this.writeFile(path, blob, all);
+      const expected = await hashOf(blob);
+      const answer = await this.#once({ ...this.#putFile(path, all), body: blob }, options);
+      const written = revision(answer);
+      if (hasParts && !answer.headers.has(HASH)) await transfer.verify(written, expected);
       options.onProgress?.(blob.size, blob.size);
       return written;
     }
-    const transfer = new Transfer(this.#transport, path, this.#p(options), options);
-    return transfer.upload(blob, async (upload) => {
+    return transfer.upload(blob, async (upload, hash) => {
       const request = this.#putFile(path, all);
       const headers = { ...request.headers, ...(blob.type && { 'Content-Type': blob.type }) };
-      const params = { ...request.params, upload };
+      const params = { ...request.params, upload, hash };
       return revision(await this.#once({ ...request, headers, params }, options));
     });
   }
@@ -184,7 +191,8 @@ export class Ranch {
   /**
    * Opens a scroll of any size as a stream; null if there is none. The stream continues after
    * interruptions, and after a move or a write. It takes the parts that `base` has from there, so
-   * pass an earlier version, or what an interrupted download has saved.
+   * pass an earlier version, or what an interrupted download has saved. If the bytes were damaged,
+   * the stream fails before its end, with an error of the kind `damaged`.
    */
   async download(
     path: string,
@@ -441,6 +449,20 @@ export class Ranch {
         texts: options.texts || undefined,
         every: options.every || undefined,
       });
+      const release = this.#transport.holdConnection();
+      if (!release) {
+        const poll = { ...request, params: { ...request.params, wait: 0 } };
+        const reply = await this.#transport.attempt(poll, options.signal);
+        if (isSuccess(reply)) {
+          const { changes, revision }: Watch = documentOf(reply, 'changes');
+          retry.succeeded();
+          yield* changes.map(toChange);
+          onReady?.(revision);
+          [since, onReady] = [revision, undefined];
+        }
+        await sleep(isSuccess(reply) ? POLL_MS : retry.pause(reply), options.signal);
+        continue;
+      }
       const headers = { Accept: 'text/event-stream' };
       const stream = this.#transport.stream(
         { ...request, headers },
@@ -466,6 +488,7 @@ export class Ranch {
         }
         await sleep(retry.pause(next.value), options.signal);
       } finally {
+        release();
         await stream.return(undefined as never);
       }
     }
@@ -549,9 +572,11 @@ export class Ranch {
     const deadline = performance.now() + 1_000 * (options.timeoutS ?? Number.POSITIVE_INFINITY);
     for (;;) {
       const left = Math.max(0, Math.ceil((deadline - performance.now()) / 1_000));
-      const params = { wait: Math.min(left, WAIT_S_MAX) };
-      const operation = await this.#operation(id, { method: 'GET', params }, options.signal);
+      const release = this.#transport.holdConnection();
+      const request = { method: 'GET', params: { wait: release ? Math.min(left, WAIT_S_MAX) : 0 } };
+      const operation = await this.#operation(id, request, options.signal).finally(release);
       if (operation?.state !== 'running' || performance.now() >= deadline) return operation;
+      if (!release) await sleep(POLL_MS, options.signal);
     }
   }
 

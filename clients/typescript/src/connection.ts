@@ -39,9 +39,7 @@ export function connection(settings: ConnectionSettings): Connection {
   // A program that has its own key is not redirected because somebody has logged in.
   const context = name || key === undefined ? findContext(name) : undefined;
   const url = settings.url ?? variable('RANCH_URL') ?? context?.url ?? DEFAULT_URL;
-  if (!/^https?:\/\//.test(url)) {
-    throw new TypeError(`invalid address "${url}": begin it with http:// or https://`);
-  }
+  checkAddress(url);
   const own = context && canonical(context.url) === canonical(url) ? context : undefined;
   if (name && !own && key === undefined) {
     throw new TypeError(`the key of the context ${name} is only for ${context?.url}, not ${url}`);
@@ -49,7 +47,22 @@ export function connection(settings: ConnectionSettings): Connection {
   const ca = url.startsWith('https://') && (readCa(variable('RANCH_CA')) ?? own?.ca);
   // The global function is looked up for each request, because programs may replace it.
   const send: Fetch = ca ? fetchTrusting(ca) : (to, init) => fetch(to, init);
-  return { url, key: key ?? own?.key.trim(), fetch: send };
+  return { url, key: sendable(key ?? own?.key), fetch: send };
+}
+
+/** The address is not quoted, because it may contain a key. */
+function checkAddress(url: string): void {
+  const invalid = (remedy: string) =>
+    new TypeError(`invalid address in \`url\` or $RANCH_URL: ${remedy}`);
+  if (!/^https?:\/\//.test(url)) throw invalid('begin it with http:// or https://');
+  if (/^\w+:\/\/[^/]*@/.test(url)) throw invalid('remove the user name and password');
+}
+
+/** Removes the line break of a key from a file. `fetch` would quote an invalid key in its error. */
+function sendable(key: string | undefined): string | undefined {
+  if (!key) return undefined;
+  if (/^[ -~]+$/.test(key.trim())) return key.trim();
+  throw new TypeError('invalid key: it must be one line of printable ASCII characters');
 }
 
 function environment(name: string): string | undefined {

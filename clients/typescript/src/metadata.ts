@@ -1,6 +1,7 @@
 // What answers say about a scroll besides its contents.
 
 import { type Answer, notRanch } from './errors.js';
+import { HASH } from './hashes.js';
 import type { Attributes, Scroll, StoredFile } from './types.js';
 
 export const MEDIA_TYPE = 'x-ranch-media-type';
@@ -39,7 +40,7 @@ export function fileProperties(answer: Answer): Omit<StoredFile, 'path' | 'data'
     ...attributes({
       mtime_ms: mtimeMs === null ? undefined : Number(mtimeMs),
       executable: headers.get('x-ranch-executable') === 'true',
-      hash: headers.get('x-ranch-hash') ?? undefined,
+      hash: headers.get(HASH) ?? undefined,
     }),
   };
 }

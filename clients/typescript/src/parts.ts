@@ -1,11 +1,14 @@
 // Cuts contents into parts at the same positions as the server. The positions depend only on the
 // nearby bytes, so an insertion changes one or two parts.
 
+import { RanchError } from './errors.js';
+import { sha256 } from './sha256.js';
+
 const PART_BYTES_MIN = 32 << 10;
 export const PART_BYTES_MAX = 256 << 10;
 const THRESHOLD = 1 << 17;
 /** Bytes that are read at once. */
-const PIECE_BYTES = 2 << 20;
+export const PIECE_BYTES = 2 << 20;
 
 const GEAR = Uint32Array.from({ length: 256 }, (_, byte) => {
   let mixed = byte + 1;
@@ -17,17 +20,16 @@ const GEAR = Uint32Array.from({ length: 256 }, (_, byte) => {
 export interface Part {
   start: number;
   end: number;
-  /** Empty where `crypto.subtle` is missing. */
   digest: string;
 }
 
-/** Browsers have `crypto.subtle` only on pages from HTTPS and localhost. */
-export const canDigest = () => Boolean(crypto.subtle);
-
 /** The digest that the server lists for a part. */
 export async function digest(bytes: Uint8Array): Promise<string> {
-  if (!canDigest()) return '';
-  return hex(new Uint8Array(await crypto.subtle.digest('SHA-256', bytes as BufferSource), 0, 16));
+  // Browsers have `crypto.subtle` only on pages from HTTPS and localhost.
+  const hash = crypto.subtle
+    ? await crypto.subtle.digest('SHA-256', bytes as BufferSource)
+    : sha256(bytes);
+  return hex(new Uint8Array(hash, 0, 16));
 }
 
 export function hex(bytes: Uint8Array): string {
@@ -35,7 +37,13 @@ export function hex(bytes: Uint8Array): string {
 }
 
 export async function read(blob: Blob, start: number, end: number): Promise<Uint8Array> {
-  return new Uint8Array(await blob.slice(start, end).arrayBuffer());
+  const bytes = new Uint8Array(await blob.slice(start, end).arrayBuffer());
+  if (bytes.length !== Math.min(end, blob.size) - start) throw changed();
+  return bytes;
+}
+
+export function changed(): RanchError {
+  return new RanchError('the file has changed during its transfer; nothing was changed');
 }
 
 /** The size of the first part, or of all bytes if they have no cut. */
@@ -48,7 +56,8 @@ function firstLength(bytes: Uint8Array): number {
   return end;
 }
 
-export async function cut(blob: Blob, signal?: AbortSignal): Promise<Part[]> {
+/** Calls `describe` for each part in order, which returns its digest. */
+export async function cut(blob: Blob, signal?: AbortSignal, describe = digest): Promise<Part[]> {
   const parts: Part[] = [];
   let rest: Uint8Array = new Uint8Array();
   for (let start = 0; start < blob.size; ) {
@@ -57,7 +66,7 @@ export async function cut(blob: Blob, signal?: AbortSignal): Promise<Part[]> {
       rest = await read(blob, start, start + PIECE_BYTES);
     }
     const length = firstLength(rest);
-    parts.push({ start, end: start + length, digest: await digest(rest.subarray(0, length)) });
+    parts.push({ start, end: start + length, digest: await describe(rest.subarray(0, length)) });
     [start, rest] = [start + length, rest.subarray(length)];
   }
   return parts;

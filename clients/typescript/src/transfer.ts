@@ -1,12 +1,14 @@
-// Uploads and downloads that continue after interruptions, and skip what the other side has.
+// Verified uploads and downloads that continue after interruptions, and skip what the other side has.
 
 import { type Answer, documentOf, notRanch, RanchError, UnavailableError } from './errors.js';
+import { Check, damaged, HASH } from './hashes.js';
 import { Link } from './link.js';
 import { fileProperties } from './metadata.js';
-import { canDigest, cut, digest, hex, type Part, read } from './parts.js';
+import { changed, cut, digest, hex, type Part, read } from './parts.js';
 import { encode } from './paths.js';
 import type { Request, Transport } from './transport.js';
 import type { Download, OnBytes } from './types.js';
+import { Hasher } from './xxh3.js';
 
 /** Contents of up to this many bytes are not worth a comparison of parts. */
 export const SMALL_BYTES = 448 << 10;
@@ -16,6 +18,8 @@ const FIRST_BYTES = 64 << 10;
 const COPIED_BYTES_MAX = 64 << 20;
 /** Bytes that a download reads from its base at once. */
 const BASE_BYTES = 2 << 20;
+/** Attempts of an upload that the server has dropped. */
+const ATTEMPTS = 3;
 
 interface Range {
   start: number;
@@ -52,23 +56,52 @@ export class Transfer {
     this.#link = new Link(transport, options.signal);
   }
 
-  /** Sends the contents, and calls `commit` with the name of the upload. */
-  async upload(blob: Blob, commit: (upload: string) => Promise<number>): Promise<number> {
-    const stored = await this.#storedParts(undefined);
-    const parts = await cut(blob, this.#options.signal);
-    // The contents name the upload, so another process can continue it.
-    const digests = new TextEncoder().encode(parts.map((part) => part.digest).join(''));
-    const upload = (await digest(digests)) || hex(crypto.getRandomValues(new Uint8Array(16)));
-    try {
-      await this.#send(blob, upload, matched(parts, stored.parts), stored.revision);
-      return await commit(upload);
-    } catch (error) {
-      // An open upload counts against the quota until it expires.
-      if (isRefusal(error)) {
-        await this.#transport.attempt(this.#request('DELETE', 'uploads', { upload }), undefined);
+  /**
+   * Sends the contents, and calls `commit` with the name and the hash of the upload. The server
+   * stores the parts only if together they have this hash.
+   */
+  async upload(
+    blob: Blob,
+    commit: (upload: string, hash: string) => Promise<number>,
+  ): Promise<number> {
+    let [firstHash, hasRival] = ['', false];
+    for (let attempt = 1; ; attempt += 1) {
+      const [stored, hasher] = [await this.#storedParts(undefined), new Hasher()];
+      const parts = await cut(blob, this.#options.signal, async (part) => {
+        hasher.update(part);
+        return stored.parts.length ? digest(part) : '';
+      });
+      const hash = hasher.digest();
+      firstHash ||= hash;
+      if (hash !== firstHash) throw changed();
+      // The contents name the upload, so another process can continue it.
+      const upload = hasRival ? hex(crypto.getRandomValues(new Uint8Array(16))) : hash;
+      try {
+        await this.#send(blob, upload, matched(parts, stored.parts), stored.revision);
+        return await commit(upload, hash);
+      } catch (error) {
+        // An open upload counts against the quota until it expires.
+        if (isRefusal(error) || (error as Error | null)?.name === 'NotReadableError') {
+          await this.#transport.attempt(this.#request('DELETE', 'uploads', { upload }), undefined);
+        }
+        if (!isRefusal(error) || attempt === ATTEMPTS) throw error;
+        // Another process has ended an upload with the same name.
+        if (error.status === 409) hasRival = true;
+        // The bytes were damaged on the way, or an earlier call has sent others.
+        else if (error.kind !== 'upload-hash') throw error;
       }
-      throw error;
     }
+  }
+
+  /** Compares the hash of a write whose body the router has not verified. */
+  async verify(revision: number, expected: string): Promise<void> {
+    const request = this.#request('HEAD', 'files', { at: revision });
+    const answer = await this.#transport.success(request, this.#options.signal).catch((error) => {
+      // The write has succeeded, but its version may be gone already.
+      if (!(error instanceof RanchError)) throw error;
+    });
+    if ((answer?.headers.get(HASH) ?? expected) === expected) return;
+    throw damaged(this.#path, `revision ${revision} has them, so upload it again`);
   }
 
   async #send(blob: Blob, upload: string, planned: Span[], revision: number): Promise<void> {
@@ -132,17 +165,23 @@ export class Transfer {
     return { ...described, body: new ReadableStream({ pull }, { highWaterMark: 0 }) };
   }
 
-  /** Each request names the revision, so it also works after a move or a write. */
+  /**
+   * Each request names the revision, so it also works after a move or a write. The last bytes come
+   * only if all are intact.
+   */
   async *#pieces(
-    { revision, size }: { revision: number; size: number },
+    { revision, size, hash }: { revision: number; size: number; hash?: string },
     first: Piece,
     base: Blob | undefined,
   ): AsyncGenerator<Uint8Array, undefined> {
     let spans: Span[] = [{ start: 0, end: size }];
-    if (base?.size && size > SMALL_BYTES) {
-      const { parts } = await this.#storedParts(revision);
-      if (parts.length) spans = joined(matched(parts, await cut(base, this.#options.signal)), size);
+    const usesBase = base?.size && size > SMALL_BYTES;
+    // Appended texts and earlier versions may lack a hash.
+    const { parts } = usesBase || !hash ? await this.#storedParts(revision) : { parts: [] };
+    if (usesBase && parts.length) {
+      spans = joined(matched(parts, await cut(base, this.#options.signal)), size);
     }
+    const check = new Check(hash, parts);
     const request = { ...this.#request('GET', 'files', { at: revision }), binary: true };
     let last = first;
     const has = (offset: number) => last.start <= offset && offset < last.start + last.bytes.length;
@@ -165,6 +204,10 @@ export class Transfer {
         }
         this.#link.progressed();
         start += bytes.length;
+        await check.update(bytes);
+        if (start === size && !check.hasPassed) {
+          throw damaged(this.#path, 'discard them, and download it again');
+        }
         yield bytes;
       }
     }
@@ -173,8 +216,7 @@ export class Transfer {
   /** The revision and the parts of a version, or no parts if the server refuses. */
   async #storedParts(at: number | undefined): Promise<{ revision: number; parts: Part[] }> {
     const request = this.#request('GET', 'parts', { at, digest: 'sha256' });
-    const asking = canDigest() ? this.#transport.success(request, this.#options.signal) : undefined;
-    const answer = await asking?.catch((error) => {
+    const answer = await this.#transport.success(request, this.#options.signal).catch((error) => {
       if (!isRefusal(error)) throw error;
     });
     if (!answer) return { revision: 0, parts: [] };
@@ -193,7 +235,7 @@ export class Transfer {
 }
 
 /** Whether the server has answered, and a repetition would get the same answer. */
-function isRefusal(error: unknown): boolean {
+function isRefusal(error: unknown): error is RanchError {
   return error instanceof RanchError && !(error instanceof UnavailableError);
 }
 

@@ -1,9 +1,12 @@
 // Sends requests, and repeats them while the server cannot be reached or asks to come back later.
 
+import { holdConnection, isCrossOrigin } from './browser.js';
 import type { Connection } from './connection.js';
 import { type Answer, isWebPage, RanchError, refusal, UnavailableError } from './errors.js';
+import { HASH, hashOf } from './hashes.js';
 import type { Fetch } from './node.js';
 import { type Body, type BodyOptions, upload } from './upload.js';
+import { Hasher } from './xxh3.js';
 
 const PAUSE_MS_MIN = 100;
 const PAUSE_MS_MAX = 3_000;
@@ -17,6 +20,8 @@ const DISK_FULL = 507;
 // Failures before anything was sent.
 const NOT_SENT = /^(ECONNREFUSED|ENOTFOUND|EAI_AGAIN|EHOSTUNREACH|ENETUNREACH|UND_ERR_CONNECT)/;
 const BAD_CERTIFICATE = /CERT|SIGNATURE/;
+/** A shorter key could be a word of a message. */
+const HIDDEN_LENGTH_MIN = 8;
 
 export interface Request {
   method: string;
@@ -181,6 +186,7 @@ function isTemporary(failure: Failure): boolean {
   // An invalid certificate stays invalid.
   if (failure instanceof ConnectionError) return !BAD_CERTIFICATE.test(failure.code);
   const { status, headers } = failure;
+  if (status === 422) return refusal(failure).kind === 'body-hash';
   return TEMPORARY.has(status) || (status === DISK_FULL && headers.has('retry-after'));
 }
 
@@ -219,17 +225,24 @@ export function sleep(ms: number, signal: AbortSignal | undefined): Promise<void
 
 export class Transport {
   readonly #send: Fetch;
-  readonly #base: string;
+  readonly #base: URL;
+  readonly #key: string;
   readonly #headers: Record<string, string>;
   readonly #timeout: number;
   readonly patience: number;
 
   constructor({ url, key, fetch }: Connection, timeoutMs: number, patienceMs: number) {
     this.#send = fetch;
-    this.#base = `${url.replace(/\/+$/, '')}/api/v2/`;
+    this.#base = new URL(`${url.replace(/\/+$/, '')}/api/v2/`);
+    this.#key = key ?? '';
     this.#headers = { Accept: 'application/json', ...(key && { Authorization: `Bearer ${key}` }) };
     this.#timeout = timeoutMs;
     this.patience = patienceMs;
+  }
+
+  /** Reserves a connection for a watch or a long poll. */
+  holdConnection(): (() => void) | undefined {
+    return holdConnection(this.#base);
   }
 
   /** Sends a request until it succeeds, or throws the error that ends it. */
@@ -276,7 +289,7 @@ export class Transport {
         yield* pieces(response, watchdog);
         return new ConnectionError(new Error('the stream ended'));
       }
-      return await whole(response, watchdog);
+      return this.#withoutKey(await whole(response, pieces(response, watchdog)));
     } catch (error) {
       signal?.throwIfAborted();
       return new ConnectionError(error);
@@ -287,17 +300,30 @@ export class Transport {
 
   /** Sends a request once. */
   async attempt(request: Request, signal: AbortSignal | undefined): Promise<Failure> {
+    // The commit verifies the parts of an upload. Routers of 0.5.0 refuse the header in a preflight.
+    const hasHash = !request.path.startsWith('uploads/') && !isCrossOrigin(this.#base);
+    const headers = { ...request.headers, ...(hasHash && { [HASH]: await hashOf(request.body) }) };
     const watchdog = new Watchdog(this.#timeout, signal);
     const sent = upload(request.body, this.#timeout, (ms) => watchdog.reset(ms));
     try {
-      const response = await this.#fetch(request, watchdog, sent.options);
-      return await (request.binary && response.ok ? wholeBinary : whole)(response, watchdog);
+      const response = await this.#fetch({ ...request, headers }, watchdog, sent.options);
+      const isWhole = response.status === 200 && request.method !== 'HEAD';
+      const expected = isWhole ? response.headers.get(HASH) : null;
+      const body = verified(pieces(response, watchdog), expected);
+      const read = request.binary && response.ok ? wholeBinary : whole;
+      return this.#withoutKey(await read(response, body));
     } catch (error) {
       signal?.throwIfAborted();
       return new ConnectionError(error, sent.isSent());
     } finally {
       watchdog.stop();
     }
+  }
+
+  /** Hides the key in a refusal, because a proxy may quote it. */
+  #withoutKey(answer: Answer): Answer {
+    if (answer.status < 300 || this.#key.length < HIDDEN_LENGTH_MIN) return answer;
+    return { ...answer, text: answer.text.replaceAll(this.#key, '***') };
   }
 
   async #fetch(request: Request, watchdog: Watchdog, body: BodyOptions = {}): Promise<Response> {
@@ -319,19 +345,19 @@ export class Transport {
   }
 }
 
-async function whole(response: Response, watchdog: Watchdog): Promise<Answer> {
+async function whole(response: Response, body: AsyncIterable<Uint8Array>): Promise<Answer> {
   // `Response.text` would drop a byte order mark, which is a part of the scroll.
   const decoder = new TextDecoder('utf-8', { ignoreBOM: true });
   let text = '';
-  for await (const piece of pieces(response, watchdog)) {
+  for await (const piece of body) {
     text += decoder.decode(piece, { stream: true });
   }
   return { status: response.status, headers: response.headers, text: text + decoder.decode() };
 }
 
-async function wholeBinary(response: Response, watchdog: Watchdog): Promise<Answer> {
+async function wholeBinary(response: Response, body: AsyncIterable<Uint8Array>): Promise<Answer> {
   const all: Uint8Array[] = [];
-  for await (const piece of pieces(response, watchdog)) all.push(piece);
+  for await (const piece of body) all.push(piece);
   const bytes = new Uint8Array(all.reduce((length, piece) => length + piece.length, 0));
   let offset = 0;
   for (const piece of all) {
@@ -339,6 +365,20 @@ async function wholeBinary(response: Response, watchdog: Watchdog): Promise<Answ
     offset += piece.length;
   }
   return { status: response.status, headers: response.headers, text: '', bytes };
+}
+
+/** Throws at the end if a body differs from its hash. */
+async function* verified(
+  body: AsyncIterable<Uint8Array>,
+  expected: string | null,
+): AsyncGenerator<Uint8Array> {
+  if (!expected) return yield* body;
+  const hasher = new Hasher();
+  for await (const piece of body) {
+    hasher.update(piece);
+    yield piece;
+  }
+  if (hasher.digest() !== expected) throw new Error('the response was damaged on the way');
 }
 
 async function* pieces(response: Response, watchdog: Watchdog): AsyncGenerator<Uint8Array> {

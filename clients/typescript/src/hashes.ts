@@ -1,0 +1,66 @@
+// Detects bytes that were damaged on the way, or that belong to another version.
+
+import { RanchError } from './errors.js';
+import { digest, type Part, PIECE_BYTES, read } from './parts.js';
+import type { Body } from './upload.js';
+import { Hasher, hash } from './xxh3.js';
+
+/** The hash of a request body or a response body. In a download, it covers the whole version. */
+export const HASH = 'x-ranch-hash';
+
+/** Hashes a large body in pieces, so that other work runs in between. */
+export async function hashOf(body: Body = ''): Promise<string> {
+  if (!(body instanceof Blob) && body.length <= PIECE_BYTES) {
+    return hash(typeof body === 'string' ? new TextEncoder().encode(body) : body);
+  }
+  const [blob, hasher] = [body instanceof Blob ? body : new Blob([body as BlobPart]), new Hasher()];
+  for (let start = 0; start < blob.size; start += PIECE_BYTES) {
+    hasher.update(await read(blob, start, start + PIECE_BYTES));
+  }
+  return hasher.digest();
+}
+
+/** The error for a transfer whose bytes differ from their hash. */
+export function damaged(path: string, effect: string): RanchError {
+  const message = `the bytes of ${path} were damaged on the way; ${effect}`;
+  return new RanchError(message, 0, { type: 'damaged' });
+}
+
+/** Verifies a version by its hash or, if the server lacks that, by the digests of its parts. */
+export class Check {
+  readonly #expected: string | undefined;
+  readonly #hasher = new Hasher();
+  /** The parts that are incomplete, the next one last. */
+  readonly #parts: Part[];
+  #part: Uint8Array | undefined;
+  #filled = 0;
+  #partsMatch = true;
+
+  constructor(expected: string | undefined, parts: Part[]) {
+    this.#expected = expected;
+    this.#parts = [...parts].reverse();
+  }
+
+  /** Takes the next bytes. */
+  async update(bytes: Uint8Array): Promise<void> {
+    if (this.#expected) return void this.#hasher.update(bytes);
+    let rest = bytes;
+    for (let next = this.#parts.at(-1); next && rest.length; next = this.#parts.at(-1)) {
+      this.#part ??= new Uint8Array(next.end - next.start);
+      const piece = rest.subarray(0, this.#part.length - this.#filled);
+      this.#part.set(piece, this.#filled);
+      this.#filled += piece.length;
+      rest = rest.subarray(piece.length);
+      if (this.#filled < this.#part.length) return;
+      this.#partsMatch &&= (await digest(this.#part)) === next.digest;
+      [this.#part, this.#filled] = [undefined, 0];
+      this.#parts.pop();
+    }
+  }
+
+  /** Whether the bytes so far are the whole version. */
+  get hasPassed(): boolean {
+    if (this.#expected) return this.#hasher.digest() === this.#expected;
+    return this.#partsMatch && !this.#parts.length;
+  }
+}
