@@ -1,8 +1,9 @@
 //! openraft's network: sends its messages to other replicas as requests on the links.
 //!
 //! Invariants: appends to one replica are queued in the order in which openraft gives them, and
-//! their results are returned in that order. A broken connection is always an error: it never
-//! counts as a reply, such as a granted pre-vote.
+//! their results are returned in that order. Every result other than an error is the replica's
+//! reply to that request, because openraft counts it as a confirmation of the leader. A broken
+//! connection is always an error: it never counts as a reply, such as a granted pre-vote.
 
 mod commit_delay;
 mod followers;
@@ -14,13 +15,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
-use futures_util::{FutureExt as _, Stream, StreamExt as _};
+use futures_util::{Stream, StreamExt as _};
 use openraft::alias::SnapshotOf;
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::{Backoff, RPCOption, RaftNetworkFactory, RaftNetworkV2};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult,
-    TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendError, AppendResult, SnapshotResponse, TransferLeaderRequest,
+    TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use parking_lot::Mutex;
 use ranch_net::link::{Lane, Link, Links};
@@ -42,6 +43,8 @@ use crate::replication::snapshot::{SendError, SnapshotSender};
 
 type BoxFuture<'s, T> = Pin<Box<dyn Future<Output = T> + Send + 's>>;
 type BoxStream<'s, T> = Pin<Box<dyn Stream<Item = T> + Send + 's>>;
+/// A replica's reply to an append, or why there is none.
+type AppendOutcome = Result<AppendResult<TypeConfig>, RPCError<TypeConfig>>;
 
 /// Maximum appends in flight to one replica.
 const IN_FLIGHT_MAX: usize = 64;
@@ -175,14 +178,15 @@ impl Peer {
         rpc: VoteRequest<TypeConfig>,
         pre_vote: bool,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
-        if !pre_vote && !rpc.leadership_transfer {
+        let leadership_transfer = rpc.leadership_transfer_from.is_some();
+        if !pre_vote && !leadership_transfer {
             let (group, term) = (self.network.group, rpc.vote.leader_id.term);
             tracing::info!(%group, term, voter = %self.target, "standing for election");
         }
         let message = wire::VoteRequest {
             vote: Some(vote_to_wire(&rpc.vote)),
             last: rpc.last_log_id.as_ref().map(log_id_to_wire),
-            leadership_transfer: rpc.leadership_transfer,
+            leadership_transfer,
             pre_vote,
         };
         match self.call(request::Body::Vote(message), VOTE_TIMEOUT).await?.body {
@@ -190,7 +194,7 @@ impl Peer {
                 let last = last.as_ref().map(log_id_from_wire);
                 let response = VoteResponse::new(vote_from_wire(&vote), last, granted);
                 if !pre_vote {
-                    self.network.voter_logs.record(self.target, &rpc, &response);
+                    self.network.voter_logs.record(self.target, &response);
                 }
                 Ok(response)
             }
@@ -206,22 +210,16 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         &mut self,
         rpc: AppendEntriesRequest<TypeConfig>,
         option: RPCOption,
-    ) -> Result<AppendEntriesResponse<TypeConfig>, RPCError<TypeConfig>> {
+    ) -> AppendOutcome {
         let reply = self.call(self.append(&rpc), option.soft_ttl()).await?;
-        append_from_wire(&reply)
+        append_from_wire(&reply, rpc.prev_log_id, rpc.last_log_id())
     }
 
     fn stream_append<'s, S>(
         &'s mut self,
         input: S,
         option: RPCOption,
-    ) -> BoxFuture<
-        's,
-        Result<
-            BoxStream<'s, Result<StreamAppendResult<TypeConfig>, RPCError<TypeConfig>>>,
-            RPCError<TypeConfig>,
-        >,
-    >
+    ) -> BoxFuture<'s, Result<BoxStream<'s, AppendOutcome>, RPCError<TypeConfig>>>
     where
         S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + Unpin + 'static,
     {
@@ -245,12 +243,7 @@ impl RaftNetworkV2<TypeConfig> for Peer {
                 Lane::Data => APPEND_TIMEOUT,
             };
             // `send_append` queues the request before it returns, which keeps openraft's order.
-            let sent = input.map(move |mut rpc| {
-                match peer.network.voter_logs.answer_or_shorten(peer.target, &mut rpc) {
-                    Some(matched) => std::future::ready(Ok(Ok(Some(matched)))).left_future(),
-                    None => peer.send_append(&link, &rpc, timeout).right_future(),
-                }
-            });
+            let sent = input.map(move |rpc| peer.send_append(&link, &rpc, timeout));
             let results = sent.buffered(IN_FLIGHT_MAX);
             let until_error = results.scan(false, |ended, result| {
                 let is_running = !*ended;
@@ -338,8 +331,6 @@ fn backoff(refuses: Arc<AtomicBool>) -> Backoff {
     Backoff::new(std::iter::repeat_with(wait))
 }
 
-type AppendResult = Result<StreamAppendResult<TypeConfig>, RPCError<TypeConfig>>;
-
 impl Peer {
     /// Queues an append at once. The future returns its result.
     fn send_append(
@@ -347,9 +338,8 @@ impl Peer {
         link: &Link,
         rpc: &AppendEntriesRequest<TypeConfig>,
         timeout: Duration,
-    ) -> impl Future<Output = AppendResult> + use<> {
-        let prev = rpc.prev_log_id;
-        let last = rpc.entries.last().map(|entry| entry.log_id).or(prev);
+    ) -> impl Future<Output = AppendOutcome> + use<> {
+        let (leader, prev, last) = (rpc.vote.leader_id, rpc.prev_log_id, rpc.last_log_id());
         let (carries_entries, refuses) = (!rpc.entries.is_empty(), Arc::clone(&self.refuses));
         let backlogs = &self.network.followers.backlogs;
         let sent = if carries_entries && backlogs.is_full(self.target, Instant::now()) {
@@ -360,6 +350,7 @@ impl Peer {
         let retention = Arc::clone(&self.network.retention);
         let (followers, target) = (Arc::clone(&self.network.followers), self.target);
         let accepted = Arc::clone(&self.accepted);
+        let voter_logs = Arc::clone(&self.network.voter_logs);
         async move {
             let mut sent = sent.map_err(|error| rpc_error(&error))?;
             let reply = loop {
@@ -374,9 +365,13 @@ impl Peer {
             refuses.store(matches!(reply, Err(ShardError::DiskFull { .. })), Relaxed);
             let reply = reply.map_err(|error| rpc_error(&error))?;
             followers.record_reply(target, &reply);
-            let result = stream_result(&reply, prev, last)?;
-            if result.is_ok() {
-                *accepted.lock() = Instant::now();
+            let mut result = append_from_wire(&reply, prev, last)?;
+            match &mut result {
+                Ok(_) => *accepted.lock() = Instant::now(),
+                Err(AppendError::Conflict { hint, .. }) => {
+                    *hint = voter_logs.take_hint(target, leader);
+                }
+                Err(AppendError::HigherVote(_)) => {}
             }
             let matched = result.as_ref().map(|id| id.map_or(0, |id| id.index));
             if carries_entries && matched.is_ok_and(|matched| retention.needs_snapshot(matched)) {
@@ -398,33 +393,24 @@ fn append_to_wire(rpc: &AppendEntriesRequest<TypeConfig>) -> wire::AppendRequest
     }
 }
 
-fn append_from_wire(
-    reply: &Reply,
-) -> Result<AppendEntriesResponse<TypeConfig>, RPCError<TypeConfig>> {
+/// Converts the reply to an append whose entries follow `prev` and end with `last`.
+fn append_from_wire(reply: &Reply, prev: Option<LogId>, last: Option<LogId>) -> AppendOutcome {
     let Some(reply::Body::Append(append)) = &reply.body else {
         return Err(unexpected("an append"));
     };
     match &append.outcome {
-        Some(append_reply::Outcome::Success(_)) => Ok(AppendEntriesResponse::Success),
-        Some(append_reply::Outcome::Partial(id)) => {
-            Ok(AppendEntriesResponse::PartialSuccess(Some(log_id_from_wire(id))))
+        Some(append_reply::Outcome::Success(_)) => Ok(Ok(last)),
+        Some(append_reply::Outcome::Partial(id)) => Ok(Ok(Some(log_id_from_wire(id)))),
+        Some(append_reply::Outcome::Conflict(_)) => {
+            // The first entry cannot conflict, because no entry precedes it.
+            let log_id = prev.ok_or_else(|| unexpected("an append from the beginning"))?;
+            Ok(Err(AppendError::Conflict { log_id, hint: None }))
         }
-        Some(append_reply::Outcome::Conflict(_)) => Ok(AppendEntriesResponse::Conflict),
         Some(append_reply::Outcome::HigherVote(vote)) => {
-            Ok(AppendEntriesResponse::HigherVote(vote_from_wire(vote)))
+            Ok(Err(AppendError::HigherVote(vote_from_wire(vote))))
         }
         None => Err(unexpected("an append")),
     }
-}
-
-/// Converts the reply to an append for openraft's stream.
-fn stream_result(reply: &Reply, prev: Option<LogId>, last: Option<LogId>) -> AppendResult {
-    let response = append_from_wire(reply)?;
-    if matches!(response, AppendEntriesResponse::Conflict) && prev.is_none() {
-        // A conflict is impossible here, because no entry precedes the first one.
-        return Err(unexpected("an append from the beginning"));
-    }
-    Ok(response.into_stream_result(prev, last))
 }
 
 /// Converts an error for openraft. It backs off if the replica is disconnected or its disk is full,

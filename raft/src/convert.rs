@@ -49,7 +49,7 @@ pub fn membership_to_wire(membership: &Membership) -> wire::Membership {
     let sets = membership.get_joint_config().iter();
     let voters =
         sets.map(|set| wire::ReplicaSet { replicas: set.iter().copied().collect() }).collect();
-    wire::Membership { voters, learners: membership.learner_ids().collect() }
+    wire::Membership { voters, learners: membership.non_write_voter_ids().collect() }
 }
 
 /// Decodes a membership.

@@ -6,7 +6,7 @@
 use std::io;
 
 use futures_util::{Stream, StreamExt, stream};
-use openraft::storage::{EntryResponder, RaftStateMachine};
+use openraft::storage::{EntryResponder, RaftLogStorage as _, RaftStateMachine};
 use openraft::testing::log::{StoreBuilder, Suite};
 use openraft::{EntryPayload, OptionalSend, StorageError};
 use ranch_proto::GroupId;
@@ -88,7 +88,9 @@ impl StoreBuilder<TypeConfig, GroupLog, WithoutGaps, TempDir> for Builder {
         let logs = LogStore::open(&dir.path().join("log"), LogOptions::default()).unwrap();
         let states = StateStore::open(dir.path().join("state"), StateOptions::default()).unwrap();
         let (machine, _) = StateMachine::shard(&states, GroupId(1)).unwrap();
-        Ok((dir, logs.group(GroupId(1)).unwrap(), WithoutGaps { machine: StateAdapter(machine) }))
+        let mut log = logs.group(GroupId(1)).unwrap();
+        let machine = StateAdapter { machine, log: log.get_log_reader().await };
+        Ok((dir, log, WithoutGaps { machine }))
     }
 }
 

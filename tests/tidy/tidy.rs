@@ -301,21 +301,6 @@ fn files_have_no_open_tasks_and_no_paths_of_a_machine() {
     assert_none(&faults);
 }
 
-/// Linearizable reads need a majority of the newest configuration that the leader knows. This is
-/// sufficient only with joint configurations, which `append_membership` skips.
-#[test]
-fn members_change_by_joint_configurations() {
-    // Composed here, so that this file does not contain it.
-    let call = format!(".{}(", ["append", "membership"].join("_"));
-    let mut faults = Vec::new();
-    for Source { path, text } in files(&["rs"]) {
-        if text.contains(&call) {
-            faults.push(format!("{path}: {call}"));
-        }
-    }
-    assert_none(&faults);
-}
-
 #[test]
 fn state_machines_are_deterministic() {
     let mut faults = Vec::new();

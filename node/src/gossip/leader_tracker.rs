@@ -114,12 +114,16 @@ impl LeaderTracker {
     /// Follows a replica's view of its leader until the replica has stopped.
     pub(crate) async fn follow(self, core: GroupCore) {
         let mut metrics = core.raft().server_metrics();
+        let mut known = None;
         loop {
             let (term, leader) = {
                 let metrics = metrics.borrow_watched();
                 (metrics.vote.leader_id.term, metrics.current_leader)
             };
-            self.observe(core.group(), term, leader.map(|id| ReplicaId(id).node()));
+            // On a follower, these metrics also change with every append.
+            if known.replace((term, leader)) != Some((term, leader)) {
+                self.observe(core.group(), term, leader.map(|id| ReplicaId(id).node()));
+            }
             if metrics.changed().await.is_err() {
                 return;
             }

@@ -2,8 +2,8 @@
 //!
 //! openraft sends an append without entries whenever the commit index advances, which doubles the
 //! number of messages and makes followers apply entries one at a time. Only stale reads depend on
-//! how soon a follower applies. openraft matches responses by log id, so a dropped append does not
-//! leave it waiting for a response.
+//! how soon a follower applies. openraft allows a network to merge appends: it matches responses by
+//! log id, and credits each to the earliest append that ends there.
 
 use std::time::Duration;
 

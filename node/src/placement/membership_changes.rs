@@ -123,7 +123,8 @@ impl Placement {
     /// Records the end of a move once the group has its target membership.
     async fn end_move(&self, core: &GroupCore, target: &TargetMembership, record: &ShardRecord) {
         let metrics = core.metrics();
-        let has_learners = metrics.membership_config.membership().learner_ids().next().is_some();
+        let has_learners =
+            metrics.membership_config.membership().non_write_voter_ids().next().is_some();
         if has_learners || committed_voters(&metrics).as_ref() != Some(&target.voters) {
             return;
         }

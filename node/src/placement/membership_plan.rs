@@ -139,7 +139,7 @@ pub(super) fn next_change(
         progress.filter(|(_, matched)| matched.as_ref().is_some_and(|id| id.index >= enough));
     let current = CurrentMembership {
         voter_sets: membership.get_joint_config().clone(),
-        learners: membership.learner_ids().collect(),
+        learners: membership.non_write_voter_ids().collect(),
         caught_up: caught_up.map(|(replica, _)| *replica).collect(),
         disconnected: target.voters.iter().copied().filter(|id| !is_connected(*id)).collect(),
     };

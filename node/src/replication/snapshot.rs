@@ -315,7 +315,7 @@ impl IncomingSnapshot {
             entries: Vec::new(),
             leader_commit: None,
         };
-        Ok(core.raft().append_entries(heartbeat).await?.is_success())
+        Ok(core.raft().append_entries(heartbeat).await?.is_ok())
     }
 }
 

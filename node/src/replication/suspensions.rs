@@ -10,7 +10,6 @@ use std::time::Duration;
 
 use futures_util::TryStreamExt as _;
 use futures_util::future::join_all;
-use openraft::RaftLogReader as _;
 use openraft::storage::RaftLogStorage as _;
 use ranch_proto::directory::Freshness;
 use ranch_proto::schema::entry::Payload;
@@ -71,8 +70,8 @@ pub(crate) async fn preview_log(context: &NodeContext) -> Result<(), NodeError> 
     let (store, feed) = (Arc::clone(&context.store), Arc::clone(&context.feed));
     let preview = host::spawn_blocking(move || MetaPreview::new(&store, &feed)).await;
     let mut preview = preview.map_err(|error| failed(error.to_string()))??;
-    let mut reader = context.log.group(group)?.get_log_reader().await;
-    let mut entries = pin!(reader.entries_stream(first..=last.index).await);
+    let reader = context.log.group(group)?.get_log_reader().await;
+    let mut entries = pin!(reader.read_in_parts(first..last.index + 1).await);
     let mut suspensions = Vec::new();
     while let Some(entry) = entries.try_next().await.map_err(|error| failed(error.to_string()))? {
         if let Entry { log_id, payload: Payload::Normal(payload) } = entry_to_store(&entry) {

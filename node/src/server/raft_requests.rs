@@ -5,9 +5,7 @@
 
 use std::time::{Duration, Instant};
 
-use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, TransferLeaderRequest, VoteRequest,
-};
+use openraft::raft::{AppendEntriesRequest, AppendError, TransferLeaderRequest, VoteRequest};
 use ranch_proto::schema::{self as wire, AppendReply, append_reply};
 use ranch_proto::{GroupId, ReplicaId, ShardError};
 use ranch_raft::GroupCore;
@@ -60,15 +58,10 @@ pub(crate) async fn append(
     let sleep = (append.sleep_ms > 0).then(|| Duration::from_millis(append.sleep_ms.into()));
     let response = core.raft().append_entries(append_from_wire(append)?).await;
     let outcome = match response.map_err(ShardError::stopped)? {
-        AppendEntriesResponse::Success => append_reply::Outcome::Success(true),
-        AppendEntriesResponse::PartialSuccess(Some(id)) => {
-            append_reply::Outcome::Partial(log_id_to_wire(&id))
-        }
-        // Without any entry appended, the leader must continue as after a conflict.
-        AppendEntriesResponse::PartialSuccess(None) | AppendEntriesResponse::Conflict => {
-            append_reply::Outcome::Conflict(true)
-        }
-        AppendEntriesResponse::HigherVote(vote) => {
+        // openraft accepts all entries of an append or none.
+        Ok(_) => append_reply::Outcome::Success(true),
+        Err(AppendError::Conflict { .. }) => append_reply::Outcome::Conflict(true),
+        Err(AppendError::HigherVote(vote)) => {
             append_reply::Outcome::HigherVote(vote_to_wire(&vote))
         }
     };
@@ -99,10 +92,16 @@ pub(crate) async fn vote(
     if vote.pre_vote && core.is_lease_extended() && is_leader_alive(replicas, &core) {
         return Err(ShardError::unavailable("the group has a distant leader"));
     }
+    let candidate = required_vote(vote.vote.as_ref())?;
+    // A transfer overrides only the lease of the leader that has asked for it. The message does not
+    // name that leader, but its successor stands for election in the next term.
+    let has_asked = |leader: &Vote| {
+        vote.leadership_transfer && leader.leader_id.term + 1 == candidate.leader_id.term
+    };
     let request = VoteRequest::<TypeConfig> {
-        vote: required_vote(vote.vote.as_ref())?,
+        vote: candidate,
         last_log_id: vote.last.as_ref().map(log_id_from_wire),
-        leadership_transfer: vote.leadership_transfer,
+        leadership_transfer_from: core.latest_vote().latest().filter(has_asked),
     };
     let response = if vote.pre_vote {
         core.raft().pre_vote(request).await

@@ -582,8 +582,14 @@ impl RequestHandler {
         let core = self.replicas.core(group).ok_or(ShardError::NoReplica)?;
         // Read the epoch first, so that the members are at least as new as this epoch.
         let epoch = self.replicas.context.feed.directory().read().epoch;
-        core.disk_barrier().await?;
-        let GroupStatus { voters, learners, .. } = core.status();
+        core.confirm_leadership().await?;
+        let GroupStatus { mut voters, learners, .. } = core.status();
+        // The next leader may undo a removal that is not committed, so that voter still counts.
+        for voter in core.metrics().committed_membership_config.voter_ids() {
+            if !voters.contains(&voter) && !learners.contains(&voter) {
+                voters.push(voter);
+            }
+        }
         Ok(reply::Body::Members(MembersReply { voters, learners, epoch }))
     }
 

@@ -1,6 +1,7 @@
 //! The part of a replica that shards and the meta group share: the openraft handle, the read
 //! barrier, membership changes and status.
 
+mod disk_barrier;
 mod liveness;
 mod restart;
 mod submit;
@@ -13,6 +14,7 @@ use std::time::{Duration, Instant};
 use openraft::alias::WatchReceiverOf;
 use openraft::async_runtime::WatchReceiver as _;
 use openraft::errors::{ForwardToLeader, InitializeError, RaftError};
+use openraft::storage::RaftLogStorage as _;
 use openraft::{EmptyNode, Raft, RaftMetrics, RaftNetworkFactory, ServerState};
 use parking_lot::Mutex;
 use ranch_proto::schema::{ApplyProgress, Confirmation, GroupStatus, ReplicaProgress};
@@ -86,7 +88,7 @@ impl GroupCore {
     /// When the stores cannot be read.
     pub async fn build<N>(
         options: &GroupOptions,
-        log: GroupLog,
+        mut log: GroupLog,
         machine: StateMachine,
         network: N,
     ) -> Result<Self, GroupError>
@@ -99,7 +101,8 @@ impl GroupCore {
         let latest_vote = log.latest_vote();
         let followers = network.clone();
         let progress = Arc::clone(machine.progress());
-        let built = Raft::build(replica.0, config, network, log, StateAdapter(machine)).await;
+        let state = StateAdapter { machine, log: log.get_log_reader().await };
+        let built = Raft::build(replica.0, config, network, log, state).await;
         let raft = built.map_err(|fatal| GroupError::Fatal { group, detail: fatal.to_string() })?;
         let pending = Arc::<PendingProposals>::default();
         let members: Arc<dyn Members> = Arc::new(followers.clone());
@@ -258,13 +261,12 @@ impl GroupCore {
         self.barrier.wait((!tenant.is_empty()).then(|| tenant_hash(tenant)), confirmation).await
     }
 
-    /// As [`GroupCore::read_barrier`], but each replica of the majority answers only after
-    /// everything it has received is on its disk. Call this before deleting data on the grounds
-    /// that other replicas have it.
+    /// Confirms leadership by heartbeats, and applies all committed entries. Unlike
+    /// [`GroupCore::read_barrier`], this does not wait for writes with an unknown outcome.
     ///
     /// # Errors
     /// As [`GroupCore::read_barrier`].
-    pub async fn disk_barrier(&self) -> Result<(), ShardError> {
+    pub async fn confirm_leadership(&self) -> Result<(), ShardError> {
         self.wake().await;
         self.barrier.wait_for_disks().await
     }
@@ -322,6 +324,16 @@ impl GroupCore {
     /// When another membership change is in progress, or this replica does not lead.
     pub async fn set_voters(&self, voters: BTreeSet<u64>, retain: bool) -> Result<(), GroupError> {
         self.wake().await;
+        // A membership has at most two voter sets. openraft would add a third to an unfinished
+        // change, so that change is completed first.
+        let current = self.metrics().membership_config;
+        if let [old, new] = &current.get_joint_config()[..]
+            && voters != *old
+            && voters != *new
+        {
+            let completed = self.raft.change_membership(new.clone(), true).await;
+            completed.map_err(|error| self.members_error(&error))?;
+        }
         let changed = self.raft.change_membership(voters, retain).await;
         changed.map(drop).map_err(|error| self.members_error(&error))
     }
@@ -344,9 +356,9 @@ impl GroupCore {
     /// Waits until this replica stops without [`GroupCore::shutdown`], and returns the error that
     /// caused it.
     pub async fn stopped(&self) -> String {
-        // These metrics change rarely, and end with openraft's core.
-        let mut server = self.raft.server_metrics();
-        while server.changed().await.is_ok() {}
+        // The vote changes rarely, and its channel ends with openraft's core.
+        let mut vote = self.raft.watch_vote_progress();
+        while vote.changed().await.is_ok() {}
         let fatal = self.metrics().running_state.err();
         fatal.map_or_else(|| "its metrics ended".to_owned(), |fatal| fatal.to_string())
     }
@@ -392,7 +404,7 @@ impl GroupCore {
             purged: metrics.purged.as_ref().map_or(0, |id| id.index),
             voters: members.voter_ids().collect(),
             effective_voters: voter_sets.map(|voters| voters.len() as u32).min(),
-            learners: members.learner_ids().collect(),
+            learners: members.non_write_voter_ids().collect(),
             progress: progress.collect(),
             // Without connections the majority is lost, even if its last acknowledgement is recent.
             lost_majority: self.has_lost_majority(&metrics) || !self.is_connected_to_majority(),

@@ -1,8 +1,7 @@
-//! Runs openraft's timer only while a replica may have to stand for election.
+//! Decides when openraft's election timer may run.
 //!
-//! The timer wakes its group twenty times a second, which is most of the work of an idle node. A
-//! leader does not need it, because the node sends its heartbeats. A follower does not need it
-//! before the lease of its leader has expired, or while the group is asleep.
+//! openraft knows only a fixed lease. A follower must wait longer if its leader is distant, or
+//! while the group is asleep.
 //!
 //! A replica that has voted does not stand for election while that election may still succeed. The
 //! length of this wait depends on the speed of its disk, the distance of a majority, and the number
@@ -13,7 +12,6 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 use ranch_proto::round_trip::stretch;
 
-use super::core::RaftHandle;
 use crate::log::VoteWrite;
 
 /// Number of disk writes that an election needs after a replica's own vote: another replica's vote,
@@ -95,14 +93,14 @@ impl ElectionTimer {
         last.is_some_and(|last| last.sleep.is_some() && Instant::now() < last.expires(lease))
     }
 
-    /// Starts or stops openraft's timer.
-    pub(super) fn update(&self, raft: &RaftHandle, is_leader: bool, lease: Duration, now: Instant) {
+    /// Whether this replica leads, or its leader's next append is not overdue. A leader also
+    /// forgets that its predecessor has put the group to sleep.
+    pub(super) fn has_leader(&self, is_leader: bool, lease: Duration, now: Instant) -> bool {
         let mut last = self.last_append.lock();
         if is_leader && let Some(last) = &mut *last {
             last.sleep = None;
         }
-        let has_leader = is_leader || last.is_some_and(|last| now < last.expires(lease));
-        raft.runtime_config().tick(!has_leader);
+        is_leader || last.is_some_and(|last| now < last.expires(lease))
     }
 }
 

@@ -66,6 +66,9 @@ pub fn config(timers: Timers, log_keep_entries: u64) -> Result<Arc<Config>, Conf
         // openraft then publishes a new configuration to its metrics before the next one can be
         // committed. So a read asks the voters of either the current or the previous configuration.
         broadcast_submitted_on_append: Some(false),
+        // Reads depend on no clock, and wait for all committed entries.
+        enable_local_lease_read: Some(false),
+        enable_relaxed_read: Some(false),
         // `Heartbeats` mutes a leader without a majority instead.
         quorum_loss_probe_interval: None,
         snapshot_policy: SnapshotPolicy::Never,
@@ -78,10 +81,9 @@ pub fn config(timers: Timers, log_keep_entries: u64) -> Result<Arc<Config>, Conf
     config.validate().map(Arc::new)
 }
 
-/// Value for openraft's heartbeat interval. openraft sends no heartbeats here, but derives other
-/// times from it: how often a group checks its timers (13/64 of it), and how long a heartbeat may
-/// take. The value is close to the maximum that openraft accepts for the election timeout, because
-/// a long interval wakes an idle node less often.
+/// Value for openraft's heartbeat interval. openraft sends no heartbeats here, but the interval is
+/// also the time that a heartbeat may take. So the value is close to the maximum that openraft
+/// accepts for the election timeout.
 fn heartbeat_interval_ms(timers: Timers) -> u64 {
     timers.heartbeat_ms.max(timers.election_min_ms * 4 / 5)
 }
@@ -103,8 +105,7 @@ mod tests {
         assert_eq!(interval(300, 200, 400), None, "contradictory timers are rejected");
     }
 
-    /// The read barrier is correct only with these settings, see decision 021. It also requires
-    /// that nothing calls `append_membership`, which `tests/tidy` checks.
+    /// The read barrier is correct only with these settings, see decision 021.
     #[test]
     fn linearizable_reads_can_rely_on_openraft() {
         let timers = Timers { heartbeat_ms: 100, election_min_ms: 300, election_max_ms: 600 };

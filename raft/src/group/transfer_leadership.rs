@@ -1,10 +1,10 @@
 //! Transfers the leadership of a group to another replica, without an interruption for clients.
 //!
-//! openraft's own transfer panics if the target lacks entries. It also rejects all writes from then
-//! on, and does not resume if the target never takes over. Therefore proposals are paused first,
-//! and openraft is asked only after the target has all entries. If the target still does not take
-//! over, the followers elect a leader, because openraft also stops sending heartbeats. The
-//! timeouts are those for a LAN, and follow the distance of the target.
+//! Once openraft has begun a transfer, it rejects all writes and does not resume, even if the
+//! target lacks entries and never takes over. Therefore proposals are paused first, and openraft is
+//! asked only after the target has all entries. If the target still does not take over, the
+//! followers elect a leader, because openraft also stops sending heartbeats. The timeouts are those
+//! for a LAN, and follow the distance of the target.
 
 use std::time::Duration;
 

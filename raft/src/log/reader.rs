@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt, TryStreamExt, stream};
-use openraft::{OptionalSend, RaftLogReader};
+use openraft::{EntryPayload, OptionalSend, RaftLogReader};
 use ranch_proto::host;
 use ranch_proto::keys;
 
@@ -17,7 +17,7 @@ use super::record::ChainDecoder;
 use super::recovery::engine_error;
 use super::store::Shared;
 use super::tail::ReadPlan;
-use crate::types::{Entry, TypeConfig, Vote};
+use crate::types::{Entry, Proposal, TypeConfig, Vote};
 
 /// Reads a group's log. Cheap to clone.
 #[derive(Clone)]
@@ -29,6 +29,26 @@ pub struct GroupLogReader {
 impl GroupLogReader {
     pub(super) fn new(shared: Arc<Shared>, state: Arc<GroupState>) -> Self {
         Self { shared, state }
+    }
+
+    /// Reads the existing entries in `range` in parts of limited size, because together they may
+    /// not fit in memory.
+    pub async fn read_in_parts(
+        &self,
+        range: Range<u64>,
+    ) -> impl Stream<Item = io::Result<Entry>> + Send + use<> {
+        let first = self.read(range.clone(), Some(self.shared.options.read_bytes_max)).await;
+        let (first, rest) = match first {
+            Ok(entries) => {
+                let next = entries.last().map_or(range.end, |last| last.log_id.index + 1);
+                (entries.into_iter().map(Ok).collect(), next..range.end)
+            }
+            Err(error) => (vec![Err(error)], 0..0),
+        };
+        let state = (self.clone(), rest);
+        let rest = stream::try_unfold(state, |(reader, rest)| reader.next_part(rest));
+        let rest = rest.map_ok(|part| stream::iter(part.into_iter().map(Ok))).try_flatten();
+        stream::iter(first).chain(rest)
     }
 
     /// Reads the existing entries in `range`. With `bytes_max`, reads as many as fit, but at least
@@ -167,8 +187,8 @@ impl RaftLogReader<TypeConfig> for GroupLogReader {
         Ok(entries)
     }
 
-    /// Reads in parts of limited size, because the entries to apply after a restart may not fit in
-    /// memory.
+    /// Leaves all proposals empty. openraft calls this only to apply entries, and keeps thousands
+    /// of them in memory, whatever their size. The state adapter reads the proposals itself.
     async fn entries_stream<RB>(
         &mut self,
         range: RB,
@@ -177,17 +197,11 @@ impl RaftLogReader<TypeConfig> for GroupLogReader {
         RB: RangeBounds<u64> + Clone + Debug + OptionalSend,
     {
         let range = Self::indexes(&range);
-        let first = self.read(range.clone(), Some(self.shared.options.read_bytes_max)).await;
-        let (first, rest) = match first {
-            Ok(entries) => {
-                let next = entries.last().map_or(range.end, |last| last.log_id.index + 1);
-                (entries.into_iter().map(Ok).collect(), next..range.end)
+        self.read_in_parts(range).await.map_ok(|mut entry| {
+            if let EntryPayload::Normal(proposal) = &mut entry.payload {
+                *proposal = Proposal(Bytes::new());
             }
-            Err(error) => (vec![Err(error)], 0..0),
-        };
-        let state = (self.clone(), rest);
-        let rest = stream::try_unfold(state, |(reader, rest)| reader.next_part(rest));
-        let rest = rest.map_ok(|part| stream::iter(part.into_iter().map(Ok))).try_flatten();
-        stream::iter(first).chain(rest)
+            entry
+        })
     }
 }

@@ -1,8 +1,8 @@
 //! Reads from the cache, from the database and from both, also while the log changes.
 
 use futures_util::TryStreamExt;
-use openraft::RaftLogReader;
 use openraft::storage::RaftLogStorage;
+use openraft::{EntryPayload, RaftLogReader};
 use ranch_raft::log::LogOptions;
 
 use super::support::*;
@@ -59,11 +59,26 @@ async fn streams_read_in_parts() {
     let mut log = group(&store, 1);
     append(&mut log, 1, 0..300).await;
     append(&mut log, 1, 300..310).await;
-    let mut reader = log.get_log_reader().await;
+    let reader = log.get_log_reader().await;
     for (range, found) in [(0..310, 0..310), (7..8, 7..8), (290..900, 290..310), (400..500, 0..0)] {
-        let stream = reader.entries_stream(range).await;
+        let stream = reader.read_in_parts(range).await;
         let entries: Vec<_> = stream.try_collect().await.unwrap();
         assert_eq!(check(&entries), ids(1, found));
+    }
+}
+
+/// R14: openraft collects this stream, so a replica that applies late would keep gigabytes.
+#[tokio::test]
+async fn entries_that_wait_to_be_applied_hold_no_proposals() {
+    let dir = scratch();
+    let store = open_with(dir.path(), small_cache());
+    let mut log = group(&store, 1);
+    append(&mut log, 1, 0..300).await;
+    let mut reader = log.get_log_reader().await;
+    let entries: Vec<_> = reader.entries_stream(0..300).await.try_collect().await.unwrap();
+    assert_eq!(entries.iter().map(|entry| entry.log_id).collect::<Vec<_>>(), ids(1, 0..300));
+    for entry in entries {
+        assert!(matches!(entry.payload, EntryPayload::Normal(proposal) if proposal.0.is_empty()));
     }
 }
 

@@ -12,7 +12,9 @@ use ranch_raft::TypeConfig;
 use ranch_raft::log::{LogOptions, LogStore};
 use ranch_raft::types::Entry;
 
-use crate::ranch::{BRIEFLY, NODES, Ranch, others_than, simulate, simulate_with, wait_until};
+use crate::ranch::{
+    BRIEFLY, NODES, Ranch, others_than, request, simulate, simulate_with, wait_until,
+};
 use crate::tenant::Tenant;
 
 const SNAPSHOT: &str = "installing a snapshot";
@@ -181,5 +183,26 @@ fn a_node_restarts_when_its_state_is_newer_than_its_log() {
         ranch.start(follower).await;
         ranch.call(tenant.append("last;")).await;
         assert_eq!(ranch.converged_text(&tenant).await, "first;last;");
+    });
+}
+
+/// R1: a node with damaged data discards it once the leader confirms. The leader must not confirm
+/// while the remaining follower answers heartbeats but lacks an acknowledged write.
+#[test]
+fn a_leader_confirms_only_when_the_remaining_majority_has_every_write() {
+    simulate(async |ranch| {
+        let (tenant, leader) = ranch.first_tenant().await;
+        let (lagging, damaged) = (others_than(leader)[0], others_than(leader)[1]);
+        let confirm = async || ranch.ask(leader, request(tenant.group, Body::Confirm(true))).await;
+        ranch.cluster.lose_requests(move |_, to, request| {
+            to == lagging.into()
+                && matches!(&request.body, Some(Body::Append(it)) if !it.entries.is_empty())
+        });
+        ranch.call(tenant.append("second;")).await;
+        confirm().await.expect("a live majority has the write");
+        ranch.kill(damaged);
+        confirm().await.expect_err("only the leader has the write");
+        ranch.cluster.heal();
+        wait_until("the leader confirms", async || confirm().await.is_ok()).await;
     });
 }

@@ -184,7 +184,7 @@ fn the_farthest_followers_replace_a_disconnected_leader() {
     });
 }
 
-/// openraft would find the end of the follower's log by sending it many of its own entries.
+/// A voter with all entries needs only those of the new leader.
 #[test]
 fn a_new_leader_sends_its_voter_no_entry_that_it_has() {
     simulate_sites(Duration::from_millis(2), async |ranch| {
@@ -206,6 +206,39 @@ fn a_new_leader_sends_its_voter_no_entry_that_it_has() {
             }
             false
         });
+        ranch.call(tenant.append("last;")).await;
+        assert_eq!(resent.load(Relaxed), 0, "the new leader has searched the log of its voter");
+        assert!(ranch.converged_text(&tenant).await.ends_with("xlast;"));
+    });
+}
+
+/// Without a hint, openraft would search the voter's log by bisection, a round trip for each step.
+#[test]
+fn a_new_leader_finds_the_end_of_a_lagging_voters_log_in_one_step() {
+    simulate_sites(Duration::from_millis(2), async |ranch| {
+        let (tenant, leader) = ranch.first_tenant().await;
+        let (group, lagging) = (tenant.group, others_than(leader)[0]);
+        for _ in 0..100 {
+            write(ranch, leader, &tenant, 1).await;
+        }
+        ranch.wait_until_converged().await;
+        let last = ranch.status(lagging, group).await.last_index;
+        let resent = Arc::new(AtomicUsize::new(0));
+        let counter = Arc::clone(&resent);
+        ranch.cluster.lose_requests(move |from, to, request| {
+            let Some(Body::Append(append)) = &request.body else { return false };
+            if request.group != group.0 || to != lagging.into() {
+                return false;
+            }
+            if append.prev.is_none_or(|prev| prev.index < last) {
+                counter.fetch_add(append.entries.len(), Relaxed);
+            }
+            from == leader.into() && !append.entries.is_empty()
+        });
+        for _ in 0..3 {
+            write(ranch, leader, &tenant, 1).await;
+        }
+        ranch.kill(leader);
         ranch.call(tenant.append("last;")).await;
         assert_eq!(resent.load(Relaxed), 0, "the new leader has searched the log of its voter");
         assert!(ranch.converged_text(&tenant).await.ends_with("xlast;"));

@@ -158,9 +158,12 @@ impl GroupCore {
         self.apply_lag.lock().update(committed, applied, now);
         let term = self.latest_vote.latest().map_or(0, |vote| vote.leader_id.term);
         self.election_timer.record_term(term, is_leader);
-        // Also ignores the ticks that have queued up while openraft waited for the disk.
-        self.raft.runtime_config().elect(!self.awaits_election_result());
-        self.election_timer.update(&self.raft, is_leader, self.stretched_lease(), now);
+        let has_leader = self.election_timer.has_leader(is_leader, self.stretched_lease(), now);
+        let may_stand = !has_leader && !self.awaits_election_result();
+        // Setting the switch wakes openraft's core, even if nothing changes.
+        if self.raft.runtime_config().is_elect_enabled() != may_stand {
+            self.raft.runtime_config().elect(may_stand);
+        }
     }
 
     /// Whether this replica has voted in an election that may still succeed. Another election would

@@ -13,7 +13,7 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use openraft::EntryPayload;
-use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse};
+use openraft::raft::AppendEntriesRequest;
 use openraft::vote::RaftLeaderId as _;
 
 use super::{GroupCore, GroupError};
@@ -68,8 +68,8 @@ impl GroupCore {
             leader_commit: None,
         };
         match self.raft.append_entries(request).await {
-            Ok(AppendEntriesResponse::Success) => {}
-            Ok(refusal) => return Err(self.members_error(&refusal)),
+            Ok(Ok(_)) => {}
+            Ok(Err(refusal)) => return Err(self.members_error(&refusal)),
             Err(error) => return Err(self.members_error(&error)),
         }
         self.raft.trigger().elect(false).await.map_err(|error| self.members_error(&error))
