@@ -32,7 +32,6 @@ use ranch_raft::convert::{
     entry_to_wire, log_id_from_wire, log_id_to_wire, vote_from_wire, vote_to_wire,
 };
 use ranch_raft::group::Retention;
-use ranch_raft::runtime::VOTE_TIMEOUT;
 use ranch_raft::types::{LogId, TypeConfig, Vote};
 use ranch_store::SnapshotHandle;
 
@@ -46,6 +45,9 @@ type BoxStream<'s, T> = Pin<Box<dyn Stream<Item = T> + Send + 's>>;
 /// A replica's reply to an append, or why there is none.
 type AppendOutcome = Result<AppendResult<TypeConfig>, RPCError<TypeConfig>>;
 
+/// Maximum wait for the reply to a vote request. A voter replies only when its vote is on disk, so
+/// with the election timeout as the limit, no candidate could win on slow disks.
+const VOTE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum appends in flight to one replica.
 const IN_FLIGHT_MAX: usize = 64;
 /// Time without any accepted append after which the others are sent again. Longer than a slow

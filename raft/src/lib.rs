@@ -7,7 +7,6 @@ mod admission;
 pub mod convert;
 pub mod group;
 pub mod log;
-pub mod runtime;
 pub mod state_adapter;
 pub mod types;
 

@@ -16,7 +16,6 @@ openraft::declare_raft_types!(
         R = ApplyResult,
         NodeId = u64,
         Node = openraft::EmptyNode,
-        AsyncRuntime = crate::runtime::PatientRuntime,
 );
 
 /// An encoded entry for the group's state machine, as proposed by a leader.
