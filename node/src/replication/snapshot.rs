@@ -6,8 +6,6 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use openraft::alias::SnapshotOf;
-use openraft::errors::RaftError;
-use openraft::raft::AppendEntriesRequest;
 use parking_lot::Mutex;
 use ranch_net::link::Links;
 use ranch_proto::schema::{
@@ -286,36 +284,12 @@ impl IncomingSnapshot {
                 }
             }
         };
-        let accepted = self.accept_from_log(core).await;
-        if accepted.map_err(|fatal| Status::unavailable(fatal.to_string()))? {
-            return Ok(SnapshotReply { vote: Some(vote_to_wire(&self.vote)) });
-        }
         let last = self.meta.last_log_id.map(|id| id.index);
         tracing::info!(%group, ?last, "installing a snapshot");
         let snapshot = SnapshotOf::<TypeConfig, _> { meta: self.meta, snapshot: staged };
         let installed = core.raft().install_full_snapshot(self.vote, snapshot).await;
         let reply = installed.map_err(|fatal| Status::unavailable(fatal.to_string()))?;
         Ok(SnapshotReply { vote: Some(vote_to_wire(&reply.vote)) })
-    }
-
-    /// Treats the snapshot as a heartbeat if delayed appends have already brought all its entries.
-    /// Returns whether the replica follows the sender, and has those entries on disk.
-    ///
-    /// Installing the snapshot would move openraft's position in the log backwards. The replica
-    /// would then apply none of its later entries until it receives a new entry.
-    async fn accept_from_log(&self, core: &GroupCore) -> Result<bool, RaftError<TypeConfig>> {
-        let Some(last) = self.meta.last_log_id else { return Ok(false) };
-        let own = core.raft().with_raft_state(move |state| state.log_ids.get(last.index)).await?;
-        if own != Some(last) {
-            return Ok(false);
-        }
-        let heartbeat = AppendEntriesRequest {
-            vote: self.vote,
-            prev_log_id: Some(last),
-            entries: Vec::new(),
-            leader_commit: None,
-        };
-        Ok(core.raft().append_entries(heartbeat).await?.is_ok())
     }
 }
 

@@ -71,7 +71,7 @@ fn one_snapshot_is_enough_during_writes() {
 
 /// Delayed entries reach a follower just before a snapshot that ends earlier than they do.
 #[test]
-fn a_snapshot_is_not_installed_over_a_log_that_contains_it() {
+fn a_follower_applies_its_entries_after_a_snapshot_that_ends_before_them() {
     simulate_with(short_log_and_slow_snapshots, async |ranch| {
         let (tenant, leader) = ranch.first_tenant().await;
         let (group, follower) = (tenant.group, others_than(leader)[0]);
@@ -102,14 +102,13 @@ fn a_snapshot_is_not_installed_over_a_log_that_contains_it() {
             ranch.ask(follower, Request { target, ..request }).await.unwrap();
         }
         assert!(status(follower).await.last_index > status(leader).await.applied);
-        let (sent, installed) = (ranch.logged("sending a snapshot"), ranch.logged(SNAPSHOT));
+        let installed = ranch.logged(SNAPSHOT);
         ranch.cluster.heal();
         ranch.lose_entries();
-        wait_until("a snapshot is sent", async || ranch.logged("sending a snapshot") > sent).await;
+        wait_until("a snapshot is installed", async || ranch.logged(SNAPSHOT) > installed).await;
         ranch.cluster.heal();
         ranch.call(last).await;
         assert_eq!(ranch.converged_text(&tenant).await, format!("first;{written}last;"));
-        assert_eq!(ranch.logged(SNAPSHOT), installed);
     });
 }
 
