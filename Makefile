@@ -102,6 +102,7 @@ test-tls: deps tools ## Run all tests with TLS between nodes and routers.
 
 verify: ## Check formatting, lints and conventions. Writes nothing to the checkout.
 	scripts/lint
+	python3 scripts/test_outdated.py
 	cargo fmt --all --check
 	cargo clippy --workspace --all-targets --locked --quiet -- -D warnings
 	cargo test --workspace --locked --quiet --test tidy
