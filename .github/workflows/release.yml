@@ -61,6 +61,7 @@ jobs:
       - uses: actions/setup-python@v6
         with: { python-version: "3.13" }
       - run: pip install -r scripts/ports/requirements.txt
+      - run: python scripts/release/licences --client
       - run: RANCH_COMMIT=$(scripts/commit) maturin build --profile dist --target ${{ matrix.target }} --out dist
       - run: |
           python -m zipfile --extract dist/*.whl unpacked

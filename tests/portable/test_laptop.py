@@ -4,6 +4,7 @@ import json
 import shlex
 import shutil
 import sys
+import zipfile
 from pathlib import Path
 
 from services import ServiceCase
@@ -48,6 +49,16 @@ class Laptop(ServiceCase):
         self.assertIn("buy hay", self.call_tool(mcp, "read_scroll", coordinate="notes/todo.md"))
         self.call_tool(mcp, "write_scroll", coordinate="notes/agent.md", text="bought")
         wait_until("the download", lambda: text_of(self.home / folder / "agent.md") == "bought")
+
+    def test_the_wheel_has_the_licences_of_its_libraries(self) -> None:
+        if not self.target.wheel:
+            self.skipTest("needs --wheel")
+        with zipfile.ZipFile(self.target.wheel) as wheel:
+            names = [name for name in wheel.namelist() if ".dist-info/licenses/" in name]
+            texts = {Path(name).name: wheel.read(name) for name in names}
+        self.assertEqual(set(texts), {"LICENSE", "THIRD-PARTY-LICENSES.txt"})
+        for library in (b"rustls ", b"tokio ", b"rust-std "):
+            self.assertTrue(library in texts["THIRD-PARTY-LICENSES.txt"], library)
 
     def test_uvx_serves_mcp_without_an_installation(self) -> None:
         if not self.target.wheel:
