@@ -23,7 +23,7 @@ export RANCH_BINARY ?=
 # cargo builds jemalloc with make, which would inherit DESTDIR and install the library there.
 unexport MAKEFLAGS
 
-.PHONY: help up build install check test test-helm test-tls test-windows test-wheel verify fix docs reference request-costs bench model sim chaos soak campaign bugs deny dist test-dist deps tools
+.PHONY: help up build install check test test-helm test-tls test-windows test-wheel test-released-clients verify fix docs reference request-costs bench model sim chaos soak campaign bugs deny dist test-dist deps tools
 
 help: ## List the targets.
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "make %-9s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -92,6 +92,9 @@ test-windows: deps ## Test the client for Windows under Wine, and check that it 
 test-wheel: deps ## Build a wheel of the client, and test it with pipx and uvx, also from the git URL.
 	cargo build --workspace --locked --quiet --bin ranch --test tidy
 	scripts/ports/test-wheel $(CARGO_TARGET_DIR)/debug/ranch
+
+test-released-clients: deps ## Run the previous release's client tests with this server, and with these libraries.
+	scripts/released-clients $(ARGS)
 
 test-helm: build ## Test the Helm chart with a real API server, and its pods as processes. Needs root.
 	@scripts/deps kubernetes
