@@ -10,7 +10,8 @@ use utoipa::ToSchema;
 pub struct RangeReport {
     /// False if the operation is not complete. Repeat the request to wait for it.
     pub done: bool,
-    /// Its id in `operations`. Present from cluster version 6 on, unless it is done.
+    /// Its id in `operations`. Present since cluster version 6, unless the operation is done, or
+    /// still waits for another one on the same scrolls.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub id: Option<String>,

@@ -17,6 +17,7 @@ mod job_queue;
 mod jobs;
 mod members;
 mod meta;
+mod operation_queue;
 mod options;
 mod pending_proposals;
 mod pipeline;

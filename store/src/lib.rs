@@ -63,9 +63,9 @@ pub use rocks::damage::DamageMarker;
 pub use scrolls::open_jobs::{OpenJob, OpenJobs};
 pub use scrolls::tenant_clock::EXPIRY_GRACE_MS;
 pub use shard::{
-    DEDUP_OPS_MAX, DEDUP_WINDOW_MS, ENTRY_LOAD_BYTES_MAX, IDEMPOTENCY_MS, JobAction, JobPlanner,
-    OperationId, READ_BYTES_MAX, STAGED_MS, STAGED_TENANT_MAX, STEP_MAX_MS, ShardOperations,
-    dedup_id, is_postponed, moving_error,
+    DEDUP_OPS_MAX, DEDUP_WINDOW_MS, ENTRY_LOAD_BYTES_MAX, Footprint, IDEMPOTENCY_MS, JobAction,
+    JobPlanner, OperationId, READ_BYTES_MAX, STAGED_MS, STAGED_TENANT_MAX, STEP_MAX_MS,
+    ShardOperations, dedup_id, is_postponed, moving_error,
 };
 pub use snapshot::{
     Audit, HashAt, KindHash, MovePass, MovePiece, Snapshot, SnapshotBuilder, SnapshotHandle,

@@ -31,6 +31,7 @@
 
 mod calls;
 mod clock;
+mod conflicts;
 mod dedup;
 mod fences;
 mod idempotency_keys;
@@ -84,6 +85,7 @@ use calls::CallCounters;
 pub(crate) use calls::CallsRow;
 pub(crate) use clock::Clock;
 pub use clock::STEP_MAX_MS;
+pub use conflicts::Footprint;
 use dedup::DedupWindow;
 pub use dedup::{DEDUP_OPS_MAX, DEDUP_WINDOW_MS};
 use fences::Fences;

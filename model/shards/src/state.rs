@@ -139,11 +139,24 @@ impl State {
         self.version = self.entry_version.unwrap_or(directory.version());
         let is_from_client = command.range.as_ref().is_some_and(|op| !op.continues);
         let repeated = self.reader().operations().repeated_by(&command).unwrap();
-        let result = repeated.filter(|_| is_from_client).unwrap_or_else(|| self.execute(command));
+        let early = repeated.filter(|_| is_from_client).or_else(|| self.wait(&command, directory));
+        let result = early.unwrap_or_else(|| self.execute(command));
         if std::mem::take(&mut self.restarts) {
             self.restart();
         }
         result
+    }
+
+    /// The result of a command that must wait for a conflicting operation, which takes a step.
+    fn wait(&mut self, command: &Command, directory: &Directory) -> Option<CommandResult> {
+        let operations = self.reader().operations();
+        let id = operations.conflicting(command).unwrap()?;
+        if operations.has_result(command).unwrap() {
+            return None;
+        }
+        let waiting = operations.waiting(&command.tenant);
+        self.continue_operation(&command.tenant, &id, directory);
+        Some(waiting)
     }
 
     /// Proposes the next command of an operation, as a leader does by itself.

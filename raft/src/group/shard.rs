@@ -6,22 +6,24 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use openraft::RaftNetworkFactory;
 use prost::Message as _;
+use ranch_proto::schema::range_progress::State;
 use ranch_proto::schema::read_request::Kind;
 use ranch_proto::schema::{
     Command, CommandResult, GroupStatus, ReadReply, ReadRequest, ShardEntry, read_reply,
 };
 use ranch_proto::stage::COMMAND_BYTES_MAX;
 use ranch_proto::versions::{ClusterVersion, Feature};
-use ranch_proto::{CommandKind, ReplicaId, RequestId, ShardError};
+use ranch_proto::{CommandKind, ReplicaId, RequestId, ShardError, host};
 use ranch_store::{
-    ApplyResult, ReadError, ShardExpiry, ShardReader, SnapshotHandle, StateMachine, dedup_id,
-    is_postponed, moving_error,
+    ApplyResult, Footprint, OperationId, ReadError, ShardExpiry, ShardReader, SnapshotHandle,
+    StateError, StateMachine, dedup_id, is_postponed, moving_error,
 };
 
 use super::barrier::Followers;
 use super::core::{GroupCore, GroupError};
 use super::jobs::Jobs;
 use super::members::Members;
+use super::operation_queue::{OperationQueue, Place};
 use super::options::GroupOptions;
 use super::proposer::{EntryCodec, Proposer};
 use super::reads::Reads;
@@ -32,6 +34,9 @@ use crate::types::TypeConfig;
 
 /// Maximum running operations of a tenant.
 const OPERATIONS_MAX: usize = 32;
+/// Maximum time that one request waits for a conflicting operation. Together with a read barrier,
+/// it is shorter than a router's first attempt.
+const CONFLICT_TIMEOUT: Duration = Duration::from_millis(500);
 
 pub(super) struct ShardCodec(ShardExpiry);
 
@@ -100,7 +105,16 @@ struct Inner {
     reader: ShardReader,
     reads: Reads,
     jobs: Arc<Jobs>,
+    queue: OperationQueue,
     version: ClusterVersion,
+}
+
+/// A conflicting operation that goes first.
+#[derive(Clone, Copy)]
+enum Obstacle {
+    /// It has the place with this number in the queue.
+    Waiting(u64),
+    Running(OperationId),
 }
 
 impl ShardGroup {
@@ -124,8 +138,8 @@ impl ShardGroup {
         let (admission, load) = (Arc::clone(&options.admission), options.tenant_load.clone());
         let reads = Reads::new(reader.clone(), admission, load);
         let jobs = Jobs::new(options, &core, &proposer, &reader, &reads);
-        let version = options.version.clone();
-        Ok(Self(Arc::new(Inner { core, proposer, reader, reads, jobs, version })))
+        let (queue, version) = (OperationQueue::default(), options.version.clone());
+        Ok(Self(Arc::new(Inner { core, proposer, reader, reads, jobs, queue, version })))
     }
 
     /// The part that all groups share.
@@ -155,6 +169,9 @@ impl ShardGroup {
         if let Some(result) = self.admit_operation(&command)? {
             return Ok(result);
         }
+        if let Some(footprint) = Footprint::of(&command) {
+            return Box::pin(self.begin_operation(command, footprint, weight, deadline)).await;
+        }
         if command.is_expiry() {
             return Box::pin(self.expire(command, weight, deadline)).await;
         }
@@ -162,6 +179,92 @@ impl ShardGroup {
             Box::pin(self.expire(expiry, weight, deadline)).await?;
         }
         self.propose_between_jobs(&command, weight, deadline).await
+    }
+
+    /// Runs the first job of an operation after all conflicting operations. If these take long, the
+    /// result says that the operation is still waiting, and the router sends the command again.
+    async fn begin_operation(
+        &self,
+        mut command: Command,
+        footprint: Footprint,
+        weight: u32,
+        deadline: Option<Instant>,
+    ) -> Result<CommandResult, ShardError> {
+        let (place, now) = (self.0.queue.enter(&mut command, footprint), Instant::now());
+        let left = deadline.map_or(Duration::MAX, |it| it.saturating_duration_since(now));
+        let answer_at = now + CONFLICT_TIMEOUT.min(left / 2);
+        let (tenant, mut is_confirmed) = (command.tenant.as_str(), false);
+        let result = loop {
+            let obstacle = self.obstacle(&command, &place).map_err(|it| self.state_error(it))?;
+            match obstacle {
+                None => {
+                    let result = self.0.jobs.run(&command, weight, deadline).await?;
+                    if !is_postponed(&result) {
+                        break result;
+                    }
+                }
+                Some(obstacle) if Instant::now() < answer_at => {
+                    let ended = self.wait_for(tenant, obstacle);
+                    // After a timeout, the obstacle is found again.
+                    let _ = tokio::time::timeout_at(answer_at.into(), ended).await;
+                }
+                // An outdated leader would miss that the operation has begun, or that it could.
+                Some(_) if !is_confirmed => {
+                    self.0.core.tenant_read_barrier(tenant, None).await?;
+                    is_confirmed = true;
+                }
+                Some(_) => {
+                    host::reached("an operation waits for a conflicting one");
+                    place.keep(tenant);
+                    return Ok(self.0.reader.operations().waiting(tenant));
+                }
+            }
+            if let Some(result) = self.admit_operation(&command)? {
+                break result;
+            }
+        };
+        // A move with outdated link edits returns with new ones.
+        if result.range.as_ref().is_none_or(|progress| progress.state() != State::Outdated) {
+            place.release();
+        }
+        moving_error(&result).map_or(Ok(result), Err)
+    }
+
+    /// What keeps the operation of a command from beginning. A command that cannot begin one here
+    /// has no obstacle, because its result says why.
+    fn obstacle(
+        &self,
+        command: &Command,
+        place: &Place<'_>,
+    ) -> Result<Option<Obstacle>, StateError> {
+        if !self.0.core.is_leader() || command.superseded || self.0.jobs.job_of(command).is_some() {
+            return Ok(None);
+        }
+        let operations = self.0.reader.operations();
+        let obstacle = match place.predecessor() {
+            Some(number) => Some(Obstacle::Waiting(number)),
+            None => operations.conflicting(command)?.map(Obstacle::Running),
+        };
+        Ok(if obstacle.is_some() && operations.has_result(command)? { None } else { obstacle })
+    }
+
+    /// Waits until an obstacle is gone. A cancellation or an expired place may go unnoticed.
+    async fn wait_for(&self, tenant: &str, obstacle: Obstacle) {
+        let (queue, reader) = (&self.0.queue, &self.0.reader);
+        loop {
+            let (places, jobs) = (queue.changed(), reader.jobs().changed());
+            match obstacle {
+                Obstacle::Waiting(number) if queue.contains(number) => places.await,
+                Obstacle::Running(id) if reader.operations().ids(tenant).contains(&id) => {
+                    jobs.await;
+                }
+                _ => return,
+            }
+        }
+    }
+
+    fn state_error(&self, error: StateError) -> ShardError {
+        self.0.reads.read_error(&error.into())
     }
 
     /// Proposes a command until it is not postponed.
@@ -216,8 +319,7 @@ impl ShardGroup {
             return Ok(None);
         }
         let operations = self.0.reader.operations();
-        let repeated = operations.repeated_by(command);
-        let repeated = repeated.map_err(|error| self.0.reads.read_error(&error.into()))?;
+        let repeated = operations.repeated_by(command).map_err(|it| self.state_error(it))?;
         if repeated.is_none() && operations.ids(&command.tenant).len() >= OPERATIONS_MAX {
             let detail = format!("the tenant has {OPERATIONS_MAX} running operations");
             return Err(ShardError::Overloaded { detail });

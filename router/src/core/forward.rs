@@ -38,9 +38,9 @@ use ranch_proto::node_ranking::NodeRanking;
 use ranch_proto::round_trip::{is_distant, stretch};
 use ranch_proto::schema::{
     Command, CommandResult, ListUsages, MetaCommand, MetaResult, OpResult, OpStatus, PendingCalls,
-    ReadReply, ReadRequest, RecordCall, RecoveryPlan, RecoveryRequest, Reply, Request, TenantCalls,
-    TenantGeneration, TenantRecord, TransferLeadership, TransferLeadershipReply, VerifyResult,
-    VerifyRows, read_request, reply, request,
+    RangeProgress, ReadReply, ReadRequest, RecordCall, RecoveryPlan, RecoveryRequest, Reply,
+    Request, TenantCalls, TenantGeneration, TenantRecord, TransferLeadership,
+    TransferLeadershipReply, VerifyResult, VerifyRows, read_request, reply, request,
 };
 use ranch_proto::stage::COMMAND_BYTES_MAX;
 use ranch_proto::window::Window;
@@ -177,8 +177,8 @@ impl<S: Shards> Forward<S> {
         let mut request = request(shard, request::Body::Read(read));
         // Without the index, a write that is sent twice may have an unknown outcome.
         let limit = self.timeout(shard, INDEX_TIMEOUT);
-        let (kind, deadline) = (RequestKind::StaleRead, Instant::now() + limit);
-        let asked = Box::pin(self.send_to_group(&mut request, kind, deadline, limit)).await;
+        let (kind, mut deadline) = (RequestKind::StaleRead, Instant::now() + limit);
+        let asked = Box::pin(self.send_to_group(&mut request, kind, &mut deadline, limit)).await;
         if asked.is_ok() { self.applied.get(shard).unwrap_or(0) } else { 0 }
     }
 
@@ -351,7 +351,7 @@ impl<S: Shards> Forward<S> {
         kind: RequestKind,
         limit: Duration,
     ) -> Result<reply::Body, ForwardError> {
-        let deadline = Instant::now() + limit;
+        let mut deadline = Instant::now() + limit;
         loop {
             if self.follow_tenant(&mut request)
                 && let Some(request::Body::Command(command)) = &mut request.body
@@ -359,25 +359,30 @@ impl<S: Shards> Forward<S> {
             {
                 command.sent_after = Some(Box::pin(self.sent_after(GroupId(request.group))).await);
             }
-            if let Some(body) = self.send_to_group(&mut request, kind, deadline, limit).await? {
+            if let Some(body) = self.send_to_group(&mut request, kind, &mut deadline, limit).await?
+            {
                 return Ok(body);
             }
         }
     }
 
-    /// Returns `None` if the request's tenant has moved, and this group will never execute it.
+    /// Returns `None` if the request's tenant has moved, and this group will never execute it. The
+    /// deadline is extended while the request waits for a conflicting operation.
     async fn send_to_group(
         &self,
         request: &mut Request,
         kind: RequestKind,
-        deadline: Instant,
+        current_deadline: &mut Instant,
         limit: Duration,
     ) -> Result<Option<reply::Body>, ForwardError> {
+        let mut deadline = *current_deadline;
         request.expires_at_us = clock_us(deadline);
         let group = GroupId(request.group);
         let mut policy = RetryPolicy::new(kind == RequestKind::Write);
         let work = work_time(request) + self.bulk_time(request);
         let mut on_lan = FIRST_ATTEMPT_TIMEOUT;
+        // Until then, an attempt without an answer may still take effect.
+        let mut open_until = None;
         loop {
             let now = Instant::now();
             if now >= deadline {
@@ -397,6 +402,13 @@ impl<S: Shards> Forward<S> {
                         // An earlier attempt may still arrive, together with delayed copies of the
                         // parts, and succeed.
                         return Err(not_before_expiry(ForwardError::OutcomeUnknown, deadline).await);
+                    }
+                    Ok(body) if open_until.is_some_and(|it| now < it) && is_waiting(&body) => {
+                        // An earlier attempt may still begin the operation, even after a command
+                        // with another request id was refused. So this one is repeated instead.
+                        deadline = Instant::now() + limit;
+                        (*current_deadline, request.expires_at_us) = (deadline, clock_us(deadline));
+                        ShardError::Overloaded { detail: "the operation waits".to_owned() }
                     }
                     Ok(body) => {
                         let Some(index) = self.answered(group, &body) else {
@@ -420,7 +432,9 @@ impl<S: Shards> Forward<S> {
                 None => ShardError::Unavailable { detail: "no replica is known".to_owned() },
             };
             let is_overloaded = matches!(error, ShardError::Overloaded { .. });
-            if is_overloaded || matches!(error, ShardError::Unknown { .. }) {
+            let is_unanswered = matches!(error, ShardError::Unknown { .. });
+            open_until = is_unanswered.then_some(deadline).or(open_until);
+            if is_overloaded || is_unanswered {
                 // This attempt may have recorded the call, and it must not be counted twice.
                 request.record_call = None;
             }
@@ -621,6 +635,19 @@ fn body_of(outcome: Result<Reply, ShardError>) -> Result<reply::Body, ShardError
         Some(body) => Ok(body),
         None => Err(ShardError::Unknown { detail: "an empty reply".to_owned() }),
     }
+}
+
+/// Whether a reply says that an operation has not begun, because a conflicting one goes first.
+fn is_waiting(body: &reply::Body) -> bool {
+    let reply::Body::Command(result) = body else { return false };
+    !result.repeated_request && result.range.as_deref().is_some_and(waits_for_conflict)
+}
+
+/// Whether a progress is that of a waiting operation. At cluster version 5, a running one also
+/// lacks its `operation`, but has counts.
+pub fn waits_for_conflict(progress: &RangeProgress) -> bool {
+    let has_counts = progress.planned.or(progress.done).is_some();
+    progress.is_running() && progress.operation.is_none() && !has_counts
 }
 
 fn invalid_reply(group: GroupId) -> ForwardError {

@@ -1,12 +1,14 @@
 //! Operations that outlive their requests: listing, awaiting, cancelling and undoing them.
 
+use std::collections::BTreeSet;
+
 use ranch_proto::limit::{Limit, lower_on_this_thread};
 use ranch_proto::versions::Feature;
 use serde_json::json;
 
 use crate::folders::{filled, listed};
 use crate::scopes::add_key;
-use crate::support::{Client, READER, Router, send, succeed};
+use crate::support::{Client, Fault, READER, Router, Trigger, send, succeed};
 
 const MOVE: &str = "POST move?from=notes/&to=moved/&progress=true";
 
@@ -55,6 +57,37 @@ async fn a_cancelled_operation_is_undone_without_the_writes_of_others() {
     succeed(&client, "POST restore/*?recursive=true&at=5&operation=true").await;
     assert_eq!(listed(&client, "list/moved/").await, "moved/other");
     assert_eq!(listed(&client, "list/notes/").await, "notes/deep/plan notes/todo");
+}
+
+#[tokio::test]
+async fn a_conflicting_operation_waits_without_any_effect_and_then_sees_the_result() {
+    let (router, client) = filled().await;
+    begin(&router, &client.with("idempotency-key", "move")).await;
+    let deleter = client.with("idempotency-key", "delete");
+    let waiting = send(&deleter, "DELETE delete/moved/?recursive=true&progress=true").await;
+    let report = waiting.json();
+    assert_eq!((waiting.status.as_u16(), report.get("id")), (202, None), "{report}");
+    assert_eq!(succeed(&client, "POST move?from=notes2/&to=free/").await.json()["scrolls"], 1);
+
+    router.shards.state.lock().commands_until_pause = None;
+    let second = send(&client, "POST move?from=notes/&to=old/").await;
+    assert_eq!(second.status, 404, "{}", second.text());
+    assert_eq!(listed(&client, "list/moved/").await, "moved/deep/plan moved/todo");
+    assert_eq!(succeed(&client, "GET operations").await.json(), json!({"operations": []}));
+}
+
+/// Otherwise, the lost request could arrive and succeed after a new one has been refused.
+#[tokio::test]
+async fn a_waiting_operation_keeps_its_request_id_while_an_attempt_may_arrive() {
+    let (router, client) = filled().await;
+    begin(&router, &client.with("idempotency-key", "move")).await;
+    router.shards.state.lock().commands_until_pause = None;
+    router.shards.take_calls();
+    router.shards.fail_at(Trigger::Command, &[Fault::LostRequest]);
+    assert_eq!(send(&client, "POST move?from=notes/&to=old/").await.status, 404);
+    let ids = router.shards.take_calls().into_iter().map(|call| call.request_id);
+    let ids: Vec<_> = ids.filter(|id| !id.is_empty()).collect();
+    assert!(ids.len() > 2 && ids.iter().collect::<BTreeSet<_>>().len() == 1, "{ids:?}");
 }
 
 #[tokio::test]

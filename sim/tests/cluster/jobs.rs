@@ -5,12 +5,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ranch_proto::limit::Limit;
+use ranch_proto::pattern::Pattern;
 use ranch_proto::schema::range_progress::State;
 use ranch_proto::schema::{
-    Command, Idempotency, ListOperations, Op, RangeOp, Request, range_op, read_reply, read_request,
-    request::Body,
+    CancelOperation, Command, Idempotency, ListOperations, Op, RangeOp, RangeProgress, Request,
+    range_op, read_reply, read_request, reply, request::Body,
 };
-use ranch_proto::{Coordinate, Directory, GroupId};
+use ranch_proto::{Coordinate, Directory, GroupId, NodeId};
 
 use crate::ranch::{BRIEFLY, NODES, Ranch, simulate, wait_until};
 use crate::sites::{round_trips, simulate_sites};
@@ -103,12 +104,7 @@ fn the_steps_of_a_distant_leader_overlap() {
 #[test]
 fn an_operation_outlives_its_client_its_leader_and_its_shard() {
     simulate(async |ranch| {
-        restart_with_limit(ranch, Limit::StepScrolls, 2).await;
-        let (tenant, leader) = ranch.first_tenant().await;
-        ranch.call(create_notes(&tenant, 300)).await;
-        ranch.set_fsync_ms(10);
-        ranch.call(delete_notes(&tenant, 2)).await;
-        wait_until("the first changes", async || progress(ranch, &tenant).await.1 > 0).await;
+        let (tenant, leader) = begin_slow_deletion(ranch).await;
         ranch.kill(leader);
         ranch.start(leader).await;
         let tenant = move_tenant(ranch, leader, &tenant, GroupId(2)).await;
@@ -116,6 +112,78 @@ fn an_operation_outlives_its_client_its_leader_and_its_shard() {
         ranch.set_fsync_ms(1);
         wait_until("the end", async || progress(ranch, &tenant).await == (State::Done, 300)).await;
         assert_eq!(usage_of(ranch.call(tenant.usage(false)).await).scrolls, 1);
+    });
+}
+
+/// Sends the deletion with this number once. Returns its progress; `None` while it waits.
+async fn try_delete(
+    ranch: &Ranch,
+    tenant: &Tenant,
+    number: u8,
+    (phext, pattern): (&str, &str),
+) -> Option<RangeProgress> {
+    let request = edited(tenant, |command| {
+        let (kind, phext) = (range_op::Kind::Delete.into(), phext.to_owned());
+        let from = Pattern::parse(pattern).unwrap().to_wire();
+        let op = RangeOp { kind, phext, from, limit: 2, ..RangeOp::default() };
+        let key = Bytes::from(vec![number; 16]);
+        command.idempotency = Some(Idempotency { content: key.clone(), key });
+        (command.ops, command.range) = (Vec::new(), Some(Box::new(op)));
+    });
+    let reply::Body::Command(result) = ranch.call(request).await else { panic!("no result") };
+    result.range.map(|progress| *progress).filter(|progress| progress.operation.is_some())
+}
+
+/// Begins [`OPERATION`], which deletes 300 notes in 150 slow jobs.
+async fn begin_slow_deletion(ranch: &Ranch) -> (Tenant, NodeId) {
+    restart_with_limit(ranch, Limit::StepScrolls, 2).await;
+    let (tenant, leader) = ranch.first_tenant().await;
+    ranch.call(create_notes(&tenant, 300)).await;
+    ranch.set_fsync_ms(10);
+    ranch.call(delete_notes(&tenant, 2)).await;
+    wait_until("the first changes", async || progress(ranch, &tenant).await.1 > 0).await;
+    (tenant, leader)
+}
+
+#[test]
+fn a_conflicting_operation_waits_through_a_failover_and_a_move_of_the_tenant() {
+    simulate(async |ranch| {
+        let (tenant, leader) = begin_slow_deletion(ranch).await;
+        ranch.set_fsync_ms(40);
+        let last_note =
+            async |tenant: &Tenant| try_delete(ranch, tenant, 1, (OTHER_PHEXT, "n99")).await;
+        assert_eq!(last_note(&tenant).await, None, "operations are interleaved");
+        assert!(try_delete(ranch, &tenant, 2, ("elsewhere", "*")).await.is_some());
+        ranch.kill(leader);
+        assert_eq!(last_note(&tenant).await, None, "the next leader interleaves operations");
+        ranch.start(leader).await;
+        let moved = move_tenant(ranch, leader, &tenant, GroupId(2)).await;
+        assert_eq!(last_note(&moved).await, None, "the next shard interleaves operations");
+        ranch.set_fsync_ms(1);
+        wait_until("its turn", async || last_note(&moved).await.is_some()).await;
+        assert_eq!(last_note(&moved).await.unwrap().done.unwrap_or_default().scrolls(), 0);
+        assert_eq!(progress(ranch, &moved).await, (State::Done, 300));
+    });
+}
+
+#[test]
+fn a_waiting_operation_keeps_its_turn_until_its_client_leaves() {
+    simulate(async |ranch| {
+        let (tenant, _) = begin_slow_deletion(ranch).await;
+        let everything = (OTHER_PHEXT, "*");
+        let has_begun = async |number| try_delete(ranch, &tenant, number, everything).await;
+        ranch.set_fsync_ms(40);
+        assert_eq!((has_begun(1).await, has_begun(2).await), (None, None));
+        let cancel = Some(Box::new(CancelOperation { id: OPERATION, only_own: false }));
+        ranch.call(edited(&tenant, |it| (it.ops, it.cancel) = (Vec::new(), cancel))).await;
+        let left = usage_of(ranch.call(tenant.usage(false)).await).scrolls;
+        assert_eq!(has_begun(2).await, None, "an operation has overtaken an earlier one");
+
+        // The client of the first one never returns.
+        wait_until("its turn", async || has_begun(2).await.is_some()).await;
+        ranch.set_fsync_ms(1);
+        let deleted = async || has_begun(2).await.and_then(|it| it.done).unwrap_or_default();
+        wait_until("all changes", async || deleted().await.scrolls() == left - 1).await;
     });
 }
 

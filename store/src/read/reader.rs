@@ -255,7 +255,7 @@ impl ShardReader {
 
     /// Plans the job with this id.
     pub fn job_planner(&self, tenant: &str, id: u64) -> JobPlanner {
-        JobPlanner::new(&self.store, self.group(), tenant, id)
+        JobPlanner::new(self.operations(), tenant, id)
     }
 
     /// The commands that drop the uploads and copies whose clients have left, and free parts.

@@ -8,6 +8,7 @@
 //! first job ends. At the end of the operation, the progress moves to its idempotency key. Each
 //! change of a row ends its write batch, so the next command finds the row in the database.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -123,16 +124,19 @@ impl ShardOperations {
 
     /// Finds the running operations among the rows.
     pub(super) fn load(&self) -> Result<(), StateError> {
-        self.totals.operations.lock().clear();
+        let mut found = BTreeSet::new();
         self.store.for_each(keys::kind_bounds(self.group, Kind::Operation), |key, _| {
-            self.note_row(key, true).map(|()| true)
-        })
+            found.insert(tenant_and_id(key)?);
+            Ok(true)
+        })?;
+        // Replaced in one go, because a planner must never miss a running operation.
+        *self.totals.operations.lock() = found;
+        Ok(())
     }
 
     /// Records whether the row with this key exists.
     pub(super) fn note_row(&self, key: &[u8], exists: bool) -> Result<(), StateError> {
-        let ((_, tenant), id) = keys::tenant_of(key).zip(key.last_chunk()).ok_or(MALFORMED)?;
-        let operation = (String::from_utf8_lossy(tenant).into_owned(), *id);
+        let operation = tenant_and_id(key)?;
         let mut operations = self.totals.operations.lock();
         if exists {
             operations.insert(operation);
@@ -235,6 +239,11 @@ pub(super) fn has_content(progress: &RangeProgress, content: &[u8]) -> bool {
 /// Whether the key with this id has begun an operation. An empty id stands for any key.
 pub(super) fn was_begun_by(progress: &RangeProgress, key_id: &str) -> bool {
     progress.operation.as_ref().is_some_and(|it| key_id.is_empty() || it.key_id == key_id)
+}
+
+fn tenant_and_id(key: &[u8]) -> Result<(String, OperationId), StateError> {
+    let ((_, tenant), id) = keys::tenant_of(key).zip(key.last_chunk()).ok_or(MALFORMED)?;
+    Ok((String::from_utf8_lossy(tenant).into_owned(), *id))
 }
 
 fn hashes(progress: &RangeProgress) -> Result<(OperationId, [u8; 16]), StateError> {

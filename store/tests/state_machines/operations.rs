@@ -2,14 +2,16 @@
 
 use ranch_proto::RequestId;
 use ranch_proto::limit::{Limit, lower_on_this_thread};
+use ranch_proto::rename::Rename;
 use ranch_proto::schema::range_op::Kind;
 use ranch_proto::schema::range_progress::State;
 use ranch_proto::schema::{CancelOperation, Command, ListOperations, RangeProgress};
 use ranch_proto::versions::{FORMATS, Feature};
+use ranch_store::is_postponed;
 
 use crate::job_spans::{NOTES, a_to_b, paths, put, with_notes};
 use crate::jobs::Leader;
-use crate::ranges::range;
+use crate::ranges::{range, transfer};
 use crate::support::*;
 
 /// A leader with notes, and a move that takes one job for each of them.
@@ -62,6 +64,65 @@ fn any_leader_finishes_an_operation_and_its_undo_spares_other_writes() {
     assert_eq!(undo(&mut leader, 4), State::Done);
     assert_eq!(paths(&leader, None), format!("{NOTES} b/new c"));
     leader.assert_clean_and_replicated();
+}
+
+/// A move or copy as a router sends it, with the lowered limit.
+fn small_transfer(kind: Kind, from: &str, to: &str) -> Command {
+    let (from, to) = Rename::parse(from, to).unwrap().to_wire();
+    let mut command = transfer(kind, &from, &to);
+    command.range.as_mut().unwrap().limit = 1;
+    command
+}
+
+/// The jobs begin without the leader's own check, as after a failover.
+#[test]
+fn no_job_of_a_conflicting_operation_runs_between_those_of_another() {
+    let (mut leader, moving) = with_move(FORMATS.max);
+    leader.run(&moving);
+    let second = small_transfer(Kind::Move, "a/", "c/");
+    let others = [
+        second.clone(),
+        small_transfer(Kind::Copy, "b/", "d/"),
+        small_transfer(Kind::Move, "a/n3", "e"),
+        range(Kind::Delete, "a/n3", |_| ()),
+        range(Kind::Restore, "*", |op| op.at = 2),
+    ];
+    for moved in [0, 2] {
+        continue_until(&mut leader, moved);
+        for other in &others {
+            let id = leader.begin(other);
+            leader.fail_over();
+            assert!(is_postponed(&leader.finish(id).unwrap()), "{other:?} has run");
+        }
+    }
+    let id = leader.begin(&second);
+    put(&mut leader, "a/n3");
+    assert!(is_postponed(&leader.finish(id).unwrap()), "a disturbed job has run");
+    while continue_operation(&mut leader).is_some() {}
+    assert_eq!(leader.run(&second).range.unwrap().state(), State::NoSource);
+    assert_eq!(paths(&leader, None), "b/n0 b/n1 b/n2 b/n3");
+    leader.assert_clean_and_replicated();
+}
+
+#[test]
+fn an_operation_waits_only_for_those_that_conflict_with_it() {
+    let (mut leader, _) = with_move(FORMATS.max);
+    leader.run(&small_transfer(Kind::Copy, "a/", "b/"));
+    leader.run(&range(Kind::Delete, "*", |op| (op.dry_run, op.limit) = (true, 1)));
+    let operations = leader.replica.reader().operations();
+    assert_eq!(operations.ids(TENANT).len(), 2);
+    for (command, conflicts) in [
+        (small_transfer(Kind::Copy, "a/", "c/"), false),
+        (small_transfer(Kind::Move, "c/", "d/"), false),
+        (range(Kind::Delete, "b/", |op| op.dry_run = true), false),
+        (range(Kind::Delete, "b/", |op| op.phext = "other".into()), false),
+        (range(Kind::EraseHistory, "a/n0", |_| ()), false),
+        (small_transfer(Kind::Copy, "c/", "a/"), true),
+        (small_transfer(Kind::Copy, "b/", "c/"), true),
+        (range(Kind::Delete, "a/n1", |_| ()), true),
+    ] {
+        assert_eq!(operations.conflicting(&command).unwrap().is_some(), conflicts, "{command:?}");
+    }
 }
 
 #[test]

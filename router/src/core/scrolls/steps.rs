@@ -3,6 +3,9 @@
 //! The shard stores the progress under the idempotency key, so the command can be sent again, and
 //! any router can wait. At cluster version 5, the leader does not run the operation by itself, and
 //! each repetition of the command takes a step.
+//!
+//! While a conflicting operation runs, the shard stores nothing, and the command is sent again. So
+//! a waiting operation never begins after its client has left.
 
 use std::time::Duration;
 
@@ -22,7 +25,7 @@ use tokio::time::Instant;
 use crate::core::auth::Caller;
 use crate::core::call::Call;
 use crate::core::error::ApiError;
-use crate::core::forward::ForwardError;
+use crate::core::forward::{ForwardError, waits_for_conflict};
 use crate::core::scrolls::links::{self, LinkPlanner};
 use crate::core::scrolls::source::Source;
 use crate::core::scrolls::{self, exclusions, history, operations, range_report};
@@ -33,6 +36,8 @@ const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
 const STALL_TIMEOUT: Duration = Duration::from_secs(45);
 /// Pause before the shard is asked again, after it has not answered in time.
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
+/// Pause before the command of a waiting operation is sent again. The leader does most waiting.
+const CONFLICT_PAUSE: Duration = Duration::from_millis(10);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Transfer {
@@ -151,9 +156,7 @@ impl Operation {
         caller: &Caller,
         reports_progress: bool,
     ) -> Result<RangeReport, ApiError> {
-        if matches!(self.op.kind(), Kind::Move | Kind::Copy) {
-            Box::pin(exclusions::check_transfer(call, caller, &self.op)).await?;
-        }
+        self.check_exclusions(call, caller).await?;
         if self.op.only_operation {
             scrolls::require(call, Feature::Operations, "undoing an operation")?;
         }
@@ -230,16 +233,49 @@ impl Operation {
             if !progress.is_running() || until.is_some_and(|until| Instant::now() >= until) {
                 return Ok(progress);
             }
+            let waits = waits_for_conflict(&progress);
+            // The client learns of the wait immediately, unless its planned edits would be lost.
+            let has_edits = self.op.links.as_ref().is_some_and(|links| !links.edits.is_empty());
+            if waits && until.is_some() && !has_edits {
+                return Ok(progress);
+            }
             if last.as_ref().is_none_or(|last| has_advanced(last, &progress)) {
                 (advanced, last) = (Instant::now(), Some(progress));
             } else if is_stalled && continues {
                 return Err(ForwardError::OutcomeUnknown.into());
             } else if is_stalled {
-                let reason = "long texts are replaced faster than they can be copied; try again \
-                              when they change less";
-                return Err(ApiError::NotNow { reason: reason.to_owned() }.after_changing(changed));
+                return Err(stall_error(waits).after_changing(changed));
+            }
+            if waits {
+                tokio::time::sleep(CONFLICT_PAUSE).await;
+                // The other operation may have brought excluded scrolls to the source.
+                self.check_exclusions_until(call, caller, advanced + STALL_TIMEOUT).await?;
             }
         }
+    }
+
+    /// Repeats the check after transient errors, so that a short outage does not end a long wait.
+    async fn check_exclusions_until(
+        &self,
+        call: &Call<'_>,
+        caller: &Caller,
+        end: Instant,
+    ) -> Result<(), ApiError> {
+        loop {
+            match self.check_exclusions(call, caller).await {
+                Err(ApiError::Forward(error)) if is_transient(error) && Instant::now() < end => {
+                    tokio::time::sleep(RETRY_PAUSE).await;
+                }
+                result => return result,
+            }
+        }
+    }
+
+    async fn check_exclusions(&self, call: &Call<'_>, caller: &Caller) -> Result<(), ApiError> {
+        if matches!(self.op.kind(), Kind::Move | Kind::Copy) {
+            Box::pin(exclusions::check_transfer(call, caller, &self.op)).await?;
+        }
+        Ok(())
     }
 
     /// The progress that follows `last`. Sends the command, unless the leader runs the operation.
@@ -335,6 +371,17 @@ impl Operation {
 fn is_transient(error: ForwardError) -> bool {
     use ForwardError::{OutcomeUnknown, Overloaded, Unavailable};
     matches!(error, Unavailable | Overloaded | OutcomeUnknown)
+}
+
+/// The error of an operation that its leader does not run, and that has stopped advancing.
+fn stall_error(waits_for_conflict: bool) -> ApiError {
+    let reason = if waits_for_conflict {
+        "another operation on these scrolls makes no progress; `ranch operations` lists and \
+         cancels it"
+    } else {
+        "long texts are replaced faster than they can be copied; try again when they change less"
+    };
+    ApiError::NotNow { reason: reason.to_owned() }
 }
 
 fn has_advanced(last: &RangeProgress, now: &RangeProgress) -> bool {

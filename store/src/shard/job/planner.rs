@@ -4,10 +4,10 @@
 use std::sync::Arc;
 
 use prost::Message as _;
-use ranch_proto::ids::GroupId;
+use ranch_proto::host;
 use ranch_proto::schema::job::Phase;
 use ranch_proto::schema::{
-    Command, CommandResult, Job, JobState, JobStep, OpStatus, Span, StepPlan,
+    Command, CommandResult, Job, JobState, JobStep, OpStatus, RangeProgress, Span, StepPlan,
 };
 use xxhash_rust::xxh3::xxh3_128;
 
@@ -16,11 +16,11 @@ use super::batch_planner::BatchPlanner;
 use super::range_planner::RangePlanner;
 use super::rows::{JobRows, read_jobs};
 use crate::db::meter::ROW_WORK;
-use crate::db::store::StateStore;
 use crate::db::view::View;
 use crate::error::StateError;
+use crate::shard::operations::ShardOperations;
 use crate::shard::quota::without_growth;
-use crate::shard::{assembled, is_postponed, single_status};
+use crate::shard::{assembled, is_postponed, postponed, single_status};
 
 /// Size of a command from which a node checks only one at a time, in bytes.
 const LARGE_BYTES: u64 = 2 << 20;
@@ -42,12 +42,13 @@ pub(super) type Planned = (StepPlan, u64);
 enum Steps {
     Batch(Box<BatchPlanner>),
     Range(Box<RangePlanner>),
+    /// The job of this command ends without any effect, because a conflicting operation is running.
+    Withdrawal(Box<Command>),
 }
 
 /// Plans the remaining steps of one job.
 pub struct JobPlanner {
-    store: Arc<StateStore>,
-    group: GroupId,
+    operations: ShardOperations,
     tenant: String,
     id: u64,
     /// The number of the next step, and its planner; `None` before the first plan.
@@ -56,9 +57,8 @@ pub struct JobPlanner {
 }
 
 impl JobPlanner {
-    pub(crate) fn new(store: &Arc<StateStore>, group: GroupId, tenant: &str, id: u64) -> Self {
-        let (store, tenant) = (Arc::clone(store), tenant.to_owned());
-        Self { store, group, tenant, id, next: None, may_plan_ahead: false }
+    pub(crate) fn new(operations: ShardOperations, tenant: &str, id: u64) -> Self {
+        Self { operations, tenant: tenant.to_owned(), id, next: None, may_plan_ahead: false }
     }
 
     /// Plans for one slice of work. Blocks on the disk.
@@ -76,15 +76,15 @@ impl JobPlanner {
     /// As [`JobPlanner::plan`], after a number of `waiting` steps that are not proposed yet. Each
     /// step needs an entry of its own, because it reads what the previous one has written.
     pub fn plan_ahead(&mut self, waiting: u32) -> Result<JobAction, StateError> {
-        let store = Arc::clone(&self.store);
+        let store = Arc::clone(&self.operations.store);
         let view = &View::snapshot(&store);
         let next = self.next.as_ref().map(|(next, _)| *next);
         let Some(job) = self.read_job(view, next)? else { return Ok(JobAction::End(None)) };
-        let rows = JobRows::new(self.group, &self.tenant, &job)?;
+        let rows = JobRows::new(self.operations.group, &self.tenant, &job)?;
         let mut steps = if let Some((_, steps)) = self.next.take() {
             steps
         } else {
-            let steps = open(&store, view, &job, &rows);
+            let steps = open(&self.operations, view, &job, &rows);
             // The check of a batch reads the latest rows, which another leader may have changed.
             if self.read_job(&View::latest(&store), Some(job.steps))?.is_none() {
                 return Ok(JobAction::End(None));
@@ -94,6 +94,7 @@ impl JobPlanner {
         let planned = match &mut steps {
             Steps::Batch(batch) => Some(batch.plan()),
             Steps::Range(range) => range.plan(view, &job, &rows)?,
+            Steps::Withdrawal(command) => Some((withdrawal(command), 0)),
         };
         self.next = Some((job.steps, steps));
         let Some((plan, work)) = planned else { return Ok(JobAction::Plan) };
@@ -109,7 +110,8 @@ impl JobPlanner {
     /// The row of the job, if it is open and has taken this number of steps.
     fn read_job(&self, view: &View<'_>, steps: Option<u32>) -> Result<Option<Job>, StateError> {
         let is_expected = |job: &Job| job.id == self.id && steps.is_none_or(|it| it == job.steps);
-        Ok(read_jobs(view, self.group, &self.tenant)?.into_iter().find(is_expected))
+        let jobs = read_jobs(view, self.operations.group, &self.tenant)?;
+        Ok(jobs.into_iter().find(is_expected))
     }
 
     /// Takes the result of the oldest waiting step.
@@ -132,6 +134,7 @@ impl JobPlanner {
                 JobAction::Plan
             }
             (Steps::Range(_), _) => JobAction::Plan,
+            (Steps::Withdrawal(_), _) => JobAction::End(Some(postponed())),
         }
     }
 
@@ -156,11 +159,12 @@ impl JobPlanner {
 
 /// Reads the command of a job.
 fn open(
-    store: &Arc<StateStore>,
+    operations: &ShardOperations,
     view: &View<'_>,
     job: &Job,
     rows: &JobRows,
 ) -> Result<Steps, StateError> {
+    let store = &operations.store;
     let _permit = (job.length >= LARGE_BYTES).then(|| store.large_commands().acquire());
     let (first, cursor) = (job.command.as_ref().ok_or(MALFORMED)?, rows.cursor(view)?);
     let encoded = rows.command(view, Span { start: 0, end: job.length })?.unwrap_or_default();
@@ -173,10 +177,27 @@ fn open(
     };
     let batch = match command.map(|command| without_growth(command, job.others_growth)) {
         Ok(command) if command.range.is_some() => {
+            let is_unapplied =
+                matches!(job.phase(), Phase::Checking | Phase::Disturbed | Phase::Holding);
+            if is_unapplied && operations.conflicting(&command)?.is_some() {
+                host::reached("a job is withdrawn for a conflicting operation");
+                return Ok(Steps::Withdrawal(Box::new(command)));
+            }
             return Ok(Steps::Range(Box::new(RangePlanner::new(command, job, cursor)?)));
         }
         Ok(command) => BatchPlanner::new(store, (job, rows, &cursor), command, &encoded)?,
         Err(status) => BatchPlanner::answering(first.clone(), single_status(status), false),
     };
     Ok(Steps::Batch(Box::new(batch)))
+}
+
+/// The step that ends a job and deletes its operation. Its result has no state, so none is stored.
+/// It is a dry run, so the shard does not remember the request id, and the command can run later.
+fn withdrawal(command: &Command) -> StepPlan {
+    let mut command = command.clone();
+    if let Some(op) = &mut command.range {
+        (op.dry_run, op.links) = (true, None);
+    }
+    let range_end = Some(RangeProgress::default());
+    StepPlan { command: Some(command), range_end, ..StepPlan::default() }
 }
