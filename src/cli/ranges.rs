@@ -1,6 +1,7 @@
 //! Commands that change many scrolls: `ranch mv`, `cp`, `delete -r`, `revert -r` and
 //! `history --erase`.
 
+mod earlier_run;
 mod follow;
 
 use clap::Args;
@@ -135,8 +136,9 @@ async fn transfer(
     pairs.extend(update_links.then_some(("update_links", "true")));
     let request = RangeRequest { method: Method::POST, endpoint, argument: None, pairs, verb };
     let client = phext_client(client)?;
-    let undo = Undo::of_transfer(endpoint == "move", client.phext.as_deref(), to_phext.as_deref());
-    let done = run(&client, request, &report, (past, &undo)).await?;
+    let mut undo =
+        Undo::of_transfer(endpoint == "move", client.phext.as_deref(), to_phext.as_deref());
+    let done = run(&client, request, &report, (past, &mut undo)).await?;
     let replaced = (done.replaced > 0).then(|| format!(", replacing {}", done.replaced));
     let links = done.links.as_ref().map(|LinkReport { updated, notes, .. }| {
         format!(", and updated {} in {}", counted(*updated, "link"), counted(*notes, "note"))
@@ -165,8 +167,8 @@ pub async fn delete(
     let (argument, pairs) = (Some(pattern.clone()), vec![("recursive", "true")]);
     let (endpoint, verb) = ("delete", "deleting");
     let request = RangeRequest { method: Method::DELETE, endpoint, argument, pairs, verb };
-    let undo = Undo::of_pattern(client.phext.as_deref(), &pattern);
-    let done = run(client, request, report, ("deleted", &undo)).await?;
+    let mut undo = Undo::of_pattern(client.phext.as_deref(), &pattern);
+    let done = run(client, request, report, ("deleted", &mut undo)).await?;
     if done.scrolls == 0 {
         // Deleting what is already gone is not an error.
         let absent = RangeError::NoMatch { pattern, place: phext_clause("in", client) };
@@ -184,10 +186,10 @@ pub async fn revert(
     pairs: Vec<(&'static str, &str)>,
     report: &ReportArgs,
 ) -> Result<(), CliError> {
-    let undo = Undo::of_pattern(client.phext.as_deref(), &pattern);
+    let mut undo = Undo::of_pattern(client.phext.as_deref(), &pattern);
     let (argument, endpoint, verb) = (Some(pattern), "restore", "restoring");
     let request = RangeRequest { method: Method::POST, endpoint, argument, pairs, verb };
-    let done = run(client, request, report, ("reverted", &undo)).await?;
+    let done = run(client, request, report, ("reverted", &mut undo)).await?;
     let RangeReport { created, replaced, deleted, .. } = done;
     let details = format!(": {created} brought back, {replaced} replaced, {deleted} deleted");
     print(&done, "reverted", &details)?;
@@ -247,13 +249,13 @@ async fn run(
     client: &PhextClient,
     mut request: RangeRequest<'_>,
     report: &ReportArgs,
-    (past, undo): (&str, &Undo),
+    (past, undo): (&str, &mut Undo),
 ) -> Result<RangeReport, CliError> {
     if report.dry_run {
         request.pairs.push(("dry_run", "true"));
         return Ok(client.run_range(request).await?);
     }
-    let (report, error) = match follow::follow(client, request).await? {
+    let (report, error) = match follow::follow(client, request, undo).await? {
         follow::End::Done(report) => return Ok(report),
         follow::End::Early(report, error) => (report, error),
     };

@@ -13,13 +13,15 @@ pub struct Undo {
     pattern: String,
     /// Number of revisions that the operation uses for each scroll.
     revisions: u64,
+    /// The changes of an earlier run of the command, which has ended just before the operation.
+    earlier: Option<RangeReport>,
 }
 
 impl Undo {
     /// For a deletion or restore.
     pub fn of_pattern(phext: Option<&str>, pattern: &str) -> Self {
         let phext = phext.unwrap_or(DEFAULT_PHEXT).to_owned();
-        Self { phext, pattern: pattern.to_owned(), revisions: 1 }
+        Self { phext, pattern: pattern.to_owned(), revisions: 1, earlier: None }
     }
 
     /// For a move or copy. Links are edited anywhere in a phext.
@@ -41,11 +43,24 @@ impl Undo {
         }
     }
 
-    /// Prints the command, or why there is none.
+    /// Lets the command also undo an earlier run.
+    pub fn include(&mut self, earlier: RangeReport) {
+        self.earlier = (earlier.scrolls > 0).then_some(earlier);
+    }
+
+    /// Prints the commands, or why there are none.
     pub fn show(&self, report: &RangeReport) {
-        if !report.dry_run && report.scrolls > 0 {
-            output::notice(&self.text(report));
+        for line in self.lines(report) {
+            output::notice(&line);
         }
+    }
+
+    /// One line for each run that has changed scrolls, beginning with the last run.
+    fn lines(&self, own: &RangeReport) -> Vec<String> {
+        let own = (!own.dry_run && own.scrolls > 0).then(|| self.text(own));
+        let label = if own.is_some() { "for the earlier run, afterwards: " } else { "" };
+        let earlier = self.earlier.iter().map(|run| format!("{label}{}", self.text(run)));
+        own.into_iter().chain(earlier).collect()
     }
 
     fn text(&self, report: &RangeReport) -> String {
@@ -58,7 +73,7 @@ impl Undo {
                         it, or links were updated afterwards"
                     .to_owned();
             }
-            // An older cluster does not record which changes belong to an operation.
+            // An older cluster has not marked the changes.
             None if until.saturating_sub(at) <= self.revisions * report.scrolls + edited => {
                 format!("--until {until}")
             }
@@ -94,5 +109,23 @@ mod tests {
         assert!(text(Some(true), 99).ends_with("ranch revert -r --at 10 --operation --all '*'"));
         assert!(text(None, 16).ends_with("ranch revert -r --at 10 --until 16 --all '*'"));
         assert!(!text(None, 17).contains("to undo") && !text(Some(false), 16).contains("to undo"));
+    }
+
+    #[test]
+    fn the_undo_of_a_repeated_command_covers_both_runs() {
+        let report = |scrolls, undo_at, revision| RangeReport {
+            scrolls,
+            undo_at,
+            revision,
+            undoable: Some(true),
+            ..<_>::default()
+        };
+        let mut undo = Undo::of_pattern(None, "a/");
+        undo.include(report(3, 10, 13));
+        let earlier = "to undo this, run: ranch revert -r --at 10 --operation 'a/'";
+        assert_eq!(undo.lines(&report(0, 13, 13)), [earlier]);
+        let own = "to undo this, run: ranch revert -r --at 14 --operation 'a/'";
+        let both = [own.to_owned(), format!("for the earlier run, afterwards: {earlier}")];
+        assert_eq!(undo.lines(&report(2, 14, 16)), both);
     }
 }

@@ -5,9 +5,13 @@ use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
+use tokio::process::Child;
 
 use crate::shell::Shell;
 use crate::support::{cli, refusal, small_ranch, stdout, text};
+
+/// Number of notes for an operation with many steps.
+const NOTES: u64 = 30_000;
 
 #[tokio::test]
 async fn an_erasure_follows_a_move_and_names_a_copy() {
@@ -71,9 +75,8 @@ async fn the_printed_undo_spares_the_writes_of_others() {
     assert_eq!(shell.out("ranch list").await, "notes/new\nnotes/todo\n");
 }
 
-#[tokio::test]
-async fn ctrl_c_cancels_a_large_move_and_prints_its_undo() {
-    const NOTES: u64 = 30_000;
+/// Starts a command on [`NOTES`] notes in `a/`. Returns its operation's id after the first changes.
+async fn begin_large(arguments: &str) -> (Shell, Child, String) {
     let shell = Shell::start().await;
     let mut client = shell.ranch.client(Some(&shell.key));
     for first in (0..NOTES).step_by(2_000) {
@@ -82,18 +85,38 @@ async fn ctrl_c_cancels_a_large_move_and_prints_its_undo() {
         let written = client.send(http::Method::POST, "/api/v2/batch", &[], body.to_string()).await;
         assert_eq!(written.unwrap().status, 200);
     }
-    let mut command = shell.command("exec \"$0\" mv a/ b/ --json");
-    let moving = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
+    let mut command = shell.command(&format!("exec \"$0\" {arguments}"));
+    let child = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
     let deadline = Instant::now() + Duration::from_mins(1);
-    let id = loop {
+    loop {
         let list = client.get("/api/v2/operations").await.unwrap();
         let running = &serde_json::from_str::<Value>(&list.text()).unwrap()["operations"][0];
         if running["report"]["scrolls"].as_u64() > Some(0) {
-            break running["id"].as_str().unwrap().to_owned();
+            return (shell, child, running["id"].as_str().unwrap().to_owned());
         }
-        assert!(Instant::now() < deadline, "the move is not listed");
+        assert!(Instant::now() < deadline, "the operation is not listed");
         tokio::time::sleep(Duration::from_millis(20)).await;
-    };
+    }
+}
+
+#[tokio::test]
+async fn the_repetition_of_a_killed_deletion_prints_no_partial_undo() {
+    let (shell, mut deleting, id) = begin_large("delete -r a/").await;
+    deleting.kill().await.unwrap();
+    let repeated = shell.run("ranch delete -r a/").await;
+    assert!(stdout(&repeated).starts_with("deleted 0 scrolls"), "{repeated:?}");
+    let mut notices = text(&repeated.stderr);
+    // On a fast machine, the first run has ended before the second one reports a wait.
+    if !notices.contains("an earlier run") {
+        notices += &shell.notices(&format!("ranch operations --wait {id}")).await;
+    }
+    shell.undo(&notices).await;
+    assert_eq!(shell.out("ranch list a/").await.lines().count() as u64, NOTES);
+}
+
+#[tokio::test]
+async fn ctrl_c_cancels_a_large_move_and_prints_its_undo() {
+    let (shell, moving, id) = begin_large("mv a/ b/ --json").await;
     let status = text(&shell.run("ranch status").await.stdout);
     let pid = Pid::from_raw(moving.id().unwrap().cast_signed()).unwrap();
     kill_process(pid, Signal::INT).unwrap();

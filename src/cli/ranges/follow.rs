@@ -4,11 +4,13 @@ use indicatif::ProgressBar;
 use ranch_api::operations::OperationState;
 use ranch_api::ranges::RangeReport;
 
+use super::earlier_run::{self, Subject};
 use crate::cli::api::{PhextClient, RangeCall, RangeRequest};
 use crate::cli::error::{CliError, CommandError, FAILURE};
 use crate::cli::http::{ClientError, Effect};
-use crate::cli::output;
 use crate::cli::shutdown::StopSignals;
+use crate::cli::undo::Undo;
+use crate::cli::{operations, output};
 
 /// The exit status with which shells report Ctrl-C.
 const INTERRUPTED: u8 = 130;
@@ -49,15 +51,31 @@ struct Follower<'a> {
     verb: &'static str,
     bar: Option<ProgressBar>,
     last: RangeReport,
+    /// Taken when the operation first has to wait for another one.
+    subject: Option<Subject>,
+    /// The id of an earlier run of this command, for which the operation waits.
+    earlier_run: Option<String>,
+    undo: &'a mut Undo,
 }
 
-pub async fn follow(client: &PhextClient, request: RangeRequest<'_>) -> Result<End, CliError> {
+/// Runs an operation. If it waits for an earlier run of the command, `undo` also covers that run.
+pub async fn follow(
+    client: &PhextClient,
+    request: RangeRequest<'_>,
+    undo: &mut Undo,
+) -> Result<End, CliError> {
     let mut signals = StopSignals::new().map_err(FollowError::Signals)?;
-    let (verb, call) = (request.verb, client.range_call(request));
-    let mut follower = Follower { client, call, verb, bar: None, last: RangeReport::default() };
+    let subject = Subject::of_request(client.phext.as_deref(), &request);
+    let (verb, call, last) = (request.verb, client.range_call(request), RangeReport::default());
+    let mut follower =
+        Follower { client, call, verb, bar: None, last, subject, earlier_run: None, undo };
     let end = follower.run(&mut signals).await;
-    if let Some(bar) = follower.bar {
+    if let Some(bar) = &follower.bar {
         bar.finish_and_clear();
+    }
+    if matches!(&end, Ok(End::Done(report) | End::Early(report, _)) if report.scrolls > 0) {
+        // After Ctrl-C, the operation may have begun with the pending request.
+        follower.include_earlier_run().await;
     }
     end
 }
@@ -76,6 +94,12 @@ impl Follower<'_> {
                     };
                 }
             };
+            drop(response);
+            if report.as_ref().is_ok_and(is_waiting) {
+                self.explain_wait().await;
+                continue;
+            }
+            self.include_earlier_run().await;
             self.last = match report {
                 Ok(report) if report.done => return Ok(End::Done(report)),
                 Ok(report) => report,
@@ -84,6 +108,32 @@ impl Follower<'_> {
             let bar = self.bar.get_or_insert_with(|| output::progress(0, self.verb));
             bar.set_length(self.last.total);
             bar.set_position(self.last.scrolls);
+        }
+    }
+
+    /// Says once what the operation is waiting for.
+    async fn explain_wait(&mut self) {
+        let Some(subject) = self.subject.take() else { return };
+        self.earlier_run = subject.find_running(self.client).await;
+        output::notice(&match &self.earlier_run {
+            Some(id) => format!("waiting for an earlier run of this command, the operation {id}"),
+            None => "waiting for another operation on these scrolls; `ranch operations` lists the \
+                     running ones"
+                .to_owned(),
+        });
+    }
+
+    /// Prints the result of the earlier run, and adds its changes to the undo.
+    async fn include_earlier_run(&mut self) {
+        let Some(id) = self.earlier_run.take() else { return };
+        if let Some(ended) = earlier_run::ended(self.client, &id).await {
+            output::notice(&format!("the earlier run has ended: {}", operations::summary(&ended)));
+            self.undo.include(ended.report);
+        } else {
+            output::notice(&format!(
+                "the result of the earlier run is unknown, so no undo below covers it; see `ranch \
+                 operations --wait {id}`"
+            ));
         }
     }
 
@@ -99,7 +149,8 @@ impl Follower<'_> {
                 Err(error) => return self.fail(error).await,
             },
         };
-        // Below cluster version 6, there is no id, and only a further request takes a step.
+        // Without an id, only a further request takes a step: the operation is waiting, or the
+        // cluster version is below 6.
         if let Some(id) = &report.id {
             report = self.client.cancel_operation(id).await?.report;
         }
@@ -130,4 +181,9 @@ impl Follower<'_> {
             (_, None) => Err(error.into()),
         }
     }
+}
+
+/// Whether an operation has not begun, because another one on its scrolls goes first.
+fn is_waiting(report: &RangeReport) -> bool {
+    !report.done && report.id.is_none() && report.total == 0
 }
