@@ -14,7 +14,7 @@ use super::{files, model, pairs, team};
 
 /// Paths in the servers: parts of their log messages, or the names that they pass to
 /// [`ranch_proto::host::reached`].
-const IN_SERVERS: [&str; 38] = [
+const IN_SERVERS: [&str; 39] = [
     "a known request id gets its first result",
     "a command is older than the window of request ids",
     "a command is postponed to a later entry",
@@ -23,6 +23,7 @@ const IN_SERVERS: [&str; 38] = [
     "a job is checked again",
     "a job has other changes in between",
     "a leader continues an operation",
+    "an operation waits for a conflicting one",
     "an export waits for a job",
     "a command meets the fence of a move",
     "a retry gets its first result after its tenant has moved",

@@ -85,8 +85,12 @@ mod tests {
     use super::super::model::{FolderChange, FolderVerb, SLOTS, Scroll, Scrolls, Verb, slot};
     use super::*;
 
-    const MOVE: FolderChange =
-        FolderChange { from: 0, verb: FolderVerb::Move { to: 1 }, overwrites: true };
+    const MOVE: FolderChange = FolderChange {
+        from: 0,
+        verb: FolderVerb::Move { to: 1 },
+        overwrites: true,
+        is_exclusive: true,
+    };
     const BEFORE: &[(&str, u32)] = &[("a/n0", 1), ("a/n1", 2)];
     const HALF: &[(&str, u32)] = &[("b/n0", 1), ("a/n1", 2)];
     const AFTER: &[(&str, u32)] = &[("b/n0", 1), ("b/n1", 2)];
@@ -195,5 +199,27 @@ mod tests {
         assert!(series(2, false, AFTER) && series(1, true, HALF));
         assert!(!series(1, false, HALF), "it has left a scroll");
         assert!(!series(1, true, AFTER), "it has continued after its end");
+    }
+
+    #[test]
+    fn conflicting_series_do_not_interleave() {
+        let series = |client, verb, changed: u8| {
+            let change = FolderChange { verb, ..MOVE };
+            let steps =
+                (0..changed).map(move |changed| Effect::SeriesStep { client, change, changed });
+            let end = Effect::SeriesEnd { client, change, changed, is_cancelled: false };
+            steps.chain([end]).map(|effect| record((10, 50), effect))
+        };
+        let both = |(first, changed), (second, also), shown| {
+            let records = series(0, first, changed).chain(series(1, second, also));
+            is_explained(&records.chain([show((20, 25), shown)]).collect::<Vec<_>>())
+        };
+        let [move_b, move_c] = [1, 2].map(|to| FolderVerb::Move { to });
+        let [copy_b, copy_c] = [1, 2].map(|to| FolderVerb::Copy { to });
+        assert!(both((move_b, 2), (move_c, 0), HALF));
+        assert!(!both((move_b, 1), (move_c, 1), HALF), "the folder is split");
+        assert!(!both((move_b, 2), (copy_c, 1), HALF), "the copy has half of the folder");
+        let copying = &[("a/n0", 1), ("a/n1", 2), ("b/n0", 1), ("c/n0", 1)][..];
+        assert!(both((copy_b, 2), (copy_c, 2), copying), "copies may share their source");
     }
 }

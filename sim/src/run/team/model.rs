@@ -50,6 +50,15 @@ struct Progress {
     changed: u8,
     /// The first name in the folder that the operation has not passed.
     next: u8,
+    /// The folders that the operation holds, from its first change to its end.
+    holds: Footprint,
+}
+
+/// The folders that an operation reads or changes, and those that it changes, as bit sets.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+struct Footprint {
+    all: u8,
+    changed: u8,
 }
 
 /// An operation of a batch. No two of them have the same slot.
@@ -76,6 +85,8 @@ pub struct FolderChange {
     pub from: usize,
     pub verb: FolderVerb,
     pub overwrites: bool,
+    /// Whether it runs before or after each conflicting operation, as since cluster version 6.
+    pub is_exclusive: bool,
 }
 
 /// A request together with its response.
@@ -103,7 +114,7 @@ pub enum Effect {
         earlier: Scrolls,
     },
     /// One scroll of an operation in several steps, which has changed this many scrolls before.
-    /// The model lets other requests run between any two scrolls.
+    /// The model lets other requests run between any two scrolls, but no conflicting operation.
     SeriesStep {
         client: usize,
         change: FolderChange,
@@ -154,15 +165,18 @@ impl Effect {
                 true
             }
             Self::SeriesStep { client, change, changed } => {
-                let before = series[client];
+                let (before, holds) = (std::mem::take(&mut series[client]), change.footprint());
+                let has_turn = holds.is_free(series);
                 let name = change.names(scrolls, before.next).next()?;
                 change.apply(name, scrolls);
-                series[client] = Progress { changed: changed + 1, next: name as u8 + 1 };
-                before.changed == changed
+                series[client] = Progress { changed: changed + 1, next: name as u8 + 1, holds };
+                before.changed == changed && has_turn
             }
             Self::SeriesEnd { client, change, changed, is_cancelled } => {
                 let before = std::mem::take(&mut series[client]);
-                let is_complete = change.names(scrolls, before.next).next().is_none();
+                // An operation that finds nothing has also waited for its turn.
+                let is_complete = change.names(scrolls, before.next).next().is_none()
+                    && change.footprint().is_free(series);
                 before.changed == changed && (is_cancelled || is_complete)
             }
         };
@@ -203,7 +217,26 @@ impl Verb {
     }
 }
 
+impl Footprint {
+    /// Whether no running operation conflicts with this one.
+    fn is_free(self, series: &[Progress]) -> bool {
+        series.iter().all(|it| (it.holds.changed & self.all) | (it.holds.all & self.changed) == 0)
+    }
+}
+
 impl FolderChange {
+    fn footprint(self) -> Footprint {
+        let from = 1 << self.from;
+        match self.verb {
+            _ if !self.is_exclusive => Footprint::default(),
+            FolderVerb::Move { to } => {
+                Footprint { all: from | (1 << to), changed: from | (1 << to) }
+            }
+            FolderVerb::Copy { to } => Footprint { all: from | (1 << to), changed: 1 << to },
+            FolderVerb::Delete => Footprint { all: from, changed: from },
+        }
+    }
+
     /// The names of the sources, from a name on.
     fn names(self, scrolls: &Scrolls, first: u8) -> impl Iterator<Item = usize> {
         (usize::from(first)..NAMES).filter(move |name| scrolls[self.from * NAMES + name].exists())
