@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 
 use pulldown_cmark::{Event, Options, Parser};
+use ranch_front_matter::Note;
 
 /// Memory for one mark (see [`Complexity`]), in bytes: two parser nodes in a vector that grows by
 /// doubling, an entry in the parser's stacks, and the output.
@@ -46,24 +47,11 @@ impl Complexity {
     }
 }
 
-/// The front matter of a note, if it has one, and its body. Each comes with its offset.
-pub(crate) fn split(text: &str) -> (Option<(usize, &str)>, (usize, &str)) {
-    let note = text.strip_prefix('\u{feff}').unwrap_or(text);
-    let offset = text.len() - note.len();
-    // The parser's own option would mistake two horizontal rules within a text for front matter.
-    let mut lines = note.split_inclusive('\n');
-    if let Some(first) = lines.next().filter(|line| line.trim_end() == "---") {
-        let start = offset + first.len();
-        let mut end = start;
-        for line in lines {
-            if line.trim_end() == "---" {
-                let body = end + line.len();
-                return (Some((start, &text[start..end])), (body, &text[body..]));
-            }
-            end += line.len();
-        }
-    }
-    (None, (offset, note))
+/// The parts of a note, and the offset of its body. The Markdown parser's own option would mistake
+/// two horizontal rules within a text for front matter.
+pub(crate) fn split(text: &str) -> (Note<'_>, usize) {
+    let note = Note::split(text.strip_prefix('\u{feff}').unwrap_or(text));
+    (note, text.len() - note.body.len())
 }
 
 /// Hides the dollar signs in texts like `$5 to ($10)` from the parser, and keeps all offsets. As in

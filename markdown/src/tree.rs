@@ -3,6 +3,7 @@
 
 use pulldown_cmark::utils::TextMergeWithOffset;
 use pulldown_cmark::{Alignment, CodeBlockKind, Event, LinkType, Parser, Tag};
+use ranch_front_matter::{self as front_matter, Property};
 use serde_json::{Value, json};
 
 use crate::formula;
@@ -38,23 +39,37 @@ fn mathml_bytes(complexity: Complexity) -> usize {
 
 /// `{"nodes":[…]}`. A node is a string, or an array of its kind, an optional object with its
 /// attributes, and its children. A text that is too complex becomes one node of the kind `source`.
+/// The member `properties` has the names and values of readable front matter.
 pub fn to_json(text: &str, complexity: Complexity) -> Vec<u8> {
     let json = br#"{"nodes":["#.to_vec();
     let mut tree = Tree { json, depth: 0, mathml_room: mathml_bytes(complexity) };
+    let mut properties = None;
     if complexity.marks > MARKS_MAX {
         tree.leaf("source", text);
     } else {
-        let (front_matter, (offset, body)) = syntax::split(text);
-        if let Some((_, front_matter)) = front_matter {
-            tree.leaf("front", front_matter);
+        let (note, offset) = syntax::split(text);
+        if note.delimiters.is_some() {
+            tree.leaf("front", note.yaml);
+            properties = front_matter::properties(note.yaml);
         }
-        let body = syntax::hide_prices(body);
+        let body = syntax::hide_prices(note.body);
         let events = Parser::new_ext(&body, OPTIONS).into_offset_iter();
         for (event, range) in TextMergeWithOffset::new(events) {
             tree.add(event, offset + range.start);
         }
     }
-    tree.json.extend_from_slice(b"]}");
+    tree.json.push(b']');
+    if let Some(properties) = properties {
+        tree.json.extend_from_slice(br#","properties":["#);
+        for Property { name, value, .. } in properties {
+            match value {
+                front_matter::Value::Text(text) => tree.value(&(name, text)),
+                front_matter::Value::List(items) => tree.value(&(name, items)),
+            }
+        }
+        tree.json.push(b']');
+    }
+    tree.json.push(b'}');
     tree.json.shrink_to_fit();
     tree.json
 }

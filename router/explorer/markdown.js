@@ -4,7 +4,7 @@
 import {h, icon} from './dom.js';
 import {BLOCK_ID} from './excerpt.js';
 import {formula} from './formula.js';
-import {isTags, parse} from './properties.js';
+import {isTags, propertyValue} from './properties.js';
 
 /** Characters that are parsed in one request. */
 const PIECE_LENGTH = 60_000;
@@ -82,10 +82,11 @@ function linked(text, hooks) {
 
 /** @param {string} yaml @param {Hooks} hooks */
 function properties(yaml, hooks) {
-	const all = parse(yaml);
+	const all = hooks.properties;
 	if (!all) return h('pre', {}, yaml);
 	const list = h('dl', {class: 'properties', hidden: !all.length});
-	for (const [name, value] of all) {
+	for (const property of all) {
+		const [name, value] = [property[0], propertyValue(property)];
 		const item = (/** @type {string} */ text) =>
 			isTags(name)
 				? tag(text.replace(/^#/, ''), hooks, text)

@@ -238,8 +238,11 @@ export class Names {
 			const ops = results.map(({coordinate: c}) => ({op: 'read', p, c}));
 			const body = JSON.stringify({ops});
 			const read = ops.length && (await this.#client.json('batch', {method: 'POST', body}));
+			const aliases = await Promise.all(
+				ops.map((_, i) => aliasesOf(this.#client, read.results[i].text ?? ''))
+			);
 			return ops.flatMap(({c: address}, i) =>
-				aliasesOf(read.results[i].text ?? '')
+				(aliases[i] ?? [])
 					.filter(alias => texts.some(text => fold(alias).includes(fold(text))))
 					.map(alias => ({address, alias}))
 			);

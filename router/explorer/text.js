@@ -119,7 +119,10 @@ export class TextView {
 		this.#piece ??= this.#pieces?.next().value;
 		if (!this.#piece) return;
 		const {text, start, end} = this.#piece;
-		const {nodes} = await this.#app.client.json('markdown', {method: 'POST', body: text});
+		const {nodes, properties} = await this.#app.client.json('markdown', {
+			method: 'POST',
+			body: text
+		});
 		/** @type {Hooks} */
 		const hooks = {
 			text: words => this.#linked(words),
@@ -127,6 +130,7 @@ export class TextView {
 			embed: embed => this.#embeds.push(embed),
 			tag: name => this.#app.href('', '', {q: `tag:${name}`, p: this.#place.p}),
 			footnotes: this.#footnotes,
+			properties,
 			task: (box, offset) => {
 				box.disabled = !this.tick;
 				box.onchange = () => {

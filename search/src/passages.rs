@@ -4,19 +4,20 @@
 //! depends mostly on that paragraph, so an edit changes only the passages around it. Stored vectors
 //! are found by the hashes of passages: a change of these rules needs a new [`RULES_VERSION`].
 
-mod front_matter;
+mod opt_out;
 mod selection;
 
 use std::ops::Range;
 
+use ranch_front_matter::{Note, properties};
 use xxhash_rust::xxh3::{xxh3_64, xxh3_128};
 
 use crate::json;
-use front_matter::FrontMatter;
 use selection::{Selection, select};
 
-/// Changes with the rules that decide what the model gets. Scrolls are then embedded again.
-pub const RULES_VERSION: u8 = 2;
+/// Changes with the rules that decide what the model gets. All scrolls are then compared with
+/// their vectors: changed passages are embedded again, and excluded ones lose their vectors.
+pub const RULES_VERSION: u8 = 3;
 /// Bytes at the beginning of a text that are split into passages.
 pub const EMBEDDED_BYTES_MAX: u64 = 4 << 20;
 /// Maximum size of a passage, in bytes.
@@ -132,7 +133,8 @@ pub fn passages(text: &[u8]) -> Vec<Passage<'_>> {
 
 /// `offset` says where the text begins in its scroll.
 fn split(text: &str, offset: usize, form: Form) -> Vec<Passage<'_>> {
-    let front_matter = FrontMatter::of(text);
+    let note = Note::split(text);
+    let body_start = text.len() - note.body.len();
     let mut splitter = Splitter { text, offset, form, ..Splitter::default() };
     let (mut paragraph, mut at, mut is_code) = (0..0, 0, false);
     // A note that begins with its only heading of level 1 has that heading as its title.
@@ -140,7 +142,7 @@ fn split(text: &str, offset: usize, form: Form) -> Vec<Passage<'_>> {
     for line in text.split_inclusive('\n') {
         let trimmed = line.trim();
         is_code ^= trimmed.starts_with("```") || trimmed.starts_with("~~~");
-        let heading = heading(line).filter(|_| !is_code && at >= front_matter.end());
+        let heading = heading(line).filter(|_| !is_code && at >= body_start);
         let line = at..at + line.len();
         at = line.end;
         if heading.is_none() && !trimmed.is_empty() {
@@ -158,10 +160,18 @@ fn split(text: &str, offset: usize, form: Form) -> Vec<Passage<'_>> {
     }
     splitter.add_paragraph(paragraph);
     splitter.end_passage();
-    let title = front_matter.get("title").filter(|title| !title.is_empty()).map(shortened);
-    let title = title.or((has_title_heading == Some(true)).then_some(""));
+    let title = title(note.yaml).or((has_title_heading == Some(true)).then_some(""));
     let passages = splitter.passages.into_iter().take(PASSAGES_MAX);
     passages.map(|passage| Passage { title, ..passage }).collect()
+}
+
+/// The property `title`. It stays as written, apart from quotes and comments, because the hashes
+/// of stored vectors include it.
+fn title(yaml: &str) -> Option<&str> {
+    let property =
+        properties(yaml)?.into_iter().find(|it| it.name.eq_ignore_ascii_case("title"))?;
+    let title = property.source.split(" #").next()?.trim().trim_matches(['"', '\'']);
+    (!title.is_empty()).then(|| shortened(title))
 }
 
 /// The name of a Markdown file without its extension; empty for other scrolls, whose names are

@@ -196,7 +196,8 @@ Hay[^a] costs $5 ($6 in May), and $a*b*c$ is its ==real **volume**==.^[Inline.] 
 H<sub onclick="x">2</sub>O
 
 > [!tip]- More\n> Folded.\n\n[^a]: Baled.`,
-    'Facts.md': '---\naliases:\n  - The facts\n---\nFirst. ^one\n\nSecond. #feeder',
+    'Facts.md':
+      '---\n  title: Facts: a list\n  aliases:\n  - The facts\n---\nFirst. ^one\n\nSecond. #feeder',
     'art/x.svg': `<svg xmlns="http://www.w3.org/2000/svg" width="9" height="9">${script}</svg>`,
   });
   await ranch.api('files/art/map.png?p=vault', { method: 'PUT', body: PNG });
@@ -271,7 +272,7 @@ test('a canvas lists the notes of its own vault, and is their backlink', { skip 
 });
 
 test('the editor completes names and stores a pasted picture', { skip }, async () => {
-  const more = { 'Facts.md': '---\naliases: [Truths]\n---', 'New.md': '.' };
+  const more = { 'Facts.md': '---\n{aliases: [Truths]}\n---', 'New.md': '.' };
   await ranch.write('paste', {
     ...VAULT,
     ...more,

@@ -197,6 +197,8 @@ interface Draft {
 /** A text, or [kind, attributes?, ...children]. */
 // biome-ignore lint/suspicious/noExplicitAny: the attributes depend on the kind.
 type TreeNode = string | any[];
+/** A name and its value, as the router has read them from front matter. */
+type Property = [string, string | string[]];
 /** `start` is the index that the first character of `text` would have in the whole note. */
 type Piece = { text: string; start: number; end: number };
 
@@ -231,6 +233,8 @@ interface Hooks {
   /** The URL of the search for a tag. */
   tag(name: string): string;
   footnotes: import('../../router/explorer/footnotes.js').Footnotes;
+  /** Absent if the front matter is not a mapping. */
+  properties?: Property[];
   /** Links the addresses in plain text. */
   text(text: string): (Node | string)[];
   link(link: HTMLAnchorElement, target: string, isWiki: boolean): void;

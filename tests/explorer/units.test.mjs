@@ -18,7 +18,7 @@ import { excerpt, withoutComments } from '../../router/explorer/excerpt.js';
 import { pieces } from '../../router/explorer/markdown.js';
 import { Names } from '../../router/explorer/names.js';
 import { cut } from '../../router/explorer/parts.js';
-import { aliasesOf, parse as parseProperties } from '../../router/explorer/properties.js';
+import { propertyValue } from '../../router/explorer/properties.js';
 import { format, parse } from '../../router/explorer/route.js';
 import { Secrets } from '../../router/explorer/secrets.js';
 import { sha256 } from '../../router/explorer/sha256.js';
@@ -40,33 +40,11 @@ test('the files that every visitor loads stay small', async () => {
   assert.ok(total <= BYTES_MAX, `${total} bytes`);
 });
 
-test('properties keep their values whole', () => {
-  const yaml = `places: ["Portland, Maine", 'Bob''s', [[A, B]]]\r
-# a comment
-tags: a, b c
-by: "[[Ann]]"
-up: [[Home]]
-cast:
-  - "[[B|\\"b\\"]]"
-  - plain
-text: |
-  one
-  two
-url: https://a.invalid/
-empty:
-`;
-  assert.deepEqual(Object.fromEntries(parseProperties(yaml) ?? []), {
-    places: ['Portland, Maine', "Bob's", '[[A, B]]'],
-    tags: ['a', 'b', 'c'],
-    by: '[[Ann]]',
-    up: '[[Home]]',
-    cast: ['[[B|"b"]]', 'plain'],
-    text: 'one\ntwo',
-    url: 'https://a.invalid/',
-    empty: '',
-  });
-  assert.equal(parseProperties('just words'), null);
-  assert.deepEqual(aliasesOf('---\naliases: [One, "2, 3"]\n---\naliases: [No]'), ['One', '2, 3']);
+test('only tags and aliases are split into items', () => {
+  assert.deepEqual(propertyValue(['tags', 'a, b c']), ['a', 'b', 'c']);
+  assert.deepEqual(propertyValue(['Alias', 'A b, c']), ['A b', 'c']);
+  assert.deepEqual(propertyValue(['aliases', ['2, 3', '']]), ['2, 3']);
+  assert.equal(propertyValue(['place', 'Portland, Maine']), 'Portland, Maine');
 });
 
 test('comments are hidden, and an embed shows one section or block', () => {

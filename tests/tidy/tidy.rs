@@ -17,8 +17,9 @@ use sources::{Source, files, root};
 /// Crates of this workspace, each with those it may depend on.
 const DEPENDENCIES: &[(&str, &[&str])] = &[
     ("ranch-proto", &[]),
-    ("ranch-search", &[]),
-    ("ranch-markdown", &["ranch-proto"]),
+    ("ranch-front-matter", &[]),
+    ("ranch-search", &["ranch-front-matter"]),
+    ("ranch-markdown", &["ranch-front-matter", "ranch-proto"]),
     ("ranch-net", &["ranch-proto"]),
     ("ranch-store", &["ranch-markdown", "ranch-proto", "ranch-search"]),
     ("ranch-raft", &["ranch-proto", "ranch-store"]),
@@ -57,7 +58,7 @@ const DEPENDENCIES: &[(&str, &[&str])] = &[
     ),
     ("ranch-http-client", &["ranch-api", "ranch-net", "ranch-proto"]),
     ("ranch-backup", &["ranch-api", "ranch-http-client", "ranch-proto"]),
-    ("ranch-sync", &["ranch-api", "ranch-http-client", "ranch-proto"]),
+    ("ranch-sync", &["ranch-api", "ranch-front-matter", "ranch-http-client", "ranch-proto"]),
     (
         "ranch",
         &[
@@ -82,7 +83,8 @@ const TEST_DEPENDENCIES: &[(&str, &str)] = &[
     ("ranch-sim", "ranch-raft"),
 ];
 /// Libraries that only some crates may use.
-const RESTRICTED: [(&str, &[&str]); 2] = [
+const RESTRICTED: [(&str, &[&str]); 3] = [
+    ("saphyr-parser", &["ranch-front-matter"]),
     ("rocksdb", &["ranch-store", "ranch-raft"]),
     ("openraft", &["ranch-raft", "ranch-node", "ranch-sim"]),
 ];

@@ -30,10 +30,10 @@ pub(super) fn has_links(text: &str) -> bool {
 /// The links of a note and of its properties, in order. URLs and links to its own headings are
 /// omitted.
 pub fn find(text: &str) -> Vec<Link> {
-    let (front_matter, (offset, body)) = syntax::split(text);
+    let (note, offset) = syntax::split(text);
     let mut links = Vec::new();
-    let (mut line_start, properties) = front_matter.unwrap_or_default();
-    for line in properties.split_inclusive('\n') {
+    let mut line_start = offset - note.delimiters.map_or(0, |(_, end)| note.yaml.len() + end.len());
+    for line in note.yaml.split_inclusive('\n') {
         // An indented line would be code.
         let content = line.trim_start();
         if has_links(content) {
@@ -47,7 +47,7 @@ pub fn find(text: &str) -> Vec<Link> {
         }
         line_start += line.len();
     }
-    links.extend(in_markdown(body).into_iter().map(|link| link.shifted(offset)));
+    links.extend(in_markdown(note.body).into_iter().map(|link| link.shifted(offset)));
     links
 }
 

@@ -5,5 +5,6 @@
 
 mod links;
 mod moves;
+mod properties;
 mod tree;
 mod vaults;

@@ -4,12 +4,12 @@
 //! copies, backups and exports. A value that is not understood excludes the whole text.
 
 use super::ITEM_FIELD;
-use super::front_matter::FrontMatter;
+use super::opt_out::opts_out;
 use crate::json::{self, children};
 
 /// A member of a JSON object, or a property in the front matter of a note. It is `true`, `false`,
 /// or in JSON a list of pointers (RFC 6901) to the values that are embedded.
-const PROPERTY: &str = "ranch_embed";
+pub(super) const PROPERTY: &str = "ranch_embed";
 /// Maximum pointers of a text that are followed.
 const POINTERS_MAX: usize = 16_384;
 /// Maximum names in a pointer that is followed. The text is scanned once for each.
@@ -33,9 +33,7 @@ pub(super) enum Selection<'a> {
 pub(super) fn select(text: &str) -> Selection<'_> {
     let (nothing, object) = (Selection::Values(Vec::new()), text.trim_ascii_start());
     if !object.starts_with('{') {
-        let property = FrontMatter::of(text).get(PROPERTY);
-        let is_allowed = property.is_none_or(|value| value.eq_ignore_ascii_case("true"));
-        return if is_allowed { Selection::Whole } else { nothing };
+        return if opts_out(text) { nothing } else { Selection::Whole };
     }
     let member = |wanted| children(object).find(|(name, _)| *name == wanted).map(|it| it.1);
     match member(PROPERTY) {
@@ -121,17 +119,6 @@ mod tests {
         let text = r#"{"ranch_embed": ["/v/text"], "v": {"pin": "1234", "text": "hay", "b": "5"}}"#;
         for end in text.find(':').unwrap() + 3..=text.len() {
             assert!("hay".starts_with(&sent(&text[..end]).concat()), "{}", &text[..end]);
-        }
-    }
-
-    #[test]
-    fn a_note_excludes_itself_in_its_front_matter() {
-        for line in ["ranch_embed: false", "Ranch_Embed : 'no' # private", "ranch_embed:"] {
-            let note = format!("\u{feff}---\r\ntags: a\r\n{line}\r\n---\r\nA secret.");
-            assert_eq!(sent(&note), [""; 0], "{line}");
-        }
-        for note in ["---\nranch_embed: True # yes\n---\nHay.", "Write\nranch_embed: false"] {
-            assert_eq!(sent(note), [note]);
         }
     }
 

@@ -3,6 +3,7 @@
 // In a test, a panic reports a failure.
 #![allow(clippy::unwrap_used, clippy::expect_used)]
 
+mod front_matter;
 mod index;
 mod languages;
 mod questions;

@@ -8,39 +8,15 @@ use std::collections::{HashMap, HashSet};
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 use std::ops::Range;
 
+use ranch_front_matter::Note;
+
 use super::outline::{Kind, Line, outline};
 use super::sequence::{self, Join, Piece, is_similar, words};
 use super::{BASE, LOCAL, REMOTE, lines, pick, yaml};
 
-#[derive(Clone, Copy)]
-struct Note<'a> {
-    /// The two lines `---` around the properties.
-    delimiters: Option<(&'a str, &'a str)>,
-    properties: &'a str,
-    body: &'a str,
-}
-
-impl<'a> Note<'a> {
-    fn split(text: &'a str) -> Self {
-        let is_delimiter = |line: &&str| line.trim_end() == "---";
-        let mut lines = text.split_inclusive('\n');
-        if let Some(first) = lines.next().filter(is_delimiter) {
-            let mut end = first.len();
-            for line in lines {
-                if is_delimiter(&line) {
-                    let (properties, body) = (&text[first.len()..end], &text[end + line.len()..]);
-                    return Self { delimiters: Some((first, line)), properties, body };
-                }
-                end += line.len();
-            }
-        }
-        Self { delimiters: None, properties: "", body: text }
-    }
-}
-
 pub fn merge(versions: [&str; 3]) -> Option<String> {
     let notes = versions.map(Note::split);
-    let properties = yaml::merge(notes.map(|note| note.properties))?;
+    let properties = yaml::merge(notes.map(|note| note.yaml))?;
     let body = merge_bodies(notes.map(|note| note.body))?;
     let delimiters @ [_, local, remote] = notes.map(|note| note.delimiters);
     let needed = local.or(remote).filter(|_| !properties.is_empty());

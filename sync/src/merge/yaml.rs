@@ -3,6 +3,8 @@
 //!
 //! A value begins after the `:` or `-` of its member, and ends with a line break.
 
+use ranch_front_matter::{Block, Entry};
+
 use super::members::{self, Container, Member, Shape};
 use super::{before, pick};
 
@@ -36,63 +38,17 @@ fn parse(value: &str) -> Option<Container<'_>> {
 
 /// Splits a value that ends with the lines `block`.
 fn parse_block<'a>(value: &'a str, block: &'a str) -> Option<Container<'a>> {
-    let mut container = Container { open: before(value, block), ..Container::default() };
-    // The end of the current line, and that of the last member.
-    let (mut offset, mut end) = (0, 0);
-    for line in block.split_inclusive('\n') {
-        offset += line.len();
-        let content = line.trim_start();
-        let indent = line.len() - content.len();
-        let is_comment = content.starts_with('#');
-        let is_item = content.strip_prefix('-').is_some_and(begins_with_space);
-        let (key, rest) = match container.shape {
-            _ if content.is_empty() => continue,
-            Shape::Mapping { indent: own } if indent == own && is_item => (None, None),
-            Shape::Mapping { indent: own } | Shape::BlockList { indent: own } if indent > own => {
-                (None, None)
-            }
-            _ if is_comment => continue,
-            _ if is_item => (None, Some((Shape::BlockList { indent }, &content[1..]))),
-            _ => {
-                let (key, rest) = split_key(content)?;
-                (Some(key), Some((Shape::Mapping { indent }, rest)))
-            }
-        };
-        if let Some((shape, rest)) = rest {
-            if ![Shape::Empty, shape].contains(&std::mem::replace(&mut container.shape, shape)) {
-                return None;
-            }
-            let (lead, value) = block[end..offset].split_at(offset - end - rest.len());
-            container.push(Member { key, lead, value })?;
-        } else {
-            // The line continues the last member.
-            let last = container.members.last_mut()?;
-            last.value = &block[end - last.value.len()..offset];
-        }
-        end = offset;
+    let Block { entries, rest, .. } = Block::split(block).filter(|it| it.is_regular)?;
+    let mut container =
+        Container { open: before(value, block), close: rest, ..Container::default() };
+    for Entry { indent, key, text, value } in entries {
+        container.shape =
+            if key.is_some() { Shape::Mapping { indent } } else { Shape::BlockList { indent } };
+        // Obsidian ignores the case of keys.
+        let key = key.map(|key| key.to_lowercase());
+        container.push(Member { key, lead: before(text, value), value })?;
     }
-    Some(Container { close: &block[end..], ..container })
-}
-
-/// The key with which a line begins, and the text after its colon. Obsidian ignores the case of
-/// keys.
-fn split_key(line: &str) -> Option<(String, &str)> {
-    let (key, rest) = match line.chars().next()? {
-        quote @ ('"' | '\'') => {
-            let (key, rest) = line[1..].split_once(quote)?;
-            (key, rest.trim_start().strip_prefix(':')?)
-        }
-        '?' | '[' | '{' | '*' | '!' | '|' | '>' | '%' => return None,
-        _ => {
-            let mut parts = line.match_indices(':').map(|(at, _)| (&line[..at], &line[at + 1..]));
-            parts.find(|(_, rest)| begins_with_space(rest))?
-        }
-    };
-    Some((key.trim_end().to_lowercase(), rest))
-}
-
-fn begins_with_space(text: &str) -> bool {
-    text.starts_with(char::is_whitespace)
+    Some(container)
 }
 
 fn parse_inline_list(value: &str) -> Option<Container<'_>> {

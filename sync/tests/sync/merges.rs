@@ -95,6 +95,13 @@ fn properties_are_merged_by_their_keys() {
         ["a: 1\n", "b: 2\na: 1\n", "a: 1\nb: 2\n", "b: 2\na: 1\n"],
         ["t:\n- a\n", "t:\n- a\n- b\n", "t:\n- a\nu:\n- c\n", "t:\n- a\n- b\nu:\n- c\n"],
         ["t: [a]\n", "t: [a, b, c]\n", "t: [a, c, 'd']\n", "t: [a, c, 'd', b]\n"],
+        ["  a: 1\n", "  a: 1\n  b: 2\n", "  a: 3\n", "  a: 3\n  b: 2\n"],
+        [
+            "a: b: c\nt: [@a]\n",
+            "a: b: d\nt: [@a, @b]\n",
+            "a: b: c\nt: [@c, @a]\n",
+            "a: b: d\nt: [@c, @a, @b]\n",
+        ],
         ["t:\n", "t:\n  - a\n", "t:\n  - b\n", "t:\n  - b\n  - a\n"],
         [
             "m:\n  a: 1\n",
@@ -112,6 +119,7 @@ fn properties_are_merged_by_their_keys() {
     let conflicts = [
         ["a: 1\n", "a: 1\nb: 2\n", "b: 3\na: 1\n"],
         ["a: 1\n", "a: 1\nb: 2\n", "a: 1\n\"B\": 3\n"],
+        ["a: 1\n", "a: 1\nb: 2\n", "a: 1\n\"\\u0062\": 3\n"],
         ["a: 1\nt:\n- a\n", "a: 1\n", "a: 1\nt:\n- a\n- b\n"],
         ["t:\n- a\n", "t:\n  - a\n", "t:\n- a\n- b\n"],
         ["t:\n- a\n", "t: [a]\n", "t:\n- a\n- b\n"],

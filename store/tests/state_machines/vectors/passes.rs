@@ -82,6 +82,33 @@ fn vectors_of_earlier_rules_stay_until_all_new_ones_are_there() {
     assert!(!vectors.lag(TENANT, None).unwrap().needs_review);
 }
 
+/// R20: release 0.5.0 has overlooked an indented opt-out.
+#[test]
+fn an_upgrade_removes_only_the_vectors_of_notes_that_opt_out() {
+    let [mut replica, mut released] =
+        ["---\n  ranch_embed: false\n---\napple", "apple"].map(|text| {
+            let mut replica = Replica::new();
+            replica.run(1, command(vec![write("x", text), write("y", "apricot")]));
+            replica
+        });
+    let mut rules = VectorRules::excluding(Vec::new());
+    rules.id = xxhash_rust::xxh3::xxh3_64(&[2]);
+    let vectors = released.reader().vectors().with(rules);
+    while vectors.lag(TENANT, Some(OPTIONS.model)).unwrap().needs_embedding {
+        let step = vectors.embed(TENANT, OPTIONS, &VectorPass::Changes).unwrap();
+        let results: Vec<_> = step.inputs.iter().map(|input| accepted(&input.text)).collect();
+        let planned = step.finish(&results);
+        assert_eq!(store(&mut released, planned.clone()), OpStatus::OpOk);
+        assert_eq!(store(&mut replica, planned), OpStatus::OpOk);
+    }
+    assert_eq!(count(&replica), 2);
+
+    let vectors = excluding(&replica, &[]);
+    reconcile(&mut replica, &vectors);
+    assert_eq!((count(&replica), search(&replica, "avocado").0), (1, vec!["apricot".into()]));
+    assert_eq!(run(&mut replica, &vectors, VectorPass::Review, accepted), [""; 0]);
+}
+
 #[test]
 fn rejected_passages_are_counted_and_sent_again() {
     let mut replica = with(vec![write("other", "banana")]);
