@@ -123,16 +123,22 @@ impl Connection {
                 0 => return Err(io::ErrorKind::UnexpectedEof.into()),
                 length => piece.truncate(length),
             }
-            if let Fault::Flip(text) = fault
-                && let Some(at) = find(&piece, text.as_bytes())
-                && self.shared.hit() == 0
-            {
-                piece[at] ^= 1;
+            if let Fault::Flip(text) = fault {
+                self.flip(&mut piece, text);
             }
             self.send(Direction::ToServer, server, &piece).await?;
             left -= piece.len() as u64;
         }
         Ok(())
+    }
+
+    /// Changes a bit of a text, the first time that it passes.
+    fn flip(&self, piece: &mut [u8], text: &str) {
+        if let Some(at) = find(piece, text.as_bytes())
+            && self.shared.hit() == 0
+        {
+            piece[at] ^= 1;
+        }
     }
 
     /// Forwards a chunked body without trailers.
@@ -160,13 +166,13 @@ impl Connection {
         mut server: ReadHalf<'_>,
         mut client: WriteHalf<'_>,
     ) -> io::Result<End> {
-        let (mut buffer, mut left) = (vec![0; PIECE_BYTES], u64::MAX);
+        let (mut buffer, mut left, mut flipped) = (vec![0; PIECE_BYTES], u64::MAX, None);
         loop {
             let length = server.read(&mut buffer).await?;
             if length == 0 {
                 return Ok(End::Closed);
             }
-            let piece = &buffer[..length];
+            let piece = &mut buffer[..length];
             let begun = self.pending.lock().unwrap_or_else(PoisonError::into_inner).take();
             if let Some(fault) = begun {
                 left = u64::MAX;
@@ -177,6 +183,10 @@ impl Connection {
                     let head = find(piece, b"\r\n\r\n").map_or(length, |at| at + 4);
                     left = bytes.saturating_add(head as u64);
                 }
+                flipped = if let Fault::FlipResponse(text) = fault { Some(text) } else { None };
+            }
+            if let Some(text) = &flipped {
+                self.flip(piece, text);
             }
             let passed = &piece[..left.min(length as u64) as usize];
             self.send(Direction::ToClient, &mut client, passed).await?;

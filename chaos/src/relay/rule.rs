@@ -48,6 +48,8 @@ pub enum Fault {
     NotFound,
     /// Changes a bit of this text, the first time that a body has it. Counts all such texts.
     Flip(String),
+    /// As [`Fault::Flip`], in a response.
+    FlipResponse(String),
     /// Serves `CONNECT` to the server, for clients with this `USER:PASSWORD`.
     Tunnel(String),
 }
@@ -101,6 +103,7 @@ impl Fault {
             ("login-page", "") => Self::LoginPage,
             ("not-found", "") => Self::NotFound,
             ("flip", text) if !text.is_empty() => Self::Flip(text.to_owned()),
+            ("flip-response", text) if !text.is_empty() => Self::FlipResponse(text.to_owned()),
             ("tunnel", user) => Self::Tunnel(user.to_owned()),
             _ => return None,
         })
