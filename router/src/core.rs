@@ -14,6 +14,7 @@ pub(crate) mod admission;
 pub(crate) mod app;
 pub(crate) mod audit;
 pub(crate) mod auth;
+pub(crate) mod body_hash;
 pub(crate) mod budget;
 pub(crate) mod call_accounting;
 pub(crate) mod call_token;

@@ -26,7 +26,7 @@ use crate::core::error::ApiError;
 use crate::core::forward::{ForwardError, RequestKey};
 use crate::core::params::Query;
 use crate::core::wait_for_directory::DIRECTORY_TIMEOUT;
-use crate::core::{audit, call_accounting, known_length, open_tenant, tokens};
+use crate::core::{audit, body_hash, call_accounting, known_length, open_tenant, tokens};
 use crate::front::admin::{health, reload};
 use crate::front::explorer::{markdown, permissions};
 use crate::front::rest::{batch, identity, operations, phexts, ranges, search, usage, watch};
@@ -325,6 +325,9 @@ async fn serve(
         (Route::OpenApi, _) => Ok(openapi::respond()),
         _ => Err(ApiError::NotFound),
     }?;
+    if headers.contains_key(body_hash::HEADER) {
+        Box::pin(body_hash::add(&call, owner(), &mut response)).await;
+    }
     if parts.version < Version::HTTP_11 && parts.method != Method::HEAD {
         response = Box::pin(known_length::add(response, &app.budget, owner())).await?;
     }

@@ -10,8 +10,8 @@ use ranch_proto::shares::{Owner, Share};
 
 use crate::core::auth::Caller;
 use crate::core::call::Call;
-use crate::core::call_accounting;
 use crate::core::error::ApiError;
+use crate::core::{body_hash, call_accounting};
 use crate::http::SMALL_BYTES;
 use crate::http::body::Incoming;
 
@@ -79,8 +79,9 @@ impl Received {
 /// # Errors
 /// [`ApiError::BodyTooLarge`] as soon as too many bytes are announced or arrive,
 /// [`ApiError::SlowBody`] if no byte arrives in time or the average rate is below [`RATE_MIN`],
-/// [`ApiError::BrokenBody`] if the client stops in the middle. A large body is also rejected if the
-/// tenant is over its limits on calls, or if its share of the memory does not become free.
+/// [`ApiError::BrokenBody`] if the client stops in the middle, [`ApiError::BodyHash`] if the body
+/// was damaged. A large body is also rejected if the tenant is over its limits on calls, or if its
+/// share of the memory does not become free.
 pub async fn read(
     call: &Call<'_>,
     caller: Option<&Caller>,
@@ -89,16 +90,14 @@ pub async fn read(
 ) -> Result<Received, ApiError> {
     let (app, announced) = (&**call.app, body.size_hint());
     let mut share = app.budget.texts.empty(caller.map_or(Owner::Admin, Caller::owner));
-    if body.is_end_stream() {
-        return Ok(Received { bytes: Bytes::new(), share });
-    }
     if announced.lower() > limit {
         return Err(ApiError::BodyTooLarge { limit });
     }
     let wait_max = app.options.body_timeout;
     let mut started = Instant::now();
     let (mut first, mut all) = (Bytes::new(), Vec::new());
-    while let Some(data) = next_data(&mut body, wait_max).await? {
+    let has_body = !body.is_end_stream();
+    while has_body && let Some(data) = next_data(&mut body, wait_max).await? {
         let received = (first.len() + all.len() + data.len()) as u64;
         check_progress(received, limit, started.elapsed().saturating_sub(wait_max))?;
         let assumed = if received <= ASSUMED_BYTES { ASSUMED_BYTES.min(limit) } else { limit };
@@ -130,7 +129,9 @@ pub async fn read(
         all.extend_from_slice(&std::mem::take(&mut first));
         all.extend_from_slice(&data);
     }
-    Ok(Received { bytes: if all.is_empty() { first } else { all.into() }, share })
+    let received = Received { bytes: if all.is_empty() { first } else { all.into() }, share };
+    body_hash::check(call, &received).await?;
+    Ok(received)
 }
 
 /// The pieces of a body as they arrive, for a caller that reserves their memory. The stream fails

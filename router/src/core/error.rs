@@ -151,6 +151,11 @@ pub enum ApiError {
     UploadSize { size: u64 },
     #[error("the uploaded bytes have the hash {found}; nothing was changed. Send them again")]
     UploadHash { found: String },
+    #[error(
+        "the body has the hash {found}, which differs from X-Ranch-Hash; nothing was changed. \
+         Send it again"
+    )]
+    BodyHash { found: String },
     #[error("the upload has too many gaps or small pieces; abandon it, and send longer ranges")]
     UploadFragmented,
     #[error("this tenant has too many open uploads; commit or abandon some of them")]

@@ -21,7 +21,7 @@ const PIECE_BYTES: usize = 64 << 10;
 const ENCODED_BYTES: usize = PIECE_BYTES / 4 * 3;
 
 /// Iterates over the pieces to send.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct Output {
     segments: VecDeque<Segment>,
     /// The bytes after the last segment.
@@ -30,7 +30,7 @@ pub struct Output {
     segment_bytes: usize,
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 enum Segment {
     Plain(Bytes),
     /// The contents of a JSON string, not escaped yet.
@@ -86,12 +86,16 @@ impl Output {
         self.push(b'"');
     }
 
-    /// A 200 with this output as its whole body.
+    /// A 200 with this output as its whole body. A streamed one also has the output as an
+    /// extension, from which its [hash](super::body_hash) can be computed.
     pub fn into_response(self, content_type: HeaderValue) -> Response {
         if self.segments.is_empty() {
             return response::of(content_type, Bytes::from(self.tail));
         }
-        response::pieces(content_type, self.followed_by(stream::empty()))
+        let mut response =
+            response::pieces(content_type, self.clone().followed_by(stream::empty()));
+        response.extensions_mut().insert(self);
+        response
     }
 
     /// Streams the pieces of this output and then of the outputs in `rest`. Each output is

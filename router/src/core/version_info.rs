@@ -4,9 +4,10 @@ use http::header::{HeaderMap, HeaderName, HeaderValue};
 use ranch_proto::hex;
 use ranch_proto::schema::{Attributes, Change, Scroll};
 
+use crate::core::body_hash;
+
 const MTIME_HEADER: HeaderName = HeaderName::from_static("x-ranch-mtime-ms");
 const EXECUTABLE_HEADER: HeaderName = HeaderName::from_static("x-ranch-executable");
-const HASH_HEADER: HeaderName = HeaderName::from_static("x-ranch-hash");
 
 /// The attributes of the version that a change has made.
 pub fn attributes(change: &Change) -> Attributes {
@@ -28,6 +29,6 @@ pub fn add_headers(headers: &mut HeaderMap, scroll: &Scroll) {
         headers.insert(EXECUTABLE_HEADER, HeaderValue::from_static("true"));
     }
     if let Some(Ok(hash)) = printed_hash(&scroll.hash).map(HeaderValue::try_from) {
-        headers.insert(HASH_HEADER, hash);
+        headers.insert(body_hash::HEADER, hash);
     }
 }

@@ -96,12 +96,17 @@ impl ResponseBody {
         }
     }
 
-    /// The length in bytes, when it is known before sending.
-    pub fn known_length(&self) -> Option<usize> {
+    /// The bytes, when they are known before sending.
+    pub fn whole(&self) -> Option<&Bytes> {
         match &self.content {
-            Content::Whole(bytes) => Some(bytes.len()),
+            Content::Whole(bytes) => Some(bytes),
             Content::Pieces(_) => None,
         }
+    }
+
+    /// The length in bytes, when it is known before sending.
+    pub fn known_length(&self) -> Option<usize> {
+        self.whole().map(Bytes::len)
     }
 
     /// Whether the connection receives the whole body in one piece.

@@ -516,3 +516,52 @@ async fn a_cluster_of_the_last_release_has_no_uploads() {
         is_stored(&will, FILM, &film).await;
     }
 }
+
+#[tokio::test]
+async fn a_body_that_differs_from_its_hash_changes_nothing() {
+    let router = Router::start().await;
+    let will = router.client(WILL);
+    let batch = r#"{"ops":[{"op":"write","c":"a/b","text":"hay"}]}"#;
+    let long = "hay ".repeat(300_000);
+    for (method, target, body) in [
+        (Method::PUT, "write/a/b", "hay"),
+        (Method::PUT, "write/a/b", ""),
+        (Method::PUT, "files/a/b", &long),
+        (Method::POST, "insert?c=a/b", "hay"),
+        (Method::POST, "batch", batch),
+    ] {
+        succeed(&will, "PUT write/a/b old").await;
+        let (target, found) = (format!("/api/v2/{target}"), hash_of(body.as_bytes()));
+        let damaged = will.with("accept", "application/json").with("x-ranch-hash", &hash_of(b"x"));
+        let detail = format!(
+            "the body has the hash {found}, which differs from X-Ranch-Hash; nothing was changed. \
+             Send it again"
+        );
+        let reply = damaged.send(method.clone(), &target, body.to_owned()).await;
+        is_problem(&reply, 422, "body-hash", &detail);
+        is_stored(&will, "a/b", b"old").await;
+        let intact = will.with("x-ranch-hash", &found.to_uppercase());
+        let reply = intact.send(method, &target, body.to_owned()).await;
+        assert_eq!(reply.status, 200, "{target}");
+        assert_eq!(reply.header("x-ranch-hash"), hash_of(&reply.body));
+    }
+}
+
+#[tokio::test]
+async fn a_request_with_a_hash_gets_the_hash_of_its_response() {
+    let router = Router::start().await;
+    let will = router.client(WILL);
+    let batch = r#"{"ops":[{"op":"read","c":"a/b"}]}"#;
+    for text in ["hay".to_owned(), "\"hay\"\n".repeat(300_000)] {
+        put(&will, "write/a/b", text.clone().into()).await;
+        let asking = will.with("x-ranch-hash", &hash_of(b""));
+        for request in ["GET read/a/b", "GET files/a/b"] {
+            let reply = succeed(&asking, request).await;
+            assert_eq!(reply.header("x-ranch-hash"), hash_of(text.as_bytes()));
+        }
+        let asking = will.with("x-ranch-hash", &hash_of(batch.as_bytes()));
+        let reply = asking.post("/api/v2/batch", batch).await;
+        assert!(reply.json()["results"][0]["text"] == text);
+        assert_eq!(reply.header("x-ranch-hash"), hash_of(&reply.body));
+    }
+}

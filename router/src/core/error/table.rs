@@ -53,6 +53,7 @@ impl ApiError {
             Self::UploadIncomplete { .. } => (S::CONFLICT, "upload-incomplete", Some("upload")),
             Self::UploadSize { .. } => (S::CONFLICT, "upload-size", Some("size")),
             Self::UploadHash { .. } => (S::UNPROCESSABLE_ENTITY, "upload-hash", Some("hash")),
+            Self::BodyHash { .. } => (S::UNPROCESSABLE_ENTITY, "body-hash", Some("X-Ranch-Hash")),
             Self::UploadFragmented => (S::CONFLICT, "upload-fragmented", Some("offset")),
             Self::TooManyUploads => (S::INSUFFICIENT_STORAGE, "too-many-uploads", None),
             Self::BrokenBody => (S::BAD_REQUEST, "broken-body", Some("body")),
