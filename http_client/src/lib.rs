@@ -5,6 +5,7 @@
 
 pub mod api;
 mod backoff;
+mod body_hash;
 mod call;
 mod error;
 mod origin;
@@ -342,7 +343,9 @@ impl Http {
 
     async fn download(&self, call: &Call) -> Result<(HeaderMap, Bytes), ClientError> {
         let (head, body) = self.ask_once(call).await?.into_parts();
-        Ok((head.headers, self.whole(body, &call.what).await?))
+        let body = self.whole(body, &call.what).await?;
+        self.check_hash(call, &head, &body)?;
+        Ok((head.headers, body))
     }
 
     /// Reads a whole body.

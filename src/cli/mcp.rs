@@ -237,7 +237,7 @@ impl Message {
     fn call(&self) -> Call {
         let call = Call::new(Method::POST, "/mcp".to_owned(), WHAT.to_owned());
         let changes = self.json["method"] == "tools/call";
-        Call { headers: self.headers(), body: self.text.clone(), changes, ..call }
+        Call { headers: self.headers(), body: self.text.clone(), changes, ..call }.with_hash()
     }
 
     /// Headers that repeat parts of the message, as newer versions of the protocol require.
@@ -270,6 +270,7 @@ async fn read_answer(
     }
     let (head, body) = response.into_parts();
     let body = http.whole(body, WHAT).await?;
+    http.check_hash(call, &head, &body)?;
     let is_json = head.headers.get(CONTENT_TYPE).is_some_and(|value| value == "application/json");
     match serde_json::from_slice::<Value>(&body) {
         // Errors of the protocol are messages, too, whatever their status.

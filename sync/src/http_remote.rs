@@ -196,10 +196,9 @@ impl HttpRemote {
     }
 
     async fn download(&self, path: &str, version: RemoteFile) -> Result<Bytes, ClientError> {
-        self.client
-            .reader(&self.address(path), version.revision, 0..version.size)
-            .read_to_end()
-            .await
+        let (address, revision) = (self.address(path), version.revision.to_string());
+        let (_, reader) = self.client.open(&address, Some(&revision)).await?;
+        reader.read_to_end().await
     }
 }
 
@@ -291,9 +290,9 @@ impl Remote for HttpRemote {
     fn fetch(&mut self, read: LargeRead, arrived: Arrived) -> Transfer {
         let (transfers, address) = (self.transfers(), self.address(&read.path));
         Box::pin(async move {
-            let LargeRead { version: RemoteFile { revision, size }, into, base, .. } = read;
-            let download =
-                Download { at: &address, revision, size, into: &into, base: base.as_ref() };
+            let LargeRead { version: RemoteFile { revision, size }, hash, into, base, .. } = read;
+            let (hash, base) = (hash.as_deref(), base.as_ref());
+            let download = Download { at: &address, revision, size, hash, into: &into, base };
             separate_local(transfers.download(download, |bytes| arrived.set(bytes)).await)
         })
     }

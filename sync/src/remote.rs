@@ -123,6 +123,8 @@ pub struct LargeWrite {
 pub struct LargeRead {
     pub path: String,
     pub version: RemoteFile,
+    /// The hash of the version, if the ranch knows it.
+    pub hash: Option<String>,
     pub into: File,
     /// The present file, whose parts need no transfer.
     pub base: Option<Source>,

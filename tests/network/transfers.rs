@@ -111,3 +111,70 @@ async fn only_what_the_other_side_lacks_is_transferred() {
     }
     assert!(user.has("out/gallop.mp4", &edited));
 }
+
+/// The text in which the relay changes a bit.
+const MARK: &str = "QQQQ";
+
+#[tokio::test]
+async fn a_flipped_bit_is_never_stored_or_saved() {
+    let (user, video) = User::start().await;
+    let (flip, flip_response) = (format!("flip={MARK}"), format!("flip-response={MARK}"));
+    // The relay misses a mark that spans two of its pieces.
+    let marks = MARK.repeat(3);
+    let large = [&video[..3_000_000], marks.as_bytes(), &video[3_000_000..]].concat();
+    for (name, contents) in [("small.md", marks.as_bytes()), ("large.mp4", &large[..])] {
+        fs::create_dir(user.ranch.dir().join(name)).unwrap();
+        fs::write(user.ranch.dir().join(name).join(name), contents).unwrap();
+        user.relay.set(flip.parse().unwrap()).await.unwrap();
+        let line = format!("import {name}/");
+        let first = user.command(&line).output().await.unwrap();
+        assert!(user.relay.hits() > 0, "{name}");
+        if !first.status.success() {
+            user.bytes("none", &line).await;
+        }
+        assert!(user.bytes(&flip_response, &format!("read {name} --output saved")).await > 0);
+        assert!(user.has("saved", contents), "{name}");
+        assert!(user.bytes(&flip_response, "export out/").await > 0);
+        assert!(user.has(&format!("out/{name}"), contents), "{name}");
+    }
+    // An appended text has no hash.
+    fs::write(user.ranch.dir().join("long.md"), "hay\n".repeat(1 << 20)).unwrap();
+    user.bytes("none", "import long.md --at long.md").await;
+    user.bytes("none", &format!("append long.md {marks}")).await;
+    assert!(user.bytes(&flip_response, "read long.md --output saved").await > 0);
+    assert!(user.has("saved", ("hay\n".repeat(1 << 20) + &marks).as_bytes()));
+    // Bytes that are printed cannot be repaired.
+    for name in ["large.mp4", "long.md"] {
+        assert!(user.command(&format!("read {name}")).output().await.unwrap().status.success());
+        user.relay.set(flip_response.parse().unwrap()).await.unwrap();
+        let output = user.command(&format!("read {name}")).output().await.unwrap();
+        assert!(!output.status.success(), "{name}");
+        assert!(String::from_utf8_lossy(&output.stderr).contains("damaged on the way"));
+    }
+}
+
+#[tokio::test]
+async fn two_downloads_to_one_file_do_not_mix() {
+    let (user, old) = User::start().await;
+    user.bytes("none", "import in/").await;
+    user.relay.set("rate=100000".parse().unwrap()).await.unwrap();
+    let mut slow = user.command("read ride.mp4 --output saved");
+    let mut slow = slow.stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap();
+    let hidden = || {
+        let entries = fs::read_dir(user.ranch.dir()).unwrap().flatten();
+        entries.filter(|entry| entry.file_name().to_string_lossy().ends_with(".download"))
+    };
+    let has_begun = async || hidden().find(|entry| entry.metadata().unwrap().len() > 0);
+    until("the first bytes", LIMIT, has_begun).await.unwrap();
+    let new: Vec<u8> = old.iter().rev().copied().collect();
+    let dir = user.ranch.dir();
+    fs::write(dir.join("in/ride.mp4"), &new).unwrap();
+    let (folder, saved) = (format!("{}/in/", dir.display()), format!("{}/saved", dir.display()));
+    stdout(&cli(&user.ranch, &user.key, ["import", &folder, "--update"]).await);
+    stdout(&cli(&user.ranch, &user.key, ["read", "ride.mp4", "--output", &saved]).await);
+    assert!(user.has("saved", &new));
+    user.relay.set("none".parse().unwrap()).await.unwrap();
+    assert!(slow.wait().await.unwrap().success());
+    assert!(user.has("saved", &old) || user.has("saved", &new));
+    assert_eq!(hidden().count(), 0);
+}

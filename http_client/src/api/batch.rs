@@ -90,7 +90,8 @@ impl PhextClient {
     ) -> Result<OpResults, ClientError> {
         let mut call = self.call(Method::POST, "batch", what).with_some("at", as_of);
         call.changes = batch.ops.iter().any(|op| op.action != Action::Read);
-        let Results { results } = match self.http.ask_json(&call.clone().with_json(&batch)).await {
+        let first = call.clone().with_json(&batch).with_hash();
+        let Results { results } = match self.http.ask_json(&first).await {
             // Routers of release 0.3.0 know no files.
             Err(ClientError::Refused { detail, .. }) if detail.contains("\"files\" is given") => {
                 self.http.ask_json(&call.with_json(&Batch { files: false, ..batch })).await?

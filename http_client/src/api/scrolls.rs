@@ -113,7 +113,7 @@ impl PhextClient {
     ) -> Result<(HeaderMap, Contents), ClientError> {
         let call = |endpoint| {
             let call = self.call(Method::GET, &resource(endpoint, at), format!("reading {at}"));
-            call.with_some("at", moment)
+            call.with_some("at", moment).with_hash()
         };
         let (headers, bytes) = match self.http.ask_with_headers(&call("read")).await {
             Err(error) if error.is_conflict() => self.http.ask_with_headers(&call("files")).await?,
@@ -156,12 +156,12 @@ impl PhextClient {
         }
         let call = self.call(Method::PUT, &resource("files", at), format!("writing the file {at}"));
         let call = call.with_some("media_type", contents.media_type.as_ref());
-        call.with_body(contents.bytes.clone()).only_if(only_if)
+        call.with_body(contents.bytes.clone()).with_hash().only_if(only_if)
     }
 
     fn text_call(&self, at: &impl Display, text: Bytes) -> Call {
         let call = self.call(Method::PUT, &resource("write", at), format!("writing {at}"));
-        call.with_header("content-type", TEXT).with_body(text)
+        call.with_header("content-type", TEXT).with_body(text).with_hash()
     }
 
     /// Appends to the scroll at `at`. With `new_line`, the text begins on a line of its own.
@@ -175,7 +175,7 @@ impl PhextClient {
         let call = self.call(Method::POST, "insert", format!("appending to {at}"));
         let call = call.with("c", at).with_some("ttl_s", ttl_s);
         let call = call.with_some("new_line", new_line.then_some(true));
-        self.change(&call.with_header("content-type", TEXT).with_body(text)).await
+        self.change(&call.with_header("content-type", TEXT).with_body(text).with_hash()).await
     }
 
     pub async fn delete(&self, at: &Coordinate) -> Result<Reply, ClientError> {

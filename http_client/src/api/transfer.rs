@@ -1,10 +1,11 @@
-//! Uploads and downloads of any size. They need little memory, continue after an interruption, and
-//! skip the parts that the other side has.
+//! Uploads and downloads of any size. They need little memory, continue after an interruption,
+//! skip the parts that the other side has, and verify the result.
 //!
 //! On a slow link, a transfer has one request in flight, so other requests get their share.
 //! Dropping its future cancels it, and the next transfer of the same contents continues where it
 //! stopped.
 
+mod check;
 mod download;
 mod metadata;
 mod parts;

@@ -217,6 +217,7 @@ impl<L: Local, R: Remote> Engine<L, R> {
         let read = LargeRead {
             path: path.to_owned(),
             version: RemoteFile { revision: *revision, size: *size },
+            hash: version.hash.clone(),
             into: file.try_clone()?,
             base: row.local.and_then(|_| self.local.open_source(path).ok()),
         };

@@ -6,8 +6,12 @@ use std::fs::File;
 use std::io::{Seek as _, SeekFrom, Write as _};
 use std::ops::Range;
 
+use super::check::Check;
 use super::parts::{self, StoredParts};
 use super::{SMALL_BYTES, Source, TransferError, Transfers};
+
+/// Attempts of a download whose bytes turn out to be damaged. Each fetches only the damaged parts.
+const ATTEMPTS: usize = 3;
 
 /// A read of one version of a scroll.
 #[derive(Clone, Copy)]
@@ -15,6 +19,8 @@ pub struct Download<'a> {
     pub at: &'a str,
     pub revision: u64,
     pub size: u64,
+    /// As in [`Metadata`](super::Metadata).
+    pub hash: Option<&'a str>,
     /// Receives the contents, and must be open for reading and writing. Keep it after a failure:
     /// the next download uses the parts that it has.
     pub into: &'a File,
@@ -23,14 +29,40 @@ pub struct Download<'a> {
 }
 
 impl Transfers {
-    /// Fills a file, and calls `progress` with the number of bytes that it has. The caller syncs
-    /// the file.
+    /// Fills a file and verifies it. Calls `progress` with the number of bytes that it has. The
+    /// caller syncs the file.
     pub async fn download(
         &self,
         download: Download<'_>,
         progress: impl Fn(u64),
     ) -> Result<(), TransferError> {
-        let Download { at, revision, size, mut into, base } = download;
+        for _ in 0..ATTEMPTS {
+            Box::pin(self.fill(download, &progress)).await?;
+            if Box::pin(self.is_intact(download)).await? {
+                return Ok(());
+            }
+        }
+        Err(self.client.http.damaged(&format!("reading {}", download.at)).into())
+    }
+
+    async fn is_intact(&self, download: Download<'_>) -> Result<bool, TransferError> {
+        let Download { at, revision, hash, mut into, .. } = download;
+        let mut check = Check::of(&self.client, at, revision, hash).await?;
+        into.rewind()?;
+        let source = Source::file(into.try_clone()?)?;
+        for piece in source.pieces() {
+            check.update(&piece?);
+            tokio::task::yield_now().await;
+        }
+        Ok(check.has_passed())
+    }
+
+    async fn fill(
+        &self,
+        download: Download<'_>,
+        progress: &impl Fn(u64),
+    ) -> Result<(), TransferError> {
+        let Download { at, revision, size, mut into, base, .. } = download;
         let has_local = base.is_some() || into.metadata()?.len() > 0;
         let stored = if has_local && size > SMALL_BYTES {
             self.stored_parts(at, Some(revision)).await?

@@ -4,7 +4,7 @@ use http::{HeaderMap, Method, StatusCode};
 
 use super::super::scrolls::{MEDIA_TYPE, header, revision_in};
 use super::super::{Attributes, Entry, PhextClient, resource};
-use crate::{Call, ClientError};
+use crate::{Call, ClientError, body_hash};
 
 /// A version of a scroll without its bytes.
 #[derive(Clone, Debug, Default)]
@@ -26,7 +26,7 @@ impl Metadata {
         Some(Self {
             revision: revision_in(headers)?,
             size: header(headers, "content-length")?.parse().ok()?,
-            hash: header(headers, "x-ranch-hash").map(str::to_owned),
+            hash: header(headers, body_hash::HEADER).map(str::to_owned),
             media_type: header(headers, MEDIA_TYPE).map(str::to_owned),
             attributes: Attributes::in_headers(headers),
             ttl_s: header(headers, "x-ranch-ttl").and_then(|seconds| seconds.parse().ok()),

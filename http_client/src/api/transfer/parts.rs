@@ -7,7 +7,7 @@ use http::Method;
 use ranch_api::uploads::{DIGEST_BYTES, PartList};
 use ranch_proto::{hex, parts};
 
-use super::super::resource;
+use super::super::{PhextClient, resource};
 use super::source::PIECE_BYTES;
 use super::{Source, Transfers};
 use crate::ClientError;
@@ -58,6 +58,17 @@ impl StoredParts {
 }
 
 impl Transfers {
+    /// As [`PhextClient::stored_parts`], without a request to a ranch that has no parts.
+    pub(super) async fn stored_parts(
+        &self,
+        at: &str,
+        revision: Option<u64>,
+    ) -> Result<Option<StoredParts>, ClientError> {
+        if self.has_parts() { self.client.stored_parts(at, revision).await } else { Ok(None) }
+    }
+}
+
+impl PhextClient {
     /// Lists the parts of a revision, or of the current version. `None` if the ranch refuses,
     /// because a transfer also works without the list.
     pub(super) async fn stored_parts(
@@ -65,12 +76,9 @@ impl Transfers {
         at: &str,
         revision: Option<u64>,
     ) -> Result<Option<StoredParts>, ClientError> {
-        if !self.has_parts() {
-            return Ok(None);
-        }
-        let (client, what) = (&self.client, format!("listing the parts of {at}"));
-        let call = client.call(Method::GET, &resource("parts", at), what).with_some("at", revision);
-        match Box::pin(client.http.ask_json::<PartList>(&call)).await {
+        let what = format!("listing the parts of {at}");
+        let call = self.call(Method::GET, &resource("parts", at), what).with_some("at", revision);
+        match Box::pin(self.http.ask_json::<PartList>(&call)).await {
             Ok(list) => Ok(StoredParts::of(&list)),
             Err(error) if error.is_transient() => Err(error),
             Err(_) => Ok(None),

@@ -9,6 +9,7 @@ use hyper::body::Incoming;
 
 use super::super::scrolls::header;
 use super::super::{PhextClient, resource};
+use super::check::Check;
 use super::{Metadata, SMALL_BYTES};
 use crate::{Attempts, Call, ClientError};
 
@@ -27,17 +28,20 @@ pub struct Reader {
     response: Option<(Incoming, u64)>,
     /// All bytes of a small version.
     whole: Option<Bytes>,
+    check: Check,
 }
 
 impl PhextClient {
-    /// Reads a range of a revision.
+    /// Reads a range of a revision, without verifying it.
     pub fn reader(&self, at: &str, revision: u64, range: Range<u64>) -> Reader {
         let (client, at, endpoint) = (self.clone(), at.to_owned(), FILES);
-        Reader { client, at, endpoint, revision, left: range, response: None, whole: None }
+        let check = Check::Nothing;
+        Reader { client, at, endpoint, revision, left: range, response: None, whole: None, check }
     }
 
     /// Begins to read a text or a file, now or as it was at `moment`, a revision or a time. The
-    /// metadata is missing if a proxy has removed headers.
+    /// metadata is missing if a proxy has removed headers. The reader verifies the bytes before it
+    /// returns the last ones.
     pub async fn open(
         &self,
         at: &str,
@@ -45,7 +49,7 @@ impl PhextClient {
     ) -> Result<(Option<Metadata>, Reader), ClientError> {
         let call = |endpoint| {
             let call = self.call(Method::GET, &resource(endpoint, at), format!("reading {at}"));
-            call.with_some("at", moment)
+            call.with_some("at", moment).with_hash()
         };
         match Box::pin(self.open_with(at, &call(FILES))).await {
             Err(error) if error.is_unsupported() => {
@@ -77,10 +81,13 @@ impl PhextClient {
         let (head, body) = self.http.ask_once(call).await?.into_parts();
         let metadata = Metadata::of(&head.headers);
         let reader = if let Some(large) = metadata.as_ref().filter(|it| it.size > SMALL_BYTES) {
-            Reader { response: Some((body, 0)), ..self.reader(at, large.revision, 0..large.size) }
+            let check = Check::of(self, at, large.revision, large.hash.as_deref()).await?;
+            let response = Some((body, 0));
+            Reader { response, check, ..self.reader(at, large.revision, 0..large.size) }
         } else {
-            let whole = Some(self.http.whole(body, &call.what).await?);
-            Reader { whole, ..self.reader(at, 0, 0..0) }
+            let whole = self.http.whole(body, &call.what).await?;
+            self.http.check_hash(call, &head, &whole)?;
+            Reader { whole: Some(whole), ..self.reader(at, 0, 0..0) }
         };
         Ok((metadata, reader))
     }
@@ -92,8 +99,17 @@ impl Reader {
         if self.left.is_empty() {
             return Ok(self.whole.take());
         }
+        let piece = self.receive_patiently().await?;
+        self.check.update(&piece);
+        if self.left.is_empty() && !self.check.has_passed() {
+            return Err(self.client.http.damaged(&format!("reading {}", self.at)));
+        }
+        Ok(Some(piece))
+    }
+
+    async fn receive_patiently(&mut self) -> Result<Bytes, ClientError> {
         let mut error = match self.receive().await {
-            Ok(piece) => return Ok(Some(piece)),
+            Ok(piece) => return Ok(piece),
             Err(error) => error,
         };
         let http = self.client.http.clone();
@@ -105,7 +121,7 @@ impl Reader {
                 attempts.retry(error).await?;
             }
             error = match self.receive().await {
-                Ok(piece) => return Ok(Some(piece)),
+                Ok(piece) => return Ok(piece),
                 Err(error) => error,
             };
         }

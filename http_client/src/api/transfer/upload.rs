@@ -93,8 +93,11 @@ impl Transfers {
     ) -> Result<Reply, TransferError> {
         let mut sender = Sender::plan(self, upload).await?;
         let mut stored = sender.store(progress).await;
-        if matches!(&stored, Err(TransferError::Client(error)) if error.is_conflict()) {
-            // Another process with the same key has committed the same upload.
+        if let Err(TransferError::Client(error)) = &stored
+            && (error.is_conflict() || has_other_hash(error))
+        {
+            // Another process with the same key has committed the same upload. Or the ranch has
+            // dropped it, because its bytes were damaged on the way or in an earlier attempt.
             stored = sender.store(progress).await;
         }
         sender.conclude(stored).await
@@ -174,6 +177,10 @@ impl Span {
     }
 }
 
+fn has_other_hash(commit_error: &ClientError) -> bool {
+    commit_error.status() == Some(StatusCode::UNPROCESSABLE_ENTITY)
+}
+
 fn received_bytes(state: &UploadState) -> u64 {
     state.received.iter().map(|it| it.end.saturating_sub(it.start)).sum()
 }
@@ -246,7 +253,7 @@ impl<'a> Sender<'a> {
     async fn store(&mut self, progress: &impl Fn(u64)) -> Result<Reply, TransferError> {
         Box::pin(self.send(progress)).await?;
         match Box::pin(self.transfers.commit(self.upload, &self.hash)).await {
-            Err(error) if error.status() == Some(StatusCode::UNPROCESSABLE_ENTITY) => {
+            Err(error) if has_other_hash(&error) && self.upload.source.hash()? != self.hash => {
                 Err(changed().into())
             }
             reply => Ok(reply?),
