@@ -44,9 +44,40 @@ function interrupted() {
 	throw new Refusal(0, 'The response of the server was interrupted.');
 }
 
+/** The hash of a request body or a response body. */
+export const HASH = 'X-Ranch-Hash';
+export const damaged = () => new Refusal(0, 'The bytes were damaged on the way.');
+
+/** Browsers remember a failed import, so the next one needs another URL. */
+let hashesUrl = './xxh3.js';
+/** @returns {Promise<typeof import('./xxh3.js')>} */
+const hashes = () =>
+	import(hashesUrl).catch(() => {
+		hashesUrl = `./xxh3.js?${token()}`;
+		return interrupted();
+	});
+
+/** Lets a body fail at its end if it differs from its hash. @param {Response} response */
+async function verified(response) {
+	const expected = response.headers.get(HASH);
+	if (!expected || !response.body) return response;
+	const hasher = new (await hashes()).Hasher();
+	const check = new TransformStream({
+		transform(piece, out) {
+			hasher.update(piece);
+			out.enqueue(piece);
+		},
+		flush() {
+			if (hasher.digest() !== expected) throw damaged();
+		}
+	});
+	return new Response(response.body.pipeThrough(check), response);
+}
+
 /** @param {Response} response */
 async function refusal(response) {
 	const text = await response.text().catch(() => '');
+	if (response.status === 422 && text.includes(HASH)) return damaged();
 	const retryAfter = Number(response.headers.get('retry-after')) || 0;
 	let message = text.trim().split('\n', 1)[0] ?? '';
 	let revision;
@@ -140,6 +171,9 @@ export class Client {
 		if (this.tenant && !('tenant' in params) && !path.startsWith('admin/')) {
 			url.searchParams.set('tenant', this.tenant);
 		}
+		// The commit verifies the parts of an upload.
+		if (body ? !path.startsWith('uploads/') : path.startsWith('read/'))
+			headers = {...headers, [HASH]: await (await hashes()).hashOf(body ?? '')};
 		const late = new AbortController();
 		const timer = setTimeout(() => late.abort(), HEAD_MS_MAX);
 		try {
@@ -168,7 +202,7 @@ export class Client {
 		for (;;) {
 			const key = this.#key;
 			const response = await this.#send(path, options, key);
-			if (response.ok) return response;
+			if (response.ok) return options.method === 'HEAD' ? response : verified(response);
 			if (response.status !== 401) throw await refusal(response);
 			// Several requests may find out together: the user is asked once.
 			if (key === this.#key) {

@@ -6,6 +6,7 @@
 // gets a `data:` URL, which has no origin.
 
 import {encode, nameOf} from './address.js';
+import {HASH} from './client.js';
 import {h} from './dom.js';
 
 /** @type {Record<string, string>} */
@@ -97,7 +98,12 @@ export class Media {
 	/** @type {(p: string, address: string, at: number | undefined, type: string) => Promise<Blob>} */
 	async #fetch(p, address, at, type) {
 		const response = await this.#client.request(`files/${encode(address)}`, {params: {p, at}});
-		return new Blob([await response.blob()], {type});
+		const blob = new Blob([await response.blob()], {type});
+		if (!response.headers.has(HASH)) {
+			const params = {p, at: response.headers.get('x-ranch-revision')};
+			await (await import('./transfer.js')).verifyParts(this.#client, address, params, blob);
+		}
+		return blob;
 	}
 
 	/**

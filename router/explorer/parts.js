@@ -31,14 +31,15 @@ function firstLength(bytes) {
 	return end;
 }
 
-/** @param {Blob} file */
-export async function cut(file) {
+/** @param {Blob} file @param {(part: Uint8Array) => unknown} [visit] gets the parts in order */
+export async function cut(file, visit) {
 	const parts = [];
 	let rest = new Uint8Array();
 	for (let start = 0; start < file.size; ) {
 		if (rest.length < Math.min(PART_BYTES_MAX, file.size - start))
 			rest = new Uint8Array(await file.slice(start, start + PIECE_BYTES).arrayBuffer());
 		const length = firstLength(rest);
+		visit?.(rest.subarray(0, length));
 		parts.push({start, end: start + length, digest: await digest(rest.subarray(0, length))});
 		[start, rest] = [start + length, rest.subarray(length)];
 	}

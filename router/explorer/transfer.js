@@ -1,9 +1,11 @@
 // Stores one file. A large one goes in parts: its contents name the upload, so the same file continues
-// after a reload, and the server copies the parts that it has in the present version.
+// after a reload, and the server copies the parts that it has in the present version. The server stores
+// the parts only if together they have the hash of the file.
 
 import {encode} from './address.js';
-import {Refusal} from './client.js';
+import {damaged, Refusal, token} from './client.js';
 import {cut, digest} from './parts.js';
+import {Hasher} from './xxh3.js';
 
 /** Bytes up to which a file takes one request. */
 const SMALL_BYTES = 448 << 10;
@@ -13,6 +15,8 @@ const [FIRST_BYTES, SENT_BYTES_MAX, COPIED_BYTES_MAX] = [256 << 10, 4 << 20, 64 
 const QUICK_MS = 1500;
 /** Failures without progress, a second apart, after which an upload gives up. */
 const FAILURES_MAX = 30;
+/** Attempts of an upload that the server has dropped. */
+const ATTEMPTS = 3;
 
 /** @typedef {{ start: number, end: number }} ByteRange */
 /** @typedef {ByteRange & { shift?: number }} Span The present version has it at `start + shift`. */
@@ -24,6 +28,28 @@ export async function fileBytesMax(client) {
 		if (!(error instanceof Refusal) || error.isTemporary) throw error;
 	});
 	return Number(identity?.file_max_bytes ?? 0);
+}
+
+/**
+ * Verifies a download that has no hash, such as an appended text or an earlier version.
+ * @param {Client} client
+ * @param {string} address
+ * @param {{ p: string, at: string | null }} params
+ * @param {Blob} blob
+ */
+export async function verifyParts(client, address, params, blob) {
+	const stored = await client
+		.json(`parts/${encode(address)}`, {params: {...params, digest: 'sha256'}})
+		.catch(error => {
+			if (!(error instanceof Refusal) || error.isTemporary) throw error;
+		});
+	if (stored && stored.size !== blob.size) throw damaged();
+	let start = 0;
+	for (const part of stored?.parts ?? []) {
+		const bytes = await blob.slice(start, start + part.size).arrayBuffer();
+		if ((await digest(new Uint8Array(bytes))) !== part.digest) throw damaged();
+		start += part.size;
+	}
 }
 
 /**
@@ -44,22 +70,28 @@ export async function store(client, target, file, {hasParts, overwrite, progress
 		.json(`parts/${path}`, {params: {p, tenant, digest: 'sha256'}})
 		.catch(() => null);
 	if (stored && !overwrite) throw new Refusal(412, `${target.address} already exists.`);
-	const parts = await cut(file);
-	const upload = await digest(new TextEncoder().encode(parts.map(part => part.digest).join('')));
-	const own = {p, tenant, upload};
-	try {
-		const spans = matched(parts, stored?.parts ?? []);
-		await send(client, `uploads/${path}`, {...own, size: file.size}, file, spans, {
-			base: {from: target.address, from_revision: stored?.revision},
-			progress
-		});
-		if (file.type) headers['Content-Type'] = file.type;
-		return await client.act('PUT', `files/${path}`, {params: {...params, upload}, headers});
-	} catch (error) {
-		// An open upload counts against the quota until it expires.
-		if (!(error instanceof Refusal && error.isTemporary))
-			await client.request(`uploads/${path}`, {method: 'DELETE', params: own}).catch(() => {});
-		throw error;
+	const hasher = new Hasher();
+	const spans = matched(await cut(file, part => hasher.update(part)), stored?.parts ?? []);
+	const hash = hasher.digest();
+	if (file.type) headers['Content-Type'] = file.type;
+	for (let [attempt, upload] = [1, hash]; ; attempt += 1) {
+		const own = {p, tenant, upload};
+		try {
+			await send(client, `uploads/${path}`, {...own, size: file.size}, file, spans, {
+				base: {from: target.address, from_revision: stored?.revision},
+				progress
+			});
+			return await client.act('PUT', `files/${path}`, {params: {...params, upload, hash}, headers});
+		} catch (error) {
+			const refusal = error instanceof Refusal ? error : undefined;
+			// An open upload counts against the quota until it expires.
+			if (!refusal?.isTemporary)
+				await client.request(`uploads/${path}`, {method: 'DELETE', params: own}).catch(() => {});
+			// Another page has ended an upload with the same name, or the bytes were damaged.
+			if (attempt === ATTEMPTS || !(refusal?.status === 409 || refusal?.status === 422))
+				throw error;
+			if (refusal.status === 409) upload = token();
+		}
 	}
 }
 

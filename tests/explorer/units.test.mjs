@@ -23,6 +23,7 @@ import { format, parse } from '../../router/explorer/route.js';
 import { Secrets } from '../../router/explorer/secrets.js';
 import { sha256 } from '../../router/explorer/sha256.js';
 import { events } from '../../router/explorer/watch.js';
+import { Hasher } from '../../router/explorer/xxh3.js';
 
 const FILES = new URL('../../router/explorer/', import.meta.url);
 const BYTES_MAX = 250_000;
@@ -297,6 +298,16 @@ test('files are cut at the golden positions of proto/src/parts.rs', async () => 
 test('SHA-256 without crypto.subtle equals that of Node.js', () => {
   for (const bytes of [0, 55, 56, 64, 100_000].map((length) => randomBytes(length))) {
     assert.deepEqual(Buffer.from(sha256(bytes)), createHash('sha256').update(bytes).digest());
+  }
+});
+
+test('XXH3-128 equals that of the reference implementation', async () => {
+  const vectors = new URL('../../clients/typescript/tests/hashes.json', import.meta.url);
+  for (const [size, expected] of Object.entries(JSON.parse(await readFile(vectors, 'utf8')))) {
+    const length = Number(size);
+    const bytes = Uint8Array.from({ length }, (_, i) => (i * i + 200) % 251);
+    const [first, second] = [bytes.subarray(0, length >> 2), bytes.subarray(length >> 2)];
+    assert.equal(new Hasher().update(first).update(second).digest(), expected, size);
   }
 });
 
