@@ -1,0 +1,164 @@
+// No transfer succeeds with damaged bytes, or with a mixture of two versions.
+
+import assert from 'node:assert/strict';
+import { randomBytes, randomUUID } from 'node:crypto';
+import { openAsBlob } from 'node:fs';
+import { mkdtemp, readFile, rm, writeFile } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { test } from 'node:test';
+import { type Download, Ranch } from 'ranch-client';
+import { withRelay } from './relay.js';
+import { json, serve } from './server.js';
+
+/** The relay changes a bit of this text. It is repeated, because the relay reads in pieces. */
+const MARK = 'QQQQ';
+const SMALL = Buffer.from(MARK.repeat(3));
+const LARGE = Buffer.concat([randomBytes(2 << 20), SMALL, randomBytes(1 << 20)]);
+const OTHER = Buffer.from(LARGE).reverse();
+
+const { Hasher, hash } = await import(new URL('xxh3.js', import.meta.resolve('ranch-client')).href);
+
+const connect = (url?: string) => new Ranch({ url, phext: `typescript-${randomUUID()}` });
+const bytesOf = async (download: Download | null) =>
+  Buffer.from(await new Response(download?.body).arrayBuffer());
+
+async function assertStored(ranch: Ranch, expected: Buffer): Promise<void> {
+  assert.ok(expected.equals((await ranch.readFile('a.bin'))?.data ?? new Uint8Array()));
+}
+
+/** Contents that change without notice, as the files of some runtimes do. */
+class Changing extends Blob {
+  bytesNow = LARGE;
+
+  constructor() {
+    super([LARGE]);
+  }
+
+  override slice(start?: number, end?: number): Blob {
+    return new Blob([this.bytesNow.subarray(start, end)]);
+  }
+}
+
+test('XXH3-128 equals that of the reference implementation', async () => {
+  const hashes = JSON.parse(await readFile('tests/hashes.json', 'utf8'));
+  for (const [length, expected] of Object.entries(hashes)) {
+    const bytes = Uint8Array.from({ length: Number(length) }, (_, i) => (i * i + 200) % 251);
+    const [first, second] = [
+      bytes.subarray(0, bytes.length >> 2),
+      bytes.subarray(bytes.length >> 2),
+    ];
+    assert.equal(new Hasher().update(first).update(second).digest(), expected, length);
+  }
+});
+
+for (const [name, data] of Object.entries({ small: SMALL, large: LARGE })) {
+  test(`a damaged upload is sent again: ${name}`, () =>
+    withRelay(async (relay) => {
+      const ranch = connect(relay.url);
+      await relay.set(`flip=${MARK}`);
+      await ranch.upload('a.bin', data);
+      assert.ok((await relay.set('none')) > 1);
+      await assertStored(ranch, data);
+    }));
+}
+
+test('damaged writes and reads are repeated', () =>
+  withRelay(async (relay) => {
+    const [ranch, text] = [connect(relay.url), String(SMALL)];
+    for (const write of [
+      () => ranch.write('a.bin', text),
+      () => ranch.writeFile('a.bin', SMALL),
+      () => ranch.batch([{ op: 'write', path: 'a.bin', text }]),
+    ]) {
+      await relay.set(`flip=${MARK}`);
+      await write();
+      assert.ok((await relay.set('none')) > 1);
+      await assertStored(ranch, SMALL);
+    }
+    for (const read of [
+      async () => (await ranch.read('a.bin'))?.text,
+      async () => new TextDecoder().decode((await ranch.readFile('a.bin'))?.data),
+      async () => (await ranch.batch([{ op: 'read', path: 'a.bin' }]))[0]?.text,
+    ]) {
+      await relay.set(`flip-response=${MARK}`);
+      assert.equal(await read(), text);
+      assert.ok((await relay.set('none')) > 1);
+    }
+  }));
+
+test('a small upload to an older router is verified afterwards', async () => {
+  const identity = json({ tenant_id: 'demo', file_max_bytes: 1 << 30 });
+  const written = { body: 'Updated', headers: { 'X-Ranch-Revision': '7' } };
+  const found = (bytes: Buffer) => ({ headers: { 'X-Ranch-Hash': hash(bytes) } });
+  const replies = [identity, written, found(SMALL), identity, written, found(Buffer.from('hay'))];
+  await serve(replies, async (url) => {
+    assert.equal(await connect(url).upload('a', SMALL), 7);
+    await assert.rejects(connect(url).upload('a', SMALL), /damaged.*revision 7/);
+  });
+});
+
+test('a damaged download fails, even without a hash and crypto.subtle', (t) =>
+  withRelay(async (relay) => {
+    const [ranch, long] = [connect(relay.url), Buffer.from('hay\n'.repeat(1 << 20))];
+    t.mock.getter(Object.getPrototypeOf(crypto), 'subtle', () => undefined);
+    await ranch.upload('small', SMALL);
+    await ranch.upload('large.bin', LARGE);
+    await ranch.upload('appended', long);
+    await ranch.append('appended', String(SMALL));
+    const all = { small: SMALL, 'large.bin': LARGE, appended: Buffer.concat([long, SMALL]) };
+    for (const [path, data] of Object.entries(all)) {
+      await relay.set(`flip-response=${MARK}`);
+      const download = await ranch.download(path);
+      assert.equal(download?.hash === undefined, path === 'appended');
+      await assert.rejects(bytesOf(download), { kind: 'damaged' });
+      assert.ok(data.equals(await bytesOf(await ranch.download(path))));
+    }
+  }));
+
+test('contents that change during an upload, or between two, are not mixed', async () => {
+  const [ranch, blob, stop] = [connect(), new Changing(), new AbortController()];
+  const change = (done: number) => {
+    if (done) blob.bytesNow = OTHER;
+  };
+  await assert.rejects(ranch.upload('a.bin', blob, { onProgress: change }), /has changed/);
+  assert.equal(await ranch.readFile('a.bin'), null);
+  blob.bytesNow = LARGE;
+  const onProgress = (done: number, size: number) =>
+    done > size / 2 ? stop.abort() : change(done);
+  await assert.rejects(ranch.upload('a.bin', blob, { onProgress, signal: stop.signal }));
+  await ranch.upload('a.bin', LARGE);
+  await assertStored(ranch, LARGE);
+});
+
+test('a file that changes during its upload is not stored', async (t) => {
+  const [ranch, folder] = [connect(), await mkdtemp(join(tmpdir(), 'upload-'))];
+  t.after(() => rm(folder, { recursive: true }));
+  const file = join(folder, 'a.bin');
+  for (const data of [SMALL, LARGE]) {
+    await writeFile(file, data);
+    const blob = await openAsBlob(file);
+    await writeFile(file, 'hay');
+    await assert.rejects(ranch.upload('a.bin', blob), { name: 'NotReadableError' });
+  }
+  assert.equal(await ranch.readFile('a.bin'), null);
+});
+
+test('equal uploads at the same time all succeed', async () => {
+  const ranch = connect();
+  await Promise.all([1, 2, 3, 4].map(() => ranch.upload('a.bin', LARGE)));
+  await assertStored(ranch, LARGE);
+});
+
+test('a download keeps its version, and fails if its base changes', async () => {
+  const [ranch, base] = [connect(), new Changing()];
+  await ranch.upload('a.bin', LARGE);
+  const onProgress = () => {
+    base.bytesNow = OTHER;
+  };
+  const mixed = await ranch.download('a.bin', { base, onProgress });
+  await assert.rejects(bytesOf(mixed), { kind: 'damaged' });
+  const download = await ranch.download('a.bin');
+  await ranch.upload('a.bin', OTHER);
+  assert.ok(LARGE.equals(await bytesOf(download)));
+});
