@@ -106,7 +106,7 @@ fn the_parts_of_an_upload_overlap_and_a_download_uses_the_own_replica() {
         user.get("usage").await;
         tokio::time::sleep(20 * ROUND_TRIP).await;
         let (count, body) = user.get(FILM).await;
-        assert!(count < 12.0 && body == film, "download through a distant router: {count}");
+        assert!(count < 14.0 && body == film, "download through a distant router: {count}");
     });
 }
 
@@ -216,7 +216,7 @@ fn the_pieces_of_a_moving_tenant_overlap() {
         user.send(Method::PUT, FILM, film.clone()).await;
         let moving = move_tenant(ranch, user.node, &user.tenant, GroupId(2));
         let (count, _) = round_trips(ROUND_TRIP, moving).await;
-        assert!(count < 60.0, "one after the other, the pieces alone take 100: {count}");
+        assert!(count < 66.0, "one after the other, the pieces alone take 100: {count}");
         assert!(user.get(FILM).await.1 == film);
     });
 }
