@@ -153,8 +153,8 @@ sim: deps ## Simulate clusters under load and faults: make sim ARGS="--seed 1 --
 	$(CARGO_TARGET_DIR)/$(SIM_PROFILE:dev=debug)/ranch-sim $(ARGS)
 
 # Scenarios of `make chaos`, about a minute each.
-SCENARIOS = kill-leader pause-leader partition-leader bridge majority-gone unknown-outcomes \
-    power-cut-all full-disk bit-rot-minority stale-backup rolling-restart rolling-upgrade \
+SCENARIOS = kill-leader pause-leader deposed-leader partition-leader bridge majority-gone \
+    unknown-outcomes power-cut-all full-disk bit-rot-minority stale-backup rolling-restart rolling-upgrade \
     swap-addresses cert-rotation grow-shrink replace-dead kill-while-moving slow-follower \
     majority-lost big-shard-moves move-tenants add-shards flood noisy-neighbour locks folders \
     three-sites mixed

@@ -23,6 +23,7 @@ pub mod locks;
 pub mod neighbour;
 pub mod nemesis;
 pub mod plot;
+pub mod probes;
 pub mod process;
 pub mod ranch;
 pub mod reaper;

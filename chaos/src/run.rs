@@ -18,6 +18,7 @@ use crate::layout::Layout;
 use crate::locks::{self, Lockers};
 use crate::neighbour::{self, Turn};
 use crate::nemesis::{Nemesis, RECOVERY_WAIT};
+use crate::probes::{self, Probes};
 use crate::ranch::{ADMIN_KEY, OLD_BACKUP, Ranch};
 use crate::scenario::{Promise, RanchShape, Scenario};
 use crate::sites::{self, CalmPhase};
@@ -111,6 +112,7 @@ async fn run_under_load(plan: &Plan, say: impl Fn(String)) -> Result<Outcome, Ha
     running.wait_for_flood(RECOVERY_WAIT).await?;
     let lockers = start_lockers(plan, &ranch, &running).await?;
     let folder_clients = start_folder_clients(plan, &ranch).await?;
+    let probes = start_probes(plan, &ranch).await?;
     let calm = stay_calm(plan, &ranch, &running).await?;
     let before = Footprint::of(ranch.node_pids());
     let mut turns = Vec::new();
@@ -130,6 +132,7 @@ async fn run_under_load(plan: &Plan, say: impl Fn(String)) -> Result<Outcome, Ha
     if let Some(growth) = growth {
         incomplete = growth.finish().await.map(|moves| say(format!("{moves} tenants moved"))).err();
     }
+    let probe_verdict = probes.map(Probes::finish);
     let locks = match lockers {
         Some(lockers) => Some(lockers.finish().await?),
         None => None,
@@ -150,6 +153,10 @@ async fn run_under_load(plan: &Plan, say: impl Fn(String)) -> Result<Outcome, Ha
     outcome.ineffective.extend(incomplete);
     for (_, verdict) in outcome.verdicts.iter_mut().filter(|(one, _)| *one == Promise::R10) {
         *verdict = after.judge(&before, verdict.clone());
+    }
+    let promise = outcome.verdicts.iter_mut().find(|(promise, _)| *promise == Promise::R2);
+    if let Some(((_, verdict), probe_verdict)) = promise.zip(probe_verdict) {
+        *verdict = verdict.clone().and(probe_verdict);
     }
     let promise = outcome.verdicts.iter_mut().find(|(promise, _)| *promise == Promise::R3);
     if let Some((_, verdict)) = promise.filter(|_| !folders.is_empty()) {
@@ -211,6 +218,10 @@ fn routers(plan: &Plan, ranch: &Ranch) -> Result<Vec<SocketAddr>, HarnessError> 
     if plan.scenario.sites.is_none() {
         return Ok(vec![ranch.addr()]);
     }
+    embedded_routers(ranch)
+}
+
+fn embedded_routers(ranch: &Ranch) -> Result<Vec<SocketAddr>, HarnessError> {
     ranch.node_ids().into_iter().map(|node| sites::router_of(ranch, node)).collect()
 }
 
@@ -227,6 +238,14 @@ async fn start_folder_clients(plan: &Plan, ranch: &Ranch) -> Result<FolderClient
     let count = plan.scenario.workload.folder_clients;
     let key = if count == 0 { String::new() } else { ranch.add_tenant("folders").await? };
     Ok(FolderClients::start(ranch.addr(), &key, count, plan.seed, Size::Large))
+}
+
+async fn start_probes(plan: &Plan, ranch: &Ranch) -> Result<Option<Probes>, HarnessError> {
+    if !plan.scenario.workload.probes {
+        return Ok(None);
+    }
+    let key = ranch.add_tenant(probes::TENANT).await?;
+    Ok(Some(Probes::start(&embedded_routers(ranch)?, &key, plan.seed)))
 }
 
 async fn start_lockers(
@@ -282,7 +301,7 @@ fn layout(plan: &Plan) -> Layout {
     let has_sites = scenario.sites.is_some();
     Layout {
         nodes,
-        embedded: has_sites,
+        embedded: has_sites || scenario.workload.probes,
         zones: if has_sites { nodes } else { 0 },
         spare: scenario.ranch.spare,
         replace_dead_after_s: scenario.ranch.replace_dead_after_s,

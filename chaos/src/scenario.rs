@@ -19,7 +19,7 @@ use crate::world::network::NODES_MAX;
 use crate::world::relay::Relay;
 
 /// The built-in scenarios, by name.
-const CATALOG: [(&str, &str); 46] = [
+const CATALOG: [(&str, &str); 47] = [
     ("kill-leader", include_str!("../scenarios/kill-leader.toml")),
     ("kill-minority", include_str!("../scenarios/kill-minority.toml")),
     ("kill-all", include_str!("../scenarios/kill-all.toml")),
@@ -28,6 +28,7 @@ const CATALOG: [(&str, &str); 46] = [
     ("majority-lost-of-five", include_str!("../scenarios/majority-lost-of-five.toml")),
     ("bad-day", include_str!("../scenarios/bad-day.toml")),
     ("pause-leader", include_str!("../scenarios/pause-leader.toml")),
+    ("deposed-leader", include_str!("../scenarios/deposed-leader.toml")),
     ("partition-leader", include_str!("../scenarios/partition-leader.toml")),
     ("one-way", include_str!("../scenarios/one-way.toml")),
     ("bridge", include_str!("../scenarios/bridge.toml")),
@@ -243,6 +244,8 @@ pub struct Load {
     pub lockers: u32,
     /// Number of additional clients that move, copy, delete and restore folders.
     pub folder_clients: u32,
+    /// Whether [probes](crate::probes) look for stale reads. Each node then has a router.
+    pub probes: bool,
 }
 
 fn one() -> u32 {
@@ -289,6 +292,7 @@ impl Default for Load {
             watchers: 10,
             lockers: 0,
             folder_clients: 0,
+            probes: false,
         }
     }
 }

@@ -89,6 +89,21 @@ pub enum Verdict {
     NotShown(String),
 }
 
+impl Verdict {
+    /// Combines two verdicts on the same promise. The worse one decides.
+    #[must_use]
+    pub fn and(self, other: Self) -> Self {
+        match (self, other) {
+            (Self::Broken(one), Self::Broken(other)) => Self::Broken([one, other].concat()),
+            (Self::Kept(one), Self::Kept(other)) => Self::Kept(format!("{one}; {other}")),
+            (worse @ Self::Broken(_), _) | (_, worse @ (Self::Broken(_) | Self::NotShown(_))) => {
+                worse
+            }
+            (not_shown, Self::Kept(_)) => not_shown,
+        }
+    }
+}
+
 impl fmt::Display for Verdict {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {

@@ -105,17 +105,13 @@ pub fn judge(histories: &[FolderHistory], verdict: Verdict) -> Verdict {
     let steps = histories.iter().flat_map(|history| &history.steps);
     let done = steps.filter(|step| step.scrolls > 0 && !matches!(step.request, Request::Write(_)));
     let (count, large) = (done.clone().count(), done.filter(|step| step.is_large()).count());
-    match verdict {
-        Verdict::Broken(earlier) => Verdict::Broken([earlier, broken].concat()),
-        _ if !broken.is_empty() => Verdict::Broken(broken),
-        Verdict::Kept(_) if large == 0 => {
-            Verdict::NotShown("no operation on a folder took several steps".to_owned())
-        }
-        Verdict::Kept(text) => {
-            Verdict::Kept(format!("{text}; {count} operations on folders, {large} in steps"))
-        }
-        other @ Verdict::NotShown(_) => other,
-    }
+    verdict.and(if !broken.is_empty() {
+        Verdict::Broken(broken)
+    } else if large == 0 {
+        Verdict::NotShown("no operation on a folder took several steps".to_owned())
+    } else {
+        Verdict::Kept(format!("{count} operations on folders, {large} in steps"))
+    })
 }
 
 impl Step {
