@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt::{self, Display};
 use std::io;
 use std::net::{IpAddr, SocketAddr};
-use std::ops::RangeInclusive;
+use std::ops::{Range, RangeInclusive};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -287,7 +287,25 @@ impl Cluster {
     /// Holds back one direction of the open connections for some time. New connections work.
     pub fn stall_connections(&self, from: Host, to: Host, time: Duration) {
         self.trace(format_args!("stall connections {from} > {to} for {time:?}"));
-        self.world.network.lock().stall(from, to, time.as_millis() as u64);
+        self.world.network.lock().stall(from, to, || 0..time.as_millis() as u64);
+    }
+
+    /// Holds back one direction of each open connection separately. `choose_ms` returns when its
+    /// stall begins and ends, in milliseconds from now.
+    pub fn stall_each_connection(
+        &self,
+        from: Host,
+        to: Host,
+        choose_ms: impl FnMut() -> Range<u64>,
+    ) {
+        self.trace(format_args!("stall each connection {from} > {to}"));
+        self.world.network.lock().stall(from, to, choose_ms);
+    }
+
+    /// Holds back the new connections of one machine to another for some time.
+    pub fn hold_new_connections(&self, from: Host, to: Host, time: Duration) {
+        self.trace(format_args!("hold new connections {from} > {to} for {time:?}"));
+        self.world.network.lock().hold_connects(from, to, time.as_millis() as u64);
     }
 
     /// Resets the open connections between two machines. The packets on their way to `one` are

@@ -68,6 +68,9 @@ faults! {
     /// The first watcher's router reads pages more slowly than the history drops changes. Only runs
     /// that concentrate on listings have it.
     SlowWatcher = 0,
+    /// Each direction of each connection of a node stalls at a moment of its own, for about as long
+    /// as an election takes. They deliver their backlogs in any order.
+    Backlogs = 0,
 }
 
 impl Fault {

@@ -9,6 +9,7 @@ use ranch_chaos::check::search::{Sampling, search};
 use ranch_chaos::folders::{self, FolderClients, Size};
 use ranch_chaos::history::{Operation, Outcome};
 use ranch_chaos::locks::Lockers;
+use ranch_chaos::probes::{self, Probes};
 use ranch_chaos::verdict::Verdict;
 use ranch_chaos::workload::RunningWorkload;
 use ranch_chaos::{Client, Workload, check};
@@ -20,7 +21,7 @@ use super::failure::Failure;
 use super::fault::Fault;
 use super::files::{self, FileClients};
 use super::plan::{AMPLE_QUOTA_KB, Files, Plan, pick};
-use super::rare_paths::Counts;
+use super::rare_paths::{self, Counts};
 use super::sites::Sites;
 use super::team::Team;
 use crate::cluster::{ADMIN_KEY, Cluster};
@@ -44,6 +45,7 @@ pub struct Load {
     folder_clients: Option<FolderClients>,
     team: Option<Team>,
     file_clients: Option<FileClients>,
+    probes: Option<Probes>,
 }
 
 impl Load {
@@ -60,6 +62,7 @@ impl Load {
         let team_key = key_if_used("team", load.has_team || load.lockers > 0).await?;
         let folders_key = key_if_used("folders", load.folder_clients > 0).await?;
         let files_key = key_if_used(files::TENANT, load.files != Files::None).await?;
+        let probes_key = key_if_used(probes::TENANT, !load.probed_routers.is_empty()).await?;
         let mut scoped_key = None;
         if load.has_scoped_watcher {
             scoped_key = Some(admin::add_scoped_key(&tenants[0].0, "unused").await?);
@@ -97,7 +100,9 @@ impl Load {
             .map(|key| FolderClients::start(router, &key, load.folder_clients, seed, Size::Small));
         let team = team_key.filter(|_| load.has_team).map(|key| Team::start(plan, &key, rng));
         let file_clients = files_key.map(|key| FileClients::start(plan, &key, rng));
-        Ok(Self { workload, scoped_watcher, lockers, folder_clients, team, file_clients })
+        let addresses: Vec<_> = load.probed_routers.iter().map(|host| host.http_addr()).collect();
+        let probes = probes_key.map(|key| Probes::start(&addresses, &key, seed));
+        Ok(Self { workload, scoped_watcher, lockers, folder_clients, team, file_clients, probes })
     }
 
     /// The time on the clock of the history.
@@ -118,6 +123,7 @@ impl Load {
         outages: &[Range<Duration>],
         counts: &Counts,
     ) -> Result<(), Failure> {
+        let probe_verdict = self.probes.map(Probes::finish);
         let mut history = self.workload.finish().await?;
         if plan.has(Fault::FullDisk) {
             excuse_full_disks(&mut history, outages);
@@ -131,6 +137,10 @@ impl Load {
             found = search(&history, Sampling::default()).err().unwrap_or_default();
         }
         let mut violations: Vec<_> = found.iter().map(ToString::to_string).collect();
+        if let Some(verdict) = probe_verdict {
+            counts.add(rare_paths::PROBED, matches!(verdict, Verdict::Kept(_)).into());
+            violations.extend(broken("R2", verdict));
+        }
         if let Some(watcher) = self.scoped_watcher {
             watcher.abort();
             if let Ok(change) = watcher.await {

@@ -49,6 +49,10 @@ const LONG_PERCENT: u32 = 1;
 /// Percentage of the other runs that concentrate on a situation that independent choices of the
 /// load, the limits and the faults would rarely produce.
 const CONCENTRATED_PERCENT: u32 = 25;
+/// Percentage of the runs that concentrate on deposed leaders.
+const DEPOSED_PERCENT: u32 = 10;
+/// Percentage of the remaining ones that have probes and backlogs among their other faults.
+const PROBED_PERCENT: u32 = 10;
 /// Percentage of the suitable runs whose servers are at distant sites.
 const DISTANT_PERCENT: u32 = 40;
 /// Maximum delay of a packet between sites, in milliseconds.
@@ -61,6 +65,10 @@ const DEADLINE_ROUND_TRIPS: u32 = 12;
 const RESTORED_BYTES_MAX: u64 = 400_000;
 /// Maximum delay of an expiry after a power cut. The clients of locks check the usual delay.
 const EXPIRY_DELAY_MS_MAX: u64 = 11 * 60_000;
+/// Minimum request rate of runs that are neither long nor have further clients.
+const RATE_PER_S_MIN: u32 = 20;
+/// Time for which a run deposes leaders.
+const DEPOSING_TIME: Duration = Duration::from_secs(10);
 const FAULT_MS: RangeInclusive<u64> = 200..=4_000;
 const LONG_FAULT_MS: RangeInclusive<u64> = 15_000..=150_000;
 
@@ -104,6 +112,8 @@ pub struct LoadPlan {
     /// Whether concurrent clients share the folders of one tenant.
     pub has_team: bool,
     pub files: Files,
+    /// The routers through which [`ranch_chaos::probes`] look for stale reads.
+    pub probed_routers: Vec<Host>,
 }
 
 /// Whether a run has clients that upload files, and what they leave at its end.
@@ -124,6 +134,57 @@ pub struct PlannedFault {
 
 impl Plan {
     pub fn choose(rng: &mut Rng) -> Self {
+        // With separate numbers, these choices do not change what else a seed chooses.
+        let mut own_rng = Rng::with_seed(rng.get_seed().rotate_left(32) ^ 1);
+        if chance(&mut own_rng, DEPOSED_PERCENT) {
+            return Self::for_deposed_leaders(&mut own_rng);
+        }
+        let mut plan = Self::with_any_faults(rng);
+        if chance(&mut own_rng, PROBED_PERCENT) && plan.load.rate_per_s >= RATE_PER_S_MIN {
+            // An abandoned write of a probe could change a tenant that the operator has adopted.
+            if !plan.has_operator {
+                plan.load.probed_routers.clone_from(&plan.load.routers);
+            }
+            let after = milliseconds(&mut own_rng, 500..=3_000);
+            let duration = milliseconds(&mut own_rng, FAULT_MS);
+            plan.episodes[0].push(PlannedFault { fault: Fault::Backlogs, after, duration });
+        }
+        plan
+    }
+
+    /// Deposes one leader after the other, while probes read through the routers of all nodes.
+    /// Elections are short, so that the old leader's connections often survive them.
+    fn for_deposed_leaders(rng: &mut Rng) -> Self {
+        let (mut config, nodes) = (config(rng), pick(rng, &[3, 3, 3, 5]));
+        config.nodes = (1..=nodes).map(|id| node_config(id, true)).collect();
+        config.limits.max_queue = Config::default().limits.max_queue;
+        let cluster = &mut config.cluster;
+        (cluster.shards, cluster.replicas, cluster.heartbeat_ms) = (Some(1), nodes, 20);
+        cluster.election_min_ms = rng.u64(40..=80);
+        cluster.election_max_ms = cluster.election_min_ms * 3 / 2;
+        let load = LoadPlan {
+            rate_per_s: RATE_PER_S_MIN,
+            lockers: 0,
+            folder_clients: 0,
+            probed_routers: (1..=nodes).map(Host::Node).collect(),
+            ..LoadPlan::choose(rng, vec![Host::Router(1)], false)
+        };
+        let after = Duration::from_millis(500);
+        let backlogs = PlannedFault { fault: Fault::Backlogs, after, duration: DEPOSING_TIME };
+        Self {
+            config,
+            routers: 1,
+            sites: None,
+            limits: Vec::new(),
+            is_upgraded: false,
+            load,
+            model: None,
+            has_operator: false,
+            episodes: vec![vec![backlogs]],
+        }
+    }
+
+    fn with_any_faults(rng: &mut Rng) -> Self {
         let (is_long, is_upgraded) = (chance(rng, LONG_PERCENT), chance(rng, 12));
         let mut limits = Vec::new();
         for (limit, range) in TINY_LIMITS {
@@ -430,7 +491,7 @@ impl LoadPlan {
             scrolls: pick(rng, &[1, 2, 4, 8, 16]),
             mix: mix(rng),
             keyed_percent: pick(rng, &[0, 0, 30, 80]),
-            rate_per_s: if is_long { 2 * tenants } else { rng.u32(20..=60) },
+            rate_per_s: if is_long { 2 * tenants } else { rng.u32(RATE_PER_S_MIN..=60) },
             watch_events_max: pick(rng, &[5, 30, 1_000]),
             relist_percent: pick(rng, &[0, 20, 60]),
             has_scoped_watcher: chance(rng, 25),
@@ -438,6 +499,7 @@ impl LoadPlan {
             folder_clients: u32::from(!is_long && chance(rng, 15)),
             has_team: false,
             files: Files::None,
+            probed_routers: Vec::new(),
         }
     }
 }

@@ -59,6 +59,7 @@ const IN_SERVERS: [&str; 39] = [
 pub const CLOCK_UNKNOWN: &str = "a leader has no reading of the previous clock";
 pub const VERSION_RAISED: &str = "the cluster version rises";
 pub const DISTANT: &str = "distant sites serve without an election";
+pub const PROBED: &str = "probes read right after writes";
 const UNKNOWN_APPLIED: &str = "a write of unknown outcome is applied";
 const UNKNOWN_UNSEEN: &str = "a write of unknown outcome is never seen";
 const KEY_REPEATED: &str = "an idempotency key gets its first result";
@@ -70,10 +71,11 @@ const LOCK_EXPIRED: &str = "a holder loses its lock";
 const FENCED_OFF: &str = "a write with an expired lock is rejected";
 const FOLDER_RESTORED: &str = "a folder is restored";
 /// Paths that the responses to clients show.
-const IN_CLIENTS: [&str; 13] = [
+const IN_CLIENTS: [&str; 14] = [
     model::OPERATIONS,
     VERSION_RAISED,
     DISTANT,
+    PROBED,
     UNKNOWN_APPLIED,
     UNKNOWN_UNSEEN,
     KEY_REPEATED,

@@ -51,6 +51,8 @@ pub(crate) struct Network {
     sent: u64,
     cuts: BTreeSet<(Host, Host)>,
     delays_ms: BTreeMap<(Host, Host), u64>,
+    /// Until when new connections are held back.
+    connects_held_until_ms: BTreeMap<(Host, Host), u64>,
     powered_off: BTreeSet<Host>,
     pub(crate) distances: Distances,
     pub(crate) has_fixed_latency: bool,
@@ -191,6 +193,8 @@ impl Network {
         let port = 0x8000 | (id / 2) as u16;
         self.ends.push(End::new(from, SocketAddr::new(from.ip(), port), State::Connecting));
         self.ends.push(End::new(to, addr, State::Closed));
+        let held_until_ms = self.connects_held_until_ms.get(&(from, to));
+        self.ends[id].last_arrival_ms = held_until_ms.copied().unwrap_or(0);
         self.send(id, Kind::Connect);
         id
     }
@@ -292,10 +296,21 @@ impl Network {
         (0..self.ends.len()).filter(is_open).collect()
     }
 
-    pub(crate) fn stall(&mut self, from: Host, to: Host, ms: u64) {
+    /// `choose_ms` returns the stall of each connection, counted from now.
+    pub(crate) fn stall(
+        &mut self,
+        from: Host,
+        to: Host,
+        mut choose_ms: impl FnMut() -> Range<u64>,
+    ) {
         for id in self.open_ends(from, to) {
-            self.ends[id].stall_ms = self.now_ms..self.now_ms + ms;
+            let Range { start, end } = choose_ms();
+            self.ends[id].stall_ms = self.now_ms + start..self.now_ms + end;
         }
+    }
+
+    pub(crate) fn hold_connects(&mut self, from: Host, to: Host, ms: u64) {
+        self.connects_held_until_ms.insert((from, to), self.now_ms + ms);
     }
 
     pub(crate) fn reset(&mut self, one: Host, other: Host) {

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use fastrand::Rng;
 use parking_lot::Mutex;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 use super::{Injection, Nemesis, REDUNDANT_NODES};
 use crate::cluster::{Cluster, Host};
@@ -21,6 +21,14 @@ const DISTURBANCES: u32 = 4;
 const DEADLINE_MARGIN: Duration = Duration::from_millis(600);
 /// Time for which replies are lost. It ends before a router would give the link up.
 const BROKEN_REPLIES_MS: RangeInclusive<u64> = 150..=450;
+/// Time by which one direction of a node's connections stalls before the other.
+const STALL_LEAD_MS: RangeInclusive<u64> = 20..=100;
+/// Time by which stalls outlast the election timeout, so that clients reach the next leader.
+const STALL_EXTRA_MS: RangeInclusive<u64> = 100..=350;
+/// Time within which the connections of a node resume.
+const STALL_RELEASE_MS: RangeInclusive<u64> = 10..=160;
+/// Time between two rounds of stalls, in which a node connects again.
+const STALL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// One direction between two hosts.
 type Link = (Host, Host);
@@ -163,6 +171,30 @@ impl Nemesis<'_> {
             }
         }
         sleep(injection.duration).await;
+    }
+
+    /// Repeats the stalls, usually at the current leader. Replies from before an election can then
+    /// reach a deposed leader before any news of its successor.
+    pub(super) async fn build_backlogs(&self, mut injection: Injection) {
+        let (end, rng) = (Instant::now() + injection.duration, &mut injection.rng);
+        let election_ms = self.plan.config.cluster.election_max_ms;
+        while Instant::now() < end {
+            let target = self.choose_target(rng).await;
+            let lead_ms = rng.u64(STALL_LEAD_MS);
+            let first_ms = lead_ms + election_ms + rng.u64(STALL_EXTRA_MS);
+            let last_ms = first_ms + milliseconds(rng, STALL_RELEASE_MS).as_millis() as u64;
+            let (time, holds_new) = (Duration::from_millis(last_ms), rng.bool());
+            let is_inbound_first = chance(rng, 75);
+            for (from, to) in between(&[target], &self.machines.servers()) {
+                let start_ms = if (to == target) == is_inbound_first { 0 } else { lead_ms };
+                let choose_ms = || start_ms + rng.u64(..=lead_ms / 4)..rng.u64(first_ms..=last_ms);
+                self.cluster.stall_each_connection(from, to, choose_ms);
+                if holds_new {
+                    self.cluster.hold_new_connections(from, to, time);
+                }
+            }
+            sleep(time + STALL_INTERVAL).await;
+        }
     }
 
     /// Does something to half of the target's links, several times.
