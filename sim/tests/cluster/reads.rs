@@ -82,6 +82,61 @@ fn a_deposed_leader_answers_no_read_after_checking_votes() {
     });
 }
 
+/// R2: the replies to an append from before an election arrive while reads wait at the old leader.
+/// They commit that entry, but prove nothing about the present.
+#[test]
+fn late_replies_confirm_no_deposed_leader() {
+    /// A link survives this silence, and an election fits into it.
+    const STALL: Duration = Duration::from_millis(400);
+    const STEP: Duration = Duration::from_millis(20);
+
+    let short_elections = |config: &mut Config| {
+        let cluster = &mut config.cluster;
+        (cluster.heartbeat_ms, cluster.election_min_ms, cluster.election_max_ms) = (30, 60, 90);
+    };
+    simulate_with(short_elections, async |ranch| {
+        let (tenant, leader) = ranch.first_tenant().await;
+        ranch.read_at(leader, &tenant).await.expect("it leads");
+        // The links have just been used, so the stall is all the silence that they see.
+        ranch.ask(leader, tenant.append("recent;")).await.expect("it leads");
+        sleep(2 * STEP).await;
+        for (follower, time) in others_than(leader).into_iter().zip([STALL, STALL + STEP]) {
+            ranch.cluster.stall_connections(follower.into(), leader.into(), time);
+        }
+        let read = async |number: u32| {
+            sleep(STEP * number).await;
+            ranch.read_at(leader, &tenant).await
+        };
+        let (_, reads) = tokio::join!(ranch.ask(leader, tenant.append("open;")), async {
+            sleep(STEP).await;
+            pass_only_reads(ranch, leader);
+            write_at_successor(ranch, leader, &tenant).await;
+            futures_util::future::join_all((0..20).map(read)).await
+        });
+        assert!(reads.iter().all(Result::is_err), "a deposed leader answered {reads:?}");
+    });
+}
+
+/// R2: nothing overrules a failed check of the votes, neither for a read nor for the requests that
+/// also wait for the followers' disks.
+#[test]
+fn heartbeats_do_not_replace_votes() {
+    simulate(async |ranch| {
+        let (tenant, leader) = ranch.first_tenant().await;
+        let meta_leader = ranch.wait_for_leader(&NODES, GroupId::META).await;
+        let answers = async || {
+            let members = ranch.ask(meta_leader, request(GroupId::META, Body::Members(true)));
+            (members.await.is_ok(), ranch.read_at(leader, &tenant).await.is_ok())
+        };
+        assert_eq!(answers().await, (true, true));
+        let is_check = |request: &Request| matches!(request.body, Some(Body::StillFollows(_)));
+        ranch.cluster.lose_requests(move |_, _, request| is_check(request));
+        assert_eq!(answers().await, (false, false), "a leader answered without votes");
+        ranch.cluster.heal();
+        assert_eq!(answers().await, (true, true));
+    });
+}
+
 /// R2: a leader and the follower that forwards a read are a majority, but only while that follower
 /// has voted for no other leader.
 #[test]
