@@ -3,12 +3,10 @@
 //! provides this [`Confirmation`], or the leader gets it in a [round](super::read_rounds) that many
 //! reads share. See decision 021.
 //!
-//! The first round of a leadership uses openraft: a majority confirms the leader, and this replica
-//! applies everything up to the read index. From then on this leader acknowledges no write before
-//! it is applied here. So later reads only need to find out whether there is a later leader, that
-//! is, whether a majority has voted for one. openraft's heartbeats would be slower: a follower
-//! answers them only after everything appended before is on its disk, so that reads would take as
-//! long as writes.
+//! The first round of a leadership waits until this replica has applied its own first entry. From
+//! then on this leader acknowledges no write before it is applied here. So a read only needs to
+//! know whether there is a later leader, that is, whether a majority has voted for one. openraft's
+//! heartbeats never confirm a read, because openraft only infers which message a reply belongs to.
 //!
 //! A follower may also have shown an entry to a client that accepts stale reads, as soon as it knew
 //! that the entry was committed. Later reads here must show the entry, too. Therefore, after its
@@ -85,10 +83,11 @@ impl Barrier {
         Box::pin(self.wait_for_entries(tenant, arrived, announced)).await
     }
 
-    /// Confirms leadership with a majority that has all its entries on disk, and applies them.
-    pub(super) async fn wait_for_disks(&self) -> Result<(), ShardError> {
-        let linearizer = self.leadership.confirm_by_heartbeats().await?;
-        self.leadership.wait_until_applied(linearizer).await
+    /// As [`Barrier::wait`] for all entries, but ignores writes with an unknown outcome.
+    pub(super) async fn wait_for_committed(&self) -> Result<(), ShardError> {
+        let announced = self.wait_for_round().await?;
+        let applied = timeout(APPLY_TIMEOUT, self.wait_for_announced(None, announced));
+        applied.await.map_err(|_| not_applied())
     }
 
     async fn wait_for_entries(

@@ -15,7 +15,7 @@ use openraft::alias::WatchReceiverOf;
 use openraft::async_runtime::WatchReceiver as _;
 use openraft::errors::{ForwardToLeader, InitializeError, RaftError};
 use openraft::storage::RaftLogStorage as _;
-use openraft::{EmptyNode, Raft, RaftMetrics, RaftNetworkFactory, ServerState};
+use openraft::{EmptyNode, Raft, RaftMetrics, RaftNetworkFactory, ReadPolicy, ServerState};
 use parking_lot::Mutex;
 use ranch_proto::schema::{ApplyProgress, Confirmation, GroupStatus, ReplicaProgress};
 use ranch_proto::{GroupId, NodeId, ReplicaId, ShardError};
@@ -261,14 +261,18 @@ impl GroupCore {
         self.barrier.wait((!tenant.is_empty()).then(|| tenant_hash(tenant)), confirmation).await
     }
 
-    /// Confirms leadership by heartbeats, and applies all committed entries. Unlike
+    /// Confirms leadership by votes and by heartbeats, and applies all committed entries. Unlike
     /// [`GroupCore::read_barrier`], this does not wait for writes with an unknown outcome.
     ///
     /// # Errors
     /// As [`GroupCore::read_barrier`].
     pub async fn confirm_leadership(&self) -> Result<(), ShardError> {
         self.wake().await;
-        self.barrier.wait_for_disks().await
+        // Callers go on to wait for this leader's entries, so its appends must get through too.
+        let heartbeats = self.raft.get_read_linearizer(ReadPolicy::ReadIndex);
+        let (confirmed, answered) = tokio::join!(self.barrier.wait_for_committed(), heartbeats);
+        confirmed?;
+        answered.map(drop).map_err(|_| ShardError::unavailable("no majority answers the leader"))
     }
 
     /// Creates the group with these members, which include this replica. Does nothing if the group
@@ -423,7 +427,7 @@ fn acked_ago(metrics: &RaftMetrics<TypeConfig>) -> Option<Duration> {
 }
 
 /// Converts openraft's error for requests to a replica that does not lead.
-pub(super) fn not_leader(forward: &ForwardToLeader<TypeConfig>, term: u64) -> ShardError {
+fn not_leader(forward: &ForwardToLeader<TypeConfig>, term: u64) -> ShardError {
     ShardError::NotLeader { leader: forward.leader_id.map(|id| ReplicaId(id).node()), term }
 }
 

@@ -99,7 +99,7 @@ impl Heartbeats {
         Some(sleep)
     }
 
-    /// Whether the network must drop heartbeats, including those that confirm reads.
+    /// Whether the network must drop heartbeats.
     pub fn is_muted(&self) -> bool {
         self.0.lock().as_ref().is_some_and(|schedule| schedule.mode == Mode::Muted)
     }

@@ -14,7 +14,7 @@ use super::{files, model, pairs, team};
 
 /// Paths in the servers: parts of their log messages, or the names that they pass to
 /// [`ranch_proto::host::reached`].
-const IN_SERVERS: [&str; 39] = [
+const IN_SERVERS: [&str; 40] = [
     "a known request id gets its first result",
     "a command is older than the window of request ids",
     "a command is postponed to a later entry",
@@ -32,6 +32,7 @@ const IN_SERVERS: [&str; 39] = [
     "a read needs no round",
     "a read is repeated without its confirmation",
     "rounds of reads overlap",
+    "the votes do not confirm a leader",
     "a command is sent in parts",
     "a nearby replica continues a read",
     "a part is stored already",

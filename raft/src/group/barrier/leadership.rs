@@ -1,5 +1,5 @@
-//! Confirms that a replica still leads: by the confirmation of a caller, by the votes of its
-//! followers, or by openraft's heartbeats.
+//! Confirms that a replica still leads. Only the votes of a majority can do that, checked by the
+//! caller of a read or by the leader itself. There is no fallback: if they fail, the read fails.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -7,49 +7,42 @@ use std::time::Duration;
 
 use openraft::alias::WatchReceiverOf;
 use openraft::async_runtime::WatchReceiver as _;
-use openraft::errors::{LinearizableReadError, RaftError};
-use openraft::raft::linearizable_read::Linearizer;
-use openraft::{RaftMetrics, ReadPolicy, ServerState};
+use openraft::{RaftMetrics, ServerState};
 use parking_lot::Mutex;
 use ranch_proto::node_ranking::NodeRanking;
 use ranch_proto::schema::Confirmation;
-use ranch_proto::{ReplicaId, ShardError};
-use tokio::time::{Instant, timeout};
+use ranch_proto::{ReplicaId, ShardError, host};
+use tokio::time::{sleep, timeout};
 
 use super::votes::{Followers, VoteCheck, is_majority};
-use super::{APPLY_TIMEOUT, not_applied, stopping};
+use super::{APPLY_TIMEOUT, not_applied};
 use crate::convert::vote_to_wire;
-use crate::group::core::{RaftHandle, not_leader};
+use crate::group::core::RaftHandle;
 use crate::group::members::Members;
 use crate::group::options::GroupOptions;
 use crate::group::pending_proposals::PendingProposals;
 use crate::log::LatestVote;
-use crate::types::{TypeConfig, Vote};
+use crate::types::{LogId, TypeConfig, Vote};
 
-/// Maximum time for a confirmation by heartbeats, in addition to a round trip. After that, the
-/// reads fail and try other replicas.
-const HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(1);
-/// Maximum wait for the votes after all followers are asked, in addition to a round trip. After
-/// that, heartbeats are used.
-const VOTES_TIMEOUT: Duration = Duration::from_millis(80);
-/// Time after a [`VOTES_TIMEOUT`] during which only heartbeats are used, because the followers may
-/// always be that slow.
-const VOTES_BACKOFF: Duration = Duration::from_secs(1);
+/// Maximum wait for a majority, in addition to a round trip and to the wait for the nearest
+/// followers. A shorter election timeout takes its place, because another replica may lead by then.
+const MAJORITY_TIMEOUT: Duration = Duration::from_secs(1);
+
+type Metrics = RaftMetrics<TypeConfig>;
 
 /// The state that is needed to confirm that a replica leads.
 pub(in crate::group) struct Leadership {
     replica: ReplicaId,
-    raft: RaftHandle,
-    metrics: WatchReceiverOf<TypeConfig, RaftMetrics<TypeConfig>>,
+    /// The maximum election timeout.
+    lease: Duration,
+    metrics: WatchReceiverOf<TypeConfig, Metrics>,
     latest_vote: LatestVote,
     pub(super) pending: Arc<PendingProposals>,
     members: Arc<dyn Members>,
     ranking: NodeRanking,
-    /// The vote of the last leadership that openraft has confirmed. This replica has applied all
+    /// The vote of the last leadership whose first entry this replica has applied, and with it all
     /// writes that earlier leaders acknowledged.
     ready_vote: Mutex<Option<Vote>>,
-    /// Until this time, rounds use only heartbeats.
-    heartbeats_until: Mutex<Option<Instant>>,
 }
 
 impl Leadership {
@@ -62,14 +55,13 @@ impl Leadership {
     ) -> Self {
         Self {
             replica: options.replica,
-            raft: raft.clone(),
+            lease: Duration::from_millis(options.config.election_timeout_max),
             metrics: raft.metrics(),
             latest_vote: latest_vote.clone(),
             pending: Arc::clone(pending),
             members: Arc::clone(members),
             ranking: options.ranking.clone(),
             ready_vote: Mutex::default(),
-            heartbeats_until: Mutex::default(),
         }
     }
 
@@ -88,7 +80,7 @@ impl Leadership {
             && self.latest_vote.latest() == Some(vote)
     }
 
-    /// The check for the round with this `number`; `None` if only openraft can confirm the leader.
+    /// The check for the round with this `number`; `None` if this replica is not a ready leader.
     pub(super) fn vote_check(&self, number: u64) -> Option<VoteCheck> {
         let (vote, voters) = (self.ready_vote()?, self.with_voters(<[_]>::to_vec)?);
         Some(VoteCheck::new(number, vote, voters, &self.ranking, |id| self.members.round_trip(id)))
@@ -102,75 +94,81 @@ impl Leadership {
         followers: &impl Followers,
     ) -> Result<u64, ShardError> {
         let announced = self.announced_commit();
-        if let Some(check) = &check
-            && self.confirm_by_votes(check, followers).await
-        {
+        let check = match check {
+            Some(check) => check,
+            // This future is rare, and each round allocates its own.
+            None => Box::pin(self.first_check()).await?,
+        };
+        let is_followed = tokio::select! {
+            biased;
+            () = check.run(followers, &self.ranking) => true,
+            () = self.wait_for_failure(&check) => false,
+        };
+        // This replica's own vote is checked last, because it may have changed in the meantime.
+        if is_followed && self.latest_vote.latest() == Some(check.leader) {
             return Ok(announced);
         }
-        // This future is large and rare, and each round allocates its own.
-        Box::pin(self.confirm_by_openraft()).await.map(|()| announced)
+        host::reached("the votes do not confirm a leader");
+        Err(self.refusal())
     }
 
-    /// `false` if no majority follows this leader, or if its answers take too long.
-    async fn confirm_by_votes(&self, check: &VoteCheck, followers: &impl Followers) -> bool {
-        if self.heartbeats_until.lock().is_some_and(|until| Instant::now() < until) {
-            return false;
-        }
-        let limit = check.nearest_timeout() + self.round_trip_max() + VOTES_TIMEOUT;
-        let confirmed = timeout(limit, check.run(followers, &self.ranking)).await;
-        if confirmed.is_err() {
-            *self.heartbeats_until.lock() = Some(Instant::now() + VOTES_BACKOFF);
-        }
-        // This replica's own vote is checked last, because it may have changed in the meantime.
-        confirmed == Ok(true) && self.latest_vote.latest() == Some(check.leader)
-    }
-
-    /// Confirms leadership by heartbeats, and makes a new leadership ready.
-    async fn confirm_by_openraft(&self) -> Result<(), ShardError> {
-        let before = self.latest_vote.latest();
-        let linearizer = self.confirm_by_heartbeats().await?;
-        if self.ready_vote().is_some() {
-            return Ok(());
-        }
-        self.wait_until_applied(linearizer).await?;
-        // Votes are recorded before they take effect. So a vote for this replica that has not
-        // changed during the confirmation is the vote of the confirmed leadership.
+    /// Waits until a new leader is ready, and returns the check for its first round. Only then are
+    /// its voters known: an earlier leader may have left an uncommitted configuration.
+    async fn first_check(&self) -> Result<VoteCheck, ShardError> {
         let is_own = |vote: &Vote| vote.committed && vote.leader_id.node_id == self.replica.0;
-        if let Some(vote) = before.filter(|it| is_own(it) && self.latest_vote.latest() == before) {
-            self.pending.settle_before(vote.leader_id);
-            *self.ready_vote.lock() = Some(vote);
+        let vote = self.latest_vote.latest().filter(is_own).ok_or_else(|| self.refusal())?;
+        let is_own_entry = |id: Option<LogId>| id.is_some_and(|id| id.leader_id == vote.leader_id);
+        if !self.leads_until(self.majority_timeout(), |it| is_own_entry(it.local_committed)).await {
+            return Err(self.refusal());
         }
-        Ok(())
+        if !self.leads_until(APPLY_TIMEOUT, |it| is_own_entry(it.last_applied)).await {
+            return Err(not_applied());
+        }
+        self.pending.settle_before(vote.leader_id);
+        *self.ready_vote.lock() = Some(vote);
+        self.vote_check(1).ok_or_else(|| self.refusal())
     }
 
-    /// Confirms leadership with a majority, and returns the read index.
-    pub(super) async fn confirm_by_heartbeats(&self) -> Result<Linearizer<TypeConfig>, ShardError> {
-        let limit = HEARTBEAT_TIMEOUT + self.round_trip_max();
-        match timeout(limit, self.raft.get_read_linearizer(ReadPolicy::ReadIndex)).await {
-            Ok(Ok(linearizer)) => Ok(linearizer),
-            Ok(Err(RaftError::APIError(LinearizableReadError::ForwardToLeader(forward)))) => {
-                let term = self.metrics.borrow_watched().current_term;
-                Err(not_leader(&forward, term))
+    /// Returns when a check has taken too long, or this replica no longer leads.
+    async fn wait_for_failure(&self, check: &VoteCheck) {
+        // Nearly all rounds end within this time, and so need not watch openraft.
+        sleep(check.nearest_timeout()).await;
+        Box::pin(self.leads_until(self.majority_timeout(), |_| false)).await;
+    }
+
+    /// Waits for a condition. `false` after the time `limit`, or if this replica does not lead.
+    async fn leads_until(&self, limit: Duration, is_met: impl Fn(&Metrics) -> bool) -> bool {
+        let mut metrics = self.metrics.clone();
+        let outcome =
+            |it: &Metrics| if leads(it) { is_met(it).then_some(true) } else { Some(false) };
+        let wait = async {
+            loop {
+                let outcome = outcome(&metrics.borrow_watched());
+                if let Some(outcome) = outcome {
+                    return outcome;
+                }
+                if metrics.changed().await.is_err() {
+                    return false;
+                }
             }
-            Ok(Err(RaftError::APIError(LinearizableReadError::QuorumNotEnough(_)))) | Err(_) => {
-                Err(ShardError::Unavailable { detail: "no majority confirms the leader".into() })
-            }
-            Ok(Err(RaftError::Fatal(fatal))) => {
-                Err(ShardError::Unavailable { detail: format!("the replica has stopped: {fatal}") })
+        };
+        timeout(limit, wait).await == Ok(true)
+    }
+
+    /// The error for a read that this replica cannot serve.
+    fn refusal(&self) -> ShardError {
+        let metrics = self.metrics.borrow_watched();
+        match &metrics.running_state {
+            Err(fatal) => ShardError::unavailable(format!("the replica has stopped: {fatal}")),
+            Ok(()) if leads(&metrics) => ShardError::unavailable("no majority confirms the leader"),
+            Ok(()) => {
+                let leader = metrics.current_leader.map(|id| ReplicaId(id).node());
+                ShardError::NotLeader { leader, term: metrics.current_term }
             }
         }
     }
 
-    /// Waits until the read index is applied here.
-    pub(super) async fn wait_until_applied(
-        &self,
-        linearizer: Linearizer<TypeConfig>,
-    ) -> Result<(), ShardError> {
-        let applied = timeout(APPLY_TIMEOUT, linearizer.await_ready(&self.raft)).await;
-        applied.map_err(|_| not_applied())?.map(drop).map_err(|_| stopping())
-    }
-
-    /// The latest vote of this replica, if it is that of a leadership which openraft has confirmed.
+    /// The latest vote of this replica, if it is that of a ready leadership.
     fn ready_vote(&self) -> Option<Vote> {
         let ready = *self.ready_vote.lock();
         ready.filter(|_| self.latest_vote.latest() == ready)
@@ -183,17 +181,20 @@ impl Leadership {
     /// has led since then and neighbouring configurations share a majority.
     fn with_voters<T>(&self, inspect: impl FnOnce(&[BTreeSet<u64>]) -> T) -> Option<T> {
         let metrics = self.metrics.borrow_watched();
-        let leads = metrics.running_state.is_ok() && metrics.state == ServerState::Leader;
-        leads.then(|| inspect(metrics.membership_config.membership().get_joint_config()))
+        leads(&metrics).then(|| inspect(metrics.membership_config.membership().get_joint_config()))
     }
 
-    /// A long round trip to the farthest voter that is connected.
-    fn round_trip_max(&self) -> Duration {
+    /// Maximum wait for a majority. It includes a long round trip to the farthest connected voter.
+    fn majority_timeout(&self) -> Duration {
         let of_voters = |voters: &[BTreeSet<u64>]| {
             let others = voters.iter().flatten().map(|id| ReplicaId(*id));
             let others = others.filter(|id| *id != self.replica && self.members.is_connected(*id));
             others.filter_map(|id| self.members.round_trip_max(id)).max()
         };
-        self.with_voters(of_voters).flatten().unwrap_or_default()
+        self.lease.min(MAJORITY_TIMEOUT) + self.with_voters(of_voters).flatten().unwrap_or_default()
     }
+}
+
+fn leads(metrics: &Metrics) -> bool {
+    metrics.running_state.is_ok() && metrics.state == ServerState::Leader
 }

@@ -11,13 +11,16 @@ use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
 use ranch_proto::ReplicaId;
 use ranch_proto::node_ranking::NodeRanking;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use crate::types::Vote;
 
 /// Maximum wait for one of the nearest followers, in addition to two round trips. After that, all
 /// followers are asked.
 const NEAREST_TIMEOUT: Duration = Duration::from_millis(20);
+/// Time after which a follower that has not confirmed the leader is asked again. It may have been
+/// starting or connecting.
+const RETRY_DELAY: Duration = Duration::from_millis(50);
 /// One in this many rounds asks all followers, to find out whether the nearest ones are slow.
 const ASK_ALL_ROUNDS: u64 = 64;
 
@@ -76,38 +79,45 @@ impl VoteCheck {
         NEAREST_TIMEOUT + self.round_trip * 2
     }
 
-    /// Whether a majority, including the leader itself, still follows the leader. Each follower
-    /// answers for some moment after this call began.
-    pub(super) async fn run(&self, followers: &impl Followers, ranking: &NodeRanking) -> bool {
+    /// Returns when a majority, including the leader itself, still follows the leader, and never
+    /// otherwise. Each follower answers for some moment after this call began.
+    pub(super) async fn run(&self, followers: &impl Followers, ranking: &NodeRanking) {
         let asked_at_once = if self.asks_all { self.others.len() } else { self.nearest };
         let (first, mut spare) = self.others.split_at(asked_at_once);
         let leader = self.leader;
-        let ask = |voter| async move {
-            followers.still_follows(leader, ReplicaId(voter)).await.then_some(voter)
+        let ask = |voter, is_repeated| async move {
+            if is_repeated {
+                Box::pin(sleep(RETRY_DELAY)).await;
+            }
+            (voter, followers.still_follows(leader, ReplicaId(voter)).await)
         };
         let mut answers = FuturesUnordered::new();
         for voter in first {
-            answers.push(ask(*voter));
+            answers.push(ask(*voter, false));
         }
         let mut following = Vec::new();
         while !is_majority(&self.voters, leader.leader_id.node_id, &following) {
-            if spare.is_empty() {
-                let Some(answer) = answers.next().await else { return false };
-                following.extend(answer);
-            } else if let Ok(Some(Some(voter))) =
-                timeout(self.nearest_timeout(), answers.next()).await
-            {
-                following.push(voter);
+            let answer = if spare.is_empty() {
+                answers.next().await
             } else {
-                for voter in std::mem::take(&mut spare) {
-                    answers.push(ask(*voter));
+                timeout(self.nearest_timeout(), answers.next()).await.ok().flatten()
+            };
+            match answer {
+                Some((voter, true)) => {
+                    following.push(voter);
+                    continue;
                 }
+                Some((voter, false)) => answers.push(ask(voter, true)),
+                None if spare.is_empty() => std::future::pending().await,
+                None => {}
+            }
+            for voter in std::mem::take(&mut spare) {
+                answers.push(ask(*voter, false));
             }
         }
         for late in self.others[..self.nearest].iter().filter(|id| !following.contains(id)) {
             ranking.avoid(ReplicaId(*late).node());
         }
-        true
     }
 }
 
@@ -159,7 +169,7 @@ mod tests {
         let check = VoteCheck::new(1, leader, voters, ranking, round_trip);
         let followers = Following { nodes: following.to_vec(), asked: Arc::default() };
         let leads = timeout(Duration::from_secs(1), check.run(&followers, ranking)).await;
-        (leads == Ok(true)).then(|| followers.asked.lock().clone())
+        leads.is_ok().then(|| followers.asked.lock().clone())
     }
 
     async fn leads(voters: &[&[u32]], following: &[u32]) -> bool {
@@ -173,6 +183,26 @@ mod tests {
         assert_eq!(asked(&[&[1, 2, 3]], &[2, 3], ranking).await, Some(vec![3]));
         assert_eq!(asked(&[&[1, 2, 3]], &[2], ranking).await, Some(vec![3, 2]));
         assert_eq!(asked(&[&[1, 2, 3]], &[2], ranking).await, Some(vec![2]));
+    }
+
+    /// Refuses until it has started.
+    #[derive(Clone)]
+    struct Starting(tokio::time::Instant);
+
+    impl Followers for Starting {
+        async fn still_follows(&self, _leader: Vote, _at: ReplicaId) -> bool {
+            self.0 <= tokio::time::Instant::now()
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_follower_that_refuses_is_asked_again_and_counts_only_when_it_confirms() {
+        let leader = Vote { leader_id: LeaderId::new(3, 1), committed: true };
+        let ranking = &NodeRanking::default();
+        let check = VoteCheck::new(1, leader, vec![[1, 2, 3].into()], ranking, |_| None);
+        let started = tokio::time::Instant::now() + 5 * RETRY_DELAY;
+        timeout(7 * RETRY_DELAY, check.run(&Starting(started), ranking)).await.unwrap();
+        assert!(started <= tokio::time::Instant::now());
     }
 
     #[tokio::test(start_paused = true)]
