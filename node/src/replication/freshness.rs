@@ -76,7 +76,7 @@ pub(crate) fn is_directory_current(replicas: &Replicas) -> bool {
 /// Waits until the directory has every change that was acknowledged before this call.
 pub(crate) async fn catch_up(handler: &RequestHandler) -> Result<(), ShardError> {
     let context = &handler.replicas.context;
-    // The first reply confirms the leader, which has then applied all earlier entries.
+    // Asks twice, because a leader of 0.5.0 reads its epoch before it has caught up.
     leader_epoch(handler, context.node).await?;
     let epoch = leader_epoch(handler, context.node).await?;
     let mut epochs = context.feed.epochs();
@@ -95,7 +95,7 @@ async fn current_epoch(handler: &RequestHandler) -> u64 {
     let nodes = context.links.peers().into_iter().map(|(node, _)| node).chain([context.node]);
     let ask = |node| async move {
         loop {
-            // The first reply confirms the leader, which has then applied all earlier entries.
+            // Asks twice, because a leader of 0.5.0 reads its epoch before it has caught up.
             if leader_epoch(handler, node).await.is_ok()
                 && let Ok(epoch) = leader_epoch(handler, node).await
             {

@@ -580,9 +580,12 @@ impl RequestHandler {
     /// The members of a group that this node leads.
     async fn members(&self, group: GroupId) -> HandlerResult {
         let core = self.replicas.core(group).ok_or(ShardError::NoReplica)?;
-        // Read the epoch first, so that the members are at least as new as this epoch.
-        let epoch = self.replicas.context.feed.directory().read().epoch;
+        let current_epoch = || self.replicas.context.feed.directory().read().epoch;
+        let earlier_epoch = current_epoch();
         core.confirm_leadership().await?;
+        // A shard's members must be at least as new as the epoch. The meta group's epoch must
+        // include every acknowledged change, which a new leader may only just have applied.
+        let epoch = if group == GroupId::META { current_epoch() } else { earlier_epoch };
         let GroupStatus { mut voters, learners, .. } = core.status();
         // The next leader may undo a removal that is not committed, so that voter still counts.
         for voter in core.metrics().committed_membership_config.voter_ids() {

@@ -6,11 +6,11 @@ use http::Method;
 use ranch_chaos::Client;
 use ranch_net::link::RemoteShards;
 use ranch_proto::directory::Freshness;
-use ranch_proto::schema::{WatchRequest, meta_command::Action};
+use ranch_proto::schema::{WatchRequest, meta_command::Action, reply, request::Body::Members};
 use ranch_proto::{Directory, GroupId, NodeId, Shards as _};
 use ranch_sim::cluster::{Host, router_link_options};
 
-use crate::ranch::{NODES, Ranch, others_than, simulate, wait_until};
+use crate::ranch::{NODES, Ranch, others_than, request, simulate, wait_until};
 
 fn is_current(directory: &Directory) -> bool {
     directory.freshness == Freshness::Current
@@ -30,6 +30,29 @@ async fn start_behind(ranch: &Ranch, node: NodeId, missed_tenant: &str) -> Insta
     ranch.start(node).await;
     wait_until("the node has started", async || !ranch.node_status(node).await.starting).await;
     started
+}
+
+/// Routers and starting nodes catch up with this epoch.
+#[test]
+fn a_new_meta_leader_reports_an_epoch_with_all_acknowledged_changes() {
+    simulate(async |ranch| {
+        let leader = ranch.wait_for_leader(&NODES, GroupId::META).await;
+        for node in others_than(leader) {
+            ranch.cluster.set_apply_delay(node.into(), Duration::from_millis(1_400));
+        }
+        ranch.add_record("acknowledged", None).await;
+        let acknowledged = ranch.directory(leader).epoch;
+        ranch.kill(leader);
+        let next = ranch.wait_for_leader(&others_than(leader), GroupId::META).await;
+        let reported = async || match ranch.ask(next, request(GroupId::META, Members(true))).await {
+            Ok(reply::Body::Members(members)) => {
+                assert!(members.epoch >= acknowledged, "it reported an old epoch");
+                true
+            }
+            _ => false,
+        };
+        wait_until("it reports its epoch", reported).await;
+    });
 }
 
 #[test]

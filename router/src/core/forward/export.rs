@@ -74,7 +74,7 @@ impl<S: Shards> Forward<S> {
     /// # Errors
     /// Any but [`ForwardError::OutcomeUnknown`].
     pub async fn current_epoch(&self) -> Result<u64, ForwardError> {
-        // The first reply confirms the leader, which has then applied all earlier entries.
+        // Asks twice, because a leader of 0.5.0 reads its epoch before it has caught up.
         self.meta_epoch().await?;
         self.meta_epoch().await
     }
