@@ -12,7 +12,7 @@ use futures_util::future::join_all;
 use ranch_net::link::{Lane, Links};
 use ranch_proto::directory::Directory;
 use ranch_proto::schema::{ProbeRequest, Request, reply, request};
-use ranch_proto::{GroupId, NodeId, ReplicaId};
+use ranch_proto::{GroupId, NodeId};
 use ranch_store::DamageMarker;
 
 use crate::error::NodeError;
@@ -127,9 +127,7 @@ impl DataRecovery<'_> {
         let Some(directory) = self.fetch_directory(leader).await else {
             return Some("the directory cannot be read".to_owned());
         };
-        let is_here = |replica: &u64| ReplicaId(*replica).node() == self.node;
-        let shards = directory.shards.iter().filter(|(_, s)| s.replicas.iter().any(is_here));
-        let groups: Vec<GroupId> = shards.map(|(group, _)| *group).collect();
+        let groups = shards_on(&directory, self.node);
         let leaders = join_all(groups.iter().map(|group| self.confirmed_leader(*group))).await;
         let mut leaders = groups.iter().zip(leaders);
         let leaderless = leaders.find(|(_, leader)| leader.is_none())?.0;
@@ -220,5 +218,31 @@ fn remove(path: &Path) -> io::Result<()> {
     match removed {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
         _ => Ok(()),
+    }
+}
+
+/// The shards of which a node may have data. A replica that is being added counts, because it votes
+/// before its move ends.
+fn shards_on(directory: &Directory, node: NodeId) -> Vec<GroupId> {
+    let shards = directory.shards.keys().copied();
+    shards.filter(|group| directory.replica_of(*group, node).is_some()).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use ranch_proto::ReplicaId;
+    use ranch_proto::schema::ShardRecord;
+
+    use super::*;
+
+    #[test]
+    fn a_shard_that_is_moving_to_a_node_may_need_its_data() {
+        let replica = |node| ReplicaId::new(NodeId(node), 1).0;
+        let shard = |on, adding| ShardRecord { replicas: vec![on], adding, ..Default::default() };
+        let mut directory = Directory::default();
+        directory.shards.insert(GroupId(1), shard(replica(4), 0));
+        directory.shards.insert(GroupId(2), shard(replica(1), replica(4)));
+        directory.shards.insert(GroupId(3), shard(replica(1), 0));
+        assert_eq!(shards_on(&directory, NodeId(4)), [GroupId(1), GroupId(2)]);
     }
 }
