@@ -14,6 +14,7 @@ pub(crate) mod contents_totals;
 mod corrupt_row;
 mod deleted_rows;
 pub(crate) mod erasure;
+pub(crate) mod file_check;
 pub(crate) mod large_command_permit;
 pub(crate) mod lookups;
 pub(crate) mod machine;

@@ -1,6 +1,9 @@
 //! Replicas with wrong rows but correct checksums, as after a bug or a hardware fault. Only a
-//! comparison with the other replicas finds them.
+//! comparison with the other replicas finds them. It also finds files that go bad while no client
+//! reads them.
 
+use std::fs::{self, File};
+use std::os::unix::fs::FileExt as _;
 use std::time::Duration;
 
 use ranch_chaos::ranch::ADMIN_KEY;
@@ -37,13 +40,13 @@ async fn corrupt_row(ranch: &mut Ranch, key: &str, node: u32) {
 }
 
 /// Waits until a node has restarted without data and got it from the others again.
-async fn wait_until_replaced(ranch: &mut Ranch, node: u32) {
+async fn wait_until_refilled(ranch: &mut Ranch, node: u32, reason: &str) {
     let replaced = until("the divergent replica to be replaced", LIMIT, async || {
         // The node exits when it can do so safely, and a supervisor restarts it.
         ranch.start_all().unwrap();
         let cluster = ranch.cluster().await.ok()?;
         let is_reported =
-            |note: &String| note.contains(NOTE) && note.contains(&format!("node {node} "));
+            |note: &String| note.contains(reason) && note.contains(&format!("node {node} "));
         let votes = cluster.shards.iter().all(|shard| shard.voters.contains(&format!("{node}.2")));
         let is_healthy = cluster.is_healthy() && cluster.problems.is_empty();
         (cluster.notes.iter().any(is_reported) && votes && is_healthy).then_some(())
@@ -55,6 +58,11 @@ async fn wait_until_replaced(ranch: &mut Ranch, node: u32) {
         States::judge(&found).faults.is_empty().then_some(())
     });
     identical.await.unwrap();
+}
+
+/// As [`wait_until_refilled`], for a node whose rows differed.
+async fn wait_until_replaced(ranch: &mut Ranch, node: u32) {
+    wait_until_refilled(ranch, node, NOTE).await;
     let found = States::compare(ranch, false).await.unwrap().faults;
     assert!(
         found.iter().any(|one| one.contains(" said: ")),
@@ -130,4 +138,34 @@ async fn a_divergent_leader_is_found_periodically() {
     wait_until_balanced(&ranch).await;
     let cluster: Cluster = ranch.cluster().await.unwrap();
     assert!(cluster.problems.is_empty(), "{:?}", cluster.problems);
+}
+
+/// R9: a shard stays at the same log index, and the damaged block is in the node's cache.
+#[tokio::test]
+async fn a_damaged_file_of_an_idle_shard_is_reported_and_replaced() {
+    let (mut ranch, key) = ranch_with(TENANT).await;
+    // The text occurs in the file as it is, because compression cannot shorten it.
+    let text: String = (0..200).map(|_| fastrand::alphanumeric()).collect();
+    let mut client = ranch.client(Some(&key));
+    assert_eq!(client.write("a", AT, text.clone()).await.unwrap().status, 200);
+    let (leader, _) = leader_and_follower(&ranch).await;
+    let dir = ranch.node_config(leader).unwrap().data_dir.join("state/db");
+    let places = || {
+        let paths = fs::read_dir(&dir).unwrap().map(|entry| entry.unwrap().path());
+        let places = paths.filter_map(|path| {
+            let (bytes, middle) = (fs::read(&path).ok()?, &text.as_bytes()[90..110]);
+            Some((path, bytes.windows(middle.len()).position(|found| found == middle)?))
+        });
+        Some(places.collect::<Vec<_>>()).filter(|places| !places.is_empty())
+    };
+    until("the text to be flushed", LIMIT, async || places()).await.unwrap();
+    assert_eq!(client.read("a", AT).await.unwrap().text(), text);
+    stdout(&cli(&ranch, &key, ["verify-state"]).await);
+
+    for (path, offset) in places().unwrap() {
+        File::options().write(true).open(path).unwrap().write_all_at(b"!", offset as u64).unwrap();
+    }
+    refusal(&cli(&ranch, &key, ["verify-state"]).await);
+    wait_until_refilled(&mut ranch, leader, "because its state was damaged").await;
+    assert_eq!(client.read("a", AT).await.unwrap().text(), text);
 }

@@ -450,7 +450,8 @@ fn front_ends_are_independent_and_act_only_for_their_caller() {
 /// R14: an iterator of the database itself would do work that no meter counts.
 #[test]
 fn the_store_iterates_only_with_a_meter() {
-    let metered = ["store/src/db/rows.rs", "store/src/db/view.rs"];
+    // The check of the files serves no tenant, and counts the bytes of its own steps.
+    let metered = ["store/src/db/rows.rs", "store/src/db/view.rs", "store/src/db/file_check.rs"];
     let ways = ["iterator(", "iterator_opt(", "iterator_cf", "DBRawIterator", "DBIterator"];
     let mut faults = Vec::new();
     for Source { path, text } in files(&["rs"]) {

@@ -226,6 +226,8 @@ fn answer(hash: RowsHash) -> Option<ReplicaAnswer> {
         State::Done => ReplicaAnswer::Hash(hash),
         State::Past => ReplicaAnswer::Past,
         State::Behind => ReplicaAnswer::Behind,
-        State::Stopped | State::Unspecified => ReplicaAnswer::Missing("gave it up".to_owned()),
+        State::Stopped | State::Unspecified => {
+            ReplicaAnswer::Missing("gave it up; see the log of its node".to_owned())
+        }
     })
 }

@@ -1,5 +1,8 @@
 //! Hashes the rows of replicas when a leader asks for it: on background threads, one replica at a
 //! time, at a limited rate.
+//!
+//! A hash answers one comparison. An idle group stays at the same index, but its files can still go
+//! bad, so the next comparison reads them again.
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
@@ -22,6 +25,8 @@ const APPLY_TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum time to compute a hash. Meanwhile its snapshot makes the database keep all overwritten
 /// rows.
 pub(super) const HASH_TIMEOUT: Duration = Duration::from_hours(2);
+/// Maximum time between two requests of one comparison. A leader gives up before that.
+const POLL_GAP_MAX: Duration = Duration::from_secs(15);
 /// Time between two checks whether a hash is still wanted.
 const INTERVAL: Duration = Duration::from_millis(20);
 
@@ -46,6 +51,8 @@ pub(super) struct RowHashes {
 struct Job {
     rows: RowsAt,
     result: watch::Receiver<Option<RowsHash>>,
+    /// When the leader last asked for the result; `None` once the result has been sent.
+    polled: Option<Instant>,
 }
 
 impl RowHashes {
@@ -61,7 +68,7 @@ impl RowHashes {
         job.result.borrow().clone().filter(|hash| hash.state() == State::Done)
     }
 
-    /// Hashes rows, or continues to wait for a hash that was started before.
+    /// Hashes rows, or continues to wait for the hash that the same comparison has started.
     pub(super) async fn hash(
         &self,
         store: &Arc<StateStore>,
@@ -69,15 +76,22 @@ impl RowHashes {
         rows: RowsAt,
     ) -> RowsHash {
         let mut result = self.start(store, version, rows);
-        match tokio::time::timeout(POLL_TIMEOUT, result.wait_for(Option::is_some)).await {
-            Err(_) => RowsHash { state: State::Pending.into(), ..RowsHash::default() },
+        let hash = match tokio::time::timeout(POLL_TIMEOUT, result.wait_for(Option::is_some)).await
+        {
+            Err(_) => return RowsHash { state: State::Pending.into(), ..RowsHash::default() },
             Ok(Ok(hash)) => hash.clone().unwrap_or_default(),
             Ok(Err(_)) => stopped(),
+        };
+        let mut jobs = self.jobs.lock();
+        if let Some(job) = jobs.get_mut(&rows.group).filter(|job| job.result.same_channel(&result))
+        {
+            job.polled = None;
         }
+        hash
     }
 
-    /// Starts to hash the rows, unless a job for them has already been started. Stops a job that
-    /// hashes the same group at another index.
+    /// Starts to hash the rows, unless the leader is still waiting for a job that does. Stops any
+    /// other job of the group.
     fn start(
         &self,
         store: &Arc<StateStore>,
@@ -85,14 +99,16 @@ impl RowHashes {
         rows: RowsAt,
     ) -> watch::Receiver<Option<RowsHash>> {
         let mut jobs = self.jobs.lock();
-        if let Some(job) = jobs.get(&rows.group)
+        let now = Instant::now();
+        if let Some(job) = jobs.get_mut(&rows.group)
             && job.rows == rows
-            && job.result.borrow().as_ref().is_none_or(|hash| hash.state() == State::Done)
+            && job.polled.is_some_and(|polled| now - polled < POLL_GAP_MAX)
         {
+            job.polled = Some(now);
             return job.result.clone();
         }
         let (sender, result) = watch::channel(None);
-        jobs.insert(rows.group, Job { rows, result: result.clone() });
+        jobs.insert(rows.group, Job { rows, result: result.clone(), polled: Some(now) });
         drop(jobs);
         let mut limiter = ReadLimiter {
             bytes_per_s: self.bytes_per_s,

@@ -1,8 +1,8 @@
 //! Settings of the state database: bounded memory first, then few bytes written, then speed.
 
 use rocksdb::{
-    BlockBasedIndexType, BlockBasedOptions, Cache, DBCompressionType, LruCacheOptions,
-    MergeOperands, Options,
+    BlockBasedIndexType, BlockBasedOptions, BlockBasedTablePinningTier, Cache, DBCompressionType,
+    LruCacheOptions, MergeOperands, Options,
 };
 
 use crate::db::base_level::{BASE_FILE_BYTES, BASE_LEVEL_BYTES};
@@ -62,6 +62,8 @@ const BLOCK_BYTES: usize = 16 << 10;
 /// Minimum size of a shard of the cache. The cache does not keep a block that is larger than its
 /// shard. Earlier versions wrote the filter of a table as one block of up to several MiB.
 const CACHE_SHARD_BYTES: usize = 8 << 20;
+/// Maximum files that a check keeps open, including 10 that `RocksDB` reserves.
+const CHECK_FILES_MAX: i32 = 26;
 
 impl StateOptions {
     pub(crate) fn database(&self) -> Options {
@@ -80,7 +82,7 @@ impl StateOptions {
         options.set_disable_auto_compactions(!self.auto_compaction);
         self.blobs().set(&mut options);
         options.set_blob_compression_type(DBCompressionType::Lz4);
-        options.set_merge_operator_associative("append", |_, row, added| Some(append(row, added)));
+        set_merge_operator(&mut options);
         options.set_max_log_file_size(4 << 20);
         options
     }
@@ -99,6 +101,28 @@ impl StateOptions {
     pub(crate) fn staging() -> Options {
         tables(&Cache::new_lru_cache(1 << 20), rocks::WRITE_BYTES_PER_S)
     }
+
+    /// Options for the read-only database of a [check](super::file_check).
+    pub(crate) fn file_check(has_direct_io: bool) -> Options {
+        let mut blocks = BlockBasedOptions::default();
+        blocks.set_block_cache(&cache(1 << 20));
+        // An iterator needs no filters. With these settings, opening a table reads all of them.
+        blocks.set_bloom_filter(BLOOM_BITS, false);
+        blocks.set_partition_pinning_tier(BlockBasedTablePinningTier::All);
+        let mut options = Options::default();
+        options.set_block_based_table_factory(&blocks);
+        options.set_use_direct_reads(has_direct_io);
+        options.set_max_open_files(CHECK_FILES_MAX);
+        options.set_table_cache_num_shard_bits(0);
+        options.set_max_file_opening_threads(1);
+        options.set_skip_stats_update_on_db_open(true);
+        set_merge_operator(&mut options);
+        options
+    }
+}
+
+fn set_merge_operator(options: &mut Options) {
+    options.set_merge_operator_associative("append", |_, row, added| Some(append(row, added)));
 }
 
 /// The result of merge operations, which append to a row.

@@ -5,9 +5,9 @@
 //! uploads, the clock and the membership as well as scrolls. A kind that may differ between
 //! replicas would have to be excluded in [`is_compared`], and nowhere else.
 //!
-//! Reading all rows makes the database verify the checksum of every block, so this also finds
-//! blocks that are corrupt on the disk. The same pass [audits](super::audit) the counts of parts,
-//! which a bug would make wrong on all replicas alike.
+//! The hash covers what clients would get, which may come from a cache. So a [`FileCheck`] reads
+//! the same rows from the disk, at the same pace. The pass also [audits](super::audit) the counts
+//! of parts, which a bug would make wrong on all replicas alike.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,6 +16,7 @@ use ranch_proto::ids::GroupId;
 use ranch_proto::keys::{self, Kind};
 use xxhash_rust::xxh3::Xxh3Default;
 
+use crate::db::file_check::FileCheck;
 use crate::db::store::StateStore;
 use crate::db::view::View;
 use crate::error::StateError;
@@ -76,7 +77,7 @@ const fn is_compared(_kind: u8) -> bool {
 /// long time.
 ///
 /// # Errors
-/// When rows cannot be read. The damage is recorded.
+/// When rows cannot be read, or their files are damaged. The damage is recorded.
 pub fn hash_at(
     store: &Arc<StateStore>,
     group: GroupId,
@@ -114,7 +115,8 @@ fn wait_and_hash(
         std::cmp::Ordering::Greater => Ok(HashAt::Past(applied_index)),
         std::cmp::Ordering::Equal => {
             let mut auditor = Auditor::new(&snapshot, group);
-            let Some(kinds) = hash_rows(&snapshot, group, &mut auditor, limit_rate)? else {
+            let files = FileCheck::new(store, keys::shard_bounds(group));
+            let Some(kinds) = hash_rows(&snapshot, group, &mut auditor, files, limit_rate)? else {
                 return Ok(HashAt::Stopped);
             };
             let (hash, miscounted) = (combine(&kinds), auditor.finish().problems);
@@ -132,6 +134,7 @@ fn hash_rows(
     snapshot: &View<'_>,
     group: GroupId,
     auditor: &mut Auditor<'_>,
+    mut files: FileCheck<'_>,
     mut limit_rate: impl FnMut(usize) -> bool,
 ) -> Result<Option<Vec<KindHash>>, StateError> {
     let mut options = StateStore::range(keys::shard_bounds(group));
@@ -139,7 +142,7 @@ fn hash_rows(
     options.set_verify_checksums(true);
     let mut kinds = Vec::new();
     let mut current: Option<(u8, RowHasher)> = None;
-    let mut bytes = 0;
+    let (mut bytes, mut charged_bytes) = (0, 0);
     let mut continues = limit_rate(0);
     snapshot.rows_with(options).for_each(|key, value| {
         if !continues {
@@ -155,10 +158,19 @@ fn hash_rows(
         auditor.add(key, value);
         bytes += key.len() + value.len();
         if bytes >= STEP_BYTES {
+            charged_bytes += bytes;
             continues = limit_rate(std::mem::take(&mut bytes));
+            if files.read_bytes() < charged_bytes {
+                files.step()?;
+            }
         }
         Ok(true)
     })?;
+    // The files may still have many rows whose deletion has not been flushed.
+    while continues && files.step()? {
+        continues = limit_rate(files.read_bytes().saturating_sub(charged_bytes));
+        charged_bytes = charged_bytes.max(files.read_bytes());
+    }
     kinds.extend(current.map(finish_kind));
     Ok(continues.then_some(kinds))
 }

@@ -1,6 +1,9 @@
 //! The hash of a replica's rows: it does not depend on how entries are batched, changes with every
 //! row, and refers to exactly the requested index.
 
+use std::fs::File;
+use std::os::unix::fs::FileExt as _;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -98,6 +101,90 @@ fn damage_found_when_a_state_machine_opens_is_recorded() {
     store.set_damage_marker(note.clone());
     assert!(StateMachine::shard(&store, GROUP).is_err());
     assert_eq!(note.read().unwrap().as_deref(), Some("its state was damaged"));
+}
+
+/// A replica with flushed small and large rows, all of which it has just read.
+fn flushed_replica() -> (Replica, DamageMarker) {
+    let mut replica = Replica::new();
+    let marker = DamageMarker::new(replica.path().join("damaged.txt"));
+    replica.apply(&writes(50));
+    replica.apply(&[large_write("1.1.1/1.1.1/9.9.9", 20_000)]);
+    replica.store().flush().unwrap();
+    // A state machine that opens fills the block cache.
+    replica.reopen();
+    replica.store().set_damage_marker(marker.clone());
+    current_hash(&replica);
+    (replica, marker)
+}
+
+fn large_write(at: &str, bytes: usize) -> ranch_proto::schema::ShardEntry {
+    let text: String = (0..bytes).map(|_| fastrand::alphanumeric()).collect();
+    entry(2_000, vec![command(vec![write(at, &text)])])
+}
+
+fn files(replica: &Replica, extension: &str) -> Vec<PathBuf> {
+    let files = std::fs::read_dir(replica.path().join("db")).unwrap().map(|it| it.unwrap().path());
+    files.filter(|path| path.extension().is_some_and(|end| end == extension)).collect()
+}
+
+/// R9: the database has the blocks in its cache and the files open, so its own reads succeed.
+#[test]
+fn a_hash_finds_damage_that_caches_hide() {
+    type Damage = fn(&Path);
+    fn flip(path: &Path, offset: fn(usize) -> usize) {
+        let (bytes, file) = (std::fs::read(path).unwrap(), File::options().write(true).open(path));
+        let offset = offset(bytes.len());
+        file.unwrap().write_all_at(&[!bytes[offset]], offset as u64).unwrap();
+    }
+    let damages: [(&str, &str, Damage); 6] = [
+        ("rows", "sst", |path| flip(path, |_| 40)),
+        ("footer", "sst", |path| flip(path, |length| length - 1)),
+        ("missing table", "sst", |path| std::fs::remove_file(path).unwrap()),
+        ("value", "blob", |path| flip(path, |length| length / 2)),
+        ("header", "blob", |path| flip(path, |_| 0)),
+        ("missing blob file", "blob", |path| std::fs::remove_file(path).unwrap()),
+    ];
+    for (name, extension, damage) in damages {
+        let (replica, marker) = flushed_replica();
+        for path in files(&replica, extension) {
+            damage(&path);
+        }
+        let hashed = hash_at(replica.store(), GROUP, replica.next - 1, Duration::ZERO, |_| true);
+        assert!(hashed.is_err(), "{name}: {hashed:?}");
+        assert_eq!(marker.recorded(), Some("its state was damaged"), "{name}: {hashed:?}");
+    }
+}
+
+/// R9: a node whose files are wrongly taken for damaged would discard its data.
+#[test]
+fn files_that_are_deleted_during_a_hash_are_not_damage() {
+    let (mut replica, marker) = flushed_replica();
+    let write_all = |replica: &mut Replica| {
+        for number in 1..=12 {
+            replica.apply(&[large_write(&format!("1.1.1/1.1.1/9.9.{number}"), 300_000)]);
+            replica.store().flush().unwrap();
+        }
+    };
+    write_all(&mut replica);
+    let (store, before) = (Arc::clone(replica.store()), current_hash(&replica));
+    let mut calls = 0;
+    let compact = |_| {
+        calls += 1;
+        // The check opens the files after the second call. The hash itself does not hold new ones.
+        if calls == 2 {
+            write_all(&mut replica);
+        } else if calls == 3 {
+            let blob_files = files(&replica, "blob").len();
+            store.remove_group(GROUP).unwrap();
+            store.reclaim_group(GROUP).unwrap();
+            ranch_store::background::wait_for_threads(SOON);
+            assert!(files(&replica, "blob").len() < blob_files);
+        }
+        true
+    };
+    let hashed = hash_at(&store, GROUP, before.index, Duration::ZERO, compact).unwrap();
+    assert!(calls > 3 && matches!(hashed, HashAt::Hash(hashed) if hashed.hash == before.hash));
+    assert_eq!(marker.recorded(), None);
 }
 
 /// Threads ask for indexes ahead of the applied one, also in the middle of batches. Each gets the

@@ -1,0 +1,90 @@
+//! Reads the database's files from the disk, past all caches, so that damage is found before a
+//! client needs the data.
+//!
+//! `RocksDB` checks a block only when it loads it, and no read option bypasses its cache. So the
+//! files are opened again as a read-only database with its own empty cache. Direct I/O bypasses the
+//! page cache. Clients lose nothing from either cache.
+
+use std::path::Path;
+
+use ranch_proto::host;
+use ranch_proto::keys::Bounds;
+use rocksdb::DB;
+use rustix::fs::{Mode, OFlags};
+use rustix::io::Errno;
+
+use crate::db::options::StateOptions;
+use crate::db::store::StateStore;
+use crate::error::StateError;
+
+/// Bytes of rows that one step reads.
+const STEP_BYTES: usize = 1 << 20;
+
+/// A pass over the flushed rows of a range.
+pub(crate) struct FileCheck<'a> {
+    store: &'a StateStore,
+    files: Option<DB>,
+    /// The keys that remain to be read.
+    rest: Option<Bounds>,
+    read_bytes: usize,
+}
+
+impl<'a> FileCheck<'a> {
+    pub(crate) fn new(store: &'a StateStore, range: Bounds) -> Self {
+        // A simulation damages no open file, and would spend much of its time opening databases.
+        let rest = host::simulator().is_none().then_some(range);
+        Self { store, files: None, rest, read_bytes: 0 }
+    }
+
+    /// The bytes of the rows that have been read so far.
+    pub(crate) fn read_bytes(&self) -> usize {
+        self.read_bytes
+    }
+
+    /// Reads the next rows. Returns false if none were left. Blocks on the disk.
+    pub(crate) fn step(&mut self) -> Result<bool, StateError> {
+        let Some(range) = self.rest.take() else { return Ok(false) };
+        let read = self.files.as_ref().and_then(|files| read_rows(files, range.clone()).ok());
+        let (bytes, rest) = match read {
+            Some(read) => read,
+            None => self.open_and_read(range).map_err(StateError::engine("check the files"))?,
+        };
+        self.read_bytes += bytes;
+        self.rest = rest;
+        Ok(true)
+    }
+
+    /// A compaction may have deleted files since they were opened. So an error counts only if it
+    /// occurs with the current files, while none can be deleted.
+    fn open_and_read(&mut self, range: Bounds) -> Result<(usize, Option<Bounds>), rocksdb::Error> {
+        self.files = None;
+        let db = self.store.db();
+        let options = StateOptions::file_check(supports_direct_io(db.path()));
+        db.disable_file_deletions()?;
+        let read = DB::open_for_read_only(&options, db.path(), false)
+            .and_then(|files| read_rows(self.files.insert(files), range));
+        let enabled = db.enable_file_deletions();
+        read.and_then(|read| enabled.map(|()| read))
+    }
+}
+
+/// Reads the first rows of a range. Returns their size and the rest of the range.
+fn read_rows(files: &DB, (low, high): Bounds) -> Result<(usize, Option<Bounds>), rocksdb::Error> {
+    let mut rows = files.raw_iterator_opt(StateStore::range((low, high.clone())));
+    let mut bytes = 0;
+    rows.seek_to_first();
+    while let Some((key, value)) = rows.item() {
+        bytes += key.len() + value.len();
+        if bytes >= STEP_BYTES {
+            let next = [key, &[0]].concat();
+            return Ok((bytes, (next < high).then_some((next, high))));
+        }
+        rows.next();
+    }
+    rows.status().map(|()| (bytes, None))
+}
+
+fn supports_direct_io(database: &Path) -> bool {
+    let flags = OFlags::RDONLY | OFlags::DIRECT | OFlags::CLOEXEC;
+    rustix::fs::open(database.join("CURRENT"), flags, Mode::empty()).err() != Some(Errno::INVAL)
+}
