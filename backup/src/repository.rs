@@ -33,7 +33,7 @@ use crate::console::Console;
 use crate::encryption::{EncryptionKey, OVERHEAD_BYTES};
 use crate::error::BackupError;
 use crate::manifest::{self, ChunkRef, Manifest, PIECE_BYTES, is_digest};
-use crate::storage::{Access, Cache, FORMAT_FILE, Location, Lock, Object, PART, Storage};
+use crate::storage::{Access, FORMAT_FILE, Location, Lock, Object, PART, Storage};
 
 /// Maximum concurrent requests to the storage.
 pub const CONCURRENT_OBJECTS: usize = 8;
@@ -177,7 +177,7 @@ impl Repository {
 
     /// Checks that the repository has a known format, and the same key. Returns whether it exists.
     async fn check_format(&self) -> Result<bool, BackupError> {
-        let Some(bytes) = self.storage.get(FORMAT_FILE, Cache::Use).await? else {
+        let Some(bytes) = self.storage.get(FORMAT_FILE).await? else {
             return Ok(false);
         };
         let (text, path) = (String::from_utf8_lossy(&bytes), self.path());
@@ -239,7 +239,7 @@ impl Repository {
         let (mut index, mut pieces) = (Vec::new(), 0);
         while index.len() == pieces * PIECE_BYTES {
             let key = index_key(pieces);
-            let Some(object) = self.storage.get(&key, Cache::Use).await? else { break };
+            let Some(object) = self.storage.get(&key).await? else { break };
             index.extend(self.decrypt(&key, object).ok_or_else(|| self.damaged_index())?);
             pieces += 1;
         }
@@ -314,7 +314,7 @@ impl Repository {
     pub async fn read(&self, name: &str) -> Result<StoredBackup, BackupError> {
         let damaged =
             |fault: &str| BackupError::Manifest { name: name.into(), fault: fault.into() };
-        let object = self.storage.get(&format!("{BACKUPS}/{name}/{MANIFEST}"), Cache::Use).await?;
+        let object = self.storage.get(&format!("{BACKUPS}/{name}/{MANIFEST}")).await?;
         let object = object.ok_or_else(|| damaged("it is missing"))?;
         let mut plain =
             self.decrypt_part(name, MANIFEST, object).ok_or_else(|| damaged(NOT_AUTHENTIC))?;
@@ -332,7 +332,7 @@ impl Repository {
     /// Reads the sequence number of a backup; `None` if it has none.
     pub async fn sequence(&self, name: &str) -> Result<Option<u64>, BackupError> {
         let key = format!("{BACKUPS}/{name}/{SEQUENCE}");
-        let Some(object) = self.storage.get(&key, Cache::Use).await? else { return Ok(None) };
+        let Some(object) = self.storage.get(&key).await? else { return Ok(None) };
         let plain = self.decrypt_part(name, SEQUENCE, object);
         let number = plain.and_then(|text| str::from_utf8(&text).ok()?.trim().parse().ok());
         number.map(Some).ok_or_else(|| BackupError::Sequence { path: self.storage.path_of(&key) })
@@ -476,12 +476,12 @@ impl Repository {
 
     /// Reads a chunk and verifies its digest.
     pub async fn chunk(&self, chunk: &ChunkRef) -> Result<Bytes, BackupError> {
-        self.read_chunk(chunk, "", Cache::Use).await
+        self.read_chunk(chunk, "").await
     }
 
     /// Reads the second copy of the tenants' records.
     pub async fn copy(&self, chunk: &ChunkRef) -> Result<Bytes, BackupError> {
-        self.read_chunk(chunk, COPY, Cache::Use).await
+        self.read_chunk(chunk, COPY).await
     }
 
     /// Reads a piece of the tenants' records, from the second copy if the first is damaged.
@@ -492,14 +492,14 @@ impl Repository {
         }
     }
 
-    /// Reads a chunk from the disk and verifies it. If it has a second copy, an intact copy
-    /// replaces a damaged one.
+    /// Reads a chunk and verifies it. If it has a second copy, an intact copy replaces a damaged
+    /// one.
     pub async fn check(&self, chunk: &ChunkRef, has_copy: bool) -> Result<(), BackupError> {
-        let first = self.read_chunk(chunk, "", Cache::Bypass).await;
+        let first = self.chunk(chunk).await;
         if !has_copy {
             return first.map(drop);
         }
-        match (first, self.read_chunk(chunk, COPY, Cache::Bypass).await) {
+        match (first, self.copy(chunk).await) {
             (Err(error), _) | (_, Err(error)) if !error.is_damage() => Err(error),
             (Ok(_), Ok(_)) => Ok(()),
             (Ok(bytes), Err(_)) => self.store_copy(chunk, bytes).await,
@@ -527,15 +527,10 @@ impl Repository {
         self.remove_leftover(&key).await
     }
 
-    async fn read_chunk(
-        &self,
-        chunk: &ChunkRef,
-        suffix: &str,
-        cache: Cache,
-    ) -> Result<Bytes, BackupError> {
+    async fn read_chunk(&self, chunk: &ChunkRef, suffix: &str) -> Result<Bytes, BackupError> {
         let key = chunk_key(&self.name_of(&chunk.digest)) + suffix;
         let path = || self.storage.path_of(&key);
-        let object = self.storage.get(&key, cache).await?;
+        let object = self.storage.get(&key).await?;
         let object = object.ok_or_else(|| BackupError::MissingChunk { path: path() })?;
         let plain = self.decrypt(&key, object).filter(|plain| {
             plain.len() as u64 == chunk.bytes && hex::encode(&digest(plain)) == chunk.digest

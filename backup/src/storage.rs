@@ -44,13 +44,6 @@ pub struct Object {
     pub stamp: u64,
 }
 
-/// Whether a read may be served from the page cache, which can hide damage on the disk.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Cache {
-    Use,
-    Bypass,
-}
-
 /// What a lock permits. Writers exclude each other, and pruning excludes readers. Readers do not
 /// exclude a writer, so a long restore does not stop backups.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -97,9 +90,9 @@ impl Storage {
     }
 
     /// Reads an object; `None` if it does not exist.
-    pub async fn get(&self, key: &str, cache: Cache) -> Result<Option<Vec<u8>>, BackupError> {
+    pub async fn get(&self, key: &str) -> Result<Option<Vec<u8>>, BackupError> {
         match self {
-            Self::Directory(directory) => directory.get(key, cache).await,
+            Self::Directory(directory) => directory.get(key).await,
             Self::S3(s3) => s3.get(key).await,
         }
     }

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant, UNIX_EPOCH};
 use bytes::Bytes;
 use ranch_proto::atomic_file;
 
-use super::{Access, Cache, Lock, Object, PART, READER_TIMEOUT, is_system_entry, platform};
+use super::{Access, Lock, Object, PART, READER_TIMEOUT, is_system_entry, platform};
 use crate::error::BackupError;
 
 /// Locked exclusively by the writer. Readers up to version 0.2.0 take a shared lock on it.
@@ -48,12 +48,11 @@ impl Directory {
         running.await.unwrap_or_else(|panic| std::panic::resume_unwind(panic.into_panic()))
     }
 
-    pub async fn get(&self, key: &str, cache: Cache) -> Result<Option<Vec<u8>>, BackupError> {
+    pub async fn get(&self, key: &str) -> Result<Option<Vec<u8>>, BackupError> {
         let read = move |path: &Path| -> io::Result<_> {
             let Some(mut file) = if_exists(File::open(path))? else { return Ok(None) };
-            if cache == Cache::Bypass {
-                platform::drop_cached(&file);
-            }
+            // The page cache could hide damage from a verification.
+            platform::drop_cached(&file);
             let mut bytes = Vec::new();
             file.read_to_end(&mut bytes)?;
             Ok(Some(bytes))
