@@ -1,11 +1,14 @@
-//! The bytes of a purged tenant are erased from all files of all nodes.
+//! The bytes of purged tenants and erased versions disappear from all files of all nodes.
 
 use std::path::Path;
 use std::time::Duration;
 
+use http::Method;
 use ranch_proto::config::Config;
+use ranch_proto::limit::Limit;
 use ranch_proto::schema::meta_command::Action;
 use ranch_proto::{GroupId, NodeId};
+use ranch_sim::cluster::Host;
 
 use crate::ranch::{NODES, simulate_with, wait_until};
 
@@ -59,5 +62,33 @@ fn purged_texts_are_erased_on_idle_and_restarted_nodes() {
             wait_for_secret(node, ".", false).await;
         }
         assert_eq!(ranch.converged_text(&kept).await, text);
+    });
+}
+
+/// The parts of a write arrive once more, after their text was erased and before they expire.
+#[test]
+fn late_copies_of_an_upload_do_not_bring_an_erased_text_back() {
+    let erase_soon = |config: &mut Config| config.storage.erase_within_s = 4;
+    simulate_with(erase_soon, async |ranch| {
+        ranch.cluster.set_limit(Limit::CommandBytes, 2_000);
+        let (tenant, _) = ranch.first_tenant().await;
+        let (mut admin, secret) = (ranch.start_router().await, random_text(6_000));
+        for (method, verb, body) in [
+            (Method::PUT, "write", secret.clone()),
+            (Method::DELETE, "delete", String::new()),
+            (Method::DELETE, "history", String::new()),
+        ] {
+            let path = format!("/api/v2/{verb}/password?p=notes&tenant={}", tenant.id);
+            let response = admin.send(method, &path, &[], body).await.unwrap();
+            assert_eq!(response.status, 200, "{}", response.text());
+        }
+        for node in NODES {
+            ranch.cluster.duplicate(Host::Router(1), node.into());
+        }
+        // Longer than an idle upload lasts.
+        tokio::time::sleep(Duration::from_secs(90)).await;
+        for node in NODES {
+            assert!(!contains(&ranch.cluster.data_dir(node.into()), &secret), "node {node}");
+        }
     });
 }

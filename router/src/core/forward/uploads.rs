@@ -104,9 +104,11 @@ impl<S: Shards> Forward<S> {
     ) -> Result<CommandResult, ForwardError> {
         let UploadId { location, tenant, id } = upload.clone();
         let (until, is_resumable) = (self.staging_deadline(parts.length), parts.is_resumable);
-        // Without a number, a late copy of this command could reserve the quota again for an upload
-        // that has ended, or delete a later one with the same name.
-        let applies_once = parts.number == 0 && (is_resumable || parts.abandons);
+        let abandons = parts.abandons;
+        // Without a number, a late copy of this command could begin an upload that has ended, and
+        // so reserve the quota again or bring erased bytes back. It could also delete a later
+        // upload with the same name.
+        let applies_once = parts.number == 0;
         let sent_after =
             if applies_once { Some(self.sent_after(location.shard).await) } else { None };
         let command = Command {
@@ -117,12 +119,13 @@ impl<S: Shards> Forward<S> {
             add_parts: Some(Box::new(AddParts { upload: id, ..parts })),
             ..Command::default()
         };
-        if !is_resumable {
-            return self.send_part(location, command, until).await;
-        }
-        let sent = self.command_by(location, command, RequestKind::Write, until).await;
-        let mut result = sent.map_err(without_effect)?;
-        if result.repeated_request && is(&result, OpStatus::OpOk) {
+        let mut result = if is_resumable {
+            let sent = self.command_by(location, command, RequestKind::Write, until).await;
+            sent.map_err(without_effect)?
+        } else {
+            self.send_part(location, command, until).await?
+        };
+        if result.repeated_request && is(&result, OpStatus::OpOk) && !abandons {
             // The shard remembers only the status.
             let state = self.read_upload(upload, None).await?.upload;
             result.upload = Some(Box::new(state.ok_or(ForwardError::Unavailable)?));

@@ -12,7 +12,6 @@ use serde_json::{Value, json};
 use super::{Operator, TENANTS_MAX};
 use crate::run::admin::{self, KEY, get_json, insist, items, text};
 use crate::run::failure::{Failure, ensure};
-use crate::run::fault::Fault;
 use crate::run::plan::{chance, pick};
 
 pub(super) const PHEXT: &str = "ledger";
@@ -127,9 +126,7 @@ impl Operator<'_> {
             return Ok(false);
         }
         let secret = self.random_word();
-        // A duplicate of a connection would upload a long text again, also after its erasure.
-        let is_short = self.plan.has(Fault::Duplicates);
-        let text = if is_short { secret.clone() } else { self.text_with(&secret) };
+        let text = self.text_with(&secret);
         self.set(id, "password", Some(text)).await?;
         self.set(id, "password", None).await?;
         let path = format!("history/password?p={PHEXT}");
