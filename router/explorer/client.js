@@ -138,8 +138,8 @@ export class Client {
 		if (answer.status === 401)
 			throw new Refusal(401, 'This key is unknown, has expired or was revoked.');
 		if (answer.status === 403) {
-			// The admin key opens no tenant of its own.
-			const admin = await this.#send('admin/keys', {}, key);
+			// The admin key opens no tenant of its own. The status also works without a majority.
+			const admin = await this.#send('admin/cluster', {}, key);
 			if (!admin.ok) throw await refusal(answer);
 			this.role = 'admin';
 		} else if (answer.ok) {

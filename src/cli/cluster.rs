@@ -109,7 +109,7 @@ async fn set(args: SetArgs) -> Result<(), CliError> {
     let SetArgs { shards, replicas, balance_tenants, .. } = args;
     // Ask for no confirmation of an even number: the router rejects it, and explains why.
     if let Some(to) = replicas.filter(|count| !args.yes && !count.is_multiple_of(2)) {
-        let from = admin::cluster(&http, "reading the number of replicas").await?.replicas;
+        let from = admin::current_cluster(&http, "reading the number of replicas").await?.replicas;
         if to < from {
             return Err(FewerReplicas { from, to }.into());
         }
@@ -145,7 +145,7 @@ pub async fn wait_for_moves(
 ) -> Result<(), CliError> {
     let (bar, mut total) = (output::progress(0, "moves"), 0);
     loop {
-        let cluster = admin::cluster(http, "reading the progress of moves").await?;
+        let cluster = admin::current_cluster(http, "reading the progress of moves").await?;
         if is_done(&cluster) {
             bar.finish_and_clear();
             return Ok(());

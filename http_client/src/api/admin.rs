@@ -30,6 +30,12 @@ pub async fn cluster(http: &Http, what: &str) -> Result<Cluster, ClientError> {
     Ok(http.ask_json::<ClusterResponse>(&Call::get(CLUSTER, what)).await?.cluster)
 }
 
+/// As [`cluster`], but fails if the router lacks recent changes. For decisions based on the state.
+pub async fn current_cluster(http: &Http, what: &str) -> Result<Cluster, ClientError> {
+    let call = Call::get(CLUSTER, what).with("current", true);
+    Ok(http.ask_json::<ClusterResponse>(&call).await?.cluster)
+}
+
 /// The request for an action such as `drain`.
 pub fn node_action(name: &str, action: &str, what: String) -> Call {
     Call::post(format!("{CLUSTER}/nodes/{}/{action}", percent_encode(name)), what)

@@ -19,7 +19,7 @@ use crate::core::pending_calls::PendingCalls;
 use crate::core::tokens::Issuer;
 use crate::core::upload_digests::UploadDigests;
 use crate::core::upload_writers::UploadWriters;
-use crate::core::wait_for_directory::{DIRECTORY_TIMEOUT, wait_for_directory};
+use crate::core::wait_for_directory::{DIRECTORY_TIMEOUT, catch_up, wait_for_directory};
 use crate::http::cors::{Cors, OriginError};
 use crate::http::date;
 use crate::metrics::Metrics;
@@ -76,14 +76,13 @@ impl App {
     }
 
     /// Waits until the directory has every change that was acknowledged before this call.
-    pub async fn catch_up(&self, timeout: Duration) -> Result<(), ForwardError> {
-        let epoch = Box::pin(self.forward.current_epoch()).await?;
-        let is_current = self.wait_for_directory(timeout, |it| it.epoch >= epoch).await;
-        if is_current { Ok(()) } else { Err(ForwardError::Unavailable) }
+    pub async fn catch_up(&self) -> Result<(), ForwardError> {
+        catch_up(&*self.shards, &self.forward).await
     }
 
-    /// Looks something up for an administrator. The directory may lag, so an error counts only
-    /// after it has caught up, and has lifted the suspensions of applied entries.
+    /// Looks up the tenant of an administrator's request to a shard, which checks the result again.
+    /// The directory may lag, so an error counts only after it has caught up, and has lifted the
+    /// suspensions of applied entries.
     pub async fn look_up<T>(
         &self,
         find: impl Fn(&Directory) -> Result<T, ApiError>,
@@ -91,7 +90,7 @@ impl App {
         if let Ok(found) = find(&self.directory().read()) {
             return Ok(found);
         }
-        self.catch_up(DIRECTORY_TIMEOUT).await?;
+        self.catch_up().await?;
         let is_decided = |directory: &Directory| {
             !matches!(find(directory), Err(ApiError::Forward(ForwardError::Unavailable)))
         };
@@ -99,10 +98,10 @@ impl App {
         find(&self.directory().read())
     }
 
-    /// The record of a tenant that an administrator has named.
-    pub async fn tenant(&self, id: &str) -> Result<TenantRecord, ApiError> {
-        let missing = || ApiError::NoTenant { tenant: id.to_owned() };
-        self.look_up(|directory| directory.tenants.get(id).cloned().ok_or_else(missing)).await
+    /// The record of a tenant that an administrator has named. The directory must have caught up.
+    pub fn tenant(&self, id: &str) -> Result<TenantRecord, ApiError> {
+        let tenant = self.directory().read().tenants.get(id).cloned();
+        tenant.ok_or_else(|| ApiError::NoTenant { tenant: id.to_owned() })
     }
 
     /// Waits until `condition` holds for the directory. Returns false after `timeout`.

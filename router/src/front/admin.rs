@@ -1,4 +1,8 @@
 //! Endpoints for administrators, and the status of the cluster.
+//!
+//! A router's directory can lag for any time, and operators purge and restore tenants on the basis
+//! of these responses. So a request first waits until the directory is current, or fails with 503.
+//! [`Endpoint::accepts_stale_directory`] lists the exceptions.
 
 pub(crate) mod admin_keys;
 pub(crate) mod backup;
@@ -142,6 +146,28 @@ impl<'a> Endpoint<'a> {
             Self::Tenant(_) => Methods::ONE,
         }
     }
+
+    fn accepts_stale_directory(self, method: &Method) -> bool {
+        use backup::Endpoint::{Base, Bytes, Close, Piece, Tenants};
+        use lifecycle::Endpoint::{RevokeCertificate, RevokeTokens};
+        use restore::Endpoint::{Scrolls, Slices};
+
+        match self {
+            Self::Cluster => method != Method::PATCH,
+            Self::Tenant(_) => method == Method::DELETE,
+            // Like the status, these describe outages, so they must work without a majority.
+            Self::Metrics | Self::Overview | Self::Load
+            // As for a deletion, the meta group decides, so that any router can end an access.
+            | Self::AdminKey(_)
+            | Self::Key(..)
+            | Self::Lifecycle(RevokeCertificate(_) | RevokeTokens)
+            // An open export does not use the directory.
+            | Self::Backup(Base(_) | Bytes(..) | Close(_) | Piece(..) | Tenants(_))
+            // The shard refuses these unless the tenant is being restored.
+            | Self::Restore(Scrolls(_) | Slices(_)) => true,
+            _ => false,
+        }
+    }
 }
 
 pub async fn respond(
@@ -150,6 +176,9 @@ pub async fn respond(
     endpoint: &Endpoint<'_>,
     body: Incoming,
 ) -> Result<Response, ApiError> {
+    if !endpoint.accepts_stale_directory(call.method) {
+        call.app.catch_up().await?;
+    }
     match *endpoint {
         Endpoint::Cluster if call.method == Method::PATCH => {
             let body = read(call, body).await?;
@@ -182,7 +211,7 @@ pub async fn respond(
             let body = read(call, body).await?;
             tenants::change::patch(call, id, &body).await
         }
-        Endpoint::Tenant(id) if call.method != Method::DELETE => tenants::show::one(call, id).await,
+        Endpoint::Tenant(id) if call.method != Method::DELETE => tenants::show::one(call, id),
         Endpoint::Tenant(id) if call.query.flag("purge")? => tenants::purge::purge(call, id).await,
         Endpoint::Tenant(id) => tenants::change::set_enabled(call, id, false).await,
         Endpoint::RestoreTenant(id) => tenants::change::set_enabled(call, id, true).await,
@@ -192,7 +221,7 @@ pub async fn respond(
             let body = read(call, body).await?;
             tenants::keys::add(call, id, &body).await
         }
-        Endpoint::Keys(id) => tenants::keys::list(call, id).await,
+        Endpoint::Keys(id) => tenants::keys::list(call, id),
         Endpoint::Key(id, key) => tenants::keys::revoke(call, id, key).await,
         Endpoint::Archive(id) => tenants::archive::archive(call, id).await,
         Endpoint::Backup(endpoint) => {
@@ -209,6 +238,9 @@ async fn read(call: &Call<'_>, body: Incoming) -> Result<Bytes, ApiError> {
 }
 
 async fn cluster(call: &Call<'_>, monitor: &Monitor) -> Result<Response, ApiError> {
+    if call.query.flag("current")? {
+        call.app.catch_up().await?;
+    }
     let mut tasks = Vec::new();
     if call.query.flag("tasks")? {
         for status in node_statuses(call.app).await.into_iter().filter_map(|(_, it)| it) {
@@ -239,7 +271,14 @@ pub static OPERATIONS: &[Operation] = &[
         HttpMethod::Get,
         "admin/cluster",
         "Status of nodes, shards and leaders",
-        &[describe::query("tasks", describe::FLAG, "Include the background tasks of the nodes.")],
+        &[
+            describe::query("tasks", describe::FLAG, "Include the background tasks of the nodes."),
+            describe::query(
+                "current",
+                describe::FLAG,
+                "Include every acknowledged change, or fail with 503.",
+            ),
+        ],
         CURRENT_STATE,
     ),
 ];

@@ -21,7 +21,7 @@ use super::render::{Generations, render};
 use super::sidecar::{LockedSidecar, Sidecar, digest, hidden_sibling};
 use super::{Summary, TenantsFileError};
 use crate::core::forward::Forward;
-use crate::core::wait_for_directory::wait_for_directory;
+use crate::core::wait_for_directory::{catch_up, wait_for_directory};
 
 /// Maximum wait for the cluster to be bootstrapped, and for its directory.
 const BOOTSTRAP_TIMEOUT: Duration = Duration::from_mins(1);
@@ -128,6 +128,11 @@ impl<S: Shards> Synchronizer<S> {
         }
         let contents =
             shapes::read(&text).map_err(|source| TenantsFileError::Contents { source })?;
+        if edited {
+            // An edit that matches an outdated directory would count as applied.
+            let current = catch_up(&*self.shards, &self.forward).await;
+            current.map_err(|source| TenantsFileError::Forward { source })?;
+        }
         let read = {
             let directory = self.shards.directory().read();
             let before = sidecar.contents.states();

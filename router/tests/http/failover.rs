@@ -208,10 +208,14 @@ async fn errors_say_that_nothing_was_done() {
 #[tokio::test]
 async fn meta_commands_survive_failures_too() {
     let router = Router::start().await;
+    // Once the router knows the leader, two reads confirm that its directory is current.
+    router.client(ADMIN).get("/api/v2/admin/tenants").await;
+    router.shards.take_calls();
+    router.shards.fail_next(&[Fault::None; 2]);
     router.shards.fail_next(&[Fault::LostRequest, Fault::NotLeader(None), Fault::Unavailable]);
     let body = r#"{"tenant_id":"new"}"#;
     let reply = router.client(ADMIN).post("/api/v2/admin/tenants/add", body).await;
     assert_eq!(reply.status.as_u16(), 201, "{}", reply.text());
-    let calls = router.shards.take_calls();
+    let calls = router.shards.take_calls().split_off(2);
     assert!(calls.iter().all(|call| call.group == 0 && call.request_id == calls[0].request_id));
 }

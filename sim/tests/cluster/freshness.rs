@@ -1,14 +1,17 @@
-//! R16: when routers may use the directory of a node that has started.
+//! R2, R16: when routers may use the directory of a node that has started, or that lags.
 
 use std::time::{Duration, Instant};
 
+use futures_util::future::join_all;
 use http::Method;
 use ranch_chaos::Client;
 use ranch_net::link::RemoteShards;
 use ranch_proto::directory::Freshness;
-use ranch_proto::schema::{WatchRequest, meta_command::Action, reply, request::Body::Members};
+use ranch_proto::schema::{
+    KeyRecord, Role, WatchRequest, meta_command::Action, reply, request::Body::Members,
+};
 use ranch_proto::{Directory, GroupId, NodeId, Shards as _};
-use ranch_sim::cluster::{Host, router_link_options};
+use ranch_sim::cluster::{ADMIN_KEY, Host, router_link_options};
 
 use crate::ranch::{NODES, Ranch, others_than, request, simulate, wait_until};
 
@@ -163,5 +166,60 @@ fn a_router_that_lags_does_not_deny_a_tenant_that_it_has_added() {
         ranch.cluster.heal();
         wait_until("the router knows the tenant", async || status("ann").await == 200).await;
         assert_eq!(status("bob").await, 404);
+    });
+}
+
+#[test]
+fn a_router_that_lags_shows_no_purged_tenant_but_reports_the_status() {
+    simulate(async |ranch| {
+        let (purged, _) = ranch.first_tenant().await;
+        start_lagging_router(ranch).await;
+        ranch.propose(Action::PurgeTenant(purged.id.clone())).await;
+        let get = async |path: &str| {
+            let mut admin = Client::new(Host::Router(1).http_addr(), Some(ADMIN_KEY));
+            admin.get(&format!("/api/v2/{path}")).await.unwrap()
+        };
+        let lists = [
+            "tenants",
+            "usage",
+            "restore",
+            "backup",
+            "backup/records",
+            "keys",
+            "cluster?current=true",
+        ];
+        let lists = lists.map(|path| (format!("admin/{path}"), 200));
+        let details = ["", "/keys", "/stats", "/move", "/archive"];
+        let details = details.map(|path| (format!("admin/tenants/{}{path}", purged.id), 404));
+        let fails = async |(path, _): &(String, u16)| {
+            assert_eq!(get(path).await.status, 503, "{path}");
+        };
+        join_all(lists.iter().chain(&details).map(fails)).await;
+        for path in ["admin/cluster", "admin/overview", "admin/load", "metrics"] {
+            assert_eq!(get(path).await.status, 200, "{path}");
+        }
+        ranch.cluster.heal();
+        ranch.wait_for_directory(NODES[0], "the purge", |it| it.tenants.is_empty()).await;
+        ranch.wait_until_converged().await;
+        for (path, status) in lists.iter().chain(&details) {
+            let response = get(path).await;
+            assert_eq!(response.status, *status, "{path}: {}", response.text());
+            assert!(*status == 404 || !response.text().contains(&purged.id), "{path}");
+        }
+    });
+}
+
+#[test]
+fn a_router_that_lags_revokes_a_key_that_it_does_not_know() {
+    simulate(async |ranch| {
+        let mut admin = start_lagging_router(ranch).await;
+        ranch.add_record("ann", None).await;
+        let mut key = KeyRecord { hash: vec![7; 32].into(), ..KeyRecord::default() };
+        (key.tenant, key.key_id) = ("ann".to_owned(), "k-07070707".to_owned());
+        key.set_role(Role::ReadWrite);
+        ranch.propose(Action::AddKey(key)).await;
+        let path = "/api/v2/admin/tenants/ann/keys/k-07070707";
+        let revoked = admin.call(Method::DELETE, path).await.unwrap();
+        assert_eq!(revoked.status, 200, "{}", revoked.text());
     });
 }

@@ -77,7 +77,7 @@ impl Ranch {
         self.cluster.start(Host::Router(1), Arc::clone(&self.config));
         let mut client = Client::new(Host::Router(1).http_addr(), Some(ADMIN_KEY));
         let serves =
-            async || client.get("/api/v2/admin/tenants").await.is_ok_and(|it| it.status == 200);
+            async || client.get("/api/v2/admin/cluster").await.is_ok_and(|it| it.status == 200);
         wait_until("the router serves", serves).await;
         client
     }

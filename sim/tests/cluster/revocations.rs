@@ -87,7 +87,7 @@ async fn end_credentials_unapplied(ranch: &Ranch) -> NodeId {
 /// The status of a request that needs no shard.
 async fn status(router: Host, key: &str) -> u16 {
     let is_admin = key == ADMIN_KEY || KEYS.contains(&(key, ""));
-    let path = if is_admin { "/api/v2/admin/tenants" } else { "/api/v2/identity" };
+    let path = if is_admin { "/api/v2/admin/cluster" } else { "/api/v2/identity" };
     Client::new(router.http_addr(), Some(key)).get(path).await.map_or(0, |it| it.status)
 }
 

@@ -4,6 +4,7 @@
 use std::path::Path;
 use std::time::{Duration, Instant};
 
+use ranch_api::admin::ClusterResponse;
 use ranch_proto::api_key::Secret;
 
 use super::super::api::{self, NewTenant};
@@ -61,9 +62,9 @@ async fn demo(plan: &Plan, http: &Http) -> Result<Demo, CliError> {
     let aside = plan.root().join(NEW_DEMO_KEY_FILE);
     let key = key_file::read_or_create(&aside)?;
     // Unlike an attempt to add the tenant, this works without a majority of the nodes.
-    let lookup =
-        super::Call::get(format!("/api/v2/admin/tenants/{DEMO}"), "finding the demo tenant");
-    if http.ask_bytes(&lookup).await.is_ok() {
+    let lookup = super::Call::get(api::admin::CLUSTER, "finding the demo tenant");
+    let status = http.ask_json::<ClusterResponse>(&lookup).await;
+    if status.is_ok_and(|status| status.tenants.iter().any(|tenant| tenant.id == DEMO)) {
         return adopt(plan, &aside, key).await;
     }
     let tenant = NewTenant {

@@ -36,8 +36,6 @@ use crate::http::response::{self, Response};
 
 /// Content type of chunks and records.
 const BYTES: HeaderValue = HeaderValue::from_static("application/octet-stream");
-/// Maximum wait until this router's directory has caught up with the meta group.
-const CURRENT_MAX: std::time::Duration = std::time::Duration::from_secs(5);
 
 /// The endpoints below `admin/backup`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -146,7 +144,7 @@ pub async fn respond(
     match endpoint {
         Endpoint::Result => last::report(call, body).await,
         Endpoint::About => about(call),
-        Endpoint::Records => records(call).await,
+        Endpoint::Records => Ok(records(call)),
         Endpoint::Open => open(call).await,
         Endpoint::Close(copy) => {
             let request = ExportRequest { close: true, ..ExportRequest::default() };
@@ -198,11 +196,10 @@ fn about(call: &Call<'_>) -> Result<Response, ApiError> {
 }
 
 /// The current records. They include every change acknowledged before the request.
-async fn records(call: &Call<'_>) -> Result<Response, ApiError> {
-    call.app.catch_up(CURRENT_MAX).await?;
+fn records(call: &Call<'_>) -> Response {
     audit(call, "back up", "");
     let records = records_to_back_up(&call.app.directory().read());
-    Ok(response::of(BYTES, encode_records(records)))
+    response::of(BYTES, encode_records(records))
 }
 
 /// The records that a backup contains: no admin keys, and no tenant that is being purged or

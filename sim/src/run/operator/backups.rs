@@ -8,7 +8,7 @@ use ranch_backup::{
     Api, BackupChoice, BackupError, BackupOptions, Console, InPlaceOptions, Location,
     RepositoryOptions, RestoreOptions, Retention, TenantSelection,
 };
-use ranch_http_client::{Http, Trust};
+use ranch_http_client::{ClientError, Effect, Http, Trust};
 use ranch_proto::api_key::Secret;
 
 use super::Operator;
@@ -111,16 +111,29 @@ pub(super) async fn restore(backup: String, ids: Option<(&str, &str)>) -> Result
         selection: ids.map(|(from, to)| TenantSelection { tenant: from.into(), name: to.into() }),
         rate_mb_s: 0.0,
     };
-    let mut is_repeated = false;
-    repeat(async |api| {
-        let was_tried = std::mem::replace(&mut is_repeated, true);
-        match ranch_backup::restore(api, &options).await {
-            // An earlier attempt has succeeded without learning of it.
-            Err(BackupError::TenantExists { .. }) if was_tried => Ok(()),
-            result => result.map(drop),
+    // Only an attempt that fails at its last request can have succeeded without learning of it.
+    let mut may_have_finished = false;
+    let restored = repeat(async |api| match ranch_backup::restore(api, &options).await {
+        Ok(_) => Ok(true),
+        Err(BackupError::TenantExists { .. }) => Ok(may_have_finished),
+        Err(error) => {
+            may_have_finished |= may_be_from_last_request(&error);
+            Err(error)
         }
-    })
-    .await
+    });
+    ensure(restored.await?, || format!("R2: the restore of {ids:?} says that the tenant exists"))
+}
+
+fn may_be_from_last_request(error: &BackupError) -> bool {
+    match error {
+        // This error does not name its request.
+        BackupError::Client(ClientError::GaveUp { last, effect: Effect::Unknown, .. })
+            if matches!(**last, ClientError::Unreachable { .. }) =>
+        {
+            true
+        }
+        _ => error.to_string().contains("activating tenant"),
+    }
 }
 
 /// Returns false if the backup has another owner's tenant. Without a name, the command chooses.

@@ -21,7 +21,7 @@ use crate::http::response::{self, Response};
 const PROGRESS_TIMEOUT: Duration = Duration::from_secs(1);
 
 pub async fn respond(call: &Call<'_>, id: &str) -> Result<Response, ApiError> {
-    let tenant = call.app.tenant(id).await?;
+    let tenant = call.app.tenant(id)?;
     if call.method == Method::POST {
         start(call, &tenant).await?;
     } else if call.method == Method::DELETE {

@@ -37,8 +37,9 @@ pub async fn add(call: &Call<'_>, body: &Bytes) -> Result<Response, ApiError> {
     let excluded = exclusions::parse("embeddings_exclude", &new.embeddings_exclude)?;
     let tenant = TenantRecord { embeddings_exclude: excluded, ..record_of(new)? };
     check_exclusions(call, &tenant)?;
-    let taken = || Err(ApiError::TenantTaken { tenant: id.clone() });
-    call.app.look_up(|it| if it.tenants.contains_key(&id) { taken() } else { Ok(()) }).await?;
+    if call.app.tenant(&id).is_ok() {
+        return Err(ApiError::TenantTaken { tenant: id });
+    }
     let key = keys::new_key(call, &id, &secret, Role::ReadWrite)?;
     let put = PutTenant { tenant: Some(tenant), keys: vec![key], ..PutTenant::default() };
     let tenant = propose_for_tenant(call, Action::AddTenant(put), "add tenant", &id).await?;

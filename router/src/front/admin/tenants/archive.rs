@@ -49,7 +49,7 @@ const NAMED: &str = "named-scrolls.jsonl";
 
 /// Streams all data of a tenant, even if it is disabled.
 pub async fn archive(call: &Call<'_>, id: &str) -> Result<Response, ApiError> {
-    let tenant = call.app.tenant(id).await?;
+    let tenant = call.app.tenant(id)?;
     let mut phext_pages =
         PhextPages::new(Source::of_tenant(call.app, &tenant), String::new(), None);
     let phexts = phext_pages.next().await?;

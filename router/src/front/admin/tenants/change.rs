@@ -62,7 +62,7 @@ pub async fn patch(call: &Call<'_>, id: &str, body: &Bytes) -> Result<Response, 
         PatchField::Null => require_home_zones(call)?,
         PatchField::Absent => {}
     }
-    let exclusions = changed_exclusions(call, id, &changes).await?;
+    let exclusions = changed_exclusions(call, id, &changes)?;
     let mut patch = changes.patch(id)?;
     if let Some((field, rules)) = exclusions {
         let values = patch.values.get_or_insert_default();
@@ -77,7 +77,7 @@ pub async fn patch(call: &Call<'_>, id: &str, body: &Bytes) -> Result<Response, 
 
 /// The change that adds or removes rules for scrolls that the model never gets. A patch never
 /// replaces the list, because that could remove the rule of a concurrent patch.
-async fn changed_exclusions(
+fn changed_exclusions(
     call: &Call<'_>,
     id: &str,
     changes: &Changes,
@@ -86,7 +86,7 @@ async fn changed_exclusions(
     if added.is_empty() && removed.is_empty() {
         return Ok(None);
     }
-    let known = call.app.tenant(id).await?.embeddings_exclude;
+    let known = call.app.tenant(id)?.embeddings_exclude;
     if removed.is_empty() {
         let rules = exclusions::parse("embeddings_exclude", added)?;
         exclusions::check_count(

@@ -24,7 +24,7 @@ const LABEL_MAX: usize = 100;
 /// Creates a key.
 pub async fn add(call: &Call<'_>, tenant: &str, body: &Bytes) -> Result<Response, ApiError> {
     let new: NewKey = input::json(body).map_err(|error| scope::explain(body).unwrap_or(error))?;
-    call.app.tenant(tenant).await?;
+    call.app.tenant(tenant)?;
     let role = match new.role {
         KeyRole::Rw if new.scope.is_some() => Role::ScopedReadWrite,
         KeyRole::Ro if new.scope.is_some() => Role::ScopedReadOnly,
@@ -59,8 +59,8 @@ pub(crate) async fn create(
 }
 
 /// Lists the keys of a tenant.
-pub async fn list(call: &Call<'_>, tenant: &str) -> Result<Response, ApiError> {
-    call.app.tenant(tenant).await?;
+pub fn list(call: &Call<'_>, tenant: &str) -> Result<Response, ApiError> {
+    call.app.tenant(tenant)?;
     let keys = Keys { tenant_id: tenant.to_owned(), keys: unrevoked(call, tenant) };
     Ok(response::json(StatusCode::OK, &keys))
 }
@@ -77,8 +77,15 @@ pub(crate) fn unrevoked(call: &Call<'_>, tenant: &str) -> Vec<Key> {
 
 /// Revokes a key permanently.
 pub async fn revoke(call: &Call<'_>, tenant: &str, key_id: &str) -> Result<Response, ApiError> {
-    call.app.tenant(tenant).await?;
-    remove(call, tenant, key_id).await?;
+    // An empty id would select the admin keys.
+    let removed =
+        if tenant.is_empty() { Err(ApiError::NoKey) } else { remove(call, tenant, key_id).await };
+    if removed == Err(ApiError::NoKey) {
+        // The meta group does not say whether the key or the tenant is missing.
+        call.app.catch_up().await?;
+        call.app.tenant(tenant)?;
+    }
+    removed?;
     let (tenant_id, key_id) = (tenant.to_owned(), key_id.to_owned());
     Ok(response::json(StatusCode::OK, &RevokedKey { tenant_id, key_id, status: Revoked::Revoked }))
 }

@@ -257,7 +257,7 @@ fn op_of(scroll: BackupScroll) -> Op {
 
 async fn finish(call: &Call<'_>, id: &str, body: &Bytes) -> Result<Response, ApiError> {
     let expected: ExpectedTotals = input::json(body)?;
-    let tenant = call.app.tenant(id).await?;
+    let tenant = call.app.tenant(id)?;
     if tenant.restored.as_ref().is_some_and(|from| from.complete) && !tenant.purging {
         // The request is repeated because the first response was lost.
         return Ok(response::json(StatusCode::OK, &finish_response(&tenant, None)));

@@ -87,8 +87,8 @@ pub fn list(call: &Call<'_>) -> Response {
     response::json(StatusCode::OK, &List { tenants: tenants.collect() })
 }
 
-pub async fn one(call: &Call<'_>, id: &str) -> Result<Response, ApiError> {
-    let tenant = call.app.tenant(id).await?;
+pub fn one(call: &Call<'_>, id: &str) -> Result<Response, ApiError> {
+    let tenant = call.app.tenant(id)?;
     let keys = call.app.directory().read().keys_of(id).count();
     Ok(response::json(StatusCode::OK, &tenant_info(&tenant, keys)))
 }
@@ -118,7 +118,7 @@ pub(super) fn tenant_info(tenant: &TenantRecord, keys: usize) -> TenantInfo {
 
 /// Storage and calls of a tenant, from its shard.
 pub async fn stats(call: &Call<'_>, id: &str) -> Result<Response, ApiError> {
-    let tenant = call.app.tenant(id).await?;
+    let tenant = call.app.tenant(id)?;
     let kind = Some(read_request::Kind::Usage(TenantUsage {}));
     let request = ReadRequest { tenant: tenant.id.clone(), kind, ..ReadRequest::default() };
     let reply = call.app.forward.read(TenantLocation::from(&tenant), request).await?;
