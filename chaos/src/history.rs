@@ -66,6 +66,10 @@ pub struct Batch {
     pub id: u64,
     /// Whether it is applied completely or not at all, and its reads show one moment.
     pub atomic: bool,
+    /// Whether it is large enough to run as a job, so that other requests can get revisions between
+    /// its own.
+    #[serde(default)]
+    pub is_job: bool,
 }
 
 /// The kinds of requests. Each line of a scroll is generated from a token, see [`crate::token`].
@@ -296,7 +300,7 @@ mod tests {
         });
         history.push(Operation {
             action: Action::Swap { token: "t4".into(), expected: 2 },
-            batch: Some(Batch { id: 7, atomic: true }),
+            batch: Some(Batch { id: 7, atomic: true, is_job: true }),
             ..acked(41, 45, 4)
         });
         history.push(Operation {

@@ -24,6 +24,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
+use ranch_proto::limit::Limit;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
@@ -81,6 +82,8 @@ pub struct Workload {
     pub canary: bool,
     /// Usage of the first tenant outside the phext of this workload, in bytes.
     pub ballast_bytes: u64,
+    /// The limits that a simulation has lowered in the servers.
+    pub lowered_limits: Vec<(Limit, u64)>,
 }
 
 impl Workload {
@@ -106,6 +109,7 @@ impl Workload {
             relist_percent: 0,
             canary: false,
             ballast_bytes: 0,
+            lowered_limits: Vec::new(),
         }
     }
 

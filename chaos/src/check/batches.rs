@@ -1,5 +1,5 @@
-//! Rule 6: an atomic batch is applied completely or not at all, no other write to its scrolls
-//! comes between its writes, and its reads show one moment.
+//! Rule 6: an atomic batch is applied completely or not at all, no other write comes between its
+//! writes, and its reads show one moment. Only a job lets writes to other scrolls in between.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -15,7 +15,7 @@ pub fn check(index: &Index<'_>, violations: &mut Vec<Violation>) {
             continue;
         }
         let found = partial(index, id, parts)
-            .or_else(|| interrupted(index, id, parts))
+            .or_else(|| revisions.interrupted(index, id, parts))
             .or_else(|| revisions.torn(index, id, parts));
         violations.extend(found);
     }
@@ -31,28 +31,24 @@ fn partial(index: &Index<'_>, id: u64, parts: &[Position]) -> Option<Violation> 
     Some(Violation::PartialBatch { id, done, undone })
 }
 
-/// Finds another request that has written to a scroll of the batch between the batch's revisions.
-fn interrupted(index: &Index<'_>, id: u64, parts: &[Position]) -> Option<Violation> {
-    let own: Vec<_> = parts.iter().filter_map(|&at| index.revisions[at]).collect();
-    let (first, last) = (*own.iter().min()?, *own.iter().max()?);
-    let scrolls = parts.iter().filter_map(|&at| {
-        let operation = &index.history[at];
-        index.scrolls.get(&(operation.tenant.as_str(), operation.scroll.as_str()))
-    });
-    let mut revisions =
-        scrolls.flat_map(|scroll| &scroll.operations).filter_map(|&at| index.revisions[at]);
-    let revision = revisions.find(|it| (first..=last).contains(it) && !own.contains(it))?;
-    Some(Violation::Interrupted { id, first, last, revision })
-}
-
-/// The revisions of the atomic batches.
+/// The revisions of each tenant's writes, and of the atomic batches.
 struct Revisions<'a> {
+    /// Each write with its scroll, sorted by revision.
+    by_tenant: HashMap<&'a str, Vec<(u64, &'a str)>>,
     /// For each write in an atomic batch, by its revision, the highest revision of that batch.
     last_of_batch: HashMap<(&'a str, u64), u64>,
 }
 
 impl<'a> Revisions<'a> {
     fn of(index: &Index<'a>) -> Self {
+        let mut by_tenant: HashMap<&str, Vec<_>> = HashMap::new();
+        for (operation, revision) in index.history.iter().zip(&index.revisions) {
+            let write = revision.map(|revision| (revision, operation.scroll.as_str()));
+            by_tenant.entry(&operation.tenant).or_default().extend(write);
+        }
+        for writes in by_tenant.values_mut() {
+            writes.sort_unstable();
+        }
         let mut last_of_batch = HashMap::new();
         for parts in index.batches.values() {
             let known: Vec<_> = parts.iter().filter_map(|&at| index.revisions[at]).collect();
@@ -62,7 +58,23 @@ impl<'a> Revisions<'a> {
                 last_of_batch.extend(known.iter().map(|known| ((tenant, *known), *last)));
             }
         }
-        Self { last_of_batch }
+        Self { by_tenant, last_of_batch }
+    }
+
+    /// Finds another request with a revision between those of the batch.
+    fn interrupted(&self, index: &Index<'a>, id: u64, parts: &[Position]) -> Option<Violation> {
+        let own: Vec<_> = parts.iter().filter_map(|&at| index.revisions[at]).collect();
+        let (first, last) = (*own.iter().min()?, *own.iter().max()?);
+        let operation = &index.history[parts[0]];
+        let is_job = operation.batch.is_some_and(|batch| batch.is_job);
+        let is_held =
+            |scroll: &str| !is_job || parts.iter().any(|&at| index.history[at].scroll == scroll);
+        let all = self.by_tenant.get(operation.tenant.as_str())?;
+        let from = all.partition_point(|&(revision, _)| revision < first);
+        let mut within = all[from..].iter().take_while(|&&(revision, _)| revision <= last);
+        let &(revision, _) =
+            within.find(|(revision, scroll)| !own.contains(revision) && is_held(scroll))?;
+        Some(Violation::Interrupted { id, first, last, revision })
     }
 
     /// Finds reads of the batch that cannot show one moment: one scroll had already changed when

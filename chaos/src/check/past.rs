@@ -40,10 +40,10 @@ pub fn scroll(index: &Index<'_>, scroll: &Scroll, violations: &mut Vec<Violation
     }
 }
 
-/// Whether a write belongs to a batch that may have been unfinished when another request got a
+/// Whether a write belongs to a job that may have been unfinished when another request got a
 /// revision.
 fn may_end_after(index: &Index<'_>, write: Position, revision: u64) -> bool {
-    let Some(batch) = index.history[write].batch else { return false };
+    let Some(batch) = index.history[write].batch.filter(|batch| batch.is_job) else { return false };
     let parts = &index.batches[&batch.id];
     let is_later = |&part: &Position| match index.revisions[part] {
         Some(own) => own > revision,

@@ -405,22 +405,28 @@ fn atomic_batches_apply_completely_and_at_once() {
 
     let half = pair(acked(3), Outcome::Refused { status: 412 });
     assert_fails!(end(half, &["x", "a"], &["y"]), Violation::PartialBatch { id: 1, .. });
-    let between = pair(acked(3), acked(6)).append(12, "z", 5).of("z").read(90, 5, &["z"]).of("z");
-    let between = between.read(90, 3, &["x", "a"]).of("x").read(90, 6, &["y", "b"]).of("y");
-    between.passes();
+    let between = || {
+        let builder =
+            pair(acked(3), acked(6)).append(12, "z", 5).of("z").read(90, 5, &["z"]).of("z");
+        builder.read(90, 3, &["x", "a"]).of("x").read(90, 6, &["y", "b"]).of("y")
+    };
+    between().in_jobs().passes();
+    assert_fails!(between(), Violation::Interrupted { revision: 5, .. });
     let within = pair(acked(3), acked(6)).append(12, "z", 5).of("x");
     let within = within.read(90, 5, &["x", "a", "z"]).of("x").read(90, 6, &["y", "b"]).of("y");
-    assert_fails!(within, Violation::Interrupted { revision: 5, .. });
-    // The batch has not happened at a revision between its own.
+    assert_fails!(within.in_jobs(), Violation::Interrupted { revision: 5, .. });
+    // A batch that runs as a job has not happened at a revision between its own.
     let before = |at| {
         let builder = pair(acked(3), acked(6)).read(30, 1, &["x"]).past(at).of("x");
         builder.read(90, 3, &["x", "a"]).of("x").read(90, 6, &["y", "b"]).of("y")
     };
-    before(5).passes();
-    before(5).not_atomic().passes();
-    for at in [3, 6] {
-        assert_fails!(before(at).not_atomic(), Violation::PastTooOld { revision: 3, .. });
-        assert_fails!(before(at), Violation::PastTooOld { shown: 1, revision: 3, .. });
+    before(5).in_jobs().passes();
+    before(5).in_jobs().not_atomic().passes();
+    for history in [before(5), before(3).in_jobs(), before(6).in_jobs()] {
+        assert_fails!(history, Violation::PastTooOld { shown: 1, revision: 3, .. });
+    }
+    for history in [before(5), before(3).in_jobs(), before(6).in_jobs()] {
+        assert_fails!(history.not_atomic(), Violation::PastTooOld { revision: 3, .. });
     }
     // A read shows one part of a batch of unknown outcome, so the other part must be there, too.
     let unknown = || pair(Outcome::Unknown { status: None }, Outcome::Unknown { status: None });

@@ -155,7 +155,7 @@ pub enum Violation {
         /// A part that was refused.
         undone: String,
     },
-    /// Another write to a scroll of an atomic batch came between those of the batch.
+    /// Another write came between those of an atomic batch, or changed a scroll that its job held.
     #[error("R2: revision {revision} came between {first} and {last} of batch {id}")]
     Interrupted {
         /// The batch.

@@ -4,7 +4,11 @@ use std::collections::HashMap;
 
 use http::Method;
 use ranch_api::batch::{OpResult, Results};
+use ranch_proto::job::{change_work, step_work};
+use ranch_proto::limit::Limit;
 use ranch_proto::phext::PhextReader;
+use ranch_proto::stage::COMMAND_BYTES_MAX;
+use ranch_proto::value::INLINE_MAX;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -20,6 +24,8 @@ use crate::token;
 const PARTS_MAX: usize = 4;
 /// Status of a write that was not applied because another one failed ("Failed Dependency").
 const BECAUSE_OF_ANOTHER: u16 = 424;
+/// Maximum bytes by which the command of a batch, as its router estimates it, exceeds its JSON.
+const COMMAND_OVERHEAD_BYTES: usize = 512;
 
 #[derive(Deserialize)]
 struct Failure {
@@ -62,6 +68,7 @@ impl Worker {
     async fn batch(&mut self, parts: Vec<(String, Action)>, atomic: bool) -> Vec<Operation> {
         let ops: Vec<Value> = parts.iter().map(|(scroll, action)| op(scroll, action)).collect();
         let body = json!({ "ops": ops, "atomic": atomic }).to_string();
+        let is_job = is_job(parts.len(), body.len(), &self.workload.lowered_limits);
         let json = [("content-type", "application/json")];
         let invoked_us = self.elapsed_us();
         let answer = self.client.send(Method::POST, "/api/v2/batch", &json, body).await;
@@ -70,7 +77,7 @@ impl Worker {
         let id = u64::from(self.number) << 40 | self.next_number();
         let operations = parts.into_iter().zip(outcomes).map(|((scroll, action), outcome)| {
             let operation = self.operation(&scroll, action, invoked_us, returned_us, outcome);
-            Operation { batch: Some(Batch { id, atomic }), ..operation }
+            Operation { batch: Some(Batch { id, atomic, is_job }), ..operation }
         });
         operations.collect()
     }
@@ -118,6 +125,16 @@ impl Worker {
         numbers.truncate(self.rng.usize(parts_max.min(2)..=parts_max));
         numbers.into_iter().map(|number| self.scroll(number)).collect()
     }
+}
+
+/// Whether a batch has too many operations or bytes for one step (decision 038).
+fn is_job(operations: usize, json_bytes: usize, limits: &[(Limit, u64)]) -> bool {
+    let lowered = |limit| limits.iter().find(|it| it.0 == limit).map_or(u64::MAX, |it| it.1);
+    let step_work = step_work().min(lowered(Limit::StepWork));
+    let bytes = (json_bytes + COMMAND_OVERHEAD_BYTES) as u64;
+    let is_staged = bytes > lowered(Limit::CommandBytes).min(COMMAND_BYTES_MAX as u64);
+    operations as u64 * change_work(0, 0) > step_work
+        || (is_staged && bytes > 2 * INLINE_MAX && change_work(0, bytes / 2) > step_work)
 }
 
 fn op(scroll: &str, action: &Action) -> Value {

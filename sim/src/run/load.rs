@@ -88,6 +88,7 @@ impl Load {
             watchers: load.tenants,
             watch_events_max: load.watch_events_max,
             relist_percent: load.relist_percent,
+            lowered_limits: plan.limits.clone(),
             ..Workload::new(router, "", "")
         }
         .start();

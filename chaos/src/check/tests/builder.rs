@@ -46,10 +46,16 @@ impl HistoryBuilder {
         self
     }
 
+    /// Makes all batches so far run as jobs.
+    pub fn in_jobs(mut self) -> Self {
+        self.0.iter_mut().flat_map(|it| &mut it.batch).for_each(|batch| batch.is_job = true);
+        self
+    }
+
     /// Makes the last operation part of an atomic batch, on a scroll of its own.
     pub fn part(mut self, id: u64, scroll: &str) -> Self {
         let last = self.0.last_mut().unwrap();
-        last.batch = Some(Batch { id, atomic: true });
+        last.batch = Some(Batch { id, atomic: true, is_job: false });
         scroll.clone_into(&mut last.scroll);
         self
     }

@@ -219,7 +219,7 @@ fn simulate(seed: u64, clients: u32) -> Vec<Operation> {
                 (true, false) => refused,
                 (false, _) => Outcome::Unknown { status: None },
             };
-            let batch = Some(Batch { id: nth as u64, atomic: true });
+            let batch = Some(Batch { id: nth as u64, atomic: true, is_job: false });
             history.push(add(scroll, action, outcome, batch));
         }
     }
