@@ -1,4 +1,5 @@
-//! Rate limits, daily limits and counts of calls, with several routers and crashes of all nodes.
+//! Rate limits, daily limits, call counts and quotas, with several routers and crashes of all
+//! nodes.
 
 use std::cell::OnceCell;
 use std::net::SocketAddr;
@@ -152,4 +153,46 @@ async fn counts_survive_a_crash_of_all_nodes() {
     let after = stats(&ranch, "will").await;
     assert_eq!(after["api_calls_today"], 75, "{after}");
     assert!(after["last_active"].as_str().unwrap() >= active.as_str().unwrap(), "{after}");
+}
+
+/// R5: 50 concurrent writers never exceed a quota, and writes succeed again after a delete.
+#[tokio::test]
+async fn fifty_writers_do_not_exceed_a_quota() {
+    const WRITERS: usize = 50;
+    const COST: usize = 1_000 + 64;
+    let (ranch, _) = ranch_with("first").await;
+    let key = tenant(&ranch, &json!({"tenant_id": "edge", "quota_mb": 0.1})).await;
+    // 0.1 MB of 2^20 bytes, rounded.
+    let most = 104_858 / COST;
+    let mut writers = JoinSet::new();
+    for writer in 1..=WRITERS {
+        let mut client = ranch.client(Some(&key));
+        writers.spawn(async move {
+            let mut stored = Vec::new();
+            for nth in 1..=6 {
+                let at = format!("{writer}.1.1/1.1.1/1.1.{nth}");
+                match client.write("q", &at, "x".repeat(1_000)).await.unwrap().status {
+                    200 => stored.push(at),
+                    status => assert_eq!(status, 507),
+                }
+            }
+            stored
+        });
+    }
+    let stored: Vec<String> = writers.join_all().await.into_iter().flatten().collect();
+    assert_eq!(stored.len(), most, "exactly as many as fit");
+    assert_eq!(stats(&ranch, "edge").await["scrolls"], most);
+    assert_eq!(stats(&ranch, "edge").await["storage_used_bytes"], most * COST);
+
+    let mut client = ranch.client(Some(&key));
+    for at in &stored[..3] {
+        assert_eq!(
+            client.write("q", "99.1.1/1.1.1/1.1.1", "x".repeat(1_000)).await.unwrap().status,
+            507
+        );
+        assert_eq!(client.delete("q", at).await.unwrap().status, 200);
+        let again = client.write("q", at, "y".repeat(1_000)).await.unwrap();
+        assert_eq!(again.status, 200, "{}", again.text());
+    }
+    assert_eq!(stats(&ranch, "edge").await["storage_used_bytes"], most * COST);
 }

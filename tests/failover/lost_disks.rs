@@ -1,9 +1,50 @@
-//! A data directory that is replaced by an old copy. The simulation loses whole disks.
+//! Data directories that are lost, or replaced by an old copy, while their node is stopped.
 
 use std::fs;
 
+use ranch_chaos::Cluster;
+use ranch_chaos::cluster::Shard;
+
 use crate::support::ranch_with;
 use crate::{LIMIT, TENANT, judge, leader_and_follower, load, wait_until_healthy};
+
+/// Number of log entries after which a shard purges the first ones.
+const ENTRIES: usize = 400;
+
+/// R1, R9: a node whose directory was deleted gets its data from the others, and then counts
+/// towards a majority again.
+#[tokio::test]
+async fn a_node_with_a_lost_disk_gets_its_data_again() {
+    let (mut ranch, key) = ranch_with(TENANT).await;
+    let running = load(&ranch, &key, 21).await;
+    let (leader, follower) = leader_and_follower(&ranch).await;
+    for lost in [follower, leader] {
+        ranch.node(lost).unwrap().kill().unwrap();
+        let mut client = ranch.client(Some(&key)).with_limit(LIMIT);
+        for _ in 0..ENTRIES {
+            assert_eq!(client.write("log", "filler", "x").await.unwrap().status, 200);
+        }
+        // Meanwhile, the state is flushed and the log is purged.
+        running.progress(200, LIMIT).await.expect("requests succeed");
+        fs::remove_dir_all(&ranch.node_config(lost).unwrap().data_dir).unwrap();
+        ranch.node(lost).unwrap().start().unwrap();
+        wait_until_healthy(&ranch).await;
+        let new_replica = format!("{lost}.2");
+        let votes = |shard: &Shard| shard.voters.contains(&new_replica) && shard.voters.len() == 3;
+        let on_all_shards = |cluster: &Cluster| cluster.shards.iter().all(votes);
+        let waited =
+            ranch.wait_cluster("the new replicas to become voters", LIMIT, on_all_shards).await;
+        waited.expect("the node votes under its next incarnation");
+        let log = ranch.node(lost).unwrap().log();
+        assert!(log.contains("installing a snapshot"), "node {lost} was filled from the log");
+        let other = ranch.node_ids().into_iter().find(|id| *id != lost).unwrap();
+        ranch.node(other).unwrap().kill().unwrap();
+        running.progress(50, LIMIT).await.expect("the refilled node makes a majority");
+        ranch.node(other).unwrap().start().unwrap();
+        wait_until_healthy(&ranch).await;
+    }
+    judge(&ranch, running).await;
+}
 
 /// R1, R9: an old copy of a node's directory is consistent, but lacks writes that the node
 /// acknowledged since. The other nodes detect that, and the node gets a new incarnation.

@@ -1,6 +1,6 @@
 //! Short scenarios of `ranch-chaos` with fixed seeds, and a canary: an artificial error that the
-//! checker must always find. The simulation gives other faults to the same checkers, and
-//! `make chaos` runs all scenarios with real processes.
+//! checker must always find. The simulation gives other faults to the same checkers, but it
+//! has neither real sockets nor real signals. `make chaos` runs all scenarios, and for longer.
 
 // A test fails by panicking.
 #![allow(clippy::unwrap_used, clippy::expect_used)]
@@ -66,6 +66,42 @@ async fn killed_leaders() {
     check_scenario(Scenario::find("kill-leader").unwrap(), 1, FAULTS).await;
 }
 
+/// R1, R2, R3, R4, R6, R10.
+#[tokio::test(flavor = "multi_thread")]
+async fn paused_leaders() {
+    check_scenario(Scenario::find("pause-leader").unwrap(), 2, FAULTS).await;
+}
+
+/// R1, R2, R3, R4, R5, R10.
+#[tokio::test(flavor = "multi_thread")]
+async fn tenants_near_their_quota() {
+    check_scenario(Scenario::find("quota-edge").unwrap(), 3, FAULTS).await;
+}
+
+/// R1, R2, R3, R4, R7, R10.
+#[tokio::test(flavor = "multi_thread")]
+async fn joining_and_leaving_nodes() {
+    let mut scenario = Scenario::find("grow-shrink").unwrap();
+    (scenario.workload.tenants, scenario.workload.clients) = (20, 40);
+    scenario.workload.rate_per_s = Some(100);
+    check_scenario(scenario, 4, FAULTS).await;
+}
+
+/// R1, R2, R3, R4, R10, R17, with the faults that need no namespaces.
+#[tokio::test(flavor = "multi_thread")]
+async fn competing_for_locks() {
+    let faults = vec!["pause".to_owned(), "kill".to_owned()];
+    let mut scenario = Scenario::find("locks").unwrap().restrict(faults).unwrap();
+    scenario.ranch.topology = Topology::Processes;
+    check_scenario(scenario, 6, FAULTS).await;
+}
+
+/// R1, R2, R3, R4, R10.
+#[tokio::test(flavor = "multi_thread")]
+async fn operations_on_folders() {
+    check_scenario(Scenario::find("folders").unwrap(), 8, FAULTS).await;
+}
+
 /// R1, R2, R3, R4, R10, with operations on large folders, and the faults that need no namespaces.
 #[tokio::test(flavor = "multi_thread")]
 async fn moving_tenants() {
@@ -93,6 +129,20 @@ async fn a_lost_majority() {
     let mut scenario = Scenario::find("majority-lost").unwrap();
     scenario.disasters.truncate(2);
     check_scenario(scenario, 6, Duration::ZERO).await;
+}
+
+/// R1, R2, R3, R4, with TLS and two survivors.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_lost_majority_of_five() {
+    let mut scenario = Scenario::find("majority-lost-of-five").unwrap();
+    scenario.disasters.truncate(1);
+    check_scenario(scenario, 7, Duration::ZERO).await;
+}
+
+/// R1, R19, for one round of episodes.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_bad_day() {
+    check_scenario(Scenario::find("bad-day").unwrap(), 1, Duration::ZERO).await;
 }
 
 /// R1, R2, R3, R4, R10, and a calm phase with the default timeouts. Then one site is cut off.
