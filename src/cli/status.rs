@@ -26,6 +26,13 @@ const BAR: u64 = 30;
                         warnings. docs/reference/checks.md lists the checks. The JSON has \
                         `nodes`, `routers`, `shards`, `tenants`, `notes`, `checks` and \
                         `problems`.")]
+// Health checks run this command, so an outage is its result.
+#[command(mut_arg("patience_s", |it| {
+    it.default_value("0").help("Seconds to wait for a router that is down")
+}))]
+#[command(mut_arg("idle_timeout_s", |it| {
+    it.default_value("15").help("Seconds after which a silent connection counts as broken")
+}))]
 pub struct StatusArgs {
     /// List the background tasks of the nodes, with their last run and last error.
     #[arg(long)]

@@ -22,6 +22,9 @@ const WAIT_S: u64 = 20;
 
 Every replica of a shard hashes its rows at the same log entry, and all hashes must be equal.
 The ranch replaces replicas that differ from a majority; `ranch status` shows the progress.")]
+#[command(mut_arg("patience_s", |it| {
+    it.help("Seconds to retry during an outage [default: 0, or 60 once the comparison has begun]")
+}))]
 pub struct VerifyStateArgs {
     /// Maximum time to wait for all shards, in seconds.
     #[arg(long, value_name = "SECONDS", default_value_t = 3_600)]
@@ -35,10 +38,13 @@ pub struct VerifyStateArgs {
 pub async fn run(args: VerifyStateArgs) -> Result<(), CliError> {
     let http = args.admin.http()?.0.held_for(Duration::from_secs(WAIT_S));
     let until = Instant::now() + Duration::from_secs(args.timeout_s);
+    // Monitoring runs this command, so an outage at its start is a result.
+    let first = http.clone().with_patience(args.admin.url.deadlines.patience_or(Duration::ZERO));
     let mut id = String::new();
     let (json, response) = loop {
         let path = format!("/api/v2/admin/cluster/verify?wait_s={WAIT_S}{id}");
         let call = Call { changes: false, ..Call::post(path, "comparing the replicas") };
+        let http = if id.is_empty() { &first } else { &http };
         let json: Value = http.ask_json(&call).await?;
         let response: VerifyResponse = http.parse_json(&call.what, json.clone())?;
         let running = groups(&response).any(|group| group.verdict == Verdict::Running);

@@ -95,6 +95,9 @@ impl<'a> Cell<'a> {
             command.env("RANCH_PATIENCE_S", "1");
             return self.check_failure(command, cause).await;
         }
+        if self.row.is_check {
+            command.env("RANCH_PATIENCE_S", "60");
+        }
         if condition.outcome == Outcome::SucceedsWithShortTimeout {
             command.env("RANCH_IDLE_TIMEOUT_S", SHORT_IDLE_TIMEOUT_S);
         }

@@ -17,6 +17,8 @@ pub struct Row {
     /// An error with which the command has done its job, too: it reports slow nodes, as a busy
     /// machine has them.
     pub verdict: Option<&'static str>,
+    /// Whether it is a health check, which retries only on request.
+    pub is_check: bool,
 }
 
 /// The tenant with which a cell begins.
@@ -30,7 +32,16 @@ pub enum Tenant {
 
 pub const fn row(line: &'static str, expected: &'static [&'static str]) -> Row {
     let (before, after, verdict) = (None, None, None);
-    Row { line, expected, tenant: Tenant::Small, input: "", before, after, verdict }
+    Row {
+        line,
+        expected,
+        tenant: Tenant::Small,
+        input: "",
+        before,
+        after,
+        verdict,
+        is_check: false,
+    }
 }
 
 impl Row {
@@ -48,6 +59,10 @@ impl Row {
 
     const fn after(self, line: &'static str) -> Self {
         Self { after: Some(line), ..self }
+    }
+
+    const fn check(self) -> Self {
+        Self { is_check: true, ..self }
     }
 
     pub const fn or_verdict(self, error: &'static str) -> Self {
@@ -139,8 +154,8 @@ pub const TENANTS: &[Row] = &[
 
 /// All cells share the state that these commands change, so only their output is checked.
 pub const CLUSTER: &[Row] = &[
-    global("verify-state --json", &["\"meta\""]),
-    global("status", &["cluster version"]).or_verdict("PROBLEM: "),
+    global("verify-state --json", &["\"meta\""]).check(),
+    global("status", &["cluster version"]).or_verdict("PROBLEM: ").check(),
     global("cluster set --balance-tenants on", &["balance tenants: on"]),
     global("cluster plan", &["PLANNED"]),
     global("node drain node3", &["node3 leads nothing"]),

@@ -24,6 +24,22 @@ pub fn through(relay: &Relay, mut command: Command, key: &str) -> Command {
     command
 }
 
+/// R13: health checks rely on a prompt failure.
+#[tokio::test]
+async fn health_checks_report_an_outage_without_waiting() {
+    let (ranch, key) = small_ranch("will").await;
+    for (rule, cause) in [("unreachable", "cannot connect"), ("bad-gateway", "502")] {
+        let relay = relay_with(ranch.addr(), rule).await;
+        for line in ["status", "status --json", "status --tasks", "verify-state"] {
+            let mut check = through(&relay, command(&ranch, line.split(' ')), &key);
+            let output = check.output().await.unwrap();
+            let error = refusal(&output);
+            assert!(error.contains(cause) && !error.contains("retrying"), "{line}: {error}");
+            assert_eq!(output.status.code(), Some(1), "{line}");
+        }
+    }
+}
+
 /// The kernel would accept megabytes of the response, and then nothing for several seconds.
 #[tokio::test]
 async fn the_router_serves_a_slow_download_to_its_end() {
