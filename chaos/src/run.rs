@@ -264,7 +264,7 @@ async fn start_lockers(
 
 async fn launch(plan: &Plan) -> Result<Ranch, HarnessError> {
     if plan.scenario.ranch.released_data {
-        return Ranch::launch_released(&plan.binary, &layout(plan)).await;
+        return Ranch::launch_released(&plan.binary, &layout(plan), plan.seed).await;
     }
     let mut ranch = Ranch::prepare(&plan.binary, &layout(plan))?;
     if let Some(neighbour) = &plan.scenario.neighbour {

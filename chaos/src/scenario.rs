@@ -194,7 +194,7 @@ pub struct RanchShape {
     pub disk_mib: u64,
     /// Whether its processes use TLS.
     pub tls: bool,
-    /// Whether it begins with the data of the last release, which has three nodes and four shards,
+    /// Whether it begins with the data of a release, which has three nodes and four shards,
     /// and migrates it after half of the time.
     pub released_data: bool,
 }

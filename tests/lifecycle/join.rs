@@ -179,7 +179,7 @@ async fn refused_joins_are_explained_and_change_nothing() {
         ("hello", "x", &own, None, "no join token: they are made by `ranch node token`"),
         (good, "node2", &own, None, NAME_TAKEN),
         (good, "x", &taken, None, "cannot listen on … in use … Choose another `addr`"),
-        (good, "x", &own, Some(crate::versions::OLD), TOO_OLD),
+        (good, "x", &own, Some(crate::versions::VERSION_5), TOO_OLD),
         (good, "x", &own, Some("1-6/5-6"), NO_COMMON_PROTOCOL),
     ] {
         let mut process = new_machine.joining_as(at, token, name, addr, &[]);

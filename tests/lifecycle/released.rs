@@ -1,9 +1,12 @@
 //! Released versions: this version opens all their data (R12), and keeps their interfaces (R13).
 //! Each release has a directory below `released/`, which `released/add` creates.
 
+mod contexts;
 mod features;
 mod interface;
 mod old_clusters;
+mod parts;
+mod unfinished;
 mod vault;
 
 use std::fs;
@@ -21,7 +24,7 @@ use ranch_chaos::ranch::ADMIN_KEY;
 use ranch_chaos::reaper::Reaper;
 use ranch_chaos::wait::until;
 use ranch_chaos::workload::RunningWorkload;
-use ranch_chaos::{Client, Cluster, Layout, Ranch, Workload};
+use ranch_chaos::{Client, Cluster, Layout, Ranch, Response, Workload};
 use ranch_proto::versions::FORMATS;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -29,7 +32,7 @@ use serde_json::{Value, json};
 use crate::embedding_model::{Fault, Model};
 use crate::growing_ranch::GrowingRanch;
 use crate::support::{BINARY, cli, refusal, stdout};
-use crate::versions::{OLD, OLD_FORMAT, VERSIONS};
+use crate::versions::{OLD, OLD_FORMAT, VERSION_5, VERSIONS};
 use crate::{LIMIT, judge, support};
 
 /// Binary of a release, to create its data or to upgrade from it. Without it, this binary imitates
@@ -58,6 +61,10 @@ struct Contents {
     features: Option<features::Features>,
     /// Absent before release 0.4.0.
     vault: Option<vault::Vault>,
+    /// Absent before release 0.5.0.
+    parts: Option<parts::Parts>,
+    /// Absent before release 0.5.0.
+    unfinished: Option<unfinished::Unfinished>,
 }
 
 #[derive(Debug, Deserialize, Serialize)]
@@ -98,6 +105,20 @@ async fn admin(ranch: &Ranch, path: &str) -> Value {
 
 fn members(object: &Value, names: &[&str]) -> Value {
     names.iter().map(|name| ((*name).to_owned(), object[name].clone())).collect()
+}
+
+/// Whether `now` equals `released`, except for the members that later versions have added.
+fn includes(now: &Value, released: &Value) -> bool {
+    released.as_object().map_or_else(
+        || now == released,
+        |members| members.iter().all(|(name, value)| includes(&now[name], value)),
+    )
+}
+
+#[track_caller]
+fn succeeded(response: Response) -> Response {
+    assert_eq!(response.status, 200, "{}", response.text());
+    response
 }
 
 /// Status and limits of a tenant.
@@ -205,7 +226,9 @@ fn path(path: &Path) -> &str {
 async fn add() {
     let binary = std::env::var(RELEASED_BINARY).expect("the binary of the release");
     let into = PathBuf::from(std::env::var(RELEASED_DIR).expect("where its data is to be"));
-    let (mut ranch, model) = (Ranch::prepare(&binary, &layout()).unwrap(), Model::start());
+    // A tenant can get a home zone only if nodes have zones. It keeps the setting without them.
+    let layout = Layout { zones: 3, ..layout() };
+    let (mut ranch, model) = (Ranch::prepare(&binary, &layout).unwrap(), Model::start());
     vault::configure(&mut ranch, model.addr);
     ranch.start_all().unwrap();
     ranch.wait_ready().await.unwrap();
@@ -217,6 +240,8 @@ async fn add() {
         contents.scrolls.extend(write_all(&ranch, &tenant).await);
         if id == "farm" {
             contents.features = Some(features::add(&ranch, &tenant, &contents.scrolls).await);
+            contents.parts = Some(parts::add(&ranch, &tenant).await);
+            contexts::add(&ranch, &tenant).await;
             contents.vault = Some(vault::add(&ranch, &tenant).await);
         }
         if id == "closed" {
@@ -230,11 +255,9 @@ async fn add() {
     command.args(["backup", path(&backup), "--url", &ranch.url(), "--admin-key", ADMIN_KEY]);
     // The release may not understand the `ranch.toml` of this checkout.
     stdout(&command.current_dir(ranch.dir()).output().await.unwrap());
-    // One node is killed, so that its log needs recovery.
-    ranch.node(3).unwrap().kill().unwrap();
-    for id in [1, 2] {
-        assert!(ranch.node(id).unwrap().stop(LIMIT).await.unwrap().success());
-    }
+    // This kills two nodes, so that their logs need recovery.
+    contents.unfinished = Some(unfinished::add(&mut ranch).await);
+    assert!(ranch.node(1).unwrap().stop(LIMIT).await.unwrap().success());
     fs::create_dir_all(&into).unwrap();
     let pack = |name: &str, dirs: &[&str]| {
         let file = into.join(name);
@@ -244,6 +267,7 @@ async fn add() {
     pack(NODES, &["node1", "node2", "node3"]);
     pack(BACKUP, &["backup"]);
     pack(FOLDER, &[vault::NAME]);
+    fs::write(into.join(contexts::FILE), fs::read(contexts::file(&ranch)).unwrap()).unwrap();
     let text = serde_json::to_string_pretty(&contents).unwrap() + "\n";
     fs::write(into.join(CONTENTS), text).unwrap();
 
@@ -261,6 +285,11 @@ fn releases() -> Vec<(PathBuf, Contents)> {
     dirs.iter()
         .map(|dir| (dir.clone(), serde_json::from_str(&contents(dir)).expect("good contents")))
         .collect()
+}
+
+/// Data of the release with this name.
+fn release_named(name: &str) -> (PathBuf, Contents) {
+    releases().into_iter().find(|(dir, _)| dir.ends_with(name)).unwrap()
 }
 
 fn unpack(release: &Path, name: &str, into: &Path) {
@@ -308,6 +337,9 @@ async fn assert_unchanged(ranch: &Ranch, contents: &Contents) {
     if let Some(vault) = &contents.vault {
         vault.assert_unchanged(ranch).await;
     }
+    if let Some(parts) = &contents.parts {
+        parts.assert_unchanged(ranch).await;
+    }
 }
 
 async fn set_enabled(ranch: &Ranch, tenants: &[&str], enabled: bool) {
@@ -324,6 +356,9 @@ async fn assert_remembered(ranch: &Ranch, contents: &Contents) {
     if let Some(features) = &contents.features {
         features.assert_history(ranch).await;
     }
+    if let Some(parts) = &contents.parts {
+        parts.assert_history(ranch).await;
+    }
     for tenant in contents.tenants.iter().filter(|tenant| tenant.record["status"] == "active") {
         let mut client = ranch.client(Some(&tenant.key));
         assert_eq!(insert_once(&mut client, "1.1.1/1.1.1/2.2.2").await, "Inserted 4 bytes");
@@ -331,7 +366,7 @@ async fn assert_remembered(ranch: &Ranch, contents: &Contents) {
 }
 
 /// R1, R12: three nodes start with the data of each release, before and after raising the cluster
-/// version. Its synced folder continues, and a new cluster restores its backup.
+/// version. Its contexts and its synced folder work, and a new cluster restores its backup.
 #[tokio::test]
 async fn the_data_and_the_backup_of_every_release_are_opened() {
     let model = Model::start();
@@ -355,6 +390,9 @@ async fn the_data_and_the_backup_of_every_release_are_opened() {
         if let Some(vault) = &contents.vault {
             vault.assert_vectors(&growing.ranch).await;
             unpack(&release, FOLDER, growing.ranch.dir());
+            if release.join(contexts::FILE).exists() {
+                contexts::assert_usable(&release, &growing.ranch).await;
+            }
             vault.assert_sync_continues(&growing.ranch).await;
         }
         drop(growing);
@@ -441,14 +479,26 @@ async fn start_router(ranch: &Ranch, release: &Release) -> (Process, SocketAddr)
     (router, addr)
 }
 
-/// R7, R12: the nodes of the previous release are upgraded, rolled back and upgraded again, with
-/// load through an old and a new router. The old router holds the cluster version back.
+/// R7, R12.
 #[tokio::test]
 async fn the_newest_release_is_upgraded_and_rolled_back() {
     let (data, contents) = releases().into_iter().max_by_key(|(dir, _)| dir.clone()).unwrap();
     let binary = std::env::var_os(RELEASED_BINARY);
     let release = binary.map_or(Release::Imitated(OLD), |path| Release::Binary(path.into()));
-    let mut growing = start_nodes(&data, &release);
+    upgrade_and_roll_back(&data, &contents, release, OLD_FORMAT).await;
+}
+
+/// R7, R12.
+#[tokio::test]
+async fn cluster_version_5_is_upgraded_and_rolled_back() {
+    let (data, contents) = release_named("0.4.0");
+    upgrade_and_roll_back(&data, &contents, Release::Imitated(VERSION_5), 5).await;
+}
+
+/// Upgrades the nodes of a release, rolls them back and upgrades them again, with load through an
+/// old and a new router. The old router holds the cluster version at `format`.
+async fn upgrade_and_roll_back(data: &Path, contents: &Contents, release: Release, format: u32) {
+    let mut growing = start_nodes(data, &release);
     growing.ranch.router().start().unwrap();
     growing.ranch.wait_ready().await.unwrap();
     let old_key = growing.ranch.add_tenant("old").await.unwrap();
@@ -463,26 +513,29 @@ async fn the_newest_release_is_upgraded_and_rolled_back() {
     let new = load(growing.ranch.addr(), "new", &new_key, 93).await;
 
     roll(&mut growing.ranch, None, &[&old, &new]).await;
-    let names_router = |now: &Value| {
-        now["notes"].to_string().contains("until the router at 127.0.0.1")
-            && now["routers"].as_array().is_some_and(|routers| routers.len() == 2)
-    };
-    growing.wait("a note about the old router", names_router).await;
-    let refused = refusal(&cli(&growing.ranch, "", ["upgrade", "--finish"]).await);
-    assert!(refused.contains("the router at 127.0.0.1 runs version"), "{refused}");
+    let has_both = |now: &Value| now["routers"].as_array().is_some_and(|all| all.len() == 2);
+    growing.wait("both routers", has_both).await;
+    if format < FORMATS.max {
+        let names_router = |now: &Value| {
+            has_both(now) && now["notes"].to_string().contains("until the router at 127.0.0.1")
+        };
+        growing.wait("a note about the old router", names_router).await;
+        let refused = refusal(&cli(&growing.ranch, "", ["upgrade", "--finish"]).await);
+        assert!(refused.contains("the router at 127.0.0.1 runs version"), "{refused}");
+    }
 
     roll(&mut growing.ranch, Some(&release), &[&old, &new]).await;
-    assert_unchanged(&growing.ranch, &contents).await;
+    assert_unchanged(&growing.ranch, contents).await;
     roll(&mut growing.ranch, None, &[&old, &new]).await;
-    assert_eq!(growing.status().await.unwrap()["cluster_version"], OLD_FORMAT);
+    assert_eq!(growing.status().await.unwrap()["cluster_version"], format);
     judge(&growing.ranch, old).await;
     assert!(old_router.stop(LIMIT).await.unwrap().success(), "{}", old_router.log());
 
     growing.wait("the newest version", |now| now["cluster_version"] == FORMATS.max).await;
     new.progress(50, LIMIT).await.expect("requests succeed");
     assert_eq!(new.failed(), 0, "no request failed");
-    assert_remembered(&growing.ranch, &contents).await;
-    assert_unchanged(&growing.ranch, &contents).await;
+    assert_remembered(&growing.ranch, contents).await;
+    assert_unchanged(&growing.ranch, contents).await;
     judge(&growing.ranch, new).await;
     stdout(&cli(&growing.ranch, "", ["verify-state"]).await);
     assert_eq!(growing.ranch.restarted_empty(""), 0, "a node has discarded its data");

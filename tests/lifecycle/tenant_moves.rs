@@ -9,7 +9,7 @@ use ranch_proto::placement::ShardRing;
 
 use crate::growing_ranch::GrowingRanch;
 use crate::support::{LOAD_RATE_PER_S, cli, ranch_with, refusal, start_workload, stdout};
-use crate::versions::{OLD, VERSIONS};
+use crate::versions::{VERSION_5, VERSIONS};
 use crate::{LIMIT, TENANT, judge, load, load_of_a_hundred};
 
 const AT: &str = "1.1.1/1.1.1/1.1.1";
@@ -163,7 +163,7 @@ async fn a_slow_move_can_be_cancelled_backed_up_and_purged() {
 #[tokio::test(flavor = "multi_thread")]
 async fn moves_continue_through_a_rolling_upgrade() {
     let mut growing = GrowingRanch::prepare(&Layout::default());
-    growing.ranch.node(3).unwrap().set_env(VERSIONS, Some(OLD));
+    growing.ranch.node(3).unwrap().set_env(VERSIONS, Some(VERSION_5));
     let key = growing.start(3).await;
     let running = load(&growing.ranch, &key, 43).await;
     for id in [3, 1, 2] {

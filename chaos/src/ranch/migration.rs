@@ -1,8 +1,9 @@
-//! A ranch that begins with the data of the last release, and migrates it under load.
+//! A ranch that begins with the data of a release, and migrates it under load.
 
 use std::path::PathBuf;
 
 use http::Method;
+use ranch_proto::versions::FORMATS;
 use serde_json::Value;
 
 use super::{ADMIN_KEY, Ranch, START_LIMIT};
@@ -12,20 +13,25 @@ use crate::nemesis::is_healthy;
 use crate::tool;
 use crate::wait::until;
 
-/// The directories of three nodes with four shards, at cluster version 5.
-const RELEASED_NODES: &[u8] =
-    include_bytes!("../../../tests/lifecycle/released/0.4.0/nodes.tar.gz");
+/// The directories of three nodes with four shards, for each release whose cluster version is
+/// served.
+const RELEASED_NODES: [&[u8]; 2] = [
+    include_bytes!("../../../tests/lifecycle/released/0.4.0/nodes.tar.gz"),
+    include_bytes!("../../../tests/lifecycle/released/0.5.0/nodes.tar.gz"),
+];
 
 impl Ranch {
-    /// As [`Ranch::launch`], with the data of the last release. The ranch keeps the cluster version
-    /// of that data until [`Ranch::finish_upgrade`].
+    /// As [`Ranch::launch`], with the data of a release that `seed` selects. The ranch keeps the
+    /// cluster version of that data until [`Ranch::finish_upgrade`].
     pub async fn launch_released(
         binary: impl Into<PathBuf>,
         layout: &Layout,
+        seed: u64,
     ) -> Result<Self, HarnessError> {
         let mut ranch = Self::prepare(binary, &Layout { hold_version: true, ..layout.clone() })?;
         let archive = ranch.dir().join("released.tar.gz");
-        std::fs::write(&archive, RELEASED_NODES).map_err(HarnessError::io("writing an archive"))?;
+        let nodes = RELEASED_NODES[seed as usize % RELEASED_NODES.len()];
+        std::fs::write(&archive, nodes).map_err(HarnessError::io("writing an archive"))?;
         let (archive, dir) = (archive.to_string_lossy(), ranch.dir().to_string_lossy());
         tool::run("tar", &["xzf", &archive, "-C", &dir])?;
         ranch.start_all()?;
@@ -51,10 +57,10 @@ impl Ranch {
         }
         self.provide_other_binary(None)?;
         let mut admin = self.client(Some(ADMIN_KEY));
-        until("a higher cluster version", START_LIMIT, async || {
+        until("the newest cluster version", START_LIMIT, async || {
             let response = admin.call(Method::POST, "/api/v2/admin/cluster/upgrade/finish").await;
             let versions: Value = serde_json::from_slice(&response.ok()?.body).ok()?;
-            (versions["cluster_version"].as_u64()? > versions["before"].as_u64()?).then_some(())
+            (versions["cluster_version"] == FORMATS.max).then_some(())
         })
         .await
     }

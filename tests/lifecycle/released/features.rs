@@ -4,11 +4,11 @@
 use http::Method;
 use ranch_chaos::client::resource;
 use ranch_chaos::wait::until;
-use ranch_chaos::{Client, Ranch, Response};
+use ranch_chaos::{Client, Ranch};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::{Scroll, Tenant, admin, members};
+use super::{Scroll, Tenant, admin, includes, members, succeeded};
 use crate::LIMIT;
 use crate::support::{cli, stdout};
 
@@ -147,14 +147,6 @@ impl Features {
     }
 }
 
-/// Whether `now` equals `released`, except for the members that later versions have added.
-fn includes(now: &Value, released: &Value) -> bool {
-    released.as_object().map_or_else(
-        || now == released,
-        |members| members.iter().all(|(name, value)| includes(&now[name], value)),
-    )
-}
-
 async fn history(client: &mut Client, place: &str) -> Vec<Value> {
     let page = succeeded(client.get(&resource("history", PHEXT, place)).await.unwrap());
     let page: Value = serde_json::from_slice(&page.body).unwrap();
@@ -166,10 +158,4 @@ async fn text_of(client: &mut Client, place: &str, entry: &Value) -> Option<Stri
     let target = format!("{}&at={}", resource("read", PHEXT, place), entry["revision"]);
     let read = client.get(&target).await.unwrap();
     (read.status != 404).then(|| succeeded(read).text())
-}
-
-#[track_caller]
-fn succeeded(response: Response) -> Response {
-    assert_eq!(response.status, 200, "{}", response.text());
-    response
 }

@@ -8,8 +8,8 @@ use ranch_proto::versions::SERVED_MIN;
 use serde_json::Value;
 
 use super::{
-    Contents, NODES, RELEASED_BINARY, Release, assert_unchanged, install, layout, releases, roll,
-    unpack,
+    Contents, NODES, RELEASED_BINARY, Release, assert_unchanged, install, layout, release_named,
+    roll, unpack,
 };
 use crate::growing_ranch::GrowingRanch;
 use crate::support::{cli, stdout};
@@ -22,7 +22,7 @@ const TOO_OLD: Release = Release::Imitated("1-4/1-4");
 
 /// The stopped nodes of a release, with `hold_version`.
 fn prepare(release: &str) -> (GrowingRanch, Contents) {
-    let (data, contents) = releases().into_iter().find(|(dir, _)| dir.ends_with(release)).unwrap();
+    let (data, contents) = release_named(release);
     let growing = GrowingRanch::prepare(&Layout { hold_version: true, ..layout() });
     unpack(&data, NODES, growing.ranch.dir());
     (growing, contents)
@@ -107,11 +107,33 @@ async fn an_old_cluster_is_recovered_from_one_node() {
     assert_served(&growing, &contents).await;
 }
 
-/// R7, R12: the previous release keeps serving while a node is missing. Then its first upgraded
-/// node raises the version, and the upgrade can be undone.
+/// R7, R12: the previous release is upgraded and rolled back at the oldest version that is served.
 #[tokio::test]
 #[ignore = "needs the binary of a release; run by tests/lifecycle/released/upgrade"]
 async fn the_previous_release_is_upgraded_from_a_version_that_it_held_back() {
+    let binary = std::env::var_os(RELEASED_BINARY).expect("the binary of the release");
+    let release = Release::Binary(PathBuf::from(binary));
+    let (mut growing, contents) = prepare("0.4.0");
+    for id in 1..=3 {
+        start(&mut growing.ranch, id, Some(&release));
+    }
+    install(growing.ranch.router(), Some(&release));
+    growing.ranch.router().start().unwrap();
+    growing.ranch.wait_ready().await.unwrap();
+    let key = growing.ranch.add_tenant("busy").await.unwrap();
+    let running = support::load(&growing.ranch, "busy", &key, 94, LIMIT).await;
+    roll(&mut growing.ranch, None, &[&running]).await;
+    roll(&mut growing.ranch, Some(&release), &[&running]).await;
+    assert_served(&growing, &contents).await;
+    judge(&growing.ranch, running).await;
+    stdout(&cli(&growing.ranch, "", ["verify-state"]).await);
+}
+
+/// R7, R12: release 0.4.0 keeps serving while a node is missing. Then its first upgraded node
+/// raises the version, and the upgrade can be undone.
+#[tokio::test]
+#[ignore = "needs the binary of release 0.4.0 in RANCH_RELEASED_BINARY"]
+async fn release_0_4_is_upgraded_from_a_version_that_is_not_served() {
     let binary = std::env::var_os(RELEASED_BINARY).expect("the binary of the release");
     let release = Release::Binary(PathBuf::from(binary));
     let (mut growing, contents) = prepare("0.2.0");

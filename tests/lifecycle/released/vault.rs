@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use tokio::process::Command;
 
-use super::Tenant;
+use super::{Tenant, contexts, path};
 use crate::LIMIT;
 use crate::support::{cli, stdout};
 
@@ -21,6 +21,7 @@ use crate::support::{cli, stdout};
 pub const NAME: &str = "vault";
 
 const LIST: &str = "lists/chores.md";
+const CONSENT: &str = "!/.env\n!/.obsidian/plugins/\n!/.obsidian/plugins/tasks/data.json\n";
 const CALLBACK: &str = "http://127.0.0.1/callback";
 /// The example of RFC 7636.
 const VERIFIER: &str = "dBjftJeZ4CVP-mB92K27uhbUJU1p1r_wW1gFWFOEjXk";
@@ -45,7 +46,7 @@ fn files(is_moved: bool) -> Vec<(&'static str, Vec<u8>)> {
         ("pictures/horse.png", b"\x89PNG\r\n\x1a\n".to_vec()),
         ("pictures/video.mp4", (0..=u8::MAX).cycle().take(1_200_000).collect()),
         (".obsidian/app.json", "{}\n".into()),
-        // Release 0.4.0 syncs these without asking.
+        // Release 0.4.0 syncs these without asking, and later ones with `CONSENT`.
         (".env", "PASSWORD=hay\n".into()),
         (".obsidian/plugins/tasks/data.json", "{\"token\":\"straw\"}\n".into()),
         (".obsidian/plugins/tasks/main.js", "console.log(1)\n".into()),
@@ -65,7 +66,8 @@ pub fn configure(ranch: &mut Ranch, model: SocketAddr) {
     }
 }
 
-/// Uses the features with the binary of a release, which syncs a folder in the ranch's directory.
+/// Uses the features with the binary of a release, which syncs a folder in the ranch's directory
+/// with the current context.
 pub async fn add(ranch: &Ranch, tenant: &Tenant) -> Vault {
     let vault = Vault { key: tenant.key.clone() };
     for (name, contents) in files(false) {
@@ -73,11 +75,14 @@ pub async fn add(ranch: &Ranch, tenant: &Tenant) -> Vault {
         fs::create_dir_all(file.parent().unwrap()).unwrap();
         fs::write(file, contents).unwrap();
     }
-    let sync = ["sync", NAME, "--phext", NAME];
-    vault.run(ranch, &sync).await;
+    let folder = folder(ranch);
+    fs::write(folder.join(".ranchignore"), CONSENT).unwrap();
+    let sync = ["sync", path(&folder), "--phext", NAME];
+    contexts::run(ranch, &sync).await;
     vault.run(ranch, &["mv", "Plan.md", "Roadmap.md", "--update-links", "--phext", NAME]).await;
-    vault.run(ranch, &sync).await;
-    assert_files(&folder(ranch), &files(true));
+    contexts::run(ranch, &sync).await;
+    assert_files(&folder, &files(true));
+    vault.assert_unchanged(ranch).await;
 
     stdout(&cli(ranch, "", ["tenant", "set", &tenant.id, "--embeddings", "on"]).await);
     let mut client = vault.client(ranch);
@@ -157,7 +162,7 @@ impl Vault {
     }
 }
 
-fn folder(ranch: &Ranch) -> PathBuf {
+pub fn folder(ranch: &Ranch) -> PathBuf {
     ranch.dir().join(NAME)
 }
 
