@@ -26,7 +26,6 @@ pub(crate) mod open_tenant;
 pub(crate) mod output;
 pub(crate) mod params;
 pub(crate) mod pending_calls;
-pub(crate) mod preconditions;
 pub(crate) mod schema;
 pub(crate) mod scrolls;
 pub(crate) mod spool;

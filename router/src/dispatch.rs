@@ -25,6 +25,7 @@ use crate::core::describe::Operation;
 use crate::core::error::ApiError;
 use crate::core::forward::{ForwardError, RequestKey};
 use crate::core::params::Query;
+use crate::core::scrolls::preconditions;
 use crate::core::wait_for_directory::DIRECTORY_TIMEOUT;
 use crate::core::{audit, body_hash, call_accounting, known_length, open_tenant, tokens};
 use crate::front::admin::{health, reload};
@@ -163,6 +164,7 @@ async fn route(
     let Router { app, monitor, .. } = router;
     if let Route::Health(endpoint) = target {
         target.usage(&parts.method)?;
+        preconditions::reject(&parts.headers, true)?;
         // Over HTTP/1, a liveness check uses no resource besides its connection, so it needs no
         // admission.
         if *endpoint != health::Endpoint::Live || parts.version == Version::HTTP_2 {
@@ -206,6 +208,7 @@ async fn route(
         Audience::Local => {
             target.usage(&parts.method)?;
             check_parameters(target, parts, &query?)?;
+            preconditions::reject(&parts.headers, false)?;
             return Box::pin(reload::respond(monitor, &identity, peer.is_local)).await;
         }
         Audience::Tenants => {
@@ -283,6 +286,9 @@ async fn serve(
         check_content(&parts.headers)?;
     }
     let (headers, method) = (&parts.headers, &parts.method);
+    if !target.handles_preconditions() {
+        preconditions::reject(headers, usage == DataAccess::Read && method.is_safe())?;
+    }
     let Peer { connection, address, .. } = peer;
     let call = Call { app, connection, address, method, headers, query: &query };
     // An uncounted caller is an administrator who acts for a tenant.

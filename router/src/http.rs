@@ -8,6 +8,7 @@ pub(crate) mod connection_limit;
 pub(crate) mod cors;
 pub(crate) mod date;
 pub(crate) mod departure;
+pub(crate) mod entity_tag;
 pub(crate) mod https;
 pub(crate) mod linger;
 pub(crate) mod negotiate;

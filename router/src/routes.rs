@@ -188,6 +188,17 @@ impl<'a> Route<'a> {
         }
     }
 
+    /// Whether the endpoint evaluates preconditions, or rejects them itself. For all others, the
+    /// dispatcher rejects them.
+    pub fn handles_preconditions(&self) -> bool {
+        use rest::Endpoint::{Delete, Files, Read, Restore, Touch, Write};
+        matches!(
+            self,
+            Self::Sq(sq::Endpoint::Insert | sq::Endpoint::Update | sq::Endpoint::Delete)
+                | Self::Rest(Delete | Files | Read | Restore | Touch | Write, _)
+        )
+    }
+
     /// Memory to reserve for the replies of shards and the responses built from them, in bytes.
     /// Batches, watches and MCP reserve memory later, when they know what they read.
     pub fn page_memory_bytes(&self, query: &Query<'_>) -> u64 {

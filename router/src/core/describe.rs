@@ -96,9 +96,19 @@ pub const STALE: Parameter =
 pub const IDEMPOTENCY_KEY: Parameter =
     header("Idempotency-Key", "Makes a retry of this write apply once.");
 /// The revision that the scroll must have.
-pub const IF_MATCH: Parameter = header("If-Match", "The revision the scroll must have.");
+pub const IF_MATCH: Parameter =
+    header("If-Match", "Revisions of which the scroll must have one, or `*`: it must exist.");
 /// For a read, the revision that the client has. For a write, `*`.
-pub const IF_NONE_MATCH: Parameter = header("If-None-Match", "For a write `*`: it must be absent.");
+pub const IF_NONE_MATCH: Parameter = header(
+    "If-None-Match",
+    "For a read, revisions that get 304. For a write, `*`: it must be absent.",
+);
+/// For a read, the date of the version that the client has.
+pub const IF_MODIFIED_SINCE: Parameter =
+    header("If-Modified-Since", "Respond with 304 unless the scroll has changed since this date.");
+/// For a read, the date of the version that the client expects. Writes reject it.
+pub const IF_UNMODIFIED_SINCE: Parameter =
+    header("If-Unmodified-Since", "Respond with 412 if the scroll has changed since this date.");
 
 /// A scroll, with any content type.
 pub const SCROLL: Body = Body { content_type: "text/plain", schema: STRING, required: false };

@@ -333,7 +333,7 @@ pub enum ApiError {
         /// The methods that it accepts.
         allowed: &'static str,
     },
-    /// `If-Match` or `If-None-Match` does not hold.
+    /// A precondition does not hold.
     #[error("the scroll is at revision {found}, not the one asked for")]
     Changed {
         /// The current revision; 0 if there is no scroll.

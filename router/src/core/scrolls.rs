@@ -14,6 +14,7 @@ pub(crate) mod pages;
 pub(crate) mod past;
 pub(crate) mod phext_text;
 pub(crate) mod phexts;
+pub(crate) mod preconditions;
 pub(crate) mod range_report;
 pub(crate) mod scope;
 pub(crate) mod scroll_counts;
@@ -23,6 +24,8 @@ pub(crate) mod steps;
 pub(crate) mod uploads;
 pub(crate) mod usage;
 pub(crate) mod watcher;
+
+use std::time::Instant;
 
 use bytes::Bytes;
 use http::header::{HeaderName, HeaderValue};
@@ -39,10 +42,11 @@ use crate::core::auth::Caller;
 use crate::core::body::{self, BodyLimit};
 use crate::core::call::Call;
 use crate::core::error::ApiError;
+use crate::core::forward::ForwardError;
 use crate::core::hash::hash;
 use crate::core::params::Query;
-use crate::core::preconditions;
 use crate::core::scrolls::expiry::Lifetime;
+use crate::core::scrolls::preconditions::{Alternatives, NO_REVISION};
 use crate::core::scrolls::source::Source;
 use crate::http::SMALL_BYTES;
 use crate::http::body::Incoming;
@@ -268,11 +272,11 @@ pub async fn change(
         change;
     let is_empty = kind == Kind::Write && text.is_empty() && scroll_type == ScrollType::Text;
     let kind = if is_empty { Kind::Delete } else { kind };
-    let (op, revisions) = requested_op(call, kind, address.phext, &address.coordinate)?;
+    let (op, alternatives) = requested_op(call, kind, address.phext, &address.coordinate)?;
     let (media_type, attributes) = (scroll_type.to_wire(), attributes.filter(|_| !is_empty));
     let op = Op { text, media_type, attributes, uploaded, reverts_to, new_line, ..op };
-    let idempotency = idempotency_of(call, caller, &op, reference, &revisions).await?;
-    let result = apply(call, caller, op, revisions, idempotency).await?;
+    let idempotency = idempotency_of(call, caller, &op, reference, &alternatives).await?;
+    let result = apply(call, caller, op, alternatives, idempotency).await?;
     if kind == Kind::Touch && result.revision == 0 {
         let coordinate = address.coordinate.to_string();
         return Err(ApiError::NoScroll { coordinate, applied: None });
@@ -295,11 +299,11 @@ pub async fn repeat(
         return Err(gone);
     }
     let (phext, coordinate) = (address.phext.clone(), &address.coordinate);
-    let (op, revisions) = requested_op(call, Kind::Write, phext, coordinate)?;
-    let idempotency = idempotency_of(call, caller, &op, Some(reference), &revisions).await?;
+    let (op, alternatives) = requested_op(call, Kind::Write, phext, coordinate)?;
+    let idempotency = idempotency_of(call, caller, &op, Some(reference), &alternatives).await?;
     // No scroll has this revision, so only a known idempotency key succeeds.
-    let probe = Op { if_revision: Some(u64::MAX), ..op };
-    let result = match apply(call, caller, probe, Vec::new(), idempotency).await {
+    let probe = Op { if_revision: Some(NO_REVISION), ..op };
+    let result = match apply(call, caller, probe, Alternatives::None, idempotency).await {
         Err(ApiError::Changed { .. }) => return Err(gone),
         repeated => repeated?,
     };
@@ -319,20 +323,19 @@ fn requested_op(
     kind: Kind,
     phext: String,
     coordinate: &Coordinate,
-) -> Result<(Op, Vec<u64>), ApiError> {
-    let mut revisions = preconditions::for_write(call.headers)?;
-    revisions.reverse();
+) -> Result<(Op, Alternatives), ApiError> {
+    let (if_revision, alternatives) = preconditions::for_write(call.headers)?;
     let Lifetime { ttl_ms, keeps_expiry } = Lifetime::of_query(call)?;
     let op = Op {
         kind: kind.into(),
         phext,
         coordinate: coordinate.to_key().into(),
-        if_revision: revisions.pop(),
+        if_revision,
         ttl_ms,
         keeps_expiry,
         ..Op::default()
     };
-    Ok((op, revisions))
+    Ok((op, alternatives))
 }
 
 /// The Idempotency-Key of a request that changes one scroll, if it has one.
@@ -341,7 +344,7 @@ async fn idempotency_of(
     caller: &Caller,
     op: &Op,
     reference: Option<&str>,
-    other_revisions: &[u64],
+    alternatives: &Alternatives,
 ) -> Result<Option<Idempotency>, ApiError> {
     if !has_idempotency_key(call) {
         return Ok(None);
@@ -352,8 +355,8 @@ async fn idempotency_of(
     }
     let (length, of_op) = (op.text.len(), move || content_of(&op));
     let mut content = call.app.budget.compute(caller.owner(), length, of_op).await?;
-    if reference.is_some() || !other_revisions.is_empty() {
-        let others: Vec<_> = other_revisions.iter().flat_map(|it| it.to_be_bytes()).collect();
+    if reference.is_some() || *alternatives != Alternatives::None {
+        let others = alternatives.to_bytes();
         content = hash([&content, reference.unwrap_or_default().as_bytes(), &others]);
     }
     idempotency(call, &caller.tenant, || content)
@@ -379,29 +382,35 @@ fn changed(
     response
 }
 
-/// Applies one operation exactly once, for any front end. Its condition also holds if the scroll
-/// has one of `other_revisions`.
+/// Applies one operation exactly once, for any front end. Its condition also holds for the
+/// `alternatives`.
 pub async fn apply(
     call: &Call<'_>,
     caller: &Caller,
     op: Op,
-    mut other_revisions: Vec<u64>,
+    alternatives: Alternatives,
     idempotency: Option<Idempotency>,
 ) -> Result<OpResult, ApiError> {
-    let tenant = caller.tenant.clone();
+    let (tenant, first) = (caller.tenant.clone(), op.if_revision);
+    let accepts = |revision| first == Some(revision) || alternatives.accept(revision);
     let mut command = Command { tenant, idempotency, ops: vec![op], ..Command::default() };
+    let mut first_refusal = None;
     loop {
         command.request_id = Bytes::copy_from_slice(&RequestId::random().0);
-        let again = (!other_revisions.is_empty()).then(|| Box::new(command.clone()));
+        let again = (alternatives != Alternatives::None).then(|| Box::new(command.clone()));
         let results = call.app.forward.command(caller.shard, command).await?.results;
         let [result] = <[OpResult; 1]>::try_from(results).map_err(|_| ApiError::InvalidReply)?;
-        // A shard's condition is a single revision. If the scroll has another one of the listed
-        // revisions, the write was certainly refused, so send it again with that revision.
-        let other = other_revisions.iter().position(|revision| *revision == result.revision);
-        let other = other.filter(|_| result.status() == OpStatus::OpPreconditionFailed);
-        let Some((again, other)) = again.zip(other) else { return check(&result).map(|()| result) };
+        let is_refused = result.status() == OpStatus::OpPreconditionFailed;
+        let Some(again) = again.filter(|_| is_refused && accepts(result.revision)) else {
+            return check(&result).map(|()| result);
+        };
+        // Other writers may keep changing the revision. No attempt has had an effect so far.
+        let since = first_refusal.get_or_insert_with(Instant::now);
+        if since.elapsed() > call.app.options.request_deadline {
+            return Err(ForwardError::Unavailable.into());
+        }
         command = *again;
-        command.ops[0].if_revision = Some(other_revisions.swap_remove(other));
+        command.ops[0].if_revision = Some(result.revision);
     }
 }
 

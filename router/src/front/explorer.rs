@@ -6,13 +6,14 @@ pub(crate) mod permissions;
 
 use bytes::Bytes;
 use http::header::{
-    CACHE_CONTROL, CONTENT_SECURITY_POLICY, CONTENT_TYPE, ETAG, HeaderMap, HeaderValue,
+    CACHE_CONTROL, CONTENT_SECURITY_POLICY, CONTENT_TYPE, ETAG, HeaderValue, IF_MATCH,
     IF_NONE_MATCH, REFERRER_POLICY, VARY, X_CONTENT_TYPE_OPTIONS,
 };
 use http::request::Parts;
 use http::{Method, StatusCode};
 use xxhash_rust::xxh3::xxh3_128;
 
+use crate::http::entity_tag::EntityTag;
 use crate::http::negotiate;
 use crate::http::response::{self, Response};
 
@@ -76,8 +77,12 @@ pub fn respond(file: &File, request: &Parts) -> Option<Response> {
     if !is_read || (is_root && !negotiate::asks_for_html(&request.headers)) {
         return None;
     }
-    let tag = format!("\"{:032x}\"", xxh3_128(file.content));
-    let mut response = if is_known(&request.headers, &tag) {
+    let hash = format!("{:032x}", xxh3_128(file.content));
+    let lists = |name| EntityTag::list(&request.headers, name).any(|tag| tag.matches(&hash));
+    if request.headers.contains_key(IF_MATCH) && !lists(IF_MATCH) {
+        return Some(response::empty(StatusCode::PRECONDITION_FAILED));
+    }
+    let mut response = if lists(IF_NONE_MATCH) {
         response::empty(StatusCode::NOT_MODIFIED)
     } else {
         response::text(Bytes::from_static(file.content))
@@ -87,22 +92,16 @@ pub fn respond(file: &File, request: &Parts) -> Option<Response> {
     headers.insert(CONTENT_SECURITY_POLICY, HeaderValue::from_static(POLICY));
     headers.insert(X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
     headers.insert(REFERRER_POLICY, HeaderValue::from_static("no-referrer"));
-    // An upgrade changes the files, so browsers must revalidate their cached copies each time.
+    // These files are the same for everybody, so caches may store them. An upgrade changes them, so
+    // caches must revalidate them each time.
     headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-cache"));
-    if let Ok(tag) = HeaderValue::from_maybe_shared(tag) {
+    if let Ok(tag) = HeaderValue::from_maybe_shared(format!("\"{hash}\"")) {
         headers.insert(ETAG, tag);
     }
     if is_root {
         headers.insert(VARY, HeaderValue::from_static("Accept"));
     }
     Some(response)
-}
-
-/// Whether the client has the file with this tag. Proxies that compress responses make tags weak.
-fn is_known(headers: &HeaderMap, tag: &str) -> bool {
-    let values = headers.get_all(IF_NONE_MATCH).iter().filter_map(|value| value.to_str().ok());
-    let mut tags = values.flat_map(|value| value.split(','));
-    tags.any(|known| known.trim().trim_start_matches("W/") == tag)
 }
 
 #[cfg(test)]

@@ -16,7 +16,7 @@ mod token;
 use std::time::Duration;
 
 use bytes::Bytes;
-use http::header::{ACCESS_CONTROL_EXPOSE_HEADERS, CACHE_CONTROL, WWW_AUTHENTICATE};
+use http::header::{ACCESS_CONTROL_EXPOSE_HEADERS, WWW_AUTHENTICATE};
 use http::{HeaderMap, HeaderValue, StatusCode};
 use ranch_proto::api_key::KeyHash;
 use ranch_proto::config::OauthConfig;
@@ -34,6 +34,7 @@ use crate::core::body::{self, BodyLimit};
 use crate::core::call::{Call, Methods};
 use crate::core::error::ApiError;
 use crate::core::forward::ForwardError;
+use crate::core::scrolls::preconditions;
 use crate::core::tokens::Issuer;
 use crate::core::wait_for_directory::DIRECTORY_TIMEOUT;
 use crate::http::body::Incoming;
@@ -113,6 +114,7 @@ impl Server {
             Endpoint::Register | Endpoint::Revoke | Endpoint::Token => Methods::POST,
         };
         methods.usage(call.method)?;
+        preconditions::reject(call.headers, call.method.is_safe())?;
         let body = body::read(call, None, body, BodyLimit::plain(INPUT_BYTES_MAX as u64));
         let body = tokio::time::timeout(BODY_TIMEOUT, body).await;
         let body = body.map_err(|_| ApiError::SlowBody)??.into_bytes();
@@ -124,9 +126,7 @@ impl Server {
             Endpoint::Revoke => token::revoke(self, call, &body).await,
             Endpoint::Token => token::issue(self, call, &body).await,
         };
-        let mut response = outcome.unwrap_or_else(|error| error.respond());
-        response.headers_mut().insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
-        Ok(response)
+        Ok(outcome.unwrap_or_else(|error| error.respond()))
     }
 
     /// Tells a client that got a 401 where to sign in (RFC 9728, section 5.1).

@@ -21,20 +21,21 @@ use http::StatusCode;
 use http::header::{ETAG, HeaderValue, LAST_MODIFIED};
 use ranch_api::ranges::RangeReport;
 use ranch_proto::Coordinate;
+use ranch_proto::schema::Scroll;
 
 use crate::core::auth::Caller;
 use crate::core::call::{Call, Methods};
 use crate::core::describe::{
-    self, AT, HttpMethod, IDEMPOTENCY_KEY, IF_MATCH, IF_NONE_MATCH, Operation, P, Parameter, Reply,
-    S, SCROLL, STALE, argument, json, operation, query, reply, text,
+    self, AT, HttpMethod, IDEMPOTENCY_KEY, IF_MATCH, IF_MODIFIED_SINCE, IF_NONE_MATCH,
+    IF_UNMODIFIED_SINCE, Operation, P, Parameter, Reply, S, SCROLL, STALE, argument, json,
+    operation, query, reply, text,
 };
 use crate::core::error::ApiError;
-use crate::core::params::path_argument;
+use crate::core::params::{self, path_argument};
 use crate::core::scrolls::attributes::{EXECUTABLE, MTIME_MS};
 use crate::core::scrolls::expiry::{self, KEEP_TTL, TTL_S};
 use crate::core::scrolls::past::{self, AS_OF, MOMENT};
-use crate::core::scrolls::{self, ScrollAddress};
-use crate::core::{params, preconditions};
+use crate::core::scrolls::{self, ScrollAddress, preconditions};
 use crate::front::rest::ranges::{
     CONTINUES, DRY_RUN, ONLY_OPERATION, PROGRESS, RECURSIVE, SKIP_LOST, UNTIL,
 };
@@ -162,20 +163,26 @@ async fn read(
     caller: &Caller,
     address: ScrollAddress,
 ) -> Result<Response, ApiError> {
-    let ScrollAddress { phext, coordinate } = address.clone();
-    let found = scrolls::read(call, caller, address).await?;
+    let found = scrolls::read(call, caller, address.clone()).await?;
     let applied = found.applied;
-    let none = || ApiError::NoScroll { coordinate: coordinate.to_string(), applied };
+    let none = || ApiError::NoScroll { coordinate: address.coordinate.to_string(), applied };
     let scroll = found.scroll.ok_or_else(none)?;
-    let (revision, modified_ms, ttl_ms, mut response);
-    if preconditions::is_known(call.headers, scroll.revision) {
-        (revision, modified_ms, ttl_ms) = (scroll.revision, scroll.modified_ms, scroll.ttl_ms);
-        response = response::empty(StatusCode::NOT_MODIFIED);
-    } else {
-        let whole = scrolls::whole(call, caller, &phext, scroll).await?.ok_or_else(none)?;
+    let is_known = |revision, modified_ms| {
+        preconditions::is_not_modified(call, caller, &address, revision, modified_ms)
+    };
+    let Scroll { mut revision, mut modified_ms, mut ttl_ms, .. } = scroll;
+    let mut text = None;
+    if !is_known(revision, modified_ms).await? {
+        let whole = scrolls::whole(call, caller, &address.phext, scroll).await?.ok_or_else(none)?;
+        // A long text may have been replaced while it was read.
+        let is_replaced = whole.revision != revision;
         (revision, modified_ms, ttl_ms) = (whole.revision, whole.modified_ms, whole.ttl_ms);
-        response = response::text(whole.text.unwrap_or_default());
+        if !(is_replaced && is_known(revision, modified_ms).await?) {
+            text = Some(whole.text.unwrap_or_default());
+        }
     }
+    let mut response =
+        text.map_or_else(|| response::empty(StatusCode::NOT_MODIFIED), response::text);
     let headers = response.headers_mut();
     headers.insert(ETAG, preconditions::etag(revision));
     if let Ok(modified) = HeaderValue::from_maybe_shared(date::http(modified_ms)) {
@@ -211,7 +218,7 @@ pub static OPERATIONS: &[Operation] = &[
         HttpMethod::Get,
         "read/{c}",
         "Read a scroll",
-        &[AT, P, AS_OF, IF_NONE_MATCH, STALE],
+        &[AT, P, AS_OF, IF_NONE_MATCH, STALE, IF_MATCH, IF_MODIFIED_SINCE, IF_UNMODIFIED_SINCE],
         &[text("The text."), reply(304, &[], "The scroll still has this revision.")],
     ),
     operation(HttpMethod::Post, "write/{c}", "Replace a scroll", WRITE, UPDATED).with_body(SCROLL),

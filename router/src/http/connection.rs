@@ -190,7 +190,7 @@ pub fn slow_head_response(cors: &Cors) -> Bytes {
     let text = "the head of the request arrived too slowly";
     let mut response = format!(
         "HTTP/1.1 408 Request Timeout\r\ncontent-type: text/plain; charset=utf-8\r\n\
-         connection: close\r\ncontent-length: {}\r\n",
+         cache-control: no-store\r\nconnection: close\r\ncontent-length: {}\r\n",
         text.len()
     )
     .into_bytes();

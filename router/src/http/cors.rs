@@ -11,8 +11,8 @@ use crate::http::response::{self, Response};
 const METHODS: HeaderValue = HeaderValue::from_static("GET, POST, PUT, PATCH, DELETE, OPTIONS");
 const ACCEPTED: HeaderValue = HeaderValue::from_static(
     "Authorization, Content-Type, X-SQ-API-Key, Idempotency-Key, If-Match, If-None-Match, \
-     Range, If-Range, Last-Event-ID, MCP-Protocol-Version, Mcp-Session-Id, Mcp-Method, Mcp-Name, \
-     X-Ranch-Hash",
+     If-Modified-Since, If-Unmodified-Since, Range, If-Range, Last-Event-ID, \
+     MCP-Protocol-Version, Mcp-Session-Id, Mcp-Method, Mcp-Name, X-Ranch-Hash",
 );
 const EXPOSED: HeaderValue = HeaderValue::from_static(
     "ETag, Retry-After, X-Request-Id, X-Ranch-Revision, X-Ranch-Stored-At, X-Ranch-Applied, \

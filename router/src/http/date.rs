@@ -28,6 +28,12 @@ pub fn http(ms: u64) -> String {
     httpdate::fmt_http_date(UNIX_EPOCH + Duration::from_millis(ms.min(MS_MAX)))
 }
 
+/// Parses a date in one of HTTP's three formats; `None` for other texts and for times before 1970.
+pub fn parse_http(text: &str) -> Option<u64> {
+    let since_epoch = httpdate::parse_http_date(text).ok()?.duration_since(UNIX_EPOCH).ok()?;
+    Some(since_epoch.as_secs() * 1000)
+}
+
 fn utc(ms: u64) -> DateTime<Utc> {
     let time = i64::try_from(ms).ok().and_then(DateTime::from_timestamp_millis);
     time.unwrap_or(DateTime::<Utc>::MAX_UTC)
@@ -46,6 +52,7 @@ mod tests {
             (4_102_444_799, "Thu, 31 Dec 2099 23:59:59 GMT", "2099-12-31T23:59:59.000Z"),
         ] {
             assert_eq!(http(seconds * 1000), http_text);
+            assert_eq!(parse_http(http_text), Some(seconds * 1000));
             assert_eq!(rfc3339(seconds * 1000), rfc_text);
         }
         assert_eq!(http(u64::MAX), "Fri, 31 Dec 9999 23:59:59 GMT");

@@ -24,7 +24,7 @@ const TLS_HANDSHAKE: u8 = 0x16;
 /// The response to a client that uses plain HTTP.
 const PLAIN_REFUSED: &[u8] = b"HTTP/1.1 400 Bad Request\r\n\
     content-type: text/plain; charset=utf-8\r\n\
-    connection: close\r\ncontent-length: 44\r\n\r\n\
+    cache-control: no-store\r\nconnection: close\r\ncontent-length: 44\r\n\r\n\
     this is HTTPS: use https:// instead of http:";
 /// Maximum wait until that client closes the connection.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);

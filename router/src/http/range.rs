@@ -15,9 +15,10 @@ pub enum Requested {
 
 /// Evaluates `Range` and `If-Range` for contents with this length and entity tag. As the RFC
 /// allows, several ranges and malformed ones are ignored. A date in `If-Range` never matches,
-/// because a scroll can change twice within a second.
+/// because a scroll can change twice within a second. Neither does a tag that a proxy has changed,
+/// because the client's range may then refer to compressed bytes.
 pub fn requested(headers: &HeaderMap, length: u64, etag: &HeaderValue) -> Requested {
-    let is_current = headers.get(IF_RANGE).is_none_or(|known| known == etag);
+    let is_current = headers.get_all(IF_RANGE).iter().all(|known| known == etag);
     let range = headers.get(RANGE).filter(|_| is_current).and_then(|it| it.to_str().ok());
     range.and_then(|range| parse(range, length)).unwrap_or(Requested::All)
 }

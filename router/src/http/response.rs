@@ -42,6 +42,9 @@ pub const EVENTS: HeaderValue = HeaderValue::from_static("text/event-stream");
 /// JSON that describes an error (RFC 9457).
 pub const PROBLEM: HeaderValue = HeaderValue::from_static("application/problem+json");
 
+/// Forbids caching. Responses depend on the key, which a cache does not recognize in
+/// `X-SQ-API-Key`, and a GET may write. Even revalidation is unsafe: tenants have equal `ETag`s.
+const NO_STORE: HeaderValue = HeaderValue::from_static("no-store");
 /// Tells nginx to pass a body on at once.
 const BUFFERING: HeaderName = HeaderName::from_static("x-accel-buffering");
 /// Maximum bytes that a connection receives at once.
@@ -199,9 +202,11 @@ impl Body for ResponseBody {
     }
 }
 
-/// Prepares a response for its connection. The request counts as running until it is sent.
+/// Prepares a response for its connection. No cache may store it, unless it has its own
+/// `Cache-Control`. The request counts as running until the response is sent.
 pub fn begin(response: &mut Response, in_flight: InFlight) {
     in_flight.respond();
+    response.headers_mut().entry(CACHE_CONTROL).or_insert(NO_STORE);
     // A stored file may have this type, too. Comments would damage it.
     let is_event_stream = response.headers().get(CONTENT_TYPE).is_some_and(|name| *name == EVENTS)
         && !response.headers().contains_key(http::header::CONTENT_LENGTH);
@@ -229,9 +234,7 @@ pub fn pieces(content_type: HeaderValue, pieces: Pieces) -> Response {
 /// A 200 with a live stream, which proxies must not buffer.
 pub fn live(content_type: HeaderValue, pieces: Pieces) -> Response {
     let mut response = of(content_type, pieces);
-    let headers = response.headers_mut();
-    headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-cache"));
-    headers.insert(BUFFERING, HeaderValue::from_static("no"));
+    response.headers_mut().insert(BUFFERING, HeaderValue::from_static("no"));
     response
 }
 

@@ -131,6 +131,7 @@ async fn slow_clients_are_cut_off() {
     let answer = raw(router.addr, b"GET /health/live HTTP/1.1\r\nHost: x\r\n").await;
     assert!(answer.starts_with("HTTP/1.1 408 Request Timeout"), "{answer}");
     assert!(answer.contains("access-control-allow-origin: *"), "{answer}");
+    assert!(answer.contains("cache-control: no-store"), "{answer}");
     // Half an HTTP/2 preface, and nothing at all.
     let started = Instant::now();
     assert!(raw(router.addr, b"PRI * HT").await.len() < 300);

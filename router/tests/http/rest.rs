@@ -52,8 +52,7 @@ async fn a_write_whose_condition_fails_has_no_effect() {
         .is(200, "Inserted 1 bytes");
     client.with("if-match", "2").delete("/api/v2/delete/notes/todo").await.is(412, &changed(3));
     let form = "If-Match must be one revision, like \"42\" or 42";
-    client.with("if-match", "*").post(path, "d").await.is(400, form);
-    assert_eq!(client.with("if-match", "soon").post(path, "d").await.status, 400);
+    client.with("if-match", "soon").post(path, "d").await.is(400, form);
     client.get("/api/v2/read/notes/todo").await.is(200, "bc");
     let known = client.with("if-none-match", "\"3\"").get("/api/v2/read/notes/todo").await;
     known.is(304, "");

@@ -6,6 +6,7 @@ pub mod client;
 use std::sync::Arc;
 use std::time::Duration;
 
+use http::Method;
 use ranch_memory_shards::State;
 use ranch_proto::Shards;
 use ranch_proto::schema::record::Entity;
@@ -61,6 +62,15 @@ pub fn new_shards() -> Arc<MemoryShards> {
     shards
 }
 
+/// An operation of the `OpenAPI` description.
+pub struct Described {
+    pub method: Method,
+    /// With `will` for each argument.
+    pub path: String,
+    /// The names of its parameters.
+    pub parameters: Vec<String>,
+}
+
 /// A running router.
 pub struct Router {
     pub shards: Arc<MemoryShards>,
@@ -100,6 +110,26 @@ impl Router {
     /// A client with a key, or without one if it is empty.
     pub fn client(&self, key: &str) -> Client {
         Client::new(self.addr, key)
+    }
+
+    /// All operations of the API. A unit test ensures that the description has every route.
+    pub async fn operations(&self) -> Vec<Described> {
+        let description = succeed(&self.client(WILL), "GET openapi.json").await.json();
+        let mut all = Vec::new();
+        for (template, operations) in description["paths"].as_object().unwrap() {
+            let segments =
+                template.split('/').map(|it| if it.starts_with('{') { "will" } else { it });
+            let path = segments.collect::<Vec<_>>().join("/");
+            for (method, operation) in operations.as_object().unwrap() {
+                let parameters = operation["parameters"].as_array().into_iter().flatten();
+                all.push(Described {
+                    method: method.to_uppercase().parse().unwrap(),
+                    path: path.clone(),
+                    parameters: parameters.map(|it| it["name"].as_str().unwrap().into()).collect(),
+                });
+            }
+        }
+        all
     }
 
     /// Sets the cluster version in the directory.

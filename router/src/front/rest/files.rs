@@ -2,9 +2,8 @@
 
 use futures_util::{StreamExt, TryStreamExt, stream};
 use http::header::{
-    ACCEPT_RANGES, CACHE_CONTROL, CONTENT_DISPOSITION, CONTENT_LENGTH, CONTENT_RANGE,
-    CONTENT_SECURITY_POLICY, CONTENT_TYPE, ETAG, HeaderMap, HeaderName, HeaderValue, IF_MATCH,
-    LAST_MODIFIED, X_CONTENT_TYPE_OPTIONS,
+    ACCEPT_RANGES, CONTENT_DISPOSITION, CONTENT_LENGTH, CONTENT_RANGE, CONTENT_SECURITY_POLICY,
+    CONTENT_TYPE, ETAG, HeaderMap, HeaderName, HeaderValue, LAST_MODIFIED, X_CONTENT_TYPE_OPTIONS,
 };
 use http::{Method, StatusCode};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
@@ -13,10 +12,12 @@ use ranch_proto::media_type::{self, ScrollType};
 use ranch_proto::schema::op::Kind;
 
 use crate::core::auth::Caller;
+use crate::core::body;
 use crate::core::call::{Call, Methods};
 use crate::core::describe::{
-    self, AT, BINARY, Body, HttpMethod, IDEMPOTENCY_KEY, IF_NONE_MATCH, Operation, P, S, STALE,
-    header, operation, query, reply, text,
+    self, AT, BINARY, Body, HttpMethod, IDEMPOTENCY_KEY, IF_MATCH, IF_MODIFIED_SINCE,
+    IF_NONE_MATCH, IF_UNMODIFIED_SINCE, Operation, P, S, STALE, header, operation, query, reply,
+    text,
 };
 use crate::core::error::ApiError;
 use crate::core::scrolls::attributes::{self, EXECUTABLE, MTIME_MS};
@@ -24,9 +25,8 @@ use crate::core::scrolls::expiry::{self, KEEP_TTL, TTL_S};
 use crate::core::scrolls::files::{self, Download};
 use crate::core::scrolls::past::AS_OF;
 use crate::core::scrolls::uploads::{self, Upload};
-use crate::core::scrolls::{self, Change, REVISION, ScrollAddress, history};
+use crate::core::scrolls::{self, Change, REVISION, ScrollAddress, history, preconditions};
 use crate::core::version_info;
-use crate::core::{body, preconditions};
 use crate::http::body::Incoming;
 use crate::http::date;
 use crate::http::range::{self, Requested};
@@ -37,11 +37,10 @@ pub const METHODS: Methods =
 
 /// The headers of every download. If a browser shows it anyway, the sandbox gives it an origin of
 /// its own and no scripts. Pages of other origins cannot embed it without CORS.
-const FIXED_HEADERS: [(HeaderName, &str); 5] = [
+const FIXED_HEADERS: [(HeaderName, &str); 4] = [
     (CONTENT_SECURITY_POLICY, "sandbox; default-src 'none'; media-src 'self'"),
     (X_CONTENT_TYPE_OPTIONS, "nosniff"),
     (HeaderName::from_static("cross-origin-resource-policy"), "same-origin"),
-    (CACHE_CONTROL, "private, no-cache"),
     (ACCEPT_RANGES, "bytes"),
 ];
 /// The media types that a browser may show instead of saving them. None of them has scripts.
@@ -192,11 +191,11 @@ async fn download(
     let at = call.query.get("at").map(|at| history::moment("at", at)).transpose()?;
     let found = Download::open(call, caller, address, at).await?;
     let (revision, length) = (found.scroll.revision, found.scroll.length);
-    if call.headers.contains_key(IF_MATCH) && !preconditions::matches(call.headers, revision) {
-        return Err(ApiError::Changed { found: revision });
-    }
+    let modified_ms = found.scroll.modified_ms;
+    let is_known =
+        preconditions::is_not_modified(call, caller, address, revision, modified_ms).await?;
     let mut response = describe_version(&found, &address.coordinate.name());
-    if preconditions::is_known(call.headers, revision) {
+    if is_known {
         *response.status_mut() = StatusCode::NOT_MODIFIED;
         return Ok(response);
     }
@@ -268,8 +267,10 @@ pub const DOWNLOAD: Operation = operation(
         AT,
         P,
         AS_OF,
-        describe::IF_MATCH,
+        IF_MATCH,
         IF_NONE_MATCH,
+        IF_MODIFIED_SINCE,
+        IF_UNMODIFIED_SINCE,
         header("Range", "One range of bytes, such as `bytes=0-1023`."),
         header("If-Range", "The `ETag` that the scroll must have for `Range` to apply."),
         STALE,
@@ -297,7 +298,7 @@ pub const UPLOAD: Operation = operation(
         TTL_S,
         KEEP_TTL,
         IDEMPOTENCY_KEY,
-        describe::IF_MATCH,
+        IF_MATCH,
         IF_NONE_MATCH,
     ],
     &[text("`Updated N bytes`.")],

@@ -12,12 +12,11 @@ use crate::core::auth::Caller;
 use crate::core::call::Call;
 use crate::core::error::ApiError;
 use crate::core::forward::{ForwardError, text_of_upload};
-use crate::core::preconditions;
 use crate::core::scrolls::files::Download;
 use crate::core::scrolls::history::{self, CompleteVersion, VERSIONS_MAX};
 use crate::core::scrolls::source::Source;
 use crate::core::scrolls::uploads::Upload;
-use crate::core::scrolls::{self, Change, REVISION, ScrollAddress};
+use crate::core::scrolls::{self, Change, REVISION, ScrollAddress, preconditions};
 use crate::core::version_info;
 use crate::http::response::{self, Response};
 use crate::http::{SMALL_BYTES, date};
@@ -49,15 +48,17 @@ pub async fn read(
     address: ScrollAddress,
 ) -> Result<Response, ApiError> {
     let CompleteVersion { version, text } = history::find(call, caller, &address, true).await?;
-    let mut response = if preconditions::is_known(call.headers, version.revision) {
+    let (revision, modified_ms) = (version.revision, version.modified_ms);
+    let is_known = preconditions::is_not_modified(call, caller, &address, revision, modified_ms);
+    let mut response = if is_known.await? {
         response::empty(StatusCode::NOT_MODIFIED)
     } else {
         response::text(text)
     };
     let headers = response.headers_mut();
-    headers.insert(REVISION, HeaderValue::from(version.revision));
-    headers.insert(ETAG, preconditions::etag(version.revision));
-    if let Ok(modified) = HeaderValue::from_maybe_shared(date::http(version.modified_ms)) {
+    headers.insert(REVISION, HeaderValue::from(revision));
+    headers.insert(ETAG, preconditions::etag(revision));
+    if let Ok(modified) = HeaderValue::from_maybe_shared(date::http(modified_ms)) {
         headers.insert(LAST_MODIFIED, modified);
     }
     Ok(response)

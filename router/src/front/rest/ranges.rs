@@ -2,7 +2,7 @@
 //! `restore`, and the erasure of a history. Each makes an [`Operation`].
 
 use http::StatusCode;
-use http::header::{HeaderValue, IF_MATCH, IF_NONE_MATCH};
+use http::header::HeaderValue;
 use ranch_api::ranges::RangeReport;
 use ranch_proto::phext::PhextName;
 
@@ -15,7 +15,7 @@ use crate::core::describe::{
 use crate::core::error::ApiError;
 use crate::core::params::Query;
 use crate::core::scrolls::steps::{Operation, Transfer};
-use crate::core::scrolls::{self, REVISION, ScrollAddress, past};
+use crate::core::scrolls::{self, REVISION, ScrollAddress, past, preconditions};
 use crate::http::response::{self, Response};
 
 /// `move` and `copy`.
@@ -94,10 +94,8 @@ async fn respond(
     caller: &Caller,
     operation: Operation,
 ) -> Result<Response, ApiError> {
+    preconditions::reject(call.headers, false)?;
     let expected = "omitted: it applies to a single scroll";
-    if call.headers.contains_key(IF_MATCH) || call.headers.contains_key(IF_NONE_MATCH) {
-        return Err(ApiError::BadParameter { field: "If-Match or If-None-Match", expected });
-    }
     if let Some(field) = ["ttl_s", "keep_ttl"].into_iter().find(|it| call.query.get(it).is_some()) {
         return Err(ApiError::BadParameter { field, expected });
     }

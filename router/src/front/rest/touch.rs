@@ -6,7 +6,8 @@ use ranch_proto::schema::op::Kind;
 use crate::core::auth::Caller;
 use crate::core::call::Call;
 use crate::core::describe::{
-    AT, HttpMethod, IDEMPOTENCY_KEY, IF_MATCH, Operation, P, Parameter, operation, text,
+    AT, HttpMethod, IDEMPOTENCY_KEY, IF_MATCH, IF_NONE_MATCH, Operation, P, Parameter, operation,
+    text,
 };
 use crate::core::error::ApiError;
 use crate::core::scrolls::expiry::{INVALID_TTL, TTL_S};
@@ -37,6 +38,7 @@ pub const TOUCH: Operation = operation(
         Parameter { about: "Seconds from now; 0 for never. Required.", ..TTL_S },
         IDEMPOTENCY_KEY,
         IF_MATCH,
+        IF_NONE_MATCH,
     ],
     &[text("`Expires in N s`, or `Does not expire`.")],
 );

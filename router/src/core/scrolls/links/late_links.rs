@@ -17,6 +17,7 @@ use crate::core::budget::PAGE_MEMORY_BYTES;
 use crate::core::call::Call;
 use crate::core::error::ApiError;
 use crate::core::scrolls;
+use crate::core::scrolls::preconditions::Alternatives;
 use crate::core::scrolls::source::Source;
 
 /// Maximum attempts to write a note to which others keep appending, or which they keep replacing.
@@ -130,7 +131,7 @@ impl LinkPlanner {
                 keeps_expiry: true,
                 ..Op::default()
             };
-            match scrolls::apply(call, caller, write, Vec::new(), None).await {
+            match scrolls::apply(call, caller, write, Alternatives::None, None).await {
                 Err(ApiError::Changed { .. }) => {}
                 written => return written.map(drop),
             }

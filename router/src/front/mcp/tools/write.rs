@@ -16,6 +16,7 @@ use crate::core::error::ApiError;
 use crate::core::forward::ForwardError;
 use crate::core::hash::hash;
 use crate::core::scrolls::expiry::{self, Lifetime};
+use crate::core::scrolls::preconditions::Alternatives;
 use crate::core::scrolls::source::Source;
 use crate::core::scrolls::{self, ScrollAddress, history};
 use crate::http::SMALL_BYTES;
@@ -278,7 +279,7 @@ async fn apply(
         None => scrolls::content_of(&op),
     };
     let idempotency = scrolls::idempotency(call, &caller.tenant, content)?;
-    scrolls::apply(call, caller, op, Vec::new(), idempotency).await
+    scrolls::apply(call, caller, op, Alternatives::None, idempotency).await
 }
 
 /// The answer to a write: the new revision or, if the condition does not hold, the current text, so
