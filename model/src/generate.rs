@@ -9,8 +9,8 @@ use fastrand::Rng;
 
 use crate::http;
 use crate::op::{
-    Access, Action, Admin, Api, Fault, FolderChange, Format, Grant, Lifetime, Listing, Moment,
-    OWNER, Op, Place, Query, Revision, Rule, Transfer, Verb,
+    ANY_REVISION, Access, Action, Admin, Api, Fault, FolderChange, Format, Grant, Lifetime,
+    Listing, Moment, OWNER, Op, Place, Query, Revision, Rule, Transfer, Verb,
 };
 use crate::spec::Tenant;
 use crate::spec::expiry::Span;
@@ -315,6 +315,10 @@ impl Draw<'_> {
 
     fn condition(&mut self, place: &Place, length_max: usize) -> Vec<Revision> {
         let length = if self.uses(Conditions, 25) { self.rng.usize(1..=length_max) } else { 0 };
+        // Like lists, the wildcard exists only in headers.
+        if length > 1 && self.chance(40) {
+            return vec![ANY_REVISION];
+        }
         let current = self.tenant.current(place).map_or(0, |scroll| scroll.revision);
         let mut revision = || match self.rng.u8(..6) {
             0 => 0,
@@ -352,7 +356,8 @@ impl Draw<'_> {
         let at = self.uses(History, 60).then(|| self.moment_of(&place));
         let start = pick(self.rng, &[0, 1, 4, 4_095, 5_000, (1 << 20) - 1]);
         let range = self.uses(Files, 30).then(|| start..=start + pick(self.rng, &[0, 2, 40_000]));
-        Action::Read { cached: self.condition(&place, 1).pop(), place, at, range }
+        let (cached, condition) = (self.condition(&place, 1).pop(), self.condition(&place, 2));
+        Action::Read { place, at, cached, condition, range }
     }
 
     fn parts(&mut self) -> Action {

@@ -13,6 +13,9 @@ pub type Phext = &'static str;
 /// The key that the tenant was created with. Further keys have the next numbers.
 pub const OWNER: usize = 0;
 
+/// As the only member of a condition: any revision, provided that the scroll exists.
+pub const ANY_REVISION: Revision = Revision::MAX;
+
 pub const FETCHED: &str = "1.2.3/1.1.1/1.1.1";
 
 /// An action, and how a client asks for it.
@@ -26,7 +29,8 @@ pub struct Op {
     pub api: Api,
     /// Results on a page.
     pub limit: Option<u64>,
-    /// Whether the request uses the rarer of two spellings, such as `./` before any path.
+    /// Whether the request uses the rarer of two spellings: `./` before any path, and entity tags
+    /// as compressing proxies change them.
     pub is_respelled: bool,
     pub fault: Option<Fault>,
 }
@@ -63,11 +67,13 @@ pub enum Action {
         reads_files: bool,
         at: Option<Moment>,
     },
-    /// `cached` is the revision in `If-None-Match`. Only [`Api::Files`] takes a range.
+    /// `cached` is the revision in `If-None-Match`, and `condition` has those in `If-Match`. Only
+    /// [`Api::Files`] takes a range.
     Read {
         place: Place,
         at: Option<Moment>,
         cached: Option<Revision>,
+        condition: Vec<Revision>,
         range: Option<RangeInclusive<u64>>,
     },
     Restore {
@@ -376,11 +382,11 @@ impl Action {
             Self::Batch { accesses, .. } => {
                 accesses.iter_mut().flat_map(|access| &mut access.condition).collect()
             }
-            Self::Read { cached, .. } => cached.iter_mut().collect(),
+            Self::Read { cached, condition, .. } => cached.iter_mut().chain(condition).collect(),
             Self::Watch { from, .. } => vec![from],
             _ => Vec::new(),
         };
-        for revision in revisions {
+        for revision in revisions.into_iter().filter(|it| **it != ANY_REVISION) {
             *revision = new(*revision);
         }
     }

@@ -329,8 +329,8 @@ impl<'a> Call<'a> {
             Action::Change(access) => self.change_one(access),
             Action::Edit { place, old, new } => self.edit(place, old, new),
             Action::Batch { accesses, is_atomic, at, .. } => self.batch(accesses, *is_atomic, *at),
-            Action::Read { place, at, cached, range } => {
-                self.read(place, *at, *cached, range.clone())
+            Action::Read { place, at, cached, condition, range } => {
+                self.read(place, *at, *cached, condition, range.clone())
             }
             Action::Restore { place, at, lifetime, condition } => {
                 self.restore(place, *at, *lifetime, condition)

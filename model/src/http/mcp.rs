@@ -4,7 +4,8 @@ use serde_json::{Value, json};
 
 use super::{Context, REFUSED, Request, Response, spelled};
 use crate::op::{
-    Access, Action, FolderChange, Lifetime, Listing, Moment, Op, Place, Query, Selection, Verb,
+    ANY_REVISION, Access, Action, FolderChange, Lifetime, Listing, Moment, Op, Place, Query,
+    Selection, Verb,
 };
 use crate::shape::UNREPORTED;
 
@@ -17,7 +18,7 @@ pub(super) fn serves(action: &Action) -> bool {
                 | Verb::AppendLine(_, lifetime) => *lifetime != Lifetime::Keep,
                 verb => *verb == Verb::Delete,
             };
-            has_tool && condition.len() <= 1
+            has_tool && condition.len() <= 1 && !condition.contains(&ANY_REVISION)
         }
         Action::Read { at, .. } => !matches!(at, Some(Moment::TimeOf(_))),
         Action::Folder { change, .. } => match change {

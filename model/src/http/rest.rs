@@ -6,8 +6,9 @@ use serde_json::{Value, json};
 
 use super::{Context, Request, Response, spelled};
 use crate::op::{
-    Access, Action, Added, Admin, Api, Attributes, Content, FETCHED, FolderChange, Format,
-    Lifetime, Listing, Op, Place, Query, Revision, Rule, Selection, UploadName, UploadStep, Verb,
+    ANY_REVISION, Access, Action, Added, Admin, Api, Attributes, Content, FETCHED, FolderChange,
+    Format, Lifetime, Listing, Op, Place, Query, Revision, Rule, Selection, UploadName, UploadStep,
+    Verb,
 };
 use crate::shape::UNREPORTED;
 
@@ -27,16 +28,17 @@ pub(super) fn request(context: &Context<'_>, op: &Op) -> Option<Request> {
         Action::Read { place, at, .. } if op.api == Api::Sq => {
             by_query(op, "GET", "select", place).with_some("at", moment(at))
         }
-        Action::Read { place, at, cached, range } => {
+        Action::Read { place, at, cached, condition, range } => {
             let range = range.as_ref().filter(|_| op.api == Api::Files);
             by_path(op, "GET", if op.api == Api::Files { "files/{}" } else { "read/{}" }, place)
                 .with_header("range", range.map(|it| format!("bytes={}-{}", it.start(), it.end())))
                 .with_some("at", moment(at))
-                .with_header("if-none-match", cached.map(|revision| format!("\"{revision}\"")))
+                .with_header("if-none-match", tags(op, cached.as_slice()))
+                .with_header("if-match", tags(op, condition))
         }
         Action::Restore { place, at, lifetime, condition } => {
             let request = by_path(op, "POST", "restore/{}", place).with("at", context.moment(*at));
-            with_condition(with_lifetime(request, *lifetime), condition)
+            with_condition(op, with_lifetime(request, *lifetime), condition)
         }
         Action::Folder { change, is_dry_run } => {
             change_folder(context, change).with_flag("dry_run", *is_dry_run)
@@ -136,7 +138,7 @@ fn change(op: &Op, Access { place, verb, condition }: &Access) -> Request {
         Verb::Touch(ttl_s) => by_path(op, "POST", "touch/{}", place).with("ttl_s", ttl_s),
         Verb::Read => by_path(op, "GET", "read/{}", place),
     };
-    with_condition(request, condition)
+    with_condition(op, request, condition)
 }
 
 fn upload(op: &Op, UploadName { place, name }: &UploadName, step: &UploadStep) -> Request {
@@ -162,7 +164,7 @@ fn upload(op: &Op, UploadName { place, name }: &UploadName, step: &UploadStep) -
                 .with_some("hash", commit.hash.map(|hash| format!("{hash:032x}")));
             let request =
                 with_attributes(with_lifetime(request, commit.lifetime), commit.attributes);
-            with_condition(request, &commit.condition)
+            with_condition(op, request, &commit.condition)
         }
     }
 }
@@ -183,13 +185,21 @@ fn with_lifetime(request: Request, lifetime: Lifetime) -> Request {
     }
 }
 
-fn with_condition(request: Request, condition: &[Revision]) -> Request {
-    let tags: Vec<_> = condition.iter().map(|revision| format!("\"{revision}\"")).collect();
+fn with_condition(op: &Op, request: Request, condition: &[Revision]) -> Request {
     match condition {
-        [] => request,
         [0] => request.with_header("if-none-match", Some("*")),
-        _ => request.with_header("if-match", Some(tags.join(", "))),
+        _ => request.with_header("if-match", tags(op, condition)),
     }
+}
+
+/// A list of entity tags; `None` if it is empty.
+fn tags(op: &Op, revisions: &[Revision]) -> Option<String> {
+    let tag = |revision: &Revision| match *revision {
+        ANY_REVISION => "*".to_owned(),
+        _ if op.is_respelled => format!("W/\"{revision}-gzip\""),
+        _ => format!("\"{revision}\""),
+    };
+    (!revisions.is_empty()).then(|| revisions.iter().map(tag).collect::<Vec<_>>().join(", "))
 }
 
 fn batch_op(op: &Op, Access { place, verb, condition }: &Access) -> Value {

@@ -3,7 +3,9 @@
 use std::ops::RangeInclusive;
 
 use super::{Answer, Call, Change, Stop, Tenant};
-use crate::op::{Access, Action, Api, Content, Lifetime, Moment, Place, Revision, Verb};
+use crate::op::{
+    ANY_REVISION, Access, Action, Api, Content, Lifetime, Moment, Place, Revision, Verb,
+};
 use crate::shape::{Shape, fields};
 
 /// Bytes that the reads of a batch with writes may return.
@@ -20,6 +22,7 @@ impl Call<'_> {
         place: &Place,
         at: Option<Moment>,
         cached: Option<Revision>,
+        condition: &[Revision],
         range: Option<RangeInclusive<u64>>,
     ) -> Answer {
         self.stop_if(!self.key.may_read(place), 403)?;
@@ -32,7 +35,9 @@ impl Call<'_> {
             self.stop_if(!is_select || self.tenant.has_memory_profile, 404)?;
             return Ok(fields! { "text": "" });
         };
-        let is_cached = cached == Some(version.revision) && matches!(api, Api::Rest | Api::Files);
+        let has_tags = matches!(api, Api::Rest | Api::Files);
+        let is_cached = has_tags && cached == Some(version.revision);
+        self.refuse_if(has_tags && !holds(condition, version.revision), 412);
         if version.media_type().is_some() && api != Api::Files {
             if api == Api::Mcp || is_cached {
                 return Err(Stop::Unspecified("a request for a text may describe a file"));
@@ -243,7 +248,7 @@ impl Call<'_> {
             (400, writes_file && place.address.numbers().is_some()),
             (409, is_allowed && old.is_some_and(needs_text)),
             (403, !is_allowed),
-            (412, is_allowed && !condition.is_empty() && !condition.contains(&revision)),
+            (412, is_allowed && !holds(condition, revision)),
             (413, is_too_large(change.map_or(given, Change::size))),
             (507, checks_quota && change.is_some_and(exceeds_quota)),
         ];
@@ -262,6 +267,15 @@ impl Tenant {
             }
             _ => access.clone(),
         }
+    }
+}
+
+/// Whether a condition holds for a scroll with this revision, which is 0 if there is none.
+fn holds(condition: &[Revision], revision: Revision) -> bool {
+    match condition {
+        [] => true,
+        [ANY_REVISION] => revision != 0,
+        _ => condition.contains(&revision),
     }
 }
 
