@@ -8,11 +8,12 @@ from __future__ import annotations
 import os
 import re
 import shutil
+import signal
 import socket
 import ssl
 import subprocess
 import time
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -51,6 +52,43 @@ def is_listening(port: int) -> bool:
         return probe.connect_ex(("127.0.0.1", port)) == 0
 
 
+def nginx(folder: Path, settings: str) -> list[str]:
+    """Write a configuration with these settings in its `http` block, and return the command."""
+    kinds = ("client_body", "proxy", "fastcgi", "scgi", "uwsgi")
+    temporary = " ".join(f"{kind}_temp_path {kind};" for kind in kinds)
+    (folder / "nginx.conf").write_text(
+        "daemon off; master_process off; pid nginx.pid; events {}\n"
+        f"http {{ access_log off; {temporary}\n{settings}}}\n"
+    )
+    return [program("nginx"), "-e", "stderr", "-p", str(folder), "-c", "nginx.conf"]
+
+
+def caddy(folder: Path, site: str) -> list[str]:
+    """Write a configuration with this site, and return the command."""
+    options = "{\n    admin off\n    auto_https off\n    ocsp_stapling off\n}\n"
+    (folder / "Caddyfile").write_text(options + site)
+    return [program("caddy"), "run", "--config", "Caddyfile"]
+
+
+@contextmanager
+def running(command: list[str], folder: Path, port: int) -> Iterator[None]:
+    """Run a web server, and wait until it listens."""
+    # Varnish calls the C compiler.
+    env = {"HOME": str(folder), "PATH": os.environ["PATH"]}
+    with subprocess.Popen(command, cwd=folder, env=env, start_new_session=True) as process:  # noqa: S603
+        try:
+            deadline = time.monotonic() + START_MAX_S
+            while not is_listening(port):
+                assert process.poll() is None
+                assert time.monotonic() < deadline
+                time.sleep(0.02)
+            yield
+        finally:
+            # The process group includes the worker process of Varnish.
+            with suppress(ProcessLookupError):
+                os.killpg(process.pid, signal.SIGKILL)
+
+
 class Proxy:
     """A web server with its files."""
 
@@ -68,42 +106,27 @@ class Proxy:
     def _nginx(self, port: int, router: str) -> list[str]:
         server = documented("nginx").replace("listen 443", f"listen 127.0.0.1:{port}")
         server = server.replace("/etc/ssl", str(self.folder)).replace("127.0.0.1:1337", router)
-        kinds = ("client_body", "proxy", "fastcgi", "scgi", "uwsgi")
-        temporary = " ".join(f"{kind}_temp_path {kind};" for kind in kinds)
-        (self.folder / "nginx.conf").write_text(
-            "daemon off; master_process off; pid nginx.pid; events {}\n"
-            f"http {{ access_log off; {temporary}\n{server}}}\n"
-        )
-        return [program("nginx"), "-e", "stderr", "-p", str(self.folder), "-c", "nginx.conf"]
+        return nginx(self.folder, server)
 
     def _caddy(self, port: int, router: str) -> list[str]:
         address = f"https://localhost:{port} {{\n    bind 127.0.0.1\n    tls ranch.pem ranch.key"
         site = documented("caddyfile").replace("ranch.example.org {", address)
-        options = "{\n    admin off\n    auto_https off\n    ocsp_stapling off\n}\n"
-        (self.folder / "Caddyfile").write_text(options + site.replace("127.0.0.1:1337", router))
-        return [program("caddy"), "run", "--config", "Caddyfile"]
+        return caddy(self.folder, site.replace("127.0.0.1:1337", router))
 
     @contextmanager
     def before(self, router_url: str) -> Iterator[httpx.Client]:
         """Run in front of a router, and return a client with a tenant's key."""
         port, router = free_port(), router_url.removeprefix("http://")
         command = (self._nginx if self.name == "nginx" else self._caddy)(port, router)
-        home = {"HOME": str(self.folder)}
         headers = {"Authorization": f"Bearer {os.environ['RANCH_KEY']}"}
         url = f"https://localhost:{port}"
-        with subprocess.Popen(command, cwd=self.folder, env=home) as process:  # noqa: S603
-            try:
-                deadline = time.monotonic() + START_MAX_S
-                while not is_listening(port):
-                    assert process.poll() is None
-                    assert time.monotonic() < deadline
-                    time.sleep(0.02)
-                with httpx.Client(
-                    base_url=url, headers=headers, verify=self.trust, timeout=60, trust_env=False
-                ) as http:
-                    yield http
-            finally:
-                process.kill()
+        with (
+            running(command, self.folder, port),
+            httpx.Client(
+                base_url=url, headers=headers, verify=self.trust, timeout=60, trust_env=False
+            ) as http,
+        ):
+            yield http
 
 
 @pytest.fixture(params=["nginx", "caddy"])
