@@ -61,7 +61,7 @@ impl<'a> Revisions<'a> {
         Self { by_tenant, last_of_batch }
     }
 
-    /// Finds another request with a revision between those of the batch.
+    /// Finds another request with a revision within the batch's range.
     fn interrupted(&self, index: &Index<'a>, id: u64, parts: &[Position]) -> Option<Violation> {
         let own: Vec<_> = parts.iter().filter_map(|&at| index.revisions[at]).collect();
         let (first, last) = (*own.iter().min()?, *own.iter().max()?);

@@ -643,7 +643,7 @@ fn is_waiting(body: &reply::Body) -> bool {
     !result.repeated_request && result.range.as_deref().is_some_and(waits_for_conflict)
 }
 
-/// Whether a progress is that of a waiting operation. At cluster version 5, a running one also
+/// Whether a progress describes a waiting operation. At cluster version 5, a running one also
 /// lacks its `operation`, but has counts.
 pub fn waits_for_conflict(progress: &RangeProgress) -> bool {
     let has_counts = progress.planned.or(progress.done).is_some();

@@ -184,7 +184,7 @@ fn the_farthest_followers_replace_a_disconnected_leader() {
     });
 }
 
-/// A voter with all entries needs only those of the new leader.
+/// A voter with all entries needs only the new leader's entries.
 #[test]
 fn a_new_leader_sends_its_voter_no_entry_that_it_has() {
     simulate_sites(Duration::from_millis(2), async |ranch| {

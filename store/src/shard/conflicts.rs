@@ -43,7 +43,7 @@ impl Footprint {
 }
 
 impl ShardOperations {
-    /// A running operation that must end before that of a command can begin.
+    /// A running operation that must end before the command's operation can begin.
     pub fn conflicting(&self, command: &Command) -> Result<Option<OperationId>, StateError> {
         let mut others = self.ids(&command.tenant);
         others.retain(|id| command.idempotency.as_ref().is_none_or(|own| own.key != id[..]));

@@ -14,7 +14,7 @@ use tokio::process::Command;
 use super::{Tenant, members, path, vault};
 use crate::support::stdout;
 
-/// The file in the directory of a release, and in that of the contexts.
+/// The file name in both the release directory and the contexts directory.
 pub const FILE: &str = "contexts.json";
 
 pub fn file(ranch: &Ranch) -> PathBuf {

@@ -168,7 +168,7 @@ impl Leadership {
         }
     }
 
-    /// The latest vote of this replica, if it is that of a ready leadership.
+    /// This replica's latest vote, if it belongs to a ready leadership.
     fn ready_vote(&self) -> Option<Vote> {
         let ready = *self.ready_vote.lock();
         ready.filter(|_| self.latest_vote.latest() == ready)
