@@ -123,8 +123,8 @@ reference: deps ## Generate the references of commands and settings, and the man
 	cargo build --workspace --locked --quiet --bin ranch --test tidy
 	scripts/reference $(CARGO_TARGET_DIR)/debug/ranch
 
-REQUEST_COSTS = $(CURDIR)/sim/tests/cluster/request_costs.txt
-ROUND_TRIPS = $(CURDIR)/sim/tests/cluster/round_trips.txt
+REQUEST_COSTS = $(CURDIR)/tests/sim/tests/cluster/request_costs.txt
+ROUND_TRIPS = $(CURDIR)/tests/sim/tests/cluster/round_trips.txt
 
 request-costs: deps ## Record the costs and round trips of requests, which tests guard.
 	rm -f $(REQUEST_COSTS) $(ROUND_TRIPS)

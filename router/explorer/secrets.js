@@ -1,5 +1,5 @@
 // Recognizes Ranch's own credentials and data before they leave the browser. The commands apply the
-// same rules; api/src/secrets.rs describes their fields.
+// same rules; crates/api/src/secrets.rs describes their fields.
 
 /** Minimum characters of a key that is also found within a text. */
 const KEY_MIN = 16;

@@ -193,7 +193,7 @@ test('events are found wherever the stream is cut', async () => {
 });
 
 test('links lead to the same notes as in a move', async () => {
-  const shared = new URL('../../markdown/tests/notes/resolutions.json', import.meta.url);
+  const shared = new URL('../../crates/markdown/tests/notes/resolutions.json', import.meta.url);
   const { paths, links: cases } = JSON.parse(await readFile(shared, 'utf8'));
   const request = async () => new Response(paths.join('\n'));
   const names = new Names({ request, json: request }, 'notes');

@@ -126,7 +126,7 @@ const NODE_MODULES: &[&str] = &[
     "tasks",
     "verify",
 ];
-/// Modules of `store/src`. Each may import only those before it.
+/// Modules of `crates/store/src`. Each may import only those before it.
 const STORE_LAYERS: &[&str] = &[
     "background",
     "rocks",
@@ -306,8 +306,10 @@ fn files_have_no_open_tasks_and_no_paths_of_a_machine() {
 #[test]
 fn state_machines_are_deterministic() {
     let mut faults = Vec::new();
-    let state: Vec<_> =
-        files(&["rs"]).into_iter().filter(|file| file.path.starts_with("store/src")).collect();
+    let state: Vec<_> = files(&["rs"])
+        .into_iter()
+        .filter(|file| file.path.starts_with("crates/store/src"))
+        .collect();
     assert!(!state.is_empty(), "the state machines have moved: change this path");
     for file in state {
         for (number, line) in file.text.lines().enumerate() {
@@ -321,7 +323,7 @@ fn state_machines_are_deterministic() {
 
 #[test]
 fn servers_use_nothing_that_the_simulation_cannot_replace() {
-    let servers = ["net/src", "store/src", "raft/src", "node/src", "router/src"];
+    let servers = ["crates/net/src", "crates/store/src", "raft/src", "node/src", "router/src"];
     let mut faults = Vec::new();
     for Source { path, text } in files(&["rs"]) {
         if servers.iter().any(|dir| path.starts_with(dir)) && !path.ends_with("tests.rs") {
@@ -412,7 +414,7 @@ fn the_node_has_few_modules_at_its_top_level() {
 #[test]
 fn modules_import_only_lower_layers() {
     let mut faults = Vec::new();
-    for (folder, layers) in [("store/src/", STORE_LAYERS), ("router/src/", ROUTER_LAYERS)] {
+    for (folder, layers) in [("crates/store/src/", STORE_LAYERS), ("router/src/", ROUTER_LAYERS)] {
         let layer = |module: &str| {
             let is_in = |layer: &&str| format!("{module}::").starts_with(&format!("{layer}::"));
             layers.iter().rposition(is_in)
@@ -451,11 +453,15 @@ fn front_ends_are_independent_and_act_only_for_their_caller() {
 #[test]
 fn the_store_iterates_only_with_a_meter() {
     // The check of the files serves no tenant, and counts the bytes of its own steps.
-    let metered = ["store/src/db/rows.rs", "store/src/db/view.rs", "store/src/db/file_check.rs"];
+    let metered = [
+        "crates/store/src/db/rows.rs",
+        "crates/store/src/db/view.rs",
+        "crates/store/src/db/file_check.rs",
+    ];
     let ways = ["iterator(", "iterator_opt(", "iterator_cf", "DBRawIterator", "DBIterator"];
     let mut faults = Vec::new();
     for Source { path, text } in files(&["rs"]) {
-        if path.starts_with("store/src/") && !metered.contains(&path.as_str()) {
+        if path.starts_with("crates/store/src/") && !metered.contains(&path.as_str()) {
             let found = ways.iter().filter(|way| text.contains(**way));
             faults.extend(found.map(|way| format!("{path} uses {way}; iterate through a View")));
         }

@@ -141,14 +141,14 @@ pub fn check_routes(description: &Value, coverage: &Coverage) {
 
 /// Checks the commands that this process has applied.
 pub fn check_commands() {
-    let shard = include_str!("../../../../proto/schema/shard.proto");
+    let shard = include_str!("../../../../../proto/schema/shard.proto");
     let families = [
-        ("shard", include_str!("../../../../proto/src/command.rs"), "pub enum CommandKind"),
+        ("shard", include_str!("../../../../../proto/src/command.rs"), "pub enum CommandKind"),
         ("op", shard.split_once("message Op {").unwrap().1, "enum Kind"),
-        ("range", include_str!("../../../../proto/schema/range.proto"), "enum Kind"),
+        ("range", include_str!("../../../../../proto/schema/range.proto"), "enum Kind"),
         (
             "meta",
-            include_str!("../../../../proto/schema/meta.proto")
+            include_str!("../../../../../proto/schema/meta.proto")
                 .split_once("message MetaCommand {")
                 .unwrap()
                 .1,

@@ -15,7 +15,7 @@ use regex_automata::util::syntax;
 use serde::Deserialize;
 
 /// The source of the rules.
-pub const RULES_JSON: &str = include_str!("../../router/explorer/secrets.json");
+pub const RULES_JSON: &str = include_str!("../../../router/explorer/secrets.json");
 
 /// Bytes at the end of a piece that are searched again with the next one. No secret is longer.
 const OVERLAP_BYTES: usize = 16 << 10;
@@ -221,7 +221,7 @@ mod tests {
 
     /// Names, texts and findings. `{8}` and `{32}` stand for hex digits, so that the file has no
     /// keys. The tests of the explorer use it, too.
-    const EXAMPLES: &str = include_str!("../../tests/explorer/secrets.json");
+    const EXAMPLES: &str = include_str!("../../../tests/explorer/secrets.json");
 
     fn encodings(text: &str) -> [Vec<u8>; 5] {
         let utf16 = |text: &str, bytes: fn(u16) -> [u8; 2]| {
