@@ -13,7 +13,7 @@ use http_body_util::{BodyExt, Full};
 use hyper::client::conn::http1::{self, SendRequest};
 use hyper_util::rt::TokioIo;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
-use ranch_proto::host::TcpStream;
+use ranch_platform::host::TcpStream;
 use tokio::time::timeout;
 
 pub use events::{Event, EventStream};

@@ -344,7 +344,7 @@ mod tests {
         };
         let deployment = layout.prepare().unwrap();
         let text = std::fs::read_to_string(&deployment.config).unwrap();
-        let config = ranch_proto::config::Config::parse(&text).unwrap();
+        let config = ranch_config::Config::parse(&text).unwrap();
         assert_eq!(config.cluster.shards, Some(layout.shards));
         assert_eq!(config.router.listen, deployment.router.to_string());
         let nodes: Vec<_> = config.nodes.iter().map(|node| node.id).collect();

@@ -123,7 +123,7 @@ pub fn raise_open_files() -> u64 {
     let maximum = getrlimit(Resource::Nofile).maximum;
     // After an error, the previous limit applies.
     let _ = setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum });
-    ranch_proto::open_files::soft_limit()
+    ranch_config::open_files::soft_limit()
 }
 
 /// Runs all turns, or until a process has ended. `duration` does not include preparations.

@@ -14,7 +14,7 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 
 use parking_lot::{Mutex, RwLock};
-use ranch_proto::host;
+use ranch_platform::host;
 use ranch_proto::schema::{CallMethod, MethodCalls, OriginCalls, TenantCalls, TenantRecord, Usage};
 use ranch_proto::{GroupId, ShardError};
 

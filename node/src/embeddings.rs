@@ -13,7 +13,7 @@ pub(crate) mod worker;
 
 use std::sync::Arc;
 
-use ranch_proto::config::EmbeddingsConfig;
+use ranch_config::EmbeddingsConfig;
 use ranch_proto::schema::MetricFamily;
 use tokio::sync::Semaphore;
 

@@ -25,7 +25,7 @@ use openraft::raft::{
 };
 use parking_lot::Mutex;
 use ranch_net::link::{Lane, Link, Links};
-use ranch_proto::round_trip::is_distant;
+use ranch_platform::round_trip::is_distant;
 use ranch_proto::schema::{self as wire, Reply, Request, append_reply, reply, request};
 use ranch_proto::{GroupId, ReplicaId, ShardError};
 use ranch_raft::convert::{

@@ -5,14 +5,14 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use parking_lot::RwLock;
+use ranch_config::Config;
 use ranch_net::link::{
     KEEPALIVE_INTERVAL, KEEPALIVE_TIMEOUT, LinkOptions, Links, MESSAGE_BYTES_MAX,
 };
 use ranch_net::service::ranch_server::RanchServer;
-use ranch_proto::config::Config;
+use ranch_platform::host;
+use ranch_platform::node_ranking::NodeRanking;
 use ranch_proto::directory::{Freshness, SharedDirectory};
-use ranch_proto::host;
-use ranch_proto::node_ranking::NodeRanking;
 use ranch_proto::tenant_load::TenantLoad;
 use ranch_proto::{GroupId, NodeId, ReplicaId};
 use ranch_raft::group::{self, Timers};

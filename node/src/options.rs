@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
+use ranch_config::memory::NodeMemory;
+use ranch_config::open_files::{FileBudget, Role};
+use ranch_config::{Config, NodeConfig};
 use ranch_net::tls::Security;
 use ranch_proto::api_key::Secret;
-use ranch_proto::config::{Config, NodeConfig};
-use ranch_proto::memory::NodeMemory;
-use ranch_proto::open_files::{FileBudget, Role};
 
 /// Options of [`crate::Node::start`].
 #[derive(Clone, Debug)]

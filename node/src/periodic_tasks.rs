@@ -6,9 +6,9 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ranch_config::StorageConfig;
+use ranch_platform::host;
 use ranch_proto::GroupId;
-use ranch_proto::config::StorageConfig;
-use ranch_proto::host;
 use ranch_raft::GroupCore;
 use ranch_raft::group::{HeartbeatTick, RetentionLimits};
 use ranch_store::DatabaseStatus;

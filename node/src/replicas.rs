@@ -9,10 +9,10 @@ use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
 use parking_lot::{Mutex, RwLock};
+use ranch_config::NodeConfig;
 use ranch_net::link::Links;
-use ranch_proto::config::NodeConfig;
-use ranch_proto::host;
-use ranch_proto::node_ranking::NodeRanking;
+use ranch_platform::host;
+use ranch_platform::node_ranking::NodeRanking;
 use ranch_proto::tenant_load::TenantLoad;
 use ranch_proto::{GroupId, NodeId, ReplicaId, ShardError};
 use ranch_raft::group::{GroupOptions, MetaGroup, ShardGroup};

@@ -22,7 +22,7 @@ use crate::phext::PHEXT_NAME_BYTES_MAX;
 use crate::schema::{
     BackupChunk, BackupRecords, BackupScroll, ChunkOutline, Record, SliceRef, TenantRecord, record,
 };
-use crate::value::{INLINE_MAX, NO_HASH, SCROLL_MAX, scroll_cost};
+use crate::sizes::{INLINE_MAX, NO_HASH, SCROLL_MAX, scroll_cost};
 
 /// The version of records, and of chunks whose scrolls do not expire.
 const VERSION: u32 = 1;

@@ -32,7 +32,7 @@ pub(crate) use path::{
     check as check_path, composed, looks_numeric, normalized as normalized_path,
 };
 
-use crate::keys::KeyError;
+use crate::KeyError;
 
 /// The address of a scroll within its phext.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]

@@ -1,10 +1,13 @@
 //! The directory: the state of the meta group as maps. The state machine of the meta group, every
 //! node and every router have a copy, which they change only by applying [`Record`]s in order.
 
+mod layout;
+
 use std::collections::hash_map::Entry;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
+pub use self::layout::{SIZE_UNIT_BYTES, WORK_UNIT_US, available_nodes};
 use crate::api_key::KeyHash;
 use crate::ids::{GroupId, NodeId, ReplicaId};
 use crate::schema::{

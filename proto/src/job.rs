@@ -3,7 +3,7 @@
 use crate::CommandKind;
 use crate::limit::Limit;
 use crate::schema::{Command, op, range_op};
-use crate::value::INLINE_MAX;
+use crate::sizes::INLINE_MAX;
 
 /// The work of one step, in the unit of the store's meter: about three milliseconds.
 const STEP_WORK: u64 = 3 << 20;

@@ -8,6 +8,18 @@ use std::cell::Cell;
 
 thread_local! {
     static LOWERED: Cell<&'static [(Limit, u64)]> = const { Cell::new(&[]) };
+    static SIMULATED: Cell<Option<&'static dyn SimulatedLimits>> = const { Cell::new(None) };
+}
+
+/// The limits of a simulated process.
+pub trait SimulatedLimits {
+    /// The value to which a built-in limit is lowered.
+    fn limit(&self, limit: Limit) -> Option<u64>;
+}
+
+/// Gives this thread the limits of a simulated process.
+pub fn simulate_on_this_thread(limits: Option<&'static dyn SimulatedLimits>) {
+    SIMULATED.set(limits);
 }
 
 /// Replaces the limits of the code that runs on this thread outside of a simulation.
@@ -63,7 +75,7 @@ impl Limit {
     #[inline]
     #[must_use]
     pub fn of<T: Ord + TryFrom<u64>>(self, built_in: T) -> T {
-        let lowered = match crate::host::simulator() {
+        let lowered = match SIMULATED.get() {
             Some(simulator) => simulator.limit(self),
             None => LOWERED.get().iter().find(|(limit, _)| *limit == self).map(|(_, value)| *value),
         };

@@ -6,7 +6,7 @@ use crate::limit::Limit;
 use crate::schema::range_op::Kind;
 use crate::schema::range_progress::State;
 use crate::schema::{RangeCounts, RangeOp, RangeProgress, Splice, TextEdit};
-use crate::value::INLINE_MAX;
+use crate::sizes::INLINE_MAX;
 
 /// Maximum scrolls that an operation changes atomically.
 pub const ATOMIC_SCROLLS_MAX: u32 = 10_000;

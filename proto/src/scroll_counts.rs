@@ -1,8 +1,8 @@
 //! Counts scrolls by the beginning of their coordinates: numeric ones by their first components,
 //! all others by the next folder below a prefix.
 
+use crate::KeyError;
 use crate::coordinate::{Coordinate, PATH_MARK, normalized_path};
-use crate::keys::KeyError;
 use crate::pattern::Pattern;
 use crate::schema::ScrollCount;
 

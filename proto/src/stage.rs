@@ -19,8 +19,8 @@ use crate::ids::RequestId;
 use crate::schema::{
     Command, HeldSpans, Idempotency, Op, StageCommit, StagePart, TenantGeneration, op,
 };
+use crate::sizes::{SCROLL_MAX, UPLOADED_PART_BYTES, WHOLE_MAX};
 use crate::spans::Spans;
-use crate::value::{SCROLL_MAX, UPLOADED_PART_BYTES, WHOLE_MAX};
 
 /// Maximum size of a command that is not staged, in bytes. A log entry with two such commands does
 /// not exceed 1 MiB.
@@ -235,7 +235,7 @@ mod tests {
 
     #[test]
     fn a_command_with_the_largest_scroll_can_be_staged() {
-        let cut = CommandParts::new(command(crate::value::SCROLL_MAX as usize));
+        let cut = CommandParts::new(command(crate::sizes::SCROLL_MAX as usize));
         assert!(cut.length() < STAGED_BYTES_MAX && cut.parts() < STAGE_PARTS_MAX);
     }
 }

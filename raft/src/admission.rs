@@ -13,9 +13,9 @@ pub(crate) mod work;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use ranch_config::memory::NodeMemory;
+use ranch_platform::shares::{Owner, Share, Shares};
 use ranch_proto::ShardError;
-use ranch_proto::memory::NodeMemory;
-use ranch_proto::shares::{Owner, Share, Shares};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 pub(crate) use self::fair_queue::{FairQueue, Flow};

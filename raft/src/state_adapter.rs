@@ -8,7 +8,7 @@ use futures_util::{Stream, StreamExt as _, TryStreamExt as _, stream};
 use openraft::alias::SnapshotOf;
 use openraft::storage::{ApplyResponder, EntryResponder, RaftSnapshotBuilder, RaftStateMachine};
 use openraft::{EntryPayload, OptionalSend};
-use ranch_proto::host::{self, Simulator};
+use ranch_platform::host::{self, Simulator};
 use ranch_store::{SnapshotBuilder, SnapshotHandle, StateMachine};
 
 use crate::convert::{entry_to_store, snapshot_meta_from_wire, snapshot_meta_to_wire};

@@ -10,10 +10,10 @@ use http::header::{
 };
 use http::request::Parts;
 use http::{HeaderMap, Method, Request, StatusCode, Version};
+use ranch_platform::shares::Owner;
 use ranch_proto::Directory;
 use ranch_proto::schema::CallMethod;
 use ranch_proto::shards::AnyShards;
-use ranch_proto::shares::Owner;
 
 use crate::cluster::monitor::Monitor;
 use crate::core::access::Access;

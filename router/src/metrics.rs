@@ -9,8 +9,8 @@ use std::time::{Duration, Instant};
 
 use http::StatusCode;
 use parking_lot::Mutex;
+use ranch_platform::process;
 use ranch_proto::calls::METHODS;
-use ranch_proto::process;
 use ranch_proto::schema::{CallMethod, MetricFamily};
 use ranch_proto::tenant_load::TenantLoad;
 use ranch_proto::{ShardError, metrics::Label};

@@ -5,9 +5,9 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ranch_config::memory;
+use ranch_config::{LimitsConfig, OauthConfig, RouterConfig};
 use ranch_net::tls::CertificateHealth;
-use ranch_proto::config::{LimitsConfig, OauthConfig, RouterConfig};
-use ranch_proto::memory;
 
 use crate::http::https::HttpsFiles;
 

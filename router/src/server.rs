@@ -6,8 +6,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use hyper_util::server::graceful::GracefulShutdown;
+use ranch_platform::host::{TcpListener, TcpStream};
 use ranch_proto::Shards;
-use ranch_proto::host::{TcpListener, TcpStream};
 use ranch_proto::shards::AnyShards;
 use tokio::sync::watch;
 use tokio::task::JoinSet;

@@ -10,7 +10,7 @@ use ranch_backup::{
     Api, BackupError, BackupOptions, BackupSummary, EncryptionKey, Location, PruneResult,
     RepositoryOptions, Retention, RunResult, VerifiedBackup, parse_rate,
 };
-use ranch_proto::plural::{counted, counted_as};
+use ranch_platform::plural::{counted, counted_as};
 use serde_json::json;
 
 pub use restore::{RestoreArgs, restore};

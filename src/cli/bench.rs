@@ -21,9 +21,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
+use ranch_platform::plural::counted;
 use ranch_proto::Coordinate;
 use ranch_proto::api_key::Secret;
-use ranch_proto::plural::counted;
 
 use super::access::{Request, Role};
 use super::error::{CliError, CommandError};

@@ -13,8 +13,8 @@ mod subject;
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
+use ranch_config::Config;
 use ranch_net::tls::{CA_STEM, CertFiles, TlsError};
-use ranch_proto::config::Config;
 
 use super::error::{CliError, CommandError};
 use super::local::LocalConfig;

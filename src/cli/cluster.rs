@@ -9,7 +9,7 @@ use http::Method;
 use ranch_api::admin::{
     Cluster, ClusterChanges, ClusterPlan, ClusterSettings, PlanStep, StepKind, TenantMove,
 };
-use ranch_proto::plural::counted;
+use ranch_platform::plural::counted;
 
 use super::api::admin::{self, CLUSTER};
 use super::error::{CliError, CommandError};

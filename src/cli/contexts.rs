@@ -11,8 +11,9 @@ use std::fs::{self, File, TryLockError};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
+use ranch_platform::atomic_file;
+use ranch_platform::text_file;
 use ranch_proto::api_key::Secret;
-use ranch_proto::{atomic_file, text_file};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 

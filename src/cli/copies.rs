@@ -34,7 +34,7 @@ fn device_of(dir: &Path) -> Option<u64> {
 
 #[cfg(test)]
 mod tests {
-    use ranch_proto::config::Config;
+    use ranch_config::Config;
 
     use super::*;
 

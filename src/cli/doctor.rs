@@ -21,8 +21,8 @@ mod ranch;
 mod temp_dir;
 
 use clap::Args;
-use ranch_proto::config::NodeConfig;
-use ranch_proto::open_files::Role;
+use ranch_config::NodeConfig;
+use ranch_config::open_files::Role;
 
 use super::error::CliError;
 use super::local::{self, LocalConfig};

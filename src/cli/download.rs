@@ -10,7 +10,7 @@ use std::fs::{self, File, OpenOptions};
 use std::io::{BufWriter, ErrorKind, Write};
 use std::path::{Path, PathBuf};
 
-use ranch_proto::atomic_file::{self, AtomicFile};
+use ranch_platform::atomic_file::{self, AtomicFile};
 
 use super::api::Attributes;
 use super::error::{CliError, CommandError, USAGE};

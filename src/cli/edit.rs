@@ -8,7 +8,8 @@ use std::{env, fs, io};
 
 use bytes::Bytes;
 use clap::Args;
-use ranch_proto::{Coordinate, text_file};
+use ranch_platform::text_file;
+use ranch_proto::Coordinate;
 use serde_json::json;
 use tokio::process::Command;
 

@@ -6,10 +6,10 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use ranch_api::admin::Verdict;
+use ranch_config::ConfigError;
 use ranch_http_client::ClientError;
+use ranch_platform::plural::counted;
 use ranch_proto::Coordinate;
-use ranch_proto::config::ConfigError;
-use ranch_proto::plural::counted;
 
 pub const FAILURE: u8 = 1;
 /// Exit status for wrong arguments, the same as clap's.

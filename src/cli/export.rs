@@ -14,10 +14,10 @@ use std::path::{Path, PathBuf};
 
 use clap::{Args, ValueEnum};
 use indicatif::ProgressBar;
+use ranch_platform::plural::{counted, counted_as};
+use ranch_platform::text_file::UTF8_MARK;
 use ranch_proto::Coordinate;
 use ranch_proto::phext::{DEFAULT_PHEXT, DELIMITERS, delimiters_between};
-use ranch_proto::plural::{counted, counted_as};
-use ranch_proto::text_file::UTF8_MARK;
 use serde_json::json;
 use tempfile::TempPath;
 use tokio::sync::mpsc;

@@ -6,9 +6,10 @@ use std::path::{Path, PathBuf};
 use std::{fs, io};
 
 use ranch_api::identity::TenantIdentity;
+use ranch_platform::atomic_file;
 use ranch_proto::coordinate::PATH_MARK;
 use ranch_proto::phext::DEFAULT_PHEXT;
-use ranch_proto::{Coordinate, atomic_file, backup, hex};
+use ranch_proto::{Coordinate, backup, hex};
 use ranch_sync::names::normalized;
 use ranch_sync::plan::Step;
 

@@ -4,9 +4,9 @@
 use std::io;
 
 use bytes::Bytes;
+use ranch_platform::text_file;
 use ranch_proto::backup::{self, Digest};
 use ranch_proto::phext::SCROLL_BYTES_MAX;
-use ranch_proto::text_file;
 
 use super::api::{Hasher, Metadata, PhextClient, Source};
 use super::http::ClientError;

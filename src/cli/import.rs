@@ -22,8 +22,8 @@ use std::path::PathBuf;
 use std::time::Instant;
 
 use clap::{Args, ValueEnum};
+use ranch_platform::plural::{counted, counted_as};
 use ranch_proto::phext::PhextReadError;
-use ranch_proto::plural::{counted, counted_as};
 use ranch_proto::{Coordinate, media_type};
 use serde_json::json;
 

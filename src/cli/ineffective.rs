@@ -7,7 +7,7 @@ use clap::Command;
 use ranch_api::admin::Node;
 #[cfg(feature = "server")]
 use ranch_api::admin::{Check, Cluster};
-use ranch_proto::config::{NodeConfig, SECTIONS};
+use ranch_config::{NodeConfig, SECTIONS};
 
 use super::local::LocalConfig;
 use super::output;
@@ -140,7 +140,7 @@ mod tests {
 
     #[test]
     fn an_edit_that_a_node_has_not_read_is_reported() {
-        let config = ranch_proto::config::Config::default();
+        let config = ranch_config::Config::default();
         let (addr, settings) = (config.nodes[0].addr.clone(), config.node_settings());
         let node = Node { id: 1, name: "node1".to_owned(), addr, settings, ..Node::default() };
         let of_other_ranch = Node { addr: "127.0.0.1:1".to_owned(), ..node.clone() };

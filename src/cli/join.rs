@@ -7,10 +7,10 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use ranch_config::{Config, NodeConfig};
 use ranch_net::tls::Security;
 use ranch_node::{JOINED_FILE, Joiner};
 use ranch_proto::api_key::Secret;
-use ranch_proto::config::{Config, NodeConfig};
 
 use super::error::CliError;
 use super::local::{LocalConfig, host_name};

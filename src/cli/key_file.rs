@@ -7,9 +7,9 @@ use std::fs;
 use std::io::ErrorKind;
 use std::path::Path;
 
+use ranch_platform::atomic_file;
+use ranch_platform::text_file;
 use ranch_proto::api_key::{self, Secret};
-use ranch_proto::atomic_file;
-use ranch_proto::text_file;
 
 use super::error::CliError;
 

@@ -4,8 +4,8 @@ use std::fs;
 use std::net::{ToSocketAddrs, UdpSocket};
 use std::path::{Path, PathBuf};
 
+use ranch_config::{Config, NodeConfig, host_and_port};
 use ranch_proto::api_key::Secret;
-use ranch_proto::config::{Config, NodeConfig, host_and_port};
 
 use super::error::CliError;
 use super::options::LocalArgs;

@@ -11,8 +11,8 @@ use base64::prelude::{BASE64_STANDARD, Engine as _};
 use clap::Args;
 use http::StatusCode;
 use ranch_net::tls::certificates;
+use ranch_platform::text_file;
 use ranch_proto::api_key::Secret;
-use ranch_proto::text_file;
 use serde_json::json;
 
 use super::address::Address;

@@ -4,11 +4,11 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use clap::Args;
+use ranch_config::open_files::Role;
+use ranch_config::{Config, NodeConfig};
 use ranch_net::tls::Security;
 use ranch_node::{Node, NodeOptions};
 use ranch_proto::api_key::Secret;
-use ranch_proto::config::{Config, NodeConfig};
-use ranch_proto::open_files::Role;
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 

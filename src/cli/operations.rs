@@ -4,8 +4,8 @@
 use clap::Args;
 use ranch_api::operations::{Operation, OperationKind, OperationState};
 use ranch_api::ranges::RangeReport;
+use ranch_platform::plural::counted;
 use ranch_proto::phext::DEFAULT_PHEXT;
-use ranch_proto::plural::counted;
 
 use super::api::PhextClient;
 use super::error::{CliError, CommandError};

@@ -9,8 +9,8 @@ use http::Method;
 use ranch_api::ranges::{
     ErasedVersions, ErasureReport, KeptReason, KeptText, LinkChange, LinkReport, RangeReport,
 };
+use ranch_platform::plural::counted;
 use ranch_proto::phext::DEFAULT_PHEXT;
-use ranch_proto::plural::counted;
 use ranch_proto::{Coordinate, Pattern};
 
 use super::api::{PhextClient, RangeRequest};

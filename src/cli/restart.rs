@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use clap::Args;
 use ranch_api::admin::NodeResponse;
-use ranch_proto::plural::counted;
+use ranch_platform::plural::counted;
 use serde_json::json;
 
 use super::api::admin::node_action;

@@ -7,11 +7,12 @@ use std::time::Duration;
 
 use clap::Args;
 use ranch_api::tenants_file;
+use ranch_config::Config;
+use ranch_config::memory;
+use ranch_config::open_files::{FileBudget, Role};
 use ranch_net::link::{LinkOptions, RemoteShards};
 use ranch_net::tls::Security;
-use ranch_proto::config::Config;
-use ranch_proto::open_files::{FileBudget, Role};
-use ranch_proto::{GroupId, NodeId, Shards, memory};
+use ranch_proto::{GroupId, NodeId, Shards};
 use ranch_router::Options;
 use tokio::net::TcpListener;
 

@@ -75,7 +75,7 @@ pub fn listen_error(addr: &str, key: &str, source: io::Error) -> ServerError {
 mod tests {
     use std::process::ExitCode;
 
-    use ranch_proto::config::ConfigError;
+    use ranch_config::ConfigError;
 
     use super::*;
     use crate::cli::error::CliError;

@@ -7,7 +7,7 @@ use ranch_api::admin::{
     Cluster, ClusterResponse, Finding, LastBackup, Moves, Node, Router, Severity, Shard, Task,
 };
 use ranch_api::operations::TenantOperation;
-use ranch_proto::plural::counted;
+use ranch_platform::plural::counted;
 use serde_json::Value;
 
 use super::error::CliError;

@@ -14,10 +14,10 @@ use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
 use clap::Args;
+use ranch_platform::plural::{counted, counted_as};
 use ranch_proto::Coordinate;
 use ranch_proto::coordinate::PATH_MARK;
 use ranch_proto::phext::{DEFAULT_PHEXT, PhextName};
-use ranch_proto::plural::{counted, counted_as};
 use ranch_sync::{
     Deletions, Disk, Engine, Event, FolderKind, HttpRemote, Location, Options, Side, State, Status,
     SyncError, names, own_data,

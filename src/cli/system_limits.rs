@@ -3,10 +3,10 @@
 
 use std::num::NonZero;
 
-use ranch_proto::cgroup;
-use ranch_proto::config::Config;
-use ranch_proto::open_files::{self, FileBudget, Role};
-use ranch_proto::plural::counted;
+use ranch_config::Config;
+use ranch_config::open_files::{self, FileBudget, Role};
+use ranch_platform::cgroup;
+use ranch_platform::plural::counted;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 /// How to raise the limit of open files.

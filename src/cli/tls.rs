@@ -4,9 +4,9 @@
 use std::path::Path;
 use std::sync::Arc;
 
+use ranch_config::{Config, NodeConfig};
 use ranch_net::tls::{CertFiles, CertificateHealth, Identity, Material, ROUTER_STEM, Security};
 use ranch_proto::NodeId;
-use ranch_proto::config::{Config, NodeConfig};
 use ranch_router::{Https, HttpsKey, WatchedCertificates};
 
 use super::server::ServerError;

@@ -8,7 +8,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 use ranch_api::admin::{FinishUpgradeResponse, Router};
-use ranch_proto::plural::{counted, counted_as};
+use ranch_platform::plural::{counted, counted_as};
 use ranch_proto::versions::VersionRange;
 use serde_json::json;
 

@@ -2,7 +2,7 @@
 
 use clap::Args;
 use ranch_api::usage::TenantUsage;
-use ranch_proto::plural::counted;
+use ranch_platform::plural::counted;
 
 use super::error::CliError;
 use super::options::ClientArgs;

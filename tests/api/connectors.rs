@@ -11,7 +11,7 @@ use ranch_chaos::client::escape;
 use ranch_chaos::ranch::{ADMIN_KEY, START_LIMIT};
 use ranch_chaos::wait::until;
 use ranch_chaos::{Client, Layout, Ranch, Response};
-use ranch_proto::config::Config;
+use ranch_config::Config;
 use rustls::pki_types::PrivatePkcs8KeyDer;
 use serde_json::{Value, json};
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};

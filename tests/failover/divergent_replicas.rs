@@ -11,7 +11,7 @@ use ranch_chaos::states::{Comparison, States};
 use ranch_chaos::wait::until;
 use ranch_chaos::{Cluster, Layout, Ranch};
 use ranch_proto::GroupId;
-use ranch_proto::keys::Kind;
+use ranch_store::keys::Kind;
 use ranch_store::{StateOptions, StateStore};
 
 use crate::support::{

@@ -12,7 +12,7 @@ use ranch_chaos::Cluster;
 use ranch_chaos::layout::{Layout, scratch_dir};
 use ranch_chaos::ranch::{ADMIN_KEY, Ranch};
 use ranch_chaos::wait::until;
-use ranch_proto::config::StorageConfig;
+use ranch_config::StorageConfig;
 use tempfile::TempDir;
 
 use crate::support::BINARY;

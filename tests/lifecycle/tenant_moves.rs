@@ -4,8 +4,8 @@ use http::Method;
 use ranch_chaos::ranch::ADMIN_KEY;
 use ranch_chaos::workload::Mix;
 use ranch_chaos::{Cluster, Layout, Ranch, Workload};
+use ranch_placement::ShardRing;
 use ranch_proto::GroupId;
-use ranch_proto::placement::ShardRing;
 
 use crate::growing_ranch::GrowingRanch;
 use crate::support::{LOAD_RATE_PER_S, cli, ranch_with, refusal, start_workload, stdout};

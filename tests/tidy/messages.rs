@@ -10,7 +10,7 @@ const FOLDERS: [&str; 4] =
 /// Terms that only the readers of `ARCHITECTURE.md` know.
 const INTERNAL_TERMS: &str =
     "tenure fence incarnation generation tombstone gossip learner admission intent anchor";
-/// What messages count. `ranch_proto::plural` gives these nouns the right form.
+/// What messages count. `ranch_platform::plural` gives these nouns the right form.
 const COUNTED: &str = "backups bytes certificates changes chunks clients conflicts contexts \
     deletions files folders groups keys links machines nodes notes others paths phexts problems \
     replicas requests rounds routers scrolls shards tenants versions";

@@ -14,85 +14,90 @@ use serde_json::Value;
 
 use sources::{Source, files, root};
 
-/// Crates of this workspace, each with those it may depend on.
+/// The workspace's crates without the prefix `ranch-`, each with the crates it may depend on.
 const DEPENDENCIES: &[(&str, &[&str])] = &[
-    ("ranch-proto", &[]),
-    ("ranch-front-matter", &[]),
-    ("ranch-search", &["ranch-front-matter"]),
-    ("ranch-markdown", &["ranch-front-matter", "ranch-proto"]),
-    ("ranch-net", &["ranch-proto"]),
-    ("ranch-store", &["ranch-markdown", "ranch-proto", "ranch-search"]),
-    ("ranch-raft", &["ranch-proto", "ranch-store"]),
-    ("ranch-node", &["ranch-http-client", "ranch-net", "ranch-proto", "ranch-raft", "ranch-store"]),
-    ("ranch-api", &["ranch-proto"]),
+    ("proto", &[]),
+    ("platform", &["proto"]),
+    ("config", &["platform", "proto"]),
+    ("placement", &["platform", "proto"]),
+    ("front-matter", &[]),
+    ("search", &["front-matter"]),
+    ("markdown", &["front-matter", "proto"]),
+    ("net", &["config", "platform", "proto"]),
+    ("store", &["markdown", "placement", "platform", "proto", "search"]),
+    ("raft", &["config", "platform", "proto", "store"]),
+    ("node", &["config", "http-client", "net", "placement", "platform", "proto", "raft", "store"]),
+    ("api", &["config", "platform", "proto"]),
     (
-        "ranch-router",
+        "router",
         &[
-            "ranch-api",
-            "ranch-http-client",
-            "ranch-markdown",
-            "ranch-net",
-            "ranch-proto",
-            "ranch-search",
+            "api",
+            "config",
+            "http-client",
+            "markdown",
+            "net",
+            "placement",
+            "platform",
+            "proto",
+            "search",
         ],
     ),
-    ("ranch-chaos", &["ranch-api", "ranch-model", "ranch-proto"]),
-    ("ranch-model", &[]),
-    ("ranch-memory-shards", &["ranch-proto", "ranch-store"]),
-    (
-        "ranch-model-store",
-        &["ranch-chaos", "ranch-memory-shards", "ranch-model", "ranch-proto", "ranch-router"],
-    ),
-    (
-        "ranch-sim",
-        &[
-            "ranch-backup",
-            "ranch-chaos",
-            "ranch-http-client",
-            "ranch-model",
-            "ranch-net",
-            "ranch-node",
-            "ranch-proto",
-            "ranch-router",
-        ],
-    ),
-    ("ranch-http-client", &["ranch-api", "ranch-net", "ranch-proto"]),
-    ("ranch-backup", &["ranch-api", "ranch-http-client", "ranch-proto"]),
-    ("ranch-sync", &["ranch-api", "ranch-front-matter", "ranch-http-client", "ranch-proto"]),
+    ("http-client", &["api", "config", "net", "platform", "proto"]),
+    ("backup", &["api", "http-client", "platform", "proto"]),
+    ("sync", &["api", "front-matter", "http-client", "platform", "proto"]),
     (
         "ranch",
         &[
-            "ranch-api",
-            "ranch-backup",
-            "ranch-http-client",
-            "ranch-net",
-            "ranch-node",
-            "ranch-proto",
-            "ranch-router",
-            "ranch-sync",
+            "api",
+            "backup",
+            "config",
+            "http-client",
+            "net",
+            "node",
+            "platform",
+            "proto",
+            "router",
+            "sync",
         ],
     ),
-    ("ranch-tidy", &[]),
+    ("chaos", &["api", "config", "model", "placement", "platform", "proto"]),
+    ("model", &[]),
+    ("memory-shards", &["platform", "proto", "store"]),
+    ("model-store", &["chaos", "memory-shards", "model", "proto", "router"]),
+    (
+        "sim",
+        &[
+            "backup",
+            "chaos",
+            "config",
+            "http-client",
+            "model",
+            "net",
+            "node",
+            "platform",
+            "proto",
+            "router",
+        ],
+    ),
+    ("tidy", &[]),
 ];
 /// Further dependencies of tests.
-const TEST_DEPENDENCIES: &[(&str, &str)] = &[
-    ("ranch", "ranch-chaos"),
-    ("ranch", "ranch-model"),
-    ("ranch", "ranch-store"),
-    ("ranch-router", "ranch-memory-shards"),
-    ("ranch-sim", "ranch-raft"),
+const TEST_DEPENDENCIES: &[(&str, &[&str])] = &[
+    ("ranch", &["chaos", "model", "placement", "store"]),
+    ("router", &["memory-shards"]),
+    ("sim", &["placement", "raft"]),
 ];
 /// Libraries that only some crates may use.
 const RESTRICTED: [(&str, &[&str]); 3] = [
-    ("saphyr-parser", &["ranch-front-matter"]),
-    ("rocksdb", &["ranch-store", "ranch-raft"]),
-    ("openraft", &["ranch-raft", "ranch-node", "ranch-sim"]),
+    ("saphyr-parser", &["front-matter"]),
+    ("rocksdb", &["store", "raft"]),
+    ("openraft", &["raft", "node", "sim"]),
 ];
 /// Functions that the state machines must not call: applying a command must have the same result on
 /// every replica, and when it is repeated.
 const NOT_DETERMINISTIC: [&str; 4] =
     ["SystemTime::now", "Instant::now", "fastrand::", "getrandom::"];
-/// What servers must take from `ranch_proto::host`.
+/// What servers must take from `ranch_platform::host`.
 const NOT_SIMULATED: [&str; 7] = [
     "task::spawn_blocking",
     "thread::spawn",
@@ -186,7 +191,7 @@ fn packages() -> BTreeMap<String, Vec<(String, Option<String>)>> {
         .expect("cargo runs, since it runs this test");
     let metadata: Value = serde_json::from_slice(&output.stdout)
         .unwrap_or_else(|_| panic!("{}", String::from_utf8_lossy(&output.stderr)));
-    let text = |value: &Value| value.as_str().map(str::to_owned);
+    let text = |value: &Value| value.as_str().map(|it| it.trim_start_matches("ranch-").to_owned());
     let packages = metadata["packages"].as_array().expect("metadata lists packages").iter();
     let package = |package: &Value| {
         let dependencies = package["dependencies"].as_array().expect("and their dependencies");
@@ -208,7 +213,9 @@ fn crates_depend_only_on_permitted_crates() {
             // A crate may depend on itself to enable features in its tests.
             let is_ours = known.contains(dependency) && dependency != name;
             let for_tests = kind.as_deref() == Some("dev")
-                && TEST_DEPENDENCIES.contains(&(name, dependency.as_str()));
+                && TEST_DEPENDENCIES
+                    .iter()
+                    .any(|(user, more)| *user == name && more.contains(&dependency.as_str()));
             assert!(
                 !is_ours || for_tests || allowed.contains(&dependency.as_str()),
                 "{name} must not depend on {dependency}"
@@ -329,7 +336,9 @@ fn servers_use_nothing_that_the_simulation_cannot_replace() {
         if servers.iter().any(|dir| path.starts_with(dir)) && !path.ends_with("tests.rs") {
             let code = text.split("#[cfg(test)]\nmod tests {").next().unwrap_or_default();
             let found = NOT_SIMULATED.iter().filter(|word| code.contains(**word));
-            faults.extend(found.map(|word| format!("{path}: replace {word} by ranch_proto::host")));
+            faults.extend(
+                found.map(|word| format!("{path}: replace {word} by ranch_platform::host")),
+            );
         }
     }
     assert_none(&faults);

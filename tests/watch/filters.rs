@@ -5,9 +5,9 @@ use std::sync::Arc;
 
 use futures_util::FutureExt as _;
 use proptest::prelude::*;
+use ranch_platform::shares::{Owner, Shares};
 use ranch_proto::schema::{Change, ChangeKind, ChangesReply, ScopeRule};
 use ranch_proto::scope::Scope;
-use ranch_proto::shares::{Owner, Shares};
 use ranch_proto::{Coordinate, Pattern};
 use ranch_router::change_feeds::{Delivery, Filter, Subscription, Window};
 

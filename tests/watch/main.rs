@@ -12,8 +12,8 @@ mod filters;
 mod tenant;
 
 use proptest::prelude::*;
+use ranch_platform::shares::{Owner, Shares};
 use ranch_proto::schema::{ListChanges, op::Kind};
-use ranch_proto::shares::{Owner, Shares};
 use ranch_router::change_feeds::{Delivery, Window};
 
 use crate::client::Client;

@@ -5,8 +5,8 @@ use std::path::PathBuf;
 use std::process::Stdio;
 use std::time::{Duration, Instant};
 
+use ranch_placement::ShardRing;
 use ranch_proto::GroupId;
-use ranch_proto::placement::ShardRing;
 use serde_json::Value;
 use tokio::process::Command;
 use tokio::task::JoinSet;

@@ -7,8 +7,8 @@ use ranch_api::batch::{OpResult, Results};
 use ranch_proto::job::{change_work, step_work};
 use ranch_proto::limit::Limit;
 use ranch_proto::phext::PhextReader;
+use ranch_proto::sizes::INLINE_MAX;
 use ranch_proto::stage::COMMAND_BYTES_MAX;
-use ranch_proto::value::INLINE_MAX;
 use serde::Deserialize;
 use serde_json::{Value, json};
 

@@ -8,8 +8,8 @@ use std::fmt;
 use std::sync::LazyLock;
 
 use memchr::memmem::Finder;
+use ranch_platform::text_file::{UTF8_MARK, Utf16};
 use ranch_proto::api_key::{CHOSEN_KEY_MIN, Secret};
-use ranch_proto::text_file::{UTF8_MARK, Utf16};
 use regex_automata::meta::Regex;
 use regex_automata::util::syntax;
 use serde::Deserialize;

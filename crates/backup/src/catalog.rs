@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 
-use ranch_proto::plural::counted;
+use ranch_platform::plural::counted;
 
 use crate::manifest::Manifest;
 

@@ -7,8 +7,8 @@ use std::path::{Path, PathBuf};
 
 use http::StatusCode;
 use ranch_http_client::ClientError;
+use ranch_platform::plural::counted;
 use ranch_proto::backup;
-use ranch_proto::plural::counted;
 
 /// Why a backup could not be taken, read or restored.
 #[derive(Debug, thiserror::Error)]

@@ -86,7 +86,7 @@ impl<'a> Scrubber<'a> {
         limiter: &'a TransferRate,
         runs: Option<u32>,
     ) -> Self {
-        let now_s = ranch_proto::host::unix_time().as_secs();
+        let now_s = ranch_platform::host::unix_time().as_secs();
         Self { repository, listing, limiter, runs: runs.map(u64::from), now_s }
     }
 

@@ -1,6 +1,6 @@
 //! Limits the transfer rate of backups, so that they do not slow down other clients of the ranch.
 
-use ranch_proto::rate_limiter::{RateLimiter, time_for};
+use ranch_platform::rate_limiter::{RateLimiter, time_for};
 
 /// Bytes of a MB, as in quotas.
 const MB: f64 = 1_048_576.0;

@@ -32,8 +32,8 @@ use hyper_util::client::legacy::Client;
 use hyper_util::client::legacy::connect::{CaptureConnection, capture_connection, proxy::Tunnel};
 use hyper_util::rt::TokioExecutor;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+use ranch_config::is_loopback;
 use ranch_proto::api_key::Secret;
-use ranch_proto::config::is_loopback;
 use tokio::time::{Instant, timeout, timeout_at};
 
 pub use backoff::Backoff;
@@ -195,7 +195,7 @@ impl Http {
             reason: "it is malformed",
         })?;
         let connection = capture_connection(&mut request);
-        if ranch_proto::host::simulator().is_some() {
+        if ranch_platform::host::simulator().is_some() {
             let sending = Box::pin(simulated::send(request));
             let sent = self.unless_silent(call, &connection, idle_timeout, sending).await?;
             return sent.map_err(|error| self.broken(&call.what, &error));

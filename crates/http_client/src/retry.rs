@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use ranch_proto::{RequestId, host};
+use ranch_platform::host;
+use ranch_proto::RequestId;
 use tokio::time::Instant;
 
 use crate::error::{Effect, TRY_AGAIN};

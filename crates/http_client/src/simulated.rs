@@ -8,7 +8,7 @@ use http::{Request, Response, Uri};
 use http_body_util::Full;
 use hyper::body::Incoming;
 use hyper_util::rt::TokioIo;
-use ranch_proto::host::TcpStream;
+use ranch_platform::host::TcpStream;
 
 /// Uses a new connection. The URL must have an IP address and a port.
 pub(crate) async fn send(mut request: Request<Full<Bytes>>) -> io::Result<Response<Incoming>> {

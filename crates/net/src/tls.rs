@@ -26,7 +26,7 @@ pub use explain::{explain, explain_io, is_untrusted, lacks_tls};
 pub use files::CertFiles;
 pub use identity::{Identity, Role};
 pub use material::{Material, provider};
-pub use ranch_proto::config::{CA_STEM, ROUTER_STEM};
+pub use ranch_config::{CA_STEM, ROUTER_STEM};
 pub use reloadable::{CertificateHealth, Expiry, HasExpiry, Reloadable};
 pub use stream::Stream;
 
@@ -78,5 +78,5 @@ impl std::fmt::Debug for Security {
 /// Seconds since the Unix epoch.
 #[must_use]
 pub fn now_s() -> u64 {
-    ranch_proto::host::unix_time().as_secs()
+    ranch_platform::host::unix_time().as_secs()
 }

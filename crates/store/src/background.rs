@@ -5,7 +5,7 @@ use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 use std::{fs, io};
 
-use ranch_proto::host::{self, Thread};
+use ranch_platform::host::{self, Thread};
 use rustix::process::{Pid, getpid, getpriority_process, setpriority_process};
 
 /// Added to the nice value of background threads. When these threads compete with a request for a

@@ -4,13 +4,13 @@
 use std::io;
 use std::path::PathBuf;
 
-use ranch_proto::keys::KeyError;
 use ranch_proto::pattern::PatternError;
-use ranch_proto::value::ValueError;
 use ranch_proto::versions::VersionRange;
 use ranch_search::{CursorError, QueryError};
 
+use crate::keys::KeyError;
 use crate::rocks::damage;
+use crate::value::ValueError;
 
 /// Why state could not be opened, read, applied or replaced.
 #[derive(Debug, thiserror::Error)]

@@ -5,7 +5,6 @@ use std::sync::Arc;
 
 use ranch_proto::directory::{Directory, SharedDirectory};
 use ranch_proto::ids::GroupId;
-use ranch_proto::keys::{self, Bounds};
 use ranch_proto::schema::{SnapshotMeta, Usage};
 use rocksdb::WriteBatch;
 
@@ -14,6 +13,7 @@ use crate::db::options::StateOptions;
 use crate::db::store::StateStore;
 use crate::db::totals_rows::UsageRow;
 use crate::error::StateError;
+use crate::keys::{self, Bounds};
 use crate::meta::MetaFeed;
 use crate::shard::Clock;
 use crate::state_machine::{Entry, StateMachine};

@@ -22,6 +22,7 @@ mod error;
 mod format;
 mod history;
 mod inspect;
+pub mod keys;
 mod meta;
 mod read;
 pub mod rocks;
@@ -29,6 +30,7 @@ mod scrolls;
 mod shard;
 mod snapshot;
 mod state_machine;
+pub mod value;
 
 pub use compat::change_backfill::PREPARED_SCROLLS_MAX;
 pub use db::changed_keys::MoveBacklog;

@@ -14,11 +14,14 @@ mod records;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use dedup::MetaDedup;
+pub use feed::MetaFeed;
+use plan::{Plan, Refusal};
+pub use preview::MetaPreview;
 use prost::Message;
+use ranch_placement::ShardRing;
 use ranch_proto::directory::Directory;
 use ranch_proto::ids::{GroupId, RequestId};
-use ranch_proto::keys;
-use ranch_proto::placement::ShardRing;
 use ranch_proto::schema::meta_command::Action;
 use ranch_proto::schema::{MetaCommand, MetaEntry, MetaResult, MetaStatus};
 use ranch_proto::versions::SupportedVersions;
@@ -27,11 +30,7 @@ use crate::db::batch::ApplyBatch;
 use crate::db::machine::{ApplyResult, Machine, check_entry};
 use crate::db::store::StateStore;
 use crate::error::StateError;
-
-use dedup::MetaDedup;
-pub use feed::MetaFeed;
-use plan::{Plan, Refusal};
-pub use preview::MetaPreview;
+use crate::keys;
 
 /// Applies the entries of the meta group.
 pub(crate) struct MetaMachine {

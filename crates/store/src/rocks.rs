@@ -7,7 +7,7 @@ pub mod metrics;
 
 use std::path::Path;
 
-use ranch_proto::host;
+use ranch_platform::host;
 use rocksdb::{DB, LogLevel, Options};
 
 use crate::background;

@@ -23,7 +23,7 @@
 //!
 //! # Kinds of rows
 //!
-//! A new kind of row gets a `Kind` in `proto/src/keys.rs`, whose owner says whether a purge deletes
+//! A new kind of row gets a `Kind` in `crates/store/src/keys.rs`, whose owner says whether a purge deletes
 //! it. Snapshots, the comparison of replicas and the removal of a group cover all rows of a group.
 //! The state machine writes the rows in a [`Component`], which is listed in
 //! [`ShardMachine::components`]; what follows from a change of a scroll is written in
@@ -52,35 +52,6 @@ use std::ops::ControlFlow::{Break, Continue};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use prost::Message;
-use ranch_proto::CommandKind::{
-    self, AddParts, Calls, Cancel, Commit, DropCopies, ExpireHistory, MoveStep, Ops,
-    PrepareChanges, Purge, Range, SkipRevisions, Stage,
-};
-use ranch_proto::host;
-use ranch_proto::ids::{GroupId, RequestId, is_tenant_id};
-use ranch_proto::keys;
-use ranch_proto::phext::PHEXT_NAME_BYTES_MAX;
-use ranch_proto::schema::{
-    self, Command, CommandResult, Op, OpResult, OpStatus, ShardEntry, StageCommit, TenantCalls,
-    Trial, op::Kind as OpKind,
-};
-use ranch_proto::versions::Feature;
-use xxhash_rust::xxh3::xxh3_128;
-
-use crate::compat::change_backfill::ChangesState;
-use crate::db::batch::ApplyBatch;
-use crate::db::component::Component;
-use crate::db::machine::{ApplyResult, BATCH_ALIGNMENT, Machine, check_entry};
-use crate::db::run_blocking::run_blocking;
-use crate::db::store::StateStore;
-use crate::db::view::View;
-use crate::error::StateError;
-use crate::format::Format;
-use crate::history::change_waiters::Waiters;
-use crate::history::clock::Expiry;
-use crate::scrolls::shard_totals::ShardTotals;
-
 use calls::CallCounters;
 pub(crate) use calls::CallsRow;
 pub(crate) use clock::Clock;
@@ -100,6 +71,19 @@ pub(crate) use moving::digest_after;
 pub use moving::moving_error;
 pub use operations::{OperationId, ShardOperations};
 use outcome::Outcome;
+use prost::Message;
+use ranch_platform::host;
+use ranch_proto::CommandKind::{
+    self, AddParts, Calls, Cancel, Commit, DropCopies, ExpireHistory, MoveStep, Ops,
+    PrepareChanges, Purge, Range, SkipRevisions, Stage,
+};
+use ranch_proto::ids::{GroupId, RequestId, is_tenant_id};
+use ranch_proto::phext::PHEXT_NAME_BYTES_MAX;
+use ranch_proto::schema::{
+    self, Command, CommandResult, Op, OpResult, OpStatus, ShardEntry, StageCommit, TenantCalls,
+    Trial, op::Kind as OpKind,
+};
+use ranch_proto::versions::Feature;
 pub(crate) use range::copies::CopyRow;
 use range::{RangeHandler, copies};
 pub use scroll_executor::{ENTRY_LOAD_BYTES_MAX, READ_BYTES_MAX};
@@ -108,6 +92,21 @@ use staging::Staging;
 pub use staging::{STAGED_MS, STAGED_TENANT_MAX};
 pub(crate) use staging::{abandoned_uploads, first_upload_number};
 use vectors::VectorWriter;
+use xxhash_rust::xxh3::xxh3_128;
+
+use crate::compat::change_backfill::ChangesState;
+use crate::db::batch::ApplyBatch;
+use crate::db::component::Component;
+use crate::db::machine::{ApplyResult, BATCH_ALIGNMENT, Machine, check_entry};
+use crate::db::run_blocking::run_blocking;
+use crate::db::store::StateStore;
+use crate::db::view::View;
+use crate::error::StateError;
+use crate::format::Format;
+use crate::history::change_waiters::Waiters;
+use crate::history::clock::Expiry;
+use crate::keys;
+use crate::scrolls::shard_totals::ShardTotals;
 
 /// Commands with at least this many operations take milliseconds. Heartbeats of other groups must
 /// not wait for them, or a busy leader would lose its leadership.

@@ -18,22 +18,21 @@ mod tests;
 
 use std::sync::Arc;
 
-use ranch_proto::host;
-use ranch_proto::ids::GroupId;
-use ranch_proto::schema::SnapshotMeta;
-
-use crate::db::progress::Progress;
-use crate::db::store::StateStore;
-use crate::error::{SnapshotFault, StateError};
-
 pub use audit::{Audit, audit};
 pub use hash::{HashAt, KindHash, StateHash, hash_at};
+use ranch_platform::host;
+use ranch_proto::ids::GroupId;
+use ranch_proto::schema::SnapshotMeta;
 pub use sink::SnapshotSink;
 pub(crate) use source::applied;
 pub use source::{SnapshotPiece, SnapshotSource};
 pub use stage::SnapshotStage;
 pub(crate) use stage::StagedSnapshot;
 pub use tenant_source::{MovePass, MovePiece, TenantSource, hash_tenant_rows};
+
+use crate::db::progress::Progress;
+use crate::db::store::StateStore;
+use crate::error::{SnapshotFault, StateError};
 
 /// The rows of a group as of one applied entry.
 #[derive(Debug)]

@@ -9,9 +9,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::{FutureExt, Stream, StreamExt};
-use ranch_proto::host;
+use ranch_platform::host;
 use ranch_proto::ids::GroupId;
-use ranch_proto::keys;
 use ranch_proto::schema::entry::Payload;
 use ranch_proto::schema::{LogId, SnapshotMeta, StoredMembership};
 
@@ -24,6 +23,7 @@ use crate::db::run_blocking::run_blocking;
 use crate::db::store::{StateStore, crash_point};
 use crate::error::{SnapshotFault, StateError};
 use crate::history::change_waiters::Waiters;
+use crate::keys;
 use crate::meta::{MetaFeed, MetaMachine};
 use crate::read::reader::ShardReader;
 use crate::scrolls::shard_totals::ShardTotals;

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::{fmt, io};
 
 use ranch_http_client::ClientError;
-use ranch_proto::plural::counted;
+use ranch_platform::plural::counted;
 
 use crate::damage::Damage;
 use crate::names::{IGNORE_FILE, STATE_FOLDER};

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::io::{self, ErrorKind};
 
-use ranch_proto::text_file;
+use ranch_platform::text_file;
 
 use crate::local::Local;
 use crate::names::Naming;

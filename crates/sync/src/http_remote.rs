@@ -12,9 +12,9 @@ use ranch_http_client::api::{
     RangeRequest, SMALL_BYTES, TransferError, Transfers, Upload,
 };
 use ranch_http_client::{ClientError, Http};
+use ranch_platform::window::Window;
 use ranch_proto::Coordinate;
 use ranch_proto::coordinate::PATH_MARK;
-use ranch_proto::window::Window;
 use serde::Deserialize;
 
 use crate::batches::batches;

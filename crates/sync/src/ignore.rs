@@ -1,6 +1,6 @@
 //! The ignore file, in the syntax of `.gitignore`. It applies to files and to scrolls.
 
-use ranch_proto::text_file;
+use ranch_platform::text_file;
 
 use crate::error::SyncError;
 use crate::names::{self, Naming};

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use ranch_api::secrets::Finding;
-use ranch_proto::plural::counted;
+use ranch_platform::plural::counted;
 use serde::Serialize;
 
 use crate::names::{IGNORE_FILE, STATE_FOLDER};

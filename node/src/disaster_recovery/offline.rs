@@ -11,9 +11,9 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use ranch_config::NodeConfig;
 use ranch_net::link::{Lane, Links};
-use ranch_proto::atomic_file::sync_dir;
-use ranch_proto::config::NodeConfig;
+use ranch_platform::atomic_file::sync_dir;
 use ranch_proto::directory::Directory;
 use ranch_proto::schema::{LogId, RecoveryPlan, ReplicaLog, ReplicaSet, Survey, SurveyRequest};
 use ranch_proto::{GroupId, NodeId};

@@ -8,7 +8,7 @@ use std::path::Path;
 use std::time::Duration;
 use std::{fs, io};
 
-use ranch_proto::atomic_file::sync_dir;
+use ranch_platform::atomic_file::sync_dir;
 use ranch_proto::directory::Directory;
 use ranch_proto::schema::SurveyRequest;
 use serde::{Deserialize, Serialize};

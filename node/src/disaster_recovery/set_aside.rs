@@ -9,9 +9,10 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use parking_lot::Mutex;
-use ranch_proto::atomic_file::{self, AtomicFile};
+use ranch_platform::atomic_file::{self, AtomicFile};
+use ranch_platform::host;
 use ranch_proto::ids::is_tenant_id;
-use ranch_proto::{GroupId, ShardError, host};
+use ranch_proto::{GroupId, ShardError};
 use ranch_store::StateStore;
 
 use crate::replicas::Replicas;

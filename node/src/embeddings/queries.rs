@@ -10,10 +10,10 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
+use ranch_platform::shares::{Owner, Share, Shares};
 use ranch_proto::ShardError;
 use ranch_proto::schema::search_scrolls::Query;
 use ranch_proto::schema::{QueryVector, ReadReply, ReadRequest, read_reply, read_request};
-use ranch_proto::shares::{Owner, Share, Shares};
 use ranch_raft::ShardGroup;
 use ranch_store::{MeaningSearch, PASSAGE_BYTES_MAX, VectorRules};
 use tokio::sync::{Semaphore, SemaphorePermit, oneshot};

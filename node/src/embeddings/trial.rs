@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use ranch_proto::config::EmbeddingsConfig;
+use ranch_config::EmbeddingsConfig;
 use ranch_store::{PASSAGE_BYTES_MAX, Vector, estimate_tokens};
 
 use super::endpoint::{EmbeddingError, Endpoint};

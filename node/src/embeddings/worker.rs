@@ -9,9 +9,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
+use ranch_platform::host;
 use ranch_proto::directory::{Directory, Freshness};
 use ranch_proto::schema::{Command, OpStatus, StoreVectors, TenantGeneration, TenantRecord};
-use ranch_proto::{GroupId, RequestId, ShardError, host};
+use ranch_proto::{GroupId, RequestId, ShardError};
 use ranch_raft::ShardGroup;
 use ranch_store::{ReadError, ShardVectors, VectorLag, VectorOptions, VectorPass, VectorRules};
 use tokio::task::JoinSet;

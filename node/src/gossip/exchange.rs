@@ -6,8 +6,8 @@ use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
 use ranch_net::link::Lane;
-use ranch_proto::host;
-use ranch_proto::round_trip::stretch;
+use ranch_platform::host;
+use ranch_platform::round_trip::stretch;
 use ranch_proto::schema::{Gossip, Request, reply, request};
 use ranch_proto::{GroupId, NodeId, ReplicaId};
 use tokio::time::Interval;

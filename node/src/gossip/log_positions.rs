@@ -14,7 +14,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use parking_lot::Mutex;
-use ranch_proto::atomic_file::{AtomicFile, SHARED};
+use ranch_platform::atomic_file::{AtomicFile, SHARED};
 use ranch_proto::schema::Gossip;
 use ranch_proto::{NodeId, hex};
 

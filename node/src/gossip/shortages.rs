@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use ranch_proto::round_trip::stretch;
+use ranch_platform::round_trip::stretch;
 use ranch_proto::{NodeId, ReplicaId};
 use ranch_raft::GroupCore;
 use tokio::time::Interval;

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use ranch_proto::config::NodeConfig;
+use ranch_config::NodeConfig;
 use ranch_proto::directory::Directory;
 use ranch_proto::schema::{JoinNode, MetaStatus, NodeRecord, meta_command::Action};
 use ranch_proto::versions::{SERVED_MIN, SupportedVersions};

@@ -11,10 +11,10 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use futures_util::future::join_all;
+use ranch_config::{Config, NodeConfig, SHARDS_MAX};
 use ranch_net::link::{Lane, Links};
+use ranch_placement::place_replicas;
 use ranch_proto::api_key::{KeyHash, Secret};
-use ranch_proto::config::{Config, NodeConfig, SHARDS_MAX};
-use ranch_proto::placement::place_replicas;
 use ranch_proto::schema::{
     Bootstrap, ClusterRecord, JoinNode, MetaCommand, MetaResult, MetaStatus, NodeRecord,
     ProbeReply, ProbeRequest, Request, ShardRecord, meta_command, record, reply, request,

@@ -9,11 +9,11 @@
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
+use ranch_config::NodeConfig;
 use ranch_net::link::{JoinCallError, ask_to_join};
 use ranch_net::tls::Security;
+use ranch_platform::host::TcpListener;
 use ranch_proto::api_key::Secret;
-use ranch_proto::config::NodeConfig;
-use ranch_proto::host::TcpListener;
 use ranch_proto::schema::{JoinReply, JoinRequest, NodeRecord};
 use ranch_proto::versions::SupportedVersions;
 

@@ -1,8 +1,8 @@
 //! Admits a machine that presents a join token and is not listed in any `ranch.toml`. Any node can
 //! do this. With TLS, the machine also presents a certificate, which determines its id.
 
+use ranch_config::Config;
 use ranch_proto::ShardError;
-use ranch_proto::config::Config;
 use ranch_proto::directory::Directory;
 use ranch_proto::join_token;
 use ranch_proto::schema::{

@@ -8,8 +8,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use ranch_proto::config::NodeConfig;
-use ranch_proto::host;
+use ranch_config::NodeConfig;
+use ranch_platform::host;
 use ranch_proto::schema::{NodeRecord, RanchSettings};
 use tokio::time::Interval;
 use toml::{Table, Value};
@@ -165,7 +165,7 @@ fn update(path: &Path, own_id: u32, peers: &[Value]) -> Result<(), NodeError> {
 
 #[cfg(test)]
 mod tests {
-    use ranch_proto::config::Config;
+    use ranch_config::Config;
 
     use super::*;
 

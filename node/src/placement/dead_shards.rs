@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeSet, HashSet};
 
-use ranch_proto::placement::shards_away_from;
+use ranch_placement::shards_away_from;
 use ranch_proto::schema::{MetaCommand, ShardRecord, meta_command::Action};
 use ranch_proto::{Directory, NodeId, ReplicaId};
 

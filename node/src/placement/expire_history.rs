@@ -7,7 +7,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ranch_proto::host;
+use ranch_platform::host;
 use ranch_proto::schema::Command;
 use ranch_proto::{Directory, GroupId, ReplicaId, ShardError};
 use ranch_raft::ShardGroup;

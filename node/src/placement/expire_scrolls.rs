@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
-use ranch_proto::host;
+use ranch_platform::host;
 use ranch_proto::schema::{Command, Request, TenantRecord, reply, request};
 use ranch_proto::{GroupId, RequestId, ShardError};
 use ranch_raft::ShardGroup;

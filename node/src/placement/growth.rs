@@ -8,9 +8,9 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
+use ranch_placement::{plan_home_zones, tenants_to_grow, tenants_to_move_home};
 use ranch_proto::GroupId;
 use ranch_proto::directory::Directory;
-use ranch_proto::placement::{plan_home_zones, tenants_to_grow, tenants_to_move_home};
 use ranch_proto::schema::{HomeZones, MoveReason, MoveTenant, TenantMove, meta_command::Action};
 use ranch_proto::shards::LeaderTable;
 use tokio::sync::watch;

@@ -5,7 +5,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use ranch_proto::placement::{ClientTracker, Separation, Survey, goals, settle};
+use ranch_placement::{ClientTracker, Separation, Survey, goals, settle};
 use ranch_proto::schema::{Loads, MoveReason, MoveTenant, meta_command::Action};
 use ranch_proto::versions::Feature;
 use ranch_proto::{Directory, GroupId, Shards as _};

@@ -8,7 +8,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use ranch_proto::round_trip::stretch;
+use ranch_platform::round_trip::stretch;
 use ranch_proto::schema::{Request, reply, request};
 use ranch_proto::{GroupId, ReplicaId, ShardError};
 

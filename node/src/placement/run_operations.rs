@@ -9,11 +9,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use ranch_platform::host;
 use ranch_proto::directory::Directory;
 use ranch_proto::schema::{
     CancelOperation, Command, ListOperations, Request, TenantOperation, reply, request,
 };
-use ranch_proto::{GroupId, RequestId, ShardError, host};
+use ranch_proto::{GroupId, RequestId, ShardError};
 use ranch_raft::ShardGroup;
 use ranch_store::OperationId;
 use tokio::task::{AbortHandle, JoinSet};

@@ -7,8 +7,8 @@
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::time::{Duration, Instant};
 
+use ranch_placement::{ShardPlacement, available_nodes, goals, replan};
 use ranch_proto::directory::Directory;
-use ranch_proto::placement::{ShardPlacement, available_nodes, goals, replan};
 use ranch_proto::schema::{
     EndMove, MarkNodeLost, NodeRecord, PlanShards, ShardGoal, ShardRecord, StartMove,
     meta_command::Action,

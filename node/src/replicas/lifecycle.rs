@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use ranch_proto::host;
+use ranch_platform::host;
 use ranch_proto::{GroupId, ReplicaId};
 use ranch_raft::group::GroupError;
 use ranch_store::StateError;

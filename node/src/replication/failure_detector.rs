@@ -20,7 +20,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use ranch_net::link::Lane;
-use ranch_proto::round_trip::stretch;
+use ranch_platform::round_trip::stretch;
 use ranch_proto::{GroupId, ReplicaId};
 use ranch_raft::GroupCore;
 use tokio::sync::watch;

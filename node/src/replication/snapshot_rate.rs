@@ -12,8 +12,8 @@ use std::fs;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use ranch_proto::host;
-use ranch_proto::rate_limiter::{RateLimiter, time_for};
+use ranch_platform::host;
+use ranch_platform::rate_limiter::{RateLimiter, time_for};
 use tokio::time::Instant;
 
 /// All fractions are in thousandths.

@@ -8,7 +8,7 @@ use std::time::Duration;
 use futures_util::Stream;
 use ranch_net::link::Connection;
 use ranch_net::tls::Security;
-use ranch_proto::host::TcpListener;
+use ranch_platform::host::TcpListener;
 use tokio::sync::{Semaphore, mpsc};
 use tokio_stream::wrappers::ReceiverStream;
 

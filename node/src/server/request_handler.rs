@@ -15,7 +15,7 @@ use ranch_proto::schema::{
     NodeStatusReply, PeerRoundTrip, PendingCalls, ReadRequest, RecordCall, Reply, Request,
     VerifyRows, meta_command, read_request, reply, request,
 };
-use ranch_proto::value::SCROLL_MAX;
+use ranch_proto::sizes::SCROLL_MAX;
 use ranch_proto::versions::SupportedVersions;
 use ranch_proto::{GroupId, NodeId, ReplicaId, ShardError};
 use ranch_raft::ShardGroup;
@@ -168,7 +168,7 @@ impl RequestHandler {
         NodeStatusReply {
             node: replicas.context.node.0,
             // The size of this reply must not differ between two runs of a simulated seed.
-            pid: if ranch_proto::host::simulator().is_some() { 0 } else { std::process::id() },
+            pid: if ranch_platform::host::simulator().is_some() { 0 } else { std::process::id() },
             version: replicas.context.version.clone(),
             started_ms: self.started_ms,
             groups,

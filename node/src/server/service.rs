@@ -10,8 +10,8 @@ use ranch_net::link::{
     Caller, Connection, Envelope, Flow, FrameSender, Inbound, Outgoing, start_framed,
 };
 use ranch_net::service::ranch_server::Ranch;
+use ranch_platform::host;
 use ranch_proto::directory::Freshness;
-use ranch_proto::host;
 use ranch_proto::schema::{
     Hello, JoinReply, JoinRequest, NodeStatusReply, NodeStatusRequest, ProbeReply, ProbeRequest,
     RanchSettings, RouterStatus, SnapshotPart, SnapshotReply, WatchEvent, WatchRequest, frame,

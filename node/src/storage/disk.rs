@@ -16,7 +16,7 @@ use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use ranch_proto::host;
+use ranch_platform::host;
 use ranch_store::DiskSpace;
 use rustix::fs::{FallocateFlags, fallocate, statvfs};
 use rustix::io::Errno;

@@ -8,12 +8,12 @@ use std::sync::LazyLock;
 
 use prost::Message;
 use prost_reflect::{DescriptorPool, DynamicMessage, FieldDescriptor};
-use ranch_proto::keys::{self, Kind, Owner};
 use ranch_proto::schema::{DESCRIPTORS, LogId, entry::Payload};
-use ranch_proto::value::{self, BodyRow, ScrollHeader};
 use ranch_proto::{Coordinate, GroupId, ReplicaId, hex};
 use ranch_raft::log::LogSummary;
 use ranch_store::Entry;
+use ranch_store::keys::{self, Kind, Owner};
+use ranch_store::value::{self, BodyRow, ScrollHeader};
 use serde_json::{Map, Value, json};
 
 use crate::error::NodeError;

@@ -7,8 +7,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use ranch_platform::host;
 use ranch_proto::GroupId;
-use ranch_proto::host;
 use ranch_store::Erasure;
 use tokio::time::Instant;
 

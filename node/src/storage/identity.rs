@@ -7,7 +7,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
-use ranch_proto::atomic_file;
+use ranch_platform::atomic_file;
 use ranch_proto::{NodeId, hex};
 use serde::{Deserialize, Serialize};
 

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use ranch_net::link::Links;
-use ranch_proto::host;
+use ranch_platform::host;
 use ranch_proto::{GroupId, NodeId};
 use ranch_raft::convert::log_id_from_wire;
 use ranch_raft::log::{LogOptions, LogStore};

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use prost::Message;
-use ranch_proto::config::NodeConfig;
+use ranch_config::NodeConfig;
 use ranch_proto::directory::Directory;
 use ranch_proto::schema::entry::Payload;
 use ranch_proto::schema::{LogId, ReplicaLog, Survey};

@@ -10,8 +10,8 @@ use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
-use ranch_proto::host;
-use ranch_proto::rate_limiter::{RateLimiter, time_for};
+use ranch_platform::host;
+use ranch_platform::rate_limiter::{RateLimiter, time_for};
 use ranch_proto::schema::{KindHash, RowsHash, rows_hash::State};
 use ranch_proto::{GroupId, ReplicaId};
 use ranch_store::background;

@@ -19,7 +19,7 @@
 use super::component::{COMPONENTS_MAX, Component, is_name, number};
 use super::path;
 use super::{Coordinate, NamedCoordinate, parse};
-use crate::keys::KeyError;
+use crate::KeyError;
 
 pub(crate) const CLASS_NUMERIC: u8 = 0x01;
 pub(crate) const CLASS_NAMED: u8 = 0x02;

@@ -20,8 +20,9 @@ mod votes;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use ranch_platform::host;
 use ranch_proto::schema::Confirmation;
-use ranch_proto::{GroupId, ShardError, host};
+use ranch_proto::{GroupId, ShardError};
 use ranch_store::Progress;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;

@@ -10,7 +10,7 @@
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
-use ranch_proto::round_trip::stretch;
+use ranch_platform::round_trip::stretch;
 
 use crate::log::VoteWrite;
 

@@ -16,7 +16,7 @@
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
-use ranch_proto::round_trip::{is_distant, stretch};
+use ranch_platform::round_trip::{is_distant, stretch};
 
 use super::election_timer::PATIENCE_MAX;
 

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use openraft::{Config, ConfigError, SnapshotPolicy};
-use ranch_proto::node_ranking::NodeRanking;
+use ranch_platform::node_ranking::NodeRanking;
 use ranch_proto::tenant_load::TenantLoad;
 use ranch_proto::versions::ClusterVersion;
 use ranch_proto::{GroupId, ReplicaId};

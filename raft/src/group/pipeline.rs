@@ -14,7 +14,7 @@
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
-use ranch_proto::round_trip::is_distant;
+use ranch_platform::round_trip::is_distant;
 
 use super::command_queue::{Class, EntryCost};
 

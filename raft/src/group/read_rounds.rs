@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
-use ranch_proto::host;
+use ranch_platform::host;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 

@@ -8,8 +8,8 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
 use prost::Message as _;
+use ranch_platform::host;
 use ranch_proto::ShardError;
-use ranch_proto::host;
 use ranch_proto::schema::read_request::Kind;
 use ranch_proto::schema::{ReadReply, ReadRequest, ScopeRule, SearchScrolls, read_reply};
 use ranch_proto::tenant_load::TenantLoad;

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use openraft::RaftNetworkFactory;
 use prost::Message as _;
+use ranch_platform::host;
 use ranch_proto::schema::range_progress::State;
 use ranch_proto::schema::read_request::Kind;
 use ranch_proto::schema::{
@@ -13,7 +14,7 @@ use ranch_proto::schema::{
 };
 use ranch_proto::stage::COMMAND_BYTES_MAX;
 use ranch_proto::versions::{ClusterVersion, Feature};
-use ranch_proto::{CommandKind, ReplicaId, RequestId, ShardError, host};
+use ranch_proto::{CommandKind, ReplicaId, RequestId, ShardError};
 use ranch_store::{
     ApplyResult, Footprint, OperationId, ReadError, ShardExpiry, ShardReader, SnapshotHandle,
     StateError, StateMachine, dedup_id, is_postponed, moving_error,

@@ -9,7 +9,7 @@
 use std::time::Duration;
 
 use openraft::ServerState;
-use ranch_proto::round_trip::stretch;
+use ranch_platform::round_trip::stretch;
 use ranch_proto::{GroupId, ReplicaId};
 
 use super::core::GroupCore;

@@ -15,7 +15,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use ranch_proto::atomic_file::sync_dir;
+use ranch_platform::atomic_file::sync_dir;
 use tempfile::TempDir;
 
 use super::crash_point::crash_point;

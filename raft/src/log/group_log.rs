@@ -13,7 +13,9 @@ use bytes::{BufMut, BytesMut};
 use openraft::storage::{IOFlushed, LogState, RaftLogStorage, RaftLogStorageExt as _};
 use openraft::vote::RaftLeaderId as _;
 use openraft::{EntryPayload, OptionalSend};
-use ranch_proto::{ReplicaId, host, keys};
+use ranch_platform::host;
+use ranch_proto::ReplicaId;
+use ranch_store::keys;
 use tokio::sync::oneshot;
 
 use super::crash_point::crash_point;

@@ -10,7 +10,7 @@ use std::task::{Context, Poll, Waker};
 use bytes::Bytes;
 use openraft::storage::IOFlushed;
 use parking_lot::Mutex;
-use ranch_proto::host;
+use ranch_platform::host;
 use tokio::sync::{Notify, oneshot};
 
 use super::group_state::GroupState;

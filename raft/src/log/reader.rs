@@ -8,8 +8,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt, TryStreamExt, stream};
 use openraft::{EntryPayload, OptionalSend, RaftLogReader};
-use ranch_proto::host;
-use ranch_proto::keys;
+use ranch_platform::host;
+use ranch_store::keys;
 
 use super::error::{DamagedRow, LogError};
 use super::group_state::GroupState;

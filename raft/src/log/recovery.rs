@@ -5,8 +5,8 @@ use std::path::Path;
 
 use bytes::Bytes;
 use prost::Message;
-use ranch_proto::keys::{self, LogTag};
 use ranch_proto::{GroupId, schema as wire};
+use ranch_store::keys::{self, LogTag};
 
 use super::error::{DamagedRow, EngineError, LogError};
 use super::record::{self, ChainDecoder, RecordError, RecordHash};

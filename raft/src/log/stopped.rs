@@ -2,8 +2,9 @@
 
 use std::path::{Path, PathBuf};
 
-use ranch_proto::{GroupId, keys, schema as wire};
+use ranch_proto::{GroupId, schema as wire};
 use ranch_store::Entry;
+use ranch_store::keys;
 
 use super::directory::ReadOnlyDirectory;
 use super::error::LogError;

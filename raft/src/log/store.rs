@@ -6,9 +6,10 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock};
 
 use parking_lot::Mutex;
-use ranch_proto::host;
+use ranch_platform::host;
+use ranch_proto::GroupId;
 use ranch_proto::schema::MetricFamily;
-use ranch_proto::{GroupId, keys};
+use ranch_store::keys;
 use ranch_store::{DamageMarker, DiskSpace};
 use tokio::sync::oneshot;
 

@@ -14,7 +14,7 @@ use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
-use ranch_proto::atomic_file;
+use ranch_platform::atomic_file;
 
 use super::error::LogError;
 

@@ -14,8 +14,8 @@ use std::time::{Duration, Instant};
 use bytes::{Buf, Bytes, BytesMut};
 use openraft::storage::IOFlushed;
 use prost::Message;
-use ranch_proto::host;
-use ranch_proto::keys;
+use ranch_platform::host;
+use ranch_store::keys;
 use tokio::sync::oneshot;
 
 use super::crash_point::crash_point;

@@ -4,8 +4,9 @@ use std::collections::BTreeMap;
 
 use openraft::RaftLogReader;
 use openraft::storage::RaftLogStorage;
-use ranch_proto::{GroupId, keys};
+use ranch_proto::GroupId;
 use ranch_raft::log::{LogError, edit_rows};
+use ranch_store::keys;
 
 use super::support::*;
 

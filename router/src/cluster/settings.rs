@@ -6,8 +6,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use ranch_api::admin::Node;
+use ranch_placement::available_nodes;
 use ranch_proto::Directory;
-use ranch_proto::placement::available_nodes;
 
 /// Prefixes of the settings that should be equal on all nodes: either the value on a group's leader
 /// applies to the whole group, or the group's nodes must agree.

@@ -1,7 +1,7 @@
 //! Progress of the moves of tenants, with estimates of the remaining time.
 
 use ranch_api::admin::{Check, Cluster, Growth, MovePhase, MoveReason, TenantMove};
-use ranch_proto::placement::tenants_to_grow;
+use ranch_placement::tenants_to_grow;
 use ranch_proto::schema::{self, MoveProgress, move_progress::Stage, tenant_move::Phase};
 use ranch_proto::{Directory, GroupId};
 

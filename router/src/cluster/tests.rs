@@ -400,10 +400,10 @@ fn settings_that_are_not_in_effect_are_noted() {
     let mut directory = directory();
     let cluster = directory.cluster.as_mut().unwrap();
     cluster.replicas = 1;
-    let mut config = ranch_proto::config::Config::default();
+    let mut config = ranch_config::Config::default();
     config.cluster.name.clone_from(&cluster.name);
     config.cluster.replicas = 1;
-    let notes = |configs: [&ranch_proto::config::Config; 3]| {
+    let notes = |configs: [&ranch_config::Config; 3]| {
         let replies = (1..).zip(configs).map(|(id, config)| {
             let (node, reply) = status_reply(id, Vec::new());
             let settings = config.node_settings().into_iter().collect();

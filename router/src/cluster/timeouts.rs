@@ -41,7 +41,7 @@ fn between(one: &Node, other: &Node) -> Option<Duration> {
 #[cfg(test)]
 mod tests {
     use ranch_api::admin::RoundTrip;
-    use ranch_proto::config::Config;
+    use ranch_config::Config;
 
     use super::*;
 

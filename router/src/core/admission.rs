@@ -5,7 +5,7 @@ use bytes::Bytes;
 use http::Version;
 use http::request::Parts;
 use http_body::Body as _;
-use ranch_proto::shares::{Owner, Share};
+use ranch_platform::shares::{Owner, Share};
 
 use crate::core::app::App;
 use crate::core::auth::Identity;

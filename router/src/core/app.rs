@@ -3,9 +3,9 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use ranch_placement::{Separation, Survey};
+use ranch_platform::round_trip::stretch;
 use ranch_proto::directory::SharedDirectory;
-use ranch_proto::placement::{Separation, Survey};
-use ranch_proto::round_trip::stretch;
 use ranch_proto::schema::{NodeStatusReply, TenantRecord};
 use ranch_proto::shards::{AnyShards, LeaderTable};
 use ranch_proto::{Directory, NodeId, ShardError, Shards};

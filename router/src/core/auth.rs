@@ -3,10 +3,10 @@
 
 use http::HeaderMap;
 use http::header::{AUTHORIZATION, HeaderName};
+use ranch_platform::shares::Owner;
 use ranch_proto::Directory;
 use ranch_proto::directory::Freshness;
 use ranch_proto::schema::{KeyRecord, Profile, Role, TenantRecord};
-use ranch_proto::shares::Owner;
 
 use crate::core::error::ApiError;
 use crate::core::forward::{ForwardError, RequestKey, TenantLocation};

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use futures_util::stream::{self, BoxStream, StreamExt};
 use http_body::Body;
 use http_body_util::BodyExt;
-use ranch_proto::shares::{Owner, Share};
+use ranch_platform::shares::{Owner, Share};
 
 use crate::core::auth::Caller;
 use crate::core::call::Call;

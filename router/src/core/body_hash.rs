@@ -5,7 +5,7 @@
 
 use http::StatusCode;
 use http::header::{HeaderName, HeaderValue};
-use ranch_proto::shares::Owner;
+use ranch_platform::shares::Owner;
 use xxhash_rust::xxh3::{Xxh3, xxh3_128};
 
 use crate::core::body::Received;

@@ -8,8 +8,8 @@
 use std::num::NonZero;
 use std::time::{Duration, Instant};
 
-use ranch_proto::host;
-use ranch_proto::shares::{Owner, Share, Shares};
+use ranch_platform::host;
+use ranch_platform::shares::{Owner, Share, Shares};
 use tokio::task::JoinSet;
 
 use crate::core::forward::ForwardError;

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use ranch_proto::tenant_cache::TenantCache;
+use ranch_platform::tenant_cache::TenantCache;
 
 use crate::core::auth::Caller;
 

@@ -7,9 +7,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::StreamExt;
 use futures_util::stream::{self, BoxStream};
+use ranch_platform::shares::{Owner, Share};
 use ranch_proto::limit::Limit;
 use ranch_proto::parts::{self, COMMAND_PARTS_MAX, PART_BYTES_MAX};
-use ranch_proto::shares::{Owner, Share};
 use ranch_proto::stage::COMMAND_BYTES_MAX;
 use tokio::time::Instant;
 

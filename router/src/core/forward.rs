@@ -33,9 +33,10 @@ use std::time::{Duration, Instant};
 
 use prost::Message as _;
 use ranch_net::link::clock_us;
+use ranch_platform::node_ranking::NodeRanking;
+use ranch_platform::round_trip::{is_distant, stretch};
+use ranch_platform::window::Window;
 use ranch_proto::limit::Limit;
-use ranch_proto::node_ranking::NodeRanking;
-use ranch_proto::round_trip::{is_distant, stretch};
 use ranch_proto::schema::{
     Command, CommandResult, ListUsages, MetaCommand, MetaResult, OpResult, OpStatus, PendingCalls,
     RangeProgress, ReadReply, ReadRequest, RecordCall, RecoveryPlan, RecoveryRequest, Reply,
@@ -43,7 +44,6 @@ use ranch_proto::schema::{
     TransferLeadershipReply, VerifyResult, VerifyRows, read_request, reply, request,
 };
 use ranch_proto::stage::COMMAND_BYTES_MAX;
-use ranch_proto::window::Window;
 use ranch_proto::{GroupId, NodeId, ShardError, Shards};
 
 use crate::core::{call_token, tenant_loads};

@@ -5,7 +5,7 @@
 
 use futures_util::{StreamExt, stream};
 use http::header::{CONTENT_LENGTH, CONTENT_TYPE, HeaderValue};
-use ranch_proto::shares::Owner;
+use ranch_platform::shares::Owner;
 
 use crate::core::budget::Budget;
 use crate::core::error::ApiError;
@@ -61,7 +61,7 @@ pub async fn add(response: Response, budget: &Budget, owner: Owner) -> Result<Re
 
 #[cfg(test)]
 mod tests {
-    use ranch_proto::shares::Shares;
+    use ranch_platform::shares::Shares;
 
     use super::*;
     use crate::Options;

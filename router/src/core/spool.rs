@@ -4,7 +4,7 @@ use std::fs::File;
 use std::io::{self, Read, Seek, Write};
 
 use bytes::Bytes;
-use ranch_proto::host;
+use ranch_platform::host;
 
 use crate::core::forward::ForwardError;
 

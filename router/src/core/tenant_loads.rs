@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use ranch_proto::placement::tenant_loads_of;
+use ranch_placement::tenant_loads_of;
 use ranch_proto::schema::TenantLoads;
 use ranch_proto::tenant_load::TenantLoad;
 use ranch_proto::{NodeId, Shards};

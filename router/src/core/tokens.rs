@@ -11,11 +11,11 @@ use base64::prelude::BASE64_URL_SAFE_NO_PAD as BASE64;
 use bytes::Bytes;
 use http::HeaderMap;
 use prost::Message;
+use ranch_config::OauthConfig;
+use ranch_config::web_url::WebUrl;
 use ranch_proto::Directory;
 use ranch_proto::api_key::{self, KeyHash};
-use ranch_proto::config::OauthConfig;
 use ranch_proto::grant::ValidGrant;
-use ranch_proto::web_url::WebUrl;
 
 use crate::core::app::App;
 use crate::core::auth::{self, Identity};

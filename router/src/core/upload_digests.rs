@@ -11,10 +11,10 @@ use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
+use ranch_platform::shares::Share;
+use ranch_platform::window::Window;
 use ranch_proto::phext::find_delimiter;
-use ranch_proto::shares::Share;
-use ranch_proto::value::INLINE_MAX;
-use ranch_proto::window::Window;
+use ranch_proto::sizes::INLINE_MAX;
 use xxhash_rust::xxh3::Xxh3;
 
 use crate::core::forward::{UploadId, text_of_upload};
@@ -149,8 +149,8 @@ impl Digest {
 
 #[cfg(test)]
 mod tests {
+    use ranch_platform::shares::{Owner, Shares};
     use ranch_proto::media_type;
-    use ranch_proto::shares::{Owner, Shares};
     use xxhash_rust::xxh3::xxh3_128;
 
     use super::*;

@@ -18,13 +18,13 @@ use std::time::Duration;
 use bytes::Bytes;
 use http::header::{ACCESS_CONTROL_EXPOSE_HEADERS, WWW_AUTHENTICATE};
 use http::{HeaderMap, HeaderValue, StatusCode};
+use ranch_config::OauthConfig;
+use ranch_config::web_url::WebUrl;
 use ranch_proto::api_key::KeyHash;
-use ranch_proto::config::OauthConfig;
 use ranch_proto::grant::GrantError;
 use ranch_proto::schema::{
     KeyRecord, MetaCommand, MetaStatus, meta_command::Action, record::Entity,
 };
-use ranch_proto::web_url::WebUrl;
 use ranch_proto::{Directory, RequestId};
 use serde_json::json;
 use tokio::sync::Semaphore;

@@ -16,7 +16,7 @@ use hyper_util::rt::{TokioExecutor, TokioTimer};
 use hyper_util::server::conn::auto::Builder;
 use hyper_util::server::graceful::Watcher;
 use ranch_net::tls::Stream;
-use ranch_proto::host::TcpStream;
+use ranch_platform::host::TcpStream;
 use tokio::time::Instant;
 
 use crate::http::body::Incoming;

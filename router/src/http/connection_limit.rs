@@ -11,8 +11,8 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
-use ranch_proto::open_files::EXTRA_SOCKETS;
-use ranch_proto::shares::{Owner, Share, Shares};
+use ranch_config::open_files::EXTRA_SOCKETS;
+use ranch_platform::shares::{Owner, Share, Shares};
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 
 /// Number of the extra sockets that administrators may use.

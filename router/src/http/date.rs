@@ -3,7 +3,7 @@
 use std::time::{Duration, UNIX_EPOCH};
 
 use chrono::{DateTime, SecondsFormat, Utc};
-use ranch_proto::host;
+use ranch_platform::host;
 
 /// Now, in milliseconds since the Unix epoch; 0 when the clock is before it.
 pub fn now_ms() -> u64 {

@@ -8,7 +8,7 @@ use std::time::Duration;
 use ranch_net::tls::{
     Expiry, HasExpiry, Reloadable, Stream, TlsError, certificates, private_key, provider,
 };
-use ranch_proto::host::TcpStream;
+use ranch_platform::host::TcpStream;
 use tokio::io::AsyncWriteExt as _;
 use tokio_rustls::rustls::server::ServerConfig;
 use tokio_rustls::rustls::sign::{CertifiedKey, SingleCertAndKey};

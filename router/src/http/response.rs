@@ -8,7 +8,7 @@ use futures_util::stream::{self, Stream, StreamExt};
 use http::StatusCode;
 use http::header::{CACHE_CONTROL, CONTENT_TYPE, HeaderName, HeaderValue};
 use http_body::{Body, Frame, SizeHint};
-use ranch_proto::shares::Share;
+use ranch_platform::shares::Share;
 use serde::Serialize;
 
 use crate::http::SMALL_BYTES;

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ranch_api::tenants_file::{shapes, syntax};
-use ranch_proto::atomic_file::{self, AtomicFile};
+use ranch_platform::atomic_file::{self, AtomicFile};
 use ranch_proto::schema::patch_tenant::Field;
 use ranch_proto::schema::{FileEntry, TenantRecord};
 use ranch_proto::{Directory, Shards, hex};

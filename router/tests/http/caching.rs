@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use http::Method;
-use ranch_proto::config::Config;
+use ranch_config::Config;
 use ranch_router::Options;
 
 use crate::support::{ADMIN, Client, Fault, GONE, READER, Router, WILL, succeed};

@@ -5,7 +5,7 @@ use ranch_backup::{
     Abandoned, Api, BackupChoice, BackupError, DamagedTenant, InPlaceOptions, InPlaceSummary,
     Location, RestoreOptions, RestoreSummary, TenantSelection, parse_rate,
 };
-use ranch_proto::plural::{counted, counted_as};
+use ranch_platform::plural::{counted, counted_as};
 use serde_json::json;
 
 use super::repository::{CONSOLE, RepositoryArgs, location};

@@ -2,7 +2,7 @@
 //!
 //! The speed of a machine drifts, so a ratio is taken within each round, never between rounds.
 
-use ranch_proto::plural::counted;
+use ranch_platform::plural::counted;
 use serde::Serialize;
 
 use super::super::output;

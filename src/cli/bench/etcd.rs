@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 
 use bytes::Bytes;
 use http::uri::PathAndQuery;
-use ranch_proto::plural::counted;
+use ranch_platform::plural::counted;
 use tonic::Request;
 use tonic::client::Grpc;
 use tonic::transport::{Channel, Endpoint};

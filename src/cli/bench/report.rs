@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use clap::ValueEnum;
 use hdrhistogram::Histogram;
-use ranch_proto::plural::counted;
+use ranch_platform::plural::counted;
 use serde::Serialize;
 
 use super::super::output;

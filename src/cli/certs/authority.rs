@@ -5,8 +5,8 @@ use std::io::ErrorKind;
 use std::net::IpAddr;
 use std::path::Path;
 
+use ranch_config::Config;
 use ranch_net::tls::{CA_STEM, CertFiles, Certificate, Material, TlsError, certificates};
-use ranch_proto::config::Config;
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
     KeyUsagePurpose, SanType, string::Ia5String,

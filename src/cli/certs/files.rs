@@ -4,7 +4,7 @@
 use std::path::Path;
 
 use ranch_net::tls::CertFiles;
-use ranch_proto::atomic_file;
+use ranch_platform::atomic_file;
 
 use super::super::error::CliError;
 use super::super::platform;

@@ -5,8 +5,8 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 
+use ranch_config::Config;
 use ranch_net::tls::{CA_STEM, CertFiles, CertificateId, EXPIRY_NEAR, certificates, now_s};
-use ranch_proto::config::Config;
 use serde::Serialize;
 use serde_json::json;
 use time::OffsetDateTime;

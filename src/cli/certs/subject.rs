@@ -3,9 +3,9 @@
 
 use std::fs;
 
+use ranch_config::{Config, NodeConfig, host_and_port};
 use ranch_net::tls::{CertFiles, Identity, ROUTER_STEM, Role, certificates};
 use ranch_proto::NodeId;
-use ranch_proto::config::{Config, NodeConfig, host_and_port};
 
 use super::super::error::CliError;
 use super::CertsError;

@@ -6,7 +6,7 @@ use std::net::TcpListener;
 use std::path::Path;
 
 use http::StatusCode;
-use ranch_proto::config::{Config, NodeConfig, host_and_port};
+use ranch_config::{Config, NodeConfig, host_and_port};
 
 use super::finding::Finding;
 use super::peers::ProbeResult;

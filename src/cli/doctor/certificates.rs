@@ -1,7 +1,7 @@
 //! Checks the encryption of connections between machines: whether this machine has valid
 //! certificates.
 
-use ranch_proto::config::{Config, NodeConfig, is_loopback};
+use ranch_config::{Config, NodeConfig, is_loopback};
 
 use super::finding::Finding;
 use crate::cli::tls;

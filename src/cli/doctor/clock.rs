@@ -7,7 +7,7 @@
 
 use std::time::Duration;
 
-use ranch_proto::plural::counted;
+use ranch_platform::plural::counted;
 
 use super::finding::Finding;
 use crate::cli::output::human_ms;

@@ -1,7 +1,7 @@
 //! Tries the model for searches by meaning, as the nodes of this machine use it.
 
+use ranch_config::EmbeddingsConfig;
 use ranch_node::{LongText, ModelTrial};
-use ranch_proto::config::EmbeddingsConfig;
 
 use super::finding::Finding;
 use crate::cli::output::human_ms;

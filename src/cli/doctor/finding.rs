@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 
-use ranch_proto::plural::counted;
+use ranch_platform::plural::counted;
 use serde::Serialize;
 
 /// Severity of a finding.

@@ -12,7 +12,7 @@ use std::os::unix::fs::{FileExt as _, MetadataExt as _, OpenOptionsExt as _};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use ranch_proto::config::ClusterConfig;
+use ranch_config::ClusterConfig;
 
 use super::finding::Finding;
 use crate::cli::output::human_ms;

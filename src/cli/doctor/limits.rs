@@ -3,9 +3,9 @@
 
 use std::fs;
 
-use ranch_proto::config::{Config, NodeConfig};
-use ranch_proto::open_files::{FileBudget, Role};
-use ranch_proto::plural::counted;
+use ranch_config::open_files::{FileBudget, Role};
+use ranch_config::{Config, NodeConfig};
+use ranch_platform::plural::counted;
 
 use super::finding::Finding;
 use crate::cli::system_limits::{MORE_FILES, effect_of_file_limit};

@@ -3,9 +3,9 @@
 
 use std::fs;
 
-use ranch_proto::cgroup;
-use ranch_proto::config::Config;
-use ranch_proto::memory::{self, MEMORY_MB_MIN, NodeMemory, proc_bytes};
+use ranch_config::Config;
+use ranch_config::memory::{self, MEMORY_MB_MIN, NodeMemory, proc_bytes};
+use ranch_platform::cgroup;
 
 use super::finding::Finding;
 use crate::cli::output::human_bytes;

@@ -1,7 +1,7 @@
 //! Checks the configuration, and determines which of its nodes run on this machine.
 
-use ranch_proto::config::{Config, NodeConfig};
-use ranch_proto::plural::counted;
+use ranch_config::{Config, NodeConfig};
+use ranch_platform::plural::counted;
 
 use super::finding::Finding;
 use crate::cli::error::CliError;

@@ -7,9 +7,9 @@ use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use ranch_api::admin::ShortTimeout;
+use ranch_config::{Config, NodeConfig};
 use ranch_net::link::{LinkOptions, Links};
 use ranch_proto::NodeId;
-use ranch_proto::config::{Config, NodeConfig};
 use ranch_proto::schema::{ProbeReply, ProbeRequest};
 use tokio::net::TcpStream;
 

@@ -84,7 +84,7 @@ fn under_random_name<T>(
     path: &Path,
     make: impl FnMut(&Path) -> io::Result<T>,
 ) -> io::Result<NamedTempFile<T>> {
-    let folder = ranch_proto::atomic_file::parent(path);
+    let folder = ranch_platform::atomic_file::parent(path);
     tempfile::Builder::new().prefix(PREFIX).suffix(SUFFIX).make_in(folder, make)
 }
 

@@ -11,8 +11,9 @@ use std::io::{self, ErrorKind};
 use std::path::{self, Path};
 
 use ranch_api::history::VersionOp;
-use ranch_proto::plural::counted;
-use ranch_proto::{Coordinate, atomic_file, media_type};
+use ranch_platform::atomic_file;
+use ranch_platform::plural::counted;
+use ranch_proto::{Coordinate, media_type};
 use ranch_sync::names::folders_of;
 use ranch_sync::plan::Step;
 use serde_json::json;

@@ -49,7 +49,7 @@ impl UnnamedFile {
         use std::io::{ErrorKind, Write as _};
         use std::os::unix::fs::MetadataExt as _;
 
-        use ranch_proto::atomic_file;
+        use ranch_platform::atomic_file;
         use rustix::fs::{Mode, OFlags};
 
         if !path.symlink_metadata().is_err_and(|error| error.kind() == ErrorKind::NotFound) {

@@ -21,10 +21,10 @@ use std::path::Path;
 
 use ranch_api::admin::ProfileName;
 use ranch_api::secrets::Secrets;
+use ranch_platform::plural::counted;
 use ranch_proto::Coordinate;
 use ranch_proto::coordinate::PATH_MARK;
 use ranch_proto::phext::{DEFAULT_PHEXT, PhextName};
-use ranch_proto::plural::counted;
 use ranch_sync::own_data;
 use serde::Deserialize;
 

@@ -9,8 +9,8 @@ use std::path::{Path, PathBuf};
 
 use ranch_api::MB;
 use ranch_api::tenants_file::{self, FileKey, FileTenant, Quota};
+use ranch_platform::plural::counted_as;
 use ranch_proto::api_key::Secret;
-use ranch_proto::plural::counted_as;
 
 use super::super::api::NewTenant;
 use super::super::error::CliError;

@@ -13,10 +13,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use indicatif::ProgressBar;
+use ranch_platform::plural::{counted, counted_as};
 use ranch_proto::Coordinate;
 use ranch_proto::api_key::CHOSEN_KEY_MIN;
 use ranch_proto::phext::{DEFAULT_PHEXT, checksum_hex};
-use ranch_proto::plural::{counted, counted_as};
 
 use super::super::api::{self, Entry, NewTenant, PhextClient, Transfers};
 use super::super::error::CliError;

@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::time::Duration;
 
-use ranch_proto::plural::counted;
+use ranch_platform::plural::counted;
 use serde::Serialize;
 
 use super::Problem;

@@ -7,11 +7,11 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use ranch_api::secrets::Secrets;
+use ranch_platform::text_file::{self, UTF8_MARK, Utf16};
 use ranch_proto::Coordinate;
 use ranch_proto::phext::{
     Checksum, DEFAULT_PHEXT, PhextReader, PhextWriter, SCROLL_BYTES_MAX, find_delimiter,
 };
-use ranch_proto::text_file::{self, UTF8_MARK, Utf16};
 
 use super::super::api::{self, Attributes, Contents};
 use super::super::error::CliError;

@@ -4,7 +4,7 @@ use std::io::{self, IsTerminal as _};
 
 use clap::Args;
 use ranch_api::admin::{TokenRequest, TokenResponse};
-use ranch_proto::plural::counted;
+use ranch_platform::plural::counted;
 use serde_json::Value;
 
 use super::super::error::CliError;

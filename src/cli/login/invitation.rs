@@ -3,8 +3,8 @@
 use std::fs;
 use std::net::IpAddr;
 
+use ranch_config::{RouterConfig, host_and_port};
 use ranch_net::tls::{Certificate, certificates};
-use ranch_proto::config::{RouterConfig, host_and_port};
 
 use crate::cli::access::Role;
 use crate::cli::address::Address;

@@ -3,7 +3,7 @@
 use std::ops::Deref;
 
 use ranch_api::admin::{Cluster, Shard};
-use ranch_proto::plural::counted_as;
+use ranch_platform::plural::counted_as;
 
 use super::super::api::admin;
 use super::super::http::{ClientError, Http};

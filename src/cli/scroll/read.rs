@@ -4,8 +4,9 @@ use std::io::{self, IsTerminal as _};
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use ranch_platform::atomic_file;
+use ranch_proto::Coordinate;
 use ranch_proto::phext::SCROLL_BYTES_MAX;
-use ranch_proto::{Coordinate, atomic_file};
 use serde_json::json;
 
 use super::super::api::{Contents, Metadata, PhextClient, Reader, SMALL_BYTES, Transfers};

@@ -4,7 +4,8 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use ranch_proto::{atomic_file, text_file};
+use ranch_platform::atomic_file;
+use ranch_platform::text_file;
 use ranch_sync::names::STATE_FOLDER;
 use serde::{Deserialize, Serialize};
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use ranch_proto::plural::{counted, counted_as};
+use ranch_platform::plural::{counted, counted_as};
 use ranch_sync::{Event, Options, Outcome, Problem, Side, Status, names};
 use serde_json::{Value, json};
 

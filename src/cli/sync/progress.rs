@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use indicatif::ProgressBar;
-use ranch_proto::plural::counted;
+use ranch_platform::plural::counted;
 use ranch_sync::Progress;
 
 use crate::cli::output::{self, human_bytes};

@@ -14,7 +14,8 @@ use std::process::{ExitStatus, Stdio};
 use std::time::Duration;
 use std::{env, fs, io};
 
-use ranch_proto::{atomic_file, backup, hex};
+use ranch_platform::atomic_file;
+use ranch_proto::{backup, hex};
 use ranch_sync::{Disk, SyncError};
 use serde_json::json;
 use tokio::process::Command;

@@ -5,7 +5,7 @@
 use std::cell::RefCell;
 use std::rc::Rc;
 
-use ranch_proto::plural::{counted, counted_as};
+use ranch_platform::plural::{counted, counted_as};
 use ranch_sync::{Disk, Engine, Event, HttpRemote, Options, Outcome, State, names};
 use serde_json::{Value, json};
 

@@ -5,7 +5,7 @@ use std::io::{BufRead, BufReader};
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use ranch_proto::plural::counted;
+use ranch_platform::plural::counted;
 use serde_json::json;
 
 use super::super::download::Destination;

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use clap::Args;
 use ranch_api::admin::{LoadResponse, TenantRates};
-use ranch_proto::plural::counted_as;
+use ranch_platform::plural::counted_as;
 
 use super::super::error::CliError;
 use super::super::http::Call;

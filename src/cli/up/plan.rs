@@ -5,10 +5,10 @@ use std::net::{TcpListener, ToSocketAddrs};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use ranch_config::{Config, NodeConfig, host_and_port};
 use ranch_net::tls::Security;
+use ranch_platform::atomic_file;
 use ranch_proto::api_key::Secret;
-use ranch_proto::atomic_file;
-use ranch_proto::config::{Config, NodeConfig, host_and_port};
 
 use super::super::error::CliError;
 use super::super::http::Trust;

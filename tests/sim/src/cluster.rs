@@ -10,13 +10,13 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
+use ranch_config::{Config, NodeConfig};
 use ranch_net::link::LinkOptions;
 use ranch_net::tls::Security;
 use ranch_node::{LocalShards, NodeOptions};
+use ranch_platform::host::Cost;
 use ranch_proto::NodeId;
 use ranch_proto::api_key::Secret;
-use ranch_proto::config::{Config, NodeConfig};
-use ranch_proto::host::Cost;
 use ranch_proto::limit::Limit;
 use ranch_proto::schema::Request;
 

@@ -4,10 +4,11 @@
 use std::error::Error;
 use std::sync::Arc;
 
+use ranch_config::Config;
+use ranch_config::memory;
 use ranch_net::link::{self, RemoteShards};
 use ranch_node::Node;
-use ranch_proto::config::Config;
-use ranch_proto::{NodeId, memory};
+use ranch_proto::NodeId;
 use ranch_router::Options;
 use tokio::sync::oneshot;
 

@@ -69,7 +69,7 @@ pub(crate) fn simulate(
     let main = LocalSet::new();
     let (done, mut result) = oneshot::channel();
     main.spawn_local(async move {
-        drop(ranch_proto::ticker(Duration::from_secs(1)));
+        drop(ranch_platform::ticker(Duration::from_secs(1)));
         world.note(&format_args!("seed {seed}"));
         let _ = done.send(clients(Cluster::new(world)).await);
     });

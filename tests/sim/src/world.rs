@@ -18,7 +18,7 @@ use std::io;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use parking_lot::{MappedMutexGuard, Mutex, MutexGuard};
-use ranch_proto::host::Cost;
+use ranch_platform::host::Cost;
 use ranch_proto::limit::Limit;
 use tokio::task::LocalSet;
 

@@ -7,7 +7,7 @@ use std::net::Ipv4Addr;
 use std::time::{Duration, Instant};
 
 use fastrand::Rng;
-use ranch_proto::rate_limiter::{RateLimiter, time_for};
+use ranch_platform::rate_limiter::{RateLimiter, time_for};
 
 /// The properties of a slow link.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -67,7 +67,7 @@ impl fmt::Display for ShortTimeout {
 
 #[cfg(test)]
 mod tests {
-    use ranch_proto::config::Config;
+    use ranch_config::Config;
 
     use super::*;
 

@@ -20,10 +20,10 @@
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::fmt;
 
+use ranch_platform::text_file::TextFileError;
 use ranch_proto::api_key::{KeyHash, Secret};
 use ranch_proto::hex;
 use ranch_proto::ids::is_tenant_id;
-use ranch_proto::text_file::TextFileError;
 use serde_json::{Map, Value};
 
 use super::access::concerns_access;

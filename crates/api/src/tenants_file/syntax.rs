@@ -6,7 +6,7 @@
 
 use std::borrow::Cow;
 
-use ranch_proto::text_file;
+use ranch_platform::text_file;
 use serde_json::{Map, Value};
 use toml_edit::{ArrayOfTables, DocumentMut, InlineTable, Item, Table, TableLike};
 

@@ -7,7 +7,7 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 use indicatif::ProgressBar;
 use ranch_proto::backup::{self, SLICE_BYTES_MAX};
 use ranch_proto::schema::BackupScroll;
-use ranch_proto::value::SCROLL_MAX;
+use ranch_proto::sizes::SCROLL_MAX;
 
 use crate::api::Api;
 use crate::error::BackupError;

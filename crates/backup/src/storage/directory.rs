@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use bytes::Bytes;
-use ranch_proto::atomic_file;
+use ranch_platform::atomic_file;
 
 use super::{Access, Lock, Object, PART, READER_TIMEOUT, is_system_entry, platform};
 use crate::error::BackupError;
@@ -42,7 +42,7 @@ impl Directory {
         operation: impl FnOnce(&Path) -> io::Result<T> + Send + 'static,
     ) -> Result<T, BackupError> {
         let path = self.path_of(key);
-        let running = ranch_proto::host::spawn_blocking(move || {
+        let running = ranch_platform::host::spawn_blocking(move || {
             operation(&path).map_err(BackupError::file(action, &path))
         });
         running.await.unwrap_or_else(|panic| std::panic::resume_unwind(panic.into_panic()))

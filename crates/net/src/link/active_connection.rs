@@ -4,7 +4,7 @@ use std::pin::Pin;
 use std::sync::{Arc, Weak};
 use std::task::{Context, Poll};
 
-use ranch_proto::host;
+use ranch_platform::host;
 use ranch_proto::ids::NodeId;
 use ranch_proto::refusal::ShardError;
 use ranch_proto::schema::{Reply, Request, frame, request};

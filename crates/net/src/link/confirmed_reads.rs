@@ -10,11 +10,12 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures_util::FutureExt as _;
+use ranch_platform::host;
+use ranch_platform::node_ranking::NodeRanking;
 use ranch_proto::directory::SharedDirectory;
-use ranch_proto::node_ranking::NodeRanking;
 use ranch_proto::schema::{Confirmation, Reply, Request, Vote, reply, request};
 use ranch_proto::shards::LeaderTable;
-use ranch_proto::{GroupId, NodeId, ReplicaId, ShardError, host};
+use ranch_proto::{GroupId, NodeId, ReplicaId, ShardError};
 
 use super::{Flow, Lane, Link, Links, PendingReply};
 

@@ -9,9 +9,9 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use ranch_proto::host::TcpStream;
+use ranch_platform::host::TcpStream;
+use ranch_platform::round_trip::stretch;
 use ranch_proto::ids::NodeId;
-use ranch_proto::round_trip::stretch;
 use rustls::pki_types::ServerName;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, ReadBuf};
 use tokio_rustls::{TlsAcceptor, TlsConnector, TlsStream};

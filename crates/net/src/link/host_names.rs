@@ -13,7 +13,7 @@ use std::time::Duration;
 use futures_util::FutureExt as _;
 use futures_util::future::{BoxFuture, Shared};
 use parking_lot::Mutex;
-use ranch_proto::host::{self, TcpListener, TcpStream};
+use ranch_platform::host::{self, TcpListener, TcpStream};
 use tokio::time::Instant;
 
 /// Time between the first two queries for a name. It doubles with each further query.

@@ -5,9 +5,9 @@ use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
 use parking_lot::RwLock;
+use ranch_platform::round_trip::stretch;
 use ranch_proto::ids::NodeId;
 use ranch_proto::refusal::ShardError;
-use ranch_proto::round_trip::stretch;
 use ranch_proto::schema::{NodeStatusReply, NodeStatusRequest, ProbeRequest, Reply, Request};
 use rustc_hash::FxHashMap;
 use tokio::sync::Notify;

@@ -4,8 +4,8 @@
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
+use ranch_platform::round_trip::SAVING_MIN_US;
 use ranch_proto::ids::NodeId;
-use ranch_proto::placement::SAVING_MIN_US;
 
 use super::{Lane, Links};
 

@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
-use ranch_proto::round_trip::is_distant;
+use ranch_platform::round_trip::is_distant;
 
 /// Age at which a new sample replaces an old one.
 const WINDOW: Duration = Duration::from_secs(10);

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use std::{io, iter};
 
+use ranch_platform::round_trip::stretch;
 use ranch_proto::ids::NodeId;
-use ranch_proto::round_trip::stretch;
 use ranch_proto::schema::{Frame, frame};
 use ranch_proto::versions::Incompatible;
 use tokio_stream::StreamExt as _;
@@ -224,7 +224,7 @@ impl LinkTask {
         // One measuring ping is in flight at a time, so a pause of the peer spoils only one sample.
         let mut measuring_since = None;
         let mut next_measurement = opened;
-        let mut tick = ranch_proto::ticker(CHECK_INTERVAL);
+        let mut tick = ranch_platform::ticker(CHECK_INTERVAL);
         loop {
             tokio::select! {
                 biased;

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use ranch_proto::config::CA_STEM;
+use ranch_config::CA_STEM;
 use ranch_proto::ids::NodeId;
 use rustls::client::Resumption;
 use rustls::crypto::CryptoProvider;

@@ -13,7 +13,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use parking_lot::{Mutex, RwLock};
-use ranch_proto::host;
+use ranch_platform::host;
 use ranch_proto::schema::MetricFamily;
 
 use super::certificate::span;

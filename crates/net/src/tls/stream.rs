@@ -4,7 +4,7 @@ use std::io;
 use std::pin::Pin;
 use std::task::{Context, Poll};
 
-use ranch_proto::host::TcpStream;
+use ranch_platform::host::TcpStream;
 use tokio::io::{AsyncBufReadExt as _, AsyncRead, AsyncWrite, ReadBuf};
 use tokio_rustls::TlsStream;
 

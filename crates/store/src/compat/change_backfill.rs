@@ -15,8 +15,6 @@
 use std::sync::Arc;
 
 use ranch_proto::ids::GroupId;
-use ranch_proto::keys::{self, Kind};
-use ranch_proto::value::ScrollHeader;
 use ranch_proto::versions::Feature;
 
 use crate::db::batch::ApplyBatch;
@@ -25,6 +23,8 @@ use crate::db::store::StateStore;
 use crate::db::totals_rows::UsageRow;
 use crate::error::StateError;
 use crate::history::change_rows::{ChangeKind, ChangeRow, Details, VERSION_COST};
+use crate::keys::{self, Kind};
+use crate::value::ScrollHeader;
 
 /// Maximum scrolls that get change rows in one step, which takes a few milliseconds.
 pub const PREPARED_SCROLLS_MAX: usize = 1_024;

@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use ranch_proto::host;
+use ranch_platform::host;
 use tokio::sync::oneshot;
 
 /// Maximum time that a state machine pauses for a thread. Opening a snapshot takes far less.

@@ -6,7 +6,6 @@
 use std::sync::Arc;
 
 use ranch_proto::ids::GroupId;
-use ranch_proto::keys::{self, Bounds};
 use ranch_proto::schema::SnapshotMeta;
 use rocksdb::{ErrorKind, WriteBatch};
 
@@ -19,6 +18,7 @@ use crate::db::run_blocking::run_blocking;
 use crate::db::store::StateStore;
 use crate::db::view::View;
 use crate::error::StateError;
+use crate::keys::{self, Bounds};
 
 /// Maximum entries in a batch.
 const ENTRIES_MAX: usize = 256;

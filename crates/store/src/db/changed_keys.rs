@@ -7,9 +7,9 @@ use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
 use ranch_proto::ids::GroupId;
-use ranch_proto::keys::{self, Transfer};
 
 use crate::error::StateError;
+use crate::keys::{self, Transfer};
 
 /// Maximum memory of the changed keys of all tenants of a node, in bytes. Writes that were admitted
 /// before the backlog was full can reach it, and the move then starts again.

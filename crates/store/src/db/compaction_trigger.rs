@@ -45,7 +45,7 @@ impl StateStore {
         // delayed until compactions catch up.
         // A simulation has no compactions to wait for.
         let awaits_compactions =
-            self.compacts_rarely.load(Relaxed) && ranch_proto::host::simulator().is_none();
+            self.compacts_rarely.load(Relaxed) && ranch_platform::host::simulator().is_none();
         value("rocksdb.num-immutable-mem-table") >= FULL_BUFFERS_MAX
             || (awaits_compactions && value("rocksdb.num-files-at-level0") >= UNCOMPACTED_FILES_MAX)
     }

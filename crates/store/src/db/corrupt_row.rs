@@ -1,11 +1,11 @@
 //! Corrupts a stored row, as faulty hardware could, to test that other replicas notice.
 
 use ranch_proto::ids::GroupId;
-use ranch_proto::keys::{self, Kind};
 use rocksdb::WriteBatch;
 
 use crate::db::store::StateStore;
 use crate::error::StateError;
+use crate::keys::{self, Kind};
 
 impl StateStore {
     /// Flips the last bit of the first row of a kind, durably. Returns whether the group has such a

@@ -7,12 +7,12 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use ranch_proto::host;
-use ranch_proto::keys::{self, Bounds, Kind};
+use ranch_platform::host;
 use ranch_proto::schema::MetricFamily;
 
 use crate::db::store::StateStore;
 use crate::error::StateError;
+use crate::keys::{self, Bounds, Kind};
 
 /// A compaction must free the size of a blob file, divided by this number.
 const FILE_DIVISOR: u64 = 8;

@@ -8,11 +8,11 @@ use std::collections::{BTreeSet, HashMap};
 use std::io;
 
 use ranch_proto::ids::GroupId;
-use ranch_proto::keys::{self, Bounds};
 use rocksdb::WriteBatch;
 
 use crate::db::store::StateStore;
 use crate::error::StateError;
+use crate::keys::{self, Bounds};
 use crate::rocks::blob_files::{self, BlobFile};
 use crate::rocks::blob_gc::DiskSpace;
 

@@ -7,8 +7,7 @@
 
 use std::path::Path;
 
-use ranch_proto::host;
-use ranch_proto::keys::Bounds;
+use ranch_platform::host;
 use rocksdb::DB;
 use rustix::fs::{Mode, OFlags};
 use rustix::io::Errno;
@@ -16,6 +15,7 @@ use rustix::io::Errno;
 use crate::db::options::StateOptions;
 use crate::db::store::StateStore;
 use crate::error::StateError;
+use crate::keys::Bounds;
 
 /// Bytes of rows that one step reads.
 const STEP_BYTES: usize = 1 << 20;

@@ -7,12 +7,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use ranch_proto::keys::{self, Bounds};
 
 use crate::db::batch::ApplyBatch;
 use crate::db::store::StateStore;
 use crate::db::view::View;
 use crate::error::StateError;
+use crate::keys::{self, Bounds};
 
 /// The rows of a reader's view, or those that apply sees.
 pub(crate) trait ReadRows {

@@ -6,13 +6,13 @@
 use std::sync::Arc;
 
 use ranch_proto::ids::GroupId;
-use ranch_proto::keys::{self, Bounds};
 use rocksdb::{BottommostLevelCompaction, CompactOptions, Range};
 
 use crate::background;
 use crate::db::erasure::join_ranges;
 use crate::db::store::StateStore;
 use crate::error::StateError;
+use crate::keys::{self, Bounds};
 use crate::rocks::blob_gc::DiskSpace;
 
 /// Maximum ranges to remember. Beyond this number, the ranges are compacted even if they held few

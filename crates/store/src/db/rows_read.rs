@@ -2,7 +2,7 @@
 
 use std::cell::Cell;
 
-use ranch_proto::host::{self, Cost};
+use ranch_platform::host::{self, Cost};
 
 thread_local! {
     /// Rows, and the bytes of their keys and values.

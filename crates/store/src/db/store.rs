@@ -10,13 +10,12 @@ use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock, Weak};
 
 use parking_lot::Mutex;
-use ranch_proto::atomic_file;
-use ranch_proto::boot_clock::BootClocks;
-use ranch_proto::host::Thread;
+use ranch_platform::atomic_file;
+use ranch_platform::boot_clock::BootClocks;
+use ranch_platform::host::Thread;
+use ranch_platform::tenant_cache::TenantCache;
 use ranch_proto::ids::GroupId;
-use ranch_proto::keys;
 use ranch_proto::schema::{LogId, MetricFamily};
-use ranch_proto::tenant_cache::TenantCache;
 use rocksdb::{DB, DBPinnableSlice, ErrorKind, FlushOptions, ReadOptions, WriteBatch};
 
 use crate::db::applied::decode_applied;
@@ -32,6 +31,7 @@ use crate::db::search_index_cache::IndexCache;
 use crate::db::view::View;
 use crate::db::writer::{DatabaseStatus, Writer};
 use crate::error::StateError;
+use crate::keys;
 use crate::rocks;
 use crate::rocks::blob_gc::BlobGc;
 use crate::rocks::damage::DamageMarker;

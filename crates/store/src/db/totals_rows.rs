@@ -21,7 +21,6 @@
 use prost::Message as _;
 use ranch_proto::history_retention::HISTORY_S_DEFAULT;
 use ranch_proto::schema::{PhextInfo, Usage};
-
 use ranch_proto::{Coordinate, Pattern};
 
 use crate::db::contents_totals::ContentsTotals;

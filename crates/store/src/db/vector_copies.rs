@@ -8,10 +8,10 @@ use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
 use parking_lot::Mutex;
-use ranch_proto::keys::Bounds;
 
 use crate::db::packed_rows::PackedRows;
 use crate::db::search_index_cache::{IndexKey, IndexingError};
+use crate::keys::Bounds;
 
 /// Maximum memory of the changed scrolls of a copy, in bytes. A search reads their vectors from the
 /// database, so the limit also keeps their number below a thousand.

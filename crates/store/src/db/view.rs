@@ -2,8 +2,7 @@
 //!
 //! Each lookup and each step of an iterator charges the meter of the view.
 
-use ranch_proto::keys::{self, Bounds, Kind};
-use ranch_proto::value::{self, BodyRow, PART_BYTES};
+use ranch_proto::sizes::PART_BYTES;
 use rocksdb::{DB, DBPinnableSlice, ReadOptions, SnapshotWithThreadMode};
 
 use crate::db::meter::Meter;
@@ -11,6 +10,8 @@ use crate::db::rows::Rows;
 use crate::db::rows_read;
 use crate::db::store::StateStore;
 use crate::error::StateError;
+use crate::keys::{self, Bounds, Kind};
+use crate::value::{self, BodyRow};
 
 pub(crate) struct View<'a> {
     source: Source<'a>,

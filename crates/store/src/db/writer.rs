@@ -11,7 +11,7 @@
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
 
-use ranch_proto::host;
+use ranch_platform::host;
 use rocksdb::{DB, ErrorKind, WriteBatch, WriteOptions};
 
 use crate::db::batch::SLOW_WRITE_BYTES;

@@ -11,7 +11,6 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use ranch_proto::ids::GroupId;
-use ranch_proto::keys;
 use ranch_proto::schema::ChangeDetails;
 
 use crate::db::view::View;
@@ -19,6 +18,7 @@ use crate::error::StateError;
 use crate::history::change_rows::{ChangeKind, ChangeRow};
 use crate::history::job_revisions::{JobRevisionRows, UnfinishedJob};
 use crate::history::journal_rows::{Record, page_of, split_after};
+use crate::keys;
 
 /// Where a change is stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

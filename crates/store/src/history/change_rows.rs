@@ -23,9 +23,10 @@
 
 use prost::Message as _;
 use ranch_proto::schema::{ChangeDetails, Command, Op};
-use ranch_proto::value::{FileAttributes, TextRows, WHOLE_MAX};
+use ranch_proto::sizes::WHOLE_MAX;
 
 use crate::error::StateError;
+use crate::value::{FileAttributes, TextRows};
 
 /// Bytes that are charged for a version's rows in addition to its text, unless its change row has
 /// another overhead.

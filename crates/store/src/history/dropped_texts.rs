@@ -11,12 +11,11 @@ use std::collections::HashMap;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
-use ranch_proto::keys;
-
 use crate::db::store::StateStore;
 use crate::db::view::View;
 use crate::error::StateError;
 use crate::history::earlier_versions::{EarlierVersion, TextPlace};
+use crate::keys;
 use crate::scrolls::batch_scrolls::ScrollMeta;
 use crate::scrolls::stored_text::StoredText;
 

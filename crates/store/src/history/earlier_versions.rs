@@ -4,13 +4,12 @@
 //! record of the change that replaced it. So these versions form chains that lead backwards from
 //! the current version and from each version with a row.
 
-use ranch_proto::keys;
-use ranch_proto::value::{ScrollHeader, TextRows};
-
 use crate::db::view::View;
 use crate::error::StateError;
 use crate::history::change_log::ChangeLog;
 use crate::history::change_rows::{ChangeRow, VersionRow, VersionText};
+use crate::keys;
+use crate::value::{ScrollHeader, TextRows};
 
 /// An earlier version, without its text.
 #[derive(Clone, Copy)]

@@ -6,8 +6,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ranch_proto::keys::{self, Kind};
-
 use crate::db::batch::ApplyBatch;
 use crate::error::StateError;
 use crate::history::change_rows::{ChangeRow, VersionRow, VersionText};
@@ -15,6 +13,7 @@ use crate::history::earlier_versions::{EarlierVersion, TextPlace};
 use crate::history::journal_rows::{Record, page_of};
 use crate::history::kept_texts::KeptTexts;
 use crate::history::past::Past;
+use crate::keys::{self, Kind};
 
 /// Maximum pages of the journal that one step rewrites, which is about 4 MiB.
 const PAGES_MAX: usize = 32;

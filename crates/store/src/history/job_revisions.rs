@@ -12,13 +12,13 @@ use std::sync::Arc;
 
 use prost::Message as _;
 use ranch_proto::ids::GroupId;
-use ranch_proto::keys::{self, Kind};
 use ranch_proto::schema::{JobRevisions, Span};
 use ranch_proto::spans::Spans;
 
 use crate::db::batch::ApplyBatch;
 use crate::db::view::View;
 use crate::error::StateError;
+use crate::keys::{self, Kind};
 
 const VERSION: u8 = 1;
 /// Takes the place of the last revision in the key of an open job.
@@ -100,7 +100,7 @@ impl JobRevisionRows<'_> {
     ) -> Result<(), StateError> {
         batch.delete(self.key(OPEN));
         let [_, .., last] = runs else { return Ok(()) };
-        ranch_proto::host::reached("a job has other changes in between");
+        ranch_platform::host::reached("a job has other changes in between");
         let mut deleted = 0;
         self.view.for_each(
             (self.key(0), self.key(history_start.saturating_add(1))),

@@ -6,12 +6,12 @@
 use std::collections::HashMap;
 
 use ranch_proto::ids::GroupId;
-use ranch_proto::keys;
 
 use crate::db::batch::ApplyBatch;
 use crate::db::store::StateStore;
 use crate::error::StateError;
 use crate::history::journal_rows::{Record, begins_page, page_end, page_of, split_after};
+use crate::keys;
 
 /// Maximum pages that are deleted without reading them. A longer range may span a gap of revisions.
 const DENSE_PAGES_MAX: u64 = 4_096;

@@ -5,8 +5,6 @@
 //! [marker](super::dropped_texts) then says how much remains, so that nothing is released twice.
 
 use bytes::Bytes;
-use ranch_proto::keys;
-use ranch_proto::value::TextRows;
 
 use crate::db::pending_rows::ReadRows;
 use crate::db::totals_rows::ChangeTotals;
@@ -14,8 +12,10 @@ use crate::error::StateError;
 use crate::history::budget::Budget;
 use crate::history::dropped_texts;
 use crate::history::large_versions::is_large;
+use crate::keys;
 use crate::scrolls::contents::Contents;
 use crate::scrolls::stored_text::StoredText;
+use crate::value::TextRows;
 
 /// The history of one tenant while a command changes it.
 pub(crate) struct KeptTexts<'a> {

@@ -8,14 +8,15 @@
 //! ```
 
 use prost::Message;
-use ranch_proto::keys::{self, ContentsKeys};
 use ranch_proto::parts::part_bytes_min;
-use ranch_proto::value::{INLINE_MAX, TextRows};
+use ranch_proto::sizes::INLINE_MAX;
 
 use crate::db::pending_rows::ReadRows;
 use crate::error::StateError;
+use crate::keys::{self, ContentsKeys};
 use crate::scrolls::contents::Contents;
 use crate::scrolls::contents::rows::{MISCOUNTED, decode_row, encode_row};
+use crate::value::TextRows;
 
 /// The rank of the source of a move while the contents of its target have its rows. Dropping it
 /// would free nothing, and the move could not be undone.

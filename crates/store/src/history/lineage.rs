@@ -5,7 +5,6 @@
 //! other version after a deletion begins a new scroll. So each version has at most one parent, and
 //! the versions of a scroll form a tree. No relation depends on a text, which may be erased.
 
-use ranch_proto::keys;
 use ranch_proto::schema::{Cause, ChangeDetails, Origin};
 
 use crate::db::meter::ROW_WORK;
@@ -13,6 +12,7 @@ use crate::error::StateError;
 use crate::history::change_rows::{ChangeKind, ChangeRow};
 use crate::history::earlier_versions::EarlierVersion;
 use crate::history::past::{Past, Version};
+use crate::keys;
 
 /// Work of examining a change in a search for copies, without reading it.
 const CHANGE_WORK: u64 = ROW_WORK / 8;

@@ -7,12 +7,11 @@ use std::collections::VecDeque;
 
 use ranch_proto::coordinate::Coordinate;
 use ranch_proto::ids::GroupId;
-use ranch_proto::keys::{self, Bounds, Kind};
 use ranch_proto::pattern::Pattern;
 use ranch_proto::schema::VersionInfo;
 use ranch_proto::schema::get_version::At;
 use ranch_proto::scope::Scope;
-use ranch_proto::value::{FileAttributes, ScrollHeader, parts_of};
+use ranch_proto::sizes::parts_of;
 
 use crate::db::meter::Meter;
 use crate::db::rows::Rows;
@@ -24,6 +23,8 @@ use crate::history::change_rows::ChangeRow;
 use crate::history::earlier_versions::{EarlierVersion, EarlierVersions, TextPlace};
 use crate::history::journal_rows::{Record, page_of, split_after};
 use crate::history::version_text::Source;
+use crate::keys::{self, Bounds, Kind};
+use crate::value::{FileAttributes, ScrollHeader};
 
 /// Number of scrolls whose version rows are read ahead. Header rows are read only up to the last of
 /// them, because after a mass deletion the next header may lie behind very many tombstones.

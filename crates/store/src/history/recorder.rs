@@ -19,11 +19,10 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use ranch_proto::host;
+use ranch_platform::host;
 use ranch_proto::ids::GroupId;
-use ranch_proto::keys;
 use ranch_proto::limit::Limit;
-use ranch_proto::value::{TextRows, parts_of};
+use ranch_proto::sizes::parts_of;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::db::batch::ApplyBatch;
@@ -42,10 +41,12 @@ use crate::history::journal_rows::{Record, TEXT_BYTES_MAX};
 use crate::history::journal_writer::JournalWriter;
 use crate::history::kept_texts::KeptTexts;
 use crate::history::large_versions::{LargeVersion, is_large};
+use crate::keys;
 use crate::scrolls::batch_scrolls::{OldText, ScrollMeta};
 use crate::scrolls::contents::Contents;
 use crate::scrolls::row_writer::NewText;
 use crate::scrolls::stored_text::StoredText;
+use crate::value::TextRows;
 
 /// Number of deletions that a tenant's feed remembers.
 const DELETIONS_KEPT: u64 = 4_096;

@@ -5,15 +5,16 @@
 //! the next version that stores one, which may be the current version.
 
 use bytes::Bytes;
-use ranch_proto::keys;
-use ranch_proto::value::{BodyRow, PART_BYTES, TextRows};
+use ranch_proto::sizes::PART_BYTES;
 
 use crate::db::view::{body_key, decode_body};
 use crate::error::StateError;
 use crate::history::change_rows::{VersionRow, VersionText};
 use crate::history::dropped_texts::kept_bytes;
 use crate::history::earlier_versions::{EarlierVersion, EarlierVersions, TextPlace};
+use crate::keys;
 use crate::scrolls::stored_text::StoredText;
+use crate::value::{BodyRow, TextRows};
 
 /// Where the text of a version is.
 pub(crate) enum Source {

@@ -8,12 +8,12 @@ use std::collections::{HashMap, VecDeque};
 
 use prost::Message;
 use ranch_proto::ids::{GroupId, RequestId};
-use ranch_proto::keys::{self, Kind};
 use ranch_proto::schema::MetaResult;
 
 use crate::db::batch::ApplyBatch;
 use crate::db::store::StateStore;
 use crate::error::StateError;
+use crate::keys::{self, Kind};
 
 /// Maximum request ids to remember. The directory changes rarely.
 const IDS_MAX: usize = 4_096;

@@ -17,9 +17,9 @@ mod shard_moves;
 mod tenant_moves;
 mod tenants;
 
+use ranch_placement::ShardRing;
 use ranch_proto::directory::Directory;
 use ranch_proto::ids::GroupId;
-use ranch_proto::placement::ShardRing;
 use ranch_proto::schema::{MetaStatus, Record, ShardRecord, meta_command, record::Entity};
 
 /// The effect of a command.

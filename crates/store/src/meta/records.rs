@@ -6,12 +6,12 @@
 use prost::Message;
 use ranch_proto::directory::Directory;
 use ranch_proto::ids::GroupId;
-use ranch_proto::keys::{self, Kind};
 use ranch_proto::schema::{Record, record::Entity};
 
 use crate::db::batch::ApplyBatch;
 use crate::db::store::StateStore;
 use crate::error::StateError;
+use crate::keys::{self, Kind};
 
 const VERSION: u8 = 1;
 

@@ -4,12 +4,12 @@
 use std::collections::BTreeMap;
 
 use ranch_proto::ids::GroupId;
-use ranch_proto::keys::{self, ContentsKeys, Kind};
 use ranch_proto::schema::{Command, DropCopies};
 
 use crate::db::store::StateStore;
 use crate::db::totals_rows::UsageRow;
 use crate::error::StateError;
+use crate::keys::{self, ContentsKeys, Kind};
 use crate::scrolls::contents::freeing::entry_parts_max;
 use crate::scrolls::contents::rows::{UploadRow, decode_row};
 use crate::scrolls::contents::uploads::EXPIRED_MAX;

@@ -7,15 +7,15 @@
 use std::sync::Arc;
 
 use prost::Message;
-use ranch_proto::keys;
+use ranch_platform::tenant_cache::TenantCache;
 use ranch_proto::schema::{ReadRequest, ScopeRule};
-use ranch_proto::tenant_cache::TenantCache;
 
 use crate::db::block_sums::{BlockSums, Blocks, Summary};
 use crate::db::totals_rows::PhextRow;
 use crate::error::StateError;
 use crate::history::change_rows::ChangeRow;
 use crate::history::past::Past;
+use crate::keys;
 
 /// Maximum changes of the tenant that are read to find the blocks that have changed.
 const CHANGES_MAX: usize = 20_000;

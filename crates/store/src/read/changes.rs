@@ -15,15 +15,14 @@ use std::iter::Peekable;
 use std::slice::Iter;
 
 use bytes::Bytes;
+use ranch_platform::host;
 use ranch_proto::coordinate::Coordinate;
-use ranch_proto::host;
 use ranch_proto::ids::GroupId;
-use ranch_proto::keys::{self, Kind};
 use ranch_proto::limit::Limit;
 use ranch_proto::pattern::Pattern;
 use ranch_proto::schema::{self, Change, ChangeDetails, ChangesReply, ListChanges};
 use ranch_proto::scope::Scope;
-use ranch_proto::value::{ScrollHeader, WHOLE_MAX};
+use ranch_proto::sizes::WHOLE_MAX;
 
 use crate::compat::change_backfill;
 use crate::db::totals_rows::{ChangeTotals, UsageRow};
@@ -34,10 +33,12 @@ use crate::history::change_rows::{ChangeKind, ChangeRow, DeletionRow};
 use crate::history::earlier_versions::EarlierVersions;
 use crate::history::journal_rows::Record;
 use crate::history::recorder::deletions_kept;
+use crate::keys::{self, Kind};
 use crate::read::appended_texts::AppendedTexts;
 use crate::read::reader::usage_row;
 use crate::read::scan::hash_bytes;
 use crate::read::scroll_history::Versions;
+use crate::value::ScrollHeader;
 
 /// Maximum changes on a page.
 const PAGE_CHANGES: usize = 10_000;

@@ -2,13 +2,13 @@
 //! tenants that have stopped writing. Also finds the copies that interrupted operations have left.
 
 use ranch_proto::ids::GroupId;
-use ranch_proto::keys::{self, Kind};
 use ranch_proto::schema::Command;
 
 use crate::db::store::StateStore;
 use crate::db::totals_rows::UsageRow;
 use crate::error::StateError;
 use crate::format::Format;
+use crate::keys::{self, Kind};
 use crate::shard::{Clock, CopyRow};
 
 /// Maximum commands at once.

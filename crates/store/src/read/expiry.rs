@@ -5,20 +5,20 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use ranch_proto::ids::{GroupId, is_tenant_id};
-use ranch_proto::keys;
 use ranch_proto::schema::job::Phase;
 use ranch_proto::schema::{Cause, EntryClock, Op, Scroll, Usage, op, read_reply};
 use ranch_proto::spans::Spans;
-use ranch_proto::value::ScrollHeader;
 
 use crate::db::store::StateStore;
 use crate::db::view::View;
 use crate::error::StateError;
+use crate::keys;
 use crate::scrolls::expiry_schedule::Check;
 use crate::scrolls::open_jobs::OpenJob;
 use crate::scrolls::shard_totals::ShardTotals;
 use crate::scrolls::tenant_clock::{EXPIRY_GRACE_MS, TenantClock, due_in_ms, ttl_ms};
 use crate::shard::is_storable_phext;
+use crate::value::ScrollHeader;
 
 /// Maximum scrolls that one command deletes, and the maximum bytes of their names.
 const SCROLLS_MAX: usize = 128;

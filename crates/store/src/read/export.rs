@@ -19,14 +19,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use prost::Message as _;
+use ranch_platform::host;
 use ranch_proto::backup::Chunk;
-use ranch_proto::host;
 use ranch_proto::ids::GroupId;
-use ranch_proto::keys::{self, Kind};
 use ranch_proto::schema::{ExportBase, ExportedTenant, Usage};
-use tokio::sync::{mpsc, oneshot};
-
 pub use scroll::StoredScroll;
+use tenant::{Interruption, TenantExport};
+use tokio::sync::{mpsc, oneshot};
 
 use crate::background;
 use crate::db::applied::decode_applied;
@@ -34,11 +33,11 @@ use crate::db::store::StateStore;
 use crate::db::totals_rows::UsageRow;
 use crate::db::view::View;
 use crate::error::StateError;
+use crate::keys::{self, Kind};
 use crate::read::expiry::fill_usage;
 use crate::read::reader::usage_row;
 use crate::scrolls::tenant_clock::TenantClock;
 use crate::shard::{Clock, read_jobs};
-use tenant::{Interruption, TenantExport};
 
 /// Maximum size of the bases that one export keeps in memory, in bytes.
 const BASES_BYTES_MAX: usize = 8 << 20;

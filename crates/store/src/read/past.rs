@@ -7,18 +7,18 @@
 
 use bytes::Bytes;
 use ranch_proto::coordinate::FIRST_NAMED_KEY;
-use ranch_proto::keys::{self, Kind};
 use ranch_proto::pattern::Pattern;
 use ranch_proto::schema::read_reply::Kind as Reply;
 use ranch_proto::schema::{
     Difference, DifferencesReply, GetMany, GetReply, GetScroll, ListDifferences, ListPhexts,
     ManyReply, PhextInfo, PhextsReply, ResolveMoment, ScanReply, ScanScrolls, Scroll, VersionInfo,
 };
-use ranch_proto::value::parts_of;
+use ranch_proto::sizes::parts_of;
 
 use crate::error::{ReadError, StateError};
 use crate::history::earlier_versions::TextPlace;
 use crate::history::past::{Address, Past, Selection, Version};
+use crate::keys::{self, Kind};
 use crate::read::phext_filter::{PhextFilter, resumed_name};
 use crate::read::scan::includes_files;
 

@@ -5,17 +5,18 @@
 //! [cached by blocks](super::cached_blocks).
 
 use ranch_proto::coordinate::{Coordinate, FIRST_NAMED_KEY};
-use ranch_proto::keys::{self, Bounds, Kind};
 use ranch_proto::schema::measure_phext::Subject;
 use ranch_proto::schema::{MeasurePhext, MeasureProgress, PhextSize, ScopeRule};
-use ranch_proto::value::{SCROLL_COST, ScrollHeader};
+use ranch_proto::sizes::SCROLL_COST;
 
 use crate::db::block_sums::{BLOCK_ROWS, END, Sum, Summary as _};
 use crate::db::store::StateStore;
 use crate::db::totals_rows::PhextRow;
 use crate::error::{ReadError, StateError};
 use crate::history::past::Past;
+use crate::keys::{self, Bounds, Kind};
 use crate::read::cached_blocks::CachedBlocks;
+use crate::value::ScrollHeader;
 
 /// Header rows that take as long to read as a seek to the last scroll of a section.
 const ROWS_PER_SEEK: usize = 8;

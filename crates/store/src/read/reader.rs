@@ -11,7 +11,6 @@ use bytes::Bytes;
 use prost::Message as _;
 use ranch_proto::coordinate::Coordinate;
 use ranch_proto::ids::{GroupId, is_tenant_id};
-use ranch_proto::keys::{self, ContentsKeys, Kind};
 use ranch_proto::schema::{
     ChangesReply, Command, CountScrolls, CountsReply, GetMany, GetPart, GetReply, GetScroll,
     GetVersion, Inventory, ListChanges, ListParts, ListPhexts, ListVersions, ManyReply, PartReply,
@@ -20,7 +19,7 @@ use ranch_proto::schema::{
     read_reply, read_request,
 };
 use ranch_proto::scope::Scope;
-use ranch_proto::value::{BodyRow, ScrollHeader, parts_of};
+use ranch_proto::sizes::parts_of;
 use tokio::sync::watch;
 
 use crate::db::progress::Progress;
@@ -32,6 +31,7 @@ use crate::history::change_log::ChangeLog;
 use crate::history::change_waiters::{Waiter, Waiters};
 use crate::history::earlier_versions::EarlierVersions;
 use crate::history::past::Past;
+use crate::keys::{self, ContentsKeys, Kind};
 use crate::read::expiry::{self, ShardExpiry};
 use crate::read::phext_filter::{PhextFilter, resumed_name};
 use crate::read::scroll_history::Versions;
@@ -45,6 +45,7 @@ use crate::scrolls::shard_totals::ShardTotals;
 use crate::scrolls::stored_text::StoredText;
 use crate::scrolls::tenant_clock::TenantClock;
 use crate::shard::{CallsRow, JobPlanner, ShardOperations, decode_fence, is_storable_phext};
+use crate::value::{BodyRow, ScrollHeader};
 
 /// Bytes of texts after which an answer with several scrolls omits further texts.
 const MANY_BYTES_MAX: u64 = 4 << 20;

@@ -3,19 +3,20 @@
 use bytes::Bytes;
 use ranch_proto::coordinate::{Coordinate, FIRST_NAMED_KEY};
 use ranch_proto::ids::GroupId;
-use ranch_proto::keys::{self, Bounds, Kind};
 use ranch_proto::limit::Limit;
 use ranch_proto::pattern::{KeyRange, Pattern};
 use ranch_proto::schema::{ScanReply, ScanScrolls, Scroll};
 use ranch_proto::scope::Scope;
-use ranch_proto::value::{self, BodyRow, FIRST_LINE_MAX, HeaderRow, ScrollHeader, parts_of};
+use ranch_proto::sizes::{FIRST_LINE_MAX, parts_of};
 
 use crate::db::store::StateStore;
 use crate::db::totals_rows::UsageRow;
 use crate::db::view::{View, body_key, decode_body};
 use crate::error::{ReadError, StateError};
+use crate::keys::{self, Bounds, Kind};
 use crate::read::reader::usage_row;
 use crate::scrolls::stored_text::StoredText;
+use crate::value::{self, BodyRow, HeaderRow, ScrollHeader};
 
 /// Maximum bytes on a page. A single larger scroll has a page of its own.
 const PAGE_BYTES: usize = 1 << 20;

@@ -2,19 +2,19 @@
 //! of large groups are [cached by blocks](super::cached_blocks).
 
 use ranch_proto::coordinate::Coordinate;
-use ranch_proto::keys::{self, Bounds, Kind};
 use ranch_proto::pattern::Pattern;
 use ranch_proto::schema::{CountScrolls, CountsReply, ScanScrolls, ScopeRule};
 use ranch_proto::scroll_counts::{CountedScroll, ScrollCounter};
-use ranch_proto::value::ScrollHeader;
 
 use crate::db::block_sums::{BLOCK_ROWS, Block, Counts, Summary as _};
 use crate::db::store::StateStore;
 use crate::db::totals_rows::PhextRow;
 use crate::error::{ReadError, StateError};
 use crate::history::past::Past;
+use crate::keys::{self, Bounds, Kind};
 use crate::read::cached_blocks::CachedBlocks;
 use crate::read::scan;
+use crate::value::ScrollHeader;
 
 /// Maximum counts on a page. Their names have up to 1 KiB.
 const PAGE_COUNTS: usize = 10_000;

@@ -11,7 +11,7 @@ use ranch_proto::schema::{
     self, Cause, Change, ChangeDetails, GetVersion, ListParts, ListVersions, Origin, PartsReply,
     VersionReply, VersionsReply, get_version::At,
 };
-use ranch_proto::value::{ScrollHeader, parts_of};
+use ranch_proto::sizes::parts_of;
 
 use crate::db::totals_rows::{ChangeTotals, UsageRow};
 use crate::db::view::View;
@@ -24,6 +24,7 @@ use crate::read::appended_texts::AppendedTexts;
 use crate::read::changes::wire_kind;
 use crate::read::scan::hash_bytes;
 use crate::scrolls::stored_text::StoredText;
+use crate::value::ScrollHeader;
 
 /// Maximum versions on a page.
 const PAGE_VERSIONS: usize = 1_000;

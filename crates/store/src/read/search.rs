@@ -22,14 +22,19 @@ use std::panic::resume_unwind;
 use std::thread;
 
 use bytes::Bytes;
+use candidates::{Batch, Batches, Candidate, Candidates};
+use indexed::ScopedIndex;
+use indexer::Indexer;
+pub(crate) use indexer::maintain_index;
+pub(crate) use meaning::embedded_text;
+pub use meaning::wrong_dimensions;
 use parking_lot::Mutex;
+use ranch_platform::host;
 use ranch_proto::Coordinate;
-use ranch_proto::host;
 use ranch_proto::ids::GroupId;
-use ranch_proto::keys::{self, Bounds, Kind, ScrollKey};
 use ranch_proto::schema::{SearchHit, SearchOrder, SearchReply, SearchScrolls, search_scrolls};
 use ranch_proto::scope::Scope;
-use ranch_proto::value::{BodyRow, WHOLE_MAX};
+use ranch_proto::sizes::WHOLE_MAX;
 use ranch_search::{
     AnySearch, Case, Hit, Language, Mode, Names, Order, Plan, Request, Scanner, Search, Shortlist,
     cut, json_member,
@@ -39,14 +44,10 @@ use crate::db::store::StateStore;
 use crate::db::totals_rows::UsageRow;
 use crate::db::view::{View, decode_body};
 use crate::error::{ReadError, StateError};
+use crate::keys::{self, Bounds, Kind, ScrollKey};
 use crate::read::reader::usage_row;
 use crate::scrolls::stored_text::StoredText;
-use candidates::{Batch, Batches, Candidate, Candidates};
-use indexed::ScopedIndex;
-use indexer::Indexer;
-pub(crate) use indexer::maintain_index;
-pub(crate) use meaning::embedded_text;
-pub use meaning::wrong_dimensions;
+use crate::value::BodyRow;
 
 /// Stored bytes from which a second thread saves more time than it takes to start.
 const HELP_BYTES_MIN: u64 = 4 << 20;

@@ -1,12 +1,12 @@
 //! Reads of uploads.
 
-use ranch_proto::keys::ContentsKeys;
 use ranch_proto::schema::{ByteRange, GetUpload, UploadReply};
-use ranch_proto::value::PART_BYTES;
+use ranch_proto::sizes::PART_BYTES;
 
 use crate::db::pending_rows::ReadRows;
 use crate::db::view::View;
 use crate::error::StateError;
+use crate::keys::ContentsKeys;
 use crate::scrolls::contents::rows::{PartList, UploadRow, decode_row};
 
 /// An upload, and the first bytes of the requested range if it has them.

@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 
 use ranch_proto::ids::GroupId;
-use ranch_proto::keys::{self, Bounds, KeyError, Kind};
 use ranch_proto::schema::{ListUsages, TenantUsageRow, Usage, UsagesReply};
 
 use crate::db::store::StateStore;
 use crate::db::totals_rows::UsageRow;
 use crate::error::StateError;
+use crate::keys::{self, Bounds, KeyError, Kind};
 use crate::shard::CallsRow;
 
 /// Maximum tenants on a page.

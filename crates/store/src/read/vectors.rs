@@ -12,18 +12,18 @@ mod step;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use planner::Planner;
 use ranch_proto::ids::GroupId;
-use ranch_proto::keys::{self, Kind};
 use ranch_proto::schema::{ListChanges, StoreVectors};
+pub use rules::VectorRules;
+pub use step::{Embedded, VectorPass, VectorStep};
 
 use crate::db::store::StateStore;
 use crate::db::view::View;
 use crate::error::{ReadError, StateError};
+use crate::keys::{self, Kind};
 use crate::read::reader::usage_row;
 use crate::scrolls::vector_rows::VectorRows;
-use planner::Planner;
-pub use rules::VectorRules;
-pub use step::{Embedded, VectorPass, VectorStep};
 
 /// Number of a tenant's rejected passages up to which they are counted.
 const REJECTED_MAX: u64 = 10_000;

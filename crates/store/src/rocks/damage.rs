@@ -8,7 +8,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 
-use ranch_proto::atomic_file;
+use ranch_platform::atomic_file;
 use rocksdb::ErrorKind;
 
 /// Marker file for damaged data. It exists only if damage was found. Cheap to clone.

@@ -10,11 +10,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use ranch_proto::ScrollType;
-use ranch_proto::keys::{self, Bounds, Kind};
-use ranch_proto::value::{
-    BodyRow, FIRST_LINE_MAX, FileAttributes, INLINE_MAX, PART_BYTES, ScrollHeader, TextRows,
-    WHOLE_MAX,
-};
+use ranch_proto::sizes::{FIRST_LINE_MAX, INLINE_MAX, PART_BYTES, WHOLE_MAX};
 use ranch_proto::versions::Feature;
 use xxhash_rust::xxh3::xxh3_128;
 
@@ -24,8 +20,10 @@ use crate::db::store::StateStore;
 use crate::db::view::{self, View};
 use crate::error::StateError;
 use crate::format::Format;
+use crate::keys::{self, Bounds, Kind};
 use crate::scrolls::row_writer::{GrownText, NewText, ScrollRowWriter};
 use crate::scrolls::stored_text::StoredText;
+use crate::value::{BodyRow, FileAttributes, ScrollHeader, TextRows};
 
 /// Maximum spare capacity, in bytes, that an append reserves for further ones.
 const SPARE_MAX: usize = PART_BYTES;
@@ -302,7 +300,7 @@ impl BatchScrolls {
         let at = keys::read_scroll(&self.slots[slot].key)
             .ok()
             .filter(|_| self.format.has(Feature::TextRows));
-        at.map_or(0, |at| ranch_proto::value::name_cost(at.phext, at.coordinate))
+        at.map_or(0, |at| ranch_proto::sizes::name_cost(at.phext, at.coordinate))
     }
 
     /// The key of the scroll's header.

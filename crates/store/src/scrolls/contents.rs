@@ -10,18 +10,18 @@ mod sharing;
 pub(crate) mod uploads;
 
 use bytes::Bytes;
-use ranch_proto::host;
-use ranch_proto::keys::{self, ContentsKeys};
+use ranch_platform::host;
 use ranch_proto::parts;
 use ranch_proto::schema::Part;
+use rows::{ContentsRow, LIST_ROW_COST, ListedPart, MISCOUNTED, PartCount, decode_row, encode_row};
 use xxhash_rust::xxh3::xxh3_128;
 
 use crate::db::batch::ApplyBatch;
 use crate::db::contents_totals::ContentsTotals;
 use crate::db::pending_rows::{PendingRows, ReadRows};
 use crate::error::StateError;
+use crate::keys::{self, ContentsKeys};
 use crate::scrolls::stored_text::StoredText;
-use rows::{ContentsRow, LIST_ROW_COST, ListedPart, MISCOUNTED, PartCount, decode_row, encode_row};
 
 /// Changes the parts and contents of one tenant.
 pub(crate) struct Contents<'a> {

@@ -9,16 +9,17 @@
 use std::collections::HashMap;
 
 use bytes::Bytes;
-use ranch_proto::keys;
-use ranch_proto::value::{self, PART_BYTES, ScrollHeader, TextRows, parts_of};
+use ranch_proto::sizes::{PART_BYTES, parts_of};
 use xxhash_rust::xxh3::{Xxh3, xxh3_128};
 
 use crate::db::batch::ApplyBatch;
 use crate::db::store::StateStore;
 use crate::db::view::{body_key, part_at};
 use crate::error::StateError;
+use crate::keys;
 use crate::scrolls::batch_scrolls::ScrollMeta;
 use crate::scrolls::stored_text::{Piece, StoredText};
+use crate::value::{self, ScrollHeader, TextRows};
 
 /// Maximum scrolls whose hash state is kept; each takes about half a KiB.
 const HASHES_MAX: usize = 64;

@@ -7,18 +7,17 @@
 use std::ops::Range;
 
 use bytes::Bytes;
-use ranch_proto::keys;
 use ranch_proto::parts::COMMAND_PARTS_MAX;
 use ranch_proto::schema::{ByteRange, Part, PartsReply};
-use ranch_proto::value::{
-    BodyRow, CHUNK_BYTES, PART_BYTES, ScrollHeader, TextRows, UPLOADED_PART_BYTES, WHOLE_MAX,
-};
+use ranch_proto::sizes::{CHUNK_BYTES, PART_BYTES, UPLOADED_PART_BYTES, WHOLE_MAX};
 use xxhash_rust::xxh3::Xxh3;
 
 use crate::db::pending_rows::ReadRows;
 use crate::db::view::{View, decode_body};
 use crate::error::StateError;
+use crate::keys;
 use crate::scrolls::contents::rows::{ContentsRow, PartList, keys_of};
+use crate::value::{BodyRow, ScrollHeader, TextRows};
 
 /// The first `length` bytes of a text.
 #[derive(Clone, Copy)]
@@ -188,7 +187,7 @@ impl View<'_> {
         let mut key = key.to_vec();
         keys::set_kind(&mut key, keys::Kind::Header);
         let row = self.get(&key)?.ok_or(StateError::IncompleteScroll)?;
-        let row = ranch_proto::value::decode_header_row(&row)
+        let row = crate::value::decode_header_row(&row)
             .map_err(|source| StateError::Value { what: "header", source })?;
         Ok(row.scroll_type.to_wire())
     }

@@ -8,10 +8,10 @@
 //! ```
 
 use ranch_proto::ids::GroupId;
-use ranch_proto::keys;
 
 use crate::db::view::View;
 use crate::error::StateError;
+use crate::keys;
 use crate::scrolls::totals_table::TotalsRow;
 
 const VERSION: u8 = 1;

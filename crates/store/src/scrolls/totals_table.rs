@@ -5,12 +5,11 @@
 
 use std::collections::HashMap;
 
-use ranch_proto::keys::Bounds;
-
 use crate::db::batch::ApplyBatch;
 use crate::db::store::StateStore;
 use crate::db::totals_rows::{PhextRow, UsageRow};
 use crate::error::StateError;
+use crate::keys::Bounds;
 
 /// Maximum rows kept between batches. Beyond this number, all are dropped and read again when
 /// needed.

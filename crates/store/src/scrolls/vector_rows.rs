@@ -12,13 +12,13 @@
 use prost::Message as _;
 use ranch_proto::Coordinate;
 use ranch_proto::ids::GroupId;
-use ranch_proto::keys::{self, Kind, PassageId};
 use ranch_proto::schema::VectorState;
-use ranch_proto::value::ScrollHeader;
 
 use crate::db::batch::ApplyBatch;
 use crate::db::view::View;
 use crate::error::StateError;
+use crate::keys::{self, Kind, PassageId};
+use crate::value::ScrollHeader;
 
 const VERSION: u8 = 1;
 

@@ -11,13 +11,13 @@ use std::sync::Arc;
 
 use ranch_proto::calls::day_of;
 use ranch_proto::ids::GroupId;
-use ranch_proto::keys;
 use ranch_proto::schema::{CallMethod, MethodCalls, TenantCalls, Usage};
 
 use crate::db::batch::ApplyBatch;
 use crate::db::component::Component;
 use crate::db::store::StateStore;
 use crate::error::StateError;
+use crate::keys;
 
 const VERSION: u8 = 1;
 

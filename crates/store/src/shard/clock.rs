@@ -15,9 +15,8 @@
 //!
 //! From cluster version 5 on, `monotonic_since_ms u64` may follow a row with a history clock.
 
-use ranch_proto::host;
+use ranch_platform::host;
 use ranch_proto::ids::GroupId;
-use ranch_proto::keys;
 use ranch_proto::schema::{BootTime, EntryClock};
 
 use crate::db::batch::ApplyBatch;
@@ -26,6 +25,7 @@ use crate::db::store::StateStore;
 use crate::error::StateError;
 use crate::format::Format;
 use crate::history::clock::{Expiry, HistoryClock};
+use crate::keys;
 use crate::scrolls::shard_timer::ShardTimer;
 
 /// Maximum milliseconds by which one entry ages its shard.

@@ -14,7 +14,6 @@
 use std::collections::{HashMap, VecDeque};
 
 use ranch_proto::ids::{GroupId, RequestId};
-use ranch_proto::keys::{self, Kind};
 use ranch_proto::limit::Limit;
 use ranch_proto::versions::Feature;
 
@@ -23,6 +22,7 @@ use crate::db::component::Component;
 use crate::db::store::StateStore;
 use crate::error::StateError;
 use crate::format::Format;
+use crate::keys::{self, Kind};
 use crate::shard::outcome::Outcome;
 
 /// How long a request id is remembered, by the stamps of entries.

@@ -10,13 +10,13 @@ use std::sync::atomic::Ordering::SeqCst;
 
 use prost::Message as _;
 use ranch_proto::ids::GroupId;
-use ranch_proto::keys::{self, Kind};
 use ranch_proto::schema::TenantFence;
 
 use crate::db::batch::ApplyBatch;
 use crate::db::store::StateStore;
 use crate::error::StateError;
 use crate::history::change_waiters::Waiters;
+use crate::keys::{self, Kind};
 use crate::scrolls::shard_totals::ShardTotals;
 
 const VERSION: u8 = 1;

@@ -9,7 +9,6 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use ranch_proto::ids::GroupId;
-use ranch_proto::keys::{self, Kind};
 use ranch_proto::schema::Command;
 use ranch_proto::versions::Feature;
 
@@ -20,6 +19,7 @@ use crate::db::store::StateStore;
 use crate::db::totals_rows::UsageRow;
 use crate::error::StateError;
 use crate::format::Format;
+use crate::keys::{self, Kind};
 use crate::shard::outcome::Outcome;
 use crate::shard::scroll_executor::generation_of;
 

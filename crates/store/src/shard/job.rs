@@ -17,8 +17,9 @@ mod range_steps;
 pub(super) mod rows;
 
 use bytes::Bytes;
+use claim::Verdict;
 use prost::Message as _;
-use ranch_proto::host;
+use ranch_platform::host;
 use ranch_proto::ids::{GroupId, RequestId};
 use ranch_proto::schema::job::Phase;
 use ranch_proto::schema::step_plan::Action;
@@ -27,6 +28,7 @@ use ranch_proto::schema::{
 };
 use ranch_proto::spans::Spans;
 use ranch_proto::versions::Feature;
+use rows::{JobRows, Jobs};
 
 use super::dedup::DedupWindow;
 use super::fences::Fences;
@@ -42,8 +44,6 @@ use crate::db::store::StateStore;
 use crate::db::totals_rows::UsageRow;
 use crate::error::StateError;
 use crate::scrolls::open_jobs::OpenJob;
-use claim::Verdict;
-use rows::{JobRows, Jobs};
 
 const MALFORMED: StateError = StateError::Row { what: "job" };
 

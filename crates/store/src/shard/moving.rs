@@ -4,11 +4,10 @@
 //! after the tenant has left, and answers any other command with the guarantee that it will never
 //! apply it. Only then does the router send the command to the target. See decision 041.
 
+use ranch_platform::host;
 use ranch_proto::CommandKind;
 use ranch_proto::ShardError;
-use ranch_proto::host;
 use ranch_proto::ids::is_tenant_id;
-use ranch_proto::keys::{self, Kind, Transfer};
 use ranch_proto::schema::{
     Command, CommandResult, MoveStep, MovedRow, MovedRows, OpStatus, TenantFence, move_step::Step,
     op, tenant_fence::State,
@@ -24,6 +23,7 @@ use super::{
 use crate::db::batch::ApplyBatch;
 use crate::db::totals_rows::UsageRow;
 use crate::error::StateError;
+use crate::keys::{self, Kind, Transfer};
 
 impl ShardMachine {
     /// The result of a command that must not run because its tenant is moving.

@@ -14,7 +14,6 @@ use std::sync::Arc;
 use bytes::Bytes;
 use prost::Message as _;
 use ranch_proto::ids::{GroupId, RequestId, is_tenant_id};
-use ranch_proto::keys::{self, Kind};
 use ranch_proto::schema::range_progress::State;
 use ranch_proto::schema::{
     Command, CommandResult, Idempotency, LinkEdits, ListOperations, Operation, OperationsReply,
@@ -27,6 +26,7 @@ use crate::db::batch::ApplyBatch;
 use crate::db::store::StateStore;
 use crate::db::totals_rows::UsageRow;
 use crate::error::StateError;
+use crate::keys::{self, Kind};
 use crate::scrolls::shard_totals::ShardTotals;
 
 const VERSION: u8 = 1;

@@ -19,6 +19,8 @@ pub(super) mod rename;
 
 use std::ops::ControlFlow::{self, Break, Continue};
 
+use plan::{Planner, Slice};
+use progress::Step;
 use prost::Message as _;
 use ranch_proto::ids::{GroupId, RequestId};
 use ranch_proto::range::{ATOMIC_SCROLLS_MAX, step_copy_bytes};
@@ -42,8 +44,6 @@ use crate::db::view::View;
 use crate::error::StateError;
 use crate::history::change_log::ChangeLog;
 use crate::history::past::Past;
-use plan::{Planner, Slice};
-use progress::Step;
 
 /// The only fields of a `ShardEntry` that [`entry_reads_rows`] needs. Protobuf merges all commands
 /// into one here, so nothing is allocated.

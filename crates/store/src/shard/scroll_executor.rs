@@ -24,13 +24,13 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
 use bytes::Bytes;
+pub use entry_load::ENTRY_LOAD_BYTES_MAX;
 use ranch_proto::coordinate::Coordinate;
 use ranch_proto::ids::GroupId;
-use ranch_proto::keys::{self, Kind as RowKind};
 use ranch_proto::media_type::{self, ScrollType};
 use ranch_proto::parts::part_bytes_min;
 use ranch_proto::schema::{Command, Op, OpResult, OpStatus, RestoredTotals, op::Kind};
-use ranch_proto::value::{WHOLE_MAX, scroll_cost};
+use ranch_proto::sizes::{WHOLE_MAX, scroll_cost};
 use ranch_proto::versions::Feature;
 
 use crate::db::batch::ApplyBatch;
@@ -43,6 +43,7 @@ use crate::format::Format;
 use crate::history::budget::TrimCost;
 use crate::history::change_waiters::Waiters;
 use crate::history::recorder::History;
+use crate::keys::{self, Kind as RowKind};
 use crate::scrolls::batch_scrolls::{BatchScrolls, ScrollMeta, Undo, UploadedText};
 use crate::scrolls::shard_totals::ShardTotals;
 use crate::scrolls::totals_table::TotalsTable;
@@ -50,8 +51,6 @@ use crate::shard::quota::is_over_quota;
 use crate::shard::tenant_clocks::TenantClocks;
 use crate::shard::tenant_totals::TenantTotals;
 use crate::shard::{EntryTime, is_storable_phext};
-
-pub use entry_load::ENTRY_LOAD_BYTES_MAX;
 
 /// Maximum bytes of texts that the read operations of one command return. Each operation returns
 /// only a text of up to [`WHOLE_MAX`] bytes. Larger texts are read outside of commands.

@@ -22,17 +22,18 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use ranch_proto::ids::GroupId;
-use ranch_proto::keys::{self, Kind};
 use ranch_proto::schema::{OpStatus, StageCommit, StagePart};
+use ranch_proto::sizes::{SCROLL_MAX, UPLOADED_PART_BYTES, WHOLE_MAX};
 use ranch_proto::stage::{STAGE_PART_BYTES, STAGE_PARTS_MAX, STAGED_BYTES_MAX};
-use ranch_proto::value::{SCROLL_MAX, TextRows, UPLOADED_PART_BYTES, WHOLE_MAX};
 use xxhash_rust::xxh3::xxh3_128;
 
 use crate::db::batch::ApplyBatch;
 use crate::db::component::Component;
 use crate::db::store::StateStore;
 use crate::error::StateError;
+use crate::keys::{self, Kind};
 use crate::scrolls::batch_scrolls::UploadedText;
+use crate::value::TextRows;
 
 /// How long an upload is kept after its last part, by the shard's age.
 pub const STAGED_MS: u64 = 10 * 60 * 1000;

@@ -3,13 +3,13 @@
 use std::sync::Arc;
 
 use ranch_proto::ids::GroupId;
-use ranch_proto::keys::{self, Kind as RowKind};
 use ranch_proto::schema::{Command, Op, op::Kind};
 
 use crate::db::batch::ApplyBatch;
 use crate::db::component::Component;
 use crate::db::store::StateStore;
 use crate::error::StateError;
+use crate::keys::{self, Kind as RowKind};
 use crate::scrolls::batch_scrolls::ScrollMeta;
 use crate::scrolls::expiry_schedule::{Check, ExpirySchedule};
 use crate::scrolls::shard_timer::ShardTimer;

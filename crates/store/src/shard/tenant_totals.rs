@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use ranch_proto::ids::GroupId;
-use ranch_proto::keys;
 
 use crate::db::batch::ApplyBatch;
 use crate::db::store::StateStore;
@@ -11,6 +10,7 @@ use crate::db::totals_rows::{SizeTotals, UsageRow};
 use crate::error::StateError;
 use crate::history::change_waiters::Waiters;
 use crate::history::clock::Expiry;
+use crate::keys;
 use crate::scrolls::shard_totals::ShardTotals;
 use crate::scrolls::totals_table::TotalsTable;
 

@@ -7,7 +7,6 @@
 use std::sync::Arc;
 
 use ranch_proto::ids::GroupId;
-use ranch_proto::keys::{self, Kind, PassageId};
 use ranch_proto::schema::{CommandResult, OpStatus, ScrollVectors, StoreVectors, VectorState};
 
 use super::{postponed, single_status};
@@ -15,6 +14,7 @@ use crate::db::batch::ApplyBatch;
 use crate::db::store::StateStore;
 use crate::db::view::View;
 use crate::error::StateError;
+use crate::keys::{self, Kind, PassageId};
 use crate::scrolls::vector_rows::VectorRows;
 
 /// Applies the commands that change vectors.

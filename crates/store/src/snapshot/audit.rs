@@ -8,9 +8,7 @@ use std::collections::BTreeMap;
 use std::num::Wrapping;
 
 use ranch_proto::ids::GroupId;
-use ranch_proto::keys::{self, ContentsKeys, Kind};
 use ranch_proto::schema::tenant_fence::State;
-use ranch_proto::value::BodyRow;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::db::contents_totals::ContentsTotals;
@@ -22,11 +20,13 @@ use crate::error::StateError;
 use crate::history::change_rows::ChangeRow;
 use crate::history::journal_rows::Record;
 use crate::history::{kept_texts, large_versions};
+use crate::keys::{self, ContentsKeys, Kind};
 use crate::scrolls::contents::rows::{
     ContentsRow, LIST_ROW_COST, ListedPart, MISCOUNTED, PartCount, UploadRow, decode_row,
 };
 use crate::scrolls::stored_text::StoredText;
 use crate::shard::decode_fence;
+use crate::value::BodyRow;
 
 /// Maximum problems that an audit reports.
 const PROBLEMS_MAX: usize = 16;

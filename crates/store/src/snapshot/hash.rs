@@ -13,13 +13,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ranch_proto::ids::GroupId;
-use ranch_proto::keys::{self, Kind};
 use xxhash_rust::xxh3::Xxh3Default;
 
 use crate::db::file_check::FileCheck;
 use crate::db::store::StateStore;
 use crate::db::view::View;
 use crate::error::StateError;
+use crate::keys::{self, Kind};
 use crate::snapshot::applied;
 use crate::snapshot::audit::Auditor;
 use crate::snapshot::row_hasher::RowHasher;

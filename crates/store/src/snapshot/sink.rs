@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use ranch_proto::host;
+use ranch_platform::host;
 use ranch_proto::ids::GroupId;
 use ranch_proto::schema::{SnapshotChunk, SnapshotEnd, SnapshotMeta};
 use tokio::sync::{mpsc, oneshot};

@@ -7,9 +7,8 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use ranch_proto::host;
+use ranch_platform::host;
 use ranch_proto::ids::GroupId;
-use ranch_proto::keys;
 use ranch_proto::limit::Limit;
 use ranch_proto::schema::{SnapshotChunk, SnapshotEnd, SnapshotMeta};
 use tokio::sync::{mpsc, oneshot};
@@ -19,6 +18,7 @@ use crate::db::applied::{decode_applied, nothing_applied};
 use crate::db::store::{StateStore, crash_point};
 use crate::db::view::View;
 use crate::error::StateError;
+use crate::keys;
 use crate::snapshot::row_hasher::RowHasher;
 
 /// Bytes of keys and values in a chunk. A single larger row has a chunk of its own.

@@ -12,7 +12,6 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, LazyLock};
 
 use ranch_proto::ids::GroupId;
-use ranch_proto::keys;
 use ranch_proto::schema::{SnapshotChunk, SnapshotEnd, SnapshotMeta};
 use rocksdb::{IngestExternalFileOptions, Options, SstFileWriter, WriteBatch};
 
@@ -20,6 +19,7 @@ use crate::db::applied::decode_applied;
 use crate::db::options::StateOptions;
 use crate::db::store::{StateStore, crash_point, sync_dir};
 use crate::error::{SnapshotFault, StateError};
+use crate::keys;
 use crate::snapshot::SnapshotHandle;
 use crate::snapshot::row_hasher::RowHasher;
 

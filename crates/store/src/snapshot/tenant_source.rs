@@ -8,9 +8,8 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use ranch_proto::host;
+use ranch_platform::host;
 use ranch_proto::ids::GroupId;
-use ranch_proto::keys::{self, Transfer};
 use ranch_proto::limit::Limit;
 use ranch_proto::schema::{Handover, HashTenantRows, MovedRow, MovedRows};
 use ranch_proto::versions::{ClusterVersion, Feature};
@@ -22,6 +21,7 @@ use crate::db::changed_keys::{KeyTracker, MoveBacklog};
 use crate::db::store::StateStore;
 use crate::db::view::View;
 use crate::error::StateError;
+use crate::keys::{self, Transfer};
 use crate::read::expiry::ShardExpiry;
 use crate::read::reader::ShardReader;
 use crate::shard::{Clock, decode_fence, digest_after, first_upload_number};

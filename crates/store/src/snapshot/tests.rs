@@ -8,7 +8,6 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use ranch_proto::ids::GroupId;
-use ranch_proto::keys;
 use ranch_proto::schema::{SnapshotChunk, SnapshotEnd};
 use rocksdb::WriteBatch;
 
@@ -17,6 +16,7 @@ use super::{SnapshotStage, StagedSnapshot};
 use crate::db::applied::{encode_applied, nothing_applied};
 use crate::db::options::StateOptions;
 use crate::db::store::StateStore;
+use crate::keys;
 
 const GROUP: GroupId = GroupId(7);
 const NEIGHBOUR: GroupId = GroupId(8);

@@ -2,7 +2,7 @@
 //! have become.
 
 use ranch_proto::schema::{ChangesReply, ListChanges, Op, ShardEntry};
-use ranch_proto::value::PART_BYTES;
+use ranch_proto::sizes::PART_BYTES;
 use ranch_proto::versions::Feature;
 use rocksdb::perf::{PerfContext, PerfMetric, PerfStatsLevel, set_perf_stats};
 

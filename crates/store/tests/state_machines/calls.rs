@@ -1,11 +1,11 @@
 //! Counting of calls: by stamp, tenant and method.
 
 use ranch_proto::calls::DAY_MS;
-use ranch_proto::keys::{self, Kind};
 use ranch_proto::schema::{
     CallMethod, Command, ListUsages, MethodCalls, ReadRequest, TenantCalls, UsagesReply,
     read_reply, read_request,
 };
+use ranch_store::keys::{self, Kind};
 
 use crate::support::{GROUP, Replica, TENANT, entry, write};
 

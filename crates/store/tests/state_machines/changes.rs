@@ -10,7 +10,7 @@ use ranch_proto::schema::{
     ListVersions, Op, OpStatus, ShardEntry, TenantGeneration, VersionReply, get_version::At,
     op::Kind,
 };
-use ranch_proto::value::PART_BYTES;
+use ranch_proto::sizes::PART_BYTES;
 use ranch_proto::versions::Feature;
 use ranch_store::{PREPARED_SCROLLS_MAX, ReadError, VERSION_COST};
 

@@ -1,9 +1,9 @@
 //! R14: however much has expired or must be dropped, one entry cleans up only a little of it, and
 //! the following entries do the rest.
 
-use ranch_proto::keys::Kind;
 use ranch_proto::schema::{Command, Idempotency, ShardEntry};
 use ranch_proto::versions::{FORMATS, Feature};
+use ranch_store::keys::Kind;
 use ranch_store::{DEDUP_WINDOW_MS, IDEMPOTENCY_MS, STEP_MAX_MS};
 
 use crate::journal::rows_of;

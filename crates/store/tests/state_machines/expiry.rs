@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
-use ranch_proto::boot_clock::BootClocks;
+use ranch_platform::boot_clock::BootClocks;
 use ranch_proto::schema::{
     Cause, Command, GetScroll, ListChanges, ListVersions, Op, OpResult, OpStatus, Origin,
     ReadRequest, Scroll, ShardEntry, op::Kind, read_reply, read_request,

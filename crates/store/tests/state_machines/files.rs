@@ -7,7 +7,7 @@ use ranch_proto::schema::{
     Command, GetMany, GetScroll, GetVersion, Op, OpStatus, ReadRequest, ScanScrolls, Scroll,
     ShardEntry, read_reply, read_request,
 };
-use ranch_proto::value::SCROLL_COST;
+use ranch_proto::sizes::SCROLL_COST;
 use ranch_proto::versions::Feature;
 use ranch_store::{ReadError, is_postponed};
 

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use ranch_proto::keys::Kind;
+use ranch_store::keys::Kind;
 use ranch_store::{DamageMarker, HashAt, KindHash, StateHash, StateMachine, StateStore, hash_at};
 
 use crate::support::*;

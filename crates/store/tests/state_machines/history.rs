@@ -2,12 +2,12 @@
 
 use bytes::Bytes;
 use proptest::prelude::*;
-use ranch_proto::keys::Kind;
 use ranch_proto::schema::{
     Command, ListChanges, Op, ReadRequest, ResolveMoment, Restored, RestoredTotals, ShardEntry,
     get_version::At, read_reply, read_request,
 };
 use ranch_proto::versions::Feature;
+use ranch_store::keys::Kind;
 use ranch_store::{HISTORY_BYTES_MIN, HISTORY_MS, LeaderTime};
 
 use crate::changes::{all_changes, text_at, version, within};

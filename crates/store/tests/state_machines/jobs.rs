@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use ranch_proto::keys::Kind as Row;
 use ranch_proto::limit::{Limit, lower_on_this_thread};
 use ranch_proto::schema::range_op::Kind;
 use ranch_proto::schema::range_progress::State;
@@ -10,6 +9,7 @@ use ranch_proto::schema::{
     Command, CommandResult, JobState, Op, OpStatus, ReadRequest, ShardEntry, TenantGeneration,
 };
 use ranch_proto::versions::{FORMATS, Feature};
+use ranch_store::keys::Kind as Row;
 use ranch_store::{JobAction, ShardExport, is_postponed};
 
 use crate::journal::rows_of;

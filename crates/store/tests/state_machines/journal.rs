@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use proptest::prelude::*;
-use ranch_proto::keys::{self, Kind};
 use ranch_proto::schema::{
     Command, ListChanges, Op, RestoredTotals, ShardEntry, TenantGeneration, get_version::At,
 };
-use ranch_proto::value::INLINE_MAX;
+use ranch_proto::sizes::INLINE_MAX;
+use ranch_store::keys::{self, Kind};
 use ranch_store::{HashAt, StateOptions, VERSION_COST, hash_at};
 use rocksdb::DB;
 use rocksdb::perf::{PerfContext, PerfMetric, PerfStatsLevel, set_perf_stats};

@@ -5,7 +5,7 @@ use ranch_proto::schema::{
     Command, GetMany, GetPart, GetScroll, Op, OpStatus, ReadRequest, ScanScrolls, Scroll,
     ShardEntry, read_reply, read_request,
 };
-use ranch_proto::value::{PART_BYTES, SCROLL_COST};
+use ranch_proto::sizes::{PART_BYTES, SCROLL_COST};
 use xxhash_rust::xxh3::xxh3_128;
 
 use crate::support::*;

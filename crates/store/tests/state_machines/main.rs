@@ -5,6 +5,9 @@
 #![allow(clippy::unwrap_used)]
 
 mod appends;
+#[allow(dead_code)] // Only the coordinates are used here.
+#[path = "../../../../proto/tests/pure/arbitrary.rs"]
+mod arbitrary;
 mod calls;
 mod changes;
 mod cleanups;
@@ -23,6 +26,7 @@ mod isolation;
 mod job_spans;
 mod jobs;
 mod journal;
+mod keys;
 mod large;
 mod memory;
 mod meta;
@@ -53,4 +57,5 @@ mod support;
 mod tenant_moves;
 mod text_rows;
 mod uploads;
+mod value;
 mod vectors;

@@ -1,7 +1,7 @@
 //! The state machine of the meta group: the effect of each command on the directory.
 
+use ranch_placement::ShardRing;
 use ranch_proto::ids::{GroupId, NodeId, ReplicaId};
-use ranch_proto::placement::ShardRing;
 use ranch_proto::schema::{
     Bootstrap, KeyRecord, MetaCommand, MetaStatus, NodeRecord, PatchTenant, PutTenant, RemoveKey,
     TenantPurged, TenantRecord, meta_command::Action, patch_tenant::Field, record::Entity as Is,

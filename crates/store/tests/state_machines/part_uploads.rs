@@ -1,7 +1,6 @@
 //! Uploads of parts: their commands, their limits, and their end.
 
 use bytes::Bytes;
-use ranch_proto::keys::Kind as Row;
 use ranch_proto::limit::{Limit, lower_on_this_thread};
 use ranch_proto::schema::{
     AddParts, ByteRange, Command, GetUpload, ListParts, Op, OpStatus, Part, TenantGeneration,
@@ -9,6 +8,7 @@ use ranch_proto::schema::{
 };
 use ranch_proto::versions::Feature;
 use ranch_store::is_postponed;
+use ranch_store::keys::Kind as Row;
 
 use crate::journal::rows_of;
 use crate::parts_support::{Leader, MIB, adding, cut, file, noise};

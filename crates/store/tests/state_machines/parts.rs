@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use proptest::prelude::*;
-use ranch_proto::keys::{ContentsKeys, Kind as Row};
 use ranch_proto::limit::{Limit, lower_on_this_thread};
 use ranch_proto::schema::range_op::Kind;
 use ranch_proto::schema::range_progress::State;
 use ranch_proto::schema::{Attributes, Command, Op, OpStatus, Restored, ScanScrolls};
 use ranch_proto::versions::{FORMATS, Feature};
+use ranch_store::keys::{ContentsKeys, Kind as Row};
 use ranch_store::{HashAt, hash_at};
 use xxhash_rust::xxh3::xxh3_128;
 

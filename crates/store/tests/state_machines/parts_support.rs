@@ -2,7 +2,6 @@
 
 use bytes::Bytes;
 use ranch_proto::RequestId;
-use ranch_proto::keys::Kind as Row;
 use ranch_proto::schema::get_version::At;
 use ranch_proto::schema::range_progress::State;
 use ranch_proto::schema::{
@@ -11,6 +10,7 @@ use ranch_proto::schema::{
 };
 use ranch_proto::versions::FORMATS;
 use ranch_store::audit;
+use ranch_store::keys::Kind as Row;
 use xxhash_rust::xxh3::xxh3_128;
 
 use crate::changes::version;

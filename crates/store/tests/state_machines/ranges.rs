@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use ranch_proto::keys::Kind as Row;
 use ranch_proto::range::ATOMIC_SCROLLS_MAX;
 use ranch_proto::schema::get_version::At;
 use ranch_proto::schema::range_op::Kind;
@@ -14,6 +13,7 @@ use ranch_proto::schema::{
 };
 use ranch_proto::{Coordinate, RequestId};
 use ranch_store::is_postponed;
+use ranch_store::keys::Kind as Row;
 
 use crate::changes::{text_at, version};
 use crate::journal::rows_of;

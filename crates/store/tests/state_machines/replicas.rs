@@ -6,7 +6,7 @@ use proptest::prelude::*;
 use ranch_proto::schema::{
     Command, CommandResult, Idempotency, Op, ScanScrolls, Scroll, ShardEntry, Usage,
 };
-use ranch_proto::value::{PART_BYTES, scroll_cost};
+use ranch_proto::sizes::{PART_BYTES, scroll_cost};
 
 use crate::support::*;
 

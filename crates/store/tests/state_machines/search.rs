@@ -7,7 +7,7 @@ use ranch_proto::schema::search_scrolls::Query;
 use ranch_proto::schema::{
     Command, Op, SearchHit, SearchOrder, SearchReply, SearchScrolls, ShardEntry,
 };
-use ranch_proto::value::PART_BYTES;
+use ranch_proto::sizes::PART_BYTES;
 use ranch_proto::versions::Feature;
 use ranch_store::ReadError;
 

@@ -1,7 +1,7 @@
 //! Atomicity, usage, limits and malformed commands. `ranch-model` checks results of operations.
 
 use ranch_proto::schema::{Command, Idempotency, Op, OpStatus, Usage};
-use ranch_proto::value::{SCROLL_COST, SCROLL_MAX};
+use ranch_proto::sizes::{SCROLL_COST, SCROLL_MAX};
 use ranch_store::StateError;
 
 use crate::support::*;

@@ -1,6 +1,5 @@
 //! A tenant moves between the state machines of two shards, and the meta group decides the outcome.
 
-use ranch_proto::keys::Kind;
 use ranch_proto::schema::{
     AdvanceTenantMove, Command, CommandResult, Idempotency, MetaStatus, MoveReason, MoveStep,
     MoveTenant, Op, OpStatus, RestoreTenant, RestoredFrom, ShardEntry, TenantGeneration,
@@ -9,6 +8,7 @@ use ranch_proto::schema::{
 };
 use ranch_proto::stage::CommandParts;
 use ranch_proto::versions::{ClusterVersion, FORMATS};
+use ranch_store::keys::Kind;
 use ranch_store::{MovePass, MovePiece, StateError, TenantSource, hash_tenant_rows};
 use rocksdb::perf::{PerfContext, PerfMetric, PerfStatsLevel, set_perf_stats};
 

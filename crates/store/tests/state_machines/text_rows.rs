@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use ranch_proto::schema::{Command, GetPart, Op, ScanScrolls, get_version::At};
-use ranch_proto::value::{CHUNK_BYTES, PART_BYTES};
+use ranch_proto::sizes::{CHUNK_BYTES, PART_BYTES};
 use rocksdb::perf::{PerfContext, PerfMetric, PerfStatsLevel, set_perf_stats};
 use xxhash_rust::xxh3::xxh3_128;
 

@@ -1,10 +1,10 @@
 //! A large text that is uploaded by itself becomes the text of its scroll without being copied.
 
 use bytes::Bytes;
-use ranch_proto::keys::Kind;
 use ranch_proto::schema::{Command, Idempotency, OpStatus, ScanScrolls, get_version::At};
+use ranch_proto::sizes::UPLOADED_PART_BYTES;
 use ranch_proto::stage::CommandParts;
-use ranch_proto::value::UPLOADED_PART_BYTES;
+use ranch_store::keys::Kind;
 use ranch_store::{STAGED_MS, STEP_MAX_MS, is_postponed};
 use xxhash_rust::xxh3::xxh3_128;
 

@@ -4,13 +4,13 @@ mod passes;
 
 use bytes::Bytes;
 use ranch_proto::RequestId;
-use ranch_proto::keys::Kind;
 use ranch_proto::range::ATOMIC_SCROLLS_MAX;
 use ranch_proto::schema::search_scrolls::Query;
 use ranch_proto::schema::{
     Command, Idempotency, Op, OpStatus, QueryVector, RangeOp, SearchScrolls, StoreVectors,
     TenantGeneration, range_op,
 };
+use ranch_store::keys::Kind;
 use ranch_store::{Embedded, Vector, VectorOptions, VectorPass, is_postponed};
 
 use crate::journal::rows_of;

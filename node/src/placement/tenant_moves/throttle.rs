@@ -11,8 +11,8 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
+use ranch_platform::rate_limiter::RateLimiter;
 use ranch_proto::ShardError;
-use ranch_proto::rate_limiter::RateLimiter;
 use ranch_store::MoveBacklog;
 
 /// Maximum delay of a command. It is shorter than a router's first attempt, so that the router gets

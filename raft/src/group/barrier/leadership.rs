@@ -9,9 +9,10 @@ use openraft::alias::WatchReceiverOf;
 use openraft::async_runtime::WatchReceiver as _;
 use openraft::{RaftMetrics, ServerState};
 use parking_lot::Mutex;
-use ranch_proto::node_ranking::NodeRanking;
+use ranch_platform::host;
+use ranch_platform::node_ranking::NodeRanking;
 use ranch_proto::schema::Confirmation;
-use ranch_proto::{ReplicaId, ShardError, host};
+use ranch_proto::{ReplicaId, ShardError};
 use tokio::time::{sleep, timeout};
 
 use super::votes::{Followers, VoteCheck, is_majority};

@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
+use ranch_platform::node_ranking::NodeRanking;
 use ranch_proto::ReplicaId;
-use ranch_proto::node_ranking::NodeRanking;
 use tokio::time::{sleep, timeout};
 
 use crate::types::Vote;

@@ -9,8 +9,8 @@ use std::time::Duration;
 use openraft::RaftMetrics;
 use openraft::alias::InstantOf;
 use openraft::type_config::TypeConfigExt as _;
+use ranch_platform::round_trip::stretch;
 use ranch_proto::ShardError;
-use ranch_proto::round_trip::stretch;
 
 use super::GroupCore;
 use crate::types::{LogId, TypeConfig};

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use openraft::async_runtime::WatchReceiver as _;
 use openraft::raft::TransferLeaderRequest;
 use openraft::{LinearizerOption, ReadPolicy, ServerState};
-use ranch_proto::round_trip::stretch;
+use ranch_platform::round_trip::stretch;
 use ranch_proto::{GroupId, NodeId, ReplicaId};
 
 use super::{GroupCore, acked_ago};

@@ -15,8 +15,8 @@ use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use ranch_proto::atomic_file::sync_dir;
-use ranch_proto::host;
+use ranch_platform::atomic_file::sync_dir;
+use ranch_platform::host;
 use rustix::fs::{FallocateFlags, OFlags, fallocate, fcntl_setfl};
 
 use super::file::{Position, SegmentId};

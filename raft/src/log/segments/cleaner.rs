@@ -4,7 +4,7 @@
 use std::sync::atomic::Ordering::Relaxed;
 
 use parking_lot::MutexGuard;
-use ranch_proto::atomic_file::sync_dir;
+use ranch_platform::atomic_file::sync_dir;
 use ranch_store::DiskSpace;
 
 use super::Segments;

@@ -2,10 +2,10 @@
 
 use bytes::Bytes;
 use ranch_api::changes::{self, ChangeCause, ChangeOp};
+use ranch_platform::shares::Share;
 use ranch_proto::Coordinate;
 use ranch_proto::coordinate::PATH_BYTES_MAX;
 use ranch_proto::schema::{Attributes, Change, ChangeKind};
-use ranch_proto::shares::Share;
 
 use super::Cursor;
 use crate::core::forward::ForwardError;

@@ -6,9 +6,9 @@
 
 use std::collections::VecDeque;
 
+use ranch_platform::shares::{Owner, Shares};
 use ranch_proto::Coordinate;
 use ranch_proto::schema::{Change, ChangesReply};
-use ranch_proto::shares::{Owner, Shares};
 
 use super::filter::Verdict;
 use super::filter_index::FilterId;

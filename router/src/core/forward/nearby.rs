@@ -7,8 +7,9 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
+use ranch_platform::host;
 use ranch_proto::schema::{ReadReply, ReadRequest, Request, reply, request};
-use ranch_proto::{GroupId, NodeId, Shards, host};
+use ranch_proto::{GroupId, NodeId, Shards};
 
 use super::{Forward, ForwardError, RequestKind, TenantLocation, invalid_reply};
 

@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use ranch_proto::{NodeId, ShardError, host};
+use ranch_platform::host;
+use ranch_proto::{NodeId, ShardError};
 
 use super::ForwardError;
 

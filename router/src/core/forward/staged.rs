@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use prost::Message as _;
-use ranch_proto::host;
+use ranch_platform::host;
 use ranch_proto::schema::{Command, CommandResult, Op, OpStatus, Trial, reply, request};
 use ranch_proto::stage::{CommandParts, STAGE_PART_BYTES, STAGED_BYTES_MAX};
 use ranch_proto::{RequestId, Shards};

@@ -8,14 +8,15 @@ use std::time::Instant;
 
 use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, stream};
+use ranch_platform::host;
+use ranch_platform::window::Window;
 use ranch_proto::schema::{
     AddParts, ByteRange, Command, CommandResult, GetUpload, Op, OpStatus, Part, ReadRequest,
     TenantGeneration, UploadReply, UploadedContents, op, read_reply, read_request,
 };
-use ranch_proto::value::{FIRST_LINE_MAX, INLINE_MAX};
+use ranch_proto::sizes::{FIRST_LINE_MAX, INLINE_MAX};
 use ranch_proto::versions::Feature;
-use ranch_proto::window::Window;
-use ranch_proto::{RequestId, Shards, host, parts};
+use ranch_proto::{RequestId, Shards, parts};
 use xxhash_rust::xxh3::xxh3_128;
 
 use super::staged::{is, without_effect};

@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use prost::Message as _;
+use ranch_platform::shares::Share;
 use ranch_proto::schema::{ChangesReply, ListChanges};
-use ranch_proto::shares::Share;
 use tokio::time::Instant;
 
 use super::watcher::read_changes;

@@ -11,7 +11,7 @@ use futures_util::stream::{self, BoxStream, StreamExt};
 use http::header::{HeaderName, HeaderValue};
 use ranch_proto::schema::get_version::At;
 use ranch_proto::schema::{self, GetScroll, ListParts, Scroll, read_reply, read_request};
-use ranch_proto::value::PART_BYTES;
+use ranch_proto::sizes::PART_BYTES;
 use ranch_proto::{Coordinate, ScrollType, media_type};
 use xxhash_rust::xxh3::xxh3_128;
 

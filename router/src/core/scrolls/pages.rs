@@ -10,7 +10,7 @@ use futures_util::{Stream, stream};
 use http::header::HeaderValue;
 use ranch_proto::Coordinate;
 use ranch_proto::schema::{ScanScrolls, Scroll, TenantRecord, read_reply, read_request};
-use ranch_proto::value::{SCROLL_MAX, parts_of};
+use ranch_proto::sizes::{SCROLL_MAX, parts_of};
 
 use crate::core::app::App;
 use crate::core::auth::Caller;

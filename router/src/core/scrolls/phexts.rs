@@ -3,7 +3,7 @@
 use ranch_proto::schema::{
     CountScrolls, ListPhexts, PhextCursor, PhextInfo, PhextsReply, read_reply, read_request,
 };
-use ranch_proto::value::SCROLL_COST;
+use ranch_proto::sizes::SCROLL_COST;
 use serde::Serialize;
 use utoipa::ToSchema;
 

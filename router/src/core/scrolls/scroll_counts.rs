@@ -3,12 +3,12 @@
 use std::collections::HashMap;
 
 use bytes::Bytes;
+use ranch_platform::shares::Share;
 use ranch_proto::Pattern;
 use ranch_proto::schema::{
     CountScrolls, CountsReply, ScanScrolls, Scroll, ScrollCount, read_reply, read_request,
 };
 use ranch_proto::scroll_counts::{CountedScroll, ScrollCounter};
-use ranch_proto::shares::Share;
 
 use crate::core::budget::PAGE_MEMORY_BYTES;
 use crate::core::forward::ForwardError;

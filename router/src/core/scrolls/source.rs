@@ -6,14 +6,14 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::{StreamExt, stream};
+use ranch_platform::shares::Owner;
+use ranch_platform::window::Window;
 use ranch_proto::schema::{
     GetMany, GetPart, GetScroll, PartReply, ReadRequest, Scroll, TenantRecord, read_reply,
     read_request,
 };
-use ranch_proto::shares::Owner;
-use ranch_proto::value::{PART_BYTES, SCROLL_MAX};
+use ranch_proto::sizes::{PART_BYTES, SCROLL_MAX};
 use ranch_proto::versions::Feature;
-use ranch_proto::window::Window;
 
 use crate::core::app::App;
 use crate::core::auth::Caller;

@@ -13,11 +13,11 @@ use futures_util::stream::{self, BoxStream};
 use futures_util::{StreamExt, TryStreamExt};
 use parking_lot::Mutex;
 use ranch_api::uploads::{self, UploadState};
+use ranch_platform::shares::{Owner, Share};
+use ranch_platform::window::Window;
 use ranch_proto::schema::{self, AddParts, ByteRange, OpStatus, Part, UploadedContents};
-use ranch_proto::shares::{Owner, Share};
-use ranch_proto::value::PART_BYTES;
+use ranch_proto::sizes::PART_BYTES;
 use ranch_proto::versions::Feature;
-use ranch_proto::window::Window;
 
 use crate::core::app::App;
 use crate::core::auth::Caller;

@@ -5,10 +5,10 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use prost::Message as _;
+use ranch_platform::shares::Share;
 use ranch_proto::Pattern;
 use ranch_proto::schema::{ChangesReply, ListChanges, ReadRequest, op, read_reply, read_request};
 use ranch_proto::scope::Scope;
-use ranch_proto::shares::Share;
 use tokio::time::Instant;
 
 use super::feed_reader::follow;

@@ -12,12 +12,12 @@ use ranch_api::admin::{
     BackupInfo, BackupResult, ExportPiece, ExportedTenant, ExportedTenants, ShardExport,
     UnfinishedRestore,
 };
+use ranch_platform::shares::Owner;
 use ranch_proto::backup::{BASE_BYTES_MAX, CHUNK_BYTES_MAX, PART_BYTES, encode_records};
 use ranch_proto::schema::export_reply::Content;
 use ranch_proto::schema::{
     self, ExportBase, ExportReply, ExportRequest, Record, TenantRecord, record,
 };
-use ranch_proto::shares::Owner;
 use ranch_proto::versions::Feature;
 use ranch_proto::{Directory, GroupId, NodeId, ShardError, hex};
 

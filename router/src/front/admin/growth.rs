@@ -9,7 +9,7 @@ pub(crate) mod tenant_move;
 
 use http::Method;
 use ranch_api::admin::{ClusterChanges, ClusterPlan, ClusterSettings, TenantMoveResponse};
-use ranch_proto::placement::Survey;
+use ranch_placement::Survey;
 use ranch_proto::schema::{MetaStatus, meta_command::Action};
 use ranch_proto::{Directory, NodeId};
 

@@ -11,9 +11,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::{StreamExt, stream};
+use ranch_platform::shares::Share;
 use ranch_proto::phext::PhextName;
 use ranch_proto::schema::ListChanges;
-use ranch_proto::shares::Share;
 use ranch_proto::{Coordinate, Pattern};
 use rmcp::model::{ErrorData, JsonObject, RequestId, SubscriptionFilter};
 use serde_json::{Value, json};

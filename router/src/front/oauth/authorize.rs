@@ -10,11 +10,11 @@ use base64::Engine as _;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
 use http::header::{HeaderValue, LOCATION, ORIGIN};
 use http::{HeaderMap, Method, StatusCode};
+use ranch_config::redirect_uri::RedirectUri;
 use ranch_http_client::percent_encode;
 use ranch_proto::api_key::{self, KeyHash};
 use ranch_proto::directory::Freshness;
 use ranch_proto::grant::{self, GrantError};
-use ranch_proto::redirect_uri::RedirectUri;
 use ranch_proto::schema::{AddGrant, KeyRecord, Role, meta_command::Action};
 
 use super::clients::Source;

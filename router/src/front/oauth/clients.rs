@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 
 use http::StatusCode;
 use prost::Message;
-use ranch_proto::config::OauthConfig;
-use ranch_proto::redirect_uri::RedirectUri;
-use ranch_proto::web_url::WebUrl;
+use ranch_config::OauthConfig;
+use ranch_config::redirect_uri::RedirectUri;
+use ranch_config::web_url::WebUrl;
 use serde::Deserialize;
 use serde_json::json;
 

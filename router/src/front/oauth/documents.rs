@@ -10,9 +10,9 @@ use http::header::CACHE_CONTROL;
 use http::{HeaderMap, StatusCode};
 use http_body_util::{BodyExt, Limited};
 use parking_lot::Mutex;
+use ranch_config::web_url::WebUrl;
 use ranch_http_client::{Call, Http, Proxy, Trust};
-use ranch_proto::rate_limiter::RateLimiter;
-use ranch_proto::web_url::WebUrl;
+use ranch_platform::rate_limiter::RateLimiter;
 use tokio::time::Instant;
 
 use super::INPUT_BYTES_MAX;

@@ -10,7 +10,7 @@ use http::StatusCode;
 use http::header::{
     CONTENT_SECURITY_POLICY, HeaderValue, REFERRER_POLICY, X_CONTENT_TYPE_OPTIONS, X_FRAME_OPTIONS,
 };
-use ranch_proto::redirect_uri::{Receiver, RedirectUri};
+use ranch_config::redirect_uri::{Receiver, RedirectUri};
 
 use super::error::OauthError;
 use super::sha256;

@@ -9,9 +9,9 @@ mod split;
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
+use ranch_platform::shares::Share;
 use ranch_proto::phext::PhextName;
 use ranch_proto::schema::{Command, GetScroll, Op, OpResult, OpStatus, Scroll, op::Kind};
-use ranch_proto::shares::Share;
 use ranch_proto::{Coordinate, RequestId, media_type};
 
 use crate::core::auth::Caller;
@@ -356,7 +356,7 @@ fn outcome(op: &Op, result: &OpResult) -> Result<(), ApiError> {
     let reads = op.kind() == Kind::Read;
     match result.status() {
         OpStatus::OpTooLarge if reads => {
-            Err(ApiError::BatchReadsTooMuch { limit: ranch_proto::value::WHOLE_MAX })
+            Err(ApiError::BatchReadsTooMuch { limit: ranch_proto::sizes::WHOLE_MAX })
         }
         // The response to a retry has the revisions of the first response, but not its texts.
         OpStatus::OpAborted => Err(ApiError::ChangedSince),

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use futures_util::stream::{self, BoxStream};
 use futures_util::{StreamExt, TryStreamExt};
 use ranch_api::uploads::{DIGEST_BYTES, PartDigest, PartList};
-use ranch_proto::shares::Owner;
+use ranch_platform::shares::Owner;
 use ranch_proto::versions::Feature;
 use ranch_proto::{hex, parts};
 use ring::digest::{SHA256, digest};

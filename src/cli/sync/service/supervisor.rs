@@ -12,7 +12,7 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use clap::Args;
-use ranch_proto::atomic_file::parent;
+use ranch_platform::atomic_file::parent;
 use serde::Deserialize;
 use serde_json::json;
 use tokio::process::Command;

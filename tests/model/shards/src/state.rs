@@ -7,8 +7,8 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use bytes::Bytes;
 use prost::Message as _;
-use ranch_proto::boot_clock::BootClocks;
-use ranch_proto::host::Cost;
+use ranch_platform::boot_clock::BootClocks;
+use ranch_platform::host::Cost;
 use ranch_proto::parts::FILE_BYTES_MAX;
 use ranch_proto::schema::entry::Payload;
 use ranch_proto::schema::get_version::At;
@@ -17,7 +17,7 @@ use ranch_proto::schema::{
     ReadRequest, ShardEntry, TenantCalls, TenantGeneration, Usage, VersionReply, op, read_reply,
     read_request,
 };
-use ranch_proto::value::SCROLL_MAX;
+use ranch_proto::sizes::SCROLL_MAX;
 use ranch_proto::versions::{FORMATS, Feature};
 use ranch_proto::{Directory, GroupId, RequestId, ShardError};
 use ranch_store::{

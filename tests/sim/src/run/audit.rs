@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use ranch_node::{Dump, DumpFilter};
-use ranch_proto::host::Cost;
+use ranch_platform::host::Cost;
 use serde_json::{Value, json};
 
 use super::failure::Failure;

@@ -16,7 +16,7 @@ use http::Method;
 use ranch_chaos::Response;
 use ranch_chaos::history::GONE;
 use ranch_proto::limit::Limit;
-use ranch_proto::value::CHUNK_BYTES;
+use ranch_proto::sizes::CHUNK_BYTES;
 use serde_json::json;
 use tokio::task::JoinSet;
 use tokio::time::sleep;

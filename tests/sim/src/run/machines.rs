@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use ranch_chaos::wait::until;
+use ranch_config::Config;
 use ranch_node::NodeOptions;
 use ranch_proto::NodeId;
-use ranch_proto::config::Config;
 
 use super::failure::Failure;
 use super::plan::Plan;

@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use fastrand::Rng;
 use ranch_chaos::workload::Mix;
+use ranch_config::Config;
 use ranch_model::{Environment, Feature, Features, Setup};
-use ranch_proto::config::Config;
 use ranch_proto::job::change_work;
 use ranch_proto::limit::Limit;
 use ranch_proto::versions::FORMATS;

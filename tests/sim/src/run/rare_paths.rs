@@ -13,7 +13,7 @@ use ranch_model::Feature;
 use super::{files, model, pairs, team};
 
 /// Paths in the servers: parts of their log messages, or the names that they pass to
-/// [`ranch_proto::host::reached`].
+/// [`ranch_platform::host::reached`].
 const IN_SERVERS: [&str; 40] = [
     "a known request id gets its first result",
     "a command is older than the window of request ids",

@@ -16,10 +16,10 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use ranch_node::LocalShards;
+use ranch_platform::boot_clock::BootClocks;
+use ranch_platform::host::{self, Cost, Listener, Simulator, Socket};
 use ranch_proto::NodeId;
-use ranch_proto::boot_clock::BootClocks;
-use ranch_proto::host::{self, Cost, Listener, Simulator, Socket};
-use ranch_proto::limit::Limit;
+use ranch_proto::limit::{Limit, SimulatedLimits};
 use ranch_proto::schema::Request;
 use ranch_proto::schema::request::Body;
 use tokio::runtime::{EnterGuard, Runtime};
@@ -223,6 +223,12 @@ impl Process {
     }
 }
 
+impl SimulatedLimits for Process {
+    fn limit(&self, limit: Limit) -> Option<u64> {
+        self.limits.get(&limit).copied()
+    }
+}
+
 impl Simulator for Process {
     fn spawn(&'static self, work: Box<dyn FnOnce() + Send>) {
         self.threads.spawn(self, work, &self.world.pool);
@@ -311,10 +317,6 @@ impl Simulator for Process {
 
     fn apply_delay(&self) -> Duration {
         self.world.machine(self.host).apply_delay
-    }
-
-    fn limit(&self, limit: Limit) -> Option<u64> {
-        self.limits.get(&limit).copied()
     }
 
     fn record_cost(&self, cost: Cost, count: u64) {

@@ -7,7 +7,7 @@ use std::pin::Pin;
 use std::task::{Context, Poll, Waker, ready};
 
 use bytes::Buf as _;
-use ranch_proto::host::{Listener, Socket};
+use ranch_platform::host::{Listener, Socket};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use super::World;

@@ -4,8 +4,8 @@ use std::cell::Cell;
 use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
+use ranch_config::Config;
 use ranch_proto::ShardError;
-use ranch_proto::config::Config;
 use ranch_proto::schema::{reply, request::Body};
 
 use crate::ranch::{Answer, SOON, others_than, request, simulate, simulate_with};

@@ -5,7 +5,7 @@ use std::sync::mpsc;
 
 use openraft::storage::{IOFlushed, RaftLogStorage as _};
 use openraft::{EntryPayload, RaftLogReader as _};
-use ranch_proto::config::Config;
+use ranch_config::Config;
 use ranch_proto::schema::{Request, request::Body};
 use ranch_proto::{GroupId, NodeId, ReplicaId};
 use ranch_raft::TypeConfig;

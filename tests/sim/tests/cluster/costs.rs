@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use http::Method;
 use ranch_chaos::Client;
-use ranch_proto::host::Cost;
+use ranch_platform::host::Cost;
 use ranch_sim::cluster::{ADMIN_KEY, Host};
 use serde_json::json;
 

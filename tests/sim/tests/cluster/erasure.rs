@@ -4,7 +4,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use http::Method;
-use ranch_proto::config::Config;
+use ranch_config::Config;
 use ranch_proto::limit::Limit;
 use ranch_proto::schema::meta_command::Action;
 use ranch_proto::{GroupId, NodeId};

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use ranch_proto::config::Config;
+use ranch_config::Config;
 use tokio::time::sleep;
 
 use crate::ranch::{NODES, simulate_with, wait_until};

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use ranch_proto::config::Config;
+use ranch_config::Config;
 use tokio::time::timeout;
 
 use crate::ranch::{BRIEFLY, others_than, simulate, simulate_with};

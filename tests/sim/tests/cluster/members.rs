@@ -1,7 +1,7 @@
 //! Changes of the members of groups: removed nodes and added shards.
 
 use ranch_node::NodeError;
-use ranch_proto::placement::ShardRing;
+use ranch_placement::ShardRing;
 use ranch_proto::schema::{
     ChangeCluster, NewShard, Request, Vote, VoteRequest, meta_command::Action, reply, request::Body,
 };

@@ -5,8 +5,8 @@ use std::time::{Duration, Instant};
 
 use ranch_chaos::Client;
 use ranch_chaos::wait::until;
+use ranch_config::Config;
 use ranch_net::link::Links;
-use ranch_proto::config::Config;
 use ranch_proto::schema::{
     ChangeCluster, GroupStatus, MetaCommand, MetaStatus, NewShard, NodeStatusReply, OpStatus,
     Request, meta_command, reply, request::Body,

@@ -5,8 +5,8 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
 use ranch_chaos::Client;
+use ranch_config::Config;
 use ranch_net::link::{ConfirmedReads, Lane};
-use ranch_proto::config::Config;
 use ranch_proto::directory::SharedDirectory;
 use ranch_proto::schema::{
     Confirmation, ListChanges, Request, Vote, read_reply, read_request, reply, request::Body,

@@ -1,8 +1,8 @@
 //! `ranch recover` on a survivor whose groups have lost different entries.
 
 use prost::Message as _;
+use ranch_config::Config;
 use ranch_node::OfflineRecovery;
-use ranch_proto::config::Config;
 use ranch_proto::schema::{
     Entry, PutTenant, ShardEntry, TenantRecord, TransferLeadership, entry::Payload,
     meta_command::Action, move_step::Step, request::Body, tenant_move::Phase,

@@ -8,7 +8,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use http::Method;
 use ranch_chaos::Client;
-use ranch_proto::config::Config;
+use ranch_config::Config;
 use ranch_sim::cluster::Host;
 use ranch_sim::counters::{COUNTING_ALLOCATOR, Counter, StatsAlloc};
 use serde_json::{Value, json};

@@ -4,8 +4,8 @@ use std::time::{Duration, Instant};
 
 use http::Method;
 use ranch_chaos::Client;
+use ranch_config::Config;
 use ranch_proto::NodeId;
-use ranch_proto::config::Config;
 use ranch_sim::cluster::{ADMIN_KEY, Host, Path, base_config, node_config};
 use serde_json::Value;
 

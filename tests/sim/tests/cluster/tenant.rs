@@ -2,7 +2,7 @@
 
 use std::cell::Cell;
 
-use ranch_proto::placement::ShardRing;
+use ranch_placement::ShardRing;
 use ranch_proto::schema::{
     Command, GetScroll, Op, PutTenant, ReadRequest, Request, TenantRecord, TenantUsage, Usage,
     meta_command::Action, op, read_reply, read_request, reply, request::Body,

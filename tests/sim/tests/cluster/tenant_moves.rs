@@ -3,10 +3,11 @@
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use ranch_proto::config::Config;
-use ranch_proto::placement::ShardRing;
+use ranch_config::Config;
+use ranch_placement::ShardRing;
+use ranch_platform::ticker;
 use ranch_proto::schema::{ChangeCluster, MoveReason, MoveTenant, meta_command::Action};
-use ranch_proto::{Directory, GroupId, NodeId, ticker};
+use ranch_proto::{Directory, GroupId, NodeId};
 
 use crate::ranch::{NODES, Ranch, others_than, simulate, simulate_with, wait_until};
 use crate::tenant::Tenant;

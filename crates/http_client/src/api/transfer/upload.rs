@@ -10,8 +10,8 @@ use futures_util::stream::FuturesUnordered;
 use http::{Method, StatusCode};
 use ranch_api::Contents;
 use ranch_api::uploads::UploadState;
+use ranch_platform::plural::counted;
 use ranch_proto::phext::SCROLL_BYTES_MAX;
-use ranch_proto::plural::counted;
 use tokio::time::Instant;
 
 use super::super::{Attributes, Precondition, Reply, resource};

@@ -6,9 +6,9 @@
 use std::collections::HashSet;
 
 use bytes::Bytes;
+use ranch_placement::ShardRing;
 use ranch_proto::directory::Directory;
 use ranch_proto::ids::GroupId;
-use ranch_proto::placement::ShardRing;
 use ranch_proto::schema::{
     ClusterRecord, FinishRestore, KeyRecord, MetaStatus, Record, RestoreTenant, RestoredFrom,
     TenantRecord, record::Entity,

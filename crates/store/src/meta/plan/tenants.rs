@@ -3,9 +3,9 @@
 
 use std::collections::HashSet;
 
+use ranch_placement::ShardRing;
 use ranch_proto::directory::Directory;
 use ranch_proto::ids::{GroupId, is_tenant_id};
-use ranch_proto::placement::ShardRing;
 use ranch_proto::schema::{
     KeyRecord, PatchTenant, PutTenant, Record, TenantPurged, TenantRecord, record::Entity,
 };

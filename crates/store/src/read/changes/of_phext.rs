@@ -3,13 +3,13 @@
 
 use std::collections::BTreeSet;
 
-use ranch_proto::keys;
 use ranch_proto::pattern::Pattern;
 
 use super::Page;
 use crate::db::totals_rows::PhextRow;
 use crate::error::StateError;
 use crate::history::past::{Past, Selection};
+use crate::keys;
 
 /// Minimum changes of other scrolls that a page reads before it tries the scrolls of its phext.
 const UNRELATED_MIN: usize = 64;

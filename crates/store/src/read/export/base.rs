@@ -6,13 +6,13 @@
 
 use ranch_proto::backup::{deadline_hash, scroll_key};
 use ranch_proto::ids::GroupId;
-use ranch_proto::keys::{self, Kind};
 use ranch_proto::schema::{ChunkOutline, ExportBase, ExportedTenant, ListChanges};
 use ranch_proto::scope::Scope;
 
 use crate::db::view::View;
 use crate::error::StateError;
 use crate::history::change_log::ChangeLog;
+use crate::keys::{self, Kind};
 use crate::read::changes;
 
 /// The work of reading a change, in bytes of scrolls that could be exported in that time.

@@ -4,16 +4,16 @@
 use bytes::Bytes;
 use ranch_proto::coordinate::{Coordinate, FIRST_NAMED_KEY};
 use ranch_proto::ids::GroupId;
-use ranch_proto::keys::{self, Kind};
 use ranch_proto::schema::BackupScroll;
-use ranch_proto::value::{BodyRow, ScrollHeader};
 
 use crate::db::store::StateStore;
 use crate::db::totals_rows::UsageRow;
 use crate::db::view::{View, decode_body};
 use crate::error::StateError;
+use crate::keys::{self, Kind};
 use crate::read::reader::usage_row;
 use crate::scrolls::stored_text::StoredText;
+use crate::value::{BodyRow, ScrollHeader};
 
 /// Bytes of contents that are read at a time. A multiple of 3 can be encoded in Base64 by itself.
 const PIECE_BYTES: usize = 768 << 10;

@@ -7,12 +7,11 @@
 use std::ops::Range;
 
 use bytes::Bytes;
+use ranch_platform::host;
 use ranch_proto::backup::{self, Chunker, Slicer};
-use ranch_proto::host;
 use ranch_proto::ids::GroupId;
-use ranch_proto::keys::{self, Kind};
 use ranch_proto::schema::{BackupScroll, ChunkOutline, ExportBase, ExportedTenant, SliceRef};
-use ranch_proto::value::SCROLL_MAX;
+use ranch_proto::sizes::SCROLL_MAX;
 use xxhash_rust::xxh3::{Xxh3, xxh3_128};
 
 use super::base::unchanged_chunks;
@@ -21,6 +20,7 @@ use super::{ExportPiece, PieceSender};
 use crate::db::totals_rows::UsageRow;
 use crate::db::view::View;
 use crate::error::StateError;
+use crate::keys::{self, Kind};
 
 /// Why an export ends early.
 pub(super) enum Interruption {

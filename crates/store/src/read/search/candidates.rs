@@ -2,17 +2,17 @@
 
 use ranch_proto::coordinate::Coordinate;
 use ranch_proto::ids::GroupId;
-use ranch_proto::keys::{self, Bounds, Kind};
 use ranch_proto::pattern::{KeyRange, Pattern};
 use ranch_proto::schema::SearchScrolls;
 use ranch_proto::scope::Scope;
-use ranch_proto::value;
 
 use crate::db::meter::Meter;
 use crate::db::rows::Rows;
 use crate::db::totals_rows::UsageRow;
 use crate::db::view::View;
 use crate::error::{ReadError, StateError};
+use crate::keys::{self, Bounds, Kind};
+use crate::value;
 
 /// Bytes of texts in a batch, which takes a thread less than a millisecond.
 pub(super) const BATCH_BYTES: u64 = 1 << 20;

@@ -1,11 +1,9 @@
 //! Searches only the texts that a tenant's index selects.
 
 use ranch_proto::coordinate::Coordinate;
-use ranch_proto::keys;
 use ranch_proto::pattern::Pattern;
 use ranch_proto::schema::SearchScrolls;
 use ranch_proto::scope;
-use ranch_proto::value::BodyRow;
 use ranch_search::{AnySearch, Scan, Scope, Search, SelectedText, Selection, Shortlist};
 
 use super::Texts;
@@ -14,6 +12,8 @@ use super::indexer::Indexer;
 use crate::db::search_index_cache::{IndexingError, TenantIndex};
 use crate::db::view::decode_body;
 use crate::error::StateError;
+use crate::keys;
+use crate::value::BodyRow;
 
 /// The current index of a tenant, limited to the scrolls that a request selects.
 #[derive(Clone, Copy)]

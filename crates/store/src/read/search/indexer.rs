@@ -5,10 +5,8 @@
 
 use std::sync::Arc;
 
-use ranch_proto::keys::{self, Kind};
 use ranch_proto::schema::{ChangeKind, ListChanges};
 use ranch_proto::scope::Scope;
-use ranch_proto::value::BodyRow;
 use ranch_search::{Index, SegmentBuilder, cut};
 
 use super::{Texts, file_name, name, vector_copy};
@@ -17,8 +15,10 @@ use crate::db::store::StateStore;
 use crate::db::totals_rows::UsageRow;
 use crate::db::view::{View, decode_body};
 use crate::error::StateError;
+use crate::keys::{self, Kind};
 use crate::read::changes;
 use crate::read::reader::usage_row;
+use crate::value::BodyRow;
 
 /// Stored bytes from which a tenant gets an index. A scan of a smaller tenant takes about a
 /// millisecond.

@@ -8,19 +8,19 @@ use ranch_markdown::links::Format;
 use ranch_markdown::links::keys::{self as link_keys, ALWAYS, TEXT_BYTES_MAX};
 use ranch_proto::Coordinate;
 use ranch_proto::ids::GroupId;
-use ranch_proto::keys::{self, Kind};
 use ranch_proto::pattern::Pattern;
 use ranch_proto::schema::{ScanReply, ScanScrolls, Scroll};
 use ranch_proto::scope::Scope;
-use ranch_proto::value::{BodyRow, ScrollHeader};
 
 use super::Texts;
 use super::indexer::Indexer;
 use crate::db::store::StateStore;
 use crate::db::view::{View, decode_body};
 use crate::error::{ReadError, StateError};
+use crate::keys::{self, Kind};
 use crate::read::reader::usage_row;
 use crate::read::scan;
+use crate::value::{BodyRow, ScrollHeader};
 
 /// Bytes of coordinates and headers after which a page ends.
 const PAGE_BYTES: usize = 256 << 10;

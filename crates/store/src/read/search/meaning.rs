@@ -8,9 +8,8 @@ use std::ops::Range;
 use std::panic::resume_unwind;
 use std::thread;
 
+use ranch_platform::host;
 use ranch_proto::Coordinate;
-use ranch_proto::host;
-use ranch_proto::keys::{self, Kind};
 use ranch_proto::pattern::Pattern;
 use ranch_proto::schema::{
     self, ListChanges, MeaningStatus, QueryVector, SearchHit, SearchOrder, SearchReply, VectorState,
@@ -27,6 +26,7 @@ use crate::db::vector_copies::{VectorCopies, VectorCopy, VectorVersion};
 use crate::error::{ReadError, StateError};
 use crate::history::change_log::ChangeLog;
 use crate::history::change_rows::ChangeRow;
+use crate::keys::{self, Kind};
 use crate::read::changes;
 use crate::scrolls::vector_rows::{
     VectorRows, decode_vector, hash_of, passage_id, path_of, split_key,

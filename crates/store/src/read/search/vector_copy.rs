@@ -3,14 +3,13 @@
 
 use std::collections::BTreeSet;
 
-use ranch_proto::keys::{self, Bounds, Kind};
-
 use crate::db::packed_rows::{PackedReader, PackedRows, Packer, Visit};
 use crate::db::search_index_cache::{IndexCache, IndexKey, IndexingError};
 use crate::db::store::StateStore;
 use crate::db::vector_copies::{CHANGED_BYTES_MAX, VectorVersion};
 use crate::db::view::View;
 use crate::error::StateError;
+use crate::keys::{self, Bounds, Kind};
 use crate::read::reader::usage_row;
 use crate::scrolls::vector_rows::VectorRows;
 

@@ -5,7 +5,6 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use ranch_proto::keys::{self, PassageId};
 use ranch_proto::schema::{ChangesReply, ListChanges, ScrollVectors};
 use ranch_proto::scope::Scope;
 use ranch_search::{Passage, passages};
@@ -13,6 +12,7 @@ use ranch_search::{Passage, passages};
 use super::rules::VectorRules;
 use super::step::{ScrollStep, VectorPass, VectorStep, passage_vector};
 use crate::error::{ReadError, StateError};
+use crate::keys::{self, PassageId};
 use crate::read::changes;
 use crate::read::reader::usage_row;
 use crate::read::search::embedded_text;

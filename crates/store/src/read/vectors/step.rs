@@ -1,10 +1,10 @@
 //! A planned change of vectors, which becomes a command once the model has answered.
 
 use bytes::Bytes;
-use ranch_proto::keys::PassageId;
 use ranch_proto::schema::{PassageVector, ScrollVectors, StoreVectors, VectorState};
 use ranch_search::{ModelInput, Vector};
 
+use crate::keys::PassageId;
 use crate::scrolls::vector_rows::{passage_id, rejected_id};
 
 /// A pass that needs the model.

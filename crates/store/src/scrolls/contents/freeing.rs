@@ -3,14 +3,14 @@
 //! Dropped contents form a stack through their rows. A queue in a range of keys would make each
 //! step skip the tombstones of all earlier ones.
 
-use ranch_proto::host;
+use ranch_platform::host;
 use ranch_proto::job::step_work;
-use ranch_proto::keys::Kind;
 
 use super::Contents;
 use super::rows::{LIST_ROW_COST, ListedPart, MISCOUNTED, PartCount, PartList};
 use crate::db::meter::ROW_WORK;
 use crate::error::StateError;
+use crate::keys::Kind;
 
 /// Maximum parts that one entry frees. Each contents count like one further part.
 pub(crate) fn entry_parts_max() -> u64 {

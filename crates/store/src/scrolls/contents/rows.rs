@@ -7,12 +7,12 @@
 
 use bytes::Bytes;
 use prost::Message;
-use ranch_proto::keys::{self, ContentsKeys};
 use ranch_proto::parts::PART_BYTES_MIN;
 use ranch_proto::schema::{ByteRange, Upload};
 
 use crate::db::pending_rows::ReadRows;
 use crate::error::StateError;
+use crate::keys::{self, ContentsKeys};
 
 const VERSION: u8 = 1;
 /// Bytes that the history is charged for a list row that only versions need.

@@ -4,15 +4,16 @@
 //! parts and its own rows. Its owner stays as it is, and may still append to its last chunk.
 
 use bytes::Bytes;
-use ranch_proto::keys;
 use ranch_proto::parts::{self, PART_BYTES_MIN};
-use ranch_proto::value::{FIRST_LINE_MAX, INLINE_MAX, TextRows};
+use ranch_proto::sizes::{FIRST_LINE_MAX, INLINE_MAX};
 
 use super::rows::ListedPart;
 use super::{Contents, hashed};
 use crate::error::StateError;
+use crate::keys;
 use crate::scrolls::batch_scrolls::UploadedText;
 use crate::scrolls::stored_text::StoredText;
+use crate::value::TextRows;
 
 /// Size up to which a text is read to compute its missing hash, in bytes.
 const HASHED_BYTES_MAX: usize = 2 * PART_BYTES_MIN;

@@ -6,8 +6,7 @@
 use std::collections::HashMap;
 
 use bytes::Bytes;
-use ranch_proto::host;
-use ranch_proto::keys::{self, Kind};
+use ranch_platform::host;
 use ranch_proto::parts::{
     COMMAND_PARTS_MAX, FILE_BYTES_MAX, PART_BYTES_MAX, PartHash, part_bytes_min,
 };
@@ -18,6 +17,7 @@ use super::rows::{UploadRow, decode_row, encode_row};
 use super::{Contents, hashed};
 use crate::db::pending_rows::ReadRows;
 use crate::error::StateError;
+use crate::keys::{self, Kind};
 
 /// Time without a command after which an upload expires, if it can be resumed and if not.
 const RESUMABLE_MS: u64 = 24 * 3_600_000;

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use prost::Message as _;
-use ranch_proto::host;
+use ranch_platform::host;
 use ranch_proto::schema::job::Phase;
 use ranch_proto::schema::{
     Command, CommandResult, Job, JobState, JobStep, OpStatus, RangeProgress, Span, StepPlan,

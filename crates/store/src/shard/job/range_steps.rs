@@ -1,12 +1,10 @@
 //! Applies the changes that the leader has planned for an operation on many scrolls. The log has
 //! only their addresses; each replica reads the texts from its own rows.
 
-use ranch_proto::keys;
 use ranch_proto::schema::job::Phase;
 use ranch_proto::schema::range_op::Kind;
 use ranch_proto::schema::{Command, PlannedChanges, PlannedItem, RangeOp};
 use ranch_proto::scope::Scope;
-use ranch_proto::value::ScrollHeader;
 
 use super::{Applying, JobHandler, MALFORMED};
 use crate::db::batch::ApplyBatch;
@@ -16,8 +14,10 @@ use crate::error::StateError;
 use crate::history::change_log::ChangeLog;
 use crate::history::earlier_versions::EarlierVersion;
 use crate::history::past::{Past, Version};
+use crate::keys;
 use crate::shard::range::plan::{Item, Plan};
 use crate::shard::range::{copies, edits};
+use crate::value::ScrollHeader;
 
 /// Whether the planner reads earlier versions until the last step. A move does so to find out which
 /// shared scrolls were hidden by scrolls that it has already moved.

@@ -13,8 +13,7 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use ranch_proto::ids::GroupId;
-use ranch_proto::keys::{self, Kind};
-use ranch_proto::value::{PART_BYTES, TextRows};
+use ranch_proto::sizes::PART_BYTES;
 
 use super::plan::{Item, Plan};
 use crate::db::batch::ApplyBatch;
@@ -22,10 +21,12 @@ use crate::db::view::View;
 use crate::error::StateError;
 use crate::history::past::{Past, Version};
 use crate::history::version_text::Source;
+use crate::keys::{self, Kind};
 use crate::scrolls::batch_scrolls::UploadedText;
 use crate::scrolls::row_writer::NewText;
 use crate::scrolls::stored_text::StoredText;
 use crate::shard::tenant_totals::TenantTotals;
+use crate::value::TextRows;
 
 const VERSION: u8 = 1;
 /// Distinguishes the numbers of copies from those of uploads.

@@ -6,16 +6,16 @@
 use std::collections::{HashMap, HashSet};
 
 use bytes::Bytes;
-use ranch_proto::keys;
 use ranch_proto::range::EDITED_BYTES_MAX;
 use ranch_proto::schema::range_progress::State;
 use ranch_proto::schema::{Difference, LinkEdits, Op, RangeProgress, Splice, TextEdit, op};
-use ranch_proto::value::{SCROLL_MAX, name_cost, parts_of, scroll_cost};
+use ranch_proto::sizes::{SCROLL_MAX, name_cost, parts_of, scroll_cost};
 
 use super::plan::{Plan, Refusal};
 use super::progress::Step;
 use crate::error::StateError;
 use crate::history::past::{Past, Version};
+use crate::keys;
 
 /// Checks the edits, and adds their writes to a complete plan, without the texts. The plan needs
 /// only the items that concern the edited notes.

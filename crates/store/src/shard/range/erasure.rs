@@ -12,6 +12,7 @@ use ranch_proto::coordinate::Coordinate;
 use ranch_proto::schema::range_progress::State;
 use ranch_proto::schema::{RangeCounts, RangeProgress};
 use ranch_proto::versions::Feature;
+use walk::Walk;
 
 use super::copies;
 use super::progress::{Step, add};
@@ -21,7 +22,6 @@ use crate::history::erase_versions::Eraser;
 use crate::scrolls::vector_rows::VectorRows;
 use crate::shard::scroll_executor::ScrollExecutor;
 use crate::shard::vectors;
-use walk::Walk;
 
 /// What a step has found.
 struct Found {

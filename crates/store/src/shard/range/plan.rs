@@ -3,6 +3,7 @@
 
 use bytes::Bytes;
 use prost::Message as _;
+use ranch_proto::Coordinate;
 use ranch_proto::job::{change_work, step_work};
 use ranch_proto::pattern::Pattern;
 use ranch_proto::rename::Rename;
@@ -12,8 +13,7 @@ use ranch_proto::schema::{
     Cause, Difference, Op, RangeCounts, RangeOp, RangeProgress, VersionInfo,
 };
 use ranch_proto::scope::Scope;
-use ranch_proto::value::{CHUNK_BYTES, INLINE_MAX, name_cost, scroll_cost};
-use ranch_proto::{Coordinate, keys};
+use ranch_proto::sizes::{CHUNK_BYTES, INLINE_MAX, name_cost, scroll_cost};
 
 use super::progress::Step;
 use super::rename::visible_path;
@@ -21,6 +21,7 @@ use crate::db::meter::ROW_WORK;
 use crate::db::totals_rows::UsageRow;
 use crate::error::StateError;
 use crate::history::past::{Address, Past, Selection, Version};
+use crate::keys;
 
 /// Addresses that a step may examine for each scroll that it may change.
 const ADDRESSES_PER_SCROLL: u64 = 20;

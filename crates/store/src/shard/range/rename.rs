@@ -4,10 +4,11 @@
 use ranch_proto::rename::Rename;
 use ranch_proto::schema::RangeOp;
 use ranch_proto::schema::range_op::Kind;
-use ranch_proto::{Coordinate, Pattern, keys};
+use ranch_proto::{Coordinate, Pattern};
 
 use crate::error::StateError;
 use crate::history::past::{Past, Selection};
+use crate::keys;
 
 /// Maximum addresses that are examined to find the first scrolls of a pattern.
 const ADDRESSES_MAX: usize = 200_000;

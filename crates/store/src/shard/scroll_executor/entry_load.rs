@@ -10,16 +10,16 @@
 //! The count follows from the entry and the rows, never from what a batch has in memory. So all
 //! replicas postpone the same commands.
 
-use ranch_proto::keys;
 use ranch_proto::limit::Limit;
 use ranch_proto::schema::{Cause, Command, Op, op::Kind};
-use ranch_proto::value::INLINE_MAX;
+use ranch_proto::sizes::INLINE_MAX;
 use ranch_proto::versions::Feature;
 
 use super::ScrollExecutor;
 use crate::db::batch::ApplyBatch;
 use crate::db::lookups::ITERATED_MIN;
 use crate::error::StateError;
+use crate::keys;
 use crate::shard::is_storable_phext;
 
 /// Bytes that an entry may load before it postpones commands.

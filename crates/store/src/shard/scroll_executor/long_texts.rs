@@ -7,13 +7,13 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use ranch_proto::schema::{Op, op::Kind};
-use ranch_proto::value::TextRows;
 
 use super::ScrollExecutor;
 use crate::db::batch::ApplyBatch;
 use crate::error::StateError;
 use crate::scrolls::batch_scrolls::UploadedText;
 use crate::scrolls::row_writer::NewText;
+use crate::value::TextRows;
 
 /// Where the text of an operation is stored.
 pub(in crate::shard) struct LongText {

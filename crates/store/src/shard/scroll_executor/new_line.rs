@@ -1,7 +1,7 @@
 //! The line break with which an append begins a new line.
 
 use ranch_proto::schema::{Op, op::Kind};
-use ranch_proto::value::{CHUNK_BYTES, INLINE_MAX};
+use ranch_proto::sizes::{CHUNK_BYTES, INLINE_MAX};
 
 use super::ScrollExecutor;
 use crate::error::StateError;

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use ranch_proto::ScrollType;
 use ranch_proto::parts::FILE_BYTES_MAX;
 use ranch_proto::schema::{Command, Op, OpResult, OpStatus, Restored, op::Kind};
-use ranch_proto::value::{FileAttributes, INLINE_MAX, SCROLL_MAX, WHOLE_MAX, scroll_cost};
+use ranch_proto::sizes::{INLINE_MAX, SCROLL_MAX, WHOLE_MAX, scroll_cost};
 use ranch_proto::versions::Feature;
 
 use super::compat::PathSlots;
@@ -12,6 +12,7 @@ use super::{READ_BYTES_MAX, Run, ScrollChange, ScrollExecutor, TextChange, done,
 use crate::error::StateError;
 use crate::scrolls::batch_scrolls::ScrollMeta;
 use crate::shard::quota::is_over_quota;
+use crate::value::FileAttributes;
 
 /// Maximum bytes of a scroll where the command does not set a limit.
 const SCROLL_MAX_DEFAULT: u64 = 4 << 20;

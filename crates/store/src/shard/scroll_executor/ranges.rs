@@ -7,7 +7,7 @@ use ranch_proto::schema::{
     Attributes, Cause, Command, Op, OpStatus, Origin, RangeOp, op, range_op,
 };
 use ranch_proto::scope::Scope;
-use ranch_proto::value::INLINE_MAX;
+use ranch_proto::sizes::INLINE_MAX;
 use ranch_proto::versions::Feature;
 
 use super::{ENTRY_LOAD_BYTES_MAX, Run, ScrollExecutor};

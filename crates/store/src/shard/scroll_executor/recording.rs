@@ -1,8 +1,7 @@
 //! Records the changes of a command for the history, and keeps the history within its budget.
 
-use ranch_proto::keys::ContentsKeys;
 use ranch_proto::schema::{Cause, Command, Op, op::Kind};
-use ranch_proto::value::SCROLL_COST;
+use ranch_proto::sizes::SCROLL_COST;
 use ranch_proto::versions::Feature;
 
 use super::{ScrollChange, ScrollExecutor, TextChange};
@@ -14,6 +13,7 @@ use crate::history::change_rows::{ChangeKind, Details, VERSION_COST};
 use crate::history::clock::Expiry;
 use crate::history::kept_texts::KeptTexts;
 use crate::history::recorder::{Change, History};
+use crate::keys::ContentsKeys;
 use crate::scrolls::batch_scrolls::OldText;
 use crate::scrolls::contents::Contents;
 use crate::scrolls::row_writer::NewText;

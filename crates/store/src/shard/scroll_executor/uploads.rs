@@ -1,7 +1,7 @@
 //! Runs the commands of uploads, lets writes adopt them, and frees what nothing holds.
 
 use ranch_proto::schema::{AddParts, Command, CommandResult, Op, OpResult, OpStatus, op::Kind};
-use ranch_proto::value::{INLINE_MAX, TextRows};
+use ranch_proto::sizes::INLINE_MAX;
 
 use super::{ScrollExecutor, done, generation_of, refused};
 use crate::db::batch::ApplyBatch;
@@ -10,6 +10,7 @@ use crate::scrolls::batch_scrolls::UploadedText;
 use crate::scrolls::contents::Contents;
 use crate::scrolls::contents::uploads::Quota;
 use crate::shard::EntryTime;
+use crate::value::TextRows;
 
 impl ScrollExecutor {
     /// Changes the parts and contents of a tenant, and then frees as many as the entry may.

@@ -6,10 +6,10 @@ use bytes::Bytes;
 use prost::Message as _;
 use ranch_api::ranges::LinkChange;
 use ranch_markdown::links::{Format, Impact, Move, Replacement, RewriteError, keys};
+use ranch_platform::shares::Share;
 use ranch_proto::Coordinate;
 use ranch_proto::range::{EDITED_BYTES_MAX, PREVIEW_SCROLLS_MAX};
 use ranch_proto::schema::{Scroll, TextEdit};
-use ranch_proto::shares::Share;
 
 use super::{decode, refused, too_large};
 use crate::core::error::ApiError;

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use http::StatusCode;
 use ranch_api::admin::{ClusterPlan, PlanStep, PlannedNode, StepKind};
-use ranch_proto::placement::{
+use ranch_placement::{
     Separation, Survey, WORK_UNIT_US, available_nodes, goals, replan, settle, tenants_to_grow,
     tenants_to_move_home,
 };

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use http::StatusCode;
 use ranch_api::admin::{ClusterChanges, ClusterSettings};
-use ranch_proto::config::{REPLICAS_MAX, SHARDS_MAX};
-use ranch_proto::placement::{Survey, available_nodes, goals, replan, tenants_to_grow};
+use ranch_config::{REPLICAS_MAX, SHARDS_MAX};
+use ranch_placement::{Survey, available_nodes, goals, replan, tenants_to_grow};
 use ranch_proto::schema::{ChangeCluster, NewShard, meta_command::Action};
 use ranch_proto::{Directory, GroupId, NodeId};
 

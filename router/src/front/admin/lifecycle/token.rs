@@ -4,7 +4,7 @@ use bytes::Bytes;
 use http::StatusCode;
 use ranch_api::admin::{RevokedTokens, TokenRequest, TokenResponse};
 use ranch_api::keys::Revoked;
-use ranch_proto::host;
+use ranch_platform::host;
 use ranch_proto::join_token;
 use ranch_proto::schema::{JoinToken, MetaStatus, meta_command::Action};
 

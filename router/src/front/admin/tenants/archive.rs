@@ -24,7 +24,7 @@ use http::header::{CONTENT_DISPOSITION, HeaderValue};
 use ranch_proto::Coordinate;
 use ranch_proto::phext::delimiters_between;
 use ranch_proto::schema::{GetScroll, PhextInfo, ScanScrolls, Scroll, TenantRecord};
-use ranch_proto::value::SCROLL_MAX;
+use ranch_proto::sizes::SCROLL_MAX;
 use serde_json::Value;
 
 use super::show;

@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use http::StatusCode;
+use ranch_platform::shares::Owner;
 use ranch_proto::calls::DAY_MS;
 use ranch_proto::schema::{TenantRecord, TenantUsage, Usage, read_reply, read_request};
-use ranch_proto::shares::Owner;
 use ranch_proto::{Directory, GroupId};
 use serde::Serialize;
 use utoipa::ToSchema;

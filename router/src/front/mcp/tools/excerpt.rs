@@ -4,7 +4,7 @@ use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use ranch_proto::Coordinate;
 use ranch_proto::schema::{Change, GetScroll, Scroll, get_version::At};
-use ranch_proto::value::PART_BYTES;
+use ranch_proto::sizes::PART_BYTES;
 use rmcp::model::ContentBlock;
 use serde::Serialize;
 

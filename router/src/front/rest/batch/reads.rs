@@ -4,8 +4,8 @@
 //! at these revisions. If one of these scrolls has changed meanwhile, everything is read again.
 
 use prost::Message as _;
+use ranch_platform::shares::Share;
 use ranch_proto::schema::{GetScroll, Scroll};
-use ranch_proto::shares::Share;
 
 use crate::core::error::ApiError;
 use crate::core::forward::ForwardError;

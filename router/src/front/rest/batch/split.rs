@@ -17,7 +17,7 @@ use ranch_proto::schema::{
     Command, Idempotency, Op, OpResult, OpStatus, ReadReply, ReadRequest, TenantUsage, op::Kind,
     read_reply, read_request,
 };
-use ranch_proto::value::SCROLL_COST;
+use ranch_proto::sizes::SCROLL_COST;
 use ranch_proto::{Coordinate, RequestId};
 
 use crate::core::app::App;

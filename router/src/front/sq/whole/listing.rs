@@ -5,8 +5,8 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use ranch_platform::shares::Share;
 use ranch_proto::Coordinate;
-use ranch_proto::shares::Share;
 
 use crate::core::auth::Caller;
 use crate::core::body::{self, BodyLimit};

@@ -11,10 +11,10 @@
 //! `at` has the first components, or for `matches` with `scale=3` the last three.
 
 use http::StatusCode;
+use ranch_platform::shares::Share;
 use ranch_proto::Coordinate;
 use ranch_proto::schema::measure_phext::Subject;
 use ranch_proto::schema::{CountScrolls, ScanScrolls, Scroll, ScrollCount};
-use ranch_proto::shares::Share;
 use serde::Serialize;
 use serde_json::json;
 

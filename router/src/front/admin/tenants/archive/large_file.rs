@@ -7,7 +7,7 @@ use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use bytes::{Bytes, BytesMut};
 use ranch_proto::schema::{GetScroll, Scroll};
-use ranch_proto::value::parts_of;
+use ranch_proto::sizes::parts_of;
 
 use super::line_start;
 use crate::core::forward::ForwardError;

@@ -4,12 +4,13 @@
 use bytes::Bytes;
 use futures_util::future::try_join_all;
 use http::StatusCode;
+use ranch_platform::host;
+use ranch_proto::backup;
 use ranch_proto::schema::{
     AddParts, BackupScroll, ByteRange, Op, OpStatus, Part, TenantRecord, UploadedContents,
 };
-use ranch_proto::value::INLINE_MAX;
+use ranch_proto::sizes::INLINE_MAX;
 use ranch_proto::versions::Feature;
-use ranch_proto::{backup, host};
 
 use super::{op_of, restoring};
 use crate::core::call::Call;

@@ -1,0 +1,25 @@
+//! Placement of tenants on shards and of replicas on nodes. The plans are pure functions, and the
+//! meta group stores their results. Only [`Survey`] asks the nodes, for the inputs of a plan.
+
+mod client_tracker;
+mod goals;
+mod home_zones;
+mod loads;
+mod replan;
+mod replicas;
+mod ring;
+mod separate;
+mod survey;
+mod traffic;
+
+pub use client_tracker::ClientTracker;
+pub use goals::{goals, tenants_to_grow};
+pub use home_zones::{plan_home_zones, shards_away_from, tenants_to_move_home};
+pub use loads::settle;
+pub use ranch_proto::directory::{SIZE_UNIT_BYTES, WORK_UNIT_US, available_nodes};
+pub use replan::{ShardPlacement, replan};
+pub use replicas::place_replicas;
+pub use ring::{SHARD_VNODES, ShardRing};
+pub use separate::{Separation, TenantSize, overloaded_shards, separate_tenants};
+pub use survey::{Survey, tenant_loads_of};
+pub use traffic::{Calls, Delays, Traffic};

@@ -1,0 +1,9 @@
+//! Examples and properties of the placement plans.
+
+#![cfg(test)]
+
+mod home_zones;
+mod near_leaders;
+mod placement;
+mod replan;
+mod replan_loads;

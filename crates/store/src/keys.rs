@@ -1,0 +1,554 @@
+//! The keys of both databases of a node. No other module encodes keys.
+//!
+//! ```text
+//! state   shard u32 | kind u8 | rest           big-endian, `rest` by kind, see [`Kind`]
+//!         0xFF × 5 | sequence u64 | key        a range that this node must erase
+//! log     group u64 | tag u8 | index u64       big-endian, 17 bytes always
+//! ```
+//!
+//! Tenant ids and phext names contain no NUL, so 0x00 can end them and preserves their order. Kinds
+//! and tags are stored, so they are never renumbered or reused. Functions named `…_into` replace
+//! the contents of a buffer, which a batch can then reuse.
+
+mod bounds;
+mod contents;
+mod expiry;
+mod log;
+mod read;
+mod transfer;
+mod vectors;
+
+pub use bounds::{
+    Bounds, changes_after, deletions_from, erasure, erasure_bounds, idempotent_expiry_bounds,
+    kind_bounds, phext_bounds, shard_bounds, tenant_bounds, tenant_rows, version_bounds,
+};
+pub use contents::{ContentsKeys, hash_in_name, hashed_part_name, part_name};
+pub use expiry::{expiry_clock, expiry_queue, expiry_queue_from, read_expiry_clock, read_queued};
+pub use log::{
+    LogKey, LogTag, log_bounds, log_committed, log_entry, log_entry_bounds, log_purged, log_vote,
+    read_log,
+};
+pub use ranch_proto::KeyError;
+use ranch_proto::ids::GroupId;
+pub use read::{
+    ScrollKey, coordinate_part, last_number, read_calls, read_copy, read_erasure, read_expiry,
+    read_head, read_index, read_phext, read_scroll, read_upload, read_usage, scroll_part,
+    split_scroll_part,
+};
+pub use transfer::{Transfer, fence, moved_key, tenant_of, tenant_ranges, without_group};
+pub use vectors::{
+    PassageId, model_owner_bounds, read_vector_state, vector, vector_bounds, vector_owner,
+    vector_owner_bounds, vector_state,
+};
+
+/// The kind of a row in the state database: the byte after the number of the group.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[repr(u8)]
+pub enum Kind {
+    /// Applied log id and membership. The key ends after the kind.
+    Applied = 0x01,
+    /// A tenant's totals. Rest: `tenant`.
+    Usage = 0x10,
+    /// A phext's totals. Rest: `tenant 0x00 phext`.
+    Phext = 0x11,
+    /// A scroll without its text. Rest: `tenant 0x00 phext 0x00 coordinate`.
+    Header = 0x20,
+    /// A scroll. Rest as for [`Kind::Header`].
+    Body = 0x21,
+    /// A part of a large text. Rest as for [`Kind::Header`], then `part u32`; or `since u64 part
+    /// u32`, where `since` is the revision at which the text was first stored in these parts. Parts
+    /// of an uploaded text have an empty phext and no coordinate.
+    BodyPart = 0x22,
+    /// A change that is older than the journal. Rest: `tenant 0x00 revision u64`.
+    Change = 0x23,
+    /// One of a tenant's latest deletions. Rest: `tenant 0x00 number u64`.
+    Deletion = 0x24,
+    /// An earlier version of a scroll. Rest as for [`Kind::Header`], then `revision u64`.
+    Version = 0x25,
+    /// A page of a tenant's latest changes. Rest: `tenant 0x00 page u64`.
+    Journal = 0x26,
+    /// A chunk of the bytes appended to a text that is stored in parts. Rest: as for
+    /// [`Kind::Header`], then `since u64 chunk u32`.
+    AppendedChunk = 0x27,
+    /// An empty row that orders a tenant's scrolls by their deadlines. Rest: `tenant 0x00
+    /// expires_ms u64 phext 0x00 coordinate`.
+    ExpiryQueue = 0x28,
+    /// The clock by which a tenant's scrolls expire. Rest: `tenant 0x00`.
+    ExpiryClock = 0x29,
+    /// The copy of a long text for a move, copy or restore. Rest: `tenant 0x00 text u64`.
+    Copy = 0x2A,
+    /// The vector of a passage. Rest as for [`Kind::Header`], then a [`PassageId`].
+    Vector = 0x2D,
+    /// An empty row that finds a [`Kind::Vector`] by its passage. Rest: `tenant 0x00`, a
+    /// [`PassageId`], then `phext 0x00 coordinate`.
+    VectorOwner = 0x2E,
+    /// How far a tenant's vectors follow its scrolls. Rest: `tenant 0x00`.
+    VectorState = 0x2F,
+    /// Request ids of one log entry. Rest: `index u64`.
+    Dedup = 0x30,
+    /// The result of a command with an idempotency key. Rest: `tenant 0x00 key[16]`.
+    Idempotent = 0x31,
+    /// The expiry of an idempotency key. Rest: `stamp_ms u64 tenant 0x00 key[16]`.
+    IdempotentExpiry = 0x32,
+    /// A staged command whose parts are still arriving. Rest: `tenant 0x00 upload[16]`.
+    Upload = 0x33,
+    /// A part of an upload. Rest: `tenant 0x00 upload[16] part u32`.
+    Staged = 0x34,
+    /// A tenant's large commands that have begun and not ended. Rest: `tenant`.
+    Job = 0x35,
+    /// The clock of a shard, which its log entries advance. The key ends after the kind.
+    Clock = 0x38,
+    /// Which scrolls have [`Kind::Change`] rows. The key ends after the kind.
+    ChangesState = 0x39,
+    /// The fence that decides which requests of a moved tenant are served. It outlives the tenant.
+    /// Rest: `tenant`.
+    Fence = 0x3A,
+    /// A running operation on many scrolls. Rest: `tenant 0x00 id[16]`.
+    Operation = 0x3B,
+    /// The revisions of a job. Rest: `tenant 0x00 last u64`; `u64::MAX` while it is open.
+    JobRevisions = 0x3C,
+    /// A record of the directory. Rest: `type u8 id`.
+    MetaRecord = 0x40,
+    /// The directory's epoch. The key ends after the kind.
+    MetaEpoch = 0x41,
+    /// Request ids of the meta group. Rest: `index u64`.
+    MetaDedup = 0x42,
+    /// A tenant's call counters. Rest: `tenant`.
+    Calls = 0x50,
+    /// The bytes of a part. Rest: `tenant 0x00 hash[32]`.
+    Part = 0x60,
+    /// How many lists name a part. Rest: `tenant 0x00 name`; see [`part_name`].
+    PartCount = 0x61,
+    /// How many scrolls and versions have some contents. Rest: `tenant 0x00 number u64`.
+    Contents = 0x62,
+    /// A part in the list of some contents. Rest: `tenant 0x00 number u64 end u64`.
+    ListedPart = 0x63,
+    /// A version that the history drops before small ones. Rest: `tenant 0x00 rank u8 revision
+    /// u64`.
+    LargeVersion = 0x64,
+    /// Contents whose parts are still arriving. Rest: `tenant 0x00 upload[16]`.
+    PartUpload = 0x65,
+}
+
+/// The owner of all rows of a kind. It determines whether they are deleted with a tenant.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Owner {
+    /// A tenant, whose id follows the kind in the key. The rows are deleted with the tenant.
+    Tenant,
+    /// The group. Rows that contain data of tenants expire by themselves.
+    Group,
+}
+
+const KIND_AT: usize = 4;
+const REST_AT: usize = 5;
+const TEXT_END: u8 = 0x00;
+
+impl Kind {
+    const ALL: [Self; 38] = [
+        Self::Applied,
+        Self::Usage,
+        Self::Phext,
+        Self::Header,
+        Self::Body,
+        Self::BodyPart,
+        Self::Change,
+        Self::Deletion,
+        Self::Version,
+        Self::Journal,
+        Self::AppendedChunk,
+        Self::ExpiryQueue,
+        Self::ExpiryClock,
+        Self::Copy,
+        Self::Vector,
+        Self::VectorOwner,
+        Self::VectorState,
+        Self::Dedup,
+        Self::Idempotent,
+        Self::IdempotentExpiry,
+        Self::Upload,
+        Self::Staged,
+        Self::Job,
+        Self::Clock,
+        Self::ChangesState,
+        Self::Fence,
+        Self::Operation,
+        Self::JobRevisions,
+        Self::MetaRecord,
+        Self::MetaEpoch,
+        Self::MetaDedup,
+        Self::Calls,
+        Self::Part,
+        Self::PartCount,
+        Self::Contents,
+        Self::ListedPart,
+        Self::LargeVersion,
+        Self::PartUpload,
+    ];
+
+    /// The kind with this byte; `None` if it is unknown.
+    #[must_use]
+    pub fn from_byte(byte: u8) -> Option<Self> {
+        Self::ALL.into_iter().find(|&kind| kind as u8 == byte)
+    }
+
+    /// The owner of the rows. The match has no wildcard, so that each new kind must choose one.
+    #[must_use]
+    pub const fn owner(self) -> Owner {
+        match self {
+            Self::Usage
+            | Self::Calls
+            | Self::Phext
+            | Self::Header
+            | Self::Body
+            | Self::BodyPart
+            | Self::Change
+            | Self::Deletion
+            | Self::Version
+            | Self::Journal
+            | Self::AppendedChunk
+            | Self::ExpiryQueue
+            | Self::ExpiryClock
+            | Self::Copy
+            | Self::Vector
+            | Self::VectorOwner
+            | Self::VectorState
+            | Self::Operation
+            | Self::JobRevisions
+            | Self::Idempotent
+            | Self::Upload
+            | Self::Staged
+            | Self::Part
+            | Self::PartCount
+            | Self::Contents
+            | Self::ListedPart
+            | Self::LargeVersion
+            | Self::PartUpload => Owner::Tenant,
+            Self::Applied
+            | Self::Dedup
+            | Self::IdempotentExpiry
+            | Self::Clock
+            | Self::ChangesState
+            | Self::Fence
+            | Self::Job
+            | Self::MetaRecord
+            | Self::MetaEpoch
+            | Self::MetaDedup => Owner::Group,
+        }
+    }
+}
+
+fn start(key: &mut Vec<u8>, group: GroupId, kind: Kind) {
+    key.clear();
+    key.extend_from_slice(&group.0.to_be_bytes());
+    key.push(kind as u8);
+}
+
+fn text(key: &mut Vec<u8>, text: &str) {
+    debug_assert!(!text.as_bytes().contains(&TEXT_END), "strings in keys contain no NUL");
+    key.extend_from_slice(text.as_bytes());
+}
+
+fn ended_text(key: &mut Vec<u8>, ended: &str) {
+    text(key, ended);
+    key.push(TEXT_END);
+}
+
+fn numbered(key: &mut Vec<u8>, group: GroupId, kind: Kind, tenant: &str, number: u64) {
+    start(key, group, kind);
+    ended_text(key, tenant);
+    key.extend_from_slice(&number.to_be_bytes());
+}
+
+fn built(build: impl FnOnce(&mut Vec<u8>)) -> Vec<u8> {
+    let mut key = Vec::with_capacity(64);
+    build(&mut key);
+    key
+}
+
+/// Key of a group's applied log id.
+#[must_use]
+pub fn applied(group: GroupId) -> Vec<u8> {
+    built(|key| start(key, group, Kind::Applied))
+}
+
+/// Key of a tenant's totals.
+pub fn usage_into(key: &mut Vec<u8>, group: GroupId, tenant: &str) {
+    start(key, group, Kind::Usage);
+    text(key, tenant);
+}
+
+/// See [`usage_into`].
+#[must_use]
+pub fn usage(group: GroupId, tenant: &str) -> Vec<u8> {
+    built(|key| usage_into(key, group, tenant))
+}
+
+/// Key of a tenant's call counters.
+#[must_use]
+pub fn calls(group: GroupId, tenant: &str) -> Vec<u8> {
+    built(|key| {
+        start(key, group, Kind::Calls);
+        text(key, tenant);
+    })
+}
+
+/// Key of a tenant's job.
+#[must_use]
+pub fn job(group: GroupId, tenant: &str) -> Vec<u8> {
+    built(|key| {
+        start(key, group, Kind::Job);
+        text(key, tenant);
+    })
+}
+
+/// Key of a running operation.
+#[must_use]
+pub fn operation(group: GroupId, tenant: &str, id: &[u8; 16]) -> Vec<u8> {
+    let mut key = idempotent(group, tenant, id);
+    set_kind(&mut key, Kind::Operation);
+    key
+}
+
+/// Key of the revisions of a job, by the last of them.
+#[must_use]
+pub fn job_revisions(group: GroupId, tenant: &str, last: u64) -> Vec<u8> {
+    built(|key| numbered(key, group, Kind::JobRevisions, tenant, last))
+}
+
+/// Key of a phext's totals.
+pub fn phext_into(key: &mut Vec<u8>, group: GroupId, tenant: &str, phext: &str) {
+    start(key, group, Kind::Phext);
+    ended_text(key, tenant);
+    text(key, phext);
+}
+
+/// See [`phext_into`].
+#[must_use]
+pub fn phext(group: GroupId, tenant: &str, phext: &str) -> Vec<u8> {
+    built(|key| phext_into(key, group, tenant, phext))
+}
+
+/// Key of a scroll's header; `coordinate` as encoded by `Coordinate::to_key`.
+pub fn header_into(
+    key: &mut Vec<u8>,
+    group: GroupId,
+    tenant: &str,
+    phext: &str,
+    coordinate: &[u8],
+) {
+    start(key, group, Kind::Header);
+    ended_text(key, tenant);
+    ended_text(key, phext);
+    key.extend_from_slice(coordinate);
+}
+
+/// See [`header_into`].
+#[must_use]
+pub fn header(group: GroupId, tenant: &str, phext: &str, coordinate: &[u8]) -> Vec<u8> {
+    built(|key| header_into(key, group, tenant, phext, coordinate))
+}
+
+/// Key of a scroll's text. It differs from the key of the header only in its kind.
+pub fn body_into(key: &mut Vec<u8>, group: GroupId, tenant: &str, phext: &str, coordinate: &[u8]) {
+    header_into(key, group, tenant, phext, coordinate);
+    set_kind(key, Kind::Body);
+}
+
+/// See [`body_into`].
+#[must_use]
+pub fn body(group: GroupId, tenant: &str, phext: &str, coordinate: &[u8]) -> Vec<u8> {
+    built(|key| body_into(key, group, tenant, phext, coordinate))
+}
+
+/// Key of a part of a text. `scroll` is the key of the scroll's header or body. `since` is the
+/// revision at which the text was first stored in these parts, or 0 if the text was stored before
+/// cluster version 3.
+pub fn body_part_into(key: &mut Vec<u8>, scroll: &[u8], since: u64, part: u32) {
+    key.clear();
+    key.extend_from_slice(scroll);
+    set_kind(key, Kind::BodyPart);
+    if since > 0 {
+        key.extend_from_slice(&since.to_be_bytes());
+    }
+    key.extend_from_slice(&part.to_be_bytes());
+}
+
+/// See [`body_part_into`].
+#[must_use]
+pub fn body_part(scroll: &[u8], since: u64, part: u32) -> Vec<u8> {
+    built(|key| body_part_into(key, scroll, since, part))
+}
+
+/// Key of a part of an uploaded text. `scroll` is the key of any header or body of the tenant.
+#[must_use]
+pub fn uploaded_part(scroll: &[u8], since: u64, part: u32) -> Vec<u8> {
+    let tenant = scroll.iter().skip(REST_AT).take_while(|&&byte| byte != TEXT_END).count();
+    let start = scroll.get(..REST_AT + tenant).unwrap_or(scroll);
+    body_part(&[start, &[TEXT_END, TEXT_END]].concat(), since, part)
+}
+
+/// Key of a chunk of the bytes appended to a text. The arguments are as for [`body_part_into`].
+#[must_use]
+pub fn appended_chunk(scroll: &[u8], since: u64, chunk: u32) -> Vec<u8> {
+    let mut key = [scroll, &since.to_be_bytes(), &chunk.to_be_bytes()].concat();
+    set_kind(&mut key, Kind::AppendedChunk);
+    key
+}
+
+/// Key of the empty row that takes the place of a text which was too large for the history. The
+/// arguments are as for [`body_part_into`].
+#[must_use]
+pub fn dropped_text(scroll: &[u8], since: u64) -> Vec<u8> {
+    body_part(scroll, since, u32::MAX)
+}
+
+/// Key of the change that gave a scroll of the tenant this revision.
+pub fn change_into(key: &mut Vec<u8>, group: GroupId, tenant: &str, revision: u64) {
+    numbered(key, group, Kind::Change, tenant, revision);
+}
+
+/// See [`change_into`].
+#[must_use]
+pub fn change(group: GroupId, tenant: &str, revision: u64) -> Vec<u8> {
+    built(|key| change_into(key, group, tenant, revision))
+}
+
+/// Key of a page of the tenant's journal.
+pub fn journal_into(key: &mut Vec<u8>, group: GroupId, tenant: &str, page: u64) {
+    numbered(key, group, Kind::Journal, tenant, page);
+}
+
+/// See [`journal_into`].
+#[must_use]
+pub fn journal(group: GroupId, tenant: &str, page: u64) -> Vec<u8> {
+    built(|key| journal_into(key, group, tenant, page))
+}
+
+/// Key of a copied text, by its number within the tenant.
+#[must_use]
+pub fn copy(group: GroupId, tenant: &str, text: u64) -> Vec<u8> {
+    built(|key| numbered(key, group, Kind::Copy, tenant, text))
+}
+
+/// Key of a deletion, by its number within the tenant.
+#[must_use]
+pub fn deletion(group: GroupId, tenant: &str, number: u64) -> Vec<u8> {
+    built(|key| numbered(key, group, Kind::Deletion, tenant, number))
+}
+
+/// Key of an earlier version of a scroll. `scroll` is the key of its header or body.
+pub fn version_into(key: &mut Vec<u8>, scroll: &[u8], revision: u64) {
+    key.clear();
+    key.extend_from_slice(scroll);
+    set_kind(key, Kind::Version);
+    key.extend_from_slice(&revision.to_be_bytes());
+}
+
+/// See [`version_into`].
+#[must_use]
+pub fn version(scroll: &[u8], revision: u64) -> Vec<u8> {
+    built(|key| version_into(key, scroll, revision))
+}
+
+/// Key of the row that says which scrolls have change rows.
+#[must_use]
+pub fn changes_state(group: GroupId) -> Vec<u8> {
+    built(|key| start(key, group, Kind::ChangesState))
+}
+
+/// Key of a scroll's header, from the part of the key after the tenant, as [`scroll_part`] gives
+/// it.
+pub fn header_of_part_into(key: &mut Vec<u8>, group: GroupId, tenant: &str, scroll: &[u8]) {
+    start(key, group, Kind::Header);
+    ended_text(key, tenant);
+    key.extend_from_slice(scroll);
+}
+
+/// Changes the kind of a state key and keeps the rest, for example from header to body.
+pub fn set_kind(key: &mut [u8], kind: Kind) {
+    if let Some(byte) = key.get_mut(KIND_AT) {
+        *byte = kind as u8;
+    }
+}
+
+/// Key of the request ids of the log entry at `index`.
+#[must_use]
+pub fn dedup(group: GroupId, index: u64) -> Vec<u8> {
+    built(|key| {
+        start(key, group, Kind::Dedup);
+        key.extend_from_slice(&index.to_be_bytes());
+    })
+}
+
+/// Key of the result stored for an idempotency key, which is given as its hash.
+#[must_use]
+pub fn idempotent(group: GroupId, tenant: &str, hash: &[u8; 16]) -> Vec<u8> {
+    built(|key| {
+        start(key, group, Kind::Idempotent);
+        ended_text(key, tenant);
+        key.extend_from_slice(hash);
+    })
+}
+
+/// Key that orders idempotency keys by their expiry.
+#[must_use]
+pub fn idempotent_expiry(group: GroupId, stamp_ms: u64, tenant: &str, hash: &[u8; 16]) -> Vec<u8> {
+    built(|key| {
+        start(key, group, Kind::IdempotentExpiry);
+        key.extend_from_slice(&stamp_ms.to_be_bytes());
+        ended_text(key, tenant);
+        key.extend_from_slice(hash);
+    })
+}
+
+/// Key of a shard's clock.
+#[must_use]
+pub fn clock(group: GroupId) -> Vec<u8> {
+    built(|key| start(key, group, Kind::Clock))
+}
+
+/// Key of an upload in progress.
+#[must_use]
+pub fn upload(group: GroupId, tenant: &str, upload: &[u8; 16]) -> Vec<u8> {
+    built(|key| {
+        start(key, group, Kind::Upload);
+        ended_text(key, tenant);
+        key.extend_from_slice(upload);
+    })
+}
+
+/// Key of a part of an upload.
+#[must_use]
+pub fn staged(group: GroupId, tenant: &str, upload: &[u8; 16], part: u32) -> Vec<u8> {
+    built(|key| {
+        start(key, group, Kind::Staged);
+        ended_text(key, tenant);
+        key.extend_from_slice(upload);
+        key.extend_from_slice(&part.to_be_bytes());
+    })
+}
+
+/// Key of a directory record, by its type and its id within the type.
+#[must_use]
+pub fn meta_record(record_type: u8, id: &[u8]) -> Vec<u8> {
+    built(|key| {
+        start(key, GroupId::META, Kind::MetaRecord);
+        key.push(record_type);
+        key.extend_from_slice(id);
+    })
+}
+
+/// Key of the directory's epoch.
+#[must_use]
+pub fn meta_epoch() -> Vec<u8> {
+    built(|key| start(key, GroupId::META, Kind::MetaEpoch))
+}
+
+/// Key of the request ids of the meta group's log entry at `index`.
+#[must_use]
+pub fn meta_dedup(index: u64) -> Vec<u8> {
+    built(|key| {
+        start(key, GroupId::META, Kind::MetaDedup);
+        key.extend_from_slice(&index.to_be_bytes());
+    })
+}

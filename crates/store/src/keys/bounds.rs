@@ -1,0 +1,134 @@
+//! Ranges of state keys. Each range contains exactly the rows that its name describes.
+
+use ranch_proto::ids::GroupId;
+
+use super::{
+    KIND_AT, Kind, Owner, TEXT_END, built, change, deletion, ended_text, start, text, version,
+};
+
+/// Inclusive lower and exclusive upper bound of a range of state keys.
+pub type Bounds = (Vec<u8>, Vec<u8>);
+
+/// The byte after [`TEXT_END`]. As the last byte of an upper bound, it includes all keys that
+/// continue after the end of the string.
+const TEXT_PAST: u8 = TEXT_END + 1;
+
+/// All rows of a group.
+#[must_use]
+pub fn shard_bounds(group: GroupId) -> Bounds {
+    // No kind is 0xFF, so five such bytes are greater than all keys of the last group.
+    let high = group.0.checked_add(1).map_or_else(|| vec![0xFF; 5], |g| g.to_be_bytes().to_vec());
+    (group.0.to_be_bytes().to_vec(), high)
+}
+
+/// Beginning of the keys that mark ranges for erasure. They belong to no group.
+pub(super) const ERASURE: [u8; 5] = [0xFF; 5];
+
+/// The key that marks a range for erasure. The range begins with `low`, and `sequence`
+/// distinguishes several marks of the same range.
+#[must_use]
+pub fn erasure(sequence: u64, low: &[u8]) -> Vec<u8> {
+    [&ERASURE[..], &sequence.to_be_bytes(), low].concat()
+}
+
+/// All marks of ranges to erase.
+#[must_use]
+pub fn erasure_bounds() -> Bounds {
+    (ERASURE.to_vec(), erasure(u64::MAX, &[]))
+}
+
+/// All rows of one kind in a group.
+#[must_use]
+pub fn kind_bounds(group: GroupId, kind: Kind) -> Bounds {
+    let low = built(|key| start(key, group, kind));
+    let mut high = low.clone();
+    high[KIND_AT] += 1;
+    (low, high)
+}
+
+/// All rows of one kind in a phext. The kind must be [`Kind::Header`], [`Kind::Body`] or
+/// [`Kind::BodyPart`].
+#[must_use]
+pub fn phext_bounds(kind: Kind, group: GroupId, tenant: &str, phext: &str) -> Bounds {
+    debug_assert!(
+        matches!(kind, Kind::Header | Kind::Body | Kind::BodyPart),
+        "keys of kind {kind:?} contain no phext"
+    );
+    let low = built(|key| {
+        start(key, group, kind);
+        ended_text(key, tenant);
+        ended_text(key, phext);
+    });
+    let high = past_text(&low);
+    (low, high)
+}
+
+/// All rows of one kind that a tenant owns.
+#[must_use]
+pub fn tenant_bounds(kind: Kind, group: GroupId, tenant: &str) -> Bounds {
+    // These keys end with the tenant's id, without a NUL.
+    if matches!(kind, Kind::Usage | Kind::Calls) {
+        let low = built(|key| {
+            start(key, group, kind);
+            text(key, tenant);
+        });
+        let high = [low.as_slice(), &[TEXT_END]].concat();
+        return (low, high);
+    }
+    debug_assert!(kind.owner() == Owner::Tenant, "rows of kind {kind:?} are not owned by tenants");
+    let low = built(|key| {
+        start(key, group, kind);
+        ended_text(key, tenant);
+    });
+    let high = past_text(&low);
+    (low, high)
+}
+
+/// All rows that a tenant owns in a group, one range for each kind.
+pub fn tenant_rows(group: GroupId, tenant: &str) -> impl Iterator<Item = Bounds> {
+    let kinds = Kind::ALL.into_iter().filter(|kind| kind.owner() == Owner::Tenant);
+    kinds.map(move |kind| tenant_bounds(kind, group, tenant))
+}
+
+/// Exclusive upper bound of the keys that begin with `prefix`. The prefix must end with
+/// [`TEXT_END`].
+fn past_text(prefix: &[u8]) -> Vec<u8> {
+    let mut high = prefix.to_vec();
+    if let Some(last) = high.last_mut() {
+        *last = TEXT_PAST;
+    }
+    high
+}
+
+/// The expiry rows of idempotency keys that expire before `stamp_ms`.
+#[must_use]
+pub fn idempotent_expiry_bounds(group: GroupId, stamp_ms: u64) -> Bounds {
+    let at = |stamp_ms: u64| {
+        built(|key| {
+            start(key, group, Kind::IdempotentExpiry);
+            key.extend_from_slice(&stamp_ms.to_be_bytes());
+        })
+    };
+    (at(0), at(stamp_ms))
+}
+
+/// The changes of a tenant after a revision.
+#[must_use]
+pub fn changes_after(group: GroupId, tenant: &str, revision: u64) -> Bounds {
+    let low = change(group, tenant, revision.saturating_add(1));
+    (low, tenant_bounds(Kind::Change, group, tenant).1)
+}
+
+/// The deletion rows of a tenant, starting at `number`.
+#[must_use]
+pub fn deletions_from(group: GroupId, tenant: &str, number: u64) -> Bounds {
+    let low = deletion(group, tenant, number);
+    (low, tenant_bounds(Kind::Deletion, group, tenant).1)
+}
+
+/// The earlier versions of a scroll with revisions in `from..to`. `scroll` is the key of its header
+/// or body. No encoded coordinate is a prefix of another, so the range contains no other scroll.
+#[must_use]
+pub fn version_bounds(scroll: &[u8], from: u64, to: u64) -> Bounds {
+    (version(scroll, from), version(scroll, to))
+}
