@@ -18,7 +18,7 @@ use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpListener;
 use tokio_rustls::TlsAcceptor;
 
-use crate::document;
+use crate::support::document;
 use crate::support::{BINARY, cli, stdout};
 
 const GUIDE: &str = include_str!("../../docs/how-to/connectors.md");

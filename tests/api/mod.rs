@@ -1,9 +1,6 @@
 //! Tests of the HTTP API with three nodes and a router. The expected texts and statuses are those
 //! of the API reference.
 
-// A test fails by panicking.
-#![allow(clippy::unwrap_used, clippy::expect_used)]
-
 mod access;
 mod admin;
 mod bad_input;
@@ -21,8 +18,3 @@ mod proxies;
 mod sq;
 mod system_limits;
 mod tenants;
-
-#[path = "../support/document.rs"]
-mod document;
-#[path = "../support/mod.rs"]
-mod support;

@@ -8,7 +8,7 @@ use ranch_chaos::history::{Action, Operation, Outcome};
 use ranch_chaos::token;
 use ranch_chaos::workload::PHEXT;
 
-use crate::LIMIT;
+use crate::backup::LIMIT;
 
 /// Revision of an acknowledged write.
 fn acked(operation: &Operation) -> Option<u64> {

@@ -7,8 +7,8 @@ use std::path::{Path, PathBuf};
 use ranch_chaos::Layout;
 use serde_json::{Value, json};
 
+use crate::backup::{back_up, backups, empty, fill, out, path, run, tenant_data};
 use crate::support::{launch, refusal};
-use crate::{back_up, backups, empty, fill, out, path, run, tenant_data};
 
 fn small() -> Layout {
     Layout { nodes: 1, replicas: 1, shards: 2, ..Layout::default() }
@@ -16,7 +16,7 @@ fn small() -> Layout {
 
 /// Paths of a tenant's chunks in a backup.
 fn chunks_of(dir: &Path, name: &Value, tenant: &str) -> Vec<PathBuf> {
-    let tenant = crate::tenant_in_manifest(dir, name, tenant);
+    let tenant = crate::backup::tenant_in_manifest(dir, name, tenant);
     let digests = tenant["chunks"].as_array().unwrap().iter().map(|one| one["digest"].as_str());
     let file = |digest: &str| dir.join("chunks").join(&digest[..2]).join(&digest[2..]);
     digests.map(|digest| file(digest.unwrap())).collect()
@@ -124,7 +124,7 @@ async fn damaged_records_are_restored_from_their_copy() {
     let dir = backups(&ranch);
     let first = back_up(&ranch, &dir).await["name"].clone();
     let scrolls = chunks_of(&dir, &first, "will");
-    let records = crate::chunk_files(&dir).into_iter().find(|file| !scrolls.contains(file));
+    let records = crate::backup::chunk_files(&dir).into_iter().find(|file| !scrolls.contains(file));
     let records = records.unwrap();
     corrupt(&records);
     let verified = refusal(&run(&ranch, &["verify", path(&dir)]).await);

@@ -7,8 +7,8 @@ use std::path::{Path, PathBuf};
 use ranch_chaos::Layout;
 use serde_json::Value;
 
+use crate::backup::{back_up, backups, chunk_files, fill, out, path, run, tenant_data};
 use crate::support::{launch, refusal, stdout};
-use crate::{back_up, backups, chunk_files, fill, out, path, run, tenant_data};
 
 fn files_below(dir: &Path) -> Vec<PathBuf> {
     let entries = fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path());

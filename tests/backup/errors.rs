@@ -8,11 +8,11 @@ use ranch_chaos::wait::until;
 use ranch_chaos::{Layout, Ranch};
 use serde_json::Value;
 
-use crate::support::{binary, launch, refusal};
-use crate::{
+use crate::backup::{
     LIMIT, admin, back_up, backups, chunk_files, empty, fill, out, path, remove_copies, run,
     tenant_data,
 };
+use crate::support::{binary, launch, refusal};
 
 /// Remedy for a damaged chunk.
 const REMEDY: &str =

@@ -3,8 +3,8 @@
 use http::Method;
 use ranch_chaos::{Layout, Ranch};
 
+use crate::backup::{LIMIT, back_up, backups, empty, out, path};
 use crate::support::launch;
-use crate::{LIMIT, back_up, backups, empty, out, path};
 
 /// Paths with their media types and bytes. A text has no media type.
 fn files() -> [(&'static str, &'static str, Vec<u8>); 5] {

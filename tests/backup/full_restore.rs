@@ -7,10 +7,10 @@ use ranch_chaos::Layout;
 use ranch_chaos::ranch::ADMIN_KEY;
 use serde_json::{Value, json};
 
-use crate::support::{launch, refusal};
-use crate::{
+use crate::backup::{
     LIMIT, admin, back_up, backups, consistency, empty, fill, out, path, run, support, tenant_data,
 };
+use crate::support::{launch, refusal};
 
 /// R1: everything that was acknowledged when the backup began is restored into a ranch of another
 /// size, with revisions, times, keys and statistics. New revisions continue after the old ones.
@@ -62,7 +62,8 @@ async fn a_backup_is_restored_into_a_ranch_of_another_size() {
     println!("{message} in {:?}", started.elapsed());
     assert!(message.contains("4 tenants"), "{message}");
     assert_eq!(tenant_data(&other, "will", &phexts).await, before);
-    let moment = crate::tenant_in_manifest(&dir, &taken["name"], "busy")["revision"].as_u64();
+    let moment =
+        crate::backup::tenant_in_manifest(&dir, &taken["name"], "busy")["revision"].as_u64();
     consistency::check_one_moment(&other, &busy, &history, during, moment.unwrap()).await;
     keys_work(&other, &key, &reader, &revoked).await;
     let (_, shown) = admin(&other, Method::GET, "tenants/quiet", Value::Null).await;
@@ -117,7 +118,7 @@ async fn a_second_backup_stores_only_changes() {
     assert_eq!((number(&same, "new_chunks"), number(&same, "new_bytes")), (0, 0), "{same}");
     fill(&ranch, &key, 10_000..10_001, 100).await;
     let mut client = ranch.client(Some(&key));
-    client.write("barn", &crate::at(2_000), "changed").await.unwrap();
+    client.write("barn", &crate::backup::at(2_000), "changed").await.unwrap();
     let third = back_up(&ranch, &dir).await;
     let (chunks, bytes) = (number(&third, "new_chunks"), number(&third, "new_bytes"));
     println!("first {first}\nthird {third}");

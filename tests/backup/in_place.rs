@@ -4,8 +4,8 @@ use http::Method;
 use ranch_chaos::{Layout, Ranch};
 use serde_json::{Value, json};
 
+use crate::backup::{LIMIT, at, back_up, backups, fill, out, path, run, ttl_s};
 use crate::support::{cli, launch, refusal, stdout};
-use crate::{LIMIT, at, back_up, backups, fill, out, path, run, ttl_s};
 
 const ODD_PATH: &str = "notes/50% ä?.md";
 

@@ -4,8 +4,8 @@ use http::Method;
 use ranch_chaos::Layout;
 use serde_json::{Value, json};
 
+use crate::backup::{admin, at, back_up, backups, empty, fill, out, path, tenant_data, ttl_s};
 use crate::support::launch;
-use crate::{admin, at, back_up, backups, empty, fill, out, path, tenant_data, ttl_s};
 
 #[tokio::test]
 async fn only_changed_tenants_are_read() {

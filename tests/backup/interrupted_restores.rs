@@ -9,8 +9,8 @@ use ranch_chaos::wait::until;
 use ranch_chaos::{Layout, Ranch};
 use serde_json::{Value, json};
 
+use crate::backup::{LIMIT, admin, at, back_up, backups, empty, fill, out, path, run, start};
 use crate::support::{launch, refusal, stdout, text};
-use crate::{LIMIT, admin, at, back_up, backups, empty, fill, out, path, run, start};
 
 /// Enough scrolls for several chunks and batches.
 const SCROLLS: u32 = 600;

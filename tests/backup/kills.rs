@@ -7,11 +7,11 @@ use ranch_chaos::Layout;
 use ranch_chaos::wait::until;
 use serde_json::Value;
 
-use crate::support::{launch, refusal};
-use crate::{
+use crate::backup::{
     LIMIT, admin, back_up, backups, chunk_files, chunks_in, empty, fill, out, path, run, start,
     tenant_data,
 };
+use crate::support::{launch, refusal};
 
 /// The nice value of a process's main thread, from -20 to 19; see `proc_pid_stat(5)`.
 fn niceness(pid: u32) -> i32 {
@@ -69,7 +69,7 @@ async fn a_killed_restore_is_continued() {
     killed.kill().await.unwrap();
     let (_, shown) = admin(&other, Method::GET, "tenants/will", Value::Null).await;
     assert_eq!(shown["status"], "restoring", "{shown}");
-    let read = other.client(Some(&key)).read("barn", &crate::at(1)).await.unwrap();
+    let read = other.client(Some(&key)).read("barn", &crate::backup::at(1)).await.unwrap();
     assert_eq!(read.status, 403, "{}", read.text());
     let (code, message) = admin(&other, Method::POST, "tenants/will/restore", Value::Null).await;
     assert!(code == 409 && message.to_string().contains("ranch restore"), "{code} {message}");
@@ -87,7 +87,7 @@ async fn a_killed_restore_is_continued() {
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     assert_eq!(tenant_data(&other, "will", &["barn"]).await, before);
     other.node(1).unwrap().start().unwrap();
-    let read = other.client(Some(&key)).read("barn", &crate::at(1)).await.unwrap();
+    let read = other.client(Some(&key)).read("barn", &crate::backup::at(1)).await.unwrap();
     assert_eq!(read.status, 200, "{}", read.text());
 }
 

@@ -8,10 +8,10 @@ use ranch_chaos::Ranch;
 use ranch_chaos::ranch::ADMIN_KEY;
 use serde_json::{Value, json};
 
-use crate::support::{BINARY, as_admin, cli, refusal, small_ranch, stdout, text};
-use crate::{
+use crate::backup::{
     LIMIT, admin, back_up, backups, chunk_files, empty, fill, out, path, run, tenant_data,
 };
+use crate::support::{BINARY, as_admin, cli, refusal, small_ranch, stdout, text};
 
 const ATTRIBUTES: &str = "mtime_ms=-7&executable=true";
 

@@ -7,8 +7,10 @@ use ranch_chaos::Ranch;
 use ranch_chaos::wait::until;
 use serde_json::{Value, json};
 
+use crate::backup::{
+    LIMIT, admin, at, back_up, backups, empty, fill, out, path, run, start, ttl_s,
+};
 use crate::support::{refusal, stdout, text};
-use crate::{LIMIT, admin, at, back_up, backups, empty, fill, out, path, run, start, ttl_s};
 
 /// Acquires a lock and returns its fencing token.
 async fn acquire(ranch: &Ranch, key: &str, phext: &str, at: &str, ttl_s: u64) -> Option<u64> {

@@ -5,8 +5,8 @@ use ranch_chaos::wait::until;
 use ranch_chaos::{Layout, Ranch};
 use serde_json::{Value, json};
 
+use crate::backup::{LIMIT, admin, at, back_up, backups, empty, fill, out, path, run};
 use crate::support::{BINARY, refusal, stdout, text};
-use crate::{LIMIT, admin, at, back_up, backups, empty, fill, out, path, run};
 
 /// A ranch whose tenant `ann` is on a shard with one replica.
 struct Setup {

@@ -6,7 +6,7 @@ use futures_util::{StreamExt, stream};
 use http::Method;
 use serde_json::{Value, json};
 
-use crate::{admin, back_up, backups, empty};
+use crate::backup::{admin, back_up, backups, empty};
 
 #[tokio::test]
 async fn the_number_of_shards_on_a_node_does_not_limit_a_backup() {

@@ -5,7 +5,7 @@ use std::process::Command;
 
 use crate::support::text;
 
-const TEST: &str = "s3::backups_over_https_need_a_trusted_certificate";
+const TEST: &str = "backup::s3::backups_over_https_need_a_trusted_certificate";
 
 #[test]
 fn tests_of_missing_programs_are_skipped_except_in_ci() {

@@ -2,9 +2,6 @@
 //! while clients and nodes are killed. Tests name the promises of `chaos/README.md` that they
 //! check, such as R1.
 
-// A test fails by panicking.
-#![allow(clippy::unwrap_used, clippy::expect_used)]
-
 mod consistency;
 mod damaged_chunks;
 mod encryption;
@@ -23,13 +20,9 @@ mod missing_programs;
 mod owners;
 mod partial;
 mod s3;
-mod s3_server;
 mod s3_settings;
 mod tenants;
 mod tls;
-
-#[path = "../support/mod.rs"]
-mod support;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -42,7 +35,7 @@ use ranch_chaos::wait::until;
 use ranch_chaos::{Layout, Ranch};
 use serde_json::{Value, json};
 
-use support::{BINARY, cli, command, stdout};
+use crate::support::{BINARY, cli, command, stdout};
 
 /// Time limit, sufficient for a slow machine.
 const LIMIT: Duration = Duration::from_mins(2);

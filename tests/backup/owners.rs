@@ -4,8 +4,8 @@ use http::Method;
 use ranch_chaos::Ranch;
 use serde_json::{Value, json};
 
+use crate::backup::{admin, at, back_up, backups, empty, fill, out, path, run};
 use crate::support::refusal;
-use crate::{admin, at, back_up, backups, empty, fill, out, path, run};
 
 async fn status(ranch: &Ranch, key: &str) -> u16 {
     ranch.client(Some(key)).read("barn", &at(0)).await.unwrap().status

@@ -4,8 +4,8 @@ use http::Method;
 use ranch_chaos::{Layout, Ranch};
 use serde_json::{Value, json};
 
+use crate::backup::{admin, back_up, backups, empty, fill, out, path, run, tenant_data};
 use crate::support::{BINARY, refusal, stdout, text};
-use crate::{admin, back_up, backups, empty, fill, out, path, run, tenant_data};
 
 /// R10: the other tenants are backed up, and the last copy of each missing one stays.
 #[tokio::test]

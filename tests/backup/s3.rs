@@ -8,9 +8,9 @@ use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 use tokio::process::Child;
 
-use crate::s3_server::{BUCKET, Kind, S3Server};
+use crate::backup::{LIMIT, fill, path, tenant_data};
+use crate::support::s3_server::{BUCKET, Kind, S3Server};
 use crate::support::{launch, refusal, stdout, text};
-use crate::{LIMIT, fill, path, tenant_data};
 
 struct Setup {
     server: S3Server,

@@ -7,9 +7,9 @@ use ranch_chaos::relay::{Fault, Relay};
 use ranch_http_client::test_server;
 use serde_json::{Value, json};
 
-use crate::s3_server::{BUCKET, Kind, S3Server};
+use crate::backup::{empty, fill, tenant_data};
+use crate::support::s3_server::{BUCKET, Kind, S3Server};
 use crate::support::{refusal, stdout, text};
-use crate::{empty, fill, tenant_data};
 
 type Variables<'a> = &'a [(&'a str, String)];
 

@@ -7,8 +7,8 @@ use ranch_chaos::wait::until;
 use ranch_chaos::{Client, Layout};
 use serde_json::{Value, json};
 
+use crate::backup::{LIMIT, backups, fill, path, tenant_data};
 use crate::support::{binary, launch, stdout};
-use crate::{LIMIT, backups, fill, path, tenant_data};
 
 /// Backup, verification and restore work through every router, and every router shows the result.
 #[tokio::test]
@@ -51,7 +51,7 @@ async fn backups_work_through_every_router_with_tls() {
         cli(&["restore", path(&dir), "--tenant", "will", "--as", &name]).await;
         let is_active = async || {
             let below = format!("tenants/{name}");
-            let (_, shown) = crate::admin(&ranch, Method::GET, &below, Value::Null).await;
+            let (_, shown) = crate::backup::admin(&ranch, Method::GET, &below, Value::Null).await;
             (shown["status"] == "active").then_some(())
         };
         until("the separate router to know the copy", LIMIT, is_active).await.unwrap();
@@ -71,14 +71,15 @@ async fn a_failed_backup_is_reported_also_after_a_restart() {
     let layout = Layout { nodes: 1, replicas: 1, shards: 1, ..Layout::default() };
     let (mut ranch, _) = launch(&layout, "will").await;
     let dir = backups(&ranch);
-    crate::back_up(&ranch, &dir).await;
+    crate::backup::back_up(&ranch, &dir).await;
     // A backup directory cannot replace a file.
     let blocked = ranch.dir().join("file");
     std::fs::write(&blocked, "").unwrap();
-    let message = crate::support::refusal(&crate::run(&ranch, &["backup", path(&blocked)]).await);
+    let message =
+        crate::support::refusal(&crate::backup::run(&ranch, &["backup", path(&blocked)]).await);
     assert!(message.contains(path(&blocked)), "{message}");
     let last_backup = async |ranch: &ranch_chaos::Ranch| {
-        crate::admin(ranch, Method::GET, "cluster", Value::Null).await.1["backup"].clone()
+        crate::backup::admin(ranch, Method::GET, "cluster", Value::Null).await.1["backup"].clone()
     };
     let reported = last_backup(&ranch).await;
     assert!(reported["failure"].as_str().unwrap().contains(path(&blocked)), "{reported}");
@@ -93,14 +94,14 @@ async fn a_failed_backup_is_reported_also_after_a_restart() {
     // The shard can be ready before the meta group has applied its last entry again.
     let is_reported =
         async || (last_backup(&ranch).await["ended_at"] == reported["ended_at"]).then_some(());
-    ranch_chaos::wait::until("the failed backup", crate::LIMIT, is_reported).await.unwrap();
-    let status = crate::run(&ranch, &["status"]).await;
+    ranch_chaos::wait::until("the failed backup", crate::backup::LIMIT, is_reported).await.unwrap();
+    let status = crate::backup::run(&ranch, &["status"]).await;
     assert_eq!(status.status.code(), Some(1));
     let status = String::from_utf8_lossy(&status.stdout);
     assert!(status.contains("FAILED") && status.contains("[backup_failed]"), "{status}");
-    crate::back_up(&ranch, &dir).await;
+    crate::backup::back_up(&ranch, &dir).await;
     // A warning does not change the exit status.
-    let status = crate::out(&ranch, &["status"]).await;
+    let status = crate::backup::out(&ranch, &["status"]).await;
     assert!(status.contains("[single_copy]") && !status.contains("no problems"), "{status}");
     let reported = last_backup(&ranch).await;
     assert_eq!((&reported["failure"], &reported["damaged_chunks"]), (&Value::Null, &json!(0)));

@@ -3,7 +3,7 @@
 
 use std::os::unix::fs::symlink;
 
-use crate::shell::Shell;
+use crate::cli::shell::Shell;
 use crate::support::{refusal, text};
 
 #[tokio::test]

@@ -7,7 +7,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 use tokio::process::Child;
 
-use crate::shell::Shell;
+use crate::cli::shell::Shell;
 use crate::support::{cli, refusal, small_ranch, stdout, text};
 
 /// Number of notes for an operation with many steps.

@@ -1,6 +1,6 @@
 //! Files as people have them: folders of texts, chains of phexts, and UTF-16.
 
-use crate::shell::Shell;
+use crate::cli::shell::Shell;
 use crate::support::refusal;
 
 #[tokio::test]

@@ -11,7 +11,7 @@ use ranch_chaos::wait::until;
 use ranch_chaos::{Cluster, Layout, Ranch};
 use serde_json::{Value, json};
 
-use crate::model::{Fault, Model, POISON};
+use crate::support::embedding_model::{Fault, Model, POISON};
 use crate::support::{BINARY, cli, stdout, text};
 
 const SECRET: &str = "sk-secret-of-the-model";

@@ -1,8 +1,5 @@
 //! Tests of the command line: `ranch up`, import and export, and error messages.
 
-// A test fails by panicking.
-#![allow(clippy::unwrap_used, clippy::expect_used)]
-
 mod bench;
 mod containers;
 mod data_loss;
@@ -14,7 +11,6 @@ mod locks;
 mod login;
 mod meaning;
 mod migration;
-mod model;
 mod paths;
 mod phexts;
 mod refusals;
@@ -28,8 +24,3 @@ mod transfers;
 mod tutorials;
 mod unencrypted_addresses;
 mod up;
-
-#[path = "../support/document.rs"]
-mod document;
-#[path = "../support/mod.rs"]
-mod support;

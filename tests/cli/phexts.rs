@@ -1,6 +1,6 @@
 //! An exported phext equals the imported one byte for byte.
 
-use crate::shell::Shell;
+use crate::cli::shell::Shell;
 use crate::support::refusal;
 
 type Coordinate = [u32; 9];

@@ -11,7 +11,7 @@ use ranch_chaos::client::endpoint;
 use ranch_chaos::{Client, Ranch};
 use serde_json::{Value, json};
 
-use crate::shell::Shell;
+use crate::cli::shell::Shell;
 use crate::support::{as_admin, cli, refusal, small_ranch, stdout};
 
 /// A phext whose scrolls are all deleted before the export.

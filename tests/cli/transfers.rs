@@ -4,7 +4,7 @@ use std::fs;
 
 use ranch_chaos::Layout;
 
-use crate::shell::Shell;
+use crate::cli::shell::Shell;
 use crate::support::launch;
 
 /// More than a command holds in memory.

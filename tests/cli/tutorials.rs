@@ -6,8 +6,8 @@ use std::process::Command;
 
 use ranch_chaos::layout::{free_ports, scratch_dir};
 
-use crate::document;
-use crate::model::Model;
+use crate::support::document;
+use crate::support::embedding_model::Model;
 use crate::support::{BINARY, text};
 
 /// Maximum time for a page, in seconds.

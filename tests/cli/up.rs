@@ -11,7 +11,7 @@ use ranch_chaos::wait::until;
 use ranch_chaos::{Client, HarnessError};
 use serde_json::Value;
 
-use crate::login::User;
+use crate::cli::login::User;
 use crate::support::up::{ready, up};
 use crate::support::{assert_answer, binary, refusal, stdout};
 

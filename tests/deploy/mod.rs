@@ -5,14 +5,7 @@
 //!
 //! The machines are namespaces, which only root can create as needed here.
 
-// A test fails by panicking.
-#![allow(clippy::unwrap_used, clippy::expect_used)]
-
-#[path = "../support/document.rs"]
-mod document;
 mod machines;
-#[path = "../support/programs.rs"]
-mod programs;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsStr;
@@ -23,12 +16,14 @@ use std::time::Instant;
 use machines::Machines;
 use serde_json::Value;
 
+use crate::support::{document, programs, this_test_args};
+
 /// Set for the process inside the namespaces, to the directory that it may use.
 const DIR_INSIDE: &str = "RANCH_TEST_DEPLOY";
 
 #[test]
 fn the_documented_steps_set_up_a_healthy_ranch() {
-    after_deployment("the_documented_steps_set_up_a_healthy_ranch", |machines| {
+    after_deployment(|machines| {
         replicas_are_balanced(machines);
         doctor_finds_no_problem(machines);
         alerts_use_existing_metrics(machines);
@@ -39,14 +34,14 @@ fn the_documented_steps_set_up_a_healthy_ranch() {
 
 #[test]
 fn the_documented_steps_recover_from_each_disaster() {
-    after_deployment("the_documented_steps_recover_from_each_disaster", |machines| {
+    after_deployment(|machines| {
         follow(machines, "docs/how-to/recovery.md", 14);
     });
 }
 
 #[test]
 fn one_server_gets_a_laptop_and_a_backup_and_grows() {
-    with_machines("one_server_gets_a_laptop_and_a_backup_and_grows", |machines| {
+    with_machines(|machines| {
         output_of(machines, "desk", DISTRIBUTE_PACKAGE);
         follow(machines, "docs/how-to/single-server.md", 8);
         let added = output_of(machines, "ranch1", "ranch tenant key add will 2>&1");
@@ -75,15 +70,15 @@ done
 ln -s /tmp/package/usr/local/bin /usr/local/bin";
 
 /// Deploys a ranch on new machines, and calls `test`.
-fn after_deployment(name: &str, test: fn(&Machines)) {
-    with_machines(name, |machines| {
+fn after_deployment(test: fn(&Machines)) {
+    with_machines(|machines| {
         follow(machines, "docs/how-to/deploy.md", 14);
         test(machines);
     });
 }
 
-/// Runs the test `name` again in new namespaces. There it creates the machines, and calls `test`.
-fn with_machines(name: &str, test: impl Fn(&Machines)) {
+/// Runs the calling test again in new namespaces. There it creates the machines, and calls `test`.
+fn with_machines(test: impl Fn(&Machines)) {
     if let Some(dir) = std::env::var_os(DIR_INSIDE) {
         return test(&Machines::build(Path::new(&dir)));
     }
@@ -97,7 +92,7 @@ fn with_machines(name: &str, test: impl Fn(&Machines)) {
         .args(["--net", "--mount", "--pid", "--ipc", "--uts", "--fork", "--kill-child"])
         .args(["--mount-proc", "sh", "-c", "\"$@\"; exit $?", "sh"])
         .arg(std::env::current_exe().unwrap())
-        .args([name, "--exact", "--nocapture"])
+        .args(this_test_args())
         .env(DIR_INSIDE, dir.path())
         .status()
         .unwrap();

@@ -14,10 +14,10 @@ use ranch_proto::GroupId;
 use ranch_store::keys::Kind;
 use ranch_store::{StateOptions, StateStore};
 
+use crate::failover::{LIMIT, TENANT, judge, leader_and_follower, load, wait_until_healthy};
 use crate::support::{
     cli, launch, ranch_with, refusal, stdout, wait_until_applied, wait_until_balanced,
 };
-use crate::{LIMIT, TENANT, judge, leader_and_follower, load, wait_until_healthy};
 
 const AT: &str = "1.1.1/1.1.1/1.1.1";
 const TEXT: &str = "feed the horses";

@@ -5,8 +5,8 @@ use std::process::Command;
 
 use ranch_chaos::{Cluster, Layout, Ranch};
 
+use crate::failover::{LIMIT, TENANT, judge, load, wait_until_healthy};
 use crate::support::{cli, launch, text, wait_until_balanced};
-use crate::{LIMIT, TENANT, judge, load, wait_until_healthy};
 
 /// Waits until the ranch is healthy and has the names and addresses of the current `ranch.toml`.
 async fn wait_for_configured_addresses(ranch: &Ranch) {

@@ -7,8 +7,8 @@ use ranch_chaos::wait::until;
 use ranch_chaos::{Client, Ranch};
 use serde_json::Value;
 
+use crate::failover::{LIMIT, TENANT};
 use crate::support::{cli, ranch_with, stdout};
-use crate::{LIMIT, TENANT};
 
 const HOUR_S: u64 = 3_600;
 const BRIEF_S: u64 = 4;

@@ -15,9 +15,9 @@ use ranch_chaos::wait::until;
 use ranch_config::StorageConfig;
 use tempfile::TempDir;
 
+use crate::failover::{LIMIT, TENANT, judge, leader_and_follower, load};
 use crate::support::BINARY;
 use crate::support::programs::skip;
-use crate::{LIMIT, TENANT, judge, leader_and_follower, load};
 
 /// Size of a node's disk, a tenth of which is reserved.
 const DISK_MIB: u64 = 1_024;

@@ -7,8 +7,8 @@ use ranch_chaos::ranch::ADMIN_KEY;
 use ranch_chaos::wait::until;
 use ranch_chaos::{Cluster, Ranch};
 
+use crate::failover::{LIMIT, TENANT, wait_until_healthy};
 use crate::support::{cli, ranch_with, text};
-use crate::{LIMIT, TENANT, wait_until_healthy};
 
 /// Time for which an idle ranch is observed: longer than a leader may be without an
 /// acknowledgement.

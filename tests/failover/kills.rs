@@ -9,8 +9,8 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
+use crate::failover::{LIMIT, TENANT, full_load, judge, leader_and_follower, wait_until_healthy};
 use crate::support::ranch_with;
-use crate::{LIMIT, TENANT, full_load, judge, leader_and_follower, wait_until_healthy};
 
 /// R6: no request fails because a follower is killed.
 #[tokio::test]

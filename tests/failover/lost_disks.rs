@@ -5,8 +5,8 @@ use std::fs;
 use ranch_chaos::Cluster;
 use ranch_chaos::cluster::Shard;
 
+use crate::failover::{LIMIT, TENANT, judge, leader_and_follower, load, wait_until_healthy};
 use crate::support::ranch_with;
-use crate::{LIMIT, TENANT, judge, leader_and_follower, load, wait_until_healthy};
 
 /// Number of log entries after which a shard purges the first ones.
 const ENTRIES: usize = 400;

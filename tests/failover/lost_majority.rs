@@ -9,8 +9,8 @@ use ranch_chaos::wait::until;
 use ranch_chaos::{Cluster, Layout, Ranch};
 use serde_json::{Value, json};
 
+use crate::failover::{LIMIT, TENANT};
 use crate::support::{BINARY, cli, command, launch, refusal, stdout, text, wait_until_applied};
-use crate::{LIMIT, TENANT};
 
 pub(crate) const PHEXT: &str = "notes";
 pub(crate) const AT: &str = "1.1.1/1.1.1/1.1.1";

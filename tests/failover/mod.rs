@@ -2,9 +2,6 @@
 //! verifies all responses. Tests name the promises of `chaos/README.md` that they check, such as
 //! R1.
 
-// A test fails by panicking.
-#![allow(clippy::unwrap_used, clippy::expect_used)]
-
 mod divergent_replicas;
 mod exchanged_addresses;
 mod expiry;
@@ -15,14 +12,12 @@ mod lost_disks;
 mod lost_majority;
 mod returning_majority;
 
-#[path = "../support/mod.rs"]
-mod support;
-
 use std::time::Duration;
 
 use ranch_chaos::workload::RunningWorkload;
 use ranch_chaos::{Cluster, Ranch};
-use support::judge;
+
+use crate::support::{self, judge};
 
 /// Time limit for an interruption of service and for a node to catch up. It is much longer than
 /// promised, because these are debug builds on any machine. `ranch-chaos` and

@@ -3,9 +3,9 @@
 use ranch_chaos::wait::until;
 use ranch_chaos::{Layout, Ranch};
 
-use crate::lost_majority::{AT, PHEXT, json_lines, read, run, wait_until_settled, write};
+use crate::failover::lost_majority::{AT, PHEXT, json_lines, read, run, wait_until_settled, write};
+use crate::failover::{LIMIT, TENANT};
 use crate::support::{cli, launch, refusal, stdout, wait_until_applied};
-use crate::{LIMIT, TENANT};
 
 const PREPARE: &str = "recover --name node1 --yes";
 const DROPPED: &str = "the prepared recovery is dropped";

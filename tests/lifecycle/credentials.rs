@@ -10,11 +10,11 @@ use ranch_net::tls::Identity;
 use ranch_proto::NodeId;
 use serde_json::Value;
 
-use crate::growing_ranch::GrowingRanch;
-use crate::refused_certificates::{links, security_of, soon, wait_for_link};
+use crate::lifecycle::growing_ranch::GrowingRanch;
+use crate::lifecycle::refused_certificates::{links, security_of, soon, wait_for_link};
+use crate::lifecycle::tls::{certs, secure};
+use crate::lifecycle::{LIMIT, TENANT, judge, load};
 use crate::support::{cli, refusal, stdout};
-use crate::tls::{certs, secure};
-use crate::{LIMIT, TENANT, judge, load};
 
 const RECOVERY_KEY: &str = "pmb-v1-a-key-that-replaces-a-lost-one";
 

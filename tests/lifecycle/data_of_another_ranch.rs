@@ -8,11 +8,11 @@ use ranch_chaos::wait::until;
 use ranch_chaos::{Layout, Ranch};
 use serde_json::{Value, json};
 
-use crate::growing_ranch::GrowingRanch;
-use crate::join::{NewMachine, last_error};
-use crate::refusals::{cluster_state, matches};
+use crate::lifecycle::growing_ranch::GrowingRanch;
+use crate::lifecycle::join::{NewMachine, last_error};
+use crate::lifecycle::refusals::{cluster_state, matches};
+use crate::lifecycle::{LIMIT, TENANT, judge, load};
 use crate::support::launch;
-use crate::{LIMIT, TENANT, judge, load};
 
 const AT: &str = "1.1.1/1.1.1/1.1.1";
 

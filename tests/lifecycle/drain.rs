@@ -2,9 +2,9 @@
 
 use ranch_chaos::Layout;
 
-use crate::growing_ranch::{GrowingRanch, has_caught_up, leads};
+use crate::lifecycle::growing_ranch::{GrowingRanch, has_caught_up, leads};
+use crate::lifecycle::{LIMIT, TENANT, judge};
 use crate::support::{cli, full_load, refusal, stdout};
-use crate::{LIMIT, TENANT, judge};
 
 /// R7: nodes are drained, restarted and undrained one after another, and no request fails.
 #[tokio::test]

@@ -8,9 +8,9 @@ use ranch_proto::{NodeId, ReplicaId};
 use serde_json::Value;
 use tokio::time::sleep;
 
-use crate::growing_ranch::{GrowingRanch, leads, loads, shards};
+use crate::lifecycle::growing_ranch::{GrowingRanch, leads, loads, shards};
+use crate::lifecycle::{LIMIT, TENANT, judge, load, load_of_a_hundred};
 use crate::support::{cli, start_workload, stdout};
-use crate::{LIMIT, TENANT, judge, load, load_of_a_hundred};
 
 /// After this time, applied state is on disk (`flush_interval_ms`).
 const FLUSHED: Duration = Duration::from_secs(4);

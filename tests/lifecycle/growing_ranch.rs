@@ -10,8 +10,8 @@ use ranch_chaos::wait::until;
 use ranch_chaos::{Layout, Ranch, Response};
 use serde_json::Value;
 
+use crate::lifecycle::{LIMIT, TENANT};
 use crate::support::BINARY;
-use crate::{LIMIT, TENANT};
 
 /// A ranch with more machines in its layout than it uses.
 pub struct GrowingRanch {

@@ -10,8 +10,8 @@ use ranch_chaos::wait::until;
 use ranch_chaos::{Layout, Ranch};
 use tokio::process::{Child, Command};
 
-use crate::LIMIT;
-use crate::growing_ranch::GrowingRanch;
+use crate::lifecycle::LIMIT;
+use crate::lifecycle::growing_ranch::GrowingRanch;
 use crate::support::{binary, refusal, stdout};
 
 /// A second router, with HTTPS.

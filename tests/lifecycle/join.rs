@@ -13,10 +13,10 @@ use ranch_chaos::reaper::Reaper;
 use ranch_chaos::wait::until;
 use serde_json::Value;
 
-use crate::growing_ranch::{GrowingRanch, leads, loads};
-use crate::refusals::{cluster_state, matches};
+use crate::lifecycle::growing_ranch::{GrowingRanch, leads, loads};
+use crate::lifecycle::refusals::{cluster_state, matches};
+use crate::lifecycle::{LIMIT, judge, load};
 use crate::support::{BINARY, cli, stdout};
-use crate::{LIMIT, judge, load};
 
 const OTHER_RANCH: &str = "the token is of another ranch: make one with `ranch node token` in this \
                        one, or correct the address";
@@ -179,7 +179,7 @@ async fn refused_joins_are_explained_and_change_nothing() {
         ("hello", "x", &own, None, "no join token: they are made by `ranch node token`"),
         (good, "node2", &own, None, NAME_TAKEN),
         (good, "x", &taken, None, "cannot listen on … in use … Choose another `addr`"),
-        (good, "x", &own, Some(crate::versions::VERSION_5), TOO_OLD),
+        (good, "x", &own, Some(crate::lifecycle::versions::VERSION_5), TOO_OLD),
         (good, "x", &own, Some("1-6/5-6"), NO_COMMON_PROTOCOL),
     ] {
         let mut process = new_machine.joining_as(at, token, name, addr, &[]);
@@ -212,7 +212,7 @@ async fn join_with_certificate(growing: &GrowingRanch, new_machine: &NewMachine,
     let certs = new_machine.dir.join("certs").to_string_lossy().into_owned();
     for args in [&["init", "--ca-only"][..], &["issue", "x", "--id", "9"]] {
         let args = [args, &["--dir", &certs]].concat();
-        stdout(&crate::tls::certs(&growing.ranch, &args).await);
+        stdout(&crate::lifecycle::tls::certs(&growing.ranch, &args).await);
     }
     let at = growing.ranch.node_config(1).unwrap().addr;
     let own = new_machine.addr.to_string();

@@ -13,13 +13,13 @@ use ranch_net::tls::Security;
 use ranch_proto::schema::{JoinRequest, NodeRecord};
 use ranch_proto::versions::SupportedVersions;
 
-use crate::growing_ranch::{GrowingRanch, leads, loads};
-use crate::join::{NewMachine, refused, token};
-use crate::refusals::cluster_state;
-use crate::refused_certificates::{expire, node, security_of};
+use crate::lifecycle::growing_ranch::{GrowingRanch, leads, loads};
+use crate::lifecycle::join::{NewMachine, refused, token};
+use crate::lifecycle::refusals::cluster_state;
+use crate::lifecycle::refused_certificates::{expire, node, security_of};
+use crate::lifecycle::tls::{certs, secure};
+use crate::lifecycle::{LIMIT, judge, load};
 use crate::support::{cli, refusal, stdout};
-use crate::tls::{certs, secure};
-use crate::{LIMIT, judge, load};
 
 impl NewMachine {
     /// Directory of its certificates.

@@ -7,8 +7,8 @@ use bytes::Bytes;
 use ranch_chaos::Layout;
 use serde_json::Value;
 
-use crate::growing_ranch::{GrowingRanch, loads, shards};
-use crate::{LIMIT, judge, load};
+use crate::lifecycle::growing_ranch::{GrowingRanch, loads, shards};
+use crate::lifecycle::{LIMIT, judge, load};
 
 /// Size of each text, to make the replicas large.
 const TEXT_BYTES: usize = 40 << 10;

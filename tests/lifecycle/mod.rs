@@ -2,9 +2,6 @@
 //! The checker of `ranch-chaos` verifies all responses. Tests name the promises of
 //! `chaos/README.md` that they check, such as R1.
 
-// A test fails by panicking.
-#![allow(clippy::unwrap_used, clippy::expect_used)]
-
 mod credentials;
 mod data_of_another_ranch;
 mod drain;
@@ -26,18 +23,12 @@ mod versions;
 mod wrong_addresses;
 mod zones;
 
-// This suite uses only a part of it.
-#[allow(dead_code)]
-#[path = "../cli/model.rs"]
-mod embedding_model;
-#[path = "../support/mod.rs"]
-mod support;
-
 use std::time::Duration;
 
 use ranch_chaos::workload::RunningWorkload;
 use ranch_chaos::{Ranch, Workload};
-use support::judge;
+
+use crate::support::{self, judge};
 
 /// Time limit. It is much longer than needed, because these are debug builds on any machine. It
 /// finds operations that never finish.

@@ -16,9 +16,9 @@ use ranch_model::{
 };
 use ranch_proto::versions::FORMATS;
 
-use crate::LIMIT;
+use crate::lifecycle::LIMIT;
+use crate::lifecycle::versions::{OLD_FORMAT, VERSION_5, VERSIONS};
 use crate::support::BINARY;
-use crate::versions::{OLD_FORMAT, VERSION_5, VERSIONS};
 
 const REPLAYS_MAX: usize = 60;
 

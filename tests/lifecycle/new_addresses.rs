@@ -5,8 +5,8 @@ use std::fs;
 use ranch_chaos::Layout;
 use ranch_chaos::layout::free_ports;
 
-use crate::growing_ranch::{GrowingRanch, has_caught_up};
-use crate::{LIMIT, judge, load};
+use crate::lifecycle::growing_ranch::{GrowingRanch, has_caught_up};
+use crate::lifecycle::{LIMIT, judge, load};
 
 /// R7: a node that restarts with another address announces it, and the others use it, although
 /// their `ranch.toml` has the old one.

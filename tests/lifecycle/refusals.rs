@@ -5,10 +5,10 @@ use std::fs;
 use ranch_chaos::Layout;
 use serde_json::{Value, json};
 
-use crate::growing_ranch::{GrowingRanch, shards};
-use crate::join::{NewMachine, last_error};
+use crate::lifecycle::growing_ranch::{GrowingRanch, shards};
+use crate::lifecycle::join::{NewMachine, last_error};
+use crate::lifecycle::{LIMIT, TENANT};
 use crate::support::{cli, refusal};
-use crate::{LIMIT, TENANT};
 
 /// State that a refused operation must not change, of a ranch of three machines: the list of
 /// machines and the placement of all replicas. Waits until all groups have a leader, because

@@ -13,11 +13,11 @@ use ranch_net::tls::{CertFiles, Identity, Material, Security};
 use ranch_proto::schema::{Request, Vote, VoteRequest, request};
 use ranch_proto::{NodeId, ReplicaId, ShardError};
 
-use crate::LIMIT;
-use crate::growing_ranch::GrowingRanch;
-use crate::refusals::cluster_state;
+use crate::lifecycle::LIMIT;
+use crate::lifecycle::growing_ranch::GrowingRanch;
+use crate::lifecycle::refusals::cluster_state;
+use crate::lifecycle::tls::{certs, secure};
 use crate::support::{as_admin, binary, cli, stdout, text};
-use crate::tls::{certs, secure};
 
 /// Credentials of the process `stem`, from the certificates in `dir`.
 pub fn security_of(dir: &Path, stem: &str, identity: &Identity) -> Security {

@@ -29,11 +29,12 @@ use ranch_proto::versions::FORMATS;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use crate::embedding_model::{Fault, Model};
-use crate::growing_ranch::GrowingRanch;
+use crate::lifecycle::growing_ranch::GrowingRanch;
+use crate::lifecycle::versions::{OLD, OLD_FORMAT, VERSION_5, VERSIONS};
+use crate::lifecycle::{LIMIT, judge};
+use crate::support;
+use crate::support::embedding_model::{Fault, Model};
 use crate::support::{BINARY, cli, refusal, stdout};
-use crate::versions::{OLD, OLD_FORMAT, VERSION_5, VERSIONS};
-use crate::{LIMIT, judge, support};
 
 /// Binary of a release, to create its data or to upgrade from it. Without it, this binary imitates
 /// the previous release.

@@ -7,10 +7,10 @@ use ranch_chaos::{Cluster, Layout, Ranch, Workload};
 use ranch_placement::ShardRing;
 use ranch_proto::GroupId;
 
-use crate::growing_ranch::GrowingRanch;
+use crate::lifecycle::growing_ranch::GrowingRanch;
+use crate::lifecycle::versions::{VERSION_5, VERSIONS};
+use crate::lifecycle::{LIMIT, TENANT, judge, load, load_of_a_hundred};
 use crate::support::{LOAD_RATE_PER_S, cli, ranch_with, refusal, start_workload, stdout};
-use crate::versions::{VERSION_5, VERSIONS};
-use crate::{LIMIT, TENANT, judge, load, load_of_a_hundred};
 
 const AT: &str = "1.1.1/1.1.1/1.1.1";
 

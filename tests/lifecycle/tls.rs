@@ -7,9 +7,9 @@ use ranch_chaos::ranch::ADMIN_KEY;
 use ranch_chaos::wait::until;
 use ranch_chaos::{Layout, Ranch};
 
-use crate::growing_ranch::GrowingRanch;
+use crate::lifecycle::growing_ranch::GrowingRanch;
+use crate::lifecycle::{LIMIT, judge, load};
 use crate::support::{cli, refusal, stdout};
-use crate::{LIMIT, judge, load};
 
 /// A layout with TLS.
 pub fn secure() -> Layout {

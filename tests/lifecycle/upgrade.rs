@@ -15,7 +15,7 @@ use ranch_chaos::wait::until;
 use ranch_chaos::{Client, Workload, check};
 use serde_json::{Value, json};
 
-use crate::LIMIT;
+use crate::lifecycle::LIMIT;
 use crate::support::up::{ready, up};
 use crate::support::{BINARY, LOAD_RATE_PER_S, p999, refusal, stdout};
 

@@ -12,9 +12,9 @@ use ranch_chaos::workload::RunningWorkload;
 use ranch_proto::versions::{FORMATS, PROTOCOLS};
 use serde_json::Value;
 
-use crate::growing_ranch::{GrowingRanch, has_caught_up, shards};
+use crate::lifecycle::growing_ranch::{GrowingRanch, has_caught_up, shards};
+use crate::lifecycle::{LIMIT, TENANT, judge, load};
 use crate::support::{cli, stdout};
-use crate::{LIMIT, TENANT, judge, load};
 
 /// Formats and protocols of the previous release.
 pub const OLD: &str = "5-6/4-4";

@@ -4,8 +4,8 @@ use std::fs;
 
 use ranch_chaos::Layout;
 
-use crate::LIMIT;
-use crate::growing_ranch::GrowingRanch;
+use crate::lifecycle::LIMIT;
+use crate::lifecycle::growing_ranch::GrowingRanch;
 
 #[tokio::test]
 async fn a_machine_with_wrong_addresses_exits_and_names_them() {

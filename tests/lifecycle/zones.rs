@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use ranch_chaos::Layout;
 use serde_json::Value;
 
-use crate::growing_ranch::{GrowingRanch, loads, shards};
-use crate::{LIMIT, judge, load};
+use crate::lifecycle::growing_ranch::{GrowingRanch, loads, shards};
+use crate::lifecycle::{LIMIT, judge, load};
 
 const ZONES: u64 = 3;
 

@@ -10,11 +10,11 @@ use tempfile::TempDir;
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::process::Command;
 
-use crate::commands::{Row, Tenant};
-use crate::conditions::{Condition, Outcome, SHORT_IDLE_TIMEOUT_S};
-use crate::s3_server::{BUCKET, S3Server};
+use crate::network::commands::{Row, Tenant};
+use crate::network::conditions::{Condition, Outcome, SHORT_IDLE_TIMEOUT_S};
+use crate::network::{LIMIT, state};
+use crate::support::s3_server::{BUCKET, S3Server};
 use crate::support::{self, stdout};
-use crate::{LIMIT, state};
 
 /// Texts that blame something other than the network, or give advice that a user cannot follow.
 const WRONG_CAUSES: [&str; 6] =

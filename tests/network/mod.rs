@@ -5,9 +5,6 @@
 //! the table, `conditions.rs` its columns, and `cell.rs` the rules for one cell. `output.rs` uses
 //! the same rows to check what the commands print.
 
-// A test fails by panicking.
-#![allow(clippy::unwrap_used, clippy::expect_used)]
-
 mod cell;
 mod commands;
 mod conditions;
@@ -16,23 +13,17 @@ mod special;
 mod state;
 mod transfers;
 
-#[path = "../backup/s3_server.rs"]
-#[allow(dead_code)]
-mod s3_server;
-#[path = "../support/mod.rs"]
-mod support;
-
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures_util::{StreamExt, stream};
 use ranch_chaos::{Layout, Ranch};
 
+use crate::support::s3_server::{Kind, S3Server};
+use crate::support::{self, BINARY, stdout};
 use cell::{Cell, Servers};
 use commands::Row;
 use conditions::CONDITIONS;
-use s3_server::{Kind, S3Server};
-use support::{BINARY, stdout};
 
 /// Maximum time for anything that a test waits for.
 const LIMIT: Duration = Duration::from_mins(2);

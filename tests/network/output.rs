@@ -4,10 +4,10 @@
 use futures_util::{StreamExt, stream};
 use serde_json::{Deserializer, Value};
 
-use crate::cell::{Cell, Run, Servers};
-use crate::commands::{self, Row, global, row};
+use crate::network::cell::{Cell, Run, Servers};
+use crate::network::commands::{self, Row, global, row};
+use crate::network::{CONCURRENT_CELLS, launch, state};
 use crate::support::stdout;
-use crate::{CONCURRENT_CELLS, launch, state};
 
 /// Rows for the commands that the table omits, and for other forms of its commands.
 const FURTHER_ROWS: &[Row] = &[

@@ -10,7 +10,7 @@ use ranch_chaos::wait::until;
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::process::Command;
 
-use crate::LIMIT;
+use crate::network::LIMIT;
 use crate::support::{as_admin, cli, command, launch, refusal, small_ranch, stdout};
 
 pub async fn relay_with(server: std::net::SocketAddr, rule: &str) -> Relay {

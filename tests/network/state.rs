@@ -12,7 +12,7 @@ use ranch_chaos::wait::until;
 use ranch_chaos::{Client, Ranch, Response};
 use serde_json::Value;
 
-use crate::LIMIT;
+use crate::network::LIMIT;
 use crate::support::text;
 
 /// The text of the large scroll. Descriptions call it `LARGE`. Backups cannot compress it much.

@@ -8,8 +8,8 @@ use ranch_chaos::relay::Relay;
 use ranch_chaos::wait::until;
 use tokio::process::Command;
 
-use crate::LIMIT;
-use crate::special::{relay_with, through};
+use crate::network::LIMIT;
+use crate::network::special::{relay_with, through};
 use crate::support::{cli, command, small_ranch, stdout};
 
 const SIZE: u64 = 6 << 20;

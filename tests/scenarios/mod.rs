@@ -2,12 +2,6 @@
 //! checker must always find. The simulation gives other faults to the same checkers, but it
 //! has neither real sockets nor real signals. `make chaos` runs all scenarios, and for longer.
 
-// A test fails by panicking.
-#![allow(clippy::unwrap_used, clippy::expect_used)]
-
-#[path = "../support/mod.rs"]
-mod support;
-
 use std::time::Duration;
 
 use ranch_chaos::run::{Plan, run};
@@ -17,7 +11,7 @@ use ranch_chaos::world::relay::Relay;
 use ranch_chaos::{Scenario, Workload, World, check, report};
 
 use crate::support::programs::skip;
-use crate::support::{BINARY, small_ranch};
+use crate::support::{BINARY, small_ranch, this_test_args};
 
 /// Factor for promised times, because these are debug builds on any machine.
 const SLACK: f64 = 10.0;
@@ -50,13 +44,13 @@ async fn check_scenario(mut scenario: Scenario, seed: u64, duration: Duration) {
     }
 }
 
-/// Runs the test `name` again in namespaces in which packets can be delayed.
-async fn run_in_world(name: &str) {
+/// Runs the calling test again in namespaces in which packets can be delayed.
+async fn run_in_world() {
     let Some(world) = World::granted().ok().filter(|_| Relay::is_possible()) else {
         return skip("delaying packets needs namespaces and /dev/net/tun");
     };
     let mut test = world.command(&std::env::current_exe().unwrap());
-    let status = test.args([name, "--exact", "--nocapture"]).env(IN_WORLD, "1").status().await;
+    let status = test.args(this_test_args()).env(IN_WORLD, "1").status().await;
     assert!(status.unwrap().success(), "the test in the namespaces failed");
 }
 
@@ -149,7 +143,7 @@ async fn a_bad_day() {
 #[tokio::test(flavor = "multi_thread")]
 async fn three_sites() {
     if std::env::var_os(IN_WORLD).is_none() {
-        return run_in_world("three_sites").await;
+        return run_in_world().await;
     }
     let mut scenario = Scenario::find("three-sites").unwrap();
     scenario.faults.truncate(1);

@@ -1,7 +1,5 @@
 //! A small deterministic model behind an endpoint for embeddings, whose faults a test chooses.
 
-// The suite `lifecycle` includes this file by its path, which changes the default for modules.
-#[path = "model/profiles.rs"]
 pub mod profiles;
 
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};

@@ -1,9 +1,9 @@
 //! Helpers of all test suites: the binary, a running ranch, and its command line.
 
-// Each suite is a separate crate and uses only some of the helpers.
-#![allow(dead_code)]
-
+pub mod document;
+pub mod embedding_model;
 pub mod programs;
+pub mod s3_server;
 pub mod up;
 
 use std::ffi::OsStr;
@@ -22,6 +22,9 @@ use tokio::process::Command;
 
 /// Path of the tested binary.
 pub const BINARY: &str = env!("CARGO_BIN_EXE_ranch");
+
+/// Deadline for anything that a test waits for. It detects hangs and says nothing about speed.
+pub const LIMIT: Duration = Duration::from_mins(2);
 
 /// Requests per second of the usual load. It leaves most of two cores to the tests that run at the
 /// same time.
@@ -196,4 +199,11 @@ pub fn text(bytes: &[u8]) -> String {
 #[track_caller]
 pub fn assert_answer(answer: &Response, status: u16, body: &str) {
     assert_eq!((answer.status, answer.text().as_str()), (status, body));
+}
+
+/// The arguments with which this binary runs only the calling test.
+pub fn this_test_args() -> [String; 3] {
+    let thread = std::thread::current();
+    let name = thread.name().filter(|name| name.contains("::")).expect("the thread of a test");
+    [name, "--exact", "--nocapture"].map(str::to_owned)
 }

@@ -1,6 +1,6 @@
 //! Decides about tests that cannot run on this machine, for lack of a program or a privilege.
 
-// Each suite is a separate crate and uses only some of the functions.
+// The suites of `raft` and `chaos` include this file, and use only some of the functions.
 #![allow(dead_code)]
 
 use std::env;

@@ -12,9 +12,8 @@ use serde_json::json;
 use tempfile::TempDir;
 use tokio::process::{Child, Command};
 
-use crate::LIMIT;
 use crate::support::programs::find_or_skip;
-use crate::support::{binary, stdout, text};
+use crate::support::{LIMIT, binary, stdout, text};
 
 pub const BUCKET: &str = "barn";
 const KEY_ID: &str = "GK0123456789abcdef01234567";

@@ -10,8 +10,8 @@ use serde_json::Value;
 use tokio::process::Command;
 
 use super::{Farm, HORSES, MACHINES, SECRET, has_error, paths};
-use crate::model::profiles::{self, Profile, Provider};
-use crate::model::{Fault, Model, POISON};
+use crate::support::embedding_model::profiles::{self, Profile, Provider};
+use crate::support::embedding_model::{Fault, Model, POISON};
 use crate::support::{cli, programs};
 
 /// Paragraphs of prose, code, Chinese, Korean and numbers, each of about `bytes`. Every sentence

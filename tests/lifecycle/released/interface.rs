@@ -9,7 +9,7 @@ use ranch_chaos::{Layout, Ranch};
 use tokio::process::Command;
 
 use super::releases;
-use crate::LIMIT;
+use crate::lifecycle::LIMIT;
 use crate::support::{BINARY, stdout};
 
 /// The list in the directory of a release.

@@ -11,9 +11,10 @@ use super::{
     Contents, NODES, RELEASED_BINARY, Release, assert_unchanged, install, layout, release_named,
     roll, unpack,
 };
-use crate::growing_ranch::GrowingRanch;
+use crate::lifecycle::growing_ranch::GrowingRanch;
+use crate::lifecycle::{LIMIT, judge};
+use crate::support;
 use crate::support::{cli, stdout};
-use crate::{LIMIT, judge, support};
 
 const NEW_ADMIN_KEY: &str = "pmb-v1-0123456789abcdef0123456789abcdef";
 

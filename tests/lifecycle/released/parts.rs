@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::{Tenant, admin, members, succeeded};
-use crate::LIMIT;
+use crate::lifecycle::LIMIT;
 use crate::support::{cli, stdout};
 
 /// The phext of the scrolls that this module writes.

@@ -13,8 +13,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::{NODES, layout, members, parts, releases, succeeded, unpack};
-use crate::LIMIT;
-use crate::growing_ranch::GrowingRanch;
+use crate::lifecycle::LIMIT;
+use crate::lifecycle::growing_ranch::GrowingRanch;
 use crate::support::{cli, programs, stdout};
 
 const TENANT: &str = "unfinished";

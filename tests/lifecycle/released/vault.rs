@@ -14,7 +14,7 @@ use serde_json::Value;
 use tokio::process::Command;
 
 use super::{Tenant, contexts, path};
-use crate::LIMIT;
+use crate::lifecycle::LIMIT;
 use crate::support::{cli, stdout};
 
 /// The name of the synced folder, and of its phext.
