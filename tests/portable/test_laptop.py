@@ -12,13 +12,12 @@ from support import install_wheel, save, text_of, wait_until
 
 README = Path(__file__).parents[2] / "README.md"
 COMMANDS_MAX = 4
-FIRST_SCREEN_LINES = 30
 
 
 def commands_of_readme() -> list[list[str]]:
     """The commands in the block that begins with pipx."""
-    first_screen = "\n".join(README.read_text("utf-8").splitlines()[:FIRST_SCREEN_LINES])
-    [block] = (it for it in first_screen.split("```") if it.startswith("bash\npipx "))
+    blocks = README.read_text("utf-8").split("```")
+    [block] = (it for it in blocks if it.startswith("bash\npipx "))
     return [shlex.split(line, comments=True) for line in block.splitlines()[1:]]
 
 
