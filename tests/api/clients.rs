@@ -4,15 +4,12 @@
 use std::fs;
 use std::net::{Ipv4Addr, TcpListener};
 use std::process::{Child, Command, Output};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use ranch_chaos::Ranch;
 
 use crate::support::programs::find_or_skip;
-use crate::support::small_ranch;
-
-/// Maximum time until nginx listens.
-const START_TIMEOUT: Duration = Duration::from_secs(10);
+use crate::support::{LIMIT, small_ranch};
 
 const PYTHON: &str = r#"
 import http.client, os, sys, unicodedata
@@ -168,7 +165,7 @@ fn behind_nginx(ranch: &Ranch, key: &str) {
     let _nginx = Nginx(child);
     let started = Instant::now();
     while std::net::TcpStream::connect((Ipv4Addr::LOCALHOST, port)).is_err() {
-        assert!(started.elapsed() < START_TIMEOUT, "nginx listens");
+        assert!(started.elapsed() < LIMIT, "nginx listens");
         std::thread::yield_now();
     }
     // nginx itself refuses bodies larger than 1 MiB.

@@ -5,17 +5,14 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
 
 use ranch_chaos::layout::free_ports;
 use ranch_chaos::wait::until;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 
+use crate::support::LIMIT;
 use crate::support::programs::find_or_skip;
-
-const START_TIMEOUT: Duration = Duration::from_secs(20);
-const RESPONSE_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The code block of the document that contains `line`, without its fences.
 fn block_with(line: &str) -> String {
@@ -76,7 +73,7 @@ async fn check_write_arrives_once(start: impl FnOnce(SocketAddr, SocketAddr) -> 
     let front = free_ports(1).unwrap()[0];
     let _proxy = Proxy(start(front, router));
     let ready = async || TcpStream::connect(front).await.ok();
-    drop(until("the web server", START_TIMEOUT, ready).await.unwrap());
+    drop(until("the web server", LIMIT, ready).await.unwrap());
     let mut answers = Vec::new();
     for target in ["select", "insert?s=x"] {
         let mut stream = TcpStream::connect(front).await.unwrap();
@@ -86,7 +83,7 @@ async fn check_write_arrives_once(start: impl FnOnce(SocketAddr, SocketAddr) -> 
         stream.write_all(head.as_bytes()).await.unwrap();
         let mut answer = String::new();
         let reading = stream.read_to_string(&mut answer);
-        tokio::time::timeout(RESPONSE_TIMEOUT, reading).await.unwrap().unwrap();
+        tokio::time::timeout(LIMIT, reading).await.unwrap().unwrap();
         answers.push(answer);
     }
     let received = received.lock().unwrap().clone();

@@ -1,7 +1,6 @@
 //! Servers under the limits of an ordinary user (R14).
 
 use std::net::SocketAddr;
-use std::time::Duration;
 
 use ranch_chaos::neighbour::raise_open_files;
 use ranch_chaos::wait::until;
@@ -9,9 +8,7 @@ use ranch_chaos::{Client, Layout, Ranch};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-use crate::support::BINARY;
-
-const LIMIT: Duration = Duration::from_mins(1);
+use crate::support::{BINARY, LIMIT};
 
 /// Starts one node with an embedded router, and a stand-alone router, with these limits of open
 /// files. Returns the addresses of both routers.

@@ -14,20 +14,11 @@ use ranch_chaos::{Client, Layout, Ranch};
 use serde_json::{Value, json};
 use tokio::process::{Child, Command};
 
-use crate::support::{binary, launch, ranch_with};
+use crate::support::{LIMIT, admin, binary, launch, ranch_with};
 
-const LIMIT: Duration = Duration::from_secs(30);
 /// Maximum time until a change of a tenants file is effective.
 const EFFECTIVE_WITHIN: Duration = Duration::from_secs(5);
 const AT: &str = "1.1.1/1.1.1/1.1.1";
-
-/// Sends a request to the admin API. Returns status and body.
-async fn admin(client: &mut Client, method: Method, path: &str, body: Value) -> (u16, Value) {
-    let path = format!("/api/v2/admin/tenants/{path}");
-    let body = if body.is_null() { String::new() } else { body.to_string() };
-    let answer = client.send(method, &path, &[], body).await.unwrap();
-    (answer.status, serde_json::from_slice(&answer.body).unwrap_or_default())
-}
 
 /// R4: every router refuses a revoked key after a second.
 #[tokio::test]
@@ -37,10 +28,8 @@ async fn a_revoked_key_is_refused_by_every_router_within_a_second() {
     let inside = ranch.node_ids().into_iter().map(|id| ranch.node_config(id).unwrap().listen);
     let routers: Vec<SocketAddr> = inside.flatten().chain([ranch.addr()]).collect();
     assert_eq!(routers.len(), 4);
-    let mut admin_client = ranch.client(Some(ADMIN_KEY));
     for round in 0..3 {
-        let (status, created) =
-            admin(&mut admin_client, Method::POST, "will/keys", json!({})).await;
+        let (status, created) = admin(&ranch, Method::POST, "tenants/will/keys", json!({})).await;
         assert_eq!(status, 201, "{created}");
         let new_key = created["api_key"].as_str().unwrap();
         let mut clients: Vec<_> =
@@ -50,8 +39,8 @@ async fn a_revoked_key_is_refused_by_every_router_within_a_second() {
                 async || (client.select("p", AT).await.unwrap().status == 200).then_some(());
             until("the new key to be known", Duration::from_secs(1), known).await.unwrap();
         }
-        let path = format!("will/keys/{}", created["key_id"].as_str().unwrap());
-        assert_eq!(admin(&mut admin_client, Method::DELETE, &path, Value::Null).await.0, 200);
+        let path = format!("tenants/will/keys/{}", created["key_id"].as_str().unwrap());
+        assert_eq!(admin(&ranch, Method::DELETE, &path, Value::Null).await.0, 200);
         let revoked = Instant::now();
         for client in &mut clients {
             while client.select("p", AT).await.unwrap().status != 401 {
@@ -88,7 +77,6 @@ fn writers(ranch: &Ranch, key: &str, stop: &Arc<AtomicBool>) -> Vec<tokio::task:
 #[tokio::test]
 async fn a_purge_under_load_deletes_everything_and_late_writes_are_refused() {
     let (ranch, mut key) = ranch_with("will").await;
-    let mut admin_client = ranch.client(Some(ADMIN_KEY));
     for _ in 0..3 {
         let stop = Arc::new(AtomicBool::new(false));
         let running = writers(&ranch, &key, &stop);
@@ -97,10 +85,10 @@ async fn a_purge_under_load_deletes_everything_and_late_writes_are_refused() {
             assert_eq!(client.write(phext, AT, "old").await.unwrap().status, 200);
         }
         let (status, gone) =
-            admin(&mut admin_client, Method::DELETE, "will?purge=true", Value::Null).await;
+            admin(&ranch, Method::DELETE, "tenants/will?purge=true", Value::Null).await;
         assert_eq!((status, &gone["status"]), (200, &json!("purged")));
         let (status, created) =
-            admin(&mut admin_client, Method::POST, "add", json!({"tenant_id": "will"})).await;
+            admin(&ranch, Method::POST, "tenants/add", json!({"tenant_id": "will"})).await;
         assert_eq!(status, 201, "{created}");
         let mut new = ranch.client(created["api_key"].as_str());
         assert_eq!(new.read("index", AT).await.unwrap().status, 404);
@@ -114,7 +102,7 @@ async fn a_purge_under_load_deletes_everything_and_late_writes_are_refused() {
             stored += writer.await.unwrap();
         }
         assert!(stored > 0, "nothing was written during the purge");
-        let (_, left) = admin(&mut admin_client, Method::GET, "will/stats", Value::Null).await;
+        let (_, left) = admin(&ranch, Method::GET, "tenants/will/stats", Value::Null).await;
         assert_eq!((&left["scrolls"], &left["storage_used_bytes"]), (&json!(1), &json!(67)));
         key = created["api_key"].as_str().unwrap().to_owned();
     }
@@ -140,17 +128,15 @@ async fn a_purge_survives_a_crash_of_all_nodes() {
         ranch.start_all().unwrap();
         ranch.wait_ready().await.unwrap();
         let answer = purge.await.unwrap().unwrap();
-        let mut admin_client = ranch.client(Some(ADMIN_KEY)).with_limit(Duration::from_secs(15));
         if !matches!(answer.status, 200 | 202) {
             // It is unknown whether the purge has started, so it is requested again.
-            let path = format!("{id}?purge=true");
-            let (status, again) =
-                admin(&mut admin_client, Method::DELETE, &path, Value::Null).await;
+            let path = format!("tenants/{id}?purge=true");
+            let (status, again) = admin(&ranch, Method::DELETE, &path, Value::Null).await;
             assert!(matches!(status, 200 | 202 | 404), "{status} {again}");
         }
-        let path = format!("{id}/stats");
+        let path = format!("tenants/{id}/stats");
         let gone = async || {
-            let (status, _) = admin(&mut admin_client, Method::GET, &path, Value::Null).await;
+            let (status, _) = admin(&ranch, Method::GET, &path, Value::Null).await;
             (status == 404).then_some(())
         };
         until("the purge to finish", LIMIT, gone).await.unwrap();

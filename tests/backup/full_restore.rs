@@ -42,7 +42,7 @@ async fn a_backup_is_restored_into_a_ranch_of_another_size() {
     let phexts = ["barn", "notes"];
     let before = tenant_data(&ranch, "will", &phexts).await;
 
-    let running = support::full_load(&ranch, "busy", &busy, 71, LIMIT).await;
+    let running = support::full_load(&ranch, "busy", &busy, 71).await;
     let dir = backups(&ranch);
     let (started, began_us) = (Instant::now(), running.elapsed_us());
     let taken = back_up(&ranch, &dir).await;

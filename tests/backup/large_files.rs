@@ -11,15 +11,9 @@ use serde_json::{Value, json};
 use crate::backup::{
     LIMIT, admin, back_up, backups, chunk_files, empty, fill, out, path, run, tenant_data,
 };
-use crate::support::{BINARY, as_admin, cli, refusal, small_ranch, stdout, text};
+use crate::support::{BINARY, as_admin, cli, noise, refusal, small_ranch, stdout, text};
 
 const ATTRIBUTES: &str = "mtime_ms=-7&executable=true";
-
-fn noise(seed: u64, length: usize) -> Vec<u8> {
-    let mut bytes = vec![0; length];
-    fastrand::Rng::with_seed(seed).fill(&mut bytes);
-    bytes
-}
 
 async fn put(ranch: &Ranch, key: &str, target: &str, bytes: Vec<u8>) {
     let mut client = ranch.client(Some(key)).with_limit(LIMIT);

@@ -27,18 +27,14 @@ mod tls;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
-use std::time::Duration;
 
 use http::Method;
+use ranch_chaos::Ranch;
 use ranch_chaos::ranch::ADMIN_KEY;
 use ranch_chaos::wait::until;
-use ranch_chaos::{Layout, Ranch};
 use serde_json::{Value, json};
 
-use crate::support::{BINARY, cli, command, stdout};
-
-/// Time limit, sufficient for a slow machine.
-const LIMIT: Duration = Duration::from_mins(2);
+use crate::support::{LIMIT, admin, cli, command, empty, path, stdout};
 
 /// Runs `ranch` with the admin key.
 async fn run(ranch: &Ranch, args: &[&str]) -> std::process::Output {
@@ -61,10 +57,6 @@ fn start(ranch: &Ranch, args: &[&str]) -> tokio::process::Child {
     command(ranch, args).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap()
 }
 
-fn path(dir: &Path) -> &str {
-    dir.to_str().unwrap()
-}
-
 /// Directory for the backups of a ranch.
 fn backups(ranch: &Ranch) -> PathBuf {
     ranch.dir().join("backups")
@@ -77,22 +69,6 @@ fn tenant_in_manifest(dir: &Path, name: &Value, id: &str) -> Value {
     let manifest: Value = serde_json::from_str(manifest.lines().nth(1).unwrap()).unwrap();
     let tenants = manifest["tenants"].as_array().unwrap();
     tenants.iter().find(|tenant| tenant["tenant_id"] == id).unwrap().clone()
-}
-
-/// A ranch without tenants.
-async fn empty(nodes: u32, shards: u32) -> Ranch {
-    let layout = Layout { nodes, shards, replicas: nodes.min(3), ..Layout::default() };
-    Ranch::launch(BINARY, &layout).await.expect("a ranch starts")
-}
-
-/// Sends a request to an endpoint of the admin API.
-async fn admin(ranch: &Ranch, method: Method, below: &str, body: Value) -> (u16, Value) {
-    let mut client = ranch.client(Some(ADMIN_KEY)).with_limit(LIMIT);
-    let body = if body.is_null() { String::new() } else { body.to_string() };
-    let json = [("content-type", "application/json"), ("accept", "application/json")];
-    let target = format!("/api/v2/admin/{below}");
-    let answer = client.send(method, &target, &json, body).await.expect("an answer");
-    (answer.status, serde_json::from_slice(&answer.body).unwrap_or(Value::Null))
 }
 
 /// Writes scrolls `numbers` with different texts of `bytes` bytes.

@@ -21,7 +21,7 @@ async fn a_tenant_is_restored_under_a_new_id_or_its_own() {
     let mut client = ranch.client(Some(&key));
     client.write("barn", &crate::backup::at(1), "changed later").await.unwrap();
     let busy = ranch.add_tenant("busy").await.unwrap();
-    let running = support::load(&ranch, "busy", &busy, 74, LIMIT).await;
+    let running = support::load(&ranch, "busy", &busy, 74).await;
 
     // Under a new id, it gets a new key, which is shown once.
     let new = out(&ranch, &["restore", path(&dir), "--tenant", "will", "--as", "old"]).await;

@@ -1,7 +1,6 @@
 //! `ranch bench` spreads its clients, and deletes the tenants that it creates.
 
 use std::process::Stdio;
-use std::time::Duration;
 
 use http::Method;
 use ranch_chaos::Ranch;
@@ -12,9 +11,7 @@ use serde_json::Value;
 use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::process::Child;
 
-use crate::support::{command, small_ranch, text};
-
-const LIMIT: Duration = Duration::from_mins(1);
+use crate::support::{LIMIT, command, small_ranch, text};
 
 /// Starts a benchmark that creates its own tenants.
 fn bench(ranch: &Ranch, args: &[&str]) -> Child {

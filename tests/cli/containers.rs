@@ -1,15 +1,11 @@
 //! A node in a container, which cannot listen on the address at which others reach it.
 
-use std::time::Duration;
-
 use ranch_chaos::layout::free_ports;
 use ranch_chaos::wait::until;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::process::Command;
 
-use crate::support::binary;
-
-const START_TIMEOUT: Duration = Duration::from_secs(30);
+use crate::support::{LIMIT, binary};
 
 #[tokio::test]
 async fn a_node_listens_on_bind_instead_of_addr() {
@@ -25,6 +21,6 @@ async fn a_node_listens_on_bind_instead_of_addr() {
     command.args(["node", "--name", "one"]).current_dir(dir.path()).kill_on_drop(true);
     let mut node = command.spawn().unwrap();
     let connect = async || TcpStream::connect(bind).await.ok();
-    until("the node", START_TIMEOUT, connect).await.unwrap();
+    until("the node", LIMIT, connect).await.unwrap();
     node.kill().await.unwrap();
 }

@@ -9,10 +9,7 @@ use ranch_chaos::{Cluster, Layout, Ranch};
 use serde_json::Value;
 use tokio::net::TcpListener;
 
-use crate::support::{BINARY, cli, move_apart, ranch_with, refusal, stdout};
-
-/// Maximum time until the ranch reports a missing node.
-const LIMIT: Duration = Duration::from_secs(30);
+use crate::support::{BINARY, LIMIT, cli, move_apart, ranch_with, refusal, stdout};
 
 /// Findings of `ranch doctor`, and whether it succeeded.
 async fn examine(ranch: &Ranch, more: &[&str]) -> (Vec<Value>, bool) {

@@ -3,7 +3,6 @@
 use std::fs;
 use std::path::PathBuf;
 use std::process::{Output, Stdio};
-use std::time::Duration;
 
 use futures_util::future::join_all;
 use ranch_chaos::Ranch;
@@ -12,9 +11,7 @@ use rustix::process::{Pid, Signal, kill_process, kill_process_group};
 use tokio::io::AsyncWriteExt as _;
 use tokio::process::{Child, Command};
 
-use crate::support::{BINARY, cli, small_ranch, stdout, text};
-
-const LIMIT: Duration = Duration::from_mins(1);
+use crate::support::{BINARY, LIMIT, cli, small_ranch, stdout, text};
 
 #[tokio::test]
 async fn commands_run_one_at_a_time() {

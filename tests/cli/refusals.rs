@@ -5,15 +5,12 @@ use std::fs;
 use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::process::Output;
-use std::time::Duration;
 
 use ranch_chaos::layout::{Layout, free_ports};
 use ranch_chaos::wait::until;
 use ranch_chaos::{Cluster, Ranch};
 
-use crate::support::{binary, ranch_with, refusal};
-
-const LIMIT: Duration = Duration::from_mins(1);
+use crate::support::{LIMIT, binary, ranch_with, refusal};
 
 /// Runs a command that must exit by itself.
 async fn run(args: &[&str]) -> Output {

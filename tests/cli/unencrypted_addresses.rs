@@ -4,16 +4,13 @@
 use std::fs;
 use std::path::Path;
 use std::process::Stdio;
-use std::time::Duration;
 
 use ranch_chaos::layout::Layout;
 use ranch_chaos::ranch::ADMIN_KEY;
 use ranch_chaos::wait::until;
 use tokio::process::Command;
 
-use crate::support::{binary, refusal};
-
-const LIMIT: Duration = Duration::from_mins(1);
+use crate::support::{LIMIT, binary, refusal};
 
 /// Commands that listen only on loopback, each with its message after the start.
 const ROLES: [(&[&str], &str); 2] = [

@@ -3,7 +3,6 @@
 use std::net::TcpListener;
 use std::os::unix::fs::PermissionsExt;
 use std::process::Command;
-use std::time::Duration;
 
 use ranch_chaos::layout::{Deployment, Layout, free_ports};
 use ranch_chaos::process::Process;
@@ -13,9 +12,7 @@ use serde_json::Value;
 
 use crate::cli::login::User;
 use crate::support::up::{ready, up};
-use crate::support::{assert_answer, binary, refusal, stdout};
-
-const LIMIT: Duration = Duration::from_mins(2);
+use crate::support::{LIMIT, assert_answer, binary, refusal, stdout};
 
 /// Runs the last curl command that was printed.
 fn run_printed_example(up: &Process) -> String {

@@ -9,14 +9,14 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-use crate::failover::{LIMIT, TENANT, full_load, judge, leader_and_follower, wait_until_healthy};
-use crate::support::ranch_with;
+use crate::failover::{LIMIT, TENANT, judge, leader_and_follower, wait_until_healthy};
+use crate::support::{full_load, ranch_with};
 
 /// R6: no request fails because a follower is killed.
 #[tokio::test]
 async fn no_request_fails_because_of_a_killed_follower() {
     let (mut ranch, key) = ranch_with(TENANT).await;
-    let running = full_load(&ranch, &key, 12).await;
+    let running = full_load(&ranch, TENANT, &key, 12).await;
     let (_, follower) = leader_and_follower(&ranch).await;
     ranch.node(follower).unwrap().kill().unwrap();
     running.progress(300, LIMIT).await.expect("requests succeed");
@@ -31,7 +31,7 @@ async fn no_request_fails_because_of_a_killed_follower() {
 #[tokio::test]
 async fn no_data_is_lost_if_all_nodes_are_killed() {
     let (mut ranch, key) = ranch_with(TENANT).await;
-    let running = full_load(&ranch, &key, 13).await;
+    let running = full_load(&ranch, TENANT, &key, 13).await;
     ranch.kill_all_nodes().unwrap();
     ranch.start_all().unwrap();
     ranch.wait_ready().await.expect("every shard has a leader again");

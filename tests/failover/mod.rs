@@ -29,12 +29,7 @@ const TENANT: &str = "will";
 
 /// Starts load on a ranch and waits until requests succeed.
 async fn load(ranch: &Ranch, key: &str, seed: u64) -> RunningWorkload {
-    support::load(ranch, TENANT, key, seed, LIMIT).await
-}
-
-/// As [`load`], but see [`support::full_load`].
-async fn full_load(ranch: &Ranch, key: &str, seed: u64) -> RunningWorkload {
-    support::full_load(ranch, TENANT, key, seed, LIMIT).await
+    support::load(ranch, TENANT, key, seed).await
 }
 
 /// The node that leads the tenant's shard, and another one.

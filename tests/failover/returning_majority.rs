@@ -5,7 +5,7 @@ use ranch_chaos::{Layout, Ranch};
 
 use crate::failover::lost_majority::{AT, PHEXT, json_lines, read, run, wait_until_settled, write};
 use crate::failover::{LIMIT, TENANT};
-use crate::support::{cli, launch, refusal, stdout, wait_until_applied};
+use crate::support::{cli, launch, refusal, stdout, wait_for_log, wait_until_applied};
 
 const PREPARE: &str = "recover --name node1 --yes";
 const DROPPED: &str = "the prepared recovery is dropped";
@@ -29,11 +29,6 @@ fn start(ranch: &mut Ranch, nodes: &[u32]) {
 
 fn kill(ranch: &mut Ranch, nodes: &[u32]) {
     nodes.iter().try_for_each(|id| ranch.node(*id)?.kill()).unwrap();
-}
-
-async fn wait_for_log(ranch: &mut Ranch, node: u32, text: &str) {
-    let process = ranch.node(node).unwrap();
-    until(text, LIMIT, async || process.log().contains(text).then_some(())).await.unwrap();
 }
 
 /// Waits until one of the other nodes has stored a time after `after_ms` in this field.
@@ -60,7 +55,7 @@ async fn an_idle_majority_still_refuses_after_a_restart() {
     write(&ranch, &key, "on the survivor").await;
 
     start(&mut ranch, &OTHERS);
-    wait_for_log(&mut ranch, 1, "the cluster is split").await;
+    wait_for_log(&mut ranch, &[1], "the cluster is split").await;
     // No tenant has written on the other side, so the survivor keeps serving.
     write(&ranch, &key, "still on the survivor").await;
 }
@@ -71,7 +66,7 @@ async fn a_plan_is_dropped_if_the_lost_nodes_serve_again() {
     start(&mut ranch, &OTHERS);
     write(&ranch, &key, "after the plan").await;
     start(&mut ranch, &[1]);
-    wait_for_log(&mut ranch, 1, DROPPED).await;
+    wait_for_log(&mut ranch, &[1], DROPPED).await;
     wait_until_settled(&ranch, 3).await;
     assert_eq!(read(&ranch, &key).await, "after the plan");
 }
@@ -84,7 +79,7 @@ async fn a_router_refutes_a_plan_if_the_lost_nodes_have_served_and_failed_again(
     ranch.add_tenant("known-to-the-router").await.unwrap();
     kill(&mut ranch, &OTHERS);
     start(&mut ranch, &[1]);
-    wait_for_log(&mut ranch, 1, "ran after the plan was made").await;
+    wait_for_log(&mut ranch, &[1], "ran after the plan was made").await;
     start(&mut ranch, &OTHERS);
     assert_eq!(read(&ranch, &key).await, "after the plan");
 }
@@ -101,7 +96,7 @@ async fn a_cancelled_or_expired_plan_has_no_effect() {
     plan["planned_ms"] = (plan["planned_ms"].as_integer().unwrap() - 16 * 60_000).into();
     std::fs::write(&file, plan.to_string()).unwrap();
     start(&mut ranch, &[1]);
-    wait_for_log(&mut ranch, 1, "older than 15 minutes").await;
+    wait_for_log(&mut ranch, &[1], "older than 15 minutes").await;
     start(&mut ranch, &OTHERS);
     wait_until_settled(&ranch, 3).await;
     assert_eq!(read(&ranch, &key).await, "before");
@@ -122,7 +117,7 @@ async fn nodes_that_have_served_since_the_plan_refuse_to_stop() {
 
     start(&mut ranch, &OTHERS);
     for node in 1..=3 {
-        wait_for_log(&mut ranch, node, "the cluster is split").await;
+        wait_for_log(&mut ranch, &[node], "the cluster is split").await;
     }
     let mut client = ranch.client(Some(&key));
     let is_refused = async || (client.select(PHEXT, AT).await.ok()?.status == 503).then_some(());
@@ -168,7 +163,7 @@ async fn only_silence_counts_as_lost() {
     kill(&mut ranch, &OTHERS);
     std::fs::remove_dir_all(&ranch.node_config(2).unwrap().data_dir).unwrap();
     start(&mut ranch, &[2]);
-    wait_for_log(&mut ranch, 2, "waiting for the other nodes").await;
+    wait_for_log(&mut ranch, &[2], "waiting for the other nodes").await;
     let error = refusal(&run(&ranch, PREPARE).await);
     assert!(error.contains("node2 runs without data"), "{error}");
     stdout(&run(&ranch, "recover --name node1 --lost node2,node3").await);

@@ -10,7 +10,7 @@ use crate::support::{cli, full_load, refusal, stdout};
 #[tokio::test]
 async fn no_request_fails_during_a_rolling_restart_with_drains() {
     let (mut growing, key) = GrowingRanch::launch(&Layout::default(), 3).await;
-    let running = full_load(&growing.ranch, TENANT, &key, 41, LIMIT).await;
+    let running = full_load(&growing.ranch, TENANT, &key, 41).await;
     for id in 1..=3_u32 {
         let name = format!("node{id}");
         let drained = cli(&growing.ranch, &key, ["node", "drain", &name]).await;
@@ -36,7 +36,7 @@ async fn no_request_fails_during_a_rolling_restart_with_drains() {
 #[tokio::test]
 async fn no_request_fails_because_of_many_transfers() {
     let (growing, key) = GrowingRanch::launch(&Layout::default(), 3).await;
-    let running = full_load(&growing.ranch, TENANT, &key, 42, LIMIT).await;
+    let running = full_load(&growing.ranch, TENANT, &key, 42).await;
     let mut refused = 0;
     for attempt in 0..30_u32 {
         let (shard, to) = (1 + attempt % 4, 1 + attempt % 3);

@@ -22,7 +22,7 @@ async fn a_ranch_that_grew_to_three_machines_survives_the_loss_of_the_first() {
     let (mut growing, key) = GrowingRanch::launch(&Layout::default(), 1).await;
     let workload = Workload::new(growing.ranch.addr(), TENANT, &key);
     let workload = Workload { seed: 31, rate_per_s: Some(500.0), ..workload };
-    let running = start_workload(workload, LIMIT).await;
+    let running = start_workload(workload).await;
     running.progress(2_000, LIMIT).await.expect("shards have a log");
     sleep(FLUSHED).await;
     growing.add(2);

@@ -23,16 +23,10 @@ mod versions;
 mod wrong_addresses;
 mod zones;
 
-use std::time::Duration;
-
 use ranch_chaos::workload::RunningWorkload;
 use ranch_chaos::{Ranch, Workload};
 
-use crate::support::{self, judge};
-
-/// Time limit. It is much longer than needed, because these are debug builds on any machine. It
-/// finds operations that never finish.
-const LIMIT: Duration = Duration::from_mins(2);
+use crate::support::{self, LIMIT, judge};
 
 /// Tenant of the load.
 const TENANT: &str = "will";
@@ -58,10 +52,10 @@ async fn load_of_a_hundred(ranch: &Ranch, seed: u64) -> RunningWorkload {
         seed,
         ..Workload::new(ranch.addr(), &id, &key)
     };
-    support::start_workload(workload, LIMIT).await
+    support::start_workload(workload).await
 }
 
 /// Starts load on a ranch and waits until requests succeed.
 async fn load(ranch: &Ranch, key: &str, seed: u64) -> RunningWorkload {
-    support::load(ranch, TENANT, key, seed, LIMIT).await
+    support::load(ranch, TENANT, key, seed).await
 }

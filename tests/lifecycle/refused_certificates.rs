@@ -17,7 +17,7 @@ use crate::lifecycle::LIMIT;
 use crate::lifecycle::growing_ranch::GrowingRanch;
 use crate::lifecycle::refusals::cluster_state;
 use crate::lifecycle::tls::{certs, secure};
-use crate::support::{as_admin, binary, cli, stdout, text};
+use crate::support::{as_admin, binary, cli, stdout, text, wait_for_log};
 
 /// Credentials of the process `stem`, from the certificates in `dir`.
 pub fn security_of(dir: &Path, stem: &str, identity: &Identity) -> Security {
@@ -43,16 +43,6 @@ pub fn links(claimed: u32, security: Security, addr: SocketAddr) -> Links {
 
 pub fn soon() -> Instant {
     Instant::now() + Duration::from_secs(5)
-}
-
-/// Waits until the log of one of these nodes contains `what`.
-async fn wait_for_log(ranch: &mut Ranch, ids: &[u32], what: &str) {
-    let probe = async || {
-        let mut logs = ids.iter().map(|id| ranch.node(*id).unwrap().log());
-        logs.any(|log| log.contains(what)).then_some(())
-    };
-    let found = until(&format!("one of nodes {ids:?} to log {what:?}"), LIMIT, probe).await;
-    found.unwrap_or_else(|error| panic!("{error}"));
 }
 
 /// Waits for a link to node 1.

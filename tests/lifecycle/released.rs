@@ -34,7 +34,7 @@ use crate::lifecycle::versions::{OLD, OLD_FORMAT, VERSION_5, VERSIONS};
 use crate::lifecycle::{LIMIT, judge};
 use crate::support;
 use crate::support::embedding_model::{Fault, Model};
-use crate::support::{BINARY, cli, refusal, stdout};
+use crate::support::{BINARY, cli, path, refusal, stdout};
 
 /// Binary of a release, to create its data or to upgrade from it. Without it, this binary imitates
 /// the previous release.
@@ -215,10 +215,6 @@ async fn insert_once(client: &mut Client, place: &str) -> String {
 fn tar(args: &[&str], dir: &Path, names: &[&str]) {
     let done = Command::new("tar").args(args).arg("-C").arg(dir).args(names).status().unwrap();
     assert!(done.success(), "tar {args:?}");
-}
-
-fn path(path: &Path) -> &str {
-    path.to_str().unwrap()
 }
 
 /// Creates the data of a release with its binary.
@@ -508,7 +504,7 @@ async fn upgrade_and_roll_back(data: &Path, contents: &Contents, release: Releas
     // Without a limit, a node of a debug build could not keep up with those of a release.
     let load = |router, tenant: &str, key: &str, seed| {
         let workload = Workload::new(router, tenant, key);
-        support::start_workload(Workload { seed, rate_per_s: Some(50.0), ..workload }, LIMIT)
+        support::start_workload(Workload { seed, rate_per_s: Some(50.0), ..workload })
     };
     let old = load(addr, "old", &old_key, 92).await;
     let new = load(growing.ranch.addr(), "new", &new_key, 93).await;

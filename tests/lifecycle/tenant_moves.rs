@@ -50,7 +50,7 @@ async fn a_tenant_moves_through_all_shards_and_back_without_a_failed_request() {
         rate_per_s: Some(LOAD_RATE_PER_S),
         ..Workload::new(ranch.addr(), TENANT, &key)
     };
-    let running = start_workload(workload, LIMIT).await;
+    let running = start_workload(workload).await;
     let other = ranch.add_tenant("uploads").await.unwrap();
     let mut client = ranch.client(Some(&other)).with_limit(LIMIT);
     for round in 0..5 {

@@ -14,19 +14,15 @@ mod state;
 mod transfers;
 
 use std::collections::BTreeSet;
-use std::time::Duration;
 
 use futures_util::{StreamExt, stream};
-use ranch_chaos::{Layout, Ranch};
 
 use crate::support::s3_server::{Kind, S3Server};
-use crate::support::{self, BINARY, stdout};
+use crate::support::{self, LIMIT, empty, stdout};
 use cell::{Cell, Servers};
 use commands::Row;
 use conditions::CONDITIONS;
 
-/// Maximum time for anything that a test waits for.
-const LIMIT: Duration = Duration::from_mins(2);
 /// Cells that run at the same time. Most of them wait.
 const CONCURRENT_CELLS: usize = 40;
 
@@ -45,24 +41,19 @@ async fn check(servers: Servers<'_>, rows: &[Row]) {
     assert!(faults.is_empty(), "{} cells fail:\n\n{}", faults.len(), faults.join("\n\n"));
 }
 
-async fn launch(nodes: u32, shards: u32) -> Ranch {
-    let layout = Layout { nodes, shards, replicas: nodes, ..Layout::default() };
-    Ranch::launch(BINARY, &layout).await.unwrap()
-}
-
 #[tokio::test]
 async fn commands_for_scrolls() {
-    check(Servers { ranch: &launch(1, 1).await, s3: None }, commands::SCROLLS).await;
+    check(Servers { ranch: &empty(1, 1).await, s3: None }, commands::SCROLLS).await;
 }
 
 #[tokio::test]
 async fn commands_for_tenants() {
-    check(Servers { ranch: &launch(1, 2).await, s3: None }, commands::TENANTS).await;
+    check(Servers { ranch: &empty(1, 2).await, s3: None }, commands::TENANTS).await;
 }
 
 #[tokio::test]
 async fn commands_for_the_cluster() {
-    let ranch = launch(3, 1).await;
+    let ranch = empty(3, 1).await;
     // Otherwise, `ranch status` could see the leaders move.
     stdout(&support::as_admin(&ranch, ["node", "drain", "node3"]).await);
     check(Servers { ranch: &ranch, s3: None }, commands::CLUSTER).await;
@@ -70,7 +61,7 @@ async fn commands_for_the_cluster() {
 
 /// Backs up one tenant in each cell, and then restores it in each cell.
 async fn check_backups(s3: Option<&S3Server>) {
-    let ranch = launch(1, 1).await;
+    let ranch = empty(1, 1).await;
     let servers = Servers { ranch: &ranch, s3 };
     state::add_tenant(&ranch, "will", true).await;
     stdout(&servers.command(&["backup", &servers.location("will")]).output().await.unwrap());

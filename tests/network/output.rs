@@ -6,7 +6,7 @@ use serde_json::{Deserializer, Value};
 
 use crate::network::cell::{Cell, Run, Servers};
 use crate::network::commands::{self, Row, global, row};
-use crate::network::{CONCURRENT_CELLS, launch, state};
+use crate::network::{CONCURRENT_CELLS, empty, state};
 use crate::support::stdout;
 
 /// Rows for the commands that the table omits, and for other forms of its commands.
@@ -84,7 +84,7 @@ async fn check_row(servers: Servers<'_>, row: &Row) -> Result<(), String> {
 
 #[tokio::test]
 async fn every_command_follows_the_rules_for_output() {
-    let ranch = launch(3, 2).await;
+    let ranch = empty(3, 2).await;
     let servers = Servers { ranch: &ranch, s3: None };
     state::add_tenant(&ranch, "will", false).await;
     stdout(&servers.command(&["backup", &servers.location("will")]).output().await.unwrap());

@@ -8,9 +8,12 @@ pub mod up;
 
 use std::ffi::OsStr;
 use std::fs;
+use std::net::SocketAddr;
+use std::path::Path;
 use std::process::Output;
 use std::time::Duration;
 
+use http::Method;
 use ranch_chaos::history::{self, Operation};
 use ranch_chaos::ranch::{ADMIN_KEY, START_LIMIT};
 use ranch_chaos::relay::{Distance, Relay};
@@ -18,6 +21,7 @@ use ranch_chaos::verdict::latency;
 use ranch_chaos::wait::until;
 use ranch_chaos::workload::RunningWorkload;
 use ranch_chaos::{Cluster, Layout, Ranch, Response, Workload, check};
+use serde_json::Value;
 use tokio::process::Command;
 
 /// Path of the tested binary.
@@ -48,6 +52,38 @@ pub async fn launch(layout: &Layout, tenant: &str) -> (Ranch, String) {
         wait_until_applied(&ranch, 0).await;
     }
     (ranch, key)
+}
+
+/// Starts a ranch without tenants.
+pub async fn empty(nodes: u32, shards: u32) -> Ranch {
+    let layout = Layout { nodes, shards, replicas: nodes.min(3), ..Layout::default() };
+    Ranch::launch(BINARY, &layout).await.expect("a ranch starts")
+}
+
+/// The addresses of the embedded routers, followed by the stand-alone router's.
+pub fn routers(ranch: &Ranch) -> Vec<SocketAddr> {
+    let embedded = ranch.node_ids().into_iter().map(|id| ranch.node_config(id).unwrap().listen);
+    embedded.flatten().chain([ranch.addr()]).collect()
+}
+
+/// Sends a request to an endpoint of the admin API.
+pub async fn admin(ranch: &Ranch, method: Method, below: &str, body: Value) -> (u16, Value) {
+    let mut client = ranch.client(Some(ADMIN_KEY)).with_limit(LIMIT);
+    let body = if body.is_null() { String::new() } else { body.to_string() };
+    let json = [("content-type", "application/json"), ("accept", "application/json")];
+    let target = format!("/api/v2/admin/{below}");
+    let answer = client.send(method, &target, &json, body).await.expect("an answer");
+    (answer.status, serde_json::from_slice(&answer.body).unwrap_or(Value::Null))
+}
+
+/// Waits until one of the nodes `ids` has logged `what`.
+pub async fn wait_for_log(ranch: &mut Ranch, ids: &[u32], what: &str) {
+    let probe = async || {
+        let mut logs = ids.iter().map(|id| ranch.node(*id).unwrap().log());
+        logs.any(|log| log.contains(what)).then_some(())
+    };
+    let found = until(&format!("one of nodes {ids:?} to log {what:?}"), LIMIT, probe).await;
+    found.unwrap_or_else(|error| panic!("{error}"));
 }
 
 /// Puts a relay with this round trip and rate in front of each node. The nodes must not run yet.
@@ -91,34 +127,22 @@ pub async fn wait_until_balanced(ranch: &Ranch) {
     waited.expect("leaders are balanced");
 }
 
-/// Starts load on a tenant and waits, for at most `limit`, until requests succeed.
-pub async fn load(
-    ranch: &Ranch,
-    tenant: &str,
-    key: &str,
-    seed: u64,
-    limit: Duration,
-) -> RunningWorkload {
+/// Starts load on a tenant and waits until requests succeed.
+pub async fn load(ranch: &Ranch, tenant: &str, key: &str, seed: u64) -> RunningWorkload {
     let workload = Workload::new(ranch.addr(), tenant, key);
-    start_workload(Workload { seed, rate_per_s: Some(LOAD_RATE_PER_S), ..workload }, limit).await
+    start_workload(Workload { seed, rate_per_s: Some(LOAD_RATE_PER_S), ..workload }).await
 }
 
 /// As [`load`], but clients do not pause, so that a fault always interrupts requests. This uses the
 /// whole machine: add the test to the group `heavy` in `.config/nextest.toml`.
-pub async fn full_load(
-    ranch: &Ranch,
-    tenant: &str,
-    key: &str,
-    seed: u64,
-    limit: Duration,
-) -> RunningWorkload {
-    start_workload(Workload { seed, ..Workload::new(ranch.addr(), tenant, key) }, limit).await
+pub async fn full_load(ranch: &Ranch, tenant: &str, key: &str, seed: u64) -> RunningWorkload {
+    start_workload(Workload { seed, ..Workload::new(ranch.addr(), tenant, key) }).await
 }
 
-/// Starts `workload` and waits, for at most `limit`, until requests succeed.
-pub async fn start_workload(workload: Workload, limit: Duration) -> RunningWorkload {
+/// Starts `workload` and waits until requests succeed.
+pub async fn start_workload(workload: Workload) -> RunningWorkload {
     let running = workload.start();
-    running.progress(50, limit).await.expect("requests succeed");
+    running.progress(50, LIMIT).await.expect("requests succeed");
     running
 }
 
@@ -193,6 +217,18 @@ pub fn refusal(output: &Output) -> String {
 /// Output of a process as text.
 pub fn text(bytes: &[u8]) -> String {
     String::from_utf8_lossy(bytes).into_owned()
+}
+
+/// A path as a command argument.
+pub fn path(path: &Path) -> &str {
+    path.to_str().unwrap()
+}
+
+/// Incompressible bytes.
+pub fn noise(seed: u64, length: usize) -> Vec<u8> {
+    let mut bytes = vec![0; length];
+    fastrand::Rng::with_seed(seed).fill(&mut bytes);
+    bytes
 }
 
 /// Asserts the status and the complete body of a response.

@@ -1,16 +1,13 @@
 //! A process of `ranch up`.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use ranch_chaos::layout::Deployment;
 use ranch_chaos::process::{Process, Recipe};
 use ranch_chaos::reaper::Reaper;
 use ranch_chaos::wait::until;
 
-use super::BINARY;
-
-const LIMIT: Duration = Duration::from_mins(2);
+use super::{BINARY, LIMIT};
 
 /// Prepares `ranch up` with more arguments.
 pub fn up(deployment: &Deployment, more: &[&str]) -> Process {

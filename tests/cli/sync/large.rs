@@ -11,13 +11,7 @@ use tokio::process::Command;
 
 use super::processes::wait_for;
 use super::{Setup, files, save};
-use crate::support::{BINARY, binary, stdout};
-
-fn noise(seed: u64, length: usize) -> Vec<u8> {
-    let mut bytes = vec![0; length];
-    fastrand::Rng::with_seed(seed).fill(&mut bytes);
-    bytes
-}
+use crate::support::{BINARY, binary, noise, stdout};
 
 impl Setup {
     fn sync_through(&self, relay: &Relay, folder: &Path) -> Command {

@@ -122,7 +122,7 @@ async fn the_previous_release_is_upgraded_from_a_version_that_it_held_back() {
     growing.ranch.router().start().unwrap();
     growing.ranch.wait_ready().await.unwrap();
     let key = growing.ranch.add_tenant("busy").await.unwrap();
-    let running = support::load(&growing.ranch, "busy", &key, 94, LIMIT).await;
+    let running = support::load(&growing.ranch, "busy", &key, 94).await;
     roll(&mut growing.ranch, None, &[&running]).await;
     roll(&mut growing.ranch, Some(&release), &[&running]).await;
     assert_served(&growing, &contents).await;
@@ -144,7 +144,7 @@ async fn release_0_4_is_upgraded_from_a_version_that_is_not_served() {
     growing.ranch.router().start().unwrap();
     growing.ranch.wait_ready().await.unwrap();
     let key = growing.ranch.add_tenant("busy").await.unwrap();
-    let running = support::load(&growing.ranch, "busy", &key, 91, LIMIT).await;
+    let running = support::load(&growing.ranch, "busy", &key, 91).await;
     let previous = growing.ranch.node(2).unwrap();
     let has_offered = async || previous.log().contains("to the preferred replica").then_some(());
     until("node 2 to offer a leadership to node 1", LIMIT, has_offered).await.unwrap();
