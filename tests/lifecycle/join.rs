@@ -3,20 +3,19 @@
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use ranch_chaos::Layout;
 use ranch_chaos::layout::free_ports;
 use ranch_chaos::process::{Process, Recipe};
 use ranch_chaos::ranch::ADMIN_KEY;
 use ranch_chaos::reaper::Reaper;
-use ranch_chaos::wait::until;
 use serde_json::Value;
 
 use crate::lifecycle::growing_ranch::{GrowingRanch, leads, loads};
 use crate::lifecycle::refusals::{cluster_state, matches};
 use crate::lifecycle::{LIMIT, judge, load};
-use crate::support::{BINARY, cli, stdout};
+use crate::support::{BINARY, cli, path, stdout};
 
 const OTHER_RANCH: &str = "the token is of another ranch: make one with `ranch node token` in this \
                        one, or correct the address";
@@ -95,9 +94,49 @@ pub fn last_error(process: &Process) -> String {
     log.lines().rfind(|line| line.starts_with("ranch: ")).unwrap_or_default().to_owned()
 }
 
-pub async fn token(growing: &GrowingRanch, key: &str, more: &[&str]) -> Value {
+pub async fn token(growing: &GrowingRanch, key: &str, more: &[&str]) -> String {
     let args = ["node", "token", "--json"].iter().chain(more);
-    serde_json::from_str(&stdout(&cli(&growing.ranch, key, args).await)).unwrap()
+    let made: Value = serde_json::from_str(&stdout(&cli(&growing.ranch, key, args).await)).unwrap();
+    made["token"].as_str().unwrap().to_owned()
+}
+
+/// Lets the machine `late` join as node `id` and get its share. Then restarts it with only its data
+/// directory, and returns that process.
+pub async fn join_and_restart(
+    growing: &GrowingRanch,
+    new_machine: &NewMachine,
+    id: u64,
+    token: &str,
+    options: &[&str],
+) -> Process {
+    let (at, addr) = (growing.ranch.node_config(2).unwrap().addr, new_machine.addr.to_string());
+    let mut joined = new_machine.joining_as(at, token, "late", &addr, options);
+    joined.start().unwrap();
+    let status = growing.wait_until_settled(&[1, 2, 3, id], 3).await;
+    assert_eq!(status["nodes"][3]["name"], "late", "{status:#}");
+    assert_eq!(status["nodes"][3]["addr"], addr);
+    assert_eq!(loads(&status)[&id], 3, "{status:#}");
+    assert!(joined.log().contains(&format!("late is node {id} of test")), "{}", joined.log());
+    stop(&mut joined).await;
+    assert!(!joined.log().contains(&token[20..]), "the token is in the log");
+    restart(growing, new_machine, id, &[]).await
+}
+
+async fn restart(growing: &GrowingRanch, machine: &NewMachine, id: u64, more: &[&str]) -> Process {
+    let data = machine.data();
+    let mut process = machine.process(&[&["node", "--data-dir", path(&data)], more].concat());
+    process.start().unwrap();
+    let is_back = |status: &Value| {
+        status["nodes"][3]["state"] == "up"
+            && status["problems"].as_array().is_some_and(Vec::is_empty)
+            && leads(status).contains_key(&id)
+    };
+    growing.wait("the node to be back", is_back).await;
+    process
+}
+
+pub async fn stop(process: &mut Process) {
+    assert!(process.stop(LIMIT).await.unwrap().success(), "{}", process.log());
 }
 
 /// R1, R2, R3, R7: a machine that is not in `ranch.toml` joins under load, gets its share, and
@@ -106,34 +145,11 @@ pub async fn token(growing: &GrowingRanch, key: &str, more: &[&str]) -> Value {
 async fn a_machine_joins_by_token_and_restarts_with_stored_settings() {
     let (growing, key) = GrowingRanch::launch(&plain(), 3).await;
     let running = load(&growing.ranch, &key, 71).await;
-    let made = token(&growing, &key, &[]).await;
-    let token = made["token"].as_str().unwrap();
-    let at = growing.ranch.node_config(2).unwrap().addr;
+    let token = token(&growing, &key, &[]).await;
     let new_machine = NewMachine::new(&growing, "late");
-    let mut joined = new_machine.joining(at, token, "late");
-    joined.start().unwrap();
-    let status = growing.wait_until_settled(&[1, 2, 3, 4], 3).await;
-    assert_eq!(status["nodes"][3]["name"], "late", "{status:#}");
-    assert_eq!(status["nodes"][3]["addr"], new_machine.addr.to_string());
-    assert_eq!(loads(&status)[&4], 3, "{status:#}");
-    assert!(joined.log().contains("late is node 4 of test"), "{}", joined.log());
-    assert!(joined.stop(LIMIT).await.unwrap().success(), "{}", joined.log());
-    assert!(!joined.log().contains(&token[20..]), "the token is in the log");
-
-    let data = new_machine.data().to_string_lossy().into_owned();
-    let config = growing.ranch.config().to_string_lossy().into_owned();
-    for more in [&[][..], &["--name", "late"], &["--config", &config]] {
-        let args: Vec<&str> = ["node", "--data-dir", &data].iter().chain(more).copied().collect();
-        let mut again = new_machine.process(&args);
-        again.start().unwrap();
-        growing
-            .wait("the node to be back", |status| {
-                status["nodes"][3]["state"] == "up"
-                    && status["problems"].as_array().is_some_and(Vec::is_empty)
-                    && leads(status).contains_key(&4)
-            })
-            .await;
-        assert!(again.stop(LIMIT).await.unwrap().success(), "{}", again.log());
+    stop(&mut join_and_restart(&growing, &new_machine, 4, &token, &[]).await).await;
+    for more in [["--name", "late"], ["--config", path(growing.ranch.config())]] {
+        stop(&mut restart(&growing, &new_machine, 4, &more).await).await;
     }
     assert_eq!(running.failed(), 0, "no request failed");
     // The other nodes are a majority without it.
@@ -157,13 +173,10 @@ pub async fn refused(new_machine: &NewMachine, mut process: Process, expected: &
 async fn refused_joins_are_explained_and_change_nothing() {
     let (mut growing, key) = GrowingRanch::launch(&plain(), 3).await;
     growing.wait_until_settled(&[1, 2, 3], 3).await;
-    let good = token(&growing, &key, &["--uses", "1"]).await;
-    let good = good["token"].as_str().unwrap();
+    let good: &str = &token(&growing, &key, &["--uses", "1"]).await;
     let short = token(&growing, &key, &["--lifetime-s", "1"]).await;
-    let short = short["token"].as_str().unwrap().to_owned();
-    let made = SystemTime::now();
-    let expired = async || (made.elapsed().unwrap() > Duration::from_millis(1_200)).then_some(());
-    until("a token to expire", LIMIT, expired).await.unwrap();
+    // Trying the token before it has expired would use it.
+    tokio::time::sleep(Duration::from_millis(1_200)).await;
     let at = growing.ranch.node_config(1).unwrap().addr;
     let taken = growing.ranch.node_config(2).unwrap().addr.to_string();
     let (ranch_part, random) = good["ranch-join-".len()..].split_once('-').unwrap();

@@ -13,13 +13,13 @@ use ranch_net::tls::Security;
 use ranch_proto::schema::{JoinRequest, NodeRecord};
 use ranch_proto::versions::SupportedVersions;
 
-use crate::lifecycle::growing_ranch::{GrowingRanch, leads, loads};
-use crate::lifecycle::join::{NewMachine, refused, token};
+use crate::lifecycle::growing_ranch::GrowingRanch;
+use crate::lifecycle::join::{NewMachine, join_and_restart, refused, stop, token};
 use crate::lifecycle::refusals::cluster_state;
 use crate::lifecycle::refused_certificates::{expire, node, security_of};
 use crate::lifecycle::tls::{certs, secure};
 use crate::lifecycle::{LIMIT, judge, load};
-use crate::support::{cli, refusal, stdout};
+use crate::support::{cli, path, refusal, stdout};
 
 impl NewMachine {
     /// Directory of its certificates.
@@ -54,8 +54,7 @@ impl NewMachine {
 async fn machines_join_by_certificate_and_restart_with_stored_settings() {
     let (growing, key) = GrowingRanch::launch(&secure(), 3).await;
     let running = load(&growing.ranch, &key, 72).await;
-    let made = token(&growing, &key, &["--uses", "2"]).await;
-    let token = made["token"].as_str().unwrap();
+    let token = &token(&growing, &key, &["--uses", "2"]).await;
     let dir = growing.ranch.certs().unwrap().to_owned();
     let issued = stdout(&certs(&growing.ranch, &["issue", "late", "--id", "7"]).await);
     assert!(issued.contains("ranch://test/node/7"), "{issued}");
@@ -66,30 +65,9 @@ async fn machines_join_by_certificate_and_restart_with_stored_settings() {
     let new_machine = NewMachine::new(&growing, "late");
     new_machine.equip(&dir, "late", "late");
     let mut late =
-        new_machine.joining_by_tls(growing.ranch.node_config(2).unwrap().addr, token, "late");
-    late.start().unwrap();
-    let status = growing.wait_until_settled(&[1, 2, 3, 7], 3).await;
-    assert_eq!(loads(&status)[&7], 3, "{status:#}");
-    assert!(late.log().contains("late is node 7 of test"), "{}", late.log());
-    let place = new_machine.certs().to_string_lossy().into_owned();
-    assert!(
-        new_machine.joined_config("late").contains(&place),
-        "{}",
-        new_machine.joined_config("late")
-    );
-    assert!(late.stop(LIMIT).await.unwrap().success(), "{}", late.log());
-    assert!(!late.log().contains(&token[20..]), "the token is in the log");
-
-    let data = new_machine.data().to_string_lossy().into_owned();
-    let mut late = new_machine.process(&["node", "--data-dir", &data]);
-    late.start().unwrap();
-    growing
-        .wait("the node to be back", |status| {
-            status["nodes"][3]["state"] == "up"
-                && status["problems"] == serde_json::json!([])
-                && leads(status).contains_key(&7)
-        })
-        .await;
+        join_and_restart(&growing, &new_machine, 7, token, &["--tls-dir", "certs"]).await;
+    let stored = new_machine.joined_config("late");
+    assert!(stored.contains(path(&new_machine.certs())), "{stored}");
     stdout(&certs(&growing.ranch, &["issue", "later", "--id", "12"]).await);
     let second = NewMachine::new(&growing, "later");
     second.equip(&dir, "later", "later");
@@ -101,7 +79,7 @@ async fn machines_join_by_certificate_and_restart_with_stored_settings() {
     let probe = async || new_machine.joined_config("late").contains(&listed).then_some(());
     let learned = until("it to store the address of the other one", LIMIT, probe).await;
     learned.unwrap_or_else(|error| panic!("{error}: {}", new_machine.joined_config("late")));
-    assert!(late.stop(LIMIT).await.unwrap().success(), "{}", late.log());
+    stop(&mut late).await;
     late.start().unwrap();
     growing
         .wait("no problem to be left", |status| status["problems"] == serde_json::json!([]))
@@ -128,8 +106,7 @@ async fn create_certificate_of_other_ranch(
 async fn refused_joins_with_tls_are_explained_and_change_nothing() {
     let (growing, key) = GrowingRanch::launch(&secure(), 3).await;
     let ranch = &growing.ranch;
-    let good = token(&growing, &key, &["--uses", "1"]).await;
-    let good = good["token"].as_str().unwrap();
+    let good: &str = &token(&growing, &key, &["--uses", "1"]).await;
     let (of_ranch, random) = good["ranch-join-".len()..].split_once('-').unwrap();
     let wrong = format!("ranch-join-{of_ranch}-{}", "0".repeat(random.len()));
     let dir = ranch.certs().unwrap().to_owned();
@@ -190,7 +167,7 @@ async fn refused_joins_with_tls_are_explained_and_change_nothing() {
     first.wait_exit(LIMIT).await.expect("a removed node exits");
     let more = token(&growing, &key, &[]).await;
     second.equip(&dir, "x", "y");
-    let returned = second.joining_by_tls(at, more["token"].as_str().unwrap(), "y");
+    let returned = second.joining_by_tls(at, &more, "y");
     refused(&second, returned, "node 9 has left this ranch, and its certificate is not accepted")
         .await;
 }
