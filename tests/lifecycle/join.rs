@@ -22,7 +22,7 @@ const OTHER_RANCH: &str = "the token is of another ranch: make one with `ranch n
 const NAME_TAKEN: &str = "cannot have the name node2: node 2 has it; give it another one, or \
                           remove node 2 first if this machine is to take its place";
 const TOO_OLD: &str =
-    "cluster version 6, and version … can do 1 to 5: run the version the other machines run";
+    "cluster version 7, and version … can do 5 to 6: run the version the other machines run";
 const NO_COMMON_PROTOCOL: &str = "speaks protocol 5 to 6 and this one 4, so they cannot work \
                                   together: upgrade the older one";
 
@@ -105,7 +105,7 @@ pub async fn token(growing: &GrowingRanch, key: &str, more: &[&str]) -> String {
 pub async fn join_and_restart(
     growing: &GrowingRanch,
     new_machine: &NewMachine,
-    id: u64,
+    id: u32,
     token: &str,
     options: &[&str],
 ) -> Process {
@@ -115,21 +115,21 @@ pub async fn join_and_restart(
     let status = growing.wait_until_settled(&[1, 2, 3, id], 3).await;
     assert_eq!(status["nodes"][3]["name"], "late", "{status:#}");
     assert_eq!(status["nodes"][3]["addr"], addr);
-    assert_eq!(loads(&status)[&id], 3, "{status:#}");
+    assert_eq!(loads(&status)[&u64::from(id)], 3, "{status:#}");
     assert!(joined.log().contains(&format!("late is node {id} of test")), "{}", joined.log());
     stop(&mut joined).await;
     assert!(!joined.log().contains(&token[20..]), "the token is in the log");
     restart(growing, new_machine, id, &[]).await
 }
 
-async fn restart(growing: &GrowingRanch, machine: &NewMachine, id: u64, more: &[&str]) -> Process {
+async fn restart(growing: &GrowingRanch, machine: &NewMachine, id: u32, more: &[&str]) -> Process {
     let data = machine.data();
     let mut process = machine.process(&[&["node", "--data-dir", path(&data)], more].concat());
     process.start().unwrap();
     let is_back = |status: &Value| {
         status["nodes"][3]["state"] == "up"
             && status["problems"].as_array().is_some_and(Vec::is_empty)
-            && leads(status).contains_key(&id)
+            && leads(status).contains_key(&u64::from(id))
     };
     growing.wait("the node to be back", is_back).await;
     process
@@ -192,8 +192,8 @@ async fn refused_joins_are_explained_and_change_nothing() {
         ("hello", "x", &own, None, "no join token: they are made by `ranch node token`"),
         (good, "node2", &own, None, NAME_TAKEN),
         (good, "x", &taken, None, "cannot listen on … in use … Choose another `addr`"),
-        (good, "x", &own, Some(crate::lifecycle::versions::VERSION_5), TOO_OLD),
-        (good, "x", &own, Some("1-6/5-6"), NO_COMMON_PROTOCOL),
+        (good, "x", &own, Some(crate::lifecycle::versions::OLD), TOO_OLD),
+        (good, "x", &own, Some("1-7/5-6"), NO_COMMON_PROTOCOL),
     ] {
         let mut process = new_machine.joining_as(at, token, name, addr, &[]);
         process.set_env("RANCH_TEST_VERSIONS", versions);
