@@ -2,7 +2,7 @@
 
 use ranch_chaos::{Client, Cluster, Layout};
 
-use crate::support::{assert_answer, launch, ranch_with};
+use crate::support::{assert_answer, launch, ranch_with, routers};
 
 #[tokio::test]
 async fn the_cluster_describes_itself() {
@@ -28,9 +28,7 @@ async fn the_cluster_describes_itself() {
 async fn every_router_serves_the_same() {
     let layout = Layout { embedded: true, ..Layout::default() };
     let (ranch, key) = launch(&layout, "will").await;
-    let inside: Vec<_> =
-        ranch.node_ids().into_iter().map(|id| ranch.node_config(id).unwrap().listen).collect();
-    let routers: Vec<_> = inside.into_iter().flatten().chain([ranch.addr()]).collect();
+    let routers = routers(&ranch);
     assert_eq!(routers.len(), 4);
     for (nth, router) in routers.iter().enumerate() {
         let text = format!("through router {nth}");

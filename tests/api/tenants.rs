@@ -14,41 +14,31 @@ use ranch_chaos::{Client, Layout, Ranch};
 use serde_json::{Value, json};
 use tokio::process::{Child, Command};
 
-use crate::support::{LIMIT, admin, binary, launch, ranch_with};
+use crate::support::{LIMIT, admin, binary, launch, ranch_with, routers};
 
 /// Maximum time until a change of a tenants file is effective.
 const EFFECTIVE_WITHIN: Duration = Duration::from_secs(5);
 const AT: &str = "1.1.1/1.1.1/1.1.1";
 
-/// R4: every router refuses a revoked key after a second.
+/// R4, R16. `tests/sim/tests/cluster/revocations.rs` checks the delay.
 #[tokio::test]
-async fn a_revoked_key_is_refused_by_every_router_within_a_second() {
-    let layout = Layout { embedded: true, ..Layout::default() };
-    let (ranch, key) = launch(&layout, "will").await;
-    let inside = ranch.node_ids().into_iter().map(|id| ranch.node_config(id).unwrap().listen);
-    let routers: Vec<SocketAddr> = inside.flatten().chain([ranch.addr()]).collect();
-    assert_eq!(routers.len(), 4);
-    for round in 0..3 {
-        let (status, created) = admin(&ranch, Method::POST, "tenants/will/keys", json!({})).await;
-        assert_eq!(status, 201, "{created}");
-        let new_key = created["api_key"].as_str().unwrap();
-        let mut clients: Vec<_> =
-            routers.iter().map(|addr| Client::new(*addr, Some(new_key))).collect();
-        for client in &mut clients {
-            let known =
-                async || (client.select("p", AT).await.unwrap().status == 200).then_some(());
-            until("the new key to be known", Duration::from_secs(1), known).await.unwrap();
+async fn a_revoked_key_is_refused_by_every_router() {
+    let (ranch, key) = launch(&Layout { embedded: true, ..Layout::default() }, "will").await;
+    assert_eq!(routers(&ranch).len(), 4);
+    let (status, created) = admin(&ranch, Method::POST, "tenants/will/keys", json!({})).await;
+    assert_eq!(status, 201, "{created}");
+    let wait_for = async |status: u16| {
+        for router in routers(&ranch) {
+            let mut client = Client::new(router, created["api_key"].as_str());
+            let probe =
+                async || (client.select("p", AT).await.unwrap().status == status).then_some(());
+            until(&format!("{status} from {router}"), LIMIT, probe).await.unwrap();
         }
-        let path = format!("tenants/will/keys/{}", created["key_id"].as_str().unwrap());
-        assert_eq!(admin(&ranch, Method::DELETE, &path, Value::Null).await.0, 200);
-        let revoked = Instant::now();
-        for client in &mut clients {
-            while client.select("p", AT).await.unwrap().status != 401 {
-                assert!(revoked.elapsed() < Duration::from_secs(1), "round {round}");
-            }
-        }
-        assert!(revoked.elapsed() < Duration::from_secs(1));
-    }
+    };
+    wait_for(200).await;
+    let path = format!("tenants/will/keys/{}", created["key_id"].as_str().unwrap());
+    assert_eq!(admin(&ranch, Method::DELETE, &path, Value::Null).await.0, 200);
+    wait_for(401).await;
     let mut client = ranch.client(Some(&key));
     assert_eq!(client.select("p", AT).await.unwrap().status, 200, "the other key remains valid");
 }
@@ -258,8 +248,7 @@ async fn five_hundred_tenants_of_a_file_are_added_quickly() {
     println!("500 tenants in {took:?}");
     let summary: Value = serde_json::from_slice(&answer.body).unwrap();
     assert_eq!((answer.status, &summary["added"]), (200, &json!(500)), "{summary}");
-    let last = Client::new(ranch.addr(), Some(&format!("pmb-v1-{:032}", 499)));
-    let mut last = last;
+    let mut last = Client::new(ranch.addr(), Some(&format!("pmb-v1-{:032}", 499)));
     let known = async || (last.select("p", AT).await.unwrap().status == 200).then_some(());
     until("the last of them on the other router", Duration::from_secs(1), known).await.unwrap();
 }

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use http::Method;
 use ranch_chaos::Client;
 use ranch_chaos::wait::until;
 use ranch_config::Config;
@@ -13,8 +14,11 @@ use ranch_proto::schema::{
 };
 use ranch_proto::{Directory, GroupId, NodeId, ReplicaId, RequestId, ShardError, Shards as _};
 use ranch_sim::cluster::{ADMIN_KEY, Cluster, Host, base_config, node_config, router_link_options};
+use serde_json::Value;
 
 pub const NODES: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
+/// The routers after [`embed_routers`] and [`Ranch::start_router`].
+pub const ROUTERS: [Host; 4] = [Host::Node(1), Host::Node(2), Host::Node(3), Host::Router(1)];
 /// Maximum time to wait for a reply or a condition.
 pub const SOON: Duration = Duration::from_secs(20);
 /// Time to wait for a reply that must not come.
@@ -42,6 +46,18 @@ pub fn simulate_with(tune: fn(&mut Config), test: impl AsyncFnOnce(&Ranch) + Sen
         config.storage.flush_interval_ms = 250;
         Ranch::new(cluster, config, tune).run(test).await;
     });
+}
+
+pub fn embed_routers(config: &mut Config) {
+    config.nodes = NODES.map(|node| node_config(node.0, true)).into();
+}
+
+/// Sends an admin request that creates a tenant or a key, and returns the response.
+pub async fn create(admin: &mut Client, path: &str, body: Value) -> Value {
+    let target = format!("/api/v2/admin/{path}");
+    let created = admin.send(Method::POST, &target, &[], body.to_string()).await.unwrap();
+    assert_eq!(created.status, 201, "{}", created.text());
+    serde_json::from_slice(&created.body).unwrap()
 }
 
 impl Ranch {

@@ -1,8 +1,9 @@
-//! R16: credentials whose end a node has in its log, but has not applied.
+//! R16: revocations take effect promptly, even on a node that has not applied them.
 
 use std::time::Duration;
 
 use bytes::Bytes;
+use http::Method;
 use ranch_chaos::Client;
 use ranch_proto::directory::Freshness;
 use ranch_proto::schema::{
@@ -10,10 +11,13 @@ use ranch_proto::schema::{
     request::Body,
 };
 use ranch_proto::{Directory, GroupId, NodeId};
-use ranch_sim::cluster::{ADMIN_KEY, Host, node_config};
-use tokio::time::sleep;
+use ranch_sim::cluster::{ADMIN_KEY, Host};
+use serde_json::json;
+use tokio::time::{sleep, timeout};
 
-use crate::ranch::{NODES, Ranch, others_than, simulate_with, wait_until};
+use crate::ranch::{
+    NODES, ROUTERS, Ranch, create, embed_routers, others_than, simulate_with, wait_until,
+};
 
 /// The time within which a revocation must take effect.
 const PROMISED: Duration = Duration::from_secs(1);
@@ -30,23 +34,20 @@ const ENDED: [&str; 4] = ["revoked", "of-disabled", "of-purged", "revoked-admin"
 
 /// Runs a test with [`KEYS`], in a ranch whose nodes have embedded routers.
 fn simulate_with_keys(test: impl AsyncFnOnce(&Ranch) + Send + 'static) {
-    simulate_with(
-        |config| config.nodes = NODES.map(|node| node_config(node.0, true)).into(),
-        async |ranch| {
-            for tenant in ["ann", "bob", "cy"] {
-                ranch.add_record(tenant, None).await;
-            }
-            for (key, tenant) in KEYS {
-                let hash = ranch.directory(NODES[0]).hash_key(key).unwrap().0.to_vec().into();
-                let role = if tenant.is_empty() { Role::Admin } else { Role::ReadWrite }.into();
-                let (key_id, tenant) = (key.to_owned(), tenant.to_owned());
-                let record = KeyRecord { hash, key_id, tenant, role, ..KeyRecord::default() };
-                ranch.propose(Action::AddKey(record)).await;
-            }
-            ranch.wait_until_converged().await;
-            test(ranch).await;
-        },
-    );
+    simulate_with(embed_routers, async |ranch| {
+        for tenant in ["ann", "bob", "cy"] {
+            ranch.add_record(tenant, None).await;
+        }
+        for (key, tenant) in KEYS {
+            let hash = ranch.directory(NODES[0]).hash_key(key).unwrap().0.to_vec().into();
+            let role = if tenant.is_empty() { Role::Admin } else { Role::ReadWrite }.into();
+            let (key_id, tenant) = (key.to_owned(), tenant.to_owned());
+            let record = KeyRecord { hash, key_id, tenant, role, ..KeyRecord::default() };
+            ranch.propose(Action::AddKey(record)).await;
+        }
+        ranch.wait_until_converged().await;
+        test(ranch).await;
+    });
 }
 
 fn revocation(tenant: &str, key_id: &str) -> Action {
@@ -174,6 +175,27 @@ fn a_key_works_again_if_its_revocation_is_never_committed() {
         ranch.cluster.heal();
         for router in routers {
             wait_until("the key works", async || status(router, "revoked").await == 200).await;
+        }
+    });
+}
+
+#[test]
+fn every_router_learns_of_new_and_revoked_keys_within_a_second() {
+    simulate_with_keys(async |ranch| {
+        let mut admin = ranch.start_router().await;
+        let wait_for = async |key: &str, expected: u16| {
+            for router in ROUTERS {
+                wait_until("the status changes", async || status(router, key).await == expected)
+                    .await;
+            }
+        };
+        for _ in 0..3 {
+            let created = create(&mut admin, "tenants/ann/keys", json!({})).await;
+            let [key, id] = ["api_key", "key_id"].map(|name| created[name].as_str().unwrap());
+            timeout(PROMISED, wait_for(key, 200)).await.expect("the new key works");
+            let path = format!("/api/v2/admin/tenants/ann/keys/{id}");
+            assert_eq!(admin.call(Method::DELETE, &path).await.unwrap().status, 200);
+            timeout(PROMISED, wait_for(key, 401)).await.expect("the key is refused");
         }
     });
 }
