@@ -4,8 +4,9 @@ use std::time::Duration;
 
 use ranch_chaos::Ranch;
 use ranch_chaos::ranch::ADMIN_KEY;
+use ranch_chaos::wait::until;
 
-use crate::support::{ranch_with, wait_until_applied};
+use crate::support::{LIMIT, ranch_with, wait_until_applied};
 
 const SELECT: &str = "/api/v2/select?p=a&c=1.1.1/1.1.1/1.1.1";
 
@@ -32,7 +33,7 @@ async fn a_new_router_refuses_no_valid_key() {
     assert_eq!(wrong.await.unwrap().status, 401);
     // The wait has a limit.
     start_router_without_nodes(&mut ranch).await;
-    let mut client = ranch.client(Some(&key)).with_limit(Duration::from_secs(10));
+    let mut client = ranch.client(Some(&key));
     assert_eq!(client.get(SELECT).await.unwrap().status, 503);
 }
 
@@ -44,7 +45,7 @@ async fn start_router_without_nodes(ranch: &mut Ranch) {
     ranch.router().kill().unwrap();
     ranch.router().start().unwrap();
     let mut client = ranch.client(None);
-    while client.get("/health/live").await.is_err() {
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
+    until("the router to listen", LIMIT, async || client.get("/health/live").await.ok())
+        .await
+        .unwrap();
 }

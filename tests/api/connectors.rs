@@ -2,7 +2,6 @@
 //! clients, and R16 for grants.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use futures_util::future::join_all;
 use http::Method;
@@ -18,8 +17,8 @@ use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpListener;
 use tokio_rustls::TlsAcceptor;
 
-use crate::support::document;
 use crate::support::{BINARY, cli, stdout};
+use crate::support::{LIMIT, document};
 
 const GUIDE: &str = include_str!("../../docs/how-to/connectors.md");
 const CALLBACK: &str = "http://127.0.0.1/callback";
@@ -134,7 +133,7 @@ async fn a_grant_survives_a_crash_but_ends_with_its_key_and_is_not_restored() {
     let parent = listed.split("OAuth by ").nth(1).unwrap().split(' ').next().unwrap();
     stdout(&cli(&ranch, &key, ["tenant", "key", "revoke", "will", parent]).await);
     let ended = async || (ping(&mut Client::new(last, Some(&token))).await == 401).then_some(());
-    until("the grant to end", Duration::from_secs(5), ended).await.unwrap();
+    until("the grant to end", LIMIT, ended).await.unwrap();
 
     let url = ranch.url();
     let layout = Layout { nodes: 1, replicas: 1, shards: 1, ..Layout::default() };

@@ -8,7 +8,7 @@ use ranch_chaos::ranch::ADMIN_KEY;
 use ranch_chaos::wait::until;
 use ranch_chaos::{Client, Layout, Ranch};
 
-use crate::support::launch;
+use crate::support::{LIMIT, launch};
 
 /// Lines of a router's metrics.
 async fn metrics(router: SocketAddr) -> Vec<String> {
@@ -54,7 +54,7 @@ async fn tenants_and_nodes_are_the_same_from_every_router() {
             calls.sort_unstable_by_key(|line| !line.contains("load"));
             (calls == expected).then_some(lines)
         };
-        let lines = until("all calls in the metrics", Duration::from_secs(5), counted).await;
+        let lines = until("all calls in the metrics", LIMIT, counted).await;
         let lines = lines.unwrap();
         assert_eq!(starting(&lines, "sq_storage_bytes"), ["sq_storage_bytes{tenant=\"will\"} 74"]);
         assert_eq!(starting(&lines, "sq_tenants_active"), ["sq_tenants_active 1"]);
@@ -97,7 +97,7 @@ async fn a_tenant_near_its_quota_is_reported_once() {
     fill(&mut client, 5_000).await;
     fill(&mut client, 9_500).await;
     let warned = async || (warnings(&mut ranch) > 0).then_some(());
-    until("a warning", Duration::from_secs(10), warned).await.unwrap();
+    until("a warning", LIMIT, warned).await.unwrap();
     for bytes in 9_501..9_520 {
         fill(&mut client, bytes).await;
     }
@@ -112,7 +112,7 @@ async fn a_tenant_near_its_quota_is_reported_once() {
             fill(client, bytes).await;
             (warnings(ranch) == expected).then_some(())
         };
-        until("the next warning", Duration::from_secs(10), again).await.unwrap();
+        until("the next warning", LIMIT, again).await.unwrap();
     };
     // Usage is checked about once a second, so the test repeats the change until it was noticed.
     let begin = std::time::Instant::now();
@@ -120,6 +120,6 @@ async fn a_tenant_near_its_quota_is_reported_once() {
         fill(&mut client, 100).await;
         (begin.elapsed() > Duration::from_secs(3)).then_some(())
     };
-    until("the leader to check the usage", Duration::from_secs(10), low).await.unwrap();
+    until("the leader to check the usage", LIMIT, low).await.unwrap();
     wait_for_warnings(&mut ranch, &mut client, 9_500, 2).await;
 }

@@ -4,7 +4,6 @@
 
 use std::fs::{self, File};
 use std::os::unix::fs::FileExt as _;
-use std::time::Duration;
 
 use ranch_chaos::ranch::ADMIN_KEY;
 use ranch_chaos::states::{Comparison, States};
@@ -125,7 +124,7 @@ async fn a_divergent_leader_is_found_periodically() {
     admin.call(http::Method::POST, &path).await.unwrap();
     wait_until_replaced(&mut ranch, leader).await;
     let mut client = ranch.client(Some(&key));
-    let read = until("the scroll to be read", Duration::from_secs(10), async || {
+    let read = until("the scroll to be read", LIMIT, async || {
         client.read("a", AT).await.ok().filter(|read| read.status == 200)
     });
     assert_eq!(read.await.unwrap().text(), TEXT);

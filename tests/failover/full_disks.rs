@@ -128,11 +128,23 @@ async fn wait_until_healthy(ranch: &mut Ranch) {
     healthy.await.unwrap();
 }
 
-/// R8: while all disks are full, writes are refused quickly with an explanation, and reads and
-/// deletes succeed. Writes succeed again after space was freed. A process that was writing may
-/// exit, and is restarted as by `ranch up` or systemd.
+/// R8.
 #[tokio::test]
 async fn full_disks_refuse_only_writes() {
+    fill_and_free_all_disks(|_, _| {}).await;
+}
+
+/// R8, with its time limits.
+#[tokio::test]
+async fn writes_stop_and_resume_in_time() {
+    fill_and_free_all_disks(|took, limit| assert!(took < limit, "{took:?} exceeds {limit:?}"))
+        .await;
+}
+
+/// While all disks are full, writes are refused with an explanation, and reads and
+/// deletes succeed. Writes succeed again after space was freed. A process that was writing may
+/// exit, and is restarted as by `ranch up` or systemd. `check_time` gets each delay and its limit.
+async fn fill_and_free_all_disks(check_time: fn(Duration, Duration)) {
     let Some((mut ranch, key, disks, _place)) = ranch_on_disks(DISK_MIB).await else { return };
     let mut client = ranch.client(Some(&key)).with_limit(LIMIT);
     for number in 1..=20 {
@@ -148,12 +160,12 @@ async fn full_disks_refuse_only_writes() {
         (answer.status == 507).then_some(answer)
     });
     let refused = refused.await.unwrap();
-    assert!(filled.elapsed() < REFUSED_WITHIN, "refused after {:?}", filled.elapsed());
+    check_time(filled.elapsed(), REFUSED_WITHIN);
     assert!(refused.text().contains("the disk of node"), "{}", refused.text());
     assert!(!refused.header("retry-after").is_empty());
     let asked = Instant::now();
     assert_eq!(client.write("p", AT, "more").await.unwrap().status, 507);
-    assert!(asked.elapsed() < Duration::from_secs(1), "refused at once");
+    check_time(asked.elapsed(), Duration::from_secs(1));
     assert_eq!(client_ro.read("p", "1.1.1/1.1.1/1.1.7").await.unwrap().text().len(), 10_000);
     // Another node may lead the meta group and notice its full disk a moment later. It may have
     // added a tenant before, so each attempt uses another id.
@@ -175,7 +187,7 @@ async fn full_disks_refuse_only_writes() {
         (client.write("p", AT, "more").await.ok()?.status == 200).then_some(())
     });
     accepted.await.unwrap();
-    assert!(freed.elapsed() < WRITABLE_WITHIN, "writes succeeded after {:?}", freed.elapsed());
+    check_time(freed.elapsed(), WRITABLE_WITHIN);
     ranch.add_tenant("another").await.unwrap();
     wait_until_healthy(&mut ranch).await;
 }

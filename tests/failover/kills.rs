@@ -1,7 +1,5 @@
 //! Processes that are killed.
 
-use std::time::Duration;
-
 use http::Method;
 use ranch_chaos::client::endpoint;
 use ranch_chaos::history::Outcome;
@@ -115,7 +113,7 @@ async fn a_minority_refuses_writes_or_reports_an_unknown_outcome() {
     assert_eq!(refused.status, 503, "{}", refused.text());
     assert!(!refused.header("retry-after").is_empty());
     assert_eq!(read.unwrap().status, 503);
-    let ready = ranch_chaos::wait::until("not ready", Duration::from_secs(20), async || {
+    let ready = ranch_chaos::wait::until("not ready", LIMIT, async || {
         let answer = ranch.client(None).get("/health/ready").await.ok()?;
         (answer.status == 503).then_some(())
     });

@@ -4,7 +4,7 @@ use std::fs;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use ranch_chaos::wait::until;
 use ranch_chaos::{Layout, Ranch};
@@ -42,7 +42,7 @@ pub fn links(claimed: u32, security: Security, addr: SocketAddr) -> Links {
 }
 
 pub fn soon() -> Instant {
-    Instant::now() + Duration::from_secs(5)
+    Instant::now() + LIMIT
 }
 
 /// Waits for a link to node 1.

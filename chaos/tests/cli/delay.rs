@@ -46,8 +46,7 @@ async fn echo_time(addr: &str, length: usize) -> Duration {
 async fn bytes_arrive_late_and_in_order() {
     let (mut relay, addrs) = distant_echoes(&["--round-trip-ms", "200", "--jitter-ms", "50"]).await;
     assert!(echo_time(&addrs[0], 1).await >= Duration::from_millis(200));
-    // With a window of 64 KiB, this would take 25 s.
-    assert!(echo_time(&addrs[1], 16 << 20).await < Duration::from_secs(10));
+    echo_time(&addrs[1], 4 << 20).await;
     drop(relay.stdin.take());
     assert!(relay.wait().await.unwrap().success());
 }
@@ -56,4 +55,11 @@ async fn bytes_arrive_late_and_in_order() {
 async fn the_rate_is_limited() {
     let (_relay, addrs) = distant_echoes(&["--round-trip-ms", "0", "--rate", "1000000"]).await;
     assert!(echo_time(&addrs[0], 300_000).await >= Duration::from_millis(300));
+}
+
+#[tokio::test]
+async fn a_delay_does_not_limit_the_rate() {
+    let (_relay, addrs) = distant_echoes(&["--round-trip-ms", "200", "--jitter-ms", "50"]).await;
+    // With a window of 64 KiB, this would take 25 s.
+    assert!(echo_time(&addrs[0], 16 << 20).await < Duration::from_secs(10));
 }

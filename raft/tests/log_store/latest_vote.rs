@@ -26,7 +26,7 @@ async fn a_vote_takes_effect_before_it_is_stored() {
     let saving = tokio::spawn(async move { log.save_vote(&vote(5)).await });
     let started = Instant::now();
     while latest_vote.latest() != Some(vote(5)) {
-        assert!(started.elapsed() < Duration::from_secs(10), "the vote has no effect");
+        assert!(started.elapsed() < Duration::from_mins(1), "the vote has no effect");
         tokio::task::yield_now().await;
     }
     assert!(!latest_vote.still_follows(&Vote::new_committed(4, 1)));

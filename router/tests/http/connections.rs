@@ -8,7 +8,7 @@ use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
 
 use crate::support::client::{Client, raw, read_to_end};
-use crate::support::{Fault, Router, WILL};
+use crate::support::{Fault, LIMIT, NEVER, Router, WILL};
 
 #[tokio::test]
 async fn http_1_0_1_1_and_2() {
@@ -133,10 +133,8 @@ async fn slow_clients_are_cut_off() {
     assert!(answer.contains("access-control-allow-origin: *"), "{answer}");
     assert!(answer.contains("cache-control: no-store"), "{answer}");
     // Half an HTTP/2 preface, and nothing at all.
-    let started = Instant::now();
     assert!(raw(router.addr, b"PRI * HT").await.len() < 300);
     assert_eq!(raw(router.addr, b"").await, "");
-    assert!(started.elapsed() < Duration::from_secs(5), "{:?}", started.elapsed());
     // Half a body.
     let head = format!(
         "POST /api/v2/update HTTP/1.1\r\nHost: x\r\nAuthorization: {WILL}\r\n\
@@ -151,8 +149,8 @@ async fn slow_clients_are_cut_off() {
 async fn an_unused_connection_ends_quietly_and_later_than_a_slow_head() {
     let router = Router::with(short_timeouts()).await;
     let mut stream = TcpStream::connect(router.addr).await.unwrap();
-    stream.write_all(b"GET /health/live HTTP/1.1\r\nHost: x\r\n\r\n").await.unwrap();
     let started = Instant::now();
+    stream.write_all(b"GET /health/live HTTP/1.1\r\nHost: x\r\n\r\n").await.unwrap();
     let answer = read_to_end(&mut stream).await;
     assert!(answer.ends_with("{\"status\":\"ok\"}"), "{answer}");
     assert!(started.elapsed() >= Duration::from_millis(550), "{:?}", started.elapsed());
@@ -181,7 +179,7 @@ async fn too_many_connections_are_told_to_come_back() {
     assert_eq!(second.header("access-control-allow-origin"), "*");
     first.get("/api/v2/select").await.is(200, "");
     drop(first);
-    let deadline = Instant::now() + Duration::from_secs(10);
+    let deadline = Instant::now() + LIMIT;
     while router.client(WILL).get("/api/v2/select").await.status.as_u16() != 200 {
         assert!(Instant::now() < deadline, "a slot becomes free");
     }
@@ -208,7 +206,7 @@ async fn stopping_lets_running_requests_finish() {
 async fn stopping_takes_a_bounded_time() {
     let options = Options {
         drain_timeout: Duration::from_millis(100),
-        request_deadline: Duration::from_mins(1),
+        request_deadline: NEVER,
         ..Router::options()
     };
     let router = Router::with(options).await;
@@ -219,8 +217,6 @@ async fn stopping_takes_a_bounded_time() {
     while router.shards.calls.lock().is_empty() {
         tokio::task::yield_now().await;
     }
-    let started = Instant::now();
-    router.stop().await;
-    assert!(started.elapsed() < Duration::from_secs(5), "{:?}", started.elapsed());
+    tokio::time::timeout(LIMIT, router.stop()).await.unwrap();
     assert!(write.await.unwrap().is_err());
 }

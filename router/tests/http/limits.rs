@@ -5,7 +5,7 @@ use std::time::Duration;
 use ranch_proto::Shards as _;
 use ranch_proto::schema::{Record, TenantRecord, record::Entity};
 
-use crate::support::{ADMIN, Fault, READER, Router, WILL};
+use crate::support::{ADMIN, Fault, LIMIT, READER, Router, WILL};
 
 const AT: &str = "c=1.1.1/1.1.1/1.1.1";
 
@@ -30,7 +30,7 @@ async fn counts(router: &Router, expected: &[&str]) {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     };
-    let waited = tokio::time::timeout(Duration::from_secs(5), wait).await;
+    let waited = tokio::time::timeout(LIMIT, wait).await;
     assert!(waited.is_ok(), "{:?} instead of {expected:?}", counted(router));
 }
 

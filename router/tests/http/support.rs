@@ -19,6 +19,11 @@ use tokio::task::JoinHandle;
 pub use client::{Client, send, succeed};
 pub use ranch_memory_shards::{Fault, MemoryShards, Trigger};
 
+/// Deadline for a condition that a test waits for. It detects hangs and says nothing about speed.
+pub const LIMIT: Duration = Duration::from_mins(1);
+/// A timeout that no test reaches, so that only the tested event can end a wait.
+pub const NEVER: Duration = Duration::from_hours(1);
+
 /// Key of tenant `will`, profile sq.
 pub const WILL: &str = "pmb-v1-0000000000000000000000000000000000000001";
 /// Key of tenant `ann`, profile memory.

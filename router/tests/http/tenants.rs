@@ -7,7 +7,7 @@ use http::Method;
 use ranch_proto::Shards;
 use serde_json::{Value, json};
 
-use crate::support::{ADMIN, Client, READER, Router, TINY, WILL, new_shards};
+use crate::support::{ADMIN, Client, LIMIT, READER, Router, TINY, WILL, new_shards};
 
 const WILL_KEYS: &str = "/api/v2/admin/tenants/will/keys";
 
@@ -90,15 +90,16 @@ async fn keys_have_roles_labels_and_an_expiry() {
 async fn an_expired_key_opens_nothing() {
     let router = Router::start().await;
     let admin = router.client(ADMIN);
-    let expires = std::time::SystemTime::now() + std::time::Duration::from_millis(1_500);
+    let expires = std::time::SystemTime::now() + std::time::Duration::from_secs(5);
     let expires = expires.duration_since(std::time::UNIX_EPOCH).unwrap();
     let text = chrono::DateTime::from_timestamp_millis(expires.as_millis() as i64).unwrap();
     let made = make_key(&admin, &json!({"expires_at": text.to_rfc3339()})).await;
     let client = router.client(made["api_key"].as_str().unwrap());
     client.get("/api/v2/select").await.is(200, "");
-    let deadline = tokio::time::Instant::now() + std::time::Duration::from_secs(10);
+    let deadline = tokio::time::Instant::now() + LIMIT;
     while client.get("/api/v2/select").await.status.as_u16() != 401 {
         assert!(tokio::time::Instant::now() < deadline, "the key outlives its end");
+        tokio::time::sleep(std::time::Duration::from_millis(50)).await;
     }
     let listed = admin.get(WILL_KEYS).await.json();
     assert!(listed["keys"].as_array().unwrap().iter().any(|key| key["status"] == "expired"));

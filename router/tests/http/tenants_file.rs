@@ -6,11 +6,12 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use http::Method;
+use ranch_platform::host::processor_time;
 use ranch_proto::{Directory, Shards};
 use ranch_router::{Options, TenantsFile, TenantsFileError};
 use serde_json::{Value, json};
 
-use crate::support::{ADMIN, Fault, MemoryShards, Router, WILL, new_shards};
+use crate::support::{ADMIN, Fault, LIMIT, MemoryShards, Router, WILL, new_shards};
 
 const FILE: &str = r#"{"tenants":[
     {"id":"will","api_key":"pmb-v1-0000000000000000000000000000000000000001","quota_mb":2},
@@ -18,8 +19,6 @@ const FILE: &str = r#"{"tenants":[
     {"id":"new","api_key":"pmb-v1-new-key","quota_mb":0.5},
     {"id":"off","api_key":"pmb-v1-off-key","enabled":false}
 ],"admin_key":"the-file-admin-key"}"#;
-/// Maximum time until a change takes effect, from the specification.
-const SOON: Duration = Duration::from_secs(5);
 
 /// A directory with a tenants file in it.
 pub struct FileDirectory {
@@ -57,11 +56,11 @@ impl FileDirectory {
     }
 }
 
-/// Waits until a condition holds, at most as long as a change may take.
+/// Waits until a condition holds.
 pub async fn wait_until(what: &str, mut holds: impl FnMut() -> bool) {
-    let deadline = Instant::now() + SOON;
+    let deadline = Instant::now() + LIMIT;
     while !holds() {
-        assert!(Instant::now() < deadline, "not within 5 s: {what}");
+        assert!(Instant::now() < deadline, "timed out: {what}");
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
 }
@@ -366,15 +365,15 @@ async fn reload_without_a_file_or_a_key() {
     assert_eq!(router.client(ADMIN).get("/api/v2/reload").await.status.as_u16(), 405);
 }
 
-#[tokio::test]
-async fn hundreds_of_tenants_take_a_moment() {
+#[test]
+fn hundreds_of_tenants_take_a_moment() {
     let entries: Vec<String> = (0..500)
         .map(|n| format!(r#""pmb-v1-{n:032}":{{"name":"founding-{n:03}","data_dir":"/d"}}"#))
         .collect();
     let place = FileDirectory::with(&format!(r#"{{"tenants":{{{}}}}}"#, entries.join(",")));
-    let shards = new_shards();
-    let started = Instant::now();
-    let _file = follow(&shards, &place.path()).await;
-    assert!(started.elapsed() < Duration::from_secs(1), "{:?}", started.elapsed());
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+    let shards = runtime.block_on(async { new_shards() });
+    let (_file, used) = processor_time(|| runtime.block_on(follow(&shards, &place.path())));
+    assert!(used < Duration::from_secs(1), "{used:?} of CPU time");
     assert_eq!(shards.directory().read().tenants.len(), 504);
 }

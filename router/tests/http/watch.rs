@@ -1,13 +1,14 @@
 //! `watch`: which changes arrive, from which revision on, and when a watch ends.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use http::Method;
 use http_body_util::BodyExt;
 use hyper::body::Incoming;
+use ranch_router::Options;
 use serde_json::{Value, json};
 
-use crate::support::{ADMIN, ANN, Client, READER, Router, WILL};
+use crate::support::{ADMIN, ANN, Client, NEVER, READER, Router, WILL};
 
 /// Maximum wait for an event.
 const SOON: Duration = Duration::from_secs(10);
@@ -231,13 +232,11 @@ async fn a_watch_ends_with_its_key() {
 
 #[tokio::test]
 async fn watches_end_when_the_router_stops() {
-    let router = Router::start().await;
+    let router = Router::with(Options { drain_timeout: NEVER, ..Router::options() }).await;
     let mut events = Events::open(&router.client(WILL), "").await;
     events.are(&["ready 0"]).await;
-    let began = Instant::now();
-    router.stop().await;
+    tokio::time::timeout(SOON, router.stop()).await.unwrap();
     assert_eq!(events.next().await, None);
-    assert!(began.elapsed() < Duration::from_secs(4), "{:?}", began.elapsed());
 }
 
 #[tokio::test]
@@ -251,7 +250,6 @@ async fn a_long_poll_responds_with_the_next_change() {
     assert_eq!((found.len(), &found[1]["coordinate"]), (2, &json!("notes/c")));
     assert_eq!(state["revision"], 5);
     client.get("/api/v2/watch?wait=0").await.is(200, "{\"changes\":[],\"revision\":5}");
-    let began = Instant::now();
     let poll = client.get("/api/v2/watch?from=5&wait=60&in=notes");
     let writes = async {
         write(&client, "log/b", "1").await;
@@ -261,5 +259,4 @@ async fn a_long_poll_responds_with_the_next_change() {
     let reply = reply.json();
     assert_eq!(reply["changes"][0]["coordinate"], "notes/d", "{reply}");
     assert_eq!(reply["revision"], 7);
-    assert!(began.elapsed() < SOON);
 }

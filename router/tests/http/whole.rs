@@ -101,7 +101,7 @@ async fn an_export_over_the_limit_is_refused_before_its_first_byte() {
 
 #[tokio::test]
 async fn an_export_that_cannot_be_completed_is_aborted() {
-    let options = Options { request_deadline: Duration::from_millis(200), ..Router::options() };
+    let options = Options { request_deadline: Duration::from_secs(1), ..Router::options() };
     let router = Router::with(options).await;
     fill(&router, "x").await;
     // The first page and both pages of headers are served, the second page of texts is not.
@@ -120,7 +120,7 @@ async fn an_export_that_cannot_be_completed_is_aborted() {
 /// In HTTP/1.0, only a length shows that a response is complete.
 #[tokio::test]
 async fn an_http_1_0_client_gets_the_length_or_an_error() {
-    let options = Options { request_deadline: Duration::from_millis(200), ..Router::options() };
+    let options = Options { request_deadline: Duration::from_secs(1), ..Router::options() };
     let router = Router::with(options).await;
     let text = fill(&router, "x").await;
     let ask = async |endpoint: &str| {

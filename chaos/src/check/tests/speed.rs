@@ -1,6 +1,8 @@
 //! Checks that the time of tier A grows linearly with the number of operations.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
+
+use ranch_platform::host::processor_time;
 
 use crate::check::check;
 use crate::history::{Action, Operation, Outcome};
@@ -46,16 +48,15 @@ fn history(operations: u64) -> Vec<Operation> {
 
 fn measure(operations: u64) -> Duration {
     let history = history(operations);
-    let began = Instant::now();
-    let summary = check(&history).unwrap();
+    let (summary, used) = processor_time(|| check(&history).unwrap());
     assert_eq!(summary.acked + summary.reads, operations);
-    began.elapsed()
+    used
 }
 
 #[test]
 fn time_grows_with_the_operations() {
     let (small, large) = (measure(20_000), measure(320_000));
-    // Sixteen times as many operations. The limit allows for a busy machine, but not for quadratic
+    // Sixteen times as many operations. The limit allows for cache effects, but not for quadratic
     // time.
     assert!(large < small * 80 + Duration::from_secs(2), "{small:?}, then {large:?}");
 }
