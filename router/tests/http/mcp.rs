@@ -53,6 +53,21 @@ async fn refusal_of(client: &Client, name: &str, arguments: Value) -> String {
     texts.join("\n")
 }
 
+/// Reads a long scroll by following `next`.
+async fn read_in_parts(client: &Client, mut arguments: Value) -> String {
+    let mut read = String::new();
+    arguments["after"] = Value::Null;
+    loop {
+        let (is_error, texts) = use_tool(client, "read_scroll", arguments.clone()).await;
+        assert!(!is_error && texts[1].len() <= 40_000, "{}", texts[0]);
+        read += &texts[1];
+        arguments["after"] = serde_json::from_str::<Value>(&texts[0]).unwrap()["next"].take();
+        if arguments["after"].is_null() {
+            return read;
+        }
+    }
+}
+
 #[tokio::test]
 async fn clients_of_all_versions_find_the_tools() {
     let router = Router::start().await;
@@ -316,17 +331,7 @@ async fn long_texts_and_lists_come_in_parts() {
     // Parts end within characters, and one of them at the end of a row.
     let text = "aäöü€\n".repeat(100_000);
     client.post("/api/v2/write/long", text.clone()).await;
-    let (mut read, mut next) = (String::new(), Value::Null);
-    loop {
-        let arguments = json!({"coordinate": "long", "after": next});
-        let (is_error, texts) = use_tool(&client, "read_scroll", arguments).await;
-        assert!(!is_error && texts[1].len() <= 40_000, "{}", texts[0]);
-        read += &texts[1];
-        next = serde_json::from_str::<Value>(&texts[0]).unwrap()["next"].take();
-        if next.is_null() {
-            break;
-        }
-    }
+    let read = read_in_parts(&client, json!({"coordinate": "long"})).await;
     assert!(read == text, "{} of {} bytes", read.len(), text.len());
     client.post("/api/v2/insert?c=long", "more").await;
     let rest = json!({"coordinate": "long", "after": "1:40000"});
@@ -362,17 +367,7 @@ async fn earlier_versions_are_listed_and_read() {
     let older = answer_of(&client, "scroll_history", older).await;
     assert_eq!((older["results"].as_array().unwrap().len(), &older["next"]), (1, &Value::Null));
 
-    let (mut read, mut next) = (String::new(), Value::Null);
-    loop {
-        let arguments = json!({"coordinate": "plan", "revision": 1, "after": next});
-        let (is_error, texts) = use_tool(&client, "read_scroll", arguments).await;
-        assert!(!is_error && texts[1].len() <= 40_000, "{}", texts[0]);
-        read += &texts[1];
-        next = serde_json::from_str::<Value>(&texts[0]).unwrap()["next"].take();
-        if next.is_null() {
-            break;
-        }
-    }
+    let read = read_in_parts(&client, json!({"coordinate": "plan", "revision": 1})).await;
     assert!(read == text, "{} of {} bytes", read.len(), text.len());
     let deleted = json!({"coordinate": "plan", "revision": 3});
     assert!(refusal_of(&client, "read_scroll", deleted).await.contains("no text at revision 3"));

@@ -16,6 +16,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
+use crate::revocation::open_idle_mcp_stream;
 use crate::support::client::Reply;
 use crate::support::{ADMIN, Client, GONE, READER, Router, WILL, new_shards};
 
@@ -424,20 +425,11 @@ async fn a_grant_writes_only_if_client_person_and_key_agree() {
 
 #[tokio::test]
 async fn a_stream_ends_when_the_grant_or_its_key_is_revoked() {
-    let (method, version) = ("subscriptions/listen", "2026-07-28");
-    let meta = json!({
-        "io.modelcontextprotocol/protocolVersion": version,
-        "io.modelcontextprotocol/clientCapabilities": {},
-    });
-    let params = json!({"_meta": meta, "notifications": {}});
-    let listen = json!({"jsonrpc": "2.0", "id": 1, "method": method, "params": params});
     for revoked in ["grant", "key", "refresh_token", "access_token"] {
         let router = start().await;
         let tokens = sign_in(&router, &[]).await;
-        let client = router.client(text(&tokens, "access_token"));
-        let client = client.with("mcp-protocol-version", version).with("mcp-method", method);
-        let stream = client.begin(Method::POST, "/mcp", listen.to_string()).await.unwrap();
-        let mut ended = std::pin::pin!(stream.into_body().collect());
+        let (_client, stream) = open_idle_mcp_stream(&router, text(&tokens, "access_token")).await;
+        let mut ended = std::pin::pin!(stream.collect());
         let tokens = refresh(&router, &tokens, &[]).await.json();
         assert!(timeout(Duration::from_millis(200), &mut ended).await.is_err());
         let admin = router.client(ADMIN);

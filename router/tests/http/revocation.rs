@@ -4,6 +4,7 @@ use std::time::{Duration, SystemTime};
 
 use http::Method;
 use http_body_util::BodyExt;
+use hyper::body::Incoming;
 use ranch_proto::Shards as _;
 use ranch_proto::directory::Freshness;
 use ranch_router::Options;
@@ -22,6 +23,21 @@ const KEYS: &str = "/api/v2/admin/keys";
 async fn revoke_key_of_will(router: &Router) {
     let revoked = router.client(ADMIN).delete("/api/v2/admin/tenants/will/keys/k-01").await;
     assert_eq!(revoked.status, 200, "{}", revoked.text());
+}
+
+pub async fn open_idle_mcp_stream(router: &Router, key: &str) -> (Client, Incoming) {
+    let (method, version) = ("subscriptions/listen", "2026-07-28");
+    let meta = json!({
+        "io.modelcontextprotocol/protocolVersion": version,
+        "io.modelcontextprotocol/clientCapabilities": {},
+    });
+    let params = json!({"_meta": meta, "notifications": {}});
+    let listen = json!({"jsonrpc": "2.0", "id": 1, "method": method, "params": params});
+    let client = router.client(key).with("mcp-protocol-version", version);
+    let client = client.with("mcp-method", method);
+    let stream = client.begin(Method::POST, "/mcp", listen.to_string()).await.unwrap();
+    assert_eq!(stream.headers()["content-type"], "text/event-stream");
+    (client, stream.into_body())
 }
 
 /// Waits until the shards have received a call.
@@ -101,21 +117,11 @@ async fn an_idle_stream_ends_when_its_key_expires() {
 #[tokio::test]
 async fn an_idle_mcp_stream_ends_with_its_key_and_other_streams_continue() {
     let router = Router::start().await;
-    let (method, version) = ("subscriptions/listen", "2026-07-28");
-    let meta = json!({
-        "io.modelcontextprotocol/protocolVersion": version,
-        "io.modelcontextprotocol/clientCapabilities": {},
-    });
-    let params = json!({"_meta": meta, "notifications": {}});
-    let listen = json!({"jsonrpc": "2.0", "id": 1, "method": method, "params": params});
-    let client = router.client(WILL).with("mcp-protocol-version", version);
-    let client = client.with("mcp-method", method);
-    let stream = client.begin(Method::POST, "/mcp", listen.to_string()).await.unwrap();
-    assert_eq!(stream.headers()["content-type"], "text/event-stream");
+    let (_client, stream) = open_idle_mcp_stream(&router, WILL).await;
     let ann = router.client(ANN);
     let mut other = ann.begin(Method::GET, "/api/v2/watch", "").await.unwrap().into_body();
     revoke_key_of_will(&router).await;
-    timeout(SOON, stream.into_body().collect()).await.unwrap().unwrap();
+    timeout(SOON, stream.collect()).await.unwrap().unwrap();
     ann.post("/api/v2/update", "x").await.is(200, "Updated 1 bytes");
     let mut events = Vec::new();
     while !String::from_utf8_lossy(&events).contains("event: change") {
