@@ -38,7 +38,7 @@ install: ## Install binary, systemd units, user: make install DESTDIR=/tmp/root 
 	@scripts/install
 
 # The suites that start no cluster.
-QUICK_SUITES = pure plans scan state_machines log_store store_suite http watch generated
+QUICK_SUITES = pure plans scan state_machines log_store http watch generated
 
 check: deps verify ## Run the quick checks: verify, and the tests that start no cluster.
 	scripts/nextest --lib $(addprefix --test ,$(QUICK_SUITES)) $(ARGS)

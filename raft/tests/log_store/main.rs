@@ -11,6 +11,7 @@ mod crash;
 mod damage;
 mod full_disk;
 mod latest_vote;
+mod openraft_suite;
 #[path = "../../../tests/support/programs.rs"]
 mod programs;
 mod refusal;

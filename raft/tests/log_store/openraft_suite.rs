@@ -1,8 +1,5 @@
 //! Runs openraft's storage test suite with the log store and the state machine, on a disk.
 
-// Clippy allows `unwrap` only in test functions, but their helpers may panic, too.
-#![allow(clippy::unwrap_used)]
-
 use std::io;
 
 use futures_util::{Stream, StreamExt, stream};
