@@ -95,7 +95,7 @@ def add_arguments(parser: ArgumentParser) -> None:
 
 def main(notes: int, runs: int, file_mib: int) -> None:
     """Compare two sizes of a tenant, and then measure files."""
-    table("notes", "processor ms of a backup after one change")
+    table("notes", "backup CPU ms after one change")
     for count in (notes, 10 * notes):
         row(count, after_one_change(count, runs))
     files(file_mib)

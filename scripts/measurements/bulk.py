@@ -106,8 +106,8 @@ def main(baseline: str | None, notes: int, runs: int, folder: str, *, only_impor
             ]
             for _ in range(runs)
         ]
-    compared = ["baseline, s", "baseline, processor s", "times as fast"] if baseline else []
-    table(f"{notes:,} notes", "seconds", "processor seconds", *compared)
+    compared = ["baseline, s", "baseline, CPU s", "times as fast"] if baseline else []
+    table(f"{notes:,} notes", "seconds", "CPU seconds", *compared)
     for step in rounds[0][0]:
         cells = medians([pair[0] for pair in rounds], step)
         if baseline:

@@ -57,8 +57,8 @@ def main(passages: int, per_scroll: int, dimensions: int) -> None:
         wait_for_index(ranch)
         tenant = tenant.another()
         questions = [" ".join(words(k=8)) for _ in range(QUESTIONS)]
-        table(f"{passages:,} passages", "median ms", "p95 ms", "processor ms", "memory, MiB")
-        for name, meaning in [("by words", "false"), ("by words and meaning", "true")]:
+        table(f"{passages:,} passages", "median ms", "p95 ms", "CPU ms", "memory, MiB")
+        for name, meaning in [("full-text", "false"), ("full-text and semantic", "true")]:
             search = f"search?match=auto&limit=10&meaning={meaning}&"
             before = ranch.processor_seconds()
             times = [

@@ -64,7 +64,7 @@ def main(notes: int, nodes: int) -> None:
         for name in ["memory", "lock"]:
             tenant.send(f"write/agents/{name}", "hay")
         waits = (f"longest {name}, ms" for name in REQUESTS)
-        table(f"{notes:,} notes", "seconds", "processor seconds of the cluster", *waits)
+        table(f"{notes:,} notes", "seconds", "cluster CPU seconds", *waits)
         measure(ranch, tenant, "`import`", "import --at a/", folder)
         imported = tenant.another().call("watch?wait=0")["revision"]
         measure(ranch, tenant, "`mv --dry-run`", "mv a/ b/ --dry-run")

@@ -25,7 +25,7 @@ def question_sets() -> Iterator[tuple[str, list[str]]]:
     generator = random.Random(1)
     weights = [1 / rank for rank in range(1, len(WORDS) + 1)]
     usual = [" ".join(generator.choices(WORDS, weights, k=10)) for _ in range(QUESTIONS)]
-    yield "as frequent as in the texts", usual
+    yield "drawn by corpus frequency", usual
     yield "the same, one of which occurs nowhere", [f"{question}zq" for question in usual]
     for low, high in [(100, 1_000), (1_000, len(WORDS))]:
         samples = (generator.sample(WORDS[low:high], 10) for _ in range(QUESTIONS))
@@ -51,7 +51,7 @@ def main(mib: int) -> None:
 
         sets = dict(question_sets())
         # The first search begins to build the index.
-        tenant.page(q=sets["as frequent as in the texts"][0], match="any")
+        tenant.page(q=sets["drawn by corpus frequency"][0], match="any")
         wait_for_index(ranch)
         table("a question of ten words", "Ranch, ms", "FTS5, ms", "ratio")
         for name, questions in sets.items():

@@ -87,6 +87,6 @@ def main(baseline: str, rounds: int, seconds: int, clients: list[int], modes: li
             for (mode, count), each in ratios.items():
                 new, old = measure([ours, theirs], mode, count, seconds)
                 each.append(Result(new.rate / old.rate, new.processor_time / old.processor_time))
-    table("", "clients", "rate, Ranch / baseline", "processor time, Ranch / baseline")
+    table("", "clients", "rate, Ranch / baseline", "CPU time, Ranch / baseline")
     for (mode, count), each in ratios.items():
         row(f"{mode}s", count, *map(spread, zip(*each, strict=True)))

@@ -198,7 +198,7 @@ def main(model: str | None, cache: str, settings: str, **paths: Any) -> None:
         compare_with_meaning(sources, real_model(model, cache), settings)
         return
     compared = ["recall@10", "FTS5", "ratio", "nDCG@10", "FTS5", "ratio"]
-    table("", "texts", "questions", *compared, "no result")
+    table("", "documents", "questions", *compared, "no result")
     with start_ranch(nodes=1) as ranch:
         for name, source in sources.items():
             texts, ours, theirs, answers = 0, [], [], []

@@ -74,7 +74,7 @@ def main(notes: int, saves: int) -> None:
     with TemporaryDirectory(dir="/dev/shm") as scratch, start_ranch() as ranch:
         key, first, second = ranch.add_tenant("large").key, Path(scratch, "a"), Path(scratch, "b")
         write_notes(first, notes)
-        table(f"{notes:,} notes", "seconds", "processor seconds", "peak memory, MiB", "read, MiB")
+        table(f"{notes:,} notes", "seconds", "CPU seconds", "peak memory, MiB", "read, MiB")
         row("first upload", *sync(ranch, key, first))
         row("first download", *sync(ranch, key, second))
         runs = [sync(ranch, key, folder) for folder in [second, first] * 3]

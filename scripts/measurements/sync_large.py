@@ -45,7 +45,7 @@ def measure_memory(ranch: Ranch, folders: list[Path], mib: int) -> None:
     """Print the costs of one large file."""
     key = ranch.add_tenant("memory").key
     write_file(folders[0] / "video.mp4", mib)
-    table(f"{mib:,} MiB", "seconds", "processor seconds", "peak memory, MiB", "read, MiB")
+    table(f"{mib:,} MiB", "seconds", "CPU seconds", "peak memory, MiB", "read, MiB")
     for name, folder in zip(["upload", "download"], folders, strict=True):
         row(name, *sync(ranch, key, folder))
 

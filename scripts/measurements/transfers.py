@@ -77,7 +77,7 @@ def relayed(ranch: Ranch) -> Iterator[tuple[Ranch, Callable[[str], int]]]:
 def print_bytes(ranch: Ranch, key: str, folder: Path) -> None:
     """Transfer a file over a link that breaks, and again after a line was inserted."""
     file, copy = write_file(folder / "video.bin", FILE_MIB), folder / "saved.bin"
-    table(f"{FILE_MIB} MiB, bytes on the link against the size", "upload", "download")
+    table(f"{FILE_MIB} MiB, bytes transferred / file size", "upload", "download")
     breaking = f"the link breaks every {BREAK_MIB} MiB", f"break-after={BREAK_MIB * MIB}"
     with relayed(ranch) as (behind, set_rule):
         for name, rule in (breaking, ("after one line was inserted", "count")):

@@ -50,7 +50,9 @@ def percentile(values: Sequence[float], percent: int) -> float:
 
 
 def spread(ratios: Sequence[float]) -> str:
-    """Format the median and the range of ratios."""
+    """Format the median and the range of ratios, given one ratio per round."""
+    if len(ratios) == 1:
+        return f"{ratios[0]:.2f} (one round)"
     return f"{median(ratios):.2f} ({min(ratios):.2f} to {max(ratios):.2f})"
 
 
