@@ -23,7 +23,7 @@ export RANCH_BINARY ?=
 # cargo builds jemalloc with make, which would inherit DESTDIR and install the library there.
 unexport MAKEFLAGS
 
-.PHONY: help up build install check test test-helm test-tls test-windows test-wheel test-released-clients verify fix docs reference request-costs bench model sim chaos soak campaign bugs deny dist test-dist deps tools
+.PHONY: help up build install check test test-long test-helm test-tls test-windows test-wheel test-released-clients verify fix docs reference request-costs bench model sim chaos soak campaign bugs deny dist test-dist deps tools
 
 help: ## List the targets.
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "make %-9s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -43,23 +43,28 @@ QUICK_SUITES = pure plans scan state_machines log_store http watch generated
 check: deps verify ## Run the quick checks: verify, and the tests that start no cluster.
 	scripts/nextest --lib $(addprefix --test ,$(QUICK_SUITES)) $(ARGS)
 
-# These checks have no deadlines, so they can take the processor time that the tests leave.
+# These checks have no deadlines, so they run alongside the Rust tests.
 UNTIMED_CHECKS = test-examples test-reference test-site test-dependencies
 .PHONY: $(UNTIMED_CHECKS) test-untimed test-rust test-some-with-tls test-portable test-clients test-explorer
 SIDE_BY_SIDE = $(MAKE) --no-print-directory --jobs
 
-test: deps tools verify ## Run all checks of CI: verify, all tests, documentation examples, clients, explorer.
+test: deps tools verify ## Run all checks of CI: verify, all but the long tests, documentation examples, clients, explorer.
 	@scripts/deps clients proxies s3 embeddings docs explorer
 	scripts/nextest --no-run
 	$(SIDE_BY_SIDE) test-rust test-untimed
 	$(SIDE_BY_SIDE) --output-sync test-some-with-tls test-portable
 	$(SIDE_BY_SIDE) --output-sync test-clients test-explorer
 
+test-long: deps tools ## Run the long tests, or one of them: make test-long ARGS=three_sites.
+	@scripts/deps clients proxies s3 embeddings
+	NEXTEST_PROFILE=long scripts/nextest $(ARGS)
+	NEXTEST_PROFILE=long-tls NEXTEST_NO_TESTS=pass RANCH_TEST_TLS=1 scripts/nextest $(ARGS)
+
 test-rust:
 	scripts/nextest $(ARGS)
 
 test-untimed:
-	nice -n 19 $(MAKE) --no-print-directory --output-sync $(UNTIMED_CHECKS)
+	$(MAKE) --no-print-directory --output-sync $(UNTIMED_CHECKS)
 
 test-some-with-tls:
 	NEXTEST_PROFILE=tls NEXTEST_NO_TESTS=pass RANCH_TEST_TLS=1 scripts/nextest $(ARGS)
@@ -101,7 +106,7 @@ test-helm: build ## Test the Helm chart with a real API server, and its pods as 
 	RANCH=$(CARGO_TARGET_DIR)/release/ranch scripts/helm/check.py
 
 test-tls: deps tools ## Run all tests with TLS between nodes and routers.
-	RANCH_TEST_TLS=1 scripts/nextest $(ARGS)
+	NEXTEST_PROFILE=all RANCH_TEST_TLS=1 scripts/nextest $(ARGS)
 
 verify: ## Check formatting, lints and conventions. Writes nothing to the checkout.
 	scripts/lint

@@ -1,6 +1,7 @@
 //! Short scenarios of `ranch-chaos` with fixed seeds, and a canary: an artificial error that the
 //! checker must always find. The simulation gives other faults to the same checkers, but it
-//! has neither real sockets nor real signals. `make chaos` runs all scenarios, and for longer.
+//! has neither real sockets nor real signals. Most belong to `make test-long`. `make chaos` runs
+//! all scenarios, and for longer.
 
 use std::time::Duration;
 

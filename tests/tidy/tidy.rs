@@ -4,6 +4,7 @@
 // A test fails by panicking.
 #![allow(clippy::unwrap_used, clippy::expect_used)]
 
+mod long_tests;
 mod messages;
 mod sources;
 
@@ -45,20 +46,10 @@ const DEPENDENCIES: &[(&str, &[&str])] = &[
     ("http-client", &["api", "config", "net", "platform", "proto"]),
     ("backup", &["api", "http-client", "platform", "proto"]),
     ("sync", &["api", "front-matter", "http-client", "platform", "proto"]),
+    ("cli", &["api", "backup", "config", "http-client", "net", "platform", "proto", "sync"]),
     (
         "ranch",
-        &[
-            "api",
-            "backup",
-            "config",
-            "http-client",
-            "net",
-            "node",
-            "platform",
-            "proto",
-            "router",
-            "sync",
-        ],
+        &["api", "cli", "config", "http-client", "net", "node", "platform", "proto", "router"],
     ),
     ("chaos", &["api", "config", "model", "placement", "platform", "proto"]),
     ("model", &[]),
