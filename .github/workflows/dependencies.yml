@@ -1,5 +1,5 @@
 # Fails when a dependency has a security advisory, or a main dependency has a new release.
-# CONTRIBUTING.md says what to do then.
+# docs/contributing/building.md says what to do then.
 name: dependencies
 
 on:
