@@ -1,12 +1,12 @@
-//! The commands of the `ranch` binary. They form a library, so that cargo can compile them in
-//! parallel with the other crates instead of after them.
+//! The top-level parser and the server commands of the `ranch` binary; `ranch-cli` has the client
+//! commands. They form a library, so that cargo can compile them in parallel with the other crates
+//! instead of after them.
 //!
-//! Each command parses its arguments, calls a library and prints the result. An error is one
-//! sentence on standard error and a non-zero exit status.
-
-// The client uses only a part of the helpers. The build with all features reports unused code.
-#![cfg_attr(not(feature = "server"), allow(dead_code))]
+//! This crate is barely optimized, so it must not instantiate code that runs for each request. It
+//! calls nodes and routers through non-generic functions that return boxed futures.
 
 mod cli;
+#[cfg(feature = "server")]
+mod server;
 
 pub use cli::main;

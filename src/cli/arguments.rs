@@ -18,7 +18,7 @@ const CONTEXT: &str = "context";
 /// The ids of the arguments whose values a context has.
 const IN_CONTEXT: [&str; 4] = ["url", "ca", "key", "admin_key"];
 
-/// Adds `--json` to a command, or to its subcommands. See [`super::output`] for its effect.
+/// Adds `--json` to a command, or to its subcommands. See [`ranch_cli::output`] for its effect.
 pub fn with_json(command: Command) -> Command {
     if command.has_subcommands() {
         command.mut_subcommands(with_json)

@@ -2,9 +2,8 @@
 
 use clap::Args;
 use clap_complete::Shell;
-
-use super::error::CliError;
-use super::output;
+use ranch_cli::error::CliError;
+use ranch_cli::output;
 
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:

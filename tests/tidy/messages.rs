@@ -5,8 +5,13 @@
 use super::sources::{files, root};
 
 /// The folders whose messages the commands print.
-const FOLDERS: [&str; 4] =
-    ["src/", "crates/sync/src/", "crates/backup/src/", "crates/http_client/src/"];
+const FOLDERS: [&str; 5] = [
+    "src/",
+    "crates/cli/src/",
+    "crates/sync/src/",
+    "crates/backup/src/",
+    "crates/http_client/src/",
+];
 /// Terms that only the readers of `ARCHITECTURE.md` know.
 const INTERNAL_TERMS: &str =
     "tenure fence incarnation generation tombstone gossip learner admission intent anchor";

@@ -1,0 +1,277 @@
+//! `ranch backup` and `ranch verify`: arguments and output. The crate `backup` does the work.
+
+mod repository;
+mod restore;
+
+use std::path::PathBuf;
+
+use clap::{ArgGroup, Args, value_parser};
+use ranch_backup::{
+    Api, BackupError, BackupOptions, BackupSummary, EncryptionKey, Location, PruneResult,
+    RepositoryOptions, Retention, RunResult, VerifiedBackup, parse_rate,
+};
+use ranch_platform::plural::{counted, counted_as};
+use serde_json::json;
+
+pub use restore::{RestoreArgs, restore};
+
+use crate::connection::options::{AdminArgs, DeadlineArgs};
+use crate::error::{CliError, CommandError};
+use crate::output::{self, human_bytes};
+use crate::process::platform;
+use repository::{CONSOLE, RepositoryArgs, location};
+
+impl CommandError for BackupError {}
+
+/// Arguments of `ranch backup`.
+#[derive(Debug, Args)]
+#[command(after_help = "Examples:
+  ranch backup /mnt/backups              store what has changed since the last backup
+  ranch backup /mnt/backups --keep 30    and remove all but the newest 30
+  ranch backup /mnt/backups --keep 60 --keep-hourly 24 --keep-daily 30 --keep-monthly 12
+  ranch backup /mnt/backups --list
+  ranch backup s3://bucket/ranch --prune --keep-daily 30    only remove old backups
+  ranch backup --new-key backup.key      create an encryption key
+  ranch backup s3://bucket/ranch --encryption-key-file backup.key
+
+For s3://, set AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and AWS_REGION, and AWS_ENDPOINT_URL for
+another server than Amazon's. In a pod with a role, no keys are needed. The --keep options remove
+older backups of this ranch afterwards, but never the newest intact one, one whose restore is
+unfinished, or the last complete copy of a tenant whose shard is down or has lost data.")]
+#[command(group = ArgGroup::new("retention")
+    .args(["keep", "keep_hourly", "keep_daily", "keep_monthly"])
+    .multiple(true))]
+pub struct BackupArgs {
+    /// Directory of the backups, created if it does not exist, or `s3://BUCKET/PREFIX`.
+    #[arg(value_parser = location(), required_unless_present = "new_key")]
+    dir: Option<Location>,
+    /// Write a new encryption key to this file instead of taking a backup.
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["dir", "list", "encryption_key_file"])]
+    new_key: Option<PathBuf>,
+    /// List the backups instead of taking one.
+    #[arg(long)]
+    list: bool,
+    /// Remove old backups by the --keep options instead of taking one. This needs no ranch.
+    #[arg(long, requires = "retention", conflicts_with_all = ["list", "new_key"])]
+    prune: bool,
+    /// Keep the newest N backups.
+    #[arg(long, value_name = "N", value_parser = value_parser!(u32).range(1..))]
+    keep: Option<u32>,
+    /// Keep the last backup of each of the newest N hours that have one.
+    #[arg(long, value_name = "N", value_parser = value_parser!(u32).range(1..))]
+    keep_hourly: Option<u32>,
+    /// Keep the last backup of each of the newest N days (UTC) that have one.
+    #[arg(long, value_name = "N", value_parser = value_parser!(u32).range(1..))]
+    keep_daily: Option<u32>,
+    /// Keep the last backup of each of the newest N months that have one.
+    #[arg(long, value_name = "N", value_parser = value_parser!(u32).range(1..))]
+    keep_monthly: Option<u32>,
+    /// Maximum read rate in MB (2^20 bytes) per second. The command then also gives way to other
+    /// processes on its machine; 0 turns both off.
+    #[arg(long, value_name = "MB", default_value = "32", value_parser = parse_rate)]
+    rate_mb_s: f64,
+    #[command(flatten)]
+    repository: RepositoryArgs,
+    #[command(flatten)]
+    admin: AdminArgs,
+}
+
+/// Arguments of `ranch verify`.
+#[derive(Debug, Args)]
+#[command(after_help = "Examples:
+  ranch verify /mnt/backups
+  ranch verify /mnt/backups --backup 2026-11-26T22-49-11Z
+  ranch verify s3://bucket/ranch --encryption-key-file backup.key")]
+pub struct VerifyArgs {
+    /// Directory of the backups, or `s3://BUCKET/PREFIX`.
+    #[arg(value_parser = location())]
+    dir: Location,
+    /// Check only this backup.
+    #[arg(long, value_name = "NAME")]
+    backup: Option<String>,
+    #[command(flatten)]
+    repository: RepositoryArgs,
+    #[command(flatten)]
+    deadlines: DeadlineArgs,
+}
+
+/// Takes a backup, lists or prunes the existing ones, or creates a key.
+pub async fn backup(args: BackupArgs) -> Result<(), CliError> {
+    if let Some(path) = &args.new_key {
+        EncryptionKey::create_file(path)?;
+        let file = path.display().to_string();
+        let text = format!(
+            "created {file}: keep a copy in a safe place, because encrypted backups cannot be \
+             restored without it"
+        );
+        output::summary(&json!({"key_file": file}), &text)?;
+    }
+    let Some(location) = args.dir else { return Ok(()) };
+    let repository = args.repository.options(location, args.admin.url.deadlines)?;
+    if args.list {
+        return list(&repository).await;
+    }
+    if args.rate_mb_s > 0.0 {
+        platform::lower_priority();
+    }
+    let retention = Retention {
+        last: args.keep,
+        hourly: args.keep_hourly,
+        daily: args.keep_daily,
+        monthly: args.keep_monthly,
+    };
+    let options = BackupOptions { repository, retention, rate_mb_s: args.rate_mb_s };
+    if args.prune {
+        let pruned = ranch_backup::prune_only(&options).await?;
+        report_pruning(&pruned);
+        return if output::is_json() { output::json(&pruned) } else { Ok(()) };
+    }
+    let api = Api::new(args.admin.http()?.0, options.repository.patience, CONSOLE);
+    let RunResult { taken, pruned } = ranch_backup::back_up(&api, &options).await?;
+    if output::is_json() {
+        output::json(&taken)?;
+    } else {
+        output::line(&taken.name)?;
+        report_backup(&taken);
+    }
+    if let Some(pruned) = pruned? {
+        report_pruning(&pruned);
+    }
+    taken.failure().map_or(Ok(()), |error| Err(error.into()))
+}
+
+fn report_backup(taken: &BackupSummary) {
+    output::notice(&format!(
+        "{} with {} ({}) in {}, {} of them new ({}), in {:.1} s",
+        counted(taken.tenants, "tenant"),
+        counted(taken.scrolls, "scroll"),
+        human_bytes(taken.bytes),
+        counted(taken.chunks, "chunk"),
+        taken.new_chunks,
+        human_bytes(taken.new_bytes),
+        taken.seconds
+    ));
+    if taken.repaired_chunks > 0 {
+        let chunks = counted(taken.repaired_chunks, "damaged chunk");
+        output::notice(&format!("fetched {chunks} again"));
+    }
+    for loss in &taken.lost {
+        output::notice(&loss.to_string());
+    }
+    if !taken.missing_tenants.is_empty() {
+        output::notice(&format!("missing tenants: {}", taken.missing_tenants.join(", ")));
+    }
+    if !taken.marked_tenants.is_empty() {
+        output::notice(&format!(
+            "incomplete because of a loss or an unfinished restore: {}. `ranch status` says what \
+             to do",
+            taken.marked_tenants.join(", ")
+        ));
+    }
+}
+
+fn report_pruning(pruned: &PruneResult) {
+    let PruneResult { backups, chunks, spared, last_copies, being_restored, of_other_clusters } =
+        pruned;
+    let (backups, chunks) = (counted(*backups, "old backup"), counted(*chunks, "chunk"));
+    output::advice(&format!("removed {backups} and {chunks}"));
+    if let Some(name) = spared {
+        output::notice(&format!("kept {name}, because no newer backup is intact"));
+    }
+    for name in last_copies {
+        output::notice(&format!(
+            "kept {name}, because it has the last copy of missing or incomplete tenants"
+        ));
+    }
+    for (name, pins) in being_restored {
+        output::notice(&format!(
+            "kept {name} for an unfinished restore: run that restore again, or give it up with \
+             `ranch restore DIR --abandon`. If its ranch is gone, delete {}",
+            pins.display()
+        ));
+    }
+    if *of_other_clusters > 0 {
+        let backups = counted(*of_other_clusters, "backup");
+        output::notice(&format!("kept {backups} of other ranches, which --list shows"));
+    }
+}
+
+async fn list(repository: &RepositoryOptions) -> Result<(), CliError> {
+    let heading = ["BACKUP", "RANCH", "TENANTS", "SCROLLS", "BYTES", "CHUNKS", "RANCH ID"];
+    let (mut rows, mut listed) = (vec![heading.map(str::to_owned).to_vec()], Vec::new());
+    for (name, origin) in ranch_backup::list(repository).await? {
+        match origin {
+            Ok(origin) => {
+                let (missing, marked) = (origin.missing(), &origin.marked);
+                listed.push(json!({
+                    "backup": name, "ranch": origin.cluster_name, "tenants": origin.tenants,
+                    "scrolls": origin.scrolls, "storage_bytes": origin.storage_bytes,
+                    "chunks": origin.chunks, "cluster_id": origin.cluster_id,
+                    "missing_tenants": missing, "marked_tenants": marked,
+                }));
+                let numbers = [origin.tenants, origin.scrolls, origin.storage_bytes, origin.chunks];
+                let mut cells = vec![name, origin.cluster_name.clone()];
+                cells.extend(numbers.map(|number| number.to_string()));
+                cells.push(origin.cluster_id.clone());
+                if !missing.is_empty() {
+                    cells.push(format!("partial: lacks {}", counted(missing.len(), "tenant")));
+                }
+                if !marked.is_empty() {
+                    let tenants = counted_as(marked.len(), "tenant is", "tenants are");
+                    cells.push(format!("marked: {tenants} incomplete"));
+                }
+                rows.push(cells);
+            }
+            Err(error) => {
+                output::notice(&format!("ranch: {error}"));
+                listed.push(json!({"backup": name, "damaged": error.to_string()}));
+                rows.push(vec![name, "damaged".to_owned()]);
+            }
+        }
+    }
+    output::report(&listed, &output::table(&rows))
+}
+
+/// Checks the integrity of backups.
+pub async fn verify(args: VerifyArgs) -> Result<(), CliError> {
+    let repository = args.repository.options(args.dir, args.deadlines)?;
+    let mut results = Vec::new();
+    let report = |backup: VerifiedBackup| -> Result<(), CliError> {
+        let VerifiedBackup {
+            name,
+            scrolls,
+            storage_bytes,
+            missing_tenants,
+            marked_tenants,
+            faults,
+        } = backup;
+        let faults: Vec<_> = faults.iter().map(ToString::to_string).collect();
+        for fault in &faults {
+            output::notice(&format!("{name}: {fault}"));
+        }
+        if faults.is_empty() && !output::is_json() {
+            let (scrolls, bytes) = (counted(scrolls, "scroll"), counted(storage_bytes, "byte"));
+            output::line(&format!("{name} is intact: {scrolls}, {bytes}"))?;
+        }
+        if !missing_tenants.is_empty() {
+            output::notice(&format!("{name} is partial, without: {}", missing_tenants.join(", ")));
+        }
+        if !marked_tenants.is_empty() {
+            let tenants = marked_tenants.join(", ");
+            output::notice(&format!(
+                "{name} was taken after a loss or during a restore, and is incomplete for: \
+                 {tenants}"
+            ));
+        }
+        results.push(json!({
+            "backup": name, "scrolls": scrolls, "faults": faults,
+            "missing_tenants": missing_tenants, "marked_tenants": marked_tenants,
+        }));
+        Ok(())
+    };
+    let verdict = ranch_backup::verify(&repository, args.backup.as_deref(), report).await;
+    if output::is_json() && !results.is_empty() {
+        output::json(&results)?;
+    }
+    verdict
+}

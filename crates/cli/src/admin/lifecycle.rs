@@ -1,0 +1,127 @@
+//! `ranch node drain`, `undrain`, `restart`, `remove` and `token` manage a running ranch's nodes.
+
+use clap::{Args, Subcommand};
+use ranch_api::admin::{Cluster, ClusterResponse, Node, NodeResponse};
+use ranch_http_client::api::admin;
+use serde::Deserialize as _;
+use serde_json::{Value, json};
+
+use super::cluster::wait_for_moves;
+use super::restart::{self, RestartArgs};
+use crate::connection::options::AdminArgs;
+use crate::error::CliError;
+use crate::output;
+use token::TokenArgs;
+
+mod token;
+
+/// Subcommands of `ranch node`.
+#[derive(Debug, Subcommand)]
+pub enum NodeAction {
+    /// Transfer all leaderships of a node to others, before it is stopped or upgraded.
+    Drain(NamedArgs),
+    /// Let a node lead again; also cancels its removal.
+    Undrain(NamedArgs),
+    /// Restart nodes one after the other, without failed requests.
+    Restart(RestartArgs),
+    /// Move all replicas off a node, then remove it from the ranch.
+    Remove(RemoveArgs),
+    /// Create a token that admits machines which are not in ranch.toml.
+    Token(TokenArgs),
+}
+
+impl NodeAction {
+    /// Whether the command prints before its work is done.
+    pub fn needs_output(&self) -> bool {
+        matches!(self, Self::Restart(_))
+    }
+}
+
+/// Arguments of `ranch node remove`.
+#[derive(Debug, Args)]
+#[command(after_help = "Example:
+  ranch node remove node4 --wait
+
+The node may be dead. `ranch status` shows the progress, `ranch node undrain` cancels it.")]
+pub struct RemoveArgs {
+    /// Wait until the node is removed.
+    #[arg(long)]
+    wait: bool,
+    #[command(flatten)]
+    named: NamedArgs,
+}
+
+/// Arguments of commands for one node.
+#[derive(Debug, Args)]
+pub struct NamedArgs {
+    /// Name or id of the node, as shown by `ranch status`.
+    name: String,
+    #[command(flatten)]
+    admin: AdminArgs,
+}
+
+/// Executes a subcommand.
+pub async fn run(action: NodeAction) -> Result<(), CliError> {
+    match action {
+        NodeAction::Drain(args) => drain(args).await,
+        NodeAction::Restart(args) => restart::run(args).await,
+        NodeAction::Remove(args) => remove(args).await,
+        NodeAction::Token(args) => token::token(args).await,
+        NodeAction::Undrain(args) => {
+            let (answer, node) =
+                post_action(&args, "undrain", "letting node {} lead again").await?;
+            output::report(&answer, &format!("{} may lead again", node.name))
+        }
+    }
+}
+
+async fn drain(args: NamedArgs) -> Result<(), CliError> {
+    let (answer, node) = post_action(&args, "drain", "draining node {}").await?;
+    if output::is_json() {
+        output::json(&answer)?;
+    }
+    if node.leads > 0 {
+        let (name, leads) = (node.name, node.leads);
+        return Err(CliError::StillLeads { name, leads });
+    }
+    if output::is_json() { Ok(()) } else { output::line(&format!("{} leads nothing", node.name)) }
+}
+
+/// Sends an action for a node. `doing` describes it, with `{}` for the node's name.
+async fn post_action(
+    args: &NamedArgs,
+    verb: &str,
+    doing: &str,
+) -> Result<(Value, NodeResponse), CliError> {
+    let (http, _) = args.admin.http()?;
+    let call = admin::node_action(&args.name, verb, doing.replace("{}", &args.name));
+    let answer: Value = http.ask_json(&call).await?;
+    let node = http.parse_json(&call.what, answer.clone())?;
+    Ok((answer, node))
+}
+
+async fn remove(args: RemoveArgs) -> Result<(), CliError> {
+    let RemoveArgs { wait, named } = args;
+    let (http, _) = named.admin.http()?;
+    let call = admin::node_action(&named.name, "remove", format!("removing node {}", named.name));
+    let removed = |cluster: &Value| {
+        let ClusterResponse { cluster, .. } = ClusterResponse::deserialize(cluster).ok()?;
+        let is_named = |node: &Node| node.name == named.name || node.id.to_string() == named.name;
+        let Node { id, name, .. } = cluster.nodes.into_iter().find(is_named)?;
+        Some(json!(NodeResponse { id, name, draining: true, leaving: true, leads: 0 }))
+    };
+    let answer = admin::remove(&http, call.clone(), admin::CLUSTER, removed).await?;
+    let node: NodeResponse = http.parse_json(&call.what, answer.clone())?;
+    if wait {
+        let is_removed = |cluster: &Cluster| cluster.nodes.iter().all(|it| it.name != node.name);
+        wait_for_moves(&http, is_removed).await?;
+    }
+    let (state, advice) = if wait {
+        ("has left the ranch", "its process stops by itself, and its data may be deleted")
+    } else {
+        ("is leaving", "`ranch status` shows the progress")
+    };
+    output::report(&answer, &format!("{} {state}", node.name))?;
+    output::advice(advice);
+    Ok(())
+}

@@ -1,0 +1,243 @@
+//! `ranch node restart` restarts nodes one after the other, and stops at the first problem.
+//! `ranch upgrade` restarts them in the same way.
+
+pub mod status;
+
+use std::process::Stdio;
+use std::time::{Duration, Instant};
+
+use clap::Args;
+use ranch_api::admin::NodeResponse;
+use ranch_http_client::Http;
+use ranch_http_client::api::admin::node_action;
+use ranch_platform::plural::counted;
+use serde_json::json;
+
+use crate::connection::options::AdminArgs;
+use crate::error::{CliError, CommandError};
+use crate::{output, time};
+use status::{ClusterStatus, Node};
+
+/// Interval at which a restarted node is checked.
+const CHECK_INTERVAL: Duration = Duration::from_millis(300);
+
+/// Maximum wait for a problem to pass. A shard has no leader for a moment during each transfer.
+const PROBLEM_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// Arguments of `ranch node restart`.
+#[derive(Debug, Args)]
+#[command(after_help = "Examples:
+  ranch node restart --command 'ssh {} systemctl restart ranch-node'
+  ranch node restart node2 node3 --command 'docker restart {}'
+
+Each node is drained, restarted, and undrained once it has caught up. The command stops at the first
+node that does not become healthy.")]
+pub struct RestartArgs {
+    /// Names or ids of the nodes [default: all].
+    names: Vec<String>,
+    /// Shell command that restarts a node; {} stands for the node's name.
+    #[arg(long)]
+    command: String,
+    /// Seconds to wait for a restarted node to become healthy.
+    #[arg(long, default_value_t = 300, value_name = "SECONDS")]
+    #[arg(value_parser = time::seconds(0..=u64::MAX))]
+    wait_s: u64,
+    #[command(flatten)]
+    admin: AdminArgs,
+}
+
+/// Errors that prevent or stop a restart.
+#[derive(Debug, thiserror::Error)]
+pub enum RestartError {
+    #[error("the ranch has no node {name}; `ranch status` lists the nodes. No node was stopped")]
+    UnknownNode { name: String },
+    #[error("no node was stopped, because the ranch has a problem: {trouble}. Solve it first")]
+    UnhealthyRanch { trouble: String },
+    #[error("cannot restart {name}: {reason}. Solve the problem and run this command again")]
+    NotRestarted { name: String, reason: String },
+    #[error("{name} did not become healthy within {seconds} s ({last}), so {consequence}")]
+    NotHealthy { name: String, seconds: u64, last: String, consequence: String },
+}
+
+impl CommandError for RestartError {}
+
+/// Restarts the named nodes, or all of them.
+pub async fn run(args: RestartArgs) -> Result<(), CliError> {
+    let RestartArgs { names, command, wait_s, admin } = args;
+    let (http, _) = admin.http()?;
+    let is_named = |node: &Node, name: &str| node.name == name || node.id.to_string() == name;
+    let status = ClusterStatus::ask(&http).await?;
+    let is_unknown = |name: &&String| !status.nodes.iter().any(|node| is_named(node, name));
+    if let Some(name) = names.iter().find(is_unknown) {
+        return Err(RestartError::UnknownNode { name: name.clone() }.into());
+    }
+    let is_selected = |node: &Node| names.is_empty() || names.iter().any(|it| is_named(node, it));
+    let nodes = plan(&http, is_selected).await?;
+    for (done, node) in nodes.iter().enumerate() {
+        let (name, all) = (&node.name, nodes.len());
+        let consequence = format!(
+            "the restart has stopped after {done} of {all}. See the log of {name}. To continue, \
+             run `ranch node undrain {name}` and this command again"
+        );
+        restart_node(&http, node, run_command(&command, name), wait_s, &consequence).await?;
+        output::line(&format!("{name}: is healthy ({} of {all})", done + 1))?;
+    }
+    let names: Vec<_> = nodes.iter().map(|node| &node.name).collect();
+    output::report(&json!({"nodes": names}), &format!("restarted {}", counted(names.len(), "node")))
+}
+
+/// The selected nodes in the order of their restarts, once the ranch allows that they stop.
+pub async fn plan(http: &Http, is_selected: impl Fn(&Node) -> bool) -> Result<Vec<Node>, CliError> {
+    let began = Instant::now();
+    loop {
+        let status = ClusterStatus::ask(http).await?;
+        let mut nodes: Vec<_> = status.nodes.iter().filter(|it| is_selected(it)).cloned().collect();
+        nodes.sort_by_key(|node| node.state != "down");
+        let count = |state| status.nodes.iter().filter(|node| node.state == state).count();
+        // One node may be down if it comes first: a restart continues, and an upgrade is undone, at
+        // the node that did not come back.
+        let repairs = count("down") == 1
+            && count("unknown") == 0
+            && nodes.first().is_some_and(|first| first.state == "down");
+        let Some(trouble) = status.blocking_reason().filter(|_| !repairs) else { return Ok(nodes) };
+        if began.elapsed() >= PROBLEM_TIMEOUT {
+            return Err(RestartError::UnhealthyRanch { trouble }.into());
+        }
+        tokio::time::sleep(CHECK_INTERVAL).await;
+    }
+}
+
+/// Drains a node, awaits `restart`, and undrains the node once the ranch is healthy. Returns its
+/// new status. `consequence` ends the error about a node that takes longer than `wait_s`.
+pub async fn restart_node(
+    http: &Http,
+    node: &Node,
+    restart: impl Future<Output = Result<(), RestartError>>,
+    wait_s: u64,
+    consequence: &str,
+) -> Result<Node, CliError> {
+    let name = &node.name;
+    let act = async |action: &str| {
+        let call = node_action(name, action, format!("{action}ing node {name}"));
+        http.ask_json::<NodeResponse>(&call).await
+    };
+    output::line(&format!("{name}: transferring its leaderships"))?;
+    let restarted = match act("drain").await?.leads {
+        0 => {
+            output::line(&format!("{name}: restarting"))?;
+            restart.await.map_err(CliError::from)
+        }
+        leads => Err(CliError::StillLeads { name: name.clone(), leads }),
+    };
+    if let Err(error) = restarted {
+        if !matches!(node.duty.as_str(), "draining" | "leaving") {
+            // The node runs as before, or `ranch status` shows the problem.
+            let _ = act("undrain").await;
+        }
+        return Err(error);
+    }
+    let spinner = output::spinner(format!("waiting for {name} to become healthy"));
+    let back = wait_until_healthy(http, node, Duration::from_secs(wait_s)).await;
+    spinner.finish_and_clear();
+    let back = back.map_err(|last| RestartError::NotHealthy {
+        name: name.clone(),
+        seconds: wait_s,
+        last,
+        consequence: consequence.to_owned(),
+    })?;
+    if stays_drained(node) {
+        output::line(&format!("{name}: stays drained, as it was before"))?;
+    } else {
+        act("undrain").await?;
+    }
+    Ok(back)
+}
+
+/// Whether the operator has drained a node. Undraining one that leaves would cancel its removal. A
+/// node that is drained and down is the one at which an earlier run has stopped.
+fn stays_drained(before: &Node) -> bool {
+    before.duty == "leaving" || (before.duty == "draining" && before.state != "down")
+}
+
+/// Runs the operator's shell command for a node.
+pub async fn run_command(command: &str, name: &str) -> Result<(), RestartError> {
+    let line = command.replace("{}", name);
+    let (program, flag) = if cfg!(windows) { ("cmd", "/C") } else { ("sh", "-c") };
+    let mut shell = tokio::process::Command::new(program);
+    shell.args([flag, &line]).env("RANCH_NODE", name).stdin(Stdio::null());
+    if output::is_json() {
+        shell.stdout(std::io::stderr());
+    }
+    let reason = match shell.status().await {
+        Ok(status) if status.success() => return Ok(()),
+        Ok(status) => format!("`{line}` ended with {status}"),
+        Err(error) => error.to_string(),
+    };
+    Err(RestartError::NotRestarted { name: name.to_owned(), reason })
+}
+
+/// Waits until the node runs as a new process and the ranch is healthy. The error is the last
+/// reason for waiting.
+async fn wait_until_healthy(http: &Http, before: &Node, limit: Duration) -> Result<Node, String> {
+    let (began, mut was_starting) = (Instant::now(), false);
+    loop {
+        let last = match ClusterStatus::ask(&http.without_retries()).await {
+            Ok(status) => match status.node(&before.name) {
+                Some(node) if node.state == "up" && is_restarted(before, node, was_starting) => {
+                    let Some(trouble) = status.blocking_reason() else { return Ok(node.clone()) };
+                    trouble
+                }
+                Some(node) if node.state == "starting" => {
+                    was_starting = true;
+                    "it is starting".to_owned()
+                }
+                Some(_) => "it does not answer, or was not restarted".to_owned(),
+                None => "it is no longer part of the ranch".to_owned(),
+            },
+            Err(error) => error.to_string(),
+        };
+        if began.elapsed() >= limit {
+            return Err(last);
+        }
+        tokio::time::sleep(CHECK_INTERVAL).await;
+    }
+}
+
+/// Whether a node has restarted. In a container, the process id stays the same. Routers of 0.2.0
+/// and older report no boot id, so other signs are used with them.
+fn is_restarted(before: &Node, now: &Node, was_starting: bool) -> bool {
+    if let (Some(before), Some(now)) = (&before.boot_id, &now.boot_id) {
+        return before != now;
+    }
+    let is_other_build = now.build() != before.build() || now.formats != before.formats;
+    now.pid != before.pid || is_other_build || was_starting
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_restart_cancels_no_removal() {
+        for state in ["up", "down"] {
+            let (duty, state) = ("leaving".to_owned(), state.to_owned());
+            assert!(stays_drained(&Node { duty, state, ..Node::default() }));
+        }
+    }
+
+    #[test]
+    fn the_restart_of_process_1_is_noticed() {
+        let node = |boot_id: Option<&str>| Node {
+            pid: Some(1),
+            boot_id: boot_id.map(str::to_owned),
+            ..Node::default()
+        };
+        assert!(is_restarted(&node(Some("a")), &node(Some("b")), false));
+        assert!(!is_restarted(&node(Some("a")), &node(Some("a")), true));
+        let behind_old_router = node(None);
+        assert!(!is_restarted(&behind_old_router, &behind_old_router, false));
+        assert!(is_restarted(&behind_old_router, &behind_old_router, true));
+        let upgraded = Node { version: "9".to_owned(), ..node(None) };
+        assert!(is_restarted(&behind_old_router, &upgraded, false));
+    }
+}

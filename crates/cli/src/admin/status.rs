@@ -1,0 +1,360 @@
+//! `ranch status`: the machines, the shards, and what is wrong, in words.
+
+mod round_trips;
+
+use clap::Args;
+use ranch_api::admin::{
+    Cluster, ClusterResponse, Finding, LastBackup, Moves, Node, Router, Severity, Shard, Task,
+};
+use ranch_api::operations::TenantOperation;
+use ranch_http_client::Call;
+use ranch_platform::plural::counted;
+use serde_json::Value;
+
+use super::ineffective;
+use crate::connection::local;
+use crate::connection::options::AdminArgs;
+use crate::error::CliError;
+use crate::output;
+use crate::scrolls::operations;
+
+/// Width of the progress bar for moves, in characters.
+const BAR: u64 = 30;
+
+/// Arguments of `ranch status`.
+#[derive(Debug, Args)]
+#[command(after_help = "Examples:\n  ranch status\n  \
+                        ranch status --json | jq '.shards[] | select(.leader == null)'\n\n\
+                        The exit status is 1 if there is a problem, and 0 if there are only \
+                        warnings. docs/reference/checks.md lists the checks. The JSON has \
+                        `nodes`, `routers`, `shards`, `tenants`, `notes`, `checks` and \
+                        `problems`.")]
+// Health checks run this command, so an outage is its result.
+#[command(mut_arg("patience_s", |it| {
+    it.default_value("0").help("Seconds to wait for a router that is down")
+}))]
+#[command(mut_arg("idle_timeout_s", |it| {
+    it.default_value("15").help("Seconds after which a silent connection counts as broken")
+}))]
+pub struct StatusArgs {
+    /// List the background tasks of the nodes, with their last run and last error.
+    #[arg(long)]
+    tasks: bool,
+    #[command(flatten)]
+    admin: AdminArgs,
+}
+
+/// Asks a router and prints.
+pub async fn run(args: StatusArgs) -> Result<(), CliError> {
+    let (http, local) = args.admin.http()?;
+    let query = if args.tasks { "?tasks=true" } else { "" };
+    let call =
+        Call::get(format!("/api/v2/admin/cluster{query}"), "asking for the state of the ranch");
+    let mut json: Value = http.ask_json(&call).await?;
+    keep_local_pids(&mut json, local::is_this_machine);
+    let mut response: ClusterResponse = http.parse_json(&call.what, json.clone())?;
+    let pending = ineffective::pending_settings(&local, &response.cluster.nodes);
+    if let Some(notes) = json.get_mut("notes").and_then(Value::as_array_mut) {
+        notes.extend(pending.iter().map(|note| Value::from(note.as_str())));
+    }
+    response.cluster.notes.extend(pending);
+    let text = if args.tasks { tasks_text(&response.tasks) } else { text(&response) };
+    // The JSON stays untyped, so that members which this version does not know are kept.
+    output::report(&json, &text)?;
+    match response.cluster.problems.len() {
+        0 => Ok(()),
+        problems => Err(CliError::ProblemsFound { problems }),
+    }
+}
+
+/// Removes the process ids of other machines, where they mean nothing.
+fn keep_local_pids(json: &mut Value, is_local: impl Fn(&str) -> bool) {
+    let nodes = json.get_mut("nodes").and_then(Value::as_array_mut);
+    for node in nodes.into_iter().flatten().filter_map(Value::as_object_mut) {
+        let addr = node.get("addr").and_then(Value::as_str).unwrap_or_default();
+        if !is_local(addr) || node.get("pid").is_some_and(Value::is_null) {
+            node.retain(|name, _| name != "pid");
+        }
+    }
+}
+
+fn text(response: &ClusterResponse) -> String {
+    let cluster = &response.cluster;
+    let mut nodes = output::table(&node_rows(response));
+    if !cluster.routers.is_empty() {
+        nodes = [nodes, output::table(&router_rows(&cluster.routers))].join("\n");
+    }
+    let shards = output::table(&shard_rows(response));
+    let count = response.tenants.len();
+    let version = cluster.cluster_version;
+    // Routers of the first versions do not send the cluster version.
+    let version = if version > 0 { format!("cluster version {version}\n") } else { String::new() };
+    let tenants = format!("{version}{}\n", counted(count, "tenant"));
+    let moves = cluster.moves.as_ref().map(moves_text).unwrap_or_default();
+    let moves = moves + &super::cluster::progress_text(cluster) + &operations_text(cluster);
+    let messages = [prefixed("NOTE", &cluster.notes), findings_text(cluster)].concat();
+    let backup = cluster.backup.as_ref().map(backup_text).unwrap_or_default();
+    let round_trips = round_trips::text(&cluster.nodes);
+    [nodes, shards, round_trips + &moves + &tenants + &backup, messages].join("\n")
+}
+
+fn tasks_text(tasks: &[Task]) -> String {
+    if tasks.is_empty() {
+        return "no tasks: only routers and nodes from version 0.4.0 on report them".to_owned();
+    }
+    let seconds = |ms: u64| format!("{:.1} s", ms as f64 / 1e3);
+    let row = |task: &Task| {
+        let run = task.run_age_ms.map(seconds).map(|age| {
+            if task.running { format!("running for {age}") } else { format!("{age} ago") }
+        });
+        let error = task.error.as_ref().zip(task.error_age_ms);
+        let error = error.map(|(error, ms)| format!("{} ago: {error}", seconds(ms)));
+        let (node, runs) = (task.node.to_string(), task.runs.to_string());
+        vec![node, task.name.clone(), runs, or_dash(run), or_dash(error)]
+    };
+    let heading = ["NODE", "TASK", "RUNS", "LAST RUN", "LAST ERROR"];
+    output::table(&with_heading(&heading, tasks.iter().map(row)))
+}
+
+/// The warnings and then the problems. The findings of each check are followed by its remedy.
+fn findings_text(cluster: &Cluster) -> String {
+    if cluster.checks.is_empty() {
+        // Routers of 0.3.0 and older send only the messages of problems.
+        let problems = prefixed("PROBLEM", &cluster.problems);
+        return if problems.is_empty() { "no problems\n".to_owned() } else { problems };
+    }
+    let mut findings: Vec<&Finding> = cluster.checks.iter().collect();
+    findings.sort_by_key(|finding| (finding.severity == Severity::Problem, &finding.code));
+    let of_check = |findings: &[&Finding]| {
+        let Finding { code, severity, remedy, .. } = findings[0];
+        let messages: Vec<_> = findings.iter().map(|finding| finding.message.clone()).collect();
+        format!("{}  [{code}] {remedy}\n", prefixed(&severity.name().to_uppercase(), &messages))
+    };
+    findings.chunk_by(|a, b| a.code == b.code).map(of_check).collect()
+}
+
+fn node_rows(ClusterResponse { cluster, .. }: &ClusterResponse) -> Vec<Vec<String>> {
+    let heading = ["NODE", "NAME", "ADDRESS", "PID", "STATE", "VERSION", "LEADS"];
+    let row = |node: &Node| {
+        let leads = cluster.shards.iter().filter(|shard| shard.leader == Some(node.id)).count();
+        vec![
+            node.id.to_string(),
+            node.name.clone(),
+            node.addr.clone(),
+            or_dash(node.pid),
+            state_and_duty(node),
+            node.build(),
+            leads.to_string(),
+        ]
+    };
+    with_heading(&heading, cluster.nodes.iter().map(row))
+}
+
+fn router_rows(routers: &[Router]) -> Vec<Vec<String>> {
+    let row = |router: &Router| {
+        vec![router.host.clone(), router.build(), or_dash(router.certificate.as_ref())]
+    };
+    with_heading(&["ROUTER", "VERSION", "CERTIFICATE"], routers.iter().map(row))
+}
+
+fn shard_rows(ClusterResponse { cluster, tenants, .. }: &ClusterResponse) -> Vec<Vec<String>> {
+    let name_of = |id: u32| {
+        let node = cluster.nodes.iter().find(|node| node.id == id);
+        node.map_or_else(|| id.to_string(), |node| node.name.clone())
+    };
+    let row = |shard: &Shard| {
+        let replicas: Vec<_> = shard.replicas.iter().map(|id| name_of(*id)).collect();
+        let is_unknown = shard.replicas.iter().any(|id| cluster.is_unknown(*id));
+        let no_leader = if is_unknown { "unknown" } else { "none" };
+        vec![
+            shard.id.to_string(),
+            shard.leader.map_or_else(|| no_leader.to_owned(), name_of),
+            replicas.join(","),
+            shard.term.to_string(),
+            or_dash(shard.lag),
+            tenants.iter().filter(|tenant| tenant.shard == shard.id).count().to_string(),
+            backlog_cell(shard),
+        ]
+    };
+    let heading = ["SHARD", "LEADER", "REPLICAS", "TERM", "LAG", "TENANTS", "BACKLOG"];
+    with_heading(&heading, cluster.shards.iter().map(row))
+}
+
+/// The unapplied entries of each replica, in the order of the column of replicas.
+fn backlog_cell(shard: &Shard) -> String {
+    let entries = |node: &u32| {
+        let backlog = shard.backlog.iter().find(|backlog| backlog.node == *node);
+        or_dash(backlog.map(|backlog| backlog.entries))
+    };
+    shard.replicas.iter().map(entries).collect::<Vec<_>>().join(",")
+}
+
+/// The state, with the duty only if it is unusual.
+fn state_and_duty(node: &Node) -> String {
+    match node.duty.as_str() {
+        "" | "serving" => node.state.clone(),
+        duty => format!("{}, {duty}", node.state),
+    }
+}
+
+fn operations_text(cluster: &Cluster) -> String {
+    let line = |TenantOperation { tenant, operation }: &TenantOperation| {
+        format!("tenant {tenant}, operation {}: {}\n", operation.id, operations::summary(operation))
+    };
+    cluster.operations.iter().map(line).collect()
+}
+
+fn moves_text(moves: &Moves) -> String {
+    let left = output::human_bytes(moves.bytes_left);
+    let eta = moves.eta_s.map_or_else(String::new, |s| format!(", about {s} s at this rate"));
+    let (running, waiting) = (counted(moves.running, "replica"), moves.waiting);
+    let bar = moves_bar(moves).unwrap_or_default();
+    format!("{bar}moving: {running}, {waiting} waiting, {left} to go{eta}\n")
+}
+
+/// A line that shows how many replicas are in place; `None` if the router does not report the
+/// target number.
+fn moves_bar(moves: &Moves) -> Option<String> {
+    let placed = moves.placed.min(moves.wanted);
+    let done = (placed * BAR).checked_div(moves.wanted)?;
+    let (done, rest) = ("#".repeat(done as usize), "-".repeat((BAR - done) as usize));
+    Some(format!("[{done}{rest}] {placed} of {} in place\n", counted(moves.wanted, "replica")))
+}
+
+fn backup_text(backup: &LastBackup) -> String {
+    let last = match backup.age_s {
+        None => "never; `ranch backup DIR` takes one".to_owned(),
+        Some(s) if s < 120 => format!("{s} s ago"),
+        Some(s) if s < 2 * 3_600 => format!("{} min ago", s / 60),
+        Some(s) if s < 48 * 3_600 => format!("{} h ago", s / 3_600),
+        Some(s) => format!("{} ago", counted(s / (24 * 3_600), "day")),
+    };
+    let failure = backup.failure.as_ref().map(|failure| {
+        let at = backup.ended_at.as_deref().unwrap_or("an unknown time");
+        format!("; the run that ended at {at} FAILED: {failure}")
+    });
+    let damaged = "; older ones are DAMAGED: `ranch verify DIR` names the tenants";
+    let damaged = if backup.damaged_chunks > 0 { damaged } else { "" };
+    let failure = failure.unwrap_or_default();
+    format!("last backup: {last}{failure}{damaged}\n")
+}
+
+fn prefixed(word: &str, sentences: &[String]) -> String {
+    let lines = sentences.iter().map(|sentence| format!("{word}: {sentence}\n"));
+    lines.collect::<Vec<_>>().concat()
+}
+
+fn with_heading(heading: &[&str], rows: impl Iterator<Item = Vec<String>>) -> Vec<Vec<String>> {
+    let heading = heading.iter().map(|cell| (*cell).to_owned()).collect();
+    std::iter::once(heading).chain(rows).collect()
+}
+
+fn or_dash(value: Option<impl ToString>) -> String {
+    value.map_or_else(|| "-".to_owned(), |value| value.to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn json() -> Value {
+        serde_json::json!({
+            "name": "ranch",
+            "nodes": [
+                {"id": 1, "name": "a", "addr": "127.0.0.1:7101", "pid": 42, "state": "up",
+                 "version": "0.1.0"},
+                {"id": 2, "name": "b", "addr": "127.0.0.1:7102", "pid": null, "state": "down",
+                 "duty": "leaving", "version": "0.1.0"},
+            ],
+            "shards": [
+                {"id": 1, "leader": 1, "replicas": [1, 2], "term": 3, "lag": 7,
+                 "backlog": [{"node": 1, "entries": 88, "late_ms": 0}]},
+                {"id": 2, "leader": null, "replicas": [2], "term": 4, "lag": null},
+            ],
+            "routers": [
+                {"host": "10.0.0.7", "version": "0.3.0", "commit": "1cc1e75", "certificate": "ab"},
+                {"host": "10.0.0.8"},
+            ],
+            "tenants": [{"id": "will", "shard": 1}],
+            "cluster_version": 2,
+            "moves": {"running": 2, "waiting": 3, "wanted": 36, "placed": 31,
+                      "bytes_left": 2048, "eta_s": 7},
+            "backup": {"stored_at": "2026-11-26T22:49:11.000Z", "age_s": 7300,
+                       "ended_at": "2026-11-27T00:49:11.000Z", "failure": "no room",
+                       "damaged_chunks": 0},
+            "problems": ["shard 2 has no leader"],
+            "notes": ["node 2 (b) came back as incarnation 2"],
+            "news": {"of": "a later version"},
+        })
+    }
+
+    #[test]
+    fn the_text_shows_everything() {
+        let text = text(&serde_json::from_value(json()).unwrap());
+        for line in [
+            "NODE  NAME  ADDRESS         PID  STATE          VERSION  LEADS",
+            "1     a     127.0.0.1:7101  42   up             0.1.0    1",
+            "2     b     127.0.0.1:7102  -    down, leaving  0.1.0    0",
+            "[#########################-----] 31 of 36 replicas in place",
+            "moving: 2 replicas, 3 waiting, 2.00 KiB to go, about 7 s at this rate",
+            "1      a       a,b       3     7    1        88,-",
+            "2      none    b         4     -    0        -",
+            "10.0.0.7  0.3.0+1cc1e75   ab",
+            "10.0.0.8  0.2.0 or older  -",
+            "cluster version 2",
+            "1 tenant",
+            "last backup: 2 h ago; the run that ended at 2026-11-27T00:49:11.000Z FAILED: no room",
+            "PROBLEM: shard 2 has no leader",
+            "NOTE: node 2 (b) came back as incarnation 2",
+        ] {
+            assert!(text.lines().any(|found| found == line), "{text}\nlacks {line:?}");
+        }
+    }
+
+    #[test]
+    fn each_check_shows_its_remedy_once_and_a_warning_is_not_no_problems() {
+        use ranch_api::admin::Check;
+
+        let mut cluster = Cluster::default();
+        assert_eq!(findings_text(&cluster), "no problems\n");
+        cluster.report(Check::DISK_LOW, "low".to_owned());
+        let warning = format!("WARNING: low\n  [disk_low] {}\n", Check::DISK_LOW.remedy);
+        assert_eq!(findings_text(&cluster), warning);
+        cluster.report(Check::NO_LEADER, "one".to_owned());
+        cluster.report(Check::NO_LEADER, "two".to_owned());
+        let remedy = Check::NO_LEADER.remedy;
+        let problems = format!("PROBLEM: one\nPROBLEM: two\n  [no_leader] {remedy}\n");
+        assert_eq!(findings_text(&cluster), warning + &problems);
+    }
+
+    #[test]
+    fn the_bar_is_full_only_if_all_replicas_are_in_place() {
+        let bar = |placed, wanted| moves_bar(&Moves { placed, wanted, ..Moves::default() });
+        assert_eq!(bar(999, 1_000).unwrap().matches('#').count(), BAR as usize - 1);
+        assert_eq!(bar(0, 6).unwrap().matches('#').count(), 0);
+        assert_eq!(bar(0, 0), None);
+    }
+
+    #[test]
+    fn the_last_backup_is_a_line() {
+        let text = |age_s, damaged_chunks| {
+            backup_text(&LastBackup { age_s, damaged_chunks, ..LastBackup::default() })
+        };
+        assert_eq!(text(None, 0), "last backup: never; `ranch backup DIR` takes one\n");
+        for (age_s, ago) in [(119, "119 s"), (120, "2 min"), (7_200, "2 h"), (172_800, "2 days")] {
+            assert_eq!(text(Some(age_s), 0), format!("last backup: {ago} ago\n"));
+        }
+        assert!(text(Some(1), 2).contains("1 s ago; older ones are DAMAGED"));
+    }
+
+    #[test]
+    fn json_keeps_unknown_members_but_no_process_ids_of_other_machines() {
+        let mut json = json();
+        keep_local_pids(&mut json, |addr| addr.ends_with("7101"));
+        assert_eq!(json["news"]["of"], "a later version");
+        assert_eq!(json["nodes"][0]["pid"], 42);
+        keep_local_pids(&mut json, |_| false);
+        assert!(json["nodes"].as_array().unwrap().iter().all(|node| node.get("pid").is_none()));
+        assert!(json["shards"][1]["leader"].is_null());
+    }
+}

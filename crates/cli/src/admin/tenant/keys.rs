@@ -1,0 +1,169 @@
+//! `ranch tenant key` creates, lists and revokes keys of a tenant.
+
+use std::collections::BTreeSet;
+
+use clap::{Args, Subcommand, ValueEnum};
+use ranch_api::keys::ScopeRule;
+use ranch_http_client::Call;
+use ranch_http_client::api::{PhextClient, admin};
+use ranch_proto::api_key::Secret;
+use serde::Deserialize as _;
+use serde_json::{Value, json};
+
+use super::{TenantArgs, cell, parse_tenant_id, print, rows, scope};
+use crate::connection::access;
+use crate::connection::login::invitation;
+use crate::connection::options::{AdminArgs, parse_secret};
+use crate::error::CliError;
+use crate::scrolls::scroll::check_phext;
+use crate::{output, time};
+
+/// Subcommands of `ranch tenant key`.
+#[derive(Debug, Subcommand)]
+pub enum KeyCommand {
+    /// Create a key for a tenant and print it, which is shown only once.
+    Add(AddArgs),
+    /// List the keys of a tenant by their ids.
+    List(TenantArgs),
+    /// Revoke a key; every router rejects it within a second.
+    Revoke(RevokeArgs),
+}
+
+/// Arguments of `ranch tenant key add`.
+#[derive(Debug, Args)]
+#[command(after_help = "Examples:
+  ranch tenant key add will --label laptop
+  ranch tenant key add will --role ro --expires-at 2030-01-31T00:00:00Z
+  ranch tenant key add will --scope index:agents/anna/ --scope shared/:ro
+  ranch tenant key add will --scope '[{\"p\":\"index\",\"in\":\"agents/anna/\"}]'
+
+To replace a key without interruption: add a new one, distribute it, then revoke the old one.")]
+pub struct AddArgs {
+    /// Id of the tenant.
+    #[arg(value_parser = parse_tenant_id)]
+    id: String,
+    /// Permissions of the key.
+    #[arg(long, value_enum, default_value = "rw")]
+    role: Role,
+    /// Limit the key to some scrolls: `[PHEXT:]PATTERN[:ro]`, or JSON. May be repeated. Without a
+    /// phext, a rule applies to all phexts [default: all scrolls].
+    #[arg(long, value_name = "RULE", value_parser = scope::parse)]
+    scope: Vec<scope::Rules>,
+    /// Label to show in the list of keys.
+    #[arg(long, value_name = "TEXT")]
+    label: Option<String>,
+    /// Expiry as a date, a time, or a period from now such as `30d` [default: never].
+    #[arg(long, value_name = "TIME|PERIOD", value_parser = time::future_moment())]
+    expires_at: Option<String>,
+    /// Key to use instead of a generated one, of at least 16 characters.
+    #[arg(long, value_name = "KEY", value_parser = parse_secret)]
+    tenant_key: Option<Secret>,
+    #[command(flatten)]
+    admin: AdminArgs,
+}
+
+/// Permissions of a key.
+#[derive(Clone, Copy, Debug, ValueEnum)]
+enum Role {
+    /// Read and write.
+    Rw,
+    /// Read only.
+    Ro,
+    /// Read the metrics of the whole ranch and nothing else.
+    Metrics,
+}
+
+/// Arguments of `ranch tenant key revoke`.
+#[derive(Debug, Args)]
+#[command(after_help = "Example:
+  ranch tenant key list will
+  ranch tenant key revoke will k-1a2b3c4d")]
+pub struct RevokeArgs {
+    /// Id of the tenant.
+    #[arg(value_parser = parse_tenant_id)]
+    id: String,
+    /// Id of the key, as listed.
+    key_id: String,
+    #[command(flatten)]
+    admin: AdminArgs,
+}
+
+/// Executes a subcommand.
+pub async fn run(command: KeyCommand) -> Result<(), CliError> {
+    match command {
+        KeyCommand::Add(args) => add(args).await,
+        KeyCommand::List(args) => list(args).await,
+        KeyCommand::Revoke(args) => revoke(args).await,
+    }
+}
+
+async fn add(args: AddArgs) -> Result<(), CliError> {
+    let role = match args.role {
+        Role::Rw => "rw",
+        Role::Ro => "ro",
+        Role::Metrics => "metrics",
+    };
+    let key = args.tenant_key.as_ref().map(Secret::expose);
+    let mut body =
+        json!({"role": role, "label": args.label, "expires_at": args.expires_at, "key": key});
+    let rules: Vec<_> = args.scope.into_iter().flat_map(|rules| rules.0).collect();
+    let mut limit = String::new();
+    if !rules.is_empty() {
+        body["scope"] = json!(rules);
+        limit = format!(" with the scope {}", scope::show(&rules));
+    }
+    warn_of_missing_phexts(&args.admin, &args.id, &rules).await?;
+    let id = args.id.as_str();
+    let made = admin::add_key(&args.admin.http()?.0, Some(id), body).await?;
+    let name = cell(made.get("key_id"));
+    let explanation = format!("{name} is a key of tenant {id}{limit}; it is shown only once");
+    output::secret(&made, &cell(made.get("api_key")), &explanation)?;
+    if !matches!(args.role, Role::Metrics) {
+        invitation::print(&args.admin, access::Role::Tenant);
+    }
+    Ok(())
+}
+
+/// A phext may be created later, but its name may also have a typo.
+async fn warn_of_missing_phexts(
+    admin: &AdminArgs,
+    tenant: &str,
+    rules: &[ScopeRule],
+) -> Result<(), CliError> {
+    for phext in rules.iter().filter_map(|rule| rule.p.clone()).collect::<BTreeSet<_>>() {
+        let (http, tenant) = (admin.http()?.0, Some(tenant.to_owned()));
+        let checked = check_phext(&PhextClient { http, phext: Some(phext), tenant }).await;
+        if let Err(missing @ CliError::NoPhext { .. }) = checked {
+            output::notice(&format!("warning: a rule of the scope selects nothing yet: {missing}"));
+        }
+    }
+    Ok(())
+}
+
+async fn list(args: TenantArgs) -> Result<(), CliError> {
+    let what = format!("listing the keys of tenant {}", args.id);
+    let call = Call::get(admin::keys_path(Some(&args.id)), what);
+    let answer: Value = args.admin.http()?.0.ask_json(&call).await?;
+    output::report(&answer, &key_table(&answer))
+}
+
+/// A table of the keys in a response.
+pub fn key_table(answer: &Value) -> String {
+    const COLUMNS: [&str; 6] = ["key_id", "role", "status", "expires_at", "created", "label"];
+    let keys = answer.get("keys").and_then(Value::as_array);
+    let keys = keys.map_or(&[][..], Vec::as_slice);
+    let mut table = rows(&COLUMNS, keys);
+    let scope_of = |key: &Value| Vec::<ScopeRule>::deserialize(key.get("scope")?).ok();
+    if keys.iter().any(|key| key.get("scope").is_some()) {
+        let shown = |key| scope_of(key).map_or_else(|| "-".to_owned(), |rules| scope::show(&rules));
+        let cells = std::iter::once("SCOPE".to_owned()).chain(keys.iter().map(shown));
+        for (row, cell) in table.iter_mut().zip(cells) {
+            row.push(cell);
+        }
+    }
+    output::table(&table)
+}
+
+async fn revoke(args: RevokeArgs) -> Result<(), CliError> {
+    print(&admin::revoke_key(&args.admin.http()?.0, Some(&args.id), &args.key_id).await?)
+}

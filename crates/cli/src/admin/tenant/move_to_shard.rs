@@ -1,0 +1,102 @@
+//! `ranch tenant move`: starts or cancels the move of a tenant, and waits for its end.
+
+use clap::Args;
+use ranch_api::admin::TenantMoveResponse;
+use ranch_http_client::{Call, ClientError, Http};
+
+use super::parse_tenant_id;
+use crate::admin::cluster::POLL_INTERVAL;
+use crate::connection::options::AdminArgs;
+use crate::error::{CliError, CommandError};
+use crate::output;
+
+/// Arguments of `ranch tenant move`.
+#[derive(Debug, Args)]
+#[command(after_help = "Examples:
+  ranch tenant move will --shard 2 --wait
+  ranch tenant move will --cancel
+
+The tenant's requests wait briefly at the end of the move. It then stays on that shard, also when
+shards are added. `ranch status` shows the progress.")]
+pub struct MoveArgs {
+    /// Id of the tenant.
+    #[arg(value_parser = parse_tenant_id)]
+    id: String,
+    /// Shard to move to.
+    #[arg(long, value_name = "N", required_unless_present = "cancel")]
+    shard: Option<u32>,
+    /// Cancel the tenant's move; it stays on its shard.
+    #[arg(long, conflicts_with = "shard")]
+    cancel: bool,
+    /// Wait until the move has ended.
+    #[arg(long)]
+    wait: bool,
+    #[command(flatten)]
+    admin: AdminArgs,
+}
+
+#[derive(Debug, thiserror::Error)]
+#[error("the move of tenant {tenant} was cancelled; the tenant is on shard {shard}")]
+struct Cancelled {
+    tenant: String,
+    shard: u32,
+}
+
+impl CommandError for Cancelled {}
+
+pub async fn run(args: MoveArgs) -> Result<(), CliError> {
+    let ((http, _), id) = (args.admin.http()?, &args.id);
+    let path = format!("/api/v2/admin/tenants/{id}/move");
+    let mut state: TenantMoveResponse = match args.shard {
+        Some(to) => {
+            http.ask_json(&Call::post(&path, format!("moving {id}")).with("shard", to)).await?
+        }
+        None => cancel(&http, &path, id).await?,
+    };
+    if args.wait {
+        state = wait(&http, &Call::get(path, "reading the progress of the move"), state).await?;
+        if args.shard.is_some_and(|to| to != state.shard) {
+            return Err(Cancelled { tenant: state.tenant, shard: state.shard }.into());
+        }
+    }
+    let Some(moving) = state.moving.as_ref().filter(|_| !args.cancel) else {
+        return output::report(&state, &format!("tenant {id} is on shard {}", state.shard));
+    };
+    let text = format!("tenant {id} is moving from shard {} to shard {}", moving.from, moving.to);
+    output::report(&state, &text)?;
+    output::advice("`ranch status` shows the progress");
+    Ok(())
+}
+
+/// After a lost response, the router refuses the retry, because the tenant is no longer moving.
+async fn cancel(http: &Http, path: &str, id: &str) -> Result<TenantMoveResponse, ClientError> {
+    let question = Call::get(path, format!("cancelling the move of {id}"));
+    let before: TenantMoveResponse = http.ask_json(&question).await?;
+    let error = match http.ask_json(&Call::delete(path, &question.what)).await {
+        Err(error) if error.is_conflict() => error,
+        cancelled => return cancelled,
+    };
+    let after: TenantMoveResponse = http.ask_json(&question).await?;
+    let has_stayed = before.moving.is_some_and(|moving| moving.from == after.shard);
+    if has_stayed && after.moving.is_none() { Ok(after) } else { Err(error) }
+}
+
+async fn wait(
+    http: &Http,
+    question: &Call,
+    mut state: TenantMoveResponse,
+) -> Result<TenantMoveResponse, CliError> {
+    let (bar, mut reported) = (output::progress_bytes(0, "moving"), None);
+    while let Some(moving) = &state.moving {
+        bar.set_length(moving.total_bytes);
+        bar.set_position(moving.copied_bytes);
+        if let Some(error) = moving.error.as_ref().filter(|_| moving.error != reported) {
+            output::notice(&format!("the move starts again: {error}"));
+            reported = Some(error.clone());
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+        state = http.ask_json(question).await?;
+    }
+    bar.finish_and_clear();
+    Ok(state)
+}

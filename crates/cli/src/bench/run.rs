@@ -1,0 +1,199 @@
+//! The loop that sends requests, measures their latency and reports intervals.
+
+use std::pin::pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
+
+use futures_util::future::join_all;
+use parking_lot::Mutex;
+use tokio::task::JoinHandle;
+
+use super::Mode;
+use super::load::{Measurements, Plan, TEXTS, Target};
+use super::steal_time;
+use crate::error::CliError;
+
+/// Pause after a failure, so that a target that is down is not flooded with requests.
+const FAILURE_PAUSE: Duration = Duration::from_millis(20);
+
+/// Measurements of one interval.
+pub struct Interval {
+    /// Start of the interval, counted from the end of the warm-up.
+    pub from: Duration,
+    pub took: Duration,
+    /// Measurements of the requests that were answered in the interval.
+    pub measurements: Measurements,
+}
+
+/// Runs all clients until the end of the plan or until `stop`. Calls `on_interval` after each
+/// interval, and for the last one when every request is answered.
+///
+/// # Errors
+/// The first error of `on_interval`, which ends the run.
+pub async fn run<T: Target>(
+    plan: &Arc<Plan>,
+    clients: Vec<T>,
+    stop: impl Future<Output = ()>,
+    mut on_interval: impl FnMut(Interval) -> Result<(), CliError>,
+) -> Result<(), CliError> {
+    let mut run = Run::start(plan, clients);
+    let counted_from = run.start + plan.warmup;
+    let end = counted_from + plan.measured;
+    let mut stop = pin!(stop);
+    let (mut from, mut reported) = (counted_from, Ok(()));
+    let warm = tokio::select! {
+        () = tokio::time::sleep_until(counted_from.into()) => true,
+        () = &mut stop => false,
+    };
+    run.stolen = steal_time::total();
+    while warm && reported.is_ok() {
+        let until = end.min(from + plan.interval);
+        tokio::select! {
+            () = tokio::time::sleep_until(until.into()), if until < end => {}
+            () = tokio::time::sleep_until(end.into()) => break,
+            () = &mut stop => break,
+        }
+        reported = on_interval(run.take_interval(counted_from, from, until));
+        from = until;
+    }
+    let until = end.min(Instant::now());
+    run.over.store(until < end, Ordering::Relaxed);
+    run.wait_for_responses().await;
+    reported?;
+    on_interval(run.take_interval(counted_from, from, until))
+}
+
+/// All running clients.
+struct Run {
+    start: Instant,
+    /// Set to end the run early.
+    over: Arc<AtomicBool>,
+    /// Shared by all clients: histograms are large, and one thread runs the clients.
+    measurements: Arc<Mutex<Measurements>>,
+    clients: Vec<JoinHandle<()>>,
+    /// Total steal time at the end of the last interval, or of the warm-up.
+    stolen: Option<Duration>,
+}
+
+impl Run {
+    fn start<T: Target>(plan: &Arc<Plan>, clients: Vec<T>) -> Self {
+        let count = clients.len() as u32;
+        let (start, over) = (Instant::now(), Arc::default());
+        let mut run = Self {
+            start,
+            over,
+            measurements: Arc::new(Mutex::new(Measurements::new())),
+            clients: Vec::new(),
+            stolen: None,
+        };
+        for (target, index) in clients.into_iter().zip(0..) {
+            let schedule = plan.rate.map(|rate| Schedule::new(start, rate, count, index));
+            let measurements = Arc::clone(&run.measurements);
+            let (plan, over) = (Arc::clone(plan), Arc::clone(&run.over));
+            let client = Client { plan, target, measurements, start, over };
+            run.clients.push(tokio::spawn(client.run(schedule)));
+        }
+        run
+    }
+
+    /// Takes the measurements since the last call.
+    fn take_interval(&mut self, counted_from: Instant, from: Instant, until: Instant) -> Interval {
+        let mut sum = std::mem::replace(&mut *self.measurements.lock(), Measurements::new());
+        let stolen = steal_time::total();
+        let since = stolen.zip(self.stolen).map(|(now, then)| now.saturating_sub(then));
+        sum.stolen = since.unwrap_or_default();
+        self.stolen = stolen;
+        let took = until.saturating_duration_since(from);
+        Interval { from: from.saturating_duration_since(counted_from), took, measurements: sum }
+    }
+
+    /// Waits for the last responses. Clients end by themselves.
+    async fn wait_for_responses(&mut self) {
+        join_all(self.clients.drain(..)).await;
+    }
+}
+
+/// Schedule of one client in an open loop. All clients take turns.
+struct Schedule {
+    next: Instant,
+    interval: Duration,
+}
+
+impl Schedule {
+    fn new(start: Instant, rate: u32, clients: u32, index: u32) -> Self {
+        let turn = Duration::from_secs(1) / rate;
+        Self { next: start + turn * index, interval: turn * clients }
+    }
+
+    /// Waits for the next scheduled time and returns it. The time is in the past if the client or
+    /// the timer is late; both delays count as latency.
+    async fn wait(&mut self) -> Instant {
+        let intended = self.next;
+        self.next += self.interval;
+        if intended > Instant::now() {
+            tokio::time::sleep_until(intended.into()).await;
+        }
+        intended
+    }
+}
+
+struct Client<T> {
+    plan: Arc<Plan>,
+    target: T,
+    measurements: Arc<Mutex<Measurements>>,
+    start: Instant,
+    over: Arc<AtomicBool>,
+}
+
+impl<T: Target> Client<T> {
+    async fn run(mut self, mut schedule: Option<Schedule>) {
+        let counted_from = self.start + self.plan.warmup;
+        let end = counted_from + self.plan.measured;
+        loop {
+            let begun = match &mut schedule {
+                Some(schedule) if schedule.next >= end => break,
+                Some(schedule) => schedule.wait().await,
+                None => Instant::now(),
+            };
+            if begun >= end || self.over.load(Ordering::Relaxed) {
+                break;
+            }
+            self.request(begun, begun >= counted_from).await;
+        }
+    }
+
+    async fn request(&mut self, begun: Instant, counted: bool) {
+        let key = fastrand::u32(..self.plan.keys);
+        let is_read = match self.plan.mode {
+            Mode::Read => true,
+            Mode::Write => false,
+            Mode::Mixed => fastrand::u8(..100) < self.plan.read_percent,
+        };
+        let result = if is_read {
+            self.target.read(key).await
+        } else {
+            let text = self.plan.texts[fastrand::usize(..TEXTS)].clone();
+            self.target.write(key, text).await
+        };
+        match result {
+            Ok(()) if counted => {
+                let took = begun.elapsed().as_micros() as u64;
+                let mut measurements = self.measurements.lock();
+                let times =
+                    if is_read { &mut measurements.reads } else { &mut measurements.writes };
+                times.saturating_record(took);
+            }
+            Ok(()) => {}
+            Err(failure) => {
+                if counted {
+                    *self.measurements.lock().failures.entry(failure).or_default() += 1;
+                }
+                tokio::time::sleep(FAILURE_PAUSE).await;
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,12 @@
+//! Decides which ranch a command connects to, and with which key: flags, contexts and the local
+//! configuration.
+
+pub mod access;
+pub mod address;
+pub mod contexts;
+pub mod key_file;
+pub mod local;
+pub mod login;
+pub mod options;
+pub mod secrets;
+pub mod whoami;

@@ -1,0 +1,86 @@
+//! `ranch context` lists, switches and removes the contexts that `ranch login` has stored.
+
+use clap::{Args, Subcommand};
+use serde_json::json;
+
+use super::{Context, Contexts};
+use crate::connection::access;
+use crate::error::CliError;
+use crate::output;
+
+/// Subcommands of `ranch context`.
+#[derive(Debug, Subcommand)]
+pub enum ContextCommand {
+    /// List the contexts, without their keys; * marks the current one.
+    #[command(visible_alias = "ls")]
+    List,
+    /// Make a context the current one, which commands use by default.
+    #[command(visible_alias = "switch")]
+    Use(NameArg),
+    /// Remove a context with its key from this machine; the key stays valid.
+    #[command(visible_alias = "rm")]
+    Remove(NameArg),
+}
+
+#[derive(Debug, Args)]
+pub struct NameArg {
+    /// Name of the context, as listed.
+    name: String,
+}
+
+pub async fn run(command: ContextCommand) -> Result<(), CliError> {
+    match command {
+        ContextCommand::List => list(),
+        ContextCommand::Use(NameArg { name }) => switch(&name).await,
+        ContextCommand::Remove(NameArg { name }) => remove(&name).await,
+    }
+}
+
+fn list() -> Result<(), CliError> {
+    let contexts = Contexts::load()?;
+    let (mut results, mut rows) = (Vec::new(), Vec::new());
+    rows.push(["", "NAME", "ADDRESS", "TENANT"].map(str::to_owned).to_vec());
+    for (name, Context { url, tenant, is_admin, .. }) in &contexts.by_name {
+        let is_current = contexts.current.as_ref() == Some(name);
+        results.push(json!({
+            "name": name, "url": url, "tenant_id": tenant, "admin": is_admin, "current": is_current
+        }));
+        let mark = if is_current { "*" } else { "" };
+        let owner = if *is_admin { "(admin key)" } else { tenant.as_deref().unwrap_or("-") };
+        rows.push([mark, name, url.as_str(), owner].map(str::to_owned).to_vec());
+    }
+    let json = json!({"results": results});
+    if results.is_empty() {
+        return output::summary(&json, "there are no contexts: `ranch login ADDRESS` stores one");
+    }
+    output::report(&json, &output::table(&rows))
+}
+
+async fn switch(name: &str) -> Result<(), CliError> {
+    let (url, is_admin) = Contexts::change(|contexts| {
+        contexts.current = Some(name.to_owned());
+        let context = contexts.get(name)?;
+        Ok((context.url.clone(), context.is_admin))
+    })
+    .await?;
+    let text = format!("the current context is {name}, at {url}");
+    output::summary(&json!({"name": name, "url": url}), &text)?;
+    access::warn_if_overridden(name, is_admin);
+    Ok(())
+}
+
+async fn remove(name: &str) -> Result<(), CliError> {
+    let was_current = Contexts::change(|contexts| {
+        contexts.get(name)?;
+        contexts.by_name.remove(name);
+        // No other context takes its place: commands would reach another ranch unexpectedly.
+        Ok(contexts.current.take_if(|current| current == name).is_some())
+    })
+    .await?;
+    let text = format!("removed the context {name}; its key stays valid until it is revoked");
+    output::summary(&json!({"name": name, "removed": true}), &text)?;
+    if was_current {
+        output::advice("there is no current context now: `ranch context use NAME` selects one");
+    }
+    Ok(())
+}

@@ -1,0 +1,25 @@
+//! Files with keys, which only their owner can read.
+
+use std::fs;
+use std::io::ErrorKind;
+use std::path::Path;
+
+use ranch_platform::text_file;
+use ranch_proto::api_key::Secret;
+
+use crate::error::CliError;
+
+/// Reads the key in `path`; `None` if the file does not exist.
+pub fn read(path: &Path) -> Result<Option<Secret>, CliError> {
+    let text = match fs::read(path) {
+        Ok(text) => text,
+        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
+        Err(error) => return Err(CliError::file("read", path)(error)),
+    };
+    let text = text_file::decode(&text).map_err(std::io::Error::other);
+    let text = text.map_err(CliError::file("read", path))?;
+    if text.trim().is_empty() {
+        return Err(CliError::EmptyKeyFile { path: path.to_owned() });
+    }
+    Ok(Some(Secret::new(text.trim())))
+}

@@ -1,0 +1,52 @@
+//! The command with which the owner of a new key logs in. It never contains the key.
+
+use std::fs;
+use std::net::IpAddr;
+
+use ranch_config::{RouterConfig, host_and_port};
+use ranch_http_client::Trust;
+use ranch_net::tls::{Certificate, certificates};
+
+use crate::connection::access::Role;
+use crate::connection::address::Address;
+use crate::connection::local::LocalConfig;
+use crate::connection::options::AdminArgs;
+use crate::output;
+
+/// Prints the command on standard error.
+pub fn print(admin: &AdminArgs, role: Role) {
+    // The key exists, so an error here must not make its creation look failed.
+    let Ok((access, local)) = admin.access() else { return };
+    let Ok(url) = Address::parse(access.router.url()) else { return };
+    let is_own_router = url.is(&local.router_url());
+    let (url, needs_ca) = match &local.config.oauth.url {
+        // The proxy at the public address rejects admin keys.
+        Some(public) if is_own_router && role == Role::Tenant => (public.clone(), false),
+        _ if is_own_router => own_router(&local, &url),
+        _ => (url.to_string(), !matches!(access.router.trust(), Trust::System)),
+    };
+    let is_plain = url.chars().all(|it| it.is_ascii_alphanumeric() || "-._:/".contains(it));
+    let url = if is_plain { url } else { output::quoted(&url) };
+    let (note, ca) = if needs_ca { (" and a copy of ca.crt", " --ca ca.crt") } else { ("", "") };
+    output::notice(&format!("its owner logs in with the key{note}:\n  ranch login {url}{ca}"));
+}
+
+/// The address at which others reach this machine's router, and whether they need the ranch's CA.
+fn own_router(local: &LocalConfig, url: &Address) -> (String, bool) {
+    let certificate = local
+        .https_cert()
+        .and_then(|path| certificates(path, &fs::read(path).ok()?).ok()?.into_iter().next());
+    let named = certificate.as_ref().and_then(|it| by_certificate(&local.config.router, it));
+    let needs_ca = certificate.is_some_and(|it| it.identity.is_some());
+    (named.unwrap_or_else(|| url.to_string()), needs_ca)
+}
+
+/// The address with a name from the certificate, if the router accepts other machines.
+fn by_certificate(router: &RouterConfig, certificate: &Certificate) -> Option<String> {
+    let is_loopback =
+        |host: &str| host == "localhost" || host.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback());
+    let (_, port) = host_and_port(&router.listen).filter(|(host, _)| !is_loopback(host))?;
+    let names = certificate.names.iter().filter(|it| !is_loopback(it) && !it.contains(['*', ':']));
+    let name = names.min_by_key(|name| name.parse::<IpAddr>().is_ok())?;
+    Some(Address::parse(&format!("https://{name}:{port}")).ok()?.to_string())
+}

@@ -1,0 +1,49 @@
+//! The keys that a command knows, so that it can keep them out of what it uploads.
+
+use std::{env, io};
+
+use ranch_api::secrets::{Finding, Secrets};
+use ranch_http_client::api::Source;
+use ranch_proto::api_key::Secret;
+
+use super::contexts::{Context, Contexts};
+use super::key_file;
+use super::local::{ADMIN_KEY_FILE, LocalConfig};
+use super::options::LocalArgs;
+use crate::error::CommandError;
+
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "{name} contains {finding}, so nothing of it was stored. If everybody who can read the scroll \
+     may have this secret, add --allow-secrets"
+)]
+pub struct SecretError {
+    pub name: String,
+    pub finding: Finding,
+}
+
+impl CommandError for SecretError {}
+
+/// Searches a file with this name, or else a text.
+pub fn find(secrets: &Secrets, name: Option<&str>, source: &Source) -> io::Result<Option<Finding>> {
+    match (source.in_memory(), name) {
+        (Some(bytes), Some(name)) => Ok(secrets.in_file(name, bytes)),
+        (Some(text), None) => Ok(secrets.in_text(text)),
+        (None, _) => secrets.in_pieces(name, source.pieces()),
+    }
+}
+
+/// Knows the given keys, and those in the environment, the contexts and this machine's data
+/// directory.
+pub fn known(given: &[Option<&Secret>], local: &LocalArgs) -> Secrets {
+    let mut keys: Vec<_> = given.iter().flatten().copied().cloned().collect();
+    let variables = ["RANCH_KEY", "RANCH_ADMIN_KEY"].map(env::var);
+    keys.extend(variables.iter().flatten().map(|key| Secret::new(key.trim())));
+    // A command with an address and a key also works with faulty contexts or configuration.
+    keys.extend(Contexts::load().unwrap_or_default().by_name.values().map(Context::key));
+    if let Ok(local) = LocalConfig::find(local) {
+        keys.extend(local.demo_key());
+        keys.extend(key_file::read(&local.root.join(ADMIN_KEY_FILE)).ok().flatten());
+    }
+    Secrets::knowing(keys)
+}

@@ -1,0 +1,6 @@
+//! The process that runs a command: its version, async runtime, signals and operating system.
+
+pub mod build;
+pub mod platform;
+pub mod runtime;
+pub mod shutdown;

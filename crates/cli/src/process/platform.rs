@@ -1,0 +1,135 @@
+//! Functions whose implementation depends on the operating system. Servers need Linux; the client
+//! also runs on macOS and Windows.
+
+use std::fs::File;
+use std::io;
+use std::path::{Path, PathBuf};
+
+/// Reads at `offset` without relying on the file's position, which other readers may be using.
+#[cfg(unix)]
+pub(crate) fn read_at(file: &File, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
+    std::os::unix::fs::FileExt::read_at(file, buffer, offset)
+}
+
+#[cfg(windows)]
+pub(crate) fn read_at(file: &File, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
+    std::os::windows::fs::FileExt::seek_read(file, buffer, offset)
+}
+
+/// Creates a directory that only its owner can access, because it contains texts or keys. The mode
+/// of an existing directory is not changed. On Windows, it has the permissions of its parent.
+pub fn create_private_dir(dir: &Path) -> io::Result<()> {
+    let mut builder = std::fs::DirBuilder::new();
+    #[cfg(unix)]
+    std::os::unix::fs::DirBuilderExt::mode(&mut builder, 0o700);
+    builder.recursive(true).create(dir)
+}
+
+/// Whether a file or directory exists and belongs to this user. A link counts by its own owner.
+#[cfg(unix)]
+pub(crate) fn is_own(path: &Path) -> bool {
+    use std::os::unix::fs::MetadataExt as _;
+
+    path.symlink_metadata().is_ok_and(|it| it.uid() == rustix::process::geteuid().as_raw())
+}
+
+/// On Windows, the permissions of a user's folders keep other users from creating files there.
+#[cfg(windows)]
+pub(crate) fn is_own(path: &Path) -> bool {
+    path.exists()
+}
+
+/// Whether a directory is like the volume of a container: it is a mount point, or its parent is not
+/// writable. Files beside it cannot be created, or may be lost with the container.
+#[cfg(unix)]
+pub(crate) fn is_volume(dir: &Path) -> bool {
+    use std::os::unix::fs::MetadataExt as _;
+
+    use rustix::fs::{Access, access};
+
+    let parent = dir.join("..");
+    let (Ok(inner), Ok(outer)) = (dir.metadata(), parent.metadata()) else { return false };
+    inner.dev() != outer.dev() || access(&parent, Access::WRITE_OK).is_err()
+}
+
+#[cfg(windows)]
+pub(crate) fn is_volume(_: &Path) -> bool {
+    false
+}
+
+/// Lowers the priority of this thread and of the threads that it starts. When they compete with
+/// other processes for a processor, they get about a tenth of its time.
+pub(crate) fn lower_priority() {
+    // The work is done even if this fails.
+    #[cfg(unix)]
+    let _ = rustix::process::nice(10);
+}
+
+/// Whether another program has a file open, so that it cannot be replaced.
+#[cfg(windows)]
+pub(crate) fn is_open_elsewhere(file: &Path) -> bool {
+    use std::os::windows::fs::OpenOptionsExt as _;
+
+    let alone = File::options().read(true).share_mode(0).open(file);
+    alone.is_err_and(|error| ranch_sync::local::is_in_use(&error))
+}
+
+#[cfg(unix)]
+pub(crate) fn is_open_elsewhere(_: &Path) -> bool {
+    false
+}
+
+/// Whether standard input is redirected from a file.
+#[cfg(unix)]
+pub(crate) fn is_input_a_file() -> bool {
+    Path::new("/dev/stdin").is_file()
+}
+
+#[cfg(windows)]
+pub(crate) fn is_input_a_file() -> bool {
+    winapi_util::file::typ(winapi_util::HandleRef::stdin()).is_ok_and(|kind| kind.is_disk())
+}
+
+/// Standard input as a file, with its position.
+#[cfg(unix)]
+pub(crate) fn input_file() -> io::Result<File> {
+    std::os::fd::AsFd::as_fd(&io::stdin()).try_clone_to_owned().map(File::from)
+}
+
+#[cfg(windows)]
+pub(crate) fn input_file() -> io::Result<File> {
+    std::os::windows::io::AsHandle::as_handle(&io::stdin()).try_clone_to_owned().map(File::from)
+}
+
+/// Moves the cursor of the terminal on standard error to the beginning of its line, and clears the
+/// line.
+pub(crate) fn clear_line() {
+    // The next message is still readable if this fails.
+    #[cfg(unix)]
+    let _ = io::Write::write_all(&mut io::stderr(), b"\r\x1b[K");
+    #[cfg(windows)]
+    let _ = console::Term::stderr().clear_line();
+}
+
+/// Lets the terminal on standard output interpret colours. Returns false if it cannot.
+#[cfg(unix)]
+pub(crate) fn enable_colours() -> bool {
+    true
+}
+
+#[cfg(windows)]
+pub(crate) fn enable_colours() -> bool {
+    console::Term::stdout().features().colors_supported()
+}
+
+/// An absolute path without links, whose end need not exist. On Windows, it has the prefix `\\?\`,
+/// which lifts the limit of 260 characters.
+pub(crate) fn resolved(path: &Path) -> io::Result<PathBuf> {
+    let absolute = std::path::absolute(path)?;
+    let resolve = |existing: &Path| {
+        Some(existing.canonicalize().ok()?.join(absolute.strip_prefix(existing).ok()?))
+    };
+    let found = absolute.ancestors().find_map(resolve);
+    // This removes a separator at the end.
+    Ok(found.as_ref().unwrap_or(&absolute).components().collect())
+}

@@ -1,0 +1,98 @@
+//! Reasons to stop a process: an interrupt, a request to terminate, or, for a child of `ranch up`,
+//! the exit of its parent.
+
+use std::io::{self, Read};
+use std::thread;
+
+#[cfg(unix)]
+use tokio::signal::unix::{Signal, SignalKind, signal};
+#[cfg(windows)]
+use tokio::signal::windows::{CtrlBreak, CtrlC, CtrlClose, ctrl_break, ctrl_c, ctrl_close};
+use tokio::sync::oneshot;
+
+/// Signals that ask this process to stop. They are caught as soon as this value is created.
+pub struct StopSignals {
+    #[cfg(unix)]
+    interrupt: Signal,
+    #[cfg(unix)]
+    terminate: Signal,
+    #[cfg(windows)]
+    interrupt: CtrlC,
+    #[cfg(windows)]
+    ctrl_break: CtrlBreak,
+    /// The window is closed. Windows ends the process about five seconds later.
+    #[cfg(windows)]
+    close: CtrlClose,
+}
+
+#[cfg(windows)]
+impl StopSignals {
+    pub fn new() -> io::Result<Self> {
+        Ok(Self { interrupt: ctrl_c()?, ctrl_break: ctrl_break()?, close: ctrl_close()? })
+    }
+
+    pub async fn next(&mut self) {
+        tokio::select! {
+            _ = self.interrupt.recv() => {}
+            _ = self.ctrl_break.recv() => {}
+            _ = self.close.recv() => {}
+        }
+    }
+}
+
+#[cfg(unix)]
+impl StopSignals {
+    pub fn new() -> io::Result<Self> {
+        Ok(Self {
+            interrupt: signal(SignalKind::interrupt())?,
+            terminate: signal(SignalKind::terminate())?,
+        })
+    }
+
+    /// Waits for the next signal. May be called again for another one.
+    pub async fn next(&mut self) {
+        tokio::select! {
+            _ = self.interrupt.recv() => {}
+            _ = self.terminate.recv() => {}
+        }
+    }
+}
+
+impl StopSignals {
+    /// Whether a signal has arrived that [`StopSignals::next`] has not returned yet.
+    pub(crate) async fn is_signalled(&mut self) -> bool {
+        tokio::select! {
+            biased;
+            () = self.next() => true,
+            () = std::future::ready(()) => false,
+        }
+    }
+
+    /// Waits for a signal or, with `follow_parent`, for the end of standard input, which is a pipe
+    /// that `ranch up` keeps open as long as it runs.
+    pub async fn next_or_parent_exit(mut self, follow_parent: bool) {
+        tokio::select! {
+            () = self.next() => {}
+            () = parent_exit(), if follow_parent => {}
+        }
+    }
+}
+
+/// Reads on a separate thread, because tokio's shutdown would wait for a blocked read.
+async fn parent_exit() {
+    let (gone, exited) = oneshot::channel();
+    let watching = thread::Builder::new().name("parent".to_owned()).spawn(move || {
+        let mut bytes = [0_u8; 64];
+        // Nothing is ever sent, and an error also means that the parent has exited.
+        while io::stdin().read(&mut bytes).is_ok_and(|read| read > 0) {}
+        // The receiver is gone if the process ends for another reason.
+        let _ = gone.send(());
+    });
+    match watching {
+        Ok(_) => drop(exited.await),
+        Err(error) => {
+            tracing::warn!("cannot watch for the end of `ranch up`: {error}");
+            std::future::pending::<()>().await;
+        }
+    }
+}

@@ -1,0 +1,160 @@
+//! `ranch history` and `ranch revert`.
+
+use clap::Args;
+use ranch_api::history::History;
+use ranch_http_client::api::PhextClient;
+use ranch_proto::Coordinate;
+use ranch_proto::phext::DEFAULT_PHEXT;
+
+use super::ranges::{self, ReportArgs};
+use super::scroll::{phext_clause, phext_client, print_response};
+use super::usage;
+use crate::admin::tenant::cell;
+use crate::connection::options::ClientArgs;
+use crate::error::CliError;
+use crate::{output, time};
+
+/// Maximum versions of one request.
+const PAGE: u64 = 1_000;
+/// The further columns of `--long`.
+const DETAILS: [&str; 3] = ["cause", "key_id", "key_label"];
+
+/// Arguments of `ranch history`.
+#[derive(Debug, Args)]
+#[command(after_help = "Examples:
+  ranch history notes/todo          list revisions, changes, sizes and times
+  ranch read notes/todo --at 17     print the text of a revision
+  ranch revert notes/todo --at 17   write it again
+  ranch history notes/todo --erase  erase all earlier versions, for example of a secret")]
+pub struct HistoryArgs {
+    /// Path or coordinate of the scroll, which may be deleted.
+    #[arg(value_name = "PATH", value_parser = Coordinate::parse)]
+    at: Coordinate,
+    /// Maximum number of versions [default: all].
+    #[arg(long, value_name = "N")]
+    limit: Option<u64>,
+    /// Show the cause of each change, and the id and label of its key.
+    #[arg(long)]
+    long: bool,
+    /// Erase all earlier versions permanently, also under other names of a moved scroll, and name
+    /// its copies. The current text stays.
+    #[arg(long, conflicts_with = "limit")]
+    erase: bool,
+    #[command(flatten)]
+    client: ClientArgs,
+}
+
+/// Arguments of `ranch revert`.
+#[derive(Debug, Args)]
+#[command(after_help = "Examples:
+  ranch revert notes/todo --at 17
+  ranch revert notes/todo --at 2026-01-02T03:04:05Z
+  ranch revert -r notes/ --at 10m --dry-run   a folder as it was ten minutes ago
+  ranch revert -r --all --at 10m              the whole tenant")]
+pub struct RevertArgs {
+    /// Path or coordinate of the scroll, which may be deleted; with -r, a pattern as for `ranch
+    /// list`, such as '*' for the whole phext.
+    #[arg(value_name = "PATH", value_parser = ranges::parse_selection)]
+    #[arg(required_unless_present = "all")]
+    at: Option<String>,
+    /// Revision, time or age whose text is written again.
+    #[arg(long = "at", visible_alias = "as-of", value_name = "REVISION|TIME|AGE")]
+    #[arg(value_parser = time::past_moment())]
+    moment: String,
+    /// Put back all scrolls that match, and delete those that were created since then.
+    #[arg(long, short)]
+    recursive: bool,
+    /// Do so in all phexts.
+    #[arg(long, requires = "recursive", conflicts_with = "phext")]
+    all: bool,
+    #[command(flatten)]
+    extent: ExtentArgs,
+    #[command(flatten)]
+    report: ReportArgs,
+    #[command(flatten)]
+    client: ClientArgs,
+}
+
+/// What `ranch revert -r` leaves as it is.
+#[derive(Debug, Args)]
+struct ExtentArgs {
+    /// Undo only the changes up to this moment; fail if one of their scrolls has changed again.
+    #[arg(long, requires = "recursive", value_name = "REVISION|TIME|AGE")]
+    #[arg(value_parser = time::past_moment())]
+    until: Option<String>,
+    /// Undo only the move, copy, deletion or revert that began after the revision of --at.
+    #[arg(long, requires = "recursive", conflicts_with = "until")]
+    operation: bool,
+    /// Leave out scrolls whose earlier text was erased or too large to keep.
+    #[arg(long, requires = "recursive")]
+    skip_lost: bool,
+}
+
+/// Prints the versions of a scroll, newest first.
+pub async fn history(args: HistoryArgs) -> Result<(), CliError> {
+    let mut client = phext_client(args.client)?;
+    if args.erase {
+        return ranges::erase_history(&client, &args.at).await;
+    }
+    let mut left = args.limit.unwrap_or(u64::MAX);
+    let mut found = History::default();
+    while left > 0 {
+        let mut page = client.history(&args.at, left.min(PAGE), found.next.as_deref()).await?;
+        left = left.saturating_sub(page.results.len() as u64);
+        found.results.append(&mut page.results);
+        found.next = page.next;
+        if found.next.is_none() {
+            break;
+        }
+    }
+    if output::is_json() {
+        return output::json(&found);
+    }
+    for version in &found.results {
+        let version = serde_json::json!(version);
+        let mut columns =
+            Vec::from(["revision", "op", "bytes", "modified"].map(|name| cell(version.get(name))));
+        if args.long {
+            columns.extend(DETAILS.map(|name| cell(version.get(name))));
+        }
+        columns.extend(version.get("media_type").map(|name| cell(Some(name))));
+        columns.extend(version.get("c").map(|c| format!("as {}", cell(Some(c)))));
+        columns.extend(version.get("dropped").map(|_| "no longer kept".to_owned()));
+        output::line(&columns.join("\t"))?;
+    }
+    if found.results.is_empty() {
+        output::notice(&format!("{} has no versions{}", args.at, phext_clause("in", &client)));
+    }
+    // The list is right without this notice, and older ranches cannot give it.
+    client.http = client.http.without_retries();
+    if let Some(usage) = client.usage().await.ok().filter(|it| it.history_complete_from > 0) {
+        output::notice(&format!("the history is complete {}", usage::completeness(&usage)));
+    }
+    Ok(())
+}
+
+/// Writes an earlier version of a scroll again, or of all that match a pattern.
+pub async fn revert(args: RevertArgs) -> Result<(), CliError> {
+    let selection = args.at.unwrap_or_else(|| "*".to_owned());
+    let mut client = phext_client(args.client)?;
+    if !args.recursive {
+        let at = ranges::one_scroll(&selection, &args.report)?;
+        return print_response(&at, &client.restore(&at, &args.moment).await?);
+    }
+    if args.all {
+        client.phext = Some("*".to_owned());
+    }
+    let mut pairs = vec![("recursive", "true"), ("at", args.moment.as_str())];
+    pairs.extend(args.extent.until.as_deref().map(|until| ("until", until)));
+    pairs.extend(args.extent.operation.then_some(("operation", "true")));
+    pairs.extend(args.extent.skip_lost.then_some(("skip_lost", "true")));
+    ranges::revert(&client, selection, pairs, &args.report).await
+}
+
+/// The shell command that restores a revision of the scroll at `at`.
+pub fn revert_command(client: &PhextClient, at: &str, revision: u64) -> String {
+    let phext = client.phext.as_deref().filter(|phext| *phext != DEFAULT_PHEXT);
+    let phext = phext.map(|phext| format!(" --phext={}", output::quoted(phext)));
+    let end = if at.starts_with('-') { " --" } else { "" };
+    format!("ranch revert --at {revision}{}{end} {}", phext.unwrap_or_default(), output::quoted(at))
+}

@@ -1,0 +1,131 @@
+//! The command that undoes a move, copy, deletion or restore of many scrolls.
+
+use ranch_api::operations::{Operation, OperationKind};
+use ranch_api::ranges::RangeReport;
+use ranch_proto::phext::DEFAULT_PHEXT;
+
+use crate::output;
+
+/// The scrolls that an operation may have changed.
+pub struct Undo {
+    /// `*` for all phexts.
+    phext: String,
+    pattern: String,
+    /// Number of revisions that the operation uses for each scroll.
+    revisions: u64,
+    /// The changes of an earlier run of the command, which has ended just before the operation.
+    earlier: Option<RangeReport>,
+}
+
+impl Undo {
+    /// For a deletion or restore.
+    pub fn of_pattern(phext: Option<&str>, pattern: &str) -> Self {
+        let phext = phext.unwrap_or(DEFAULT_PHEXT).to_owned();
+        Self { phext, pattern: pattern.to_owned(), revisions: 1, earlier: None }
+    }
+
+    /// For a move or copy. Links are edited anywhere in a phext.
+    pub fn of_transfer(is_move: bool, phext: Option<&str>, to_phext: Option<&str>) -> Self {
+        let phext = phext.unwrap_or(DEFAULT_PHEXT);
+        let to_phext = to_phext.unwrap_or(phext);
+        let changed = if is_move && phext != to_phext { "*" } else { to_phext };
+        Self { revisions: if is_move { 2 } else { 1 }, ..Self::of_pattern(Some(changed), "*") }
+    }
+
+    /// `None` for an erasure.
+    pub fn of_operation(Operation { kind, p, from, to_p, .. }: &Operation) -> Option<Self> {
+        match kind {
+            OperationKind::Move | OperationKind::Copy => {
+                Some(Self::of_transfer(*kind == OperationKind::Move, Some(p), to_p.as_deref()))
+            }
+            OperationKind::Delete | OperationKind::Restore => Some(Self::of_pattern(Some(p), from)),
+            OperationKind::Erase => None,
+        }
+    }
+
+    /// Lets the command also undo an earlier run.
+    pub fn include(&mut self, earlier: RangeReport) {
+        self.earlier = (earlier.scrolls > 0).then_some(earlier);
+    }
+
+    /// Prints the commands, or why there are none.
+    pub fn show(&self, report: &RangeReport) {
+        for line in self.lines(report) {
+            output::notice(&line);
+        }
+    }
+
+    /// One line for each run that has changed scrolls, beginning with the last run.
+    fn lines(&self, own: &RangeReport) -> Vec<String> {
+        let own = (!own.dry_run && own.scrolls > 0).then(|| self.text(own));
+        let label = if own.is_some() { "for the earlier run, afterwards: " } else { "" };
+        let earlier = self.earlier.iter().map(|run| format!("{label}{}", self.text(run)));
+        own.into_iter().chain(earlier).collect()
+    }
+
+    fn text(&self, report: &RangeReport) -> String {
+        let (at, until) = (report.undo_at, report.revision);
+        let edited = report.links.as_ref().map_or(0, |links| links.notes);
+        let extent = match report.undoable {
+            Some(true) => "--operation".to_owned(),
+            Some(false) => {
+                return "this cannot be undone with `ranch revert -r`: the history is too small for \
+                        it, or links were updated afterwards"
+                    .to_owned();
+            }
+            // An older cluster has not marked the changes.
+            None if until.saturating_sub(at) <= self.revisions * report.scrolls + edited => {
+                format!("--until {until}")
+            }
+            None => {
+                return format!(
+                    "others have written meanwhile, and a revert may undo that too; see `ranch \
+                     diff --at {at} --until {until}`"
+                );
+            }
+        };
+        let phext = match self.phext.as_str() {
+            DEFAULT_PHEXT => String::new(),
+            "*" => " --all".to_owned(),
+            phext => format!(" --phext={}", output::quoted(phext)),
+        };
+        let end = if self.pattern.starts_with('-') { " --" } else { "" };
+        let pattern = output::quoted(&self.pattern);
+        format!("to undo this, run: ranch revert -r --at {at} {extent}{phext}{end} {pattern}")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_command_is_printed_only_if_it_undoes_exactly_the_operation() {
+        let undo = Undo::of_transfer(true, None, Some("old"));
+        let text = |undoable, revision| {
+            let report = RangeReport { scrolls: 3, undo_at: 10, ..RangeReport::default() };
+            undo.text(&RangeReport { revision, undoable, ..report })
+        };
+        assert!(text(Some(true), 99).ends_with("ranch revert -r --at 10 --operation --all '*'"));
+        assert!(text(None, 16).ends_with("ranch revert -r --at 10 --until 16 --all '*'"));
+        assert!(!text(None, 17).contains("to undo") && !text(Some(false), 16).contains("to undo"));
+    }
+
+    #[test]
+    fn the_undo_of_a_repeated_command_covers_both_runs() {
+        let report = |scrolls, undo_at, revision| RangeReport {
+            scrolls,
+            undo_at,
+            revision,
+            undoable: Some(true),
+            ..<_>::default()
+        };
+        let mut undo = Undo::of_pattern(None, "a/");
+        undo.include(report(3, 10, 13));
+        let earlier = "to undo this, run: ranch revert -r --at 10 --operation 'a/'";
+        assert_eq!(undo.lines(&report(0, 13, 13)), [earlier]);
+        let own = "to undo this, run: ranch revert -r --at 14 --operation 'a/'";
+        let both = [own.to_owned(), format!("for the earlier run, afterwards: {earlier}")];
+        assert_eq!(undo.lines(&report(2, 14, 16)), both);
+    }
+}

@@ -1,0 +1,111 @@
+//! Durations and moments in the arguments of commands.
+
+use std::ops::RangeInclusive;
+use std::time::SystemTime;
+
+use chrono::{DateTime, Local, NaiveDate, NaiveDateTime, SecondsFormat, TimeDelta, TimeZone, Utc};
+use clap::builder::{StringValueParser, TypedValueParser};
+use ranch_proto::history_retention::parse_period;
+
+const DAY_S: u64 = 86_400;
+/// Formats of a time of day with a date, but without a time zone.
+const LOCAL_FORMATS: [&str; 2] = ["%Y-%m-%d %H:%M", "%Y-%m-%d %H:%M:%S%.f"];
+
+/// Parser for a number of seconds, or a period such as `10m`.
+pub fn seconds(range: RangeInclusive<u64>) -> impl TypedValueParser<Value = u64> {
+    StringValueParser::new().try_map(move |text| {
+        let seconds = text.parse().ok().or_else(|| parse_period(&text));
+        let expected = "expected seconds, or a period such as 90s, 10m, 1h30m or 7d";
+        within(seconds.ok_or(expected)?, &range, "seconds")
+    })
+}
+
+/// Parser for a number of days, or a period of whole days such as `4w`.
+pub fn days(range: RangeInclusive<u64>) -> impl TypedValueParser<Value = u32> {
+    StringValueParser::new().try_map(move |text| {
+        let period = parse_period(&text).filter(|seconds| seconds.is_multiple_of(DAY_S));
+        let days = text.parse().ok().or(period.map(|seconds| seconds / DAY_S));
+        let days = days.ok_or("expected whole days, such as 90, 90d or 4w")?;
+        within(days, &range, "days").map(|days| days as u32)
+    })
+}
+
+fn within(number: u64, range: &RangeInclusive<u64>, unit: &str) -> Result<u64, String> {
+    let outside = || format!("expected {} to {} {unit}", range.start(), range.end());
+    range.contains(&number).then_some(number).ok_or_else(outside)
+}
+
+/// Parser for a revision, a time or an age. It adds the time zone of this machine to a date or
+/// time that has none. The router checks all other texts.
+pub(crate) fn past_moment() -> impl TypedValueParser<Value = String> {
+    StringValueParser::new().map(|text| in_zone(&text, &Local).unwrap_or(text))
+}
+
+/// Parser for a time, as [`past_moment`], or for a period from now.
+pub(crate) fn future_moment() -> impl TypedValueParser<Value = String> {
+    StringValueParser::new().map(|text| {
+        let after = |seconds| {
+            let period = TimeDelta::try_seconds(i64::try_from(seconds).ok()?)?;
+            DateTime::<Utc>::from(SystemTime::now()).checked_add_signed(period).map(printed)
+        };
+        parse_period(&text).and_then(after).or_else(|| in_zone(&text, &Local)).unwrap_or(text)
+    })
+}
+
+/// Converts a local time to RFC 3339. A date stands for the beginning of its day.
+fn in_zone(text: &str, zone: &impl TimeZone) -> Option<String> {
+    // `%Y` would read 26-12-28 as the year 26.
+    text.split_once('-').filter(|(year, _)| year.len() == 4)?;
+    let text = text.replace(['T', 't'], " ");
+    let time = LOCAL_FORMATS.iter().find_map(|it| NaiveDateTime::parse_from_str(&text, it).ok());
+    let time = time.or_else(|| Some(NaiveDate::parse_from_str(&text, "%Y-%m-%d").ok()?.into()))?;
+    // Daylight saving time repeats one hour of the year, and skips another.
+    let first = |time| {
+        let found = zone.from_local_datetime(&time).map(|found| found.to_utc());
+        found.earliest().min(found.latest())
+    };
+    first(time).or_else(|| first(time + TimeDelta::hours(1))).map(printed)
+}
+
+fn printed(time: DateTime<Utc>) -> String {
+    time.to_rfc3339_opts(SecondsFormat::AutoSi, true)
+}
+
+#[cfg(test)]
+mod tests {
+    use chrono::FixedOffset;
+
+    use super::*;
+
+    fn parse<P: TypedValueParser>(parser: &P, text: &str) -> Option<P::Value> {
+        parser.parse_ref(&clap::Command::new("ranch"), None, text.as_ref()).ok()
+    }
+
+    #[test]
+    fn durations_are_numbers_or_periods() {
+        let parser = seconds(1..=DAY_S);
+        for (text, expected) in [("600", 600), ("10m", 600), ("1h30m", 5_400), ("1d", DAY_S)] {
+            assert_eq!(parse(&parser, text), Some(expected), "{text}");
+        }
+        for text in ["", "0", "0s", "2d", "1.5", "10ms", "1M", "-1", "1h30"] {
+            assert_eq!(parse(&parser, text), None, "{text}");
+        }
+        let days = ["90", "90d", "4w", "36h", "101"].map(|text| parse(&days(1..=100), text));
+        assert_eq!(days, [Some(90), Some(90), Some(28), None, None]);
+    }
+
+    #[test]
+    fn dates_and_times_without_a_zone_are_local() {
+        let zone = FixedOffset::east_opt(3_600).unwrap();
+        for (text, expected) in [
+            ("2026-12-28", "2026-12-27T23:00:00Z"),
+            ("2026-12-28 14:30", "2026-12-28T13:30:00Z"),
+            ("2026-12-28T14:30:05.250", "2026-12-28T13:30:05.250Z"),
+        ] {
+            assert_eq!(in_zone(text, &zone).as_deref(), Some(expected));
+        }
+        for text in ["17", "10m", "2026-12-28T14:30:05Z", "2026-02-30", "26-12-28", "2026-12"] {
+            assert_eq!(parse(&past_moment(), text).as_deref(), Some(text));
+        }
+    }
+}

@@ -1,0 +1,219 @@
+//! Finds the files of a folder, each of which is the scroll at its path, byte for byte.
+//!
+//! All files are read to check them. Small ones stay in memory, because opening them again would
+//! take longer than sending them.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs::File;
+use std::io::{self, Read as _};
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+
+use bytes::Bytes;
+use ranch_api::secrets::Secrets;
+use ranch_http_client::api::{self, Attributes};
+use ranch_proto::Coordinate;
+use ranch_sync::names::{normalized, prefixes_of};
+
+use super::Totals;
+use super::find::FoundFiles;
+use super::source::{Input, Source, SourceFormat};
+use crate::connection::secrets;
+use crate::error::CliError;
+use crate::transfer::export_record::Record;
+use crate::transfer::parallel;
+use crate::transfer::payload::{IN_MEMORY_BYTES_MAX, Payload};
+use crate::transfer::text_folder::{self, FolderEntry, Scope};
+
+/// Maximum bytes of a file that stays in memory, and of all such files.
+const KEPT_FILE_BYTES_MAX: usize = 64 << 10;
+const KEPT_BYTES_MAX: usize = 128 << 20;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct TextFolder {
+    pub root: PathBuf,
+    pub coverage: Coverage,
+    /// The files, in the order of their names.
+    pub files: Vec<FolderFile>,
+    pub totals: Totals,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct FolderFile {
+    pub at: Coordinate,
+    path: PathBuf,
+    /// The contents, if they are in memory.
+    kept: Option<(Bytes, Attributes)>,
+    /// The media type that an export has recorded.
+    media_type: Option<String>,
+}
+
+impl FolderFile {
+    pub fn payload(&self) -> Result<Payload, CliError> {
+        let (source, attributes) = match self.kept.clone() {
+            Some((bytes, attributes)) => (bytes.into(), attributes),
+            None => read(&self.path).map_err(CliError::file("read", &self.path))?,
+        };
+        Ok(Payload { source, media_type: self.media_type.clone(), attributes })
+    }
+}
+
+/// The range of scrolls that a folder covers. If the folder has no file for such a scroll, the file
+/// counts as deleted.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Coverage {
+    pub scope: Scope,
+    /// Entries that were not imported. Nothing is known about their scrolls and those below them.
+    skipped: BTreeSet<String>,
+}
+
+impl Coverage {
+    pub fn new(scope: Scope) -> Self {
+        Self { scope, skipped: BTreeSet::new() }
+    }
+
+    pub fn contains(&self, at: &Coordinate, is_file: bool) -> bool {
+        let Some(file) = self.scope.file_of(at) else { return false };
+        (is_file || self.scope.covers_text(&file))
+            && !text_folder::is_hidden(&file)
+            && !prefixes_of(&file).any(|name| self.skipped.contains(name))
+    }
+}
+
+/// Reads the files among the entries of a folder. Hidden and irregular ones, and those in which
+/// `secrets` finds one, are skipped and reported.
+pub fn find(
+    folder: &Path,
+    entries: &[FolderEntry],
+    phext: Option<&str>,
+    scope: Scope,
+    secrets: Option<&Secrets>,
+) -> FoundFiles {
+    let (mut found, mut files) = (FoundFiles::default(), BTreeMap::new());
+    let record = Record::read(folder, phext, scope);
+    let mut coverage = Coverage::new(record.scope.clone());
+    let room = AtomicUsize::new(KEPT_BYTES_MAX);
+    let checked = parallel::map(entries, |entry| check(entry, &record, secrets, &room));
+    for (entry, checked) in entries.iter().zip(checked) {
+        let shown = entry.path.display();
+        if checked.is_err() {
+            coverage
+                .skipped
+                .extend(entry.name.as_deref().map(|name| normalized(name).into_owned()));
+        }
+        match checked {
+            Ok((file, totals)) => {
+                // Keys have the order of their coordinates, and are much faster to compare.
+                if let Some((other, _)) = files.insert(file.at.to_key(), (file, totals)) {
+                    let other = other.path.display();
+                    found.problems.push(format!("{other}: {shown} has the same path; rename one"));
+                }
+            }
+            Err(Skip::Other(reason)) => found.skipped.push(format!("{shown}: {reason}")),
+            Err(Skip::Problem(reason)) => found.problems.push(format!("{shown}: {reason}")),
+        }
+    }
+    if !files.is_empty() {
+        let totals = files.values().fold(Totals::default(), |sum, (_, one)| sum.plus(*one));
+        let files = files.into_values().map(|(file, _)| file).collect();
+        let form =
+            SourceFormat::Folder(TextFolder { root: folder.to_owned(), coverage, files, totals });
+        let (name, phext) = (folder.display().to_string(), phext.map(str::to_owned));
+        found.sources.push(Source::new(name, phext, form, Input::file(folder.to_owned())));
+    }
+    found
+}
+
+/// Why a file is not imported.
+enum Skip {
+    /// It is not meant to be imported.
+    Other(String),
+    /// It should be imported, but cannot be.
+    Problem(String),
+}
+
+/// Reads a file. `room` has the bytes that may still stay in memory.
+fn check(
+    entry: &FolderEntry,
+    record: &Record,
+    secrets: Option<&Secrets>,
+    room: &AtomicUsize,
+) -> Result<(FolderFile, Totals), Skip> {
+    let other = |reason: &str| Err(Skip::Other(reason.to_owned()));
+    let Some(name) = &entry.name else {
+        return Err(Skip::Problem("its name is not UTF-8".to_owned()));
+    };
+    if text_folder::is_hidden(name) {
+        return other("hidden");
+    }
+    if let Some(what) = entry.own_data {
+        return other(what);
+    }
+    if !entry.is_file {
+        return other("not a regular file");
+    }
+    let problem = |error: io::Error| Skip::Problem(error.to_string());
+    let (source, attributes) = read(&entry.path).map_err(problem)?;
+    if let Some(known) = secrets
+        && let Some(finding) = secrets::find(known, Some(name), &source).map_err(problem)?
+    {
+        return other(&format!("it contains {finding}"));
+    }
+    let at = record.scope.coordinate(name).map_err(Skip::Problem)?;
+    let is_kept = |bytes: &&Bytes| {
+        bytes.len() <= KEPT_FILE_BYTES_MAX
+            && room.fetch_update(Relaxed, Relaxed, |room| room.checked_sub(bytes.len())).is_ok()
+    };
+    let kept = source.in_memory().filter(is_kept).map(|bytes| (bytes.clone(), attributes));
+    let payload = Payload { source, media_type: record.media_type(name).cloned(), attributes };
+    let (totals, path) = (Totals::of(&payload), entry.path.clone());
+    Ok((FolderFile { at, path, kept, media_type: payload.media_type }, totals))
+}
+
+/// Reads a small file into memory, and opens a large one.
+fn read(path: &Path) -> io::Result<(api::Source, Attributes)> {
+    let file = File::open(path)?;
+    let metadata = file.metadata()?;
+    let attributes = Attributes::of_file(&metadata);
+    if metadata.len() > IN_MEMORY_BYTES_MAX {
+        return Ok((api::Source::file(file)?, attributes));
+    }
+    let mut bytes = Vec::with_capacity(metadata.len() as usize);
+    // Without the adapter, the file would be asked for its size and position again.
+    file.take(u64::MAX).read_to_end(&mut bytes)?;
+    Ok((Bytes::from(bytes).into(), attributes))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use super::*;
+
+    #[test]
+    fn all_visible_files_become_scrolls_at_their_paths() {
+        let dir = tempfile::tempdir().unwrap();
+        let files: [(&str, &[u8]); 5] = [
+            ("a/plan.canvas", b"{}"),
+            ("empty.md", b""),
+            ("marked.md", b"\xEF\xBB\xBFhay"),
+            ("photo.png", b"\x89PNG\r\n\x1a"),
+            ("zoo/.obsidian/app.md", b"x"),
+        ];
+        for (file, bytes) in files {
+            let path = dir.path().join(file);
+            fs::create_dir_all(path.parent().unwrap()).unwrap();
+            fs::write(path, bytes).unwrap();
+        }
+        let entries = text_folder::list(dir.path()).unwrap();
+        let found = find(dir.path(), &entries, None, Scope::new("notes", false), None);
+        let scrolls = found.sources[0].scrolls().unwrap().map(Result::unwrap);
+        let mut scrolls: Vec<_> =
+            scrolls.map(|scroll| (scroll.at.to_string(), scroll.bytes().to_vec())).collect();
+        scrolls.sort();
+        let expected = files.map(|(file, bytes)| (format!("notes/{file}"), bytes.to_vec()));
+        assert_eq!(scrolls, expected[..4]);
+        assert!(found.problems.is_empty());
+        assert!(matches!(&found.skipped[..], [only] if only.ends_with(".obsidian: hidden")));
+    }
+}

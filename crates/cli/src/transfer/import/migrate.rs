@@ -1,0 +1,467 @@
+//! Stores the files that were found: for the tenant whose key is used, or with the admin key for
+//! whole tenants, which are first added with their keys and settings.
+//!
+//! An interrupted import can be repeated: an existing tenant keeps its settings, a phext whose
+//! checksum is the same is skipped, and a scroll that has been changed since is kept unless
+//! `--update` or `--replace` is given.
+//!
+//! `--replace` deletes a scroll only if the files were read completely, are not empty, and all
+//! their scrolls were stored.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use indicatif::ProgressBar;
+use ranch_http_client::api::{self, Entry, NewTenant, PhextClient, Transfers};
+use ranch_http_client::{Call, ClientError, Http};
+use ranch_platform::plural::{counted, counted_as};
+use ranch_proto::Coordinate;
+use ranch_proto::api_key::CHOSEN_KEY_MIN;
+use ranch_proto::phext::{DEFAULT_PHEXT, checksum_hex};
+
+use super::installation::{Installation, TenantData};
+use super::listed::Listed;
+use super::reconcile::{self, Differences, FileContents};
+use super::report::{NewKey, Report};
+use super::source::{Source, SourceFormat};
+use super::upload::{Outcome, Upload};
+use super::{ImportError, Policy, Problem, Totals, exported};
+use crate::error::CliError;
+use crate::output;
+use crate::scrolls::scroll::undo_of_deletion;
+use crate::transfer::export_record::Record;
+use crate::transfer::fingerprint::Fingerprint;
+
+/// Maximum rejected scrolls of a file that are reported individually.
+const NAMED_MAX: usize = 20;
+/// Interval at which the progress bar is drawn again.
+const TICK: Duration = Duration::from_millis(200);
+
+/// State of one import.
+pub struct Migration<'a> {
+    http: Http,
+    in_flight: usize,
+    policy: Policy,
+    report: &'a mut Report,
+    /// Present if `--update` or `--replace` imports a folder into the scrolls that it came from.
+    exported: Option<Record>,
+    /// As in [`Transfers`].
+    file_max_bytes: Option<u64>,
+}
+
+/// Shows the totals of all files.
+pub fn show_files(installation: &Installation) -> Result<(), CliError> {
+    let mut rows = vec![["tenant", "phext", "scrolls", "size"].map(str::to_owned).to_vec()];
+    for tenant in &installation.tenants {
+        for (source, extent) in &tenant.files {
+            rows.push(vec![
+                tenant.id().unwrap_or_default().to_owned(),
+                source.phext.clone().unwrap_or_default(),
+                extent.scrolls.to_string(),
+                output::human_bytes(extent.bytes),
+            ]);
+        }
+    }
+    output::line(&output::table(&rows))
+}
+
+impl<'a> Migration<'a> {
+    /// Creates an import that sends up to `in_flight` requests concurrently.
+    pub(super) fn new(
+        http: Http,
+        in_flight: usize,
+        policy: Policy,
+        report: &'a mut Report,
+    ) -> Self {
+        Self { http, in_flight, policy, report, exported: None, file_max_bytes: None }
+    }
+
+    /// Stores everything that can be imported, and adds the rest to the problems of the report.
+    ///
+    /// # Errors
+    /// When the ranch cannot be reached or rejects the key.
+    pub async fn run(mut self, installation: &Installation) -> Result<(), CliError> {
+        let adds_tenants = installation.needs_admin();
+        let known = if adds_tenants { self.tenants().await? } else { BTreeSet::new() };
+        let bar = output::progress(installation.extent().scrolls, "importing");
+        // Shows that the import goes on while a request waits.
+        bar.enable_steady_tick(TICK);
+        for tenant in &installation.tenants {
+            self.tenant(tenant, &known, &bar).await?;
+        }
+        bar.finish_and_clear();
+        Ok(())
+    }
+
+    /// Ids of the tenants in the ranch.
+    async fn tenants(&self) -> Result<BTreeSet<String>, ClientError> {
+        let list = api::admin::tenants(&self.http).await?;
+        let ids = list["tenants"].as_array().into_iter().flatten();
+        Ok(ids.filter_map(|tenant| tenant["tenant_id"].as_str()).map(str::to_owned).collect())
+    }
+
+    async fn tenant(
+        &mut self,
+        tenant: &TenantData,
+        known: &BTreeSet<String>,
+        bar: &ProgressBar,
+    ) -> Result<(), CliError> {
+        match &tenant.new {
+            Some(new) if !known.contains(&new.tenant_id) && self.policy.dry_run => {
+                let scrolls = tenant.files.iter().map(|(_, totals)| totals.scrolls);
+                self.report.new += scrolls.sum::<u64>();
+                return Ok(());
+            }
+            Some(new) if !known.contains(&new.tenant_id) => self.add(new, tenant).await?,
+            // In another ranch, the same id may belong to a different tenant.
+            Some(new) if tenant.complete => output::notice(&format!(
+                "tenant {} already exists: it keeps its keys and settings, and gets the scrolls of \
+                 the archive",
+                new.tenant_id
+            )),
+            _ => {}
+        }
+        let mut phexts = described_phexts(tenant);
+        if !tenant.files.is_empty() {
+            self.file_max_bytes = Transfers::new(&self.scrolls(tenant, None)).await?.file_max_bytes;
+        }
+        for (source, extent) in &tenant.files {
+            Box::pin(self.file(tenant, source, extent, &mut phexts, bar)).await?;
+        }
+        if !phexts.is_empty() {
+            bar.set_prefix("checking");
+        }
+        for (phext, contents) in phexts {
+            self.compare(tenant, &phext, contents).await?;
+        }
+        bar.set_prefix("importing");
+        // A tenant that existed before keeps its settings.
+        let is_settled = tenant.complete && tenant.id().is_some_and(|id| known.contains(id));
+        if let Some(id) = tenant.id()
+            && !tenant.enabled
+            && !is_settled
+            && !self.policy.dry_run
+        {
+            let call = Call::delete(api::admin::tenant_path(id), format!("disabling tenant {id}"));
+            self.http.ask_bytes(&call).await?;
+        }
+        Ok(())
+    }
+
+    /// Adds a tenant with those of its previous keys that the ranch accepts.
+    async fn add(&mut self, new: &NewTenant, tenant: &TenantData) -> Result<(), CliError> {
+        let fits = |key: &&ranch_proto::api_key::Secret| key.expose().len() >= CHOSEN_KEY_MIN;
+        let mut keys = tenant.keys.iter().filter(fits);
+        let first = keys.next();
+        let new = NewTenant { key: first.map(|key| key.expose().to_owned()), ..new.clone() };
+        let id = &new.tenant_id;
+        let added = api::admin::add_tenant(&self.http, &new).await?;
+        if let (None, Some(key)) = (first, added["api_key"].as_str()) {
+            // The key is shown only once, so it goes to standard output, which can be saved.
+            if !output::is_json() {
+                output::line(&format!("{id}\t{key}"))?;
+            }
+            self.report.keys.push(NewKey { tenant_id: id.clone(), api_key: key.to_owned() });
+        }
+        if has_only_short_keys(tenant) {
+            output::notice(&format!(
+                "tenant {id}: its key is shorter than {CHOSEN_KEY_MIN} characters, which is \
+                 allowed only in a tenants file; the new key on standard output replaces it"
+            ));
+        }
+        for key in keys {
+            let body = serde_json::json!({"key": key.expose(), "label": "from SQ"});
+            api::admin::add_key(&self.http, Some(id), body).await?;
+        }
+        Ok(())
+    }
+
+    fn scrolls(&self, tenant: &TenantData, phext: Option<&str>) -> PhextClient {
+        PhextClient {
+            http: self.http.clone(),
+            phext: phext.map(str::to_owned),
+            tenant: tenant.id().map(str::to_owned),
+        }
+    }
+
+    /// Stores the scrolls of one file and adds them to `phexts`.
+    async fn file(
+        &mut self,
+        tenant: &TenantData,
+        source: &Source,
+        extent: &Totals,
+        phexts: &mut BTreeMap<Arc<str>, FileContents>,
+        bar: &ProgressBar,
+    ) -> Result<(), CliError> {
+        let phext = source.phext.as_deref();
+        let name = &source.name;
+        if let Some(checksum) = extent.checksum
+            && self.scrolls(tenant, phext).checksum().await? == Some(checksum_hex(checksum))
+            && !(self.policy.overwrites()
+                && self.scrolls(tenant, phext).has_expiring_scrolls().await?)
+        {
+            // The phext is identical to the file, and has no expiry to remove.
+            let contents = phexts.entry(phext.unwrap_or(DEFAULT_PHEXT).into()).or_default();
+            contents.numeric = false;
+            bar.inc(extent.scrolls);
+            self.report.unchanged_phexts += 1;
+            return Ok(());
+        }
+        let is_one = matches!(source.form, SourceFormat::Text(_));
+        if is_one && extent.scrolls == 0 && self.policy.overwrites() {
+            self.report.problems.push(format!("{name} is empty; `ranch delete` deletes a scroll"));
+        }
+        let (scrolls, policy) = (self.scrolls(tenant, phext), self.policy);
+        // The record of an export limits such an import. Any other only keeps it up to date.
+        let is_limited = source.is_folder() && policy.overwrites();
+        let mut record = None;
+        if is_limited || !policy.dry_run {
+            record = exported::find_record(source, &scrolls, is_limited).await?;
+        }
+        let (mut in_step, mut unchanged) = (Vec::new(), 0_u64);
+        let (mut refused, mut kept, counts) = (Vec::new(), Vec::new(), &mut *self.report);
+        let done = |scroll: super::source::Scroll, found: &Fingerprint, outcome| {
+            let is_refused = matches!(outcome, Outcome::Refused(_));
+            // Listing the whole phext is too expensive a check for a single scroll that the ranch
+            // has acknowledged.
+            let is_stored = !is_one && !is_refused && !policy.dry_run;
+            let is_stored = is_stored && !matches!(outcome, Outcome::Unchanged);
+            if matches!(outcome, Outcome::Stored | Outcome::Replaced | Outcome::Same) {
+                let at = &scroll.at;
+                let outdated = record.as_ref().filter(|it| !it.is_unchanged(at, found));
+                in_step.extend(outdated.map(|it| (at.clone(), it.digest(at, found))));
+            }
+            match outcome {
+                Outcome::Stored => {
+                    counts.new += 1;
+                    counts.bytes += scroll.payload.size();
+                }
+                Outcome::Replaced => {
+                    counts.changed += 1;
+                    counts.bytes += scroll.payload.size();
+                }
+                Outcome::Same => {}
+                Outcome::Unchanged => unchanged += 1,
+                Outcome::Kept => kept.push(scroll.at.clone()),
+                Outcome::Refused(error) => refused.push(error),
+            }
+            let contents = phexts.entry(scroll.phext).or_default();
+            if contents.file.is_empty() {
+                // For this phext, the archive has no phext file.
+                contents.file.clone_from(name);
+                (contents.numeric, contents.named) = (tenant.complete, tenant.complete);
+            }
+            contents.has_refused |= is_refused;
+            contents.add(&scroll.at, is_stored);
+        };
+        let (replace, dry_run) = (policy.overwrites(), policy.dry_run);
+        let exported = record.as_ref().filter(|_| is_limited);
+        let transfers = &Transfers { client: scrolls, file_max_bytes: self.file_max_bytes };
+        let listed = &Listed::of(transfers, source, extent.scrolls).await?;
+        let upload = Upload { transfers, listed, source, bar, replace, dry_run, exported };
+        upload.run(self.in_flight, done).await?;
+        if !refused.is_empty() {
+            let scrolls = counted_as(refused.len(), "scroll was", "scrolls were");
+            bar.suspend(|| report(&refused));
+            self.report.problems.push(format!("{name}: {scrolls} refused"));
+        }
+        if let Some(record) = record.as_mut().filter(|_| !dry_run) {
+            for (at, digest) in in_step {
+                record.set(&at, Some(digest));
+            }
+            exported::store(record);
+        }
+        self.exported = record.filter(|_| is_limited);
+        if let Some(record) = &self.exported {
+            if unchanged > 0 {
+                output::notice(&format!(
+                    "skipped {} unchanged since the export; to upload all files, delete {}",
+                    counted_as(unchanged, "file that is", "files that are"),
+                    record.path.display()
+                ));
+            }
+            self.report.problems.extend(kept.iter().map(|at| {
+                format!(
+                    "{at}: both the file and the scroll have changed since the export. Combine \
+                     them in the file, and store it with `ranch import FILE --at PATH --update`"
+                )
+            }));
+        } else if let Some(first) = kept.first() {
+            self.report.problems.push(format!(
+                "{name}: {} another text in the ranch, which was kept, such as {first}; --update \
+                 stores the texts of the file",
+                counted_as(kept.len(), "scroll has", "scrolls have")
+            ));
+        }
+        Ok(())
+    }
+
+    /// Checks that the ranch lists all stored scrolls, and reports or deletes those that the files
+    /// lack.
+    async fn compare(
+        &mut self,
+        tenant: &TenantData,
+        phext: &str,
+        contents: FileContents,
+    ) -> Result<(), CliError> {
+        if !contents.needs_comparison() {
+            return Ok(());
+        }
+        let scrolls = self.scrolls(tenant, Some(phext));
+        let name = contents.file.clone();
+        // An archive has an end marker, so an empty one is not the result of truncation.
+        let may_be_empty = tenant.complete || self.policy.allow_empty;
+        let obstacle = if !tenant.is_whole {
+            Some("they may be in other files, which could not be read")
+        } else if contents.has_refused {
+            Some("refused scrolls may replace them")
+        } else if contents.is_empty() && !may_be_empty {
+            Some("it is empty; add --allow-empty if that is intended")
+        } else {
+            None
+        };
+        let Differences { missing, mut others } = contents.compare(&scrolls).await?;
+        if let Some(first) = missing.first() {
+            let (missing, first) = (missing.len(), first.clone());
+            return Err(ImportError::Missing { name, missing, first }.into());
+        }
+        if let Some(record) = &self.exported {
+            others = exported::deleted(record, &scrolls, others).await?;
+        }
+        let Some(first) = others.first() else { return Ok(()) };
+        let (count, first) = (others.len(), &first.coordinate);
+        if !self.policy.replace {
+            let others = format!(
+                "{} has {} that {name} lacks, such as {first}; --replace deletes such scrolls",
+                holder(phext),
+                counted(count, "scroll")
+            );
+            if tenant.new.is_none() || self.policy.update {
+                output::notice(&others);
+            } else {
+                // A tenant that was moved should be identical.
+                let found = scrolls.checksum().await?.unwrap_or_else(|| "none".to_owned());
+                self.report.problems.push(format!(
+                    "{name}: the phext in the ranch has another checksum ({found}) than the file: \
+                     {others}"
+                ));
+            }
+            return Ok(());
+        }
+        let (left, reason) = match obstacle {
+            Some(obstacle) => (count, obstacle),
+            None => (self.delete(&scrolls, &name, &others).await?, "they have just changed"),
+        };
+        if left > 0 {
+            self.report.problems.push(format!(
+                "{} keeps {} that {name} lacks, because {reason}",
+                holder(phext),
+                counted(left, "scroll")
+            ));
+        }
+        Ok(())
+    }
+
+    /// Deletes and reports the scrolls that `file` lacks. Returns how many have changed meanwhile.
+    async fn delete(
+        &mut self,
+        scrolls: &PhextClient,
+        file: &str,
+        entries: &[Entry],
+    ) -> Result<usize, CliError> {
+        let (mut count, mut first) = (0_usize, None);
+        let verb = if self.policy.dry_run { "would delete" } else { "deleted" };
+        let mut report = |Entry { coordinate, revision, .. }: &Entry| {
+            output::notice(&format!("{verb}: {coordinate} (revision {revision})"));
+            first.get_or_insert_with(|| coordinate.clone());
+            count += 1;
+            if let (Some(record), Ok(at)) = (&mut self.exported, Coordinate::parse(coordinate)) {
+                record.set(&at, None);
+            }
+        };
+        if self.policy.dry_run {
+            entries.iter().for_each(&mut report);
+        } else {
+            let deleted = reconcile::delete(scrolls, entries, &mut report).await;
+            self.exported.iter().for_each(exported::store);
+            deleted?;
+        }
+        let holder = holder(scrolls.phext.as_deref().unwrap_or(DEFAULT_PHEXT));
+        output::notice(&format!(
+            "{verb} {} of {holder} that {file} lacks",
+            counted(count, "scroll")
+        ));
+        if let Some(first) = first.filter(|_| !self.policy.dry_run)
+            && let Some(command) = undo_of_deletion(scrolls, &first).await
+        {
+            output::notice(&format!(
+                "while the history has them, restore each like this: {command}"
+            ));
+        }
+        self.report.deleted += count as u64;
+        Ok(entries.len() - count)
+    }
+}
+
+/// Finds the phexts that a tenant's files describe completely, either only the numeric coordinates
+/// or also the named ones.
+fn described_phexts(tenant: &TenantData) -> BTreeMap<Arc<str>, FileContents> {
+    let mut phexts = BTreeMap::<Arc<str>, FileContents>::new();
+    let files = || {
+        let files = tenant.files.iter().map(|(source, _)| source);
+        files.map(|source| (source.phext.as_deref().unwrap_or(DEFAULT_PHEXT), source))
+    };
+    for (phext, source) in files().filter(|(_, source)| source.form == SourceFormat::Phext) {
+        let contents = phexts.entry(phext.into()).or_default();
+        contents.file.clone_from(&source.name);
+        (contents.numeric, contents.named) = (true, tenant.complete);
+    }
+    for (phext, source) in files() {
+        if let SourceFormat::Folder(folder) = &source.form {
+            let contents = phexts.entry(phext.into()).or_default();
+            contents.file.clone_from(&source.name);
+            (contents.numeric, contents.named) = (folder.coverage.scope.has_numeric(), true);
+            contents.folder = Some(folder.coverage.clone());
+        }
+    }
+    for (source, totals) in &tenant.files {
+        // This file has the scrolls that phext text cannot hold. An export never writes it empty.
+        if source.form == SourceFormat::Lines
+            && totals.scrolls > 0
+            && let Some(contents) = phexts.get_mut(source.phext.as_deref().unwrap_or(DEFAULT_PHEXT))
+        {
+            contents.named = true;
+        }
+    }
+    phexts
+}
+
+/// Names a phext in a message. Users who have only the default one have not met the word.
+fn holder(phext: &str) -> String {
+    if phext == DEFAULT_PHEXT { "the ranch".to_owned() } else { format!("phext {phext}") }
+}
+
+fn has_only_short_keys(tenant: &TenantData) -> bool {
+    !tenant.keys.is_empty() && tenant.keys.iter().all(|key| key.expose().len() < CHOSEN_KEY_MIN)
+}
+
+fn report(refused: &[ClientError]) {
+    for error in refused.iter().take(NAMED_MAX) {
+        output::notice(&format!("refused: {error}"));
+    }
+    if let Some(more) = refused.len().checked_sub(NAMED_MAX).filter(|more| *more > 0) {
+        output::notice(&format!("refused: {more} more"));
+    }
+}
+
+/// Prints all problems, and fails if there are any.
+pub fn report_problems(problems: &[Problem]) -> Result<(), CliError> {
+    for problem in problems {
+        output::notice(&format!("not imported: {}", output::escaped(problem)));
+    }
+    match problems.len() {
+        0 => Ok(()),
+        count => Err(ImportError::Problems { count }.into()),
+    }
+}

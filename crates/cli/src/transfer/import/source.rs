@@ -1,0 +1,573 @@
+//! Reads scrolls from phext text, lines of JSON or other files.
+
+use std::fs::{self, File};
+use std::io::{self, BufReader, Read, Seek, SeekFrom};
+use std::ops::Range;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use ranch_api::secrets::Secrets;
+use ranch_http_client::api::{self, Attributes, Contents};
+use ranch_platform::text_file::{self, UTF8_MARK, Utf16};
+use ranch_proto::Coordinate;
+use ranch_proto::phext::{
+    Checksum, DEFAULT_PHEXT, PhextReader, PhextWriter, SCROLL_BYTES_MAX, find_delimiter,
+};
+
+use super::folder::{FolderFile, TextFolder};
+use super::{ImportError, Totals};
+use crate::connection::secrets::{self, SecretError};
+use crate::error::CliError;
+use crate::process::platform;
+use crate::transfer::jsonl::{self, Line};
+use crate::transfer::payload::{self, IN_MEMORY_BYTES_MAX, Payload};
+use crate::transfer::text_folder;
+
+/// Size of the read buffer.
+pub const PIECE: usize = 256 << 10;
+
+/// One scroll to import.
+#[derive(Clone, Debug)]
+pub struct Scroll {
+    /// The phext to store it in.
+    pub phext: Arc<str>,
+    pub at: Coordinate,
+    pub payload: Payload,
+}
+
+#[cfg(test)]
+impl Scroll {
+    pub fn bytes(&self) -> &[u8] {
+        self.payload.source.in_memory().unwrap()
+    }
+}
+
+/// A file of scrolls, and the phext to store them in.
+#[derive(Clone, Debug)]
+pub struct Source {
+    /// Name in messages.
+    pub name: String,
+    /// The phext of scrolls that name none; `None` for the tenant's default.
+    pub phext: Option<String>,
+    pub form: SourceFormat,
+    /// If this finds a secret in a scroll, reading the scroll fails.
+    pub secrets: Option<Secrets>,
+    input: Input,
+}
+
+/// Format of a file of scrolls.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum SourceFormat {
+    /// Phext text: all numeric scrolls of a phext.
+    Phext,
+    /// A line of JSON for each scroll.
+    Lines,
+    /// The file is one scroll.
+    Text(Coordinate),
+    /// Each file of a folder is one scroll.
+    Folder(TextFolder),
+}
+
+/// Contents of a file, which are read several times.
+#[derive(Clone, Debug)]
+pub enum Input {
+    /// A range of a file. The file is opened for each read, because there may be too many files to
+    /// keep open.
+    File(PathBuf, Range<u64>),
+    /// A part of an open file.
+    FileRange(FileRange),
+}
+
+impl Input {
+    /// Uses the file at `path`. A pipe, which can be read only once, is copied.
+    pub fn at(path: &Path) -> io::Result<Self> {
+        if fs::metadata(path)?.is_file() {
+            return Ok(Self::file(path.to_owned()));
+        }
+        Self::copy_of(File::open(path)?)
+    }
+
+    /// The whole file at `path`.
+    pub fn file(path: PathBuf) -> Self {
+        Self::File(path, 0..u64::MAX)
+    }
+
+    /// The `length` bytes from `start` on, as far as they exist.
+    pub fn slice(&self, start: u64, length: u64) -> Self {
+        match self {
+            Self::File(path, range) => {
+                let start = range.start.saturating_add(start).min(range.end);
+                Self::File(path.clone(), start..start.saturating_add(length).min(range.end))
+            }
+            Self::FileRange(part) => Self::FileRange(part.slice(start, length)),
+        }
+    }
+
+    /// The same text in UTF-8 without a byte order mark.
+    pub fn decoded(self) -> io::Result<Self> {
+        let mut beginning = Vec::new();
+        self.open()?.take(UTF8_MARK.len() as u64).read_to_end(&mut beginning)?;
+        if beginning == UTF8_MARK {
+            return Ok(self.slice(UTF8_MARK.len() as u64, u64::MAX));
+        }
+        if Utf16::marked(&beginning).is_none() {
+            return Ok(self);
+        }
+        let mut text = Vec::new();
+        self.open()?.read_to_end(&mut text)?;
+        let text = text_file::decode_marked(&text).map_err(io::Error::other)?;
+        Self::copy_of(text.as_bytes())
+    }
+
+    /// Copies everything from `from` to an unnamed temporary file.
+    pub fn copy_of(mut from: impl Read) -> io::Result<Self> {
+        let mut file = tempfile::tempfile()?;
+        io::copy(&mut from, &mut file)?;
+        FileRange::all_of(file).map(Self::FileRange)
+    }
+
+    /// Opens the contents at their beginning.
+    pub fn open(&self) -> io::Result<FileRange> {
+        match self {
+            Self::File(path, range) => {
+                let whole = FileRange::all_of(File::open(path)?)?;
+                Ok(whole.slice(range.start, range.end - range.start))
+            }
+            Self::FileRange(part) => Ok(part.clone()),
+        }
+    }
+
+    /// Whether there is a delimiter, which only phext text can contain.
+    pub fn has_delimiter(&self) -> io::Result<bool> {
+        let (mut part, mut piece) = (self.open()?, vec![0; PIECE]);
+        loop {
+            let read = part.read(&mut piece)?;
+            if read == 0 || find_delimiter(&piece[..read]).is_some() {
+                return Ok(read > 0);
+            }
+        }
+    }
+}
+
+/// A range of an open file, with its own position.
+#[derive(Clone, Debug)]
+pub struct FileRange {
+    file: Arc<File>,
+    start: u64,
+    end: u64,
+    at: u64,
+}
+
+impl FileRange {
+    fn all_of(file: File) -> io::Result<Self> {
+        let end = file.metadata()?.len();
+        Ok(Self { file: Arc::new(file), start: 0, end, at: 0 })
+    }
+
+    /// The same bytes for a transfer. The range must reach to the end of its file.
+    fn source(&self) -> io::Result<api::Source> {
+        let mut file = self.file.try_clone()?;
+        file.seek(SeekFrom::Start(self.start))?;
+        api::Source::file(file)
+    }
+
+    /// Its length in bytes.
+    pub fn len(&self) -> u64 {
+        self.end - self.start
+    }
+
+    /// The `length` bytes from `start` on, as far as they exist.
+    pub fn slice(&self, start: u64, length: u64) -> Self {
+        let start = self.start.saturating_add(start).min(self.end);
+        let end = start.saturating_add(length).min(self.end);
+        Self { file: Arc::clone(&self.file), start, end, at: start }
+    }
+}
+
+impl Read for FileRange {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let left = usize::try_from(self.end - self.at).unwrap_or(usize::MAX);
+        let length = left.min(buffer.len());
+        let read = platform::read_at(&self.file, &mut buffer[..length], self.at)?;
+        self.at += read as u64;
+        Ok(read)
+    }
+}
+
+impl Seek for FileRange {
+    fn seek(&mut self, to: SeekFrom) -> io::Result<u64> {
+        let at = match to {
+            SeekFrom::Start(at) => self.start.checked_add(at),
+            SeekFrom::End(by) => self.end.checked_add_signed(by),
+            SeekFrom::Current(by) => self.at.checked_add_signed(by),
+        };
+        let at = at.filter(|at| *at >= self.start).ok_or(io::ErrorKind::InvalidInput)?;
+        self.at = at.min(self.end);
+        Ok(self.at - self.start)
+    }
+}
+
+impl Source {
+    /// The path of the file, unless it is a pipe or a part of an archive.
+    pub fn path(&self) -> Option<&Path> {
+        match &self.input {
+            Input::File(path, _) => Some(path),
+            Input::FileRange(_) => None,
+        }
+    }
+
+    pub fn new(name: String, phext: Option<String>, form: SourceFormat, input: Input) -> Self {
+        Self { name, phext, form, secrets: None, input }
+    }
+
+    /// Reads the whole file to verify it and to count its scrolls.
+    pub fn measure(&self) -> Result<Totals, CliError> {
+        if let SourceFormat::Folder(folder) = &self.form {
+            return Ok(folder.totals);
+        }
+        let mut extent = Totals::default();
+        let (mut writer, mut text_so_far) = (PhextWriter::new(), Vec::new());
+        let mut checksum = Checksum::new();
+        for scroll in self.scrolls()? {
+            let Scroll { at, payload, .. } = scroll?;
+            extent = extent.plus(Totals::of(&payload));
+            if let (SourceFormat::Phext, Coordinate::Numeric(at), Some(text)) =
+                (&self.form, at, payload.source.in_memory())
+            {
+                text_so_far.clear();
+                // The scrolls are in order, so this cannot fail.
+                let _ = writer.write(at, text, &mut text_so_far);
+                checksum.update(&text_so_far);
+            }
+        }
+        extent.checksum = (self.form == SourceFormat::Phext).then(|| checksum.value());
+        Ok(extent)
+    }
+
+    /// Whether it is a folder of texts.
+    pub fn is_folder(&self) -> bool {
+        matches!(self.form, SourceFormat::Folder(_))
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.input.open().is_ok_and(|part| part.len() == 0)
+    }
+
+    /// Parses the whole file as one JSON value.
+    pub fn json<T: serde::de::DeserializeOwned>(&self) -> Result<T, CliError> {
+        let input = self.input.open().map_err(|error| self.read_error(error))?;
+        serde_json::from_reader(BufReader::new(input))
+            .map_err(|error| self.read_error(error.into()))
+    }
+
+    /// Iterates over the scrolls in the order of the file. Ends at the first error.
+    pub fn scrolls(&self) -> Result<ScrollIter<'_>, CliError> {
+        let input = || self.input.open().map_err(|error| self.read_error(error));
+        let texts = match &self.form {
+            SourceFormat::Phext => TextIter::Phext(PhextTexts {
+                input: input()?,
+                reader: Some(PhextReader::new()),
+                buffer: vec![0; PIECE],
+                unread: 0..0,
+            }),
+            SourceFormat::Lines => TextIter::Lines(BufReader::with_capacity(PIECE, input()?), 0),
+            SourceFormat::Text(at) => TextIter::One(Some((at.clone(), input()?))),
+            SourceFormat::Folder(folder) => TextIter::Folder(folder.files.iter()),
+        };
+        let phext = self.phext.as_deref().unwrap_or(DEFAULT_PHEXT).into();
+        Ok(ScrollIter { source: self, phext, texts, ended: false })
+    }
+
+    /// Fails if a scroll contains a secret.
+    fn checked(&self, scroll: Scroll) -> Result<Scroll, CliError> {
+        let Some(known) = &self.secrets else { return Ok(scroll) };
+        let at = &scroll.at;
+        let file = match self.form {
+            SourceFormat::Text(_) => Some(self.name.as_str().into()),
+            // A large file is read again, and may have changed since the folder was checked.
+            SourceFormat::Folder(_) => Some(at.name()),
+            SourceFormat::Phext | SourceFormat::Lines => None,
+        };
+        let found = secrets::find(known, file.as_deref(), &scroll.payload.source);
+        let Some(finding) = found.map_err(|error| self.read_error(error))? else {
+            return Ok(scroll);
+        };
+        let name = match self.form {
+            SourceFormat::Text(_) => self.name.clone(),
+            _ => format!("{}, at {at},", self.name),
+        };
+        Err(SecretError { name, finding }.into())
+    }
+
+    fn read_error(&self, error: io::Error) -> CliError {
+        CliError::file("read", Path::new(&self.name))(error)
+    }
+
+    fn not_lines(&self, reason: String) -> CliError {
+        ImportError::NotLines { name: self.name.clone(), reason }.into()
+    }
+}
+
+/// Iterator over the scrolls of a source.
+pub struct ScrollIter<'a> {
+    source: &'a Source,
+    phext: Arc<str>,
+    texts: TextIter<'a>,
+    ended: bool,
+}
+
+enum TextIter<'a> {
+    Phext(PhextTexts),
+    /// With the number of the last line.
+    Lines(BufReader<FileRange>, usize),
+    One(Option<(Coordinate, FileRange)>),
+    Folder(std::slice::Iter<'a, FolderFile>),
+}
+
+impl ScrollIter<'_> {
+    fn advance(&mut self) -> Result<Option<Scroll>, CliError> {
+        let phext = Arc::clone(&self.phext);
+        match &mut self.texts {
+            TextIter::Phext(texts) => {
+                let next = texts.advance(self.source)?;
+                let scroll = |(at, text)| Scroll {
+                    phext,
+                    at: Coordinate::Numeric(at),
+                    payload: Payload::of_bytes(text),
+                };
+                Ok(next.map(scroll))
+            }
+            TextIter::Lines(lines, number) => {
+                let read_error = |error| self.source.read_error(error);
+                while let Some((line, file)) = jsonl::read_line(lines).map_err(read_error)? {
+                    *number += 1;
+                    if line.trim_ascii().is_empty() {
+                        continue;
+                    }
+                    let line: Line = serde_json::from_slice(&line).map_err(|error| {
+                        let error = error.to_string().replace(" line 1 column", " column");
+                        self.source.not_lines(format!("line {number}: {error}"))
+                    })?;
+                    // An empty text means that there is no scroll.
+                    if line.text.as_deref() != Some("") || line.base64.is_some() {
+                        return scroll_of(line, file, phext, self.source).map(Some);
+                    }
+                }
+                Ok(None)
+            }
+            TextIter::One(one) => {
+                let Some((at, input)) = one.take() else { return Ok(None) };
+                let payload = payload_of(input, &at, self.source)?;
+                Ok(payload.map(|payload| Scroll { phext, at, payload }))
+            }
+            TextIter::Folder(files) => {
+                let Some(file) = files.next() else { return Ok(None) };
+                Ok(Some(Scroll { phext, at: file.at.clone(), payload: file.payload()? }))
+            }
+        }
+    }
+}
+
+impl Iterator for ScrollIter<'_> {
+    type Item = Result<Scroll, CliError>;
+
+    fn next(&mut self) -> Option<Self::Item> {
+        if self.ended {
+            return None;
+        }
+        let next = self.advance().transpose().map(|scroll| self.source.checked(scroll?));
+        self.ended = !matches!(next, Some(Ok(_)));
+        next
+    }
+}
+
+/// `file` has the bytes of a long line.
+fn scroll_of(
+    line: Line,
+    file: Option<api::Source>,
+    phext: Arc<str>,
+    source: &Source,
+) -> Result<Scroll, CliError> {
+    let at = Coordinate::parse(&line.c).map_err(|error| source.not_lines(error.to_string()))?;
+    let phext = line.p.map_or(phext, Arc::from);
+    let contents = Contents::from_json(line.text, line.base64.as_deref(), line.media_type);
+    let reason = || format!("{at} needs either `text`, or valid `base64` with a `media_type`");
+    let contents = contents.ok_or_else(|| source.not_lines(reason()))?;
+    let mut payload = Payload::new(contents, Attributes::stored(line.mtime_ms, line.executable));
+    if let Some(file) = file {
+        payload.source = file;
+    }
+    Ok(Scroll { phext, at, payload })
+}
+
+/// Reads a file that is one scroll; `None` for an empty text. A text is decoded. Other contents
+/// become a file if its name or the path `at` suggests that.
+fn payload_of(
+    mut input: FileRange,
+    at: &Coordinate,
+    source: &Source,
+) -> Result<Option<Payload>, CliError> {
+    let not_text = |reason| ImportError::NotText { name: source.name.clone(), reason };
+    let read_error = |error| source.read_error(error);
+    let metadata = source.path().and_then(|path| fs::metadata(path).ok());
+    let attributes = metadata.as_ref().map(Attributes::of_file).unwrap_or_default();
+    let may_be_file = at.path().is_some_and(|path| {
+        text_folder::is_named_like_file(&source.name) || text_folder::is_named_like_file(&path)
+    });
+    // A text in UTF-16 may shrink to half its size.
+    let may_be_decoded = input.len() <= 2 * SCROLL_BYTES_MAX as u64 + 2;
+    if input.len() > IN_MEMORY_BYTES_MAX {
+        let large = input.source().map_err(read_error)?;
+        let start = large.read(0..UTF8_MARK.len() as u64).map_err(read_error)?;
+        let is_marked = start == UTF8_MARK || Utf16::marked(&start).is_some();
+        if !(is_marked && may_be_decoded)
+            && (may_be_file || payload::is_text(&large).map_err(read_error)?)
+        {
+            return Ok(Some(Payload { source: large, media_type: None, attributes }));
+        }
+    }
+    if !may_be_decoded {
+        let reason = "it is not a text; `ranch write --media-type` stores it as a file";
+        return Err(not_text(reason).into());
+    }
+    let mut bytes = Vec::new();
+    input.read_to_end(&mut bytes).map_err(read_error)?;
+    let contents = match text_file::decode_marked(&bytes) {
+        Ok(text) if text.is_empty() => return Ok(None),
+        Ok(text) if find_delimiter(text.as_bytes()).is_none() => Contents::new(text.into_owned()),
+        _ if may_be_file => Contents::new(bytes),
+        Ok(_) => {
+            let reason =
+                "it contains a phext delimiter; import it with --format phext instead of --at";
+            return Err(not_text(reason).into());
+        }
+        Err(_) => {
+            let reason = "it is not UTF-8; `ranch write --media-type` stores it as a file";
+            return Err(not_text(reason).into());
+        }
+    };
+    Ok(Some(Payload::new(contents, attributes)))
+}
+
+struct PhextTexts {
+    input: FileRange,
+    /// `None` when everything has been read.
+    reader: Option<PhextReader>,
+    buffer: Vec<u8>,
+    unread: std::ops::Range<usize>,
+}
+
+impl PhextTexts {
+    fn advance(&mut self, source: &Source) -> Result<Option<([u32; 9], String)>, CliError> {
+        let not_phext = |fault| ImportError::NotPhext { name: source.name.clone(), source: fault };
+        while let Some(reader) = &mut self.reader {
+            let mut piece = &self.buffer[self.unread.clone()];
+            let scroll = reader.read(&mut piece).map_err(not_phext)?;
+            self.unread.start = self.unread.end - piece.len();
+            if scroll.is_some() {
+                return Ok(scroll);
+            }
+            let read = self.input.read(&mut self.buffer);
+            self.unread = 0..read.map_err(|error| source.read_error(error))?;
+            if self.unread.is_empty()
+                && let Some(reader) = self.reader.take()
+            {
+                return Ok(reader.finish().map_err(not_phext)?);
+            }
+        }
+        Ok(None)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn source(form: SourceFormat, text: &[u8]) -> Source {
+        Source::new("p.phext".to_owned(), None, form, Input::copy_of(text).unwrap())
+    }
+
+    fn refusal(source: &Source) -> String {
+        source.measure().unwrap_err().to_string()
+    }
+
+    #[test]
+    fn reads_phext_text_of_any_length() {
+        let long = "ä".repeat(PIECE);
+        let text = format!("one\u{17}{long}\u{1}three");
+        let source = source(SourceFormat::Phext, text.as_bytes());
+        let scrolls: Vec<_> = source.scrolls().unwrap().map(Result::unwrap).collect();
+        let expected = [
+            ([1; 9], "one"),
+            ([1, 1, 1, 1, 1, 1, 1, 1, 2], long.as_str()),
+            ([2, 1, 1, 1, 1, 1, 1, 1, 1], "three"),
+        ];
+        assert_eq!(scrolls.len(), expected.len());
+        for (scroll, (at, text)) in scrolls.iter().zip(expected) {
+            assert_eq!((&scroll.at, scroll.bytes()), (&Coordinate::Numeric(at), text.as_bytes()));
+            assert_eq!(&*scroll.phext, DEFAULT_PHEXT);
+        }
+        let bytes = 8 + long.len() as u64;
+        let extent = source.measure().unwrap();
+        assert_eq!((extent.scrolls, extent.bytes, extent.with_lost_text), (3, bytes, 0));
+        assert_eq!(extent.checksum, Some(xxhash_rust::xxh3::xxh3_128(text.as_bytes())));
+    }
+
+    #[test]
+    fn lines_may_name_their_phext() {
+        let lines = "{\"p\":\"p\",\"c\":\"notes/todo\",\"text\":\"-\\u0000\\n\"}\n\
+                     {\"c\":\"1.1.1/1.1.1/1.1.2\",\"text\":\"two\"}\n{\"c\":\"a/b\",\"text\":\"\"}";
+        let source = source(SourceFormat::Lines, lines.as_bytes());
+        let scrolls: Vec<_> = source.scrolls().unwrap().map(Result::unwrap).collect();
+        let read =
+            scrolls.iter().map(|scroll| (&*scroll.phext, str::from_utf8(scroll.bytes()).unwrap()));
+        assert_eq!(read.collect::<Vec<_>>(), [("p", "-\0\n"), (DEFAULT_PHEXT, "two")]);
+    }
+
+    #[test]
+    fn a_byte_order_mark_is_not_part_of_the_text() {
+        let utf16 = |bytes: fn(u16) -> [u8; 2]| -> Vec<u8> {
+            "\u{feff}ä\u{17}🐎".encode_utf16().flat_map(bytes).collect()
+        };
+        let utf8 = "\u{feff}ä\u{17}🐎".as_bytes().to_vec();
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("p.phext");
+        for text in [utf8, utf16(u16::to_le_bytes), utf16(u16::to_be_bytes)] {
+            fs::write(&path, &text).unwrap();
+            for input in [Input::at(&path).unwrap(), Input::copy_of(&text[..]).unwrap()] {
+                let input = input.decoded().unwrap();
+                let source = Source::new("p".to_owned(), None, SourceFormat::Phext, input);
+                let texts = source
+                    .scrolls()
+                    .unwrap()
+                    .map(|scroll| scroll.unwrap().payload.contents().unwrap().bytes);
+                assert_eq!(texts.collect::<Vec<_>>(), ["ä", "🐎"]);
+            }
+        }
+    }
+
+    #[test]
+    fn errors_name_the_file() {
+        let error = refusal(&source(SourceFormat::Phext, b"a\x17\xff"));
+        assert!(error.contains("p.phext") && error.contains("not UTF-8 at byte 2"), "{error}");
+        for line in ["{\"c\":\"a/b\"}", "{\"c\":\"5\",\"text\":\"x\"}", "{\"c\":\"a/b\",\"text\":"]
+        {
+            let error = refusal(&source(SourceFormat::Lines, line.as_bytes()));
+            assert!(error.contains("p.phext"), "{error}");
+        }
+        let text = SourceFormat::Text(Coordinate::ORIGIN);
+        assert!(refusal(&source(text.clone(), b"a\x17b")).contains("delimiter"));
+        assert!(refusal(&source(text, b"\xff")).contains("UTF-8"));
+    }
+
+    #[test]
+    fn reads_a_range_of_a_file() {
+        let Input::FileRange(whole) = Input::copy_of(&b"0123456789"[..]).unwrap() else { panic!() };
+        let mut part = whole.slice(2, 5).slice(1, 9);
+        let mut text = String::new();
+        part.read_to_string(&mut text).unwrap();
+        assert_eq!((text.as_str(), part.len()), ("3456", 4));
+        assert_eq!(part.seek(SeekFrom::End(-1)).unwrap(), 3);
+        assert!(part.seek(SeekFrom::Current(-4)).is_err());
+    }
+}

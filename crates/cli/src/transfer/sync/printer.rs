@@ -1,0 +1,194 @@
+//! Prints what a sync does: as lines of text, or as one JSON object for each event.
+
+use std::collections::BTreeMap;
+
+use ranch_platform::plural::{counted, counted_as};
+use ranch_sync::{Event, Options, Outcome, Problem, Side, Status, names};
+use serde_json::{Value, json};
+
+use super::SyncCommandError;
+use super::progress::Meter;
+use crate::error::CliError;
+use crate::output;
+
+/// Maximum paths that a run names for one kind of problem.
+const PROBLEMS_NAMED: usize = 20;
+/// The remedy for private files that were uploaded earlier.
+const EXPOSED: &str = "others may have read what is already in the ranch, so replace these \
+                       secrets. `ranch delete PATH` and `ranch history PATH --erase` remove a \
+                       scroll, and your file stays";
+
+#[derive(Default)]
+pub struct Printer {
+    pub meter: Meter,
+    /// The numbers of the current run.
+    changes: usize,
+    conflicts: usize,
+    has_removed: bool,
+    /// The problems that the last run of a watch has had. They are not printed again.
+    problems: BTreeMap<String, Problem>,
+    /// The error for whose end a watch waits.
+    waiting_for: Option<String>,
+    has_begun: bool,
+}
+
+impl Printer {
+    pub fn event(&mut self, event: Event<'_>) {
+        self.changes += 1;
+        self.conflicts += usize::from(matches!(event, Event::Conflict { .. }));
+        self.has_removed |= matches!(event, Event::Deleted { side: Side::Local, .. });
+        // A closed output must not interrupt the sync.
+        self.meter.above(|| drop(output::event(&event, &change_line(event))));
+    }
+
+    fn print_problems(&mut self, outcome: &Outcome, options: &Options) {
+        let mut counts = BTreeMap::<String, usize>::new();
+        let new = outcome.problems.iter().filter(|(path, it)| self.problems.get(*path) != Some(it));
+        let new: Vec<_> = new.collect();
+        if output::is_json() {
+            for (path, problem) in &new {
+                print_json(&problem_json(path, problem));
+            }
+        }
+        let is_named_before = outcome.repeats_last_run && !options.dry_run;
+        let (repeated, new): (Vec<_>, Vec<_>) =
+            new.into_iter().partition(|(_, problem)| is_named_before && problem.lacks_consent());
+        for (path, problem) in &new {
+            let count = counts.entry(problem.to_string()).or_default();
+            *count += usize::from(!matches!(problem, Problem::Secret(_)));
+            if *count <= PROBLEMS_NAMED {
+                output::notice(&problem_line(path, problem));
+            }
+        }
+        for (problem, count) in counts.iter().filter(|(_, count)| **count > PROBLEMS_NAMED) {
+            let more = format!("and {} more: {problem}", count - PROBLEMS_NAMED);
+            output::notice(&output::escaped(&more));
+        }
+        if !repeated.is_empty() {
+            let count = repeated.len();
+            output::notice(&format!(
+                "private files and programs that are still left out: {count}; --dry-run names them"
+            ));
+        }
+        if new.iter().any(|(_, problem)| matches!(problem, Problem::Exposed(_))) {
+            output::notice(EXPOSED);
+        }
+        self.problems.clone_from(&outcome.problems);
+    }
+
+    pub fn finish(&mut self, outcome: &Outcome, options: &Options) -> Result<(), CliError> {
+        self.meter.end();
+        self.print_problems(outcome, options);
+        let (changes, conflicts) =
+            (counted(self.changes, "change"), counted(self.conflicts, "conflict"));
+        let text = if options.dry_run {
+            format!("dry run: {changes}, {conflicts}; nothing was changed")
+        } else {
+            format!("{}: {changes}, {conflicts}", in_step(outcome, options))
+        };
+        announce(&self.done(outcome, options), &text);
+        if self.has_removed && !options.dry_run {
+            output::advice(&format!("deleted files are in {}/trash", names::STATE_FOLDER));
+        }
+        check_complete(outcome)
+    }
+
+    /// The event for the end of a run.
+    fn done(&self, outcome: &Outcome, options: &Options) -> Value {
+        json!({
+            "event": "done", "files": outcome.files, "changes": self.changes,
+            "conflicts": self.conflicts, "dry_run": options.dry_run,
+        })
+    }
+
+    pub fn status(&mut self, status: &Status<'_>, options: &Options) {
+        if !matches!(status, Status::Transferring(_)) {
+            self.meter.end();
+        }
+        match status {
+            Status::Transferring(outcome) => self.print_problems(outcome, options),
+            Status::Synced(outcome) => {
+                self.print_problems(outcome, options);
+                let was_waiting = self.waiting_for.take().is_some();
+                let done = self.done(outcome, options);
+                if !std::mem::replace(&mut self.has_begun, true) || was_waiting {
+                    announce(&done, &format!("{}; watching", in_step(outcome, options)));
+                } else if self.changes > 0 && output::is_json() {
+                    print_json(&done);
+                }
+                (self.changes, self.conflicts) = (0, 0);
+            }
+            Status::Waiting(error) => {
+                let error = error.to_string();
+                if self.waiting_for.as_ref() != Some(&error) {
+                    let event = json!({"event": "waiting", "message": error});
+                    announce(&event, &format!("waiting: {error}"));
+                }
+                self.waiting_for = Some(error);
+            }
+            Status::Polling(reason) => announce(
+                &json!({"event": "polling", "message": reason}),
+                &format!("cannot watch the folder ({reason}), so it is scanned every second"),
+            ),
+        }
+    }
+}
+
+/// Prints an event whose text is a notice.
+fn announce(event: &Value, text: &str) {
+    if output::is_json() { print_json(event) } else { output::notice(text) }
+}
+
+fn print_json(event: &Value) {
+    // A closed output must not interrupt the sync.
+    let _ = output::json_line(event);
+}
+
+fn in_step(outcome: &Outcome, options: &Options) -> String {
+    let files = counted_as(outcome.files, "file is", "files are");
+    format!("{files} in step with {}", options.location)
+}
+
+/// Fails if a path could not be synced.
+pub fn check_complete(outcome: &Outcome) -> Result<(), CliError> {
+    match outcome.errors() {
+        0 => Ok(()),
+        count => Err(SyncCommandError::Incomplete { count }.into()),
+    }
+}
+
+pub fn change_line(event: Event<'_>) -> String {
+    let place = |side| if side == Side::Local { "here" } else { "there" };
+    let (verb, paths) = match event {
+        Event::Uploaded { path } => ("upload".to_owned(), path.to_owned()),
+        Event::Downloaded { path } => ("download".to_owned(), path.to_owned()),
+        Event::Merged { path } => ("merge".to_owned(), path.to_owned()),
+        Event::Conflict { path, copy } => {
+            ("conflict".to_owned(), format!("{path}: your version is {copy}"))
+        }
+        Event::Deleted { side, path } => (format!("delete {}", place(side)), path.to_owned()),
+        Event::Moved { side, from, to } => {
+            (format!("move {}", place(side)), format!("{from} -> {to}"))
+        }
+    };
+    format!("{verb:<12}  {}", output::escaped(&paths))
+}
+
+pub fn problem_line(path: &str, problem: &Problem) -> String {
+    output::escaped(&format!("{}: {path}: {problem}", kind(problem).1)).into_owned()
+}
+
+pub fn problem_json(path: &str, problem: &Problem) -> Value {
+    let (kind, message) = (kind(problem).0, problem.to_string());
+    json!({"event": "problem", "path": path, "kind": kind, "message": message})
+}
+
+/// The kind of a problem, in JSON and in words.
+fn kind(problem: &Problem) -> (&'static str, &'static str) {
+    match problem {
+        Problem::Exposed(_) => ("exposed", "already in the ranch"),
+        _ if problem.is_protection() => ("left_out", "left out"),
+        _ if problem.is_error() => ("not_synced", "not synced"),
+        _ => ("skipped", "skipped"),
+    }
+}

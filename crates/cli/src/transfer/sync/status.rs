@@ -1,0 +1,78 @@
+//! `ranch sync --status`: whether a folder is in step, what waits, and its conflict copies.
+//!
+//! The answer comes from a dry run, which takes no lock. So it works while another sync runs.
+
+use std::cell::RefCell;
+use std::rc::Rc;
+
+use ranch_platform::plural::{counted, counted_as};
+use ranch_sync::{Disk, Engine, Event, HttpRemote, Options, Outcome, State, names};
+use serde_json::{Value, json};
+
+use super::printer::{self, change_line, problem_json, problem_line};
+use crate::error::CliError;
+use crate::output;
+
+pub async fn run(
+    disk: Disk,
+    remote: HttpRemote,
+    state: State,
+    options: Options,
+) -> Result<(), CliError> {
+    let changes = Rc::new(RefCell::new(Vec::new()));
+    let collected = Rc::clone(&changes);
+    let collect =
+        move |event: Event<'_>| collected.borrow_mut().push((json!(event), change_line(event)));
+    let mut engine = Engine::new(disk, remote, state, options, collect)?;
+    let (outcome, stop) = match engine.run().await {
+        Ok(outcome) => (Some(outcome), None),
+        Err(error) if error.needs_decision() => (None, Some(error)),
+        Err(error) => return Err(error.into()),
+    };
+    let (waiting, mut lines): (Vec<Value>, Vec<String>) = changes.take().into_iter().unzip();
+    let problems: Vec<_> = outcome.iter().flat_map(|outcome| &outcome.problems).collect();
+    let copies: Vec<_> = engine.conflict_copies().collect();
+    let location = &engine.options.location;
+    let obstacles = obstacles(outcome.as_ref(), waiting.len());
+    let status = json!({
+        "in_step": obstacles.is_empty(),
+        "phext": location.phext,
+        "prefix": location.prefix,
+        "files": outcome.as_ref().map(|outcome| outcome.files),
+        "waiting": waiting,
+        "problems": problems.iter().map(|(path, it)| problem_json(path, it)).collect::<Value>(),
+        "conflict_copies": copies.iter().map(|copy| copy_json(copy)).collect::<Value>(),
+        "stopped": stop.as_ref().map(ToString::to_string),
+    });
+    let verdict = match &outcome {
+        Some(outcome) if obstacles.is_empty() => {
+            format!("in step with {location}: {}", counted(outcome.files, "file"))
+        }
+        _ => format!("not in step with {location}: {}", obstacles.join(", ")),
+    };
+    lines.insert(0, verdict);
+    lines.extend(problems.iter().map(|(path, problem)| problem_line(path, problem)));
+    lines.extend(copies.iter().map(|copy| format!("conflict copy: {}", output::escaped(copy))));
+    output::report(&status, &lines.join("\n"))?;
+    match stop {
+        Some(error) => Err(error.into()),
+        None => outcome.as_ref().map_or(Ok(()), printer::check_complete),
+    }
+}
+
+/// Why the folder is not in step. A sync without an outcome has stopped.
+fn obstacles(outcome: Option<&Outcome>, changes: usize) -> Vec<String> {
+    let failed = outcome.map_or(0, Outcome::errors);
+    let obstacles = [
+        outcome.is_none().then(|| "the sync needs your decision".to_owned()),
+        (changes > 0).then(|| counted_as(changes, "change waits", "changes wait")),
+        (failed > 0).then(|| format!("{} cannot be synced", counted(failed, "path"))),
+    ];
+    obstacles.into_iter().flatten().collect()
+}
+
+fn copy_json(copy: &str) -> Value {
+    let name = names::file_name(copy);
+    let folder = &copy[..copy.len() - name.len()];
+    json!({"path": format!("{folder}{}", names::original_name(name)), "copy": copy})
+}

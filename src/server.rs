@@ -1,0 +1,135 @@
+//! The operator commands of the server build: those that run on a node's or router's machine, and
+//! those that it shares with the client.
+
+mod certs;
+mod copies;
+mod debug;
+mod doctor;
+mod join;
+mod logging;
+mod new_keys;
+mod node;
+mod offline_recovery;
+mod process;
+mod router;
+mod socket_passing;
+mod system_limits;
+mod tls;
+mod up;
+mod upgrade;
+
+use std::time::Duration;
+
+use clap::Subcommand;
+use ranch_cli::error::CliError;
+use ranch_cli::recover::RecoverArgs;
+use ranch_cli::runtime::{self, CommandFuture};
+use ranch_cli::{ClusterCommand, OperatorCommand as Shared, StatusArgs, VerifyStateArgs};
+
+use node::{Action, NodeArgs};
+
+/// Maximum time for a node's databases to close. They must close before the process exits, or their
+/// threads abort it. Deleting large files takes a long time.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(20);
+/// Maximum wait for a node's own threads. A slower one is stuck, and must not delay a restart.
+const THREADS_TIMEOUT: Duration = Duration::from_secs(2);
+
+#[derive(Debug, Subcommand)]
+pub enum OperatorCommand {
+    /// Start this machine's nodes and a router.
+    Up(up::UpArgs),
+    /// Run one node, or manage the nodes of a running ranch.
+    Node(NodeArgs),
+    /// Run a router: the HTTP server, without a node.
+    Router(router::RouterArgs),
+    /// Upgrade all nodes to a new binary, one after the other.
+    Upgrade(upgrade::UpgradeArgs),
+    /// Print the versions that this binary supports, for `ranch upgrade`.
+    #[command(hide = true)]
+    Versions,
+    /// Show nodes, shards and problems.
+    Status(StatusArgs),
+    /// Add shards, change the number of replicas, and show what would move.
+    #[command(subcommand)]
+    Cluster(ClusterCommand),
+    /// Create, renew, revoke and show the certificates of nodes and routers.
+    #[command(subcommand)]
+    Certs(certs::CertsCommand),
+    /// Compare the replicas of every shard, row by row.
+    VerifyState(VerifyStateArgs),
+    /// Check this machine: clock, disk, addresses and limits.
+    Doctor(doctor::DoctorArgs),
+    /// Continue after the loss of a majority of nodes.
+    Recover(RecoverArgs),
+    /// Print the log entries or rows of a stopped node as JSON.
+    #[command(subcommand)]
+    Debug(debug::DebugCommand),
+}
+
+impl OperatorCommand {
+    /// Whether the command prints before its work is done or its result is known.
+    pub fn needs_output(&self) -> bool {
+        match self {
+            Self::Node(NodeArgs { action: Some(Action::Manage(action)), .. }) => {
+                action.needs_output()
+            }
+            Self::Upgrade(_) | Self::Doctor(_) | Self::Recover(_) | Self::VerifyState(_) => true,
+            _ => false,
+        }
+    }
+
+    #[inline(never)]
+    pub fn run(self) -> Result<(), CliError> {
+        let result = match self {
+            Self::Up(args) => serve(Box::pin(up::run(args)), CLOSE_TIMEOUT),
+            Self::Node(args) => match args.action {
+                None => serve(Box::pin(node::run(args)), CLOSE_TIMEOUT),
+                Some(Action::Join(args)) => serve(Box::pin(join::join(args)), CLOSE_TIMEOUT),
+                Some(Action::Manage(action)) => Shared::Node(action).run(),
+            },
+            Self::Router(args) => serve(Box::pin(router::run(args)), Duration::ZERO),
+            Self::Upgrade(args) => runtime::run(Box::pin(upgrade::run(args))),
+            Self::Versions => upgrade::print_versions(),
+            Self::Status(args) => Shared::Status(args).run(),
+            Self::Cluster(command) => Shared::Cluster(command).run(),
+            Self::Certs(command) => {
+                runtime::run(Box::pin(async move { certs::run(&command).await }))
+            }
+            Self::VerifyState(args) => Shared::VerifyState(args).run(),
+            Self::Doctor(args) => runtime::run(Box::pin(doctor::run(args))),
+            Self::Recover(args) if args.is_offline() => {
+                runtime::run(Box::pin(offline_recovery::run(args)))
+            }
+            Self::Recover(args) => Shared::Recover(args).run(),
+            Self::Debug(command) => runtime::run(Box::pin(debug::run(command))),
+        };
+        ranch_node::wait_for_threads(THREADS_TIMEOUT);
+        result
+    }
+}
+
+/// Runs a node or router on every core.
+fn serve(server: CommandFuture, shutdown_timeout: Duration) -> Result<(), CliError> {
+    let mut builder = tokio::runtime::Builder::new_multi_thread();
+    system_limits::prepare(&mut builder);
+    runtime::run_on(&mut builder, server, shutdown_timeout)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_client_knows_every_command_and_describes_shared_ones_alike() {
+        let server = OperatorCommand::augment_subcommands(clap::Command::new("ranch"));
+        let client = Shared::augment_subcommands(clap::Command::new("ranch"));
+        for command in server.get_subcommands().filter(|command| !command.is_hide_set()) {
+            let name = command.get_name();
+            let in_client = client.find_subcommand(name).expect(name);
+            // Only the server's `ranch node` can run a node.
+            if !in_client.is_hide_set() && name != "node" {
+                assert_eq!(in_client.get_about(), command.get_about());
+            }
+        }
+    }
+}

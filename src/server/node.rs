@@ -1,0 +1,210 @@
+//! `ranch node` runs one node as a process, with an embedded router if it is configured.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use clap::{Args, Subcommand};
+use ranch_cli::error::CliError;
+use ranch_cli::local::{ADMIN_KEY_FILE, LocalConfig};
+use ranch_cli::options::{AdminKeyArg, LocalArgs};
+use ranch_cli::shutdown::StopSignals;
+use ranch_cli::{NodeAction, build, platform};
+use ranch_config::open_files::Role;
+use ranch_config::{Config, NodeConfig};
+use ranch_net::tls::Security;
+use ranch_node::{Node, NodeOptions};
+use ranch_proto::api_key::Secret;
+use tokio::sync::oneshot;
+use tokio::task::JoinHandle;
+
+use super::process::{self, ServerError, host_name};
+use super::{join, logging, new_keys, router, system_limits, tls};
+
+/// Arguments of `ranch node`.
+#[derive(Debug, Args)]
+#[command(args_conflicts_with_subcommands = true)]
+#[command(after_help = "Examples:
+  ranch node --name node1 --config /etc/ranch.toml
+  ranch node drain node1")]
+#[command(mut_arg("admin_key", AdminKeyArg::of_server))]
+pub struct NodeArgs {
+    #[command(subcommand)]
+    pub action: Option<Action>,
+    /// Name or id of the [[node]] to run [default: the host name].
+    #[arg(long)]
+    name: Option<String>,
+    /// Failure zone of this node [default: as configured].
+    #[arg(long)]
+    zone: Option<String>,
+    /// Stop when standard input ends, which happens when `ranch up` exits.
+    #[arg(long, hide = true)]
+    follow_parent: bool,
+    #[command(flatten)]
+    admin: AdminKeyArg,
+    #[command(flatten)]
+    local: LocalArgs,
+}
+
+#[derive(Debug, Subcommand)]
+pub enum Action {
+    #[command(flatten)]
+    Manage(NodeAction),
+    /// Join a ranch with a token, and run the new node.
+    Join(join::JoinArgs),
+}
+
+/// Runs a node until it is asked to stop or fails.
+pub async fn run(args: NodeArgs) -> Result<(), CliError> {
+    let local = LocalConfig::load(&args.local)?;
+    serve(local, args.name, args.zone, args.admin, args.follow_parent).await
+}
+
+/// Runs the node `name` until it is asked to stop or fails.
+pub async fn serve(
+    mut local: LocalConfig,
+    name: Option<String>,
+    zone: Option<String>,
+    admin: AdminKeyArg,
+    follow_parent: bool,
+) -> Result<(), CliError> {
+    let mut node = select(&mut local, name)?;
+    node.zone = zone.filter(|zone| !zone.is_empty()).unwrap_or(node.zone);
+    let _log = logging::start(&local.config.log);
+    let stop = StopSignals::new().map_err(|source| CliError::Signals { source })?;
+    for dir in [&local.root, &node.data_dir] {
+        platform::create_private_dir(dir).map_err(CliError::file("create", dir))?;
+    }
+    let admin_key = match admin.admin_key {
+        Some(key) => key,
+        None => new_keys::read_or_create(&local.root.join(ADMIN_KEY_FILE))?,
+    };
+    run_until(local.config, node, admin_key, None, stop.next_or_parent_exit(follow_parent)).await
+}
+
+/// Runs a node until `stopping` or a failure. Its embedded router is not ready while `startup_file`
+/// exists.
+pub async fn run_until(
+    config: Config,
+    node: NodeConfig,
+    admin_key: Secret,
+    startup_file: Option<PathBuf>,
+    stopping: impl Future<Output = ()>,
+) -> Result<(), CliError> {
+    config.warn_of_ineffective();
+    system_limits::warn_if_low(&config, Role::of_node(node.listen.is_some()));
+    let config = Arc::new(config);
+    tls::warn_if_unencrypted(&config);
+    let options = NodeOptions {
+        config: Arc::clone(&config),
+        node: node.clone(),
+        admin_key: Some(admin_key),
+        version: build::name().to_owned(),
+        security: tls::load_and_watch(&config, Some(&node))?,
+    };
+    let mut stopping = std::pin::pin!(stopping);
+    let mut running = tokio::select! {
+        started = Node::start(options) => started.map_err(ServerError::from)?,
+        // The start may wait for free disk space.
+        () = &mut stopping => return Ok(()),
+    };
+    tracing::info!(node = node.id, name = %node.name, addr = %node.addr, "the node has started");
+    let mut embedded = EmbeddedRouter::start(&running, &node, &config, startup_file).await?;
+    let end = tokio::select! {
+        () = stopping => Ok(()),
+        fault = running.fault() => Err(ServerError::from(fault)),
+        result = embedded.wait_for_error() => result,
+    };
+    embedded.stop().await;
+    if let Err(error) = end {
+        running.abandon().await;
+        return Err(error.into());
+    }
+    running.stop().await;
+    tracing::info!("the node has stopped");
+    Ok(())
+}
+
+/// The node of this machine with this name. If it joined by token, `local` gets its configuration.
+pub fn select(local: &mut LocalConfig, mut name: Option<String>) -> Result<NodeConfig, CliError> {
+    if let Some((config, joined)) = join::load_joined(local, name.as_deref())? {
+        (local.config, name) = (config, Some(joined));
+    }
+    Ok(find_node(&local.config, name)?.clone())
+}
+
+/// Finds a node by name or id, or by the host name.
+fn find_node(config: &Config, name: Option<String>) -> Result<&NodeConfig, ServerError> {
+    let host = host_name();
+    let found = name.as_ref().map_or_else(|| config.node_of_host(&host), |name| config.node(name));
+    if let Some(node) = found {
+        return Ok(node);
+    }
+    let name = name.unwrap_or(host);
+    let known: Vec<_> = config.nodes.iter().map(|node| node.name.as_str()).collect();
+    Err(ServerError::UnknownNode { name, known: known.join(", ") })
+}
+
+/// The router embedded in a node, if there is one.
+struct EmbeddedRouter {
+    task: Option<JoinHandle<Result<(), ServerError>>>,
+    stop: oneshot::Sender<()>,
+}
+
+impl EmbeddedRouter {
+    async fn start(
+        running: &Node,
+        node: &NodeConfig,
+        config: &Arc<Config>,
+        startup_file: Option<PathBuf>,
+    ) -> Result<Self, ServerError> {
+        let (stop, stopped) = oneshot::channel();
+        let Some(addr) = &node.listen else { return Ok(Self { task: None, stop }) };
+        let key = format!("[[node]] {} listen", node.name);
+        let listener = process::listen(addr, &key).await?;
+        let (shards, config) = (running.shards(), Arc::clone(config));
+        let router_tls = tls::for_router(&config, &Security::Plain)?;
+        let task = tokio::spawn(async move {
+            // Dropping the sender has the same effect as sending.
+            let stopped = async { drop(stopped.await) };
+            let role = Role::NodeWithRouter;
+            router::serve(listener, shards, &config, role, router_tls, startup_file, stopped).await
+        });
+        Ok(Self { task: Some(task), stop })
+    }
+
+    /// Waits until the router ends by itself, which happens only after an error.
+    async fn wait_for_error(&mut self) -> Result<(), ServerError> {
+        match &mut self.task {
+            None => std::future::pending().await,
+            Some(task) => {
+                let result = task.await;
+                self.task = None;
+                result.unwrap_or_else(|error| Err(ServerError::Task { reason: error.to_string() }))
+            }
+        }
+    }
+
+    async fn stop(self) {
+        drop(self.stop);
+        if let Some(task) = self.task
+            && let Err(error) = task.await
+        {
+            tracing::error!(%error, "the embedded router failed");
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn finds_nodes_by_name_or_id() {
+        let config = Config::default();
+        for name in ["node2", "2"] {
+            assert_eq!(find_node(&config, Some(name.to_owned())).unwrap().id, 2);
+        }
+        let error = find_node(&config, Some("nod2".to_owned())).unwrap_err().to_string();
+        assert!(error.contains("nod2") && error.contains("node1, node2, node3"), "{error}");
+    }
+}

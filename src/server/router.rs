@@ -1,0 +1,180 @@
+//! `ranch router` runs the HTTP server as a process of its own.
+
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use clap::Args;
+use ranch_api::tenants_file;
+use ranch_cli::build;
+use ranch_cli::error::CliError;
+use ranch_cli::local::{LocalConfig, NEW_DEMO_KEY_FILE};
+use ranch_cli::options::LocalArgs;
+use ranch_cli::shutdown::StopSignals;
+use ranch_config::Config;
+use ranch_config::memory;
+use ranch_config::open_files::{FileBudget, Role};
+use ranch_net::link::{LinkOptions, RemoteShards};
+use ranch_net::tls::Security;
+use ranch_proto::{GroupId, NodeId, Shards};
+use ranch_router::Options;
+use tokio::net::TcpListener;
+
+use super::process::{self, ServerError};
+use super::tls::{self, RouterTls};
+use super::{logging, socket_passing, system_limits};
+
+/// Interval at which the known leaders are checked.
+const LEADER_CHECK_INTERVAL: Duration = Duration::from_millis(20);
+
+/// Arguments of `ranch router`.
+#[derive(Debug, Args)]
+#[command(after_help = "Example:
+  ranch router --config /etc/ranch.toml --listen 127.0.0.1:8080")]
+pub struct RouterArgs {
+    /// Address to listen on [default: [router] listen].
+    #[arg(long, value_name = "HOST:PORT")]
+    listen: Option<String>,
+    /// Tenants file (JSON or TOML) to follow [default: [router] tenants].
+    #[arg(long, value_name = "FILE")]
+    tenants: Option<PathBuf>,
+    /// Tenant of requests without a key from this machine [default: [router] `open_tenant`].
+    #[arg(long, value_name = "ID")]
+    open_tenant: Option<String>,
+    /// Stop when standard input ends, which happens when `ranch up` exits.
+    #[arg(long, hide = true)]
+    follow_parent: bool,
+    /// Listen on the socket that `ranch up` passes on standard input.
+    #[arg(long, hide = true)]
+    inherit: bool,
+    /// Start to serve only when all leaders are known, because another router serves until then.
+    #[arg(long, hide = true)]
+    relieve: bool,
+    #[command(flatten)]
+    local: LocalArgs,
+}
+
+/// Runs a router until it is asked to stop.
+pub async fn run(args: RouterArgs) -> Result<(), CliError> {
+    let LocalConfig { mut config, root, .. } = LocalConfig::load(&args.local)?;
+    let key = if args.listen.is_some() { "--listen" } else { "[router] listen" };
+    apply_flags(&mut config, args.listen, args.tenants, args.open_tenant)?;
+    let _log = logging::start(&config.log);
+    config.warn_of_ineffective();
+    system_limits::warn_if_low(&config, Role::Router);
+    let stop = StopSignals::new().map_err(|source| CliError::Signals { source })?;
+    let listener = if args.inherit {
+        let inherited = socket_passing::receive().and_then(TcpListener::from_std);
+        inherited.map_err(|source| process::listen_error(&config.router.listen, key, source))?
+    } else {
+        process::listen(&config.router.listen, key).await?
+    };
+    tls::warn_if_unencrypted(&config);
+    let security = tls::load_and_watch(&config, None)?;
+    let router_tls = tls::for_router(&config, &security)?;
+    let shards = Arc::new(RemoteShards::start(&addresses(&config), link_options(security)));
+    let stopped = stop.next_or_parent_exit(args.follow_parent);
+    let mut stopped = std::pin::pin!(stopped);
+    if args.relieve {
+        tokio::select! {
+            () = wait_for_leaders(&shards) => {}
+            () = &mut stopped => return Ok(()),
+        }
+    }
+    if args.inherit {
+        socket_passing::notify_serving();
+    }
+    let startup_file = args.inherit.then(|| root.join(NEW_DEMO_KEY_FILE));
+    serve(listener, shards, &config, Role::Router, router_tls, startup_file, stopped).await?;
+    tracing::info!("the router has stopped");
+    Ok(())
+}
+
+/// Waits until the directory and the leader of every shard are known.
+async fn wait_for_leaders(shards: &RemoteShards) {
+    loop {
+        let known = {
+            let directory = shards.directory().read();
+            let led = |shard: &GroupId| shards.leaders().leader(*shard).is_some();
+            !directory.shards.is_empty() && directory.shards.keys().all(led)
+        };
+        if known {
+            return;
+        }
+        tokio::time::sleep(LEADER_CHECK_INTERVAL).await;
+    }
+}
+
+/// Serves requests on `listener` until `stopped`, and follows the tenants file if there is one.
+pub async fn serve<S: Shards>(
+    listener: TcpListener,
+    shards: Arc<S>,
+    config: &Config,
+    role: Role,
+    router_tls: RouterTls,
+    startup_file: Option<PathBuf>,
+    stopped: impl Future<Output = ()> + Send,
+) -> Result<(), ServerError> {
+    if let Some(path) = &config.router.tenants {
+        check_tenants(path)?;
+    }
+    if let Ok(addr) = listener.local_addr() {
+        let scheme = if router_tls.https.is_some() { "https" } else { "http" };
+        tracing::info!(%addr, scheme, "the router is listening");
+    }
+    let RouterTls { https, certificates } = router_tls;
+    let options = Options {
+        https,
+        certificates,
+        startup_file,
+        oauth: config.oauth.clone(),
+        memory_bytes: memory::router_bytes(&config.limits, role == Role::NodeWithRouter),
+        max_connections: FileBudget::of_this_process(config, role).connections as u32,
+        ..Options::from_config(&config.router, &config.limits)
+    };
+    Ok(ranch_router::serve(listener, shards, options, stopped).await?)
+}
+
+/// Checks the tenants file before anything is started. A missing file will be created.
+pub fn check_tenants(path: &Path) -> Result<(), ServerError> {
+    let fault = |reason: String| ServerError::Tenants { path: path.to_owned(), reason };
+    match std::fs::read(path) {
+        Ok(text) => tenants_file::read(&text).map(drop).map_err(|error| fault(error.to_string())),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        Err(error) => Err(fault(error.to_string())),
+    }
+}
+
+/// Applies flags to the configuration and validates the result.
+pub fn apply_flags(
+    config: &mut Config,
+    listen: Option<String>,
+    tenants: Option<PathBuf>,
+    open_tenant: Option<String>,
+) -> Result<(), CliError> {
+    if let Some(listen) = listen {
+        config.router.listen = listen;
+    }
+    if tenants.is_some() {
+        config.router.tenants = tenants;
+    }
+    if open_tenant.is_some() {
+        config.router.open_tenant = open_tenant;
+    }
+    Ok(config.validate()?)
+}
+
+fn addresses(config: &Config) -> Vec<(NodeId, String)> {
+    config.nodes.iter().map(|node| (NodeId(node.id), node.addr.clone())).collect()
+}
+
+fn link_options(security: Security) -> LinkOptions {
+    LinkOptions {
+        node: 0,
+        version: build::name().to_owned(),
+        boot: fastrand::u64(1..),
+        cluster_id: Arc::default(),
+        security,
+    }
+}

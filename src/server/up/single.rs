@@ -1,0 +1,71 @@
+//! `ranch up --nodes 1` runs the node and its router in this process. Nothing supervises them, so
+//! an error of the node ends the command.
+
+use std::fs::File;
+use std::path::Path;
+use std::pin::pin;
+
+use ranch_cli::error::CliError;
+use ranch_cli::local::NEW_DEMO_KEY_FILE;
+use ranch_cli::output;
+use ranch_cli::shutdown::StopSignals;
+use ranch_http_client::Http;
+use ranch_proto::api_key::Secret;
+use tokio::sync::oneshot;
+
+use super::child::{self, LOG_CHECK_INTERVAL, LOG_MAX};
+use super::control::ControlResponse;
+use super::plan::Plan;
+use super::{listen_for_requests, next_request, wait_until_ready};
+use crate::server::{logging, node};
+
+/// The response to `ranch upgrade`.
+const NO_RESTARTS: &str =
+    "this ranch is a single process, so stop it and start the new binary with `ranch up`";
+
+/// Runs the ranch until it is asked to stop or fails.
+pub async fn run(
+    plan: &Plan,
+    admin_key: Secret,
+    http: &Http,
+    mut signals: StopSignals,
+) -> Result<(), CliError> {
+    let (config, node) = plan.embedded_node()?;
+    let log = plan.log_of(&node.name);
+    let file = File::options().create(true).append(true).open(&log);
+    let _log = logging::start_in(&config.log, Some(file.map_err(CliError::file("open", &log))?));
+    let (stop, stopped) = oneshot::channel::<()>();
+    let startup_file = Some(plan.root().join(NEW_DEMO_KEY_FILE));
+    let stopped = async { drop(stopped.await) };
+    let mut node = pin!(node::run_until(config, node, admin_key, startup_file, stopped));
+    let result = tokio::select! {
+        failed = &mut node => return failed,
+        failed = attend(plan, http, &log) => failed,
+        () = signals.next() => {
+            output::notice("stopping the ranch (interrupt again to kill it)");
+            Ok(())
+        }
+    };
+    drop(stop);
+    tokio::select! {
+        stopped = node => result.and(stopped),
+        () = signals.next() => result,
+    }
+}
+
+/// Prints how to use the ranch once it is ready, and limits its log. Returns only after an error.
+async fn attend(plan: &Plan, http: &Http, log: &Path) -> Result<(), CliError> {
+    let welcome = wait_until_ready(plan, http).await?;
+    let mut requests = listen_for_requests(plan);
+    output::line(&welcome)?;
+    loop {
+        tokio::select! {
+            (_, reply) = next_request(&mut requests) => {
+                // Sending fails if the client has disconnected, which is harmless.
+                let _ = reply.send(ControlResponse::Refused(NO_RESTARTS.to_owned()));
+            }
+            // If the rotation fails, the log just keeps growing.
+            () = tokio::time::sleep(LOG_CHECK_INTERVAL) => drop(child::rotate(log, LOG_MAX)),
+        }
+    }
+}

@@ -1,0 +1,100 @@
+//! Checks the new binary before anything is changed.
+
+use std::path::{Path, PathBuf};
+use std::process::Stdio;
+use std::time::Duration;
+
+use ranch_api::admin::{Node, Versions, build_name};
+use ranch_cli::build;
+use ranch_cli::restart::status::ClusterStatus;
+use ranch_proto::versions::{SupportedVersions, VersionRange};
+use serde::{Deserialize, Serialize};
+
+use super::UpgradeError;
+
+/// Maximum time for the binary to print its versions.
+const VERSIONS_TIMEOUT: Duration = Duration::from_secs(20);
+
+/// Output of `ranch versions`.
+#[derive(Debug, Deserialize, Serialize)]
+pub struct BinaryVersions {
+    pub version: String,
+    /// The commit that it was built from, if that is known.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub commit: Option<String>,
+    /// Cluster versions that it supports.
+    pub formats: Versions,
+    /// Protocols that it supports.
+    pub protocols: Versions,
+}
+
+impl BinaryVersions {
+    /// The versions of this binary.
+    pub fn ours() -> Self {
+        let SupportedVersions { formats, protocols } = SupportedVersions::ours();
+        let (version, commit) = (build::VERSION.to_owned(), build::commit().map(str::to_owned));
+        Self { version, commit, formats: formats.into(), protocols: protocols.into() }
+    }
+
+    pub fn build(&self) -> String {
+        build_name(&self.version, self.commit.as_deref())
+    }
+
+    /// Whether a node runs this build. The supported formats are compared, too, because release
+    /// 0.2.0 reports its version as 0.1.0.
+    pub fn runs_on(&self, node: &Node) -> bool {
+        let protocols_match = node.protocols.is_none_or(|protocols| protocols == self.protocols);
+        node.build() == self.build() && node.formats == self.formats && protocols_match
+    }
+}
+
+/// A binary to upgrade to.
+#[derive(Debug)]
+pub struct Binary {
+    /// Absolute path.
+    pub path: PathBuf,
+    pub versions: BinaryVersions,
+}
+
+impl Binary {
+    /// Runs the binary to find out its versions.
+    pub async fn inspect(path: &Path) -> Result<Self, UpgradeError> {
+        let shown = path.to_owned();
+        let unusable = |reason: String| UpgradeError::Unusable { path: shown.clone(), reason };
+        let path = path.canonicalize().map_err(|error| unusable(error.to_string()))?;
+        let output = tokio::process::Command::new(&path)
+            .arg("versions")
+            .stdin(Stdio::null())
+            .kill_on_drop(true)
+            .output();
+        let output = tokio::time::timeout(VERSIONS_TIMEOUT, output)
+            .await
+            .map_err(|_| unusable("it did not print its versions in time".to_owned()))?
+            .map_err(|error| unusable(error.to_string()))?;
+        let versions = serde_json::from_slice(&output.stdout)
+            .map_err(|_| unusable("it does not print the versions that it supports".to_owned()))?;
+        Ok(Self { path, versions })
+    }
+
+    /// Refuses a binary that is not compatible with the running ranch.
+    pub fn check(&self, status: &ClusterStatus) -> Result<(), UpgradeError> {
+        let (formats, at) = (VersionRange::from(self.versions.formats), status.cluster_version);
+        let version = self.versions.version.clone();
+        if at < formats.min {
+            return Err(UpgradeError::OldCluster { version, formats, at });
+        }
+        if at > formats.max {
+            return Err(UpgradeError::ClusterVersion { version, formats, at });
+        }
+        for node in &status.nodes {
+            let Some(theirs) = node.protocols else { continue };
+            let (ours, theirs) =
+                (VersionRange::from(self.versions.protocols), VersionRange::from(theirs));
+            if ours.common(theirs).is_none() {
+                let name = node.name.clone();
+                return Err(UpgradeError::Protocol { version, ours, name, theirs });
+            }
+        }
+        Ok(())
+    }
+}
