@@ -1,21 +1,17 @@
 //! `ranch diff` lists the scrolls that differ between two moments, and optionally the changed
 //! lines.
 
-use std::time::Duration;
+mod patch;
 
 use clap::Args;
 use ranch_api::ranges::{Differences, ScrollDifference};
 use ranch_http_client::api::PhextClient;
 use ranch_proto::{Coordinate, Pattern};
-use similar::TextDiffConfig;
 
 use super::scroll::phext_client;
 use crate::connection::options::ClientArgs;
 use crate::error::CliError;
 use crate::{output, time};
-
-/// Time after which the comparison of two texts stops looking for the shortest patch.
-const COMPARISON_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
@@ -88,6 +84,9 @@ async fn print_patch(client: &PhextClient, scroll: &ScrollDifference) -> Result<
         *side = (name, String::from_utf8_lossy(&text).into_owned());
     }
     let [(old_name, old), (new_name, new)] = &sides;
-    let lines = TextDiffConfig::default().timeout(COMPARISON_TIMEOUT).diff_lines(old, new);
-    output::raw(lines.unified_diff().header(old_name, new_name).to_string().as_bytes())
+    let hunks = patch::hunks(old, new);
+    if hunks.is_empty() {
+        return Ok(());
+    }
+    output::raw(format!("--- {old_name}\n+++ {new_name}\n{hunks}").as_bytes())
 }
