@@ -2,10 +2,6 @@
 
 use std::process::ExitCode;
 
-#[cfg(feature = "server")]
-#[global_allocator]
-static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
-
 /// Names the CPU instructions that `scripts/rocksdb` compiles `RocksDB` for, if this processor
 /// lacks them.
 #[cfg(feature = "server")]

@@ -6,7 +6,6 @@ mod copies;
 mod debug;
 mod doctor;
 mod join;
-mod logging;
 mod new_keys;
 mod node;
 mod offline_recovery;

@@ -30,7 +30,6 @@ mod truncate;
 pub use crate::core::change_feeds;
 pub use crate::core::{error, forward};
 pub use http::https::{Https, HttpsFiles};
-pub use http::request_log::TARGET as REQUEST_LOG;
 pub use options::{HttpsKey, Options, WatchedCertificates};
-pub use server::{RouterError, serve};
+pub use server::{RouterError, serve, serve_any};
 pub use tenants_file::{Summary, TenantsFile, TenantsFileError};

@@ -57,12 +57,13 @@ pub async fn serve(
     options: Options,
     shutdown: impl Future<Output = ()> + Send,
 ) -> Result<(), RouterError> {
-    run(listener.into(), AnyShards::new(shards), options, std::pin::pin!(shutdown)).await
+    serve_any(listener.into(), AnyShards::new(shards), options, std::pin::pin!(shutdown)).await
 }
 
-/// Serves HTTP. Because the router has no type parameter, it is compiled with this crate, and not
-/// again with each program that calls [`serve`].
-fn run<'a>(
+/// Like [`serve`], without type parameters: all of it is compiled in this crate, and none in the
+/// caller's.
+#[inline(never)]
+pub fn serve_any<'a>(
     listener: TcpListener,
     shards: AnyShards,
     options: Options,

@@ -111,7 +111,7 @@ pub async fn run(command: DebugCommand) -> Result<(), CliError> {
 async fn export(args: ExportArgs) -> Result<(), CliError> {
     let (dir, name) = args.source.find()?;
     let mut printed = Ok(());
-    salvage(&dir, &name, &args.tenant, args.shard.map(GroupId), |scroll| {
+    salvage(&dir, &name, &args.tenant, args.shard.map(GroupId), &mut |scroll| {
         let print = |piece: &str| output::raw(piece.as_bytes());
         printed = write_import_line(scroll, print);
         printed.is_ok()

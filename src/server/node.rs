@@ -14,11 +14,12 @@ use ranch_config::{Config, NodeConfig};
 use ranch_net::tls::Security;
 use ranch_node::{Node, NodeOptions};
 use ranch_proto::api_key::Secret;
+use ranch_server_runtime::logging;
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 
 use super::process::{self, ServerError, host_name};
-use super::{join, logging, new_keys, router, system_limits, tls};
+use super::{join, new_keys, router, system_limits, tls};
 
 /// Arguments of `ranch node`.
 #[derive(Debug, Args)]
@@ -161,7 +162,7 @@ impl EmbeddedRouter {
         let Some(addr) = &node.listen else { return Ok(Self { task: None, stop }) };
         let key = format!("[[node]] {} listen", node.name);
         let listener = process::listen(addr, &key).await?;
-        let (shards, config) = (running.shards(), Arc::clone(config));
+        let (shards, config) = (running.any_shards(), Arc::clone(config));
         let router_tls = tls::for_router(&config, &Security::Plain)?;
         let task = tokio::spawn(async move {
             // Dropping the sender has the same effect as sending.

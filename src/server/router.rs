@@ -17,13 +17,15 @@ use ranch_config::memory;
 use ranch_config::open_files::{FileBudget, Role};
 use ranch_net::link::{LinkOptions, RemoteShards};
 use ranch_net::tls::Security;
+use ranch_proto::shards::AnyShards;
 use ranch_proto::{GroupId, NodeId, Shards};
 use ranch_router::Options;
+use ranch_server_runtime::logging;
 use tokio::net::TcpListener;
 
 use super::process::{self, ServerError};
 use super::tls::{self, RouterTls};
-use super::{logging, socket_passing, system_limits};
+use super::{socket_passing, system_limits};
 
 /// Interval at which the known leaders are checked.
 const LEADER_CHECK_INTERVAL: Duration = Duration::from_millis(20);
@@ -73,7 +75,7 @@ pub async fn run(args: RouterArgs) -> Result<(), CliError> {
     tls::warn_if_unencrypted(&config);
     let security = tls::load_and_watch(&config, None)?;
     let router_tls = tls::for_router(&config, &security)?;
-    let shards = Arc::new(RemoteShards::start(&addresses(&config), link_options(security)));
+    let shards = RemoteShards::start(&addresses(&config), link_options(security)).into_any();
     let stopped = stop.next_or_parent_exit(args.follow_parent);
     let mut stopped = std::pin::pin!(stopped);
     if args.relieve {
@@ -92,7 +94,7 @@ pub async fn run(args: RouterArgs) -> Result<(), CliError> {
 }
 
 /// Waits until the directory and the leader of every shard are known.
-async fn wait_for_leaders(shards: &RemoteShards) {
+async fn wait_for_leaders(shards: &AnyShards) {
     loop {
         let known = {
             let directory = shards.directory().read();
@@ -107,9 +109,9 @@ async fn wait_for_leaders(shards: &RemoteShards) {
 }
 
 /// Serves requests on `listener` until `stopped`, and follows the tenants file if there is one.
-pub async fn serve<S: Shards>(
+pub async fn serve(
     listener: TcpListener,
-    shards: Arc<S>,
+    shards: AnyShards,
     config: &Config,
     role: Role,
     router_tls: RouterTls,
@@ -133,7 +135,7 @@ pub async fn serve<S: Shards>(
         max_connections: FileBudget::of_this_process(config, role).connections as u32,
         ..Options::from_config(&config.router, &config.limits)
     };
-    Ok(ranch_router::serve(listener, shards, options, stopped).await?)
+    Ok(ranch_router::serve_any(listener.into(), shards, options, std::pin::pin!(stopped)).await?)
 }
 
 /// Checks the tenants file before anything is started. A missing file will be created.

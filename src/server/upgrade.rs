@@ -105,7 +105,7 @@ pub async fn run(args: UpgradeArgs) -> Result<(), CliError> {
     };
     let names = restarter.names().await?;
     let ours = |node: &Node| names.as_ref().is_none_or(|names| names.contains(&node.name));
-    let nodes = restart::plan(&http, ours).await?;
+    let nodes = restart::plan(&http, &ours).await?;
     let version = binary.versions.build();
     output::line(&format!("upgrading to version {version} ({})", binary.path.display()))?;
     for node in status.nodes.iter().filter(|node| !ours(node)) {
@@ -122,7 +122,7 @@ pub async fn run(args: UpgradeArgs) -> Result<(), CliError> {
              back, run this command with the old binary",
             counted(all, "node")
         );
-        let restart = restarter.restart(name, &binary);
+        let restart = Box::pin(restarter.restart(name, &binary));
         let back = restart::restart_node(&http, node, restart, args.wait_s, &consequence).await?;
         check_build(&back, &binary.versions, done, all)?;
         output::line(&format!("{name}: runs version {} ({} of {all})", back.build(), done + 1))?;

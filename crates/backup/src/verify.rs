@@ -26,22 +26,23 @@ pub struct VerifiedBackup {
     pub faults: Vec<BackupError>,
 }
 
-/// Verifies one backup or all, and calls `report` after each. Fails if anything is damaged.
-pub async fn verify<E: From<BackupError>>(
+/// Verifies one backup or all, and calls `report` after each until it returns false. Fails if
+/// anything is damaged.
+pub async fn verify(
     options: &RepositoryOptions,
     only: Option<&str>,
-    mut report: impl FnMut(VerifiedBackup) -> Result<(), E>,
-) -> Result<(), E> {
+    mut report: impl FnMut(VerifiedBackup) -> bool,
+) -> Result<(), BackupError> {
     Repository::read_with(options, async |repository| {
         let catalog = Index::open(repository).await?.catalog();
         let mut names: Vec<_> = catalog.into_iter().map(|entry| entry.name).collect();
         names.retain(|name| only.is_none_or(|only| only == name));
         if names.is_empty() {
             let path = repository.path();
-            return Err(E::from(match only {
+            return Err(match only {
                 Some(name) => BackupError::NoBackup { name: name.to_owned(), path },
                 None => BackupError::NoCompleteBackup { path },
-            }));
+            });
         }
         let bar = repository.console.progress(0, "verify");
         let mut verifier = Verifier::new(repository, &bar);
@@ -49,11 +50,13 @@ pub async fn verify<E: From<BackupError>>(
         for name in &names {
             let result = Box::pin(verifier.backup(name)).await?;
             damaged += usize::from(!result.faults.is_empty());
-            bar.suspend(|| report(result))?;
+            if !bar.suspend(|| report(result)) {
+                return Ok(());
+            }
         }
         bar.finish_and_clear();
         if damaged > 0 {
-            return Err(BackupError::Damaged { found: damaged, checked: names.len() }.into());
+            return Err(BackupError::Damaged { found: damaged, checked: names.len() });
         }
         // A damaged cache is harmless, but in an encrypted repository it may indicate tampering.
         if options.key.is_some() {

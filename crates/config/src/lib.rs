@@ -62,6 +62,8 @@ pub struct Config {
 pub const CA_STEM: &str = "ca";
 /// File name without extension of a router's certificate and key.
 pub const ROUTER_STEM: &str = "router";
+/// Log target of the lines that `[router] log_requests` enables.
+pub const REQUEST_LOG: &str = "request";
 
 /// Sections and their keys, in the order of `ranch.toml`.
 pub const SECTIONS: [(&str, &[&str]); 10] = [

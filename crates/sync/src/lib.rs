@@ -43,4 +43,4 @@ pub use remote::Remote;
 pub use report::{Event, Outcome, Problem, Progress, Side};
 pub use selection::Selection;
 pub use state::{Location, State};
-pub use watch::{Status, watch};
+pub use watch::{Status, sync_once, watch};

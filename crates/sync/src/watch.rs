@@ -1,9 +1,10 @@
-//! Runs a sync whenever a file or a scroll changes.
+//! Runs a sync once, or whenever a file or a scroll changes.
 
 use std::path::{MAIN_SEPARATOR, Path};
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::LocalBoxFuture;
 use notify::event::{AccessKind, AccessMode};
 use notify::{EventKind, RecommendedWatcher, RecursiveMode, Watcher as _};
 use parking_lot::Mutex;
@@ -51,8 +52,27 @@ struct Notices {
     arrived: Notify,
 }
 
+/// [`Engine::run`] for a real folder. The future is boxed, so that callers do not compile the
+/// engine again.
+#[inline(never)]
+pub fn sync_once(
+    engine: &mut Engine<Disk, HttpRemote>,
+) -> LocalBoxFuture<'_, Result<Outcome, SyncError>> {
+    Box::pin(engine.run())
+}
+
 /// Syncs until an error occurs that does not go away by itself.
-pub async fn watch(
+#[inline(never)]
+pub fn watch<'a>(
+    engine: &'a mut Engine<Disk, HttpRemote>,
+    folder: &'a Path,
+    remote: &'a HttpRemote,
+    report: &'a mut dyn FnMut(Status<'_>),
+) -> LocalBoxFuture<'a, SyncError> {
+    Box::pin(sync_on_changes(engine, folder, remote, report))
+}
+
+async fn sync_on_changes(
     engine: &mut Engine<Disk, HttpRemote>,
     folder: &Path,
     remote: &HttpRemote,

@@ -10,6 +10,7 @@ use std::os::unix::fs::{MetadataExt, chown};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use futures_util::future::LocalBoxFuture;
 use futures_util::future::join_all;
 use ranch_config::NodeConfig;
 use ranch_net::link::{Lane, Links};
@@ -75,7 +76,18 @@ pub struct OfflineRecovery {
 impl OfflineRecovery {
     /// Plans a recovery without changing anything. `lost` has names or ids; if it is empty, all
     /// silent nodes are lost. Blocks on the disk.
-    pub async fn plan(options: &NodeOptions, lost: &[String]) -> Result<Self, RecoveryError> {
+    #[inline(never)]
+    pub fn plan<'a>(
+        options: &'a NodeOptions,
+        lost: &'a [String],
+    ) -> LocalBoxFuture<'a, Result<Self, RecoveryError>> {
+        Box::pin(Self::survey_and_plan(options, lost))
+    }
+
+    async fn survey_and_plan(
+        options: &NodeOptions,
+        lost: &[String],
+    ) -> Result<Self, RecoveryError> {
         let own = NodeId(options.node.id);
         let node = StoppedNode::open(&options.node)?;
         node.check_usable()?;

@@ -2,6 +2,7 @@
 
 use std::time::{Duration, Instant};
 
+use futures_util::future::BoxFuture;
 use ranch_config::EmbeddingsConfig;
 use ranch_store::{PASSAGE_BYTES_MAX, Vector, estimate_tokens};
 
@@ -41,7 +42,12 @@ pub enum LongText {
 
 impl ModelTrial {
     /// `None` if the configuration names no model.
-    pub async fn run(config: &EmbeddingsConfig) -> Option<Self> {
+    #[inline(never)]
+    pub fn run(config: &EmbeddingsConfig) -> BoxFuture<'_, Option<Self>> {
+        Box::pin(Self::probe(config))
+    }
+
+    async fn probe(config: &EmbeddingsConfig) -> Option<Self> {
         let endpoint = match Endpoint::new(config) {
             Ok(endpoint) => endpoint?,
             Err(error) => return Some(Self::Fails { reason: error.to_string() }),

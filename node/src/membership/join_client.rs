@@ -9,6 +9,7 @@
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
+use futures_util::future::BoxFuture;
 use ranch_config::NodeConfig;
 use ranch_net::link::{JoinCallError, ask_to_join};
 use ranch_net::tls::Security;
@@ -51,7 +52,12 @@ pub struct Joiner {
 /// # Errors
 /// [`NodeError::Refused`] with the ranch's reason; [`NodeError::AlreadyMember`] when the data
 /// directory belongs to a node of a ranch; others when files cannot be written or no node answers.
-pub async fn join(joiner: &Joiner) -> Result<JoinedConfig, NodeError> {
+#[inline(never)]
+pub fn join(joiner: &Joiner) -> BoxFuture<'_, Result<JoinedConfig, NodeError>> {
+    Box::pin(join_and_store(joiner))
+}
+
+async fn join_and_store(joiner: &Joiner) -> Result<JoinedConfig, NodeError> {
     let (dir, addr) = (&joiner.node.data_dir, joiner.node.bind_addr().to_owned());
     // Check the address first, so that an error leaves nothing behind here or in the ranch.
     let listening = async {

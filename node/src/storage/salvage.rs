@@ -9,6 +9,7 @@ use std::path::Path;
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
+use futures_util::future::LocalBoxFuture;
 use prost::Message as _;
 use ranch_proto::schema::entry::Payload;
 use ranch_proto::schema::{CommandResult, LogId, ShardEntry};
@@ -91,7 +92,18 @@ pub fn write_import_line<E: From<SalvageError>>(
 /// Calls `emit` with each scroll that the data in `dir` has of a tenant, until it returns false.
 /// `shard` replaces the shard that the directory names, and errors call the node `name`. Blocks on
 /// the disk.
-pub async fn salvage(
+#[inline(never)]
+pub fn salvage<'a>(
+    dir: &'a Path,
+    name: &'a str,
+    tenant: &'a str,
+    shard: Option<GroupId>,
+    emit: &'a mut dyn FnMut(&StoredScroll<'_>) -> bool,
+) -> LocalBoxFuture<'a, Result<(), SalvageError>> {
+    Box::pin(emit_scrolls(dir, name, tenant, shard, emit))
+}
+
+async fn emit_scrolls(
     dir: &Path,
     name: &str,
     tenant: &str,

@@ -5,15 +5,13 @@ use std::time::Instant;
 
 use http::header::HeaderName;
 use http::{HeaderMap, HeaderValue, Method, Uri};
+use ranch_config::REQUEST_LOG;
 use ranch_proto::RequestId;
 
 use crate::truncate::truncate;
 
 /// The header with the request id, in both requests and responses.
 pub const REQUEST_ID: HeaderName = HeaderName::from_static("x-request-id");
-
-/// The log target of these lines, by which a subscriber can separate them from others.
-pub const TARGET: &str = "request";
 
 /// Maximum length of an id from a client.
 const ID_MAX: usize = 64;
@@ -45,7 +43,7 @@ impl Drop for RequestLine {
         let path = self.uri.path();
         let path = if holds_key(path) { "(hidden: a key is in it)" } else { path };
         tracing::info!(
-            target: TARGET,
+            target: REQUEST_LOG,
             id = self.id.to_str().unwrap_or_default(),
             method = &*truncate(self.method.as_str(), METHOD_BYTES_MAX),
             path = &*truncate(path, PATH_BYTES_MAX),

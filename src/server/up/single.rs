@@ -11,13 +11,14 @@ use ranch_cli::output;
 use ranch_cli::shutdown::StopSignals;
 use ranch_http_client::Http;
 use ranch_proto::api_key::Secret;
+use ranch_server_runtime::logging;
 use tokio::sync::oneshot;
 
 use super::child::{self, LOG_CHECK_INTERVAL, LOG_MAX};
 use super::control::ControlResponse;
 use super::plan::Plan;
 use super::{listen_for_requests, next_request, wait_until_ready};
-use crate::server::{logging, node};
+use crate::server::node;
 
 /// The response to `ranch upgrade`.
 const NO_RESTARTS: &str =

@@ -236,7 +236,7 @@ async fn list(repository: &RepositoryOptions) -> Result<(), CliError> {
 pub async fn verify(args: VerifyArgs) -> Result<(), CliError> {
     let repository = args.repository.options(args.dir, args.deadlines)?;
     let mut results = Vec::new();
-    let report = |backup: VerifiedBackup| -> Result<(), CliError> {
+    let mut print = |backup: VerifiedBackup| -> Result<(), CliError> {
         let VerifiedBackup {
             name,
             scrolls,
@@ -269,9 +269,15 @@ pub async fn verify(args: VerifyArgs) -> Result<(), CliError> {
         }));
         Ok(())
     };
-    let verdict = ranch_backup::verify(&repository, args.backup.as_deref(), report).await;
+    let mut printed: Result<(), CliError> = Ok(());
+    let mut report = |backup| {
+        printed = print(backup);
+        printed.is_ok()
+    };
+    let verdict = ranch_backup::verify(&repository, args.backup.as_deref(), &mut report).await;
     if output::is_json() && !results.is_empty() {
         output::json(&results)?;
     }
-    verdict
+    printed?;
+    Ok(verdict?)
 }

@@ -7,6 +7,7 @@ use std::process::Stdio;
 use std::time::{Duration, Instant};
 
 use clap::Args;
+use futures_util::future::LocalBoxFuture;
 use ranch_api::admin::NodeResponse;
 use ranch_http_client::Http;
 use ranch_http_client::api::admin::node_action;
@@ -72,7 +73,7 @@ pub async fn run(args: RestartArgs) -> Result<(), CliError> {
         return Err(RestartError::UnknownNode { name: name.clone() }.into());
     }
     let is_selected = |node: &Node| names.is_empty() || names.iter().any(|it| is_named(node, it));
-    let nodes = plan(&http, is_selected).await?;
+    let nodes = plan(&http, &is_selected).await?;
     for (done, node) in nodes.iter().enumerate() {
         let (name, all) = (&node.name, nodes.len());
         let consequence = format!(
@@ -87,7 +88,18 @@ pub async fn run(args: RestartArgs) -> Result<(), CliError> {
 }
 
 /// The selected nodes in the order of their restarts, once the ranch allows that they stop.
-pub async fn plan(http: &Http, is_selected: impl Fn(&Node) -> bool) -> Result<Vec<Node>, CliError> {
+#[inline(never)]
+pub fn plan<'a>(
+    http: &'a Http,
+    is_selected: &'a dyn Fn(&Node) -> bool,
+) -> LocalBoxFuture<'a, Result<Vec<Node>, CliError>> {
+    Box::pin(plan_when_healthy(http, is_selected))
+}
+
+async fn plan_when_healthy(
+    http: &Http,
+    is_selected: impl Fn(&Node) -> bool,
+) -> Result<Vec<Node>, CliError> {
     let began = Instant::now();
     loop {
         let status = ClusterStatus::ask(http).await?;
@@ -109,7 +121,18 @@ pub async fn plan(http: &Http, is_selected: impl Fn(&Node) -> bool) -> Result<Ve
 
 /// Drains a node, awaits `restart`, and undrains the node once the ranch is healthy. Returns its
 /// new status. `consequence` ends the error about a node that takes longer than `wait_s`.
-pub async fn restart_node(
+#[inline(never)]
+pub fn restart_node<'a>(
+    http: &'a Http,
+    node: &'a Node,
+    restart: LocalBoxFuture<'a, Result<(), RestartError>>,
+    wait_s: u64,
+    consequence: &'a str,
+) -> LocalBoxFuture<'a, Result<Node, CliError>> {
+    Box::pin(drain_and_restart(http, node, restart, wait_s, consequence))
+}
+
+async fn drain_and_restart(
     http: &Http,
     node: &Node,
     restart: impl Future<Output = Result<(), RestartError>>,
@@ -160,20 +183,26 @@ fn stays_drained(before: &Node) -> bool {
 }
 
 /// Runs the operator's shell command for a node.
-pub async fn run_command(command: &str, name: &str) -> Result<(), RestartError> {
-    let line = command.replace("{}", name);
-    let (program, flag) = if cfg!(windows) { ("cmd", "/C") } else { ("sh", "-c") };
-    let mut shell = tokio::process::Command::new(program);
-    shell.args([flag, &line]).env("RANCH_NODE", name).stdin(Stdio::null());
-    if output::is_json() {
-        shell.stdout(std::io::stderr());
-    }
-    let reason = match shell.status().await {
-        Ok(status) if status.success() => return Ok(()),
-        Ok(status) => format!("`{line}` ended with {status}"),
-        Err(error) => error.to_string(),
-    };
-    Err(RestartError::NotRestarted { name: name.to_owned(), reason })
+#[inline(never)]
+pub fn run_command<'a>(
+    command: &'a str,
+    name: &'a str,
+) -> LocalBoxFuture<'a, Result<(), RestartError>> {
+    Box::pin(async move {
+        let line = command.replace("{}", name);
+        let (program, flag) = if cfg!(windows) { ("cmd", "/C") } else { ("sh", "-c") };
+        let mut shell = tokio::process::Command::new(program);
+        shell.args([flag, &line]).env("RANCH_NODE", name).stdin(Stdio::null());
+        if output::is_json() {
+            shell.stdout(std::io::stderr());
+        }
+        let reason = match shell.status().await {
+            Ok(status) if status.success() => return Ok(()),
+            Ok(status) => format!("`{line}` ended with {status}"),
+            Err(error) => error.to_string(),
+        };
+        Err(RestartError::NotRestarted { name: name.to_owned(), reason })
+    })
 }
 
 /// Waits until the node runs as a new process and the ranch is healthy. The error is the last

@@ -226,7 +226,7 @@ async fn sync(mut args: SyncArgs) -> Result<(), CliError> {
     engine.on_progress(move |progress| meter.borrow_mut().meter.show(progress));
     if !args.watch {
         let outcome = loop {
-            match engine.run().await {
+            match ranch_sync::sync_once(&mut engine).await {
                 Ok(outcome) => break outcome,
                 Err(error) => ask_about(error, &mut engine.options).await?,
             }
@@ -241,7 +241,7 @@ async fn sync(mut args: SyncArgs) -> Result<(), CliError> {
     let mut is_remembered = false;
     loop {
         let options = engine.options.clone();
-        let report = |status: Status<'_>| {
+        let mut report = |status: Status<'_>| {
             if matches!(status, Status::Synced(_) | Status::Transferring(_))
                 && !std::mem::replace(&mut is_remembered, true)
             {
@@ -253,7 +253,7 @@ async fn sync(mut args: SyncArgs) -> Result<(), CliError> {
             printer.borrow_mut().status(&status, &options);
         };
         let error = tokio::select! {
-            error = ranch_sync::watch(&mut engine, &folder, &remote, report) => error,
+            error = ranch_sync::watch(&mut engine, &folder, &remote, &mut report) => error,
             () = signals.next() => return Ok(()),
         };
         tokio::select! {

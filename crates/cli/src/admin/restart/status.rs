@@ -2,6 +2,7 @@
 
 use std::ops::Deref;
 
+use futures_util::future::LocalBoxFuture;
 use ranch_api::admin::{Cluster, Shard};
 use ranch_http_client::api::admin;
 use ranch_http_client::{ClientError, Http};
@@ -26,8 +27,11 @@ impl Deref for ClusterStatus {
 
 impl ClusterStatus {
     /// Requests the status from a router.
-    pub async fn ask(http: &Http) -> Result<Self, ClientError> {
-        admin::cluster(http, "asking for the state of the ranch").await.map(Self)
+    #[inline(never)]
+    pub fn ask(http: &Http) -> LocalBoxFuture<'_, Result<Self, ClientError>> {
+        Box::pin(async move {
+            admin::cluster(http, "asking for the state of the ranch").await.map(Self)
+        })
     }
 
     /// The node with this name.

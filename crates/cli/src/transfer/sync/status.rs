@@ -24,7 +24,7 @@ pub async fn run(
     let collect =
         move |event: Event<'_>| collected.borrow_mut().push((json!(event), change_line(event)));
     let mut engine = Engine::new(disk, remote, state, options, collect)?;
-    let (outcome, stop) = match engine.run().await {
+    let (outcome, stop) = match ranch_sync::sync_once(&mut engine).await {
         Ok(outcome) => (Some(outcome), None),
         Err(error) if error.needs_decision() => (None, Some(error)),
         Err(error) => return Err(error.into()),

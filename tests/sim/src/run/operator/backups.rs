@@ -39,9 +39,9 @@ impl Operator<'_> {
         });
         let (name, pruned) = run.await?;
         let mut stored = Vec::new();
-        ranch_backup::verify(&repository(), None, |backup| {
+        ranch_backup::verify(&repository(), None, &mut |backup| {
             stored.push(backup.name);
-            Ok::<_, BackupError>(())
+            true
         })
         .await?;
         ensure(stored.contains(&name), || format!("R19: the new backup {name} is missing"))?;

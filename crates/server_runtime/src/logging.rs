@@ -10,8 +10,7 @@ use std::io::{self, BufWriter, Write, stderr};
 use std::sync::Arc;
 use std::time::Duration;
 
-use ranch_config::{LogConfig, LogFormat, LogLevel};
-use ranch_router::REQUEST_LOG;
+use ranch_config::{LogConfig, LogFormat, LogLevel, REQUEST_LOG};
 use tracing_appender::non_blocking::{NonBlockingBuilder, WorkerGuard};
 use tracing_subscriber::EnvFilter;
 use tracing_subscriber::fmt;
