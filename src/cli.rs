@@ -33,7 +33,7 @@ enum Command {
     Operator(OperatorCommand),
     #[command(flatten)]
     Client(ClientCommand),
-    /// Print a script that completes commands in a shell.
+    /// Print a shell completion script.
     #[command(alias = "completion")]
     Completions(completions::CompletionsArgs),
 }

@@ -41,7 +41,7 @@ pub enum OperatorCommand {
     Node(NodeArgs),
     /// Run a router: the HTTP server, without a node.
     Router(router::RouterArgs),
-    /// Upgrade all nodes to a new binary, one after the other.
+    /// Upgrade all nodes to a new binary, one at a time.
     Upgrade(upgrade::UpgradeArgs),
     /// Print the versions that this binary supports, for `ranch upgrade`.
     #[command(hide = true)]
@@ -51,16 +51,16 @@ pub enum OperatorCommand {
     /// Add shards, change the number of replicas, and show what would move.
     #[command(subcommand)]
     Cluster(ClusterCommand),
-    /// Create, renew, revoke and show the certificates of nodes and routers.
+    /// Create, renew, revoke and show node and router certificates.
     #[command(subcommand)]
     Certs(certs::CertsCommand),
     /// Compare the replicas of every shard, row by row.
     VerifyState(VerifyStateArgs),
     /// Check this machine: clock, disk, addresses and limits.
     Doctor(doctor::DoctorArgs),
-    /// Continue after the loss of a majority of nodes.
+    /// Recover after losing a majority of nodes.
     Recover(RecoverArgs),
-    /// Print the log entries or rows of a stopped node as JSON.
+    /// Print a stopped node's log entries or rows as JSON.
     #[command(subcommand)]
     Debug(debug::DebugCommand),
 }

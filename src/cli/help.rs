@@ -21,22 +21,22 @@ pub const WIDTH: usize = 100;
 const SERVER_EXAMPLE: &str = "
   ranch up                                 start a cluster on this machine";
 const EXAMPLES: &str = "
-  ranch login https://ranch.example.org    store the address of a ranch and your key
-  ranch write notes/todo.md 'feed horses'  store a text at a path
+  ranch login https://ranch.example.org    save a ranch's address and your key
+  ranch write notes/todo.md 'feed horses'  store text at a path
   ranch read notes/todo.md                 print it
   ranch list notes/                        list the paths in a folder
-  ranch search horses                      find scrolls by their words
+  ranch search horses                      run a full-text search
   ranch history notes/todo.md              list earlier versions; `ranch revert` restores one
   ranch import notes/ --at notes/          upload a folder
-  ranch sync notes/ notes/ --watch         keep a folder in step, in both directions
+  ranch sync notes/ notes/ --watch         keep a folder in sync, in both directions
   ranch tenant add will                    add a tenant and print its key
   ranch status                             show nodes, shards and problems
 
-A scroll is a text or file at a path, such as notes/todo.md, and a phext is a named collection of
+A scroll is text or a file at a path, such as notes/todo.md, and a phext is a named collection of
 scrolls. Commands also accept a phext coordinate, such as 1.1.1/1.1.1/1.1.1, in place of a path.
 
-Commands use the address and key of `ranch login`, or RANCH_URL and RANCH_KEY. They need neither in
-or below the directory in which `ranch up` runs. `ranch COMMAND --help` describes a command.";
+Commands use the address and key from `ranch login`, or RANCH_URL and RANCH_KEY. They need neither
+in or below the directory in which `ranch up` runs. `ranch COMMAND --help` describes a command.";
 
 /// The text after the options.
 pub fn examples() -> String {

@@ -34,7 +34,7 @@ const CA_DAYS: u32 = 3_650;
 pub enum CertsCommand {
     /// Create a CA, and certificates for all nodes and routers.
     Init(InitArgs),
-    /// Create certificates for single nodes, or for routers.
+    /// Create certificates for individual nodes, or for routers.
     Issue(IssueArgs),
     /// Renew certificates, or replace the CA in three steps.
     Rotate(RotateArgs),
@@ -47,7 +47,7 @@ pub enum CertsCommand {
 /// The directory of the certificates, and the configuration of the ranch.
 #[derive(Debug, Args)]
 pub struct LocationArgs {
-    /// Directory of the certificates [default: [tls] dir, else certs].
+    /// Certificate directory [default: [tls] dir, else certs].
     #[arg(long, value_name = "DIR")]
     dir: Option<PathBuf>,
     #[command(flatten)]
@@ -57,7 +57,7 @@ pub struct LocationArgs {
 /// Properties of new certificates.
 #[derive(Debug, Args)]
 pub struct CertArgs {
-    /// Validity of the certificates in days.
+    /// Certificate lifetime in days.
     #[arg(long, default_value_t = DAYS, value_parser = time::days(1..=36_500))]
     days: u32,
     /// Additional host name or IP address, such as the one at which clients reach the router by
@@ -74,7 +74,7 @@ pub struct CertArgs {
 Then set `[tls] dir` in ranch.toml, copy the files to the machines as printed, and keep ca.key
 where none of them can read it.")]
 pub struct InitArgs {
-    /// Validity of the CA in days.
+    /// CA lifetime in days.
     #[arg(long, default_value_t = CA_DAYS, value_parser = time::days(1..=36_500))]
     ca_days: u32,
     /// Create only the CA.
@@ -118,12 +118,12 @@ pub struct IssueArgs {
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
   ranch certs rotate           renew all certificates and keys
-  ranch certs rotate node2     renew those of one node
+  ranch certs rotate node2     renew only one node's
 
-To replace the CA, run three commands. After each, copy the files as printed and wait some
+To replace the CA, run three commands. After each, copy the files as printed and wait a few
 seconds:
   ranch certs rotate --ca           ca.crt, with both CAs: to all machines
-  ranch certs rotate                certificates of the new CA: to each machine its own
+  ranch certs rotate                certificates from the new CA: each to its machine
   ranch certs rotate --drop-old-ca  ca.crt, with the new CA only: to all machines")]
 pub struct RotateArgs {
     /// Nodes by name or id, or `router` [default: all that have a certificate].

@@ -21,7 +21,7 @@ use super::node;
 
 All of them print one JSON object on each line, and change no file.")]
 pub enum DebugCommand {
-    /// Print the entries of the Raft logs.
+    /// Print Raft log entries.
     Log {
         /// Index of the first entry to print.
         #[arg(long, value_name = "INDEX", default_value_t = 0)]
@@ -31,7 +31,7 @@ pub enum DebugCommand {
     },
     /// Print the rows of the state database. After a crash, they lack the latest entries.
     Rows(DebugArgs),
-    /// Print the scrolls of a tenant for `ranch import`, with all writes in the log.
+    /// Print a tenant's scrolls for `ranch import`, including all writes in the log.
     Export(ExportArgs),
 }
 
@@ -42,10 +42,10 @@ pub struct DebugArgs {
     /// Only this shard; 0 is the meta group.
     #[arg(long, value_name = "N")]
     shard: Option<u32>,
-    /// Only what this tenant has in shards.
+    /// Only this tenant's data in the shards.
     #[arg(long, value_name = "ID")]
     tenant: Option<String>,
-    /// Also print texts, hashes of keys and all other stored bytes.
+    /// Also print scroll content, key hashes and all other stored bytes.
     #[arg(long)]
     texts: bool,
 }
@@ -54,7 +54,7 @@ pub struct DebugArgs {
 pub struct ExportArgs {
     #[command(flatten)]
     source: Source,
-    /// Id of the tenant.
+    /// Tenant id.
     #[arg(long, value_name = "ID")]
     tenant: String,
     /// Shard to read [default: the tenant's shard according to this data].
@@ -67,7 +67,7 @@ struct Source {
     /// Name or id of the stopped [[node]] [default: the host name].
     #[arg(long)]
     name: Option<String>,
-    /// Folder with the data of one node, such as a copy that a recovery has kept.
+    /// A node's data directory, such as a copy that a recovery has kept.
     #[arg(long, value_name = "DIR", conflicts_with = "name")]
     dir: Option<PathBuf>,
     #[command(flatten)]

@@ -32,7 +32,7 @@ node4.crt and node4.key to the new machine, and run there
   ranch node join 10.0.0.1:7101 --token ranch-join-… --name node4 \\
     --addr 10.0.0.9:7101 --data-dir /var/lib/ranch --tls-dir /etc/ranch/certs")]
 pub struct JoinArgs {
-    /// Address of any node of the ranch.
+    /// Address of any node in the ranch.
     #[arg(value_name = "HOST:PORT")]
     at: String,
     /// Token printed by `ranch node token`.
@@ -44,7 +44,7 @@ pub struct JoinArgs {
     /// Address at which the other machines reach the new node.
     #[arg(long, value_name = "HOST:PORT")]
     addr: String,
-    /// Address on which the new node listens [default: that of --addr].
+    /// Address on which the new node listens [default: same as --addr].
     #[arg(long, value_name = "HOST:PORT")]
     bind: Option<String>,
     /// Directory with ca.crt, NAME.crt and NAME.key, for a ranch that uses TLS. The certificate

@@ -41,7 +41,7 @@ pub struct RouterArgs {
     /// Tenants file (JSON or TOML) to follow [default: [router] tenants].
     #[arg(long, value_name = "FILE")]
     tenants: Option<PathBuf>,
-    /// Tenant of requests without a key from this machine [default: [router] `open_tenant`].
+    /// Tenant for local requests without a key [default: [router] `open_tenant`].
     #[arg(long, value_name = "ID")]
     open_tenant: Option<String>,
     /// Stop when standard input ends, which happens when `ranch up` exits.

@@ -52,13 +52,13 @@ pub struct UpArgs {
     /// configured, to which a single node can grow later [default: as last time, else all].
     #[arg(long, value_name = "N")]
     nodes: Option<usize>,
-    /// Address of the router [default: [router] listen].
+    /// Router address [default: [router] listen].
     #[arg(long, value_name = "HOST:PORT")]
     listen: Option<String>,
     /// Tenants file (JSON or TOML) to follow [default: [router] tenants].
     #[arg(long, value_name = "FILE")]
     tenants: Option<PathBuf>,
-    /// Let programs on this machine use the tenant demo without a key, as with SQ. [router]
+    /// Let programs on this machine use the demo tenant without a key, as with SQ. [router]
     /// `open_tenant` names another tenant.
     #[arg(long)]
     open: bool,

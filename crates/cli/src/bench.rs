@@ -49,11 +49,11 @@ pub struct BenchArgs {
     /// the others.
     #[arg(long, value_enum, value_delimiter = ',', default_value = "ranch")]
     target: Vec<TargetKind>,
-    /// Number of measurements of each system, whose median and range are printed.
+    /// Number of runs per system; the median and range are printed.
     #[arg(long, default_value_t = 1, conflicts_with = "interval",
           value_parser = clap::value_parser!(u32).range(1..))]
     rounds: u32,
-    /// Kind of requests.
+    /// Request type.
     #[arg(long, value_enum, default_value_t = Mode::Mixed)]
     mode: Mode,
     /// Percentage of reads in a mixed workload.
@@ -63,14 +63,14 @@ pub struct BenchArgs {
     /// Number of concurrent clients; each has its own connection to a ranch.
     #[arg(long, default_value_t = 64, value_parser = clap::value_parser!(u32).range(1..=65_536))]
     clients: u32,
-    /// Duration of the measurement in seconds; Ctrl-C ends it earlier.
+    /// Measurement duration in seconds; Ctrl-C ends it early.
     #[arg(long, default_value_t = 10, value_parser = time::seconds(1..=u64::MAX))]
     seconds: u64,
     /// Also print results at this interval in seconds. With --json, print one line for each
     /// interval and no summary.
     #[arg(long, value_name = "SECONDS", value_parser = time::seconds(1..=u64::MAX))]
     interval: Option<u64>,
-    /// Duration of the warm-up in seconds.
+    /// Warm-up duration in seconds.
     #[arg(long, default_value_t = 1, value_parser = time::seconds(0..=u64::MAX))]
     warmup_seconds: u64,
     /// Size of each scroll in bytes.
@@ -95,15 +95,14 @@ pub struct BenchArgs {
     /// temporary tenant with the admin key].
     #[arg(long, env = "RANCH_KEY", hide_env_values = true, value_parser = parse_secret)]
     key: Option<Secret>,
-    /// Addresses of several routers of the ranch, separated by commas, to spread the clients over
-    /// [default: that of --url].
+    /// Comma-separated router addresses to spread the clients over [default: same as --url].
     #[arg(long, value_name = "URL", value_delimiter = ',')]
     ranch_url: Vec<String>,
     /// Connect all clients of a tenant to the same address [default: spread them evenly over the
     /// addresses].
     #[arg(long, requires = "tenants")]
     pin_tenants: bool,
-    /// Addresses of etcd, separated by commas, for `--target etcd`.
+    /// Comma-separated etcd addresses for `--target etcd`.
     #[arg(
         long,
         value_name = "URL",
@@ -115,8 +114,8 @@ pub struct BenchArgs {
     #[arg(long, value_name = "N", default_value_t = 8,
           value_parser = clap::value_parser!(u32).range(1..=1024))]
     etcd_connections: u32,
-    /// Addresses of NATS, separated by commas, for `--target nats`. The buckets `ranch-bench-N` get
-    /// one replica for each address, at most three.
+    /// Comma-separated NATS addresses for `--target nats`. The buckets `ranch-bench-N` get one
+    /// replica for each address, at most three.
     #[arg(
         long,
         value_name = "URL",
@@ -150,7 +149,7 @@ enum TargetKind {
     Ranch,
     /// etcd 3, over gRPC, with linearizable reads.
     Etcd,
-    /// The key-value store of NATS, with reads from the leader.
+    /// The NATS key-value store, with reads from the leader.
     Nats,
 }
 

@@ -24,13 +24,13 @@ pub enum ClientCommand {
     /// List, create and revoke admin keys.
     #[command(subcommand)]
     AdminKey(admin_key::AdminKeyCommand),
-    /// Store the address of a ranch and your key, for all later commands.
+    /// Save a ranch's address and your key for later commands.
     Login(login::LoginArgs),
     /// Show which ranch and which key the commands use here.
     Whoami(whoami::WhoamiArgs),
-    /// Show the storage in use, and how far back the history is complete.
+    /// Show storage usage, and how far back the history is complete.
     Usage(usage::UsageArgs),
-    /// List, switch and remove the contexts of `ranch login`.
+    /// List, switch and remove login contexts.
     #[command(subcommand)]
     Context(contexts::command::ContextCommand),
     /// Print the scroll at a path.
@@ -62,19 +62,19 @@ pub enum ClientCommand {
     Phexts(listing::PhextsArgs),
     /// Serve the Model Context Protocol to an agent on standard input and output.
     Mcp(mcp::McpArgs),
-    /// Find scrolls by their text.
+    /// Search the content of scrolls.
     Search(search::SearchArgs),
-    /// List or erase the versions of a scroll.
+    /// List or erase a scroll's versions.
     History(history::HistoryArgs),
-    /// Put a scroll, a folder or the whole tenant back as it was.
+    /// Revert a scroll, a folder or the whole tenant to an earlier state.
     Revert(history::RevertArgs),
     /// List, await or cancel large moves, copies, deletions and reverts.
     Operations(operations::OperationsArgs),
     /// Show what has changed since a revision or time.
     Diff(diff::DiffArgs),
-    /// Print changes of scrolls as they happen.
+    /// Print changes to scrolls as they happen.
     Watch(watch::WatchArgs),
-    /// Keep a folder in step with a folder of scrolls, in both directions.
+    /// Sync a local folder with a folder of scrolls, in both directions.
     Sync(sync::SyncArgs),
     /// Run the sync of a launchd agent or a scheduled task.
     #[command(name = sync::supervisor::COMMAND, hide = true)]
@@ -83,7 +83,7 @@ pub enum ClientCommand {
     Import(import::ImportArgs),
     /// Download scrolls to a folder, a file or standard output.
     Export(export::ExportArgs),
-    /// Back up all tenants to a directory or to S3, while the ranch serves.
+    /// Back up all tenants to a directory or to S3 while the ranch stays online.
     Backup(backup::BackupArgs),
     /// Check the integrity of backups.
     Verify(backup::VerifyArgs),

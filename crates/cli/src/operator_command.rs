@@ -26,7 +26,7 @@ pub enum OperatorCommand {
     Cluster(cluster::ClusterCommand),
     /// Compare the replicas of every shard, row by row.
     VerifyState(verify_state::VerifyStateArgs),
-    /// Continue after the loss of a majority of nodes.
+    /// Recover after losing a majority of nodes.
     Recover(recover::RecoverArgs),
 }
 

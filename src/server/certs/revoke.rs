@@ -24,7 +24,7 @@ use super::subject::Subject;
 
 All routers share one certificate. Those that still have the revoked one stop serving.")]
 pub struct RevokeArgs {
-    /// File of the certificate, or its id.
+    /// Certificate file or id.
     #[arg(value_name = "FILE|ID")]
     certificate: String,
     #[command(flatten)]

@@ -16,9 +16,9 @@ use crate::{output, time};
 /// Subcommands of `ranch admin-key`.
 #[derive(Debug, Subcommand)]
 pub enum AdminKeyCommand {
-    /// List the admin keys by their ids.
+    /// List the admin keys by id.
     List(AdminArgs),
-    /// Create an admin key and print it, which is shown only once.
+    /// Create and print an admin key, which is shown only once.
     Add(AddArgs),
     /// Revoke an admin key permanently, unless it is the last valid one.
     Revoke(RevokeArgs),
@@ -37,7 +37,7 @@ pub struct AddArgs {
     /// Expiry as a date, a time, or a period from now such as `30d` [default: never].
     #[arg(long, value_name = "TIME|PERIOD", value_parser = time::future_moment())]
     expires_at: Option<String>,
-    /// Key to use instead of a generated one, of at least 16 characters.
+    /// Key to use instead of a generated one; at least 16 characters.
     #[arg(long, value_name = "KEY", value_parser = parse_secret)]
     new_key: Option<Secret>,
     #[command(flatten)]
@@ -50,7 +50,7 @@ pub struct AddArgs {
   ranch admin-key list
   ranch admin-key revoke first")]
 pub struct RevokeArgs {
-    /// Id of the key, as listed.
+    /// Key id, as listed.
     key_id: String,
     #[command(flatten)]
     admin: AdminArgs,

@@ -35,14 +35,14 @@ impl CommandError for BackupError {}
   ranch backup s3://bucket/ranch --encryption-key-file backup.key
 
 For s3://, set AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and AWS_REGION, and AWS_ENDPOINT_URL for
-another server than Amazon's. In a pod with a role, no keys are needed. The --keep options remove
+servers other than Amazon's. In a pod with a role, no keys are needed. The --keep options remove
 older backups of this ranch afterwards, but never the newest intact one, one whose restore is
 unfinished, or the last complete copy of a tenant whose shard is down or has lost data.")]
 #[command(group = ArgGroup::new("retention")
     .args(["keep", "keep_hourly", "keep_daily", "keep_monthly"])
     .multiple(true))]
 pub struct BackupArgs {
-    /// Directory of the backups, created if it does not exist, or `s3://BUCKET/PREFIX`.
+    /// Backup directory, created if it does not exist, or `s3://BUCKET/PREFIX`.
     #[arg(value_parser = location(), required_unless_present = "new_key")]
     dir: Option<Location>,
     /// Write a new encryption key to this file instead of taking a backup.
@@ -51,7 +51,8 @@ pub struct BackupArgs {
     /// List the backups instead of taking one.
     #[arg(long)]
     list: bool,
-    /// Remove old backups by the --keep options instead of taking one. This needs no ranch.
+    /// Remove old backups according to the --keep options instead of taking one. This needs no
+    /// ranch.
     #[arg(long, requires = "retention", conflicts_with_all = ["list", "new_key"])]
     prune: bool,
     /// Keep the newest N backups.
@@ -66,7 +67,7 @@ pub struct BackupArgs {
     /// Keep the last backup of each of the newest N months that have one.
     #[arg(long, value_name = "N", value_parser = value_parser!(u32).range(1..))]
     keep_monthly: Option<u32>,
-    /// Maximum read rate in MB (2^20 bytes) per second. The command then also gives way to other
+    /// Maximum read rate in MB (2^20 bytes) per second. The command then also yields to other
     /// processes on its machine; 0 turns both off.
     #[arg(long, value_name = "MB", default_value = "32", value_parser = parse_rate)]
     rate_mb_s: f64,
@@ -83,7 +84,7 @@ pub struct BackupArgs {
   ranch verify /mnt/backups --backup 2026-11-26T22-49-11Z
   ranch verify s3://bucket/ranch --encryption-key-file backup.key")]
 pub struct VerifyArgs {
-    /// Directory of the backups, or `s3://BUCKET/PREFIX`.
+    /// Backup directory, or `s3://BUCKET/PREFIX`.
     #[arg(value_parser = location())]
     dir: Location,
     /// Check only this backup.

@@ -23,7 +23,7 @@ pub const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// Subcommands of `ranch cluster`.
 #[derive(Debug, Subcommand)]
 pub enum ClusterCommand {
-    /// Add shards, change the number of replicas, or let tenants move for balance.
+    /// Add shards, change the number of replicas, or turn tenant balancing on or off.
     Set(SetArgs),
     /// Show which replicas, leaders and tenants would move, and why.
     Plan(PlanArgs),
@@ -37,12 +37,12 @@ pub enum ClusterCommand {
   ranch cluster set --replicas 3 --yes      lower the number of replicas
   ranch cluster set --balance-tenants on
 
-The cluster serves meanwhile. `ranch status` shows the progress.")]
+The cluster stays online. `ranch status` shows the progress.")]
 pub struct SetArgs {
     /// Number of shards. It can only grow; the tenants of the added shards move there.
     #[arg(long, value_name = "N", group = "changes")]
     shards: Option<u32>,
-    /// Number of replicas of each shard: 1, 3, 5 or 7.
+    /// Number of replicas per shard: 1, 3, 5 or 7.
     #[arg(long, value_name = "N", group = "changes")]
     replicas: Option<u32>,
     /// Move tenants off overloaded shards automatically: on or off.

@@ -18,11 +18,11 @@ mod token;
 /// Subcommands of `ranch node`.
 #[derive(Debug, Subcommand)]
 pub enum NodeAction {
-    /// Transfer all leaderships of a node to others, before it is stopped or upgraded.
+    /// Transfer leadership away from a node before it is stopped or upgraded.
     Drain(NamedArgs),
     /// Let a node lead again; also cancels its removal.
     Undrain(NamedArgs),
-    /// Restart nodes one after the other, without failed requests.
+    /// Restart nodes one at a time, without failed requests.
     Restart(RestartArgs),
     /// Move all replicas off a node, then remove it from the ranch.
     Remove(RemoveArgs),

@@ -32,7 +32,7 @@ pub struct RecoverArgs {
     /// Name or id of the stopped survivor on this machine, if the meta group has no majority.
     #[arg(long, value_name = "NODE")]
     pub name: Option<String>,
-    /// Names or ids of the lost nodes [default with --name: all silent nodes].
+    /// Names or ids of the lost nodes [default with --name: all unresponsive nodes].
     #[arg(long, value_name = "NODE,NODE", value_delimiter = ',')]
     lost: Vec<String>,
     /// Carry out the plan.

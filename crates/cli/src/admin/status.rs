@@ -37,7 +37,7 @@ const BAR: u64 = 30;
     it.default_value("15").help("Seconds after which a silent connection counts as broken")
 }))]
 pub struct StatusArgs {
-    /// List the background tasks of the nodes, with their last run and last error.
+    /// List the nodes' background tasks, with their last run and last error.
     #[arg(long)]
     tasks: bool,
     #[command(flatten)]

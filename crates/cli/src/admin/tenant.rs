@@ -31,13 +31,13 @@ pub enum TenantCommand {
     Add(AddArgs),
     /// List the tenants.
     List(AdminArgs),
-    /// Show state, limits, profile and number of keys of a tenant.
+    /// Show a tenant's state, limits, profile and key count.
     Show(TenantArgs),
-    /// Change limits, weight, language, home zone, retention, profile or contact of a tenant.
+    /// Change a tenant's limits, weight, language, home zone, retention, profile or contact.
     Set(change::SetArgs),
-    /// Set the storage quota of a tenant.
+    /// Set a tenant's storage quota.
     Quota(change::QuotaArgs),
-    /// Disable a tenant at once; its data and keys are kept.
+    /// Disable a tenant immediately; its data and keys are kept.
     Disable(TenantArgs),
     /// Enable a disabled tenant, with the keys it had.
     #[command(visible_alias = "restore")]
@@ -46,16 +46,16 @@ pub enum TenantCommand {
     Purge(change::PurgeArgs),
     /// Accept that a recovery has left tenants empty or incomplete, and clear their marks.
     AcceptLoss(loss::AcceptLossArgs),
-    /// Create, list and revoke keys of a tenant.
+    /// Create, list and revoke a tenant's keys.
     #[command(subcommand)]
     Key(keys::KeyCommand),
     /// Move a tenant to another shard while it is in use, or cancel its move.
     Move(move_to_shard::MoveArgs),
-    /// Show storage and usage of a tenant.
+    /// Show a tenant's storage and usage.
     Stats(TenantArgs),
-    /// Show which tenants load the cluster at the moment, loudest first.
+    /// Show the current load per tenant, busiest first.
     Top(top::TopArgs),
-    /// Download all data of a tenant as a tar file.
+    /// Download all of a tenant's data as a tar file.
     Archive(archive::ArchiveArgs),
 }
 
@@ -64,7 +64,7 @@ pub enum TenantCommand {
 #[command(after_help = "Example:
   ranch tenant add will --quota-mb 100 --email will@example.org")]
 pub struct AddArgs {
-    /// Id of the tenant: 1 to 63 characters of a-z 0-9 _ -, beginning with a letter or digit.
+    /// Tenant id: 1 to 63 characters of a-z 0-9 _ -, beginning with a letter or digit.
     #[arg(value_parser = parse_tenant_id)]
     id: String,
     /// Storage quota in MB (2^20 bytes) [default: unlimited].
@@ -73,7 +73,7 @@ pub struct AddArgs {
     /// Contact e-mail address.
     #[arg(long, value_name = "ADDRESS")]
     email: Option<String>,
-    /// Key to use instead of a generated one, of at least 16 characters.
+    /// Key to use instead of a generated one; at least 16 characters.
     #[arg(long, value_name = "KEY", value_parser = parse_secret)]
     tenant_key: Option<Secret>,
     /// Maximum requests per second [default: unlimited].
@@ -85,13 +85,13 @@ pub struct AddArgs {
     /// Share of a busy node relative to other tenants, from 1 to 1000 [default: 1].
     #[arg(long, value_name = "N")]
     weight: Option<u32>,
-    /// Default language of searches, such as `german` or `de` [default: english].
+    /// Default search language, such as `german` or `de` [default: english].
     #[arg(long, value_name = "NAME")]
     language: Option<String>,
     /// Zone whose nodes lead the tenant's shard [default: wherever the clients are].
     #[arg(long, value_name = "ZONE")]
     home_zone: Option<String>,
-    /// Time for which earlier versions are kept, such as `12h` or `30d` [default: 7d].
+    /// Retention period for earlier versions, such as `12h` or `30d` [default: 7d].
     #[arg(long, value_name = "PERIOD", value_parser = parse_retention)]
     history: Option<u64>,
     /// Behaviour of `insert` and `select`.
@@ -104,7 +104,7 @@ pub struct AddArgs {
 /// Behaviour of a tenant's `insert` and `select`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum Profile {
-    /// As in SQ: `insert` appends, `select` of a missing scroll returns an empty text.
+    /// As in SQ: `insert` appends, `select` of a missing scroll returns an empty value.
     Sq,
     /// As in a key-value store: `insert` replaces, `select` of a missing scroll returns 404.
     Memory,
@@ -122,7 +122,7 @@ impl From<Profile> for ProfileName {
 /// Arguments of commands for one tenant.
 #[derive(Debug, Args)]
 pub struct TenantArgs {
-    /// Id of the tenant.
+    /// Tenant id.
     #[arg(value_parser = parse_tenant_id)]
     id: String,
     #[command(flatten)]

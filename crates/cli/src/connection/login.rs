@@ -40,19 +40,19 @@ The command asks for a tenant's key or an admin key, or reads it from standard i
 context becomes the current one. `ranch context list` shows all of them.")]
 #[command(mut_arg("patience_s", |it| it.help("Seconds to retry during an outage [default: 10]")))]
 pub struct LoginArgs {
-    /// Address of a router. Without a scheme, it is https://, or http:// on this machine.
+    /// Router address. The default scheme is https://, or http:// on this machine.
     #[arg(env = "RANCH_URL")]
     address: String,
-    /// Name of the context, which replaces one of the same name [default: TENANT@HOST].
+    /// Context name; replaces an existing context with that name [default: TENANT@HOST].
     #[arg(long, value_parser = contexts::parse_name)]
     name: Option<String>,
-    /// File with CA certificates (PEM) to verify an https:// router, such as the ca.crt of a ranch.
-    /// The context gets a copy [default: the CAs of this system].
+    /// File with CA certificates (PEM) to verify an https:// router, such as a ranch's ca.crt. The
+    /// context gets a copy [default: the system CAs].
     #[arg(long, env = "RANCH_CA", value_name = "FILE")]
     ca: Option<PathBuf>,
     // Unlike the flag, the variable does not apply to every address, so clap must not read it.
     #[arg(long, value_parser = parse_secret)]
-    #[arg(help = "The key, instead of asking for it [env: RANCH_KEY]")]
+    #[arg(help = "Key to use instead of prompting for one [env: RANCH_KEY]")]
     key: Option<Secret>,
     #[command(flatten)]
     deadlines: DeadlineArgs,

@@ -23,16 +23,15 @@ const REMOTE_PREFIXES: [&str; 7] = ["s3", "gs", "b2", "azure", "sftp", "rclone",
 /// Address of the ranch.
 #[derive(Clone, Debug, Default, Args)]
 pub struct UrlArgs {
-    /// Address of a router [default: that of the `ranch up` in this directory or above it, else
-    /// that of the current context, else that of ranch.toml or port 1337 of this machine].
+    /// Router address [default: from the `ranch up` running in or above this directory, else the
+    /// current context, else ranch.toml, else port 1337 on this machine].
     #[arg(long, env = "RANCH_URL", value_name = "URL")]
     url: Option<String>,
-    /// File with CA certificates (PEM) to verify an https:// router, such as the ca.crt of a ranch
-    /// [default: that of the context, else the CAs of this system].
+    /// File with CA certificates (PEM) to verify an https:// router, such as a ranch's ca.crt
+    /// [default: the context's CA, else the system CAs].
     #[arg(long, env = "RANCH_CA", value_name = "FILE")]
     ca: Option<PathBuf>,
-    /// Context of `ranch login` that has the address, the key and the CA [default: the current
-    /// one].
+    /// Login context that supplies the address, key and CA [default: the current one].
     #[arg(long, env = "RANCH_CONTEXT", value_name = "NAME")]
     pub context: Option<String>,
     /// How to verify the router without `--ca`, if not by the CAs of this system.
@@ -45,11 +44,11 @@ pub struct UrlArgs {
 /// How long a command waits for a router or for S3.
 #[derive(Clone, Copy, Debug, Default, Args)]
 pub struct DeadlineArgs {
-    /// Seconds to retry a request during an outage; 0 fails at once [default: 60].
+    /// Seconds to retry a request during an outage; 0 fails immediately [default: 60].
     #[arg(long, env = "RANCH_PATIENCE_S", value_name = "SECONDS")]
     #[arg(value_parser = time::seconds(0..=u64::MAX))]
     patience_s: Option<u64>,
-    /// Seconds after which a silent connection counts as broken [default: 60].
+    /// Seconds before an idle connection times out [default: 60].
     #[arg(long, env = "RANCH_IDLE_TIMEOUT_S", value_name = "SECONDS")]
     #[arg(value_parser = time::seconds(1..=IDLE_TIMEOUT_S_MAX))]
     idle_timeout_s: Option<u64>,
@@ -133,10 +132,10 @@ impl UrlArgs {
 pub struct ClientArgs {
     #[command(flatten)]
     pub url: UrlArgs,
-    /// API key of the tenant [default: that of the context, or of the tenant demo of `ranch up`].
+    /// Tenant API key [default: the context's key, or the demo tenant's key under `ranch up`].
     #[arg(long, env = "RANCH_KEY", hide_env_values = true, value_parser = parse_secret)]
     pub key: Option<Secret>,
-    /// Name of the phext [default: the tenant's default phext].
+    /// Phext name [default: the tenant's default phext].
     #[arg(long, value_name = "NAME")]
     pub phext: Option<String>,
 }
@@ -148,7 +147,7 @@ pub struct LocalArgs {
     /// else built-in defaults].
     #[arg(long, value_name = "FILE")]
     pub config: Option<PathBuf>,
-    /// Data directory of this machine, with a subdirectory for each node [default: as configured].
+    /// This machine's data directory, with a subdirectory for each node [default: as configured].
     #[arg(long, value_name = "DIR")]
     pub data_dir: Option<PathBuf>,
 }
@@ -167,7 +166,7 @@ pub struct AdminArgs {
 /// The admin key, which may also be read from `admin.key`.
 #[derive(Clone, Debug, Args)]
 pub struct AdminKeyArg {
-    /// Admin key [default: the one in admin.key of the data directory, or that of the context].
+    /// Admin key [default: from admin.key in the data directory, or from the context].
     #[arg(
         long,
         env = "RANCH_ADMIN_KEY",
@@ -181,7 +180,7 @@ pub struct AdminKeyArg {
 impl AdminKeyArg {
     /// Corrects the help for a command that starts servers, which ignores contexts.
     pub fn of_server(key: clap::Arg) -> clap::Arg {
-        key.help("Admin key [default: the one in admin.key of the data directory]")
+        key.help("Admin key [default: from admin.key in the data directory]")
     }
 }
 

@@ -18,7 +18,7 @@ use crate::output;
 pub struct WhoamiArgs {
     #[command(flatten)]
     url: UrlArgs,
-    /// API key of the tenant [default: that of the context, or of the tenant demo of `ranch up`].
+    /// Tenant API key [default: the context's key, or the demo tenant's key under `ranch up`].
     #[arg(long, env = "RANCH_KEY", hide_env_values = true, value_parser = parse_secret)]
     key: Option<Secret>,
     #[command(flatten)]

@@ -26,7 +26,7 @@ pub struct DiffArgs {
     #[arg(long, visible_alias = "as-of", value_name = "REVISION|TIME|AGE")]
     #[arg(value_parser = time::past_moment())]
     at: String,
-    /// The later one [default: now].
+    /// The later revision, time or age [default: now].
     #[arg(long, value_name = "REVISION|TIME|AGE")]
     #[arg(value_parser = time::past_moment())]
     until: Option<String>,

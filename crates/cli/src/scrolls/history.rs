@@ -23,7 +23,7 @@ const DETAILS: [&str; 3] = ["cause", "key_id", "key_label"];
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
   ranch history notes/todo          list revisions, changes, sizes and times
-  ranch read notes/todo --at 17     print the text of a revision
+  ranch read notes/todo --at 17     print a revision's content
   ranch revert notes/todo --at 17   write it again
   ranch history notes/todo --erase  erase all earlier versions, for example of a secret")]
 pub struct HistoryArgs {
@@ -36,8 +36,8 @@ pub struct HistoryArgs {
     /// Show the cause of each change, and the id and label of its key.
     #[arg(long)]
     long: bool,
-    /// Erase all earlier versions permanently, also under other names of a moved scroll, and name
-    /// its copies. The current text stays.
+    /// Erase all earlier versions permanently, even under a moved scroll's other names, and list
+    /// its copies. The current content is kept.
     #[arg(long, conflicts_with = "limit")]
     erase: bool,
     #[command(flatten)]
@@ -57,14 +57,14 @@ pub struct RevertArgs {
     #[arg(value_name = "PATH", value_parser = ranges::parse_selection)]
     #[arg(required_unless_present = "all")]
     at: Option<String>,
-    /// Revision, time or age whose text is written again.
+    /// Revision, time or age to revert to.
     #[arg(long = "at", visible_alias = "as-of", value_name = "REVISION|TIME|AGE")]
     #[arg(value_parser = time::past_moment())]
     moment: String,
-    /// Put back all scrolls that match, and delete those that were created since then.
+    /// Revert all matching scrolls, and delete those created since then.
     #[arg(long, short)]
     recursive: bool,
-    /// Do so in all phexts.
+    /// Revert in all phexts.
     #[arg(long, requires = "recursive", conflicts_with = "phext")]
     all: bool,
     #[command(flatten)]
@@ -82,10 +82,10 @@ struct ExtentArgs {
     #[arg(long, requires = "recursive", value_name = "REVISION|TIME|AGE")]
     #[arg(value_parser = time::past_moment())]
     until: Option<String>,
-    /// Undo only the move, copy, deletion or revert that began after the revision of --at.
+    /// Undo only the move, copy, deletion or revert that began after the --at revision.
     #[arg(long, requires = "recursive", conflicts_with = "until")]
     operation: bool,
-    /// Leave out scrolls whose earlier text was erased or too large to keep.
+    /// Skip scrolls whose earlier content was erased or too large to keep.
     #[arg(long, requires = "recursive")]
     skip_lost: bool,
 }

@@ -17,7 +17,7 @@ use crate::output;
   ranch phexts
   ranch phexts --long")]
 pub struct PhextsArgs {
-    /// Show the number of scrolls, their size and the time of the last change.
+    /// Show the number of scrolls, their size and the last modification time.
     #[arg(long)]
     long: bool,
     /// Maximum number of phexts [default: all].
@@ -28,7 +28,7 @@ pub struct PhextsArgs {
     after: Option<String>,
     #[command(flatten)]
     url: UrlArgs,
-    /// API key of the tenant [default: that of the context, or of the tenant demo of `ranch up`].
+    /// Tenant API key [default: the context's key, or the demo tenant's key under `ranch up`].
     #[arg(long, env = "RANCH_KEY", hide_env_values = true, value_parser = parse_secret)]
     key: Option<Secret>,
 }

@@ -61,20 +61,20 @@ const RELEASE_TIMEOUT: Duration = Duration::from_secs(10);
 The command finds its fencing token in RANCH_LOCK_TOKEN. Each holder gets a higher one.
 The lock is held until all processes of the command have ended. Those that it leaves in the
 background are stopped after 10 seconds.
-Exit status: that of the command, 75 if the lock was not free in time, 76 if it was lost.")]
+Exit status: the command's, 75 if the lock was not free in time, 76 if it was lost.")]
 pub struct LockArgs {
     /// Path of the scroll that represents the lock.
     #[arg(value_parser = Coordinate::parse)]
     name: Coordinate,
-    /// Time after which the lock is free if it is not renewed: seconds, or a period such as `2m`.
+    /// Time after which the lock expires unless it is renewed: seconds, or a period such as `2m`.
     #[arg(long, value_name = "DURATION", default_value_t = 15)]
     #[arg(value_parser = time::seconds(1..=TTL_S_MAX))]
     ttl: u64,
     /// Maximum time to wait for the lock [default: no limit].
     #[arg(long, value_name = "DURATION", value_parser = time::seconds(0..=u32::MAX.into()))]
     wait: Option<u64>,
-    /// Time that the command gets to clean up after SIGTERM, before it is killed [default: no limit
-    /// while it and `ranch lock` run, then 30s].
+    /// Grace period after SIGTERM before the command is killed [default: no limit while it and
+    /// `ranch lock` run, then 30s].
     #[arg(long, value_name = "DURATION", value_parser = time::seconds(0..=TTL_S_MAX))]
     kill_after: Option<u64>,
     #[command(flatten)]

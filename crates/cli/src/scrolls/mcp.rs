@@ -50,13 +50,13 @@ const INTERNAL_ERROR: i32 = -32603;
 /// Arguments of `ranch mcp`.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
-  claude mcp add ranch -- ranch mcp                  with the current context of `ranch login`
+  claude mcp add ranch -- ranch mcp                  with the current login context
   claude mcp add ranch -- ranch mcp --context work
   claude mcp add ranch --env RANCH_KEY=pmb-v1-... -- ranch mcp")]
 pub struct McpArgs {
     #[command(flatten)]
     url: UrlArgs,
-    /// API key of the tenant [default: that of the context, or of the tenant demo of `ranch up`].
+    /// Tenant API key [default: the context's key, or the demo tenant's key under `ranch up`].
     #[arg(long, env = "RANCH_KEY", hide_env_values = true, value_parser = parse_secret)]
     key: Option<Secret>,
 }

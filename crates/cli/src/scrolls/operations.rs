@@ -18,10 +18,10 @@ use crate::output;
 #[derive(Debug, Args)]
 #[command(mut_arg("phext", |phext| phext.hide(true)))]
 pub struct OperationsArgs {
-    /// Wait for the end of this operation.
+    /// Wait for this operation to finish.
     #[arg(long, value_name = "ID", conflicts_with = "cancel")]
     wait: Option<String>,
-    /// End this operation after its current atomic step.
+    /// Cancel this operation after its current atomic step.
     #[arg(long, value_name = "ID")]
     cancel: Option<String>,
     #[command(flatten)]

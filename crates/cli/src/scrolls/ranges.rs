@@ -33,12 +33,12 @@ pub const COPY_EXAMPLES: &str = "Examples:
   ranch mv notes/todo archive/         into a folder
   ranch mv notes/ archive/2026/        the contents of a folder
   ranch mv todo.md archive             into the folder `archive`, if it exists
-  ranch mv a.md b.md --update-links    a note, and the links to it and in it
+  ranch mv a.md b.md --update-links    a note, and the links to and from it
   ranch mv 2.1 7.7                     the folder 2.1, or all coordinates that begin with 2.1
   ranch mv ./2.1 ./7.7                 only the folder
   ranch mv / / --phext a --to-phext b  a whole phext")]
 pub struct MoveArgs {
-    /// Also change the Markdown links to the moved notes and in them, in the same atomic change.
+    /// Also update Markdown links to and from the moved notes, in the same atomic change.
     #[arg(long, conflicts_with = "to_phext")]
     update_links: bool,
     #[command(flatten)]
@@ -48,12 +48,12 @@ pub struct MoveArgs {
 /// Arguments of `ranch cp`, and most of those of `ranch mv`.
 #[derive(Debug, Args)]
 pub struct TransferArgs {
-    /// Scroll, folder, or prefix of coordinates; `/` for the whole phext.
+    /// Scroll, folder or coordinate prefix; `/` for the whole phext.
     from: String,
-    /// New address, or a folder with `/` at its end [default with --to-phext: FROM].
+    /// Destination path, or a folder with a trailing `/` [default with --to-phext: FROM].
     #[arg(required_unless_present = "to_phext", value_parser = windows_paths::parse_target)]
     to: Option<String>,
-    /// Phext of the targets [default: the same phext].
+    /// Destination phext [default: the same phext].
     #[arg(long, value_name = "NAME")]
     to_phext: Option<String>,
     /// Replace existing scrolls.
@@ -70,7 +70,7 @@ pub struct TransferArgs {
 
 #[derive(Debug, Args)]
 pub struct ReportArgs {
-    /// Show what would change, and change nothing.
+    /// Show what would change, without changing anything.
     #[arg(long, short = 'n')]
     dry_run: bool,
 }

@@ -35,14 +35,14 @@ pub struct WriteArgs {
     /// Path or coordinate of the scroll.
     #[arg(value_name = "PATH", value_parser = windows_paths::parse_new_scroll)]
     at: Coordinate,
-    /// New text, or `-` for standard input [default: -]. An empty argument deletes the scroll,
-    /// but empty standard input does not. A text that looks like an option must follow `--`.
+    /// New content, or `-` for standard input [default: -]. An empty argument deletes the scroll,
+    /// but empty standard input does not. Text that looks like an option must follow `--`.
     text: Option<String>,
     /// Store a file of this type, such as `image/png`, which may be empty or hold any bytes
-    /// [default: a text, or a file if the input is not a text and the path has an extension].
+    /// [default: text, or a file if the input is binary and the path has an extension].
     #[arg(long, value_name = "TYPE", value_parser = parse_media_type)]
     media_type: Option<String>,
-    /// Keep the expiry of the scroll that is replaced.
+    /// Keep the existing scroll's expiry.
     #[arg(long, conflicts_with = "ttl")]
     keep_ttl: bool,
     /// Write only if the scroll does not exist.
@@ -51,10 +51,10 @@ pub struct WriteArgs {
     /// Write only if the scroll has this revision.
     #[arg(long, value_name = "N")]
     if_revision: Option<u64>,
-    /// Delete the scroll after these seconds, or a period such as `10m` [default: never].
+    /// Delete the scroll after this many seconds, or a period such as `10m` [default: never].
     #[arg(long, value_name = "DURATION", value_parser = time::seconds(0..=TTL_S_MAX))]
     ttl: Option<u64>,
-    /// Also store standard input that contains a key of Ranch or a private key.
+    /// Store standard input even if it contains a Ranch key or a private key.
     #[arg(long)]
     allow_secrets: bool,
     #[command(flatten)]
@@ -70,17 +70,17 @@ pub struct AppendArgs {
     /// Path or coordinate of the scroll.
     #[arg(value_name = "PATH", value_parser = windows_paths::parse_new_scroll)]
     at: Coordinate,
-    /// Text to append, or `-` for standard input [default: -]. A text that looks like an option
-    /// must follow `--`.
+    /// Text to append, or `-` for standard input [default: -]. Text that looks like an option must
+    /// follow `--`.
     text: Option<String>,
     /// Add a line break first, unless the scroll is empty or ends with one.
     #[arg(long)]
     new_line: bool,
-    /// Delete the scroll after these seconds, or a period such as `10m`; 0 for never [default: keep
-    /// its expiry].
+    /// Delete the scroll after this many seconds, or a period such as `10m`; 0 for never [default:
+    /// keep its expiry].
     #[arg(long, value_name = "DURATION", value_parser = time::seconds(0..=TTL_S_MAX))]
     ttl: Option<u64>,
-    /// Also store standard input that contains a key of Ranch or a private key.
+    /// Store standard input even if it contains a Ranch key or a private key.
     #[arg(long)]
     allow_secrets: bool,
     #[command(flatten)]
@@ -95,7 +95,7 @@ pub struct TouchArgs {
     /// Path or coordinate of the scroll.
     #[arg(value_name = "PATH", value_parser = Coordinate::parse)]
     at: Coordinate,
-    /// Delete the scroll after these seconds, or a period such as `10m`; 0 for never.
+    /// Delete the scroll after this many seconds, or a period such as `10m`; 0 for never.
     #[arg(long, value_name = "DURATION", value_parser = time::seconds(0..=TTL_S_MAX))]
     ttl: u64,
     /// Change the expiry only if the scroll has this revision.
@@ -132,10 +132,10 @@ pub struct DeleteArgs {
   ranch list '1.5.*/3.7.3' --long
   ranch list --deleted --at 10m --long")]
 pub struct ListArgs {
-    /// Folder, or beginning of coordinates, to list; `*` stands for any component.
+    /// Folder or coordinate prefix to list; `*` matches any component.
     #[arg(default_value = "*", value_parser = Pattern::parse)]
     pattern: Pattern,
-    /// Show size, revision and time of the last change.
+    /// Show size, revision and modification time.
     #[arg(long, short)]
     long: bool,
     /// Maximum number of scrolls [default: all].
@@ -145,8 +145,8 @@ pub struct ListArgs {
     #[arg(long, visible_alias = "as-of", value_name = "REVISION|TIME|AGE")]
     #[arg(value_parser = time::past_moment())]
     at: Option<String>,
-    /// List deleted scrolls, with their last revisions and the times of deletion. With --at, only
-    /// those deleted since then.
+    /// List deleted scrolls, with their last revisions and deletion times. With --at, only those
+    /// deleted since then.
     #[arg(long)]
     deleted: bool,
     /// List only what follows this path or coordinate.

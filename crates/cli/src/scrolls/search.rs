@@ -39,13 +39,13 @@ pub struct SearchArgs {
     #[arg(required = true, value_name = "QUERY")]
     query: Vec<String>,
     /// Read the query as plain text, and rank scrolls by any of its words, in any form. If the
-    /// tenant has embeddings, also rank them by their meaning.
+    /// tenant has embeddings, also rank them by semantic similarity.
     #[arg(long, conflicts_with_all = ["regex", "case"])]
     any: bool,
-    /// Language of the query for `--any`, such as `german` or `de` [default: the tenant's].
+    /// Query language for `--any`, such as `german` or `de` [default: the tenant's].
     #[arg(long, value_name = "NAME", requires = "any")]
     language: Option<String>,
-    /// With `--any`, rank only by words, and do not send the query to the model.
+    /// With `--any`, use only full-text search, and do not send the query to the embedding model.
     #[arg(long, requires = "any")]
     no_meaning: bool,
     /// With `--any`, omit scrolls whose similarity to the query is lower. The tenant needs
@@ -55,13 +55,13 @@ pub struct SearchArgs {
     /// Search for a regular expression.
     #[arg(long)]
     regex: bool,
-    /// Search only the texts, and not the titles (the last parts of the paths).
+    /// Search only content, not titles (the last path components).
     #[arg(long, conflicts_with = "any")]
     no_titles: bool,
     /// Distinguish case and accents.
     #[arg(long)]
     case: bool,
-    /// Folder, or beginning of coordinates, to search; `*` and `**` are wildcards.
+    /// Folder or coordinate prefix to search; `*` and `**` are wildcards.
     #[arg(long = "in", value_name = "PATTERN", value_parser = Pattern::parse)]
     pattern: Option<Pattern>,
     /// Order of the results.
@@ -72,10 +72,10 @@ pub struct SearchArgs {
     limit: u64,
     #[command(flatten)]
     url: UrlArgs,
-    /// API key of the tenant [default: that of the context, or of the tenant demo of `ranch up`].
+    /// Tenant API key [default: the context's key, or the demo tenant's key under `ranch up`].
     #[arg(long, env = "RANCH_KEY", hide_env_values = true, value_parser = parse_secret)]
     key: Option<Secret>,
-    /// Name of the phext [default: all phexts].
+    /// Phext name [default: all phexts].
     #[arg(long, value_name = "NAME")]
     phext: Option<String>,
 }
@@ -86,9 +86,9 @@ enum Order {
     Rank,
     /// By phext and coordinate.
     Coordinate,
-    /// Last change first.
+    /// Most recently changed first.
     Newest,
-    /// With `--any`, by meaning alone.
+    /// With `--any`, by semantic similarity alone.
     Similarity,
 }
 

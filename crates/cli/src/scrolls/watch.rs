@@ -21,33 +21,33 @@ const WHAT: &str = "watching for changes";
 #[command(after_help = "Examples:
   ranch watch                          all changes from now on
   ranch watch notes/ --phext journal   changes below a path
-  ranch watch --from 0 --json --texts  all scrolls with their texts, then changes
+  ranch watch --from 0 --json --texts  all scrolls with their content, then changes
 
 Each line has the revision, `write` or `delete`, the phext, the path and the size in bytes. With
 --json, each line is an object.")]
 pub struct WatchArgs {
-    /// Folder, or beginning of coordinates, to watch; `*` stands for any component.
+    /// Folder or coordinate prefix to watch; `*` matches any component.
     #[arg(default_value = "*", value_parser = Pattern::parse)]
     pattern: Pattern,
     /// Begin after this revision, or the `cursor` of a change; 0 begins with all scrolls [default:
     /// the current revision].
     #[arg(long, value_name = "REVISION")]
     from: Option<Cursor>,
-    /// Include changes that later ones have replaced, as far as the history has them.
+    /// Include superseded changes that are still in the history.
     #[arg(long)]
     every: bool,
-    /// End after this number of changes [default: never].
+    /// Exit after this many changes [default: never].
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     limit: Option<u64>,
-    /// Include texts of up to 1 MiB.
+    /// Include text content up to 1 MiB.
     #[arg(long, requires = "json")]
     texts: bool,
     #[command(flatten)]
     url: UrlArgs,
-    /// API key of the tenant [default: that of the context, or of the tenant demo of `ranch up`].
+    /// Tenant API key [default: the context's key, or the demo tenant's key under `ranch up`].
     #[arg(long, env = "RANCH_KEY", hide_env_values = true, value_parser = parse_secret)]
     key: Option<Secret>,
-    /// Name of the phext [default: all phexts].
+    /// Phext name [default: all phexts].
     #[arg(long, value_name = "NAME")]
     phext: Option<String>,
 }

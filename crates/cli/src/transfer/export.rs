@@ -56,10 +56,10 @@ const BUFFER_BYTES: usize = 256 << 10;
   ranch export old.jsonl --as-of 2h
   ranch export notes/ --at notes/        every scroll below notes/ as a file in a folder
 
-Phext text cannot hold files, or texts at names such as notes/todo. An export to journal.phext
+Phext text cannot hold files, or scrolls at paths such as notes/todo. An export to journal.phext
 writes them to journal.named-scrolls.jsonl, and `ranch import journal.phext` reads both.")]
 pub struct ExportArgs {
-    /// Output file, folder (with a `/` at the end), or `-` for standard output. A regular file is
+    /// Output file, folder (with a trailing `/`), or `-` for standard output. A regular file is
     /// replaced once the export is complete. Pipes, devices and symlinks are written through.
     #[arg(default_value = "-", value_parser = local_path())]
     file: PathBuf,
@@ -70,14 +70,14 @@ pub struct ExportArgs {
     #[arg(long, value_name = "REVISION|TIME|AGE")]
     #[arg(value_parser = time::past_moment())]
     as_of: Option<String>,
-    /// Output format; no second file is written then [default: phext, or jsonl for a file named
+    /// Output format; if set, no second file is written [default: phext, or jsonl for a file named
     /// *.jsonl].
     #[arg(long)]
     format: Option<Format>,
-    /// Also replace files of a folder that have been edited there.
+    /// Replace files in a folder even if they were edited locally.
     #[arg(long)]
     overwrite: bool,
-    /// Export even if there are no scrolls, and replace an earlier export by an empty one.
+    /// Export even if there are no scrolls, and replace an earlier export with an empty one.
     #[arg(long)]
     allow_empty: bool,
     #[command(flatten)]

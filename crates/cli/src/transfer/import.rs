@@ -52,7 +52,7 @@ use report::Report;
   ranch import phexts/           every *.phext, each into a phext of its name
   ranch import will.tar          everything that `ranch tenant archive will` wrote
   ranch import todo.md --at notes/todo
-                                 a text or a file as one scroll
+                                 a text or binary file as one scroll
   ranch import notes/ --at notes/
                                  every file of a folder, at its path: notes/2026/todo.md
 
@@ -61,21 +61,21 @@ With the admin key, whole tenants are imported; a stopped import can be repeated
   ranch import tenants.json      an SQ installation: tenants, keys, quotas and phexts; also in TOML
   ranch import data/             phexts without a tenants file go to tenant `default`")]
 pub struct ImportArgs {
-    /// Phext file, archive, directory of their files, folder of notes, tenants file of SQ, or `-`
-    /// for phext text from standard input.
+    /// Phext file, archive, directory of such files, notes folder, SQ tenants file, or `-` for
+    /// phext text from standard input.
     path: PathBuf,
     /// Store a file as the scroll at this coordinate, or the files of a folder below this path.
     #[arg(long, value_name = "COORDINATE", value_parser = parse_target, conflicts_with = "format")]
     #[arg(visible_alias = "path")]
     at: Option<String>,
-    /// Import a folder file by file, even if it has phext files. Let --replace delete texts of any
-    /// name, not only files and documents such as *.md.
+    /// Import a folder file by file, even if it has phext files. Let --replace delete text scrolls
+    /// with any name, not only files and documents such as *.md.
     #[arg(long, conflicts_with = "format")]
     texts: bool,
-    /// Format of the file [default: by its name; phext for standard input].
+    /// File format [default: from the file name; phext for standard input].
     #[arg(long)]
     format: Option<Format>,
-    /// Also store files and scrolls that contain a key of Ranch or a private key.
+    /// Store files and scrolls even if they contain a Ranch key or a private key.
     #[arg(long)]
     allow_secrets: bool,
     #[command(flatten)]
@@ -97,17 +97,17 @@ pub struct ImportArgs {
 #[expect(clippy::struct_excessive_bools, reason = "each is a flag")]
 struct Policy {
     /// Replace scrolls that differ, and delete none. Without this flag or --replace, they are kept
-    /// and reported. Of an exported folder, only the files that you have changed count.
+    /// and reported. In an exported folder, only the files that you have changed count.
     #[arg(long, conflicts_with = "replace")]
     update: bool,
-    /// Replace scrolls that differ, and delete scrolls that the files lack. Of an exported folder,
-    /// only the files that you have changed or deleted count.
+    /// Replace scrolls that differ, and delete scrolls that are missing from the files. In an
+    /// exported folder, only the files that you have changed or deleted count.
     #[arg(long)]
     replace: bool,
     /// Let --replace delete the scrolls of a phext whose files are empty.
     #[arg(long, requires = "replace")]
     allow_empty: bool,
-    /// Show what would be stored, changed and deleted, and change nothing.
+    /// Show what would be stored, changed and deleted, without changing anything.
     #[arg(long)]
     dry_run: bool,
 }

@@ -38,16 +38,16 @@ pub use service::supervisor;
 #[command(after_help = "Examples:
   ranch sync vault notes/            sync the folder with the scrolls below notes/
   ranch sync vault --dry-run         show what the next sync would do
-  ranch sync vault --status          show what waits, and the conflict copies
+  ranch sync vault --status          show pending changes and conflict copies
   ranch sync vault --watch           keep syncing as files and scrolls change
-  ranch sync vault --install         keep syncing in the background, also after a restart
+  ranch sync vault --install         keep syncing in the background, even after a restart
   ranch sync copy notes/ --init      create the folder, and download the scrolls
 
-Changes of different lines, properties or JSON members are merged. Otherwise, your version becomes a
-conflict copy beside the file. Removed and replaced files stay in FOLDER/.ranch-sync/trash for 30
-days. FOLDER/.ranchignore lists files to leave out, in the syntax of .gitignore.
+Changes to different lines, properties or JSON members are merged. Otherwise, your version becomes a
+conflict copy next to the file. Removed and replaced files stay in FOLDER/.ranch-sync/trash for 30
+days. FOLDER/.ranchignore lists files to leave out, in .gitignore syntax.
 
-Keys and data directories of Ranch are never uploaded. Private files such as .env, and downloads of
+Ranch keys and data directories are never uploaded. Private files such as .env, and downloads of
 programs such as plugins, need a rule with ! in .ranchignore, which the first run shows.
 
 With --json, each line is an object for one event.
@@ -66,30 +66,30 @@ pub struct SyncArgs {
     #[arg(long, conflicts_with = "dry_run")]
     watch: bool,
     /// Sync once, and then keep syncing in a background service: a systemd user unit, a launchd
-    /// agent or a scheduled task. Needs a context of `ranch login`.
+    /// agent or a scheduled task. Needs a context from `ranch login`.
     #[arg(long, conflicts_with_all = ["watch", "dry_run", "status"])]
     install: bool,
-    /// Stop and remove the background service of the folder. The files stay.
+    /// Stop and remove the folder's background service. The files are kept.
     #[arg(long, conflicts_with_all = ["install", "watch", "dry_run", "status", "init"])]
     #[arg(conflicts_with_all = ["allow_deletions", "undo_deletions", "reconnect"])]
     uninstall: bool,
-    /// Show what would change, and change nothing.
+    /// Show what would change, without changing anything.
     #[arg(long)]
     dry_run: bool,
-    /// Show whether the folder is in step, what waits, and its conflict copies. Changes nothing,
-    /// and also works while another sync runs.
+    /// Show whether the folder is in sync, with its pending changes and conflict copies. Changes
+    /// nothing, and works even while another sync runs.
     #[arg(long, conflicts_with_all = ["watch", "dry_run", "init", "reconnect"])]
     #[arg(conflicts_with_all = ["allow_deletions", "undo_deletions"])]
     status: bool,
-    /// Start with a folder that is missing or empty, although it may be an unmounted disk.
+    /// Start with a folder that is missing or empty, even though it may be an unmounted disk.
     #[arg(long, conflicts_with = "dry_run")]
     init: bool,
-    /// Repeat changes on the other side, even if a large share of the files was deleted, emptied,
-    /// made unreadable or set back.
+    /// Apply changes to the other side, even if a large share of the files was deleted, emptied,
+    /// made unreadable or rolled back.
     #[arg(long, visible_alias = "allow-changes", conflicts_with = "undo_deletions")]
     allow_deletions: bool,
-    /// Bring back the files that were deleted on one side since the last sync, and those whose
-    /// change has stopped the sync.
+    /// Restore the files that were deleted on one side since the last sync, and those whose changes
+    /// stopped the sync.
     #[arg(long, visible_alias = "undo-changes")]
     undo_deletions: bool,
     /// Continue with another tenant, prefix or phext, or with a restored tenant. Deletes nothing,

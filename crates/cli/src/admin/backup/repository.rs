@@ -16,7 +16,7 @@ pub const CONSOLE: Console =
 
 #[derive(Debug, Args)]
 pub struct RepositoryArgs {
-    /// File with the key of encrypted backups, from `ranch backup --new-key`.
+    /// Encryption key file, from `ranch backup --new-key`.
     #[arg(long, value_name = "FILE")]
     encryption_key_file: Option<PathBuf>,
 }

@@ -30,21 +30,21 @@ const REVOCATIONS: &str =
 If a restore is interrupted, run it again. Until then, pruning keeps its backup.")]
 #[expect(clippy::struct_excessive_bools, reason = "each is a flag")]
 pub struct RestoreArgs {
-    /// Directory of the backups, or `s3://BUCKET/PREFIX`.
+    /// Backup directory, or `s3://BUCKET/PREFIX`.
     #[arg(value_parser = location())]
     dir: Location,
-    /// Name of the backup [default: that of an unfinished restore, or else the newest, if all are
-    /// of one ranch].
+    /// Backup name [default: the one used by an unfinished restore, else the newest if all are from
+    /// one ranch].
     #[arg(long, value_name = "NAME")]
     backup: Option<String>,
     /// Restore only this tenant; the ranch may have others.
     #[arg(long, value_name = "ID", value_parser = parse_tenant_id)]
     tenant: Option<String>,
-    /// Id of the tenant in this ranch [default: its id in the backup]. A tenant with another id
-    /// gets a new key instead of those in the backup.
+    /// Tenant id in this ranch [default: its id in the backup]. A tenant with another id gets a new
+    /// key instead of those in the backup.
     #[arg(long = "as", value_name = "NEW", requires = "tenant", value_parser = parse_tenant_id)]
     new: Option<String>,
-    /// Write and delete scrolls of the existing tenant until they are as in the backup. Its keys,
+    /// Write and delete scrolls of the existing tenant until they match the backup. Its keys,
     /// settings, history and watchers stay. After a loss, only add what is missing or newer.
     #[arg(long, requires = "tenant")]
     in_place: bool,
@@ -61,7 +61,7 @@ pub struct RestoreArgs {
     /// Restore tenants as they were after a loss, instead of their last complete copies.
     #[arg(long)]
     accept_loss: bool,
-    /// Give up the unfinished restores of --tenant, or of all tenants, so that pruning may remove
+    /// Abandon the unfinished restores of --tenant, or of all tenants, so that pruning may remove
     /// their backups. This changes no scroll.
     #[arg(long, conflicts_with_all = ["backup", "dry_run", "accept_loss", "include_expiring"])]
     abandon: bool,

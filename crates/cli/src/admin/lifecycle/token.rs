@@ -20,7 +20,7 @@ pub struct TokenArgs {
     /// Number of machines that may join with the token.
     #[arg(long, default_value_t = 1)]
     uses: u32,
-    /// Validity of the token in seconds.
+    /// Token lifetime in seconds.
     #[arg(long, default_value_t = 3600, value_parser = time::seconds(0..=u64::MAX))]
     lifetime_s: u64,
     /// Revoke all tokens instead of creating one.

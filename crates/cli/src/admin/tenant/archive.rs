@@ -23,7 +23,7 @@ use crate::transfer::file_name;
   ranch tenant archive will - | zstd > will.tar.zst
   ranch import will.tar                       create the tenant again, in any ranch")]
 pub struct ArchiveArgs {
-    /// Id of the tenant, which may be disabled.
+    /// Tenant id; the tenant may be disabled.
     #[arg(value_parser = parse_tenant_id)]
     id: String,
     /// Output file, or `-` for standard output [default: ID.tar]. Pipes, devices and symlinks are

@@ -28,7 +28,7 @@ pub(super) const EXCLUDED: &str = "embeddings_exclude";
   ranch tenant set will --home-zone house
   ranch tenant set will --embeddings on --embeddings-exclude private/")]
 pub struct SetArgs {
-    /// Id of the tenant.
+    /// Tenant id.
     #[arg(value_parser = parse_tenant_id)]
     id: String,
     /// Storage quota in MB (2^20 bytes), or `none` for no limit.
@@ -43,25 +43,26 @@ pub struct SetArgs {
     /// Share of a busy node relative to other tenants, from 1 to 1000.
     #[arg(long, value_name = "N")]
     weight: Option<u32>,
-    /// Default language of searches, such as `german` or `de`.
+    /// Default search language, such as `german` or `de`.
     #[arg(long, value_name = "NAME")]
     language: Option<String>,
     /// Zone whose nodes lead the tenant's shard, or `none`. The tenant may move to another shard.
     #[arg(long, value_name = "ZONE|none")]
     home_zone: Option<Limit<String>>,
-    /// Search by meaning. With `on`, nodes send the texts and questions of the tenant to the model
-    /// of `[embeddings]`. `off` deletes the vectors.
+    /// Semantic search. With `on`, nodes send the tenant's content and queries to the model in
+    /// `[embeddings]`. `off` deletes the vectors.
     #[arg(long, value_name = "on|off", hide_possible_values = true)]
     #[arg(value_parser = BoolishValueParser::new())]
     embeddings: Option<bool>,
-    /// Add a rule for scrolls that the model never gets: `[PHEXT:]PATTERN`. May be repeated.
+    /// Add a rule for scrolls that are never sent to the embedding model: `[PHEXT:]PATTERN`. May be
+    /// repeated.
     #[arg(long, value_name = "RULE", value_parser = scope::parse)]
     embeddings_exclude: Vec<scope::Rules>,
     /// Remove such a rule. May be repeated.
     #[arg(long, value_name = "RULE", value_parser = scope::parse)]
     #[arg(conflicts_with = "embeddings_exclude")]
     embeddings_include: Vec<scope::Rules>,
-    /// Time for which earlier versions are kept, such as `12h` or `30d`.
+    /// Retention period for earlier versions, such as `12h` or `30d`.
     #[arg(long, value_name = "PERIOD", value_parser = parse_retention)]
     history: Option<u64>,
     /// Behaviour of `insert` and `select`.
@@ -80,7 +81,7 @@ pub struct SetArgs {
   ranch tenant quota will 512
   ranch tenant quota will none")]
 pub struct QuotaArgs {
-    /// Id of the tenant.
+    /// Tenant id.
     #[arg(value_parser = parse_tenant_id)]
     id: String,
     /// Storage quota in MB (2^20 bytes), or `none` for no limit.
@@ -95,7 +96,7 @@ pub struct QuotaArgs {
 #[command(after_help = "Example:
   ranch tenant archive will && ranch tenant purge will --yes")]
 pub struct PurgeArgs {
-    /// Id of the tenant.
+    /// Tenant id.
     #[arg(value_parser = parse_tenant_id)]
     id: String,
     /// Confirm the deletion, which cannot be undone.

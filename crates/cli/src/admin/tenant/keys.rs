@@ -21,9 +21,9 @@ use crate::{output, time};
 /// Subcommands of `ranch tenant key`.
 #[derive(Debug, Subcommand)]
 pub enum KeyCommand {
-    /// Create a key for a tenant and print it, which is shown only once.
+    /// Create and print a tenant key, which is shown only once.
     Add(AddArgs),
-    /// List the keys of a tenant by their ids.
+    /// List a tenant's keys by id.
     List(TenantArgs),
     /// Revoke a key; every router rejects it within a second.
     Revoke(RevokeArgs),
@@ -39,10 +39,10 @@ pub enum KeyCommand {
 
 To replace a key without interruption: add a new one, distribute it, then revoke the old one.")]
 pub struct AddArgs {
-    /// Id of the tenant.
+    /// Tenant id.
     #[arg(value_parser = parse_tenant_id)]
     id: String,
-    /// Permissions of the key.
+    /// Key permissions.
     #[arg(long, value_enum, default_value = "rw")]
     role: Role,
     /// Limit the key to some scrolls: `[PHEXT:]PATTERN[:ro]`, or JSON. May be repeated. Without a
@@ -55,7 +55,7 @@ pub struct AddArgs {
     /// Expiry as a date, a time, or a period from now such as `30d` [default: never].
     #[arg(long, value_name = "TIME|PERIOD", value_parser = time::future_moment())]
     expires_at: Option<String>,
-    /// Key to use instead of a generated one, of at least 16 characters.
+    /// Key to use instead of a generated one; at least 16 characters.
     #[arg(long, value_name = "KEY", value_parser = parse_secret)]
     tenant_key: Option<Secret>,
     #[command(flatten)]
@@ -69,7 +69,7 @@ enum Role {
     Rw,
     /// Read only.
     Ro,
-    /// Read the metrics of the whole ranch and nothing else.
+    /// Read cluster-wide metrics and nothing else.
     Metrics,
 }
 
@@ -79,10 +79,10 @@ enum Role {
   ranch tenant key list will
   ranch tenant key revoke will k-1a2b3c4d")]
 pub struct RevokeArgs {
-    /// Id of the tenant.
+    /// Tenant id.
     #[arg(value_parser = parse_tenant_id)]
     id: String,
-    /// Id of the key, as listed.
+    /// Key id, as listed.
     key_id: String,
     #[command(flatten)]
     admin: AdminArgs,

@@ -22,7 +22,7 @@ use crate::output;
 Afterwards, backups treat the tenant as complete, so pruning can remove its copies from before the
 recovery. To get lost scrolls back, restore the tenant instead. See docs/how-to/recovery.md.")]
 pub struct AcceptLossArgs {
-    /// Ids of the tenants.
+    /// Tenant ids.
     #[arg(value_name = "ID", value_parser = parse_tenant_id, required_unless_present = "all")]
     ids: Vec<String>,
     /// Accept the losses of all marked tenants.

@@ -16,10 +16,10 @@ use crate::output;
   ranch tenant move will --shard 2 --wait
   ranch tenant move will --cancel
 
-The tenant's requests wait briefly at the end of the move. It then stays on that shard, also when
+The tenant's requests wait briefly at the end of the move. It then stays on that shard, even when
 shards are added. `ranch status` shows the progress.")]
 pub struct MoveArgs {
-    /// Id of the tenant.
+    /// Tenant id.
     #[arg(value_parser = parse_tenant_id)]
     id: String,
     /// Shard to move to.

@@ -17,7 +17,7 @@ use crate::{output, time};
   ranch tenant top
   ranch tenant top --seconds 10 --json | jq -r '.tenants[0].tenant_id'")]
 pub struct TopArgs {
-    /// Length of the measurement, from 1 to 30.
+    /// Measurement duration, from 1 to 30.
     #[arg(long, value_name = "N", default_value_t = 2, value_parser = time::seconds(1..=30))]
     seconds: u64,
     /// Maximum number of tenants to show.

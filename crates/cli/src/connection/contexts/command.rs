@@ -17,14 +17,14 @@ pub enum ContextCommand {
     /// Make a context the current one, which commands use by default.
     #[command(visible_alias = "switch")]
     Use(NameArg),
-    /// Remove a context with its key from this machine; the key stays valid.
+    /// Remove a context and its key from this machine; the key stays valid.
     #[command(visible_alias = "rm")]
     Remove(NameArg),
 }
 
 #[derive(Debug, Args)]
 pub struct NameArg {
-    /// Name of the context, as listed.
+    /// Context name, as listed.
     name: String,
 }
 

@@ -22,18 +22,19 @@ use crate::{output, time};
   ranch read notes/todo --phext journal
   ranch read pictures/horse.png > horse.png
   ranch read videos/ride.mp4 --output ride.mp4
-  ranch read notes/todo --at '2026-01-02 15:30'      in the time zone of this machine
+  ranch read notes/todo --at '2026-01-02 15:30'      in the local time zone
   ranch read notes/todo --at 2026-01-02T03:04:05Z")]
 pub struct ReadArgs {
     /// Path or coordinate of the scroll.
     #[arg(value_name = "PATH", value_parser = Coordinate::parse)]
     at: Coordinate,
-    /// Print the text of this revision, time or age, such as `10m` [default: the current text].
+    /// Print the content as of this revision, time or age, such as `10m` [default: the current
+    /// content].
     #[arg(long = "at", visible_alias = "as-of", value_name = "REVISION|TIME|AGE")]
     #[arg(value_parser = time::past_moment())]
     moment: Option<String>,
-    /// Replace this file instead of printing. Only the parts that it lacks are downloaded, and the
-    /// same command continues an interrupted download.
+    /// Replace this file instead of printing. Only missing parts are downloaded, and repeating the
+    /// command resumes an interrupted download.
     #[arg(long, short, value_name = "FILE", value_parser = local_path())]
     output: Option<PathBuf>,
     #[command(flatten)]
