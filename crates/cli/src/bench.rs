@@ -20,7 +20,7 @@ mod temporary_tenants;
 use std::sync::Arc;
 use std::time::Duration;
 
-use clap::{Args, ValueEnum};
+use clap::{Parser, ValueEnum};
 use ranch_platform::plural::counted;
 use ranch_proto::Coordinate;
 use ranch_proto::api_key::Secret;
@@ -37,7 +37,7 @@ use run::Interval;
 use temporary_tenants::TemporaryTenants;
 
 /// Arguments of `ranch bench`.
-#[derive(Debug, Args)]
+#[derive(Debug, Parser)]
 #[command(after_help = "Examples:
   ranch bench --mode write --clients 64 --size 1024
   ranch bench --mode read --rate 5000 --json

@@ -98,21 +98,15 @@ impl Comparison {
 mod tests {
     use std::time::Duration;
 
-    use clap::Parser;
+    use clap::Parser as _;
 
     use super::super::load::Measurements;
     use super::super::{BenchArgs, TargetKind};
     use super::*;
 
-    #[derive(Parser)]
-    struct Args {
-        #[command(flatten)]
-        bench: BenchArgs,
-    }
-
     #[test]
     fn ratios_are_taken_within_rounds() {
-        let args = Args::parse_from(["bench"]).bench;
+        let args = BenchArgs::parse_from(["bench"]);
         let report = |target, writes| {
             let mut measurements = Measurements::new();
             measurements.writes.record_n(1_000, writes).unwrap();

@@ -229,7 +229,7 @@ mod tests {
 
     #[test]
     fn an_interval_has_one_row_for_each_kind_of_request() {
-        let args = Args::parse_from(["bench", "--key", "k"]).bench;
+        let args = BenchArgs::parse_from(["bench", "--key", "k"]);
         let mut measurements = Measurements::new();
         measurements.writes.record(1_500).unwrap();
         measurements.failures.insert("429 too many".to_owned(), 2);
@@ -241,11 +241,5 @@ mod tests {
         assert!(lines[0].trim_start().starts_with("10 write"), "{rows}");
         assert_eq!(lines[1].trim_start(), "10 FAILED 2 x 429 too many");
         assert!(lines[2].ends_with("withheld the processor for 140 ms (steal)"), "{rows}");
-    }
-
-    #[derive(clap::Parser)]
-    struct Args {
-        #[command(flatten)]
-        bench: BenchArgs,
     }
 }

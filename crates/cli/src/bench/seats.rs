@@ -28,19 +28,13 @@ pub fn seats(args: &BenchArgs, addresses: usize) -> impl Iterator<Item = Seat> {
 
 #[cfg(test)]
 mod tests {
-    use clap::Parser;
+    use clap::Parser as _;
 
     use super::*;
 
-    #[derive(Parser)]
-    struct Args {
-        #[command(flatten)]
-        bench: BenchArgs,
-    }
-
     /// Counts the clients of each tenant at each of three addresses.
     fn counts(options: &str) -> Vec<[usize; 3]> {
-        let args = Args::parse_from(format!("bench {options}").split(' ')).bench;
+        let args = BenchArgs::parse_from(format!("bench {options}").split(' '));
         let mut counts = vec![[0; 3]; args.tenants.unwrap() as usize];
         for seat in seats(&args, 3) {
             counts[seat.tenant][seat.address] += 1;
