@@ -91,6 +91,7 @@ impl UrlArgs {
 
     /// Returns these arguments with the address of the local ranch, unless an address was given.
     /// Another machine is never chosen implicitly, because it would receive the key.
+    #[must_use]
     pub fn or_local(&self, local: &LocalConfig) -> Self {
         let url = local.router_url();
         if self.url.is_some() || !is_url_of_this_machine(&url) {
