@@ -39,8 +39,8 @@ fn plan(mode: Mode, rate: Option<u32>) -> Arc<Plan> {
         keys: 10,
         texts: vec![Bytes::from_static(b"x"); TEXTS],
         warmup: Duration::ZERO,
-        measured: Duration::from_millis(100),
-        interval: Duration::from_millis(100),
+        measured: Duration::from_secs(1),
+        interval: Duration::from_secs(1),
         rate,
     })
 }
@@ -90,7 +90,7 @@ async fn a_closed_loop_counts_what_succeeds_and_what_fails() {
 async fn a_mixed_load_keeps_its_share_of_reads() {
     let memory = Memory::default();
     let clients = fill(&plan(Mode::Mixed, None), vec![memory], 1).await.unwrap();
-    let measurements = measurements_of(&plan(Mode::Mixed, Some(10_000)), clients).await;
+    let measurements = measurements_of(&plan(Mode::Mixed, Some(1_000)), clients).await;
     let share = measurements.reads.len() as f64
         / (measurements.reads.len() + measurements.writes.len()) as f64;
     assert!((0.7..0.9).contains(&share), "{share} of the requests read");
@@ -99,20 +99,21 @@ async fn a_mixed_load_keeps_its_share_of_reads() {
 #[tokio::test]
 async fn an_open_loop_keeps_its_rate() {
     let clients = vec![Memory::default(); 4];
-    let measurements = measurements_of(&plan(Mode::Write, Some(1_000)), clients).await;
-    assert_eq!(measurements.writes.len(), 100, "1000 a second for 100 ms");
+    let measurements = measurements_of(&plan(Mode::Write, Some(100)), clients).await;
+    assert_eq!(measurements.writes.len(), 100, "100 a second");
 }
 
 #[tokio::test]
 async fn intervals_add_up_to_the_whole_run() {
-    let mut plan = Arc::into_inner(plan(Mode::Write, Some(1_000))).unwrap();
-    plan.interval = Duration::from_millis(40);
+    let mut plan = Arc::into_inner(plan(Mode::Write, Some(20))).unwrap();
+    // The last interval must outlast any stall, which would merge it with the one before.
+    (plan.measured, plan.interval) = (Duration::from_secs(5), Duration::from_secs(2));
     let intervals = intervals_of(&Arc::new(plan), vec![Memory::default(); 4]).await;
     let at: Vec<_> = intervals
         .iter()
         .map(|interval| (interval.from.as_millis(), interval.took.as_millis()))
         .collect();
-    assert_eq!(at, [(0, 40), (40, 40), (80, 20)]);
+    assert_eq!(at, [(0, 2_000), (2_000, 2_000), (4_000, 1_000)]);
     assert_eq!(
         intervals.iter().map(|interval| interval.measurements.writes.len()).sum::<u64>(),
         100
