@@ -67,7 +67,7 @@ export class Completion {
 		this.#show(named);
 		if (typed.length < 2 || named.length === ROWS_MAX) return;
 		const timer = window.setTimeout(async () => {
-			const aliased = await this.#names.findAliases([typed]);
+			const aliased = await this.#names.findAliases([typed]).catch(() => []);
 			if (timer === this.#timer && isCurrent())
 				this.#show([...named, ...aliased].slice(0, ROWS_MAX));
 		}, ALIASES_MS);

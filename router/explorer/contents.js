@@ -305,10 +305,14 @@ export class Contents {
 		if (!wanted.length) return;
 		for (const {group} of wanted) this.titles.set(group, '');
 		const ops = wanted.map(({group}) => ({op: 'read', p: this.p, c: group}));
-		const {results} = await this.#client.json('batch', {
+		const reading = this.#client.json('batch', {
 			method: 'POST',
 			headers: {'Content-Type': 'application/json'},
 			body: JSON.stringify({ops})
+		});
+		const {results} = await reading.catch(error => {
+			for (const {group} of wanted) this.titles.delete(group);
+			throw error;
 		});
 		for (const [i, {group}] of wanted.entries()) {
 			const line = (results[i]?.text ?? '').split('\n').find((/** @type {string} */ l) => l.trim());

@@ -9,6 +9,8 @@ const PATHS_MAX = 200_000;
 const PAGE = 20_000;
 /** Notes that are read to find an alias, and the characters of the aliases in one search. */
 const [ALIASED_MAX, WANTED_LENGTH_MAX] = [20, 250];
+/** Maximum requests for one alias search, if the server runs out of time. */
+const SEARCH_PAGES_MAX = 5;
 /** All paths are listed after this coordinate. */
 const LAST_COORDINATE = show(Array(9).fill(4_294_967_295));
 
@@ -92,8 +94,8 @@ export class Names {
 	/** Asks the server for the paths that a link may mean. @param {string} path */
 	async lookUp(path) {
 		if (this.#asked.has(path)) return;
-		this.#asked.add(path);
 		await this.#list(`/**/${encode(nameOf(path))}*`, {limit: 100});
+		this.#asked.add(path);
 	}
 
 	/** @param {string} pattern @param {{ after?: string, limit: number }} params */
@@ -232,23 +234,26 @@ export class Names {
 	async findAliases(texts) {
 		const {p} = this;
 		const params = {p, re: propertyPattern('alias(?:es)?', texts), limit: ALIASED_MAX};
-		try {
-			/** @type {{ results: Result[] }} */
-			const {results} = await this.#client.json('search', {params});
-			const ops = results.map(({coordinate: c}) => ({op: 'read', p, c}));
-			const body = JSON.stringify({ops});
-			const read = ops.length && (await this.#client.json('batch', {method: 'POST', body}));
-			const aliases = await Promise.all(
-				ops.map((_, i) => aliasesOf(this.#client, read.results[i].text ?? ''))
-			);
-			return ops.flatMap(({c: address}, i) =>
-				(aliases[i] ?? [])
-					.filter(alias => texts.some(text => fold(alias).includes(fold(text))))
-					.map(alias => ({address, alias}))
-			);
-		} catch {
-			return [];
+		/** @type {Result[]} */
+		const results = [];
+		let after = '';
+		for (let page = 0; page < SEARCH_PAGES_MAX; page += 1) {
+			const answer = await this.#client.json('search', {params: {...params, after}});
+			results.push(...answer.results);
+			after = answer.next;
+			if (!after || answer.complete !== false) break;
 		}
+		const ops = results.slice(0, ALIASED_MAX).map(({coordinate: c}) => ({op: 'read', p, c}));
+		const body = JSON.stringify({ops});
+		const read = ops.length && (await this.#client.json('batch', {method: 'POST', body}));
+		const aliases = await Promise.all(
+			ops.map((_, i) => aliasesOf(this.#client, read.results[i].text ?? ''))
+		);
+		return ops.flatMap(({c: address}, i) =>
+			(aliases[i] ?? [])
+				.filter(alias => texts.some(text => fold(alias).includes(fold(text))))
+				.map(alias => ({address, alias}))
+		);
 	}
 
 	/** Looks for each name once. Returns whether it has found an alias. @param {string[]} paths */
@@ -259,8 +264,9 @@ export class Names {
 			length += path.length + 1;
 			return length <= WANTED_LENGTH_MAX;
 		});
-		for (const path of wanted) this.#aliases.set(fold(path), []);
 		const found = wanted.length ? await this.findAliases(wanted) : [];
+		// Only now, because a failed or pending search does not show that there is no alias.
+		for (const path of wanted) this.#aliases.set(fold(path), []);
 		for (const {alias, address} of found)
 			this.#aliases.set(fold(alias), [address, ...(this.#aliases.get(fold(alias)) ?? [])]);
 		return found.length > 0;

@@ -158,7 +158,9 @@ export class SearchView {
 	/** @param {string} q @param {string} p @param {AbortSignal} signal */
 	async #showAliases(q, p, signal) {
 		await new Promise(resolve => setTimeout(resolve, ALIASES_MS));
-		const found = signal.aborted ? [] : await this.#app.names(p).findAliases([q]);
+		if (signal.aborted) return;
+		const names = this.#app.names(p);
+		const found = await names.findAliases([q]).catch(() => []);
 		const rows = found.slice(0, NAMES_MAX).map(({address, alias}) => {
 			const place = h('bdi', {class: 'place'}, `alias of ${address}`);
 			const href = this.#app.href(p, address);

@@ -3,7 +3,7 @@
 
 import {encode, links, titleOf} from './address.js';
 import {Refusal} from './client.js';
-import {button, failed, h, replace} from './dom.js';
+import {button, failed, h, RETRY_MS, replace} from './dom.js';
 import {excerpt, slug, withoutComments} from './excerpt.js';
 import {Footnotes} from './footnotes.js';
 import {build, isMarkdown, pieces} from './markdown.js';
@@ -43,6 +43,7 @@ export class TextView {
 	#adding = Promise.resolve();
 	/** @type {{ link: HTMLAnchorElement, path: string, heading: string }[]} */
 	#links = [];
+	#retryTimer = 0;
 	/** Embeds that wait for the paths of the phext. @type {Embed[]} */
 	#embeds = [];
 	#footnotes;
@@ -201,8 +202,12 @@ export class TextView {
 			this.#loadEmbeds();
 			if (await names.learnAliases(missing.slice(0, LOOKUPS_MAX))) point(true);
 			this.#loadEmbeds();
-		} catch {
-			// The links lead to the most likely addresses.
+		} catch (error) {
+			// Meanwhile, the links lead to the most likely addresses.
+			if (!(error instanceof Refusal && error.isTemporary)) return;
+			const retry = () => this.element.isConnected && this.resolveLinks();
+			clearTimeout(this.#retryTimer);
+			this.#retryTimer = window.setTimeout(retry, Math.max(RETRY_MS, 1000 * error.retryAfter));
 		}
 	}
 

@@ -13,6 +13,7 @@ import {
   originalOf,
 } from '../../router/explorer/address.js';
 import { p99, Traffic } from '../../router/explorer/charts.js';
+import { Contents } from '../../router/explorer/contents.js';
 import { changes, merge } from '../../router/explorer/diff.js';
 import { excerpt, withoutComments } from '../../router/explorer/excerpt.js';
 import { pieces } from '../../router/explorer/markdown.js';
@@ -190,6 +191,59 @@ test('events are found wherever the stream is cut', async () => {
       { name: 'message', data: '2', id: '7' },
     ]);
   }
+});
+
+/**
+ * A client that returns or throws these responses, in order.
+ * @param {unknown[]} responses
+ * @returns {any}
+ */
+function scripted(...responses) {
+  const next = async () => {
+    const response = responses.shift() ?? new Error('unexpected request');
+    if (response instanceof Error) throw response;
+    return response;
+  };
+  return { request: next, json: next };
+}
+
+const BUSY = new Error('busy');
+/** The responses of the search, the batch and the Markdown parser that find an alias. */
+const ALIAS = [
+  { results: [{ coordinate: 'Facts.md' }] },
+  { results: [{ text: '---\naliases: Truths\n---\n' }] },
+  { properties: [['aliases', ['Truths']]] },
+];
+
+test('an alias is found after any failed request, and only an answer is remembered', async () => {
+  for (const failing of ALIAS.keys()) {
+    const names = new Names(scripted(...ALIAS.slice(0, failing), BUSY, ...ALIAS), 'notes');
+    const learn = () => names.learnAliases(['Truths', 'Nothing']);
+    await assert.rejects(learn(), BUSY);
+    assert.deepEqual([await learn(), await learn()], [true, false]);
+    assert.equal(names.follow('Truths', 'Home.md').address, 'Facts.md');
+  }
+});
+
+test('a pending or incomplete search does not hide an alias', async () => {
+  const incomplete = { results: [], complete: false, next: 'rest' };
+  const names = new Names(scripted(new Promise(() => {}), incomplete, ...ALIAS), 'notes');
+  names.learnAliases(['Truths']);
+  assert.ok(await names.learnAliases(['Truths']));
+});
+
+test('a path and a title are requested again after a failure', async () => {
+  const names = new Names(scripted(BUSY, new Response('a/Herd.md')), 'notes');
+  await assert.rejects(names.lookUp('Herd'), BUSY);
+  await names.lookUp('Herd');
+  assert.equal(names.resolve('Herd', 'Home.md').address, 'a/Herd.md');
+
+  const contents = new Contents(scripted(BUSY, { results: [{ text: 'Hay' }] }), 'notes', () => {});
+  const group = '1.1.1/1.1.1/1.1.1';
+  const load = () => contents.loadTitles([{ group, scrolls: 1, bytes: 3 }]);
+  await assert.rejects(load(), BUSY);
+  await load();
+  assert.equal(contents.titles.get(group), 'Hay');
 });
 
 test('links lead to the same notes as in a move', async () => {
