@@ -36,7 +36,13 @@ export const TIMEOUT_MS = 40_000;
  */
 export async function newContext(browser, errors, options = {}) {
   const viewport = { width: 1440, height: 900 };
-  const context = await browser.newContext({ viewport, reducedMotion: 'reduce', ...options });
+  const context = await browser.newContext({
+    viewport,
+    reducedMotion: 'reduce',
+    locale: 'en-US',
+    timezoneId: 'UTC',
+    ...options,
+  });
   context.setDefaultTimeout(TIMEOUT_MS);
   context.on('weberror', (error) => errors.push(String(error.error().stack)));
   context.on('console', (message) => {

@@ -621,10 +621,17 @@ test('no typed text is lost when the leader is killed during an edit', { skip },
   await text.getByText('Second library').waitFor();
   await page.keyboard.press('e');
   await page.keyboard.type('Typed before. ');
-  await ranch.killLeader();
+  // The first save must outlast the typing, because it would otherwise close the editor.
+  let isKilled = false;
+  await page.route(/\/api\/v2\/write\//, async (route) => {
+    await until(async () => isKilled);
+    await route.continue();
+  });
   await page.keyboard.press('Control+Enter');
   await page.keyboard.type('Typed while it was saved. ');
   await page.keyboard.press('Control+Enter');
+  await ranch.killLeader();
+  isKilled = true;
   await text.getByText('Typed while it was saved.').waitFor();
   const expected = 'Typed before. Typed while it was saved. Second library';
   assert.equal(await text.innerText(), expected);

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import time
 from concurrent.futures import ThreadPoolExecutor
+from types import SimpleNamespace
 from typing import TYPE_CHECKING
 
 import pytest
@@ -20,6 +21,7 @@ from ranch_client import (
     Read,
     Touch,
     Write,
+    _lock,
 )
 from ranch_client.langgraph import RanchStore
 
@@ -42,6 +44,25 @@ def hours_left(ranch: Ranch, path: str) -> int | None:
     return scroll.ttl_s and round(scroll.ttl_s / HOUR)
 
 
+@pytest.fixture
+def _quick_renewals(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Renew locks of an hour immediately, so that no test has to race their expiry."""
+    pause = _lock.Lease.pause
+
+    def shortened(lease: _lock.Lease) -> float | None:
+        seconds = pause(lease)
+        # A renewal that is scheduled too late stays late, and fails the test.
+        return 0.05 if seconds and seconds < HOUR / 2 else seconds
+
+    monkeypatch.setattr(_lock.Lease, "pause", shortened)
+
+
+def wait_for_renewals(ranch: Ranch, path: str) -> None:
+    for _ in range(2):
+        assert ranch.touch(path, 2 * HOUR)
+        wait_until(lambda: hours_left(ranch, path) == 1)
+
+
 def test_writes_set_and_keep_the_expiry(ranch: Ranch) -> None:
     ranch.write("a", "hay", ttl_s=HOUR)
     ranch.append("a", " and oats")
@@ -61,26 +82,28 @@ def test_writes_set_and_keep_the_expiry(ranch: Ranch) -> None:
     assert next(ranch.history("b")).cause == "expiry"
 
 
+@pytest.mark.usefixtures("_quick_renewals")
 def test_a_lock_excludes_others_and_is_renewed(ranch: Ranch) -> None:
     tokens: list[int] = []
 
-    def work(seconds: float) -> None:
-        with ranch.lock("locks/job", ttl_s=2) as lock:
+    def work(path: str) -> None:
+        with ranch.lock(path, ttl_s=HOUR) as lock:
             tokens.append(lock.token)
-            time.sleep(seconds)
+            wait_for_renewals(ranch, path)
             tokens.append(lock.token)
             assert lock.held
         assert not lock.held
 
     with ThreadPoolExecutor(3) as pool:
-        list(pool.map(work, [2.5, 0.1, 0.1]))
+        list(pool.map(work, ["locks/job"] * 3))
     assert tokens == sorted(tokens)
     assert (len(set(tokens)), ranch.read("locks/job")) == (3, None)
 
 
+@pytest.mark.usefixtures("_quick_renewals")
 def test_a_lock_reports_its_holder_and_its_loss(ranch: Ranch) -> None:
     def lose() -> None:
-        with ranch.lock("job", ttl_s=2) as lock:
+        with ranch.lock("job", ttl_s=HOUR) as lock:
             with pytest.raises(LockTimeoutError, match="process"), ranch.lock("job", wait_s=0):
                 pass
             ranch.write("job", "taken over")
@@ -93,32 +116,53 @@ def test_a_lock_reports_its_holder_and_its_loss(ranch: Ranch) -> None:
     assert (str(ranch.read("job")), ranch.read("result")) == ("taken over", None)
 
 
-def test_a_lock_is_not_held_once_it_may_have_expired() -> None:
+def test_a_lock_is_not_held_once_it_may_have_expired(monkeypatch: pytest.MonkeyPatch) -> None:
+    clock = SimpleNamespace(monotonic=lambda: 0)
+    monkeypatch.setattr(_lock, "time", clock)
+
+    def expire(lock: _lock.Lock) -> None:
+        wait_until(lambda: len(server.received) > 2)
+        was_held = lock.held
+        clock.monotonic = lambda: 1
+        assert (was_held, lock.held) == (True, False)
+
     free = json_answer({"type": "urn:ranch:error:no-scroll"}, 404)
     with (
         Server(free, Answer(200, b"", {"X-Ranch-Revision": "7"}), *[DROPPED] * 1000) as server,
         Ranch(server.url, patience=0) as ranch,
     ):
         with pytest.raises(LockLostError, match="renewed"), ranch.lock("job", ttl_s=1) as lock:
-            wait_until(lambda: not lock.held)
+            expire(lock)
         server.answers.clear()
     assert server.received[2].headers["if-match"] == '"7"'
 
 
 @pytest.mark.anyio
-async def test_an_asynchronous_lock_is_renewed_and_always_released(phext: str) -> None:
-    async with AsyncRanch(phext=phext) as ranch:
+@pytest.mark.usefixtures("_quick_renewals")
+async def test_an_asynchronous_lock_is_renewed_and_always_released(
+    ranch: Ranch, phext: str
+) -> None:
+    acquired = asyncio.Event()
+    async with AsyncRanch(phext=phext) as holder:
 
-        async def work(seconds: float) -> None:
-            async with ranch.lock("job", ttl_s=2) as lock:
-                await asyncio.sleep(seconds)
+        async def fail() -> None:
+            async with holder.lock("job", ttl_s=HOUR) as lock:
+                await asyncio.to_thread(wait_for_renewals, ranch, "job")
                 raise KeyError(lock.held)
 
+        async def hold() -> None:
+            async with holder.lock("job", ttl_s=HOUR, wait_s=0):
+                acquired.set()
+                await asyncio.sleep(HOUR)
+
         with pytest.raises(KeyError, match="True"):
-            await work(2.5)
-        with pytest.raises(asyncio.TimeoutError):
-            await asyncio.wait_for(work(60), 1)
-        assert await ranch.read("job") is None
+            await fail()
+        holding = asyncio.create_task(hold())
+        await asyncio.wait_for(acquired.wait(), 30)
+        holding.cancel()
+        with pytest.raises(asyncio.CancelledError):
+            await holding
+        assert await holder.read("job") is None
 
 
 def test_items_expire_unless_they_are_read(ranch: Ranch) -> None:

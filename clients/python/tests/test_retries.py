@@ -42,14 +42,15 @@ async def test_the_asynchronous_client_repeats_as_well() -> None:
             assert await ranch.write("notes/todo", "hay") == 7
 
 
-def test_retry_after_is_obeyed() -> None:
+def test_retry_after_is_obeyed(monkeypatch: pytest.MonkeyPatch) -> None:
+    pauses: list[float] = []
+    monkeypatch.setattr(time, "sleep", pauses.append)
     with (
         Server(Answer(429, b"slow down", {"Retry-After": "1"}), WRITTEN) as server,
         Ranch(server.url) as ranch,
     ):
-        start = time.monotonic()
         ranch.write("a", "hay")
-        assert time.monotonic() - start >= 1
+    assert sum(pauses) >= 1
 
 
 def test_a_long_wait_is_an_error_at_once() -> None:

@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
-import { beforeEach, test } from 'node:test';
+import { beforeEach, type TestContext, test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { ChangedError, LockLostError, LockTimeoutError, Ranch } from 'ranch-client';
 
@@ -34,25 +34,43 @@ test('writes set and keep the expiry', async () => {
   }
 });
 
-test('a lock excludes others and is renewed', async () => {
+/** Renews locks of an hour immediately, so that no test has to race their expiry. */
+function renewQuickly(context: TestContext) {
+  const real = setTimeout;
+  const isRenewal = (ms: number) => ms > (1_000 * HOUR) / 4 && ms < (1_000 * HOUR) / 2;
+  const shortened = (run: (...values: unknown[]) => void, ms: number, ...values: unknown[]) =>
+    real(run, isRenewal(ms) ? 50 : ms, ...values);
+  context.mock.method(globalThis, 'setTimeout', shortened);
+}
+
+async function nextRenewal(path: string) {
+  const signal = AbortSignal.timeout(30_000);
+  assert.ok(await ranch.touch(path, 2 * HOUR));
+  while (hours(await ranch.read(path)) !== 1) await sleep(20, null, { signal });
+}
+
+test('a lock excludes others and is renewed', async (context) => {
+  renewQuickly(context);
   const tokens: number[] = [];
-  const work = (ms: number) =>
+  const work = (result: number) =>
     ranch.lock(
       'job',
-      async ({ token, signal }) => {
+      async ({ token }) => {
         tokens.push(token);
-        await sleep(ms, null, { signal });
+        await nextRenewal('job');
+        await nextRenewal('job');
         tokens.push(token);
-        return ms;
+        return result;
       },
-      { ttlS: 2 },
+      { ttlS: HOUR },
     );
-  assert.deepEqual(await Promise.all([2_500, 100, 100].map(work)), [2_500, 100, 100]);
+  assert.deepEqual(await Promise.all([1, 2, 3].map(work)), [1, 2, 3]);
   assert.ok(tokens.every((token, at) => token >= (tokens[at - 1] ?? 0)));
   assert.deepEqual([new Set(tokens).size, await ranch.read('job')], [3, null]);
 });
 
-test('a lock reports its holder, its loss, and errors of its work', async () => {
+test('a lock reports its holder, its loss, and errors of its work', async (context) => {
+  renewQuickly(context);
   await assert.rejects(
     ranch.lock('job', () => Promise.reject(new RangeError())),
     RangeError,
@@ -61,6 +79,6 @@ test('a lock reports its holder, its loss, and errors of its work', async () => 
     await assert.rejects(ranch.lock('job', Object, { waitS: 0 }), LockTimeoutError);
     await Promise.all([once(signal, 'abort'), ranch.write('job', 'taken over')]);
   };
-  await assert.rejects(ranch.lock('job', work, { ttlS: 2, waitS: 0 }), LockLostError);
+  await assert.rejects(ranch.lock('job', work, { ttlS: HOUR, waitS: 0 }), LockLostError);
   assert.equal((await ranch.read('job'))?.text, 'taken over');
 });
