@@ -42,6 +42,7 @@ mod paths;
 mod purge;
 mod ranges;
 mod recovery;
+mod released_logs;
 mod repeats;
 mod replicas;
 mod restore;

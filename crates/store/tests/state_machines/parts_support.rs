@@ -48,7 +48,7 @@ pub fn file(path: &str, bytes: &str) -> Op {
 /// A replica that plans its jobs, and its log.
 pub struct Leader {
     pub replica: Replica,
-    log: Vec<ShardEntry>,
+    pub log: Vec<ShardEntry>,
     pub now_ms: u64,
     /// What the leader puts into its entries and commands.
     pub version: u32,
