@@ -99,7 +99,7 @@ impl Embeddings {
         let rules = {
             let directory = replicas.context.feed.directory().read();
             let record = directory.tenants.get(&tenant).filter(|it| it.embeddings);
-            record.map(|record| VectorRules::of(&directory, record).id)
+            record.map(|record| VectorRules::of(record).id)
         };
         let mut failure = None;
         if let Some(read_request::Kind::Search(search)) = &mut read.kind {

@@ -117,7 +117,7 @@ fn survey(handler: &RequestHandler) -> (Vec<Job>, Duration) {
         let (tenant, generation) = (record.id.clone(), record.generation);
         let by_quota = record.quota_bytes.map_or(u64::MAX, |bytes| bytes / QUOTA_BYTES_PER_VECTOR);
         let passages_max = embeddings.passages_max.min(by_quota);
-        let (is_enabled, rules) = (record.embeddings, VectorRules::of(directory, record));
+        let (is_enabled, rules) = (record.embeddings, VectorRules::of(record));
         Some(Job { shard, tenant, generation, is_enabled, rules, passages_max })
     };
     let mut jobs: Vec<_> = {
@@ -187,7 +187,7 @@ impl Job {
                 && (record.enabled || !self.is_enabled)
                 && (record.shard, record.generation) == (self.group().0, self.generation)
                 && record.embeddings == self.is_enabled
-                && VectorRules::of(&directory, record) == self.rules
+                && VectorRules::of(record) == self.rules
         })
     }
 

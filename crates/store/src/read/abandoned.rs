@@ -22,7 +22,7 @@ const DROPPED_MAX: usize = 64;
 /// Maximum commands that free the parts of one tenant at a time: about 16 GiB.
 const FREEING_COMMANDS_MAX: u64 = 256;
 
-/// The commands that the leader should propose. They require `Feature::DropCopies`.
+/// The commands that the leader should propose.
 pub(crate) fn commands(
     store: &StateStore,
     group: GroupId,

@@ -1,5 +1,5 @@
 //! Finds the tenants whose earlier versions have expired. Writes drop such versions, so these are
-//! tenants that have stopped writing. Also finds the copies that interrupted operations have left.
+//! tenants that have stopped writing.
 
 use ranch_proto::ids::GroupId;
 use ranch_proto::schema::Command;
@@ -9,7 +9,7 @@ use crate::db::totals_rows::UsageRow;
 use crate::error::StateError;
 use crate::format::Format;
 use crate::keys::{self, Kind};
-use crate::shard::{Clock, CopyRow};
+use crate::shard::Clock;
 
 /// Maximum commands at once.
 const COMMANDS_MAX: usize = 256;
@@ -62,14 +62,6 @@ pub(crate) fn commands(
             }
         }
         Ok(commands.len() < COMMANDS_MAX)
-    })?;
-    store.for_each(keys::kind_bounds(group, Kind::Copy), |key, row| {
-        let is_abandoned = CopyRow::decode(row)?.is_abandoned(now_ms);
-        if is_abandoned {
-            let tenant = keys::read_copy(key).map_err(malformed)?;
-            commands.push(Command { range: Some(Box::default()), ..command(tenant) });
-        }
-        Ok(!is_abandoned)
     })?;
     if is_idle && has_history && commands.is_empty() {
         commands.push(command(""));

@@ -273,9 +273,8 @@ impl RangeHandler<'_> {
         let (is_first, expiry_ms) = (stored.is_none(), self.executor.clocks.time_ms(tenant)?);
         let is_complete = self.executor.allows(Feature::CompleteRestores);
         let (op, mut progress) = progress::begin(op, stored, usage.revision);
-        let (op, shares_texts) = (&op, false);
-        let step =
-            Step { command, op, past, writable, is_first, expiry_ms, is_complete, shares_texts };
+        let op = &op;
+        let step = Step { command, op, past, writable, is_first, expiry_ms, is_complete };
         if op.kind() == Kind::EraseHistory {
             if !scope.is_all() && !self.executor.allows(Feature::ErasureAcrossMoves) {
                 return Ok(None);

@@ -12,7 +12,6 @@ use ranch_platform::host;
 use ranch_proto::ids::GroupId;
 use ranch_proto::limit::Limit;
 use ranch_proto::schema::{Handover, HashTenantRows, MovedRow, MovedRows};
-use ranch_proto::versions::{ClusterVersion, Feature};
 use tokio::sync::mpsc;
 
 use crate::background;
@@ -68,7 +67,6 @@ type Item = Result<Option<MovePiece>, StateError>;
 pub struct TenantSource {
     shard: ShardExpiry,
     tracker: Arc<KeyTracker>,
-    version: ClusterVersion,
     pieces: Option<mpsc::Receiver<Item>>,
     sequence: u64,
     digest: u64,
@@ -77,10 +75,10 @@ pub struct TenantSource {
 impl TenantSource {
     /// Begins to track the changes of a tenant. The shard must apply a `prepare` step before the
     /// first pass.
-    pub fn open(reader: &ShardReader, tenant: &str, version: ClusterVersion) -> Self {
+    pub fn open(reader: &ShardReader, tenant: &str) -> Self {
         let shard = reader.expiry();
         let tracker = shard.store.key_trackers.register(shard.group, tenant);
-        Self { shard, tracker, version, pieces: None, sequence: 0, digest: 0 }
+        Self { shard, tracker, pieces: None, sequence: 0, digest: 0 }
     }
 
     /// The changes that have not been read yet.
@@ -92,9 +90,8 @@ impl TenantSource {
     pub fn begin(&mut self, pass: MovePass) -> Result<(), StateError> {
         let (out, pieces) = mpsc::channel(2);
         let (store, tracker) = (Arc::clone(&self.shard.store), Arc::clone(&self.tracker));
-        let version = self.version.clone();
         let read = move || {
-            let end = read_pass(&store, &tracker, &version, pass, &out);
+            let end = read_pass(&store, &tracker, pass, &out);
             if let Err(error) = &end {
                 store.record_damage(error);
             }
@@ -133,7 +130,6 @@ impl TenantSource {
 fn read_pass(
     store: &StateStore,
     tracker: &KeyTracker,
-    version: &ClusterVersion,
     pass: MovePass,
     out: &mpsc::Sender<Item>,
 ) -> Result<(), StateError> {
@@ -141,10 +137,6 @@ fn read_pass(
     let mut range = HashTenantRows { tenant: tracker.tenant.clone(), ..HashTenantRows::default() };
     loop {
         let (changed, view) = tracker.take(|| View::snapshot(store))?;
-        // Older nodes would ignore the erasure, but they erase the rows of a failed attempt.
-        if changed.erases && !version.allows(Feature::ForwardedErasures) {
-            return Err(StateError::ChangesLost { reason: "it has erased data" });
-        }
         let age_ms = view.get(&keys::clock(group))?.map_or(Ok(0), |row| Clock::age_in(&row))?;
         let mut sender =
             RowSender { out, age_ms, rows: Vec::new(), bytes: 0, piece: MovePiece::Changed };

@@ -8,7 +8,7 @@ use ranch_proto::schema::range_progress::State;
 use ranch_proto::schema::{
     Command, CommandResult, JobState, Op, OpStatus, ReadRequest, ShardEntry, TenantGeneration,
 };
-use ranch_proto::versions::{FORMATS, Feature};
+use ranch_proto::versions::FORMATS;
 use ranch_store::keys::Kind as Row;
 use ranch_store::{JobAction, ShardExport, is_postponed};
 
@@ -250,38 +250,13 @@ async fn an_export_waits_for_the_end_of_a_job() {
 }
 
 #[test]
-fn abandoned_copies_fit_into_the_quota_and_are_dropped_with_the_uploads() {
-    drop_abandoned_copies(FORMATS.max, |command| command);
-}
-
-#[test]
-fn abandoned_copies_are_dropped_by_the_commands_of_cluster_version_5() {
-    drop_abandoned_copies(Feature::Jobs.since(), |command| {
-        let old = command.for_version_5();
-        assert!(old.expire_history && old.range.is_some() && old.drop_copies.is_none());
-        old
-    });
-}
-
-/// Only the jobs of cluster version 5 make copies. The cleanup has entries of this `version`.
-fn drop_abandoned_copies(version: u32, encode: fn(Command) -> Command) {
-    let (mut leader, quota_mib) = (Leader::new(), 40);
-    leader.version = Feature::Jobs.since();
-    for round in 0..4 {
-        for n in 0..19 {
-            let text = round.to_string().repeat(MIB);
-            leader.propose(&command(vec![write(&format!("a/n{n}"), &text)]));
-        }
-        let quota_bytes = Some(quota_mib << 20);
-        let copy = Command { quota_bytes, ..transfer(Kind::Copy, "a/", "b/") };
-        assert_eq!(leader.run(&copy).range.unwrap().state(), State::Copying);
-        assert!((16..=quota_mib).contains(&rows_of(&leader.replica, Row::Copy)));
-    }
+fn the_parts_of_an_abandoned_command_are_dropped() {
+    let mut leader = Leader::new();
     leader.propose(&in_parts(&command(notes("c", 1_000)))[0]);
     assert_eq!(leader.replica.reader().cleanup_commands(leader.now_ms + 40_000).unwrap(), []);
-    (leader.now_ms, leader.version) = (leader.now_ms + 60_000, version);
+    leader.now_ms += 60_000;
     for cleanup in leader.replica.reader().cleanup_commands(leader.now_ms).unwrap() {
-        leader.propose(&encode(cleanup));
+        leader.propose(&cleanup);
     }
     leader.assert_clean_and_replicated();
 }

@@ -57,6 +57,5 @@ mod staging;
 mod support;
 mod tenant_moves;
 mod text_rows;
-mod uploads;
 mod value;
 mod vectors;

@@ -201,27 +201,6 @@ fn long_texts_move_at_once_with_little_memory() {
 }
 
 #[test]
-fn texts_of_an_earlier_cluster_version_are_copied() {
-    let (mut shard, texts) = (Shard::new(), ["é".repeat(10_000), "é".repeat(MIB)]);
-    let ops = vec![write("a/whole", &texts[0]), write("a/parts", &texts[1])];
-    shard.replica.apply(&[entry_without_text_rows(shard.now_ms, vec![command(ops)])]);
-    shard.change(vec![write("other", "x")]);
-    assert_eq!(shard.finish(&transfer(Kind::Copy, "a/", "b/")).state(), State::Done);
-    assert!(["b/whole", "b/parts"].map(|path| shard.replica.text(path).unwrap()) == texts);
-}
-
-#[test]
-fn abandoned_copies_are_deleted() {
-    let mut shard = Shard::new();
-    shard.change(vec![write("a/x", &"x".repeat(6 * MIB))]);
-    shard.pass(2);
-    assert_eq!(shard.step(&transfer(Kind::Copy, "a/", "b/"), STEP).state(), State::Copying);
-    assert_eq!(rows_of(&shard.replica, Row::Copy), 1);
-    shard.pass(3);
-    assert_eq!(rows_of(&shard.replica, Row::Copy), 0);
-}
-
-#[test]
 fn a_large_move_is_checked_first_and_continues_on_another_replica() {
     let mut shard = Shard::with_many_notes();
     let (moving, before) = (transfer(Kind::Move, "a/", "b/"), shard.texts(None).unwrap());

@@ -7,9 +7,8 @@ use ranch_proto::schema::{
     move_step::Step, range_op, tenant_move::Phase,
 };
 use ranch_proto::stage::CommandParts;
-use ranch_proto::versions::{ClusterVersion, FORMATS};
 use ranch_store::keys::Kind;
-use ranch_store::{MovePass, MovePiece, StateError, TenantSource, hash_tenant_rows};
+use ranch_store::{MovePass, MovePiece, TenantSource, hash_tenant_rows};
 use rocksdb::perf::{PerfContext, PerfMetric, PerfStatsLevel, set_perf_stats};
 
 use crate::changes::text_at;
@@ -60,16 +59,10 @@ struct Move {
 impl Move {
     /// Begins to move a tenant that has the text "1" at [`A`].
     fn begin() -> Self {
-        Self::at_version(FORMATS.max)
-    }
-
-    fn at_version(number: u32) -> Self {
-        let version = ClusterVersion::default();
-        version.learn(number);
         let (mut source, mut target) = (Replica::new(), Replica::new());
         assert_eq!(status(&mut source, routed(0, vec![write(A, "1")])), OpStatus::OpOk);
         run(&mut target, Command { tenant: "other".into(), ..command(vec![write(A, "theirs")]) });
-        let rows = TenantSource::open(source.reader(), TENANT, version);
+        let rows = TenantSource::open(source.reader(), TENANT);
         step(&mut source, Step::Prepare(true));
         step(&mut target, Step::Begin(true));
         Self { rows, source, target }
@@ -158,20 +151,10 @@ fn a_move_continues_after_an_erasure_and_the_target_erases_its_copy() {
 }
 
 #[test]
-fn an_erasure_ends_the_attempt_while_the_target_may_have_older_nodes() {
-    let mut moving = Move::at_version(5);
-    run(&mut moving.source, routed(0, vec![write(A, "2")]));
-    moving.pass(MovePass::Copy);
-    moving.erase_history(A);
-    moving.rows.begin(MovePass::CatchUp).unwrap();
-    assert!(matches!(block_on(moving.rows.next()), Err(StateError::ChangesLost { .. })));
-}
-
-#[test]
 fn the_moves_of_a_node_share_the_memory_for_changed_keys() {
     let mut moving = Move::begin();
     assert!(moving.pass(MovePass::Copy));
-    let other = TenantSource::open(moving.source.reader(), "ann", ClusterVersion::default());
+    let other = TenantSource::open(moving.source.reader(), "ann");
     let folder = format!("{}/", "a".repeat(250)).repeat(4);
     // The keys take about 10 MiB.
     let writes = || (0..5_000).map(|n| write(&format!("{folder}{n}"), "x")).collect();
@@ -238,7 +221,7 @@ fn idempotency_keys_and_uploads_continue_on_the_target() {
     };
     let first = run(&mut moving.source, keyed(0));
     let text = "€".repeat(500_000);
-    let upload = CommandParts::with_text_upload(routed(0, vec![write(B, &text)]));
+    let upload = CommandParts::new(routed(0, vec![write(B, &text)]));
     let part = |part, arrived| with_tenure(upload.part(part), arrived);
     assert_eq!(status(&mut moving.source, part(0, 0)), OpStatus::OpOk);
     moving.pass(MovePass::Copy);

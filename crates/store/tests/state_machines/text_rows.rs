@@ -1,12 +1,12 @@
 //! Texts with rows of their own: a change costs what it writes, and a reader keeps its revision.
 
 use bytes::Bytes;
-use ranch_proto::schema::{Command, GetPart, Op, ScanScrolls, get_version::At};
+use ranch_proto::schema::{GetPart, Op, ScanScrolls, get_version::At};
 use ranch_proto::sizes::{CHUNK_BYTES, PART_BYTES};
 use rocksdb::perf::{PerfContext, PerfMetric, PerfStatsLevel, set_perf_stats};
 use xxhash_rust::xxh3::xxh3_128;
 
-use crate::changes::{text_at, within};
+use crate::changes::text_at;
 use crate::support::*;
 
 const A: &str = "log/a";
@@ -106,25 +106,4 @@ fn hashes_of_appended_texts_are_computed_on_request() {
     let (scrolls, read) = scan(Some(false));
     assert!(scrolls[0].hash.is_empty() && scrolls[1].hash == hash(&text));
     assert!(read < 1_000, "{read}");
-}
-
-/// Replicas that run 0.2.0 must get the same rows.
-#[test]
-fn entries_of_cluster_version_3_make_the_rows_of_that_version() {
-    let mut replica = Replica::new();
-    let long = "long/".repeat(30) + "name";
-    let places = [A, "1.1.1/1.1.1/1.1.1", &long];
-    let lengths = [3, 5_000, 9_000, 700_000, 40, PART_BYTES + 1, 8_192];
-    for n in 0..60_u8 {
-        let at = usize::from(n);
-        let (place, text) = (places[at % 3], (n % 10).to_string().repeat(lengths[at % 7]));
-        let op = match at % 5 {
-            0 | 1 => write(place, &text),
-            2 | 3 => append(place, &text),
-            _ => delete(place),
-        };
-        let command = Command { request_id: vec![n; 16].into(), ..within(20 << 20, vec![op]) };
-        replica.apply(&[entry_without_text_rows(1_000 + u64::from(n), vec![command])]);
-    }
-    assert_eq!(ranch_proto::hex::encode(&replica.rows().hash), "bf2438e58e077b6de2ac07d0f67cff0f");
 }

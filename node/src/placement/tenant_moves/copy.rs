@@ -51,8 +51,7 @@ impl Mover {
         self.report(|progress| {
             (progress.attempt, progress.total_bytes) = (self.record.attempt, bytes);
         });
-        let version = self.handler.replicas.context.feed.version().clone();
-        let mut rows = TenantSource::open(self.source.reader(), tenant, version);
+        let mut rows = TenantSource::open(self.source.reader(), tenant);
         let throttle = self.handler.tenant_moves.throttles.register(tenant, rows.backlog());
         tokio::try_join!(self.step(from, Step::Prepare(true)), self.step(to, Step::Begin(true)))?;
         self.send_pass(&mut rows, &throttle, MovePass::Copy).await?;

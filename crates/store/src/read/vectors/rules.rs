@@ -2,24 +2,21 @@
 
 use bytes::Bytes;
 use prost::Message as _;
-use ranch_proto::directory::Directory;
 use ranch_proto::schema::{ScopeRule, TenantRecord, VectorState};
-use ranch_proto::versions::Feature;
 use ranch_search::RULES_VERSION;
 use xxhash_rust::xxh3::xxh3_64;
 
 /// The rules of this version, and the exclusions of a tenant.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct VectorRules {
-    /// The value for `VectorState::rules`; 0 while the cluster cannot store it.
+    /// The value for `VectorState::rules`; 0 by default, which keeps the stored value.
     pub id: u64,
     pub(super) excluded: Vec<ScopeRule>,
 }
 
 impl VectorRules {
-    pub fn of(directory: &Directory, tenant: &TenantRecord) -> Self {
-        let rules = Self::excluding(tenant.embeddings_exclude.clone());
-        if directory.allows(Feature::EmbeddingRules) { rules } else { Self { id: 0, ..rules } }
+    pub fn of(tenant: &TenantRecord) -> Self {
+        Self::excluding(tenant.embeddings_exclude.clone())
     }
 
     pub fn excluding(excluded: Vec<ScopeRule>) -> Self {

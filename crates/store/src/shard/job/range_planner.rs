@@ -14,7 +14,6 @@ use ranch_proto::range::PREVIEW_SCROLLS_MAX;
 use ranch_proto::rename::Rename;
 use ranch_proto::schema::job::Phase;
 use ranch_proto::schema::range_op::Kind;
-use ranch_proto::schema::range_progress::State;
 use ranch_proto::schema::step_plan::Action;
 use ranch_proto::schema::{
     Command, Difference, Job, JobCursor, PlannedChanges, PlannedItem, RangeOp, RangeProgress,
@@ -32,12 +31,7 @@ use crate::history::past::Past;
 use crate::keys;
 use crate::shard::range::plan::{self, Item, Plan, Planner, Refusal, Slice};
 use crate::shard::range::progress::{self, Step};
-use crate::shard::range::{copies, edits, rename};
-
-/// Steps for which one job copies long texts. With more texts, the tenant is released in between.
-const COPY_STEPS_MAX: u64 = 16;
-/// Maximum copies of other operations that one step drops.
-const DROPPED_MAX: usize = 64;
+use crate::shard::range::{edits, rename};
 
 pub(super) struct RangePlanner {
     /// The command without its links, and the operation with them.
@@ -46,14 +40,9 @@ pub(super) struct RangePlanner {
     phases: Phases,
 }
 
-#[derive(Default)]
 struct Phases {
     cursor: JobCursor,
     check: Check,
-    /// Copies of other operations that must make room first.
-    dropped: Vec<u64>,
-    /// Bytes that the job still copies, if it has too many long texts to change scrolls.
-    copy_room: Option<u64>,
 }
 
 /// The sums of the first walk.
@@ -63,7 +52,6 @@ struct Check {
     position: Option<RangeProgress>,
     /// Has only the items for the preview and for the edits.
     plan: Plan,
-    copies: copies::Needed,
 }
 
 /// What the planner decides of a step: its changes, their work, and the result if it is the last.
@@ -82,7 +70,7 @@ impl RangePlanner {
         if cursor.result.is_none() {
             cursor.position = Some(position);
         }
-        Ok(Self { command, op, phases: Phases { cursor, ..Phases::default() } })
+        Ok(Self { command, op, phases: Phases { cursor, check: Check::default() } })
     }
 
     /// The next step; `None` if this slice has not found one.
@@ -105,7 +93,7 @@ impl RangePlanner {
             Ok((scope, writable)) => {
                 let past = &Past { view, group, tenant, usage, changes, scope };
                 let (is_first, expiry_ms) = (phases.cursor.stored.is_none(), job.expiry_ms);
-                let (is_complete, shares_texts) = (true, job.phase() != Phase::WholeTenant);
+                let is_complete = true;
                 phases.next(&Step {
                     command,
                     op,
@@ -114,14 +102,13 @@ impl RangePlanner {
                     is_first,
                     expiry_ms,
                     is_complete,
-                    shares_texts,
                 })?
             }
             Err(_) => Some((None, 0, Some(progress::out_of_scope()))),
         };
         let Some((changes, work, range_end)) = next else { return Ok(None) };
         // Until a scroll changes, the next leader begins again with the check.
-        let is_changing = changes.as_ref().is_some_and(|changes| !changes.copies_only);
+        let is_changing = changes.is_some();
         let plan = StepPlan {
             command: Some(command.clone()),
             cursor: if is_changing { phases.cursor.encode_to_vec().into() } else { Bytes::new() },
@@ -140,21 +127,14 @@ impl Phases {
             return Ok(self.check_slice(step)?.map(|result| (None, 0, Some(result))));
         }
         let mut changes = PlannedChanges::default();
-        if !self.dropped.is_empty() {
-            let kept = self.dropped.len().saturating_sub(DROPPED_MAX);
-            (changes.dropped_copies, changes.copies_only) = (self.dropped.split_off(kept), true);
-            return Ok(Some((Some(changes), step_work(), None)));
-        }
         let edits = step.op.links.as_ref().map_or(&[][..], |links| &links.edits);
         let work = if self.cursor.position.is_some() {
             self.add_items(step, &mut changes)?
         } else {
             self.add_edits(step.op, edits, &mut changes)
         };
-        changes.copies_only = self.copy_room.is_some();
         changes.pins_history = step.op.kind() == Kind::Restore && !step.is_first;
-        let is_last = self.cursor.position.is_none()
-            && (changes.copies_only || self.cursor.edits as usize == edits.len());
+        let is_last = self.cursor.position.is_none() && self.cursor.edits as usize == edits.len();
         let result = self.cursor.result.clone().filter(|_| is_last);
         Ok((is_last || work > 0).then_some((Some(changes), work, result)))
     }
@@ -170,7 +150,7 @@ impl Phases {
         if checked.is_ok() && self.check.plan.is_cut {
             return Ok(None);
         }
-        let Check { mut plan, copies, .. } = std::mem::take(&mut self.check);
+        let mut plan = std::mem::take(&mut self.check).plan;
         if let (Ok(()), Some(links)) = (&checked, &step.op.links) {
             checked = edits::add(step, links, start, &mut plan)?;
             let rename = plan::parse(step.op, start).and_then(|(_, rename)| rename);
@@ -190,15 +170,7 @@ impl Phases {
             return Ok(Some(result));
         };
         [start.has_paths, start.has_coordinates] = plan.kinds;
-        self.dropped = copies.surplus(step.past, step.command.quota_bytes)?;
-        let room = COPY_STEPS_MAX * ranch_proto::job::step_text_bytes();
-        if copies.pending_bytes > room {
-            self.copy_room = Some(room);
-            result.pending_bytes = copies.pending_bytes;
-            result.set_state(if step.is_first { State::Copying } else { state });
-        } else {
-            progress::complete(&plan, state, &mut result);
-        }
+        progress::complete(&plan, state, &mut result);
         self.cursor.used_after = step.past.usage.used_bytes().saturating_add_signed(plan.growth);
         (self.cursor.last, self.cursor.result) = (plan.next.unwrap_or_default(), Some(result));
         Ok(None)
@@ -215,18 +187,12 @@ impl Phases {
         let plan = Planner::new(step, &position, slice).plan()?.map_err(|_| MALFORMED)?;
         let mut work = 0;
         for item in plan.items {
-            if let Some(room) = &mut self.copy_room {
-                match copies::Needed::default().add(step.past, &item)? {
-                    0 => continue,
-                    bytes => *room = room.saturating_sub(bytes),
-                }
-            }
-            work += step.work_of(&item);
+            work += item.work(step.op, &step.past.usage);
             changes
                 .items
                 .push(PlannedItem { change: Some(item.change), expires_ms: item.expires_ms });
         }
-        if plan.is_cut && self.copy_room != Some(0) {
+        if plan.is_cut {
             position.after = plan.next.unwrap_or_default();
             self.cursor.position = Some(position);
         }
@@ -271,9 +237,6 @@ impl Check {
         let edits = step.op.links.iter().flat_map(|links| &links.edits);
         let edited: BTreeSet<&[u8]> = edits.map(|edit| &edit.coordinate[..]).collect();
         for item in self.plan.items.drain(..) {
-            if !step.shares_texts {
-                self.copies.add(step.past, &item)?;
-            }
             let Item { change: Difference { source, coordinate, .. }, .. } = &item;
             let is_edited = edited.contains(&source[..]) || edited.contains(&coordinate[..]);
             if is_edited || kept.len() < PREVIEW_SCROLLS_MAX {

@@ -9,13 +9,11 @@
 //! copy = 0x01 stamp_ms u64 number u64 copied u32 start      big-endian
 //! ```
 
-use std::collections::BTreeSet;
-
 use bytes::Bytes;
 use ranch_proto::ids::GroupId;
 use ranch_proto::sizes::PART_BYTES;
 
-use super::plan::{Item, Plan};
+use super::plan::Plan;
 use crate::db::batch::ApplyBatch;
 use crate::db::view::View;
 use crate::error::StateError;
@@ -54,68 +52,6 @@ pub(in crate::shard) struct Copies {
     pub(in crate::shard) texts: Vec<Option<(Vec<u8>, UploadedText)>>,
     /// Bytes that further steps must copy. `texts` is valid only if this is 0.
     pub(in crate::shard) pending_bytes: u64,
-}
-
-/// The copies that a command needs.
-#[derive(Default)]
-pub(in crate::shard) struct Needed {
-    ids: BTreeSet<u64>,
-    /// Bytes that have not been copied yet.
-    pub(in crate::shard) pending_bytes: u64,
-}
-
-impl Needed {
-    /// Adds the text of an item, and returns its pending bytes.
-    pub(in crate::shard) fn add(
-        &mut self,
-        past: &Past<'_>,
-        item: &Item,
-    ) -> Result<u64, StateError> {
-        let Some((scroll, version)) = item.long_source() else { return Ok(0) };
-        let (id, length) = (text_id(&past.source(scroll, *version)?, *version), version.length());
-        let row = past.view.get(&keys::copy(past.group, past.tenant, id))?;
-        let copied = row.map(|row| CopyRow::decode(&row)).transpose()?.map_or(0, |row| row.copied);
-        let bytes = u64::from(length.checked_sub(copied).unwrap_or(length));
-        self.ids.insert(id);
-        self.pending_bytes += bytes;
-        Ok(bytes)
-    }
-
-    /// The oldest other copies, which must be dropped so that all copies of the tenant fit into its
-    /// quota. Without a quota, the limit is the size of its scrolls and their history.
-    pub(in crate::shard) fn surplus(
-        &self,
-        past: &Past<'_>,
-        quota_bytes: Option<u64>,
-    ) -> Result<Vec<u64>, StateError> {
-        if self.pending_bytes == 0 {
-            return Ok(Vec::new());
-        }
-        let (mut bytes, mut others) = (self.pending_bytes, Vec::new());
-        past.view.for_each(
-            keys::tenant_bounds(Kind::Copy, past.group, past.tenant),
-            |key, row| {
-                let malformed = |source| StateError::Key { what: "copy", source };
-                let (id, row) = (keys::last_number(key).map_err(malformed)?, CopyRow::decode(row)?);
-                bytes += u64::from(row.copied);
-                if !self.ids.contains(&id) {
-                    others.push((row.number, id, u64::from(row.copied)));
-                }
-                Ok(true)
-            },
-        )?;
-        others.sort_unstable();
-        let used = past.usage.used_bytes();
-        let limit = quota_bytes.unwrap_or(used + past.usage.history_bytes()).max(used);
-        let mut surplus = Vec::new();
-        for (_, id, copied) in others {
-            if bytes > limit {
-                bytes -= copied;
-                surplus.push(id);
-            }
-        }
-        Ok(surplus)
-    }
 }
 
 /// Versions that differ only by appends share a copy, so appends do not restart it.

@@ -89,20 +89,15 @@ impl Item {
         self.source.as_ref().filter(|(_, version)| u64::from(version.length()) > INLINE_MAX)
     }
 
-    /// The work of applying the change, if a long text is copied.
-    pub(in crate::shard) fn work(&self, op: &RangeOp) -> u64 {
-        self.work_with(op, self.change.after.map_or(0, |it| it.length))
-    }
-
-    /// The same work if a long text is shared. Its beginning is read, and its rows may be listed.
-    pub(in crate::shard) fn sharing_work(&self, op: &RangeOp, usage: &UsageRow) -> u64 {
+    /// The work of applying the change. Sharing a long text reads its beginning and lists its rows.
+    pub(in crate::shard) fn work(&self, op: &RangeOp, usage: &UsageRow) -> u64 {
         // Before the names were counted, a long text could be in a single row, which is copied.
         match self.change.after.filter(|it| usage.counts_names(it.revision)) {
             Some(VersionInfo { length, .. }) => {
                 let listed_rows = length / CHUNK_BYTES as u64;
                 self.work_with(op, length.min(CHUNK_BYTES as u64)) + 3 * listed_rows * ROW_WORK
             }
-            None => self.work(op),
+            None => self.work_with(op, self.change.after.map_or(0, |it| it.length)),
         }
     }
 
@@ -129,7 +124,6 @@ enum Decision {
 }
 
 pub(in crate::shard) struct Planner<'a> {
-    step: Step<'a>,
     past: &'a Past<'a>,
     writable: &'a Scope,
     op: &'a RangeOp,
@@ -150,7 +144,6 @@ impl<'a> Planner<'a> {
     ) -> Self {
         let Step { past, writable, op, expiry_ms, is_complete: restores_completely, .. } = *step;
         Self {
-            step: *step,
             past,
             writable,
             op,
@@ -209,7 +202,7 @@ impl<'a> Planner<'a> {
                     return Ok(false);
                 }
                 Decision::Change(item) => {
-                    let work = if is_checked { self.step.work_of(&item) } else { item.memory() };
+                    let work = if is_checked { item.work(op, &past.usage) } else { item.memory() };
                     meter.charge_bytes(work);
                     self.add(item, &mut plan);
                 }

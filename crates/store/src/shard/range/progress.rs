@@ -7,7 +7,7 @@ use ranch_proto::schema::range_progress::State;
 use ranch_proto::schema::{Command, RangeCounts, RangeOp, RangeProgress};
 use ranch_proto::scope::Scope;
 
-use super::plan::{Item, Plan, Refusal};
+use super::plan::{Plan, Refusal};
 use crate::history::past::Past;
 use crate::shard::quota::is_over_quota;
 
@@ -25,19 +25,6 @@ pub(in crate::shard) struct Step<'a> {
     pub(in crate::shard) expiry_ms: Option<u64>,
     /// Whether `Feature::CompleteRestores` applies.
     pub(in crate::shard) is_complete: bool,
-    /// Whether targets share the long texts of their sources, instead of getting copies.
-    pub(in crate::shard) shares_texts: bool,
-}
-
-impl Step<'_> {
-    /// The work of applying a change.
-    pub(in crate::shard) fn work_of(&self, item: &Item) -> u64 {
-        if self.shares_texts {
-            item.sharing_work(self.op, &self.past.usage)
-        } else {
-            item.work(self.op)
-        }
-    }
 }
 
 /// The operation and the progress with which a command begins, at this revision of its tenant.
