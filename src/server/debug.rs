@@ -7,7 +7,7 @@ use ranch_cli::error::CliError;
 use ranch_cli::local::LocalConfig;
 use ranch_cli::options::LocalArgs;
 use ranch_cli::output;
-use ranch_node::{Dump, DumpFilter, salvage, write_import_line};
+use ranch_node::{Dump, DumpFilter, SalvageError, salvage, write_import_line};
 use ranch_proto::GroupId;
 use serde_json::Value;
 
@@ -108,12 +108,21 @@ pub async fn run(command: DebugCommand) -> Result<(), CliError> {
     printed
 }
 
+/// Why a scroll was not printed: it is damaged, or writing failed.
+struct PrintError(CliError);
+
+impl From<SalvageError> for PrintError {
+    fn from(error: SalvageError) -> Self {
+        Self(CliError::failure(error))
+    }
+}
+
 async fn export(args: ExportArgs) -> Result<(), CliError> {
     let (dir, name) = args.source.find()?;
     let mut printed = Ok(());
     salvage(&dir, &name, &args.tenant, args.shard.map(GroupId), &mut |scroll| {
-        let print = |piece: &str| output::raw(piece.as_bytes());
-        printed = write_import_line(scroll, print);
+        let print = |piece: &str| output::raw(piece.as_bytes()).map_err(PrintError);
+        printed = write_import_line(scroll, print).map_err(|error| error.0);
         printed.is_ok()
     })
     .await
