@@ -317,6 +317,7 @@ impl StateMachine {
         if let Some(simulator) = host::simulator() {
             simulator.record_cost(host::Cost::BytesHeld, batch.bytes() as u64);
         }
+        self.progress.begin_write(&self.applied);
         crash_point("state-before-apply-write");
         batch.write(&self.store, self.group, &self.applied)?;
         crash_point("state-after-apply-write");
@@ -355,6 +356,7 @@ impl StateMachine {
         let group = self.group;
         let expected = meta.clone();
         self.machine.before_snapshot();
+        self.progress.begin_write(meta);
         let task = host::spawn_blocking(move || {
             let staged = handle.stage_in(&store, group)?;
             if *staged.meta() != expected {

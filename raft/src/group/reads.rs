@@ -159,7 +159,8 @@ impl Reads {
                 let applied = reader.applied();
                 let found =
                     reader.within(&scope)?.search(&tenant, &request, threads, &may_continue)?;
-                Ok(ReadReply { applied, kind: Some(read_reply::Kind::Search(found)) })
+                let kind = Some(read_reply::Kind::Search(found));
+                Ok(ReadReply { applied, kind, ..ReadReply::default() })
             });
             // Sending fails if the caller has left, which is harmless.
             let _ = sender.send(reply);

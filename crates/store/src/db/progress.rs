@@ -18,6 +18,7 @@ use crate::db::apply_barrier::ApplyBarriers;
 pub struct Progress {
     group: GroupId,
     index: AtomicU64,
+    visible_max: AtomicU64,
     watch: watch::Sender<u64>,
     applied: Mutex<SnapshotMeta>,
     durable: Mutex<SnapshotMeta>,
@@ -32,6 +33,7 @@ impl Progress {
         Self {
             group,
             index: AtomicU64::new(index),
+            visible_max: AtomicU64::new(index),
             watch: watch::Sender::new(index),
             applied: Mutex::new(found.clone()),
             durable: Mutex::new(found),
@@ -52,6 +54,17 @@ impl Progress {
     /// The id of that entry.
     pub fn applied_id(&self) -> Option<LogId> {
         self.applied.lock().last
+    }
+
+    /// Index of the last entry whose effects a reader may have seen. It is ahead of
+    /// [`Progress::applied`] while rows are being written.
+    pub(crate) fn visible_max(&self) -> u64 {
+        self.visible_max.load(Ordering::Acquire)
+    }
+
+    /// Announces that the rows up to `meta` are about to become visible.
+    pub(crate) fn begin_write(&self, meta: &SnapshotMeta) {
+        self.visible_max.store(index_of(meta), Ordering::Release);
     }
 
     /// Notifies of every change of [`Progress::applied`].

@@ -233,7 +233,8 @@ impl ShardReader {
         if expiry::expiring_scrolls(&mut kind).next().is_some() {
             self.expiry().fill_ttls(tenant, &mut kind)?;
         }
-        Ok(ReadReply { applied, kind: Some(kind) })
+        let concurrent_entries = self.progress.visible_max().saturating_sub(applied);
+        Ok(ReadReply { applied, concurrent_entries, kind: Some(kind) })
     }
 
     /// The scrolls that expire, and the clock by which they expire.

@@ -1,6 +1,8 @@
 //! Atomicity, usage, limits and malformed commands. `ranch-model` checks results of operations.
 
-use ranch_proto::schema::{Command, Idempotency, Op, OpStatus, Usage};
+use ranch_proto::schema::{
+    Command, GetScroll, Idempotency, Op, OpStatus, ReadRequest, Usage, read_reply, read_request,
+};
 use ranch_proto::sizes::{SCROLL_COST, SCROLL_MAX};
 use ranch_store::StateError;
 
@@ -178,4 +180,32 @@ fn entries_of_an_unknown_version_or_out_of_order_are_errors() {
         let error = replica.machine().replay([normal(index, &entry(1, Vec::new()))]).unwrap_err();
         assert!(matches!(error, StateError::OutOfOrder { applied: 0, .. }), "{error}");
     }
+}
+
+/// A long read relies on both bounds when it continues at another replica.
+#[test]
+fn a_reply_states_which_concurrent_entries_it_may_show() {
+    let mut replica = Replica::new();
+    let reader = replica.reader().clone();
+    let mut write_index = move || replica.op(write(A, &replica.next.to_string()));
+    write_index();
+    let get = GetScroll { phext: PHEXT.into(), coordinate: key(A).into() };
+    let kind = Some(read_request::Kind::Get(get));
+    let request = ReadRequest { tenant: TENANT.into(), kind, ..ReadRequest::default() };
+    std::thread::scope(|scope| {
+        let writer = scope.spawn(|| {
+            for _ in 0..1_000 {
+                write_index();
+            }
+        });
+        while !writer.is_finished() {
+            let reply = reader.read(&request).unwrap();
+            let Some(read_reply::Kind::Get(found)) = reply.kind else { panic!("no scroll") };
+            let text = found.scroll.unwrap().text.unwrap();
+            let index: u64 = str::from_utf8(&text).unwrap().parse().unwrap();
+            let stated = reply.applied..=reply.applied + reply.concurrent_entries;
+            assert!(stated.contains(&index), "the reply shows entry {index}, not {stated:?}");
+        }
+    });
+    assert_eq!(reader.read(&request).unwrap().concurrent_entries, 0);
 }

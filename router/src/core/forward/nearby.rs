@@ -21,8 +21,8 @@ const TIMEOUT: Duration = Duration::from_secs(1);
 /// The shard of a tenant, and when it has arrived there. `None` if the tenant is gone.
 type Tenure = Option<(u32, u64)>;
 
-/// Reads of which each only has to be as recent as the one before. Holds the applied index of the
-/// last reply, and the tenure to whose log the index refers.
+/// Reads of which each only has to be as recent as the one before. Holds the highest index whose
+/// effects the last reply may show, and the tenure to whose log the index refers.
 #[derive(Clone, Default)]
 pub struct ReadSeries(Arc<Mutex<Option<(Tenure, u64)>>>);
 
@@ -37,9 +37,9 @@ impl<S: Shards> Forward<S> {
         let tenant = read.tenant.clone();
         let tenure = self.tenure(&tenant);
         let last = series.0.lock().filter(|(then, _)| *then == tenure);
-        let reply = if let Some((_, applied)) = last
+        let reply = if let Some((_, shown)) = last
             && let Some(reply) = self.read_nearby(location, read.clone()).await
-            && reply.applied >= applied
+            && reply.applied >= shown
             && self.tenure(&tenant) == tenure
         {
             host::reached("a nearby replica continues a read");
@@ -49,7 +49,7 @@ impl<S: Shards> Forward<S> {
         };
         // If the tenant has moved meanwhile, the index may be that of either shard.
         let has_stayed = self.tenure(&tenant) == tenure;
-        *series.0.lock() = has_stayed.then_some((tenure, reply.applied));
+        *series.0.lock() = has_stayed.then_some((tenure, reply.applied + reply.concurrent_entries));
         Ok(reply)
     }
 
