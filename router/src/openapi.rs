@@ -4,6 +4,7 @@
 use std::sync::LazyLock;
 
 use bytes::Bytes;
+use utoipa::openapi::header::HeaderBuilder;
 use utoipa::openapi::path::{OperationBuilder, ParameterBuilder, ParameterIn, PathItem};
 use utoipa::openapi::request_body::RequestBodyBuilder;
 use utoipa::openapi::response::{ResponseBuilder, ResponsesBuilder};
@@ -16,7 +17,8 @@ use utoipa::openapi::{
 };
 
 use crate::core::describe::{
-    HttpMethod, OBJECT, Operation, Parameter, ParameterLocation, Reply, SCROLL, operation, reply,
+    HttpMethod, OBJECT, Operation, Parameter, ParameterLocation, Reply, SCROLL, header, operation,
+    reply,
 };
 use crate::core::error::Problem;
 use crate::core::schema::Derived;
@@ -37,6 +39,13 @@ const ABOUT: &str = "A replicated store of scrolls at phext coordinates, with SQ
     `If-None-Match` or `If-Unmodified-Since`, and its operation does not support the header.";
 const REFUSED: &str =
     "An error: a line of text, or a problem if the client or the endpoint uses JSON.";
+const HASH: Parameter = header(
+    "X-Ranch-Hash",
+    "The XXH3-128 of the request body, even an empty one, as 32 hexadecimal digits. A body that \
+     differs gets 422. Also asks for the hash of the response.",
+);
+const RESPONSE_HASH: &str = "The XXH3-128 of the response body, if the request has this header. \
+    Streamed and large responses may lack it. A download has the stored hash of the whole version.";
 /// The schemas that have a name in the description.
 const COMPONENTS: [Derived; 4] = [
     Derived::of::<Problem>(),
@@ -128,10 +137,11 @@ pub fn verb(operation: &Operation) -> &'static str {
 fn operation_of(operation: &Operation) -> utoipa::openapi::path::Operation {
     let name = |character: char| if character.is_ascii_alphanumeric() { character } else { '_' };
     let id: String = operation.path.trim_matches('/').chars().map(name).collect();
+    let hash = has_hash(operation).then_some(&HASH);
     let mut built = OperationBuilder::new()
         .operation_id(Some(format!("{}_{id}", verb(operation).to_lowercase())))
         .summary(Some(operation.summary))
-        .parameters(Some(operation.parameters.iter().map(parameter)));
+        .parameters(Some(operation.parameters.iter().chain(hash).map(parameter)));
     if let Some(body) = operation.body {
         let required = if body.required { Required::True } else { Required::False };
         let content = ContentBuilder::new().schema(Some(schema(body.schema))).build();
@@ -152,7 +162,12 @@ fn operation_of(operation: &Operation) -> utoipa::openapi::path::Operation {
     }
     let mut responses = ResponsesBuilder::new();
     for reply in operation.answers {
-        responses = responses.response(reply.status.to_string(), response(reply));
+        let mut response = response(reply);
+        if hash.is_some() && matches!(reply.status, 200 | 206) {
+            let described = HeaderBuilder::new().description(Some(RESPONSE_HASH));
+            response = response.header(HASH.name, described.build());
+        }
+        responses = responses.response(reply.status.to_string(), response.build());
     }
     let problem = RefOr::Ref(utoipa::openapi::Ref::from_schema_name("Problem"));
     let plain = ContentBuilder::new().schema(Some(schema(r#"{"type":"string"}"#)));
@@ -161,6 +176,16 @@ fn operation_of(operation: &Operation) -> utoipa::openapi::path::Operation {
         .content("text/plain", plain.build())
         .content("application/problem+json", ContentBuilder::new().schema(Some(problem)).build());
     built.responses(responses.response("default", refused.build()).build()).build()
+}
+
+/// Whether an operation transfers contents that [`HASH`] protects. An upload's parts are checked by
+/// its commit instead.
+fn has_hash(operation: &Operation) -> bool {
+    match operation.path {
+        "select" | "read/{c}" | "files/{c}" => true,
+        "uploads/{c}" => false,
+        _ => operation.body.is_some() || operation.json_body.is_some(),
+    }
 }
 
 fn parameter(parameter: &Parameter) -> utoipa::openapi::path::Parameter {
@@ -178,7 +203,7 @@ fn parameter(parameter: &Parameter) -> utoipa::openapi::path::Parameter {
         .build()
 }
 
-fn response(reply: &Reply) -> utoipa::openapi::Response {
+fn response(reply: &Reply) -> ResponseBuilder {
     let mut built = ResponseBuilder::new().description(reply.about);
     for (content_type, form) in reply.content {
         let content = ContentBuilder::new().schema(Some(schema(form))).build();
@@ -187,7 +212,7 @@ fn response(reply: &Reply) -> utoipa::openapi::Response {
     if let Some(json) = reply.json {
         built = built.content("application/json", json_content(json));
     }
-    built.build()
+    built
 }
 
 fn json_content(json: Derived) -> Content {

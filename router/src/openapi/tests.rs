@@ -301,3 +301,22 @@ fn the_document_is_openapi_3_1() {
     assert!(document["paths"]["/api/v2/select"]["get"]["responses"]["200"].is_object());
     assert_eq!(document["paths"]["/health"]["get"]["security"], serde_json::json!([{}]));
 }
+
+#[test]
+fn transfers_describe_their_hash() {
+    let document: serde_json::Value = serde_json::from_slice(&DOCUMENT).unwrap();
+    for (method, path, has_hash) in [
+        ("put", "write/{c}", true),
+        ("post", "batch", true),
+        ("get", "read/{c}", true),
+        ("get", "files/{c}", true),
+        ("put", "uploads/{c}", false),
+        ("get", "watch", false),
+    ] {
+        let described = &document["paths"][format!("{BASE}{path}")][method];
+        let parameters = described["parameters"].as_array().unwrap();
+        assert_eq!(parameters.iter().any(|it| it["name"] == HASH.name), has_hash, "{path}");
+        let header = &described["responses"]["200"]["headers"][HASH.name];
+        assert_eq!(header["schema"]["type"] == "string", has_hash, "{path}");
+    }
+}
