@@ -5,6 +5,7 @@
 //! implement `begin` and `heal` in the file of its family. A fault that may have no effect must
 //! count its effects, because a run whose faults had none proves nothing.
 
+pub mod backlog;
 pub mod certs;
 pub mod clock;
 pub mod disk;
@@ -41,7 +42,8 @@ pub struct FaultSpec {
     /// Percentage of packets that are lost.
     #[serde(default = "ten")]
     pub loss_percent: u32,
-    /// Minimum and maximum delay of a packet on a slow link, in milliseconds.
+    /// Minimum and maximum delay of a packet on a slow link, in milliseconds. For backlogs, the
+    /// time by which outbound traffic stalls later than inbound traffic.
     #[serde(default = "slow")]
     pub delay_ms: [u64; 2],
     /// Percentage of packets on a slow link that overtake others.
@@ -107,6 +109,8 @@ pub enum FaultKind {
     Loss,
     /// Packets from and to the node are delayed; some are reordered or duplicated.
     SlowLinks,
+    /// Each direction of each of the node's connections stalls, and then delivers its backlog.
+    Backlogs,
     /// The clock of the node jumps, and jumps back at the end.
     ClockJump,
     /// The clock of the node runs too fast or too slowly, and is corrected at the end.
@@ -180,6 +184,7 @@ impl FaultKind {
         match self {
             Self::Kill
             | Self::Pause
+            | Self::Backlogs
             | Self::Restart
             | Self::LostDisk
             | Self::Join
@@ -292,6 +297,8 @@ pub enum ActiveFault {
     Network(network::PacketFilter),
     /// Delayed packets.
     Link(link::SlowLinks),
+    /// Stalled connections.
+    Backlog(backlog::Backlogs),
     /// Incorrect clocks.
     Clock(clock::SkewedClocks),
     /// Certificate rotations.
@@ -322,6 +329,9 @@ impl ActiveFault {
             Some(Need::Clocks) => {
                 clock::SkewedClocks::begin(injection, ranch, rng).map(Self::Clock)
             }
+            None if injection.spec.kind == FaultKind::Backlogs => {
+                backlog::Backlogs::begin(injection, ranch, rng).map(Self::Backlog)
+            }
             None if injection.spec.kind == FaultKind::TransferStorm => {
                 Ok(Self::Storm(storm::TransferStorm::begin(ranch, rng)))
             }
@@ -349,6 +359,7 @@ impl ActiveFault {
             Self::Members(change) => change.heal(ranch).await.map(Some),
             Self::Network(filter) => filter.heal().map(Some),
             Self::Link(links) => links.heal(ranch).map(Some),
+            Self::Backlog(backlogs) => Ok(Some(backlogs.heal().await)),
             Self::Clock(clocks) => clocks.heal().map(Some),
             Self::Certs(rotation) => Ok(Some(rotation.heal(ranch))),
             Self::Storm(storm) => Ok(Some(storm.heal())),

@@ -51,6 +51,10 @@ pub struct Layout {
     pub clocks: bool,
     /// Seed for delaying packets, if links may be slow. Requires a world.
     pub detour_seed: Option<u64>,
+    /// Whether connections to nodes pass through relays that can stall them. Excludes a world.
+    pub relayed: bool,
+    /// Minimum and maximum election timeout in milliseconds; `None` for the default.
+    pub election_ms: Option<[u64; 2]>,
     /// Milliseconds between flushes of applied state.
     pub flush_interval_ms: u64,
     /// Number of log entries that a group keeps after a snapshot.
@@ -85,6 +89,8 @@ impl Default for Layout {
             disk_mib: 0,
             clocks: false,
             detour_seed: None,
+            relayed: false,
+            election_ms: None,
             flush_interval_ms: 500,
             log_keep_entries: 64,
             verify_interval_s: 3_600,
@@ -108,6 +114,8 @@ pub struct NodeConfig {
     pub name: String,
     /// Its address for other processes.
     pub addr: SocketAddr,
+    /// The address at which it listens, if `addr` belongs to a relay.
+    pub bind: Option<SocketAddr>,
     /// The address of its embedded router, if any.
     pub listen: Option<SocketAddr>,
     /// Its data directory, which may not exist yet.
@@ -150,6 +158,7 @@ impl Layout {
                 id,
                 name: node_name(id),
                 addr: next(),
+                bind: self.relayed.then(&mut next),
                 listen: self.embedded.then(&mut next),
                 zone: (self.zones > 0).then(|| format!("zone{}", (id - 1) % self.zones + 1)),
                 data_dir: disks
@@ -194,10 +203,11 @@ impl Layout {
         self.nodes + self.spare
     }
 
-    /// Addresses for the router, then for each node and its embedded router, if any.
+    /// Addresses for the router, then for each node with its relay and its embedded router, if any.
     fn addresses(&self) -> Result<Vec<SocketAddr>, HarnessError> {
         if self.world.is_none() {
-            return free_ports(1 + self.machines() as usize * (1 + usize::from(self.embedded)));
+            let per_node = 1 + usize::from(self.relayed) + usize::from(self.embedded);
+            return free_ports(1 + self.machines() as usize * per_node);
         }
         let node = |id| {
             let addr = socket(node_ip(id));
@@ -223,9 +233,13 @@ impl Layout {
         let Self { shards, replicas, flush_interval_ms, log_keep_entries, .. } = self;
         let Self { verify_interval_s, limits, .. } = self;
         let sending = self.snapshot_rate_mb_s.map(|rate| format!("snapshot_rate_mb_s = {rate}\n"));
+        let timers = self.election_ms.map_or_else(String::new, |[min, max]| {
+            let beat = min / 3;
+            format!("heartbeat_ms = {beat}\nelection_min_ms = {min}\nelection_max_ms = {max}\n")
+        });
         let mut text = format!(
             "[cluster]\nname = \"test\"\nshards = {shards}\n\
-             replicas = {replicas}\n{}\n\
+             replicas = {replicas}\n{timers}{}\n\
              [storage]\nflush_interval_ms = {flush_interval_ms}\n\
              log_keep_entries = {log_keep_entries}\nverify_interval_s = {verify_interval_s}\n{}\n\
              [placement]\nreplace_dead_after_s = {}\n\n\
@@ -242,7 +256,7 @@ impl Layout {
             let _ = writeln!(text, "dir = {certs}");
         }
         for node in nodes {
-            let NodeConfig { id, name, addr, listen, data_dir, zone } = node;
+            let NodeConfig { id, name, addr, bind, listen, data_dir, zone } = node;
             let data_dir = toml::Value::from(data_dir.to_string_lossy().as_ref());
             let _ = write!(
                 text,
@@ -251,6 +265,9 @@ impl Layout {
             );
             if let Some(zone) = zone {
                 let _ = writeln!(text, "zone = \"{zone}\"");
+            }
+            if let Some(bind) = bind {
+                let _ = writeln!(text, "bind = \"{bind}\"");
             }
             if let Some(listen) = listen {
                 let _ = writeln!(text, "listen = \"{listen}\"");

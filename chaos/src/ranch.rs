@@ -14,6 +14,7 @@ use http::Method;
 use crate::client::{Client, Response};
 use crate::cluster::Cluster;
 use crate::error::HarnessError;
+use crate::fault::backlog::NodeRelays;
 use crate::fault::clock;
 use crate::layout::{Deployment, Layout, NodeConfig};
 use crate::process::{Process, Recipe};
@@ -48,6 +49,7 @@ pub struct Ranch {
     deployment: Deployment,
     network: Option<Network>,
     relay: Option<Relay>,
+    node_relays: NodeRelays,
     _reaper: Arc<Reaper>,
 }
 
@@ -64,6 +66,8 @@ impl Ranch {
             clock::prepare(&(1..=layout.machines()).collect::<Vec<_>>())?;
         }
         let deployment = layout.prepare_with_certs(&binary)?;
+        let node_relays = NodeRelays::start(&deployment.nodes);
+        let node_relays = node_relays.map_err(HarnessError::io("starting relays"))?;
         let reaper = Arc::new(Reaper::start()?);
         let process = |name: &str, role: &[&str]| {
             let mut args: Vec<_> = role.iter().map(Into::into).collect();
@@ -103,6 +107,7 @@ impl Ranch {
             deployment,
             network,
             relay,
+            node_relays,
             _reaper: reaper,
         })
     }
@@ -255,6 +260,10 @@ impl Ranch {
     pub fn relay(&self) -> Result<&Relay, HarnessError> {
         let reason = "there is no detour for packets".to_owned();
         self.relay.as_ref().ok_or(HarnessError::NoWorld { reason })
+    }
+
+    pub(crate) fn node_relays(&self) -> &NodeRelays {
+        &self.node_relays
     }
 
     /// The address of the router.

@@ -102,7 +102,7 @@ pub async fn run(plan: &Plan, say: impl Fn(String)) -> Result<Outcome, HarnessEr
 
 async fn run_under_load(plan: &Plan, say: impl Fn(String)) -> Result<Outcome, HarnessError> {
     let mut ranch = launch(plan).await?;
-    if plan.scenario.faults.iter().any(|fault| fault.kind == FaultKind::Upgrade) {
+    if plan.scenario.has_fault(FaultKind::Upgrade) {
         ranch.provide_other_binary(plan.other_binary.as_deref())?;
     }
     let workload = prepare_workload(plan, &ranch).await?;
@@ -316,6 +316,8 @@ fn layout(plan: &Plan) -> Layout {
         tls: scenario.ranch.tls,
         clocks: scenario.needs(Need::Clocks, *world),
         detour_seed: (has_sites || scenario.needs(Need::Detour, *world)).then_some(*seed),
+        relayed: scenario.has_fault(FaultKind::Backlogs),
+        election_ms: scenario.ranch.election_ms,
         ..Layout::default()
     }
 }

@@ -177,6 +177,8 @@ pub struct RanchShape {
     pub replicas: u32,
     /// Where its processes run.
     pub topology: Topology,
+    /// Minimum and maximum election timeout in milliseconds; Ranch's default if not given.
+    pub election_ms: Option<[u64; 2]>,
     /// Milliseconds between flushes of applied state.
     pub flush_interval_ms: u64,
     /// Number of log entries that a group keeps after a snapshot.
@@ -261,6 +263,7 @@ impl Default for RanchShape {
             shards: 4,
             replicas: 3,
             topology: Topology::Processes,
+            election_ms: None,
             flush_interval_ms: 500,
             log_keep_entries: 64,
             verify_interval_s: 10,
@@ -395,9 +398,17 @@ impl Scenario {
         Ok(scenario)
     }
 
+    pub(crate) fn has_fault(&self, kind: FaultKind) -> bool {
+        self.faults.iter().any(|fault| fault.kind == kind)
+    }
+
     fn fits_its_topology(&self) -> Result<(), String> {
-        let rotates = self.faults.iter().any(|fault| fault.kind == FaultKind::CertRotation);
-        if rotates && !self.ranch.tls {
+        if self.has_fault(FaultKind::Backlogs)
+            && (self.ranch.topology == Topology::Namespaces || self.has_fault(FaultKind::Exchange))
+        {
+            return Err("Backlogs excludes namespaces and the fault exchange".to_owned());
+        }
+        if self.has_fault(FaultKind::CertRotation) && !self.ranch.tls {
             return Err("CertRotation needs `tls = true` in [ranch]".to_owned());
         }
         let exchanges = |fault: &&FaultSpec| fault.kind == FaultKind::Exchange;

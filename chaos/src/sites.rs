@@ -85,7 +85,7 @@ impl Sites {
             return Err("[sites] needs namespaces, and excludes spares and released data");
         }
         // Its end would remove the routes to the relay.
-        if scenario.faults.iter().any(|fault| fault.kind == FaultKind::SlowLinks) {
+        if scenario.has_fault(FaultKind::SlowLinks) {
             return Err("[sites] excludes the fault slow-links");
         }
         let mut named = self.paths.iter().flat_map(|path| path.between).chain([self.slow_node]);
