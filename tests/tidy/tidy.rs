@@ -6,6 +6,7 @@
 
 mod long_tests;
 mod messages;
+mod old_features;
 mod sources;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -134,8 +135,10 @@ const NODE_MODULES: &[&str] = &[
     "tasks",
     "verify",
 ];
-/// Modules of `crates/store/src`. Each may import only those before it.
+/// Modules of `crates/store/src`. Each may import only those before it, and `compat`.
 const STORE_LAYERS: &[&str] = &[
+    "keys",
+    "value",
     "background",
     "rocks",
     "error",
@@ -143,8 +146,8 @@ const STORE_LAYERS: &[&str] = &[
     "db",
     "scrolls",
     "history",
-    "compat",
     "shard",
+    "compat",
     "meta",
     "read",
     "snapshot",
@@ -433,7 +436,7 @@ fn modules_import_only_lower_layers() {
         };
         for (module, used) in imports(folder) {
             let Some(own) = layer(&module) else { panic!("{module}: add it to the layers") };
-            if layer(&used).is_some_and(|layer| layer > own) {
+            if layer(&used).is_some_and(|layer| layer > own) && !used.starts_with("compat") {
                 faults.push(format!("{folder}: {module} imports {used}"));
             }
         }

@@ -6,7 +6,7 @@
 //! that had not learnt the cluster version yet. The same holds for the history of a tenant that has
 //! contents, which its totals record.
 
-use ranch_proto::versions::Feature;
+use ranch_proto::versions::{Feature, SERVED_MIN};
 
 /// The rules for one entry. All replicas derive the same format from the entry and their rows.
 #[derive(Clone, Copy, Debug, Default)]
@@ -31,6 +31,17 @@ impl Format {
     /// `Feature::TextRows`, or has not. Both are the same for all entries of a batch.
     pub(crate) const fn of_entry(version: u32, changes: bool, text_rows: bool) -> Self {
         Self { version, changes, text_rows }
+    }
+
+    /// Whether the entry is older than any that this release proposes, or its shard is still
+    /// upgrading its rows.
+    pub(crate) const fn is_old(self) -> bool {
+        self.version < SERVED_MIN || !self.text_rows
+    }
+
+    /// Whether changes are recorded in the history.
+    pub(crate) const fn records_changes(self) -> bool {
+        self.changes
     }
 
     pub(crate) const fn has(self, feature: Feature) -> bool {

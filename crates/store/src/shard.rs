@@ -23,7 +23,7 @@
 //!
 //! # Kinds of rows
 //!
-//! A new kind of row gets a `Kind` in `crates/store/src/keys.rs`, whose owner says whether a purge deletes
+//! A new kind of row gets a `Kind` in [`keys`], whose owner says whether a purge deletes
 //! it. Snapshots, the comparison of replicas and the removal of a group cover all rows of a group.
 //! The state machine writes the rows in a [`Component`], which is listed in
 //! [`ShardMachine::components`]; what follows from a change of a scroll is written in
@@ -40,12 +40,12 @@ mod moving;
 mod operations;
 mod outcome;
 mod quota;
-mod range;
+pub(crate) mod range;
 mod recovery;
-mod scroll_executor;
-mod staging;
+pub(crate) mod scroll_executor;
+pub(crate) mod staging;
 mod tenant_clocks;
-mod tenant_totals;
+pub(crate) mod tenant_totals;
 mod vectors;
 
 use std::ops::ControlFlow::{Break, Continue};
@@ -74,18 +74,16 @@ use outcome::Outcome;
 use prost::Message;
 use ranch_platform::host;
 use ranch_proto::CommandKind::{
-    self, AddParts, Calls, Cancel, Commit, DropCopies, ExpireHistory, MoveStep, Ops,
-    PrepareChanges, Purge, Range, SkipRevisions, Stage,
+    self, AddParts, Calls, Cancel, Commit, DropCopies, ExpireHistory, JobStep, MoveStep, Ops,
+    PrepareChanges, Purge, Range, SkipRevisions, Stage, Trial, Vectors,
 };
 use ranch_proto::ids::{GroupId, RequestId, is_tenant_id};
 use ranch_proto::phext::PHEXT_NAME_BYTES_MAX;
 use ranch_proto::schema::{
-    self, Command, CommandResult, Op, OpResult, OpStatus, ShardEntry, StageCommit, TenantCalls,
-    Trial, op::Kind as OpKind,
+    self, Command, CommandResult, OpResult, OpStatus, RangeOp, ShardEntry, StageCommit,
+    TenantCalls, op::Kind as OpKind,
 };
-use ranch_proto::versions::Feature;
-pub(crate) use range::copies::CopyRow;
-use range::{RangeHandler, copies};
+use range::RangeHandler;
 pub use scroll_executor::{ENTRY_LOAD_BYTES_MAX, READ_BYTES_MAX};
 use scroll_executor::{ScrollExecutor, generation_of};
 use staging::Staging;
@@ -95,14 +93,13 @@ use vectors::VectorWriter;
 use xxhash_rust::xxh3::xxh3_128;
 
 use crate::compat::change_backfill::ChangesState;
+use crate::compat::{entries, staged_texts};
 use crate::db::batch::ApplyBatch;
 use crate::db::component::Component;
 use crate::db::machine::{ApplyResult, BATCH_ALIGNMENT, Machine, check_entry};
 use crate::db::run_blocking::run_blocking;
 use crate::db::store::StateStore;
-use crate::db::view::View;
 use crate::error::StateError;
-use crate::format::Format;
 use crate::history::change_waiters::Waiters;
 use crate::history::clock::Expiry;
 use crate::keys;
@@ -114,17 +111,17 @@ const MANY_OPS: usize = 256;
 
 /// Applies the entries of one shard.
 pub(crate) struct ShardMachine {
-    store: Arc<StateStore>,
-    group: GroupId,
-    executor: ScrollExecutor,
-    changes_state: ChangesState,
-    clock: Clock,
+    pub(crate) store: Arc<StateStore>,
+    pub(crate) group: GroupId,
+    pub(crate) executor: ScrollExecutor,
+    pub(crate) changes_state: ChangesState,
+    pub(crate) clock: Clock,
     calls: CallCounters,
-    dedup: DedupWindow,
+    pub(crate) dedup: DedupWindow,
     idempotency_keys: IdempotencyKeys,
-    staging: Staging,
+    pub(crate) staging: Staging,
     fences: Fences,
-    jobs: Jobs,
+    pub(crate) jobs: Jobs,
     operations: ShardOperations,
     vectors: VectorWriter,
     waiters: Arc<Waiters>,
@@ -134,21 +131,14 @@ pub(crate) struct ShardMachine {
 
 /// The position of an entry in the log and in time.
 #[derive(Clone, Copy)]
-struct EntryTime {
+pub(crate) struct EntryTime {
     index: u64,
     /// The leader's clock, which may be wrong: for display.
-    stamp_ms: u64,
+    pub(crate) stamp_ms: u64,
     /// The shard's age: decides which keys and uploads have expired.
     age_ms: u64,
     /// Decides which earlier versions have expired.
-    expiry: Expiry,
-}
-
-/// The first field of a [`ShardEntry`].
-#[derive(Message)]
-struct EntryVersion {
-    #[prost(uint32, tag = "1")]
-    version: u32,
+    pub(crate) expiry: Expiry,
 }
 
 impl ShardMachine {
@@ -215,27 +205,14 @@ impl ShardMachine {
         }
     }
 
-    /// The format of the next entry. Begins to use the kinds of rows that its version adds.
-    fn begin_format(
-        &mut self,
-        entry: &ShardEntry,
-        batch: &mut ApplyBatch,
-    ) -> Result<Format, StateError> {
-        let is_first = self.clock.is_new();
-        let changes = self.changes_state.begin_entry(entry.version, is_first, batch)?;
-        if changes && entry.version >= Feature::TextRows.since() {
-            self.clock.start_history_clock(entry.stamp_ms);
-        }
-        Ok(Format::of_entry(entry.version, changes, self.clock.has_text_rows()))
-    }
-
-    fn apply_command(
+    /// Applies a command of the current entry, unless it must be refused or postponed.
+    fn handle_command(
         &mut self,
         command: &Command,
         time: EntryTime,
         batch: &mut ApplyBatch,
     ) -> Result<CommandResult, StateError> {
-        let (kind, id, tenant) = (command.kind(), dedup_id(command), command.tenant.as_str());
+        let (kind, id) = (command.kind(), dedup_id(command));
         if let Some(result) = self.intercept(command, kind, id, time)? {
             return Ok(result);
         }
@@ -244,55 +221,41 @@ impl ShardMachine {
         if let Some(confirmed_ms) = command.confirmed_time_ms.filter(|_| command.expire_history) {
             self.clock.confirm(confirmed_ms);
         }
-        let no_results = |()| CommandResult::default();
+        if self.executor.format().is_old() {
+            return self.apply_old_command(command, kind, id, time, batch);
+        }
+        self.apply_command(command, kind, id, time, batch)
+    }
+
+    pub(crate) fn apply_command(
+        &mut self,
+        command: &Command,
+        kind: CommandKind<'_>,
+        id: Option<RequestId>,
+        time: EntryTime,
+        batch: &mut ApplyBatch,
+    ) -> Result<CommandResult, StateError> {
+        let tenant = command.tenant.as_str();
+        let empty = |()| CommandResult::default();
         match (kind, id) {
             (Calls(calls), _) => self.record_calls(calls, time.stamp_ms).map(first_answer),
-            (SkipRevisions, _) => {
-                self.skip_revisions(command, time.stamp_ms, batch).map(no_results)
-            }
+            (SkipRevisions, _) => self.skip_revisions(command, time.stamp_ms, batch).map(empty),
             (MoveStep(step), _) => self.apply_step(command, step, time, batch).map(single_status),
-            (CommandKind::JobStep(step), _) => {
-                self.job_handler().apply_step(tenant, step, time, batch)
-            }
-            (PrepareChanges, _) => {
-                self.changes_state.request_step(batch);
-                Ok(CommandResult::default())
-            }
-            (DropCopies(_) | ExpireHistory, _) if !is_tenant_id(tenant) => {
-                Ok(CommandResult::default())
-            }
-            (DropCopies(ids), _) => self.drop_abandoned(tenant, ids, time, batch).map(no_results),
-            (ExpireHistory, _) => {
-                let expiry = time.expiry.keeping(command.history_ms);
-                self.executor.expire_history(tenant, expiry, batch).map(no_results)
-            }
+            (JobStep(step), _) => self.job_handler().apply_step(tenant, step, time, batch),
+            (PrepareChanges, _) => Ok(self.changes_state.request_step(batch)),
+            (DropCopies(ids), _) => self.drop_abandoned(tenant, ids, time, batch).map(empty),
+            (ExpireHistory, _) => self.executor.expire_history(command, time, batch).map(empty),
             (_, None) => Ok(refuse(command, OpStatus::OpInvalid)),
-            (Purge, _) => self.purge(command, batch).map(no_results),
-            (CommandKind::Vectors(vectors), _) => self.vectors.apply(tenant, vectors, batch),
-            // Too early: a router may learn of a new cluster version before the leader does.
-            (Range(_), _) if !self.executor.allows(Feature::TextRows) => Ok(postponed()),
-            (Stage(part), _) if part.is_text && !self.executor.allows(Feature::TextRows) => {
-                Ok(postponed())
-            }
-            (Stage(part), _) if part.is_file && !self.executor.allows(Feature::Files) => {
-                Ok(postponed())
-            }
-            // The request id is not remembered, because staging a part twice changes nothing.
+            (Purge, _) => self.purge(command, batch).map(empty),
+            (Vectors(vectors), _) => self.vectors.apply(tenant, vectors, batch),
             (Stage(part), _) => {
                 Ok(single_status(self.staging.stage(tenant, part, time.age_ms, batch)))
             }
-            (AddParts(_), _) if !self.executor.allows(Feature::Parts) => Ok(postponed()),
             (AddParts(add), Some(id)) => self.add_parts(command, id, add, time, batch),
-            (CommandKind::Trial(trial), _) => self.try_out(command, trial, time, batch),
+            (Trial(trial), _) => self.try_out(command, trial, time, batch),
             (Cancel(cancel), _) => self.range_handler().cancel(command, cancel, time, batch),
-            (Range(op), Some(id)) => match self.range_handler().resume(command, op, id, time)? {
-                Break(result) => Ok(result),
-                Continue(stored) if self.begins_job(command) => {
-                    self.job_handler().begin(command, id, stored, time, batch)
-                }
-                Continue(stored) => self.range_handler().run(command, op, id, stored, time, batch),
-            },
-            (Commit(_) | Ops(_), Some(id)) if self.begins_job(command) => {
+            (Range(op), Some(id)) => self.run_range(command, id, op, time, batch),
+            (Commit(_) | Ops(_), Some(id)) if command.begins_job => {
                 self.job_handler().begin(command, id, None, time, batch)
             }
             (Commit(commit), Some(id)) => self.run_staged(command, id, commit, time, batch),
@@ -317,9 +280,7 @@ impl ShardMachine {
         }
         let (id, applies_once) = match (kind, id) {
             (Range(_) | Commit(_) | Ops(_) | AddParts(_), Some(id)) => (id, true),
-            (Stage(_) | Cancel(_) | CommandKind::Trial(_) | CommandKind::Vectors(_), Some(id)) => {
-                (id, false)
-            }
+            (Stage(_) | Cancel(_) | Trial(_) | Vectors(_), Some(id)) => (id, false),
             _ => return Ok(None),
         };
         if !self.executor.is_current(&command.tenant, generation_of(command))? {
@@ -342,9 +303,22 @@ impl ShardMachine {
         Ok(None)
     }
 
-    /// Whether a command runs as a job. A shard that still has an older format applies it at once.
-    fn begins_job(&self, command: &Command) -> bool {
-        command.begins_job && self.executor.allows(Feature::TextRows)
+    /// Begins or continues a bulk operation.
+    fn run_range(
+        &mut self,
+        command: &Command,
+        id: RequestId,
+        op: &RangeOp,
+        time: EntryTime,
+        batch: &mut ApplyBatch,
+    ) -> Result<CommandResult, StateError> {
+        match self.range_handler().resume(command, op, id, time)? {
+            Break(result) => Ok(result),
+            Continue(stored) if command.begins_job => {
+                self.job_handler().begin(command, id, stored, time, batch)
+            }
+            Continue(stored) => self.range_handler().run(command, op, id, stored, time, batch),
+        }
     }
 
     /// Runs a trial: returns the refusal that the large command would get now, or no result if it
@@ -352,7 +326,7 @@ impl ShardMachine {
     fn try_out(
         &mut self,
         command: &Command,
-        trial: &Trial,
+        trial: &schema::Trial,
         time: EntryTime,
         batch: &mut ApplyBatch,
     ) -> Result<CommandResult, StateError> {
@@ -360,7 +334,7 @@ impl ShardMachine {
         let key = command.idempotency.as_ref().and_then(|it| it.key.as_ref().try_into().ok());
         let find = |key: [u8; 16]| self.idempotency_keys.find(&command.tenant, &key, time.age_ms);
         let is_known = matches!(key.map(find).transpose()?, Some(Lookup::Known(_)));
-        if is_known || !self.executor.allows(Feature::TextRows) {
+        if is_known {
             return Ok(CommandResult::default());
         }
         let outline = Command { ops: trial.ops.clone(), trial: None, ..command.clone() };
@@ -391,7 +365,7 @@ impl ShardMachine {
     }
 
     /// Runs a command whose parts have been staged.
-    fn run_staged(
+    pub(crate) fn run_staged(
         &mut self,
         command: &Command,
         id: RequestId,
@@ -399,46 +373,27 @@ impl ShardMachine {
         time: EntryTime,
         batch: &mut ApplyBatch,
     ) -> Result<CommandResult, StateError> {
-        // A router may learn of a new cluster version before the leader does, and send this too
-        // early.
-        let is_early = commit.write.is_some() && !self.executor.allows(Feature::TextRows);
-        if is_early || self.executor.is_entry_full() {
+        if self.executor.is_entry_full() {
             return Ok(postponed());
         }
-        let mut keeps_parts = false;
-        let result = if let Some(write) = &commit.write {
-            let Some(text) = self.staging.text(&command.tenant, commit)? else {
-                return Ok(answer_without_parts(&self.dedup, command));
-            };
-            let op = Op {
-                kind: OpKind::Write.into(),
-                text: text.start.clone(),
-                restored: None,
-                ..write.clone()
-            };
-            let whole = Command { ops: vec![op], commit: None, ..command.clone() };
-            self.executor.replace_upload(Some(text));
-            let result = self.run(&whole, id, time, batch)?;
-            keeps_parts = self.executor.replace_upload(None).is_none();
-            result
-        } else {
-            let Some(parts) = self.staging.assemble(&command.tenant, commit, batch)? else {
-                return Ok(answer_without_parts(&self.dedup, command));
-            };
-            let result = match assembled(command, parts) {
-                Some(whole) => self.run(&whole, id, time, batch)?,
-                None => single_status(OpStatus::OpInvalid),
-            };
-            self.executor.count_load(commit.length);
-            result
+        if commit.write.is_some() {
+            return staged_texts::commit(self, command, id, commit, time, batch);
+        }
+        let Some(parts) = self.staging.assemble(&command.tenant, commit, batch)? else {
+            return Ok(answer_without_parts(&self.dedup, command));
         };
+        let result = match assembled(command, parts) {
+            Some(whole) => self.run(&whole, id, time, batch)?,
+            None => single_status(OpStatus::OpInvalid),
+        };
+        self.executor.count_load(commit.length);
         if !is_postponed(&result) {
-            self.staging.remove(&command.tenant, commit, keeps_parts, batch);
+            self.staging.remove(&command.tenant, commit, false, batch);
         }
         Ok(result)
     }
 
-    fn run(
+    pub(crate) fn run(
         &mut self,
         command: &Command,
         id: RequestId,
@@ -536,17 +491,15 @@ impl ShardMachine {
         time: EntryTime,
         batch: &mut ApplyBatch,
     ) -> Result<(), StateError> {
+        if !is_tenant_id(tenant) {
+            return Ok(());
+        }
         self.executor.with_contents(tenant, batch, |it| it.end_idle_uploads(time.stamp_ms))?;
         self.executor.continue_trim(tenant, time.expiry, batch)?;
-        let view = &View::latest(&self.store);
-        if self.executor.allows(Feature::Jobs) {
+        if self.executor.format().drops_abandoned_parts() {
             self.staging.drop_abandoned(tenant, time.age_ms, batch);
-            if !ids.is_empty() {
-                return copies::delete(view, self.group, tenant, ids, batch);
-            }
         }
-        let is_abandoned = |row: &CopyRow| row.is_abandoned(time.stamp_ms);
-        copies::delete_if(view, self.group, tenant, is_abandoned, batch).map(drop)
+        self.drop_copies(tenant, ids, time.stamp_ms, batch)
     }
 
     /// Deletes all rows of a tenant, unless its id has been given to another tenant in the
@@ -590,9 +543,7 @@ impl Machine for ShardMachine {
         let has_time = self.clock.advance_timer(entry.clock);
         self.executor.clocks.set_timer(self.clock.timer(), has_time);
         let time = EntryTime { index, stamp_ms, age_ms: now.age_ms, expiry: now.expiry };
-        if format.has(Feature::CommandAge) {
-            self.dedup.begin_refusing(index, format);
-        }
+        self.dedup.begin_refusing(index, format);
         self.idempotency_keys.begin_entry(index, format, time.age_ms, batch)?;
         if index.is_multiple_of(BATCH_ALIGNMENT) {
             for component in self.components() {
@@ -608,7 +559,7 @@ impl Machine for ShardMachine {
             let must_wait = first_range.is_some_and(|first| range::must_wait(command, first));
             let command = &self.jobs.within_quota(command);
             let result =
-                if must_wait { postponed() } else { self.apply_command(command, time, batch)? };
+                if must_wait { postponed() } else { self.handle_command(command, time, batch)? };
             results.push(CommandResult { index, ..result });
         }
         self.dedup.end_entry(index, format, stamp_ms, batch);
@@ -622,8 +573,7 @@ impl Machine for ShardMachine {
         if self.clock.has_text_rows() {
             return range::entry_reads_rows(payload);
         }
-        EntryVersion::decode(&payload[..])
-            .is_ok_and(|entry| entry.version >= Feature::TextRows.since())
+        entries::begins_text_rows(payload)
     }
 
     fn finish_batch(&mut self, batch: &mut ApplyBatch) -> Result<(), StateError> {
@@ -720,7 +670,7 @@ fn repeat_answer(
 
 /// Answers a commit whose parts are missing. The read operations were in those parts, so a repeated
 /// result has no texts.
-fn answer_without_parts(dedup: &DedupWindow, command: &Command) -> CommandResult {
+pub(crate) fn answer_without_parts(dedup: &DedupWindow, command: &Command) -> CommandResult {
     let first = dedup_id(command).and_then(|id| dedup.find(&id));
     first.map_or_else(|| single_status(OpStatus::OpNotStaged), repeated_answer_without_texts)
 }
@@ -743,11 +693,11 @@ fn repeated_answer_without_texts(outcome: &Outcome) -> CommandResult {
 }
 
 /// Answers a command whose operations are not known, such as a staged part.
-fn single_status(status: OpStatus) -> CommandResult {
+pub(crate) fn single_status(status: OpStatus) -> CommandResult {
     first_answer(vec![OpResult { status: status.into(), ..OpResult::default() }])
 }
 
-fn postponed() -> CommandResult {
+pub(crate) fn postponed() -> CommandResult {
     host::reached("a command is postponed to a later entry");
     single_status(OpStatus::OpPostponed)
 }

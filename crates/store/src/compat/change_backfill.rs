@@ -15,6 +15,7 @@
 use std::sync::Arc;
 
 use ranch_proto::ids::GroupId;
+use ranch_proto::schema::CommandResult;
 use ranch_proto::versions::Feature;
 
 use crate::db::batch::ApplyBatch;
@@ -95,13 +96,14 @@ impl ChangesState {
     }
 
     /// Schedules a step for the next entry.
-    pub(crate) fn request_step(&mut self, batch: &mut ApplyBatch) {
+    pub(crate) fn request_step(&mut self, batch: &mut ApplyBatch) -> CommandResult {
         if let Some(State::Preparing { requested, .. }) = &mut self.state {
             *requested = true;
             self.changed = true;
             // The next entry must find all rows in the database.
             batch.close();
         }
+        CommandResult::default()
     }
 
     fn set(&mut self, state: State) {

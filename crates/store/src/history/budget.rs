@@ -5,6 +5,7 @@
 use ranch_proto::limit::Limit;
 use ranch_proto::schema::Command;
 
+use crate::compat::budgets::{CountLimit, WRITTEN_BYTES_MAX};
 use crate::db::contents_totals::ContentsTotals;
 use crate::db::meter::ROW_WORK;
 use crate::db::totals_rows::ChangeTotals;
@@ -33,29 +34,13 @@ const OPERATION_WORK: u64 = 8 * ROW_WORK;
 /// Later trims delete the remaining ones.
 const TEXT_KEY_BYTES_MAX: usize = 512 << 10;
 
-// The following limits apply to entries without `Feature::ShortCleanups`.
-
-/// Maximum changes whose versions one command may drop, plus two for each of its operations. This
-/// bounds the time that a command takes after the budget has shrunk.
-const DROPPED_MAX: usize = 1_024;
-/// Maximum changes whose versions a command may drop to free disk space. Such a command takes up to
-/// a few tenths of a second.
-const DROPPED_TO_FREE_SPACE_MAX: usize = 32_768;
-/// A command may exceed its limit up to this many changes, until it has freed [`EXTRA_BYTES_MAX`].
-/// Each trim writes a row for each affected scroll, so it is cheaper to drop small versions in
-/// bulk.
-const EXTRA_DROPPED_MAX: usize = 4_096;
-const EXTRA_BYTES_MAX: u64 = 4 << 20;
-/// Bytes of keys and change rows after which a command drops no further version.
-const WRITTEN_BYTES_MAX: usize = 4 << 20;
-
 /// The budget of a tenant's history after a command.
 #[derive(Clone, Copy)]
 pub(crate) struct Budget {
     bytes: u64,
     expiry: Expiry,
-    /// Maximum changes whose versions the command drops.
-    dropped_max: usize,
+    /// Limits the trim if `entry_work` is `None`.
+    count_limit: CountLimit,
     /// Whether the rules of cluster version 3 apply.
     is_legacy: bool,
     /// Whether `Feature::KeptPrefixes` applies.
@@ -84,7 +69,7 @@ impl Budget {
     pub(crate) const NONE: Self = Self {
         bytes: 0,
         expiry: Expiry::by_age(u64::MAX),
-        dropped_max: usize::MAX,
+        count_limit: CountLimit::NONE,
         is_legacy: true,
         keeps_prefixes: false,
         drops_large_first: false,
@@ -120,19 +105,10 @@ impl Budget {
         Self::of_command(command, bytes.saturating_mul(PINNED_FACTOR), expiry, false)
     }
 
-    /// The budget before cluster version 4.
-    pub(crate) fn legacy(command: &Command, used_bytes: u64, expiry: Expiry) -> Self {
-        let bytes = command.quota_bytes.map_or_else(
-            || used_bytes.max(HISTORY_BYTES_MIN),
-            |quota| quota / HISTORY_QUOTA_DIVISOR,
-        );
-        Self::of_command(command, Limit::HistoryBytes.of(bytes), expiry, true)
-    }
-
     /// Drops expired versions only.
     pub(crate) fn unlimited(expiry: Expiry) -> Self {
-        let dropped_max = EXTRA_DROPPED_MAX;
-        Self { bytes: u64::MAX, expiry, dropped_max, is_legacy: false, ..Self::NONE }
+        let count_limit = CountLimit::FOR_EXPIRY;
+        Self { bytes: u64::MAX, expiry, count_limit, is_legacy: false, ..Self::NONE }
     }
 
     /// Continues the trim of an earlier write, whose budget had this size. Nothing expires, because
@@ -148,14 +124,16 @@ impl Budget {
         Some(self.bytes).filter(|bytes| *bytes > 0)
     }
 
-    fn of_command(command: &Command, bytes: u64, expiry: Expiry, is_legacy: bool) -> Self {
-        let (bytes, dropped_max) = if command.drop_history {
-            (0, DROPPED_TO_FREE_SPACE_MAX)
-        } else {
-            (bytes, DROPPED_MAX + 2 * command.ops.len())
-        };
+    pub(crate) fn of_command(
+        command: &Command,
+        bytes: u64,
+        expiry: Expiry,
+        is_legacy: bool,
+    ) -> Self {
+        let bytes = if command.drop_history { 0 } else { bytes };
+        let count_limit = CountLimit::of(command);
         let operations = command.ops.len() as u64;
-        Self { bytes, expiry, dropped_max, is_legacy, operations, ..Self::NONE }
+        Self { bytes, expiry, count_limit, is_legacy, operations, ..Self::NONE }
     }
 
     /// Limits the work of all trims of an entry, of which `entry_work` is already done.
@@ -212,8 +190,7 @@ impl Budget {
     /// Whether a trim that has already freed `freed_bytes` may drop another version.
     pub(crate) fn allows_more(self, cost: TrimCost, freed_bytes: u64, bytes: u64) -> bool {
         let Some(entry_work) = self.entry_work else {
-            let has_extra = cost.changes < EXTRA_DROPPED_MAX && freed_bytes < EXTRA_BYTES_MAX;
-            return (cost.changes < self.dropped_max || has_extra)
+            return self.count_limit.allows_more(cost, freed_bytes)
                 && self.allows_writing(cost.written_bytes);
         };
         let urgent_work = URGENT_WORK.max(self.operations * OPERATION_WORK);

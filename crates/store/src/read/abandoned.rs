@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use ranch_proto::ids::GroupId;
 use ranch_proto::schema::{Command, DropCopies};
 
+use crate::compat::copies::CopyRow;
 use crate::db::store::StateStore;
 use crate::db::totals_rows::UsageRow;
 use crate::error::StateError;
@@ -13,7 +14,7 @@ use crate::keys::{self, ContentsKeys, Kind};
 use crate::scrolls::contents::freeing::entry_parts_max;
 use crate::scrolls::contents::rows::{UploadRow, decode_row};
 use crate::scrolls::contents::uploads::EXPIRED_MAX;
-use crate::shard::{Clock, CopyRow, abandoned_uploads};
+use crate::shard::{Clock, abandoned_uploads};
 
 /// Time without a new copy after which a tenant's copies are dropped. A router gives up earlier.
 const IDLE_MS: u64 = 60_000;

@@ -2,8 +2,7 @@
 //!
 //! The first operation on a scroll reads its row. The rows are written once, at the end of the
 //! batch, however often the scroll changes before; repeated appends extend one buffer. A text with
-//! rows of its own is loaded only by an operation that returns it. Before cluster version 4, an
-//! append to such a text loads its last part.
+//! rows of its own is loaded only by an operation that returns it.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -11,9 +10,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 use ranch_proto::ScrollType;
 use ranch_proto::sizes::{FIRST_LINE_MAX, INLINE_MAX, PART_BYTES, WHOLE_MAX};
-use ranch_proto::versions::Feature;
 use xxhash_rust::xxh3::xxh3_128;
 
+use crate::compat::tails::{self, Tail};
 use crate::db::batch::ApplyBatch;
 use crate::db::pending_rows::PendingRows;
 use crate::db::store::StateStore;
@@ -21,7 +20,7 @@ use crate::db::view::{self, View};
 use crate::error::StateError;
 use crate::format::Format;
 use crate::keys::{self, Bounds, Kind};
-use crate::scrolls::row_writer::{GrownText, NewText, ScrollRowWriter};
+use crate::scrolls::row_writer::{NewText, ScrollRowWriter};
 use crate::scrolls::stored_text::StoredText;
 use crate::value::{BodyRow, FileAttributes, ScrollHeader, TextRows};
 
@@ -116,12 +115,9 @@ enum Text {
     Whole(Bytes),
     /// Extended by appends of this batch.
     Growing(Vec<u8>),
-    /// The end of a text in parts, from its last full part on. The parts before stay as stored.
-    Tail {
-        offset: u64,
-        tail: Vec<u8>,
-    },
-    /// In rows of its own, from cluster version 4 on.
+    /// Only in the entries of earlier releases.
+    Tail(Tail),
+    /// In its own rows.
     InRows {
         /// Bytes that the database has.
         stored: u64,
@@ -262,14 +258,11 @@ impl BatchScrolls {
         let appended = (header.length - rows.written).into();
         let TextRows { since, contents, .. } = rows;
         let meta = ScrollMeta { since, appended, contents, ..meta_of(&header) };
-        if self.format.has(Feature::TextRows) {
-            return Ok((
-                meta,
-                Text::InRows { stored: meta.length, added: Vec::new(), uploaded: None },
-            ));
+        if let Some(tail) = Tail::load(self.format, store, key, &meta)? {
+            self.loaded_bytes += tail.bytes.len();
+            return Ok((meta, Text::Tail(tail)));
         }
-        self.loaded_bytes += meta.length as usize % PART_BYTES;
-        Ok((meta, load_tail(store, key, rows.since, meta.length)?))
+        Ok((meta, Text::InRows { stored: meta.length, added: Vec::new(), uploaded: None }))
     }
 
     /// Moves a long text that an earlier cluster version has left in the body row to rows of its
@@ -297,9 +290,8 @@ impl BatchScrolls {
 
     /// Bytes that the scroll's names count against the quota.
     pub(crate) fn name_cost(&self, slot: usize) -> u64 {
-        let at = keys::read_scroll(&self.slots[slot].key)
-            .ok()
-            .filter(|_| self.format.has(Feature::TextRows));
+        let at =
+            keys::read_scroll(&self.slots[slot].key).ok().filter(|_| self.format.counts_names());
         at.map_or(0, |at| ranch_proto::sizes::name_cost(at.phext, at.coordinate))
     }
 
@@ -338,7 +330,7 @@ impl BatchScrolls {
         let text = match text {
             Text::Whole(text) => return Ok(Some(text.clone())),
             Text::Growing(text) => text.clone(),
-            Text::Tail { offset, tail } => [&stored(*offset)?[..], tail].concat(),
+            Text::Tail(tail) => [&stored(tail.offset)?[..], &tail.bytes].concat(),
             Text::InRows { stored: bytes, added, .. } => {
                 let mut text = stored(*bytes)?;
                 text.reserve_exact((meta.length - bytes) as usize);
@@ -401,10 +393,7 @@ impl BatchScrolls {
                 Ok(OldText::Beginning)
             }
             Some((_, Text::Whole(text))) => Ok(OldText::Whole(text.clone())),
-            Some((_, Text::Tail { offset, tail })) => {
-                let unsaved = dirty.then(|| (*offset, Bytes::copy_from_slice(tail)));
-                Ok(OldText::InParts(unsaved))
-            }
+            Some((_, Text::Tail(tail))) => Ok(OldText::InParts(dirty.then(|| tail.unsaved()))),
             Some((_, Text::InRows { .. })) => Ok(OldText::InParts(None)),
             Some((_, Text::NotLoaded | Text::Growing(_))) | None => {
                 Err(StateError::IncompleteScroll)
@@ -413,7 +402,7 @@ impl BatchScrolls {
     }
 
     pub(crate) fn replace(&mut self, slot: usize, meta: ScrollMeta, text: Bytes) -> Undo {
-        let text = if self.format.has(Feature::TextRows) && meta.length > INLINE_MAX {
+        let text = if self.format.needs_rows(meta.length) {
             Text::InRows { stored: 0, added: vec![text], uploaded: None }
         } else {
             Text::Whole(text)
@@ -447,7 +436,7 @@ impl BatchScrolls {
         let current = &mut self.slots[slot];
         let was_dirty = current.dirty;
         let grown = match &mut current.scroll {
-            Some((old_meta, Text::Growing(text) | Text::Tail { tail: text, .. })) => {
+            Some((old_meta, Text::Growing(text) | Text::Tail(Tail { bytes: text, .. }))) => {
                 text.extend_from_slice(addition);
                 Some(old_meta)
             }
@@ -490,8 +479,8 @@ impl BatchScrolls {
                     text.truncate(meta.length as usize);
                     *now = meta;
                 }
-                Some((now, Text::Tail { offset, tail })) => {
-                    tail.truncate((meta.length - *offset) as usize);
+                Some((now, Text::Tail(tail))) => {
+                    tail.bytes.truncate((meta.length - tail.offset) as usize);
                     *now = meta;
                 }
                 Some((now, Text::InRows { added, .. })) => {
@@ -510,9 +499,6 @@ impl BatchScrolls {
 
     /// Forgets the scrolls with header keys in `bounds`, because the current batch deletes them.
     pub(crate) fn forget_range(&mut self, (low, high): &Bounds) {
-        // Revisions may start again from 1, so a hash of an old text could be mistaken for the hash
-        // of a new text.
-        self.writer.forget_hashes();
         for (key, &slot) in &self.slot_of {
             if (low.as_slice()..high).contains(&&**key) {
                 let slot = &mut self.slots[slot];
@@ -526,16 +512,13 @@ impl BatchScrolls {
         std::mem::take(&mut self.loaded_bytes)
     }
 
-    /// Adds the rows of all changed scrolls to the batch, and forgets all scrolls. `keeps_parts`
-    /// says that the parts of replaced texts belong to the history.
+    /// Adds the rows of all changed scrolls to the batch, and forgets all scrolls.
     pub(crate) fn finish_batch(
         &mut self,
         store: &StateStore,
         batch: &mut ApplyBatch,
     ) -> Result<(), StateError> {
         self.slot_of.clear();
-        // The history needs the parts of replaced texts.
-        let keeps_parts = self.format.has(Feature::Changes);
         // In the order of their loading: neighbouring keys are inserted faster.
         // Each text is freed as soon as the batch has its copy.
         for slot in self.slots.drain(..) {
@@ -543,20 +526,20 @@ impl BatchScrolls {
             let deadline = |meta: Option<&ScrollMeta>| meta.map_or(0, |meta| meta.expires_ms);
             let new = scroll.as_ref().map(|(meta, _)| meta);
             requeue(key, deadline(stored.as_ref()), deadline(new), batch)?;
-            let old_length = stored.map(|meta| if keeps_parts { 0 } else { meta.length });
+            tails::delete_replaced_parts(self.format, key, stored.as_ref(), new, batch);
             match scroll {
-                None => self.writer.delete(key, old_length, batch),
+                None if stored.is_none() => {}
+                None => {
+                    batch.delete(key);
+                    batch.delete(view::body_key(key));
+                }
                 Some((meta, Text::Whole(text))) => {
-                    self.writer.put(key, (meta, media_type), text, old_length, batch);
+                    self.writer.put(key, (meta, media_type), text, batch);
                 }
                 Some((meta, Text::Growing(text))) => {
-                    self.writer.put(key, (meta, media_type), text, old_length, batch);
+                    self.writer.put(key, (meta, media_type), text, batch);
                 }
-                Some((meta, Text::Tail { offset, tail })) => {
-                    let stored = stored.ok_or(StateError::IncompleteScroll)?;
-                    let grown = GrownText { stored, offset: *offset, tail };
-                    self.writer.put_grown(key, meta, &grown, store, batch)?;
-                }
+                Some((meta, Text::Tail(tail))) => tail.write(key, meta, store, batch)?,
                 Some((meta, Text::InRows { stored, added, uploaded })) => {
                     let written = match (uploaded, added.first()) {
                         (Some(text), _) => Some((&text.start[..], text.hash)),
@@ -590,21 +573,6 @@ fn requeue(key: &[u8], old_ms: u64, new_ms: u64, batch: &mut ApplyBatch) -> Resu
         batch.put(keys::expiry_queue(scroll, new_ms), b"");
     }
     Ok(())
-}
-
-/// Loads the end of a text in parts, from its last full part on. `key` is the key of the body row.
-fn load_tail(store: &StateStore, key: &[u8], since: u64, length: u64) -> Result<Text, StateError> {
-    let offset = length / PART_BYTES as u64 * PART_BYTES as u64;
-    let tail = if offset == length {
-        Vec::new()
-    } else {
-        let part = store.get(&keys::body_part(key, since, view::part_at(offset)))?;
-        part.ok_or(StateError::IncompleteScroll)?.to_vec()
-    };
-    if offset + tail.len() as u64 != length {
-        return Err(StateError::IncompleteScroll);
-    }
-    Ok(Text::Tail { offset, tail })
 }
 
 fn row_kind(with_text: bool) -> Kind {

@@ -1,8 +1,8 @@
 //! Measures the time that passes between the entries of a shard, without a wall clock.
 //!
-//! Each entry has a reading of its leader's [boot clock](ranch_platform::boot_clock). When the clock
-//! changes with the leader, the entry also has a lower bound of the previous clock. So the timer
-//! may fall behind real time, but never runs ahead of it, and no scroll expires early.
+//! Each entry has a reading of its leader's [boot clock](ranch_platform::boot_clock). When the
+//! clock changes with the leader, the entry also has a lower bound of the previous clock. So the
+//! timer may fall behind real time, but never runs ahead of it, and no scroll expires early.
 
 use ranch_platform::boot_clock::BootClocks;
 use ranch_proto::schema::{BootTime, EntryClock};

@@ -70,7 +70,7 @@ impl Clock {
     }
 
     /// Whether the shard has applied no entry yet.
-    pub(super) fn is_new(&self) -> bool {
+    pub(crate) fn is_new(&self) -> bool {
         self.last.is_none()
     }
 
@@ -86,7 +86,7 @@ impl Clock {
 
     /// Whether the shard has begun to use `Feature::TextRows`. The history clock starts with that
     /// feature, and is the only record of it.
-    pub(super) fn has_text_rows(&self) -> bool {
+    pub(crate) fn has_text_rows(&self) -> bool {
         self.last.is_some_and(|last| last.history.is_some())
     }
 

@@ -51,7 +51,7 @@ const VERSION: u8 = 1;
 const FORGOTTEN_KEY: u64 = u64::MAX;
 
 /// The request ids of recent commands, with their outcomes.
-pub(super) struct DedupWindow {
+pub(crate) struct DedupWindow {
     group: GroupId,
     seen: Outcomes,
     entries: VecDeque<Entry>,
@@ -170,7 +170,7 @@ impl DedupWindow {
     /// Starts to refuse commands by their age from the entry `index` on, which has this format.
     /// Entries forgotten before were not recorded, but they all precede the entries in the window.
     pub(super) fn begin_refusing(&mut self, index: u64, format: Format) {
-        if self.forgotten.is_some() {
+        if self.forgotten.is_some() || !format.has(Feature::CommandAge) {
             return;
         }
         let first_remembered = match self.entries.front() {

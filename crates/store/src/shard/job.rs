@@ -132,7 +132,7 @@ impl JobHandler<'_> {
 
     fn first_phase(&self, command: &Command) -> Phase {
         match &command.range {
-            _ if !self.executor.allows(Feature::Operations) => Phase::WholeTenant,
+            _ if !self.executor.format().has(Feature::Operations) => Phase::WholeTenant,
             Some(op) if op.dry_run => Phase::DryRun,
             Some(_) => Phase::Checking,
             // The check of a batch reads the latest rows, which must not change meanwhile.
@@ -158,11 +158,10 @@ impl JobHandler<'_> {
         time: EntryTime,
         batch: &mut ApplyBatch,
     ) -> Result<CommandResult, StateError> {
-        let is_next = |job: &&OpenJob| (job.id(), job.row.steps) == (step.job, step.number);
-        let Some(mut open) = self.jobs.of(tenant).iter().find(is_next).cloned() else {
+        let Some(mut open) = self.jobs.expecting(tenant, step).cloned() else {
             return Ok(CommandResult::default());
         };
-        if !self.executor.allows(Feature::Jobs) || self.executor.is_entry_full() {
+        if self.executor.is_entry_full() {
             return Ok(postponed());
         }
         let mut plan = StepPlan::decode(step.plan.clone()).map_err(|_| MALFORMED)?;

@@ -12,7 +12,6 @@ use ranch_proto::schema::{
     Command, CommandResult, MoveStep, MovedRow, MovedRows, OpStatus, TenantFence, move_step::Step,
     op, tenant_fence::State,
 };
-use ranch_proto::versions::Feature;
 use xxhash_rust::xxh3::Xxh3Default;
 
 use super::scroll_executor::generation_of;
@@ -93,10 +92,7 @@ impl ShardMachine {
             return Ok(OpStatus::OpInvalid);
         };
         // Both shards must store rows in the same form, and deadlines need the current time.
-        if !self.executor.allows(Feature::TextRows)
-            || !self.executor.clocks.has_time()
-            || !self.changes_state.is_done()
-        {
+        if !self.executor.clocks.has_time() || !self.changes_state.is_done() {
             return Ok(OpStatus::OpHeld);
         }
         let fence = self.fences.get(tenant);

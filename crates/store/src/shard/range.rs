@@ -1,29 +1,26 @@
 //! Operations on many scrolls: moving, copying, deleting and restoring them.
 //!
 //! A command names the scrolls by a prefix or pattern, and a [plan](plan) says which of them to
-//! write and to delete. The command runs as a [job](super::job), which the leader plans. Before
-//! cluster version 5, and for an [erasure], each replica plans from its database instead. Such an
-//! entry has a batch of its own, and the tenant's other commands in it are postponed.
+//! write and to delete. The command runs as a [job](super::job), which the leader plans. For an
+//! [erasure], each replica plans from its database instead. Such an entry has its own batch, and
+//! the tenant's other commands in it are postponed.
 //!
 //! An operation that exceeds one command first checks all scrolls, and then changes them. Its
 //! progress is stored under the command's idempotency key, and each command with this key continues
-//! it. From cluster version 6 on, the leader proposes these [by itself](super::operations). Before,
-//! the router does, and long texts are [copied ahead](copies). See docs/decisions/038.
+//! it. The leader proposes these [by itself](super::operations). See docs/decisions/038.
 
-pub(super) mod copies;
 pub(super) mod edits;
-mod erasure;
-pub(super) mod plan;
-pub(super) mod progress;
-pub(super) mod rename;
+pub(crate) mod erasure;
+pub(crate) mod plan;
+pub(crate) mod progress;
+pub(crate) mod rename;
 
 use std::ops::ControlFlow::{self, Break, Continue};
 
-use plan::{Planner, Slice};
 use progress::Step;
 use prost::Message as _;
 use ranch_proto::ids::{GroupId, RequestId};
-use ranch_proto::range::{ATOMIC_SCROLLS_MAX, step_copy_bytes};
+use ranch_proto::range::ATOMIC_SCROLLS_MAX;
 use ranch_proto::schema::range_op::Kind;
 use ranch_proto::schema::range_progress::State;
 use ranch_proto::schema::{
@@ -37,6 +34,7 @@ use super::operations::{self, ShardOperations};
 use super::outcome::Outcome;
 use super::scroll_executor::ScrollExecutor;
 use super::{EntryTime, is_storable_phext, postponed, single_status};
+use crate::compat;
 use crate::db::batch::ApplyBatch;
 use crate::db::run_blocking::run_blocking;
 use crate::db::store::StateStore;
@@ -151,7 +149,10 @@ impl RangeHandler<'_> {
         batch: &mut ApplyBatch,
     ) -> Result<CommandResult, StateError> {
         let mut running = self.operations.of_command(command)?;
-        if running.is_none() && !command.needs_job() && self.executor.allows(Feature::Operations) {
+        if running.is_none()
+            && !command.needs_job()
+            && self.executor.format().has(Feature::Operations)
+        {
             running = operations::first_row(command, stored.as_ref(), time.stamp_ms);
         }
         match run_blocking(|| self.step(command, op, stored, time, batch))? {
@@ -271,49 +272,19 @@ impl RangeHandler<'_> {
         };
         let past = &Past { view, group, tenant, usage, changes, scope };
         let (is_first, expiry_ms) = (stored.is_none(), self.executor.clocks.time_ms(tenant)?);
-        let is_complete = self.executor.allows(Feature::CompleteRestores);
+        let is_complete = self.executor.format().has(Feature::CompleteRestores);
         let (op, mut progress) = progress::begin(op, stored, usage.revision);
         let op = &op;
         let step = Step { command, op, past, writable, is_first, expiry_ms, is_complete };
         if op.kind() == Kind::EraseHistory {
-            if !scope.is_all() && !self.executor.allows(Feature::ErasureAcrossMoves) {
+            if !scope.is_all() && !self.executor.format().has(Feature::ErasureAcrossMoves) {
                 return Ok(None);
             }
             erasure::erase(self.executor, &step, &mut progress, batch)?;
-        } else if !self.advance(&step, &mut progress, time, batch)? {
+        } else if !compat::ranges::advance(self.executor, &step, &mut progress, time, batch)? {
             return Ok(None);
         }
         Ok(Some(progress))
-    }
-
-    /// Checks or changes the next scrolls in one entry, as shards do before `Feature::Jobs`.
-    /// Returns false if the command must be postponed.
-    fn advance(
-        &mut self,
-        step: &Step<'_>,
-        progress: &mut RangeProgress,
-        time: EntryTime,
-        batch: &mut ApplyBatch,
-    ) -> Result<bool, StateError> {
-        let Step { command, op, past, is_first, .. } = *step;
-        if is_first {
-            progress.into_folder = rename::enters_folder(past, op)?;
-        }
-        let (state, outcome) =
-            (progress.state(), Planner::new(step, progress, Slice::Whole).plan()?);
-        let Some(plan) = progress::decide(step, outcome, progress) else { return Ok(true) };
-        let (room, tenants) = (step_copy_bytes(op.limit), &mut self.executor.tenants);
-        let copies = copies::advance(past, &plan, room, time.stamp_ms, tenants, batch)?;
-        progress.pending_bytes = copies.pending_bytes;
-        if copies.pending_bytes > 0 {
-            progress.set_state(if is_first { State::Copying } else { state });
-            return Ok(true);
-        }
-        if op.kind() == Kind::Restore && !is_first {
-            self.executor.tenants.pin_history(past.tenant, time.expiry)?;
-        }
-        progress::complete(&plan, state, progress);
-        self.executor.run_plan(command, past, &plan, copies.texts, time, batch)
     }
 }
 

@@ -44,13 +44,13 @@ impl ShardMachine {
         let has_later_job = self.jobs.generation(&command.tenant) > Some(generation_of(command));
         let usage = self.executor.tenants.usage(&command.tenant)?;
         let is_purged = usage.generation > generation_of(command) && usage.revision == 0;
-        Ok(self.executor.allows(Feature::LossMarks) && !has_later_job && is_purged)
+        Ok(self.executor.format().has(Feature::LossMarks) && !has_later_job && is_purged)
     }
 
     /// Whether a predecessor of the command's tenant has writes here, which a recovery must set
     /// aside.
     pub(super) fn has_earlier_writes(&mut self, command: &Command) -> Result<bool, StateError> {
-        Ok(self.executor.allows(Feature::SetAside)
+        Ok(self.executor.format().has(Feature::SetAside)
             && self.executor.tenants.usage(&command.tenant)?.is_written()
             && self.earlier_generation(command)?.is_some())
     }

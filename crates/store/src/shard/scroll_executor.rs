@@ -33,11 +33,12 @@ use ranch_proto::schema::{Command, Op, OpResult, OpStatus, RestoredTotals, op::K
 use ranch_proto::sizes::{WHOLE_MAX, scroll_cost};
 use ranch_proto::versions::Feature;
 
+use crate::compat::{rules, tails};
 use crate::db::batch::ApplyBatch;
 use crate::db::component::Component;
 use crate::db::pending_rows::PendingRows;
 use crate::db::store::StateStore;
-use crate::db::totals_rows::{ChangeTotals, PhextRow, SizeTotals, UsageRow};
+use crate::db::totals_rows::{ChangeTotals, PhextRow, UsageRow};
 use crate::error::StateError;
 use crate::format::Format;
 use crate::history::budget::TrimCost;
@@ -57,11 +58,11 @@ use crate::shard::{EntryTime, is_storable_phext};
 pub const READ_BYTES_MAX: u64 = 4 << 20;
 
 /// Scrolls and totals of a shard, as the current batch has left them.
-pub(super) struct ScrollExecutor {
+pub(crate) struct ScrollExecutor {
     store: Arc<StateStore>,
     group: GroupId,
     scrolls: BatchScrolls,
-    pub(super) tenants: TenantTotals,
+    pub(crate) tenants: TenantTotals,
     phexts: TotalsTable<PhextRow>,
     history: History,
     /// The rows of parts and contents, and the markers of dropped texts.
@@ -238,9 +239,9 @@ impl ScrollExecutor {
         (self.entry_bytes, self.trimmed, self.freed_parts) = (0, TrimCost::default(), 0);
     }
 
-    /// Whether the format of the current entry has a feature.
-    pub(super) fn allows(&self, feature: Feature) -> bool {
-        self.scrolls.format.has(feature)
+    /// The format of the current entry.
+    pub(crate) fn format(&self) -> Format {
+        self.scrolls.format
     }
 
     /// Whether commands for this generation of a tenant are accepted: neither it nor a later one
@@ -267,7 +268,7 @@ impl ScrollExecutor {
             return Ok(None);
         }
         let generation = generation.saturating_add(1);
-        let changes = usage.changes_of_successor().filter(|_| self.allows(Feature::Changes));
+        let changes = usage.changes_of_successor().filter(|_| self.format().records_changes());
         self.tenants.set(slot, UsageRow { generation, changes, ..UsageRow::default() });
         self.purged.push(tenant.to_owned());
         Ok(Some(usage))
@@ -275,7 +276,7 @@ impl ScrollExecutor {
 
     /// Sets the uploaded text of the next command, and returns the previous one unless a scroll has
     /// adopted it.
-    pub(super) fn replace_upload(&mut self, text: Option<UploadedText>) -> Option<UploadedText> {
+    pub(crate) fn replace_upload(&mut self, text: Option<UploadedText>) -> Option<UploadedText> {
         std::mem::replace(&mut self.upload, text)
     }
 
@@ -311,7 +312,7 @@ impl ScrollExecutor {
         time: EntryTime,
         batch: &mut ApplyBatch,
     ) -> Result<Vec<OpResult>, StateError> {
-        if command.restoring && self.allows(Feature::Changes) {
+        if command.restoring && self.format().records_changes() {
             self.drop_history_before_restore(command, batch)?;
         }
         let tenant = self.tenants.slot(&command.tenant)?;
@@ -325,7 +326,7 @@ impl ScrollExecutor {
         let read_bytes = self.step.map_or(0, |step| step.read_bytes);
         let mut run = Run { read_bytes, ..Run::new(command, time.stamp_ms, tenant) };
         let results = self.run_all(&mut run)?;
-        if self.allows(Feature::Changes) {
+        if self.format().records_changes() {
             self.write_changes(command, tenant, used_before, time.expiry, batch)?;
         }
         Ok(results)
@@ -345,7 +346,7 @@ impl ScrollExecutor {
         usage.revision = usage.revision.max(totals.revision);
         usage.last_write_ms = usage.last_write_ms.max(totals.last_write_ms);
         usage.generation = usage.generation.max(generation);
-        if self.allows(Feature::Changes) {
+        if self.format().records_changes() {
             usage.changes = Some(ChangeTotals::starting_after(usage.revision));
         }
         self.tenants.set(tenant, usage);
@@ -420,24 +421,16 @@ impl ScrollExecutor {
         let mut totals = phext_before;
         totals.storage_bytes = totals.storage_bytes - old_cost + new_cost;
         totals.scrolls = recount(totals.scrolls, existed, exists);
-        if self.allows(Feature::PhextChanges) {
+        if self.format().has(Feature::PhextChanges) {
             totals.revision = totals.revision.max(after.revision);
             totals.modified_ms = totals.modified_ms.max(after.modified_ms);
         }
         self.phexts.set(phext, totals);
 
         let mut usage = self.tenants.get(run.tenant);
-        if self.allows(Feature::ExactPaths) {
-            let until = usage.paths_shared_until.get_or_insert(usage.revision);
-            *until = (*until).max(shared_revision(op));
-        }
+        rules::upgrade_totals(self.format(), op, &mut usage);
         let names = self.scrolls.name_cost(slot);
-        if self.allows(Feature::TextRows) {
-            let sizes = usage.sizes.get_or_insert(SizeTotals::starting_after(usage.revision));
-            if self.allows(Feature::LiteralPaths) {
-                let until = sizes.padded_until.get_or_insert(usage.revision);
-                *until = (*until).max(padded_revision(op));
-            }
+        if let Some(sizes) = &mut usage.sizes {
             let names_after = sizes.names_after;
             let counted = |scroll: Option<ScrollMeta>| {
                 scroll.filter(|scroll| scroll.revision > names_after).map_or(0, |_| names)
@@ -445,7 +438,7 @@ impl ScrollExecutor {
             sizes.name_bytes =
                 sizes.name_bytes - counted(before) + counted(exists.then_some(after));
         }
-        if self.allows(Feature::Changes) {
+        if self.format().records_changes() {
             self.record(run.command, op, &mut usage, &change, names)?;
         }
         usage.storage_bytes = usage.storage_bytes - old_cost + new_cost;
@@ -487,10 +480,8 @@ impl ScrollExecutor {
             Some(before) if self.scrolls.is_in_rows(slot) => {
                 (before.since, before.appended + after.length - before.length)
             }
-            _ if self.needs_rows(after.length) => (after.revision, 0),
-            _ if !self.allows(Feature::Changes) || after.length <= WHOLE_MAX => (0, 0),
-            Some(before) if before.length > WHOLE_MAX => (before.since, 0),
-            _ => (after.revision, 0),
+            _ if self.format().needs_rows(after.length) => (after.revision, 0),
+            _ => (tails::since(self.format(), grown, &after), 0),
         }
     }
 
@@ -500,7 +491,7 @@ impl ScrollExecutor {
         match &change.text {
             TextChange::Adopt(text) => text.rows.contents,
             TextChange::Append(_) | TextChange::Keep => change.before.map_or(0, |it| it.contents),
-            _ if !self.needs_rows(length) || !self.allows(Feature::Parts) => 0,
+            _ if !self.format().needs_rows(length) || !self.format().has(Feature::Parts) => 0,
             _ => {
                 let mut usage = self.tenants.get(tenant);
                 // A late restore repeats a revision, whose own rows may be lent by now.
@@ -542,13 +533,9 @@ impl ScrollExecutor {
         Ok(text.map(|text| (text, self.scrolls.scroll_type(slot).to_wire())))
     }
 
-    /// The kind of a valid operation. Earlier versions refuse exact paths, so entries of those
-    /// versions must be applied in the same way.
+    /// The kind of a valid operation.
     fn check_op(&self, op: &Op) -> Option<Kind> {
-        let known = self.allows(Feature::ExactPaths) || !Coordinate::is_path_key(&op.coordinate);
-        let is_literal =
-            !self.allows(Feature::LiteralPaths) && Coordinate::is_literal_key(&op.coordinate);
-        check_op(op).filter(|_| known && !is_literal)
+        check_op(op).filter(|_| self.format().accepts_key(&op.coordinate))
     }
 
     /// The slot of the scroll at a coordinate.
@@ -596,18 +583,6 @@ impl Component for ScrollExecutor {
 /// The generation of the tenant that a command is for.
 pub(super) fn generation_of(command: &Command) -> u64 {
     command.generation.map_or(0, |generation| generation.number)
-}
-
-/// The revision of a scroll from a backup that several paths led to; 0 for any other operation.
-fn shared_revision(op: &Op) -> u64 {
-    op.restored.filter(|_| op.shared_path).map_or(0, |restored| restored.revision)
-}
-
-/// The revision of a scroll from a backup that may have been stored with padding; 0 for any other
-/// operation.
-fn padded_revision(op: &Op) -> u64 {
-    let is_padded = |_: &_| !op.literal_name && Coordinate::is_padded_key(&op.coordinate);
-    op.restored.filter(is_padded).map_or(0, |restored| restored.revision)
 }
 
 /// The kind of an operation whose coordinate, phext and text can be stored.

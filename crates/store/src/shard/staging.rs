@@ -7,10 +7,6 @@
 //! memory always matches the upload rows. The parts themselves are only in rows, except for those
 //! of the current batch.
 //!
-//! The parts of a text are written to the rows that its scroll will use, so a commit only has to
-//! refer to them. These rows are numbered by the log position at which the upload began. A part
-//! that is repeated after the commit therefore begins a new upload, and cannot touch the scroll.
-//!
 //! ```text
 //! upload = 0x01 age_ms u64 length u64 parts u32 received u64[4]      big-endian, bit n: part n
 //!        | 0x02 … the same, then number u64                             for a text
@@ -23,16 +19,16 @@ use std::sync::Arc;
 use bytes::Bytes;
 use ranch_proto::ids::GroupId;
 use ranch_proto::schema::{OpStatus, StageCommit, StagePart};
-use ranch_proto::sizes::{SCROLL_MAX, UPLOADED_PART_BYTES, WHOLE_MAX};
+use ranch_proto::sizes::{SCROLL_MAX, UPLOADED_PART_BYTES};
 use ranch_proto::stage::{STAGE_PART_BYTES, STAGE_PARTS_MAX, STAGED_BYTES_MAX};
 use xxhash_rust::xxh3::xxh3_128;
 
+use crate::compat::staged_texts::is_part_of_text;
 use crate::db::batch::ApplyBatch;
 use crate::db::component::Component;
 use crate::db::store::StateStore;
 use crate::error::StateError;
 use crate::keys::{self, Kind};
-use crate::scrolls::batch_scrolls::UploadedText;
 use crate::value::TextRows;
 
 /// How long an upload is kept after its last part, by the shard's age.
@@ -57,19 +53,19 @@ type UploadId = (String, [u8; 16]);
 
 /// An upload whose command has not been committed.
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct Upload {
+pub(crate) struct Upload {
     /// The shard's age when the last part arrived.
     age_ms: u64,
     length: u64,
     parts: u32,
     /// A bit for each part.
     received: [u64; WORDS],
-    /// The number of the rows, if the upload is a text.
-    text: Option<u64>,
+    /// The number of the rows, if the upload is a [staged text](crate::compat::staged_texts).
+    pub(crate) text: Option<u64>,
 }
 
 /// The uploads of a shard.
-pub(super) struct Staging {
+pub(crate) struct Staging {
     store: Arc<StateStore>,
     group: GroupId,
     uploads: BTreeMap<UploadId, Upload>,
@@ -130,7 +126,7 @@ impl Staging {
         Ok(())
     }
 
-    /// Stores a part.
+    /// Stores a part. Its request id is not remembered, because staging it twice changes nothing.
     pub(super) fn stage(
         &mut self,
         tenant: &str,
@@ -207,25 +203,12 @@ impl Staging {
         Ok(matches.then(|| whole.into()))
     }
 
-    /// The text of a commit that has a write, if all of its parts have arrived. Reads only the
-    /// first part, so the hash is the one that the router has computed.
-    pub(super) fn text(
+    /// The upload of a commit, if it matches and has all parts.
+    pub(crate) fn complete(
         &self,
         tenant: &str,
         commit: &StageCommit,
-    ) -> Result<Option<UploadedText>, StateError> {
-        let Some((id, known)) = self.complete(tenant, commit) else { return Ok(None) };
-        let (Some(number), Ok(hash)) = (known.text, commit.hash.as_ref().try_into()) else {
-            return Ok(None);
-        };
-        let start = self.read_part(&id, known, 0, UploadedText::start_of)?;
-        // The cast is safe, because a length is at most SCROLL_MAX.
-        let rows = TextRows::uploaded(number, known.length as u32);
-        Ok(Some(UploadedText { rows, hash: Some(u128::from_be_bytes(hash)), start }))
-    }
-
-    /// The upload of a commit, if it matches and has all parts.
-    fn complete(&self, tenant: &str, commit: &StageCommit) -> Option<(UploadId, &Upload)> {
+    ) -> Option<(UploadId, &Upload)> {
         let id = (tenant.to_owned(), commit.upload.as_ref().try_into().ok()?);
         let known = self.uploads.get(&id)?;
         let same = (known.length, known.parts) == (commit.length, commit.parts)
@@ -233,7 +216,7 @@ impl Staging {
         (same && known.is_complete()).then_some((id, known))
     }
 
-    fn read_part<T>(
+    pub(crate) fn read_part<T>(
         &self,
         (tenant, id): &UploadId,
         upload: &Upload,
@@ -248,7 +231,7 @@ impl Staging {
     }
 
     /// Deletes the upload of a finished command. `keeps_parts` says that a scroll uses them.
-    pub(super) fn remove(
+    pub(crate) fn remove(
         &mut self,
         tenant: &str,
         commit: &StageCommit,
@@ -423,22 +406,6 @@ fn upload_of(part: &StagePart) -> Option<[u8; 16]> {
         && part.part < part.parts
         && (1..=STAGE_PART_BYTES).contains(&part.bytes.len());
     if sizes { part.upload.as_ref().try_into().ok() } else { None }
-}
-
-/// Whether a part of an uploaded text is valid. The text must be too long for read operations, and
-/// the part must have exactly the expected size. Unless it belongs to a file, the part must be
-/// UTF-8, except for characters that are split between it and its neighbours.
-fn is_part_of_text(part: &StagePart) -> bool {
-    let part_bytes = UPLOADED_PART_BYTES as u64;
-    let left = part.length.saturating_sub(u64::from(part.part) * part_bytes);
-    let sizes = (WHOLE_MAX + 1..=SCROLL_MAX).contains(&part.length)
-        && u64::from(part.parts) == part.length.div_ceil(part_bytes)
-        && left > 0
-        && part.bytes.len() as u64 == left.min(part_bytes);
-    let continues = |byte: &&u8| part.part > 0 && **byte & 0xC0 == 0x80;
-    let own = &part.bytes[part.bytes.iter().take(3).take_while(continues).count()..];
-    let is_cut = |error: std::str::Utf8Error| error.error_len().is_none() && left > part_bytes;
-    sizes && (part.is_file || str::from_utf8(own).err().is_none_or(is_cut))
 }
 
 #[cfg(test)]

@@ -18,7 +18,7 @@ use crate::scrolls::totals_table::TotalsTable;
 const REVISIONS_SKIPPED_MIN: u64 = 10_000_000_000;
 
 /// The totals as the current batch has left them.
-pub(super) struct TenantTotals {
+pub(crate) struct TenantTotals {
     store: Arc<StateStore>,
     group: GroupId,
     rows: TotalsTable<UsageRow>,
@@ -46,7 +46,7 @@ impl TenantTotals {
         self.rows.set(slot, usage);
     }
 
-    pub(super) fn usage(&mut self, tenant: &str) -> Result<UsageRow, StateError> {
+    pub(crate) fn usage(&mut self, tenant: &str) -> Result<UsageRow, StateError> {
         let slot = self.slot(tenant)?;
         Ok(self.get(slot))
     }
@@ -65,12 +65,12 @@ impl TenantTotals {
     }
 
     /// Keeps the tenant's history for a restore that takes several steps.
-    pub(super) fn pin_history(&mut self, tenant: &str, expiry: Expiry) -> Result<(), StateError> {
+    pub(crate) fn pin_history(&mut self, tenant: &str, expiry: Expiry) -> Result<(), StateError> {
         self.update(tenant, |usage| sizes(usage).pin(expiry.now_ms))
     }
 
     /// Sets the number of copies that the tenant has begun.
-    pub(super) fn count_copies(&mut self, tenant: &str, copies: u64) -> Result<(), StateError> {
+    pub(crate) fn count_copies(&mut self, tenant: &str, copies: u64) -> Result<(), StateError> {
         if copies == 0 {
             return Ok(());
         }

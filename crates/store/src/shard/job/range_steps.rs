@@ -7,6 +7,7 @@ use ranch_proto::schema::{Command, PlannedChanges, PlannedItem, RangeOp};
 use ranch_proto::scope::Scope;
 
 use super::{Applying, JobHandler, MALFORMED};
+use crate::compat::copies;
 use crate::db::batch::ApplyBatch;
 use crate::db::totals_rows::UsageRow;
 use crate::db::view::View;
@@ -15,8 +16,8 @@ use crate::history::change_log::ChangeLog;
 use crate::history::earlier_versions::EarlierVersion;
 use crate::history::past::{Past, Version};
 use crate::keys;
+use crate::shard::range::edits;
 use crate::shard::range::plan::{Item, Plan};
-use crate::shard::range::{copies, edits};
 use crate::value::ScrollHeader;
 
 /// Whether the planner reads earlier versions until the last step. A move does so to find out which

@@ -18,7 +18,9 @@ use prost::Message as _;
 use ranch_proto::CommandKind;
 use ranch_proto::ids::GroupId;
 use ranch_proto::schema::job::Phase;
-use ranch_proto::schema::{Command, HeldSpans, Job, JobCursor, OpResult, Span, TenantJobs, op};
+use ranch_proto::schema::{
+    Command, HeldSpans, Job, JobCursor, JobStep, OpResult, Span, TenantJobs, op,
+};
 use ranch_proto::spans::Spans;
 use ranch_proto::stage::STAGE_PART_BYTES;
 
@@ -41,7 +43,7 @@ const OUTCOMES_PART: u32 = u32::MAX - 1;
 const SPANS_PART: u32 = u32::MAX - 2;
 
 /// The open jobs of a shard. They always match the rows.
-pub(in crate::shard) struct Jobs {
+pub(crate) struct Jobs {
     group: GroupId,
     totals: Arc<ShardTotals>,
     by_tenant: BTreeMap<String, Vec<OpenJob>>,
@@ -76,6 +78,11 @@ impl Jobs {
 
     pub(super) fn of(&self, tenant: &str) -> &[OpenJob] {
         self.by_tenant.get(tenant).map_or(&[], Vec::as_slice)
+    }
+
+    /// The job whose next step this is.
+    pub(crate) fn expecting(&self, tenant: &str, step: &JobStep) -> Option<&OpenJob> {
+        self.of(tenant).iter().find(|job| (job.id(), job.row.steps) == (step.job, step.number))
     }
 
     /// Whether a command must wait for a job of its tenant.

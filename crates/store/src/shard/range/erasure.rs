@@ -7,15 +7,15 @@ mod walk;
 
 use std::collections::BTreeSet;
 
-use bytes::Bytes;
 use ranch_proto::coordinate::Coordinate;
 use ranch_proto::schema::range_progress::State;
 use ranch_proto::schema::{RangeCounts, RangeProgress};
 use ranch_proto::versions::Feature;
 use walk::Walk;
 
-use super::copies;
 use super::progress::{Step, add};
+use crate::compat::copies;
+use crate::compat::ranges::erase_at_address;
 use crate::db::batch::ApplyBatch;
 use crate::error::StateError;
 use crate::history::erase_versions::Eraser;
@@ -24,11 +24,11 @@ use crate::shard::scroll_executor::ScrollExecutor;
 use crate::shard::vectors;
 
 /// What a step has found.
-struct Found {
-    eraser: Eraser,
+pub(crate) struct Found {
+    pub(crate) eraser: Eraser,
     /// The header keys of the scrolls whose vectors may be those of erased texts.
-    scrolls: BTreeSet<Vec<u8>>,
-    is_last: bool,
+    pub(crate) scrolls: BTreeSet<Vec<u8>>,
+    pub(crate) is_last: bool,
 }
 
 /// Takes the next step of an erasure.
@@ -44,7 +44,7 @@ pub(super) fn erase(
         return Ok(());
     };
     let named = past.history_key(&op.phext, &coordinate.to_key())?;
-    if is_first && executor.allows(Feature::ErasureAcrossMoves) {
+    if is_first && executor.format().has(Feature::ErasureAcrossMoves) {
         progress.erasure = Some(Box::new(walk::begin(past, &named)?));
     }
     let Found { eraser, mut scrolls, is_last } = match &mut progress.erasure {
@@ -74,27 +74,4 @@ pub(super) fn erase(
         vectors::erase(rows, scrolls.iter().map(|key| past.scroll_part(key)), batch)?;
     }
     Ok(())
-}
-
-/// Erases the next versions at one address, newest first, as shards do before
-/// `Feature::ErasureAcrossMoves`. `after` is the revision of the last one, and 0 at the end.
-fn erase_at_address(
-    step: &Step<'_>,
-    scroll: &[u8],
-    after: &mut Bytes,
-    batch: &mut ApplyBatch,
-) -> Result<Found, StateError> {
-    let before = after[..].try_into().map_or(u64::MAX, u64::from_be_bytes);
-    let (mut eraser, mut visited, mut last, mut next) = (Eraser::default(), 0, before, None);
-    step.past.versions(scroll).for_each_before(before, |version| {
-        if visited == step.op.limit || eraser.is_full() {
-            next = Some(last);
-            return Ok(false);
-        }
-        (visited, last) = (visited + 1, version.revision);
-        eraser.erase(scroll, version, batch);
-        Ok(true)
-    })?;
-    *after = Bytes::copy_from_slice(&next.unwrap_or(0).to_be_bytes());
-    Ok(Found { eraser, scrolls: BTreeSet::new(), is_last: next.is_none() })
 }

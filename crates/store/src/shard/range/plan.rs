@@ -29,32 +29,32 @@ const ADDRESSES_PER_SCROLL: u64 = 20;
 const ADDRESS_BYTES: u64 = 1 << 10;
 
 /// Why an operation is refused, and the scroll that caused the refusal.
-pub(in crate::shard) type Refusal = (State, Option<Difference>);
+pub(crate) type Refusal = (State, Option<Difference>);
 
 /// The changes of one step.
 #[derive(Default)]
-pub(in crate::shard) struct Plan {
-    pub(in crate::shard) items: Vec<Item>,
+pub(crate) struct Plan {
+    pub(crate) items: Vec<Item>,
     /// The writes that update links, after all items.
-    pub(in crate::shard) edits: Vec<Op>,
-    pub(in crate::shard) counts: RangeCounts,
+    pub(crate) edits: Vec<Op>,
+    pub(crate) counts: RangeCounts,
     /// The change of the tenant's usage, in bytes.
-    pub(in crate::shard) growth: i64,
+    pub(crate) growth: i64,
     /// The highest `growth` after an item that needs more space.
-    pub(in crate::shard) peak_growth: Option<i64>,
+    pub(crate) peak_growth: Option<i64>,
     /// The scroll after which the next step begins; `None` if this is the last one.
-    pub(in crate::shard) next: Option<Bytes>,
+    pub(crate) next: Option<Bytes>,
     /// Whether a source with two readings has selected paths, and coordinates, up to this step.
-    pub(in crate::shard) kinds: [bool; 2],
+    pub(crate) kinds: [bool; 2],
     /// Whether the plan ends at `next` only because its slice is used up.
-    pub(in crate::shard) is_cut: bool,
+    pub(crate) is_cut: bool,
     /// The compared bytes, and `ADDRESS_BYTES` for each examined address.
     effort: u64,
 }
 
 /// The part of a command's scrolls that one plan covers.
 #[derive(Clone, Copy)]
-pub(in crate::shard) enum Slice<'a> {
+pub(crate) enum Slice<'a> {
     Whole,
     /// As many as a job checks in one turn.
     Checking,
@@ -75,22 +75,22 @@ impl Slice<'_> {
 }
 
 /// The change of one scroll. A move also deletes the source.
-pub(in crate::shard) struct Item {
-    pub(in crate::shard) change: Difference,
+pub(crate) struct Item {
+    pub(crate) change: Difference,
     /// The header key and the version that supply the new text; `None` for a deletion.
-    pub(in crate::shard) source: Option<(Vec<u8>, Version)>,
+    pub(crate) source: Option<(Vec<u8>, Version)>,
     /// The deadline that the new version gets; 0 if it has none.
-    pub(in crate::shard) expires_ms: u64,
+    pub(crate) expires_ms: u64,
 }
 
 impl Item {
     /// The source, if its text has rows of its own.
-    pub(in crate::shard) fn long_source(&self) -> Option<&(Vec<u8>, Version)> {
+    pub(crate) fn long_source(&self) -> Option<&(Vec<u8>, Version)> {
         self.source.as_ref().filter(|(_, version)| u64::from(version.length()) > INLINE_MAX)
     }
 
     /// The work of applying the change. Sharing a long text reads its beginning and lists its rows.
-    pub(in crate::shard) fn work(&self, op: &RangeOp, usage: &UsageRow) -> u64 {
+    pub(crate) fn work(&self, op: &RangeOp, usage: &UsageRow) -> u64 {
         // Before the names were counted, a long text could be in a single row, which is copied.
         match self.change.after.filter(|it| usage.counts_names(it.revision)) {
             Some(VersionInfo { length, .. }) => {
@@ -123,7 +123,7 @@ enum Decision {
     Refuse(State, Difference),
 }
 
-pub(in crate::shard) struct Planner<'a> {
+pub(crate) struct Planner<'a> {
     past: &'a Past<'a>,
     writable: &'a Scope,
     op: &'a RangeOp,
@@ -137,11 +137,7 @@ pub(in crate::shard) struct Planner<'a> {
 }
 
 impl<'a> Planner<'a> {
-    pub(in crate::shard) fn new(
-        step: &Step<'a>,
-        progress: &'a RangeProgress,
-        slice: Slice<'a>,
-    ) -> Self {
+    pub(crate) fn new(step: &Step<'a>, progress: &'a RangeProgress, slice: Slice<'a>) -> Self {
         let Step { past, writable, op, expiry_ms, is_complete: restores_completely, .. } = *step;
         Self {
             past,
@@ -155,12 +151,12 @@ impl<'a> Planner<'a> {
         }
     }
 
-    pub(in crate::shard) fn plan(self) -> Result<Result<Plan, Refusal>, StateError> {
+    pub(crate) fn plan(self) -> Result<Result<Plan, Refusal>, StateError> {
         self.continue_plan(Plan::default())
     }
 
     /// Adds the next scrolls to the plan of earlier slices.
-    pub(in crate::shard) fn continue_plan(
+    pub(crate) fn continue_plan(
         mut self,
         mut plan: Plan,
     ) -> Result<Result<Plan, Refusal>, StateError> {
@@ -468,10 +464,7 @@ impl<'a> Planner<'a> {
 }
 
 /// The pattern of the sources, and the new names of a move or copy.
-pub(in crate::shard) fn parse(
-    op: &RangeOp,
-    progress: &RangeProgress,
-) -> Option<(Pattern, Option<Rename>)> {
+pub(crate) fn parse(op: &RangeOp, progress: &RangeProgress) -> Option<(Pattern, Option<Rename>)> {
     if !matches!(op.kind(), Kind::Move | Kind::Copy) {
         return Some((Pattern::from_wire(&op.from).ok()?, None));
     }

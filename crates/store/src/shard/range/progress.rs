@@ -13,22 +13,22 @@ use crate::shard::quota::is_over_quota;
 
 /// One command while it is planned.
 #[derive(Clone, Copy)]
-pub(in crate::shard) struct Step<'a> {
-    pub(in crate::shard) command: &'a Command,
-    pub(in crate::shard) op: &'a RangeOp,
-    pub(in crate::shard) past: &'a Past<'a>,
+pub(crate) struct Step<'a> {
+    pub(crate) command: &'a Command,
+    pub(crate) op: &'a RangeOp,
+    pub(crate) past: &'a Past<'a>,
     /// The scrolls that the operation may change.
-    pub(in crate::shard) writable: &'a Scope,
+    pub(crate) writable: &'a Scope,
     /// Whether no earlier command has left a progress.
-    pub(in crate::shard) is_first: bool,
+    pub(crate) is_first: bool,
     /// The time on the tenant's expiry clock, if it has one.
-    pub(in crate::shard) expiry_ms: Option<u64>,
+    pub(crate) expiry_ms: Option<u64>,
     /// Whether `Feature::CompleteRestores` applies.
-    pub(in crate::shard) is_complete: bool,
+    pub(crate) is_complete: bool,
 }
 
 /// The operation and the progress with which a command begins, at this revision of its tenant.
-pub(in crate::shard) fn begin(
+pub(crate) fn begin(
     op: &RangeOp,
     stored: Option<RangeProgress>,
     revision: u64,
@@ -50,12 +50,12 @@ pub(in crate::shard) fn begin(
 }
 
 /// The result of a command whose scope is malformed.
-pub(in crate::shard) fn out_of_scope() -> RangeProgress {
+pub(crate) fn out_of_scope() -> RangeProgress {
     RangeProgress { state: State::OutOfScope.into(), ..RangeProgress::default() }
 }
 
 /// Adds a plan or a refusal to the progress. Returns the plan if this command executes it.
-pub(in crate::shard) fn decide(
+pub(crate) fn decide(
     step: &Step<'_>,
     outcome: Result<Plan, Refusal>,
     progress: &mut RangeProgress,
@@ -81,7 +81,7 @@ pub(in crate::shard) fn decide(
 }
 
 /// Counts an executed plan, which was made in this `state`.
-pub(in crate::shard) fn complete(plan: &Plan, state: State, progress: &mut RangeProgress) {
+pub(crate) fn complete(plan: &Plan, state: State, progress: &mut RangeProgress) {
     add(progress.done.get_or_insert_default(), plan.counts);
     progress.after = plan.next.clone().unwrap_or_default();
     if plan.next.is_none() {

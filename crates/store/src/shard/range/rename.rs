@@ -15,7 +15,7 @@ const ADDRESSES_MAX: usize = 200_000;
 
 /// Whether the source is a single scroll, and the target is a folder that exists and not a scroll.
 /// A folder as the source is merged into the target, so that a second run can finish a move.
-pub(in crate::shard) fn enters_folder(past: &Past<'_>, op: &RangeOp) -> Result<bool, StateError> {
+pub(crate) fn enters_folder(past: &Past<'_>, op: &RangeOp) -> Result<bool, StateError> {
     let rename = Rename::from_wire(&op.from, &op.to).ok();
     let is_transfer = matches!(op.kind(), Kind::Move | Kind::Copy);
     let Some(rename) = rename.filter(|_| is_transfer) else { return Ok(false) };

@@ -13,7 +13,6 @@
 use ranch_proto::limit::Limit;
 use ranch_proto::schema::{Cause, Command, Op, op::Kind};
 use ranch_proto::sizes::INLINE_MAX;
-use ranch_proto::versions::Feature;
 
 use super::ScrollExecutor;
 use crate::db::batch::ApplyBatch;
@@ -35,7 +34,7 @@ impl ScrollExecutor {
 
     /// Whether the current entry has reached its limit.
     pub(in crate::shard) fn is_entry_full(&self) -> bool {
-        self.allows(Feature::TextRows)
+        self.format().limits_loads()
             && self.entry_bytes >= Limit::EntryLoadBytes.of(ENTRY_LOAD_BYTES_MAX)
     }
 
@@ -46,17 +45,10 @@ impl ScrollExecutor {
         command: &Command,
         batch: &mut ApplyBatch,
     ) -> Result<bool, StateError> {
-        // A router may learn the cluster version before the leader does.
-        let is_early = command.ops.iter().any(|op| {
-            let has_parts = op.uploaded.is_some() || op.attributes.is_some();
-            (op.is_file() && !self.allows(Feature::Files))
-                || (op.new_line && !self.allows(Feature::NewLines))
-                || (has_parts && !self.allows(Feature::Parts))
-        });
-        if is_early || self.clocks.lacks_time(command) {
+        if self.format().is_too_old_for(&command.ops) || self.clocks.lacks_time(command) {
             return Ok(false);
         }
-        if !self.allows(Feature::TextRows) {
+        if !self.format().limits_loads() {
             return Ok(true);
         }
         let tenant = command.tenant.as_str();

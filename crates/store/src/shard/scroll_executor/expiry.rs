@@ -35,7 +35,7 @@ impl ScrollExecutor {
         op: &Op,
         result: OpResult,
     ) -> Result<OpResult, StateError> {
-        if !self.allows(Feature::TextRows) || self.check_op(op).is_none() {
+        if !self.format().has(Feature::TextRows) || self.check_op(op).is_none() {
             return Ok(result);
         }
         let slot = self.locate(tenant, op, true)?.visible();

@@ -4,8 +4,7 @@ use bytes::Bytes;
 use ranch_proto::ScrollType;
 use ranch_proto::parts::FILE_BYTES_MAX;
 use ranch_proto::schema::{Command, Op, OpResult, OpStatus, Restored, op::Kind};
-use ranch_proto::sizes::{INLINE_MAX, SCROLL_MAX, WHOLE_MAX, scroll_cost};
-use ranch_proto::versions::Feature;
+use ranch_proto::sizes::{SCROLL_MAX, WHOLE_MAX, scroll_cost};
 
 use super::compat::PathSlots;
 use super::{READ_BYTES_MAX, Run, ScrollChange, ScrollExecutor, TextChange, done, refused};
@@ -28,7 +27,7 @@ impl ScrollExecutor {
         };
         // The history needs the text that a change replaces.
         let with_text =
-            self.allows(Feature::Changes) || !matches!(kind, Kind::Write | Kind::Delete);
+            self.format().records_changes() || !matches!(kind, Kind::Write | Kind::Delete);
         let located = self.locate(&command.tenant, op, with_text)?;
         let scroll = self.scrolls.meta(located.visible());
         let (revision, length) = scroll.map_or((0, 0), |scroll| (scroll.revision, scroll.length));
@@ -85,7 +84,7 @@ impl ScrollExecutor {
         if !self.is_within_quota(run, at, located.own, new_length) {
             return Ok(refused(OpStatus::OpQuotaExceeded, revision));
         }
-        if kind == Kind::Append && located.shared.is_some() && self.allows(Feature::TextRows) {
+        if kind == Kind::Append && located.shared.is_some() && self.format().limits_loads() {
             // Limits the copied bytes, because any number of paths may lead to the same large text.
             if run.copied_bytes + length > SCROLL_MAX {
                 return Ok(refused(OpStatus::OpTooLarge, revision));
@@ -130,11 +129,6 @@ impl ScrollExecutor {
         self.scrolls.text(&self.pending, slot)
     }
 
-    /// Whether a new text of this length gets rows of its own by `Feature::TextRows`.
-    pub(super) fn needs_rows(&self, length: u64) -> bool {
-        self.allows(Feature::TextRows) && length > INLINE_MAX
-    }
-
     /// The change that appends bytes to a text.
     fn appending(
         &mut self,
@@ -150,7 +144,8 @@ impl ScrollExecutor {
                 TextChange::Adopt(text)
             });
         }
-        let outgrows = self.needs_rows(new_length) && !self.scrolls.is_in_rows(located.own);
+        let outgrows =
+            self.format().needs_rows(new_length) && !self.scrolls.is_in_rows(located.own);
         if located.shared.is_none() && !outgrows {
             return Ok(TextChange::Append(addition.clone()));
         }

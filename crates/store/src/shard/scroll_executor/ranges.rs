@@ -24,7 +24,7 @@ impl ScrollExecutor {
     /// Executes a plan whose quota has been checked. `copies` has the row and the text of the copy
     /// for each item with a long text. If it is empty, the targets share these texts instead.
     /// Returns false if the command must be postponed.
-    pub(in crate::shard) fn run_plan(
+    pub(crate) fn run_plan(
         &mut self,
         command: &Command,
         past: &Past<'_>,
@@ -101,7 +101,7 @@ impl ScrollExecutor {
                     .is_some_and(|it| past.usage.is_shared(&change.coordinate, it.revision))
         };
         if cause == Cause::Restore
-            && self.allows(Feature::LiteralPaths)
+            && self.format().has(Feature::LiteralPaths)
             && plan.items.iter().any(is_padded)
         {
             self.tenants.share_padded_scrolls(&command.tenant)?;
@@ -129,11 +129,11 @@ impl ScrollExecutor {
             ops.extend(ops_of(item, &range.phext, cause));
             let (write, Some((key, version))) = (&mut ops[first], &item.source) else { continue };
             write.media_type = past.media_type(key, *version)?;
-            if cause == Cause::Restore && self.allows(Feature::ErasureAcrossMoves) {
+            if cause == Cause::Restore && self.format().has(Feature::ErasureAcrossMoves) {
                 write.reverts_to = version.info().revision;
             }
             let given = past.attributes(*version)?.to_wire();
-            if given.is_some() || self.allows(Feature::Parts) {
+            if given.is_some() || self.format().has(Feature::Parts) {
                 // The target must not stay executable.
                 let given = given.unwrap_or_default();
                 write.attributes =

@@ -1,10 +1,12 @@
 //! Records the changes of a command for the history, and keeps the history within its budget.
 
+use ranch_proto::ids::is_tenant_id;
 use ranch_proto::schema::{Cause, Command, Op, op::Kind};
 use ranch_proto::sizes::SCROLL_COST;
 use ranch_proto::versions::Feature;
 
 use super::{ScrollChange, ScrollExecutor, TextChange};
+use crate::compat::budgets;
 use crate::db::batch::ApplyBatch;
 use crate::db::totals_rows::{ChangeTotals, UsageRow};
 use crate::error::StateError;
@@ -17,10 +19,7 @@ use crate::keys::ContentsKeys;
 use crate::scrolls::batch_scrolls::OldText;
 use crate::scrolls::contents::Contents;
 use crate::scrolls::row_writer::NewText;
-
-/// Bytes of keys and change rows after which an entry without `Feature::ShortCleanups` begins no
-/// further trim.
-const ENTRY_TRIM_BYTES_MAX: usize = 1 << 20;
+use crate::shard::EntryTime;
 
 impl ScrollExecutor {
     /// Records a change, with the version that it replaces. The names of the scroll count
@@ -50,16 +49,17 @@ impl ScrollExecutor {
         };
         // A deleted scroll is charged no more than the live scroll was, so that the history has
         // room for all scrolls.
-        let is_like_scroll = self.allows(Feature::TextRows) && kind == ChangeKind::Delete;
+        let is_like_scroll = kind == ChangeKind::Delete;
         let overhead = name_cost + if is_like_scroll { SCROLL_COST } else { VERSION_COST };
         let is_in_rows = self.scrolls.is_in_rows(slot);
         let added = match text {
             TextChange::Append(bytes) if is_in_rows => Some(bytes),
             TextChange::Replace(bytes) | TextChange::Outgrow(bytes) => {
-                Some(bytes).filter(|_| self.needs_rows(after.length))
+                Some(bytes).filter(|_| self.format().needs_rows(after.length))
             }
             _ => None,
         };
+        let expires_ms = before.map_or(0, |before| before.expires_ms);
         let mut change = Change {
             scroll: self.scrolls.key(slot),
             kind,
@@ -80,13 +80,9 @@ impl ScrollExecutor {
             contents_growth: 0,
             discarded: None,
             deletion: None,
-            details: if self.allows(Feature::TextRows) {
-                let expires_ms = before.map_or(0, |before| before.expires_ms);
-                Details::encode(command, op, after.attributes, expires_ms)
-            } else {
-                Vec::new()
-            },
+            details: Details::encode(command, op, after.attributes, expires_ms),
         };
+        budgets::adapt_change(self.format(), &mut change);
         if op.restored.is_some() {
             // The changes before the backup are unknown. Revisions come in any order.
             *totals = ChangeTotals::starting_after(revision.max(after.revision));
@@ -96,8 +92,9 @@ impl ScrollExecutor {
         }
         if let Some(before) = before {
             // A short version must not depend on a long text, which may be too large to keep.
-            let needs_copy =
-                self.allows(Feature::KeptPrefixes) && !is_in_rows && self.needs_rows(after.length);
+            let needs_copy = self.format().has(Feature::KeptPrefixes)
+                && !is_in_rows
+                && self.format().needs_rows(after.length);
             let old = match text {
                 _ if needs_copy => self.scrolls.old_text(slot, None)?,
                 TextChange::Delete | TextChange::Adopt(_) => self.scrolls.old_text(slot, None)?,
@@ -247,7 +244,7 @@ impl ScrollExecutor {
         let mut usage = self.tenants.get(tenant);
         let whole_job = self.step.map(|step| (step.used_before, step.used_after));
         let (used_before, used) = whole_job.unwrap_or((used_before, usage.used_bytes()));
-        let uses_parts = self.allows(Feature::Parts) || usage.contents.is_used();
+        let uses_parts = self.format().has(Feature::Parts) || usage.contents.is_used();
         let recorded = usage.revision.saturating_sub(usage.change_totals().feed_start());
         let budget = match &mut usage.sizes {
             Some(sizes) => {
@@ -265,10 +262,10 @@ impl ScrollExecutor {
                     )
                 }
             }
-            None => Budget::legacy(command, used, expiry),
+            None => budgets::of_version_3(command, used, expiry),
         };
         self.tenants.set(tenant, UsageRow { changes: Some(usage.change_totals()), ..usage });
-        let budget = budget.keeping_prefixes(self.allows(Feature::KeptPrefixes));
+        let budget = budget.keeping_prefixes(self.format().has(Feature::KeptPrefixes));
         budget.dropping_large_first(uses_parts).after_work(self.trim_work())
     }
 
@@ -320,11 +317,12 @@ impl ScrollExecutor {
     /// Drops the expired versions of a tenant, as many as one command may.
     pub(in crate::shard) fn expire_history(
         &mut self,
-        name: &str,
-        expiry: Expiry,
+        command: &Command,
+        time: EntryTime,
         batch: &mut ApplyBatch,
     ) -> Result<(), StateError> {
-        if !self.allows(Feature::TextRows) || self.purged.iter().any(|purged| purged == name) {
+        let (name, expiry) = (command.tenant.as_str(), time.expiry.keeping(command.history_ms));
+        if !is_tenant_id(name) || self.purged.iter().any(|purged| purged == name) {
             return Ok(());
         }
         let tenant = self.tenants.slot(name)?;
@@ -339,8 +337,7 @@ impl ScrollExecutor {
 
     /// The work of the current entry's trims, if its version limits them by their work.
     fn trim_work(&self) -> Option<u64> {
-        let is_limited = self.allows(Feature::TextRows) && self.allows(Feature::ShortCleanups);
-        is_limited.then_some(self.trimmed.work)
+        budgets::trim_work(self.format(), self.trimmed)
     }
 
     /// Whether versions must be dropped, and the current entry may do it. Otherwise a later entry
@@ -351,9 +348,7 @@ impl ScrollExecutor {
             Some(_) => {
                 budget.allows_more(TrimCost::default(), 0, budget.charged_bytes(totals, contents))
             }
-            None => {
-                !self.allows(Feature::TextRows) || self.trimmed.written_bytes < ENTRY_TRIM_BYTES_MAX
-            }
+            None => budgets::may_begin_trim(self.format(), self.trimmed),
         };
         budget.is_exceeded(totals, contents) && has_room()
     }

@@ -13,7 +13,6 @@ use bytes::Bytes;
 use ranch_proto::ids::GroupId;
 use ranch_proto::sizes::PART_BYTES;
 
-use super::plan::Plan;
 use crate::db::batch::ApplyBatch;
 use crate::db::view::View;
 use crate::error::StateError;
@@ -23,6 +22,7 @@ use crate::keys::{self, Kind};
 use crate::scrolls::batch_scrolls::UploadedText;
 use crate::scrolls::row_writer::NewText;
 use crate::scrolls::stored_text::StoredText;
+use crate::shard::range::plan::Plan;
 use crate::shard::tenant_totals::TenantTotals;
 use crate::value::TextRows;
 
@@ -47,11 +47,11 @@ pub(crate) struct CopyRow {
 
 /// The copies of a plan.
 #[derive(Default)]
-pub(in crate::shard) struct Copies {
+pub(crate) struct Copies {
     /// For each item with a long text, the key of its copy's row and that text.
-    pub(in crate::shard) texts: Vec<Option<(Vec<u8>, UploadedText)>>,
+    pub(crate) texts: Vec<Option<(Vec<u8>, UploadedText)>>,
     /// Bytes that further steps must copy. `texts` is valid only if this is 0.
-    pub(in crate::shard) pending_bytes: u64,
+    pub(crate) pending_bytes: u64,
 }
 
 /// Versions that differ only by appends share a copy, so appends do not restart it.
@@ -63,7 +63,7 @@ fn text_id(source: &Source, version: Version) -> u64 {
 }
 
 /// Continues to copy the long texts of a plan, by about `room` bytes.
-pub(in crate::shard) fn advance(
+pub(crate) fn advance(
     past: &Past<'_>,
     plan: &Plan,
     mut room: u64,
@@ -111,7 +111,7 @@ pub(in crate::shard) fn advance(
 }
 
 /// Deletes the copies of the texts with these ids.
-pub(in crate::shard) fn delete(
+pub(crate) fn delete(
     view: &View<'_>,
     group: GroupId,
     tenant: &str,
@@ -128,7 +128,7 @@ pub(in crate::shard) fn delete(
 }
 
 /// Deletes copies of a tenant. Returns false if it has reached its limit before the end.
-pub(in crate::shard) fn delete_if(
+pub(crate) fn delete_if(
     view: &View<'_>,
     group: GroupId,
     tenant: &str,
@@ -149,7 +149,7 @@ pub(in crate::shard) fn delete_if(
 }
 
 impl CopyRow {
-    pub(crate) fn is_abandoned(&self, now_ms: u64) -> bool {
+    pub(super) fn is_abandoned(&self, now_ms: u64) -> bool {
         self.age_ms(now_ms) >= ABANDONED_MS
     }
 

@@ -1,0 +1,76 @@
+//! Rules of the write path that earlier cluster versions lacked. All of them hold for new entries.
+
+use ranch_proto::Coordinate;
+use ranch_proto::schema::Op;
+use ranch_proto::sizes::INLINE_MAX;
+use ranch_proto::versions::Feature;
+
+use crate::db::totals_rows::{SizeTotals, UsageRow};
+use crate::format::Format;
+
+impl Format {
+    /// Whether a new text of this length gets its own rows.
+    pub(crate) const fn needs_rows(self, length: u64) -> bool {
+        self.has(Feature::TextRows) && length > INLINE_MAX
+    }
+
+    /// Whether the bytes that an entry loads and copies are limited.
+    pub(crate) const fn limits_loads(self) -> bool {
+        self.has(Feature::TextRows)
+    }
+
+    /// Whether long names count towards the quota.
+    pub(crate) const fn counts_names(self) -> bool {
+        self.has(Feature::TextRows)
+    }
+
+    /// Whether a cleanup command drops the parts of abandoned commands.
+    pub(crate) const fn drops_abandoned_parts(self) -> bool {
+        self.has(Feature::Jobs)
+    }
+
+    /// Whether a coordinate key is of a kind that the format can store.
+    pub(crate) fn accepts_key(self, key: &[u8]) -> bool {
+        (self.has(Feature::ExactPaths) || !Coordinate::is_path_key(key))
+            && (self.has(Feature::LiteralPaths) || !Coordinate::is_literal_key(key))
+    }
+
+    /// Whether a router has sent operations before the leader has learnt their cluster version.
+    pub(crate) fn is_too_old_for(self, ops: &[Op]) -> bool {
+        let is_early = |op: &Op| {
+            let has_parts = op.uploaded.is_some() || op.attributes.is_some();
+            (op.is_file() && !self.has(Feature::Files))
+                || (op.new_line && !self.has(Feature::NewLines))
+                || (has_parts && !self.has(Feature::Parts))
+        };
+        self.is_old() && ops.iter().any(is_early)
+    }
+}
+
+/// Records in a tenant's totals up to which revision its scrolls have the forms of earlier
+/// releases. `op` is about to change a scroll, and may restore such a scroll from a backup.
+pub(crate) fn upgrade_totals(format: Format, op: &Op, usage: &mut UsageRow) {
+    if format.has(Feature::ExactPaths) {
+        let until = usage.paths_shared_until.get_or_insert(usage.revision);
+        *until = (*until).max(shared_revision(op));
+    }
+    if format.has(Feature::TextRows) {
+        let sizes = usage.sizes.get_or_insert(SizeTotals::starting_after(usage.revision));
+        if format.has(Feature::LiteralPaths) {
+            let until = sizes.padded_until.get_or_insert(usage.revision);
+            *until = (*until).max(padded_revision(op));
+        }
+    }
+}
+
+/// The revision of a scroll from a backup that several paths led to; 0 for any other operation.
+fn shared_revision(op: &Op) -> u64 {
+    op.restored.filter(|_| op.shared_path).map_or(0, |restored| restored.revision)
+}
+
+/// The revision of a scroll from a backup that may have been stored with padding; 0 for any other
+/// operation.
+fn padded_revision(op: &Op) -> u64 {
+    let is_padded = |_: &_| !op.literal_name && Coordinate::is_padded_key(&op.coordinate);
+    op.restored.filter(is_padded).map_or(0, |restored| restored.revision)
+}

@@ -1,0 +1,60 @@
+//! The store's rules for cluster versions that are no longer served belong in `compat/`.
+
+use crate::assert_none;
+use crate::sources::{Source, files, root};
+
+/// Single conditions within code that all versions share, in their order in each file. Add to this
+/// list only when `SERVED_MIN` is raised.
+const REMAINING: &[(&str, &[&str])] = &[
+    ("history/clock.rs", &["ConfirmedTime", "ConfirmedTime"]),
+    ("meta/plan/keys.rs", &["Revocations"]),
+    ("meta/plan/nodes.rs", &["ExchangedAddresses", "JoinTokens"]),
+    ("meta/plan/recovery.rs", &["LossMarks", "LossMarks"]),
+    ("meta/plan/restore.rs", &["Revocations"]),
+    ("meta/plan/tenants.rs", &["Revocations"]),
+    ("shard/dedup.rs", &["CommandAge", "RememberedCommandAge", "ShortCleanups"]),
+    ("shard/idempotency_keys.rs", &["ShortCleanups"]),
+    ("shard/job.rs", &["Operations"]),
+    ("shard/range.rs", &["Operations", "CompleteRestores", "ErasureAcrossMoves"]),
+    ("shard/range/erasure.rs", &["ErasureAcrossMoves"]),
+    ("shard/recovery.rs", &["LossMarks", "SetAside"]),
+    ("shard/scroll_executor.rs", &["PhextChanges", "Parts"]),
+    ("shard/scroll_executor/expiry.rs", &["TextRows"]),
+    ("shard/scroll_executor/ranges.rs", &["LiteralPaths", "ErasureAcrossMoves", "Parts"]),
+    ("shard/scroll_executor/recording.rs", &["KeptPrefixes", "Parts", "KeptPrefixes"]),
+];
+
+/// The word after each occurrence of `prefix`, outside of comments.
+fn words_after<'a>(code: &'a str, prefix: &'a str) -> impl Iterator<Item = &'a str> {
+    let lines = code.lines().filter_map(|line| line.split("//").next());
+    let rests = lines.flat_map(move |line| line.split(prefix).skip(1));
+    rests.filter_map(|rest| rest.split(|c: char| !c.is_alphanumeric()).next())
+}
+
+/// Whether every served cluster has a feature, according to the source of `Feature::since`.
+fn is_old(feature: &str, versions: &str) -> bool {
+    let number = |code, prefix| words_after(code, prefix).next().unwrap().parse::<u32>().unwrap();
+    let mut arms = versions.split_once("fn since").unwrap().1.split(',');
+    let arm = arms.find(|arm| words_after(arm, "Self::").any(|name| name == feature));
+    let arm = arm.expect("features are written as `Feature::Name`");
+    number(arm, "=> ") <= number(versions, "SERVED_MIN: u32 = ")
+}
+
+#[test]
+fn the_store_checks_for_old_features_only_in_compat() {
+    let versions = std::fs::read_to_string(root().join("proto/src/versions.rs")).unwrap();
+    let mut faults = Vec::new();
+    for Source { path, text } in files(&["rs"]) {
+        let Some(file) = path.strip_prefix("crates/store/src/") else { continue };
+        if file.starts_with("compat/") || file == "format.rs" {
+            continue;
+        }
+        let found: Vec<_> =
+            words_after(&text, "Feature::").filter(|name| is_old(name, &versions)).collect();
+        let listed = REMAINING.iter().find(|it| it.0 == file).map_or(&[][..], |it| it.1);
+        if found != listed {
+            faults.push(format!("{path} checks for {found:?}, but REMAINING lists {listed:?}"));
+        }
+    }
+    assert_none(&faults);
+}
