@@ -12,6 +12,7 @@ use ranch_store::{HISTORY_BYTES_MIN, HISTORY_MS, LeaderTime};
 
 use crate::changes::{all_changes, text_at, version, within};
 use crate::journal::rows_of;
+use crate::parts_support::noise;
 use crate::support::*;
 
 const HOUR: u64 = 3_600_000;
@@ -273,8 +274,8 @@ fn outgrow_the_budget(lengths: &[usize]) -> (Vec<ShardEntry>, Vec<String>) {
         text.push_str(&addition);
         texts.push(text.clone());
     }
-    // Leaves a budget of about 200,000 bytes.
-    ops.push(write("log", &"z".repeat(900_000)));
+    // Leaves a budget of about 200,000 bytes. Repeated parts would be stored once, and leave more.
+    ops.push(write("log", &noise(1, 900_000)));
     (ops.into_iter().map(|op| entry(START, vec![within(QUOTA, vec![op])])).collect(), texts)
 }
 
