@@ -78,14 +78,4 @@ impl Command {
             Self { ops, .. } => CommandKind::Ops(ops),
         }
     }
-
-    /// The same command for nodes that lack `Feature::DropCopies`.
-    #[must_use]
-    pub fn for_version_5(mut self) -> Self {
-        if let Some(drop) = self.drop_copies.take() {
-            let range = RangeOp { dropped_copies: drop.copies, ..RangeOp::default() };
-            (self.expire_history, self.range) = (true, Some(Box::new(range)));
-        }
-        self
-    }
 }

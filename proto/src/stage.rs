@@ -4,22 +4,16 @@
 //! commit, which contains the hash of all parts, then executes the staged command. Parts can be
 //! repeated and arrive in any order. The commit has the request id of the original command, so
 //! retries return the first result.
-//!
-//! Of a command that writes one large text, only the text is staged. The shard keeps its parts as
-//! the rows of the scroll, so the commit takes as little time as a small write.
 
 use std::mem::take;
 
 use bytes::Bytes;
 use prost::Message;
 use prost::encoding::{WireType, encode_key, encode_varint};
-use xxhash_rust::xxh3::{Xxh3, xxh3_128};
+use xxhash_rust::xxh3::Xxh3;
 
 use crate::ids::RequestId;
-use crate::schema::{
-    Command, HeldSpans, Idempotency, Op, StageCommit, StagePart, TenantGeneration, op,
-};
-use crate::sizes::{SCROLL_MAX, UPLOADED_PART_BYTES, WHOLE_MAX};
+use crate::schema::{Command, HeldSpans, Op, StageCommit, StagePart, TenantGeneration};
 use crate::spans::Spans;
 
 /// Maximum size of a command that is not staged, in bytes. A log entry with two such commands does
@@ -47,8 +41,6 @@ pub struct CommandParts {
     segments: Vec<Bytes>,
     length: usize,
     hash: Bytes,
-    /// The operation and its idempotency key, if the segments contain only the operation's text.
-    write: Option<(Op, Option<Idempotency>)>,
     operations: u32,
     spans: HeldSpans,
 }
@@ -67,44 +59,14 @@ impl CommandParts {
         }
         let hash = Bytes::copy_from_slice(&hasher.digest128().to_be_bytes());
         let length = segments.iter().map(Bytes::len).sum();
-        Self {
-            request_id,
-            tenant,
-            generation,
-            segments,
-            length,
-            hash,
-            write: None,
-            operations,
-            spans,
-        }
-    }
-
-    /// As [`CommandParts::new`], but stages only the text of a command that writes one large text.
-    #[must_use]
-    pub fn with_text_upload(mut command: Command) -> Self {
-        let is_large_write = |op: &Op| {
-            let is_large = (WHOLE_MAX + 1..=SCROLL_MAX).contains(&(op.text.len() as u64));
-            is_large && op.kind() == op::Kind::Write && op.restored.is_none()
-        };
-        let (text, write) = match &mut command.ops[..] {
-            [op] if is_large_write(op) => (take(&mut op.text), op.clone()),
-            _ => return Self::new(command),
-        };
-        let hash = Bytes::copy_from_slice(&xxh3_128(&text).to_be_bytes());
-        let write = Some((write, command.idempotency.take()));
-        Self { length: text.len(), segments: vec![text], hash, write, ..Self::new(command) }
-    }
-
-    fn part_bytes(&self) -> usize {
-        if self.write.is_some() { UPLOADED_PART_BYTES } else { STAGE_PART_BYTES }
+        Self { request_id, tenant, generation, segments, length, hash, operations, spans }
     }
 
     /// The number of parts.
     #[must_use]
     pub fn parts(&self) -> u32 {
         // Fits, because 2^32 parts would be 2 PiB.
-        self.length.div_ceil(self.part_bytes()) as u32
+        self.length.div_ceil(STAGE_PART_BYTES) as u32
     }
 
     /// The size of the encoded command, in bytes.
@@ -122,8 +84,7 @@ impl CommandParts {
             parts: self.parts(),
             length: self.length(),
             bytes: self.bytes_of(part),
-            is_text: self.write.is_some(),
-            is_file: self.write.as_ref().is_some_and(|(op, _)| op.is_file()),
+            ..StagePart::default()
         };
         Command {
             request_id: Bytes::copy_from_slice(&RequestId::random().0),
@@ -135,15 +96,14 @@ impl CommandParts {
     }
 
     fn bytes_of(&self, part: u32) -> Bytes {
-        let part_bytes = self.part_bytes();
-        let (mut skip, mut bytes) = (part as usize * part_bytes, Vec::new());
+        let (mut skip, mut bytes) = (part as usize * STAGE_PART_BYTES, Vec::new());
         for segment in &self.segments {
             let rest = segment.get(skip..).unwrap_or_default();
-            if bytes.is_empty() && rest.len() >= part_bytes {
-                return segment.slice(skip..skip + part_bytes);
+            if bytes.is_empty() && rest.len() >= STAGE_PART_BYTES {
+                return segment.slice(skip..skip + STAGE_PART_BYTES);
             }
             skip = skip.saturating_sub(segment.len());
-            bytes.extend_from_slice(&rest[..rest.len().min(part_bytes - bytes.len())]);
+            bytes.extend_from_slice(&rest[..rest.len().min(STAGE_PART_BYTES - bytes.len())]);
         }
         bytes.into()
     }
@@ -156,7 +116,7 @@ impl CommandParts {
             parts: self.parts(),
             length: self.length(),
             hash: self.hash.clone(),
-            write: self.write.as_ref().map(|(op, _)| op.clone()),
+            write: None,
             operations: self.operations,
             spans: Some(self.spans.clone()),
         };
@@ -165,7 +125,6 @@ impl CommandParts {
             tenant: self.tenant.clone(),
             generation: self.generation,
             commit: Some(Box::new(commit)),
-            idempotency: self.write.as_ref().and_then(|(_, key)| key.clone()),
             ..Command::default()
         }
     }
@@ -199,6 +158,8 @@ fn encode(mut command: Command) -> Vec<Bytes> {
 
 #[cfg(test)]
 mod tests {
+    use xxhash_rust::xxh3::xxh3_128;
+
     use super::*;
 
     fn command(bytes: usize) -> Command {

@@ -31,44 +31,28 @@ use crate::refusal::ShardError;
 use crate::schema::{Recover, Versions};
 
 /// Formats that this binary opens and replays.
-pub const FORMATS: VersionRange = VersionRange { min: 1, max: 6 };
+pub const FORMATS: VersionRange = VersionRange { min: 1, max: 7 };
 /// The oldest cluster version at which this binary serves clients: that of the previous release.
-pub const SERVED_MIN: u32 = 5;
+pub const SERVED_MIN: u32 = 6;
 /// Protocols that this binary supports.
 pub const PROTOCOLS: VersionRange = VersionRange { min: 4, max: 4 };
 
 /// A feature that requires a minimum cluster version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Feature {
-    // Newer than `SERVED_MIN`: writers and apply ask for these.
+    // Every served cluster has these. They remain to replay older entries and read older data.
     /// An erasure follows moves, restores record their versions, and keys with a scope can erase.
     ErasureAcrossMoves,
     /// A refresh token of a grant can be presented again during a grace period.
     RefreshGrace,
-    /// Texts and tenants can exclude scrolls from the model, and vectors follow changed rules.
-    EmbeddingRules,
-    /// A search can be ordered by similarity, and can demand a minimum of it.
-    Similarity,
     /// A recovery removes rows from a shard only after it has written their scrolls to a file.
     SetAside,
-    /// The command that drops abandoned copies has a field of its own.
-    DropCopies,
     /// An append can begin a new line.
     NewLines,
-    /// A scan can select scrolls by their names and links.
-    LinkKeys,
-    /// The directory records the restores in place that have not ended.
-    InPlaceRestores,
     /// Files and long texts are lists of parts, which uploads bring. Versions have attributes.
     Parts,
     /// A job holds only its spans, and the leader runs an operation on many scrolls to its end.
     Operations,
-    /// Leaders follow their clients, and tenants can have a home zone.
-    NearLeaders,
-    /// The move of a tenant passes erasures on to its target.
-    ForwardedErasures,
-
-    // Every served cluster has these. Only apply asks for them, to replay older entries.
     /// A path that resembles a coordinate is stored as it is written. Patterns and prefixes select
     /// either paths by whole words, or coordinates by components.
     LiteralPaths,
@@ -122,16 +106,9 @@ impl Feature {
         match self {
             Self::ErasureAcrossMoves
             | Self::RefreshGrace
-            | Self::EmbeddingRules
-            | Self::Similarity
             | Self::SetAside
-            | Self::DropCopies
             | Self::NewLines
-            | Self::LinkKeys
-            | Self::InPlaceRestores
             | Self::Parts
-            | Self::NearLeaders
-            | Self::ForwardedErasures
             | Self::Operations => 6,
             Self::LiteralPaths
             | Self::Grants

@@ -1,7 +1,7 @@
 //! Compares real processes with the model: through all APIs, and during an upgrade.
 //!
 //! `RANCH_RELEASED_BINARY` names `ranch` of the last release. Without it, this binary imitates
-//! nodes of cluster version 5.
+//! that release.
 
 use std::cell::Cell;
 use std::path::Path;
@@ -14,10 +14,9 @@ use ranch_chaos::{Client, Layout, Ranch};
 use ranch_model::{
     Coverage, Driver, Environment, Feature, Features, Request, Response, Session, Setup, shrink,
 };
-use ranch_proto::versions::FORMATS;
 
 use crate::lifecycle::LIMIT;
-use crate::lifecycle::versions::{OLD_FORMAT, VERSION_5, VERSIONS};
+use crate::lifecycle::versions::{OLD, OLD_FORMAT, VERSIONS};
 use crate::support::BINARY;
 
 const REPLAYS_MAX: usize = 60;
@@ -94,25 +93,23 @@ async fn all_apis_agree_with_the_model() {
 #[tokio::test]
 async fn an_upgrade_agrees_with_the_model() {
     let released = std::env::var_os("RANCH_RELEASED_BINARY");
-    let format = if released.is_some() { OLD_FORMAT } else { 5 };
     let layout = Layout { hold_version: true, ..Layout::default() };
     let mut ranch = Ranch::prepare(BINARY, &layout).unwrap();
     for id in ranch.node_ids() {
         match &released {
             Some(binary) => ranch.node(id).unwrap().set_program(Path::new(binary)),
-            None => ranch.node(id).unwrap().set_env(VERSIONS, Some(VERSION_5)),
+            None => ranch.node(id).unwrap().set_env(VERSIONS, Some(OLD)),
         }
     }
     ranch.start_all().unwrap();
     ranch.wait_ready().await.unwrap();
     let status = ranch.client(Some(ADMIN_KEY)).get("/api/v2/admin/cluster").await.unwrap().text();
-    assert!(status.contains(&format!(r#""cluster_version":{format}"#)), "{status}");
+    assert!(status.contains(&format!(r#""cluster_version":{OLD_FORMAT}"#)), "{status}");
 
     let environment = Environment { has_faults: true, ..environment() };
     let mut sessions = Vec::new();
     for seed in 100..104 {
         let setup = Setup::random(seed, &environment);
-        let setup = if format < FORMATS.max { setup.before_upgrade() } else { setup };
         sessions.push(Session::open(HttpDriver::new(&ranch, &environment), setup).await.unwrap());
     }
     let is_upgraded = Cell::new(false);
@@ -137,7 +134,7 @@ async fn an_upgrade_agrees_with_the_model() {
             session.driver().pause(20).await;
         }
         session.driver().pause(environment.propagation_ms).await;
-        session.finish_upgrade(environment.features.without(&[Feature::Mcp, Feature::Waits]));
+        session.set_features(environment.features.without(&[Feature::Mcp, Feature::Waits]));
         session.generate(80).await.unwrap();
     });
     tokio::join!(upgrade, join_all(during));

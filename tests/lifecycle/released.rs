@@ -30,7 +30,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use crate::lifecycle::growing_ranch::GrowingRanch;
-use crate::lifecycle::versions::{OLD, OLD_FORMAT, VERSION_5, VERSIONS};
+use crate::lifecycle::versions::{OLD, OLD_FORMAT, VERSIONS};
 use crate::lifecycle::{LIMIT, judge};
 use crate::support;
 use crate::support::embedding_model::{Fault, Model};
@@ -476,26 +476,14 @@ async fn start_router(ranch: &Ranch, release: &Release) -> (Process, SocketAddr)
     (router, addr)
 }
 
-/// R7, R12.
+/// R7, R12: upgrades the nodes, rolls them back and upgrades them again, with load through an old
+/// and a new router. The old router holds the cluster version back.
 #[tokio::test]
 async fn the_newest_release_is_upgraded_and_rolled_back() {
     let (data, contents) = releases().into_iter().max_by_key(|(dir, _)| dir.clone()).unwrap();
     let binary = std::env::var_os(RELEASED_BINARY);
     let release = binary.map_or(Release::Imitated(OLD), |path| Release::Binary(path.into()));
-    upgrade_and_roll_back(&data, &contents, release, OLD_FORMAT).await;
-}
-
-/// R7, R12.
-#[tokio::test]
-async fn cluster_version_5_is_upgraded_and_rolled_back() {
-    let (data, contents) = release_named("0.4.0");
-    upgrade_and_roll_back(&data, &contents, Release::Imitated(VERSION_5), 5).await;
-}
-
-/// Upgrades the nodes of a release, rolls them back and upgrades them again, with load through an
-/// old and a new router. The old router holds the cluster version at `format`.
-async fn upgrade_and_roll_back(data: &Path, contents: &Contents, release: Release, format: u32) {
-    let mut growing = start_nodes(data, &release);
+    let mut growing = start_nodes(&data, &release);
     growing.ranch.router().start().unwrap();
     growing.ranch.wait_ready().await.unwrap();
     let old_key = growing.ranch.add_tenant("old").await.unwrap();
@@ -512,27 +500,25 @@ async fn upgrade_and_roll_back(data: &Path, contents: &Contents, release: Releas
     roll(&mut growing.ranch, None, &[&old, &new]).await;
     let has_both = |now: &Value| now["routers"].as_array().is_some_and(|all| all.len() == 2);
     growing.wait("both routers", has_both).await;
-    if format < FORMATS.max {
-        let names_router = |now: &Value| {
-            has_both(now) && now["notes"].to_string().contains("until the router at 127.0.0.1")
-        };
-        growing.wait("a note about the old router", names_router).await;
-        let refused = refusal(&cli(&growing.ranch, "", ["upgrade", "--finish"]).await);
-        assert!(refused.contains("the router at 127.0.0.1 runs version"), "{refused}");
-    }
+    let names_router = |now: &Value| {
+        has_both(now) && now["notes"].to_string().contains("until the router at 127.0.0.1")
+    };
+    growing.wait("a note about the old router", names_router).await;
+    let refused = refusal(&cli(&growing.ranch, "", ["upgrade", "--finish"]).await);
+    assert!(refused.contains("the router at 127.0.0.1 runs version"), "{refused}");
 
     roll(&mut growing.ranch, Some(&release), &[&old, &new]).await;
-    assert_unchanged(&growing.ranch, contents).await;
+    assert_unchanged(&growing.ranch, &contents).await;
     roll(&mut growing.ranch, None, &[&old, &new]).await;
-    assert_eq!(growing.status().await.unwrap()["cluster_version"], format);
+    assert_eq!(growing.status().await.unwrap()["cluster_version"], OLD_FORMAT);
     judge(&growing.ranch, old).await;
     assert!(old_router.stop(LIMIT).await.unwrap().success(), "{}", old_router.log());
 
     growing.wait("the newest version", |now| now["cluster_version"] == FORMATS.max).await;
     new.progress(50, LIMIT).await.expect("requests succeed");
     assert_eq!(new.failed(), 0, "no request failed");
-    assert_remembered(&growing.ranch, contents).await;
-    assert_unchanged(&growing.ranch, contents).await;
+    assert_remembered(&growing.ranch, &contents).await;
+    assert_unchanged(&growing.ranch, &contents).await;
     judge(&growing.ranch, new).await;
     stdout(&cli(&growing.ranch, "", ["verify-state"]).await);
     assert_eq!(growing.ranch.restarted_empty(""), 0, "a node has discarded its data");

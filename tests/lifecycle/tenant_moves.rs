@@ -8,7 +8,7 @@ use ranch_placement::ShardRing;
 use ranch_proto::GroupId;
 
 use crate::lifecycle::growing_ranch::GrowingRanch;
-use crate::lifecycle::versions::{VERSION_5, VERSIONS};
+use crate::lifecycle::versions::{OLD, VERSIONS};
 use crate::lifecycle::{LIMIT, TENANT, judge, load, load_of_a_hundred};
 use crate::support::{LOAD_RATE_PER_S, cli, ranch_with, refusal, start_workload, stdout};
 
@@ -163,7 +163,7 @@ async fn a_slow_move_can_be_cancelled_backed_up_and_purged() {
 #[tokio::test(flavor = "multi_thread")]
 async fn moves_continue_through_a_rolling_upgrade() {
     let mut growing = GrowingRanch::prepare(&Layout::default());
-    growing.ranch.node(3).unwrap().set_env(VERSIONS, Some(VERSION_5));
+    growing.ranch.node(3).unwrap().set_env(VERSIONS, Some(OLD));
     let key = growing.start(3).await;
     let running = load(&growing.ranch, &key, 43).await;
     for id in [3, 1, 2] {

@@ -18,10 +18,8 @@ use crate::support::{cli, stdout};
 
 /// Formats and protocols of the previous release.
 pub const OLD: &str = "5-6/4-4";
-/// Newest format of that release. This version may have no newer one.
+/// Newest format of that release.
 pub const OLD_FORMAT: u32 = 6;
-/// Formats and protocols of release 0.4.0, for tests in which the cluster version must rise.
-pub const VERSION_5: &str = "1-5/1-4";
 /// Environment variable that sets them, only in test builds.
 pub const VERSIONS: &str = "RANCH_TEST_VERSIONS";
 const NODES: u32 = 3;
@@ -39,24 +37,21 @@ enum Fault {
 struct MixedVersions {
     growing: GrowingRanch,
     running: RunningWorkload,
-    /// Formats and protocols of the old binary, and its newest format.
-    old_versions: &'static str,
-    old_format: u32,
     old: [bool; NODES as usize],
     rng: Rng,
 }
 
 impl MixedVersions {
     /// Starts a ranch of old binaries under load.
-    async fn launch(old_versions: &'static str, old_format: u32, seed: u64) -> Self {
+    async fn launch(seed: u64) -> Self {
         let mut growing = GrowingRanch::prepare(&Layout::default());
         for id in 1..=NODES {
-            growing.ranch.node(id).unwrap().set_env(VERSIONS, Some(old_versions));
+            growing.ranch.node(id).unwrap().set_env(VERSIONS, Some(OLD));
         }
         let key = growing.start(NODES).await;
         let running = load(&growing.ranch, &key, seed).await;
         let old = [true; NODES as usize];
-        Self { growing, running, old_versions, old_format, old, rng: Rng::with_seed(seed) }
+        Self { growing, running, old, rng: Rng::with_seed(seed) }
     }
 
     /// Restarts a node with the old or the new binary, optionally with a fault before it has caught
@@ -65,7 +60,7 @@ impl MixedVersions {
         let node = self.growing.ranch.node(id).unwrap();
         let stopped = node.stop(LIMIT).await.unwrap();
         assert!(stopped.success(), "{stopped}");
-        node.set_env(VERSIONS, old.then_some(self.old_versions));
+        node.set_env(VERSIONS, old.then_some(OLD));
         node.start().unwrap();
         self.old[id as usize - 1] = old;
         if let Some(fault) = fault {
@@ -75,7 +70,7 @@ impl MixedVersions {
     }
 
     async fn wait_until_healthy(&self, id: u32) {
-        let newest = if self.old[id as usize - 1] { self.old_format } else { FORMATS.max };
+        let newest = if self.old[id as usize - 1] { OLD_FORMAT } else { FORMATS.max };
         let status = self
             .growing
             .wait(&format!("node {id} to be healthy with format {newest}"), |status| {
@@ -84,7 +79,7 @@ impl MixedVersions {
             })
             .await;
         if self.old.iter().any(|old| *old) {
-            assert_eq!(status["cluster_version"], self.old_format, "{status:#}");
+            assert_eq!(status["cluster_version"], OLD_FORMAT, "{status:#}");
         }
         self.running.progress(20, LIMIT).await.expect("requests succeed");
     }
@@ -116,21 +111,11 @@ impl MixedVersions {
     }
 }
 
-/// R1, R2, R3, R7.
+/// R1, R2, R3, R7: upgrades nodes, rolls some back before the last one is upgraded, and upgrades
+/// all, in random order under load, with a kill and a pause.
 #[tokio::test]
 async fn versions_are_mixed_and_reverted_without_a_failed_request() {
-    // With the same formats, an imitation of the previous release would be this binary itself.
-    for (versions, format) in [(VERSION_5, 5), (OLD, OLD_FORMAT)] {
-        if format < FORMATS.max {
-            mix_and_revert(versions, format).await;
-        }
-    }
-}
-
-/// Upgrades nodes, rolls some back before the last one is upgraded, and upgrades all: in random
-/// order under load, with a kill and a pause.
-async fn mix_and_revert(old_versions: &'static str, old_format: u32) {
-    let mut mixed = MixedVersions::launch(old_versions, old_format, seed(62)).await;
+    let mut mixed = MixedVersions::launch(seed(62)).await;
     let mut faults = vec![Some(Fault::Kill), Some(Fault::Pause), None];
     mixed.rng.shuffle(&mut faults);
     let last = mixed.rng.u32(1..=NODES);
@@ -158,14 +143,14 @@ async fn mix_and_revert(old_versions: &'static str, old_format: u32) {
     // A downgrade is impossible from now on.
     let node = growing.ranch.node(last).unwrap();
     node.stop(LIMIT).await.unwrap();
-    node.set_env(VERSIONS, Some(old_versions));
+    node.set_env(VERSIONS, Some(OLD));
     node.start().unwrap();
     let ended = node.wait_exit(LIMIT).await.expect("an old binary ends by itself");
     assert!(!ended.success());
     let log = node.log();
     let message = log.lines().rfind(|line| line.starts_with("ranch: ")).unwrap_or_default();
     assert!(message.contains(&format!("cluster version {}", FORMATS.max)), "{message}");
-    assert!(message.contains(&format!("supports 1 to {old_format}")), "{message}");
+    assert!(message.contains(&format!("supports 1 to {OLD_FORMAT}")), "{message}");
     assert!(message.contains("run the version of the other nodes"), "{message}");
     node.set_env(VERSIONS, None);
     node.start().unwrap();
@@ -190,11 +175,11 @@ async fn uptime_s(growing: &GrowingRanch) -> f64 {
     line.rsplit_once(' ').unwrap().1.parse().unwrap()
 }
 
-/// New features are used only after the cluster version was raised, which can be delayed.
+/// With `hold_version`, only `ranch upgrade --finish` raises the cluster version.
 #[tokio::test]
-async fn new_features_are_not_used_while_the_version_is_held() {
+async fn a_held_version_rises_only_on_request() {
     let mut growing = GrowingRanch::prepare(&Layout::default());
-    growing.ranch.node(1).unwrap().set_env(VERSIONS, Some(VERSION_5));
+    growing.ranch.node(1).unwrap().set_env(VERSIONS, Some(OLD));
     let key = growing.start(1).await;
     let node = growing.ranch.node(1).unwrap();
     node.stop(LIMIT).await.unwrap();
@@ -211,17 +196,14 @@ async fn new_features_are_not_used_while_the_version_is_held() {
     // Longer than raising the version takes if nothing delays it.
     let has_waited = async || (uptime_s(&growing).await > 8.0).then_some(());
     until("8 s to pass", LIMIT, has_waited).await.unwrap();
-    let mut client = growing.ranch.client(Some(&key));
-    let new_feature = "/api/v2/search?q=hay&order=similarity";
-    let refused = client.get(new_feature).await.unwrap();
-    assert!(refused.text().contains("cluster is at 5"), "{}", refused.text());
+    assert_eq!(growing.status().await.unwrap()["cluster_version"], OLD_FORMAT);
 
     let finished = stdout(&cli(&growing.ranch, &key, ["upgrade", "--finish"]).await);
     let newest = FORMATS.max;
-    assert_eq!(finished, format!("raised the cluster version from 5 to {newest}\n"));
+    assert_eq!(finished, format!("raised the cluster version from {OLD_FORMAT} to {newest}\n"));
     let again = cli(&growing.ranch, &key, ["upgrade", "--finish"]).await;
     assert!(stdout(&again).contains(&format!("already at cluster version {newest}")));
-    assert_ne!(client.get(new_feature).await.unwrap().status, refused.status);
+    growing.wait("the newest version", |now| now["cluster_version"] == newest).await;
 }
 
 /// While a machine is down or runs an older version, an upgrade is not finished, and the reason is
@@ -232,12 +214,12 @@ async fn an_upgrade_is_not_finished_while_a_machine_cannot_follow() {
     for id in 1..=NODES {
         let node = growing.ranch.node(id).unwrap();
         node.set_env("RANCH_CLUSTER_HOLD_VERSION", Some("true"));
-        node.set_env(VERSIONS, (id == 3).then_some(VERSION_5));
+        node.set_env(VERSIONS, (id == 3).then_some(OLD));
     }
     let key = growing.start(NODES).await;
     let before = growing.status().await.unwrap();
     let versions = (&before["cluster_version"], &before["next_version"]);
-    assert_eq!(versions, (&5.into(), &Value::Null));
+    assert_eq!(versions, (&OLD_FORMAT.into(), &Value::Null));
     let note = format!("until node3 supports {}", FORMATS.max);
     assert!(before["notes"].to_string().contains(&note), "{before:#}");
     growing.ranch.node(3).unwrap().stop(LIMIT).await.unwrap();
@@ -253,7 +235,7 @@ async fn an_upgrade_is_not_finished_while_a_machine_cannot_follow() {
     };
     let message = until("the refusal", LIMIT, message).await.unwrap();
     assert!(message.contains("start it, or remove it"), "{message}");
-    assert_eq!(growing.status().await.unwrap()["cluster_version"], 5);
+    assert_eq!(growing.status().await.unwrap()["cluster_version"], OLD_FORMAT);
     growing.ranch.node(2).unwrap().start().unwrap();
     let finished = async || {
         let finished = cli(&growing.ranch, &key, ["upgrade", "--finish"]).await;

@@ -13,16 +13,16 @@ use crate::nemesis::is_healthy;
 use crate::tool;
 use crate::wait::until;
 
-/// The directories of three nodes with four shards, for each release whose cluster version is
-/// served.
+/// The directories of three nodes with four shards, for each release whose cluster version the
+/// previous release serves.
 const RELEASED_NODES: [&[u8]; 2] = [
     include_bytes!("../../../tests/lifecycle/released/0.4.0/nodes.tar.gz"),
     include_bytes!("../../../tests/lifecycle/released/0.5.0/nodes.tar.gz"),
 ];
 
 impl Ranch {
-    /// As [`Ranch::launch`], with the data of a release that `seed` selects. The ranch keeps the
-    /// cluster version of that data until [`Ranch::finish_upgrade`].
+    /// As [`Ranch::launch`], with the data of a release that `seed` selects. The ranch stays at
+    /// the oldest served cluster version until [`Ranch::finish_upgrade`].
     pub async fn launch_released(
         binary: impl Into<PathBuf>,
         layout: &Layout,

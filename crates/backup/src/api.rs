@@ -102,22 +102,20 @@ impl Api {
         }
     }
 
-    /// Lists the tenants of an export; `None` if the router or node is of version 0.2.0 or earlier.
+    /// Lists the tenants of an export.
     pub(crate) async fn exported_tenants(
         &self,
         export: &ShardExport,
-    ) -> Result<Option<Vec<ExportedTenant>>, ClientError> {
+    ) -> Result<Vec<ExportedTenant>, ClientError> {
         let what = format!("listing the tenants of shard {}", export.shard);
         let mut all = Vec::new();
         loop {
             let path = format!("backup/copies/{}/tenants?offset={}", export.name, all.len());
-            let page = self.once.ask_json(&call(Method::GET, &path, &what)).await;
-            let Some(ExportedTenants { tenants, more }) = if_supported(page)? else {
-                return Ok(None);
-            };
+            let ExportedTenants { tenants, more } =
+                self.once.ask_json(&call(Method::GET, &path, &what)).await?;
             all.extend(tenants);
             if !more {
-                return Ok(Some(all));
+                return Ok(all);
             }
         }
     }
@@ -221,11 +219,7 @@ impl Api {
     pub(crate) async fn report(&self, result: &BackupResult) -> Result<(), ClientError> {
         let call = call(Method::POST, "backup/result", "reporting the result of the backup");
         let http = if result.failure.is_some() { &self.once } else { &self.http };
-        match http.ask_bytes(&call.with_json(result)).await {
-            // Routers of earlier versions do not have this endpoint.
-            Err(error) if error.is_unsupported() => Ok(()),
-            reported => reported.map(drop),
-        }
+        http.ask_bytes(&call.with_json(result)).await.map(drop)
     }
 
     /// Lists the tenants.

@@ -232,7 +232,6 @@ async fn compare(
     rules: Rules,
 ) -> Result<(Plan, u64), BackupError> {
     let listed = api.with_retries(async || api.exported_tenants(export).await).await?;
-    let listed = listed.ok_or(BackupError::OldRanch)?;
     let is_it = |(_, tenant): &(usize, &ExportedTenant)| {
         tenant.tenant_id == record.id && tenant.generation == record.generation
     };

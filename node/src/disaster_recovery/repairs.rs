@@ -17,7 +17,6 @@ use ranch_proto::schema::{
     FoundTenant, InventoryItem, Reconciliation, TenantFence, TenantRecord, move_step::Step,
     tenant_fence::State,
 };
-use ranch_proto::versions::Feature;
 
 /// The tenants of each shard.
 pub(super) type Inventories = BTreeMap<GroupId, Vec<InventoryItem>>;
@@ -94,10 +93,8 @@ pub(super) fn plan(
             repairs.found.push(FoundTenant { id: id.to_owned(), generation, shard });
             continue;
         }
-        if directory.allows(Feature::SetAside) {
-            let unassigned = unassigned(record, pending, &shards);
-            repairs.set_aside.extend(unassigned.into_iter().map(|shard| (shard, id.to_owned())));
-        }
+        let unassigned = unassigned(record, pending, &shards);
+        repairs.set_aside.extend(unassigned.into_iter().map(|shard| (shard, id.to_owned())));
         if let Some(record) = record {
             if is_emptied(record, &shards) {
                 repairs.emptied.push(id.to_owned());
@@ -205,7 +202,6 @@ fn step(directory: &Directory, id: &str, shard: GroupId, stored: Stored) -> Opti
 #[cfg(test)]
 mod tests {
     use ranch_proto::schema::Loss;
-    use ranch_proto::versions::SERVED_MIN;
 
     use super::*;
 
@@ -231,13 +227,8 @@ mod tests {
     }
 
     /// The repairs for a record with this generation, shard and arrival, whose loss is marked.
-    fn repairs_at(
-        version: u32,
-        record: Option<(u64, u32, u64)>,
-        items: &[(u32, InventoryItem)],
-    ) -> Repairs {
+    fn repairs_for(record: Option<(u64, u32, u64)>, items: &[(u32, InventoryItem)]) -> Repairs {
         let mut directory = Directory::default();
-        directory.cluster.get_or_insert_default().version = version;
         if let Some((generation, shard, arrived)) = record {
             let (id, loss) = ("will".to_owned(), Some(Loss { empty: true, ..Loss::default() }));
             let record = TenantRecord { id, generation, shard, arrived, loss, ..<_>::default() };
@@ -250,7 +241,7 @@ mod tests {
 
     /// The corrections and steps, which follow the marks of losses.
     fn planned(record: Option<(u64, u32, u64)>, items: &[(u32, InventoryItem)]) -> Planned {
-        let Repairs { found, steps, .. } = repairs_at(SERVED_MIN, record, items);
+        let Repairs { found, steps, .. } = repairs_for(record, items);
         let steps = steps.into_iter().map(|(shard, _, step)| (shard.0, step));
         (found.iter().map(|it| (it.generation, it.shard)).collect(), steps.collect())
     }
@@ -307,7 +298,7 @@ mod tests {
             (Some((7, 2, 30)), vec![(1, held), (2, arrived)], vec![]),
             (Some((7, 1, 0)), vec![(1, unmoved(7))], vec![]),
         ] {
-            let set_aside = repairs_at(Feature::SetAside.since(), record, &items).set_aside;
+            let set_aside = repairs_for(record, &items).set_aside;
             let shards: Vec<_> = set_aside.iter().map(|(shard, _)| shard.0).collect();
             assert_eq!(shards, expected, "{record:?} {items:?}");
         }
@@ -316,7 +307,6 @@ mod tests {
     #[test]
     fn a_tenant_whose_move_is_lost_is_marked_before_it_reopens() {
         let mut directory = Directory::default();
-        directory.cluster.get_or_insert_default().version = 5;
         let record = TenantRecord { id: "will".into(), generation: 7, shard: 2, ..<_>::default() };
         directory.tenants.insert(record.id.clone(), record);
         let pending = Reconciliation { epoch: EPOCH, restarted: vec![1] };

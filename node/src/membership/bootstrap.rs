@@ -47,9 +47,6 @@ const PLANNED_NODES_MIN: usize = 3;
 const PROCESSORS_PER_LEADER: usize = 4;
 /// Maximum shards that a node leads by default.
 const LEADERS_MAX: usize = 4;
-/// The default number of shards in binaries up to the cluster version [`FIXED_SHARDS_UNTIL`].
-const FIXED_SHARDS: u32 = 12;
-const FIXED_SHARDS_UNTIL: u32 = 5;
 
 /// Makes a node a member of a ranch.
 pub(crate) struct Bootstrapper<'a> {
@@ -301,7 +298,7 @@ impl Bootstrapper<'_> {
         let replicas = self.config.cluster.replicas as usize;
         let count = self.config.cluster.shards.unwrap_or_else(|| {
             let processors = std::thread::available_parallelism().map_or(1, usize::from);
-            default_shards(zones.len(), processors, cluster.version)
+            default_shards(zones.len(), processors)
         });
         let placed = place_replicas(&zones, count, replicas);
         let shards = (1..).zip(placed).map(|(id, nodes)| ShardRecord {
@@ -323,11 +320,7 @@ impl Bootstrapper<'_> {
 
 /// The number of shards of a new ranch whose `ranch.toml` names none. With fewer shards, more
 /// writes share a log entry, but fewer processors apply them: see docs/decisions/061.
-fn default_shards(nodes: usize, processors: usize, cluster_version: u32) -> u32 {
-    if cluster_version <= FIXED_SHARDS_UNTIL {
-        // An older node would report that its own default has no effect.
-        return FIXED_SHARDS;
-    }
+fn default_shards(nodes: usize, processors: usize) -> u32 {
     let leaders = (processors / PROCESSORS_PER_LEADER).clamp(1, LEADERS_MAX);
     ((nodes.max(PLANNED_NODES_MIN) * leaders) as u32).min(SHARDS_MAX)
 }
@@ -422,15 +415,10 @@ mod tests {
 
     #[test]
     fn the_default_number_of_shards_follows_nodes_and_processors() {
-        let shards = |(nodes, processors)| default_shards(nodes, processors, 6);
+        let shards = |(nodes, processors)| default_shards(nodes, processors);
         assert_eq!([(1, 1), (3, 2), (3, 7), (5, 4)].map(shards), [3, 3, 3, 5]);
         assert_eq!([(3, 8), (3, 16), (3, 128), (5, 16)].map(shards), [6, 12, 12, 20]);
         assert_eq!(shards((2_000, 16)), SHARDS_MAX);
-    }
-
-    #[test]
-    fn a_ranch_with_an_older_node_gets_the_default_of_that_node() {
-        assert_eq!(default_shards(3, 2, 5), 12);
     }
 
     #[test]

@@ -4,8 +4,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use ranch_proto::schema::Command;
-use ranch_proto::versions::Feature;
 use ranch_store::ShardReader;
 
 use super::expire_history::propose_due;
@@ -20,12 +18,7 @@ pub(crate) async fn run(replicas: Arc<Replicas>) -> Outcome {
     let mut outcome = Ok(());
     for shard in replicas.shards() {
         let (group, now_ms) = (shard.core().group(), now_ms());
-        let has_field = replicas.context.feed.version().allows(Feature::DropCopies);
-        let encode =
-            move |command: Command| if has_field { command } else { command.for_version_5() };
-        let find = move |reader: &ShardReader| {
-            reader.cleanup_commands(now_ms).map(|found| found.into_iter().map(encode).collect())
-        };
+        let find = move |reader: &ShardReader| reader.cleanup_commands(now_ms);
         if shard.core().is_leader()
             && replicas.admission.admit(group, || true).is_ok()
             && let Err(error) = propose_due(&shard, find).await

@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use ranch_placement::{ClientTracker, Separation, Survey, goals, settle};
 use ranch_proto::schema::{Loads, MoveReason, MoveTenant, meta_command::Action};
-use ranch_proto::versions::Feature;
 use ranch_proto::{Directory, GroupId, Shards as _};
 
 use crate::calls::now_ms;
@@ -68,9 +67,7 @@ impl Balancer {
         let directory = shards.directory().read();
         let recorded = directory.loads.clone().unwrap_or_default();
         let mut measured = survey.loads(&directory);
-        if directory.allows(Feature::NearLeaders) {
-            self.follow_clients(&directory, survey, &mut measured);
-        }
+        self.follow_clients(&directory, survey, &mut measured);
         let before = self.smoothed.as_ref().unwrap_or(&recorded);
         for load in &mut measured.shards {
             let before = before.of_shard(GroupId(load.shard)).work_us;

@@ -15,7 +15,7 @@ use ranch_platform::round_trip::is_distant;
 use ranch_proto::ShardError;
 use ranch_proto::schema::{Command, CommandResult, JobState, Op, ReadRequest};
 use ranch_proto::spans::Spans;
-use ranch_proto::versions::{ClusterVersion, Feature};
+use ranch_proto::versions::ClusterVersion;
 use ranch_store::{JobAction, JobPlanner, OpenJob, ShardReader, is_postponed};
 use tokio::sync::{RwLock, RwLockWriteGuard};
 use tokio::time::timeout;
@@ -86,7 +86,7 @@ impl Jobs {
         {
             return Ok(Arc::unwrap_or_clone(result));
         }
-        let spans = self.spans_in_queue(Spans::of_command(command));
+        let spans = Arc::new(Spans::of_command(command));
         let ticket = self.queue.take(tenant, Purpose::Begins(Arc::clone(&spans)));
         let may_begin = || ticket.is_next(&spans) && !self.blocks(command, &spans);
         let turn = async {
@@ -118,7 +118,7 @@ impl Jobs {
         command: &'a Command,
         ticket: &mut Option<Ticket<'a>>,
     ) -> Result<bool, ShardError> {
-        let (tenant, spans) = (&command.tenant, self.spans_in_queue(Spans::of_command(command)));
+        let (tenant, spans) = (&command.tenant, Arc::new(Spans::of_command(command)));
         if self.blocks(command, &spans) {
             if let [op] = &command.ops[..]
                 && op.ttl_ms.is_some()
@@ -150,7 +150,7 @@ impl Jobs {
         request: &'a ReadRequest,
         ticket: &mut Option<Ticket<'a>>,
     ) -> Result<(), ShardError> {
-        let passes = || Purpose::Passes(self.spans_in_queue(Spans::of_read(request)));
+        let passes = || Purpose::Passes(Arc::new(Spans::of_read(request)));
         ticket.get_or_insert_with(|| self.queue.take(&request.tenant, passes()));
         self.wait(|| !self.hides(request, self.reader.jobs().epoch())).await
     }
@@ -179,11 +179,6 @@ impl Jobs {
     /// must run after it.
     fn is_abandoned(&self, tenant: &str, job: &OpenJob) -> bool {
         job.is_checking() && !self.queue.is_awaited(tenant, job)
-    }
-
-    /// Below cluster version 6, the next job would hold the whole tenant.
-    fn spans_in_queue(&self, spans: Spans) -> Arc<Spans> {
-        Arc::new(if self.version.allows(Feature::Operations) { spans } else { Spans::all() })
     }
 
     async fn wait(&self, may_run: impl Fn() -> bool) -> Result<(), ShardError> {

@@ -13,7 +13,7 @@ use ranch_proto::schema::{
     Command, CommandResult, GroupStatus, ReadReply, ReadRequest, ShardEntry, read_reply,
 };
 use ranch_proto::stage::COMMAND_BYTES_MAX;
-use ranch_proto::versions::{ClusterVersion, Feature};
+use ranch_proto::versions::ClusterVersion;
 use ranch_proto::{CommandKind, ReplicaId, RequestId, ShardError};
 use ranch_store::{
     ApplyResult, Footprint, OperationId, ReadError, ShardExpiry, ShardReader, SnapshotHandle,
@@ -292,8 +292,8 @@ impl ShardGroup {
         }
     }
 
-    /// Deletes expired scrolls. From cluster version 6 on, the result may be a postponement: the
-    /// next attempt leaves out the scrolls that a job holds, so that the others do not wait.
+    /// Deletes expired scrolls. The result may be a postponement: the next attempt leaves out
+    /// the scrolls that a job holds, so that the others do not wait.
     async fn expire(
         &self,
         mut command: Command,
@@ -304,7 +304,7 @@ impl ShardGroup {
         if command.ops.is_empty() {
             return Ok(CommandResult::default());
         }
-        if command.begins_job || !self.0.version.allows(Feature::Operations) {
+        if command.begins_job {
             return self.propose_between_jobs(&command, weight, deadline).await;
         }
         command.may_disturb = true;

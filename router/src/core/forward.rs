@@ -154,7 +154,7 @@ impl<S: Shards> Forward<S> {
         {
             // These paths are rare and their futures are large. With the boxes, the future of a
             // plain write stays small.
-            if self.can_upload(&command) {
+            if uploads::can_upload(&command) {
                 return Box::pin(self.write_uploaded(location, command)).await;
             }
             return Box::pin(self.staged(location, command)).await;
@@ -598,8 +598,7 @@ impl<S: Shards> Forward<S> {
 }
 
 fn request(group: GroupId, body: request::Body) -> Request {
-    let (exact_paths, knows_files) = (true, true);
-    Request { group: group.0, body: Some(body), exact_paths, knows_files, ..Request::default() }
+    Request { group: group.0, body: Some(body), ..Request::default() }
 }
 
 /// Delays an unknown outcome until the write has expired, so that the client's next read shows
@@ -643,8 +642,8 @@ fn is_waiting(body: &reply::Body) -> bool {
     !result.repeated_request && result.range.as_deref().is_some_and(waits_for_conflict)
 }
 
-/// Whether a progress describes a waiting operation. At cluster version 5, a running one also
-/// lacks its `operation`, but has counts.
+/// Whether a progress describes a waiting operation. One that began at cluster version 5 may
+/// also lack its `operation`, but has counts.
 pub fn waits_for_conflict(progress: &RangeProgress) -> bool {
     let has_counts = progress.planned.or(progress.done).is_some();
     progress.is_running() && progress.operation.is_none() && !has_counts

@@ -35,7 +35,6 @@ use ranch_proto::schema::{
     Attributes, Command, GetScroll, Idempotency, Op, OpResult, OpStatus, ReadRequest, Scroll,
     UploadedContents, op::Kind, read_reply, read_request,
 };
-use ranch_proto::versions::Feature;
 use ranch_proto::{Coordinate, RequestId, ScrollType};
 
 use crate::core::auth::Caller;
@@ -94,25 +93,6 @@ impl ScrollAddress {
             query.get("c").filter(|at| !at.trim().is_empty()).map(Coordinate::parse).transpose()?;
         Ok(Self { phext: phext(query)?, coordinate: coordinate.unwrap_or(Coordinate::ORIGIN) })
     }
-}
-
-/// Rejects a request for `what` until all nodes support its feature.
-pub fn require(call: &Call<'_>, feature: Feature, what: &str) -> Result<(), ApiError> {
-    let directory = call.app.directory().read();
-    if directory.allows(feature) {
-        return Ok(());
-    }
-    let (at, from) = (directory.version(), feature.since());
-    let reason = format!(
-        "{what} needs cluster version {from}, and the cluster is at {at}; upgrade all nodes, see \
-         `ranch status`"
-    );
-    Err(ApiError::NotNow { reason })
-}
-
-/// Rejects an append on a new line until all nodes support it.
-pub fn require_new_lines(call: &Call<'_>) -> Result<(), ApiError> {
-    require(call, Feature::NewLines, "an append on a new line")
 }
 
 /// Whether any replica may serve a read.

@@ -127,9 +127,6 @@ async fn select(call: &Call<'_>, caller: &Caller) -> Result<Response, ApiError> 
 async fn insert(call: &Call<'_>, caller: &Caller, body: Incoming) -> Result<Response, ApiError> {
     let address = ScrollAddress::of_query(call.query)?;
     let new_line = call.query.flag("new_line")?;
-    if new_line {
-        scrolls::require_new_lines(call)?;
-    }
     let text = scrolls::text(call, caller, body).await?;
     // A client that adds a line never means to replace the text.
     let kind = if caller.profile == Profile::Sq || new_line { Kind::Append } else { Kind::Write };

@@ -18,7 +18,6 @@ use ranch_proto::Directory;
 use ranch_proto::api_key::KeyHash;
 use ranch_proto::hex;
 use ranch_proto::schema::{FileEntry, FileState};
-use ranch_proto::versions::Feature;
 use xxhash_rust::xxh3::xxh3_128;
 
 /// Maximum states of an entry. The first is the operator's edit and is never dropped.
@@ -85,7 +84,6 @@ pub(super) fn states(
         let all: Vec<u8> = hashes.into_iter().flatten().collect();
         hex::encode(&xxh3_128(&all).to_be_bytes())
     };
-    let has_zones = directory.allows(Feature::NearLeaders);
     let tenants = contents.tenants.iter().map(|tenant| {
         let state = FileState {
             listed: true,
@@ -96,7 +94,7 @@ pub(super) fn states(
             },
             unlimited: tenant.quota == Some(Quota::Unlimited),
             keys: digest(&tenant.keys),
-            home_zone: tenant.home_zone.clone().filter(|_| has_zones).unwrap_or_default(),
+            home_zone: tenant.home_zone.clone().unwrap_or_default(),
         };
         (tenant.id.clone(), state)
     });

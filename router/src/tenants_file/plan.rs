@@ -9,7 +9,6 @@ use ranch_proto::schema::patch_tenant::Field;
 use ranch_proto::schema::{
     KeyRecord, PatchTenant, PutTenant, RemoveKey, Role, TenantRecord, meta_command::Action,
 };
-use ranch_proto::versions::Feature;
 
 use super::TenantsFileError;
 use super::edits::{Edit, Edits, Listing};
@@ -60,12 +59,6 @@ pub(super) fn plan(
         }
     }
     for tenant in &contents.tenants {
-        if tenant.home_zone.is_some() && !directory.allows(Feature::NearLeaders) {
-            plan.warnings.push(format!(
-                "the home zone of tenant {:?} takes effect when all nodes are upgraded",
-                tenant.id
-            ));
-        }
         match edits.by_id.get(&tenant.id) {
             Some(edit) => plan.tenant(directory, tenant, edit)?,
             None => plan.unchanged += 1,
@@ -162,7 +155,7 @@ impl Plan {
     /// The home zone of an entry, as it is stored. An unknown zone must not hold up the other edits
     /// of the file, which may revoke keys.
     fn home_zone(&mut self, directory: &Directory, entry: &FileTenant) -> String {
-        let zone = entry.home_zone.as_ref().filter(|_| directory.allows(Feature::NearLeaders));
+        let zone = entry.home_zone.as_ref();
         if let Some(Err(error)) = zone.map(|zone| check_zone(directory, zone)) {
             self.warnings.push(format!("tenant {:?} is led from any zone: {error}", entry.id));
         }

@@ -13,7 +13,6 @@ use ranch_api::tenants_file::{FileKey, hash_text};
 use ranch_proto::Directory;
 use ranch_proto::api_key::KeyHash;
 use ranch_proto::schema::{Role, TenantRecord};
-use ranch_proto::versions::Feature;
 use serde_json::{Map, Value, json};
 
 /// Generations of the tenants when a file and the directory last agreed.
@@ -177,9 +176,7 @@ impl<'a> Render<'a> {
                 self.changed = true;
             }
         }
-        if text(element, HOME_ZONE).is_some_and(|zone| zone != known.home_zone)
-            && self.directory.allows(Feature::NearLeaders)
-        {
+        if text(element, HOME_ZONE).is_some_and(|zone| zone != known.home_zone) {
             if known.home_zone.is_empty() {
                 element.shift_remove(HOME_ZONE);
             } else {

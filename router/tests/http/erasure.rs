@@ -224,12 +224,12 @@ async fn a_key_with_a_scope_erases_what_it_may_write_and_names_what_it_may_read(
 async fn an_erasure_after_the_upgrade_completes_one_from_before() {
     let router = Router::start().await;
     let (owner, version) = (router.client(WILL), Feature::ErasureAcrossMoves.since());
-    router.set_version(version - 1);
+    router.shards.state.lock().entry_version = Some(version - 1);
     run(&owner, "write a secret; mv a b; write b public").await;
     let (scoped, _) = add_key(&router, json!([{"in": "b"}])).await;
     assert_eq!(send(&scoped, "DELETE history/b").await.status, 403);
     let report = succeed(&owner, "DELETE history/b").await.json();
     assert_eq!((&report["scrolls"], &report["erasure"]), (&json!(1), &Value::Null));
-    router.set_version(version);
+    router.shards.state.lock().entry_version = None;
     assert_eq!(erase(&owner, "b").await, "a 1");
 }

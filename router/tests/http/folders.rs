@@ -2,7 +2,6 @@
 
 use http::Method;
 use ranch_proto::limit::{Limit, lower_on_this_thread};
-use ranch_proto::versions::{FORMATS, Feature};
 use serde_json::{Value, json};
 
 use crate::support::{ADMIN, Client, Fault, READER, Router, WILL, send, succeed};
@@ -89,13 +88,10 @@ async fn a_dry_run_lists_all_changes_although_a_reply_is_lost() {
     let request = "DELETE delete/*?recursive=true&dry_run=true";
     let expected = succeed(&client, request).await.json();
     assert_eq!(expected["changes"].as_array().unwrap().len(), NOTES.len());
-    for version in [Feature::Jobs.since(), FORMATS.max] {
-        router.set_version(version);
-        for faults in [[Fault::LostAnswer, Fault::None], [Fault::None, Fault::LostAnswer]] {
-            router.shards.fail_next(&faults);
-            assert_eq!(succeed(&client, request).await.json(), expected, "{version} {faults:?}");
-            assert!(router.shards.script.lock().is_empty(), "the dry run took only one step");
-        }
+    for faults in [[Fault::LostAnswer, Fault::None], [Fault::None, Fault::LostAnswer]] {
+        router.shards.fail_next(&faults);
+        assert_eq!(succeed(&client, request).await.json(), expected, "{faults:?}");
+        assert!(router.shards.script.lock().is_empty(), "the dry run took only one step");
     }
 }
 

@@ -69,24 +69,6 @@ async fn the_error_for_an_unknown_zone_names_the_zones() {
 }
 
 #[tokio::test]
-async fn home_zones_wait_for_the_upgrade() {
-    let router = with_zones().await;
-    router.set_version(5);
-    for zone in [json!("house"), Value::Null] {
-        let (status, text) = set_zone(&router, zone).await;
-        assert!(status == 409 && text.contains("needs cluster version 6"), "{text}");
-    }
-    let place = FileDirectory::with(&file_with(Some("house")));
-    let file = follow(&router.shards, &place.path()).await;
-    assert_eq!(will(&router).home_zone, "");
-    let entry = router.shards.directory().read().file_entries["will"].clone();
-    assert!(entry.states.iter().all(|state| state.home_zone.is_empty()));
-    router.set_version(6);
-    file.reload().await.unwrap();
-    assert_eq!(will(&router).home_zone, "house");
-}
-
-#[tokio::test]
 async fn a_tenants_file_and_the_api_agree_on_a_home_zone() {
     let router = with_zones().await;
     set_zone(&router, json!("office")).await;

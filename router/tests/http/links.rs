@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 
 use http::Method;
-use ranch_proto::versions::Feature;
 use ranch_router::Options;
 use serde_json::{Value, json};
 
@@ -353,22 +352,18 @@ async fn a_move_updates_canvases_and_bases_of_its_own_vault_or_names_them() {
         ("work/Map.canvas", new_canvas.as_str()),
         ("work/Sale.md", "[hay](b/Hay.md)"),
     ];
-    // Without link keys, the router reads the whole phext.
-    for version in [Feature::LinkKeys.since() - 1, Feature::LinkKeys.since()] {
-        let router = Router::start().await;
-        router.set_version(version);
-        let client = router.client(WILL);
-        write(&client, staying.into_iter().chain(before)).await;
-        for path in ["home/Wide.canvas", "work/Wide.canvas"] {
-            let url = format!("/api/v2/files/{path}");
-            assert_eq!(client.send(Method::PUT, &url, &b"\xff\xfe{\0"[..]).await.status, 200);
-        }
-        let request = "/api/v2/move?from=work/a/Plan.md&to=work/Sale.md&update_links=true";
-        for dry_run in [true, false] {
-            let report = ok(&client.post(&format!("{request}&dry_run={dry_run}"), "").await);
-            let warning = "could not update all links in work/Named.base, work/Wide.canvas";
-            assert_eq!(report["links"]["warning"], warning);
-        }
-        assert_eq!(notes(&client).await, map(&[&staying[..], &after].concat()));
+    let router = Router::start().await;
+    let client = router.client(WILL);
+    write(&client, staying.into_iter().chain(before)).await;
+    for path in ["home/Wide.canvas", "work/Wide.canvas"] {
+        let url = format!("/api/v2/files/{path}");
+        assert_eq!(client.send(Method::PUT, &url, &b"\xff\xfe{\0"[..]).await.status, 200);
     }
+    let request = "/api/v2/move?from=work/a/Plan.md&to=work/Sale.md&update_links=true";
+    for dry_run in [true, false] {
+        let report = ok(&client.post(&format!("{request}&dry_run={dry_run}"), "").await);
+        let warning = "could not update all links in work/Named.base, work/Wide.canvas";
+        assert_eq!(report["links"]["warning"], warning);
+    }
+    assert_eq!(notes(&client).await, map(&[&staying[..], &after].concat()));
 }

@@ -1,6 +1,5 @@
 //! Appends that begin a new line.
 
-use ranch_proto::versions::Feature;
 use serde_json::{Value, json};
 
 use crate::mcp::ask;
@@ -43,13 +42,9 @@ async fn long_texts_and_large_batches_begin_new_lines() {
 }
 
 #[tokio::test]
-async fn a_new_line_is_a_part_of_the_request_and_needs_its_cluster_version() {
+async fn a_new_line_is_a_part_of_the_request() {
     let router = Router::start().await;
     let client = router.client(WILL);
-    router.set_version(Feature::NewLines.since() - 1);
-    assert!(client.post(INSERT, "a").await.text().contains("needs cluster version 6"));
-    assert_ne!(batch(&client, &[line("a")]).await, 200);
-    router.set_version(Feature::NewLines.since());
     let write = json!({"op": "write", "c": "todo", "text": "a", "new_line": true});
     assert_eq!(batch(&client, &[write]).await, 400);
     let keyed = client.with("idempotency-key", "first");

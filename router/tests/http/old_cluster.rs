@@ -14,12 +14,17 @@ pub async fn write_at_version(router: &Router, version: u32, path: &str, text: &
     let given = Coordinate::parse(path).unwrap();
     let is_exact = version >= Feature::ExactPaths.since();
     let stored = if is_exact { given.to_padded() } else { given.to_legacy() };
+    let op = Op { text: text.to_owned().into(), ..Op::default() };
+    store_at_version(router, version, &stored.unwrap(), op).await;
+}
+
+/// As [`write_at_version`], at exactly this coordinate, and with the contents of `op`.
+pub async fn store_at_version(router: &Router, version: u32, at: &Coordinate, op: Op) {
     let op = Op {
         kind: Kind::Write.into(),
         phext: ranch_proto::phext::PhextName::default().into_string(),
-        coordinate: stored.unwrap().to_key().into(),
-        text: text.to_owned().into(),
-        ..Op::default()
+        coordinate: at.to_key().into(),
+        ..op
     };
     let will = router.shards.directory().read().tenants["will"].clone();
     let command = Command {
@@ -53,7 +58,7 @@ async fn an_old_cluster_refuses_clients_and_says_what_it_waits_for() {
         admin.post("/api/v2/admin/cluster/tokens/revoke", "").await,
     ] {
         assert_eq!((refused.status.as_u16(), refused.header("retry-after")), (503, "1"));
-        assert!(refused.text().contains("from cluster version 4"), "{}", refused.text());
+        assert!(refused.text().contains("from cluster version 5"), "{}", refused.text());
     }
     assert!(router.shards.take_calls().is_empty());
     for path in ["/health", "/health/ready", "/health/serving"] {

@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 
 use ranch_proto::limit::{Limit, lower_on_this_thread};
-use ranch_proto::versions::Feature;
 use serde_json::json;
 
 use crate::folders::{filled, listed};
@@ -104,16 +103,4 @@ async fn a_key_with_a_scope_sees_and_cancels_only_its_own_operations() {
 
     let own = begin(&router, &anna.with("idempotency-key", "move")).await;
     assert_eq!(succeed(&anna, &format!("DELETE {own}")).await.json()["state"], "cancelled");
-}
-
-#[tokio::test]
-async fn at_cluster_version_5_the_router_takes_the_steps() {
-    let (router, client) = filled().await;
-    router.set_version(Feature::Jobs.since());
-    lower_on_this_thread(&[(Limit::StepScrolls, 1)]);
-    router.shards.state.lock().commands_until_pause = Some(0);
-    assert_eq!(succeed(&client, "POST move?from=notes/&to=moved/").await.json()["scrolls"], 2);
-    for request in ["GET operations", "POST restore/*?recursive=true&at=5&operation=true"] {
-        assert!(send(&client, request).await.text().contains("cluster version 6"), "{request}");
-    }
 }

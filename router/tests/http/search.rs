@@ -1,7 +1,6 @@
 //! `search`: its parameters, and the form of results and errors.
 
 use http::Method;
-use ranch_proto::versions::Feature;
 use serde_json::{Value, json};
 
 use crate::support::{ADMIN, ANN, READER, Router, WILL};
@@ -169,9 +168,9 @@ async fn embeddings_are_turned_on_and_off() {
     assert_eq!(set(false).await, (200, json!(false)));
 }
 
-/// R12, R20: an older leader would ignore the rules.
+/// R20.
 #[tokio::test]
-async fn exclusions_are_validated_and_need_their_cluster_version() {
+async fn exclusions_are_validated() {
     let router = filled().await;
     let set = async |field: &str, rules: Value| {
         let body = json!({field: rules}).to_string();
@@ -188,6 +187,4 @@ async fn exclusions_are_validated_and_need_their_cluster_version() {
     }
     assert_eq!(set(remove, json!([phext])).await, (200, json!([folder])));
     assert_eq!(set(remove, json!([phext])).await.0, 400);
-    router.set_version(Feature::EmbeddingRules.since() - 1);
-    assert_eq!(set(add, json!([phext])).await.0, 409);
 }

@@ -6,13 +6,15 @@ use std::time::Duration;
 use bytes::Bytes;
 use http::Method;
 use http_body_util::BodyExt;
-use ranch_proto::{hex, parts};
+use ranch_proto::schema::Op;
+use ranch_proto::{Coordinate, hex, parts};
 use ranch_router::Options;
 use serde_json::{Value, json};
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
 use xxhash_rust::xxh3::xxh3_128;
 
+use crate::old_cluster::store_at_version;
 use crate::scopes::add_key;
 use crate::support::client::{Reply, raw, read_to_end};
 use crate::support::{ADMIN, Client, Fault, READER, Router, Trigger, WILL, send, succeed};
@@ -341,6 +343,12 @@ fn listed(bytes: &Bytes, digest: fn(&[u8]) -> Vec<u8>) -> Value {
     parts::cut(bytes.clone()).map(|part| described(part.bytes)).collect()
 }
 
+/// Stores [`FILM`] in the format of release 0.4.0.
+async fn store_without_parts(router: &Router, film: Bytes) {
+    let op = Op { text: film, media_type: "video/mp4".into(), ..Op::default() };
+    store_at_version(router, 5, &Coordinate::parse(FILM).unwrap(), op).await;
+}
+
 #[tokio::test]
 async fn every_version_has_a_list_of_parts() {
     let router = Router::start().await;
@@ -348,10 +356,7 @@ async fn every_version_has_a_list_of_parts() {
     let blake3 = |bytes: &[u8]| parts::hash(bytes).to_vec();
     let sha256 =
         |bytes: &[u8]| ring::digest::digest(&ring::digest::SHA256, bytes).as_ref().to_vec();
-    // The last release stored no parts.
-    router.set_version(5);
-    put(&will, "files/v/film.mp4", film.clone()).await;
-    router.set_version(6);
+    store_without_parts(&router, film.clone()).await;
     put(&will, "files/v/film.mp4", film.clone()).await;
     succeed(&will, "PUT files/v/film.mp4 hay").await;
     succeed(&will, "PUT files/v/film.mp4").await;
@@ -484,37 +489,13 @@ async fn results_say_whether_an_undo_can_work() {
 }
 
 #[tokio::test]
-async fn a_cluster_of_the_last_release_has_no_uploads() {
+async fn a_large_version_without_parts_is_restored() {
     let router = Router::start().await;
     let (will, film) = (router.client(WILL), noise(1_300_000));
-    router.set_version(5);
-    assert_eq!(succeed(&will, "GET identity").await.json().get("file_max_bytes"), None);
-    for (request, what) in [
-        ("PUT uploads/a/b?upload=u&size=3 hay", "an upload in parts"),
-        ("GET uploads/a/b?upload=u", "an upload in parts"),
-        ("PUT files/a/b?upload=u", "an upload in parts"),
-        ("GET parts/a/b", "a list of parts"),
-        ("GET usage", "the usage of a tenant"),
-        ("PUT files/a/b?mtime_ms=5 hay", "mtime_ms or executable"),
-        (
-            r#"POST batch {"ops":[{"op":"write","c":"a/b","text":"x","executable":true}]}"#,
-            "op 0: mtime_ms or executable",
-        ),
-    ] {
-        let detail = format!(
-            "{what} needs cluster version 6, and the cluster is at 5; upgrade all nodes, see \
-             `ranch status`"
-        );
-        is_problem(&send(&will, request).await, 409, "not-now", &detail);
-    }
-    put(&will, "files/v/film.mp4", film.clone()).await.is(200, "Updated 1300000 bytes");
-    let report = succeed(&will, "DELETE delete/v/?recursive=true").await.json();
-    assert_eq!(report.get("undoable"), None);
-    for version in [5, 6] {
-        router.set_version(version);
-        send(&will, "POST restore/v/film.mp4?at=1").await.is(200, "Restored 1300000 bytes");
-        is_stored(&will, FILM, &film).await;
-    }
+    store_without_parts(&router, film.clone()).await;
+    succeed(&will, "DELETE delete/v/?recursive=true").await;
+    send(&will, "POST restore/v/film.mp4?at=1").await.is(200, "Restored 1300000 bytes");
+    is_stored(&will, FILM, &film).await;
 }
 
 #[tokio::test]

@@ -19,7 +19,7 @@ use crate::support::{cli, stdout};
 const NEW_ADMIN_KEY: &str = "pmb-v1-0123456789abcdef0123456789abcdef";
 
 /// A release that runs together with no node of this one.
-const TOO_OLD: Release = Release::Imitated("1-4/1-4");
+const TOO_OLD: Release = Release::Imitated("1-5/1-4");
 
 /// The stopped nodes of a release, with `hold_version`.
 fn prepare(release: &str) -> (GrowingRanch, Contents) {
@@ -59,7 +59,7 @@ async fn assert_served(growing: &GrowingRanch, contents: &Contents) {
 /// R12.
 #[tokio::test]
 async fn an_old_cluster_is_served_once_its_last_node_is_upgraded() {
-    let (mut growing, contents) = prepare("0.3.0");
+    let (mut growing, contents) = prepare("0.4.0");
     for (id, release) in [(1, None), (2, None), (3, Some(&TOO_OLD))] {
         start(&mut growing.ranch, id, release);
     }
@@ -88,7 +88,7 @@ async fn an_old_cluster_is_served_without_a_node_that_is_lost() {
     };
     // The survivors refuse a survey during their first election timeout.
     let plan = until("the recovery", LIMIT, recover).await.unwrap();
-    assert!(plan.contains("The cluster version becomes 5."), "{plan}");
+    assert!(plan.contains("The cluster version becomes 6."), "{plan}");
     assert!(!plan.contains("may have lost writes"), "{plan}");
     assert_served(&growing, &contents).await;
     let mut client = growing.ranch.client(Some(&contents.tenants[0].key)).with_limit(LIMIT);
@@ -102,13 +102,13 @@ async fn an_old_cluster_is_recovered_from_one_node() {
     let config = growing.ranch.config().to_str().unwrap().to_owned();
     let recover = ["recover", "--name", "2", "--yes", "--config", &config];
     let plan = stdout(&cli(&growing.ranch, "", recover).await);
-    assert!(plan.contains("The cluster version becomes 5."), "{plan}");
+    assert!(plan.contains("The cluster version becomes 6."), "{plan}");
     start(&mut growing.ranch, 2, None);
     growing.ranch.router().start().unwrap();
     assert_served(&growing, &contents).await;
 }
 
-/// R7, R12: the previous release is upgraded and rolled back at the oldest version that is served.
+/// R7, R12: the first upgraded node raises the version, and the upgrade can still be undone.
 #[tokio::test]
 #[ignore = "needs the binary of a release; run by tests/lifecycle/released/upgrade"]
 async fn the_previous_release_is_upgraded_from_a_version_that_it_held_back() {
@@ -130,14 +130,14 @@ async fn the_previous_release_is_upgraded_from_a_version_that_it_held_back() {
     stdout(&cli(&growing.ranch, "", ["verify-state"]).await);
 }
 
-/// R7, R12: release 0.4.0 keeps serving while a node is missing. Then its first upgraded node
-/// raises the version, and the upgrade can be undone.
+/// R7, R12: the previous release keeps serving while a node is missing. Then its first upgraded
+/// node raises the version, and the upgrade can be undone.
 #[tokio::test]
-#[ignore = "needs the binary of release 0.4.0 in RANCH_RELEASED_BINARY"]
-async fn release_0_4_is_upgraded_from_a_version_that_is_not_served() {
+#[ignore = "needs the binary of a release; run by tests/lifecycle/released/upgrade"]
+async fn the_previous_release_serves_its_version_while_a_node_is_missing() {
     let binary = std::env::var_os(RELEASED_BINARY).expect("the binary of the release");
     let release = Release::Binary(PathBuf::from(binary));
-    let (mut growing, contents) = prepare("0.2.0");
+    let (mut growing, contents) = prepare("0.4.0");
     start(&mut growing.ranch, 1, None);
     start(&mut growing.ranch, 2, Some(&release));
     install(growing.ranch.router(), Some(&release));
@@ -149,7 +149,7 @@ async fn release_0_4_is_upgraded_from_a_version_that_is_not_served() {
     let has_offered = async || previous.log().contains("to the preferred replica").then_some(());
     until("node 2 to offer a leadership to node 1", LIMIT, has_offered).await.unwrap();
     running.progress(200, LIMIT).await.expect("requests succeed");
-    assert_eq!(growing.status().await.unwrap()["cluster_version"], 3);
+    assert_eq!(growing.status().await.unwrap()["cluster_version"], SERVED_MIN - 1);
 
     start(&mut growing.ranch, 3, Some(&release));
     growing.wait("the served version", |now| now["cluster_version"] == SERVED_MIN).await;

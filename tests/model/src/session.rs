@@ -140,10 +140,8 @@ impl<D: Driver> Session<D> {
         self.conclude(outcome)
     }
 
-    /// Specifies and generates more operations, because all nodes and routers have the current
-    /// cluster version now.
-    pub fn finish_upgrade(&mut self, features: Features) {
-        self.tenant.has_old_rules = false;
+    /// Changes the features that further operations use.
+    pub fn set_features(&mut self, features: Features) {
         self.generator.features = features;
     }
 

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use ranch_proto::schema::{self, GroupRecovery, RecoveryPlan, TenantRecord};
+use ranch_proto::versions::SERVED_MIN;
 use ranch_proto::{Directory, NodeId, ReplicaId};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -105,7 +106,8 @@ impl RecoverResponse {
             }
         };
         let survivors = directory.nodes.values().filter(|node| !recover.lost.contains(&node.id));
-        let version = recover.cluster_version();
+        // The survivors raise a version that they do not serve.
+        let version = recover.cluster_version().max(SERVED_MIN);
         Self {
             needed: true,
             restarting,

@@ -232,11 +232,7 @@ impl<'a> ShardReader<'a> {
 
     /// Takes unchanged tenants from the previous backup, and limits the export to the others.
     async fn select(&self, shard: &mut Shard, export: &mut Export<'a>) -> Result<(), BackupError> {
-        let Some(listed) = self.api.exported_tenants(&export.about).await? else {
-            self.bar.inc_length(export.about.stored_bytes);
-            export.step = Step::Piece(0);
-            return Ok(());
-        };
+        let listed = self.api.exported_tenants(&export.about).await?;
         let mut positions = Vec::new();
         for (position, tenant) in listed.iter().enumerate() {
             if !shard.wanted.contains(&tenant.tenant_id) {

@@ -90,14 +90,7 @@ impl PhextClient {
     ) -> Result<OpResults, ClientError> {
         let mut call = self.call(Method::POST, "batch", what).with_some("at", as_of);
         call.changes = batch.ops.iter().any(|op| op.action != Action::Read);
-        let first = call.clone().with_json(&batch).with_hash();
-        let Results { results } = match self.http.ask_json(&first).await {
-            // Routers of release 0.3.0 know no files.
-            Err(ClientError::Refused { detail, .. }) if detail.contains("\"files\" is given") => {
-                self.http.ask_json(&call.with_json(&Batch { files: false, ..batch })).await?
-            }
-            results => results?,
-        };
+        let Results { results } = self.http.ask_json(&call.with_json(&batch).with_hash()).await?;
         if results.len() != batch.ops.len() {
             return Err(self.http.malformed(what, "not one result for each operation"));
         }

@@ -1,6 +1,4 @@
 //! Reads and changes one scroll.
-//!
-//! Texts use the routes of texts wherever possible, because older routers have no others.
 
 use std::fmt::Display;
 

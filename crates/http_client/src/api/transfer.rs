@@ -55,10 +55,7 @@ impl Transfers {
     /// Asks the ranch what it supports.
     pub async fn new(client: &PhextClient) -> Result<Self, ClientError> {
         let call = client.call(Method::GET, "identity", "checking the key");
-        let file_max_bytes = match client.http.ask_json::<TenantIdentity>(&call).await {
-            Err(error) if error.is_unsupported() => None,
-            identity => identity?.file_max_bytes,
-        };
+        let TenantIdentity { file_max_bytes, .. } = client.http.ask_json(&call).await?;
         Ok(Self { client: client.clone(), file_max_bytes })
     }
 

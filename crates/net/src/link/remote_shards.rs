@@ -9,7 +9,7 @@ use ranch_proto::directory::{Directory, Freshness, SharedDirectory};
 use ranch_proto::ids::NodeId;
 use ranch_proto::refusal::ShardError;
 use ranch_proto::schema::{NodeStatusReply, Reply, Request, WatchEvent, record};
-use ranch_proto::shards::{LeaderTable, Shards};
+use ranch_proto::shards::{AnyShards, LeaderTable, Shards};
 use ranch_proto::suspensions::Suspensions;
 use tokio::sync::watch;
 
@@ -56,6 +56,12 @@ impl RemoteShards {
             ConfirmedReads::new(Arc::clone(&links), Arc::clone(&directory), Arc::clone(&leaders));
         let follower = tokio::spawn(follower.run());
         Self { links, reads, directory, leaders, epochs, nearest, follower }
+    }
+
+    /// Erases the type, so that the request path is compiled in this crate, not in the caller's.
+    #[inline(never)]
+    pub fn into_any(self) -> AnyShards {
+        AnyShards::new(Arc::new(self))
     }
 }
 
@@ -209,10 +215,5 @@ impl Follower {
 /// Returns whether anything has changed. A suspension stays if the router turns to a node that
 /// lacks its entry, so that a revoked key does not return.
 fn update_suspensions(known: &mut Suspensions, event: &mut WatchEvent) -> bool {
-    match event.suspensions.take() {
-        Some(list) => known.update(list.applied, list.all),
-        // A node of version 0.4.0 names no entries, but this one follows a leader.
-        None if !event.unconfirmed => !std::mem::take(known).is_empty(),
-        None => false,
-    }
+    event.suspensions.take().is_some_and(|list| known.update(list.applied, list.all))
 }

@@ -7,7 +7,7 @@
 //! the leader need no handling here. If the parts are gone when they are to be executed, all are
 //! sent again.
 //!
-//! From cluster version 6 on, a command with a single write is sent as an upload instead.
+//! A command with a single write is sent as an upload instead.
 
 use std::time::{Duration, Instant};
 
@@ -46,7 +46,7 @@ impl<S: Shards> Forward<S> {
         }
         let key_id = command.key_id.clone();
         // Use another thread: encoding and hashing would block this worker.
-        let cut = host::spawn_blocking(move || CommandParts::with_text_upload(command)).await;
+        let cut = host::spawn_blocking(move || CommandParts::new(command)).await;
         let cut = cut.map_err(|_| ForwardError::Unavailable)?;
         if cut.length() > STAGED_BYTES_MAX {
             return Err(ForwardError::Invalid);

@@ -15,7 +15,6 @@ use ranch_proto::schema::{
     TenantGeneration, UploadReply, UploadedContents, op, read_reply, read_request,
 };
 use ranch_proto::sizes::{FIRST_LINE_MAX, INLINE_MAX};
-use ranch_proto::versions::Feature;
 use ranch_proto::{RequestId, Shards, parts};
 use xxhash_rust::xxh3::xxh3_128;
 
@@ -62,6 +61,12 @@ pub fn text_of_upload(start: &[u8], length: u64) -> Bytes {
     let start = &start[..start.len().min(2 * FIRST_LINE_MAX)];
     let valid = start.utf8_chunks().next().map_or("", |chunk| chunk.valid());
     Bytes::copy_from_slice(valid.as_bytes())
+}
+
+/// Whether a large command is sent by [`Forward::write_uploaded`] instead of being staged.
+pub(super) fn can_upload(command: &Command) -> bool {
+    let is_long = |op: &Op| op.kind() == op::Kind::Write && op.text.len() as u64 > INLINE_MAX;
+    matches!(&command.ops[..], [op] if is_long(op))
 }
 
 impl<S: Shards> Forward<S> {
@@ -158,13 +163,6 @@ impl<S: Shards> Forward<S> {
             Some(read_reply::Kind::Upload(reply)) => Ok(reply),
             _ => Err(invalid_reply(upload.location.shard)),
         }
-    }
-
-    /// Whether a large command is sent by [`Forward::write_uploaded`] instead of being staged.
-    pub(super) fn can_upload(&self, command: &Command) -> bool {
-        let is_long = |op: &Op| op.kind() == op::Kind::Write && op.text.len() as u64 > INLINE_MAX;
-        matches!(&command.ops[..], [op] if is_long(op))
-            && self.shards.directory().read().allows(Feature::Parts)
     }
 
     /// Executes a command with one large write exactly once. A trial comes first, so that a write

@@ -4,12 +4,10 @@
 use std::ops::RangeInclusive;
 
 use ranch_proto::schema::Attributes;
-use ranch_proto::versions::Feature;
 
 use crate::core::call::Call;
 use crate::core::describe::{FLAG, Parameter, query};
 use crate::core::error::ApiError;
-use crate::core::scrolls;
 
 /// The years 1 to 9999, which the dates of all clients can represent, in milliseconds.
 const MTIMES_MS: RangeInclusive<i64> = -62_135_596_800_000..=253_402_300_799_999;
@@ -33,16 +31,7 @@ pub fn new(
 pub fn of_query(call: &Call<'_>) -> Result<Option<Attributes>, ApiError> {
     let mtime_ms = call.query.get("mtime_ms").map(str::parse::<i64>).transpose();
     let executable = call.query.get("executable").map(|_| call.query.flag("executable"));
-    let attributes = new(mtime_ms.map_err(|_| INVALID_MTIME)?, executable.transpose()?)?;
-    if attributes.is_some() {
-        require(call)?;
-    }
-    Ok(attributes)
-}
-
-/// Rejects attributes until all nodes can store them.
-pub fn require(call: &Call<'_>) -> Result<(), ApiError> {
-    scrolls::require(call, Feature::Parts, "mtime_ms or executable")
+    new(mtime_ms.map_err(|_| INVALID_MTIME)?, executable.transpose()?)
 }
 
 pub const MTIME_MS: Parameter = query(

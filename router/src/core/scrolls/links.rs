@@ -21,7 +21,6 @@ use ranch_proto::schema::{
     ChangeKind, GetScroll, LinkEdits, ListChanges, RangeProgress, ScanScrolls, Scroll, TextEdit,
     read_reply, read_request,
 };
-use ranch_proto::versions::Feature;
 use tokio::time::Instant;
 
 use self::plan::{Entry, NOTE_BYTES_MAX, Plan};
@@ -86,9 +85,9 @@ impl LinkPlanner {
         }
     }
 
-    /// New edits, after the shard has refused the last ones as outdated, or has copied long texts.
+    /// New edits, after the shard has refused the last ones as outdated.
     pub async fn plan(&mut self, progress: &RangeProgress) -> Result<LinkEdits, ApiError> {
-        self.plans += u32::from(progress.state() == State::Outdated);
+        self.plans += 1;
         self.deadline = Instant::now() + self.time_left;
         if self.plans > PLANS_MAX {
             return Err(refused("the target of the move changes too often; try again later"));
@@ -156,12 +155,8 @@ impl LinkPlanner {
         let names = Move::new(if into_folder { rename.into_folder() } else { rename });
         let memory = self.source.budget().texts.empty(self.source.owner());
         let mut plan = Plan::new(revision, into_folder, names, memory);
-        let mut scan = ScanScrolls { phext: self.phext.clone(), ..ScanScrolls::default() };
-        // Older nodes know no link keys, so all scrolls of the phext must be read.
-        if self.source.allows(Feature::LinkKeys) {
-            plan.known_keys = Some(BTreeSet::new());
-            scan.pattern = self.rename.pattern().to_wire();
-        }
+        let pattern = self.rename.pattern().to_wire();
+        let scan = ScanScrolls { phext: self.phext.clone(), pattern, ..ScanScrolls::default() };
         plan = self.scan(plan, &self.source, scan, true).await?;
         self.read_notes(self.find_concerned(plan).await?).await
     }

@@ -8,7 +8,6 @@ use ranch_proto::schema::search_scrolls::Query;
 use ranch_proto::schema::{
     SearchHit, SearchOrder, SearchReply, SearchScrolls, read_reply, read_request,
 };
-use ranch_proto::versions::Feature;
 use ranch_search::{
     Case, CursorError, ITEM_FIELD, LIMIT_MAX, Language, MeaningSearch, Mode, Order, Plan,
     QUERY_BYTES_MAX, Request, SimilaritySearch, with_prefix,
@@ -16,10 +15,10 @@ use ranch_search::{
 
 use crate::core::auth::Caller;
 use crate::core::call::Call;
+use crate::core::call_accounting;
 use crate::core::error::ApiError;
 use crate::core::forward::ForwardError;
 use crate::core::scrolls::source::Source;
-use crate::core::{call_accounting, scrolls};
 
 /// Maximum time of a search.
 const TIME_MAX: Duration = Duration::from_secs(2);
@@ -35,7 +34,7 @@ pub async fn find(
     request: SearchScrolls,
 ) -> Result<(SearchReply, Option<u64>), ApiError> {
     let deadline = call.app.options.request_deadline;
-    let request = for_cluster(call, caller, request)?;
+    let request = for_shard(call, caller, request)?;
     let is_slow = match &request.query {
         Some(Query::Any(text) | Query::Auto(text)) => text.len() > QUERY_BYTES_MAX,
         query => matches!(query, Some(Query::Regex(_))),
@@ -68,20 +67,14 @@ pub async fn find(
     }
 }
 
-/// Adds the tenant's language, and adapts the request to the cluster version, or rejects it.
-fn for_cluster(
+/// Adds the tenant's language, and converts the request to the form that shards expect.
+fn for_shard(
     call: &Call<'_>,
     caller: &Caller,
     mut request: SearchScrolls,
 ) -> Result<SearchScrolls, ApiError> {
     let pattern = Pattern::parse(&request.pattern).map_err(|error| invalid("in", &error))?;
     request.pattern = pattern.to_wire();
-    if request.order() == SearchOrder::Similarity {
-        scrolls::require(call, Feature::Similarity, "order=similarity")?;
-    }
-    if request.min_similarity.is_some() {
-        scrolls::require(call, Feature::Similarity, "min_similarity")?;
-    }
     if let Some(Query::Words(text)) = &mut request.query
         && request.prefix
     {

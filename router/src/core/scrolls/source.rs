@@ -13,7 +13,6 @@ use ranch_proto::schema::{
     read_request,
 };
 use ranch_proto::sizes::{PART_BYTES, SCROLL_MAX};
-use ranch_proto::versions::Feature;
 
 use crate::core::app::App;
 use crate::core::auth::Caller;
@@ -101,10 +100,6 @@ impl Source {
 
     pub fn at(&self) -> Option<u64> {
         self.at
-    }
-
-    pub fn allows(&self, feature: Feature) -> bool {
-        self.app.directory().read().allows(feature)
     }
 
     pub fn budget(&self) -> &Budget {

@@ -1,8 +1,7 @@
 //! Begins an operation on many scrolls, and waits for its end.
 //!
 //! The shard stores the progress under the idempotency key, so the command can be sent again, and
-//! any router can wait. At cluster version 5, the leader does not run the operation by itself, and
-//! each repetition of the command takes a step.
+//! any router can wait.
 //!
 //! While a conflicting operation runs, the shard stores nothing, and the command is sent again. So
 //! a waiting operation never begins after its client has left.
@@ -18,7 +17,6 @@ use ranch_proto::rename::{Rename, RenameError};
 use ranch_proto::schema::range_op::Kind;
 use ranch_proto::schema::range_progress::State;
 use ranch_proto::schema::{Command, Idempotency, OpStatus, RangeOp, RangeProgress};
-use ranch_proto::versions::Feature;
 use ranch_proto::{Coordinate, Pattern, RequestId};
 use tokio::time::Instant;
 
@@ -98,18 +96,8 @@ impl Operation {
         Ok(Self { moment: at.to_owned(), ..restore.with(|op| RangeOp { skip_lost, ..op }) })
     }
 
-    pub fn erase_history(
-        call: &Call<'_>,
-        caller: &Caller,
-        phext: String,
-        coordinate: &Coordinate,
-    ) -> Result<Self, ApiError> {
-        // Older shards ignore the scope of an erasure.
-        let checks_scope = call.app.directory().read().allows(Feature::ErasureAcrossMoves);
-        if !checks_scope && caller.shard.scoped_key().is_some() {
-            return Err(ForwardError::OutOfScope.into());
-        }
-        Ok(Self::new(Kind::EraseHistory, phext, coordinate.to_string()))
+    pub fn erase_history(phext: String, coordinate: &Coordinate) -> Self {
+        Self::new(Kind::EraseHistory, phext, coordinate.to_string())
     }
 
     /// Lets a move update the links of notes.
@@ -157,9 +145,6 @@ impl Operation {
         reports_progress: bool,
     ) -> Result<RangeReport, ApiError> {
         self.check_exclusions(call, caller).await?;
-        if self.op.only_operation {
-            scrolls::require(call, Feature::Operations, "undoing an operation")?;
-        }
         let idempotency = self.idempotency(call, caller)?;
         if self.op.kind() == Kind::Restore {
             self.resolve_moments(call, caller).await?;
@@ -211,13 +196,9 @@ impl Operation {
                 Err(error) => return Err(error.after_changing(changed)),
             };
             is_unknown = false;
-            if let (State::Outdated | State::Copying, Some(planner)) =
-                (progress.state(), &mut planner)
-            {
+            if let (State::Outdated, Some(planner)) = (progress.state(), &mut planner) {
                 self.op.links = Some(Box::pin(planner.plan(&progress)).await?);
-                if progress.state() == State::Outdated {
-                    continue;
-                }
+                continue;
             }
             if let Some(error) = range_report::error(&self.op, &progress)? {
                 let is_done = progress.state() == State::Done;
@@ -244,7 +225,7 @@ impl Operation {
             } else if is_stalled && continues {
                 return Err(ForwardError::OutcomeUnknown.into());
             } else if is_stalled {
-                return Err(stall_error(waits).after_changing(changed));
+                return Err(stall_error().after_changing(changed));
             }
             if waits {
                 tokio::time::sleep(CONFLICT_PAUSE).await;
@@ -295,14 +276,7 @@ impl Operation {
                 return Ok(found);
             }
         }
-        let limit = self.op.limit_after(last.map_or(State::Unspecified, RangeProgress::state));
-        let mut progress = self.send(call, caller, idempotency, limit).await?;
-        let is_accepted = progress.is_running() || progress.state() == State::Done;
-        if let Some(last) = last.filter(|last| last.operation.is_none() && is_accepted) {
-            progress.scrolls.splice(..0, last.scrolls.iter().cloned());
-            progress.scrolls.truncate(PREVIEW_SCROLLS_MAX);
-        }
-        Ok(progress)
+        self.send(call, caller, idempotency).await
     }
 
     async fn resolve_moments(&mut self, call: &Call<'_>, caller: &Caller) -> Result<(), ApiError> {
@@ -348,8 +322,8 @@ impl Operation {
         call: &Call<'_>,
         caller: &Caller,
         idempotency: &Idempotency,
-        limit: u32,
     ) -> Result<RangeProgress, ApiError> {
+        let limit = self.op.limit_after(State::Unspecified);
         let command = Command {
             request_id: random_id(),
             tenant: caller.tenant.clone(),
@@ -373,22 +347,19 @@ fn is_transient(error: ForwardError) -> bool {
     matches!(error, Unavailable | Overloaded | OutcomeUnknown)
 }
 
-/// The error of an operation that its leader does not run, and that has stopped advancing.
-fn stall_error(waits_for_conflict: bool) -> ApiError {
-    let reason = if waits_for_conflict {
-        "another operation on these scrolls makes no progress; `ranch operations` lists and \
-         cancels it"
-    } else {
-        "long texts are replaced faster than they can be copied; try again when they change less"
-    };
+/// The error for an operation that has waited too long for a conflicting one.
+fn stall_error() -> ApiError {
+    let reason = "another operation on these scrolls makes no progress; `ranch operations` lists \
+                  and cancels it";
     ApiError::NotNow { reason: reason.to_owned() }
 }
 
 fn has_advanced(last: &RangeProgress, now: &RangeProgress) -> bool {
-    let is_copying_more = last.pending_bytes == 0 || now.pending_bytes < last.pending_bytes;
+    // While an operation waits, `pending_bytes` is 0 as long as the conflicting one advances.
+    let is_conflict_advancing = last.pending_bytes == 0 || now.pending_bytes == 0;
     (last.state, &last.after, last.done) != (now.state, &now.after, now.done)
         || last.operation != now.operation
-        || (now.operation.is_none() && is_copying_more)
+        || (now.operation.is_none() && is_conflict_advancing)
 }
 
 fn random_id() -> Bytes {

@@ -17,7 +17,6 @@ use ranch_platform::shares::{Owner, Share};
 use ranch_platform::window::Window;
 use ranch_proto::schema::{self, AddParts, ByteRange, OpStatus, Part, UploadedContents};
 use ranch_proto::sizes::PART_BYTES;
-use ranch_proto::versions::Feature;
 
 use crate::core::app::App;
 use crate::core::auth::Caller;
@@ -52,7 +51,6 @@ pub fn named(
     caller: &Caller,
     address: &ScrollAddress,
 ) -> Result<UploadId, ApiError> {
-    scrolls::require(call, Feature::Parts, "an upload in parts")?;
     let name = call.query.get("upload").unwrap_or_default();
     let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"_-".contains(&byte);
     if !(1..=NAME_BYTES_MAX).contains(&name.len()) || !name.bytes().all(is_allowed) {

@@ -2,19 +2,16 @@
 
 use ranch_api::usage::{TenantStorage, TenantUsage};
 use ranch_proto::schema::{self, ReadRequest, read_reply, read_request};
-use ranch_proto::versions::Feature;
 
 use crate::core::auth::Caller;
 use crate::core::call::Call;
 use crate::core::error::ApiError;
 use crate::core::forward::TenantLocation;
-use crate::core::scrolls;
 use crate::http::date;
 
 /// Reads the usage of the caller's tenant. A key with a scope gets no sizes, because they would
 /// tell it about other scrolls, and about parts that these share with its own.
 pub async fn read(call: &Call<'_>, caller: &Caller) -> Result<TenantUsage, ApiError> {
-    scrolls::require(call, Feature::Parts, "the usage of a tenant")?;
     let kind = Some(read_request::Kind::Usage(schema::TenantUsage {}));
     let request = ReadRequest { tenant: caller.tenant.clone(), kind, ..ReadRequest::default() };
     let reply =

@@ -18,7 +18,6 @@ use ranch_proto::schema::export_reply::Content;
 use ranch_proto::schema::{
     self, ExportBase, ExportReply, ExportRequest, Record, TenantRecord, record,
 };
-use ranch_proto::versions::Feature;
 use ranch_proto::{Directory, GroupId, NodeId, ShardError, hex};
 
 use crate::core::call::{Call, Methods};
@@ -190,7 +189,7 @@ fn about(call: &Call<'_>) -> Result<Response, ApiError> {
         now: date::rfc3339(date::now_ms()),
         shards: directory.shards.keys().map(|shard| shard.0).collect(),
         unfinished_restores: directory.tenants.values().filter_map(unfinished).collect(),
-        accepts_slices: directory.allows(Feature::Parts),
+        accepts_slices: true,
     };
     Ok(response::json(StatusCode::OK, &info))
 }
@@ -231,8 +230,7 @@ async fn open(call: &Call<'_>) -> Result<Response, ApiError> {
     if !call.app.directory().read().shards.contains_key(&GroupId(shard)) {
         return Err(ApiError::NoShard { shard });
     }
-    // While the cluster can still be rolled back, the previous release must read its backups.
-    let slices = call.query.flag("slices")? && call.app.directory().read().allows(Feature::Parts);
+    let slices = call.query.flag("slices")?;
     let (node, opened) = call.app.forward.open_export(GroupId(shard), slices).await?;
     let ExportReply { export: copy, applied, stored_bytes, slices, .. } = opened;
     let name = ExportName { shard: GroupId(shard), node, copy }.name();
@@ -375,8 +373,7 @@ const SKIPPED: Parameter = query("offset", NUMBER, "Number of tenants to skip (d
 const BINARY_BODY: Body =
     Body { content_type: "application/octet-stream", schema: BINARY, required: true };
 const SHARD: Parameter = query("shard", NUMBER, "The shard's id.");
-const SLICES: Parameter =
-    query("slices", FLAG, "Give slices to all large scrolls, from cluster version 6 on.");
+const SLICES: Parameter = query("slices", FLAG, "Give slices to all large scrolls.");
 const OPENED: &[Reply] = &[json::<ShardExport>(201, "The open export.")];
 const CLOSED: &[Reply] = &[reply(204, &[], "Closed.")];
 const REPORTED: &[Reply] = &[reply(204, &[], "Stored.")];

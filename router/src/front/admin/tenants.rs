@@ -18,7 +18,6 @@ use bytes::Bytes;
 use ranch_proto::schema::{
     MetaCommand, MetaResult, MetaStatus, Record, TenantRecord, meta_command::Action, record,
 };
-use ranch_proto::versions::Feature;
 use ranch_proto::{Directory, RequestId};
 use serde::Serialize;
 use utoipa::ToSchema;
@@ -27,7 +26,6 @@ use crate::core::audit::{self, Details};
 use crate::core::call::Call;
 use crate::core::error::ApiError;
 use crate::core::forward::ForwardError;
-use crate::core::scrolls;
 use crate::core::tenant_records::check_zone;
 use crate::core::wait_for_directory::DIRECTORY_TIMEOUT;
 
@@ -89,22 +87,8 @@ pub(crate) fn audit(call: &Call<'_>, audit_name: &'static str, tenant: &str) {
     audit::change(call, audit_name, tenant, &Details::default());
 }
 
-/// Refuses a record with exclusions if the cluster version does not support them.
-fn check_exclusions(call: &Call<'_>, tenant: &TenantRecord) -> Result<(), ApiError> {
-    if tenant.embeddings_exclude.is_empty() {
-        return Ok(());
-    }
-    scrolls::require(call, Feature::EmbeddingRules, "excluding scrolls from the model")
-}
-
-/// Refuses home zones if the cluster version does not support them.
-fn require_home_zones(call: &Call<'_>) -> Result<(), ApiError> {
-    scrolls::require(call, Feature::NearLeaders, "a home zone")
-}
-
 /// Refuses a home zone that a tenant cannot get.
 fn check_home_zone(call: &Call<'_>, zone: &str) -> Result<(), ApiError> {
-    require_home_zones(call)?;
     check_zone(&call.app.directory().read(), zone)
 }
 

@@ -2,12 +2,10 @@
 
 use base64::Engine as _;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
-use bytes::Bytes;
 use http::StatusCode;
 use ranch_proto::api_key;
 use ranch_proto::grant::{self, GrantError, ValidGrant};
 use ranch_proto::schema::{KeyRecord, RenewGrant, Role, meta_command::Action};
-use ranch_proto::versions::Feature;
 use serde_json::json;
 
 use super::error::OauthError;
@@ -95,13 +93,12 @@ async fn exchange(
     let own_seed = sha256(api_key::generate().map_err(|_| ApiError::NoRandomness)?.expose());
     let next = seal.derive(refreshing, presented, &own_seed);
     let presented_hash = seal.hash(purpose, presented);
-    let has_grace = call.app.directory().read().allows(Feature::RefreshGrace);
     let request = RenewGrant {
         id: presented.grant.clone(),
         presented_hash: presented_hash.clone(),
         refresh_hash: seal.hash(refreshing, &next),
         access_hash: seal.hash(Purpose::Access, &seal.derive(Purpose::Access, &next, &own_seed)),
-        seed: if has_grace { own_seed.clone() } else { Bytes::new() },
+        seed: own_seed.clone(),
     };
     let (key, epoch) = renew(server, call, request).await?;
     if key.revoked {

@@ -67,8 +67,6 @@ pub async fn respond(
         phext: call.query.get("p").map(str::to_owned),
         text_max: call.app.options.scroll_max_bytes,
         file_max: call.app.options.file_max_bytes,
-        allows_attributes: attributes::require(call),
-        allows_new_lines: scrolls::require_new_lines(call),
         may_write: caller.may_write,
         permissions: call.app.forward.permissions(caller.shard)?,
         has_key: scrolls::has_idempotency_key(call),
@@ -104,9 +102,6 @@ struct Checker {
     phext: Option<String>,
     text_max: u64,
     file_max: u64,
-    /// Whether the cluster version allows attributes.
-    allows_attributes: Result<(), ApiError>,
-    allows_new_lines: Result<(), ApiError>,
     may_write: bool,
     /// The key's scope, checked here so that only the forbidden operations fail. `Forward` would
     /// refuse the whole batch.
@@ -167,22 +162,13 @@ impl Checker {
             return Err(ApiError::BadParameter { field: "keep_ttl", expected });
         }
         let attributes = attributes::new(given.mtime_ms, given.executable)?;
-        if attributes.is_some() {
-            if given.kind != Kind::Write {
-                let field = if given.mtime_ms.is_some() { "mtime_ms" } else { "executable" };
-                return Err(ApiError::BadParameter {
-                    field,
-                    expected: "omitted, except for write",
-                });
-            }
-            self.allows_attributes.clone()?;
+        if attributes.is_some() && given.kind != Kind::Write {
+            let field = if given.mtime_ms.is_some() { "mtime_ms" } else { "executable" };
+            return Err(ApiError::BadParameter { field, expected: "omitted, except for write" });
         }
-        if given.new_line {
-            if given.kind != Kind::Append {
-                let expected = "omitted, except for append";
-                return Err(ApiError::BadParameter { field: "new_line", expected });
-            }
-            self.allows_new_lines.clone()?;
+        if given.new_line && given.kind != Kind::Append {
+            let expected = "omitted, except for append";
+            return Err(ApiError::BadParameter { field: "new_line", expected });
         }
         // Writing an empty text deletes the scroll.
         let removes = given.kind == Kind::Write && text.is_empty() && media_type.is_none();

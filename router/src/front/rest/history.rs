@@ -6,7 +6,6 @@ use http::header::{ETAG, HeaderValue, LAST_MODIFIED};
 use ranch_api::history::History;
 use ranch_proto::ScrollType;
 use ranch_proto::schema::{Attributes, get_version::At, op::Kind};
-use ranch_proto::versions::Feature;
 
 use crate::core::auth::Caller;
 use crate::core::call::Call;
@@ -95,25 +94,24 @@ async fn write_again(
     moment: &str,
 ) -> Result<Response, ApiError> {
     let first = history::part(call, caller, address, at, 0).await?;
-    let allows = |feature| call.app.directory().read().allows(feature);
     let media_type = first.version.media_type().map(str::to_owned);
     // The scroll may have been moved from a path to a numeric coordinate.
     if media_type.is_some() && address.coordinate.is_numeric() {
         return Err(ApiError::FileAtCoordinate);
     }
-    let is_own = first.address == *address && allows(Feature::ErasureAcrossMoves);
+    let is_own = first.address == *address;
     let earlier = version_info::attributes(&first.version);
     // A write without the flag would keep that of the current version.
     let attributes = Attributes { executable: Some(earlier.executable()), ..earlier };
     let change = Change {
         scroll_type: media_type.as_deref().map_or(ScrollType::Text, ScrollType::File),
-        attributes: allows(Feature::Parts).then_some(attributes),
+        attributes: Some(attributes),
         reference: Some(moment),
         reverts_to: if is_own { first.version.revision } else { 0 },
         ..Change::new(Kind::Write, Bytes::new())
     };
     let length = first.version.length;
-    if length <= SMALL_BYTES || !allows(Feature::Parts) {
+    if length <= SMALL_BYTES {
         let text = history::complete(call, caller, first).await?.text;
         let change = Change { text, ..change };
         return scrolls::change(call, caller, address.clone(), change, restored).await;

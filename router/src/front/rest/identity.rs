@@ -2,7 +2,6 @@
 
 use http::StatusCode;
 use ranch_api::identity::TenantIdentity;
-use ranch_proto::versions::Feature;
 use ranch_proto::{backup, hex};
 
 use crate::core::auth::{self, Caller};
@@ -29,7 +28,7 @@ pub fn respond(call: &Call<'_>, caller: &Caller) -> Result<Response, ApiError> {
         key_id: key.map(|key| key.key_id.clone()),
         may_write: caller.may_write,
         scroll_max_bytes: call.app.options.scroll_max_bytes,
-        file_max_bytes: directory.allows(Feature::Parts).then_some(call.app.options.file_max_bytes),
+        file_max_bytes: Some(call.app.options.file_max_bytes),
         cluster_version: directory.version(),
     };
     Ok(response::json(StatusCode::OK, &identity))

@@ -5,7 +5,6 @@ use std::time::Duration;
 use http::{Method, StatusCode};
 use ranch_api::operations::{Operation, Operations};
 use ranch_proto::hex;
-use ranch_proto::versions::Feature;
 
 use crate::core::auth::Caller;
 use crate::core::call::Call;
@@ -13,7 +12,7 @@ use crate::core::describe::{
     self, HttpMethod, NUMBER, Parameter, STRING, argument, json, operation, query,
 };
 use crate::core::error::ApiError;
-use crate::core::scrolls::{self, operations, range_report};
+use crate::core::scrolls::{operations, range_report};
 use crate::http::response::{self, Response};
 
 /// Maximum value of the parameter `wait`, in seconds.
@@ -21,7 +20,6 @@ const WAIT_S_MAX: u64 = 25;
 
 /// `GET operations`.
 pub async fn list(call: &Call<'_>, caller: &Caller) -> Result<Response, ApiError> {
-    scrolls::require(call, Feature::Operations, "the list of operations")?;
     let running = operations::running(call, caller).await?;
     let operations = running.into_iter().map(range_report::operation).collect::<Result<_, _>>()?;
     Ok(response::json(StatusCode::OK, &Operations { operations }))
@@ -29,7 +27,6 @@ pub async fn list(call: &Call<'_>, caller: &Caller) -> Result<Response, ApiError
 
 /// `GET` and `DELETE` of `operations/{id}`.
 pub async fn respond(call: &Call<'_>, caller: &Caller, id: &str) -> Result<Response, ApiError> {
-    scrolls::require(call, Feature::Operations, "a request for an operation")?;
     let id = hex::decode(id).filter(|id| id.len() == 16).ok_or(ApiError::NoOperation)?.into();
     let progress = if call.method == Method::DELETE {
         operations::cancel(call, caller, id).await?

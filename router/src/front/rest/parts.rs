@@ -8,7 +8,6 @@ use futures_util::stream::{self, BoxStream};
 use futures_util::{StreamExt, TryStreamExt};
 use ranch_api::uploads::{DIGEST_BYTES, PartDigest, PartList};
 use ranch_platform::shares::Owner;
-use ranch_proto::versions::Feature;
 use ranch_proto::{hex, parts};
 use ring::digest::{SHA256, digest};
 
@@ -22,7 +21,7 @@ use crate::core::forward::ForwardError;
 use crate::core::output::Output;
 use crate::core::scrolls::files::Download;
 use crate::core::scrolls::past::{self, AS_OF};
-use crate::core::scrolls::{self, REVISION, ScrollAddress};
+use crate::core::scrolls::{REVISION, ScrollAddress};
 use crate::http::response::{self, JSON, Response};
 
 pub async fn respond(
@@ -30,7 +29,6 @@ pub async fn respond(
     caller: &Caller,
     address: ScrollAddress,
 ) -> Result<Response, ApiError> {
-    scrolls::require(call, Feature::Parts, "a list of parts")?;
     let algorithm = match call.query.get("digest") {
         None | Some("blake3") => Algorithm::Blake3,
         Some("sha256") => Algorithm::Sha256,

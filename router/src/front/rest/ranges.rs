@@ -68,7 +68,7 @@ pub async fn erase_history(
     address: ScrollAddress,
 ) -> Result<Response, ApiError> {
     let ScrollAddress { phext, coordinate } = address;
-    respond(call, caller, Operation::erase_history(call, caller, phext, &coordinate)?).await
+    respond(call, caller, Operation::erase_history(phext, &coordinate)).await
 }
 
 /// Whether a deletion or restore is recursive. If it is not, parameters such as `dry_run` are

@@ -189,8 +189,6 @@ pub struct Setup {
     /// The id of a tenant that has never existed.
     pub tenant_id: String,
     pub has_memory_profile: bool,
-    /// Whether the cluster may have the version of the last release.
-    pub has_old_rules: bool,
     pub features: Features,
     pub limits: Limits,
 }
@@ -208,20 +206,6 @@ impl Setup {
         let has_memory_profile = rng.u8(..8) == 0;
         let limits =
             if environment.lowers_limits { Limits::random(&mut rng) } else { Limits::default() };
-        Self {
-            seed,
-            tenant_id: format!("model-{seed}"),
-            has_memory_profile,
-            has_old_rules: false,
-            features,
-            limits,
-        }
-    }
-
-    /// This setup for a cluster with the version of the last release. See
-    /// [`crate::Session::finish_upgrade`].
-    #[must_use]
-    pub fn before_upgrade(self) -> Self {
-        Self { has_old_rules: true, ..self }
+        Self { seed, tenant_id: format!("model-{seed}"), has_memory_profile, features, limits }
     }
 }

@@ -24,9 +24,6 @@ impl<'a> Call<'a> {
     pub(super) fn erase(&mut self, named: &Place) -> Answer {
         self.stop_if(!self.key.may_write(named), 403)?;
         let (tenant, reached) = (self.tenant, self.reached_by_erasure(named)?);
-        if self.key.is_scoped() || reached.iter().any(|it| it.place != *named) {
-            self.require_new_rules()?;
-        }
         let earlier: Vec<&Change> =
             reached.into_iter().filter(|it| tenant.successor(it).is_some()).collect();
         // For each place, the least and the greatest number of erased versions.
@@ -47,7 +44,6 @@ impl<'a> Call<'a> {
         });
         let erased = Shape::Set(erased.collect(), Order::Any);
         let report = fields! { "erased": erased, "kept": self.kept_by_erasure(named, &earlier) };
-        let report = if tenant.has_old_rules { Shape::Any } else { report };
         Ok(fields! { "done": true, "scrolls": Shape::Between(least, most), "erasure": report })
     }
 
@@ -122,9 +118,6 @@ impl<'a> Call<'a> {
         let Some(restored) = version.reverts_to else {
             return Ok(earlier.next_back().filter(|it| it.content.is_some()));
         };
-        if restored == 0 {
-            return Err(Stop::Unspecified("the restore may be from before the upgrade"));
-        }
         // A restore within one scroll continues that scroll's last version.
         let mut earlier = earlier.rev().skip_while(|it| it.content.is_none()).peekable();
         let (last, mut first) = (earlier.peek().copied(), restored);
@@ -132,7 +125,7 @@ impl<'a> Call<'a> {
             if change.revision <= first {
                 break;
             }
-            if examined == REVERTED_MAX || change.reverts_to == Some(0) {
+            if examined == REVERTED_MAX {
                 return Err(Stop::Unspecified(
                     "the product may not know which scroll was restored",
                 ));

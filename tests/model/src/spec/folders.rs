@@ -41,7 +41,7 @@ impl<'a> Call<'a> {
             let content = version.and_then(|version| version.content.clone());
             let (origin, deadline) =
                 (source.map(|it| it.revision), version.and_then(|it| it.deadline));
-            let reverts_to = version.filter(|_| source.is_none()).map(|it| self.reverting_to(it));
+            let reverts_to = version.filter(|_| source.is_none()).map(|it| it.revision);
             self.push(Change {
                 has_hash: source.is_some_and(|it| it.has_hash),
                 cause,

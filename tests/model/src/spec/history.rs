@@ -136,7 +136,7 @@ impl<'a> Call<'a> {
         self.stop_if(!self.key.may_read(place), 403)?;
         self.refuse_if(!self.key.may_write(place), 403);
         let version = self.find_version(place, at, true)?;
-        let reverts_to = version.filter(|it| it.place == *place).map(|it| self.reverting_to(it));
+        let reverts_to = version.filter(|it| it.place == *place).map(|it| it.revision);
         let content = version.and_then(|it| it.content.clone());
         let Some(mut content) = content else {
             return self.stop_if(true, 404).map(|()| Shape::Any);

@@ -35,7 +35,7 @@ impl<'a> Call<'a> {
             return Ok(fields! { "scrolls": scrolls.len(), "bytes": bytes });
         }
         let results = scrolls.into_iter().map(|scroll| {
-            let is_computed = listing == Listing::Hashes && !self.tenant.has_old_rules;
+            let is_computed = listing == Listing::Hashes;
             let fields = fields! {
                 "revision": scroll.revision,
                 "hash": scroll.hash(at.is_none() && (is_computed || self.knows_hash(scroll))),

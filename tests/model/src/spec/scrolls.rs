@@ -71,7 +71,6 @@ impl Call<'_> {
 
     pub(super) fn change_one(&mut self, access: &Access) -> Answer {
         let access = &self.tenant.with_profile(self.op.api, access);
-        self.check_attributes(access)?;
         self.access(access, true).map_err(|statuses| {
             for status in statuses {
                 self.refuse_if(true, status);
@@ -96,7 +95,6 @@ impl Call<'_> {
         let mut results = Vec::new();
         let (mut read_bytes, mut written_bytes) = (0, 0);
         for access in all {
-            self.check_attributes(access)?;
             match &access.verb {
                 Verb::Read => read_bytes += self.scroll(&access.place).map_or(0, |it| it.size()),
                 Verb::Write(text, _) | Verb::Append(text, _) | Verb::AppendLine(text, _) => {
@@ -136,14 +134,6 @@ impl Call<'_> {
         Ok(Ok(found(version, Shape::null())))
     }
 
-    fn check_attributes(&self, access: &Access) -> Result<(), Stop> {
-        let is_restore = matches!(self.op.action, Action::Restore { .. });
-        match &access.verb {
-            Verb::Write(it, _) if it.has_attributes() && !is_restore => self.require_new_rules(),
-            _ => Ok(()),
-        }
-    }
-
     fn reads_files(&self) -> bool {
         matches!(self.op.action, Action::Batch { reads_files: true, .. })
     }
@@ -159,7 +149,7 @@ impl Call<'_> {
             (Verb::Write(content, lifetime), _) | (Verb::Append(content, lifetime), None) => {
                 let deadline = self.deadline(*lifetime, deadline, None);
                 let content = Some(content.clone().replacing(old));
-                let has_hash = matches!(verb, Verb::Write(..)) && !self.tenant.has_old_rules;
+                let has_hash = matches!(verb, Verb::Write(..));
                 Some(Change { has_hash, deadline, ..self.new_change(place, content) })
             }
             (Verb::Append(addition, lifetime), Some(old)) => {

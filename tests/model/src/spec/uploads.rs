@@ -71,7 +71,6 @@ impl Tenant {
 
 impl Call<'_> {
     pub(super) fn upload(&mut self, name: &UploadName, step: &UploadStep) -> Answer {
-        self.require_new_rules()?;
         let is_foreign = self.key.is_scoped() && !self.key.may_write(&name.place);
         self.may_refuse_if(is_foreign && *step == UploadStep::Show, 404);
         self.stop_if(is_foreign, 403)?;
@@ -181,7 +180,6 @@ impl Call<'_> {
 
     /// The product chooses where it cuts.
     pub(super) fn parts(&mut self, place: &Place, at: Option<Moment>) -> Answer {
-        self.require_new_rules()?;
         self.stop_if(!self.key.may_read(place), 403)?;
         let version = match at {
             Some(at) => self.find_version(place, at, true)?,
@@ -200,7 +198,6 @@ impl Call<'_> {
 
     /// A key with a scope learns no sizes.
     pub(super) fn usage(&self) -> Answer {
-        self.require_new_rules()?;
         let tenant = self.tenant;
         if tenant.uploads.values().any(|upload| self.may_have_expired(upload)) {
             return Err(Stop::Unspecified("the upload may have expired"));

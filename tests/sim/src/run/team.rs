@@ -45,8 +45,6 @@ struct Shared {
     key: String,
     /// Whether operations on a few scrolls take several atomic steps.
     has_series: bool,
-    /// Whether the cluster version of the whole run makes conflicting operations wait.
-    has_exclusion: bool,
     request_deadline: Duration,
     began: Instant,
     is_stopped: AtomicBool,
@@ -59,7 +57,6 @@ impl Team {
             routers: plan.load.routers.iter().map(|host| host.http_addr()).collect(),
             key: key.to_owned(),
             has_series: plan.lowers(Limit::StepScrolls),
-            has_exclusion: !plan.lowers(Limit::Format),
             request_deadline: plan.request_deadline(),
             began: Instant::now(),
             is_stopped: AtomicBool::new(false),

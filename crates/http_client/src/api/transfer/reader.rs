@@ -13,14 +13,9 @@ use super::check::Check;
 use super::{Metadata, SMALL_BYTES};
 use crate::{Attempts, Call, ClientError};
 
-/// The endpoint for all scrolls, and the one for texts. Routers of release 0.3.0 lack the first.
-const FILES: &str = "files";
-const TEXTS: &str = "read";
-
 pub struct Reader {
     client: PhextClient,
     at: String,
-    endpoint: &'static str,
     revision: u64,
     /// The bytes that are still to come from the ranch.
     left: Range<u64>,
@@ -34,9 +29,9 @@ pub struct Reader {
 impl PhextClient {
     /// Reads a range of a revision, without verifying it.
     pub fn reader(&self, at: &str, revision: u64, range: Range<u64>) -> Reader {
-        let (client, at, endpoint) = (self.clone(), at.to_owned(), FILES);
+        let (client, at) = (self.clone(), at.to_owned());
         let check = Check::Nothing;
-        Reader { client, at, endpoint, revision, left: range, response: None, whole: None, check }
+        Reader { client, at, revision, left: range, response: None, whole: None, check }
     }
 
     /// Begins to read a text or a file, now or as it was at `moment`, a revision or a time. The
@@ -47,26 +42,11 @@ impl PhextClient {
         at: &str,
         moment: Option<&str>,
     ) -> Result<(Option<Metadata>, Reader), ClientError> {
-        let call = |endpoint| {
-            let call = self.call(Method::GET, &resource(endpoint, at), format!("reading {at}"));
-            call.with_some("at", moment).with_hash()
-        };
-        match Box::pin(self.open_with(at, &call(FILES))).await {
-            Err(error) if error.is_unsupported() => {
-                Box::pin(self.open_with(at, &call(TEXTS))).await
-            }
-            opened => opened,
-        }
-    }
-
-    async fn open_with(
-        &self,
-        at: &str,
-        call: &Call,
-    ) -> Result<(Option<Metadata>, Reader), ClientError> {
-        let mut attempts = Attempts::new(&self.http, call);
+        let call = self.call(Method::GET, &resource("files", at), format!("reading {at}"));
+        let call = call.with_some("at", moment).with_hash();
+        let mut attempts = Attempts::new(&self.http, &call);
         loop {
-            match self.open_once(at, call).await {
+            match Box::pin(self.open_once(at, &call)).await {
                 Ok(opened) => return Ok(opened),
                 Err(error) => attempts.retry(error).await?,
             }
@@ -115,11 +95,7 @@ impl Reader {
         let http = self.client.http.clone();
         let mut attempts = Attempts::new(&http, &self.call());
         loop {
-            if error.is_unsupported() && self.endpoint == FILES {
-                self.endpoint = TEXTS;
-            } else {
-                attempts.retry(error).await?;
-            }
+            attempts.retry(error).await?;
             error = match self.receive().await {
                 Ok(piece) => return Ok(piece),
                 Err(error) => error,
@@ -170,7 +146,7 @@ impl Reader {
     }
 
     fn call(&self) -> Call {
-        let (path, what) = (resource(self.endpoint, &self.at), format!("reading {}", self.at));
+        let (path, what) = (resource("files", &self.at), format!("reading {}", self.at));
         let call = self.client.call(Method::GET, &path, what).with("at", self.revision);
         call.with_header("range", format!("bytes={}-{}", self.left.start, self.left.end - 1))
     }

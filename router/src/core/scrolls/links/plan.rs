@@ -39,8 +39,8 @@ pub(super) struct Plan {
     pub revision: u64,
     pub into_folder: bool,
     pub names: Move,
-    /// The link keys whose scrolls are known; `None` if all scrolls are.
-    pub known_keys: Option<BTreeSet<u32>>,
+    /// The link keys whose scrolls are known.
+    known_keys: BTreeSet<u32>,
     /// The notes that may need an edit, and those of them that are still to be read.
     notes: Notes,
     pub unread: Notes,
@@ -63,7 +63,7 @@ impl Plan {
             revision,
             into_folder,
             names,
-            known_keys: None,
+            known_keys: BTreeSet::new(),
             notes: Notes::new(),
             unread: Notes::new(),
             edits: BTreeMap::new(),
@@ -93,17 +93,15 @@ impl Plan {
 
     /// Keeps the keys whose scrolls are not known, and counts these scrolls as known from now on.
     pub fn claim(&mut self, mut keys: Vec<u32>) -> Vec<u32> {
-        keys.retain(|key| self.known_keys.as_mut().is_some_and(|known| known.insert(*key)));
+        keys.retain(|key| self.known_keys.insert(*key));
         keys
     }
 
     /// Records the name of a scroll if the move needs it. With `reads`, a note becomes unread.
     pub fn record(&mut self, entry: &Entry, reads: bool) -> Result<Impact, ApiError> {
         let (at, key) = (decode(&entry.coordinate)?, Bytes::copy_from_slice(&entry.coordinate));
-        let has_key =
-            |known: &BTreeSet<u32>| keys::of_address(&at).iter().any(|it| known.contains(it));
-        let is_needed =
-            self.known_keys.as_ref().is_none_or(has_key) || self.names.target(&at).is_some();
+        let has_key = keys::of_address(&at).iter().any(|it| self.known_keys.contains(it));
+        let is_needed = has_key || self.names.target(&at).is_some();
         let impact =
             if is_needed { self.names.set(&at, entry.length.is_some()) } else { Impact::None };
         if !reads {
@@ -162,11 +160,9 @@ impl Plan {
     /// [Claims](Plan::claim) the keys of the names to which the links of some notes may lead.
     pub fn claim_names(&mut self, notes: &[Scroll]) -> Result<Vec<u32>, ApiError> {
         let mut claimed = Vec::new();
-        if self.known_keys.is_some() {
-            for note in notes {
-                let keys = self.names.keys_for(&decode(&note.coordinate)?, text_of(note));
-                claimed.extend(self.claim(keys));
-            }
+        for note in notes {
+            let keys = self.names.keys_for(&decode(&note.coordinate)?, text_of(note));
+            claimed.extend(self.claim(keys));
         }
         // A key in a tree takes about this much memory.
         self.names_bytes += 16 * claimed.len() as u64;

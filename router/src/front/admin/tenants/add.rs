@@ -8,10 +8,7 @@ use ranch_proto::schema::{PutTenant, Role, TenantRecord, meta_command::Action};
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use super::{
-    TenantStatus, check_exclusions, check_home_zone, data_dir, input, keys, propose_for_tenant,
-    status,
-};
+use super::{TenantStatus, check_home_zone, data_dir, input, keys, propose_for_tenant, status};
 use crate::core::call::Call;
 use crate::core::error::ApiError;
 use crate::core::scrolls::exclusions;
@@ -36,7 +33,6 @@ pub async fn add(call: &Call<'_>, body: &Bytes) -> Result<Response, ApiError> {
     }
     let excluded = exclusions::parse("embeddings_exclude", &new.embeddings_exclude)?;
     let tenant = TenantRecord { embeddings_exclude: excluded, ..record_of(new)? };
-    check_exclusions(call, &tenant)?;
     if call.app.tenant(&id).is_ok() {
         return Err(ApiError::TenantTaken { tenant: id });
     }

@@ -11,9 +11,7 @@ use serde::Deserialize;
 use utoipa::ToSchema;
 
 use super::input::{self, PatchField};
-use super::{
-    State, check_exclusions, check_home_zone, propose_for_tenant, require_home_zones, show, status,
-};
+use super::{State, check_home_zone, propose_for_tenant, show, status};
 use crate::core::call::Call;
 use crate::core::error::ApiError;
 use crate::core::scrolls::exclusions;
@@ -57,17 +55,14 @@ pub(super) struct Changes {
 /// Changes the given fields.
 pub async fn patch(call: &Call<'_>, id: &str, body: &Bytes) -> Result<Response, ApiError> {
     let changes: Changes = input::json(body)?;
-    match &changes.home_zone {
-        PatchField::Value(zone) => check_home_zone(call, zone)?,
-        PatchField::Null => require_home_zones(call)?,
-        PatchField::Absent => {}
+    if let PatchField::Value(zone) = &changes.home_zone {
+        check_home_zone(call, zone)?;
     }
     let exclusions = changed_exclusions(call, id, &changes)?;
     let mut patch = changes.patch(id)?;
     if let Some((field, rules)) = exclusions {
         let values = patch.values.get_or_insert_default();
         values.embeddings_exclude = rules;
-        check_exclusions(call, values)?;
         patch.fields.push(field.into());
     }
     let tenant = propose_for_tenant(call, Action::PatchTenant(patch), "change tenant", id).await?;

@@ -21,14 +21,11 @@ use ranch_proto::schema::{
     read_request,
 };
 use ranch_proto::stage::COMMAND_BYTES_MAX;
-use ranch_proto::versions::Feature;
 use ranch_proto::{RequestId, hex};
 
 pub use operations::OPERATIONS;
 
-use super::{
-    check_exclusions, input, keys, propose, propose_for_tenant, require_home_zones, status,
-};
+use super::{input, keys, propose, propose_for_tenant, status};
 use crate::core::body::{self, BodyLimit};
 use crate::core::call::{Call, Methods};
 use crate::core::error::ApiError;
@@ -146,11 +143,7 @@ async fn begin(call: &Call<'_>, body: Bytes) -> Result<Response, ApiError> {
         .map_err(|_| malformed("the body is not a tenant from a backup"))?;
     let tenant = request.tenant.as_ref().ok_or_else(|| malformed("the body has no tenant id"))?;
     let id = tenant.id.clone();
-    check_exclusions(call, tenant)?;
-    // The zone need not exist: its nodes may join later, and the status reports it until then.
-    if !tenant.home_zone.is_empty() {
-        require_home_zones(call)?;
-    }
+    // A home zone need not exist: its nodes may join later, and the status reports it until then.
     let action = Action::RestoreTenant(request);
     let tenant = propose_for_tenant(call, action, "begin to restore tenant", &id).await?;
     let response = BeginRestoreResponse {
@@ -184,10 +177,8 @@ async fn scrolls(call: &Call<'_>, id: &str, chunk: Bytes) -> Result<Response, Ap
     // Backups of earlier versions record this flag once, not for each scroll.
     let shared_paths = call.query.flag("shared_paths")?;
     let location = TenantLocation::from(&tenant);
-    let has_attributes = call.app.directory().read().allows(Feature::Parts);
     for scroll in &mut scrolls {
         scroll.shared_path |= shared_paths;
-        scroll.attributes = scroll.attributes.filter(|_| has_attributes);
     }
     let (whole, sliced): (Vec<_>, _) = scrolls.into_iter().partition(|it| it.slices.is_empty());
     let mut commands = commands(id, whole);

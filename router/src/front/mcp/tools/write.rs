@@ -98,9 +98,6 @@ pub async fn append_scroll(
 ) -> Result<CallToolResult, ToolError> {
     let address = super::address(phext.as_deref(), &coordinate)?;
     let new_line = new_line.unwrap_or(false);
-    if new_line {
-        scrolls::require_new_lines(call)?;
-    }
     if text.is_empty() {
         return Err(ToolError::Arguments { detail: "`text` is empty".to_owned() });
     }

@@ -5,7 +5,6 @@ use http::Method;
 use ranch_chaos::HarnessError;
 
 use super::{ABANDONED, Contents, FileClient, RANGE_COPIED, UPLOADED, Version};
-use crate::run::admin;
 use crate::run::failure::Failure;
 use crate::run::plan::chance;
 
@@ -23,10 +22,6 @@ struct Piece {
 
 impl FileClient {
     pub(super) async fn upload(&mut self, name: &'static str) -> Result<(), Failure> {
-        if admin::get_json(&self.key, "identity").await?["file_max_bytes"].is_null() {
-            // The cluster version has no uploads yet.
-            return self.write(name).await;
-        }
         match self.upload_in_pieces(name).await {
             Err(Failure::Harness(HarnessError::UnexpectedResponse { status: 409, .. }))
                 if self.may_lose_uploads =>

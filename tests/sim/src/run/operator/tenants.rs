@@ -90,13 +90,12 @@ impl Operator<'_> {
         self.enter(id, tenant).await
     }
 
-    /// Returns false if the zone has lost its node, or the cluster has not been upgraded yet.
+    /// Returns false if the zone has lost its node.
     pub(super) async fn set_home_zone(&mut self, id: &str) -> Result<bool, Failure> {
         let zones: Vec<_> = self.plan.config.nodes.iter().map(|it| it.zone.as_str()).collect();
         let zone = chance(&mut self.rng, 80).then(|| pick(&mut self.rng, &zones));
         let (path, body) = (format!("admin/tenants/{id}"), json!({ "home_zone": zone }));
-        let response =
-            insist(KEY, Method::PATCH, &path, &body.to_string(), &[200, 400, 409]).await?;
+        let response = insist(KEY, Method::PATCH, &path, &body.to_string(), &[200, 400]).await?;
         Ok(response.status == 200)
     }
 

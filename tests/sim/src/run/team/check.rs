@@ -85,12 +85,8 @@ mod tests {
     use super::super::model::{FolderChange, FolderVerb, SLOTS, Scroll, Scrolls, Verb, slot};
     use super::*;
 
-    const MOVE: FolderChange = FolderChange {
-        from: 0,
-        verb: FolderVerb::Move { to: 1 },
-        overwrites: true,
-        is_exclusive: true,
-    };
+    const MOVE: FolderChange =
+        FolderChange { from: 0, verb: FolderVerb::Move { to: 1 }, overwrites: true };
     const BEFORE: &[(&str, u32)] = &[("a/n0", 1), ("a/n1", 2)];
     const HALF: &[(&str, u32)] = &[("b/n0", 1), ("a/n1", 2)];
     const AFTER: &[(&str, u32)] = &[("b/n0", 1), ("b/n1", 2)];

@@ -145,8 +145,7 @@ impl Member {
         let is_atomic = !self.shared.has_series;
         let overwrites = !(is_atomic && chance(&mut self.rng, 25));
         let is_dry_run = chance(&mut self.rng, 10);
-        let change =
-            FolderChange { from, verb, overwrites, is_exclusive: self.shared.has_exclusion };
+        let change = FolderChange { from, verb, overwrites };
         let (method, target) = folder_request(change, is_dry_run);
         let response = self.change(method, &target, "", &[200, 404, 409]).await?;
         if is_dry_run {

@@ -85,8 +85,6 @@ pub struct FolderChange {
     pub from: usize,
     pub verb: FolderVerb,
     pub overwrites: bool,
-    /// Whether it runs before or after each conflicting operation, as since cluster version 6.
-    pub is_exclusive: bool,
 }
 
 /// A request together with its response.
@@ -228,7 +226,6 @@ impl FolderChange {
     fn footprint(self) -> Footprint {
         let from = 1 << self.from;
         match self.verb {
-            _ if !self.is_exclusive => Footprint::default(),
             FolderVerb::Move { to } => {
                 Footprint { all: from | (1 << to), changed: from | (1 << to) }
             }

@@ -8,11 +8,9 @@ use ranch_proto::hex;
 use ranch_proto::schema::{
     InPlaceRestore, PatchTenant, TenantRecord, meta_command::Action, patch_tenant::Field,
 };
-use ranch_proto::versions::Feature;
 
 use crate::core::call::Call;
 use crate::core::error::ApiError;
-use crate::core::scrolls::require;
 use crate::front::admin::tenants::propose_for_tenant;
 use crate::http::date;
 use crate::http::response::{self, Response};
@@ -27,7 +25,6 @@ pub(super) async fn record(call: &Call<'_>, id: &str) -> Result<Response, ApiErr
         let digest = digest.filter(|digest| digest.len() == DIGEST_BYTES).ok_or(NOT_ONE)?;
         (digest.into(), "begin restore in place")
     };
-    require(call, Feature::InPlaceRestores, "recording a restore in place")?;
     let in_place = Some(InPlaceRestore { backup, changed_ms: date::now_ms() });
     let values = Some(TenantRecord { in_place, ..TenantRecord::default() });
     let patch = PatchTenant { id: id.to_owned(), fields: vec![Field::InPlace.into()], values };

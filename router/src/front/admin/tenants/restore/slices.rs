@@ -10,19 +10,16 @@ use ranch_proto::schema::{
     AddParts, BackupScroll, ByteRange, Op, OpStatus, Part, TenantRecord, UploadedContents,
 };
 use ranch_proto::sizes::INLINE_MAX;
-use ranch_proto::versions::Feature;
 
 use super::{op_of, restoring};
 use crate::core::call::Call;
 use crate::core::cutting::take_group;
 use crate::core::error::ApiError;
 use crate::core::forward::{ForwardError, TenantLocation, UploadId, text_of_upload};
-use crate::core::scrolls::require;
 use crate::http::response::{self, Response};
 
 /// Adds the contents of a slice to an upload.
 pub(super) async fn add(call: &Call<'_>, id: &str, slice: Bytes) -> Result<Response, ApiError> {
-    require(call, Feature::Parts, "restoring slices")?;
     let missing = |field| ApiError::BadParameter { field, expected: "given" };
     let name = call.query.get("upload").ok_or_else(|| missing("upload"))?;
     let length = call.query.number("size")?.ok_or_else(|| missing("size"))?;
@@ -60,7 +57,6 @@ pub(super) async fn adoption(
     tenant: &TenantRecord,
     scroll: BackupScroll,
 ) -> Result<Op, ApiError> {
-    require(call, Feature::Parts, "restoring slices")?;
     let upload = upload(call, tenant, &backup::upload_name(&scroll))?;
     let length = scroll.length();
     let is_complete = |received: &[ByteRange]| received == [ByteRange { start: 0, end: length }];
