@@ -8,9 +8,9 @@ use ranch_chaos::ranch::ADMIN_KEY;
 use serde_json::{Value, json};
 
 use crate::backup::{
-    LIMIT, admin, back_up, backups, consistency, empty, fill, out, path, run, support, tenant_data,
+    LIMIT, admin, back_up, backups, consistency, empty, fill, out, path, run, tenant_data,
 };
-use crate::support::{launch, refusal};
+use crate::support::{self, launch, refusal};
 
 /// R1: everything that was acknowledged when the backup began is restored into a ranch of another
 /// size, with revisions, times, keys and statistics. New revisions continue after the old ones.
