@@ -9,8 +9,8 @@ use fastrand::Rng;
 
 use crate::http;
 use crate::op::{
-    ANY_REVISION, Access, Action, Admin, Api, Fault, FolderChange, Format, Grant, Lifetime,
-    Listing, Moment, OWNER, Op, Place, Query, Revision, Rule, Transfer, Verb,
+    ANY_REVISION, Access, Action, Admin, Api, BodyHash, Fault, FolderChange, Format, Grant,
+    Lifetime, Listing, Moment, OWNER, Op, Place, Query, Revision, Rule, Transfer, Verb,
 };
 use crate::spec::Tenant;
 use crate::spec::expiry::Span;
@@ -58,6 +58,8 @@ const KINDS: &[Kind] = &[
 
 pub struct Generator {
     rng: Rng,
+    /// Separate, so that hashes do not change the other choices of a seed.
+    hash_rng: Rng,
     pub features: Features,
     environment: Environment,
     /// The weight of each of [`KINDS`] in this seed.
@@ -104,6 +106,7 @@ impl Generator {
             has_huge_texts: rng.u8(..16) == 0,
             keyed: Vec::new(),
             planned: Vec::new(),
+            hash_rng: Rng::with_seed(setup.seed),
             rng,
         }
     }
@@ -137,6 +140,19 @@ impl Generator {
     }
 
     pub fn next(&mut self, tenant: &Tenant) -> Op {
+        let op = self.next_without_hash(tenant);
+        match self.hash_rng.u8(..100) {
+            // The client sends a damaged request again, with the same idempotency key.
+            ..4 if op.action.has_body() => {
+                self.planned.push(op.clone());
+                Op { body_hash: Some(BodyHash::Wrong), fault: None, ..op }
+            }
+            ..40 => Op { body_hash: Some(BodyHash::Right), ..op },
+            _ => op,
+        }
+    }
+
+    fn next_without_hash(&mut self, tenant: &Tenant) -> Op {
         if let Some(op) = self.planned.pop() {
             return op;
         }
@@ -224,7 +240,7 @@ impl Draw<'_> {
         let limit = (has_pages && self.uses(Pages, 60)).then(|| self.rng.u64(1..=3));
         let fault = if action.is_write() { self.fault() } else { None };
         let is_respelled = self.uses(AwkwardNames, 15);
-        Op { action, key: self.key, idempotency_key: None, api, limit, is_respelled, fault }
+        Op { key: self.key, api, limit, is_respelled, fault, ..Op::new(action) }
     }
 
     fn fault(&mut self) -> Option<Fault> {
@@ -334,8 +350,7 @@ impl Draw<'_> {
             0 => Verb::Delete,
             kind @ 1..=3 if self.features.has(Appends) => {
                 let lifetime = self.lifetime();
-                let is_line = kind == 3 && !self.tenant.has_old_rules;
-                let append = if is_line { Verb::AppendLine } else { Verb::Append };
+                let append = if kind == 3 { Verb::AppendLine } else { Verb::Append };
                 append(
                     self.text(),
                     if lifetime == Lifetime::Keep { Lifetime::Default } else { lifetime },

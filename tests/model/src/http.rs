@@ -11,13 +11,18 @@ use std::fmt::Display;
 
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::{Value, json};
+use xxhash_rust::xxh3::xxh3_128;
 
-use crate::op::{Access, Action, Api, Moment, Op, Verb};
+use crate::op::{Access, Action, Api, BodyHash, Moment, Op, Verb};
 use crate::spec::Tenant;
 use crate::spec::names::Address;
 
 /// The status of a refusal through MCP, which gives none.
 pub const REFUSED: u16 = 0;
+
+const HASH: &str = "x-ranch-hash";
+/// Size above which a busy router may omit the hash of a response.
+const ALWAYS_HASHED_BYTES_MAX: usize = 4096;
 
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'/').remove(b'*');
 
@@ -87,6 +92,11 @@ impl Request {
         Self { body: without_nulls(body).to_string().into(), ..self }
     }
 
+    fn with_hash(self, stated: Option<BodyHash>) -> Self {
+        let hash = stated.map(|it| xxh3_128(&self.body) ^ u128::from(it == BodyHash::Wrong));
+        self.with_header(HASH, hash.map(|hash| format!("{hash:032x}")))
+    }
+
     fn with_key(self, key: &str) -> Self {
         self.with_header("authorization", Some(format_args!("Bearer {key}")))
     }
@@ -144,7 +154,8 @@ impl Context<'_> {
         };
         let idempotency_key =
             op.idempotency_key.as_ref().filter(|_| op.action.takes_idempotency_key());
-        Some(request.with_key(&self.secret(op.key)).with_header("idempotency-key", idempotency_key))
+        let request = request.with_key(&self.secret(op.key)).with_hash(op.body_hash);
+        Some(request.with_header("idempotency-key", idempotency_key))
     }
 
     fn secret(&self, key: usize) -> String {
@@ -193,6 +204,7 @@ pub struct Pages {
 impl Pages {
     /// Adds a page, and returns the `after` of the next one; null if there is none.
     pub fn add(&mut self, op: &Op, response: &Response) -> Result<Value, String> {
+        check_hash(op, response)?;
         let mut page = match (response.status, op.api) {
             (400.., _) => json!({"error": response.text()}),
             (_, Api::Mcp) => mcp::page(response)?,
@@ -227,6 +239,20 @@ impl Pages {
             _ => rest::finish(op, self.value),
         }
     }
+}
+
+/// A hash must match its response. A request for one scroll gets a hash if it has stated one,
+/// except for a download, which may be streamed.
+fn check_hash(op: &Op, response: &Response) -> Result<(), String> {
+    let is_required = op.body_hash.is_some()
+        && matches!(op.action, Action::Read { .. } | Action::Change(_))
+        && matches!(op.api, Api::Rest | Api::Sq)
+        && response.body.len() <= ALWAYS_HASHED_BYTES_MAX;
+    let (stated, actual) = (response.header(HASH), format!("{:032x}", xxh3_128(&response.body)));
+    if response.status == 200 && stated.map_or(is_required, |stated| stated != actual) {
+        return Err(format!("the response has the hash {actual}, but states {stated:?}"));
+    }
+    Ok(())
 }
 
 /// A short page would tell a key with a scope how many scrolls it cannot see.

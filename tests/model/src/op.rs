@@ -32,7 +32,16 @@ pub struct Op {
     /// Whether the request uses the rarer of two spellings: `./` before any path, and entity tags
     /// as compressing proxies change them.
     pub is_respelled: bool,
+    pub body_hash: Option<BodyHash>,
     pub fault: Option<Fault>,
+}
+
+/// What a request states in `X-Ranch-Hash`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum BodyHash {
+    Right,
+    /// As if the body was damaged in transit. Requires [`Action::has_body`].
+    Wrong,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -320,9 +329,9 @@ pub struct Rule {
 impl Op {
     /// The plainest request of the owner for an action.
     pub fn new(action: Action) -> Self {
-        let (idempotency_key, limit, fault) = (None, None, None);
+        let (idempotency_key, limit, body_hash, fault) = (None, None, None, None);
         let (key, api) = (OWNER, Api::Rest);
-        Self { action, key, idempotency_key, api, limit, is_respelled: false, fault }
+        Self { action, key, idempotency_key, api, limit, is_respelled: false, body_hash, fault }
     }
 }
 
@@ -338,6 +347,16 @@ impl Action {
             | Self::Folder { .. }
             | Self::Erase(_) => true,
             _ => false,
+        }
+    }
+
+    /// Whether the request has a body that is checked as a whole, through any API.
+    pub fn has_body(&self) -> bool {
+        match self {
+            Self::Change(access) => {
+                matches!(access.verb, Verb::Write(..) | Verb::Append(..) | Verb::AppendLine(..))
+            }
+            _ => matches!(self, Self::Batch { .. } | Self::Edit { .. }),
         }
     }
 

@@ -88,6 +88,7 @@ fn simpler(op: &Op) -> Vec<Op> {
         Op { key: OWNER, ..op.clone() },
         Op { api, ..op.clone() },
         Op { idempotency_key: None, ..op.clone() },
+        Op { body_hash: None, ..op.clone() },
         Op { fault: None, ..op.clone() },
     ];
     if let Action::Batch { accesses, .. } = &op.action

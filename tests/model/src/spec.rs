@@ -32,7 +32,7 @@ use std::collections::BTreeMap;
 use xxhash_rust::xxh3::xxh3_128;
 
 use crate::generate::setup::{Limits, Setup};
-use crate::op::{Action, Admin, Content, Moment, OWNER, Op, Place, Revision, Selection};
+use crate::op::{Action, Admin, BodyHash, Content, Moment, OWNER, Op, Place, Revision, Selection};
 use crate::shape::{Certainty, Shape, fields};
 use expiry::{Deadline, Span};
 use idempotency::Remembered;
@@ -54,8 +54,7 @@ pub struct Change {
     pub cause: Option<&'static str>,
     /// The version from which the content was moved or copied.
     pub origin: Option<Revision>,
-    /// The version at the same place that a restore has brought back; 0 if the product may not know
-    /// it, because the cluster was not upgraded yet.
+    /// The version at the same place that a restore has brought back.
     pub reverts_to: Option<Revision>,
     /// The number of the key that made the change.
     pub key: Option<usize>,
@@ -80,8 +79,6 @@ pub struct Tenant {
     /// Bytes that count towards the quota.
     used: u64,
     has_memory_profile: bool,
-    /// While this is set, operations that the last release answers differently are unspecified.
-    pub has_old_rules: bool,
     limits: Limits,
     /// Milliseconds by which the product's time may lag.
     lateness_ms: u64,
@@ -149,7 +146,6 @@ impl Tenant {
             quota: None,
             used: 0,
             has_memory_profile: setup.has_memory_profile,
-            has_old_rules: setup.has_old_rules,
             limits: setup.limits,
             lateness_ms,
         }
@@ -170,7 +166,7 @@ impl Tenant {
         let (effect, used, refusals) = (Effect::default(), self.used, Vec::new());
         let mut call =
             Call { tenant: self, op, key, time, effect, used, refusals, is_refused: false };
-        let success = match call.authorize().and_then(|()| call.answer_once()) {
+        let success = match call.authorize().and_then(|()| call.answer_if_intact()) {
             Err(Stop::Unspecified(reason)) => return Err(reason),
             answer => answer.ok().filter(|_| !call.is_refused),
         };
@@ -324,6 +320,16 @@ fn name_cost(place: &Place) -> u64 {
 }
 
 impl<'a> Call<'a> {
+    /// A damaged request changes nothing, and neither uses up nor repeats its idempotency key.
+    fn answer_if_intact(&mut self) -> Answer {
+        if self.op.body_hash != Some(BodyHash::Wrong) {
+            return self.answer_once();
+        }
+        let answer = self.answer();
+        self.refuse_if(true, 422);
+        answer
+    }
+
     fn answer(&mut self) -> Answer {
         match &self.op.action {
             Action::Change(access) => self.change_one(access),
@@ -375,18 +381,9 @@ impl<'a> Call<'a> {
         if applies { Err(Stop::Refused) } else { Ok(()) }
     }
 
-    fn require_new_rules(&self) -> Result<(), Stop> {
-        let is_open = self.tenant.has_old_rules;
-        if is_open {
-            Err(Stop::Unspecified("the result depends on the cluster version"))
-        } else {
-            Ok(())
-        }
-    }
-
     /// Whether lists and changes must report the hash of a version.
     fn knows_hash(&self, version: &Change) -> bool {
-        version.has_hash && !self.tenant.has_old_rules && self.tenant.successor(version).is_none()
+        version.has_hash && self.tenant.successor(version).is_none()
     }
 
     /// The places of a selection that have or had a scroll. For a key, nothing exists outside its
@@ -418,11 +415,6 @@ impl<'a> Call<'a> {
     /// A change by this key with the next revision.
     fn new_change(&self, place: &Place, content: Option<Content>) -> Change {
         Change { key: Some(self.op.key), ..Change::new(self.revision() + 1, place, content) }
-    }
-
-    /// The `reverts_to` of a change that restores a version.
-    fn reverting_to(&self, version: &Change) -> Revision {
-        if self.tenant.has_old_rules { 0 } else { version.revision }
     }
 
     fn usage_after(&self, change: &Change) -> u64 {

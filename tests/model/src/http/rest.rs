@@ -4,7 +4,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::{Value, json};
 
-use super::{Context, Request, Response, spelled};
+use super::{Context, HASH, Request, Response, spelled};
 use crate::op::{
     ANY_REVISION, Access, Action, Added, Admin, Api, Attributes, Content, FETCHED, FolderChange,
     Format, Lifetime, Listing, Op, Place, Query, Revision, Rule, Selection, UploadName, UploadStep,
@@ -309,7 +309,7 @@ pub(super) fn page(action: &Action, response: &Response) -> Result<Value, String
         Action::Read { .. } => {
             let value = |name| response.header(name).and_then(|it| it.parse::<Value>().ok());
             json!({
-                "hash": response.header("x-ranch-hash"),
+                "hash": response.header(HASH),
                 "mtime_ms": value("x-ranch-mtime-ms"),
                 "executable": value("x-ranch-executable"),
                 "text": response.text(),
