@@ -13,6 +13,7 @@ use ranch_net::service::ranch_server::RanchServer;
 use ranch_platform::host;
 use ranch_platform::node_ranking::NodeRanking;
 use ranch_proto::directory::{Freshness, SharedDirectory};
+use ranch_proto::shards::AnyShards;
 use ranch_proto::tenant_load::TenantLoad;
 use ranch_proto::{GroupId, NodeId, ReplicaId};
 use ranch_raft::group::{self, Timers};
@@ -110,8 +111,8 @@ impl Node {
             .initial_connection_window_size(MESSAGE_BYTES_MAX as u32)
             .http2_keepalive_interval(Some(KEEPALIVE_INTERVAL))
             .http2_keepalive_timeout(Some(KEEPALIVE_TIMEOUT))
-            .add_service(grpc)
             .serve_with_incoming_shutdown(
+                grpc,
                 incoming::accept(listener, options.security.clone(), service),
                 async {
                     // Dropping the sender stops the server, too.
@@ -136,6 +137,12 @@ impl Node {
         Arc::new(LocalShards::new(Arc::clone(&self.handler)))
     }
 
+    /// Like [`Self::shards`], but the request path is compiled in this crate, not in the caller's.
+    #[inline(never)]
+    pub fn any_shards(&self) -> AnyShards {
+        AnyShards::new(self.shards())
+    }
+
     /// Waits for a fatal fault.
     pub async fn fault(&mut self) -> NodeError {
         match self.faults.recv().await {
@@ -148,19 +155,27 @@ impl Node {
     /// Ends the node after a fault, without transferring leaderships or writing anything. Links and
     /// replicas end at once, so that other nodes take over. Meanwhile the databases stop their
     /// background work, which can take a second.
-    pub async fn abandon(self) {
-        self.background.abort();
-        drop(self.stop_server);
-        let store = Arc::clone(&self.handler.replicas.context.store);
-        let merges = host::spawn_blocking(move || store.cancel_compactions());
-        // A disk that does not respond must not keep the process from ending.
-        let ending = async { tokio::join!(self.handler.shutdown(STOP_TIMEOUT), merges) };
-        let _ = tokio::time::timeout(STOP_TIMEOUT, ending).await;
+    #[inline(never)]
+    pub fn abandon(self) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            self.background.abort();
+            drop(self.stop_server);
+            let store = Arc::clone(&self.handler.replicas.context.store);
+            let merges = host::spawn_blocking(move || store.cancel_compactions());
+            // A disk that does not respond must not keep the process from ending.
+            let ending = async { tokio::join!(self.handler.shutdown(STOP_TIMEOUT), merges) };
+            let _ = tokio::time::timeout(STOP_TIMEOUT, ending).await;
+        })
     }
 
     /// Stops the node in order: transfers leaderships, stops the groups, and writes everything to
     /// disk.
-    pub async fn stop(self) {
+    #[inline(never)]
+    pub fn stop(self) -> BoxFuture<'static, ()> {
+        Box::pin(self.stop_in_order())
+    }
+
+    async fn stop_in_order(self) {
         let replicas = &self.handler.replicas;
         self.background.abort();
         flush::flush(replicas, &self.handler.calls).await;

@@ -22,6 +22,7 @@ mod trust;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use http::header::{AUTHORIZATION, HeaderValue};
 use http::response::Parts;
 use http::{HeaderMap, Request, Response, StatusCode, Uri};
@@ -176,7 +177,16 @@ impl Http {
     }
 
     /// Like [`Http::send`], with another idle timeout until the response begins.
-    pub async fn send_within(
+    pub fn send_within<'a>(
+        &'a self,
+        call: &'a Call,
+        idle_timeout: Duration,
+    ) -> BoxFuture<'a, Result<Response<Incoming>, ClientError>> {
+        // As an `async fn`, this would compile hyper's client into every crate that awaits it.
+        Box::pin(self.exchange(call, idle_timeout))
+    }
+
+    async fn exchange(
         &self,
         call: &Call,
         idle_timeout: Duration,
@@ -332,7 +342,7 @@ impl Http {
     ) -> Result<T, ClientError> {
         let mut attempts = Attempts::new(self, call);
         loop {
-            let whole = Box::pin(self.download(attempts.call())).await;
+            let whole = self.download(attempts.call()).await;
             let error = match whole.and_then(|(headers, body)| parse(headers, body)) {
                 Ok(parsed) => return Ok(parsed),
                 Err(error) => error,
@@ -341,11 +351,16 @@ impl Http {
         }
     }
 
-    async fn download(&self, call: &Call) -> Result<(HeaderMap, Bytes), ClientError> {
-        let (head, body) = self.ask_once(call).await?.into_parts();
-        let body = self.whole(body, &call.what).await?;
-        self.check_hash(call, &head, &body)?;
-        Ok((head.headers, body))
+    fn download<'a>(
+        &'a self,
+        call: &'a Call,
+    ) -> BoxFuture<'a, Result<(HeaderMap, Bytes), ClientError>> {
+        Box::pin(async move {
+            let (head, body) = self.ask_once(call).await?.into_parts();
+            let body = self.whole(body, &call.what).await?;
+            self.check_hash(call, &head, &body)?;
+            Ok((head.headers, body))
+        })
     }
 
     /// Reads a whole body.
