@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use bytes::Bytes;
+
 /// Length of the id by which a certificate is revoked.
 pub const CERTIFICATE_ID_BYTES: usize = 16;
 
@@ -69,6 +71,12 @@ impl RequestId {
     #[must_use]
     pub fn random() -> Self {
         Self(fastrand::u128(..).to_be_bytes())
+    }
+
+    /// A new random id, as messages carry it.
+    #[must_use]
+    pub fn random_bytes() -> Bytes {
+        Bytes::copy_from_slice(&Self::random().0)
     }
 
     /// Converts bytes to an id; `None` unless there are 16.

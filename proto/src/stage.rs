@@ -87,7 +87,7 @@ impl CommandParts {
             ..StagePart::default()
         };
         Command {
-            request_id: Bytes::copy_from_slice(&RequestId::random().0),
+            request_id: RequestId::random_bytes(),
             tenant: self.tenant.clone(),
             generation: self.generation,
             stage: Some(Box::new(stage)),

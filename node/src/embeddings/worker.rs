@@ -358,7 +358,7 @@ impl Job {
             TenantRef { generation: self.generation, ..TenantRef::current(group, &self.tenant) };
         let admission = admit(&replicas.context.feed.directory().read(), tenant)?;
         let command = Command {
-            request_id: RequestId::random().0.to_vec().into(),
+            request_id: RequestId::random_bytes(),
             tenant: self.tenant.clone(),
             generation: Some(TenantGeneration { number: admission.generation, purge: false }),
             arrived: Some(admission.arrived).filter(|arrived| *arrived > 0),

@@ -98,7 +98,7 @@ async fn expire_tenant(
         return Ok(());
     }
     let command = Command {
-        request_id: RequestId::random().0.to_vec().into(),
+        request_id: RequestId::random_bytes(),
         tenant: tenant.id().to_owned(),
         ops,
         independent: true,

@@ -57,7 +57,7 @@ async fn purge(
     let leader =
         leader.ok_or_else(|| ShardError::unavailable(format!("shard {group} has no leader")))?;
     let command = Command {
-        request_id: RequestId::random().0.to_vec().into(),
+        request_id: RequestId::random_bytes(),
         tenant: tenant.id.clone(),
         generation: Some(TenantGeneration { number: tenant.generation, purge: true }),
         ..Command::default()

@@ -70,6 +70,6 @@ impl Replicas {
 
 /// Wraps a command with a new request id.
 pub(crate) fn meta_command(action: Action) -> MetaCommand {
-    let request_id = RequestId::random().0.to_vec().into();
+    let request_id = RequestId::random_bytes();
     MetaCommand { request_id, action: Some(action) }
 }

@@ -337,7 +337,7 @@ impl ShardGroup {
         }
         let expire = self.0.reader.expiry().overdue(&command.tenant, op).ok()??;
         Some(Command {
-            request_id: RequestId::random().0.to_vec().into(),
+            request_id: RequestId::random_bytes(),
             ops: vec![expire],
             independent: true,
             idempotency: None,

@@ -376,7 +376,7 @@ pub async fn apply(
     let mut command = Command { tenant, idempotency, ops: vec![op], ..Command::default() };
     let mut first_refusal = None;
     loop {
-        command.request_id = Bytes::copy_from_slice(&RequestId::random().0);
+        command.request_id = RequestId::random_bytes();
         let again = (alternatives != Alternatives::None).then(|| Box::new(command.clone()));
         let results = call.app.forward.command(caller.shard, command).await?.results;
         let [result] = <[OpResult; 1]>::try_from(results).map_err(|_| ApiError::InvalidReply)?;

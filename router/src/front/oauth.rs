@@ -211,7 +211,7 @@ impl Server {
                 return Ok((key, directory.epoch));
             }
         }
-        let request_id = Bytes::copy_from_slice(&RequestId::random().0);
+        let request_id = RequestId::random_bytes();
         let result = app.forward.meta(MetaCommand { request_id, action: Some(action) }).await?;
         let (status, epoch) = (result.status(), result.epoch);
         match (status, result.record.and_then(|record| record.entity)) {

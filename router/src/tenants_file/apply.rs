@@ -4,7 +4,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use futures_util::stream::{self, StreamExt, TryStreamExt};
 use ranch_api::tenants_file::FileContents;
 use ranch_proto::schema::{FileEntries, FileEntry, MetaCommand, MetaStatus, meta_command::Action};
@@ -93,7 +92,7 @@ pub(super) async fn record<S: Shards>(
     let mut epoch = 0;
     for entries in entries.chunks(ENTRIES_MAX) {
         let action = Action::PutFileEntries(FileEntries { entries: entries.to_vec() });
-        let request_id = Bytes::copy_from_slice(&RequestId::random().0);
+        let request_id = RequestId::random_bytes();
         let result = forward.meta(MetaCommand { request_id, action: Some(action) }).await;
         let result = result.map_err(|source| TenantsFileError::Forward { source })?;
         if result.status() != MetaStatus::MetaOk {
@@ -119,7 +118,7 @@ async fn execute<S: Shards>(
     let mut outcome = ChangeResult::default();
     for action in change.commands {
         let (audit_name, details) = (audit_name(&action), Details::of(&action));
-        let request_id = Bytes::copy_from_slice(&RequestId::random().0);
+        let request_id = RequestId::random_bytes();
         let command = MetaCommand { request_id, action: Some(action) };
         let result = forward.meta(command).await;
         let result = result.map_err(|source| TenantsFileError::Forward { source })?;

@@ -121,7 +121,7 @@ impl<S: Shards> Forward<S> {
         until: Instant,
     ) -> Result<CommandResult, ForwardError> {
         loop {
-            let request_id = Bytes::copy_from_slice(&RequestId::random().0);
+            let request_id = RequestId::random_bytes();
             let attempt = Command { request_id, ..part.clone() };
             let sent = self.command_by(location, attempt, RequestKind::Write, until).await;
             let result = sent.map_err(without_effect)?;
@@ -162,7 +162,7 @@ fn trial_of(command: &Command) -> Option<Command> {
     // Bodies are far below 4 GiB.
     let text_bytes = command.ops.iter().map(|op| op.text.len() as u32);
     let trial = Command {
-        request_id: Bytes::copy_from_slice(&RequestId::random().0),
+        request_id: RequestId::random_bytes(),
         tenant: command.tenant.clone(),
         generation: command.generation,
         independent: command.independent,

@@ -36,7 +36,7 @@ pub struct UploadId {
 impl UploadId {
     /// An id that no other request knows.
     pub fn random(location: TenantLocation, tenant: &str) -> Self {
-        Self { location, tenant: tenant.to_owned(), id: random_id() }
+        Self { location, tenant: tenant.to_owned(), id: RequestId::random_bytes() }
     }
 
     pub fn id(&self) -> Bytes {
@@ -118,7 +118,7 @@ impl<S: Shards> Forward<S> {
         let sent_after =
             if applies_once { Some(self.sent_after(location.shard).await) } else { None };
         let command = Command {
-            request_id: random_id(),
+            request_id: RequestId::random_bytes(),
             tenant,
             sent_after,
             generation: Some(TenantGeneration { number: location.generation, purge: false }),
@@ -247,8 +247,4 @@ impl<S: Shards> Forward<S> {
         }
         Ok(last)
     }
-}
-
-fn random_id() -> Bytes {
-    Bytes::copy_from_slice(&RequestId::random().0)
 }

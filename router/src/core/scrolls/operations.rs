@@ -57,7 +57,7 @@ pub async fn cancel(
         return Ok(found);
     }
     let command = Command {
-        request_id: Bytes::copy_from_slice(&RequestId::random().0),
+        request_id: RequestId::random_bytes(),
         tenant: caller.tenant.clone(),
         cancel: Some(Box::new(CancelOperation { id: id.clone(), only_own: false })),
         ..Command::default()

@@ -8,7 +8,6 @@
 
 use std::time::Duration;
 
-use bytes::Bytes;
 use prost::Message as _;
 use ranch_api::ranges::RangeReport;
 use ranch_proto::pattern::as_given;
@@ -208,7 +207,7 @@ impl Operation {
             let found = progress.planned.unwrap_or_default().scrolls();
             if self.op.dry_run && progress.scrolls.len() < PREVIEW_SCROLLS_MAX.min(found as usize) {
                 // A reply was lost, and the shard does not store the scrolls that it had.
-                (idempotency.key, last) = (random_id(), None);
+                (idempotency.key, last) = (RequestId::random_bytes(), None);
                 continue;
             }
             if !progress.is_running() || until.is_some_and(|until| Instant::now() >= until) {
@@ -313,7 +312,7 @@ impl Operation {
         let moments = self.moment.clone() + &until.unwrap_or_default();
         let content = scrolls::hash([b"range", &op.encode_to_vec(), moments.as_bytes()]);
         let given = scrolls::idempotency(call, &caller.tenant, || content.clone())?;
-        let random = || Idempotency { key: random_id(), content };
+        let random = || Idempotency { key: RequestId::random_bytes(), content };
         Ok(given.filter(|_| !self.op.dry_run).unwrap_or_else(random))
     }
 
@@ -325,7 +324,7 @@ impl Operation {
     ) -> Result<RangeProgress, ApiError> {
         let limit = self.op.limit_after(State::Unspecified);
         let command = Command {
-            request_id: random_id(),
+            request_id: RequestId::random_bytes(),
             tenant: caller.tenant.clone(),
             idempotency: Some(idempotency.clone()),
             range: Some(Box::new(RangeOp { limit, ..self.op.clone() })),
@@ -360,8 +359,4 @@ fn has_advanced(last: &RangeProgress, now: &RangeProgress) -> bool {
     (last.state, &last.after, last.done) != (now.state, &now.after, now.done)
         || last.operation != now.operation
         || (now.operation.is_none() && is_conflict_advancing)
-}
-
-fn random_id() -> Bytes {
-    Bytes::copy_from_slice(&RequestId::random().0)
 }

@@ -14,7 +14,6 @@ pub(crate) mod restore;
 pub(crate) mod show;
 pub(crate) mod usage;
 
-use bytes::Bytes;
 use ranch_proto::schema::{
     MetaCommand, MetaResult, MetaStatus, Record, TenantRecord, meta_command::Action, record,
 };
@@ -37,7 +36,7 @@ pub(crate) async fn change_directory(
     audit_name: &'static str,
     about: &str,
 ) -> Result<MetaResult, ApiError> {
-    let request_id = Bytes::copy_from_slice(&RequestId::random().0);
+    let request_id = RequestId::random_bytes();
     let details = Details::of(&action);
     let result = call.app.forward.meta(MetaCommand { request_id, action: Some(action) }).await?;
     if result.status() == MetaStatus::MetaOk {

@@ -307,7 +307,7 @@ async fn execute_writes(
     batch: &Batch,
 ) -> Result<Response, ApiError> {
     let command = Command {
-        request_id: Bytes::copy_from_slice(&RequestId::random().0),
+        request_id: RequestId::random_bytes(),
         tenant: caller.tenant.clone(),
         idempotency: scrolls::idempotency(call, &caller.tenant, || batch.content.clone())?,
         independent: !batch.atomic,

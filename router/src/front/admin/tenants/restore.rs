@@ -222,7 +222,7 @@ fn commands(tenant: &str, scrolls: Vec<BackupScroll>) -> Vec<Command> {
 
 fn empty_command(tenant: &str) -> Command {
     Command {
-        request_id: Bytes::copy_from_slice(&RequestId::random().0),
+        request_id: RequestId::random_bytes(),
         tenant: tenant.to_owned(),
         independent: true,
         ..Command::default()
@@ -281,7 +281,7 @@ async fn raise_totals(
     expiry_clock_ms: u64,
 ) -> Result<(), ApiError> {
     let command = Command {
-        request_id: Bytes::copy_from_slice(&RequestId::random().0),
+        request_id: RequestId::random_bytes(),
         tenant: tenant.id.clone(),
         totals: Some(totals.into()),
         expiry_clock_ms: Some(expiry_clock_ms),

@@ -165,7 +165,7 @@ fn part_of(whole: &Command, number: usize, ops: Range<usize>) -> Command {
         Idempotency { key, content }
     });
     Command {
-        request_id: Bytes::copy_from_slice(&RequestId::random().0),
+        request_id: RequestId::random_bytes(),
         tenant: whole.tenant.clone(),
         independent: true,
         ops: whole.ops[ops].to_vec(),
