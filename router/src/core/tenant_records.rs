@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use ranch_proto::Directory;
 use ranch_proto::api_key::KeyHash;
-use ranch_proto::schema::{KeyRecord, Role};
+use ranch_proto::schema::{KeyRecord, Role, TenantRecord};
 
 use crate::core::error::ApiError;
 use crate::http::date;
@@ -19,6 +19,11 @@ pub fn key_record(hash: KeyHash, tenant: &str, role: Role) -> KeyRecord {
         created_ms: date::now_ms(),
         ..KeyRecord::default()
     }
+}
+
+/// The location of a tenant's data, as the API shows it.
+pub fn data_dir(tenant: &TenantRecord) -> String {
+    format!("shard-{}/{}", tenant.shard, tenant.id)
 }
 
 /// Refuses a home zone in which there is no node.

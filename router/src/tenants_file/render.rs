@@ -15,6 +15,8 @@ use ranch_proto::api_key::KeyHash;
 use ranch_proto::schema::{Role, TenantRecord};
 use serde_json::{Map, Value, json};
 
+use crate::core::tenant_records::data_dir;
+
 /// Generations of the tenants when a file and the directory last agreed.
 pub(super) type Generations = HashMap<String, u64>;
 
@@ -246,10 +248,6 @@ fn text<'a>(element: &'a Map<String, Value>, name: &str) -> Option<&'a str> {
 fn keys_of(element: &Map<String, Value>) -> Vec<FileKey> {
     let keys = KEYS.iter().filter_map(|name| text(element, name));
     keys.filter_map(|key| file_key(key, "").ok()).collect()
-}
-
-fn data_dir(tenant: &TenantRecord) -> String {
-    format!("shard-{}/{}", tenant.shard, tenant.id)
 }
 
 /// Whole megabytes as an integer.

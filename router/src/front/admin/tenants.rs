@@ -91,11 +91,6 @@ fn check_home_zone(call: &Call<'_>, zone: &str) -> Result<(), ApiError> {
     check_zone(&call.app.directory().read(), zone)
 }
 
-/// The location of a tenant's data, as the API shows it.
-fn data_dir(tenant: &TenantRecord) -> String {
-    format!("shard-{}/{}", tenant.shard, tenant.id)
-}
-
 #[derive(Clone, Copy, Debug, Serialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
 enum TenantStatus {

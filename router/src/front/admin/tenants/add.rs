@@ -8,10 +8,11 @@ use ranch_proto::schema::{PutTenant, Role, TenantRecord, meta_command::Action};
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use super::{TenantStatus, check_home_zone, data_dir, input, keys, propose_for_tenant, status};
+use super::{TenantStatus, check_home_zone, input, keys, propose_for_tenant, status};
 use crate::core::call::Call;
 use crate::core::error::ApiError;
 use crate::core::scrolls::exclusions;
+use crate::core::tenant_records::data_dir;
 use crate::http::date;
 use crate::http::response::{self, Response};
 

@@ -9,11 +9,12 @@ use serde::Serialize;
 use utoipa::ToSchema;
 
 use super::input::mb;
-use super::{TenantStatus, data_dir, status};
+use super::{TenantStatus, status};
 use crate::core::call::Call;
 use crate::core::error::ApiError;
 use crate::core::forward::TenantLocation;
 use crate::core::scrolls::scope;
+use crate::core::tenant_records::data_dir;
 use crate::http::date;
 use crate::http::response::{self, Response};
 
