@@ -14,7 +14,10 @@ use hyper::client::conn::http1::{self, SendRequest};
 use hyper_util::rt::TokioIo;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use ranch_platform::host::TcpStream;
+use serde::de::DeserializeOwned;
 use tokio::time::timeout;
+
+use crate::error::HarnessError;
 
 pub use events::{Event, EventStream};
 
@@ -58,6 +61,18 @@ impl Response {
     #[must_use]
     pub fn text(&self) -> String {
         String::from_utf8_lossy(&self.body).into_owned()
+    }
+
+    /// The JSON body of a successful response to a request for `target`.
+    pub(crate) fn parse<T: DeserializeOwned>(&self, target: &str) -> Result<T, HarnessError> {
+        let status = self.status;
+        let unexpected =
+            |body| HarnessError::UnexpectedResponse { asked: target.to_owned(), status, body };
+        if status != 200 {
+            return Err(unexpected(self.text()));
+        }
+        serde_json::from_slice(&self.body)
+            .map_err(|error| unexpected(format!("{error} in {}", self.text())))
     }
 
     /// A header field; empty if absent or not printable.

@@ -35,15 +35,7 @@ impl Cluster {
     /// # Errors
     /// When there is no valid answer.
     pub async fn ask(client: &mut Client) -> Result<Self, HarnessError> {
-        let answer = client.get(TARGET).await?;
-        let status = answer.status;
-        let unexpected =
-            |body| HarnessError::UnexpectedResponse { asked: TARGET.to_owned(), status, body };
-        if status != 200 {
-            return Err(unexpected(answer.text()));
-        }
-        serde_json::from_slice(&answer.body)
-            .map_err(|error| unexpected(format!("{error} in {}", answer.text())))
+        client.get(TARGET).await?.parse(TARGET)
     }
 
     /// Whether every node answers, and all replicas have caught up.

@@ -42,15 +42,7 @@ impl Comparison {
     /// # Errors
     /// When there is no valid answer.
     pub async fn ask(client: &mut Client) -> Result<Self, HarnessError> {
-        let answer = client.call(Method::POST, TARGET).await?;
-        let status = answer.status;
-        let unexpected =
-            |body| HarnessError::UnexpectedResponse { asked: TARGET.to_owned(), status, body };
-        if status != 200 {
-            return Err(unexpected(answer.text()));
-        }
-        serde_json::from_slice(&answer.body)
-            .map_err(|error| unexpected(format!("{error} in {}", answer.text())))
+        client.call(Method::POST, TARGET).await?.parse(TARGET)
     }
 
     pub fn groups(&self) -> impl Iterator<Item = &VerifiedShard> {
