@@ -1,12 +1,11 @@
 //! The status, health, metrics, alert rules and manual share one list of checks.
 
 use ranch_api::admin::Check;
-use ranch_chaos::Layout;
 use ranch_chaos::ranch::{ADMIN_KEY, START_LIMIT};
 use ranch_chaos::wait::until;
 use serde_json::{Value, json};
 
-use crate::support::{cli, launch, ranch_with, stdout};
+use crate::support::{cli, ranch_with, small_ranch, stdout};
 
 const ALERTS: &str = include_str!("../../deploy/ranch-alerts.yml");
 const MANUAL: &str = include_str!("../../docs/reference/checks.md");
@@ -40,8 +39,7 @@ fn each_check_has_its_own_alert_or_the_common_one() {
 
 #[tokio::test]
 async fn a_single_copy_is_a_warning_everywhere() {
-    let layout = Layout { nodes: 1, replicas: 1, shards: 1, ..Layout::default() };
-    let (ranch, _) = launch(&layout, "will").await;
+    let (ranch, _) = small_ranch("will").await;
     let Check { code, remedy, .. } = Check::SINGLE_COPY;
     let status = stdout(&cli(&ranch, "", ["status"]).await);
     assert!(status.ends_with(&format!("loses data\n  [{code}] {remedy}\n")), "{status}");

@@ -3,13 +3,13 @@
 
 use std::fs;
 use std::net::{Ipv4Addr, TcpListener};
-use std::process::{Child, Command, Output};
+use std::process::{Command, Output};
 use std::time::Instant;
 
 use ranch_chaos::Ranch;
 
 use crate::support::programs::find_or_skip;
-use crate::support::{LIMIT, small_ranch};
+use crate::support::{KillOnDrop, LIMIT, small_ranch};
 
 const PYTHON: &str = r#"
 import http.client, os, sys, unicodedata
@@ -133,16 +133,6 @@ fn curl(ranch: &Ranch, key: &str) {
     }
 }
 
-/// A running nginx, which is stopped when dropped.
-struct Nginx(Child);
-
-impl Drop for Nginx {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
-}
-
 /// By default, nginx sends HTTP/1.0 to its upstream and closes each connection.
 fn behind_nginx(ranch: &Ranch, key: &str) {
     let port = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap().local_addr().unwrap().port();
@@ -162,7 +152,7 @@ fn behind_nginx(ranch: &Ranch, key: &str) {
         .args(["-p", &dir.to_string_lossy(), "-c", "nginx.conf", "-e", "error.log"])
         .spawn()
         .unwrap();
-    let _nginx = Nginx(child);
+    let _nginx = KillOnDrop(child);
     let started = Instant::now();
     while std::net::TcpStream::connect((Ipv4Addr::LOCALHOST, port)).is_err() {
         assert!(started.elapsed() < LIMIT, "nginx listens");

@@ -17,8 +17,7 @@ use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpListener;
 use tokio_rustls::TlsAcceptor;
 
-use crate::support::{BINARY, cli, stdout};
-use crate::support::{LIMIT, document};
+use crate::support::{BINARY, LIMIT, cli, document, start_and_wait, stdout};
 
 const GUIDE: &str = include_str!("../../docs/how-to/connectors.md");
 const CALLBACK: &str = "http://127.0.0.1/callback";
@@ -38,8 +37,7 @@ async fn launch(nodes: u32, variables: &[(&str, &str)]) -> (Ranch, String) {
             ranch.node(id).unwrap().set_env(name, Some(value));
         }
     }
-    ranch.start_all().unwrap();
-    ranch.wait_ready().await.unwrap();
+    start_and_wait(&mut ranch).await;
     let key = ranch.add_tenant("will").await.unwrap();
     (ranch, key)
 }
@@ -139,8 +137,7 @@ async fn a_grant_survives_a_crash_but_ends_with_its_key_and_is_not_restored() {
     let layout = Layout { nodes: 1, replicas: 1, shards: 1, ..Layout::default() };
     let mut restored = Ranch::prepare(BINARY, &layout).unwrap();
     restored.router().set_env("RANCH_OAUTH_URL", Some(&url));
-    restored.start_all().unwrap();
-    restored.wait_ready().await.unwrap();
+    start_and_wait(&mut restored).await;
     stdout(&cli(&restored, &key, ["restore", &backups]).await);
     assert_eq!(ping(&mut restored.client(Some(&key))).await, 200);
     assert_eq!(ping(&mut restored.client(Some(&token))).await, 401);

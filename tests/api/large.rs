@@ -9,7 +9,7 @@ use ranch_chaos::ranch::START_LIMIT;
 use ranch_chaos::{Cluster, Layout, Ranch};
 use ranch_proto::phext::Checksum;
 
-use crate::support::{BINARY, assert_answer, move_apart, ranch_with, small_ranch};
+use crate::support::{BINARY, assert_answer, move_apart, ranch_with, small_ranch, start_and_wait};
 
 const AT: &str = "1.1.1/1.1.1/1.1.1";
 const LARGEST: usize = 64 << 20;
@@ -56,8 +56,7 @@ async fn the_largest_scroll_is_stored_read_and_removed() {
     let appended = client.insert("large", AT, "the end").await.unwrap();
     assert_answer(&appended, 200, "Inserted 7 bytes");
     ranch.kill_all_nodes().unwrap();
-    ranch.start_all().unwrap();
-    ranch.wait_ready().await.expect("every shard has a leader again");
+    start_and_wait(&mut ranch).await;
     let whole = [&half[..], b"the end"].concat();
     let mut client = ranch.client(Some(&key));
     let read = client.select("large", AT).await.unwrap();

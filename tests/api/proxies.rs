@@ -11,8 +11,8 @@ use ranch_chaos::wait::until;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 
-use crate::support::LIMIT;
 use crate::support::programs::find_or_skip;
+use crate::support::{KillOnDrop, LIMIT};
 
 /// The code block of the document that contains `line`, without its fences.
 fn block_with(line: &str) -> String {
@@ -56,22 +56,12 @@ async fn request_line(stream: &mut TcpStream) -> Option<String> {
     String::from_utf8(head).ok()?.lines().next().map(str::to_owned)
 }
 
-/// A running reverse proxy, which is stopped when dropped.
-struct Proxy(Child);
-
-impl Drop for Proxy {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
-}
-
 /// Sends a read and then a write by GET through the proxy that `start` starts, and checks that the
 /// write arrives once.
 async fn check_write_arrives_once(start: impl FnOnce(SocketAddr, SocketAddr) -> Child) {
     let (router, received) = breaking_router().await;
     let front = free_ports(1).unwrap()[0];
-    let _proxy = Proxy(start(front, router));
+    let _proxy = KillOnDrop(start(front, router));
     let ready = async || TcpStream::connect(front).await.ok();
     drop(until("the web server", LIMIT, ready).await.unwrap());
     let mut answers = Vec::new();

@@ -8,7 +8,7 @@ use ranch_chaos::{Client, Layout, Ranch};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-use crate::support::{BINARY, LIMIT};
+use crate::support::{BINARY, LIMIT, start_and_wait};
 
 /// Starts one node with an embedded router, and a stand-alone router, with these limits of open
 /// files. Returns the addresses of both routers.
@@ -18,8 +18,7 @@ async fn launch(soft: u64, hard: u64) -> (Ranch, [SocketAddr; 2]) {
     let mut ranch = Ranch::prepare(BINARY, &layout).unwrap();
     ranch.node(1).unwrap().limit_open_files(soft, hard);
     ranch.router().limit_open_files(soft, hard);
-    ranch.start_all().unwrap();
-    ranch.wait_ready().await.unwrap();
+    start_and_wait(&mut ranch).await;
     let routers = [ranch.node_config(1).unwrap().listen.unwrap(), ranch.addr()];
     (ranch, routers)
 }

@@ -14,7 +14,7 @@ use ranch_chaos::{Client, Layout, Ranch};
 use serde_json::{Value, json};
 use tokio::process::{Child, Command};
 
-use crate::support::{LIMIT, admin, binary, launch, ranch_with, routers};
+use crate::support::{LIMIT, admin, binary, launch, ranch_with, routers, start_and_wait};
 
 /// Maximum time until a change of a tenants file is effective.
 const EFFECTIVE_WITHIN: Duration = Duration::from_secs(5);
@@ -115,8 +115,7 @@ async fn a_purge_survives_a_crash_of_all_nodes() {
         let purge = tokio::spawn(async move { admin_client.call(Method::DELETE, &path).await });
         tokio::time::sleep(Duration::from_millis(delay_ms)).await;
         ranch.kill_all_nodes().unwrap();
-        ranch.start_all().unwrap();
-        ranch.wait_ready().await.unwrap();
+        start_and_wait(&mut ranch).await;
         let answer = purge.await.unwrap().unwrap();
         if !matches!(answer.status, 200 | 202) {
             // It is unknown whether the purge has started, so it is requested again.

@@ -4,11 +4,10 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
-use ranch_chaos::Layout;
 use serde_json::Value;
 
 use crate::backup::{back_up, backups, chunk_files, fill, out, path, run, tenant_data};
-use crate::support::{launch, refusal, stdout};
+use crate::support::{refusal, small_ranch, stdout};
 
 fn files_below(dir: &Path) -> Vec<PathBuf> {
     let entries = fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path());
@@ -27,8 +26,7 @@ fn reveals(dir: &Path, word: &str) -> bool {
 
 #[tokio::test]
 async fn an_encrypted_backup_needs_its_key_and_detects_changes() {
-    let layout = Layout { nodes: 1, replicas: 1, shards: 1, ..Layout::default() };
-    let (ranch, key) = launch(&layout, "william").await;
+    let (ranch, key) = small_ranch("william").await;
     fill(&ranch, &key, 0..20, 100).await;
     let (dir, plain) = (backups(&ranch), ranch.dir().join("plain"));
     let [key_file, other_key] = ["backup.key", "other.key"].map(|name| ranch.dir().join(name));

@@ -1,11 +1,11 @@
 //! Restores a tenant that still exists by writing the differences.
 
 use http::Method;
-use ranch_chaos::{Layout, Ranch};
+use ranch_chaos::Ranch;
 use serde_json::{Value, json};
 
 use crate::backup::{LIMIT, at, back_up, backups, fill, out, path, run, ttl_s};
-use crate::support::{cli, launch, refusal, stdout};
+use crate::support::{cli, refusal, small_ranch, stdout};
 
 const ODD_PATH: &str = "notes/50% ä?.md";
 
@@ -28,8 +28,7 @@ fn counts(summary: &str) -> Value {
 
 #[tokio::test]
 async fn only_differences_are_written_and_can_be_undone() {
-    let layout = Layout { nodes: 1, replicas: 1, shards: 1, ..Layout::default() };
-    let (ranch, key) = launch(&layout, "will").await;
+    let (ranch, key) = small_ranch("will").await;
     let neighbour = ranch.add_tenant("ann").await.unwrap();
     fill(&ranch, &neighbour, 0..3, 10).await;
     fill(&ranch, &key, 0..1_100, 20).await;

@@ -5,12 +5,12 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::PathBuf;
 
 use http::Method;
+use ranch_chaos::Ranch;
 use ranch_chaos::wait::until;
-use ranch_chaos::{Layout, Ranch};
 use serde_json::{Value, json};
 
 use crate::backup::{LIMIT, admin, at, back_up, backups, empty, fill, out, path, run, start};
-use crate::support::{launch, refusal, stdout, text};
+use crate::support::{refusal, small_ranch, stdout, text};
 
 /// Enough scrolls for several chunks and batches.
 const SCROLLS: u32 = 600;
@@ -27,8 +27,7 @@ struct Setup {
 
 impl Setup {
     async fn new() -> Self {
-        let layout = Layout { nodes: 1, replicas: 1, shards: 1, ..Layout::default() };
-        let (ranch, key) = launch(&layout, "ann").await;
+        let (ranch, key) = small_ranch("ann").await;
         ranch.add_tenant("bob").await.unwrap();
         fill(&ranch, &key, 0..SCROLLS, TEXT_BYTES).await;
         let dir = backups(&ranch);

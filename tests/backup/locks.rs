@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use crate::backup::{
     LIMIT, admin, at, back_up, backups, empty, fill, out, path, run, start, ttl_s,
 };
-use crate::support::{refusal, stdout, text};
+use crate::support::{refusal, small_ranch, stdout, text};
 
 /// Acquires a lock and returns its fencing token.
 async fn acquire(ranch: &Ranch, key: &str, phext: &str, at: &str, ttl_s: u64) -> Option<u64> {
@@ -29,8 +29,7 @@ async fn token(ranch: &Ranch, key: &str, phext: &str, at: &str) -> Option<u64> {
 
 #[tokio::test]
 async fn a_restore_in_place_leaves_locks_as_they_are() {
-    let ranch = empty(1, 1).await;
-    let key = ranch.add_tenant("ann").await.unwrap();
+    let (ranch, key) = small_ranch("ann").await;
     let mut client = ranch.client(Some(&key));
     for lock in ["locks/released", "locks/passed"] {
         acquire(&ranch, &key, "barn", lock, 600).await;
@@ -66,8 +65,7 @@ async fn a_restore_in_place_leaves_locks_as_they_are() {
 
 #[tokio::test]
 async fn a_lock_that_has_expired_since_the_backup_does_not_return() {
-    let ranch = empty(1, 1).await;
-    let key = ranch.add_tenant("ann").await.unwrap();
+    let (ranch, key) = small_ranch("ann").await;
     let held = acquire(&ranch, &key, "barn", "locks/held", 600).await;
     acquire(&ranch, &key, "locks", "brief", 8).await;
     let dir = backups(&ranch);
@@ -94,8 +92,7 @@ async fn a_lock_that_has_expired_since_the_backup_does_not_return() {
 
 #[tokio::test]
 async fn an_interrupted_restore_continues_with_its_own_data_after_a_lock_has_expired() {
-    let ranch = empty(1, 1).await;
-    let key = ranch.add_tenant("ann").await.unwrap();
+    let (ranch, key) = small_ranch("ann").await;
     ranch.add_tenant("will").await.unwrap();
     fill(&ranch, &key, 0..1_500, 4_000).await;
     // The first chunk has this phext.

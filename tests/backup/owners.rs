@@ -5,7 +5,7 @@ use ranch_chaos::Ranch;
 use serde_json::{Value, json};
 
 use crate::backup::{admin, at, back_up, backups, empty, fill, out, path, run};
-use crate::support::refusal;
+use crate::support::{refusal, small_ranch};
 
 async fn status(ranch: &Ranch, key: &str) -> u16 {
     ranch.client(Some(key)).read("barn", &at(0)).await.unwrap().status
@@ -13,8 +13,7 @@ async fn status(ranch: &Ranch, key: &str) -> u16 {
 
 #[tokio::test]
 async fn revocations_survive_purges_and_restores_into_other_clusters() {
-    let ranch = empty(1, 1).await;
-    let key = ranch.add_tenant("ann").await.unwrap();
+    let (ranch, key) = small_ranch("ann").await;
     fill(&ranch, &key, 0..3, 10).await;
     let (_, added) = admin(&ranch, Method::POST, "tenants/ann/keys", json!({})).await;
     let (leaked, dir) = (added["api_key"].as_str().unwrap(), backups(&ranch));
@@ -40,8 +39,7 @@ async fn revocations_survive_purges_and_restores_into_other_clusters() {
 
 #[tokio::test]
 async fn a_restore_in_place_needs_a_flag_for_a_tenant_of_another_origin() {
-    let ranch = empty(1, 1).await;
-    let former = ranch.add_tenant("ann").await.unwrap();
+    let (ranch, former) = small_ranch("ann").await;
     fill(&ranch, &former, 0..3, 10).await;
     let dir = backups(&ranch);
     back_up(&ranch, &dir).await;

@@ -2,15 +2,15 @@
 
 use std::process::{Output, Stdio};
 
+use ranch_chaos::Ranch;
 use ranch_chaos::wait::until;
-use ranch_chaos::{Layout, Ranch};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 use tokio::process::Child;
 
 use crate::backup::{LIMIT, fill, path, tenant_data};
 use crate::support::s3_server::{BUCKET, Kind, S3Server};
-use crate::support::{launch, refusal, stdout, text};
+use crate::support::{refusal, small_ranch, stdout, text};
 
 struct Setup {
     server: S3Server,
@@ -58,8 +58,7 @@ async fn backups_in_real_servers_survive_kills_pauses_and_concurrent_runs() {
 #[tokio::test]
 async fn backups_over_https_need_a_trusted_certificate() {
     let Some(server) = S3Server::launch(Kind::MinioWithTls).await else { return };
-    let layout = Layout { nodes: 1, replicas: 1, shards: 1, ..Layout::default() };
-    let (ranch, key) = launch(&layout, "will").await;
+    let (ranch, key) = small_ranch("will").await;
     fill(&ranch, &key, 0..10, 100).await;
     let url = format!("s3://{BUCKET}/secure");
     let untrusted = server.ranch(&ranch, &["backup", &url]).output().await;
@@ -82,8 +81,7 @@ async fn check_conditional_writes(server: &S3Server, kind: Kind) {
 async fn check(kind: Kind) {
     let Some(server) = S3Server::launch(kind).await else { return };
     check_conditional_writes(&server, kind).await;
-    let layout = Layout { nodes: 1, replicas: 1, shards: 1, ..Layout::default() };
-    let (ranch, key) = launch(&layout, "will").await;
+    let (ranch, key) = small_ranch("will").await;
     fill(&ranch, &key, 0..1_000, 4_000).await;
     let mut it = Setup { server, ranch, key };
 

@@ -8,7 +8,7 @@ use ranch_chaos::{Client, Layout};
 use serde_json::{Value, json};
 
 use crate::backup::{LIMIT, backups, fill, path, tenant_data};
-use crate::support::{binary, launch, stdout};
+use crate::support::{binary, launch, small_ranch, start_and_wait, stdout};
 
 /// Backup, verification and restore work through every router, and every router shows the result.
 #[tokio::test]
@@ -68,8 +68,7 @@ async fn backups_work_through_every_router_with_tls() {
 /// Every router reports a failed backup, also after a restart of all of them.
 #[tokio::test]
 async fn a_failed_backup_is_reported_also_after_a_restart() {
-    let layout = Layout { nodes: 1, replicas: 1, shards: 1, ..Layout::default() };
-    let (mut ranch, _) = launch(&layout, "will").await;
+    let (mut ranch, _) = small_ranch("will").await;
     let dir = backups(&ranch);
     crate::backup::back_up(&ranch, &dir).await;
     // A backup directory cannot replace a file.
@@ -89,8 +88,7 @@ async fn a_failed_backup_is_reported_also_after_a_restart() {
     );
     ranch.node(1).unwrap().kill().unwrap();
     ranch.router().kill().unwrap();
-    ranch.start_all().unwrap();
-    ranch.wait_ready().await.unwrap();
+    start_and_wait(&mut ranch).await;
     // The shard can be ready before the meta group has applied its last entry again.
     let is_reported =
         async || (last_backup(&ranch).await["ended_at"] == reported["ended_at"]).then_some(());

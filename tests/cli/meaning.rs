@@ -12,7 +12,7 @@ use ranch_chaos::{Cluster, Layout, Ranch};
 use serde_json::{Value, json};
 
 use crate::support::embedding_model::{Fault, Model, POISON};
-use crate::support::{BINARY, cli, stdout, text};
+use crate::support::{BINARY, cli, start_and_wait, stdout, text};
 
 const SECRET: &str = "sk-secret-of-the-model";
 const HORSES: &str = "## Stable\n\nThe mare gets her hay at six in the morning.";
@@ -48,8 +48,7 @@ impl Farm {
         );
         let config = std::fs::read_to_string(ranch.config()).unwrap();
         std::fs::write(ranch.config(), config + &section).unwrap();
-        ranch.start_all().unwrap();
-        ranch.wait_ready().await.unwrap();
+        start_and_wait(&mut ranch).await;
         let key = ranch.add_tenant("will").await.unwrap();
         let farm = Self { ranch, model, key };
         farm.run("tenant set will --embeddings on").await;
@@ -109,8 +108,7 @@ impl Farm {
 
     async fn restart(&mut self) {
         self.ranch.kill_all_nodes().unwrap();
-        self.ranch.start_all().unwrap();
-        self.ranch.wait_ready().await.unwrap();
+        start_and_wait(&mut self.ranch).await;
     }
 }
 

@@ -4,16 +4,10 @@
 use std::path::{Path, PathBuf};
 
 use ranch_chaos::ranch::ADMIN_KEY;
-use ranch_chaos::{Layout, Ranch};
 
-use crate::support::{BINARY, as_admin, refusal, stdout};
+use crate::support::{as_admin, empty, refusal, stdout};
 
 const ANN_KEY: &str = "pmb-v1-0123456789abcdef0123456789abcdef";
-
-async fn empty_ranch() -> Ranch {
-    let layout = Layout { nodes: 1, shards: 2, replicas: 1, ..Layout::default() };
-    Ranch::launch(BINARY, &layout).await.expect("a ranch starts")
-}
 
 fn write(path: PathBuf, text: &[u8]) {
     std::fs::create_dir_all(path.parent().unwrap()).unwrap();
@@ -37,7 +31,7 @@ fn installation(dir: &Path) -> PathBuf {
 
 #[tokio::test]
 async fn an_installation_can_be_imported_repeatedly() {
-    let ranch = empty_ranch().await;
+    let ranch = empty(1, 2).await;
     let file = installation(&ranch.dir().join("sq"));
     let import = ["import", file.to_str().unwrap()];
 
@@ -82,7 +76,7 @@ async fn an_installation_can_be_imported_repeatedly() {
 
 #[tokio::test]
 async fn damaged_files_are_reported_and_skipped() {
-    let ranch = empty_ranch().await;
+    let ranch = empty(1, 2).await;
     let dir = ranch.dir().join("single");
     write(dir.join("good.phext"), b"fine");
     write(dir.join(".phext"), b"sent to SQ without p");

@@ -10,7 +10,7 @@ use ranch_chaos::layout::{Layout, free_ports};
 use ranch_chaos::wait::until;
 use ranch_chaos::{Cluster, Ranch};
 
-use crate::support::{LIMIT, binary, ranch_with, refusal};
+use crate::support::{LIMIT, binary, ranch_with, refusal, start_and_wait};
 
 /// Runs a command that must exit by itself.
 async fn run(args: &[&str]) -> Output {
@@ -100,8 +100,7 @@ async fn a_data_directory_of_another_process_or_node_is_refused() {
     assert!(error.contains("node 2") && error.contains("node 1"), "{error}");
     fs::rename(&place.data_dir, &other).unwrap();
     fs::rename(&aside, &place.data_dir).unwrap();
-    ranch.start_all().unwrap();
-    ranch.wait_ready().await.unwrap();
+    start_and_wait(&mut ranch).await;
     assert_eq!(client.read("p", "1.1.1/1.1.1/1.1.1").await.unwrap().text(), "kept");
 }
 

@@ -8,7 +8,7 @@ use ranch_chaos::{Client, Ranch};
 use serde_json::Value;
 
 use crate::failover::{LIMIT, TENANT};
-use crate::support::{cli, ranch_with, stdout};
+use crate::support::{cli, ranch_with, start_and_wait, stdout};
 
 const HOUR_S: u64 = 3_600;
 const BRIEF_S: u64 = 4;
@@ -41,8 +41,7 @@ async fn deadlines_survive_restarts_moves_and_backups() {
 
     let due = write(&mut client, "restarted", BRIEF_S).await;
     ranch.kill_all_nodes().unwrap();
-    ranch.start_all().unwrap();
-    ranch.wait_ready().await.expect("every shard has a leader again");
+    start_and_wait(&mut ranch).await;
     check(&ranch, &key, ("restarted", due), kept_until).await;
     let changes = ranch.client(Some(&key)).get("/api/v2/watch?wait=0&from=2").await.unwrap();
     let changes: Value = serde_json::from_slice(&changes.body).unwrap();

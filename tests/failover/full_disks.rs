@@ -16,8 +16,8 @@ use ranch_config::StorageConfig;
 use tempfile::TempDir;
 
 use crate::failover::{LIMIT, TENANT, judge, leader_and_follower, load};
-use crate::support::BINARY;
 use crate::support::programs::skip;
+use crate::support::{BINARY, start_and_wait};
 
 /// Size of a node's disk, a tenth of which is reserved.
 const DISK_MIB: u64 = 1_024;
@@ -113,8 +113,7 @@ async fn ranch_on_disks(mib: u64) -> Option<(Ranch, String, Vec<Disk>, TempDir)>
     for (id, disk) in ranch.node_ids().into_iter().zip(&disks) {
         symlink(disk.mount.join("data"), &ranch.node_config(id).unwrap().data_dir).unwrap();
     }
-    ranch.start_all().unwrap();
-    ranch.wait_ready().await.unwrap();
+    start_and_wait(&mut ranch).await;
     let key = ranch.add_tenant(TENANT).await.unwrap();
     Some((ranch, key, disks, place))
 }

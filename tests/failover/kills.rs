@@ -8,7 +8,7 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 use crate::failover::{LIMIT, TENANT, judge, leader_and_follower, wait_until_healthy};
-use crate::support::{full_load, ranch_with};
+use crate::support::{full_load, ranch_with, start_and_wait};
 
 /// R6: no request fails because a follower is killed.
 #[tokio::test]
@@ -31,14 +31,12 @@ async fn no_data_is_lost_if_all_nodes_are_killed() {
     let (mut ranch, key) = ranch_with(TENANT).await;
     let running = full_load(&ranch, TENANT, &key, 13).await;
     ranch.kill_all_nodes().unwrap();
-    ranch.start_all().unwrap();
-    ranch.wait_ready().await.expect("every shard has a leader again");
+    start_and_wait(&mut ranch).await;
     running.progress(100, LIMIT).await.expect("requests succeed again");
     let history = judge(&ranch, running).await;
 
     ranch.kill_all_nodes().unwrap();
-    ranch.start_all().unwrap();
-    ranch.wait_ready().await.expect("every shard has a leader again");
+    start_and_wait(&mut ranch).await;
     let mut client = ranch.client(Some(&key));
     for last in history.iter().rev().take(4) {
         let Outcome::Seen { tokens, .. } = &last.outcome else { panic!("{last:?}") };
@@ -118,8 +116,7 @@ async fn a_minority_refuses_writes_or_reports_an_unknown_outcome() {
         (answer.status == 503).then_some(())
     });
     ready.await.expect("/health/ready reports it");
-    ranch.start_all().unwrap();
-    ranch.wait_ready().await.unwrap();
+    start_and_wait(&mut ranch).await;
     let read = client.read("p", at).await.unwrap();
     assert!(read.text() == "before" || read.text() == "after", "{}", read.text());
 }

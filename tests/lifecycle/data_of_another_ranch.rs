@@ -12,7 +12,7 @@ use crate::lifecycle::growing_ranch::GrowingRanch;
 use crate::lifecycle::join::{NewMachine, last_error};
 use crate::lifecycle::refusals::{cluster_state, matches};
 use crate::lifecycle::{LIMIT, TENANT, judge, load};
-use crate::support::launch;
+use crate::support::{launch, start_and_wait};
 
 const AT: &str = "1.1.1/1.1.1/1.1.1";
 
@@ -71,8 +71,7 @@ async fn data_of_another_ranch_is_refused_and_neither_ranch_changes() {
             theirs,
             "{nodes}: the identity has changed"
         );
-        other.start_all().unwrap();
-        other.wait_ready().await.unwrap();
+        start_and_wait(&mut other).await;
         let same = async || (machines(&other).await.as_ref() == Some(&known)).then_some(());
         let unchanged = until("the other ranch to be unchanged", LIMIT, same).await;
         let now = machines(&other).await;

@@ -17,7 +17,7 @@ use ranch_model::{
 
 use crate::lifecycle::LIMIT;
 use crate::lifecycle::versions::{OLD, OLD_FORMAT, VERSIONS};
-use crate::support::BINARY;
+use crate::support::{BINARY, start_and_wait};
 
 const REPLAYS_MAX: usize = 60;
 
@@ -101,8 +101,7 @@ async fn an_upgrade_agrees_with_the_model() {
             None => ranch.node(id).unwrap().set_env(VERSIONS, Some(OLD)),
         }
     }
-    ranch.start_all().unwrap();
-    ranch.wait_ready().await.unwrap();
+    start_and_wait(&mut ranch).await;
     let status = ranch.client(Some(ADMIN_KEY)).get("/api/v2/admin/cluster").await.unwrap().text();
     assert!(status.contains(&format!(r#""cluster_version":{OLD_FORMAT}"#)), "{status}");
 

@@ -34,7 +34,7 @@ use crate::lifecycle::versions::{OLD, OLD_FORMAT, VERSIONS};
 use crate::lifecycle::{LIMIT, judge};
 use crate::support;
 use crate::support::embedding_model::{Fault, Model};
-use crate::support::{BINARY, cli, path, refusal, stdout};
+use crate::support::{BINARY, cli, path, refusal, start_and_wait, stdout};
 
 /// Binary of a release, to create its data or to upgrade from it. Without it, this binary imitates
 /// the previous release.
@@ -227,8 +227,7 @@ async fn add() {
     let layout = Layout { zones: 3, ..layout() };
     let (mut ranch, model) = (Ranch::prepare(&binary, &layout).unwrap(), Model::start());
     vault::configure(&mut ranch, model.addr);
-    ranch.start_all().unwrap();
-    ranch.wait_ready().await.unwrap();
+    start_and_wait(&mut ranch).await;
     let mut contents = Contents::default();
     for (id, quota_mb, rate_per_s) in
         [("farm", 64.0, Some(5_000)), ("closed", 64.0, None), ("small", 2.0, None)]
@@ -373,8 +372,7 @@ async fn the_data_and_the_backup_of_every_release_are_opened() {
         let mut growing = GrowingRanch::prepare(&layout());
         vault::configure(&mut growing.ranch, model.addr);
         unpack(&release, NODES, growing.ranch.dir());
-        growing.ranch.start_all().unwrap();
-        growing.ranch.wait_ready().await.unwrap();
+        start_and_wait(&mut growing.ranch).await;
         assert_remembered(&growing.ranch, &contents).await;
         assert_unchanged(&growing.ranch, &contents).await;
         growing.wait("the newest version", |now| now["cluster_version"] == FORMATS.max).await;

@@ -10,7 +10,7 @@ use std::ffi::OsStr;
 use std::fs;
 use std::net::SocketAddr;
 use std::path::Path;
-use std::process::Output;
+use std::process::{Child, Output};
 use std::time::Duration;
 
 use http::Method;
@@ -33,6 +33,16 @@ pub const LIMIT: Duration = Duration::from_mins(2);
 /// Requests per second of the usual load. It leaves most of two cores to the tests that run at the
 /// same time.
 pub const LOAD_RATE_PER_S: f64 = 100.0;
+
+/// A running program, which is killed when dropped.
+pub struct KillOnDrop(pub Child);
+
+impl Drop for KillOnDrop {
+    fn drop(&mut self) {
+        let _ = self.0.kill();
+        let _ = self.0.wait();
+    }
+}
 
 /// Starts a ranch of the default layout with one tenant. Returns it and the tenant's key.
 pub async fn ranch_with(tenant: &str) -> (Ranch, String) {
@@ -58,6 +68,12 @@ pub async fn launch(layout: &Layout, tenant: &str) -> (Ranch, String) {
 pub async fn empty(nodes: u32, shards: u32) -> Ranch {
     let layout = Layout { nodes, shards, replicas: nodes.min(3), ..Layout::default() };
     Ranch::launch(BINARY, &layout).await.expect("a ranch starts")
+}
+
+/// Starts all stopped processes and waits until every shard has a leader.
+pub async fn start_and_wait(ranch: &mut Ranch) {
+    ranch.start_all().expect("the processes start");
+    ranch.wait_ready().await.expect("every shard has a leader");
 }
 
 /// The addresses of the embedded routers, followed by the stand-alone router's.

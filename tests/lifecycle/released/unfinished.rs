@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 use super::{NODES, layout, members, parts, releases, succeeded, unpack};
 use crate::lifecycle::LIMIT;
 use crate::lifecycle::growing_ranch::GrowingRanch;
-use crate::support::{cli, programs, stdout};
+use crate::support::{cli, programs, start_and_wait, stdout};
 
 const TENANT: &str = "unfinished";
 const PHEXT: &str = "work";
@@ -171,8 +171,7 @@ async fn the_upload_and_the_move_of_a_release_continue() {
         for id in growing.ranch.node_ids() {
             unfinished.set_clock(growing.ranch.node(id).unwrap(), libfaketime);
         }
-        growing.ranch.start_all().unwrap();
-        growing.ranch.wait_ready().await.unwrap();
+        start_and_wait(&mut growing.ranch).await;
         unfinished.assert_move_finishes(&growing.ranch).await;
         unfinished.assert_upload_continues(&growing.ranch).await;
         growing.wait_until_settled(&[1, 2, 3], 3).await;
