@@ -4,10 +4,10 @@
 use ranch_proto::schema::{ChangesReply, ListChanges, Op, ShardEntry};
 use ranch_proto::sizes::PART_BYTES;
 use ranch_proto::versions::Feature;
-use rocksdb::perf::{PerfContext, PerfMetric, PerfStatsLevel, set_perf_stats};
 
 use crate::changes::{PLACES, all_changes};
 use crate::support::*;
+use crate::text_rows::with_bytes_read;
 
 fn replay() -> ListChanges {
     ListChanges { every: true, texts: true, ..ListChanges::default() }
@@ -15,11 +15,7 @@ fn replay() -> ListChanges {
 
 /// The first page of a replay, and the bytes that it has read from the database.
 fn first_page(replica: &Replica) -> (ChangesReply, u64) {
-    set_perf_stats(PerfStatsLevel::EnableCount);
-    let mut context = PerfContext::default();
-    context.reset();
-    let page = replica.reader().changes(TENANT, &replay(), false).unwrap();
-    (page, context.metric(PerfMetric::GetReadBytes) + context.metric(PerfMetric::IterReadBytes))
+    with_bytes_read(|| replica.reader().changes(TENANT, &replay(), false).unwrap())
 }
 
 fn apply_all(replica: &mut Replica, ops: &[Op]) {

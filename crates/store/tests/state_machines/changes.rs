@@ -7,8 +7,7 @@ use bytes::Bytes;
 use proptest::prelude::*;
 use ranch_proto::schema::{
     Change, ChangeKind, ChangesReply, Command, CommandResult, GetVersion, ListChanges,
-    ListVersions, Op, OpStatus, ShardEntry, TenantGeneration, VersionReply, get_version::At,
-    op::Kind,
+    ListVersions, Op, OpStatus, ShardEntry, VersionReply, get_version::At, op::Kind,
 };
 use ranch_proto::sizes::PART_BYTES;
 use ranch_proto::versions::Feature;
@@ -394,23 +393,20 @@ fn no_change_is_lost_between_pages_that_are_full_of_texts() {
 
 #[test]
 fn a_successor_of_a_purged_tenant_has_no_history() {
-    let of = |generation, purge, ops| Command {
-        generation: Some(TenantGeneration { number: generation, purge }),
-        ..command(ops)
-    };
     let mut replica = Replica::new();
     let large = "x".repeat(2 * PART_BYTES);
-    let large = Command { scroll_max_bytes: None, ..of(3, false, vec![write(PLACES[0], &large)]) };
+    let large =
+        Command { scroll_max_bytes: None, ..of(3, command(vec![write(PLACES[0], &large)])) };
     replica.run(1, large);
-    replica.run(2, of(3, false, vec![write(PLACES[0], "old"), delete(PLACES[0])]));
+    replica.run(2, of(3, command(vec![write(PLACES[0], "old"), delete(PLACES[0])])));
     let reply = page(&replica, &ListChanges::default());
     assert_eq!((reply.revision, reply.generation), (3, 3));
-    let purge_and_more = vec![of(3, false, vec![write(PLACES[1], "late")]), of(3, true, vec![])];
+    let purge_and_more = vec![of(3, command(vec![write(PLACES[1], "late")])), purge(3)];
     replica.apply(&[entry(3, purge_and_more)]);
     assert_eq!(replica.reader().history_bytes(), 0);
     assert!(!page(&replica, &ListChanges { deletions_after: 1, ..ListChanges::default() }).too_old);
     for text in ["a", "b", "c", "d", "e"] {
-        replica.run(4, of(8, false, vec![write(PLACES[1], text)]));
+        replica.run(4, of(8, command(vec![write(PLACES[1], text)])));
     }
     let place = Bytes::from(key(PLACES[0]));
     assert!(versions(&replica, &place, 0).is_empty());

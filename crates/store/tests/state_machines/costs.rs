@@ -7,11 +7,12 @@ use ranch_proto::schema::get_version::At;
 use ranch_proto::schema::measure_phext::Subject;
 use ranch_proto::schema::{
     Change, Command, ListChanges, MeasurePhext, MeasureProgress, Op, PhextSize, ReadRequest,
-    ScanScrolls, ScopeRule, TenantGeneration, read_reply, read_request,
+    ScanScrolls, ScopeRule, read_reply, read_request,
 };
 use rocksdb::perf::{PerfContext, PerfMetric, PerfStatsLevel, set_perf_stats};
 
 use crate::changes::text_at;
+use crate::small_questions;
 use crate::support::*;
 
 /// The approximate size of a header row.
@@ -64,19 +65,8 @@ fn measure(replica: &Replica, scope: &[&str], request: MeasurePhext) -> PhextSiz
 
 /// The coordinates and lengths of all scrolls.
 fn scan(replica: &Replica, scope: &[&str]) -> Vec<(Coordinate, u64)> {
-    let mut scan = ScanScrolls { phext: PHEXT.into(), ..ScanScrolls::default() };
-    let mut scrolls = Vec::new();
-    loop {
-        let reply = ask(replica, scope, read_request::Kind::Scan(scan.clone()));
-        let read_reply::Kind::Scan(page) = reply else { panic!("{reply:?}") };
-        for scroll in page.scrolls {
-            scrolls.push((Coordinate::from_key(&scroll.coordinate).unwrap(), scroll.length));
-        }
-        if !page.more {
-            return scrolls;
-        }
-        scan.after = page.next_after;
-    }
+    let scrolls = small_questions::scan(replica, scope, ScanScrolls::default());
+    scrolls.iter().map(|it| (Coordinate::from_key(&it.coordinate).unwrap(), it.length)).collect()
 }
 
 fn sum(scrolls: &[(Coordinate, u64)]) -> MeasureProgress {
@@ -200,10 +190,9 @@ fn the_version_changes_with_the_phext_and_the_scope_but_not_with_other_phexts() 
         replica.apply(&[entry]);
         assert_new(version(&replica, &[]));
     }
-    let generation = |number, purge| Some(TenantGeneration { number, purge });
-    replica.run(1_000, Command { generation: generation(0, true), ..command(Vec::new()) });
+    replica.run(1_000, purge(0));
     let again = command(vec![write("a", "3"), write("b", "3")]);
-    replica.run(1_000, Command { generation: generation(1, false), ..again });
+    replica.run(1_000, of(1, again));
     assert_new(version(&replica, &[]));
 }
 

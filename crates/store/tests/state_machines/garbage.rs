@@ -152,8 +152,7 @@ fn space_of_a_purged_tenant_is_reclaimed_without_further_writes() {
         StateOptions { blob_file_bytes: 64 * FILE_BYTES, auto_compaction: false, ..options() };
     let mut replica = Replica::with(quiet);
     write_all(&mut replica, 0..TEXTS, 0);
-    let generation = Some(TenantGeneration { number: 0, purge: true });
-    replica.run(1, Command { generation, ..command(Vec::new()) });
+    replica.run(1, purge(0));
     let store = Arc::clone(replica.store());
     store.flush().unwrap();
     let left = || blob_bytes(&store) + metric(&store, "ranch_rocksdb_sst_bytes");

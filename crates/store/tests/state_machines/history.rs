@@ -3,8 +3,8 @@
 use bytes::Bytes;
 use proptest::prelude::*;
 use ranch_proto::schema::{
-    Command, ListChanges, Op, ReadRequest, ResolveMoment, Restored, RestoredTotals, ShardEntry,
-    get_version::At, read_reply, read_request,
+    Command, ListChanges, Op, ResolveMoment, Restored, RestoredTotals, ShardEntry, get_version::At,
+    read_reply, read_request,
 };
 use ranch_proto::versions::Feature;
 use ranch_store::keys::Kind;
@@ -194,10 +194,8 @@ fn nothing_is_known_about_the_time_between_a_backup_and_its_restore() {
             assert_eq!(text_at(&replica, &key(SECRET).into(), at).as_deref(), Some("backup"));
         }
         let moment = ResolveMoment { revision: 0, time_ms: Some(START + HOUR) };
-        let kind = Some(read_request::Kind::Moment(moment));
-        let request = ReadRequest { tenant: TENANT.into(), kind, ..ReadRequest::default() };
-        let reply = replica.reader().read(&request).unwrap();
-        assert_eq!(reply.kind, Some(read_reply::Kind::Dropped(true)));
+        let reply = replica.answer(read_request::Kind::Moment(moment));
+        assert_eq!(reply, read_reply::Kind::Dropped(true));
     }
 }
 

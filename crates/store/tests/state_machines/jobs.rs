@@ -6,7 +6,7 @@ use ranch_proto::limit::{Limit, lower_on_this_thread};
 use ranch_proto::schema::range_op::Kind;
 use ranch_proto::schema::range_progress::State;
 use ranch_proto::schema::{
-    Command, CommandResult, JobState, Op, OpStatus, ReadRequest, ShardEntry, TenantGeneration,
+    Command, CommandResult, JobState, Op, OpStatus, ReadRequest, ShardEntry,
 };
 use ranch_proto::versions::FORMATS;
 use ranch_store::keys::Kind as Row;
@@ -205,8 +205,7 @@ fn a_recovery_in_the_middle_does_not_break_later_conditions() {
 #[test]
 fn a_recovery_skips_revisions_for_the_first_job_of_a_successor() {
     let mut leader = Leader::new();
-    let generation = Some(TenantGeneration { number: 1, purge: true });
-    leader.propose(&Command { generation, ..command(Vec::new()) });
+    leader.propose(&purge(1));
     let id = leader.begin(&of(2, command(notes("a", 10))));
     leader.propose(&of(1, Command { skip_revisions: true, ..command(Vec::new()) }));
     leader.finish(id);

@@ -4,9 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use proptest::prelude::*;
-use ranch_proto::schema::{
-    Command, ListChanges, Op, RestoredTotals, ShardEntry, TenantGeneration, get_version::At,
-};
+use ranch_proto::schema::{Command, ListChanges, Op, RestoredTotals, ShardEntry, get_version::At};
 use ranch_proto::sizes::INLINE_MAX;
 use ranch_store::keys::{self, Kind};
 use ranch_store::{HashAt, StateOptions, VERSION_COST, hash_at};
@@ -257,18 +255,14 @@ fn a_restore_that_arrives_after_writes_leaves_them_in_the_feed() {
 /// The successor's history starts at revision 0. Visiting the pages from there on would not end.
 #[test]
 fn the_journal_of_a_successor_begins_after_the_revisions_of_the_purged_tenant() {
-    let of = |number, purge, command| Command {
-        generation: Some(TenantGeneration { number, purge }),
-        ..command
-    };
     let (mut replica, mut log) = (Replica::new(), Log::default());
     replica.run(1, restored_at(1 << 50));
     let late = command(vec![write(PLACES[1], "late")]);
-    replica.apply(&[entry(2, vec![late, of(0, true, command(Vec::new()))])]);
+    replica.apply(&[entry(2, vec![late, purge(0)])]);
     assert_eq!(history_rows(&replica), [0, 0, 0]);
     for n in 0..20 {
         let command = within(1_000, vec![write(PLACES[0], &n.to_string())]);
-        run(&mut replica, &mut log, of(1, false, command));
+        run(&mut replica, &mut log, of(1, command));
         assert_changes(&all_changes(&replica, ListChanges::default()), &log.latest(0), true);
     }
     assert!(versions(&replica, &Bytes::from(key(PLACES[0])), 0).len() < 10);

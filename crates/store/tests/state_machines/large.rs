@@ -2,8 +2,8 @@
 //! stay behind.
 
 use ranch_proto::schema::{
-    Command, GetMany, GetPart, GetScroll, Op, OpStatus, ReadRequest, ScanScrolls, Scroll,
-    ShardEntry, read_reply, read_request,
+    Command, GetMany, GetPart, GetScroll, Op, OpStatus, ScanScrolls, Scroll, ShardEntry,
+    read_reply, read_request,
 };
 use ranch_proto::sizes::{PART_BYTES, SCROLL_COST};
 use xxhash_rust::xxh3::xxh3_128;
@@ -29,17 +29,12 @@ fn without_history(ops: Vec<Op>) -> Command {
     Command { quota_bytes: Some(0), ..limited(ops) }
 }
 
-fn answer(replica: &Replica, kind: read_request::Kind) -> read_reply::Kind {
-    let request = ReadRequest { tenant: TENANT.into(), kind: Some(kind), ..Default::default() };
-    replica.reader().read(&request).unwrap().kind.unwrap()
-}
-
 fn get(coordinate: &str) -> GetScroll {
     GetScroll { phext: PHEXT.into(), coordinate: key(coordinate).into() }
 }
 
 fn scroll(replica: &Replica, coordinate: &str) -> Option<Scroll> {
-    let reply = answer(replica, read_request::Kind::Get(get(coordinate)));
+    let reply = replica.answer(read_request::Kind::Get(get(coordinate)));
     let read_reply::Kind::Get(reply) = reply else { panic!("not a scroll") };
     reply.scroll
 }
@@ -47,7 +42,7 @@ fn scroll(replica: &Replica, coordinate: &str) -> Option<Scroll> {
 fn part(replica: &Replica, revision: u64, part: u32) -> Option<bytes::Bytes> {
     let GetScroll { phext, coordinate } = get(A);
     let kind = read_request::Kind::Part(GetPart { phext, coordinate, revision, part });
-    let read_reply::Kind::Part(reply) = answer(replica, kind) else { panic!("not a part") };
+    let read_reply::Kind::Part(reply) = replica.answer(kind) else { panic!("not a part") };
     reply.text
 }
 
@@ -165,7 +160,7 @@ fn answers_with_many_scrolls_omit_texts_beyond_a_limit() {
     let requested = [B, A, absent, A, A, A, A, B];
     let many =
         GetMany { scrolls: requested.iter().map(|c| get(c)).collect(), max_bytes: 0, at: None };
-    let reply = answer(&replica, read_request::Kind::Many(many));
+    let reply = replica.answer(read_request::Kind::Many(many));
     let read_reply::Kind::Many(reply) = reply else { panic!("not many scrolls") };
     let found: Vec<_> = reply.scrolls.into_iter().map(|reply| reply.scroll).collect();
     assert_eq!(found.len(), requested.len());

@@ -7,8 +7,8 @@ use ranch_proto::directory::{Directory, SharedDirectory};
 use ranch_proto::ids::{NodeId, ReplicaId, RequestId};
 use ranch_proto::schema::entry::Payload;
 use ranch_proto::schema::{
-    Bootstrap, ClusterRecord, JoinNode, KeyRecord, MetaCommand, MetaEntry, MetaResult, MetaStatus,
-    NodeRecord, PutTenant, Role, ShardRecord, TenantRecord, meta_command::Action,
+    Bootstrap, ClusterRecord, JoinNode, JoinToken, KeyRecord, MetaCommand, MetaEntry, MetaResult,
+    MetaStatus, NodeRecord, PutTenant, Role, ShardRecord, TenantRecord, meta_command::Action,
     record::Entity as Is,
 };
 use ranch_proto::versions::FORMATS;
@@ -167,4 +167,8 @@ pub fn node_record_of(result: &MetaResult) -> &NodeRecord {
         Some(Is::Node(node)) => node,
         other => panic!("not a node: {other:?}"),
     }
+}
+
+pub fn join_token(hash: u8, expires_ms: u64) -> JoinToken {
+    JoinToken { hash: vec![hash; 32].into(), expires_ms, ..JoinToken::default() }
 }

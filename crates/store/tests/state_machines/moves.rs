@@ -184,13 +184,8 @@ fn nodes_without_an_id_join_by_token_and_get_one() {
     };
     let (_, reason) = meta.refused(by_token(node(7, 7), 9));
     assert!(reason.contains("not one of this ranch") && reason.contains("ranch node token"));
-    let token = |hash: u8, expires_ms| JoinToken {
-        hash: vec![hash; 32].into(),
-        expires_ms,
-        ..JoinToken::default()
-    };
-    assert_eq!(meta.refused(Action::AddToken(token(9, 1))).0, MetaStatus::MetaInvalid);
-    assert_eq!(meta.run(Action::AddToken(token(9, u64::MAX))).status(), MetaStatus::MetaOk);
+    assert_eq!(meta.refused(Action::AddToken(join_token(9, 1))).0, MetaStatus::MetaInvalid);
+    assert_eq!(meta.run(Action::AddToken(join_token(9, u64::MAX))).status(), MetaStatus::MetaOk);
     let joined = meta.run(by_token(node(7, 7), 9));
     assert_eq!((node_record_of(&joined).id, node_record_of(&joined).incarnation), (5, 1));
     let again = meta.run(by_token(node(7, 7), 9));
@@ -210,12 +205,7 @@ fn nodes_without_an_id_join_by_token_and_get_one() {
 #[test]
 fn a_token_admits_a_limited_number_of_nodes() {
     let mut meta = four_nodes();
-    let token = JoinToken {
-        hash: vec![9; 32].into(),
-        expires_ms: u64::MAX,
-        uses: 1,
-        ..JoinToken::default()
-    };
+    let token = JoinToken { uses: 1, ..join_token(9, u64::MAX) };
     meta.run(Action::AddToken(token));
     let join = |nonce: u8| {
         let node = Some(NodeRecord { id: 0, ..node(u32::from(nonce), nonce) });
@@ -288,12 +278,7 @@ fn a_token_admits_only_unused_ids() {
     let join_with_token = |node: NodeRecord, token: u8| {
         Action::Join(JoinNode { node: Some(current(node)), token: vec![token; 32].into() })
     };
-    let token = || JoinToken {
-        hash: vec![9; 32].into(),
-        expires_ms: u64::MAX,
-        uses: 2,
-        ..JoinToken::default()
-    };
+    let token = || JoinToken { uses: 2, ..join_token(9, u64::MAX) };
     // As in the previous version, the token is ignored if the node has an id.
     let mut old = four_nodes();
     assert_eq!(node_record_of(&old.run(join_with_token(node(9, 9), 7))).id, 9);
@@ -334,22 +319,15 @@ fn a_token_admits_only_unused_ids() {
 #[test]
 fn tokens_expire() {
     let mut meta = four_nodes();
-    let token = |hash: u8, expires_ms| {
-        Action::AddToken(JoinToken {
-            hash: vec![hash; 32].into(),
-            expires_ms,
-            ..JoinToken::default()
-        })
-    };
     // The stamp of an entry is 1000 plus its index.
-    meta.run(token(1, 1_020));
+    meta.run(Action::AddToken(join_token(1, 1_020)));
     while meta.next < 30 {
         meta.run(Action::ShardInitialized(1));
     }
     let late =
         JoinNode { node: Some(NodeRecord { id: 0, ..node(7, 7) }), token: vec![1; 32].into() };
     assert!(meta.refused(Action::Join(late)).1.contains("expired"));
-    meta.run(token(2, u64::MAX));
+    meta.run(Action::AddToken(join_token(2, u64::MAX)));
     assert_eq!(meta.directory().tokens.len(), 1, "expired tokens are removed");
 }
 

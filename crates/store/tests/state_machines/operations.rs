@@ -23,10 +23,6 @@ fn with_move(version: u32) -> (Leader, Command) {
     (leader, moving)
 }
 
-fn again(command: &Command) -> Command {
-    Command { request_id: RequestId::random().0.to_vec().into(), ..command.clone() }
-}
-
 /// Runs the next job of the only operation; `None` if there is none.
 fn continue_operation(leader: &mut Leader) -> Option<RangeProgress> {
     let operations = leader.replica.reader().operations();
@@ -59,7 +55,7 @@ fn any_leader_finishes_an_operation_and_its_undo_spares_other_writes() {
     assert_eq!(paths(&leader, None), "b/n0 b/n1 b/n2 b/n3 c");
     put(&mut leader, "b/new");
 
-    let done = leader.propose(&again(&moving)).range.unwrap();
+    let done = leader.propose(&with_new_id(&moving)).range.unwrap();
     assert_eq!((done.state(), done.undo_at, done.undoable), (State::Done, 4, Some(true)));
     assert_eq!(undo(&mut leader, 4), State::Done);
     assert_eq!(paths(&leader, None), format!("{NOTES} b/new c"));
@@ -151,7 +147,7 @@ fn a_cancelled_operation_stays_cancelled() {
         assert_eq!(found.map(|it| it.state()), expected);
     }
     assert_eq!(leader.propose(&late).range, None);
-    assert_eq!(leader.propose(&again(&moving)).range.unwrap().state(), State::Cancelled);
+    assert_eq!(leader.propose(&with_new_id(&moving)).range.unwrap().state(), State::Cancelled);
     assert_eq!(paths(&leader, None), "a/n2 a/n3 b/n0 b/n1");
     assert_eq!(undo(&mut leader, 4), State::Done);
     assert_eq!(paths(&leader, None), NOTES);
@@ -161,10 +157,10 @@ fn a_cancelled_operation_stays_cancelled() {
 #[test]
 fn the_leader_takes_over_an_operation_of_cluster_version_5() {
     let (mut leader, moving) = with_move(Feature::Jobs.since());
-    while leader.run(&again(&moving)).range.unwrap().done.is_none() {}
+    while leader.run(&with_new_id(&moving)).range.unwrap().done.is_none() {}
     assert_eq!(leader.replica.reader().operations().all(), []);
     leader.version = FORMATS.max;
-    leader.run(&again(&moving));
+    leader.run(&with_new_id(&moving));
     let done = std::iter::from_fn(|| continue_operation(&mut leader)).last().unwrap();
     assert_eq!((done.done.unwrap().created, done.undo_at, done.undoable), (4, 4, None));
     assert_eq!(paths(&leader, None), "b/n0 b/n1 b/n2 b/n3");

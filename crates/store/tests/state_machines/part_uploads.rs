@@ -3,8 +3,8 @@
 use bytes::Bytes;
 use ranch_proto::limit::{Limit, lower_on_this_thread};
 use ranch_proto::schema::{
-    AddParts, ByteRange, Command, GetUpload, ListParts, Op, OpStatus, Part, TenantGeneration,
-    read_reply, read_request,
+    AddParts, ByteRange, Command, GetUpload, ListParts, Op, OpStatus, Part, read_reply,
+    read_request,
 };
 use ranch_proto::versions::Feature;
 use ranch_store::is_postponed;
@@ -177,8 +177,7 @@ fn parts_wait_for_the_leader_to_learn_the_version_and_end_with_their_tenant() {
     leader.version = Feature::Parts.since() - 1;
     assert!(is_postponed(&leader.add(adding(2, 1, 0, &[]))));
     assert!(is_postponed(&leader.propose(&command(vec![op]))));
-    let generation = Some(TenantGeneration { number: 0, purge: true });
-    leader.propose(&Command { generation, ..command(Vec::new()) });
+    leader.propose(&purge(0));
     assert_eq!(status(&mut leader, adding(2, 1, 0, &[])), OpStatus::OpTenantGone);
     assert_eq!(rows_of(&leader.replica, Row::Part), 0);
     leader.assert_all_is_freed();

@@ -1,7 +1,6 @@
 //! A leader that uploads contents and runs jobs, for the tests of parts.
 
 use bytes::Bytes;
-use ranch_proto::RequestId;
 use ranch_proto::schema::get_version::At;
 use ranch_proto::schema::range_progress::State;
 use ranch_proto::schema::{
@@ -91,8 +90,7 @@ impl Leader {
     /// Runs an operation on many scrolls to its end.
     pub fn finish(&mut self, range: &Command) -> State {
         loop {
-            let request_id = RequestId::random().0.to_vec().into();
-            let mut result = self.propose(&Command { request_id, ..range.clone() });
+            let mut result = self.propose(&with_new_id(range));
             if result.job() == JobState::JobOpen {
                 let planner = self.replica.reader().job_planner(TENANT, result.index);
                 result = planner.finish(|step| Ok(self.propose(step))).unwrap().unwrap();

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use proptest::prelude::*;
 use ranch_proto::Coordinate;
 use ranch_proto::schema::{
-    GetMany, GetPart, GetScroll, Op, OpStatus, ReadRequest, ScanScrolls, ShardEntry, op::Kind,
-    read_reply, read_request,
+    GetMany, GetPart, GetScroll, Op, OpStatus, ScanScrolls, ShardEntry, op::Kind, read_reply,
+    read_request,
 };
 use ranch_proto::versions::Feature;
 
@@ -81,11 +81,7 @@ fn scrolls_of_earlier_versions_are_found_by_the_path_that_stored_them() {
         assert_eq!(replica.text(path).as_deref(), Some("seven"), "{path}");
     }
     let get = |path: &str| GetScroll { phext: PHEXT.into(), coordinate: key(path).into() };
-    let ask = |kind| {
-        let request =
-            ReadRequest { tenant: TENANT.into(), kind: Some(kind), ..ReadRequest::default() };
-        replica.reader().read(&request).unwrap().kind.unwrap()
-    };
+    let ask = |kind| replica.answer(kind);
     let read_reply::Kind::Get(got) = ask(read_request::Kind::Get(get("log/2026/01/02"))) else {
         panic!("not a scroll")
     };

@@ -3,7 +3,7 @@
 
 use ranch_proto::schema::{
     CallMethod, Command, CommandResult, Idempotency, MethodCalls, Op, OpStatus, ShardEntry,
-    TenantCalls, TenantGeneration,
+    TenantCalls,
 };
 use ranch_store::IDEMPOTENCY_MS;
 
@@ -15,13 +15,6 @@ const ALIGNED: u64 = 256;
 
 fn put(generation: u64, ops: Vec<Op>) -> Command {
     of(generation, command(ops))
-}
-
-fn purge(generation: u64) -> Command {
-    Command {
-        generation: Some(TenantGeneration { number: generation, purge: true }),
-        ..command(Vec::new())
-    }
 }
 
 fn keyed(generation: u64, key: u8, op: Op) -> Command {

@@ -3,15 +3,15 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use ranch_proto::Coordinate;
 use ranch_proto::range::ATOMIC_SCROLLS_MAX;
 use ranch_proto::schema::get_version::At;
 use ranch_proto::schema::range_op::Kind;
 use ranch_proto::schema::range_progress::State;
 use ranch_proto::schema::{
-    Command, CommandResult, Idempotency, Op, RangeOp, RangeProgress, ReadRequest, ResolveMoment,
-    ScanScrolls, ShardEntry, read_reply, read_request,
+    Command, CommandResult, Idempotency, Op, RangeOp, RangeProgress, ResolveMoment, ScanScrolls,
+    ShardEntry, read_reply, read_request,
 };
-use ranch_proto::{Coordinate, RequestId};
 use ranch_store::is_postponed;
 use ranch_store::keys::Kind as Row;
 
@@ -64,7 +64,7 @@ impl Shard {
 
     /// Sends a command with a new request id.
     fn step(&mut self, command: &Command, limit: u32) -> RangeProgress {
-        let mut command = Command { request_id: random_id(), ..command.clone() };
+        let mut command = with_new_id(command);
         command.range.as_mut().unwrap().limit = limit;
         *self.propose(vec![command]).remove(0).range.unwrap()
     }
@@ -95,17 +95,12 @@ impl Shard {
         self.replica.reader().usage(TENANT).unwrap().revision
     }
 
-    fn read(&self, kind: read_request::Kind) -> read_reply::Kind {
-        let request = ReadRequest { tenant: TENANT.into(), kind: Some(kind), ..Default::default() };
-        self.replica.reader().read(&request).unwrap().kind.unwrap()
-    }
-
     /// The texts of all scrolls, now or at a revision; `None` if the history lacks it.
     fn texts(&self, at: Option<u64>) -> Option<BTreeMap<String, String>> {
         let mut scan = ScanScrolls { phext: PHEXT.into(), texts: true, at, ..Default::default() };
         let mut texts = BTreeMap::new();
         loop {
-            let reply = self.read(read_request::Kind::Scan(scan.clone()));
+            let reply = self.replica.answer(read_request::Kind::Scan(scan.clone()));
             let read_reply::Kind::Scan(page) = reply else { return None };
             for scroll in &page.scrolls {
                 let text = String::from_utf8(scroll.text.as_ref().unwrap().to_vec()).unwrap();
@@ -124,10 +119,6 @@ impl Shard {
         follower.apply(&self.log);
         assert_eq!(follower.rows(), self.replica.rows());
     }
-}
-
-fn random_id() -> Bytes {
-    RequestId::random().0.to_vec().into()
 }
 
 pub fn range(kind: Kind, from: &str, edit: impl FnOnce(&mut RangeOp)) -> Command {
@@ -301,7 +292,7 @@ fn a_time_stands_for_the_last_revision_before_it() {
     for (time_ms, entries) in times.into_iter().zip(0..) {
         for time_ms in [time_ms, time_ms + 9] {
             let moment = ResolveMoment { revision: 0, time_ms: Some(time_ms) };
-            let found = shard.read(read_request::Kind::Moment(moment));
+            let found = shard.replica.answer(read_request::Kind::Moment(moment));
             assert_eq!(found, read_reply::Kind::Revision(2 * entries));
         }
     }

@@ -7,7 +7,7 @@ use ranch_proto::schema::meta_command::Action;
 use ranch_proto::schema::move_step::Step;
 use ranch_proto::schema::{
     ClearLoss, Command, FoundTenant, GroupRecovery, ListChanges, MetaStatus, MoveStep, Op,
-    PutTenant, Reconcile, Recover, ShardEntry, TenantGeneration,
+    PutTenant, Reconcile, Recover, ShardEntry,
 };
 use ranch_store::HISTORY_MS;
 
@@ -106,8 +106,7 @@ fn a_purged_tenant_gets_no_revision_but_its_successor_does() {
             replica.run(NOW_MS, of(generation, command(vec![write("a", "b")]))).results[0].revision
         };
         write_as(&mut replica, 7);
-        let generation = Some(TenantGeneration { number: 7, purge: true });
-        replica.run(NOW_MS, Command { generation, ..command(Vec::new()) });
+        replica.run(NOW_MS, purge(7));
         replica.apply(&[ShardEntry { version, ..entry(NOW_MS, vec![of(7, recover)]) }]);
         assert_eq!(write_as(&mut replica, 9), expected);
         // The directory has lost the successor.

@@ -1,12 +1,12 @@
 //! R16: revoked keys and certificates do not return, and one admin key always remains.
 
 use ranch_proto::schema::{
-    JoinToken, KeyRecord, MetaStatus, RemoveKey, RestoreTenant, RestoredFrom, Role, TenantPurged,
+    KeyRecord, MetaStatus, RemoveKey, RestoreTenant, RestoredFrom, Role, TenantPurged,
     TenantRecord, meta_command::Action,
 };
 use ranch_proto::versions::Feature;
 
-use crate::meta_support::{Meta, add, bootstrap, key, node, tenant};
+use crate::meta_support::{Meta, add, bootstrap, join_token, key, node, tenant};
 
 /// A cluster whose nodes 4 and 5 have no replicas.
 fn cluster(version: u32) -> Meta {
@@ -135,12 +135,7 @@ fn revoked_certificates_are_stored_and_sent_to_followers() {
 fn all_join_tokens_are_revoked_at_once() {
     let mut meta = cluster(Feature::Revocations.since());
     for hash in [1, 2] {
-        let hash = vec![hash; 32].into();
-        meta.accepted(Action::AddToken(JoinToken {
-            hash,
-            expires_ms: u64::MAX,
-            ..JoinToken::default()
-        }));
+        meta.accepted(Action::AddToken(join_token(hash, u64::MAX)));
     }
     meta.accepted(Action::RevokeTokens(true));
     meta.reopen();

@@ -18,7 +18,7 @@ fn words(words: &str) -> SearchScrolls {
     SearchScrolls { query, limit: 100, order: SearchOrder::Coordinate.into(), ..Default::default() }
 }
 
-fn search(replica: &Replica, request: &SearchScrolls) -> SearchReply {
+pub fn search(replica: &Replica, request: &SearchScrolls) -> SearchReply {
     replica.reader().search(TENANT, request, 0, &|| true).unwrap()
 }
 

@@ -2,11 +2,10 @@
 
 use proptest::prelude::*;
 use ranch_proto::schema::search_scrolls::Query;
-use ranch_proto::schema::{
-    Command, Op, Restored, ScopeRule, SearchOrder, SearchReply, SearchScrolls, TenantGeneration,
-};
+use ranch_proto::schema::{Command, Op, Restored, ScopeRule, SearchOrder, SearchScrolls};
 use ranch_store::StateOptions;
 
+use crate::search::search;
 use crate::snapshot::{install, send};
 use crate::support::*;
 
@@ -30,10 +29,6 @@ fn indexed(words: usize) -> Replica {
 
 fn words(words: &str) -> SearchScrolls {
     SearchScrolls { query: Some(Query::Words(words.into())), limit: 3, ..SearchScrolls::default() }
-}
-
-fn search(replica: &Replica, request: &SearchScrolls) -> SearchReply {
-    replica.reader().search(TENANT, request, 0, &|| true).unwrap()
 }
 
 /// The texts with the word "leader".
@@ -145,18 +140,17 @@ fn an_index_follows_an_installed_snapshot() {
 #[test]
 fn a_restored_tenant_does_not_use_the_index_of_its_predecessor() {
     let mut replica = indexed(9);
-    let generation = |number, purge| Some(TenantGeneration { number, purge });
-    replica.run(2, Command { generation: generation(0, true), ..command(Vec::new()) });
+    replica.run(2, purge(0));
     // As many scrolls and revisions as before.
     let ops = filler(9).into_iter().chain([write("notes/new", "Leader")]).zip(1..);
     let restored = |revision| Some(Restored { revision, created_ms: 1, modified_ms: 1 });
     let ops = ops.map(|(op, revision)| Op { restored: restored(revision), ..op }).collect();
-    replica.run(3, Command { generation: generation(5, false), restoring: true, ..command(ops) });
+    replica.run(3, Command { restoring: true, ..of(5, command(ops)) });
     assert_eq!(leaders(&replica), ["Leader"]);
     replica.reader().maintain_search_index(TENANT);
     assert!(uses_index(&replica, TENANT));
     assert_eq!(leaders(&replica), ["Leader"]);
-    replica.run(4, Command { generation: generation(5, true), ..command(Vec::new()) });
+    replica.run(4, purge(5));
     replica.store().expire_search_indexes(false);
     assert_eq!(replica.store().search_index_count(), 0, "no word of a purged tenant stays");
 }

@@ -9,7 +9,7 @@ use ranch_proto::pattern::Pattern;
 use ranch_proto::schema::read_reply::Kind as Reply;
 use ranch_proto::schema::read_request::Kind as Ask;
 use ranch_proto::schema::{
-    Command, CountScrolls, ListDifferences, Op, ScanScrolls, Scroll, ScrollCount, TenantGeneration,
+    Command, CountScrolls, ListDifferences, Op, ScanScrolls, Scroll, ScrollCount,
 };
 use ranch_proto::scroll_counts::{CountedScroll, ScrollCounter};
 
@@ -18,7 +18,7 @@ use crate::support::*;
 
 const SCOPES: [&[&str]; 2] = [&[], &["f1/", "**/n7.md"]];
 
-fn scan(replica: &Replica, scope: &[&str], scan: ScanScrolls) -> Vec<Scroll> {
+pub fn scan(replica: &Replica, scope: &[&str], scan: ScanScrolls) -> Vec<Scroll> {
     let (mut scan, mut scrolls) = (ScanScrolls { phext: PHEXT.into(), ..scan }, Vec::new());
     loop {
         let Reply::Scan(page) = ask(replica, scope, Ask::Scan(scan.clone())) else { panic!() };
@@ -134,8 +134,7 @@ fn counts_equal_those_of_a_scan_after_any_changes() {
     let deletion = command(vec![write("f1/new", "x"), delete("f1/new"), write("f1/other", "x")]);
     replica.run(1_000, Command { drop_history: true, ..deletion });
     assert_counts(&replica);
-    let generation = Some(TenantGeneration { number: 0, purge: true });
-    replica.run(1_000, Command { generation, ..command(Vec::new()) });
+    replica.run(1_000, purge(0));
     replica.run(1_000, of(1, command(vec![write("f1/a", "again")])));
     assert_counts(&replica);
 }

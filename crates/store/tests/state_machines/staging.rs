@@ -2,7 +2,7 @@
 
 use ranch_proto::schema::{
     Command, CommandResult, Idempotency, Op, OpStatus, Restored, ScanScrolls, ShardEntry,
-    StagePart, TenantGeneration, Trial,
+    StagePart, Trial,
 };
 use ranch_proto::stage::STAGED_BYTES_MAX;
 use ranch_store::{STAGED_MS, STAGED_TENANT_MAX, STEP_MAX_MS};
@@ -219,29 +219,22 @@ fn a_purge_deletes_uploads_and_parts() {
     done.into_iter().chain(under_way).for_each(|part| {
         assert_eq!(status(&replica.run(2, part)), OpStatus::OpOk);
     });
-    let generation = |number, purge| Some(TenantGeneration { number, purge });
-    replica.run(3, Command { generation: generation(0, true), ..command(Vec::new()) });
+    replica.run(3, purge(0));
     assert_eq!(status(&replica.run(4, commit.clone())), OpStatus::OpTenantGone);
-    let successor = Command { generation: generation(1, false), ..commit };
+    let successor = of(1, commit);
     assert_eq!(status(&replica.run(5, successor)), OpStatus::OpNotStaged);
     // The ended generation and two request ids stay.
     assert!(replica.rows().pairs <= before + 3, "{} {before}", replica.rows().pairs);
     // A restore uses revision 1 again, and the hash state of the old text must not be continued.
     let restored = Some(Restored { revision: 1, created_ms: 1, modified_ms: 1 });
     let ops = || vec![Op { restored, ..write(A, &"b".repeat(LENGTH)) }, append(A, "c")];
-    let anew = Command { generation: generation(1, false), restoring: true, ..large() };
+    let anew = Command { restoring: true, ..of(1, large()) };
     for op in ops() {
         replica.run(6, Command { ops: vec![op], ..with_new_id(&anew) });
     }
     let (header, text) = replica.reader().get(TENANT, PHEXT, &key(A)).unwrap().unwrap();
     assert_eq!((header.revision, text.len()), (2, LENGTH + 1));
     assert_eq!(header.hash, Some(xxhash_rust::xxh3::xxh3_128(&text)));
-}
-
-/// The same command under a new request id.
-fn with_new_id(command: &Command) -> Command {
-    let request_id = ranch_proto::RequestId::random().0.to_vec().into();
-    Command { request_id, ..command.clone() }
 }
 
 #[test]

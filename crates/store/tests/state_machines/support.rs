@@ -6,12 +6,12 @@ use std::sync::Arc;
 
 use prost::Message;
 use ranch_proto::coordinate::Coordinate;
-use ranch_proto::ids::GroupId;
+use ranch_proto::ids::{GroupId, RequestId};
 use ranch_proto::schema::LogId;
 use ranch_proto::schema::entry::Payload;
 use ranch_proto::schema::{
-    Command, CommandResult, Op, OpResult, OpStatus, ShardEntry, SnapshotEnd, TenantGeneration,
-    op::Kind,
+    Command, CommandResult, Op, OpResult, OpStatus, ReadRequest, ShardEntry, SnapshotEnd,
+    TenantGeneration, op::Kind, read_reply, read_request,
 };
 use ranch_proto::stage::CommandParts;
 use ranch_proto::versions::{FORMATS, Feature};
@@ -126,6 +126,12 @@ impl Replica {
     pub fn text(&self, coordinate: &str) -> Option<String> {
         let found = self.reader().get(TENANT, PHEXT, &key(coordinate)).unwrap();
         found.map(|(_, text)| String::from_utf8(text.to_vec()).unwrap())
+    }
+
+    /// Answers a read of [`TENANT`].
+    pub fn answer(&self, kind: read_request::Kind) -> read_reply::Kind {
+        let request = ReadRequest { tenant: TENANT.into(), kind: Some(kind), ..Default::default() };
+        self.reader().read(&request).unwrap().kind.unwrap()
     }
 
     /// Closes the store regularly and opens it again. Nothing is lost.
@@ -243,17 +249,27 @@ pub fn entry_without_text_rows(stamp_ms: u64, commands: Vec<Command>) -> ShardEn
 }
 
 pub fn command(ops: Vec<Op>) -> Command {
-    Command {
-        request_id: ranch_proto::RequestId::random().0.to_vec().into(),
-        tenant: TENANT.into(),
-        ops,
-        ..Command::default()
-    }
+    Command { request_id: random_id(), tenant: TENANT.into(), ops, ..Command::default() }
 }
 
 /// The same command for a generation of its tenant.
 pub fn of(generation: u64, command: Command) -> Command {
     Command { generation: Some(TenantGeneration { number: generation, purge: false }), ..command }
+}
+
+/// The command that purges a generation of the tenant.
+pub fn purge(generation: u64) -> Command {
+    let generation = Some(TenantGeneration { number: generation, purge: true });
+    Command { generation, ..command(Vec::new()) }
+}
+
+/// The same command under a new request id.
+pub fn with_new_id(command: &Command) -> Command {
+    Command { request_id: random_id(), ..command.clone() }
+}
+
+pub fn random_id() -> bytes::Bytes {
+    RequestId::random().0.to_vec().into()
 }
 
 /// The commands that bring a command in parts. The last one commits it.

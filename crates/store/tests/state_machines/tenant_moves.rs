@@ -2,9 +2,9 @@
 
 use ranch_proto::schema::{
     AdvanceTenantMove, Command, CommandResult, Idempotency, MetaStatus, MoveReason, MoveStep,
-    MoveTenant, Op, OpStatus, RestoreTenant, RestoredFrom, ShardEntry, TenantGeneration,
-    TenantRecord, advance_tenant_move::Step as Advance, get_version::At, meta_command::Action,
-    move_step::Step, range_op, tenant_move::Phase,
+    MoveTenant, Op, OpStatus, RestoreTenant, RestoredFrom, ShardEntry, TenantRecord,
+    advance_tenant_move::Step as Advance, get_version::At, meta_command::Action, move_step::Step,
+    range_op, tenant_move::Phase,
 };
 use ranch_proto::stage::CommandParts;
 use ranch_store::keys::Kind;
@@ -25,8 +25,7 @@ const ATTEMPT: u64 = 50;
 
 /// A command of a router that knows of the move `arrived`.
 fn routed(arrived: u64, ops: Vec<Op>) -> Command {
-    let generation = Some(TenantGeneration { number: 7, purge: false });
-    Command { generation, arrived: Some(arrived), ..command(ops) }
+    Command { arrived: Some(arrived), ..of(7, command(ops)) }
 }
 
 fn run(replica: &mut Replica, command: Command) -> CommandResult {

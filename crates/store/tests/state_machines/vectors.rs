@@ -7,8 +7,7 @@ use ranch_proto::RequestId;
 use ranch_proto::range::ATOMIC_SCROLLS_MAX;
 use ranch_proto::schema::search_scrolls::Query;
 use ranch_proto::schema::{
-    Command, Idempotency, Op, OpStatus, QueryVector, RangeOp, SearchScrolls, StoreVectors,
-    TenantGeneration, range_op,
+    Command, Idempotency, Op, OpStatus, QueryVector, RangeOp, SearchScrolls, StoreVectors, range_op,
 };
 use ranch_store::keys::Kind;
 use ranch_store::{Embedded, Vector, VectorOptions, VectorPass, is_postponed};
@@ -266,9 +265,8 @@ fn an_erasure_removes_the_vectors_at_the_source_of_a_move() {
 
 #[test]
 fn a_plan_applies_once_and_its_rows_belong_to_the_tenant() {
-    let purge = Some(TenantGeneration { number: 0, purge: true });
     let clear = storing(StoreVectors { clear: true, ..StoreVectors::default() });
-    for removal in [clear, Command { generation: purge, ..command(Vec::new()) }] {
+    for removal in [clear, purge(0)] {
         let mut replica = with(vec![write("x", "apple")]);
         replica.run(2, command(vec![write("y", "banana")]));
         let step = storing(plan(&replica, OPTIONS).0);
