@@ -133,6 +133,31 @@ fn page(search: &Search, texts: &Texts, may_continue: &(dyn Fn() -> bool + Sync)
     scan.finish(|key, range| excerpt(texts, key, range)).unwrap()
 }
 
+/// The hits of all pages, with each text read in pieces.
+fn hits_in_large_texts(
+    search: impl Fn() -> Search,
+    texts: &Texts,
+    may_continue: &(dyn Fn() -> bool + Sync),
+) -> Vec<Hit> {
+    let (mut hits, mut next) = (Vec::new(), None::<String>);
+    loop {
+        let search = next.iter().fold(search(), |search, next| search.after(next).unwrap());
+        let mut scan = search.scan(may_continue);
+        for (key, (revision, _)) in texts.range(search.start().to_vec()..) {
+            let read = |range| excerpt(texts, key, range);
+            if scan.large_text(key, *revision, read).unwrap().is_break() {
+                break;
+            }
+        }
+        let page = scan.finish(|key, range| excerpt(texts, key, range)).unwrap();
+        hits.extend(page.hits);
+        next = page.next;
+        if next.is_none() {
+            return hits;
+        }
+    }
+}
+
 fn excerpt(texts: &Texts, key: &[u8], range: std::ops::Range<u64>) -> Result<Vec<u8>, ()> {
     let text = texts.get(key).ok_or(())?.1.as_bytes();
     let cut = |at: u64| text.len().min(at as usize);
@@ -319,23 +344,7 @@ fn large_texts_are_searched_in_pieces() {
         // Time runs out at every eighth check.
         let asked = AtomicUsize::new(0);
         let may_continue = || !asked.fetch_add(1, Relaxed).is_multiple_of(8);
-        let (mut hits, mut next) = (Vec::new(), None::<String>);
-        loop {
-            let search = next.iter().fold(search(), |search, next| search.after(next).unwrap());
-            let mut scan = search.scan(&may_continue);
-            for (key, (revision, _)) in texts.range(search.start().to_vec()..) {
-                let read = |range| excerpt(&texts, key, range);
-                if scan.large_text(key, *revision, read).unwrap().is_break() {
-                    break;
-                }
-            }
-            let page = scan.finish(|key, range| excerpt(&texts, key, range)).unwrap();
-            hits.extend(page.hits);
-            next = page.next;
-            if next.is_none() {
-                break;
-            }
-        }
+        let mut hits = hits_in_large_texts(search, &texts, &may_continue);
         assert!(asked.into_inner() > 50, "the large text is searched in many steps");
         hits.sort_by(|one, other| one.key.cmp(&other.key));
         let mut expected = expected.hits;
@@ -479,23 +488,7 @@ fn a_match_may_span_windows_pieces_and_pages() {
     let query = || Query::regex(r"(?s)\bBEGIN.*END\b", Case::Match).unwrap();
     let search = || Search::new(query(), Order::Coordinate, 9);
     for has_time in [true, false] {
-        let (mut hits, mut next, may_continue) = (Vec::new(), None::<String>, || has_time);
-        loop {
-            let search = next.iter().fold(search(), |search, next| search.after(next).unwrap());
-            let mut scan = search.scan(&may_continue);
-            for (key, (revision, _)) in texts.range(search.start().to_vec()..) {
-                let read = |range| excerpt(&texts, key, range);
-                if scan.large_text(key, *revision, read).unwrap().is_break() {
-                    break;
-                }
-            }
-            let page = scan.finish(|key, range| excerpt(&texts, key, range)).unwrap();
-            hits.extend(page.hits);
-            next = page.next;
-            if next.is_none() {
-                break;
-            }
-        }
+        let hits = hits_in_large_texts(search, &texts, &|| has_time);
         let found: Vec<_> = hits.iter().map(|hit| (hit.revision, hit.offset)).collect();
         assert_eq!(found, [(1, 120_000), (2, 0)]);
         assert!(hits.iter().all(|hit| hit.parts[1].starts_with("BEGIN häy")), "{hits:?}");
