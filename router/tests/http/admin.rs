@@ -4,8 +4,7 @@ use crate::support::{ADMIN, Router, WILL};
 
 #[tokio::test]
 async fn a_tenant_added_can_be_used_at_once() {
-    let router = Router::start().await;
-    let admin = router.client(ADMIN);
+    let (router, admin) = Router::with_client(ADMIN).await;
     let body = r#"{"tenant_id":"new-one","quota_mb":1,"admin_email":"n@example.org"}"#;
     let reply = admin.post("/api/v2/admin/tenants/add", body).await;
     assert_eq!(reply.status.as_u16(), 201, "{}", reply.text());
@@ -36,8 +35,7 @@ async fn a_tenant_added_can_be_used_at_once() {
 
 #[tokio::test]
 async fn a_chosen_key_works_and_cannot_be_chosen_twice() {
-    let router = Router::start().await;
-    let admin = router.client(ADMIN);
+    let (router, admin) = Router::with_client(ADMIN).await;
     let add = |id: &str| format!(r#"{{"tenant_id":"{id}","key":"correct-horse-battery"}}"#);
     let reply = admin.post("/api/v2/admin/tenants/add", add("one")).await;
     assert_eq!(reply.json()["api_key"], "correct-horse-battery");
@@ -169,8 +167,7 @@ async fn health_needs_no_key_and_follows_the_leaders() {
 
 #[tokio::test]
 async fn replicas_are_compared_shard_by_shard() {
-    let router = Router::start().await;
-    let admin = router.client(ADMIN);
+    let (router, admin) = Router::with_client(ADMIN).await;
     let reply = admin.post("/api/v2/admin/cluster/verify?wait_s=0&id=7", "").await;
     assert_eq!(reply.status.as_u16(), 200, "{}", reply.text());
     let answer = reply.json();

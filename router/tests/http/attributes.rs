@@ -36,8 +36,7 @@ async fn has(client: &Client, path: &str, expected: (Option<i64>, Option<bool>))
 
 #[tokio::test]
 async fn a_write_replaces_the_time_and_keeps_the_flag() {
-    let router = Router::start().await;
-    let will = router.client(WILL);
+    let (_router, will) = Router::with_client(WILL).await;
     let batch = r#"POST batch {"ops":[{"op":"write","c":"a/b","text":"x","mtime_ms":9}]}"#;
     for (request, expected) in [
         ("PUT write/a/b hay", (None, None)),
@@ -59,8 +58,7 @@ async fn a_write_replaces_the_time_and_keeps_the_flag() {
 
 #[tokio::test]
 async fn invalid_attributes_change_nothing() {
-    let router = Router::start().await;
-    let will = router.client(WILL);
+    let (_router, will) = Router::with_client(WILL).await;
     let time =
         "mtime_ms must be a whole number of milliseconds since 1970, within the years 1 to 9999";
     for (request, detail) in [

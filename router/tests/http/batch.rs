@@ -16,8 +16,7 @@ async fn batch(client: &Client, body: &Value) -> (u16, Value) {
 
 #[tokio::test]
 async fn results_come_in_order_with_revisions_and_texts() {
-    let router = Router::start().await;
-    let client = router.client(WILL);
+    let (_router, client) = Router::with_client(WILL).await;
     let ops = json!({"ops": [
         {"op": "write", "c": A, "text": "one"},
         {"op": "append", "p": "notes", "c": "notes/todo", "text": "ä"},
@@ -47,8 +46,7 @@ async fn results_come_in_order_with_revisions_and_texts() {
 
 #[tokio::test]
 async fn a_blank_phext_is_absent() {
-    let router = Router::start().await;
-    let client = router.client(WILL);
+    let (_router, client) = Router::with_client(WILL).await;
     for (query, phext) in [("", "index"), ("?p=", "index"), ("?p=notes", "notes")] {
         let text = format!("by {query}");
         let ops = json!({"ops": [{"op": "write", "p": "", "c": A, "text": text}]});
@@ -60,8 +58,7 @@ async fn a_blank_phext_is_absent() {
 
 #[tokio::test]
 async fn fifty_scrolls_are_one_read() {
-    let router = Router::start().await;
-    let client = router.client(WILL);
+    let (router, client) = Router::with_client(WILL).await;
     let at = |n: usize| format!("1.1.1/1.1.1/1.1.{n}");
     let writes: Vec<_> =
         (1..=50).map(|n| json!({"op": "write", "c": at(n), "text": format!("text {n}")})).collect();
@@ -89,8 +86,7 @@ async fn fifty_scrolls_are_one_read() {
 
 #[tokio::test]
 async fn an_atomic_batch_fails_as_a_whole_and_names_the_op() {
-    let router = Router::start().await;
-    let client = router.client(WILL);
+    let (router, client) = Router::with_client(WILL).await;
     client.post(&format!("/api/v2/update?c={A}"), "old").await;
     for (op, status, detail, field) in [
         (
@@ -134,8 +130,7 @@ async fn an_atomic_batch_fails_as_a_whole_and_names_the_op() {
 
 #[tokio::test]
 async fn independent_operations_have_separate_results() {
-    let router = Router::start().await;
-    let client = router.client(TINY);
+    let (_router, client) = Router::with_client(TINY).await;
     let ops = json!({"atomic": false, "ops": [
         {"op": "write", "c": A, "text": "x"},
         {"op": "write", "c": "2.2.2", "text": "x"},

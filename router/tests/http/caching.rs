@@ -67,8 +67,7 @@ async fn no_route_may_be_cached_with_any_key_or_method() {
 
 #[tokio::test]
 async fn no_conditional_partial_or_failed_response_may_be_cached() {
-    let router = Router::start().await;
-    let will = router.client(WILL);
+    let (router, will) = Router::with_client(WILL).await;
     succeed(&will, "PUT write/a hay").await;
     for (name, value, path, status) in [
         ("if-none-match", "\"1\"", "read/a", 304),

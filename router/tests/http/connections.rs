@@ -39,8 +39,7 @@ async fn http_1_0_1_1_and_2() {
 
 #[tokio::test]
 async fn head_is_get_without_a_body() {
-    let router = Router::start().await;
-    let client = router.client(WILL);
+    let (_router, client) = Router::with_client(WILL).await;
     client.post("/api/v2/update", "twelve bytes").await.is(200, "Updated 12 bytes");
     for path in ["/api/v2/select", "/api/v2/read/1.1.1/1.1.1/1.1.1"] {
         let head = client.send(Method::HEAD, path, "").await;
@@ -90,8 +89,7 @@ async fn a_scroll_over_the_limit_is_refused_before_it_is_read() {
 
 #[tokio::test]
 async fn a_large_body_in_many_pieces_arrives_whole() {
-    let router = Router::start().await;
-    let client = router.client(WILL);
+    let (_router, client) = Router::with_client(WILL).await;
     let text = (0..100_000).map(|n| format!("{n:08}")).collect::<Vec<_>>().join(" ");
     client.post("/api/v2/update", text.clone()).await.is(200, "Updated 899999 bytes");
     client.get("/api/v2/select").await.is(200, &text);

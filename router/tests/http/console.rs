@@ -11,8 +11,7 @@ use crate::support::{ADMIN, ANN, READER, Router, WILL};
 
 #[tokio::test]
 async fn markdown_is_parsed_within_limits() {
-    let router = Router::start().await;
-    let reader = router.client(READER);
+    let (router, reader) = Router::with_client(READER).await;
     let tree = reader.post("/api/v2/markdown", "*hay* [[Mill]]").await.json();
     let link = json!(["link", { "target": "Mill", "wiki": true }, "Mill"]);
     assert_eq!(tree, json!({ "nodes": [["p", ["em", "hay"], " ", link]] }));

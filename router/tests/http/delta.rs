@@ -108,8 +108,7 @@ async fn delta_reads_only_the_texts_that_it_sends() {
 
 #[tokio::test]
 async fn malformed_lines_of_a_list_are_ignored() {
-    let router = Router::start().await;
-    let client = router.client(WILL);
+    let (_router, client) = Router::with_client(WILL).await;
     client.post("/api/v2/update", "one").await;
     // As in SQ, lines that make no sense are ignored.
     for body in ["5: 0", "\n1.1.1/1.1.1/1.1.1\n", "1.1.1/1.1.1/1.1.1:", "nonsense"] {
@@ -212,8 +211,7 @@ async fn query_returns_ranges_and_sets_in_order() {
 
 #[tokio::test]
 async fn query_has_the_error_messages_of_sq() {
-    let router = Router::start().await;
-    let client = router.client(WILL);
+    let (_router, client) = Router::with_client(WILL).await;
     let origin = "1.1.1/1.1.1/1.1.1";
     for (query, reason) in [
         (String::new(), "query needs a range (from + to) or a set of coordinates"),
@@ -241,8 +239,7 @@ async fn query_has_the_error_messages_of_sq() {
 
 #[tokio::test]
 async fn where_calculates_as_sq_does() {
-    let router = Router::start().await;
-    let client = router.client(WILL);
+    let (router, client) = Router::with_client(WILL).await;
     let long = "x".repeat(100);
     let scrolls = format!("{long}\u{17}short\u{17}\u{1}{long}");
     for (query, body, at, rest) in [

@@ -24,8 +24,7 @@ async fn run(client: &Client, script: &str) {
 }
 
 async fn after(script: &str) -> (Router, Client) {
-    let router = Router::start().await;
-    let client = router.client(WILL);
+    let (router, client) = Router::with_client(WILL).await;
     run(&client, script).await;
     (router, client)
 }

@@ -19,8 +19,7 @@ fn days_left(reply: &Reply) -> Option<u64> {
 
 #[tokio::test]
 async fn every_write_sets_keeps_or_removes_the_expiry() {
-    let router = Router::start().await;
-    let client = router.client(WILL);
+    let (_router, client) = Router::with_client(WILL).await;
     for (target, expected) in [
         ("write/a?ttl_s=86400", Some(1)),
         ("insert?c=a", Some(1)),
@@ -46,8 +45,7 @@ async fn every_write_sets_keeps_or_removes_the_expiry() {
 
 #[tokio::test]
 async fn touch_keeps_the_revision_and_respects_conditions() {
-    let router = Router::start().await;
-    let client = router.client(WILL);
+    let (router, client) = Router::with_client(WILL).await;
     let (touch, keyed) = ("/api/v2/touch/a?ttl_s=86400", client.with("idempotency-key", "k"));
     assert_eq!(client.post(touch, "").await.status, 404);
     for _ in 0..2 {
@@ -64,8 +62,7 @@ async fn touch_keeps_the_revision_and_respects_conditions() {
 
 #[tokio::test]
 async fn an_invalid_ttl_is_named_and_changes_nothing() {
-    let router = Router::start().await;
-    let client = router.client(WILL);
+    let (_router, client) = Router::with_client(WILL).await;
     client.post("/api/v2/write/a", "hay").await.is(200, "Updated 3 bytes");
     let mut replies = Vec::new();
     for ttl in ["-1", "315360001", "18446744073709551615", "99999999999999999999", "1.5", "1h", ""]
@@ -95,8 +92,7 @@ async fn an_invalid_ttl_is_named_and_changes_nothing() {
 
 #[tokio::test]
 async fn an_idempotency_key_covers_all_conditions_and_an_age() {
-    let router = Router::start().await;
-    let client = router.client(WILL);
+    let (_router, client) = Router::with_client(WILL).await;
     client.post("/api/v2/write/a", "hay").await.is(200, "Updated 3 bytes");
     for (revisions, status) in [("\"99\", \"1\"", 200), ("\"99\", \"2\"", 422)] {
         let keyed = client.with("idempotency-key", "5").with("if-match", revisions);

@@ -155,8 +155,7 @@ async fn a_write_that_is_too_old_is_sent_again_only_if_that_is_safe() {
 
 #[tokio::test]
 async fn an_overloaded_node_gets_a_request_again_after_growing_pauses() {
-    let router = Router::start().await;
-    let client = router.client(WILL);
+    let (router, client) = Router::with_client(WILL).await;
     router.learn_leaders().await;
     router.shards.fail_next(&[Fault::Overloaded; 3]);
     client.post("/api/v2/insert", "once").await.is(200, "Inserted 4 bytes");

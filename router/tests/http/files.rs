@@ -38,8 +38,7 @@ fn noise(length: usize) -> Vec<u8> {
 
 #[tokio::test]
 async fn any_bytes_come_back_and_only_valid_texts_become_texts() {
-    let router = Router::start().await;
-    let will = router.client(WILL);
+    let (_router, will) = Router::with_client(WILL).await;
     for (path, declared, bytes, expected) in [
         ("a/p.png", "application/x-www-form-urlencoded", PNG, Some("image/png")),
         ("a/p.bin", "", PNG, Some("application/octet-stream")),
@@ -69,8 +68,7 @@ async fn any_bytes_come_back_and_only_valid_texts_become_texts() {
 
 #[tokio::test]
 async fn invalid_uploads_change_nothing() {
-    let router = Router::start().await;
-    let will = router.client(WILL);
+    let (router, will) = Router::with_client(WILL).await;
     for (client, path, status, message) in [
         (router.client(WILL), "a/p?media_type=png", 400, "like image/png"),
         (router.client(WILL), "a/p?mediatype=image/png", 400, "unknown parameter"),
@@ -124,8 +122,7 @@ async fn ranges_are_read_across_parts_and_from_earlier_versions() {
 
 #[tokio::test]
 async fn no_download_can_run_as_a_page() {
-    let router = Router::start().await;
-    let will = router.client(WILL);
+    let (_router, will) = Router::with_client(WILL).await;
     for (path, query, disposition) in [
         ("w/a.html", "", "attachment; filename*=UTF-8''a.html"),
         ("w/a.svg", "", "attachment; filename*=UTF-8''a.svg"),
@@ -142,8 +139,7 @@ async fn no_download_can_run_as_a_page() {
 
 #[tokio::test]
 async fn endpoints_for_texts_refuse_or_omit_files() {
-    let router = Router::start().await;
-    let will = router.client(WILL);
+    let (_router, will) = Router::with_client(WILL).await;
     post(&will, "write/1.1.1/1.1.1/1.1.1", "one").await;
     put(&will, "a/p.png", PNG).await;
     put(&will, "a/q.png", b"").await;
@@ -279,8 +275,7 @@ async fn an_idempotency_key_covers_the_media_type() {
 
 #[tokio::test]
 async fn a_search_finds_names_and_never_bytes() {
-    let router = Router::start().await;
-    let will = router.client(WILL);
+    let (_router, will) = Router::with_client(WILL).await;
     put(&will, "album/brown%20horse.png", PNG).await;
     // The second round has a tenant that is large enough for an index.
     for large in [&b"secret \xff"[..], &b"secret \xff ".repeat(200_000)] {
@@ -298,8 +293,7 @@ async fn a_search_finds_names_and_never_bytes() {
 
 #[tokio::test]
 async fn agents_see_pictures() {
-    let router = Router::start().await;
-    let will = router.client(WILL);
+    let (_router, will) = Router::with_client(WILL).await;
     put(&will, "a/p.png", PNG).await;
     put(&will, "a/p.pdf", PNG).await;
     let ask = async |method, params| crate::mcp::ask(&will, method, params).await.json();

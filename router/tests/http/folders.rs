@@ -1,18 +1,16 @@
 //! Moving, copying, deleting and restoring many scrolls, and reading a tenant as it was.
 
-use http::Method;
 use ranch_proto::limit::{Limit, lower_on_this_thread};
 use serde_json::{Value, json};
 
-use crate::support::{ADMIN, Client, Fault, READER, Router, WILL, send, succeed};
+use crate::support::{Client, Fault, READER, Router, WILL, send, succeed};
 
 const NOTES: [&str; 5] =
     ["2.1.1/1.1.1/1.1.1", "notes", "notes/deep/plan", "notes/todo", "notes2/todo"];
 
 /// A router with [`NOTES`] at revisions 1 to 5. The text of each is its address.
 pub async fn filled() -> (Router, Client) {
-    let router = Router::start().await;
-    let client = router.client(WILL);
+    let (router, client) = Router::with_client(WILL).await;
     for path in NOTES {
         succeed(&client, &format!("POST write/{path} {path}")).await;
     }
@@ -116,8 +114,7 @@ async fn only_reads_take_a_moment() {
 async fn retention_is_a_setting_of_the_tenant() {
     let (router, client) = filled().await;
     let patch = async |history_s: Value| {
-        let (admin, body) = (router.client(ADMIN), json!({ "history_s": history_s }).to_string());
-        admin.send(Method::PATCH, "/api/v2/admin/tenants/will", body).await
+        router.patch_tenant("will", json!({ "history_s": history_s })).await
     };
     for invalid in [json!(-1), json!(1.5), json!("7d"), json!(315_360_001)] {
         assert_eq!(patch(invalid).await.status, 400);
@@ -135,8 +132,7 @@ async fn retention_is_a_setting_of_the_tenant() {
 
 #[tokio::test]
 async fn a_deletion_at_the_source_of_a_move_does_not_hide_that_a_version_is_erased() {
-    let router = Router::start().await;
-    let client = router.client(WILL);
+    let (_router, client) = Router::with_client(WILL).await;
     for request in [
         "POST write/target secret",
         "POST write/source first",

@@ -147,8 +147,7 @@ fn target(asked: &FuzzRequest) -> String {
 
 #[tokio::test]
 async fn no_request_breaks_the_router() {
-    let router = Router::start().await;
-    let plain = router.client(WILL);
+    let (router, plain) = Router::with_client(WILL).await;
     let json = plain.with("accept", "application/json");
     let mut runner = TestRunner::default();
     let mut accepted = 0;

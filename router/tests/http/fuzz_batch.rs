@@ -77,8 +77,7 @@ fn document() -> impl Strategy<Value = Vec<u8>> {
 
 #[tokio::test]
 async fn a_batch_has_a_result_for_each_operation_or_no_effect() {
-    let router = Router::start().await;
-    let client = router.client(WILL);
+    let (_router, client) = Router::with_client(WILL).await;
     let mut runner = TestRunner::default();
     let mut executed = 0;
     for _ in 0..BATCHES {

@@ -6,8 +6,7 @@ use crate::support::{READER, Router, WILL};
 
 /// A router with a scroll that was written, extended and deleted.
 async fn edited() -> Router {
-    let router = Router::start().await;
-    let client = router.client(WILL);
+    let (router, client) = Router::with_client(WILL).await;
     client.post("/api/v2/write/notes/todo", "hay").await.is(200, "Updated 3 bytes");
     client.post("/api/v2/insert?c=notes/todo", " and oats").await.is(200, "Inserted 9 bytes");
     client.post("/api/v2/write/notes/other", "x").await.is(200, "Updated 1 bytes");
@@ -75,8 +74,7 @@ async fn a_restore_is_recognized_in_a_retry_after_its_version_is_gone() {
 
 #[tokio::test]
 async fn a_large_text_is_restored_whole() {
-    let router = Router::start().await;
-    let client = router.client(WILL);
+    let (_router, client) = Router::with_client(WILL).await;
     let text = "0123456789".repeat(300_000);
     client.post("/api/v2/write/a/b", text.clone()).await.is(200, "Updated 3000000 bytes");
     client.post("/api/v2/write/a/b", "short").await.is(200, "Updated 5 bytes");
@@ -131,8 +129,7 @@ async fn endpoints_without_earlier_versions_reject_at() {
 
 #[tokio::test]
 async fn a_scroll_that_was_replaced_by_its_copy_has_the_same_versions_in_pages_of_any_size() {
-    let router = Router::start().await;
-    let client = router.client(WILL);
+    let (_router, client) = Router::with_client(WILL).await;
     for (request, body) in [
         ("write/plan", "hay"),
         ("copy?from=plan&to=draft", ""),

@@ -1,6 +1,5 @@
 //! Home zones of tenants, through the API and the tenants file.
 
-use http::Method;
 use ranch_proto::schema::{MoveReason, NodeRecord, TenantRecord, record::Entity};
 use ranch_proto::{NodeId, Shards as _};
 use serde_json::{Value, json};
@@ -18,8 +17,7 @@ async fn with_zones() -> Router {
 }
 
 async fn set_zone(router: &Router, zone: Value) -> (u16, String) {
-    let body = json!({ "home_zone": zone }).to_string();
-    let reply = router.client(ADMIN).send(Method::PATCH, "/api/v2/admin/tenants/will", body).await;
+    let reply = router.patch_tenant("will", json!({ "home_zone": zone })).await;
     (reply.status.as_u16(), reply.text().to_owned())
 }
 

@@ -21,8 +21,7 @@ async fn without_a_valid_key_every_path_is_401() {
 
 #[tokio::test]
 async fn a_key_is_accepted_in_several_headers() {
-    let router = Router::start().await;
-    let anonymous = router.client("");
+    let (_router, anonymous) = Router::with_client("").await;
     for (name, value) in [
         ("authorization", format!("Bearer {WILL}")),
         ("authorization", format!("bearer {WILL}")),
@@ -41,43 +40,22 @@ async fn a_key_is_accepted_in_several_headers() {
 #[tokio::test]
 async fn roles_decide_what_is_allowed() {
     let router = Router::start().await;
+    let disabled = "Forbidden: this tenant is disabled";
+    let no_tenant = "Forbidden: with the admin key, name a tenant with ?tenant=ID";
+    let other_tenant = "Forbidden: this key is not of the tenant named";
     let table = [
         (READER, Method::GET, "/api/v2/select", 200, ""),
         (READER, Method::GET, "/api/v2/insert?s=x", 403, "Forbidden: this key may only read"),
         (READER, Method::DELETE, "/api/v2/delete/a/b", 403, "Forbidden: this key may only read"),
-        (GONE, Method::GET, "/api/v2/select", 403, "Forbidden: this tenant is disabled"),
-        (
-            ADMIN,
-            Method::GET,
-            "/api/v2/select",
-            403,
-            "Forbidden: with the admin key, name a tenant with ?tenant=ID",
-        ),
+        (GONE, Method::GET, "/api/v2/select", 403, disabled),
+        (ADMIN, Method::GET, "/api/v2/select", 403, no_tenant),
         (ADMIN, Method::GET, "/api/v2/select?tenant=will", 200, ""),
         (ADMIN, Method::POST, "/api/v2/insert?tenant=will&s=x", 200, "Inserted 1 bytes"),
         (ADMIN, Method::GET, "/api/v2/select?tenant=nobody", 404, "no tenant \"nobody\""),
-        (
-            ADMIN,
-            Method::GET,
-            "/api/v2/select?tenant=gone",
-            403,
-            "Forbidden: this tenant is disabled",
-        ),
+        (ADMIN, Method::GET, "/api/v2/select?tenant=gone", 403, disabled),
         (WILL, Method::GET, "/api/v2/select?tenant=will", 200, "x"),
-        (
-            WILL,
-            Method::GET,
-            "/api/v2/select?tenant=ann",
-            403,
-            "Forbidden: this key is not of the tenant named",
-        ),
-        (
-            WILL,
-            Method::GET,
-            "/api/v2/select?tenant=nobody",
-            403,
-            "Forbidden: this key is not of the tenant named",
-        ),
+        (WILL, Method::GET, "/api/v2/select?tenant=ann", 403, other_tenant),
+        (WILL, Method::GET, "/api/v2/select?tenant=nobody", 403, other_tenant),
         (WILL, Method::GET, "/api/v2/nothing", 404, "Not Found"),
         (WILL, Method::GET, "/api/v2/selects", 404, "Not Found"),
         (ADMIN, Method::GET, "/nothing", 404, "Not Found"),

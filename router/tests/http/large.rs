@@ -16,8 +16,7 @@ fn text() -> String {
 
 #[tokio::test]
 async fn large_scrolls_are_written_and_read_in_parts() {
-    let router = Router::start().await;
-    let client = router.client(WILL);
+    let (router, client) = Router::with_client(WILL).await;
     let (path, text) = (format!("/api/v2/write/{A}"), text());
     router.learn_leaders().await;
     client.post(&path, text.clone()).await.is(200, &format!("Updated {} bytes", text.len()));
@@ -55,8 +54,7 @@ async fn large_scrolls_are_written_and_read_in_parts() {
 
 #[tokio::test]
 async fn an_upload_survives_failures_and_is_applied_once() {
-    let router = Router::start().await;
-    let client = router.client(WILL);
+    let (router, client) = Router::with_client(WILL).await;
     let path = format!("/api/v2/insert?c={A}");
     for faults in [
         [Fault::LostAnswer, Fault::NotLeader(Some(1)), Fault::Unavailable],
@@ -84,8 +82,7 @@ async fn an_upload_survives_failures_and_is_applied_once() {
 
 #[tokio::test]
 async fn a_text_that_changes_while_it_is_read_is_read_again() {
-    let router = Router::start().await;
-    let client = router.client(WILL);
+    let (router, client) = Router::with_client(WILL).await;
     let path = format!("/api/v2/write/{A}");
     client.post(&path, text()).await;
     let other = "other".repeat(400_000);
@@ -104,8 +101,7 @@ async fn a_text_that_changes_while_it_is_read_is_read_again() {
 
 #[tokio::test]
 async fn large_texts_are_escaped_piece_by_piece() {
-    let router = Router::start().await;
-    let client = router.client(WILL);
+    let (_router, client) = Router::with_client(WILL).await;
     let text = "\"€\u{2}\n".repeat(300_000);
     client.post(&format!("/api/v2/write/{A}"), text.clone()).await;
     let batch = json!({"ops": [{"op": "read", "c": A}]}).to_string();
@@ -121,8 +117,7 @@ async fn large_texts_are_escaped_piece_by_piece() {
 
 #[tokio::test]
 async fn toc_shows_whole_first_lines() {
-    let router = Router::start().await;
-    let client = router.client(WILL);
+    let (_router, client) = Router::with_client(WILL).await;
     let long = "x".repeat(700);
     client.post("/api/v2/update?c=1.1.1/1.1.1/1.1.1", format!("{long}\nmore")).await;
     client.post("/api/v2/update?c=1.1.1/1.1.1/1.1.2", long.clone()).await;

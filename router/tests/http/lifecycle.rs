@@ -7,8 +7,7 @@ use crate::support::{ADMIN, Router, WILL};
 
 #[tokio::test]
 async fn a_node_is_drained_by_number_or_name_and_undrained() {
-    let router = Router::start().await;
-    let admin = router.client(ADMIN);
+    let (router, admin) = Router::with_client(ADMIN).await;
     let drained = admin.post("/api/v2/admin/cluster/nodes/2/drain", "").await;
     let expected = serde_json::json!({
         "id": 2, "name": "node2", "draining": true, "leaving": false, "leads": 0,
@@ -27,8 +26,7 @@ async fn a_node_is_drained_by_number_or_name_and_undrained() {
 
 #[tokio::test]
 async fn leadership_is_transferred_or_the_reason_is_given() {
-    let router = Router::start().await;
-    let admin = router.client(ADMIN);
+    let (_router, admin) = Router::with_client(ADMIN).await;
     let at = "/api/v2/admin/cluster/shards/1/transfer";
     for (path, body, leader) in [
         (at.to_owned(), "", 2),

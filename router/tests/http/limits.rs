@@ -36,8 +36,7 @@ async fn counts(router: &Router, expected: &[&str]) {
 
 #[tokio::test]
 async fn each_answered_call_is_counted_once_by_its_verb() {
-    let router = Router::start().await;
-    let will = router.client(WILL);
+    let (router, will) = Router::with_client(WILL).await;
     will.post(&format!("/api/v2/insert?{AT}"), "x").await.is(200, "Inserted 1 bytes");
     will.get(&format!("/api/v2/select?{AT}")).await.is(200, "x");
     will.get("/api/v2/read/1.1.1/1.1.1/1.1.1").await.is(200, "x");
@@ -52,8 +51,7 @@ async fn each_answered_call_is_counted_once_by_its_verb() {
 
 #[tokio::test]
 async fn calls_without_a_leader_are_counted_within_seconds() {
-    let router = Router::start().await;
-    let will = router.client(WILL);
+    let (router, will) = Router::with_client(WILL).await;
     will.get("/api/v2/version").await;
     will.get("/api/v2/load?p=x").await.is(200, "Loaded x.phext");
     will.get("/api/v2/select?consistency=stale").await.is(200, "");

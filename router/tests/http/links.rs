@@ -26,8 +26,7 @@ const AFTER: [(&str, &str); 4] = [
 
 /// A router with [`BEFORE`] at revisions 1 to 4.
 async fn filled() -> (Router, Client) {
-    let router = Router::start().await;
-    let client = router.client(WILL);
+    let (router, client) = Router::with_client(WILL).await;
     write(&client, BEFORE).await;
     (router, client)
 }
@@ -352,8 +351,7 @@ async fn a_move_updates_canvases_and_bases_of_its_own_vault_or_names_them() {
         ("work/Map.canvas", new_canvas.as_str()),
         ("work/Sale.md", "[hay](b/Hay.md)"),
     ];
-    let router = Router::start().await;
-    let client = router.client(WILL);
+    let (_router, client) = Router::with_client(WILL).await;
     write(&client, staying.into_iter().chain(before)).await;
     for path in ["home/Wide.canvas", "work/Wide.canvas"] {
         let url = format!("/api/v2/files/{path}");

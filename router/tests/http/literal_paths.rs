@@ -15,8 +15,7 @@ const LIBRARY: &str = "1.2.3/1.1.1/1.1.1";
 
 /// A router with scrolls whose texts are their addresses, written at a cluster version.
 async fn with_scrolls(version: u32, addresses: &[&str]) -> (Router, Client) {
-    let router = Router::start().await;
-    let client = router.client(WILL);
+    let (router, client) = Router::with_client(WILL).await;
     for address in addresses {
         if version < LITERAL {
             write_at_version(&router, version, address, address).await;

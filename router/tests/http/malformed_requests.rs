@@ -148,8 +148,7 @@ async fn expect_continue_is_answered_before_the_body() {
 
 #[tokio::test]
 async fn a_proxy_that_uses_http_1_0_gets_http_1_0() {
-    let router = Router::start().await;
-    let client = router.client(WILL);
+    let (router, client) = Router::with_client(WILL).await;
     for scroll in 1..=10 {
         client.post(&format!("/api/v2/update?c=1.1.1/1.1.1/1.1.{scroll}"), "text").await;
     }

@@ -3,12 +3,10 @@
 use std::time::Duration;
 
 use http::Method;
-use http_body_util::BodyExt;
-use hyper::body::Incoming;
 use ranch_router::Options;
 use serde_json::{Value, json};
 
-use crate::support::client::Reply;
+use crate::support::client::{EventStream, Reply};
 use crate::support::{Client, Fault, READER, Router, TINY, Trigger, WILL};
 
 const PATH: &str = "/mcp";
@@ -70,8 +68,7 @@ async fn read_in_parts(client: &Client, mut arguments: Value) -> String {
 
 #[tokio::test]
 async fn clients_of_all_versions_find_the_tools() {
-    let router = Router::start().await;
-    let client = router.client(WILL);
+    let (router, client) = Router::with_client(WILL).await;
     let hello = json!({"protocolVersion": "2025-06-18", "capabilities": {}, "clientInfo": {}});
     let hello = ask(&client, "initialize", hello).await.json();
     assert_eq!(hello["id"], 7);
@@ -116,8 +113,7 @@ async fn clients_of_all_versions_find_the_tools() {
 
 #[tokio::test]
 async fn lists_reject_a_cursor_that_they_have_not_sent() {
-    let router = Router::start().await;
-    let client = router.client(WILL);
+    let (_router, client) = Router::with_client(WILL).await;
     for method in ["tools/list", "resources/list", "resources/templates/list"] {
         for cursor in [json!("page-2"), json!(""), json!(7)] {
             let params = json!({ "cursor": cursor });
@@ -133,8 +129,7 @@ async fn lists_reject_a_cursor_that_they_have_not_sent() {
 
 #[tokio::test]
 async fn folders_are_moved_deleted_and_restored() {
-    let router = Router::start().await;
-    let client = router.client(WILL);
+    let (router, client) = Router::with_client(WILL).await;
     answer_of(&client, "write_scroll", json!({"coordinate": "a/todo", "text": "hay"})).await;
     answer_of(&client, "move_scrolls", json!({"from": "a/", "to": "b/"})).await;
     let copying = json!({"from": "b/", "to": "c/", "copy": true});
@@ -151,8 +146,7 @@ async fn folders_are_moved_deleted_and_restored() {
 
 #[tokio::test]
 async fn scrolls_are_written_appended_edited_and_read() {
-    let router = Router::start().await;
-    let client = router.client(WILL);
+    let (_router, client) = Router::with_client(WILL).await;
     let todo = |more: Value| {
         let mut arguments = json!({"phext": "plans", "coordinate": "notes/todo"});
         arguments.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
@@ -192,8 +186,7 @@ async fn scrolls_are_written_appended_edited_and_read() {
 
 #[tokio::test]
 async fn agents_cannot_store_keys() {
-    let router = Router::start().await;
-    let client = router.client(WILL);
+    let (_router, client) = Router::with_client(WILL).await;
     let harmless = format!("RANCH_KEY=pmb-v1-...\n{}", "ab".repeat(32));
     answer_of(&client, "write_scroll", json!({"coordinate": "a.md", "text": harmless})).await;
     let text = format!("{}\nkey: {READER}", "long ".repeat(50_000));
@@ -214,8 +207,7 @@ async fn agents_cannot_store_keys() {
 
 #[tokio::test]
 async fn arguments_are_accepted_as_models_send_them() {
-    let router = Router::start().await;
-    let client = router.client(WILL);
+    let (_router, client) = Router::with_client(WILL).await;
     let write = json!({"phext": "", "coordinate": "a", "text": "hay\r\noats", "if_revision": "0"});
     answer_of(&client, "write_scroll", write.clone()).await;
     assert!(refusal_of(&client, "write_scroll", write).await.contains("has changed"));
@@ -239,8 +231,7 @@ async fn arguments_are_accepted_as_models_send_them() {
 
 #[tokio::test]
 async fn a_request_that_contradicts_its_headers_is_not_executed() {
-    let router = Router::start().await;
-    let client = router.client(WILL);
+    let (_router, client) = Router::with_client(WILL).await;
     let reading = client.with("mcp-method", "tools/call").with("mcp-name", "read_scroll");
     let modern = reading.with("mcp-protocol-version", "2026-07-28");
     let legacy = json!({"io.modelcontextprotocol/protocolVersion": "2025-11-25"});
@@ -255,8 +246,7 @@ async fn a_request_that_contradicts_its_headers_is_not_executed() {
 
 #[tokio::test]
 async fn scrolls_are_found_by_their_text() {
-    let router = Router::start().await;
-    let client = router.client(WILL);
+    let (_router, client) = Router::with_client(WILL).await;
     for (path, text) in [("a", "Feed the horses"), ("b", "Buy hay"), ("c", "A horse race")] {
         client.post(&format!("/api/v2/write/{path}?p=plans"), text).await;
     }
@@ -281,8 +271,7 @@ async fn scrolls_are_found_by_their_text() {
 
 #[tokio::test]
 async fn a_conflict_answers_the_current_text() {
-    let router = Router::start().await;
-    let client = router.client(WILL);
+    let (_router, client) = Router::with_client(WILL).await;
     let write = |text: &str, revision: u64| {
         let mut arguments = json!({"coordinate": "plan", "text": text});
         arguments["if_revision"] = revision.into();
@@ -313,8 +302,7 @@ async fn a_conflict_answers_the_current_text() {
 
 #[tokio::test]
 async fn an_edit_keeps_what_others_write_meanwhile() {
-    let router = Router::start().await;
-    let client = router.client(WILL);
+    let (router, client) = Router::with_client(WILL).await;
     let text = format!("mine {}", "x".repeat(1 << 20));
     client.post("/api/v2/write/plan", text).await;
     // Somebody replaces the text while the edit reads it.
@@ -326,8 +314,7 @@ async fn an_edit_keeps_what_others_write_meanwhile() {
 
 #[tokio::test]
 async fn long_texts_and_lists_come_in_parts() {
-    let router = Router::start().await;
-    let client = router.client(WILL);
+    let (_router, client) = Router::with_client(WILL).await;
     // Parts end within characters, and one of them at the end of a row.
     let text = "aäöü€\n".repeat(100_000);
     client.post("/api/v2/write/long", text.clone()).await;
@@ -352,8 +339,7 @@ async fn long_texts_and_lists_come_in_parts() {
 
 #[tokio::test]
 async fn earlier_versions_are_listed_and_read() {
-    let router = Router::start().await;
-    let client = router.client(WILL);
+    let (_router, client) = Router::with_client(WILL).await;
     let text = "aäöü€\n".repeat(100_000);
     client.post("/api/v2/write/plan", text.clone()).await;
     client.post("/api/v2/insert?c=plan", "more").await;
@@ -382,8 +368,7 @@ async fn changes(client: &Client, arguments: Value) -> Vec<u64> {
 
 #[tokio::test]
 async fn agents_follow_what_others_change() {
-    let router = Router::start().await;
-    let client = router.client(WILL);
+    let (router, client) = Router::with_client(WILL).await;
     assert!(changes(&client, json!({})).await.is_empty());
     for number in 1..=60 {
         let path = if number % 20 == 0 { "log" } else { "notes" };
@@ -420,8 +405,7 @@ async fn agents_follow_what_others_change() {
 
 #[tokio::test]
 async fn agents_continue_a_listing_after_forgotten_deletions() {
-    let router = Router::start().await;
-    let client = router.client(WILL);
+    let (router, client) = Router::with_client(WILL).await;
     let ops = (1..=600).map(|n| json!({"op": "write", "c": format!("notes/{n}"), "text": "a"}));
     let batch = json!({"ops": ops.collect::<Vec<_>>()}).to_string();
     assert_eq!(client.post("/api/v2/batch", batch).await.status.as_u16(), 200);
@@ -439,35 +423,21 @@ async fn agents_continue_a_listing_after_forgotten_deletions() {
 }
 
 /// A stream of notifications.
-struct Stream {
-    body: Incoming,
-    rest: String,
-}
+struct Stream(EventStream);
 
 impl Stream {
     async fn open(client: &Client, method: Method, body: &Value) -> Self {
         let body = if method == Method::GET { String::new() } else { body.to_string() };
-        let answer = client.begin(method, PATH, body).await.unwrap();
-        assert_eq!(answer.status().as_u16(), 200);
-        assert_eq!(answer.headers()["content-type"], "text/event-stream");
-        Self { body: answer.into_body(), rest: String::new() }
+        Self(EventStream::open(client, method, PATH, body).await)
     }
 
     /// The id and the data of the next event; `None` at the end.
     async fn next(&mut self) -> Option<(String, Value)> {
-        loop {
-            if let Some((event, _)) = self.rest.split_once("\n\n") {
-                let field = |name| event.lines().find_map(|line| line.strip_prefix(name));
-                let id = field("id: ").unwrap_or_default().to_owned();
-                let data = field("data:").unwrap_or_default().to_owned();
-                let end = event.len() + 2;
-                self.rest.drain(..end);
-                return Some((id, serde_json::from_str(&data).unwrap_or_default()));
-            }
-            let frame = tokio::time::timeout(Duration::from_secs(9), self.body.frame()).await;
-            let piece = frame.unwrap()?.unwrap().into_data().unwrap();
-            self.rest.push_str(std::str::from_utf8(&piece).unwrap());
-        }
+        let event = self.0.next(Duration::from_secs(9)).await?;
+        let field = |name| event.lines().find_map(|line| line.strip_prefix(name));
+        let id = field("id: ").unwrap_or_default().to_owned();
+        let data = field("data:").unwrap_or_default().to_owned();
+        Some((id, serde_json::from_str(&data).unwrap_or_default()))
     }
 }
 
@@ -562,8 +532,7 @@ async fn older_clients_subscribe_in_a_session() {
 
 #[tokio::test]
 async fn agents_learn_what_is_wrong() {
-    let router = Router::start().await;
-    let client = router.client(WILL);
+    let (router, client) = Router::with_client(WILL).await;
     for (tool, arguments, message) in [
         ("read_scroll", json!({}), "missing field `coordinate`"),
         ("read_scroll", json!({"coordinate": "a", "line": 1}), "unknown field `line`"),
@@ -604,8 +573,7 @@ async fn agents_learn_what_is_wrong() {
 
 #[tokio::test]
 async fn resources_are_phexts_and_scrolls() {
-    let router = Router::start().await;
-    let client = router.client(WILL);
+    let (_router, client) = Router::with_client(WILL).await;
     client.post("/api/v2/write/t%C3%B6do%20list?p=my%20plans", "oats").await;
     let listed = ask(&client, "resources/list", json!({})).await.json();
     let uris = listed["result"]["resources"].as_array().unwrap().iter();

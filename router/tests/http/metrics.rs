@@ -18,8 +18,7 @@ fn value(text: &str, metric: &str) -> Option<f64> {
 
 #[tokio::test]
 async fn tenants_storage_and_calls_under_the_names_of_sq() {
-    let router = Router::start().await;
-    let will = router.client(WILL);
+    let (router, will) = Router::with_client(WILL).await;
     for _ in 0..3 {
         will.post(&format!("/api/v2/insert?{AT}"), "x").await.is(200, "Inserted 1 bytes");
     }

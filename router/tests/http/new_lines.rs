@@ -43,8 +43,7 @@ async fn long_texts_and_large_batches_begin_new_lines() {
 
 #[tokio::test]
 async fn a_new_line_is_a_part_of_the_request() {
-    let router = Router::start().await;
-    let client = router.client(WILL);
+    let (_router, client) = Router::with_client(WILL).await;
     let write = json!({"op": "write", "c": "todo", "text": "a", "new_line": true});
     assert_eq!(batch(&client, &[write]).await, 400);
     let keyed = client.with("idempotency-key", "first");

@@ -25,8 +25,7 @@ const PATHS: [(&str, &str); 14] = [
 
 #[tokio::test]
 async fn every_path_has_a_scroll_of_its_own() {
-    let router = Router::start().await;
-    let client = router.client(WILL);
+    let (_router, client) = Router::with_client(WILL).await;
     for (path, shown) in PATHS {
         let written = client.send(Method::PUT, &format!("/api/v2/write/{path}"), shown).await;
         assert_eq!(written.status, 200, "{path}: {}", written.text());
@@ -82,8 +81,7 @@ async fn a_list_continues_after_any_path() {
 
 #[tokio::test]
 async fn writes_say_where_paths_are_stored() {
-    let router = Router::start().await;
-    let client = router.client(WILL);
+    let (_router, client) = Router::with_client(WILL).await;
     for (path, stored_at) in [
         ("notes/todo", "will.1.1/notes.todo.1/1.1.1"),
         ("issue/7", "will.1.1/issue.7.1/1.1.1"),
@@ -101,8 +99,7 @@ async fn writes_say_where_paths_are_stored() {
 
 #[tokio::test]
 async fn a_folder_with_paths_and_named_coordinates_is_counted_once() {
-    let router = Router::start().await;
-    let client = router.client(WILL);
+    let (_router, client) = Router::with_client(WILL).await;
     for scroll in ["agent.1.1/x", "notes/todo", "agent.1.1/notes.x.1/1.1.1"] {
         let written = client.send(Method::PUT, &format!("/api/v2/write/{scroll}"), "hay").await;
         assert_eq!(written.status, 200, "{scroll}: {}", written.text());

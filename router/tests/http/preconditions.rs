@@ -18,8 +18,7 @@ fn with(client: &Client, headers: Headers<'_>) -> Client {
 /// The headers are false for the scroll `will`. A new route fails this test if it ignores one.
 #[tokio::test]
 async fn no_route_ignores_a_false_precondition() {
-    let router = Router::start().await;
-    let will = router.client(WILL);
+    let (router, will) = Router::with_client(WILL).await;
     succeed(&will, "PUT write/will hay").await;
     let mut requests = router.operations().await;
     requests.push(Described { method: Method::POST, path: "/mcp".into(), parameters: Vec::new() });
@@ -71,8 +70,7 @@ async fn conditions_that_hold_without_an_entity_tag_are_accepted() {
 
 #[tokio::test]
 async fn conditions_of_writes() {
-    let router = Router::start().await;
-    let will = router.client(WILL);
+    let (router, will) = Router::with_client(WILL).await;
     let too_many = ["\"#\""; 17].join(",");
     // `#` stands for the current revision.
     let cases: &[(Headers<'_>, u16)] = &[
@@ -141,8 +139,7 @@ async fn a_wildcard_requires_a_scroll_and_applies_each_write_once() {
 
 #[tokio::test]
 async fn conditions_of_reads() {
-    let router = Router::start().await;
-    let will = router.client(WILL);
+    let (_router, will) = Router::with_client(WILL).await;
     succeed(&will, "PUT write/a?mtime_ms=1000 hay").await;
     let read = succeed(&will, "GET read/a").await;
     let modified = read.header("last-modified");
@@ -186,8 +183,7 @@ async fn conditions_of_reads() {
 
 #[tokio::test]
 async fn a_date_does_not_hide_a_change_within_its_second() {
-    let router = Router::start().await;
-    let will = router.client(WILL);
+    let (router, will) = Router::with_client(WILL).await;
     succeed(&will, "PUT write/a hay").await;
     let modified = succeed(&will, "HEAD read/a").await.header("last-modified").to_owned();
     succeed(&will, "PUT write/a oats").await;
@@ -204,8 +200,7 @@ async fn a_date_does_not_hide_a_change_within_its_second() {
 
 #[tokio::test]
 async fn a_condition_holds_for_the_text_that_is_sent() {
-    let router = Router::start().await;
-    let will = router.client(WILL);
+    let (router, will) = Router::with_client(WILL).await;
     let written = succeed(&will, &format!("PUT write/a {}", "hay ".repeat(600_000))).await;
     router.shards.fail_at(Trigger::Part, &[Fault::Replace("oats")]);
     let client = will.with("if-match", written.header("x-ranch-revision"));
@@ -214,8 +209,7 @@ async fn a_condition_holds_for_the_text_that_is_sent() {
 
 #[tokio::test]
 async fn files_of_the_explorer_have_preconditions() {
-    let router = Router::start().await;
-    let browser = router.client("");
+    let (_router, browser) = Router::with_client("").await;
     let file = browser.get("/main.js").await;
     let compressed = format!("{}-gzip\"", file.header("etag").trim_end_matches('"'));
     for (name, value, status) in [

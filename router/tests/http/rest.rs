@@ -7,8 +7,7 @@ use crate::support::{ANN, Router, WILL};
 
 #[tokio::test]
 async fn reading_writing_and_deleting_by_path() {
-    let router = Router::start().await;
-    let client = router.client(WILL);
+    let (_router, client) = Router::with_client(WILL).await;
     client.get("/api/v2/read/1.1.1/1.1.1/1.1.1").await.is(404, "no scroll at 1.1.1/1.1.1/1.1.1");
     client.post("/api/v2/write/1.1.1/1.1.1/1.1.1", "a").await.is(200, "Updated 1 bytes");
     let put = client.send(Method::PUT, "/api/v2/write/1.1.1;1.1.1;1.1.1", "ab").await;
@@ -36,8 +35,7 @@ async fn reading_writing_and_deleting_by_path() {
 
 #[tokio::test]
 async fn a_write_whose_condition_fails_has_no_effect() {
-    let router = Router::start().await;
-    let client = router.client(WILL);
+    let (_router, client) = Router::with_client(WILL).await;
     let path = "/api/v2/write/notes/todo";
     let absent = client.with("if-none-match", "*");
     absent.post(path, "a").await.is(200, "Updated 1 bytes");
@@ -135,8 +133,7 @@ async fn lists_as_json_name_the_next_page() {
 
 #[tokio::test]
 async fn a_stale_read_is_marked_and_served_by_any_replica() {
-    let router = Router::start().await;
-    let client = router.client(WILL);
+    let (router, client) = Router::with_client(WILL).await;
     client.post("/api/v2/update", "a").await.is(200, "Updated 1 bytes");
     router.shards.take_calls();
     for path in ["select?x", "read/1.1.1/1.1.1/1.1.1?x", "get?x", "toc?x", "list?x", "status?x"] {

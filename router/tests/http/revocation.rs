@@ -52,8 +52,7 @@ async fn wait_for_call(router: &Router) {
 
 #[tokio::test]
 async fn admin_keys_are_added_listed_and_revoked() {
-    let router = Router::start().await;
-    let admin = router.client(ADMIN);
+    let (router, admin) = Router::with_client(ADMIN).await;
     let made = admin.post(KEYS, r#"{"label":"May"}"#).await;
     assert_eq!(made.status, 201, "{}", made.text());
     let made = made.json();

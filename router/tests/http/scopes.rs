@@ -54,8 +54,7 @@ async fn a_scope_is_listed_as_it_was_given() {
 
 #[tokio::test]
 async fn an_invalid_scope_is_named_and_creates_no_key() {
-    let router = Router::start().await;
-    let admin = router.client(ADMIN);
+    let (_router, admin) = Router::with_client(ADMIN).await;
     let before = admin.get(KEYS).await.json();
     let rule = json!({"in": "a/"});
     for (body, expected) in [
@@ -202,8 +201,7 @@ async fn watchers_with_different_scopes_share_one_reader() {
 /// Before exact paths, `agents/anna/1` and `agents/anna` were one scroll.
 #[tokio::test]
 async fn a_path_does_not_lead_to_a_shared_scroll_outside_the_scope() {
-    let router = Router::start().await;
-    let will = router.client(WILL);
+    let (router, will) = Router::with_client(WILL).await;
     write_at_version(&router, Feature::ExactPaths.since() - 1, "agents/anna", "outside").await;
     succeed(&will, "PUT write/other/a x").await;
     will.get("/api/v2/read/agents/anna/1").await.is(200, "outside");

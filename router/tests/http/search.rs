@@ -1,9 +1,8 @@
 //! `search`: its parameters, and the form of results and errors.
 
-use http::Method;
 use serde_json::{Value, json};
 
-use crate::support::{ADMIN, ANN, READER, Router, WILL};
+use crate::support::{ANN, READER, Router, WILL};
 
 async fn filled() -> Router {
     let router = Router::start().await;
@@ -93,8 +92,7 @@ async fn search(router: &Router, query: &str) -> Value {
 }
 
 async fn set_language(router: &Router, language: Value) -> (u16, Value) {
-    let (admin, body) = (router.client(ADMIN), json!({"language": language}).to_string());
-    let reply = admin.send(Method::PATCH, "/api/v2/admin/tenants/will", body).await;
+    let reply = router.patch_tenant("will", json!({"language": language})).await;
     (reply.status.as_u16(), reply.json()["language"].clone())
 }
 
@@ -159,9 +157,7 @@ async fn the_language_comes_from_the_request_or_the_tenant() {
 async fn embeddings_are_turned_on_and_off() {
     let router = filled().await;
     let set = async |is_on: bool| {
-        let body = json!({"embeddings": is_on}).to_string();
-        let reply =
-            router.client(ADMIN).send(Method::PATCH, "/api/v2/admin/tenants/will", body).await;
+        let reply = router.patch_tenant("will", json!({"embeddings": is_on})).await;
         (reply.status.as_u16(), reply.json()["embeddings"].clone())
     };
     assert_eq!(set(true).await, (200, json!(true)));
@@ -173,9 +169,7 @@ async fn embeddings_are_turned_on_and_off() {
 async fn exclusions_are_validated() {
     let router = filled().await;
     let set = async |field: &str, rules: Value| {
-        let body = json!({field: rules}).to_string();
-        let reply =
-            router.client(ADMIN).send(Method::PATCH, "/api/v2/admin/tenants/will", body).await;
+        let reply = router.patch_tenant("will", json!({field: rules})).await;
         (reply.status.as_u16(), reply.json()["embeddings_exclude"].clone())
     };
     let (add, remove) = ("embeddings_exclude", "embeddings_include");

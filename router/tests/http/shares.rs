@@ -226,8 +226,7 @@ async fn limits_on_calls_are_checked_before_a_large_body_has_arrived() {
 
 #[tokio::test]
 async fn input_that_would_expand_is_rejected_and_errors_are_short() {
-    let router = Router::start().await;
-    let client = router.client(WILL);
+    let (_router, client) = Router::with_client(WILL).await;
     let table =
         json!({"jsonrpc": "2.0", "id": 1, "method": "ping", "params": {"t": vec![1; 200_000]}});
     let reply = client.post("/mcp", table.to_string()).await;

@@ -20,8 +20,7 @@ fn statuses(response: &Value) -> Vec<u64> {
 
 #[tokio::test]
 async fn operations_on_one_scroll_keep_their_order_through_retries() {
-    let router = Router::start().await;
-    let client = router.client(WILL);
+    let (router, client) = Router::with_client(WILL).await;
     router.learn_leaders().await;
     // The first attempt of the second command fails, so the third one could overtake it.
     router.shards.fail_next(&[Fault::None, Fault::Overloaded, Fault::LostAnswer]);
@@ -51,8 +50,7 @@ async fn a_retry_with_the_same_key_completes_a_batch() {
 
 #[tokio::test]
 async fn a_batch_that_is_interrupted_is_not_reported_as_failed() {
-    let router = Router::start().await;
-    let client = router.client(WILL);
+    let (router, client) = Router::with_client(WILL).await;
     router.learn_leaders().await;
     let interrupt = || {
         router.shards.script.lock().clear();

@@ -4,8 +4,7 @@ use crate::support::{ANN, Router, TINY, WILL};
 
 #[tokio::test]
 async fn every_write_returns_its_revision_and_location() {
-    let router = Router::start().await;
-    let client = router.client(WILL);
+    let (_router, client) = Router::with_client(WILL).await;
     let mut last = 0;
     for (path, place) in [
         ("/api/v2/insert?s=a", "will.1.1.1/1.1.1/1.1.1"),
@@ -37,8 +36,7 @@ async fn version_is_json_if_the_client_accepts_it() {
 
 #[tokio::test]
 async fn with_the_memory_profile_insert_replaces_and_absence_is_404() {
-    let router = Router::start().await;
-    let client = router.client(ANN);
+    let (_router, client) = Router::with_client(ANN).await;
     client
         .get("/api/v2/select?c=1.1.1/1.1.1/1.1.2")
         .await
@@ -50,8 +48,7 @@ async fn with_the_memory_profile_insert_replaces_and_absence_is_404() {
 
 #[tokio::test]
 async fn invalid_input_is_named_and_has_no_effect() {
-    let router = Router::start().await;
-    let client = router.client(WILL);
+    let (router, client) = Router::with_client(WILL).await;
     let malformed = |given: &str, nearest: &str| {
         format!(
             "malformed coordinate {given}: expected nine numbers like 1.1.1/1.1.1/1.1.1, \
@@ -95,8 +92,7 @@ async fn invalid_input_is_named_and_has_no_effect() {
 
 #[tokio::test]
 async fn a_quota_is_enforced() {
-    let router = Router::start().await;
-    let client = router.client(TINY);
+    let (_router, client) = Router::with_client(TINY).await;
     let text = "the storage quota of this tenant would be exceeded; nothing was stored";
     client.post("/api/v2/update", "x".repeat(137)).await.is(507, text);
     client.get("/api/v2/select").await.is(200, "");
@@ -131,8 +127,7 @@ async fn an_idempotency_key_makes_a_retry_apply_once() {
 
 #[tokio::test]
 async fn blank_and_unparsable_parameters_are_treated_as_in_sq() {
-    let router = Router::start().await;
-    let client = router.client(WILL);
+    let (_router, client) = Router::with_client(WILL).await;
     client.get("/api/v2/update?p=&c=&s=50%+done").await.is(200, "Updated 8 bytes");
     client.get("/api/v2/select").await.is(200, "50% done");
     client.get("/api/v2/select?p=index&c=").await.is(200, "50% done");
@@ -142,8 +137,7 @@ async fn blank_and_unparsable_parameters_are_treated_as_in_sq() {
 
 #[tokio::test]
 async fn seed_and_fetch_send_only_what_a_client_lacks() {
-    let router = Router::start().await;
-    let client = router.client(WILL);
+    let (_router, client) = Router::with_client(WILL).await;
     let (one, two) = (checksum("one"), checksum("two"));
     client.post("/api/v2/update?p=x", "one").await;
     client.post("/api/v2/update?p=x&c=notes/todo", "two").await;
@@ -193,8 +187,7 @@ fn checksum(text: &str) -> String {
 
 #[tokio::test]
 async fn a_table_of_contents_comes_in_parts() {
-    let router = Router::start().await;
-    let client = router.client(WILL);
+    let (_router, client) = Router::with_client(WILL).await;
     for (at, text) in [
         ("1.1.1/1.1.1/1.1.1", "a"),
         ("1.1.1/1.1.1/1.1.2", "ab"),

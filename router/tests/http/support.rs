@@ -90,6 +90,13 @@ impl Router {
         Self::with(Self::options()).await
     }
 
+    /// As [`Self::start`], with a client that has this key.
+    pub async fn with_client(key: &str) -> (Self, Client) {
+        let router = Self::start().await;
+        let client = router.client(key);
+        (router, client)
+    }
+
     pub fn options() -> Options {
         Options { request_deadline: Duration::from_secs(3), ..Options::default() }
     }
@@ -135,6 +142,12 @@ impl Router {
             }
         }
         all
+    }
+
+    /// Changes settings of a tenant as the administrator.
+    pub async fn patch_tenant(&self, id: &str, settings: serde_json::Value) -> client::Reply {
+        let path = format!("/api/v2/admin/tenants/{id}");
+        self.client(ADMIN).send(Method::PATCH, &path, settings.to_string()).await
     }
 
     /// Sets the cluster version in the directory.

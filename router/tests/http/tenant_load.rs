@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use http::Method;
 use ranch_router::Options;
 use serde_json::{Value, json};
 
@@ -10,8 +9,7 @@ use crate::support::{ADMIN, ANN, Fault, Router, WILL};
 use crate::tenants_file::{FileDirectory, follow};
 
 async fn patch(router: &Router, body: Value) -> (u16, Value) {
-    let admin = router.client(ADMIN);
-    let reply = admin.send(Method::PATCH, "/api/v2/admin/tenants/will", body.to_string()).await;
+    let reply = router.patch_tenant("will", body).await;
     (reply.status.as_u16(), reply.json())
 }
 

@@ -51,8 +51,7 @@ async fn a_key_is_replaced_without_a_gap_on_every_router() {
 
 #[tokio::test]
 async fn keys_have_roles_labels_and_an_expiry() {
-    let router = Router::start().await;
-    let admin = router.client(ADMIN);
+    let (router, admin) = Router::with_client(ADMIN).await;
     let wanted = json!({"role": "ro", "label": "backup", "key": "correct-horse-battery",
                         "expires_at": "2099-12-31T23:59:59+00:00"});
     let made = make_key(&admin, &wanted).await;
@@ -88,8 +87,7 @@ async fn keys_have_roles_labels_and_an_expiry() {
 
 #[tokio::test]
 async fn an_expired_key_opens_nothing() {
-    let router = Router::start().await;
-    let admin = router.client(ADMIN);
+    let (router, admin) = Router::with_client(ADMIN).await;
     let expires = std::time::SystemTime::now() + std::time::Duration::from_secs(5);
     let expires = expires.duration_since(std::time::UNIX_EPOCH).unwrap();
     let text = chrono::DateTime::from_timestamp_millis(expires.as_millis() as i64).unwrap();
@@ -107,8 +105,7 @@ async fn an_expired_key_opens_nothing() {
 
 #[tokio::test]
 async fn a_patch_changes_only_the_given_fields() {
-    let router = Router::start().await;
-    let admin = router.client(ADMIN);
+    let (router, admin) = Router::with_client(ADMIN).await;
     let patch = async |body: Value| {
         let reply = admin.send(Method::PATCH, "/api/v2/admin/tenants/tiny", body.to_string()).await;
         (reply.status.as_u16(), reply.json())
@@ -158,8 +155,7 @@ async fn concurrent_patches_lose_nothing() {
 
 #[tokio::test]
 async fn a_purged_id_is_free_and_empty() {
-    let router = Router::start().await;
-    let admin = router.client(ADMIN);
+    let (router, admin) = Router::with_client(ADMIN).await;
     router.client(WILL).post("/api/v2/update", "old").await.is(200, "Updated 3 bytes");
     let gone = admin.delete("/api/v2/admin/tenants/will?purge=true").await;
     assert_eq!(gone.json(), json!({"tenant_id": "will", "status": "purged"}));

@@ -305,8 +305,7 @@ async fn two_routers_share_a_file_without_conflicts() {
     }
     for n in 1..=20 {
         let router = if n % 2 == 0 { &one } else { &two };
-        let body = json!({"quota_mb": n}).to_string();
-        router.client(ADMIN).send(Method::PATCH, "/api/v2/admin/tenants/will", body).await;
+        router.patch_tenant("will", json!({"quota_mb": n})).await;
         let id = format!("t{n}");
         let add = json!({"tenant_id": id, "quota_mb": 1}).to_string();
         router.client(ADMIN).post("/api/v2/admin/tenants/add", add).await;

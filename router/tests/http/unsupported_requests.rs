@@ -10,8 +10,7 @@ use crate::support::{ADMIN, Router, WILL};
 
 #[tokio::test]
 async fn a_write_with_an_unknown_parameter_is_refused() {
-    let router = Router::start().await;
-    let will = router.client(WILL);
+    let (router, will) = Router::with_client(WILL).await;
     let at = "notes/todo";
     for (method, target, names) in [
         (Method::GET, "update?phext=foo&c=notes/todo&s=x", "\"phext\""),
@@ -63,8 +62,7 @@ async fn a_write_with_an_unknown_parameter_is_refused() {
 
 #[tokio::test]
 async fn a_part_of_a_text_or_an_encoded_one_is_refused() {
-    let router = Router::start().await;
-    let client = router.client(WILL);
+    let (_router, client) = Router::with_client(WILL).await;
     client.post("/api/v2/update", "the first half, the second").await.is(200, "Updated 26 bytes");
     // As `curl -C 15 -T FILE` resumes an upload.
     let resumed = client.with("content-range", "bytes 15-25/26");
@@ -161,8 +159,7 @@ async fn a_connection_is_reused_after_an_unread_body_or_announces_its_end() {
 
 #[tokio::test]
 async fn one_revision_of_a_list_must_match() {
-    let router = Router::start().await;
-    let client = router.client(WILL);
+    let (_router, client) = Router::with_client(WILL).await;
     let path = "/api/v2/write/notes/todo";
     client.post(path, "a").await.is(200, "Updated 1 bytes");
     client.with("if-match", "99, \"1\"").post(path, "b").await.is(200, "Updated 1 bytes");

@@ -245,8 +245,7 @@ async fn a_commit_is_a_write_with_conditions_and_an_idempotency_key() {
 
 #[tokio::test]
 async fn invalid_requests_name_their_fault_and_begin_no_upload() {
-    let router = Router::start().await;
-    let will = router.client(WILL);
+    let (router, will) = Router::with_client(WILL).await;
     succeed(&will, "PUT write/a/old hay").await;
     let name = "upload must be a name of 1 to 128 letters, digits, _ and -";
     let size = "size must be at least offset plus the bytes to add";
@@ -500,8 +499,7 @@ async fn a_large_version_without_parts_is_restored() {
 
 #[tokio::test]
 async fn a_body_that_differs_from_its_hash_changes_nothing() {
-    let router = Router::start().await;
-    let will = router.client(WILL);
+    let (_router, will) = Router::with_client(WILL).await;
     let batch = r#"{"ops":[{"op":"write","c":"a/b","text":"hay"}]}"#;
     let long = "hay ".repeat(300_000);
     for (method, target, body) in [
@@ -530,8 +528,7 @@ async fn a_body_that_differs_from_its_hash_changes_nothing() {
 
 #[tokio::test]
 async fn a_request_with_a_hash_gets_the_hash_of_its_response() {
-    let router = Router::start().await;
-    let will = router.client(WILL);
+    let (_router, will) = Router::with_client(WILL).await;
     let batch = r#"{"ops":[{"op":"read","c":"a/b"}]}"#;
     for text in ["hay".to_owned(), "\"hay\"\n".repeat(300_000)] {
         put(&will, "write/a/b", text.clone().into()).await;

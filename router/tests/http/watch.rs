@@ -3,47 +3,32 @@
 use std::time::Duration;
 
 use http::Method;
-use http_body_util::BodyExt;
-use hyper::body::Incoming;
 use ranch_router::Options;
 use serde_json::{Value, json};
 
+use crate::support::client::EventStream;
 use crate::support::{ADMIN, ANN, Client, NEVER, READER, Router, WILL};
 
 /// Maximum wait for an event.
 const SOON: Duration = Duration::from_secs(10);
 
 /// The events of one watch.
-struct Events {
-    body: Incoming,
-    rest: String,
-}
+struct Events(EventStream);
 
 impl Events {
     async fn open(client: &Client, query: &str) -> Self {
         let path = format!("/api/v2/watch?{query}");
-        let answer = client.begin(Method::GET, &path, "").await.unwrap();
-        assert_eq!(answer.status().as_u16(), 200, "{query}");
-        assert_eq!(answer.headers()["content-type"], "text/event-stream");
-        Self { body: answer.into_body(), rest: String::new() }
+        Self(EventStream::open(client, Method::GET, &path, String::new()).await)
     }
 
     /// The name and the data of the next event; `None` at the end.
     async fn next(&mut self) -> Option<(String, Value)> {
-        loop {
-            if let Some((event, _)) = self.rest.split_once("\n\n") {
-                let field = |name| event.lines().find_map(|line| line.strip_prefix(name)).unwrap();
-                let data: Value = serde_json::from_str(field("data: ")).unwrap();
-                assert_eq!(field("id: "), data["revision"].to_string());
-                let name = field("event: ").to_owned();
-                let end = event.len() + 2;
-                self.rest.drain(..end);
-                return Some((name, data));
-            }
-            let frame = tokio::time::timeout(SOON, self.body.frame()).await.unwrap();
-            let piece = frame?.unwrap().into_data().unwrap();
-            self.rest.push_str(std::str::from_utf8(&piece).unwrap());
-        }
+        let event = self.0.next(SOON).await?;
+        let field = |name| event.lines().find_map(|line| line.strip_prefix(name)).unwrap();
+        let data: Value = serde_json::from_str(field("data: ")).unwrap();
+        assert_eq!(field("id: "), data["revision"].to_string());
+        let name = field("event: ").to_owned();
+        Some((name, data))
     }
 
     /// Checks the next events, given in short form.
@@ -71,8 +56,7 @@ async fn write(client: &Client, at: &str, text: &str) {
 
 /// A router whose tenant `will` has three scrolls and a deletion.
 async fn filled() -> Router {
-    let router = Router::start().await;
-    let client = router.client(WILL);
+    let (router, client) = Router::with_client(WILL).await;
     for at in ["notes/a", "notes/b", "log/a", "notes/c"] {
         write(&client, &format!("{at}?p=x"), "1").await;
     }
@@ -154,8 +138,7 @@ async fn a_listing_continues_with_its_cursor_after_forgotten_deletions() {
 
 #[tokio::test]
 async fn watchers_of_a_tenant_share_one_reader() {
-    let router = Router::start().await;
-    let client = router.client(WILL);
+    let (router, client) = Router::with_client(WILL).await;
     let mut watchers = Vec::new();
     for _ in 0..50 {
         let mut events = Events::open(&client, "").await;
@@ -175,8 +158,7 @@ async fn watchers_of_a_tenant_share_one_reader() {
 
 #[tokio::test]
 async fn a_watch_goes_on_when_another_node_leads() {
-    let router = Router::start().await;
-    let client = router.client(WILL);
+    let (router, client) = Router::with_client(WILL).await;
     let mut events = Events::open(&client, "").await;
     events.are(&["ready 0"]).await;
     write(&client, "a/b", "1").await;
@@ -197,8 +179,7 @@ async fn a_watch_goes_on_when_another_node_leads() {
 #[tokio::test]
 async fn a_slow_client_delays_nobody_and_ends_with_the_last_change() {
     const WRITES: u64 = 80;
-    let router = Router::start().await;
-    let client = router.client(WILL);
+    let (_router, client) = Router::with_client(WILL).await;
     let mut slow = Events::open(&client, "texts=true").await;
     let mut quick = Events::open(&client, "").await;
     quick.are(&["ready 0"]).await;

@@ -62,8 +62,7 @@ async fn a_whole_phext_in_every_form() {
 
 #[tokio::test]
 async fn an_empty_phext() {
-    let router = Router::start().await;
-    let client = router.client(WILL);
+    let (_router, client) = Router::with_client(WILL).await;
     for (path, text) in [
         ("get", ""),
         ("toc", "* 1.1.1/1.1.1/1.1.1: \n"),

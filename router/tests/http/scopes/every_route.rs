@@ -10,6 +10,7 @@ use http::Method;
 use serde_json::{Value, json};
 
 use super::{add_key, each, scope};
+use crate::mcp::ask;
 use crate::support::client::Reply;
 use crate::support::{Client, Router, WILL, send, succeed};
 
@@ -372,15 +373,10 @@ async fn the_tenants_differ_for_a_key_without_a_scope() {
     }
 }
 
-async fn ask(client: &Client, method: &str, params: &Value) -> Reply {
-    let body = json!({"jsonrpc": "2.0", "id": 1, "method": method, "params": params});
-    client.post("/mcp", body.to_string()).await
-}
-
 #[tokio::test]
 async fn every_tool_has_a_rule_and_no_result_depends_on_scrolls_outside_the_scope() {
     let [one, other] = Tenant::both().await;
-    let tools = ask(&one.router.client(WILL), "tools/list", &json!({})).await.json();
+    let tools = ask(&one.router.client(WILL), "tools/list", json!({})).await.json();
     for name in each(&tools["result"]["tools"], "name").as_array().unwrap() {
         assert!(TOOL_CALLS.iter().any(|(tool, ..)| name == tool), "add {name} to TOOL_CALLS");
     }
@@ -397,8 +393,8 @@ async fn every_tool_has_a_rule_and_no_result_depends_on_scrolls_outside_the_scop
     });
     let mut faults = Vec::new();
     for (method, params, part) in resources.into_iter().chain(calls) {
-        let replies =
-            [ask(&one.anna, method, &params).await, ask(&other.anna, method, &params).await];
+        let reply_to = |client| ask(client, method, params.clone());
+        let replies = [reply_to(&one.anna).await, reply_to(&other.anna).await];
         faults.extend(fault(&format!("{method} {params}"), &replies, 200, part));
     }
     assert!(faults.is_empty(), "\n{}", faults.join("\n\n"));

@@ -121,6 +121,33 @@ impl Reply {
     }
 }
 
+/// The body of a response with server-sent events.
+pub struct EventStream {
+    body: Incoming,
+    rest: String,
+}
+
+impl EventStream {
+    pub async fn open(client: &Client, method: Method, path: &str, body: String) -> Self {
+        let answer = client.begin(method, path, body).await.unwrap();
+        assert_eq!(answer.status(), 200, "{path}");
+        assert_eq!(answer.headers()["content-type"], "text/event-stream");
+        Self { body: answer.into_body(), rest: String::new() }
+    }
+
+    /// The lines of the next event; `None` at the end.
+    pub async fn next(&mut self, timeout: Duration) -> Option<String> {
+        loop {
+            if let Some(end) = self.rest.find("\n\n") {
+                return Some(self.rest.drain(..end + 2).collect());
+            }
+            let frame = tokio::time::timeout(timeout, self.body.frame()).await.unwrap();
+            let piece = frame?.unwrap().into_data().unwrap();
+            self.rest.push_str(std::str::from_utf8(&piece).unwrap());
+        }
+    }
+}
+
 /// Sends a request such as `GET list` or `PUT write/notes/todo the text`.
 pub async fn send(client: &Client, request: &str) -> Reply {
     let mut words = request.splitn(3, ' ');
