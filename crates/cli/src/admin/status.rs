@@ -119,7 +119,9 @@ fn tasks_text(tasks: &[Task]) -> String {
 /// The warnings and then the problems. The findings of each check are followed by its remedy.
 fn findings_text(cluster: &Cluster) -> String {
     if cluster.checks.is_empty() {
-        return "no problems\n".to_owned();
+        // Routers of 0.3.0 and older send only the messages of problems.
+        let problems = prefixed("PROBLEM", &cluster.problems);
+        return if problems.is_empty() { "no problems\n".to_owned() } else { problems };
     }
     let mut findings: Vec<&Finding> = cluster.checks.iter().collect();
     findings.sort_by_key(|finding| (finding.severity == Severity::Problem, &finding.code));
@@ -254,7 +256,6 @@ fn or_dash(value: Option<impl ToString>) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use ranch_api::admin::Check;
 
     fn json() -> Value {
         serde_json::json!({
@@ -281,7 +282,6 @@ mod tests {
             "backup": {"stored_at": "2026-11-26T22:49:11.000Z", "age_s": 7300,
                        "ended_at": "2026-11-27T00:49:11.000Z", "failure": "no room",
                        "damaged_chunks": 0},
-            "checks": [Check::NO_LEADER.finding("shard 2 has no leader".to_owned())],
             "problems": ["shard 2 has no leader"],
             "notes": ["node 2 (b) came back as incarnation 2"],
             "news": {"of": "a later version"},
@@ -313,6 +313,8 @@ mod tests {
 
     #[test]
     fn each_check_shows_its_remedy_once_and_a_warning_is_not_no_problems() {
+        use ranch_api::admin::Check;
+
         let mut cluster = Cluster::default();
         assert_eq!(findings_text(&cluster), "no problems\n");
         cluster.report(Check::DISK_LOW, "low".to_owned());
