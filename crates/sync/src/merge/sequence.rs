@@ -6,7 +6,8 @@
 use std::collections::HashSet;
 use std::ops::Range;
 
-use similar::{Algorithm, DiffTag, capture_diff_slices};
+use similar::DiffTag;
+use similar::algorithms::{Capture, Compact, Replace, myers};
 
 use super::{BASE, LOCAL, REMOTE, pick};
 
@@ -48,7 +49,10 @@ pub struct Alignment {
 
 impl Alignment {
     pub fn of(base: &[&str], changed: &[&str]) -> Self {
-        let ops = capture_diff_slices(Algorithm::Myers, base, changed);
+        // `capture_diff_slices` would instantiate every algorithm.
+        let mut edits = Compact::new(Replace::new(Capture::new()), base, changed);
+        let Ok(()) = myers::diff(&mut edits, base, 0..base.len(), changed, 0..changed.len());
+        let ops = edits.into_inner().into_inner().into_ops();
         let equal = ops.iter().filter(|op| op.tag() == DiffTag::Equal);
         let equal = equal.flat_map(|op| op.old_range().zip(op.new_range()));
         let mut alignment = Self { fates: Vec::new(), insertions: Vec::new() };
