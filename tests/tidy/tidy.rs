@@ -87,7 +87,7 @@ const DEPENDENCIES: &[(&str, &[&str])] = &[
 ];
 /// Further dependencies of tests.
 const TEST_DEPENDENCIES: &[(&str, &[&str])] = &[
-    ("ranch", &["chaos", "model", "placement", "store"]),
+    ("ranch", &["chaos", "model", "placement", "store", "sync"]),
     ("router", &["memory-shards"]),
     ("sim", &["placement", "raft"]),
 ];
