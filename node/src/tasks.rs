@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::FutureExt as _;
 use parking_lot::Mutex;
 use ranch_platform::ticker;
 use ranch_proto::schema::TaskStatus;
@@ -102,7 +103,7 @@ impl Supervisor {
     pub(crate) fn spawn(&mut self, name: &'static str, interval: Duration, mut task: impl Task) {
         let (records, faults) = (Arc::clone(&self.records), self.faults.clone());
         records.update(name, |_| {});
-        self.tasks.spawn(async move {
+        let repeating = async move {
             let (mut ticker, mut last_error) = (ticker(interval), None);
             loop {
                 task.wait(&mut ticker).await;
@@ -119,7 +120,9 @@ impl Supervisor {
                 });
                 last_error = error;
             }
-        });
+        };
+        // Boxed, so that tokio's task code is compiled once, not for each kind of task.
+        self.tasks.spawn(repeating.boxed());
     }
 
     /// Runs a function of `shared` at an interval.

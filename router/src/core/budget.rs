@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 
 use ranch_platform::host;
 use ranch_platform::shares::{Owner, Share, Shares};
+use tokio::sync::oneshot;
 use tokio::task::JoinSet;
 
 use crate::core::forward::ForwardError;
@@ -130,11 +131,22 @@ impl Budget {
         owner: Owner,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, BudgetExhausted> {
+        let (done, result) = oneshot::channel();
+        self.run_on_thread(owner, Box::new(move || drop(done.send(work())))).await?;
+        result.await.map_err(|_| BudgetExhausted)
+    }
+
+    /// Not generic, so that tokio's task code is compiled once, not for each caller.
+    async fn run_on_thread(
+        &self,
+        owner: Owner,
+        work: Box<dyn FnOnce() + Send>,
+    ) -> Result<(), BudgetExhausted> {
         let start = move |thread: Share| {
             let began = Instant::now();
             let running = host::spawn_blocking(move || {
                 let _thread = thread;
-                work()
+                work();
             });
             (began, running)
         };
