@@ -166,7 +166,12 @@ impl Tenant {
         let (effect, used, refusals) = (Effect::default(), self.used, Vec::new());
         let mut call =
             Call { tenant: self, op, key, time, effect, used, refusals, is_refused: false };
-        let success = match call.authorize().and_then(|()| call.answer_if_intact()) {
+        // A damaged request changes nothing, and neither uses up nor repeats its idempotency key.
+        let is_damaged = op.body_hash == Some(BodyHash::Wrong);
+        let answer = if is_damaged { Call::answer } else { Call::answer_once };
+        let answer = call.authorize().and_then(|()| answer(&mut call));
+        call.refuse_if(is_damaged, 422);
+        let success = match answer {
             Err(Stop::Unspecified(reason)) => return Err(reason),
             answer => answer.ok().filter(|_| !call.is_refused),
         };
@@ -320,16 +325,6 @@ fn name_cost(place: &Place) -> u64 {
 }
 
 impl<'a> Call<'a> {
-    /// A damaged request changes nothing, and neither uses up nor repeats its idempotency key.
-    fn answer_if_intact(&mut self) -> Answer {
-        if self.op.body_hash != Some(BodyHash::Wrong) {
-            return self.answer_once();
-        }
-        let answer = self.answer();
-        self.refuse_if(true, 422);
-        answer
-    }
-
     fn answer(&mut self) -> Answer {
         match &self.op.action {
             Action::Change(access) => self.change_one(access),
