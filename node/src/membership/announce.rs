@@ -219,7 +219,7 @@ mod tests {
 
     #[test]
     fn takes_a_name_and_address_that_another_node_no_longer_uses() {
-        let (directory, exchanged) = (directory(5), node(1, "b", "B"));
+        let (directory, exchanged) = (directory(SERVED_MIN), node(1, "b", "B"));
         for status in [claims("a", "A"), ClaimStatus::Disconnected] {
             let update = next_update(&directory, &exchanged, |_| status.clone());
             let wanted = Update { record: Some(exchanged.clone()), waiting_for: Vec::new() };
@@ -238,8 +238,12 @@ mod tests {
         let wanted = NodeRecord { version: "2".to_owned(), ..node(1, "b", "C") };
         let announced = NodeRecord { name: "a".to_owned(), ..wanted.clone() };
         for (version, status, words) in [
-            (5, claims("b", "B"), "its name b: node 2 (b) uses the same; give one of them another"),
-            (5, ClaimStatus::Unknown, "its name b: node 2 (b) has not said whether"),
+            (
+                SERVED_MIN,
+                claims("b", "B"),
+                "its name b: node 2 (b) uses the same; give one of them another",
+            ),
+            (SERVED_MIN, ClaimStatus::Unknown, "its name b: node 2 (b) has not said whether"),
             (
                 2,
                 ClaimStatus::Disconnected,

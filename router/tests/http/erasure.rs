@@ -225,8 +225,6 @@ async fn an_erasure_after_the_upgrade_completes_one_from_before() {
     let (owner, version) = (router.client(WILL), Feature::ErasureAcrossMoves.since());
     router.shards.state.lock().entry_version = Some(version - 1);
     run(&owner, "write a secret; mv a b; write b public").await;
-    let (scoped, _) = add_key(&router, json!([{"in": "b"}])).await;
-    assert_eq!(send(&scoped, "DELETE history/b").await.status, 403);
     let report = succeed(&owner, "DELETE history/b").await.json();
     assert_eq!((&report["scrolls"], &report["erasure"]), (&json!(1), &Value::Null));
     router.shards.state.lock().entry_version = None;

@@ -109,7 +109,8 @@ async fn padded_scrolls_stay_readable_and_move_with_their_folder() {
     assert_eq!(listed(&client, "v1.2.3/").await, ["v1.2.3/docs.1.1/later.md.1"]);
     succeed(&client, "POST restore/*?recursive=true&at=5").await;
     send(&client, "GET read/v1.2.3/docs/intro.md").await.is(200, "v1.2.3/docs/intro.md");
-    assert_eq!(succeed(&client, "DELETE history/v1.2.3/docs/intro.md").await.json()["scrolls"], 1);
+    // The erasure follows the move to `manual/intro.md`.
+    assert_eq!(succeed(&client, "DELETE history/v1.2.3/docs/intro.md").await.json()["scrolls"], 2);
 }
 
 #[tokio::test]
