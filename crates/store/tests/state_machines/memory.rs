@@ -129,6 +129,9 @@ fn a_replay_of_many_entries_is_divided_into_batches() {
         let entries = [fill, appends.collect()].concat();
         together.apply(&entries);
         assert_held_within_limit(&mut together);
+        // Batches also end every 16 entries, which alone would meet the general limit.
+        let held = together.machine().batch_bytes_max();
+        assert!(held < (4 << 20) + 4 * LENGTH, "a batch has held {held} bytes");
         for entry in &entries {
             apart.apply(std::slice::from_ref(entry));
         }

@@ -21,6 +21,8 @@ use crate::tenant_moves::move_tenant;
 const ROUND_TRIP: Duration = Duration::from_millis(100);
 /// 2 Mbit/s, the slowest uplink that the manual allows.
 const SLOW_BYTES_PER_S: u64 = 250_000;
+/// Time after which a router asks a lagging replica again.
+const AVOIDANCE_END: Duration = Duration::from_secs(2);
 const FILM: &str = "files/film.mp4";
 /// Number of notes that fill several pages of a list, and of the changes.
 const NOTES: usize = 1_200;
@@ -203,8 +205,10 @@ fn long_reads_continue_at_the_own_replica_only_if_it_is_current() {
         user.write_notes("barley").await;
         user.send(Method::PUT, FILM, film.clone()).await;
         assert!(user.get(FILM).await.1 == film);
+        tokio::time::sleep(AVOIDANCE_END).await;
         let current = occurrences("barley", &user.get("json-export").await.1);
         assert_eq!(current, NOTES, "a page has overwritten texts");
+        tokio::time::sleep(AVOIDANCE_END).await;
         assert!(occurrences("\"n/", &user.get(reads[1].0).await.1) >= NOTES);
     });
 }
