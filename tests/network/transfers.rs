@@ -48,15 +48,23 @@ impl User {
         self.relay.hits()
     }
 
-    /// Kills a command when the link has carried half of the file.
-    async fn interrupt(&self, line: &str) {
+    /// Kills a command when the link has carried half of the file, and `out/` has `saved_min`
+    /// bytes. On a busy machine, the carried bytes may still be in a socket buffer.
+    async fn interrupt(&self, line: &str, saved_min: u64) {
         self.relay.set(format!("break-after={}", SIZE / 2).parse().unwrap()).await.unwrap();
         let mut command = self.command(&format!("{line} --patience-s=0"));
         let mut child = command.stderr(Stdio::null()).spawn().unwrap();
-        let is_half = async || (self.relay.hits() >= SIZE / 2).then_some(());
+        let is_half = async || {
+            (self.relay.hits() >= SIZE / 2 && self.saved_bytes() >= saved_min).then_some(())
+        };
         until("half of the file", LIMIT, is_half).await.unwrap();
         // It may have ended by itself.
         let _ = child.kill().await;
+    }
+
+    fn saved_bytes(&self) -> u64 {
+        let Ok(files) = fs::read_dir(self.ranch.dir().join("out")) else { return 0 };
+        files.filter_map(|file| Some(file.ok()?.metadata().ok()?.len())).sum()
     }
 
     fn has(&self, file: &str, contents: &[u8]) -> bool {
@@ -81,9 +89,9 @@ async fn a_link_that_breaks_costs_few_bytes() {
 #[tokio::test]
 async fn another_process_continues_a_transfer_also_after_a_rename() {
     let (user, video) = User::start().await;
-    user.interrupt("import in/").await;
+    user.interrupt("import in/", 0).await;
     assert!(user.bytes("count", "import in/").await < SIZE * 3 / 4);
-    user.interrupt("export out/").await;
+    user.interrupt("export out/", SIZE / 3).await;
     user.bytes("count", "mv ride.mp4 gallop.mp4").await;
     assert!(user.bytes("count", "export out/").await < SIZE * 3 / 4);
     assert!(user.has("out/gallop.mp4", &video));
