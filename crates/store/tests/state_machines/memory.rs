@@ -129,9 +129,10 @@ fn a_replay_of_many_entries_is_divided_into_batches() {
         let entries = [fill, appends.collect()].concat();
         together.apply(&entries);
         assert_held_within_limit(&mut together);
-        // Batches also end every 16 entries, which alone would meet the general limit.
+        // Batches also end every 16 entries, which alone would meet the general limit. A full
+        // batch holds its texts twice: as they arrived, and as rows.
         let held = together.machine().batch_bytes_max();
-        assert!(held < (4 << 20) + 4 * LENGTH, "a batch has held {held} bytes");
+        assert!(held < 2 * ((4 << 20) + LENGTH), "a batch has held {held} bytes");
         for entry in &entries {
             apart.apply(std::slice::from_ref(entry));
         }
