@@ -20,7 +20,7 @@ use crate::db::view::View;
 use crate::error::StateError;
 use crate::keys::{self, Bounds};
 
-/// Maximum entries in a batch.
+/// Maximum log entries in a batch.
 const ENTRIES_MAX: usize = 256;
 /// A batch is written once its entries and their rows hold this many bytes of memory.
 const BYTES_MAX: usize = 4 << 20;
