@@ -25,6 +25,7 @@ const DEPENDENCIES: &[(&str, &[&str])] = &[
     ("front-matter", &[]),
     ("search", &["front-matter"]),
     ("markdown", &["front-matter", "proto"]),
+    ("merge", &["front-matter"]),
     ("net", &["config", "platform", "proto"]),
     ("store", &["markdown", "placement", "platform", "proto", "search"]),
     ("raft", &["config", "platform", "proto", "store"]),
@@ -35,8 +36,10 @@ const DEPENDENCIES: &[(&str, &[&str])] = &[
         &[
             "api",
             "config",
+            "front-matter",
             "http-client",
             "markdown",
+            "merge",
             "net",
             "placement",
             "platform",
@@ -46,7 +49,7 @@ const DEPENDENCIES: &[(&str, &[&str])] = &[
     ),
     ("http-client", &["api", "config", "net", "platform", "proto"]),
     ("backup", &["api", "http-client", "platform", "proto"]),
-    ("sync", &["api", "front-matter", "http-client", "platform", "proto"]),
+    ("sync", &["api", "http-client", "merge", "platform", "proto"]),
     ("server-runtime", &["config"]),
     ("cli", &["api", "backup", "config", "http-client", "net", "platform", "proto", "sync"]),
     (

@@ -3,9 +3,9 @@
 
 use std::borrow::Cow;
 use std::collections::HashMap;
-use std::path::Path;
 
 use chrono::NaiveDate;
+pub use ranch_merge::{has_extension, is_document};
 use ranch_proto::coordinate::WORD_BYTES_MAX;
 use unicode_normalization::{UnicodeNormalization as _, is_nfc};
 
@@ -21,8 +21,6 @@ pub const GITIGNORE_FILE: &str = ".gitignore";
 const RESERVED: [&str; 6] = [".git", ".hg", ".jj", ".svn", ".bzr", IGNORE_FILE];
 /// Beginning of the names of Ranch's own files, which are reserved, too.
 const OWN_PREFIX: &str = ".ranch-";
-/// Extensions of text documents.
-const DOCUMENTS: [&str; 8] = ["md", "markdown", "mdx", "txt", "text", "rst", "org", "adoc"];
 /// Files in which Obsidian and other editors record their open tabs, in a hidden folder.
 const WINDOW_STATES: [&str; 4] =
     ["workspace", "workspace.json", "workspace-mobile.json", "workspace.xml"];
@@ -118,17 +116,6 @@ pub fn normalized(name: &str) -> Cow<'_, str> {
 /// A form in which names are equal if they differ only in case.
 pub fn folded(name: &str) -> String {
     name.to_uppercase().to_lowercase()
-}
-
-/// Whether a file has the extension of a text document.
-pub fn is_document(name: &str) -> bool {
-    has_extension(name, &DOCUMENTS)
-}
-
-/// Whether a file has one of these extensions, in any case.
-pub fn has_extension(name: &str, extensions: &[&str]) -> bool {
-    let extension = Path::new(name).extension().and_then(|extension| extension.to_str());
-    extension.is_some_and(|found| extensions.iter().any(|known| known.eq_ignore_ascii_case(found)))
 }
 
 /// Whether a file only records the state of an editor's window.

@@ -39,12 +39,12 @@ pub fn converted(contents: &[u8], ending: &str) -> Vec<u8> {
 }
 
 /// The text without its mark, and with `\n` at the end of every line.
-pub fn normalized(text: &str) -> String {
+pub(crate) fn normalized(text: &str) -> String {
     unmarked(text).replace("\r\n", "\n") + if lacks_final_break(text) { "\n" } else { "" }
 }
 
 /// Reverts [`normalized`] for the merge of three versions.
-pub fn restored(merged: &str, versions: [&str; 3]) -> String {
+pub(crate) fn restored(merged: &str, versions: [&str; 3]) -> String {
     let has_mark = pick(versions.map(|text| text.starts_with(MARK))) == Some(true);
     let is_open = pick(versions.map(lacks_final_break)) == Some(true);
     let merged = merged.strip_suffix('\n').filter(|_| is_open).unwrap_or(merged);
