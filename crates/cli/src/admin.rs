@@ -8,5 +8,6 @@ pub mod lifecycle;
 pub mod recover;
 pub mod restart;
 pub mod status;
+pub mod temporary_tenants;
 pub mod tenant;
 pub mod verify_state;

@@ -15,7 +15,6 @@ mod report;
 mod run;
 mod seats;
 mod steal_time;
-mod temporary_tenants;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -25,6 +24,7 @@ use ranch_platform::plural::counted;
 use ranch_proto::Coordinate;
 use ranch_proto::api_key::Secret;
 
+use crate::admin::temporary_tenants::TemporaryTenants;
 use crate::connection::access::{Request, Role};
 use crate::connection::options::{AdminArgs, parse_secret};
 use crate::error::{CliError, CommandError};
@@ -34,7 +34,6 @@ use comparison::Comparison;
 use load::{Measurements, Plan, Target};
 use report::Report;
 use run::Interval;
-use temporary_tenants::TemporaryTenants;
 
 /// Arguments of `ranch bench`.
 #[derive(Debug, Parser)]

@@ -5,7 +5,7 @@ use ranch_http_client::api::{self, NewTenant};
 use ranch_http_client::{ClientError, Http};
 use ranch_proto::api_key::Secret;
 
-use super::BenchError;
+use crate::bench::BenchError;
 use crate::error::CliError;
 use crate::process::shutdown::StopSignals;
 
