@@ -7,6 +7,8 @@ pub mod ineffective;
 pub mod lifecycle;
 pub mod recover;
 pub mod restart;
+#[cfg(target_os = "linux")]
+pub mod ssh;
 pub mod status;
 pub mod temporary_tenants;
 pub mod tenant;

@@ -179,11 +179,6 @@ pub enum BenchError {
     NothingSucceeded { reason: String },
     #[error("interrupted before anything was measured")]
     Interrupted,
-    #[error(
-        "cannot delete the temporary tenants {ids}: {reason}. Delete each with `ranch tenant purge \
-         ID --yes`"
-    )]
-    TenantsLeft { ids: String, reason: String },
 }
 
 impl CommandError for BenchError {}
@@ -208,10 +203,16 @@ pub async fn run(mut args: BenchArgs) -> Result<(), CliError> {
     if args.key.is_some() || !args.target.contains(&TargetKind::Ranch) {
         return run_rounds(&args, &plan, args.key.as_slice(), &mut stop).await;
     }
-    let mut tenants = TemporaryTenants::new(args.admin.http()?.0);
+    let mut tenants = TemporaryTenants::new(args.admin.http()?.0, "bench");
     let measured = async {
-        tenants.create(count, &mut stop).await?;
-        run_rounds(&args, &plan, &tenants.keys, &mut stop).await
+        let mut keys = Vec::new();
+        for _ in 0..count {
+            if stop.is_signalled().await {
+                return Err(BenchError::Interrupted.into());
+            }
+            keys.push(tenants.add().await?.1);
+        }
+        run_rounds(&args, &plan, &keys, &mut stop).await
     };
     let measured = measured.await;
     if args.keep_tenants {

@@ -4,7 +4,7 @@
 //! Each command parses its arguments, calls a library and prints the result. An error is one
 //! sentence on standard error and a non-zero exit status.
 //!
-//! The public modules are those that the server commands share.
+//! The public modules are those that the server commands and the drill share.
 
 // Some helpers have callers only on Linux, whose build reports unused code.
 #![cfg_attr(not(target_os = "linux"), allow(dead_code))]
@@ -23,9 +23,11 @@ mod transfer;
 
 pub use admin::cluster::ClusterCommand;
 pub use admin::lifecycle::NodeAction;
+#[cfg(target_os = "linux")]
+pub use admin::ssh;
 pub use admin::status::StatusArgs;
 pub use admin::verify_state::VerifyStateArgs;
-pub use admin::{ineffective, recover, restart};
+pub use admin::{ineffective, recover, restart, temporary_tenants};
 pub use client_command::ClientCommand;
 pub use connection::{key_file, local, options};
 pub use operator_command::OperatorCommand;

@@ -1,68 +1,84 @@
-//! Tenants that exist for one benchmark only. They are deleted with everything in them, also after
-//! an interrupt or an error.
+//! Tenants that exist only for one benchmark or drill. They are purged at its end, even after an
+//! interrupt or an error.
 
 use ranch_http_client::api::{self, NewTenant};
 use ranch_http_client::{ClientError, Http};
 use ranch_proto::api_key::Secret;
 
-use crate::bench::BenchError;
-use crate::error::CliError;
+use crate::error::CommandError;
 use crate::process::shutdown::StopSignals;
+
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "cannot delete the temporary tenants {ids}: {reason}. Delete each with `ranch tenant purge ID \
+     --yes`"
+)]
+pub struct TenantsLeft {
+    ids: String,
+    reason: String,
+}
+
+impl CommandError for TenantsLeft {}
 
 /// Temporary tenants. [`TemporaryTenants::purge`] must be called in the end, whatever happens.
 pub struct TemporaryTenants {
     http: Http,
+    prefix: String,
     ids: Vec<String>,
-    /// The API key of each tenant, in the order of their creation.
-    pub keys: Vec<Secret>,
 }
 
 impl TemporaryTenants {
-    /// No tenants yet. `http` presents the admin key.
-    pub fn new(http: Http) -> Self {
-        Self { http, ids: Vec::new(), keys: Vec::new() }
+    /// `http` presents the admin key. Tenant ids begin with `purpose`.
+    pub fn new(http: Http, purpose: &str) -> Self {
+        Self { http, prefix: format!("{purpose}-{:08x}", fastrand::u32(..)), ids: Vec::new() }
     }
 
-    /// Creates `count` tenants.
-    ///
-    /// # Errors
-    /// When the ranch refuses, or after an interrupt.
-    pub async fn create(&mut self, count: u32, stop: &mut StopSignals) -> Result<(), CliError> {
-        let run = fastrand::u32(..);
-        for number in 1..=count {
-            // Never abandon a request half-way: its tenant could appear after the others have been
-            // deleted.
-            if stop.is_signalled().await {
-                return Err(BenchError::Interrupted.into());
-            }
-            let tenant_id = format!("bench-{run:08x}-{number}");
-            let tenant = NewTenant { tenant_id, ..NewTenant::default() };
-            // An error does not always mean that the tenant was not added.
-            self.ids.push(tenant.tenant_id.clone());
-            let added = api::admin::add_tenant(&self.http, &tenant).await?;
-            let key: String = self.http.parse_json("adding a tenant", added["api_key"].clone())?;
-            self.keys.push(Secret::new(key));
-        }
-        Ok(())
+    /// Selects the tenants that other runs with this purpose have created.
+    pub fn of_other_runs(http: Http, purpose: &str, mut ids: Vec<String>) -> Self {
+        ids.retain(|id| is_temporary(id, purpose));
+        Self { ids, ..Self::new(http, purpose) }
+    }
+
+    pub fn ids(&self) -> &[String] {
+        &self.ids
+    }
+
+    /// Creates a tenant, and returns its id and key. Do not cancel this call: the tenant could
+    /// appear after the others have been purged.
+    pub async fn add(&mut self) -> Result<(String, Secret), ClientError> {
+        let tenant_id = format!("{}-{}", self.prefix, self.ids.len() + 1);
+        let tenant = NewTenant { tenant_id, ..NewTenant::default() };
+        // An error does not always mean that the tenant was not added.
+        self.ids.push(tenant.tenant_id.clone());
+        let added = api::admin::add_tenant(&self.http, &tenant).await?;
+        let key: String = self.http.parse_json("adding a tenant", added["api_key"].clone())?;
+        Ok((tenant.tenant_id, Secret::new(key)))
     }
 
     /// Deletes all tenants that were created.
     ///
     /// # Errors
     /// When some could not be deleted. The error names them.
-    pub async fn purge(mut self, stop: &mut StopSignals) -> Result<(), BenchError> {
+    pub async fn purge(mut self, stop: &mut StopSignals) -> Result<(), TenantsLeft> {
         while let Some(id) = self.ids.last() {
             let purged = tokio::select! {
                 purged = purge(&self.http, id) => purged.map_err(|error| error.to_string()),
                 () = stop.next() => Err("interrupted again".to_owned()),
             };
             if let Err(reason) = purged {
-                return Err(BenchError::TenantsLeft { ids: self.ids.join(" "), reason });
+                return Err(TenantsLeft { ids: self.ids.join(" "), reason });
             }
             self.ids.pop();
         }
         Ok(())
     }
+}
+
+/// Whether an id has the form that [`TemporaryTenants::add`] generates.
+fn is_temporary(id: &str, purpose: &str) -> bool {
+    let [first, run, number] = id.split('-').collect::<Vec<_>>()[..] else { return false };
+    let is_run = run.len() == 8 && u32::from_str_radix(run, 16).is_ok();
+    first == purpose && is_run && number.parse::<u32>().is_ok()
 }
 
 async fn purge(http: &Http, id: &str) -> Result<(), ClientError> {

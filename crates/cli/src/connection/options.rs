@@ -218,6 +218,11 @@ impl AdminArgs {
         Ok((request.resolve()?, local))
     }
 
+    /// The routers' addresses and CA, wherever they are configured.
+    pub fn routers(&self) -> Result<UrlArgs, CliError> {
+        Ok(self.access()?.0.router)
+    }
+
     /// Creates a client that presents the admin key, and loads the configuration of this machine.
     pub fn http(&self) -> Result<(Http, LocalConfig), CliError> {
         let (access, local) = self.access()?;

@@ -60,7 +60,7 @@ impl StopSignals {
 
 impl StopSignals {
     /// Whether a signal has arrived that [`StopSignals::next`] has not returned yet.
-    pub(crate) async fn is_signalled(&mut self) -> bool {
+    pub async fn is_signalled(&mut self) -> bool {
         tokio::select! {
             biased;
             () = self.next() => true,

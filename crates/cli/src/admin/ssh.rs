@@ -1,0 +1,177 @@
+//! Runs shell scripts on a node's machine, through the operator's ssh command.
+//!
+//! Scripts travel on standard input, so any command works that runs its arguments elsewhere,
+//! whether or not it passes them through a shell: `ssh {} sudo`, or `docker exec -i {}`.
+
+use std::fmt::Write as _;
+use std::fs::File;
+use std::io::{self, Seek, Write};
+use std::path::Path;
+use std::process::Stdio;
+use std::str::FromStr;
+use std::time::Duration;
+
+use ranch_api::admin::Node;
+
+use crate::error::CommandError;
+use crate::output;
+
+/// A script's last line of output. Without it, `ssh -n` would seem to succeed.
+const END_MARK: &str = "ranch: script complete";
+
+/// Stops a script unless the node's process runs on this machine. A typo in the ssh command could
+/// otherwise take down the wrong node, or a node of another cluster.
+const CHECK_MACHINE: &str = r#"
+[ "$(id -u)" = 0 ] || fail "root is required: log in as root, or end the ssh command with sudo"
+command -v ss >/dev/null || fail "ss is missing: install iproute2"
+[ -z "$NODE_PID" ] || ss -Hltnp | grep -q "pid=$NODE_PID," ||
+    fail "the ssh command reached $(uname -n), where this node (pid $NODE_PID) is not running"
+"#;
+
+#[derive(Debug, thiserror::Error)]
+#[error("{node}: `{command}` failed: {reason}")]
+pub struct SshError {
+    node: String,
+    command: String,
+    reason: String,
+}
+
+impl CommandError for SshError {}
+
+/// A shell command in which `{}` stands for a node's name, and `{host}` for its host.
+#[derive(Clone, Debug)]
+pub struct Ssh(String);
+
+impl FromStr for Ssh {
+    type Err = &'static str;
+
+    fn from_str(template: &str) -> Result<Self, Self::Err> {
+        if !template.contains("{}") && !template.contains("{host}") {
+            return Err("it must contain {} or {host}, as in 'ssh root@{}'");
+        }
+        Ok(Self(template.to_owned()))
+    }
+}
+
+impl Ssh {
+    /// Runs scripts on this machine.
+    pub fn local() -> Self {
+        Self("env".to_owned())
+    }
+
+    /// The command that reaches a node's machine.
+    pub fn command(&self, node: &Node) -> String {
+        let host = output::quoted(host_and_port(node).0);
+        let parts: Vec<_> = self.0.split("{}").map(|it| it.replace("{host}", &host)).collect();
+        parts.join(&output::quoted(&node.name))
+    }
+
+    /// Runs a script as root, and returns its output. The script can use `variables`, `NODE_NAME`,
+    /// `NODE_PID` (empty if the node is down) and the function `fail MESSAGE`.
+    pub async fn run(
+        &self,
+        node: &Node,
+        script: &str,
+        variables: &[(&str, &str)],
+        limit: Duration,
+    ) -> Result<String, SshError> {
+        let pid = node.pid.map(|pid| pid.to_string()).unwrap_or_default();
+        let variables = [variables, &[("NODE_NAME", &node.name), ("NODE_PID", &pid)]].concat();
+        self.run_unchecked(node, &format!("{CHECK_MACHINE}{script}"), &variables, limit).await
+    }
+
+    async fn run_unchecked(
+        &self,
+        node: &Node,
+        script: &str,
+        variables: &[(&str, &str)],
+        limit: Duration,
+    ) -> Result<String, SshError> {
+        let running = self.execute(node, "sh -s", script_file(script, variables));
+        let timed_out = |_| self.error(node, format!("no result after {} s", limit.as_secs()));
+        let printed = tokio::time::timeout(limit, running).await.map_err(timed_out)??;
+        match printed.rsplit_once(END_MARK) {
+            Some((printed, _)) => Ok(printed.trim().to_owned()),
+            None => Err(self.error(node, "it does not forward its standard input".to_owned())),
+        }
+    }
+
+    /// Copies a file to the node's machine. The remote path must not need quoting.
+    pub async fn upload(&self, node: &Node, file: &Path, remote: &str) -> Result<(), SshError> {
+        let arguments = format!("dd of={remote} bs=1M status=none");
+        self.execute(node, &arguments, File::open(file)).await.map(drop)
+    }
+
+    async fn execute(
+        &self,
+        node: &Node,
+        arguments: &str,
+        input: io::Result<File>,
+    ) -> Result<String, SshError> {
+        let failed = |error: io::Error| self.error(node, error.to_string());
+        let mut shell = tokio::process::Command::new("sh");
+        shell.args(["-c", &format!("{} {arguments}", self.command(node))]);
+        shell.stdin(Stdio::from(input.map_err(failed)?)).kill_on_drop(true);
+        let ended = shell.output().await.map_err(failed)?;
+        if ended.status.success() {
+            return Ok(String::from_utf8_lossy(&ended.stdout).into_owned());
+        }
+        let message = String::from_utf8_lossy(&ended.stderr);
+        Err(self.error(node, format!("{} ({})", output::escaped(message.trim()), ended.status)))
+    }
+
+    fn error(&self, node: &Node, reason: String) -> SshError {
+        SshError { node: node.name.clone(), command: self.command(node), reason }
+    }
+}
+
+/// Splits a node's address. An IPv6 address loses its brackets.
+pub fn host_and_port(node: &Node) -> (&str, &str) {
+    let (host, port) = node.addr.rsplit_once(':').unwrap_or((&node.addr, ""));
+    (host.trim_matches(['[', ']']), port)
+}
+
+fn script_file(script: &str, variables: &[(&str, &str)]) -> io::Result<File> {
+    let mut header = "set -eu\nPATH=$PATH:/usr/sbin:/sbin\n".to_owned();
+    header += "fail() { echo \"$*\" >&2; exit 1; }\n";
+    for (name, value) in variables {
+        let _ = writeln!(header, "export {name}={}", output::quoted(value));
+    }
+    let mut file = tempfile::tempfile()?;
+    // The parentheses keep a script from starting if only part of it arrives.
+    writeln!(file, "{header}(\n{script}\n) </dev/null\necho '{END_MARK}'")?;
+    file.rewind()?;
+    Ok(file)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    async fn run(template: &str, script: &str, value: &str) -> Result<String, SshError> {
+        let (name, addr) = ("a; false {host}".to_owned(), "[::1]:7100".to_owned());
+        let (ssh, node) =
+            (Ssh::from_str(template).unwrap(), Node { name, addr, ..Node::default() });
+        ssh.run_unchecked(&node, script, &[("VALUE", value)], Duration::from_mins(1)).await
+    }
+
+    #[tokio::test]
+    async fn names_and_variables_stay_text() {
+        let script = r#"cat; echo "$NAME|$HOST|$VALUE""#;
+        let printed = run("env NAME={} HOST={host}", script, "it's\n$(false)").await.unwrap();
+        assert_eq!(printed, "a; false {host}|::1|it's\n$(false)");
+    }
+
+    #[tokio::test]
+    async fn a_script_that_fails_or_never_runs_is_an_error() {
+        for (template, script, reason) in [
+            ("env A={}", "fail no hay", "no hay"),
+            ("env A={}", "false; true", "exit status: 1"),
+            ("env A={} </dev/null", "true", "standard input"),
+        ] {
+            let error = run(template, script, "").await.unwrap_err().to_string();
+            assert!(error.contains(reason), "{error}");
+        }
+        assert!(Ssh::from_str("ssh root@ranch1").is_err());
+    }
+}
