@@ -2,6 +2,7 @@
 //! distinguishes requests that cannot have arrived from requests of unknown outcome, as the checker
 //! needs.
 
+mod endpoint;
 mod events;
 
 use std::net::SocketAddr;
@@ -13,12 +14,12 @@ use http_body_util::{BodyExt, Full};
 use hyper::client::conn::http1::{self, SendRequest};
 use hyper_util::rt::TokioIo;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
-use ranch_platform::host::TcpStream;
 use serde::de::DeserializeOwned;
 use tokio::time::timeout;
 
 use crate::error::HarnessError;
 
+pub use endpoint::Endpoint;
 pub use events::{Event, EventStream};
 
 /// All but the unreserved characters of RFC 3986.
@@ -97,7 +98,7 @@ impl Response {
 /// A client with one connection to one address, opened on the first request.
 #[derive(Debug)]
 pub struct Client {
-    addr: SocketAddr,
+    router: Endpoint,
     key: Option<String>,
     limit: Duration,
     link: Option<SendRequest<Full<Bytes>>>,
@@ -107,8 +108,14 @@ impl Client {
     /// A client that sends `key`, if any, with each request.
     #[must_use]
     pub fn new(addr: SocketAddr, key: Option<&str>) -> Self {
+        Self::at(&addr.into(), key)
+    }
+
+    /// Like [`Self::new`], for a router that may use TLS or a path prefix.
+    #[must_use]
+    pub fn at(router: &Endpoint, key: Option<&str>) -> Self {
         let key = key.map(|key| format!("Bearer {key}"));
-        Self { addr, key, limit: Duration::from_secs(20), link: None }
+        Self { router: router.clone(), key, limit: Duration::from_secs(20), link: None }
     }
 
     /// Sets the maximum time to wait for an answer.
@@ -215,8 +222,9 @@ impl Client {
         headers: &[(&str, &str)],
         body: Bytes,
     ) -> Result<Request<Full<Bytes>>, ClientError> {
+        let target = format!("{}{target}", self.router.prefix);
         let mut request =
-            Request::builder().method(method).uri(target).header("host", self.addr.to_string());
+            Request::builder().method(method).uri(target).header("host", &self.router.authority);
         if let Some(key) = &self.key {
             request = request.header("authorization", key);
         }
@@ -252,8 +260,7 @@ impl Client {
     }
 
     async fn connect(&self) -> Result<SendRequest<Full<Bytes>>, ClientError> {
-        let stream = TcpStream::connect(&[self.addr]).await.map_err(|e| self.not_sent(&e))?;
-        stream.set_nodelay(true).map_err(|e| self.not_sent(&e))?;
+        let stream = self.router.connect().await.map_err(|e| self.not_sent(&e))?;
         let (link, connection) =
             http1::handshake(TokioIo::new(stream)).await.map_err(|e| self.not_sent(&e))?;
         tokio::spawn(connection);
@@ -261,11 +268,11 @@ impl Client {
     }
 
     fn not_sent(&self, error: &dyn std::error::Error) -> ClientError {
-        ClientError::NotSent { addr: self.addr, detail: error.to_string() }
+        ClientError::NotSent { addr: self.router.addr, detail: error.to_string() }
     }
 
     fn unanswered(&self, error: &dyn std::error::Error) -> ClientError {
-        ClientError::Unanswered { addr: self.addr, detail: error.to_string() }
+        ClientError::Unanswered { addr: self.router.addr, detail: error.to_string() }
     }
 }
 

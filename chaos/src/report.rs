@@ -78,16 +78,26 @@ pub fn command(plan: &Plan) -> String {
 /// # Errors
 /// When a file cannot be written.
 pub fn save(dir: &Path, plan: &Plan, outcome: &Outcome) -> Result<(), HarnessError> {
+    save_as(dir, &command(plan), &text(plan, outcome), outcome)
+}
+
+/// Like [`save`], with the given chart title and verdict.
+pub(crate) fn save_as(
+    dir: &Path,
+    title: &str,
+    verdict: &str,
+    outcome: &Outcome,
+) -> Result<(), HarnessError> {
     let doing = || format!("writing to {}", dir.display());
     std::fs::create_dir_all(dir).map_err(HarnessError::io(doing()))?;
     history::save(&dir.join("history.jsonl"), &outcome.history)?;
     let faults = serde_json::to_vec_pretty(&outcome.faults)
         .map_err(|error| HarnessError::io(doing())(error.into()))?;
-    let picture = plot::svg(&command(plan), &outcome.history, &outcome.faults);
+    let picture = plot::svg(title, &outcome.history, &outcome.faults);
     for (name, bytes) in [
         ("faults.json", faults),
         ("latency.svg", picture.into_bytes()),
-        ("verdict.txt", text(plan, outcome).into_bytes()),
+        ("verdict.txt", verdict.as_bytes().to_vec()),
     ] {
         std::fs::write(dir.join(name), bytes).map_err(HarnessError::io(doing()))?;
     }

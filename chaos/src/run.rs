@@ -194,7 +194,7 @@ async fn prepare_workload(plan: &Plan, ranch: &Ranch) -> Result<Workload, Harnes
     let indexed_mib = if load.quota_kb.is_none() { INDEXED_MIB } else { 0 };
     let ballast_bytes = store_ballast(ranch, &tenants[0].1, indexed_mib).await?;
     Ok(Workload {
-        routers: routers(plan, ranch)?,
+        routers: routers(plan, ranch)?.into_iter().map(Into::into).collect(),
         tenants,
         admin: Some(ADMIN_KEY.to_owned()),
         clients: load.clients,

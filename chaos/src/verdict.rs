@@ -90,6 +90,29 @@ pub enum Verdict {
 }
 
 impl Verdict {
+    /// The verdict on a promise that the checker decides, given the violations that concern it.
+    pub(crate) fn of_violations(mut broken: Vec<String>, history: &[Operation]) -> Self {
+        let more = broken.len().saturating_sub(SHOWN_MAX);
+        broken.truncate(SHOWN_MAX);
+        broken.extend((more > 0).then(|| format!("and {more} more")));
+        let acked = count(history, |outcome| matches!(outcome, Outcome::Acked { .. }));
+        match (broken.is_empty(), acked) {
+            (false, _) => Self::Broken(broken),
+            (true, 0) => Self::NotShown("nothing was acknowledged".to_owned()),
+            (true, _) => {
+                let is_watched = |one: &&Operation| one.action == Action::Event;
+                let watched = history.iter().filter(is_watched).count();
+                let read = |one: &&Operation| matches!(one.outcome, Outcome::Seen { .. });
+                let reads = history.iter().filter(|one| read(one) && !is_watched(one)).count();
+                let watched = (watched > 0).then(|| format!(", {watched} changes watched"));
+                Self::Kept(format!(
+                    "{acked} acknowledged writes, {reads} reads{}",
+                    watched.unwrap_or_default()
+                ))
+            }
+        }
+    }
+
     /// Combines two verdicts on the same promise. The worse one decides.
     #[must_use]
     pub fn and(self, other: Self) -> Self {
@@ -169,25 +192,7 @@ impl Evidence<'_> {
         if promise == Promise::R3 {
             broken.extend(self.late_writes());
         }
-        let more = broken.len().saturating_sub(SHOWN_MAX);
-        broken.truncate(SHOWN_MAX);
-        broken.extend((more > 0).then(|| format!("and {more} more")));
-        let acked = count(self.history, |outcome| matches!(outcome, Outcome::Acked { .. }));
-        match (broken.is_empty(), acked) {
-            (false, _) => Verdict::Broken(broken),
-            (true, 0) => Verdict::NotShown("nothing was acknowledged".to_owned()),
-            (true, _) => {
-                let is_watched = |one: &&Operation| one.action == Action::Event;
-                let watched = self.history.iter().filter(is_watched).count();
-                let read = |one: &&Operation| matches!(one.outcome, Outcome::Seen { .. });
-                let reads = self.history.iter().filter(|one| read(one) && !is_watched(one)).count();
-                let watched = (watched > 0).then(|| format!(", {watched} changes watched"));
-                Verdict::Kept(format!(
-                    "{acked} acknowledged writes, {reads} reads{}",
-                    watched.unwrap_or_default()
-                ))
-            }
-        }
+        Verdict::of_violations(broken, self.history)
     }
 
     /// R5: tenants came close to their quotas, writes were refused, and no rule about quotas was
@@ -372,7 +377,7 @@ fn rank(sorted: &[Duration], share: f64) -> Duration {
     sorted.get(at.saturating_sub(1)).copied().unwrap_or_default()
 }
 
-fn acks_by_tenant(history: &[Operation]) -> BTreeMap<&str, Vec<u64>> {
+pub(crate) fn acks_by_tenant(history: &[Operation]) -> BTreeMap<&str, Vec<u64>> {
     let mut acks = BTreeMap::<&str, Vec<u64>>::new();
     for operation in history {
         if let (Outcome::Acked { .. }, Some(at)) = (&operation.outcome, operation.returned_us) {
@@ -387,7 +392,7 @@ fn acks_by_tenant(history: &[Operation]) -> BTreeMap<&str, Vec<u64>> {
 
 /// The longest time without an acknowledged write between two instants. The first gap begins at
 /// `from_us`.
-fn gap(acks: &[u64], from_us: u64, to_us: u64) -> Option<Duration> {
+pub(crate) fn gap(acks: &[u64], from_us: u64, to_us: u64) -> Option<Duration> {
     let within = &acks[acks.partition_point(|at| *at < from_us)..];
     let within = &within[..within.partition_point(|at| *at < to_us)];
     let starts = std::iter::once(&from_us).chain(within);

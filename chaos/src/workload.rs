@@ -28,6 +28,7 @@ use ranch_proto::limit::Limit;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
+use crate::client::Endpoint;
 use crate::error::HarnessError;
 use crate::history::{Action, Operation, Outcome};
 use crate::wait::until;
@@ -43,8 +44,8 @@ const FINAL_READ_LIMIT: Duration = Duration::from_mins(1);
 /// The parameters of a load.
 #[derive(Clone, Debug)]
 pub struct Workload {
-    /// Addresses of the routers; the clients are distributed among them.
-    pub routers: Vec<SocketAddr>,
+    /// The routers; the clients are distributed among them.
+    pub routers: Vec<Endpoint>,
     /// Ids and keys of the tenants; the clients are distributed among them.
     pub tenants: Vec<(String, String)>,
     /// The admin key, to request the usage of tenants.
@@ -91,7 +92,7 @@ impl Workload {
     #[must_use]
     pub fn new(router: SocketAddr, tenant: &str, key: &str) -> Self {
         Self {
-            routers: vec![router],
+            routers: vec![router.into()],
             tenants: vec![(tenant.to_owned(), key.to_owned())],
             admin: None,
             clients: 8,
@@ -137,6 +138,10 @@ impl Workload {
             watchers.spawn(watcher.run(stopped.subscribe()));
         }
         RunningWorkload { workload, began, shared, clients, stopped, watchers }
+    }
+
+    fn router(&self, client: u32) -> &Endpoint {
+        &self.routers[client as usize % self.routers.len()]
     }
 
     fn watched_tenants(&self) -> u32 {

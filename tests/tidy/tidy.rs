@@ -67,7 +67,7 @@ const DEPENDENCIES: &[(&str, &[&str])] = &[
             "server-runtime",
         ],
     ),
-    ("chaos", &["api", "config", "model", "placement", "platform", "proto"]),
+    ("chaos", &["api", "cli", "config", "http-client", "model", "placement", "platform", "proto"]),
     ("model", &[]),
     ("memory-shards", &["platform", "proto", "store"]),
     ("model-store", &["chaos", "memory-shards", "model", "proto", "router"]),

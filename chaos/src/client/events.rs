@@ -50,7 +50,7 @@ impl Client {
         let status = response.status().as_u16();
         Ok(EventStream {
             status,
-            addr: self.addr,
+            addr: self.router.addr,
             body: response.into_body(),
             received: Vec::new(),
         })

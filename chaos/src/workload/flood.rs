@@ -23,9 +23,9 @@ const AFTER_REFUSAL: Duration = Duration::from_millis(50);
 
 /// Sends batches of small writes, one after the other, until the load stops.
 pub(super) async fn run(workload: Arc<Workload>, number: u32, shared: Arc<Shared>) {
-    let router = workload.routers[number as usize % workload.routers.len()];
+    let router = workload.router(number);
     let (_, key) = &workload.tenants[number as usize % workload.tenants.len()];
-    let mut client = Client::new(router, Some(key));
+    let mut client = Client::at(router, Some(key));
     let write = |scroll| {
         let coordinate = format!("{}.1.1/1.1.1/1.1.{scroll}", number + 1);
         json!({ "op": "write", "p": PHEXT, "c": coordinate, "text": "." })

@@ -43,9 +43,9 @@ impl Worker {
 
     /// A client without a key, or with one that was never issued.
     fn unauthorized_client(&self, variant: u32) -> Client {
-        let router = self.workload.routers[self.number as usize % self.workload.routers.len()];
+        let router = self.workload.router(self.number);
         let key = (variant > 0).then_some("pmb-v1-00000000000000000000000000000000");
-        Client::new(router, key)
+        Client::at(router, key)
     }
 }
 

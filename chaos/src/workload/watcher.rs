@@ -45,13 +45,13 @@ impl Watcher {
     /// The watcher of the tenant with this index. Watchers have higher numbers than clients.
     pub fn new(workload: &Arc<Workload>, index: u32, shared: &Arc<Shared>, began: Instant) -> Self {
         let number = workload.clients + index;
-        let router = workload.routers[index as usize % workload.routers.len()];
+        let router = workload.router(index);
         let (tenant, key) = &workload.tenants[index as usize];
         let seed = workload.seed ^ u64::from(number).wrapping_mul(0x9e37_79b9_7f4a_7c15);
         Self {
             number,
             tenant: tenant.clone(),
-            client: Client::new(router, Some(key)),
+            client: Client::at(router, Some(key)),
             workload: Arc::clone(workload),
             shared: Arc::clone(shared),
             rng: Rng::with_seed(seed),

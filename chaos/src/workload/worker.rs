@@ -55,14 +55,14 @@ struct AckedRequest {
 
 impl Worker {
     pub fn new(workload: &Arc<Workload>, number: u32, began: Instant) -> Self {
-        let router = workload.routers[number as usize % workload.routers.len()];
+        let router = workload.router(number);
         let (tenant, key) = &workload.tenants[number as usize % workload.tenants.len()];
         let seed = workload.seed ^ u64::from(number).wrapping_mul(0x9e37_79b9_7f4a_7c15);
         Self {
             number,
             tenant: tenant.clone(),
-            client: Client::new(router, Some(key)),
-            admin: workload.admin.as_ref().map(|key| Client::new(router, Some(key))),
+            client: Client::at(router, Some(key)),
+            admin: workload.admin.as_ref().map(|key| Client::at(router, Some(key))),
             workload: Arc::clone(workload),
             rng: Rng::with_seed(seed),
             began,

@@ -74,7 +74,7 @@ impl Load {
             .map(|key| tokio::spawn(watch_empty_scope(Client::new(routers[0], Some(&key)))));
         let router = pick(rng, &routers);
         let workload = Workload {
-            routers,
+            routers: routers.iter().map(|addr| (*addr).into()).collect(),
             tenants,
             admin: Some(ADMIN_KEY.to_owned()),
             clients: load.clients,
