@@ -25,7 +25,7 @@ impl std::ops::Deref for Cluster {
 }
 
 /// The endpoint that reports it.
-const TARGET: &str = "/api/v2/admin/cluster";
+pub(crate) const TARGET: &str = "/api/v2/admin/cluster";
 /// Maximum voters of the meta group.
 const META_VOTERS_MAX: usize = 5;
 

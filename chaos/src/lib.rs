@@ -12,6 +12,7 @@ pub mod check;
 pub mod client;
 pub mod cluster;
 pub mod disaster;
+pub mod drill;
 pub mod error;
 pub mod fault;
 pub mod folders;

@@ -8,6 +8,7 @@ use std::time::Duration;
 use clap::{Args, Parser, Subcommand};
 use ranch_chaos::bugs::{self, Bug, CatchOutcome};
 use ranch_chaos::check::search::{Sampling, search};
+use ranch_chaos::drill::{self, DrillArgs};
 use ranch_chaos::relay::{Distance, Relay};
 use ranch_chaos::run::Plan;
 use ranch_chaos::scenario::Topology;
@@ -31,6 +32,8 @@ struct Cli {
 enum Command {
     /// Run a scenario against real processes.
     Run(RunArgs),
+    /// Test failover on a deployed cluster.
+    Drill(Box<DrillArgs>),
     /// List the scenarios.
     List,
     /// Apply seeded bugs, one at a time, and check that each is caught.
@@ -127,19 +130,24 @@ struct RunArgs {
 fn main() -> ExitCode {
     let outcome = match Cli::parse().command {
         Command::Run(args) => run_scenario(args),
+        Command::Drill(args) => return run_drill(*args),
         Command::List => list().map(code),
         Command::Bugs(args) => catch_bugs(args).map(code),
         Command::Check { history } => check(&history).map(code),
         Command::Relay { server } => relay(server).map(|()| ExitCode::SUCCESS),
         Command::Delay(args) => delay(&args).map(|()| ExitCode::SUCCESS),
     };
-    match outcome {
-        Ok(code) => code,
-        Err(error) => {
-            eprintln!("ranch-chaos: {error}");
-            ExitCode::from(2)
-        }
-    }
+    outcome.unwrap_or_else(not_run)
+}
+
+fn not_run(error: impl std::error::Error) -> ExitCode {
+    eprintln!("ranch-chaos: {error}");
+    ExitCode::from(2)
+}
+
+#[tokio::main]
+async fn run_drill(args: DrillArgs) -> ExitCode {
+    Box::pin(drill::run(args)).await.map_or_else(not_run, code)
 }
 
 fn code(good: bool) -> ExitCode {

@@ -17,7 +17,7 @@ use serde_json::json;
 use crate::connection::options::AdminArgs;
 use crate::error::{CliError, CommandError};
 use crate::{output, time};
-use status::{ClusterStatus, Node};
+use status::{ClusterStatus, Node, blocking_reason};
 
 /// Interval at which a restarted node is checked.
 const CHECK_INTERVAL: Duration = Duration::from_millis(300);
@@ -111,7 +111,7 @@ async fn plan_when_healthy(
         let repairs = count("down") == 1
             && count("unknown") == 0
             && nodes.first().is_some_and(|first| first.state == "down");
-        let Some(trouble) = status.blocking_reason().filter(|_| !repairs) else { return Ok(nodes) };
+        let Some(trouble) = blocking_reason(&status).filter(|_| !repairs) else { return Ok(nodes) };
         if began.elapsed() >= PROBLEM_TIMEOUT {
             return Err(RestartError::UnhealthyRanch { trouble }.into());
         }
@@ -213,7 +213,7 @@ async fn wait_until_healthy(http: &Http, before: &Node, limit: Duration) -> Resu
         let last = match ClusterStatus::ask(&http.without_retries()).await {
             Ok(status) => match status.node(&before.name) {
                 Some(node) if node.state == "up" && is_restarted(before, node, was_starting) => {
-                    let Some(trouble) = status.blocking_reason() else { return Ok(node.clone()) };
+                    let Some(trouble) = blocking_reason(&status) else { return Ok(node.clone()) };
                     trouble
                 }
                 Some(node) if node.state == "starting" => {

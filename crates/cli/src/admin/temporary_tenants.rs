@@ -33,8 +33,8 @@ impl TemporaryTenants {
         Self { http, prefix: format!("{purpose}-{:08x}", fastrand::u32(..)), ids: Vec::new() }
     }
 
-    /// Selects the tenants that other runs with this purpose have created.
-    pub fn of_other_runs(http: Http, purpose: &str, mut ids: Vec<String>) -> Self {
+    /// Selects the tenants that any run with this purpose has created.
+    pub fn among(http: Http, purpose: &str, mut ids: Vec<String>) -> Self {
         ids.retain(|id| is_temporary(id, purpose));
         Self { ids, ..Self::new(http, purpose) }
     }

@@ -38,16 +38,16 @@ impl ClusterStatus {
     pub fn node(&self, name: &str) -> Option<&Node> {
         self.nodes.iter().find(|node| node.name == name)
     }
+}
 
-    /// The reason why no node may be stopped now, if there is one.
-    pub fn blocking_reason(&self) -> Option<String> {
-        if let Some(problem) = self.upgrade_blocker() {
-            return Some(problem.to_owned());
-        }
-        let behind = |shard: &&Shard| shard.leader.is_none() || shard.lag > Some(LAG_MAX);
-        let groups = self.shards.iter().chain(&self.meta);
-        let behind = groups.filter(behind).count();
-        let shards = counted_as(behind, "shard has", "shards have");
-        (behind > 0).then(|| format!("{shards} a replica that is behind, or no leader"))
+/// The reason why no node may be stopped now, if there is one.
+pub fn blocking_reason(cluster: &Cluster) -> Option<String> {
+    if let Some(problem) = cluster.upgrade_blocker() {
+        return Some(problem.to_owned());
     }
+    let behind = |shard: &&Shard| shard.leader.is_none() || shard.lag > Some(LAG_MAX);
+    let groups = cluster.shards.iter().chain(&cluster.meta);
+    let behind = groups.filter(behind).count();
+    let shards = counted_as(behind, "shard has", "shards have");
+    (behind > 0).then(|| format!("{shards} a replica that is behind, or no leader"))
 }
