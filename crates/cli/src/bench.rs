@@ -130,7 +130,7 @@ impl BenchArgs {
     /// The addresses to which the clients of a ranch connect.
     fn ranch_urls(&self) -> Vec<&str> {
         if self.ranch_url.is_empty() {
-            return vec![self.admin.url.url()];
+            return ranch_http_client::split_urls(self.admin.url.url());
         }
         self.ranch_url.iter().map(String::as_str).collect()
     }

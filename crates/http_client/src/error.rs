@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use http::StatusCode;
 
-use crate::origin::OUTCOME_UNKNOWN;
+use crate::InvalidProxy;
+use crate::origin::{OUTCOME_UNKNOWN, UNAVAILABLE};
 
 /// The remedy for a ranch that is busy.
 pub(crate) const TRY_AGAIN: &str = ": try again in a moment";
@@ -16,6 +17,8 @@ pub enum ClientError {
     Url { url: String, reason: &'static str },
     #[error("cannot load CA certificates from {by}: {reason}")]
     Ca { by: String, reason: String },
+    #[error("{0}: correct it, or list the ranch's host in NO_PROXY")]
+    Proxy(InvalidProxy),
     #[error("{url} is not trusted: {reason}")]
     Untrusted { url: String, reason: String },
     #[error(
@@ -132,10 +135,25 @@ impl ClientError {
             Self::GaveUp { last, .. } => last.is_transient(),
             Self::Url { .. }
             | Self::Ca { .. }
+            | Self::Proxy(_)
             | Self::Untrusted { .. }
             | Self::NoKey
             | Self::Unsupported { .. }
             | Self::Unexpected { .. } => false,
+        }
+    }
+
+    /// Whether another router may do better than this response. Rate limits, quotas and a tenant's
+    /// share of the queues apply at every router.
+    pub(crate) fn blames_router(&self) -> bool {
+        match self {
+            Self::Refused { detail, .. } => {
+                detail.starts_with(UNAVAILABLE) || detail.starts_with(OUTCOME_UNKNOWN)
+            }
+            Self::Foreign { status, .. } => {
+                *status != StatusCode::TOO_MANY_REQUESTS && !self.is_about_content()
+            }
+            _ => false,
         }
     }
 
@@ -152,7 +170,7 @@ impl ClientError {
     pub(crate) fn may_have_applied(&self) -> bool {
         match self {
             Self::Broken { .. } | Self::TimedOut { .. } | Self::Unexpected { .. } => true,
-            Self::Refused { detail, .. } => detail == OUTCOME_UNKNOWN,
+            Self::Refused { detail, .. } => detail.starts_with(OUTCOME_UNKNOWN),
             // A success may be that of Ranch, behind a proxy that removes its headers.
             Self::Foreign { status, is_page, .. } => {
                 status.is_server_error() || (status.is_success() && !is_page)

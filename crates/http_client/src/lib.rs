@@ -1,5 +1,5 @@
-//! A small HTTP client for one router, with one key and persistent connections. [`api`] has the
-//! typed requests.
+//! A small HTTP client for a cluster's routers, with one key and persistent connections. [`api`]
+//! has the typed requests.
 //!
 //! Every error says what was attempted, where, and what to do about it. It never contains a key.
 
@@ -8,54 +8,50 @@ mod backoff;
 mod body_hash;
 mod call;
 mod error;
+mod exchange;
 mod origin;
 mod outage;
 mod proxy;
 mod reconnects;
 mod retry;
+mod routers;
 mod silence;
 mod simulated;
 #[cfg(any(test, feature = "test-server"))]
 pub mod test_server;
 mod trust;
+mod urls;
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use http::header::{AUTHORIZATION, HeaderValue};
+use http::header::HeaderValue;
 use http::response::Parts;
-use http::{HeaderMap, Request, Response, StatusCode, Uri};
-use http_body_util::{BodyExt, Full};
-use hyper::body::Incoming;
-use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
-use hyper_util::client::legacy::Client;
-use hyper_util::client::legacy::connect::{CaptureConnection, capture_connection, proxy::Tunnel};
-use hyper_util::rt::TokioExecutor;
+use http::{HeaderMap, Response, StatusCode, Uri};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
-use ranch_config::is_loopback;
 use ranch_proto::api_key::Secret;
-use tokio::time::{Instant, timeout, timeout_at};
 
 pub use backoff::Backoff;
 pub use call::Call;
 pub use error::{ClientError, Effect};
+pub use exchange::Body;
 pub use outage::Outage;
 pub use proxy::{InvalidProxy, Proxy};
 pub use reconnects::{HEARTBEAT_INTERVAL, Reconnects};
 pub use retry::{Attempts, with_idempotency_key};
 pub use trust::Trust;
+pub use urls::{is_loopback_url, split_urls};
 
 use outage::Notices;
-use silence::{Connector, Traffic, with_buffers};
+use routers::{Route, Routers};
 
 /// The longest outage that commands wait for by default.
 pub const PATIENCE: Duration = Duration::from_mins(1);
 /// The default time after which a silent connection is given up. A router's own deadline for a
 /// request is much shorter.
 pub const IDLE_TIMEOUT: Duration = Duration::from_mins(1);
-/// The part of the idle timeout after which a silence is reported.
-const NOTICE_DIVISOR: u32 = 4;
 /// Maximum size of a response that is read as a whole.
 const WHOLE_MAX: usize = 256 << 20;
 /// Bytes of an error response after which the rest is ignored.
@@ -63,16 +59,10 @@ const DETAIL_MAX: usize = 64 << 10;
 /// Characters to encode in queries and path segments: all but the unreserved ones of RFC 3986.
 const PLAIN: AsciiSet = NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'~');
 
-#[derive(Clone)]
-enum Connections {
-    Direct(Client<HttpsConnector<Connector>, Full<Bytes>>),
-    Tunnelled(Client<HttpsConnector<Tunnel<Connector>>, Full<Bytes>>),
-}
-
-/// A client of one router.
+/// An HTTP client. Its clones share their connections and their choice of router.
 #[derive(Clone)]
 pub struct Http {
-    connections: Connections,
+    routers: Arc<Routers>,
     base: String,
     authorization: Option<HeaderValue>,
     /// `None` for a client that sends each request once.
@@ -84,8 +74,19 @@ pub struct Http {
 }
 
 impl Http {
-    /// Creates a client that presents `key` to the router at `url`. `trust` verifies https://
-    /// routers. The client connects when it is first used.
+    /// Creates a client that fails over among comma-separated `urls` and all their addresses. It
+    /// honours `HTTPS_PROXY` and `NO_PROXY`.
+    pub fn for_routers(
+        urls: &str,
+        trust: &Trust,
+        key: Option<&Secret>,
+    ) -> Result<Self, ClientError> {
+        let variable = |name: &str| std::env::var(name).ok().filter(|value| !value.is_empty());
+        Self::with_routers(Routers::parse(urls, trust, variable)?, key)
+    }
+
+    /// Creates a client that presents `key` to the one server at `url`. `trust` verifies https://
+    /// servers. The client connects when it is first used.
     pub fn new(url: &str, trust: &Trust, key: Option<&Secret>) -> Result<Self, ClientError> {
         Self::with_proxy(url, trust, key, None)
     }
@@ -97,26 +98,14 @@ impl Http {
         key: Option<&Secret>,
         proxy: Option<&Proxy>,
     ) -> Result<Self, ClientError> {
-        let base = normalize(url)?;
-        // Loading the system's CAs takes a while.
-        let needed = base.starts_with("https://");
-        let none = Trust::Pinned(std::path::PathBuf::new());
-        let tls = if needed { trust } else { &none }.config()?;
-        let connector = Connector::new();
-        let authorization = key.map(authorization).transpose()?;
-        let https =
-            HttpsConnectorBuilder::new().with_tls_config(tls).https_or_http().enable_http1();
-        let client = Client::builder(TokioExecutor::new());
-        let connections = match proxy {
-            Some(proxy) => {
-                Connections::Tunnelled(client.build(https.wrap_connector(proxy.tunnel(connector))))
-            }
-            None => Connections::Direct(client.build(https.wrap_connector(connector))),
-        };
+        Self::with_routers(Routers::single(url, trust, proxy)?, key)
+    }
+
+    fn with_routers(routers: Routers, key: Option<&Secret>) -> Result<Self, ClientError> {
         Ok(Self {
-            connections,
-            base,
-            authorization,
+            base: routers.list(),
+            routers: Arc::new(routers),
+            authorization: key.map(authorization).transpose()?,
             patience: None,
             idle_timeout: IDLE_TIMEOUT,
             hold: Duration::ZERO,
@@ -156,7 +145,7 @@ impl Http {
         Self { notices: Notices::new(notify), ..self }
     }
 
-    /// A client of the same router with another key.
+    /// A client of the same routers with another key.
     pub fn with_key(&self, key: &Secret) -> Result<Self, ClientError> {
         Ok(Self { authorization: Some(authorization(key)?), ..self.clone() })
     }
@@ -166,13 +155,13 @@ impl Http {
         Outage::new(self.patience.unwrap_or_default(), self.notices.clone())
     }
 
-    /// Address of the router, without a slash at the end.
+    /// The comma-separated URLs, each without a slash at the end.
     pub fn base(&self) -> &str {
         &self.base
     }
 
     /// Sends a request once and returns the response, whatever its status and its origin.
-    pub async fn send(&self, call: &Call) -> Result<Response<Incoming>, ClientError> {
+    pub async fn send(&self, call: &Call) -> Result<Response<Body>, ClientError> {
         self.send_within(call, self.idle_timeout).await
     }
 
@@ -181,82 +170,13 @@ impl Http {
         &'a self,
         call: &'a Call,
         idle_timeout: Duration,
-    ) -> BoxFuture<'a, Result<Response<Incoming>, ClientError>> {
+    ) -> BoxFuture<'a, Result<Response<Body>, ClientError>> {
         // As an `async fn`, this would compile hyper's client into every crate that awaits it.
         Box::pin(self.exchange(call, idle_timeout))
     }
 
-    async fn exchange(
-        &self,
-        call: &Call,
-        idle_timeout: Duration,
-    ) -> Result<Response<Incoming>, ClientError> {
-        let uri = format!("{}{}", self.base, call.path);
-        let mut request = Request::builder().method(&call.method).uri(uri);
-        if let Some(key) = &self.authorization {
-            request = request.header(AUTHORIZATION, key);
-        }
-        for (name, value) in &call.headers {
-            request = request.header(*name, value);
-        }
-        let request = request.body(Full::new(call.body.clone()));
-        let mut request = request.map_err(|_| ClientError::Url {
-            url: format!("{}{}", self.base, call.path),
-            reason: "it is malformed",
-        })?;
-        let connection = capture_connection(&mut request);
-        if ranch_platform::host::simulator().is_some() {
-            let sending = Box::pin(simulated::send(request));
-            let sent = self.unless_silent(call, &connection, idle_timeout, sending).await?;
-            return sent.map_err(|error| self.broken(&call.what, &error));
-        }
-        let response = match &self.connections {
-            Connections::Direct(client) => client.request(request),
-            Connections::Tunnelled(client) => client.request(request),
-        };
-        self.unless_silent(call, &connection, idle_timeout, response).await?.map_err(|error| {
-            let url = self.base.clone();
-            if !error.is_connect() {
-                self.broken(&call.what, &error)
-            } else if let Some(reason) = trust::tls_error(&error) {
-                ClientError::Untrusted { url, reason }
-            } else {
-                ClientError::Unreachable { url, reason: root_cause(&error) }
-            }
-        })
-    }
-
-    /// Waits for a response as long as bytes move on its connection.
-    async fn unless_silent<T>(
-        &self,
-        call: &Call,
-        connection: &CaptureConnection,
-        idle_timeout: Duration,
-        mut response: impl Future<Output = T> + Unpin,
-    ) -> Result<T, ClientError> {
-        let (started, mut is_reported) = (Instant::now(), false);
-        loop {
-            let traffic = Traffic::of(connection, started);
-            let silence = traffic.last.elapsed();
-            let allowed = with_buffers(idle_timeout, traffic.unanswered_bytes);
-            let (notice, limit) = (self.hold + allowed / NOTICE_DIVISOR, self.hold + allowed);
-            if silence >= limit {
-                Traffic::abandon(connection);
-                return Err(self.timed_out(&call.what, limit));
-            }
-            if silence >= notice && !is_reported {
-                self.notices.offer(&format!("waiting for a response from {}", self.base));
-                is_reported = true;
-            }
-            let next_check = traffic.last + if is_reported { limit } else { notice };
-            if let Ok(response) = timeout_at(next_check, &mut response).await {
-                return Ok(response);
-            }
-        }
-    }
-
     /// Returns a successful response of Ranch once it begins.
-    pub async fn ask(&self, call: &Call) -> Result<Response<Incoming>, ClientError> {
+    pub async fn ask(&self, call: &Call) -> Result<Response<Body>, ClientError> {
         let mut attempts = Attempts::new(self, call);
         loop {
             let error = match self.ask_once(attempts.call()).await {
@@ -268,7 +188,7 @@ impl Http {
     }
 
     /// As [`Http::ask`], without retries.
-    pub async fn ask_once(&self, call: &Call) -> Result<Response<Incoming>, ClientError> {
+    pub async fn ask_once(&self, call: &Call) -> Result<Response<Body>, ClientError> {
         self.check_status(call, self.send(call).await?).await
     }
 
@@ -276,8 +196,8 @@ impl Http {
     pub async fn check_status(
         &self,
         call: &Call,
-        response: Response<Incoming>,
-    ) -> Result<Response<Incoming>, ClientError> {
+        response: Response<Body>,
+    ) -> Result<Response<Body>, ClientError> {
         if response.status().is_success() && origin::has_headers_of_ranch(response.headers()) {
             return Ok(response);
         }
@@ -288,14 +208,17 @@ impl Http {
 
     /// The error for a response that is not a success of Ranch.
     pub async fn error_of(&self, call: &Call, head: &Parts, body: &[u8]) -> ClientError {
-        match origin::error_of(&self.base, call, head, body) {
+        let base = head.extensions.get::<Arc<Route>>().map_or(&self.base, |route| &route.base);
+        let error = origin::error_of(base, call, head, body);
+        self.fail_over(head, &error);
+        match error {
             ClientError::Refused { status: StatusCode::UNAUTHORIZED, .. }
                 if self.authorization.is_none() =>
             {
                 ClientError::NoKey
             }
             error @ ClientError::Unsupported { .. } => {
-                Box::pin(self.check_base(&call.what)).await.err().unwrap_or(error)
+                Box::pin(self.check_base(base, &call.what)).await.err().unwrap_or(error)
             }
             error => error,
         }
@@ -303,15 +226,15 @@ impl Http {
 
     /// Checks that the address leads to the API, with an endpoint that every release has. The
     /// address alone does not show this, because a proxy may serve Ranch below any path.
-    async fn check_base(&self, what: &str) -> Result<(), ClientError> {
-        if self.base.parse::<Uri>().is_ok_and(|base| base.path() == "/") {
+    async fn check_base(&self, base: &str, what: &str) -> Result<(), ClientError> {
+        if base.parse::<Uri>().is_ok_and(|base| base.path() == "/") {
             return Ok(());
         }
         if self.send(&Call::get("/api/v2/version", what)).await?.status() != StatusCode::NOT_FOUND {
             return Ok(());
         }
         let reason = "Ranch has no API below this path; the URL must not end in /api/v2 or /mcp";
-        Err(ClientError::Url { url: self.base.clone(), reason })
+        Err(ClientError::Url { url: base.to_owned(), reason })
     }
 
     /// Returns the body of a successful response.
@@ -364,7 +287,7 @@ impl Http {
     }
 
     /// Reads a whole body.
-    pub async fn whole(&self, body: Incoming, what: &str) -> Result<Bytes, ClientError> {
+    pub async fn whole(&self, body: Body, what: &str) -> Result<Bytes, ClientError> {
         let bytes = self.read_until(body, WHOLE_MAX, what).await?;
         if bytes.len() > WHOLE_MAX {
             return Err(self.malformed(what, format!("more than {WHOLE_MAX} bytes")));
@@ -375,7 +298,7 @@ impl Http {
     /// Reads a body until it ends, or until more than `limit` bytes have arrived.
     async fn read_until(
         &self,
-        mut body: Incoming,
+        mut body: Body,
         limit: usize,
         what: &str,
     ) -> Result<Bytes, ClientError> {
@@ -419,36 +342,6 @@ impl Http {
             reason: root_cause(error),
         }
     }
-
-    /// Reads the next piece of a streamed body; `None` at its end.
-    pub async fn piece(
-        &self,
-        body: &mut Incoming,
-        what: &str,
-    ) -> Result<Option<Bytes>, ClientError> {
-        let limit = self.hold + self.idle_timeout;
-        loop {
-            match timeout(limit, body.frame()).await {
-                Ok(None) => return Ok(None),
-                Ok(Some(Ok(frame))) => {
-                    // Trailers are ignored.
-                    if let Ok(data) = frame.into_data() {
-                        return Ok(Some(data));
-                    }
-                }
-                Ok(Some(Err(error))) => return Err(self.broken(what, &error)),
-                Err(_) => return Err(self.timed_out(what, limit)),
-            }
-        }
-    }
-
-    fn timed_out(&self, what: &str, timeout: Duration) -> ClientError {
-        ClientError::TimedOut {
-            url: self.base.clone(),
-            what: what.to_owned(),
-            seconds: timeout.as_secs(),
-        }
-    }
 }
 
 /// Creates the header that presents a key.
@@ -467,29 +360,6 @@ pub fn percent_encode(word: &str) -> String {
     utf8_percent_encode(word, &PLAIN).to_string()
 }
 
-/// Normalizes an address, so that a path can be appended.
-fn normalize(url: &str) -> Result<String, ClientError> {
-    let url_error = |reason| ClientError::Url { url: url.to_owned(), reason };
-    let with_scheme = if url.contains("://") { url.to_owned() } else { format!("http://{url}") };
-    let uri: Uri = with_scheme.parse().map_err(|_| url_error("it is malformed"))?;
-    if !matches!(uri.scheme_str(), Some("http" | "https")) {
-        return Err(url_error("only http:// and https:// are supported"));
-    }
-    if uri.host().is_none_or(str::is_empty) {
-        return Err(url_error("the host is missing"));
-    }
-    if uri.query().is_some() {
-        return Err(url_error("it must not have a query"));
-    }
-    Ok(with_scheme.trim_end_matches('/').to_owned())
-}
-
-/// Whether an address is one of this machine's loopback addresses.
-pub fn is_loopback_url(url: &str) -> bool {
-    let uri = normalize(url).ok().and_then(|url| url.parse::<Uri>().ok());
-    uri.as_ref().and_then(Uri::host).is_some_and(|host| is_loopback(&format!("{host}:1")))
-}
-
 /// The root cause of an error.
 pub fn root_cause(error: &(dyn std::error::Error + 'static)) -> String {
     let mut error = error;
@@ -502,28 +372,6 @@ pub fn root_cause(error: &(dyn std::error::Error + 'static)) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn normalizes_addresses() {
-        for given in ["http://h:1", "http://h:1/", "h:1"] {
-            assert_eq!(normalize(given).unwrap(), "http://h:1", "{given}");
-        }
-        assert_eq!(normalize("http://h/ranch/").unwrap(), "http://h/ranch");
-        assert_eq!(normalize("https://h/").unwrap(), "https://h");
-        for bad in ["", "ftp://h", "http://", "http://h/?q", "http://h h"] {
-            assert!(normalize(bad).is_err(), "{bad}");
-        }
-    }
-
-    #[test]
-    fn recognizes_addresses_of_this_machine() {
-        for local in ["localhost:1337", "http://127.0.0.1:1", "https://[::1]:8080/x"] {
-            assert!(is_loopback_url(local), "{local}");
-        }
-        for other in ["http://127.0.0.1.example.org", "10.0.0.1:1337", ""] {
-            assert!(!is_loopback_url(other), "{other}");
-        }
-    }
 
     #[test]
     fn keys_are_not_shown() {

@@ -18,6 +18,8 @@ const PROBLEM_TYPE: &str = "urn:ranch:error:";
 const DETAIL_CHARS_MAX: usize = 400;
 /// The start of a message about a write that may have been applied. Advice for programs follows it.
 pub const OUTCOME_UNKNOWN: &str = "outcome: unknown";
+/// The start of the message with which a router says that it reaches no leader.
+pub const UNAVAILABLE: &str = "the ranch cannot answer";
 
 /// Whether the headers can be those of Ranch. It sends HTML only as a stored file.
 pub fn has_headers_of_ranch(headers: &HeaderMap) -> bool {

@@ -10,8 +10,8 @@ use hyper_util::client::legacy::connect::proxy::Tunnel;
 use hyper_util::client::proxy::matcher::{Intercept, Matcher};
 use percent_encoding::{AsciiSet, utf8_percent_encode};
 
-use crate::PLAIN;
 use crate::silence::Connector;
+use crate::{PLAIN, is_loopback_url};
 
 /// Characters that people leave unencoded in a password, although a URL does not allow them.
 const UNENCODED: &AsciiSet = &PLAIN.remove(b'%').remove(b':');
@@ -21,7 +21,7 @@ const UNENCODED: &AsciiSet = &PLAIN.remove(b'%').remove(b':');
 pub struct Proxy(Intercept);
 
 /// The message omits the value of the variable, which may contain a password.
-#[derive(Debug, thiserror::Error)]
+#[derive(Clone, Debug, thiserror::Error)]
 #[error("HTTPS_PROXY is not of the form http://[USER:PASSWORD@]HOST[:PORT]")]
 pub struct InvalidProxy;
 
@@ -36,7 +36,12 @@ impl Proxy {
         if is_exception(&variable("no_proxy").unwrap_or_default(), host, port) {
             return Ok(None);
         }
-        variable("https_proxy").map(|url| Self::parse(&url).ok_or(InvalidProxy)).transpose()
+        let proxy = variable("https_proxy").map(|url| Self::parse(&url).ok_or(InvalidProxy));
+        if is_loopback_url(host) {
+            // To a proxy on another machine, this address would mean that machine.
+            return Ok(proxy.and_then(Result::ok).filter(|it| is_loopback_url(&it.to_string())));
+        }
+        proxy.transpose()
     }
 
     fn parse(url: &str) -> Option<Self> {
@@ -91,6 +96,15 @@ mod tests {
             for entry in others.split(' ').chain([""]) {
                 assert!(!is_exception(entry, host, 443), "{entry} and {host}");
             }
+        }
+    }
+
+    #[test]
+    fn loopback_is_never_sent_to_another_machine() {
+        let variable = |name: &str| (name == "HTTPS_PROXY").then(|| "gate.test:3128".to_owned());
+        for host in ["localhost", "127.0.0.2", "[::1]", "barn.test"] {
+            let proxy = Proxy::for_server(host, 443, variable).unwrap();
+            assert_eq!(proxy.is_some(), host == "barn.test", "{host}");
         }
     }
 

@@ -5,6 +5,7 @@
 //! they may hold.
 
 use std::io;
+use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
@@ -18,7 +19,7 @@ use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 use tower_service::Service;
 
 /// Maximum time to open a TCP connection.
@@ -70,31 +71,38 @@ pub fn with_buffers(timeout: Duration, sent_bytes: u64) -> Duration {
 
 /// Opens TCP connections that record their [`Traffic`].
 #[derive(Clone)]
-pub struct Connector(HttpConnector);
+pub struct Connector {
+    by_name: HttpConnector,
+    /// Replaces the host and port of the URL.
+    addr: Option<SocketAddr>,
+}
 
 impl Connector {
-    pub fn new() -> Self {
+    pub fn new(addr: Option<SocketAddr>) -> Self {
         let mut connector = HttpConnector::new();
         connector.enforce_http(false);
-        connector.set_nodelay(true);
         connector.set_connect_timeout(Some(CONNECT_TIMEOUT));
-        Self(connector)
+        Self { by_name: connector, addr }
     }
 }
 
 impl Service<Uri> for Connector {
     type Response = TokioIo<Metered>;
-    type Error = <HttpConnector as Service<Uri>>::Error;
+    type Error = Box<dyn std::error::Error + Send + Sync>;
     type Future = Pin<Box<dyn Future<Output = Result<Self::Response, Self::Error>> + Send>>;
 
     fn poll_ready(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), Self::Error>> {
-        self.0.poll_ready(cx)
+        self.by_name.poll_ready(cx).map_err(Into::into)
     }
 
     fn call(&mut self, server: Uri) -> Self::Future {
-        let connecting = self.0.call(server);
+        let Self { mut by_name, addr } = self.clone();
         Box::pin(async move {
-            let stream = connecting.await?.into_inner();
+            let stream = match addr {
+                Some(addr) => timeout(CONNECT_TIMEOUT, TcpStream::connect(addr)).await??,
+                None => by_name.call(server).await?.into_inner(),
+            };
+            stream.set_nodelay(true)?;
             ranch_net::limit_unsent_bytes(&stream, ranch_net::HTTP_UNSENT_BYTES_MAX);
             let traffic = Arc::new(Mutex::new(Traffic::at(Instant::now())));
             Ok(TokioIo::new(Metered { stream, traffic }))

@@ -23,8 +23,9 @@ const REMOTE_PREFIXES: [&str; 7] = ["s3", "gs", "b2", "azure", "sftp", "rclone",
 /// Address of the ranch.
 #[derive(Clone, Debug, Default, Args)]
 pub struct UrlArgs {
-    /// Router address [default: from the `ranch up` running in or above this directory, else the
-    /// current context, else ranch.toml, else port 1337 on this machine].
+    /// Router address, or several separated by commas [default: from the `ranch up` running in or
+    /// above this directory, else the current context, else ranch.toml, else port 1337 on this
+    /// machine].
     #[arg(long, env = "RANCH_URL", value_name = "URL")]
     url: Option<String>,
     /// File with CA certificates (PEM) to verify an https:// router, such as a ranch's ca.crt
@@ -84,7 +85,7 @@ impl UrlArgs {
         self.url.is_some()
     }
 
-    /// Address of the router.
+    /// The comma-separated router addresses.
     pub fn url(&self) -> &str {
         self.url.as_deref().unwrap_or(DEFAULT_URL)
     }
@@ -102,7 +103,11 @@ impl UrlArgs {
 
     /// Returns these arguments with `url`, unless they have an address.
     pub(crate) fn or_url(&self, url: &str) -> Self {
-        Self { url: Some(self.url.as_deref().unwrap_or(url).to_owned()), ..self.clone() }
+        self.with_url(self.url.as_deref().unwrap_or(url))
+    }
+
+    pub(crate) fn with_url(&self, url: &str) -> Self {
+        Self { url: Some(url.to_owned()), ..self.clone() }
     }
 
     /// Returns these arguments with `trust`, unless they already say how to verify the router.
@@ -121,7 +126,7 @@ impl UrlArgs {
 
     /// Creates a client that presents a key, and that waits for the end of an outage.
     pub fn http(&self, key: Option<&Secret>) -> Result<Http, ClientError> {
-        Ok(Http::new(self.url(), &self.trust(), key)?
+        Ok(Http::for_routers(self.url(), &self.trust(), key)?
             .with_patience(self.deadlines.patience())
             .with_idle_timeout(self.deadlines.idle_timeout())
             .with_notices(output::notice))

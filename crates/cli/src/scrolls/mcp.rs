@@ -18,8 +18,7 @@ use futures_util::future::{AbortHandle, abortable};
 use futures_util::stream::FuturesUnordered;
 use http::header::CONTENT_TYPE;
 use http::{Method, Response, StatusCode};
-use hyper::body::Incoming;
-use ranch_http_client::{Attempts, Call, ClientError, Http};
+use ranch_http_client::{Attempts, Body, Call, ClientError, Http};
 use ranch_platform::text_file::UTF8_MARK;
 use ranch_proto::api_key::Secret;
 use serde_json::{Value, json};
@@ -263,7 +262,7 @@ impl Message {
 async fn read_answer(
     http: &Http,
     call: &Call,
-    response: Response<Incoming>,
+    response: Response<Body>,
 ) -> Result<Option<Value>, ClientError> {
     if response.status() == StatusCode::ACCEPTED {
         return http.check_status(call, response).await.map(|_| None);
@@ -274,10 +273,21 @@ async fn read_answer(
     let is_json = head.headers.get(CONTENT_TYPE).is_some_and(|value| value == "application/json");
     match serde_json::from_slice::<Value>(&body) {
         // Errors of the protocol are messages, too, whatever their status.
-        Ok(answer) if is_json && answer.get("jsonrpc").is_some() => Ok(Some(answer)),
+        Ok(answer) if is_json && answer.get("jsonrpc").is_some() => match tool_error(&answer) {
+            Some(error) if http.fail_over(&head, &error) => Err(error),
+            _ => Ok(Some(answer)),
+        },
         Err(error) if is_json && head.status.is_success() => Err(http.unexpected(WHAT, &error)),
         _ => Err(http.error_of(call, &head, &body).await),
     }
+}
+
+/// A tool reports an outage as its result. Returns a failed result in the form of such an outage.
+fn tool_error(answer: &Value) -> Option<ClientError> {
+    let result = &answer["result"];
+    let detail = result["content"][0]["text"].as_str().filter(|_| result["isError"] == true)?;
+    let (what, status) = (WHAT.to_owned(), StatusCode::SERVICE_UNAVAILABLE);
+    Some(ClientError::Refused { what, status, detail: detail.to_owned() })
 }
 
 /// Encodes a text that a header cannot contain.

@@ -5,14 +5,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http::Method;
-use hyper::body::Incoming;
 use ranch_api::history::History;
 use ranch_api::usage::TenantUsage;
 use ranch_proto::Coordinate;
 use serde::de::DeserializeOwned;
 
 use super::{PhextClient, Reply, resource};
-use crate::ClientError;
+use crate::{Body, ClientError};
 
 impl PhextClient {
     /// Reads the scroll at `at` as it was at `moment`, a revision or a time.
@@ -44,7 +43,7 @@ impl PhextClient {
     }
 
     /// Opens a stream of changes, in one phext or in all if the client has none.
-    pub async fn watch(&self, pairs: &[(&str, &str)], what: &str) -> Result<Incoming, ClientError> {
+    pub async fn watch(&self, pairs: &[(&str, &str)], what: &str) -> Result<Body, ClientError> {
         let call = self.call(Method::GET, "watch", what).with_all(pairs);
         Ok(self.http.ask_once(&call).await?.into_body())
     }

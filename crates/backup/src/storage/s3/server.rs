@@ -116,19 +116,11 @@ impl Server {
     /// Describes a failed request. The messages of [`ClientError`] are unsuitable: they are about
     /// routers, and may contain a signed URL.
     fn describe(&self, error: ClientError, call: &Call) -> String {
-        let Endpoint { origin, proxy, variable } = &self.endpoint;
+        let Endpoint { origin, variable, .. } = &self.endpoint;
         match error {
-            ClientError::Unreachable { reason, .. } => match proxy {
-                Some(proxy) => format!(
-                    "cannot connect to {origin} through the proxy {proxy} ({reason}); check \
-                     HTTPS_PROXY, NO_PROXY and {variable}"
-                ),
-                None => {
-                    format!(
-                        "cannot connect to {origin} ({reason}); check the server and {variable}"
-                    )
-                }
-            },
+            ClientError::Unreachable { reason, .. } => {
+                format!("cannot connect to {origin} ({reason}); check the server and {variable}")
+            }
             // A proxy may close the connection before its 413 can be read.
             ClientError::Broken { reason, .. } if call.body.len() > PROXY_LIMIT_BYTES_MIN => {
                 format!(

@@ -5,13 +5,12 @@ use std::ops::Range;
 
 use bytes::Bytes;
 use http::{Method, StatusCode};
-use hyper::body::Incoming;
 
 use super::super::scrolls::header;
 use super::super::{PhextClient, resource};
 use super::check::Check;
 use super::{Metadata, SMALL_BYTES};
-use crate::{Attempts, Call, ClientError};
+use crate::{Attempts, Body, Call, ClientError};
 
 pub struct Reader {
     client: PhextClient,
@@ -20,7 +19,7 @@ pub struct Reader {
     /// The bytes that are still to come from the ranch.
     left: Range<u64>,
     /// The response in progress, with the offset of its next byte.
-    response: Option<(Incoming, u64)>,
+    response: Option<(Body, u64)>,
     /// All bytes of a small version.
     whole: Option<Bytes>,
     check: Check,
@@ -131,7 +130,7 @@ impl Reader {
         Err(http.broken(&what, &std::io::Error::other("the response was cut off")))
     }
 
-    async fn request(&self) -> Result<(Incoming, u64), ClientError> {
+    async fn request(&self) -> Result<(Body, u64), ClientError> {
         let (http, call) = (&self.client.http, self.call());
         let (head, body) = http.ask_once(&call).await?.into_parts();
         // A proxy may ignore the range.

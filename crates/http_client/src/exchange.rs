@@ -1,0 +1,230 @@
+//! Sends one attempt of a request and reads its response, for as long as its router is alive.
+//!
+//! An attempt moves to another router by itself only if that cannot apply a change twice. All other
+//! repetitions are left to [`Attempts`](crate::Attempts), which tracks unknown outcomes.
+
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use bytes::Bytes;
+use http::header::AUTHORIZATION;
+use http::response::Parts;
+use http::{Request, Response};
+use http_body_util::{BodyExt as _, Full};
+use hyper::body::{Frame, Incoming};
+use hyper_util::client::legacy::connect::{CaptureConnection, capture_connection};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
+
+use crate::routers::Route;
+use crate::silence::{Traffic, with_buffers};
+use crate::{Call, ClientError, Http, root_cause, simulated};
+
+/// The part of the idle timeout after which a silence is reported.
+const NOTICE_DIVISOR: u32 = 4;
+/// Silence after which a request has its router checked.
+const SUSPICIOUS: Duration = Duration::from_millis(300);
+/// The same for watches and long polls, and the longest time between two checks.
+const SUSPICIOUS_IF_HELD: Duration = Duration::from_secs(3);
+/// The reason in the error of a request whose router was replaced.
+const REPLACED: &str = "the router is silent, or cut off from its cluster";
+
+/// A response body, which [`Http::piece`] reads.
+pub struct Body {
+    incoming: Incoming,
+    route: Arc<Route>,
+}
+
+impl std::fmt::Debug for Body {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "a body from {}", self.route.base)
+    }
+}
+
+impl hyper::body::Body for Body {
+    type Data = Bytes;
+    type Error = hyper::Error;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, hyper::Error>>> {
+        hyper::body::Body::poll_frame(Pin::new(&mut self.incoming), cx)
+    }
+}
+
+impl Http {
+    /// Tries each route at most once.
+    pub(crate) async fn exchange(
+        &self,
+        call: &Call,
+        idle_timeout: Duration,
+    ) -> Result<Response<Body>, ClientError> {
+        self.routers.resolve().await;
+        let mut route = self.routers.routes().swap_remove(0);
+        let (mut tried, mut untrusted) = (Vec::new(), None);
+        let error = loop {
+            let error = match self.exchange_on(&route, call, idle_timeout).await {
+                Ok(response) => return Ok(response),
+                Err(error) => error,
+            };
+            self.routers.leave(&route);
+            match &error {
+                ClientError::Untrusted { .. } => untrusted = Some(error.clone()),
+                ClientError::Unreachable { .. } => {}
+                ClientError::Broken { .. } if !call.changes => {}
+                _ => return Err(error),
+            }
+            tried.push((route, error.clone()));
+            let mut untried = self.routers.routes();
+            untried.retain(|it| !tried.iter().any(|(route, _)| Arc::ptr_eq(route, it)));
+            let Some(next) = untried.into_iter().next() else { break error };
+            route = next;
+        };
+        // One bad certificate must not end the wait for a router that has worked before.
+        tried.retain(|(route, error)| route.has_answered() && error.is_transient());
+        let error = tried.pop().map(|(_, error)| error).or(untrusted).unwrap_or(error);
+        if let (ClientError::Unreachable { .. }, Some(route)) =
+            (&error, &self.routers.out_of_sandbox)
+        {
+            match self.exchange_on(route, call, idle_timeout).await {
+                Err(ClientError::Unreachable { .. } | ClientError::Untrusted { .. }) => {}
+                outcome => return outcome,
+            }
+        }
+        Err(error)
+    }
+
+    async fn exchange_on(
+        &self,
+        route: &Arc<Route>,
+        call: &Call,
+        idle_timeout: Duration,
+    ) -> Result<Response<Body>, ClientError> {
+        let mut request = self.request(route, call)?;
+        let (connection, started) = (capture_connection(&mut request), Instant::now());
+        let is_connected = || connection.connection_metadata().is_some();
+        let last_byte = || is_connected().then(|| Traffic::of(&connection, started).last);
+        let response = async {
+            if ranch_platform::host::simulator().is_some() {
+                let sent = Box::pin(simulated::send(request)).await;
+                return sent.map_err(|error| route.broken(&call.what, root_cause(&error)));
+            }
+            route.send(request).await.map_err(|error| route.error(&call.what, &error))
+        };
+        let error = tokio::select! {
+            biased;
+            response = response => {
+                let mut response = response?;
+                response.extensions_mut().insert(Arc::clone(route));
+                return Ok(response.map(|incoming| Body { incoming, route: Arc::clone(route) }));
+            }
+            limit = self.silence(route, &connection, idle_timeout) => {
+                route.timed_out(&call.what, limit)
+            }
+            () = self.replacement(route, last_byte) => if is_connected() {
+                route.broken(&call.what, REPLACED.to_owned())
+            } else {
+                ClientError::Unreachable { url: route.base.clone(), reason: REPLACED.to_owned() }
+            },
+        };
+        Traffic::abandon(&connection);
+        Err(error)
+    }
+
+    fn request(&self, route: &Route, call: &Call) -> Result<Request<Full<Bytes>>, ClientError> {
+        let url = format!("{}{}", route.base, call.path);
+        let mut request = Request::builder().method(&call.method).uri(&url);
+        if let Some(key) = &self.authorization {
+            request = request.header(AUTHORIZATION, key);
+        }
+        for (name, value) in &call.headers {
+            request = request.header(*name, value);
+        }
+        let request = request.body(Full::new(call.body.clone()));
+        request.map_err(|_| ClientError::Url { url, reason: "it is malformed" })
+    }
+
+    /// Waits as long as bytes move on a connection. Returns the limit that its silence has reached.
+    async fn silence(
+        &self,
+        route: &Route,
+        connection: &CaptureConnection,
+        idle_timeout: Duration,
+    ) -> Duration {
+        let (started, mut is_reported) = (Instant::now(), false);
+        loop {
+            let traffic = Traffic::of(connection, started);
+            let silence = traffic.last.elapsed();
+            let allowed = with_buffers(idle_timeout, traffic.unanswered_bytes);
+            let (notice, limit) = (self.hold + allowed / NOTICE_DIVISOR, self.hold + allowed);
+            if silence >= limit {
+                return limit;
+            }
+            if silence >= notice && !is_reported {
+                self.notices.offer(&format!("waiting for a response from {}", route.base));
+                is_reported = true;
+            }
+            sleep_until(traffic.last + if is_reported { limit } else { notice }).await;
+        }
+    }
+
+    /// Returns once a route has been replaced while this request was silent. `last_byte` is `None`
+    /// until the request has a connection.
+    async fn replacement(&self, route: &Arc<Route>, last_byte: impl Fn() -> Option<Instant>) {
+        if !self.routers.may_fail_over() {
+            return std::future::pending().await;
+        }
+        let suspicious = if self.hold.is_zero() { SUSPICIOUS } else { SUSPICIOUS_IF_HELD };
+        sleep(SUSPICIOUS).await;
+        loop {
+            let last = last_byte();
+            if let Some(last) = last.filter(|last| last.elapsed() < suspicious) {
+                sleep_until(last + suspicious).await;
+            } else if self.routers.check(route, last.is_some()).await && last_byte() == last {
+                return;
+            } else {
+                let silence = last.map_or(Duration::ZERO, |last| last.elapsed());
+                sleep((silence / 2).clamp(suspicious, SUSPICIOUS_IF_HELD)).await;
+            }
+        }
+    }
+
+    /// Reads the next piece of a streamed body; `None` at its end.
+    pub async fn piece(&self, body: &mut Body, what: &str) -> Result<Option<Bytes>, ClientError> {
+        let Body { incoming, route } = body;
+        let (route, limit, started) = (&*route, self.hold + self.idle_timeout, Instant::now());
+        let error = loop {
+            let frame = tokio::select! {
+                biased;
+                frame = timeout(limit, incoming.frame()) => frame,
+                () = Box::pin(self.replacement(route, move || Some(started))) => {
+                    break route.broken(what, REPLACED.to_owned());
+                }
+            };
+            match frame {
+                Ok(None) => return Ok(None),
+                Ok(Some(Ok(frame))) => {
+                    // Trailers are ignored.
+                    if let Ok(data) = frame.into_data() {
+                        return Ok(Some(data));
+                    }
+                }
+                Ok(Some(Err(error))) => break route.broken(what, root_cause(&error)),
+                Err(_) => break route.timed_out(what, limit),
+            }
+        };
+        self.routers.leave(route);
+        Err(error)
+    }
+
+    /// Leaves the router that has sent a response, if it is to blame for `error`. Returns whether
+    /// the next attempt goes to another one.
+    pub fn fail_over(&self, head: &Parts, error: &ClientError) -> bool {
+        let blamed = head.extensions.get::<Arc<Route>>().filter(|_| error.blames_router());
+        let Some(route) = blamed else { return false };
+        self.routers.leave(route);
+        self.routers.routes().len() > 1
+    }
+}
