@@ -30,6 +30,8 @@ use crate::process::shutdown::StopSignals;
 
 /// Variables that would override what the folder remembers. A service does not get them.
 const OVERRIDES: [&str; 4] = ["RANCH_URL", "RANCH_KEY", "RANCH_CA", "RANCH_CONTEXT"];
+/// Variables that a service takes over from the shell that installs it.
+const PROXY_VARIABLES: [&str; 4] = ["HTTPS_PROXY", "https_proxy", "NO_PROXY", "no_proxy"];
 /// Time after which a sync that has failed starts again.
 const RESTART_DELAY: Duration = Duration::from_secs(30);
 /// Maximum time for a command of the service manager. systemd waits 90 s for a unit to stop.
@@ -84,6 +86,8 @@ struct Job {
     folder: String,
     /// The directory of the contexts.
     config_dir: String,
+    /// The names and values of the proxy variables that are set.
+    proxy: Vec<(&'static str, String)>,
 }
 
 /// Paths and contents.
@@ -157,11 +161,13 @@ impl Job {
         let program = env::current_exe().map_err(CliError::file("find", Path::new("ranch")))?;
         let config_dir = contexts::directory().ok_or(ServiceError::NoHome)?;
         let folder = resolved(folder)?;
+        let with_value = |name| Some((name, env::var(name).ok()?.replace(char::is_control, " ")));
         Ok(Self {
             name: service_name(&folder),
             program: as_text(&program)?,
             folder,
             config_dir: resolved(&config_dir)?,
+            proxy: PROXY_VARIABLES.into_iter().filter_map(with_value).collect(),
         })
     }
 

@@ -44,12 +44,15 @@ pub(super) struct Record {
 #[derive(Deserialize)]
 struct Contents {
     folder: PathBuf,
+    #[serde(default)]
+    proxy: Vec<(String, String)>,
 }
 
 impl Record {
     pub fn of(job: &Job) -> Self {
         let path = Path::new(&job.config_dir).join("services").join(format!("{}.json", job.name));
-        Self { path, contents: format!("{}\n", json!({"folder": job.folder})).into_bytes() }
+        let contents = json!({"folder": job.folder, "proxy": job.proxy});
+        Self { path, contents: format!("{contents}\n").into_bytes() }
     }
 
     pub fn log(&self) -> String {
@@ -63,7 +66,7 @@ fn log_of(record: &Path) -> PathBuf {
 
 pub async fn run(SupervisorArgs { record }: SupervisorArgs) -> Result<(), CliError> {
     let contents = fs::read(&record).and_then(|json| Ok(serde_json::from_slice(&json)?));
-    let Contents { folder } = contents.map_err(CliError::file("read", &record))?;
+    let contents: Contents = contents.map_err(CliError::file("read", &record))?;
     let path = log_of(&record);
     let log = File::options().append(true).create(true).open(&path);
     let log = log.map_err(CliError::file("write", &path))?;
@@ -72,14 +75,15 @@ pub async fn run(SupervisorArgs { record }: SupervisorArgs) -> Result<(), CliErr
     let _ = end_children_with_this_process().map_err(|error| note(&log, &error.to_string()));
     // A sync may be killed at any moment.
     tokio::select! {
-        error = keep_syncing(&folder, parent(parent(&record)), &log) => Err(error),
+        error = keep_syncing(&contents, parent(parent(&record)), &log) => Err(error),
         () = watch_files(&record) => Ok(()),
         () = signals.next() => Ok(()),
     }
 }
 
 /// Returns when a person must decide how to continue.
-async fn keep_syncing(folder: &Path, config_dir: &Path, log: &File) -> CliError {
+async fn keep_syncing(record: &Contents, config_dir: &Path, log: &File) -> CliError {
+    let folder = &record.folder;
     loop {
         // A sync would fill an empty mount point with the whole phext.
         if !is_synced_folder(folder) {
@@ -89,7 +93,7 @@ async fn keep_syncing(folder: &Path, config_dir: &Path, log: &File) -> CliError 
             sleep(POLL_INTERVAL).await;
         }
         note(log, &format!("syncing {}", folder.display()));
-        match sync(folder, config_dir, log).await {
+        match sync(record, config_dir, log).await {
             Ok(Some(code)) if code == i32::from(NO_RESTART) => {
                 note(log, "stopped: run the sync in a terminal, with --install");
                 return CliError::Reported { exit_status: NO_RESTART };
@@ -102,9 +106,10 @@ async fn keep_syncing(folder: &Path, config_dir: &Path, log: &File) -> CliError 
 }
 
 /// Runs a watching sync, and returns its exit status.
-async fn sync(folder: &Path, config_dir: &Path, log: &File) -> io::Result<Option<i32>> {
+async fn sync(record: &Contents, config_dir: &Path, log: &File) -> io::Result<Option<i32>> {
     let mut command = Command::new(std::env::current_exe()?);
-    command.args(["sync", "--watch"]).arg(folder).env("RANCH_CONFIG_DIR", config_dir);
+    command.args(["sync", "--watch"]).arg(&record.folder).env("RANCH_CONFIG_DIR", config_dir);
+    command.envs(record.proxy.iter().cloned());
     for name in OVERRIDES {
         command.env_remove(name);
     }

@@ -31,7 +31,9 @@ pub(super) fn plan(job: &Job) -> Result<Plan, ServiceError> {
 
 fn unit(job: &Job) -> String {
     let description = job.folder.replace('%', "%%");
-    let config_dir = quoted(&format!("RANCH_CONFIG_DIR={}", job.config_dir));
+    let mut variables = vec![quoted(&format!("RANCH_CONFIG_DIR={}", job.config_dir))];
+    variables.extend(job.proxy.iter().map(|(name, value)| quoted(&format!("{name}={value}"))));
+    let variables = variables.join(" ");
     let (overrides, restart_s) = (OVERRIDES.join(" "), RESTART_DELAY.as_secs());
     let marker = argument(&format!("{}/{STATE_FOLDER}", job.folder));
     let (program, folder) = (program(&job.program), argument(&job.folder));
@@ -42,7 +44,7 @@ Description=Ranch keeps {description} in step
 StartLimitIntervalSec=0
 
 [Service]
-Environment={config_dir}
+Environment={variables}
 UnsetEnvironment={overrides}
 # Fails while the disk of the folder is not mounted.
 ExecStartPre=test -d {marker}
