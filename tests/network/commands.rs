@@ -189,7 +189,7 @@ pub const RESTORES: &[Row] = &[
 /// The commands that are not in the table, with the reason.
 pub const OMITTED: &[(&[&str], &str)] = &[
     (&["completions", "debug log", "debug rows", "debug export"], "they use no network"),
-    (&["context list", "context use", "context remove"], "they use no network"),
+    (&["context list", "context use", "context remove", "logout"], "they use no network"),
     (&["certs init", "certs issue", "certs rotate", "certs show"], "they use no network"),
     (&["up", "router", "node join"], "they are servers, whose links the scenarios test"),
     (&["doctor", "bench"], "they report failures as their result, so they must not hide them"),

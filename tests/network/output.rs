@@ -14,6 +14,7 @@ const FURTHER_ROWS: &[Row] = &[
     row("context list", &[]).before("login"),
     row("context use home", &[]).before("login --name home"),
     row("context remove home", &[]).before("login --name home"),
+    row("logout", &[]).before("login"),
     global("certs init", &[]),
     global("certs issue node4 --id 4", &[]).before("certs init"),
     global("certs rotate", &[]).before("certs init"),

@@ -26,6 +26,8 @@ pub enum ClientCommand {
     AdminKey(admin_key::AdminKeyCommand),
     /// Save a ranch's address and your key for later commands.
     Login(login::LoginArgs),
+    /// Remove the saved key from this machine; the key stays valid.
+    Logout(contexts::command::LogoutArgs),
     /// Show which ranch and which key the commands use here.
     Whoami(whoami::WhoamiArgs),
     /// Show storage usage, and how far back the history is complete.
@@ -114,6 +116,7 @@ impl ClientCommand {
             Self::Tenant(command) => Box::pin(tenant::run(command)),
             Self::AdminKey(command) => Box::pin(admin_key::run(command)),
             Self::Login(args) => Box::pin(login::run(args)),
+            Self::Logout(args) => Box::pin(contexts::command::logout(args)),
             Self::Whoami(args) => Box::pin(whoami::run(args)),
             Self::Usage(args) => Box::pin(usage::run(args)),
             Self::Context(command) => Box::pin(contexts::command::run(command)),

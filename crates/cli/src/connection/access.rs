@@ -9,13 +9,13 @@
 //! 5. the current context
 //! 6. the configured router of this machine
 //!
-//! A key from a flag or variable always applies. A stored key applies only to its own address.
+//! A key from a flag or variable always applies. A stored key applies only to its own addresses.
 
 use std::net::{TcpStream, ToSocketAddrs as _};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use ranch_http_client::{ClientError, Http, Trust, is_loopback_url};
+use ranch_http_client::{ClientError, Http, Trust, is_loopback_url, split_urls};
 use ranch_proto::api_key::Secret;
 
 use super::address::Address;
@@ -64,12 +64,12 @@ enum AccessError {
         "the key of the context {name} is only for {own}, and is not sent to {given}: remove --url \
          and RANCH_URL, or pass a key for that address"
     )]
-    OtherAddress { name: String, own: Address, given: String },
+    OtherAddress { name: String, own: String, given: String },
     #[error(
         "this command needs {needed}, which the context {name} does not have: store one with \
          `ranch login {url}`, and name its context"
     )]
-    OtherRole { name: String, needed: &'static str, url: Address },
+    OtherRole { name: String, needed: &'static str, url: String },
 }
 
 impl CommandError for AccessError {}
@@ -89,8 +89,19 @@ impl Access {
         self.router.http(self.key.as_ref())
     }
 
+    /// Adds a context's key, and drops the addresses for which it was not stored.
     fn with_context(self, name: &str, context: &Context) -> Self {
-        Self { key: Some(context.key()), context: Some(name.to_owned()), ..self }
+        let (own, new): (Vec<_>, Vec<_>) =
+            split_urls(self.router.url()).into_iter().partition(|url| context.urls.contains(url));
+        if !new.is_empty() {
+            let (new, known) = (new.join(","), &context.urls);
+            output::notice(&format!(
+                "not using {new}, which the context {name} does not list: add it with `ranch login \
+                 {known},{new} --name {name}`"
+            ));
+        }
+        let router = self.router.with_url(&own.join(","));
+        Self { router, key: Some(context.key()), context: Some(name.to_owned()), ..self }
     }
 }
 
@@ -107,7 +118,7 @@ impl Request<'_> {
         let (key_file, current) = (self.role.key_file(&local), contexts.selected(None));
         let router = match current {
             Some((_, context)) if !self.args.is_given() && !self.is_for(&local, &key_file) => {
-                self.args.or_url(context.url.as_str())
+                self.args.or_url(&context.urls.to_string())
             }
             _ => self.args.or_local(&local),
         };
@@ -116,7 +127,8 @@ impl Request<'_> {
             return Ok(access);
         }
         let fits = |(_, context): &(&String, &Context)| {
-            context.url.is(access.router.url()) && Role::of_key(context.is_admin) == self.role
+            context.urls.overlaps(access.router.url())
+                && Role::of_key(context.is_admin) == self.role
         };
         if let Some((name, context)) = current.filter(fits).filter(|_| !self.local.is_given()) {
             return Ok(access.with_context(name, context));
@@ -140,12 +152,12 @@ impl Request<'_> {
     fn with_named_context(self, name: &str) -> Result<Access, CliError> {
         let contexts = Contexts::load()?;
         let context = contexts.get(name)?;
-        let access = self.at(self.args.or_url(context.url.as_str()), &contexts);
+        let access = self.at(self.args.or_url(&context.urls.to_string()), &contexts);
         if access.key.is_some() {
             return Ok(access);
         }
-        let (name, url) = (name.to_owned(), context.url.clone());
-        if !url.is(access.router.url()) {
+        let (name, url) = (name.to_owned(), context.urls.to_string());
+        if !context.urls.overlaps(access.router.url()) {
             let given = access.router.url().to_owned();
             return Err(AccessError::OtherAddress { name, own: url, given }.into());
         }
@@ -158,8 +170,7 @@ impl Request<'_> {
 
     /// Access to a router with the given key. A context for its address supplies the CA.
     fn at(self, router: UrlArgs, contexts: &Contexts) -> Access {
-        let mut all = contexts.selected(router.context_name()).into_iter().chain(&contexts.by_name);
-        let found = all.find(|(_, context)| context.url.is(router.url()));
+        let found = contexts.at(router.url(), router.context_name()).into_iter().next();
         let stored = found.and_then(|(name, context)| {
             Some(Trust::Pem { name: format!("the context {name}"), text: context.ca.clone()? })
         });

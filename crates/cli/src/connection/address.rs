@@ -4,6 +4,7 @@
 use std::fmt;
 
 use http::Uri;
+use ranch_http_client::split_urls;
 use serde::{Deserialize, Serialize};
 
 /// An address with its scheme, its host in lower case, no default port and no slash at the end.
@@ -25,6 +26,9 @@ impl Address {
         };
         if rest.contains(['@', '?', '#']) {
             return Err("the address must have no user, password, query or fragment");
+        }
+        if rest.split('/').next().is_some_and(|server| server.contains(',')) {
+            return Err("each address in a list needs its own https:// or http://");
         }
         let uri: Uri = format!("{scheme}://{rest}").parse().map_err(|_| MALFORMED)?;
         let authority = uri.authority().filter(|it| !it.host().is_empty()).ok_or(MALFORMED)?;
@@ -62,6 +66,54 @@ impl TryFrom<String> for Address {
 impl fmt::Display for Address {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.0)
+    }
+}
+
+/// The addresses of one cluster's routers. Clients of 0.5.0 share the stored form, and read only
+/// `url`.
+#[derive(Clone, Debug, Deserialize, PartialEq, Eq, Serialize)]
+pub struct Addresses {
+    #[serde(rename = "url")]
+    pub first: Address,
+    #[serde(default, rename = "other_urls", skip_serializing_if = "Vec::is_empty")]
+    pub others: Vec<Address>,
+}
+
+impl Addresses {
+    /// Parses a comma-separated list, and drops duplicates.
+    pub fn parse(
+        list: &str,
+        parse_one: fn(&str) -> Result<Address, &'static str>,
+    ) -> Result<Self, &'static str> {
+        let mut urls = split_urls(list).into_iter();
+        let first = parse_one(urls.next().unwrap_or_default())?;
+        let mut all = Self { first, others: Vec::new() };
+        for url in urls {
+            let url = parse_one(url)?;
+            if !all.contains(url.as_str()) {
+                all.others.push(url);
+            }
+        }
+        Ok(all)
+    }
+
+    pub fn iter(&self) -> impl Iterator<Item = &Address> {
+        std::iter::once(&self.first).chain(&self.others)
+    }
+
+    pub fn contains(&self, url: &str) -> bool {
+        self.iter().any(|own| own.is(url))
+    }
+
+    /// Whether a comma-separated list has one of these addresses, and so means the same cluster.
+    pub fn overlaps(&self, list: &str) -> bool {
+        split_urls(list).into_iter().any(|url| self.contains(url))
+    }
+}
+
+impl fmt::Display for Addresses {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.iter().map(Address::as_str).collect::<Vec<_>>().join(","))
     }
 }
 

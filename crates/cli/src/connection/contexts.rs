@@ -1,4 +1,4 @@
-//! The contexts of this user: each has the address of a ranch, a key and the CA.
+//! The contexts of this user: each has the addresses of a ranch, a key and the CA.
 //!
 //! They are in one JSON file, which the client libraries read, too. A change replaces the file as a
 //! whole while it holds a lock, so readers need no lock, and no concurrent change is lost. A file
@@ -17,7 +17,7 @@ use ranch_proto::api_key::Secret;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
-use super::address::Address;
+use super::address::Addresses;
 use super::options::parse_secret;
 use crate::error::{CliError, CommandError};
 use crate::process::platform;
@@ -47,7 +47,8 @@ pub struct Contexts {
 
 #[derive(Deserialize, Serialize)]
 pub struct Context {
-    pub url: Address,
+    #[serde(flatten)]
+    pub urls: Addresses,
     /// The owner of the key, unless it is an admin key.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub tenant: Option<String>,
@@ -73,6 +74,8 @@ pub enum ContextError {
     NoDirectory,
     #[error("another command keeps {} locked: end it, and try again", path.display())]
     Locked { path: PathBuf },
+    #[error("there is no current context: {}", choices(known))]
+    NoCurrent { known: Vec<String> },
     #[error("no context is named {name:?}: {}", choices(known))]
     Unknown { name: String, known: Vec<String> },
 }
@@ -114,9 +117,9 @@ pub fn parse_name(text: &str) -> Result<String, &'static str> {
 
 impl Context {
     /// Without a tenant, `key` is an admin key.
-    pub fn new(url: Address, tenant: Option<String>, key: &Secret, ca: Option<String>) -> Self {
+    pub fn new(urls: Addresses, tenant: Option<String>, key: &Secret, ca: Option<String>) -> Self {
         let (is_admin, key) = (tenant.is_none(), key.expose().to_owned());
-        Self { url, tenant, is_admin, key, ca, unknown: Map::new() }
+        Self { urls, tenant, is_admin, key, ca, unknown: Map::new() }
     }
 
     pub fn key(&self) -> Secret {
@@ -159,6 +162,15 @@ impl Contexts {
     /// The context of this name, or else the current one, with its name.
     pub fn selected(&self, name: Option<&str>) -> Option<(&String, &Context)> {
         self.by_name.get_key_value(name.or(self.current.as_deref())?)
+    }
+
+    /// The contexts that share an address with a list, beginning with the selected one.
+    pub fn at(&self, list: &str, name: Option<&str>) -> Vec<(&String, &Context)> {
+        let selected = name.or(self.current.as_deref());
+        let mut found: Vec<_> = self.by_name.iter().collect();
+        found.retain(|(_, context)| context.urls.overlaps(list));
+        found.sort_by_key(|(name, _)| Some(name.as_str()) != selected);
+        found
     }
 
     fn read(path: &Path) -> Result<Self, CliError> {

@@ -1,7 +1,8 @@
-//! `ranch login` checks an address and a key, and stores them with the CA as a context.
+//! `ranch login` checks addresses and a key, and stores them with the CA as a context.
 
 pub mod invitation;
 mod prompt;
+mod store;
 
 use std::io::{self, IsTerminal as _};
 use std::path::{Path, PathBuf};
@@ -9,15 +10,15 @@ use std::time::Duration;
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use clap::Args;
+use futures_util::future::join_all;
 use http::StatusCode;
+use ranch_api::identity::TenantIdentity;
 use ranch_http_client::{ClientError, Http, Trust, is_loopback_url};
 use ranch_net::tls::certificates;
 use ranch_platform::text_file;
 use ranch_proto::api_key::Secret;
-use serde_json::json;
 
-use super::access;
-use super::address::Address;
+use super::address::{Address, Addresses};
 use super::contexts::{self, Context, ContextError, Contexts};
 use super::options::{DeadlineArgs, parse_secret};
 use super::whoami::tenant_of_key;
@@ -26,6 +27,8 @@ use crate::output;
 
 /// The default time for retries. It is short, because a new address may have a typo.
 const PATIENCE: Duration = Duration::from_secs(10);
+/// Maximum time to check a further address, or a key that is already stored.
+const CHECK_TIMEOUT: Duration = Duration::from_secs(5);
 /// Bytes of a certificate in one line of a PEM text.
 const PEM_LINE_BYTES: usize = 48;
 
@@ -35,15 +38,19 @@ const PEM_LINE_BYTES: usize = 48;
   ranch login https://ranch.example.org
   ranch login https://home.example.org:1337 --ca ca.crt --name home
   ranch login https://ranch.example.org < will.key
+  ranch login https://a.example.org,https://b.example.org
 
 The command asks for a tenant's key or an admin key, or reads it from standard input. The new
-context becomes the current one. `ranch context list` shows all of them.")]
+context becomes the current one. `ranch context list` shows all of them. To add routers to a
+context, log in with the longer list, and press Enter to keep the stored key.")]
 #[command(mut_arg("patience_s", |it| it.help("Seconds to retry during an outage [default: 10]")))]
 pub struct LoginArgs {
-    /// Router address. The default scheme is https://, or http:// on this machine.
+    /// Router address, or several separated by commas. The default scheme is https://, or http://
+    /// on this machine.
     #[arg(env = "RANCH_URL")]
     address: String,
-    /// Context name; replaces an existing context with that name [default: TENANT@HOST].
+    /// Context name. If it has another key that still works, that key is kept as NAME-old [default:
+    /// TENANT@HOST].
     #[arg(long, value_parser = contexts::parse_name)]
     name: Option<String>,
     /// File with CA certificates (PEM) to verify an https:// router, such as a ranch's ca.crt. The
@@ -74,45 +81,85 @@ enum LoginError {
          the ranch is running"
     )]
     Unreachable { url: String, reason: String },
-    #[error("the context {name} already has another kind of key: choose another name with --name")]
-    NameTaken { name: String },
+    #[error("{url} belongs to another ranch than the other addresses, so nothing was stored")]
+    OtherRanch { url: Address },
 }
 
 impl CommandError for LoginError {}
 
 pub async fn run(args: LoginArgs) -> Result<(), CliError> {
-    let url = parse_address(&args.address).map_err(|reason| LoginError::Address { reason })?;
-    let is_https = url.as_str().starts_with("https://");
-    let ca = args.ca.as_deref().filter(|_| is_https).map(read_ca).transpose()?;
-    let pem = |text| Trust::Pem { name: "--ca".to_owned(), text };
-    let http = Http::new(url.as_str(), &ca.clone().map_or(Trust::System, pem), None)?
+    let urls = Addresses::parse(&args.address, parse_address);
+    let urls = urls.map_err(|reason| LoginError::Address { reason })?;
+    // Nobody should type a key that cannot be stored.
+    contexts::directory().ok_or(ContextError::NoDirectory)?;
+    let (contexts, list) = (Contexts::load()?, urls.to_string());
+    // The context whose addresses this login changes, unless it brings another key.
+    let edited = contexts.at(&list, args.name.as_deref()).into_iter().next();
+    let edited = edited.filter(|(_, context)| context.urls != urls);
+    let is_https = |url: &Address| url.as_str().starts_with("https://");
+    let ca = args.ca.as_deref().filter(|_| urls.iter().any(is_https)).map(read_ca).transpose()?;
+    let ca = ca.or_else(|| edited?.1.ca.clone());
+    let http = Http::for_routers(&list, &trust(ca.as_deref()), None)?
         .with_patience(args.deadlines.patience_or(PATIENCE))
         .with_idle_timeout(args.deadlines.idle_timeout())
         .with_notices(output::notice);
-    // Nobody should type a key that cannot be stored.
-    contexts::directory().ok_or(ContextError::NoDirectory)?;
-    Contexts::load()?;
-    if !is_https && !is_loopback_url(url.as_str()) {
+    if urls.iter().any(|url| !is_https(url) && !is_loopback_url(url.as_str())) {
         output::notice("warning: with http://, others on the network can read the key and data");
     }
     let key = match args.key {
         Some(key) => key,
-        None => match key_in_variable(&url)? {
+        None => match key_in_variable(&urls)? {
             Some(key) => key,
-            None => ask_for_key(&http).await?,
+            None => ask_for_key(&http, edited).await?,
         },
     };
-    let checked = tenant_of_key(&http.with_key(&key)?).await;
-    let tenant = checked.map_err(explain)?.map(|identity| identity.tenant_id);
-    store(args.name, Context::new(url, tenant, &key, ca)).await
+    let identity = tenant_of_key(&http.with_key(&key)?).await.map_err(explain)?;
+    let context = Context::new(urls, identity.as_ref().map(|it| it.tenant_id.clone()), &key, ca);
+    if !context.urls.others.is_empty() {
+        check_each_address(&context, identity.as_ref()).await?;
+    }
+    store::store(args.name, context).await
+}
+
+fn trust(ca: Option<&str>) -> Trust {
+    ca.map_or(Trust::System, |text| Trust::Pem { name: "--ca".to_owned(), text: text.to_owned() })
+}
+
+/// Asks once whose key a context has, at some of its own addresses.
+async fn identify(context: &Context, urls: &str) -> Result<Option<TenantIdentity>, ClientError> {
+    let http = Http::for_routers(urls, &trust(context.ca.as_deref()), Some(&context.key()))?;
+    tenant_of_key(&http.with_idle_timeout(CHECK_TIMEOUT)).await
+}
+
+fn is_rejection(error: &ClientError) -> bool {
+    matches!(error, ClientError::Refused { status: StatusCode::UNAUTHORIZED, .. })
+}
+
+/// Finds a mistyped address now, instead of during an outage.
+async fn check_each_address(
+    context: &Context,
+    expected: Option<&TenantIdentity>,
+) -> Result<(), CliError> {
+    let answers = join_all(context.urls.iter().map(|url| identify(context, url.as_str()))).await;
+    for (url, answer) in context.urls.iter().zip(answers) {
+        match answer {
+            Ok(found)
+                if found.as_ref().map(|it| &it.instance) == expected.map(|it| &it.instance) => {}
+            Err(ClientError::RateLimited { .. }) => {}
+            Err(error) if error.is_transient() => {
+                output::notice(&format!("warning: {url} is not answering; check this address"));
+            }
+            Err(error) if !is_rejection(&error) => return Err(error.into()),
+            _ => return Err(LoginError::OtherRanch { url: url.clone() }.into()),
+        }
+    }
+    Ok(())
 }
 
 /// Replaces the advice for other commands, which is to log in.
 fn explain(error: ClientError) -> CliError {
     match error.last() {
-        ClientError::Refused { status: StatusCode::UNAUTHORIZED, .. } => {
-            LoginError::Rejected.into()
-        }
+        last if is_rejection(last) => LoginError::Rejected.into(),
         ClientError::Unreachable { url, reason } => {
             LoginError::Unreachable { url: url.clone(), reason: reason.clone() }.into()
         }
@@ -148,10 +195,11 @@ fn read_ca(path: &Path) -> Result<String, ClientError> {
 }
 
 /// The key in `RANCH_KEY`, unless `RANCH_URL` shows that it belongs to another ranch.
-fn key_in_variable(url: &Address) -> Result<Option<Secret>, LoginError> {
+fn key_in_variable(urls: &Addresses) -> Result<Option<Secret>, LoginError> {
     let variable = |name: &str| std::env::var(name).ok().filter(|value| !value.is_empty());
     let Some(key) = variable("RANCH_KEY") else { return Ok(None) };
-    if variable("RANCH_URL").is_some_and(|own| parse_address(&own).ok().as_ref() != Some(url)) {
+    let own = variable("RANCH_URL").map(|own| Addresses::parse(&own, parse_address));
+    if own.is_some_and(|own| !own.is_ok_and(|own| urls.overlaps(&own.to_string()))) {
         output::notice("ignoring RANCH_KEY, because RANCH_URL names another address");
         return Ok(None);
     }
@@ -160,14 +208,17 @@ fn key_in_variable(url: &Address) -> Result<Option<Secret>, LoginError> {
     parse_secret(&key).map(Some).map_err(invalid)
 }
 
-async fn ask_for_key(http: &Http) -> Result<Secret, CliError> {
+/// An empty answer keeps the key of the `edited` context.
+async fn ask_for_key(http: &Http, edited: Option<(&String, &Context)>) -> Result<Secret, CliError> {
     let bytes = if io::stdin().is_terminal() {
         // The user learns of a wrong address or CA before looking for the key.
         match tenant_of_key(http).await {
             Ok(_) | Err(ClientError::NoKey | ClientError::Refused { .. }) => {}
             Err(error) => return Err(explain(error)),
         }
-        prompt::hidden_line(&format!("Key for {}: ", http.base())).await
+        let default = edited.map(|(name, _)| format!(" [Enter keeps the key of {name}]"));
+        let default = default.unwrap_or_default();
+        prompt::hidden_line(&format!("Key for {}{default}: ", http.base())).await
     } else {
         prompt::first_line()
     };
@@ -176,39 +227,11 @@ async fn ask_for_key(http: &Http) -> Result<Secret, CliError> {
     let bytes: Vec<u8> = bytes.into_iter().filter(|byte| *byte != 0).collect();
     let marks: [&[u8]; 3] = [text_file::UTF8_MARK, b"\xff\xfe", b"\xfe\xff"];
     let text = marks.into_iter().find_map(|mark| bytes.strip_prefix(mark)).unwrap_or(&bytes);
+    if let Some((_, context)) = edited.filter(|_| text.trim_ascii().is_empty()) {
+        return Ok(context.key());
+    }
     let key = parse_secret(&String::from_utf8_lossy(text));
     Ok(key.map_err(|reason| LoginError::Key { reason: reason.to_owned() })?)
-}
-
-/// Stores a context as the current one, and reports it.
-async fn store(chosen_name: Option<String>, context: Context) -> Result<(), CliError> {
-    let name = chosen_name.clone().unwrap_or_else(|| default_name(&context));
-    let (url, tenant, is_admin) = (context.url.clone(), context.tenant.clone(), context.is_admin);
-    let replaced = Contexts::change(|contexts| {
-        let replaced = contexts.by_name.insert(name.clone(), context);
-        // A tenant may be named admin.
-        if chosen_name.is_none() && replaced.as_ref().is_some_and(|it| it.is_admin != is_admin) {
-            return Err(LoginError::NameTaken { name: name.clone() }.into());
-        }
-        contexts.current = Some(name.clone());
-        Ok(replaced.is_some())
-    })
-    .await?;
-    let owner = tenant.as_ref().map_or("administrator".to_owned(), |id| format!("tenant {id}"));
-    let verb = if replaced { "replaced" } else { "stored" };
-    output::summary(
-        &json!({"context": name, "url": url, "tenant_id": tenant, "admin": is_admin}),
-        &format!("logged in to {url} as {owner}; {verb} the context {name}"),
-    )?;
-    access::warn_if_overridden(&name, is_admin);
-    Ok(())
-}
-
-fn default_name(context: &Context) -> String {
-    let owner = context.tenant.as_deref().unwrap_or("admin");
-    let mut name = format!("{owner}@{}", context.url.without_scheme());
-    name.retain(contexts::is_allowed_in_name);
-    name
 }
 
 #[cfg(test)]

@@ -1,9 +1,10 @@
 //! `ranch context` lists, switches and removes the contexts that `ranch login` has stored.
+//! `ranch logout` removes one, too.
 
 use clap::{Args, Subcommand};
 use serde_json::json;
 
-use super::{Context, Contexts};
+use super::{Context, ContextError, Contexts};
 use crate::connection::access;
 use crate::error::CliError;
 use crate::output;
@@ -28,6 +29,21 @@ pub struct NameArg {
     name: String,
 }
 
+/// Arguments of `ranch logout`.
+#[derive(Debug, Args)]
+pub struct LogoutArgs {
+    /// Login context to remove [default: the current one].
+    #[arg(long, env = "RANCH_CONTEXT", value_name = "NAME")]
+    context: Option<String>,
+}
+
+pub async fn logout(args: LogoutArgs) -> Result<(), CliError> {
+    let Contexts { current, by_name, .. } = Contexts::load()?;
+    let name = args.context.filter(|name| !name.is_empty()).or(current);
+    let known = by_name.into_keys().collect();
+    remove(&name.ok_or(ContextError::NoCurrent { known })?).await
+}
+
 pub async fn run(command: ContextCommand) -> Result<(), CliError> {
     match command {
         ContextCommand::List => list(),
@@ -40,7 +56,8 @@ fn list() -> Result<(), CliError> {
     let contexts = Contexts::load()?;
     let (mut results, mut rows) = (Vec::new(), Vec::new());
     rows.push(["", "NAME", "ADDRESS", "TENANT"].map(str::to_owned).to_vec());
-    for (name, Context { url, tenant, is_admin, .. }) in &contexts.by_name {
+    for (name, Context { urls, tenant, is_admin, .. }) in &contexts.by_name {
+        let url = urls.to_string();
         let is_current = contexts.current.as_ref() == Some(name);
         results.push(json!({
             "name": name, "url": url, "tenant_id": tenant, "admin": is_admin, "current": is_current
@@ -60,7 +77,7 @@ async fn switch(name: &str) -> Result<(), CliError> {
     let (url, is_admin) = Contexts::change(|contexts| {
         contexts.current = Some(name.to_owned());
         let context = contexts.get(name)?;
-        Ok((context.url.clone(), context.is_admin))
+        Ok((context.urls.to_string(), context.is_admin))
     })
     .await?;
     let text = format!("the current context is {name}, at {url}");

@@ -8,7 +8,7 @@ use ranch_http_client::Trust;
 use ranch_net::tls::{Certificate, certificates};
 
 use crate::connection::access::Role;
-use crate::connection::address::Address;
+use crate::connection::address::{Address, Addresses};
 use crate::connection::local::LocalConfig;
 use crate::connection::options::AdminArgs;
 use crate::output;
@@ -17,12 +17,12 @@ use crate::output;
 pub fn print(admin: &AdminArgs, role: Role) {
     // The key exists, so an error here must not make its creation look failed.
     let Ok((access, local)) = admin.access() else { return };
-    let Ok(url) = Address::parse(access.router.url()) else { return };
-    let is_own_router = url.is(&local.router_url());
+    let Ok(url) = Addresses::parse(access.router.url(), Address::parse) else { return };
+    let is_own_router = url.others.is_empty() && url.first.is(&local.router_url());
     let (url, needs_ca) = match &local.config.oauth.url {
         // The proxy at the public address rejects admin keys.
         Some(public) if is_own_router && role == Role::Tenant => (public.clone(), false),
-        _ if is_own_router => own_router(&local, &url),
+        _ if is_own_router => own_router(&local, &url.first),
         _ => (url.to_string(), !matches!(access.router.trust(), Trust::System)),
     };
     let is_plain = url.chars().all(|it| it.is_ascii_alphanumeric() || "-._:/".contains(it));

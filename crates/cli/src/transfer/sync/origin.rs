@@ -11,7 +11,7 @@ use ranch_sync::names::STATE_FOLDER;
 use serde::{Deserialize, Serialize};
 
 use crate::connection::access::Access;
-use crate::connection::address::Address;
+use crate::connection::address::{Address, Addresses};
 use crate::connection::contexts::Contexts;
 use crate::connection::local::LocalConfig;
 use crate::connection::options::{ClientArgs, LocalArgs};
@@ -22,7 +22,8 @@ const FILE: &str = "origin.json";
 
 #[derive(Deserialize, PartialEq, Eq, Serialize)]
 struct Origin {
-    url: Address,
+    #[serde(flatten)]
+    urls: Addresses,
     context: Option<String>,
     /// Whether the key was that of the tenant demo of `ranch up`.
     #[serde(default)]
@@ -38,7 +39,7 @@ enum OriginError {
          --name {name}`, or name another context with --context",
         folder.display()
     )]
-    RemovedContext { folder: PathBuf, url: Address, name: String },
+    RemovedContext { folder: PathBuf, url: String, name: String },
     #[error(
         "{} is damaged: name the ranch with --context or --url, and the folder remembers it again",
         path.display()
@@ -53,12 +54,14 @@ pub fn access(folder: &Path, client: &ClientArgs) -> Result<Access, CliError> {
     let origin = match Origin::read(folder) {
         _ if client.url.context_name().is_some() => None,
         origin if client.url.is_given() => {
-            origin.unwrap_or(None).filter(|origin| origin.url.is(client.url.url()))
+            origin.unwrap_or(None).filter(|origin| origin.urls.overlaps(client.url.url()))
         }
         origin => origin?,
     };
-    let Some(Origin { url, context, is_demo, ca }) = origin else { return client.access() };
-    let mut client = client.clone();
+    let Some(Origin { urls, context, is_demo, ca }) = origin else { return client.access() };
+    let (mut client, url) = (client.clone(), urls.to_string());
+    let is_local =
+        urls.others.is_empty() && is_loopback_url(&url) && is_loopback_url(client.url.url());
     let demo_key = LocalConfig::find(&LocalArgs::default()).ok().and_then(|it| it.demo_key());
     // With an address and a key, a damaged file of contexts does not matter.
     let needs_context = !(client.url.is_given() && client.key.is_some());
@@ -70,13 +73,13 @@ pub fn access(folder: &Path, client: &ClientArgs) -> Result<Access, CliError> {
             return Err(OriginError::RemovedContext { folder: folder.to_owned(), url, name }.into());
         }
         // The `ranch up` in this directory may have another port than last time.
-        None if demo_key.is_some() && is_loopback_url(url.as_str()) => {
+        None if demo_key.is_some() && is_local => {
             client.key = client.key.take().or(demo_key.filter(|_| is_demo));
         }
-        _ => client.url = client.url.or_url(url.as_str()),
+        _ => client.url = client.url.or_url(&url),
     }
     let access = client.access()?;
-    let ca = ca.filter(|file| file.exists() && url.is(access.router.url()));
+    let ca = ca.filter(|file| file.exists() && urls.overlaps(access.router.url()));
     Ok(Access { router: access.router.or_trust(ca.map(Trust::Ca)), ..access })
 }
 
@@ -84,12 +87,12 @@ pub fn access(folder: &Path, client: &ClientArgs) -> Result<Access, CliError> {
 /// completed a run: a failed attempt with the wrong ranch must not be remembered.
 pub fn remember(folder: &Path, access: &Access) -> Result<(), CliError> {
     // Only `--url` accepts other addresses, such as one with a password.
-    let Ok(url) = Address::parse(access.router.url()) else { return Ok(()) };
+    let Ok(urls) = Addresses::parse(access.router.url(), Address::parse) else { return Ok(()) };
     let last = Origin::read(folder).unwrap_or(None);
     // One run with a key from a variable does not change where the next run looks for the key.
     let is_given = access.context.is_none() && access.key_file.is_none();
     let (context, is_demo) = match &last {
-        Some(last) if is_given && (last.url == url || last.is_demo) => {
+        Some(last) if is_given && (last.urls.overlaps(access.router.url()) || last.is_demo) => {
             (last.context.clone(), last.is_demo)
         }
         _ => (access.context.clone(), access.key_file.is_some()),
@@ -98,7 +101,7 @@ pub fn remember(folder: &Path, access: &Access) -> Result<(), CliError> {
         Trust::Ca(file) => std::path::absolute(file).ok().filter(|it| it.to_str().is_some()),
         _ => None,
     };
-    let origin = Origin { url, context, is_demo, ca };
+    let origin = Origin { urls, context, is_demo, ca };
     if last.as_ref() == Some(&origin) {
         return Ok(());
     }
