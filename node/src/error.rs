@@ -19,6 +19,17 @@ pub enum NodeError {
         /// The system's error.
         source: std::io::Error,
     },
+    /// The node's host name resolves to loopback, and its links are not encrypted.
+    #[error(
+        "{addr} resolves to the loopback address {resolved} on this machine, where other machines \
+         cannot connect: remove that name from /etc/hosts, set `bind` of this [[node]] to an \
+         address on a protected network, or set `dir` in [tls]"
+    )]
+    LoopbackName {
+        /// As configured.
+        addr: String,
+        resolved: std::net::SocketAddr,
+    },
     /// A file of the data directory cannot be read or written.
     #[error("cannot {action} {path}: {source}; check that the directory exists and is writable")]
     File {

@@ -29,6 +29,7 @@ pub use disaster_recovery::prepared::PLAN_LIFETIME_MINUTES;
 pub use embeddings::trial::{LongText, ModelTrial};
 pub use error::NodeError;
 pub use local_shards::LocalShards;
+pub use membership::host_names::check_reachable;
 pub use membership::join_client::{Joiner, join};
 pub use membership::joined_config::{JOINED_FILE, JoinedConfig};
 pub use node::Node;

@@ -4,6 +4,7 @@
 pub(crate) mod announce;
 pub(crate) mod bootstrap;
 pub(crate) mod claims;
+pub(crate) mod host_names;
 pub(crate) mod join_client;
 pub(crate) mod join_server;
 pub(crate) mod joined_config;

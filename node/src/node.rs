@@ -34,7 +34,7 @@ use crate::local_shards::LocalShards;
 use crate::membership::announce::announce;
 use crate::membership::bootstrap::{Bootstrapper, StartMode};
 use crate::membership::join_server::settings_of;
-use crate::membership::{old_cluster, removed_node};
+use crate::membership::{host_names, old_cluster, removed_node};
 use crate::options::{NodeOptions, mib};
 use crate::placement::shard_moves::MoveLimits;
 use crate::placement::{self, Placement, addresses};
@@ -83,10 +83,7 @@ impl Node {
 
     async fn open(options: NodeOptions) -> Result<Self, NodeError> {
         removed_node::check_marker(NodeId(options.node.id), &options.node.data_dir)?;
-        let addr = options.node.bind_addr();
-        let listener = ranch_net::link::listen(addr).await;
-        let listener =
-            listener.map_err(|source| NodeError::Listen { addr: addr.to_owned(), source })?;
+        let listener = host_names::listen(&options).await?;
         let reserve = mib(options.config.storage.disk_reserve_mb);
         let disk = Disk::watch(&options.node.data_dir, reserve)?;
         let links = links(&options);

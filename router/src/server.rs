@@ -6,7 +6,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use hyper_util::server::graceful::GracefulShutdown;
-use ranch_platform::host::{TcpListener, TcpStream};
+use ranch_net::link::Listener;
+use ranch_platform::host::TcpStream;
 use ranch_proto::Shards;
 use ranch_proto::shards::AnyShards;
 use tokio::sync::watch;
@@ -52,7 +53,7 @@ pub enum RouterError {
 /// If the options are invalid, or do not fit the address. An error in a connection ends only that
 /// connection.
 pub async fn serve(
-    listener: impl Into<TcpListener>,
+    listener: impl Into<Listener>,
     shards: Arc<impl Shards>,
     options: Options,
     shutdown: impl Future<Output = ()> + Send,
@@ -64,7 +65,7 @@ pub async fn serve(
 /// caller's.
 #[inline(never)]
 pub fn serve_any<'a>(
-    listener: TcpListener,
+    listener: Listener,
     shards: AnyShards,
     options: Options,
     shutdown: Pin<&'a mut (dyn Future<Output = ()> + Send + 'a)>,
@@ -73,7 +74,7 @@ pub fn serve_any<'a>(
 }
 
 async fn accept_until(
-    listener: TcpListener,
+    listener: Listener,
     shards: AnyShards,
     options: Options,
     mut shutdown: Pin<&mut (dyn Future<Output = ()> + Send + '_)>,
@@ -151,7 +152,7 @@ fn report(ended: &Result<(), tokio::task::JoinError>) {
     }
 }
 
-async fn accept(listener: &TcpListener) -> TcpStream {
+async fn accept(listener: &Listener) -> TcpStream {
     loop {
         match listener.accept().await {
             Ok(stream) => {

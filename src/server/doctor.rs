@@ -109,7 +109,7 @@ async fn of_node(
 ) -> Vec<Finding> {
     let config = &local.config;
     let probed = peers.of(node.id);
-    let mut findings = vec![addresses::check_node(node, config, probed)];
+    let mut findings = vec![addresses::check_node(node, config, probed).await];
     let state = data_dir::inspect(&node.data_dir);
     findings.extend(data_dir::judge(&state, config.storage.disk_reserve_mb));
     // Each disk is measured once, and only if a file can be created there.

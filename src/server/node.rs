@@ -161,7 +161,7 @@ impl EmbeddedRouter {
         let (stop, stopped) = oneshot::channel();
         let Some(addr) = &node.listen else { return Ok(Self { task: None, stop }) };
         let key = format!("[[node]] {} listen", node.name);
-        let listener = process::listen(addr, &key).await?;
+        let listener = process::listen(addr, &key, config.router.tls_cert.is_some()).await?;
         let (shards, config) = (running.any_shards(), Arc::clone(config));
         let router_tls = tls::for_router(&config, &Security::Plain)?;
         let task = tokio::spawn(async move {

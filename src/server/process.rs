@@ -4,8 +4,8 @@ use std::io;
 use std::path::PathBuf;
 
 use ranch_cli::error::{CommandError, FAILURE, NO_RESTART};
+use ranch_net::link::Listener;
 use ranch_net::tls::TlsError;
-use tokio::net::TcpListener;
 
 /// Exit status of a node that was removed from its ranch and must never be restarted.
 pub const NODE_REMOVED: u8 = 79;
@@ -58,8 +58,8 @@ pub fn host_name() -> String {
 }
 
 /// Listens on `addr`, which is configured by `key`.
-pub async fn listen(addr: &str, key: &str) -> Result<TcpListener, ServerError> {
-    TcpListener::bind(addr).await.map_err(|source| listen_error(addr, key, source))
+pub async fn listen(addr: &str, key: &str, has_tls: bool) -> Result<Listener, ServerError> {
+    Listener::bind(addr, has_tls).await.map_err(|source| listen_error(addr, key, source))
 }
 
 /// The error if it is not possible to listen on `addr`.
@@ -83,9 +83,9 @@ mod tests {
 
     #[tokio::test]
     async fn a_port_in_use_is_reported_with_its_key() {
-        let first = listen("127.0.0.1:0", "--listen").await.unwrap();
+        let first = listen("127.0.0.1:0", "--listen", false).await.unwrap();
         let addr = first.local_addr().unwrap().to_string();
-        let error = listen(&addr, "[router] listen").await.unwrap_err().to_string();
+        let error = listen(&addr, "[router] listen", false).await.unwrap_err().to_string();
         assert!(error.starts_with(&format!("{addr} is in use")), "{error}");
         assert!(error.ends_with("change [router] listen in ranch.toml"), "{error}");
     }

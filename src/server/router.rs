@@ -15,7 +15,7 @@ use ranch_cli::shutdown::StopSignals;
 use ranch_config::Config;
 use ranch_config::memory;
 use ranch_config::open_files::{FileBudget, Role};
-use ranch_net::link::{LinkOptions, RemoteShards};
+use ranch_net::link::{LinkOptions, Listener, RemoteShards};
 use ranch_net::tls::Security;
 use ranch_proto::shards::AnyShards;
 use ranch_proto::{GroupId, NodeId, Shards};
@@ -67,10 +67,11 @@ pub async fn run(args: RouterArgs) -> Result<(), CliError> {
     system_limits::warn_if_low(&config, Role::Router);
     let stop = StopSignals::new().map_err(|source| CliError::Signals { source })?;
     let listener = if args.inherit {
-        let inherited = socket_passing::receive().and_then(TcpListener::from_std);
+        let inherited =
+            socket_passing::receive().and_then(TcpListener::from_std).map(Listener::from);
         inherited.map_err(|source| process::listen_error(&config.router.listen, key, source))?
     } else {
-        process::listen(&config.router.listen, key).await?
+        process::listen(&config.router.listen, key, config.router.tls_cert.is_some()).await?
     };
     tls::warn_if_unencrypted(&config);
     let security = tls::load_and_watch(&config, None)?;
@@ -110,7 +111,7 @@ async fn wait_for_leaders(shards: &AnyShards) {
 
 /// Serves requests on `listener` until `stopped`, and follows the tenants file if there is one.
 pub async fn serve(
-    listener: TcpListener,
+    listener: Listener,
     shards: AnyShards,
     config: &Config,
     role: Role,
@@ -135,7 +136,7 @@ pub async fn serve(
         max_connections: FileBudget::of_this_process(config, role).connections as u32,
         ..Options::from_config(&config.router, &config.limits)
     };
-    Ok(ranch_router::serve_any(listener.into(), shards, options, std::pin::pin!(stopped)).await?)
+    Ok(ranch_router::serve_any(listener, shards, options, std::pin::pin!(stopped)).await?)
 }
 
 /// Checks the tenants file before anything is started. A missing file will be created.

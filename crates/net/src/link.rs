@@ -25,9 +25,10 @@ mod envelope;
 mod flow;
 mod frame_queue;
 mod framed;
-mod host_names;
+pub mod host_names;
 mod join_call;
 mod links;
+mod listener;
 mod nearest_node;
 mod peer_liveness;
 mod pending_requests;
@@ -53,9 +54,9 @@ pub use frame_queue::{
     FrameReceiver, FrameSender, FrameTooLarge, Outgoing, QueueBudget, frame_queue,
 };
 pub use framed::{Inbound, start_framed};
-pub use host_names::listen;
 pub use join_call::{JoinCallError, ask_to_join};
 pub use links::{Lane, Links};
+pub use listener::{Listener, loopback_placeholder};
 pub use peer_liveness::PeerInfo;
 pub use presence::Presence;
 pub use remote_shards::RemoteShards;

@@ -20,6 +20,7 @@ use ranch_proto::versions::SupportedVersions;
 
 use crate::error::NodeError;
 use crate::membership::announce::node_record;
+use crate::membership::host_names::check_reachable;
 use crate::membership::joined_config::{JOINED_FILE, JoinedConfig};
 use crate::storage::identity::{Identity, replace_file};
 
@@ -66,6 +67,7 @@ async fn join_and_store(joiner: &Joiner) -> Result<JoinedConfig, NodeError> {
     };
     let listening = listening.await;
     drop(listening.map_err(|source| NodeError::Listen { addr, source })?);
+    check_reachable(&joiner.node, matches!(joiner.security, Security::Tls(_)), &joiner.at).await?;
     let is_new = !Identity::is_in(dir);
     let mut identity = Identity::open_unnumbered(dir)?;
     let record = node_record(&joiner.node, 0, identity.boot_nonce.clone(), &joiner.version);

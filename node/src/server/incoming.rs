@@ -6,9 +6,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::Stream;
-use ranch_net::link::Connection;
+use ranch_net::link::{Connection, Listener};
 use ranch_net::tls::Security;
-use ranch_platform::host::TcpListener;
 use tokio::sync::{Semaphore, mpsc};
 use tokio_stream::wrappers::ReceiverStream;
 
@@ -24,7 +23,7 @@ const ERROR_PAUSE: Duration = Duration::from_millis(50);
 /// The gRPC connections to `listener`, which is closed when the stream is dropped. Framed links go
 /// to `service` directly.
 pub(crate) fn accept(
-    listener: TcpListener,
+    listener: Listener,
     security: Security,
     service: Arc<Service>,
 ) -> impl Stream<Item = io::Result<Connection>> {
@@ -39,7 +38,7 @@ pub(crate) fn accept(
 }
 
 async fn accept_all(
-    listener: &TcpListener,
+    listener: &Listener,
     security: &Security,
     service: &Arc<Service>,
     ready: &mpsc::Sender<io::Result<Connection>>,

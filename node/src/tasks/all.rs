@@ -14,6 +14,7 @@ use crate::calls::flush;
 use crate::disaster_recovery::{reconcile, restart};
 use crate::embeddings::worker;
 use crate::gossip::{exchange, shortages};
+use crate::membership::host_names::{self, SaveAddresses};
 use crate::membership::joined_config::{self, JOINED_FILE, KeepUpdated};
 use crate::membership::old_cluster;
 use crate::options::NodeOptions;
@@ -72,6 +73,7 @@ pub(crate) fn spawn(options: &NodeOptions, shared: &Arc<RequestHandler>) -> Supe
     tasks.repeat("raise-old-version", old_cluster::INTERVAL, &shared.replicas, old_cluster::raise);
     let task = restart::Restart { replicas: replicas(), is_decided: false };
     tasks.spawn("recover", restart::INTERVAL, task);
+    tasks.spawn("save-addresses", host_names::INTERVAL, SaveAddresses::new(&options.node.data_dir));
     let path = options.node.data_dir.join(JOINED_FILE);
     if path.exists() {
         let task = KeepUpdated { replicas: replicas(), path, written: Vec::new() };

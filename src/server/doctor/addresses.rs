@@ -17,7 +17,22 @@ use super::peers::ProbeResult;
 type BindResult = Result<(), ErrorKind>;
 
 /// Checks the address of a node of this machine; `probed` is the result of probing this address.
-pub fn check_node(node: &NodeConfig, config: &Config, probed: Option<&ProbeResult>) -> Finding {
+pub async fn check_node(
+    node: &NodeConfig,
+    config: &Config,
+    probed: Option<&ProbeResult>,
+) -> Finding {
+    for peer in &config.nodes {
+        if let Err(error) =
+            ranch_node::check_reachable(node, config.tls.dir.is_some(), &peer.addr).await
+        {
+            return Finding::problem(
+                "address",
+                error.to_string(),
+                "correct that, and start the node",
+            );
+        }
+    }
     let probed = probed.cloned().unwrap_or(ProbeResult::Refused);
     judge_node(node, &config.cluster.name, &probed, try_bind(node.bind_addr()))
 }

@@ -10,10 +10,9 @@ use ranch_api::admin::ShortTimeout;
 use ranch_cli::build;
 use ranch_cli::output::human_ms;
 use ranch_config::{Config, NodeConfig};
-use ranch_net::link::{LinkOptions, Links};
+use ranch_net::link::{LinkOptions, Links, host_names};
 use ranch_proto::NodeId;
 use ranch_proto::schema::{ProbeReply, ProbeRequest};
-use tokio::net::TcpStream;
 
 use super::clock::Offset;
 use super::finding::Finding;
@@ -215,7 +214,7 @@ pub fn versions(peers: &Peers) -> Finding {
 
 /// Probes the address of one node.
 async fn probe(links: &Links, node: &NodeConfig, me: u32) -> ProbeResult {
-    match tokio::time::timeout(CONNECT_TIMEOUT, TcpStream::connect(&node.addr)).await {
+    match tokio::time::timeout(CONNECT_TIMEOUT, host_names::connect(&node.addr)).await {
         Err(_) => return ProbeResult::Unreachable("timed out".to_owned()),
         Ok(Err(error)) if error.kind() == ErrorKind::ConnectionRefused => {
             return ProbeResult::Refused;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use ranch_config::Config;
 use ranch_config::memory;
-use ranch_net::link::{self, RemoteShards};
+use ranch_net::link::{Listener, RemoteShards};
 use ranch_node::Node;
 use ranch_proto::NodeId;
 use ranch_router::Options;
@@ -30,7 +30,8 @@ pub(crate) async fn node(process: &Process, id: u32, config: &Config) -> Result<
     let (stop_router, router_stopped) = oneshot::channel::<()>();
     let mut router = None;
     if let Some(addr) = listen {
-        let (listener, stopped) = (link::listen(&addr).await?, async { _ = router_stopped.await });
+        let (listener, stopped) =
+            (Listener::bind(&addr, false).await?, async { _ = router_stopped.await });
         let serving = ranch_router::serve(listener, node.shards(), router_options, stopped);
         router = Some(tokio::spawn(serving));
     }
@@ -56,7 +57,7 @@ pub(crate) async fn node(process: &Process, id: u32, config: &Config) -> Result<
 
 /// Runs a stand-alone router until it is asked to stop.
 pub(crate) async fn router(process: &Process, config: &Config) -> Result<(), Failure> {
-    let listener = link::listen(&process.host.http_addr().to_string()).await?;
+    let listener = Listener::bind(&process.host.http_addr().to_string(), false).await?;
     let nodes: Vec<_> =
         config.nodes.iter().map(|node| (NodeId(node.id), node.addr.clone())).collect();
     let links = router_link_options();

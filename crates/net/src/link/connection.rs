@@ -18,6 +18,7 @@ use tokio_rustls::{TlsAcceptor, TlsConnector, TlsStream};
 use tonic::transport::server::Connected;
 
 use super::framed::PREFACE;
+use super::host_names;
 use crate::tls::{
     Certificate, CertificateId, Identity, Security, Stream, explain_io, is_untrusted, lacks_tls,
 };
@@ -152,7 +153,7 @@ impl Connection {
         faults: FaultReporter,
         round_trip: Duration,
     ) -> io::Result<Self> {
-        let connecting = super::host_names::connect(addr);
+        let connecting = host_names::connect(addr);
         let timeout = stretch(CONNECT_TIMEOUT, round_trip);
         let stream = with_timeout(timeout, "connecting", connecting).await?;
         configure(&stream)?;
@@ -174,6 +175,9 @@ impl Connection {
         let handshake = TlsConnector::from(config).connect(name, stream);
         let timeout = stretch(CLIENT_HANDSHAKE_TIMEOUT, round_trip);
         let stream = with_timeout(timeout, "the TLS handshake", handshake).await;
+        if stream.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::InvalidData) {
+            host_names::RESOLVER.skip_latest(addr);
+        }
         let stream = TlsStream::from(stream.map_err(|error| faults.report(error))?).into();
         let caller = Caller { addr: peer, identity: expected, certificate: None };
         Ok(Self { stream, caller, first_tls_byte: None, faults })

@@ -1,55 +1,79 @@
-//! Resolves the host names in addresses of nodes.
+//! Resolves host names, and connects to whichever of their addresses works.
 //!
-//! In a container network, the name of a node may resolve only while that node runs, and only some
-//! seconds after its start. Links try to connect many times a second, so all of them share one
-//! query for each name, and the time between queries grows while links keep asking.
+//! Links try to connect many times a second, so they share one query per name, and the time between
+//! queries grows while they keep asking. A name keeps its addresses until a query returns others,
+//! so a DNS outage changes nothing. An outdated address is harmless, because peers identify
+//! themselves.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::io::{self, ErrorKind};
 use std::net::{SocketAddr, ToSocketAddrs as _};
 use std::sync::LazyLock;
 use std::time::Duration;
 
-use futures_util::FutureExt as _;
 use futures_util::future::{BoxFuture, Shared};
+use futures_util::stream::FuturesUnordered;
+use futures_util::{FutureExt as _, StreamExt as _};
 use parking_lot::Mutex;
-use ranch_platform::host::{self, TcpListener, TcpStream};
-use tokio::time::Instant;
+use ranch_platform::host::{self, TcpStream};
+use tokio::time::{Instant, timeout};
 
 /// Time between the first two queries for a name. It doubles with each further query.
-const INTERVAL_MIN: Duration = Duration::from_millis(100);
+pub(super) const INTERVAL_MIN: Duration = Duration::from_millis(100);
 /// Maximum time between two queries, and so the maximum delay until a new address is noticed.
-const INTERVAL_MAX: Duration = Duration::from_secs(2);
+pub(super) const INTERVAL_MAX: Duration = Duration::from_secs(2);
 /// Time without a query after which the interval of a name begins at its minimum again.
 const FORGET_AFTER: Duration = Duration::from_secs(30);
-/// Maximum wait until the name of this machine resolves. DNS servers cache negative answers; in
-/// Kubernetes, for 30 s.
-const LISTEN_TIMEOUT: Duration = Duration::from_mins(2);
+/// Maximum wait for a query if the name has resolved before. A silent DNS server takes seconds.
+const REFRESH_WAIT: Duration = Duration::from_millis(30);
+/// Time within which connections to all addresses of a name are started, as in Happy Eyeballs
+/// (RFC 8305). It leaves the last one half of a link's connect timeout.
+const STAGGER_TOTAL: Duration = Duration::from_millis(250);
+/// Time for which an address is skipped after the wrong process has answered there.
+const SKIP_TIME: Duration = Duration::from_secs(5);
 
-static RESOLVER: LazyLock<Resolver> =
+pub(super) static RESOLVER: LazyLock<Resolver> =
     LazyLock::new(|| Resolver::new(|addr| Ok(addr.to_socket_addrs()?.collect())));
 
 type LookUp = fn(&str) -> io::Result<Vec<SocketAddr>>;
 /// The addresses of a name, or the message of the error.
 type Resolution = Shared<BoxFuture<'static, Result<Vec<SocketAddr>, String>>>;
 
-/// Connects to `host:port`.
-pub(super) async fn connect(addr: &str) -> io::Result<TcpStream> {
-    TcpStream::connect(&RESOLVER.resolve(addr).await?).await
-}
+/// The last known addresses of each `host:port`.
+pub type KnownHosts = BTreeMap<String, Vec<SocketAddr>>;
 
-/// Listens on `host:port`. If the host is a name, waits until it resolves to an address of this
-/// machine.
+/// The addresses of `host:port`.
 ///
 /// # Errors
-/// If the address is in use or belongs to another machine, or if the wait times out.
-pub async fn listen(addr: &str) -> io::Result<TcpListener> {
-    RESOLVER.listen(addr).await
+/// `NotFound` if the name has never resolved.
+pub async fn resolve(addr: &str) -> io::Result<Vec<SocketAddr>> {
+    RESOLVER.resolve(addr).await
 }
 
-struct Resolver {
+/// Connects to `host:port`.
+pub async fn connect(addr: &str) -> io::Result<TcpStream> {
+    RESOLVER.connect(addr).await
+}
+
+/// The names that this process has resolved, each with its addresses in ascending order.
+pub fn known() -> KnownHosts {
+    let mut known = RESOLVER.known.lock().clone();
+    for addresses in known.values_mut() {
+        addresses.sort_unstable();
+    }
+    known
+}
+
+/// Adds the names that an earlier process has resolved.
+pub fn restore(known: KnownHosts) {
+    RESOLVER.known.lock().extend(known);
+}
+
+pub(super) struct Resolver {
     look_up: LookUp,
     queries: Mutex<HashMap<String, Query>>,
+    known: Mutex<KnownHosts>,
+    outcomes: Mutex<HashMap<String, Outcomes>>,
 }
 
 /// The latest query for a name.
@@ -59,18 +83,35 @@ struct Query {
     interval: Duration,
 }
 
+/// What earlier connections to a name have found.
+#[derive(Default)]
+struct Outcomes {
+    /// The address that has accepted the latest connection.
+    latest: Option<SocketAddr>,
+    skipped_until: BTreeMap<SocketAddr, Instant>,
+}
+
 impl Resolver {
-    fn new(look_up: LookUp) -> Self {
-        Self { look_up, queries: Mutex::default() }
+    pub(super) fn new(look_up: LookUp) -> Self {
+        let (queries, known, outcomes) = Default::default();
+        Self { look_up, queries, known, outcomes }
     }
 
-    /// Fails with `NotFound` if the name does not resolve.
-    async fn resolve(&self, addr: &str) -> io::Result<Vec<SocketAddr>> {
+    pub(super) async fn resolve(&self, addr: &str) -> io::Result<Vec<SocketAddr>> {
         if let Ok(numeric) = addr.parse() {
             return Ok(vec![numeric]);
         }
-        let resolved = self.query(addr, Instant::now()).await;
-        resolved.map_err(|message| io::Error::new(ErrorKind::NotFound, message))
+        let query = self.query(addr, Instant::now());
+        let known = self.known.lock().get(addr).cloned();
+        let resolved = match known {
+            None => query.await.map_err(|message| io::Error::new(ErrorKind::NotFound, message))?,
+            Some(known) => match timeout(REFRESH_WAIT, query).await {
+                Ok(Ok(resolved)) => resolved,
+                Ok(Err(_)) | Err(_) => return Ok(known),
+            },
+        };
+        self.known.lock().insert(addr.to_owned(), resolved.clone());
+        Ok(resolved)
     }
 
     /// The latest query, or a new one if it is due. A query continues if its caller times out.
@@ -97,30 +138,54 @@ impl Resolver {
         resolution
     }
 
-    async fn listen(&self, addr: &str) -> io::Result<TcpListener> {
-        let is_name = addr.parse::<SocketAddr>().is_err();
-        let deadline = Instant::now() + LISTEN_TIMEOUT;
-        let mut has_warned = false;
-        loop {
-            let bound = async { TcpListener::bind(&self.resolve(addr).await?).await };
-            let error = match bound.await {
-                Ok(listener) => return Ok(listener),
-                Err(error) => error,
-            };
-            // Retry this error, because after a restart the name may still resolve to the previous
-            // container.
-            let may_pass =
-                matches!(error.kind(), ErrorKind::NotFound | ErrorKind::AddrNotAvailable);
-            if !is_name || !may_pass || Instant::now() >= deadline {
-                return Err(error);
-            }
-            if !std::mem::replace(&mut has_warned, true) {
-                tracing::warn!(
-                    "cannot listen on {addr} yet: {error}; waiting up to {LISTEN_TIMEOUT:?} for \
-                     the name to resolve to this machine. Set `bind` to listen without it"
-                );
-            }
-            tokio::time::sleep(INTERVAL_MIN).await;
+    async fn connect(&self, addr: &str) -> io::Result<TcpStream> {
+        let mut addresses = self.resolve(addr).await?;
+        if addresses.len() < 2 {
+            return TcpStream::connect(&addresses).await;
+        }
+        self.outcomes.lock().entry(addr.to_owned()).or_default().rank(&mut addresses);
+        let stream = race(&addresses).await?;
+        self.outcomes.lock().entry(addr.to_owned()).or_default().latest = stream.peer_addr().ok();
+        Ok(stream)
+    }
+
+    /// Records that the latest connection to a name has reached the wrong process, so that its
+    /// other addresses get a turn.
+    pub(super) fn skip_latest(&self, addr: &str) {
+        if let Some(outcomes) = self.outcomes.lock().get_mut(addr)
+            && let Some(wrong) = outcomes.latest.take()
+        {
+            outcomes.skipped_until.insert(wrong, Instant::now() + SKIP_TIME);
+        }
+    }
+}
+
+impl Outcomes {
+    fn rank(&mut self, addresses: &mut Vec<SocketAddr>) {
+        self.skipped_until.retain(|_, until| Instant::now() < *until);
+        let is_usable = |address: &SocketAddr| !self.skipped_until.contains_key(address);
+        if addresses.iter().any(is_usable) {
+            addresses.retain(is_usable);
+        }
+        addresses.sort_by_key(|address| Some(*address) != self.latest);
+    }
+}
+
+/// Returns the first connection that succeeds. Each address gets a head start, unless it fails. The
+/// error is the first address's, because only a refusal there shows that the peer has exited.
+async fn race(addresses: &[SocketAddr]) -> io::Result<TcpStream> {
+    let head_start = STAGGER_TOTAL / addresses.len() as u32;
+    let (mut waiting, mut attempts) = (addresses.iter(), FuturesUnordered::new());
+    let mut first_error = io::Error::from(ErrorKind::NotFound);
+    loop {
+        if let Some(&address) = waiting.next() {
+            attempts.push(async move { (address, TcpStream::connect(&[address]).await) });
+        }
+        match timeout(head_start, attempts.next()).await {
+            Ok(Some((_, Ok(stream)))) => return Ok(stream),
+            Ok(Some((address, Err(error)))) if address == addresses[0] => first_error = error,
+            Ok(None) => return Err(first_error),
+            Ok(Some(_)) | Err(_) => {}
         }
     }
 }
@@ -149,19 +214,38 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_node_waits_until_its_name_resolves_to_this_machine() {
-        static QUERIES: AtomicUsize = AtomicUsize::new(0);
-        let resolver = Resolver::new(|_| match QUERIES.fetch_add(1, Ordering::Relaxed) {
-            0 => Err(io::Error::other("no such name")),
-            // Reserved for documentation (RFC 5737), so no machine has it.
-            1 => Ok(vec![([192, 0, 2, 1], 0).into()]),
-            _ => Ok(vec![([127, 0, 0, 1], 0).into()]),
+    async fn a_name_keeps_its_addresses_while_queries_fail_or_hang() {
+        let resolver = Resolver::new(|_| Ok(vec![([127, 0, 0, 2], 1).into()]));
+        let before = resolver.resolve("barn:1").await.unwrap();
+        let answer = |resolution: Resolution| {
+            let query = Query { resolution, started: Instant::now(), interval: FORGET_AFTER };
+            resolver.queries.lock().insert("barn:1".to_owned(), query);
+            resolver.resolve("barn:1")
+        };
+        let failure = std::future::ready(Err("no such name".to_owned()));
+        assert_eq!(answer(failure.boxed().shared()).await.unwrap(), before);
+        assert_eq!(answer(std::future::pending().boxed().shared()).await.unwrap(), before);
+        let moved = vec![SocketAddr::from(([127, 0, 0, 3], 1))];
+        let success = std::future::ready(Ok(moved.clone()));
+        assert_eq!(answer(success.boxed().shared()).await.unwrap(), moved);
+    }
+
+    #[tokio::test]
+    async fn silent_addresses_and_wrong_processes_are_passed_over() {
+        let listeners = [0, 8, 8].map(|backlog| {
+            let socket = tokio::net::TcpSocket::new_v4().unwrap();
+            socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
+            socket.listen(backlog).unwrap()
         });
-        let listener = resolver.listen("new:0").await.unwrap();
-        let taken = listener.local_addr().unwrap().to_string();
-        assert_eq!(resolver.listen(&taken).await.unwrap_err().kind(), ErrorKind::AddrInUse);
-        let foreign = resolver.listen("192.0.2.1:0").await.unwrap_err();
-        assert_eq!(foreign.kind(), ErrorKind::AddrNotAvailable);
-        assert_eq!(QUERIES.load(Ordering::Relaxed), 3);
+        let addresses = listeners.each_ref().map(|listener| listener.local_addr().unwrap());
+        // The kernel ignores further connections while the backlog is full.
+        let _waiting = TcpStream::connect(&addresses[..1]).await.unwrap();
+        let resolver = Resolver::new(|_| Err(io::Error::other("no such name")));
+        resolver.known.lock().insert("barn:1".to_owned(), addresses.into());
+        let reached = async || resolver.connect("barn:1").await.unwrap().peer_addr().unwrap();
+        let wrong = reached().await;
+        resolver.skip_latest("barn:1");
+        let right = reached().await;
+        assert!(wrong != right && ![wrong, right].contains(&addresses[0]));
     }
 }

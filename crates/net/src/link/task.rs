@@ -17,6 +17,7 @@ use super::active_connection::ActiveConnection;
 use super::addresses::Addresses;
 use super::dial::{Dialer, PeerChannel, warn_refused};
 use super::framed::{Inbound, start_framed};
+use super::host_names::RESOLVER;
 use super::{
     Flow, FrameReceiver, FrameSender, LinkOptions, LinkState, MESSAGE_BYTES_MAX, Outgoing,
     frame_queue,
@@ -121,6 +122,9 @@ impl LinkTask {
                 }
                 Err(error) => {
                     self.addresses.failed(&addr);
+                    if matches!(error, LinkError::UnexpectedNode { .. }) {
+                        RESOLVER.skip_latest(&addr);
+                    }
                     if addr == answered_at
                         && error.is_connection_refused()
                         && self.state.liveness.record_refusal()
