@@ -4,6 +4,7 @@
 pub(crate) mod disk_admission;
 pub(crate) mod exchange;
 pub(crate) mod leader_tracker;
+pub(crate) mod link_health;
 pub(crate) mod log_positions;
 pub(crate) mod shortages;
 pub(crate) mod wall_clocks;

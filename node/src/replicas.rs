@@ -27,6 +27,7 @@ use crate::disaster_recovery::witness::Witness;
 use crate::error::NodeError;
 use crate::gossip::disk_admission::DiskAdmission;
 use crate::gossip::leader_tracker::LeaderTracker;
+use crate::gossip::link_health::LinkHealth;
 use crate::gossip::log_positions::LogPositions;
 use crate::gossip::wall_clocks::{Reading, WallClocks};
 use crate::membership::claims::Claims;
@@ -78,6 +79,7 @@ pub(crate) struct Replicas {
     /// Which disks are full.
     pub(crate) admission: Arc<DiskAdmission>,
     pub(crate) log_positions: LogPositions,
+    pub(crate) link_health: LinkHealth,
     pub(crate) fence: Fence,
     pub(crate) witness: Witness,
     /// The names and addresses that the other nodes use.
@@ -110,6 +112,7 @@ impl Replicas {
             admission,
             log_positions,
             fence,
+            link_health: LinkHealth::default(),
             claims: Claims::default(),
             routers: Routers::default(),
             votes_from: OnceLock::new(),

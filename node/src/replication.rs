@@ -2,7 +2,9 @@
 
 pub(crate) mod failure_detector;
 pub(crate) mod freshness;
+pub(crate) mod link_probes;
 pub(crate) mod snapshot;
 pub(crate) mod snapshot_rate;
+pub(crate) mod step_down;
 pub(crate) mod suspensions;
 pub(crate) mod transfer_leadership;

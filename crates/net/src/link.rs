@@ -83,6 +83,8 @@ const HELLO_BYTES_MAX: usize = 4 << 10;
 pub const PROGRESS_INTERVAL: Duration = Duration::from_millis(100);
 /// Time without further bytes of an incomplete message after which an overdue read gives up.
 const PROGRESS_TIMEOUT: Duration = Duration::from_millis(500);
+/// Time for which a link counts as stalled after an overdue ping, so that gossip can report it.
+const STALL_MEMORY: Duration = Duration::from_secs(2);
 /// Interval between HTTP/2 pings, which both ends of a connection send. Without them, a process
 /// that only waits for a reply would never notice that the other machine has disappeared.
 pub const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(5);
@@ -255,6 +257,12 @@ impl Link {
     #[must_use]
     pub fn refused_since(&self) -> Option<Instant> {
         self.state.liveness.refused_since()
+    }
+
+    /// Whether the link is down, or a ping was recently overdue.
+    fn is_stalled(&self) -> bool {
+        let last_stall = self.state.liveness.last_stall();
+        !self.is_connected() || last_stall.is_some_and(|at| at.elapsed() < STALL_MEMORY)
     }
 
     /// The process at the other end, from its last hello.

@@ -16,6 +16,7 @@ use crate::error::NodeError;
 use crate::gossip::shortages;
 use crate::gossip::wall_clocks::Reading;
 use crate::replicas::Replicas;
+use crate::replication::link_probes::stalled_links;
 use crate::tasks::{Outcome, Task, TaskError};
 
 /// Time between two rounds. A disk that fills up starts a round at once.
@@ -51,6 +52,8 @@ fn own_gossip(replicas: &Replicas) -> Gossip {
         oldest_router: replicas.routers.oldest_follower(),
         clock: Some(context.store.clocks().now()),
         steady_time_ms: replicas.wall_clocks.steady_ms(Reading::now(context)),
+        stalled_links: stalled_links(&context.links),
+        unfit_to_lead: replicas.link_health.is_unfit(Instant::now()),
     }
 }
 
@@ -69,6 +72,7 @@ fn merge(replicas: &Replicas, received: &Gossip) -> u64 {
         replicas.context.store.clocks().observe(clock);
     }
     replicas.wall_clocks.merge(node, received.steady_time_ms);
+    replicas.link_health.merge(replicas.context.node, received);
     replicas.routers.merge(received);
     replicas.witness.note_node(received.node);
     replicas.log_positions.merge(received)

@@ -57,7 +57,8 @@ async fn transfer_leaderships(replicas: &Replicas) {
     let cores = groups.filter_map(|group| replicas.core(group));
     let transfers = cores.map(|core| async move {
         let group = core.group();
-        let candidates = voters(&core).filter(|voter| can_lead(voter.node())).collect();
+        let mut candidates: Vec<_> = voters(&core).filter(|voter| can_lead(voter.node())).collect();
+        candidates.sort_by_key(|voter| replicas.link_health.is_avoided(voter.node()));
         let limit = stretch(TRANSFER_MAX, core.majority_round_trip_max());
         let transfer = transfer_to_first(replicas, group, candidates);
         // A transfer that takes longer is tried again in the next round.

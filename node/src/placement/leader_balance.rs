@@ -1,6 +1,6 @@
 //! Transfers leaderships to the preferred replicas. Each shard's record lists its replicas in order
 //! of preference, which follows its clients and the balance of the nodes. A leader transfers its
-//! leadership to the first replica in the list that is connected and has all entries.
+//! leadership to the first replica in the list that has good links and all entries.
 
 use std::collections::{HashMap, HashSet};
 use std::time::{Duration, Instant};
@@ -55,6 +55,7 @@ fn preferred_leader(replicas: &Replicas, group: GroupId, leader: ReplicaId) -> O
         let node = replica.node();
         !directory.is_draining(node)
             && !replicas.admission.is_full(node)
+            && !replicas.link_health.is_avoided(node)
             && replicas.is_connected(node)
     })?;
     // Another leader would copy a moving tenant again from the beginning.

@@ -33,7 +33,7 @@ use crate::tasks::{Outcome, Task};
 pub(crate) const INTERVAL: Duration = Duration::from_millis(40);
 /// Time between the starts of two voters.
 const STAGGER: Duration = Duration::from_millis(80);
-/// Additional wait of a voter that applies entries late, so that another one is elected.
+/// Additional wait of a voter that applies entries late or has bad links, so that another one wins.
 const LAGGING_DELAY: Duration = Duration::from_millis(400);
 /// Added to the lease: a follower counts the lease from when it processed the leader's last
 /// message, which is slightly later than when the link received it.
@@ -100,7 +100,8 @@ impl Task for DetectFailures {
             let round_trip = core.majority_round_trip_max();
             let overdue = detector.election_overdue(&failure, round_trip);
             let lagging_delay = stretch(LAGGING_DELAY, round_trip);
-            let delay = if core.is_apply_lagging() { lagging_delay } else { Duration::ZERO };
+            let is_unfit = core.is_apply_lagging() || replicas.link_health.is_unfit(now);
+            let delay = if is_unfit { lagging_delay } else { Duration::ZERO };
             let wait = stagger_position(&core).map(|position| delay + STAGGER * position);
             let is_due = detector.may_retry() && wait.is_some_and(|wait| overdue >= Some(wait));
             if is_due && !core.awaits_election_result() {

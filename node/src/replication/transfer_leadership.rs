@@ -108,7 +108,7 @@ pub(crate) async fn transfer_to_first(
 }
 
 /// The connected voters that could lead a group instead of this node, the best first: in the order
-/// of the shard's record, except that nodes being drained are last.
+/// of the shard's record, except that nodes that are being drained or have bad links are last.
 pub(crate) fn successors(replicas: &Replicas, group: GroupId, which: Successors) -> Vec<ReplicaId> {
     let Some(core) = replicas.core(group) else { return Vec::new() };
     let voters = core.status().voters.into_iter().map(ReplicaId);
@@ -116,7 +116,8 @@ pub(crate) fn successors(replicas: &Replicas, group: GroupId, which: Successors)
     let rank = |voter: &ReplicaId| {
         let shard = directory.shards.get(&group);
         let position = shard.and_then(|s| s.replicas.iter().position(|id| *id == voter.0));
-        (directory.is_draining(voter.node()), position.unwrap_or(usize::MAX))
+        let is_avoided = replicas.link_health.is_avoided(voter.node());
+        (is_avoided, directory.is_draining(voter.node()), position.unwrap_or(usize::MAX))
     };
     let is_other = |node: NodeId| node != replicas.context.node && replicas.is_connected(node);
     let may_lead = |node: NodeId| match which {

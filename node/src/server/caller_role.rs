@@ -117,6 +117,7 @@ fn is_for_nodes(body: &request::Body) -> bool {
         | Body::Vote(_)
         | Body::Transfer(_)
         | Body::Confirm(_)
+        | Body::FindFastLinks(_)
         | Body::HashRows(_)
         | Body::MoveStep(_)
         | Body::HashTenantRows(_)
@@ -133,6 +134,7 @@ fn is_for_nodes(body: &request::Body) -> bool {
         | Body::Meta(_)
         | Body::PendingCalls(_)
         | Body::TenantLoads(_)
+        | Body::Status(_)
         | Body::TransferLeadership(_)
         // Backups ask the leader of the meta group for the epoch of its directory.
         | Body::Members(_)

@@ -32,7 +32,7 @@ use crate::placement::shard_moves::why_not_remove;
 use crate::placement::tenant_moves::{self, MoveReports};
 use crate::placement::{dead_shards, run_operations};
 use crate::replicas::Replicas;
-use crate::replication::transfer_leadership;
+use crate::replication::{link_probes, transfer_leadership};
 use crate::server::metrics::{Refusals, node_metrics, round_trip_metrics};
 use crate::server::raft_requests;
 use crate::server::tenant_admission::{TenantAdmission, TenantRef, admit};
@@ -165,6 +165,8 @@ impl RequestHandler {
         metrics.extend(self.embeddings.metrics());
         let round_trips = self.round_trips();
         metrics.extend(round_trip_metrics(&round_trips));
+        let mut bad_links = replicas.link_health.bad_links();
+        bad_links.retain(|link| replicas.is_connected(NodeId(link.node)));
         NodeStatusReply {
             node: replicas.context.node.0,
             // The size of this reply must not differ between two runs of a simulated seed.
@@ -189,6 +191,7 @@ impl RequestHandler {
             operations: run_operations::status(&shards),
             origins: self.calls.origins(),
             round_trips,
+            bad_links,
         }
     }
 
@@ -253,6 +256,11 @@ impl RequestHandler {
         // The futures of rare requests are boxed, so that those of all others stay small.
         match request.body.ok_or_else(|| ShardError::invalid("an empty request"))? {
             request::Body::Ping(_) => Ok(reply::Body::Pong(true)),
+            request::Body::Status(_) => Ok(reply::Body::Status(Box::new(self.status()))),
+            request::Body::FindFastLinks(request) => {
+                let fast = link_probes::find_fast_links(&replicas.context.links, &request);
+                Ok(reply::Body::FastLinks(Box::pin(fast).await))
+            }
             request::Body::TenantLoads(_) => {
                 Ok(reply::Body::TenantLoads(replicas.context.tenant_load.snapshot()))
             }

@@ -13,8 +13,9 @@ use ranch_net::service::ranch_server::Ranch;
 use ranch_platform::host;
 use ranch_proto::directory::Freshness;
 use ranch_proto::schema::{
-    Hello, JoinReply, JoinRequest, NodeStatusReply, NodeStatusRequest, ProbeReply, ProbeRequest,
-    RanchSettings, RouterStatus, SnapshotPart, SnapshotReply, WatchEvent, WatchRequest, frame,
+    Hello, JoinReply, JoinRequest, NodeStatusReply, NodeStatusRequest, Padding, ProbeReply,
+    ProbeRequest, RanchSettings, RouterStatus, SnapshotPart, SnapshotReply, WatchEvent,
+    WatchRequest, frame,
 };
 use ranch_proto::versions::SupportedVersions;
 use ranch_proto::{GroupId, NodeId, ReplicaId};
@@ -290,6 +291,11 @@ impl Ranch for Service {
     ) -> Result<Response<NodeStatusReply>, Status> {
         self.admit(&caller(&request))?;
         Ok(Response::new(self.handler.status()))
+    }
+
+    async fn echo(&self, request: Request<Padding>) -> Result<Response<Padding>, Status> {
+        self.admit(&caller(&request))?;
+        Ok(Response::new(request.into_inner()))
     }
 
     async fn join(&self, request: Request<JoinRequest>) -> Result<Response<JoinReply>, Status> {

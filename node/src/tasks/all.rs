@@ -24,6 +24,8 @@ use crate::placement::{
     run_operations, tenant_moves,
 };
 use crate::replication::failure_detector::{self, DetectFailures};
+use crate::replication::link_probes::{self, ProbeLinks};
+use crate::replication::step_down::StepDown;
 use crate::replication::suspensions::{self, AskPeers, PreviewLog};
 use crate::server::request_handler::RequestHandler;
 use crate::storage::erasure::{self, Erase};
@@ -45,6 +47,8 @@ pub(crate) fn spawn(options: &NodeOptions, shared: &Arc<RequestHandler>) -> Supe
     let lease = Duration::from_millis(config.cluster.election_max_ms);
     let interval = (lease / 3).max(failure_detector::INTERVAL);
     tasks.spawn("detect-failures", interval, DetectFailures::new(replicas(), lease));
+    tasks.spawn("probe-links", link_probes::ROUND, ProbeLinks::new(replicas()));
+    tasks.spawn("step-down", link_probes::ROUND, StepDown::new(replicas()));
     let task = exchange::Exchange { replicas: replicas(), rounds: 0 };
     tasks.spawn("gossip", exchange::INTERVAL, task);
     let interval = Duration::from_secs(config.storage.verify_interval_s);

@@ -1,5 +1,5 @@
 //! Probes the nodes of `ranch.toml`: whether they are reachable, their identity, round-trip time,
-//! clock and version.
+//! MTU, clock and version.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::ErrorKind;
@@ -49,6 +49,8 @@ pub struct NodeAnswer {
     pub removed: bool,
     /// Round-trip time.
     pub round_trip: Duration,
+    /// Whether it answers small requests, but not a large one.
+    pub loses_large_packets: bool,
     /// How far its clock is ahead, in microseconds, if it reported its time.
     pub ahead_us: Option<i64>,
     /// Process id on its machine.
@@ -172,13 +174,21 @@ pub fn judge(node: &NodeConfig, config: &Config, probed: &ProbeResult) -> Findin
         }
         ProbeResult::OtherProcess(reason) => {
             let says = format!("{name}: the process at {addr} is not a node ({reason})");
-            let remedy = "correct its addr in ranch.toml, or stop that process on its machine";
+            let remedy = "correct its addr in ranch.toml, or stop that process on its machine. \
+                          If the node is running there, check its certificate and the link's MTU";
             return Finding::problem(CHECK, says, remedy);
         }
     };
     if let Some(mismatch) = answer.mismatch(node, &config.cluster.name) {
         let remedy = "give each [[node]] its own addr, and all machines the same ranch.toml";
         return Finding::problem(CHECK, format!("{name}: {mismatch}"), remedy);
+    }
+    if answer.loses_large_packets {
+        let says =
+            format!("{name} answers small packets, but large ones are lost: an MTU black hole");
+        let remedy = "lower the MTU of the VPN or interface on both machines until `ping -M do -s \
+                      SIZE` passes with the MTU minus 28, or let firewalls pass ICMP";
+        return Finding::problem(CHECK, says, remedy);
     }
     let version = answer.version.as_deref().unwrap_or("unknown version");
     let says = format!("{name} answers in {}, {version}", human_ms(answer.round_trip));
@@ -233,11 +243,11 @@ async fn in_time<T>(step: impl Future<Output = T>) -> Result<T, String> {
 async fn query(links: &Links, node: &NodeConfig, me: u32) -> Result<NodeAnswer, String> {
     let id = NodeId(node.id);
     let mut client = in_time(links.client(id)).await?.map_err(|error| error.to_string())?;
+    let request = ProbeRequest { node: me, ..ProbeRequest::default() };
     let mut best: Option<(Duration, u64, ProbeReply)> = None;
     for _ in 0..TIMES {
         let (asked, asked_us) = (Instant::now(), now_us());
-        let reply =
-            in_time(client.probe(ProbeRequest { node: me, ..ProbeRequest::default() })).await?;
+        let reply = in_time(client.probe(request)).await?;
         let reply = reply.map_err(|status| status.message().to_owned())?.into_inner();
         let round_trip = asked.elapsed();
         if best.as_ref().is_none_or(|(shortest, ..)| round_trip < *shortest) {
@@ -248,11 +258,16 @@ async fn query(links: &Links, node: &NodeConfig, me: u32) -> Result<NodeAnswer, 
     // A busy node may not return its status in time, but it has identified itself.
     let deadline = Instant::now() + REPLY_TIMEOUT / 2 + round_trip * STATUS_ROUND_TRIPS;
     let status = links.node_status(id, deadline).await.ok();
+    let echo_timeout = REPLY_TIMEOUT + round_trip * STATUS_ROUND_TRIPS;
+    // The small request rules out a node that has stopped answering altogether.
+    let loses_large_packets = tokio::time::timeout(echo_timeout, links.echo(id)).await.is_err()
+        && matches!(in_time(client.probe(request)).await, Ok(Ok(_)));
     Ok(NodeAnswer {
         node: reply.node,
         ranch: reply.cluster_name,
         removed: reply.removed,
         round_trip,
+        loses_large_packets,
         ahead_us: clock_offset_us(reply.clock_us, asked_us, round_trip),
         pid: status.as_ref().map(|status| status.pid),
         version: status.map(|status| status.version),
@@ -303,6 +318,8 @@ mod tests {
         let remedy =
             "in ranch.toml on all machines, raise [cluster] election_max_ms from 600 to 1400";
         assert_eq!((far.level, far.remedy.as_deref()), (Level::Warning, Some(remedy)));
+        let black_hole = NodeAnswer { loses_large_packets: true, ..answer(1) };
+        assert_eq!(level(&ProbeResult::Node(black_hole)), Level::Problem);
         let other = NodeAnswer { node: 3, ..answer(1) };
         assert_eq!(level(&ProbeResult::Node(other)), Level::Problem);
         let elsewhere = NodeAnswer { ranch: "other".to_owned(), ..answer(1) };

@@ -74,6 +74,11 @@ checks! {
         "node_conflict",
         "give each node its own name and address in ranch.toml, and restart those that you change",
     );
+    LINK_BLOCKED = blocking(
+        "link_blocked",
+        "run `ranch doctor` on both machines, and check the MTU of any VPN or tunnel between them",
+    );
+    LINK_SLOW = warning("link_slow", "check the link's bandwidth, packet loss and other traffic");
     DISK_FULL = blocking("disk_full", "free space on that disk, delete scrolls, or add a node");
     DISK_LOW = warning("disk_low", "free space on that disk, or add a node");
     CERTIFICATE = blocking(

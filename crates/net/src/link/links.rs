@@ -8,20 +8,25 @@ use parking_lot::RwLock;
 use ranch_platform::round_trip::stretch;
 use ranch_proto::ids::NodeId;
 use ranch_proto::refusal::ShardError;
-use ranch_proto::schema::{NodeStatusReply, NodeStatusRequest, ProbeRequest, Reply, Request};
+use ranch_proto::schema::{
+    NodeStatusReply, NodeStatusRequest, Padding, ProbeRequest, Reply, Request, reply, request,
+};
 use rustc_hash::FxHashMap;
 use tokio::sync::Notify;
+use tonic::Code;
 use tonic::transport::Channel;
 
 use super::addresses::Addresses;
 use super::dial::Dialer;
 use super::presence::{self, Presence};
 use super::task::{LinkError, client_on};
-use super::{Link, LinkOptions};
+use super::{Link, LinkOptions, not_connected};
 use crate::service::ranch_client::RanchClient;
 
 /// Round-trip time for which a timeout allows until the link has measured one.
 const UNMEASURED: Duration = Duration::from_millis(300);
+/// Size of an echo in bytes: more than a jumbo frame, and less than TCP's initial window.
+const ECHO_BYTES: usize = 12_000;
 
 /// Selects one of two links to a peer, so that urgent messages do not wait behind large ones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -103,6 +108,35 @@ impl Links {
     #[must_use]
     pub fn is_connected(&self, node: NodeId) -> bool {
         self.get(node, Lane::Control).is_some_and(|link| link.is_connected())
+    }
+
+    /// Whether the data link to a peer is down, or was recently unresponsive. Starts no link.
+    #[must_use]
+    pub fn is_stalled(&self, node: NodeId) -> bool {
+        self.started_data_link(node).is_some_and(|link| link.is_stalled())
+    }
+
+    fn started_data_link(&self, node: NodeId) -> Option<Arc<Link>> {
+        self.peers.read().get(&node)?.lane(Lane::Data)
+    }
+
+    /// The time in which a few full packets travel to a peer and back, on a new connection. The
+    /// caller must limit the wait.
+    ///
+    /// # Errors
+    /// [`ShardError::Unavailable`] if the connection fails.
+    pub async fn echo(&self, node: NodeId) -> Result<Duration, ShardError> {
+        let mut client = self.client(node).await?;
+        // Random, because a VPN may compress packets.
+        let bytes = std::iter::repeat_with(|| fastrand::u8(..)).take(ECHO_BYTES).collect();
+        let sent = Instant::now();
+        match client.echo(Padding { bytes }).await {
+            // Nodes up to 0.5.0 lack the method, so their links are assumed to work.
+            Err(status) if status.code() != Code::Unimplemented => {
+                Err(ShardError::unavailable(status.message()))
+            }
+            _ => Ok(sent.elapsed()),
+        }
     }
 
     /// [`Link::round_trip`] to a peer. Starts no link.
@@ -201,11 +235,47 @@ impl Links {
         link.call(request, deadline).await
     }
 
-    /// The status of a node, requested on a new connection.
+    /// The status of a node that this process can send requests to.
+    ///
+    /// The data link decides whether that is so. The status still prefers a new connection, which
+    /// does not queue behind bulk data, and reveals certificates that would fail at the next
+    /// reconnect.
     ///
     /// # Errors
     /// As [`ranch_proto::Shards::node_status`].
     pub async fn node_status(
+        &self,
+        node: NodeId,
+        deadline: Instant,
+    ) -> Result<NodeStatusReply, ShardError> {
+        let dialed = Box::pin(self.status_on_new_connection(node, deadline));
+        let Some(link) = self.started_data_link(node) else { return dialed.await };
+        let head_start = deadline.saturating_duration_since(Instant::now()) / 2;
+        let on_link = async {
+            tokio::time::sleep(head_start).await;
+            status_on(&link, deadline).await
+        };
+        let dialed = tokio::select! {
+            biased;
+            dialed = dialed => dialed,
+            Some(status) = on_link => return Ok(status),
+        };
+        match dialed {
+            Ok(status) => {
+                let connected = tokio::time::timeout_at(deadline.into(), link.connected()).await;
+                connected.map(|()| status).map_err(|_| not_connected())
+            }
+            Err(error) => {
+                let Some(mut status) = status_on(&link, deadline).await else { return Err(error) };
+                if let ShardError::Invalid { detail } = error {
+                    status.tls_problems.push(format!("new connections to it fail: {detail}"));
+                }
+                Ok(status)
+            }
+        }
+    }
+
+    async fn status_on_new_connection(
         &self,
         node: NodeId,
         deadline: Instant,
@@ -234,6 +304,14 @@ impl Links {
         let reply = client_on(&channel).node_status(NodeStatusRequest {}).await;
         reply.map(tonic::Response::into_inner).map_err(|status| channel.explain(status))
     }
+}
+
+async fn status_on(link: &Link, deadline: Instant) -> Option<NodeStatusReply> {
+    let request = Request { body: Some(request::Body::Status(true)), ..Request::default() };
+    let reply::Body::Status(status) = link.call(request, deadline).await.ok()?.body? else {
+        return None;
+    };
+    Some(*status)
 }
 
 fn no_address(node: NodeId) -> ShardError {

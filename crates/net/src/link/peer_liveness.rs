@@ -33,6 +33,8 @@ pub(super) struct PeerLiveness {
     /// The time since which the peer's address refuses connections, in milliseconds since `start`,
     /// plus one; 0 if that is not known.
     refused_ms: AtomicU64,
+    /// When a ping was last overdue, in milliseconds since `start`, plus one; 0 if none was.
+    stalled_ms: AtomicU64,
     peer: Mutex<Option<PeerInfo>>,
 }
 
@@ -45,6 +47,7 @@ impl PeerLiveness {
             boot: AtomicU64::new(0),
             died_ms: AtomicU64::new(0),
             refused_ms: AtomicU64::new(0),
+            stalled_ms: AtomicU64::new(0),
             peer: Mutex::default(),
         }
     }
@@ -61,6 +64,15 @@ impl PeerLiveness {
     /// The time of the last call of [`PeerLiveness::record_progress`].
     pub(super) fn last_progress(&self) -> Option<Instant> {
         self.instant(&self.progress_ms)
+    }
+
+    /// Records that the reply to a ping is overdue.
+    pub(super) fn record_stall(&self) {
+        self.stalled_ms.store(self.start.elapsed().as_millis() as u64 + 1, Ordering::Relaxed);
+    }
+
+    pub(super) fn last_stall(&self) -> Option<Instant> {
+        self.instant(&self.stalled_ms)
     }
 
     /// Records a refused connection at an address where the peer had answered before. Returns

@@ -252,6 +252,10 @@ impl LinkTask {
                 _ = tick.tick() => {
                     // Count silence only from the start of this connection.
                     let silence = self.state.liveness.silence().min(opened.elapsed());
+                    let unanswered = measuring_since.as_ref().map_or(silence, Instant::elapsed);
+                    if silence.max(unanswered) >= self.timeout(DEAD_AFTER) {
+                        self.state.liveness.record_stall();
+                    }
                     if silence >= self.timeout(DEAD_AFTER) {
                         return LinkError::Silent;
                     }

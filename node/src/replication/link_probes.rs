@@ -1,0 +1,126 @@
+//! Finds links on which heartbeats pass, but log entries do not.
+//!
+//! A probe sends a few full packets to a peer and back. It has its own connection and touches no
+//! disk, so it waits in none of Ranch's queues. Its duration is counted in *rounds*: pings that the
+//! peer answers meanwhile, one at a time. Distance, pauses and busy CPUs delay pings just as much,
+//! so they do not make a link look bad.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use futures_util::future::join_all;
+use ranch_net::link::{Lane, Links};
+use ranch_proto::NodeId;
+use ranch_proto::schema::{FastLinks, FindFastLinks, Request, request};
+use tokio::task::JoinSet;
+use tokio::time::{sleep, timeout};
+
+use crate::gossip::link_health::ROUNDS_MAX;
+use crate::replicas::Replicas;
+use crate::tasks::{Outcome, Task};
+
+/// Minimum duration of a round, and time between two checks for stalled links.
+pub(crate) const ROUND: Duration = Duration::from_millis(100);
+/// Minimum pause after a probe. A slow probe adds its duration, to leave the link some capacity.
+const PAUSE_MIN: Duration = Duration::from_secs(1);
+/// Additional pause for a link that shows no symptoms.
+const ROUTINE_PAUSE: Duration = Duration::from_secs(30);
+/// Maximum wait for a ping's reply, or for a probe that a leader has requested, on a LAN.
+pub(super) const REPLY_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Starts the probes that are due.
+pub(crate) struct ProbeLinks {
+    replicas: Arc<Replicas>,
+    /// The earliest start of each peer's next probe; `None` while one is running.
+    earliest: BTreeMap<NodeId, Option<Instant>>,
+    running: JoinSet<(NodeId, Instant)>,
+}
+
+impl ProbeLinks {
+    pub(crate) fn new(replicas: Arc<Replicas>) -> Self {
+        Self { replicas, earliest: BTreeMap::new(), running: JoinSet::new() }
+    }
+}
+
+impl Task for ProbeLinks {
+    async fn run(&mut self) -> Outcome {
+        let (links, health) = (&self.replicas.context.links, &self.replicas.link_health);
+        let now = Instant::now();
+        while let Some(Ok((node, began))) = self.running.try_join_next() {
+            self.earliest.insert(node, Some(now + PAUSE_MIN + ROUTINE_PAUSE.min(now - began)));
+        }
+        let peers = connected_peers(links);
+        // If large requests do not arrive here, only their sender notices.
+        let is_reported = peers.iter().any(|node| health.reports_stall(*node));
+        for node in peers {
+            let has_symptoms =
+                is_reported || links.is_stalled(node) || health.bad_rounds(node).is_some();
+            let pause = if has_symptoms { Duration::ZERO } else { ROUTINE_PAUSE };
+            let earliest = self.earliest.entry(node).or_insert(Some(now));
+            if earliest.take_if(|earliest| now >= *earliest + pause).is_some() {
+                let replicas = Arc::clone(&self.replicas);
+                self.running.spawn(async move {
+                    Box::pin(probe(&replicas, node)).await;
+                    (node, now)
+                });
+            }
+        }
+        Ok(())
+    }
+}
+
+fn connected_peers(links: &Links) -> Vec<NodeId> {
+    let peers = links.peers().into_iter().map(|(node, _)| node);
+    peers.filter(|node| links.is_connected(*node)).collect()
+}
+
+/// The ids of the connected peers whose data link has stalled.
+pub(crate) fn stalled_links(links: &Links) -> Vec<u32> {
+    let stalled = connected_peers(links).into_iter().filter(|node| links.is_stalled(*node));
+    stalled.map(|node| node.0).collect()
+}
+
+async fn probe(replicas: &Replicas, node: NodeId) {
+    let (links, health) = (&replicas.context.links, &replicas.link_health);
+    let mut echoed = std::pin::pin!(async {
+        // A TLS handshake can be too large as well. But a failure to connect says nothing about
+        // links that are open and working.
+        while links.echo(node).await.is_err()
+            && (links.is_stalled(node) || health.reports_stall(node))
+        {
+            sleep(ROUND).await;
+        }
+    });
+    for rounds in 0..ROUNDS_MAX {
+        let round = async { tokio::join!(answers_ping(links, node), sleep(ROUND)).0 };
+        let is_alive = tokio::select! {
+            biased;
+            () = &mut echoed => return health.record_success(node, rounds),
+            is_alive = round => is_alive,
+        };
+        if !is_alive {
+            return;
+        }
+        health.record_round(node);
+    }
+}
+
+async fn answers_ping(links: &Links, node: NodeId) -> bool {
+    let Some(link) = links.get(node, Lane::Control) else { return false };
+    let ping = Request { body: Some(request::Body::Ping(true)), ..Request::default() };
+    link.call(ping, Instant::now() + links.timeout(node, REPLY_TIMEOUT)).await.is_ok()
+}
+
+/// Probes links for a leader that is looking for a successor.
+pub(crate) async fn find_fast_links(links: &Links, request: &FindFastLinks) -> FastLinks {
+    let mut peers = connected_peers(links);
+    peers.retain(|node| request.nodes.contains(&node.0));
+    let probes = peers.into_iter().map(|node| async move {
+        let limit = Duration::from_millis(request.within_ms.into()) + 2 * links.round_trip(node)?;
+        let took =
+            timeout(links.timeout(node, REPLY_TIMEOUT), links.echo(node)).await.ok()?.ok()?;
+        (took <= limit).then_some(node.0)
+    });
+    FastLinks { nodes: join_all(probes).await.into_iter().flatten().collect() }
+}

@@ -1,0 +1,127 @@
+//! Gives up leaderships while bad links separate this node from a majority.
+//!
+//! A leader steps down only for a successor that has just measured much faster links to a majority.
+//! If the whole network is slow, there is no such node, and so no election. See decision 075.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use futures_util::future::join_all;
+use ranch_net::link::Lane;
+use ranch_proto::schema::{FindFastLinks, Request, TransferRequest, reply, request};
+use ranch_proto::{NodeId, ReplicaId};
+use ranch_raft::GroupCore;
+use ranch_raft::convert::vote_to_wire;
+use ranch_raft::group::TransferError;
+
+use super::link_probes::{REPLY_TIMEOUT, ROUND};
+use super::transfer_leadership::{Successors, successors, transfer_to_first};
+use crate::replicas::Replicas;
+use crate::tasks::{Outcome, Task};
+
+/// Factor by which a successor's links must be faster. Among equal links, the leader's are a few
+/// times slower because they carry the load.
+const SPEEDUP_MIN: u32 = 8;
+/// Pause after a search for successors. It doubles while the searches fail.
+const RETRY_MIN: Duration = Duration::from_millis(250);
+const RETRY_MAX: Duration = Duration::from_secs(4);
+
+/// For each candidate, the ids of the nodes to which it has fast links.
+type Offers = BTreeMap<NodeId, Vec<u32>>;
+
+pub(crate) struct StepDown {
+    replicas: Arc<Replicas>,
+    retry: Duration,
+}
+
+impl StepDown {
+    pub(crate) fn new(replicas: Arc<Replicas>) -> Self {
+        Self { replicas, retry: RETRY_MIN }
+    }
+}
+
+impl Task for StepDown {
+    async fn run(&mut self) -> Outcome {
+        let replicas = &*self.replicas;
+        let mut groups = cut_off_groups(replicas);
+        if !groups.is_empty() {
+            replicas.link_health.mark_unfit(Instant::now());
+        }
+        groups.retain(GroupCore::is_leader);
+        if groups.is_empty() {
+            self.retry = RETRY_MIN;
+            return Ok(());
+        }
+        let offers = collect_offers(replicas, &groups).await;
+        join_all(groups.iter().map(|core| hand_over(replicas, core, &offers))).await;
+        tokio::time::sleep(self.retry).await;
+        self.retry = RETRY_MAX.min(self.retry * 2);
+        Ok(())
+    }
+}
+
+/// The groups in which this node is connected to a majority, but only by using a bad link.
+fn cut_off_groups(replicas: &Replicas) -> Vec<GroupCore> {
+    let health = &replicas.link_health;
+    if health.bad_links().is_empty() {
+        return Vec::new();
+    }
+    let is_connected = |node| node == replicas.context.node || replicas.is_connected(node);
+    let is_good = |node| is_connected(node) && health.bad_rounds(node).is_none();
+    let mut groups = replicas.cores();
+    groups.retain(|core| is_majority(core, is_connected) && !is_majority(core, is_good));
+    groups
+}
+
+fn is_majority(core: &GroupCore, includes: impl Fn(NodeId) -> bool) -> bool {
+    core.metrics().membership_config.get_joint_config().iter().all(|voters| {
+        voters.iter().filter(|id| includes(ReplicaId(**id).node())).count() * 2 > voters.len()
+    })
+}
+
+/// Asks the other voters of these groups to probe the links among themselves.
+async fn collect_offers(replicas: &Replicas, groups: &[GroupCore]) -> Offers {
+    let voters = groups.iter().flat_map(|core| successors(replicas, core.group(), Successors::Any));
+    let nodes: BTreeSet<_> = voters.map(ReplicaId::node).collect();
+    let rounds = nodes.iter().filter_map(|node| replicas.link_health.bad_rounds(*node)).min();
+    let body = &request::Body::FindFastLinks(FindFastLinks {
+        nodes: nodes.iter().map(|node| node.0).collect(),
+        within_ms: (ROUND * rounds.unwrap_or(0) / SPEEDUP_MIN).as_millis() as u32,
+    });
+    let offers = nodes.into_iter().map(|node| async move {
+        let request = Request { body: Some(body.clone()), ..Request::default() };
+        let reply::Body::FastLinks(fast) = ask(replicas, node, request).await? else { return None };
+        Some((node, fast.nodes))
+    });
+    join_all(offers).await.into_iter().flatten().collect()
+}
+
+async fn hand_over(replicas: &Replicas, core: &GroupCore, offers: &Offers) {
+    let (group, metrics) = (core.group(), core.metrics());
+    let can_lead = |voter: &ReplicaId| {
+        let Some(fast) = offers.get(&voter.node()) else { return false };
+        is_majority(core, |node| node == voter.node() || fast.contains(&node.0))
+    };
+    // A candidate with a shorter log might not get the others' votes.
+    let matched = |voter: &ReplicaId| *metrics.replication.as_ref()?.get(&voter.0)?;
+    let candidates = successors(replicas, group, Successors::Any).into_iter().filter(can_lead);
+    let Some(to) = candidates.rev().max_by_key(matched) else { return };
+    tracing::warn!(%group, %to, "stepping down, because large messages do not reach a majority");
+    let transferred = transfer_to_first(replicas, group, vec![to]).await;
+    if let Err(Some(TransferError::Lagging { .. } | TransferError::Busy { .. })) = transferred {
+        // The last entries may never arrive, so the successor stands for election without them.
+        // As in any election, it wins only if it has all committed entries.
+        let from = Some(vote_to_wire(&metrics.vote));
+        let body = Some(request::Body::Transfer(TransferRequest { from, to: to.0, last: None }));
+        let (group, target, from) = (group.0, to.0, core.replica().0);
+        ask(replicas, to.node(), Request { group, target, from, body, ..Request::default() }).await;
+    }
+}
+
+/// Uses the control lane, which still works. After a failure, the next run tries again.
+async fn ask(replicas: &Replicas, node: NodeId, request: Request) -> Option<reply::Body> {
+    let links = &replicas.context.links;
+    let deadline = Instant::now() + 2 * links.timeout(node, REPLY_TIMEOUT);
+    links.get(node, Lane::Control)?.call(request, deadline).await.ok()?.body
+}
