@@ -6,6 +6,7 @@
 //! An array of three versions has the order base, local, remote.
 
 mod commented_json;
+mod doubles;
 pub mod endings;
 mod json;
 mod members;

@@ -12,7 +12,7 @@ use ranch_front_matter::Note;
 
 use super::outline::{Kind, Line, outline};
 use super::sequence::{self, Join, Piece, is_similar, words};
-use super::{BASE, LOCAL, REMOTE, lines, pick, yaml};
+use super::{BASE, LOCAL, REMOTE, doubles, lines, pick, yaml};
 
 pub fn merge(versions: [&str; 3]) -> Option<String> {
     let notes = versions.map(Note::split);
@@ -68,8 +68,8 @@ fn merge_bodies(versions: [&str; 3]) -> Option<String> {
         join(&bodies[LOCAL].lines[local], &bodies[REMOTE].lines[remote], common)
     })?;
     let merged = Body::new(pieces.iter().filter_map(|piece| piece.text).collect());
-    (keeps_places(&bodies, &pieces, &merged) && !has_label_twice(&pieces))
-        .then(|| merged.texts.concat())
+    let has_doubles = has_label_twice(&pieces) || doubles::exist(&pieces, &merged.lines);
+    (!has_doubles && keeps_places(&bodies, &pieces, &merged)).then(|| merged.texts.concat())
 }
 
 /// Orders two insertions at one place, so that each continues what its author has continued.
