@@ -19,8 +19,12 @@ use std::path::Path;
 
 /// Largest text that is merged, in bytes.
 pub const TEXT_BYTES_MAX: usize = 4 << 20;
-/// Maximum lines of a text, or members of one value, that are merged. Each takes about 400 bytes.
+/// Maximum lines of a text, or members of one value, that are merged.
 const PIECES_MAX: usize = 250_000;
+/// Approximate bytes of memory per version for a line or member, a word, and any other byte.
+const PIECE_COST: u64 = 200;
+const WORD_COST: u64 = 48;
+const BYTE_COST: u64 = 6;
 /// Extensions of text documents.
 const DOCUMENTS: [&str; 8] = ["md", "markdown", "mdx", "txt", "text", "rst", "org", "adoc"];
 
@@ -43,6 +47,16 @@ pub fn is_document(name: &str) -> bool {
 pub fn has_extension(name: &str, extensions: &[&str]) -> bool {
     let extension = Path::new(name).extension().and_then(|extension| extension.to_str());
     extension.is_some_and(|found| extensions.iter().any(|known| known.eq_ignore_ascii_case(found)))
+}
+
+/// An estimate of the memory that [`merge`] needs for one of its versions, in bytes.
+pub fn memory_bytes(text: &[u8]) -> u64 {
+    let cost = |byte: &u8| match byte {
+        b'\n' | b',' => PIECE_COST,
+        b' ' | b'\t' => WORD_COST,
+        _ => BYTE_COST,
+    };
+    text.iter().map(cost).sum()
 }
 
 /// Combines the changes that two versions of the text at `path` have made to their base. Returns
@@ -72,9 +86,19 @@ fn merge_texts(path: &str, versions: [&str; 3]) -> Option<String> {
         json::merge(versions).or_else(|| commented_json::merge(versions))
     } else if versions[LOCAL..].iter().all(|it| json::is_valid(it)) {
         json::merge(versions)
+    } else if versions[LOCAL..].iter().all(|it| is_list_without_extension(path, it)) {
+        note::merge(versions)
     } else {
         merge_lines(versions)
     }
+}
+
+/// A path such as `notes/todo` or `Makefile` does not tell whether its text is a note.
+fn is_list_without_extension(path: &str, text: &str) -> bool {
+    let extension = Path::new(path).extension().and_then(|it| it.to_str()).unwrap_or_default();
+    !extension.contains(char::is_alphabetic)
+        && !text.starts_with("#!")
+        && text.lines().any(|line| line.starts_with("- ") || line.starts_with("* "))
 }
 
 fn merge_lines(versions: [&str; 3]) -> Option<String> {

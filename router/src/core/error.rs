@@ -339,6 +339,9 @@ pub enum ApiError {
         /// The current revision; 0 if there is no scroll.
         found: u64,
     },
+    /// A write whose base is outdated, and that cannot be merged with the current version.
+    #[error("the scroll is at revision {found}, and nothing was merged: {reason}")]
+    MergeConflict { found: u64, reason: &'static str },
     /// An idempotency key that was used for another request.
     #[error("this Idempotency-Key was used before for another request")]
     KeyReused,

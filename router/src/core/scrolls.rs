@@ -9,6 +9,7 @@ pub(crate) mod files;
 mod followed;
 pub(crate) mod history;
 pub(crate) mod links;
+pub(crate) mod merge;
 pub(crate) mod operations;
 pub(crate) mod pages;
 pub(crate) mod past;

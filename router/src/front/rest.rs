@@ -34,6 +34,7 @@ use crate::core::error::ApiError;
 use crate::core::params::{self, path_argument};
 use crate::core::scrolls::attributes::{EXECUTABLE, MTIME_MS};
 use crate::core::scrolls::expiry::{self, KEEP_TTL, TTL_S};
+use crate::core::scrolls::merge::{self, MERGE_BASE};
 use crate::core::scrolls::past::{self, AS_OF, MOMENT};
 use crate::core::scrolls::{self, ScrollAddress, preconditions};
 use crate::front::rest::ranges::{
@@ -140,6 +141,9 @@ pub async fn respond(
     let coordinate = Coordinate::parse(&argument)?;
     let address = ScrollAddress { phext: scrolls::phext(call.query)?, coordinate };
     match endpoint {
+        Endpoint::Write if call.query.get("merge_base").is_some() => {
+            Box::pin(merge::respond(call, caller, address, body)).await
+        }
         Endpoint::Write => scrolls::update(call, caller, address, body).await,
         Endpoint::Delete => scrolls::delete(call, caller, address).await,
         Endpoint::Files => Box::pin(files::respond(call, caller, address, body)).await,
@@ -193,8 +197,19 @@ async fn read(
     Ok(response)
 }
 
-const WRITE: &[Parameter] =
-    &[AT, P, S, TTL_S, KEEP_TTL, MTIME_MS, EXECUTABLE, IDEMPOTENCY_KEY, IF_MATCH, IF_NONE_MATCH];
+const WRITE: &[Parameter] = &[
+    AT,
+    P,
+    S,
+    MERGE_BASE,
+    TTL_S,
+    KEEP_TTL,
+    MTIME_MS,
+    EXECUTABLE,
+    IDEMPOTENCY_KEY,
+    IF_MATCH,
+    IF_NONE_MATCH,
+];
 const UPDATED: &[Reply] = &[text("`Updated N bytes`.")];
 const LISTED: &[Reply] = &[text("One coordinate a line, or JSON if requested or with `group`.")
     .or_json::<list::ListResponse<'_>>()];

@@ -17,7 +17,8 @@ const ACCEPTED: HeaderValue = HeaderValue::from_static(
 const EXPOSED: HeaderValue = HeaderValue::from_static(
     "ETag, Retry-After, X-Request-Id, X-Ranch-Revision, X-Ranch-Stored-At, X-Ranch-Applied, \
      X-Ranch-Omitted, X-Ranch-TTL, X-Ranch-Media-Type, Accept-Ranges, Content-Range, \
-     Content-Disposition, Mcp-Session-Id, X-Ranch-Hash, X-Ranch-Mtime-Ms, X-Ranch-Executable",
+     X-Ranch-Merged, Content-Disposition, Mcp-Session-Id, X-Ranch-Hash, X-Ranch-Mtime-Ms, \
+     X-Ranch-Executable",
 );
 const DAY: HeaderValue = HeaderValue::from_static("86400");
 const ANY: HeaderValue = HeaderValue::from_static("*");

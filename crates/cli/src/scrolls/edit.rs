@@ -1,5 +1,5 @@
-//! `ranch edit` opens a scroll in the user's editor, and saves it unless somebody else has changed
-//! it meanwhile. A text that is not saved stays in its file.
+//! `ranch edit` opens a scroll in the user's editor, and lets the router merge it with what others
+//! have changed meanwhile. A text that is not saved stays in its file.
 
 use std::ffi::{OsStr, OsString};
 use std::path::{Path, PathBuf};
@@ -8,6 +8,7 @@ use std::{env, fs, io};
 
 use bytes::Bytes;
 use clap::Args;
+use http::StatusCode;
 use ranch_http_client::ClientError;
 use ranch_http_client::api::{PhextClient, Precondition, Reply};
 use ranch_platform::text_file;
@@ -30,8 +31,8 @@ const FILE_NAME_CHARS_MAX: usize = 60;
   ranch edit notes/todo.md
   EDITOR='code --wait' ranch edit notes/todo.md
 
-The editor is $VISUAL or $EDITOR. If the scroll changes while you edit it, nothing is written, and
-the error names the file with your text.")]
+The editor is $VISUAL or $EDITOR. If the scroll changes while you edit it, both changes are merged.
+If they conflict, nothing is written, and the error names the file with your text.")]
 pub struct EditArgs {
     /// Path or coordinate of the scroll, which is created if it does not exist.
     #[arg(value_name = "PATH", value_parser = windows_paths::parse_new_scroll)]
@@ -190,7 +191,7 @@ fn as_saved(text: &[u8], original: &[u8]) -> Result<Bytes, EditError> {
     Ok(text_file::decode_marked(text)?.into_owned().into())
 }
 
-/// Writes the text if the scroll still has `revision`, and keeps its expiry.
+/// Writes a text that is based on `revision`, and keeps the scroll's expiry.
 async fn save(
     client: &PhextClient,
     at: &Coordinate,
@@ -205,9 +206,23 @@ async fn save(
     let expires = client.read_current(at).await?.is_some_and(|scroll| scroll.ttl_s.is_some());
     let keep_ttl = expires.then_some(("keep_ttl", "true"));
     let unchanged = revision.map_or(Precondition::Absent, Precondition::Revision);
-    match client.write(at, text, Some(unchanged), keep_ttl.as_slice()).await {
-        Err(error) if error.is_precondition() => Err(EditError::Conflict { at: at.clone() }),
-        response => Ok(response?),
+    match client.write(at, text.clone(), Some(unchanged), keep_ttl.as_slice()).await {
+        Err(error) if error.is_precondition() => {}
+        response => return Ok(response?),
+    }
+    let base = revision.unwrap_or(0).to_string();
+    match client.write(at, text, None, &[("merge_base", &base), ("keep_ttl", "true")]).await {
+        // A router of 0.5.0 rejects the parameter.
+        Err(error)
+            if error.is_precondition() || error.status() == Some(StatusCode::BAD_REQUEST) =>
+        {
+            Err(EditError::Conflict { at: at.clone() })
+        }
+        Err(error) => Err(error.into()),
+        Ok(reply) => {
+            output::notice(&format!("{at} has changed while you edited it; merged both changes"));
+            Ok(reply)
+        }
     }
 }
 

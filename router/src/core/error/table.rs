@@ -97,6 +97,9 @@ impl ApiError {
             Self::NotNow { .. } => (S::CONFLICT, "not-now", None),
             Self::MethodNotAllowed { .. } => (S::METHOD_NOT_ALLOWED, "method", None),
             Self::Changed { .. } => (S::PRECONDITION_FAILED, "changed", Some("If-Match")),
+            Self::MergeConflict { .. } => {
+                (S::PRECONDITION_FAILED, "merge-conflict", Some("merge_base"))
+            }
             Self::KeyReused => {
                 (S::UNPROCESSABLE_ENTITY, "idempotency-key", Some("Idempotency-Key"))
             }

@@ -112,7 +112,7 @@ static DEFINITIONS: &[Definition] = &[
         name: "write_scroll",
         about: "Create or replace a scroll. An empty text deletes it. Pass `if_revision` unless \
                 nobody else writes here: if the scroll has changed since, nothing is written, and \
-                the answer has the current text, so that you can merge yours and write again.",
+                the answer has the current text.",
         effect: Effect::Replaces,
         arguments: r#"{
             "phext": {"type": "string", "description": "Default: index."},
@@ -123,6 +123,7 @@ static DEFINITIONS: &[Definition] = &[
                 "minimum": 0,
                 "description": "The revision that you have read; 0 if there must be no scroll."
             },
+            "merge": {"type": "boolean", "description": "Merge with changes since if_revision."},
             "ttl_s": {
                 "type": "integer",
                 "description": "Delete it after these seconds, e.g. a claim. Write again to renew."

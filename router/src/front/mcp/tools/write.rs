@@ -16,6 +16,7 @@ use crate::core::error::ApiError;
 use crate::core::forward::ForwardError;
 use crate::core::hash::hash;
 use crate::core::scrolls::expiry::{self, Lifetime};
+use crate::core::scrolls::merge::{self, Written};
 use crate::core::scrolls::preconditions::Alternatives;
 use crate::core::scrolls::source::Source;
 use crate::core::scrolls::{self, ScrollAddress, history};
@@ -26,6 +27,7 @@ const DELETED: &str = "The empty text has deleted the scroll. To undo this, find
 const FILE_DELETED: &str = "The empty text has deleted the file. restore_scrolls brings it back.";
 const DELETED_FOR_GOOD: &str =
     "The empty text has deleted the scroll. The history has not kept it, so this cannot be undone.";
+const MERGED: &str = "The scroll also has changes by others. Read it before you replace it again.";
 const NOTHING_DELETED: &str = "Nothing was deleted: there is no scroll at this coordinate.";
 
 /// Arguments of `write_scroll`.
@@ -36,6 +38,7 @@ pub struct Write {
     coordinate: String,
     text: String,
     if_revision: Option<u64>,
+    merge: Option<bool>,
     ttl_s: Option<u64>,
 }
 
@@ -72,6 +75,8 @@ struct WriteOutput<'a> {
     /// Only for an empty text: whether there was a scroll.
     #[serde(skip_serializing_if = "Option::is_none")]
     deleted: Option<bool>,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    merged: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     note: Option<&'static str>,
 }
@@ -79,7 +84,7 @@ struct WriteOutput<'a> {
 pub async fn write_scroll(
     call: &Call<'_>,
     caller: &Caller,
-    Write { phext, coordinate, text, if_revision, ttl_s }: Write,
+    Write { phext, coordinate, text, if_revision, merge, ttl_s }: Write,
 ) -> Result<CallToolResult, ToolError> {
     let address = super::address(phext.as_deref(), &coordinate)?;
     // Writing an empty text deletes the scroll.
@@ -87,7 +92,14 @@ pub async fn write_scroll(
     let lifetime = Lifetime::new(ttl_s)?;
     let text = without_secret(call, caller, text).await?;
     let op = op(call, &address, kind, text, if_revision, lifetime)?;
-    let outcome = apply(call, caller, op, None).await;
+    let outcome = match (merge, if_revision) {
+        (Some(true), Some(_)) => Box::pin(merge::write(call, caller, &address, op)).await,
+        (Some(true), None) => {
+            let detail = "`merge` needs the `if_revision` that you have read".to_owned();
+            return Err(ToolError::Arguments { detail });
+        }
+        _ => apply(call, caller, op, None).await,
+    };
     respond(call, caller, &address, kind, outcome).await
 }
 
@@ -270,13 +282,14 @@ async fn apply(
     caller: &Caller,
     op: Op,
     edit: Option<&Edit>,
-) -> Result<OpResult, ApiError> {
+) -> Result<Written, ApiError> {
     let content = || match edit {
         Some(edit) => edit.identity(),
         None => scrolls::content_of(&op),
     };
     let idempotency = scrolls::idempotency(call, &caller.tenant, content)?;
-    scrolls::apply(call, caller, op, Alternatives::None, idempotency).await
+    let result = scrolls::apply(call, caller, op, Alternatives::None, idempotency).await?;
+    Ok(Written { result, is_merged: false })
 }
 
 /// The answer to a write: the new revision or, if the condition does not hold, the current text, so
@@ -286,10 +299,11 @@ async fn respond(
     caller: &Caller,
     address: &ScrollAddress,
     kind: Kind,
-    outcome: Result<OpResult, ApiError>,
+    outcome: Result<Written, ApiError>,
 ) -> Result<CallToolResult, ToolError> {
     match outcome {
-        Ok(ref result @ OpResult { revision, bytes, ttl_ms, .. }) => {
+        Ok(Written { result, is_merged: merged }) => {
+            let OpResult { revision, bytes, ttl_ms, .. } = result;
             let coordinate = address.coordinate.to_string();
             let is_file = result.is_file();
             let deleted = (kind == Kind::Delete).then_some(bytes > 0 || is_file);
@@ -301,14 +315,17 @@ async fn respond(
                 true => DELETED,
                 false => NOTHING_DELETED,
             });
+            let note = note.or(merged.then_some(MERGED));
             let phext = &address.phext;
             let ttl_s = expiry::ttl_s(ttl_ms);
-            let written = WriteOutput { phext, coordinate, revision, ttl_s, deleted, note };
+            let written = WriteOutput { phext, coordinate, revision, ttl_s, deleted, merged, note };
             // Serializing fails only for maps with non-string keys.
             let written = serde_json::to_string(&written).unwrap_or_default();
             return Ok(CallToolResult::success(vec![ContentBlock::text(written)]));
         }
-        Err(error @ ApiError::Changed { .. }) => call.app.metrics.error(error.kind()),
+        Err(error @ (ApiError::Changed { .. } | ApiError::MergeConflict { .. })) => {
+            call.app.metrics.error(error.kind())
+        }
         Err(error) => return Err(error.into()),
     }
     let current = Excerpt::read(call, caller, address, None).await?;
