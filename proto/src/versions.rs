@@ -40,6 +40,8 @@ pub const PROTOCOLS: VersionRange = VersionRange { min: 4, max: 4 };
 /// A feature that requires a minimum cluster version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Feature {
+    /// Differences and restores can select the changes of some keys.
+    Authors,
     // Every served cluster has these. They remain to replay older entries and read older data.
     /// An erasure follows moves, restores record their versions, and keys with a scope can erase.
     ErasureAcrossMoves,
@@ -104,6 +106,7 @@ impl Feature {
     #[must_use]
     pub const fn since(self) -> u32 {
         match self {
+            Self::Authors => 7,
             Self::ErasureAcrossMoves
             | Self::RefreshGrace
             | Self::SetAside

@@ -49,6 +49,47 @@ pub struct RangeReport {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub erasure: Option<ErasureReport>,
+    /// Present if a restore with `by` cannot undo all changes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub kept: Option<KeptChanges>,
+}
+
+/// The scrolls in which an author's changes remain.
+#[derive(Clone, Debug, Deserialize, PartialEq, Serialize, ToSchema)]
+pub struct KeptChanges {
+    pub total: u64,
+    /// The first 100. `diff` with `by` lists all.
+    pub scrolls: Vec<KeptScroll>,
+}
+
+#[derive(Clone, Debug, Deserialize, PartialEq, Serialize, ToSchema)]
+pub struct KeptScroll {
+    pub p: String,
+    pub coordinate: String,
+    pub reason: Obstacle,
+}
+
+/// Why an undo leaves an author's changes in a scroll.
+#[derive(Clone, Copy, Debug, Deserialize, PartialEq, Serialize, ToSchema)]
+#[serde(rename_all = "kebab-case")]
+pub enum Obstacle {
+    /// Another change follows the author's last one.
+    ChangedLater,
+    /// Another change lies between the author's, so only those after it are undone.
+    ChangedBetween,
+    /// The author has moved the scroll here, and the undo does not bring back its source.
+    MovedHere,
+}
+
+impl fmt::Display for Obstacle {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::ChangedLater => "changed again since",
+            Self::ChangedBetween => "changed by someone else in between; undone only back to there",
+            Self::MovedHere => "moved here from a path that is reused or not selected",
+        })
+    }
 }
 
 /// Where an erasure has removed versions, and where their texts may still be.
@@ -180,6 +221,10 @@ pub struct ScrollDifference {
     /// The version at `until`, if there was a scroll.
     #[schema(required)]
     pub after: Option<ComparedVersion>,
+    /// With `by`: why a restore would not undo all of the author's changes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub kept: Option<Obstacle>,
 }
 
 #[derive(Clone, Debug, Deserialize, PartialEq, Serialize, ToSchema)]

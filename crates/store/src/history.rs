@@ -1,5 +1,6 @@
 //! The changes of scrolls and their earlier versions: recording, finding and dropping them.
 
+pub(crate) mod authorship;
 pub(crate) mod budget;
 pub(crate) mod change_log;
 pub(crate) mod change_rows;

@@ -2,6 +2,7 @@
 //! this, so that limits, conditions and headers are the same everywhere.
 
 pub(crate) mod attributes;
+pub(crate) mod authors;
 pub(crate) mod exclusions;
 pub(crate) mod expiry;
 mod feed_reader;

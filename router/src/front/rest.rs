@@ -33,6 +33,7 @@ use crate::core::describe::{
 use crate::core::error::ApiError;
 use crate::core::params::{self, path_argument};
 use crate::core::scrolls::attributes::{EXECUTABLE, MTIME_MS};
+use crate::core::scrolls::authors::BY;
 use crate::core::scrolls::expiry::{self, KEEP_TTL, TTL_S};
 use crate::core::scrolls::merge::{self, MERGE_BASE};
 use crate::core::scrolls::past::{self, AS_OF, MOMENT};
@@ -280,6 +281,7 @@ pub static OPERATIONS: &[Operation] = &[
             SKIP_LOST,
             UNTIL,
             ONLY_OPERATION,
+            BY,
             IDEMPOTENCY_KEY,
             IF_MATCH,
             IF_NONE_MATCH,

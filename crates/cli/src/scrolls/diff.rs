@@ -17,6 +17,7 @@ use crate::{output, time};
 #[command(after_help = "Examples:
   ranch diff --at 10m                     what has changed in the last ten minutes
   ranch diff notes/ --at 17 --until 42    between two revisions
+  ranch diff --by claude --at 1h          what one key has changed
   ranch diff notes/todo --at 1d --patch   the changed lines")]
 pub struct DiffArgs {
     /// Scroll, folder or pattern.
@@ -30,6 +31,9 @@ pub struct DiffArgs {
     #[arg(long, value_name = "REVISION|TIME|AGE")]
     #[arg(value_parser = time::past_moment())]
     until: Option<String>,
+    /// Only the changes made with the key that has this id or label.
+    #[arg(long, value_name = "KEY_ID|LABEL")]
+    by: Option<String>,
     /// Compare all phexts.
     #[arg(long, conflicts_with = "phext")]
     all: bool,
@@ -51,6 +55,7 @@ pub async fn run(args: DiffArgs) -> Result<(), CliError> {
         let mut pairs = vec![("at", at.as_str())];
         pairs.extend(until.as_deref().map(|until| ("until", until)));
         pairs.extend(after.as_deref().map(|after| ("after", after)));
+        pairs.extend(args.by.as_deref().map(|by| ("by", by)));
         let page = client.diff(&pattern, &pairs).await?;
         (all.at, all.until) = (page.at, page.until);
         for scroll in page.results {
@@ -59,7 +64,8 @@ pub async fn run(args: DiffArgs) -> Result<(), CliError> {
             } else if args.patch {
                 print_patch(&client, &scroll).await?;
             } else {
-                output::line(&format!("{}\t{}\t{}", scroll.change, scroll.p, scroll.c))?;
+                let kept = scroll.kept.map(|reason| format!("\t{reason}")).unwrap_or_default();
+                output::line(&format!("{}\t{}\t{}{kept}", scroll.change, scroll.p, scroll.c))?;
             }
         }
         (at, until, after) = (page.at.to_string(), Some(page.until.to_string()), page.next);

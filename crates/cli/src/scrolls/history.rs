@@ -1,6 +1,6 @@
 //! `ranch history` and `ranch revert`.
 
-use clap::Args;
+use clap::{ArgGroup, Args};
 use ranch_api::history::History;
 use ranch_http_client::api::PhextClient;
 use ranch_proto::Coordinate;
@@ -50,12 +50,14 @@ pub struct HistoryArgs {
   ranch revert notes/todo --at 17
   ranch revert notes/todo --at 2026-01-02T03:04:05Z
   ranch revert -r notes/ --at 10m --dry-run   a folder as it was ten minutes ago
-  ranch revert -r --all --at 10m              the whole tenant")]
+  ranch revert -r --all --at 10m              the whole tenant
+  ranch revert --by claude --all --at 1h      what one key has changed in the last hour")]
+#[command(group(ArgGroup::new("bulk").args(["recursive", "by"]).multiple(true)))]
 pub struct RevertArgs {
     /// Path or coordinate of the scroll, which may be deleted; with -r, a pattern as for `ranch
     /// list`, such as '*' for the whole phext.
     #[arg(value_name = "PATH", value_parser = ranges::parse_selection)]
-    #[arg(required_unless_present = "all")]
+    #[arg(required_unless_present_any = ["all", "by"])]
     at: Option<String>,
     /// Revision, time or age to revert to.
     #[arg(long = "at", visible_alias = "as-of", value_name = "REVISION|TIME|AGE")]
@@ -65,7 +67,7 @@ pub struct RevertArgs {
     #[arg(long, short)]
     recursive: bool,
     /// Revert in all phexts.
-    #[arg(long, requires = "recursive", conflicts_with = "phext")]
+    #[arg(long, requires = "bulk", conflicts_with = "phext")]
     all: bool,
     #[command(flatten)]
     extent: ExtentArgs,
@@ -79,14 +81,18 @@ pub struct RevertArgs {
 #[derive(Debug, Args)]
 struct ExtentArgs {
     /// Undo only the changes up to this moment; fail if one of their scrolls has changed again.
-    #[arg(long, requires = "recursive", value_name = "REVISION|TIME|AGE")]
+    #[arg(long, requires = "bulk", value_name = "REVISION|TIME|AGE")]
     #[arg(value_parser = time::past_moment())]
     until: Option<String>,
     /// Undo only the move, copy, deletion or revert that began after the --at revision.
-    #[arg(long, requires = "recursive", conflicts_with = "until")]
+    #[arg(long, requires = "bulk", conflicts_with = "until")]
     operation: bool,
+    /// Undo only the changes made with the key that has this id or label. Scrolls that others have
+    /// changed since are kept and listed. Implies -r.
+    #[arg(long, value_name = "KEY_ID|LABEL", conflicts_with = "operation")]
+    by: Option<String>,
     /// Skip scrolls whose earlier content was erased or too large to keep.
-    #[arg(long, requires = "recursive")]
+    #[arg(long, requires = "bulk")]
     skip_lost: bool,
 }
 
@@ -137,7 +143,7 @@ pub async fn history(args: HistoryArgs) -> Result<(), CliError> {
 pub async fn revert(args: RevertArgs) -> Result<(), CliError> {
     let selection = args.at.unwrap_or_else(|| "*".to_owned());
     let mut client = phext_client(args.client)?;
-    if !args.recursive {
+    if !args.recursive && args.extent.by.is_none() {
         let at = ranges::one_scroll(&selection, &args.report)?;
         return print_response(&at, &client.restore(&at, &args.moment).await?);
     }
@@ -147,6 +153,7 @@ pub async fn revert(args: RevertArgs) -> Result<(), CliError> {
     let mut pairs = vec![("recursive", "true"), ("at", args.moment.as_str())];
     pairs.extend(args.extent.until.as_deref().map(|until| ("until", until)));
     pairs.extend(args.extent.operation.then_some(("operation", "true")));
+    pairs.extend(args.extent.by.as_deref().map(|by| ("by", by)));
     pairs.extend(args.extent.skip_lost.then_some(("skip_lost", "true")));
     ranges::revert(&client, selection, pairs, &args.report).await
 }

@@ -7,7 +7,8 @@ mod follow;
 use clap::Args;
 use http::Method;
 use ranch_api::ranges::{
-    ErasedVersions, ErasureReport, KeptReason, KeptText, LinkChange, LinkReport, RangeReport,
+    ErasedVersions, ErasureReport, KeptReason, KeptScroll, KeptText, LinkChange, LinkReport,
+    RangeReport,
 };
 use ranch_http_client::api::{PhextClient, RangeRequest};
 use ranch_platform::plural::counted;
@@ -285,6 +286,15 @@ fn print(done: &RangeReport, past: &str, details: &str) -> Result<(), CliError> 
         let more = links.updated.saturating_sub(links.changes.len() as u64);
         if more > 0 {
             output::line(&format!("… and {}", counted(more, "more link")))?;
+        }
+    }
+    if let Some(kept) = &done.kept {
+        for KeptScroll { p, coordinate, reason } in &kept.scrolls {
+            output::line(&format!("kept\t{p}\t{coordinate}\t{reason}"))?;
+        }
+        let more = kept.total.saturating_sub(kept.scrolls.len() as u64);
+        if more > 0 {
+            output::line(&format!("… and {more} more kept; `ranch diff` with --by lists all"))?;
         }
     }
     let (scrolls, bytes) = (counted(done.scrolls, "scroll"), output::human_bytes(done.bytes));

@@ -16,6 +16,7 @@ use ranch_proto::schema::{
 use ranch_proto::sizes::parts_of;
 
 use crate::error::{ReadError, StateError};
+use crate::history::authorship::{Authorship, Contribution};
 use crate::history::earlier_versions::TextPlace;
 use crate::history::past::{Address, Past, Selection, Version};
 use crate::keys::{self, Kind};
@@ -138,13 +139,21 @@ pub(crate) fn differences(past: &Past<'_>, list: &ListDifferences) -> Result<Rep
         Selection { phext: &list.phext, pattern: &pattern, after: &list.after, with_deleted: true };
     let (mut differences, mut bytes, mut examined) = (Vec::new(), 0, Vec::<u8>::new());
     let period = (list.at.min(list.until), list.at.max(list.until));
+    let authorship =
+        Authorship { past, key_ids: &list.authors, period, phext: &list.phext, pattern: &pattern };
     let has_ended = past.walk_changed(selection, period, |at| {
         if bytes > PAGE_BYTES || (!examined.is_empty() && past.view.meter().is_spent()) {
             return Ok(false);
         }
         if past.matches(&pattern, &at)? {
-            let states = [past.version_at(&at, list.at)?, past.version_at(&at, list.until)?];
-            if past.differ(at.key, states, &mut 0)? {
+            let (states, obstacle) = if list.authors.is_empty() {
+                let states = [past.version_at(&at, list.at)?, past.version_at(&at, list.until)?];
+                (past.differ(at.key, states, &mut 0)?.then_some(states), None)
+            } else {
+                let Contribution { shown, obstacle, .. } = authorship.of(&at, &mut 0)?;
+                (shown, obstacle)
+            };
+            if let Some(states) = states {
                 if differences.len() == at_most(list.limit, usize::MAX) {
                     return Ok(false);
                 }
@@ -153,6 +162,7 @@ pub(crate) fn differences(past: &Past<'_>, list: &ListDifferences) -> Result<Rep
                 let [before, after] = states.map(|state| state.map(Version::info));
                 let mut found =
                     Difference { phext, coordinate, before, after, ..Difference::default() };
+                found.set_obstacle(obstacle.unwrap_or_default());
                 let type_of = |state: Option<Version>| {
                     state.map_or(Ok(String::new()), |version| past.media_type(at.key, version))
                 };

@@ -33,6 +33,7 @@ pub struct SharedChange {
     /// The printed hash of the contents, if it is known.
     pub hash: Option<String>,
     pub attributes: Attributes,
+    pub key_id: Option<String>,
     event: Bytes,
     /// Where the JSON begins in `event`.
     json_at: usize,
@@ -76,6 +77,7 @@ impl SharedChange {
         event.extend_from_slice(END);
         let event = event.into_boxed_slice().into();
         let media_type = change.media_type().map(str::to_owned);
+        let key_id = change.key_id().map(str::to_owned);
         let Change { revision, phext, length, modified_ms, .. } = change;
         Ok(Self {
             revision,
@@ -89,6 +91,7 @@ impl SharedChange {
             media_type,
             hash,
             attributes,
+            key_id,
             event,
             json_at,
         })

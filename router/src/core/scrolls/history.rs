@@ -19,8 +19,8 @@ use crate::core::call::Call;
 use crate::core::error::ApiError;
 use crate::core::forward::ForwardError;
 use crate::core::params::Query;
-use crate::core::scrolls::ScrollAddress;
 use crate::core::scrolls::source::Source;
+use crate::core::scrolls::{ScrollAddress, authors};
 use crate::core::version_info;
 use crate::http::date;
 
@@ -30,11 +30,7 @@ pub const VERSIONS_MAX: u64 = 1_000;
 /// A version as clients receive it.
 pub fn described(call: &Call<'_>, caller: &Caller, change: &Change) -> Version {
     let key_id = change.key_id();
-    let key_label = key_id.and_then(|id| {
-        let directory = call.app.directory().read();
-        let key = directory.all_keys_of(&caller.tenant).find(|key| key.key_id == id)?;
-        (!key.label.is_empty()).then(|| key.label.clone())
-    });
+    let key_label = key_id.and_then(|id| authors::label(call, caller, id));
     let op = match change.kind() {
         ChangeKind::ChangeAppend => VersionOp::Append,
         ChangeKind::ChangeDelete => VersionOp::Delete,

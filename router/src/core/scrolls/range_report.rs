@@ -2,7 +2,8 @@
 
 use ranch_api::operations::{Operation, OperationKind, OperationState};
 use ranch_api::ranges::{
-    ErasedVersions, ErasureReport, KeptReason, KeptText, PlannedChange, RangeReport,
+    ErasedVersions, ErasureReport, KeptChanges, KeptReason, KeptScroll, KeptText, PlannedChange,
+    RangeReport,
 };
 use ranch_proto::hex;
 use ranch_proto::pattern::{as_given, unambiguous};
@@ -14,8 +15,8 @@ use ranch_proto::schema::{Difference, Erasure, RangeOp, RangeProgress};
 
 use crate::core::error::ApiError;
 use crate::core::forward::ForwardError;
-use crate::core::scrolls::links;
 use crate::core::scrolls::past::{self, printed};
+use crate::core::scrolls::{authors, links};
 use crate::http::date;
 
 /// Describes an operation that its leader runs or has run.
@@ -101,6 +102,8 @@ pub fn error(op: &RangeOp, progress: &RangeProgress) -> Result<Option<ApiError>,
 pub fn report(progress: &RangeProgress, dry_run: bool) -> Result<RangeReport, ForwardError> {
     let (counts, done) = (progress.done.unwrap_or_default(), progress.state() == State::Done);
     let planned = progress.planned.filter(|_| !done).unwrap_or_default();
+    let kept: Vec<_> = progress.kept.iter().map(kept_scroll).collect::<Result<_, _>>()?;
+    let total = counts.kept.max(planned.kept).max(kept.len() as u64);
     Ok(RangeReport {
         done,
         id: progress.operation.as_ref().filter(|_| !done).map(|it| hex::encode(&it.id)),
@@ -117,6 +120,7 @@ pub fn report(progress: &RangeProgress, dry_run: bool) -> Result<RangeReport, Fo
         undoable: progress.undoable,
         changes: progress.scrolls.iter().map(planned_change).collect::<Result<_, _>>()?,
         links: None,
+        kept: (total > 0).then_some(KeptChanges { total, scrolls: kept }),
         erasure: progress.erasure.as_deref().map(erasure_report).transpose()?,
     })
 }
@@ -125,6 +129,11 @@ fn planned_change(scroll: &Difference) -> Result<PlannedChange, ForwardError> {
     let from = (!scroll.source.is_empty()).then(|| printed(&scroll.source)).transpose()?;
     let (c, change) = (printed(&scroll.coordinate)?, past::effect(scroll));
     Ok(PlannedChange { p: scroll.phext.clone(), coordinate: c.clone(), c, change, from })
+}
+
+fn kept_scroll(scroll: &Difference) -> Result<KeptScroll, ForwardError> {
+    let reason = authors::obstacle(scroll).ok_or(ForwardError::InvalidReply)?;
+    Ok(KeptScroll { p: scroll.phext.clone(), coordinate: printed(&scroll.coordinate)?, reason })
 }
 
 fn erasure_report(erasure: &Erasure) -> Result<ErasureReport, ForwardError> {

@@ -25,7 +25,7 @@ use crate::core::error::ApiError;
 use crate::core::forward::{ForwardError, waits_for_conflict};
 use crate::core::scrolls::links::{self, LinkPlanner};
 use crate::core::scrolls::source::Source;
-use crate::core::scrolls::{self, exclusions, history, operations, range_report};
+use crate::core::scrolls::{self, authors, exclusions, history, operations, range_report};
 
 /// Time after which a request that asks for progress is answered.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
@@ -123,6 +123,17 @@ impl Operation {
         Ok(self.with(|op| RangeOp { only_operation, ..op }))
     }
 
+    /// Lets a restore undo only one author's changes. The id or label is resolved after it has
+    /// identified the request, because a label may have more keys in a retry.
+    pub fn by(self, author: Option<&str>) -> Result<Self, ApiError> {
+        if author.is_some() && self.op.only_operation {
+            let expected = "omitted with operation=true";
+            return Err(ApiError::BadParameter { field: "by", expected });
+        }
+        Ok(self
+            .with(|op| RangeOp { authors: author.into_iter().map(str::to_owned).collect(), ..op }))
+    }
+
     pub fn dry_run(self, dry_run: bool) -> Self {
         self.with(|op| RangeOp { dry_run, ..op })
     }
@@ -145,6 +156,9 @@ impl Operation {
     ) -> Result<RangeReport, ApiError> {
         self.check_exclusions(call, caller).await?;
         let idempotency = self.idempotency(call, caller)?;
+        if let Some(author) = self.op.authors.pop() {
+            self.op.authors = authors::key_ids(call, caller, &author)?;
+        }
         if self.op.kind() == Kind::Restore {
             self.resolve_moments(call, caller).await?;
         }

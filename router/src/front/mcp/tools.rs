@@ -197,6 +197,7 @@ static DEFINITIONS: &[Definition] = &[
             "at": {"type": "string", "description": "A revision, time or age (10m)."},
             "until": {"type": "string", "description": "Keep changes after this revision."},
             "operation": {"type": "boolean", "description": "Undo only the call of this undo_at."},
+            "by": {"type": "string", "description": "Undo only this key_id or key_label."},
             "dry_run": {"type": "boolean"}
         }"#,
         required: &["pattern", "at"],
@@ -215,8 +216,8 @@ static DEFINITIONS: &[Definition] = &[
     },
     Definition {
         name: "recent_changes",
-        about: "List which scrolls were written or deleted last, in order. To follow what others \
-                do, pass `next` or else the highest `revision` of the answer as `after`.",
+        about: "List which scrolls were written or deleted last, and by whom. To follow \
+                others, pass `next` or else the highest `revision` of the answer as `after`.",
         effect: Effect::Reads,
         arguments: r#"{
             "phext": {"type": "string", "description": "Default: all phexts."},

@@ -15,6 +15,7 @@ use crate::core::describe::{
 };
 use crate::core::error::ApiError;
 use crate::core::forward::ForwardError;
+use crate::core::scrolls::authors::{self, BY};
 use crate::core::scrolls::history;
 use crate::core::scrolls::past::{MOMENT, effect, phext_or_all, printed};
 use crate::core::scrolls::source::Source;
@@ -37,11 +38,13 @@ pub async fn respond(
     let after = URL_SAFE_NO_PAD.decode(call.query.get("after").unwrap_or_default());
     let expected = "the `next` of the previous page";
     let after = after.map_err(|_| ApiError::BadParameter { field: "after", expected })?.into();
+    let authors = call.query.get("by").map(|by| authors::key_ids(call, caller, by));
+    let authors = authors.transpose()?.unwrap_or_default();
     let source = Source::new(call, caller)?;
     let at = source.resolve(at).await?.ok_or(ForwardError::HistoryDropped)?;
     let until = source.resolve(until.unwrap_or(At::Revision(u64::MAX))).await?;
     let until = until.ok_or(ForwardError::HistoryDropped)?;
-    let list = ListDifferences { phext, pattern, at, until, after, limit: 0 };
+    let list = ListDifferences { phext, pattern, at, until, after, limit: 0, authors };
     let mut found = differences(&source, list, limit as usize).await?;
     let is_cut = found.len() as u64 > limit;
     found.truncate(limit as usize);
@@ -85,9 +88,10 @@ fn described(scroll: Difference) -> Result<ScrollDifference, ForwardError> {
             media_type: ScrollType::from_wire(media_type).media_type().map(str::to_owned),
         };
     let (c, change) = (printed(&scroll.coordinate)?, effect(&scroll));
+    let kept = authors::obstacle(&scroll);
     let before = scroll.before.map(|before| version(before, &scroll.before_type));
     let after = scroll.after.map(|after| version(after, &scroll.after_type));
-    Ok(ScrollDifference { p: scroll.phext, coordinate: c.clone(), c, change, before, after })
+    Ok(ScrollDifference { p: scroll.phext, coordinate: c.clone(), c, change, before, after, kept })
 }
 
 const PHEXT: Parameter = query("p", STRING, "The phext, or `*` for all; the default if absent.");
@@ -109,14 +113,14 @@ pub static OPERATIONS: &[Operation] = &[
         HttpMethod::Get,
         "diff",
         "List the scrolls that differ between two moments",
-        &[PHEXT, FROM, UNTIL, LIMIT, AFTER],
+        &[PHEXT, FROM, UNTIL, BY, LIMIT, AFTER],
         DIFFERENT,
     ),
     operation(
         HttpMethod::Get,
         "diff/{prefix}",
         "List the scrolls of a pattern that differ between two moments",
-        &[PREFIX, PHEXT, FROM, UNTIL, LIMIT, AFTER],
+        &[PREFIX, PHEXT, FROM, UNTIL, BY, LIMIT, AFTER],
         DIFFERENT,
     ),
 ];

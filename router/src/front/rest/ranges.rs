@@ -58,7 +58,8 @@ pub async fn restore(
     let skip_lost = call.query.flag("skip_lost")?;
     let operation = Operation::restore(phext, pattern, at, skip_lost)?;
     let operation = operation.until(call.query.get("until"))?;
-    respond(call, caller, operation.only_operation(call.query.flag("operation")?)?).await
+    let operation = operation.only_operation(call.query.flag("operation")?)?;
+    respond(call, caller, operation.by(call.query.get("by"))?).await
 }
 
 /// `DELETE history/{c}`.
@@ -78,8 +79,8 @@ pub fn is_recursive(query: &Query<'_>) -> Result<bool, ApiError> {
         return Ok(true);
     }
     let expected = "given with recursive=true";
-    if query.get("until").is_some() {
-        return Err(ApiError::BadParameter { field: "until", expected });
+    if let Some(field) = ["until", "by"].into_iter().find(|it| query.get(it).is_some()) {
+        return Err(ApiError::BadParameter { field, expected });
     }
     for field in ["dry_run", "operation", "progress", "skip_lost"] {
         if query.flag(field)? {

@@ -6,11 +6,12 @@ use prost::Message as _;
 use ranch_proto::Coordinate;
 use ranch_proto::job::{change_work, step_work};
 use ranch_proto::pattern::Pattern;
+use ranch_proto::range::PREVIEW_SCROLLS_MAX;
 use ranch_proto::rename::Rename;
 use ranch_proto::schema::range_op::Kind;
 use ranch_proto::schema::range_progress::State;
 use ranch_proto::schema::{
-    Cause, Difference, Op, RangeCounts, RangeOp, RangeProgress, VersionInfo,
+    Cause, Difference, Obstacle, Op, RangeCounts, RangeOp, RangeProgress, VersionInfo,
 };
 use ranch_proto::scope::Scope;
 use ranch_proto::sizes::{CHUNK_BYTES, INLINE_MAX, name_cost, scroll_cost};
@@ -20,6 +21,7 @@ use super::rename::visible_path;
 use crate::db::meter::ROW_WORK;
 use crate::db::totals_rows::UsageRow;
 use crate::error::StateError;
+use crate::history::authorship::Authorship;
 use crate::history::past::{Address, Past, Selection, Version};
 use crate::keys;
 
@@ -38,6 +40,8 @@ pub(crate) struct Plan {
     /// The writes that update links, after all items.
     pub(crate) edits: Vec<Op>,
     pub(crate) counts: RangeCounts,
+    /// The first scrolls in which an author's changes remain.
+    pub(crate) kept: Vec<Difference>,
     /// The change of the tenant's usage, in bytes.
     pub(crate) growth: i64,
     /// The highest `growth` after an item that needs more space.
@@ -132,6 +136,8 @@ pub(crate) struct Planner<'a> {
     /// The time on the tenant's expiry clock, if it has one.
     expiry_ms: Option<u64>,
     compared_bytes: u64,
+    /// Why an author's changes remain in the scroll that was just examined.
+    obstacle: Option<Obstacle>,
     /// Whether `Feature::CompleteRestores` applies.
     restores_completely: bool,
 }
@@ -147,6 +153,7 @@ impl<'a> Planner<'a> {
             slice,
             expiry_ms,
             compared_bytes: 0,
+            obstacle: None,
             restores_completely,
         }
     }
@@ -204,6 +211,7 @@ impl<'a> Planner<'a> {
                 }
                 Decision::Refuse(state, scroll) => refusal = Some((state, Some(scroll))),
             }
+            self.add_kept(&at, &mut plan)?;
             // A job that has begun to change scrolls must reach its end.
             refusal.take_if(|_| is_checked);
             plan.effort += ADDRESS_BYTES + std::mem::take(&mut self.compared_bytes);
@@ -234,7 +242,7 @@ impl<'a> Planner<'a> {
             Some(rename) => self.transfer(at, rename)?,
             None if !past.matches(pattern, at)? => Decision::Skip,
             None if pattern.matches_by_accident(&past.coordinate(at.key)?) => Decision::Skip,
-            None if is_restore => self.restore(at)?,
+            None if is_restore => self.restore(at, pattern)?,
             None => Decision::Change(self.item(at, None)?),
         };
         // A restore skips a scroll that was deleted after `until`, but its pattern selects it.
@@ -324,16 +332,24 @@ impl<'a> Planner<'a> {
     }
 
     /// Restores a scroll to its earlier version.
-    fn restore(&mut self, at: &Address<'_>) -> Result<Decision, StateError> {
+    fn restore(&mut self, at: &Address<'_>, pattern: &Pattern) -> Result<Decision, StateError> {
         let past = self.past;
         let last = at.header.map(|now| now.revision).or(at.newest.map(|last| last.until));
         let (earlier, until) = if self.op.only_operation {
-            let Some((first, until)) = self.changes_of_operation(at, last)? else {
+            let Some((first, until)) = self.changes_of_operation(at)? else {
                 return Ok(Decision::Skip);
             };
             (past.exact_version_at(at, first - 1)?, Some(until))
-        } else {
+        } else if self.op.authors.is_empty() {
             (past.version_at(at, self.progress.at)?, self.op.until)
+        } else {
+            let RangeOp { authors: key_ids, phext, until, .. } = self.op;
+            let period = (self.progress.at, until.unwrap_or(u64::MAX));
+            let authorship = Authorship { past, key_ids, period, phext, pattern };
+            let found = authorship.of(at, &mut self.compared_bytes)?;
+            self.obstacle = found.obstacle;
+            let Some([before, _]) = found.undone else { return Ok(Decision::Skip) };
+            (before, None)
         };
         let later = until.zip(last).filter(|(until, last)| last > until);
         let is_changed_later = later.is_some();
@@ -402,27 +418,15 @@ impl<'a> Planner<'a> {
     }
 
     /// The revisions of the first and the last change of a scroll by the operation that a restore
-    /// undoes. `last` is the revision of the scroll's latest change.
-    fn changes_of_operation(
-        &self,
-        at: &Address<'_>,
-        last: Option<u64>,
-    ) -> Result<Option<(u64, u64)>, StateError> {
+    /// undoes.
+    fn changes_of_operation(&self, at: &Address<'_>) -> Result<Option<(u64, u64)>, StateError> {
         let (past, undo_at) = (self.past, self.progress.at);
-        let Some(last) = last.filter(|last| *last > undo_at) else { return Ok(None) };
         let mut found = None::<(u64, u64)>;
-        // Revisions come in descending order.
-        let mut examine = |revision: u64| {
-            if revision > undo_at
-                && past.changes.details(revision)?.is_some_and(|it| it.operation == undo_at + 1)
-            {
-                found = Some((revision, found.map_or(revision, |(_, latest)| latest)));
+        past.for_each_change(at, undo_at, |revision, _| {
+            if past.changes.details(revision)?.is_some_and(|it| it.operation == undo_at + 1) {
+                found.get_or_insert((revision, revision)).0 = revision;
             }
-            Ok::<_, StateError>(revision > undo_at)
-        };
-        examine(last)?;
-        past.versions(at.key).for_each_before(u64::MAX, |version| {
-            Ok(examine(version.until)? && examine(version.revision)?)
+            Ok(())
         })?;
         Ok(found)
     }
@@ -452,6 +456,18 @@ impl<'a> Planner<'a> {
         plan.growth += new.cast_signed() - freed.cast_signed();
         plan.peak_growth = plan.peak_growth.max((new > freed).then_some(plan.growth));
         plan.items.push(item);
+    }
+
+    fn add_kept(&mut self, at: &Address<'_>, plan: &mut Plan) -> Result<(), StateError> {
+        // After space has been freed, the next phase visits the scroll again.
+        let obstacle = self.obstacle.take().filter(|_| self.progress.state() != State::Deleting);
+        let Some(obstacle) = obstacle else { return Ok(()) };
+        plan.counts.kept += 1;
+        if plan.kept.len() < PREVIEW_SCROLLS_MAX {
+            let scroll = self.item(at, None)?.change;
+            plan.kept.push(Difference { before: None, obstacle: obstacle.into(), ..scroll });
+        }
+        Ok(())
     }
 
     /// Bytes that an existing scroll counts against the quota.

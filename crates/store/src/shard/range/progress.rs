@@ -83,6 +83,7 @@ pub(crate) fn decide(
 /// Counts an executed plan, which was made in this `state`.
 pub(crate) fn complete(plan: &Plan, state: State, progress: &mut RangeProgress) {
     add(progress.done.get_or_insert_default(), plan.counts);
+    list_kept(plan, progress);
     progress.after = plan.next.clone().unwrap_or_default();
     if plan.next.is_none() {
         progress.set_state(if state == State::Deleting { State::Changing } else { State::Done });
@@ -102,6 +103,7 @@ fn check_plan(step: &Step<'_>, plan: &Plan, progress: &mut RangeProgress) -> Sta
         let peak = plan.peak_growth.map(|peak| progress.growth + peak);
         progress.peak_growth = progress.peak_growth.max(peak);
     }
+    list_kept(plan, progress);
     progress.growth += plan.growth;
     [progress.has_paths, progress.has_coordinates] = plan.kinds;
     progress.after = plan.next.clone().unwrap_or_default();
@@ -128,6 +130,17 @@ fn check_plan(step: &Step<'_>, plan: &Plan, progress: &mut RangeProgress) -> Sta
     }
 }
 
+/// Most scrolls are listed by the check. Clients may change further ones between two jobs.
+fn list_kept(plan: &Plan, progress: &mut RangeProgress) {
+    for scroll in &plan.kept {
+        let mut listed = progress.kept.iter().map(|it| (&it.phext, &it.coordinate));
+        let is_listed = listed.any(|it| it == (&scroll.phext, &scroll.coordinate));
+        if !is_listed && progress.kept.len() < PREVIEW_SCROLLS_MAX {
+            progress.kept.push(scroll.clone());
+        }
+    }
+}
+
 /// As for any command, a tenant that is over its quota may still run operations that do not
 /// increase its usage.
 fn exceeds_quota(step: &Step<'_>, growth: i64) -> bool {
@@ -148,6 +161,7 @@ pub(super) fn add(sum: &mut RangeCounts, counts: RangeCounts) {
     sum.replaced += counts.replaced;
     sum.deleted += counts.deleted;
     sum.skipped += counts.skipped;
+    sum.kept += counts.kept;
     sum.bytes += counts.bytes;
     sum.edited += counts.edited;
     sum.links += counts.links;

@@ -16,8 +16,8 @@ use crate::core::call::Call;
 use crate::core::change_feeds::{Cursor, SharedChange};
 use crate::core::error::ApiError;
 use crate::core::forward::ForwardError;
-use crate::core::scrolls::history;
 use crate::core::scrolls::watcher::{self, Waited, Watcher};
+use crate::core::scrolls::{authors, history};
 use crate::http::date;
 
 /// Number of changes if the agent specifies no start.
@@ -60,12 +60,17 @@ struct ChangeItem<'a> {
     cause: Option<ChangeCause>,
     #[serde(skip_serializing_if = "Option::is_none")]
     media_type: Option<&'a str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    key_id: Option<&'a str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    key_label: Option<String>,
     #[serde(flatten)]
     details: Details,
 }
 
-impl<'a> From<&'a SharedChange> for ChangeItem<'a> {
-    fn from(change: &'a SharedChange) -> Self {
+impl<'a> ChangeItem<'a> {
+    fn new(call: &Call<'_>, caller: &Caller, change: &'a SharedChange) -> Self {
+        let key_id = change.key_id.as_deref();
         Self {
             phext: &change.phext,
             coordinate: change.coordinate.to_string(),
@@ -75,6 +80,8 @@ impl<'a> From<&'a SharedChange> for ChangeItem<'a> {
             modified: date::rfc3339(change.modified_ms),
             cause: change.cause,
             media_type: change.media_type.as_deref(),
+            key_id,
+            key_label: key_id.and_then(|id| authors::label(call, caller, id)),
             details: Details::new(change.hash.clone(), change.attributes),
         }
     }
@@ -112,7 +119,7 @@ pub async fn recent_changes(
     let outcome = match after {
         Some(after) => {
             let watcher = Watcher::new(call, caller, after, list, pattern)?;
-            following(watcher, Duration::from_secs(wait)).await
+            following(call, caller, watcher, Duration::from_secs(wait)).await
         }
         None => latest(call, caller, list).await,
     };
@@ -131,9 +138,9 @@ struct ChangeList {
 
 impl ChangeList {
     /// Adds a change, unless the answer would become too long.
-    fn add(&mut self, change: &SharedChange) -> bool {
+    fn add(&mut self, call: &Call<'_>, caller: &Caller, change: &SharedChange) -> bool {
         self.seen = change.revision;
-        self.items.add(serde_json::json!(change.cursor), &ChangeItem::from(change))
+        self.items.add(serde_json::json!(change.cursor), &ChangeItem::new(call, caller, change))
     }
 
     /// Ends a list that is complete up to `revision`. If that is later than the last listed change,
@@ -145,11 +152,16 @@ impl ChangeList {
 }
 
 /// The changes from the position of a watcher on, in order. Waits for one if there is none.
-async fn following(mut watcher: Watcher, wait: Duration) -> Result<CallToolResult, ApiError> {
+async fn following(
+    call: &Call<'_>,
+    caller: &Caller,
+    mut watcher: Watcher,
+    wait: Duration,
+) -> Result<CallToolResult, ApiError> {
     let deadline = Instant::now() + wait;
     let mut list = ChangeList { items: Items::default(), seen: watcher.revision() };
     loop {
-        if !watcher.next().await?.iter().all(|change| list.add(change)) {
+        if !watcher.next().await?.iter().all(|change| list.add(call, caller, change)) {
             return Ok(list.items.finish(true));
         }
         if watcher.is_consistent() {
@@ -198,7 +210,7 @@ async fn latest(
     found.truncate(LATEST);
     let mut list = ChangeList { items: Items::default(), seen: 0 };
     for change in found.into_iter().rev() {
-        if !list.add(&SharedChange::new(change, deletions_after)?) {
+        if !list.add(call, caller, &SharedChange::new(change, deletions_after)?) {
             return Ok(list.items.finish(true));
         }
     }

@@ -43,6 +43,7 @@ pub struct Restore {
     at: Moment,
     until: Option<Moment>,
     operation: Option<bool>,
+    by: Option<String>,
     dry_run: Option<bool>,
 }
 
@@ -96,6 +97,7 @@ pub async fn restore_scrolls(
     let operation = Operation::restore(phext(given.phext.as_deref())?, &given.pattern, &at, false)?;
     let operation =
         operation.until(until.as_deref())?.only_operation(given.operation == Some(true))?;
+    let operation = operation.by(given.by.as_deref())?;
     run(call, caller, operation.dry_run(given.dry_run == Some(true))).await
 }
 
@@ -106,6 +108,9 @@ async fn run(
 ) -> Result<CallToolResult, ToolError> {
     let mut report = operation.run(call, caller, false).await?;
     report.changes.truncate(PREVIEW_MAX);
+    if let Some(kept) = &mut report.kept {
+        kept.scrolls.truncate(PREVIEW_MAX);
+    }
     if let Some(links) = &mut report.links {
         links.changes.truncate(PREVIEW_MAX);
     }

@@ -1,0 +1,52 @@
+//! Authors of changes. The history records key ids, and people know keys by their labels.
+
+use ranch_api::ranges::Obstacle;
+use ranch_proto::schema::{self, Difference};
+use ranch_proto::versions::Feature;
+
+use crate::core::auth::Caller;
+use crate::core::call::Call;
+use crate::core::describe::{Parameter, STRING, query};
+use crate::core::error::ApiError;
+
+pub const BY: Parameter = query("by", STRING, "Only the changes of the key with this id or label.");
+
+/// The label of one of the tenant's keys, even a revoked one.
+pub fn label(call: &Call<'_>, caller: &Caller, key_id: &str) -> Option<String> {
+    let directory = call.app.directory().read();
+    let key = directory.all_keys_of(&caller.tenant).find(|key| key.key_id == key_id)?;
+    (!key.label.is_empty()).then(|| key.label.clone())
+}
+
+/// The key with this id, or else all keys with this label. The result is never empty.
+pub fn key_ids(call: &Call<'_>, caller: &Caller, by: &str) -> Result<Vec<String>, ApiError> {
+    let directory = call.app.directory().read();
+    // An older node would ignore the selection, and restore everybody's changes.
+    if !directory.allows(Feature::Authors) {
+        let reason = "selecting changes by key needs cluster version 7; finish the upgrade first";
+        return Err(ApiError::NotNow { reason: reason.to_owned() });
+    }
+    let keys = || directory.all_keys_of(&caller.tenant);
+    // The history outlasts the records of some keys, such as ended OAuth grants.
+    let digits = by.strip_prefix("k-").filter(|digits| digits.len() == 8);
+    if digits.is_some_and(|digits| digits.bytes().all(|it| it.is_ascii_hexdigit()))
+        || keys().chain(directory.all_keys_of("")).any(|key| key.key_id == by)
+    {
+        return Ok(vec![by.to_owned()]);
+    }
+    let ids: Vec<_> = keys().filter(|key| key.label == by).map(|key| key.key_id.clone()).collect();
+    if by.is_empty() || ids.is_empty() {
+        let expected = "the id or label of a key, as `ranch history PATH --long` shows them";
+        return Err(ApiError::BadParameter { field: "by", expected });
+    }
+    Ok(ids)
+}
+
+pub fn obstacle(scroll: &Difference) -> Option<Obstacle> {
+    match scroll.obstacle() {
+        schema::Obstacle::Unspecified => None,
+        schema::Obstacle::ChangedLater => Some(Obstacle::ChangedLater),
+        schema::Obstacle::ChangedBetween => Some(Obstacle::ChangedBetween),
+        schema::Obstacle::MovedHere => Some(Obstacle::MovedHere),
+    }
+}
