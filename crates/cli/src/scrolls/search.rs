@@ -209,6 +209,7 @@ mod tests {
     #[test]
     fn results_are_lines_without_control_characters() {
         let hit = Hit {
+            modified: None,
             media_type: None,
             p: "notes".into(),
             coordinate: "1.1.1/1.1.1/1.1.1".into(),

@@ -21,6 +21,7 @@ use crate::core::scrolls;
 use crate::core::scrolls::past::printed;
 use crate::core::scrolls::search::{self, find};
 use crate::http::body::Incoming;
+use crate::http::date;
 use crate::http::response::{self, Response};
 
 /// Number of results if the request specifies none.
@@ -137,7 +138,20 @@ fn hit(hit: SearchHit, has_kind: bool) -> Result<Hit, ForwardError> {
     let SearchHit { phext: p, coordinate, revision, score, offset, parts, passage, .. } = hit;
     let (passage, similarity) = (passage.map(Passage::from), hit.similarity);
     let coordinate = printed(&coordinate)?;
-    Ok(Hit { p, coordinate, score, similarity, revision, offset, parts, kind, media_type, passage })
+    let modified = hit.modified_ms.map(date::rfc3339);
+    Ok(Hit {
+        p,
+        coordinate,
+        score,
+        similarity,
+        revision,
+        modified,
+        offset,
+        parts,
+        kind,
+        media_type,
+        passage,
+    })
 }
 
 const FOUND: &[Reply] = &[json::<SearchPage>(200, "The results and how to continue.")];

@@ -12,6 +12,7 @@ use crate::core::call::Call;
 use crate::core::forward::ForwardError;
 use crate::core::scrolls::past::printed;
 use crate::core::scrolls::search;
+use crate::http::date;
 
 /// Maximum results in a response. This keeps the response below its size limit.
 const LIMIT_MAX: u32 = 25;
@@ -49,6 +50,8 @@ struct Hit {
     phext: String,
     coordinate: String,
     revision: u64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    modified: Option<String>,
     excerpt: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     similarity: Option<f32>,
@@ -105,6 +108,7 @@ fn hit(hit: SearchHit) -> Result<Hit, ForwardError> {
         phext,
         coordinate: printed(&coordinate)?,
         revision,
+        modified: hit.modified_ms.map(date::rfc3339),
         excerpt: parts.concat(),
         similarity: hit.similarity,
         media_type,
