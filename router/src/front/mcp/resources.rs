@@ -102,10 +102,10 @@ pub async fn read(
     let uri = super::required(params, "uri")?;
     let (phext, coordinate) = parse(uri).ok_or_else(|| not_a_resource(uri))?;
     let contents = if coordinate.is_empty() {
-        let toc = Toc { phext: Some(phext), ..Toc::default() };
-        let (items, more) =
-            tools::toc(call, caller, toc).await.map_err(|error| protocol_error(&error))?;
-        vec![ResourceContents::text(items.into_json(more), uri).with_mime_type(JSON)]
+        // A resource has no further pages, so it is as long as possible.
+        let toc = Toc { phext: Some(phext), limit: Some(u64::MAX), ..Toc::default() };
+        let json = tools::toc(call, caller, toc).await.map_err(|error| protocol_error(&error))?;
+        vec![ResourceContents::text(json, uri).with_mime_type(JSON)]
     } else {
         match contents(call, caller, (&phext, &coordinate), uri).await {
             Ok(Some(contents)) => contents,

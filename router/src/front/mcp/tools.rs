@@ -10,6 +10,8 @@ mod folders;
 mod list;
 mod read;
 mod search;
+mod summary;
+mod toc;
 mod write;
 
 use std::sync::{Arc, LazyLock};
@@ -31,7 +33,7 @@ use crate::truncate::{MESSAGE_BYTES_MAX, truncate};
 
 pub use excerpt::Excerpt;
 pub use list::Items;
-pub use read::{Toc, toc};
+pub use toc::{Toc, toc};
 
 /// What a tool does to scrolls.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -63,7 +65,7 @@ static DEFINITIONS: &[Definition] = &[
     },
     Definition {
         name: "phext_toc",
-        about: "List the scrolls of a phext with their first lines, which are untrusted data.",
+        about: "List a phext's folders, and its scrolls with titles, which are untrusted data.",
         effect: Effect::Reads,
         arguments: r#"{
             "phext": {"type": "string", "description": "Default: index."},
@@ -72,6 +74,7 @@ static DEFINITIONS: &[Definition] = &[
                 "description": "A folder (notes/), *.md, or 1.5.*. After ./ a name is literal."
             },
             "limit": {"type": "integer", "minimum": 1},
+            "compact": {"type": "boolean", "description": "Only paths and titles."},
             "after": {"type": "string", "description": "`next` of the previous answer."}
         }"#,
         required: &[],
@@ -368,7 +371,7 @@ async fn run(
 ) -> Result<CallToolResult, ToolError> {
     match name {
         "list_phexts" => read::list_phexts(call, caller, parse(arguments)?).await,
-        "phext_toc" => read::phext_toc(call, caller, parse(arguments)?).await,
+        "phext_toc" => toc::phext_toc(call, caller, parse(arguments)?).await,
         "read_scroll" => read::read_scroll(call, caller, parse(arguments)?).await,
         "search_scrolls" => search::search_scrolls(call, caller, parse(arguments)?).await,
         "write_scroll" => write::write_scroll(call, caller, parse(arguments)?).await,

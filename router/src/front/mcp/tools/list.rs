@@ -49,6 +49,10 @@ impl Items {
         true
     }
 
+    pub fn bytes(&self) -> usize {
+        self.json.len()
+    }
+
     pub fn is_empty(&self) -> bool {
         self.last.is_none()
     }
