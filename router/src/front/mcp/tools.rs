@@ -8,6 +8,7 @@ mod changes;
 mod excerpt;
 mod folders;
 mod list;
+mod lookalikes;
 mod read;
 mod search;
 mod summary;
@@ -290,6 +291,9 @@ pub enum ToolError {
          (carriage return and line feed). Copy the passage exactly, or replace one line at a time"
     )]
     NoPassageWithCrlf,
+    /// The passage to replace occurs only with characters that look the same.
+    #[error("nothing was changed: `old_text` does not occur in the scroll. A similar text {hint}")]
+    SimilarPassage { hint: String },
     /// The passage to replace occurs several times.
     #[error(
         "nothing was changed: `old_text` occurs more than once. Include more of the text around it"
@@ -332,6 +336,7 @@ pub async fn call(
         return Err(ErrorData::invalid_params(format!("there is no tool {name:?}"), None));
     };
     let arguments = arguments::normalize(&tool.input_schema, params.remove("arguments"));
+    let phext = arguments["phext"].as_str().map(str::to_owned);
     let outcome = if *effect != Effect::Reads && !caller.may_write {
         Err(ApiError::ReadOnlyKey.into())
     } else if *effect == Effect::Reads && tool.name != "recent_changes" {
@@ -343,16 +348,22 @@ pub async fn call(
     } else {
         run(call, caller, &tool.name, arguments).await
     };
-    Ok(outcome.unwrap_or_else(|error| {
-        if let ToolError::Api(error) = &error {
-            call.app.metrics.error(error.kind());
-        }
-        let mut message = truncate(&error.to_string(), MESSAGE_BYTES_MAX).into_owned();
-        if matches!(error, ToolError::Api(ApiError::Forward(ForwardError::OutOfScope))) {
-            message.extend(scope_hint(call, caller));
-        }
-        CallToolResult::error(vec![ContentBlock::text(message)])
-    }))
+    let error = match outcome {
+        Ok(result) => return Ok(result),
+        Err(error) => error,
+    };
+    let mut message = truncate(&error.to_string(), MESSAGE_BYTES_MAX).into_owned();
+    if let ToolError::Api(error) = &error {
+        call.app.metrics.error(error.kind());
+        message.extend(match error {
+            ApiError::Forward(ForwardError::OutOfScope) => scope_hint(call, caller),
+            ApiError::NoScroll { coordinate: path, .. } | ApiError::NoSource { from: path } => {
+                lookalikes::of_path(call, caller, phext.as_deref(), path).await
+            }
+            _ => None,
+        });
+    }
+    Ok(CallToolResult::error(vec![ContentBlock::text(message)]))
 }
 
 /// Describes the key's scope to an agent, which has no other way to find it out.

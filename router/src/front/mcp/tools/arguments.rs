@@ -3,7 +3,8 @@
 //! - In `OpenAI`'s strict mode, a model must send every argument. So optional ones allow null.
 //! - Google's SDK fails on `"additionalProperties": false`, so schemas omit it. The SDKs that need
 //!   it add it, and the tools reject unknown arguments all the same.
-//! - Models send `""` for an optional argument that they do not need, and `5.0` or `"5"` for 5.
+//! - Models send `""` for an optional argument that they do not need, `5.0` or `"5"` for 5, and
+//!   `"true"` for true.
 
 use rmcp::model::JsonObject;
 use serde_json::{Number, Value, json};
@@ -45,6 +46,10 @@ pub fn normalize(schema: &JsonObject, arguments: Option<Value>) -> Value {
             && let Some(number) = value.as_str().and_then(|text| text.trim().parse().ok())
         {
             *value = Value::Number(number);
+        } else if allows("boolean")
+            && let Some(flag) = value.as_str().and_then(|it| it.trim().to_lowercase().parse().ok())
+        {
+            *value = Value::Bool(flag);
         }
     }
     arguments.into()

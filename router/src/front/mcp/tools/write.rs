@@ -9,7 +9,7 @@ use rmcp::model::{CallToolResult, ContentBlock};
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
-use super::{Excerpt, ToolError};
+use super::{Excerpt, ToolError, lookalikes};
 use crate::core::auth::{self, Caller};
 use crate::core::call::Call;
 use crate::core::error::ApiError;
@@ -240,7 +240,10 @@ fn replace_exactly(text: &str, old: &str, new: &str) -> Result<String, ToolError
     let Some(first) = old.chars().next() else {
         return Err(ToolError::Arguments { detail: "`old_text` is empty".to_owned() });
     };
-    let at = text.find(old).ok_or(ToolError::NoPassage)?;
+    let at = text.find(old).ok_or_else(|| match lookalikes::in_text(text, old) {
+        Some(hint) => ToolError::SimilarPassage { hint },
+        None => ToolError::NoPassage,
+    })?;
     // Occurrences may overlap.
     if text[at + first.len_utf8()..].contains(old) {
         return Err(ToolError::SeveralPassages);
