@@ -326,6 +326,13 @@ interface Overview {
 /** The contents of secrets.json. */
 interface SecretRules {
   placeholder: string;
-  contents: { what: string; pattern: string; context?: string; name?: string; except?: string }[];
+  contents: {
+    what: string;
+    guess?: boolean;
+    pattern: string;
+    context?: string;
+    name?: string;
+    except?: string;
+  }[];
   folders: { what: string; file: string; pattern: string; parent_file?: string }[];
 }

@@ -5,7 +5,7 @@
 
 use std::borrow::Cow;
 use std::fmt;
-use std::sync::LazyLock;
+use std::sync::{Arc, LazyLock};
 
 use memchr::memmem::Finder;
 use ranch_platform::text_file::{UTF8_MARK, Utf16};
@@ -45,6 +45,9 @@ struct Rule {
     name: Option<Pattern>,
     /// Names of files to which the rule does not apply.
     except: Option<Pattern>,
+    /// Whether the rule also matches things that are not Ranch credentials.
+    #[serde(default)]
+    guess: bool,
 }
 
 /// A file that marks its folder as Ranch's own.
@@ -71,6 +74,8 @@ pub struct Finding {
     pub what: &'static str,
     /// Counted from 1.
     pub line: usize,
+    /// Whether only a heuristic has matched, which the user may overrule.
+    pub is_guess: bool,
 }
 
 /// Finds secrets by their form. A key that an operator has chosen can have any form, so it is also
@@ -78,7 +83,8 @@ pub struct Finding {
 #[derive(Clone, Default)]
 pub struct Secrets {
     /// Prepared once, because preparing a search takes longer than searching a note.
-    known: Vec<Finder<'static>>,
+    known: Arc<[Finder<'static>]>,
+    skips_guesses: bool,
 }
 
 impl fmt::Debug for Secrets {
@@ -91,7 +97,16 @@ impl fmt::Debug for Secrets {
 impl Secrets {
     pub fn knowing(keys: impl IntoIterator<Item = Secret>) -> Self {
         let keys = keys.into_iter().filter(|key| !key.expose().is_empty());
-        Self { known: keys.map(|key| Finder::new(key.expose()).into_owned()).collect() }
+        Self {
+            known: keys.map(|key| Finder::new(key.expose()).into_owned()).collect(),
+            skips_guesses: false,
+        }
+    }
+
+    /// Finds only what is certainly a Ranch credential.
+    #[must_use]
+    pub fn without_guesses(&self) -> Self {
+        Self { skips_guesses: true, ..self.clone() }
     }
 
     /// Searches a file, which has this name or path.
@@ -131,10 +146,15 @@ impl Secrets {
 
     fn find(&self, name: Option<&str>, contents: &[u8]) -> Option<Finding> {
         let text = narrowed(contents);
-        let mut rules = RULES.contents.iter().filter(|rule| rule.applies_to(name));
-        let found = rules.find_map(|rule| Some((rule.what.as_str(), rule.find(&text)?)));
-        let (what, at) = found.or_else(|| Some(("a key of Ranch", self.find_known(&text)?)))?;
-        Some(Finding { what, line: 1 + memchr::memchr_iter(b'\n', &text[..at]).count() })
+        let search = |skips_guesses: bool| {
+            let applies = |rule: &&Rule| rule.applies_to(name) && !(skips_guesses && rule.guess);
+            let mut rules = RULES.contents.iter().filter(applies);
+            let found = rules.find_map(|rule| Some((rule.what.as_str(), rule.find(&text)?)));
+            found.or_else(|| Some(("a key of Ranch", self.find_known(&text)?)))
+        };
+        let (what, at) = search(self.skips_guesses)?;
+        let line = 1 + memchr::memchr_iter(b'\n', &text[..at]).count();
+        Some(Finding { what, line, is_guess: search(true).is_none() })
     }
 
     fn find_known(&self, text: &[u8]) -> Option<usize> {

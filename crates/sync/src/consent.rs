@@ -6,10 +6,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::LazyLock;
 
-use crate::gitignore::Gitignore;
+use crate::gitignore::{self, Gitignore, Gitignores};
 use crate::ignore::Ignore;
 use crate::local::{Local, Scan, Surroundings};
-use crate::names::{self, GITIGNORE_FILE, Naming};
+use crate::names::{self, Naming};
 use crate::patterns::{self, Patterns};
 use crate::report::Problem;
 use crate::selection::Selection;
@@ -53,8 +53,9 @@ pub struct Consent {
     hidden_root: String,
     /// The `.gitignore` files above the folder, each with the path from there to the folder.
     outer: Vec<(String, Gitignore)>,
-    /// The `.gitignore` of each folder on the way to a hidden file, by its path with a `/`.
-    inner: BTreeMap<String, Gitignore>,
+    pub inner: Gitignores,
+    /// The new files that a `.gitignore` leaves out, each with the length of its listed prefix.
+    pub gitignored: BTreeMap<String, usize>,
     /// The files of the folder that are private and lack consent.
     left_out: BTreeSet<String>,
 }
@@ -66,7 +67,8 @@ impl Consent {
         Self {
             hidden_root: if names::is_hidden(&name) { name + "/" } else { String::new() },
             outer: gitignores.into_iter().map(parse).collect(),
-            inner: BTreeMap::new(),
+            inner: Gitignores::default(),
+            gitignored: BTreeMap::new(),
             left_out: BTreeSet::new(),
         }
     }
@@ -74,22 +76,13 @@ impl Consent {
     /// Reads the `.gitignore` files that apply to a path. The questions about a path need them.
     pub fn prepare(&mut self, local: &impl Local, path: &str) {
         if names::is_hidden(path) {
-            for folder in folders_with_slash(path) {
-                if !self.inner.contains_key(folder) {
-                    self.inner.insert(folder.to_owned(), Gitignore::read(local, folder));
-                }
-            }
+            self.inner.load(local, path, true);
         }
     }
 
     /// Reads the selected `.gitignore` files again, and returns whether one has changed.
     pub fn refresh(&mut self, local: &impl Local, selection: &Selection) -> bool {
-        let mut has_changed = false;
-        for (folder, known) in &mut self.inner {
-            if selection.contains(&format!("{folder}{GITIGNORE_FILE}")) {
-                has_changed |= known.update(Gitignore::read(local, folder));
-            }
-        }
+        let mut has_changed = self.inner.refresh(local, selection);
         if selection.contains("") {
             let outer = Self::new(local).outer;
             has_changed |= outer != self.outer;
@@ -198,22 +191,21 @@ impl Consent {
         list.lists(&words.collect::<Vec<_>>().join("/"), false)
     }
 
-    /// Unlike in git, an inner file cannot take back what an outer one lists, because it may have
-    /// come from the ranch.
     fn is_gitignored(&self, entry: &str, is_folder: bool) -> bool {
-        let inner = |folder: &str| {
-            self.inner.get(folder).is_some_and(|it| it.lists(&entry[folder.len()..], is_folder))
-        };
-        folders_with_slash(entry).any(inner)
+        self.inner.any_lists(entry, is_folder)
             || self.outer.iter().any(|(way, it)| it.lists(&format!("{way}{entry}"), is_folder))
     }
 
-    /// Whether the change of a `.gitignore` could let the sync upload a private file.
+    /// Whether the change of a `.gitignore` could let the sync upload a file that it leaves out.
     fn uncovers(&self, path: &str, contents: Option<&[u8]>) -> bool {
-        let name = names::file_name(path);
-        let folder = &path[..path.len() - name.len()];
-        let is_gitignore = names::canonical(name) == GITIGNORE_FILE;
-        let Some(gitignore) = self.inner.get(folder).filter(|_| is_gitignore) else { return false };
+        let Some(folder) = gitignore::folder_of(path) else { return false };
+        let Some(gitignore) = self.inner.get(folder) else { return false };
+        let entries = self.gitignored.iter().filter_map(|(file, length)| {
+            Some((file[..*length].strip_prefix(folder)?, *length < file.len()))
+        });
+        if gitignore.releases_any(contents.unwrap_or_default(), entries) {
+            return true;
+        }
         let mut below = self.left_out.iter().filter(|it| it.starts_with(folder));
         let covers_files = below.any(|file| {
             let inner = &file[folder.len()..];
@@ -248,9 +240,4 @@ fn first_without_consent<'a>(
         };
         is_guarded(entry) && !ignore.is_some_and(is_included)
     })
-}
-
-/// The empty path, `a/` and `a/b/` for `a/b/c`.
-fn folders_with_slash(path: &str) -> impl Iterator<Item = &str> {
-    [""].into_iter().chain(names::folders_of(path).map(|folder| &path[..=folder.len()]))
 }

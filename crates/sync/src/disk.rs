@@ -23,6 +23,9 @@ mod scan;
 mod stamp;
 mod swap;
 mod trash;
+#[cfg_attr(unix, path = "disk/writers_unix.rs")]
+#[cfg_attr(windows, path = "disk/writers_windows.rs")]
+mod writers;
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::fs::{self, File, TryLockError};
@@ -37,15 +40,14 @@ use crate::contents::{Checksum, HELD_BYTES};
 use crate::error::SyncError;
 use crate::ignore::Ignore;
 use crate::local::{Failure, FileWrite, Local, Pieces, Scan, Stat, Surroundings};
-use crate::names::{IGNORE_FILE, Naming, STATE_FOLDER};
+use crate::names::{IGNORE_FILE, LOCK_FILE, Naming, STATE_FILE, STATE_FOLDER};
 use crate::report::Problem;
 use crate::selection::Selection;
 use crate::trees::Digest;
 use bases::Bases;
 use dir::Dir;
+use writers::Writers;
 
-const LOCK_FILE: &str = "lock";
-const STATE_FILE: &str = "state";
 const EXECUTABLE_FILE: &str = "executable";
 const DOWNLOADS: &str = "downloads";
 /// Time in which an editor replaces a file that it has renamed or deleted.
@@ -101,6 +103,8 @@ pub struct Disk {
     /// A recent time of the file system's clock.
     clock: SystemTime,
     bases: Option<Bases>,
+    /// The time spent since the last scan on looking for the writers of displaced files.
+    writer_checks: Duration,
     /// The day on which the trash was last emptied.
     emptied_on: String,
 }
@@ -122,6 +126,7 @@ impl Disk {
             unflushed: BTreeSet::new(),
             clock: SystemTime::UNIX_EPOCH,
             bases: None,
+            writer_checks: Duration::ZERO,
             emptied_on: String::new(),
         })
     }
@@ -269,6 +274,7 @@ impl Local for Disk {
         if self.lock.is_some() {
             self.settle().map_err(self.error("put back a file from", swap::STAGING))?;
         }
+        self.writer_checks = Duration::ZERO;
         let scan = self.list(selection, ignore);
         self.check_marker()?;
         scan.map_err(SyncError::file("read", &self.path))
@@ -289,6 +295,21 @@ impl Local for Disk {
         };
         let pieces = Box::new((0..stat.size).step_by(HELD_BYTES as usize).map(read));
         Ok((if is_settled { stat } else { Stat { stamp: 0, ..stat } }, pieces))
+    }
+
+    fn read_start(&self, path: &str, bytes: usize) -> Vec<u8> {
+        let mut start = Vec::new();
+        // The transfer reports why a file cannot be read.
+        let _ =
+            self.open_file(path).map(|(file, _)| file.take(bytes as u64).read_to_end(&mut start));
+        start
+    }
+
+    fn being_written<'a>(&self, paths: &[&'a str]) -> HashSet<&'a str> {
+        let writers = Writers::default();
+        let is_open =
+            |path: &&str| self.locate(path).is_ok_and(|(dir, name)| writers.has(&dir, &name));
+        paths.iter().copied().filter(is_open).collect()
     }
 
     fn open_source(&mut self, path: &str) -> Result<Source, Failure> {

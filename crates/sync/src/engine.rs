@@ -1,7 +1,7 @@
 //! Runs a sync: updates the trees, plans, acts, and repeats that until the plan is empty.
 //!
 //! A run may be interrupted at any point. Before the engine writes a file or scroll, it stores its
-//! intent; afterwards, it stores the new synced version. A path whose action fails does not stop
+//! intent; afterwards, it stores the new synced version. A [held](crate::holds) path does not stop
 //! the other paths. Large files wait in a [queue], and move between the runs.
 
 mod background;
@@ -15,35 +15,34 @@ mod intents;
 mod locks;
 mod origins;
 mod overwrites;
-mod progress;
-mod protection;
 mod pull;
 mod queue;
 mod rearrange;
+mod reporter;
 mod scan;
 mod transfer;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
-use ranch_api::secrets::{Finding, Secrets};
+use ranch_api::secrets::Secrets;
 use ranch_proto::Coordinate;
 
-use crate::consent::Consent;
 use crate::error::SyncError;
-use crate::ignore::Ignore;
+use crate::holds::{Holds, Until, attempt};
 use crate::local::{Failure, Local};
 use crate::merge::TEXT_BYTES_MAX;
-use crate::names;
-use crate::plan::folders::FolderMove;
 use crate::plan::{self, Action, Origin};
+use crate::protection::Protection;
 use crate::remote::{Identity, Remote};
 use crate::report::{Event, Outcome, Problem, Progress};
 use crate::selection::Selection;
 use crate::state::{Location, State};
-use crate::trees::{Digest, Row};
+use crate::{in_use, names};
 pub use guard::Deletions;
+use guard::Guard;
 use hints::Hints;
 use queue::Queue;
+use reporter::Reporter;
 
 /// Maximum plans that one run carries out.
 const ROUNDS_MAX: usize = 12;
@@ -72,70 +71,45 @@ pub struct Engine<L, R> {
     remote: R,
     state: State,
     pub options: Options,
-    report: Box<dyn FnMut(Event<'_>)>,
-    progress: Progress,
-    show_progress: Box<dyn FnMut(Progress)>,
     identity: Identity,
-    ignore: Ignore,
-    consent: Consent,
-    /// The files of the local tree that contain a secret.
-    secrets: BTreeMap<String, Finding>,
-    /// Whether the ignore file or a `.gitignore` has changed since the last plan.
-    has_new_rules: bool,
     /// The part of the local tree that may be outdated.
     stale: Selection,
-    skipped: BTreeMap<String, Problem>,
-    /// Paths whose action has failed. They are tried again once their file or scroll has changed.
-    failed: BTreeMap<String, (Attempt, Problem)>,
-    blocked: BTreeMap<String, Problem>,
-    /// Paths that changed during their action in the last round.
-    raced: Vec<String>,
-    /// The targets of the moves that the ranch has refused.
-    refused_moves: BTreeSet<String>,
-    /// The renames that would hand excluded notes to the model.
-    held_folders: Vec<FolderMove>,
+    protection: Protection,
+    holds: Holds,
+    guard: Guard,
     queue: Queue,
     hints: Hints,
-}
-
-/// The digest of the file and the revision of the scroll with which an action was tried.
-type Attempt = (Option<Digest>, u64);
-
-fn attempt(row: &Row) -> Attempt {
-    (row.local.map(|file| file.digest), row.remote_revision())
+    reporter: Reporter,
 }
 
 impl<L: Local, R: Remote> Engine<L, R> {
     pub fn new(
         mut local: L,
         remote: R,
-        state: State,
+        mut state: State,
         options: Options,
         report: impl FnMut(Event<'_>) + 'static,
     ) -> Result<Self, SyncError> {
+        state.head.follows_gitignore |= state.location().is_none();
         Ok(Self {
-            ignore: local.read_ignore_file()?,
-            consent: Consent::new(&local),
-            secrets: BTreeMap::new(),
+            protection: Protection::new(&mut local, state.head.follows_gitignore)?,
             local,
             remote,
             state,
             options,
-            report: Box::new(report),
-            progress: Progress::default(),
-            show_progress: Box::new(|_| ()),
             identity: Identity::default(),
-            has_new_rules: false,
             stale: Selection::ALL,
-            skipped: BTreeMap::new(),
-            failed: BTreeMap::new(),
-            blocked: BTreeMap::new(),
-            raced: Vec::new(),
-            refused_moves: BTreeSet::new(),
-            held_folders: Vec::new(),
+            holds: Holds::default(),
+            guard: Guard::default(),
             queue: Queue::default(),
             hints: Hints::default(),
+            reporter: Reporter::new(report),
         })
+    }
+
+    /// Calls `show` before the transfers of each round, and whenever bytes have arrived.
+    pub fn on_progress(&mut self, show: impl FnMut(Progress) + 'static) {
+        self.reporter.show_progress = Box::new(show);
     }
 
     /// Brings both sides into step. The first run scans the whole folder, and later ones scan what
@@ -146,18 +120,18 @@ impl<L: Local, R: Remote> Engine<L, R> {
         self.end_run(result)
     }
 
-    /// As [`Engine::run`], but only plans the transfers that would hold up the next run. See
-    /// [`Engine::continue_transfers`].
+    /// As [`Engine::run`], for a watch. It holds a mass change instead of failing, and leaves slow
+    /// transfers to [`Engine::continue_transfers`].
     pub async fn run_promptly(&mut self) -> Result<Outcome, SyncError> {
         self.connect().await?;
-        let result = self.run_rounds().await;
+        let result = self.run_rounds(true).await;
         self.end_run(result)
     }
 
     fn end_run(&mut self, is_settled: Result<bool, SyncError>) -> Result<Outcome, SyncError> {
         let result = is_settled.map(|is_settled| self.outcome(is_settled));
-        if result.is_ok() {
-            self.end_guarded_run();
+        if let Ok(outcome) = &result {
+            self.end_guarded_run(!outcome.questions.is_empty());
         }
         // What has been done is also stored after an error.
         let saved = self.save();
@@ -184,10 +158,7 @@ impl<L: Local, R: Remote> Engine<L, R> {
 
     /// Makes the next run try failed actions again, and returns whether there are any.
     pub fn forget_failures(&mut self) -> bool {
-        self.refused_moves.clear();
-        let (failed, held) =
-            (std::mem::take(&mut self.failed), std::mem::take(&mut self.held_folders));
-        !failed.is_empty() || !held.is_empty()
+        self.holds.forget_failures()
     }
 
     /// The revision up to which the engine knows the changes of the tenant.
@@ -204,7 +175,7 @@ impl<L: Local, R: Remote> Engine<L, R> {
     /// Returns whether nothing is left to do.
     async fn run_rounds_and_transfers(&mut self) -> Result<bool, SyncError> {
         for _ in 0..ROUNDS_MAX {
-            let is_settled = self.run_rounds().await?;
+            let is_settled = self.run_rounds(false).await?;
             if !self.is_transferring() {
                 return Ok(is_settled);
             }
@@ -219,12 +190,12 @@ impl<L: Local, R: Remote> Engine<L, R> {
     }
 
     /// Returns whether nothing is left to do, apart from the queue.
-    async fn run_rounds(&mut self) -> Result<bool, SyncError> {
+    async fn run_rounds(&mut self, is_watching: bool) -> Result<bool, SyncError> {
         for _ in 0..ROUNDS_MAX {
             self.scan()?;
             self.resolve_intents().await?;
-            let mut steps = self.next_steps().await?;
-            let guarded = self.guard(&mut steps).await;
+            let mut steps = self.next_steps(is_watching).await?;
+            let guarded = if is_watching { Ok(()) } else { self.guard.check() };
             steps.sort_unstable();
             if self.options.dry_run {
                 // These steps change only the state, and the next plan has their consequences.
@@ -239,9 +210,12 @@ impl<L: Local, R: Remote> Engine<L, R> {
                 continue;
             }
             guarded?;
-            self.raced.clear();
+            self.holds.raced.clear();
             self.defer(&mut steps).await;
-            self.begin_progress(&steps);
+            let trees = &self.state.trees;
+            let sizes =
+                steps.iter().filter_map(|(it, path)| it.transferred_bytes(&trees.get(path)));
+            self.reporter.begin_round(&self.queue, sizes);
             if steps.is_empty() && self.stale.is_empty() {
                 return Ok(true);
             }
@@ -257,26 +231,66 @@ impl<L: Local, R: Remote> Engine<L, R> {
 
     /// Names the paths that keep the sync from settling.
     fn give_up(&mut self) {
-        for path in std::mem::take(&mut self.raced) {
+        for path in std::mem::take(&mut self.holds.raced) {
             self.fail(&path, Failure::Problem(Problem::KeepsChanging));
         }
     }
 
     /// Plans the next round.
-    async fn next_steps(&mut self) -> Result<Steps, SyncError> {
-        let mut origins = BTreeMap::new();
+    async fn next_steps(&mut self, is_watching: bool) -> Result<Steps, SyncError> {
+        self.holds.release(|_, until, _| until == Until::Round);
+        let mut steps = self.plan_confirmed().await?;
+        if self.spare_locks(&steps).await? {
+            steps = self.plan(&BTreeMap::new());
+        }
+        if self.hold_excluded(&steps).await? {
+            steps = self.plan(&BTreeMap::new());
+        }
+        let origins = self.find_origins(&steps).await?;
+        if self.confirm_known(&steps) || !origins.is_empty() {
+            steps = self.plan(&origins);
+        }
+        if self.hold_in_use(&steps) {
+            steps = self.plan(&origins);
+        }
+        let undecided = self.guard(&mut steps).await?;
+        if is_watching && !undecided.is_empty() {
+            self.hold_undecided(&undecided);
+            steps = self.plan(&origins);
+        }
+        self.plan_local_folders(&mut steps).await?;
+        self.plan_remote_folders(&mut steps).await?;
+        Ok(steps)
+    }
+
+    /// Holds the files that other programs use. Returns whether the steps are outdated.
+    fn hold_in_use(&mut self, steps: &Steps) -> bool {
+        let is_undoing = self.options.deletions == Deletions::Undo;
+        let steps = steps.iter().filter(|(it, _)| !(is_undoing && *it == Action::RemoveLocal));
+        let steps = steps.map(|(action, path)| (action, path.as_str()));
+        let held = in_use::find(&self.local, &self.state.trees, steps);
+        for (path, problem) in &held {
+            self.holds.add(path, Until::Round, problem.clone());
+        }
+        !held.is_empty()
+    }
+
+    /// Plans until missing files and changed rules have been seen twice.
+    async fn plan_confirmed(&mut self) -> Result<Steps, SyncError> {
+        let origins = BTreeMap::new();
         let (mut steps, mut confirmed) = (self.plan(&origins), Vec::new());
         // A file is briefly missing while an editor replaces it, and a scan misses a file that is
         // moved meanwhile. So two scans must agree before a scroll is deleted or moved.
         for _ in 0..WAITS_MAX {
             let missing = steps.iter().filter_map(|(action, path)| match action {
+                Action::DeleteRemote if self.stays_undecided(path) => None,
                 Action::DeleteRemote => Some(path.clone()),
                 Action::MoveRemote { from, .. } => Some(from.clone()),
                 _ => None,
             });
             let missing: Vec<_> = missing.collect();
             // The ignore file, too, can be missing or empty while it is saved.
-            let is_confirmed = !std::mem::take(&mut self.has_new_rules)
+            let is_confirmed = !std::mem::take(&mut self.protection.has_new_rules)
                 && (missing.is_empty() || missing == confirmed);
             if is_confirmed || self.options.dry_run {
                 break;
@@ -286,58 +300,58 @@ impl<L: Local, R: Remote> Engine<L, R> {
             self.scan()?;
             (steps, confirmed) = (self.plan(&origins), missing);
         }
-        if self.spare_locks(&steps).await? {
-            steps = self.plan(&origins);
-        }
-        if self.hold_excluded(&steps).await? {
-            steps = self.plan(&origins);
-        }
-        origins = self.find_origins(&steps).await?;
-        if self.confirm_known(&steps) || !origins.is_empty() {
-            steps = self.plan(&origins);
-        }
-        self.plan_local_folders(&mut steps).await?;
-        self.plan_remote_folders(&mut steps).await?;
         Ok(steps)
     }
 
     /// The planned actions, without those that have failed or would fail.
     fn plan(&mut self, origins: &BTreeMap<String, Origin>) -> Steps {
-        self.prepare_protection();
         let trees = &self.state.trees;
-        let may_move = &|to: &str| self.identity.may_write && !self.refused_moves.contains(to);
+        self.protection.prepare(&self.local, trees);
+        let may_move =
+            &|to: &str| self.identity.may_write && !self.holds.refused_moves.contains(to);
         let plan = plan::plan(plan::Input {
             trees,
-            ignore: &self.ignore,
-            consent: &self.consent,
-            secrets: &self.secrets,
-            skipped: &self.skipped,
+            protection: &self.protection,
+            holds: &self.holds,
             origins,
             naming: self.local.naming(),
             has_attributes: self.identity.has_parts(),
             may_move,
         });
-        self.failed.retain(|path, (tried, _)| {
-            plan.actions.contains_key(path.as_str()) && *tried == attempt(&trees.get(path))
+        let mut steps: Steps =
+            plan.actions.into_iter().map(|(path, it)| (it, path.to_owned())).collect();
+        let mut blocked: Vec<_> =
+            plan.blocked.into_iter().map(|(path, it)| (path.to_owned(), it)).collect();
+        let is_planned =
+            |path: &str| steps.binary_search_by(|(_, it)| it.as_str().cmp(path)).is_ok();
+        self.holds.release(|path, until, _| match until {
+            Until::Change(tried) => !is_planned(path) || tried != attempt(&trees.get(path)),
+            _ => until == Until::Plan,
         });
-        let owned = |(path, problem): (&str, Problem)| (path.to_owned(), problem);
-        self.blocked = plan.blocked.into_iter().map(owned).collect();
-        let mut steps = Vec::new();
-        for (path, action) in plan.actions {
-            let is_creation = matches!(action, Action::Upload | Action::MoveRemote { .. });
-            let check_path = || Coordinate::of_path(&(self.options.location.prefix.clone() + path));
-            if (is_creation || action == Action::DeleteRemote) && !self.identity.may_write {
-                self.blocked.insert(path.to_owned(), Problem::ReadOnlyKey);
-            } else if let Some(Err(error)) = is_creation.then(check_path) {
-                let reason = error.to_string();
-                self.blocked.insert(path.to_owned(), Problem::InvalidPath { reason });
-            } else if let Some(problem) = self.held_back(&action, path) {
-                self.blocked.insert(path.to_owned(), problem);
-            } else if !self.failed.contains_key(path) {
-                steps.push((action, path.to_owned()));
+        steps.retain(|(action, path)| {
+            if let Some(problem) = self.obstacle(action, path) {
+                blocked.push((path.clone(), problem));
+                return false;
             }
+            !matches!(self.holds.until(path), Some(Until::Change(_)))
+        });
+        for (path, problem) in blocked {
+            self.holds.add(&path, Until::Plan, problem);
         }
         steps
+    }
+
+    /// Why an action must not be tried.
+    fn obstacle(&self, action: &Action, path: &str) -> Option<Problem> {
+        let is_creation = matches!(action, Action::Upload | Action::MoveRemote { .. });
+        let check_path = || Coordinate::of_path(&(self.options.location.prefix.clone() + path));
+        if (is_creation || *action == Action::DeleteRemote) && !self.identity.may_write {
+            Some(Problem::ReadOnlyKey)
+        } else if let Some(Err(error)) = is_creation.then(check_path) {
+            Some(Problem::InvalidPath { reason: error.to_string() })
+        } else {
+            self.held_back(action, path)
+        }
     }
 
     async fn carry_out_all(&mut self, steps: &Steps) -> Result<(), SyncError> {
@@ -379,11 +393,11 @@ impl<L: Local, R: Remote> Engine<L, R> {
         match failure {
             Failure::Changed => {
                 self.stale.add(path);
-                self.raced.push(path.to_owned());
+                self.holds.raced.push(path.to_owned());
             }
             Failure::Problem(problem) => {
                 let tried = attempt(&self.state.trees.get(path));
-                self.failed.insert(path.to_owned(), (tried, problem));
+                self.holds.add(path, Until::Change(tried), problem);
             }
         }
     }
@@ -393,20 +407,24 @@ impl<L: Local, R: Remote> Engine<L, R> {
     }
 
     fn outcome(&mut self, is_settled: bool) -> Outcome {
-        let mut problems = self.blocked.clone();
-        problems.extend(self.skipped.clone());
-        problems.extend(self.failed.iter().map(|(path, (_, it))| (path.clone(), it.clone())));
-        self.name_protected(&mut problems);
-        let repeats_last_run = self.remember_named(&problems);
-        let mut files = 0;
+        let held = self.holds.iter().map(|(path, problem)| (path.to_owned(), problem.clone()));
+        let mut problems: BTreeMap<_, _> = held.collect();
+        self.protection.name_left_out(&self.state.trees, &self.holds, &mut problems);
+        let repeats_last_run = self.state.remember_named(&problems);
+        let (mut files, mut withheld) = (0, 0);
         for (path, row) in self.state.trees.iter() {
             if row.synced.is_some_and(|synced| synced.is_hidden && !synced.is_suspended) {
                 problems.entry(path.to_owned()).or_insert(Problem::OutsideOfScope);
-            } else if !row.has_local_change() && !row.has_remote_change() {
+            } else if !row.has_change() {
                 files += 1;
+            } else if row.synced.is_some_and(|synced| !synced.is_suspended)
+                || self.protection.secrets.contains_key(path)
+            {
+                withheld += usize::from(problems.get(path).is_some_and(Problem::is_protection));
             }
         }
-        Outcome { files, problems, repeats_last_run, is_settled }
+        let questions = std::mem::take(&mut self.guard.questions);
+        Outcome { files, problems, withheld, questions, repeats_last_run, is_settled }
     }
 }
 

@@ -138,6 +138,12 @@ impl SyncError {
         )
     }
 
+    /// Whether nothing can be synced until a person reconnects the folder, although the command
+    /// may be right.
+    pub fn holds_folder(&self) -> bool {
+        matches!(self, Self::DamagedState | Self::Restored | Self::OtherTenant { .. })
+    }
+
     /// Whether a watching sync waits for the cause to go away.
     pub fn is_transient(&self) -> bool {
         match self {

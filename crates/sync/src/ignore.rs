@@ -1,14 +1,20 @@
 //! The ignore file, in the syntax of `.gitignore`. It applies to files and to scrolls.
 
+use ranch_api::secrets::Secrets;
 use ranch_platform::text_file;
 
 use crate::error::SyncError;
 use crate::names::{self, Naming};
 use crate::patterns::Patterns;
 
-/// Temporary files of editors and operating systems, and the marker of a vault. These rules come
-/// first, so `!` overrides them.
-const DEFAULTS: &str = r".DS_Store
+/// Temporary files of editors, browsers and operating systems, and the vault marker. These rules
+/// come first, so `!` overrides them.
+const DEFAULTS: &str = ".DS_Store
+Icon[\r]
+.Spotlight-V100/
+.fseventsd/
+.Trashes/
+$RECYCLE.BIN/
 ._*
 Thumbs.db
 desktop.ini
@@ -16,12 +22,21 @@ lost+found/
 *~
 .*.sw[a-p]
 .#*
-\#*#
+\\#*#
 ~$*
 .~lock.*#
 .goutputstream-*
 *___jb_???___
 *.crswap
+*.kate-swp
+lu*.tmp
+~*.tmp
+.fuse_hidden*
+.nfs????????*
+*.crdownload
+*.opdownload
+*.*.part
+*.*.download/
 .ranch-vault";
 
 #[derive(Debug)]
@@ -30,6 +45,10 @@ pub struct Ignore {
     ignored: Patterns,
     /// The rules with `!` that count as [consent](crate::consent), without their `!`.
     included: Patterns,
+    /// All rules with `!`, without their `!`.
+    exceptions: Patterns,
+    /// The file's rules without `!`.
+    exclusions: Patterns,
 }
 
 impl Ignore {
@@ -46,11 +65,36 @@ impl Ignore {
         if let Some(error) = first_error {
             return Err(error);
         }
-        let exceptions = text.lines().filter_map(|line| line.strip_prefix('!'));
-        let included = Patterns::parse(exceptions.filter(|it| is_specific(it)), naming, |_, _| {});
         let too_large = |error: ignore::Error| invalid(1, error.to_string());
-        let (ignored, included) = (ignored.map_err(too_large)?, included.map_err(too_large)?);
-        Ok(Self { text: text.into_owned(), ignored, included })
+        let select = |pick: fn(&str) -> Option<&str>| {
+            Patterns::parse(text.lines().filter_map(pick), naming, |_, _| {}).map_err(too_large)
+        };
+        Ok(Self {
+            ignored: ignored.map_err(too_large)?,
+            included: select(|line| line.strip_prefix('!').filter(|it| is_specific(it)))?,
+            exceptions: select(|line| line.strip_prefix('!').filter(|it| it.trim_end() != "*/"))?,
+            exclusions: select(|line| (!line.starts_with('!')).then_some(line))?,
+            text: text.to_string(),
+        })
+    }
+
+    /// Whether a rule with `!` asks for a file, although a `.gitignore` or a heuristic leaves out
+    /// `entry`, which is the file or one of its folders.
+    ///
+    /// In an allow list such as `*` and `!*.json`, the `!` only takes back the other rule. There, a
+    /// rule must name the entry, or something in it.
+    pub fn overrides(&self, path: &str, entry: &str) -> bool {
+        names::prefixes_of(path).any(|it| {
+            let is_folder = it != path;
+            self.exceptions.lists(it, is_folder)
+                && (!self.exclusions.lists(it, is_folder)
+                    || (it.len() >= entry.len() && self.includes(it, is_folder)))
+        })
+    }
+
+    /// The secrets that keep a file from being uploaded.
+    pub fn secrets_for(&self, path: &str, all: &Secrets) -> Secrets {
+        if self.overrides(path, path) { all.without_guesses() } else { all.clone() }
     }
 
     /// Whether a file, or one of its folders, is ignored.

@@ -1,7 +1,7 @@
 //! The engine's interface to a folder. [`crate::Disk`] implements it, and so do the seeded tests.
 
 use std::collections::HashSet;
-use std::fs::File;
+use std::fs::{File, Metadata};
 use std::io;
 use std::time::Duration;
 
@@ -30,6 +30,8 @@ pub struct Stat {
     pub modified_ms: i64,
     /// `None` if the file system has no such bit.
     pub is_executable: Option<bool>,
+    /// Whether only its owner may read the file.
+    pub is_owner_only: bool,
 }
 
 /// The bytes of a file. They end with an error if the file changes meanwhile.
@@ -89,6 +91,17 @@ pub fn is_in_use(error: &io::Error) -> bool {
     cfg!(windows) && matches!(error.raw_os_error(), Some(SHARING_VIOLATION | LOCK_VIOLATION))
 }
 
+/// Whether only its owner may read a file.
+#[cfg(unix)]
+pub fn is_owner_only(file: &Metadata) -> bool {
+    std::os::unix::fs::MetadataExt::mode(file) & 0o044 == 0
+}
+
+#[cfg(not(unix))]
+pub fn is_owner_only(_: &Metadata) -> bool {
+    false
+}
+
 /// A folder. No method destroys contents other than those that its caller names by their digest.
 #[expect(async_fn_in_trait, reason = "a sync runs on one thread")]
 pub trait Local {
@@ -112,6 +125,12 @@ pub trait Local {
 
     /// Begins to read a file. A text that can be merged is one piece.
     fn read(&mut self, path: &str, bytes_max: u64) -> Result<(Stat, Pieces), Failure>;
+
+    /// Up to this many bytes from the start of a file; none if it is missing or unreadable.
+    fn read_start(&self, path: &str, bytes: usize) -> Vec<u8>;
+
+    /// The files among these that a program has open for writing.
+    fn being_written<'a>(&self, paths: &[&'a str]) -> HashSet<&'a str>;
 
     /// Opens a file for a transfer, which checks what it reads.
     fn open_source(&mut self, path: &str) -> Result<Source, Failure>;

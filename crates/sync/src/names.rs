@@ -14,6 +14,9 @@ use crate::trees::Digest;
 
 /// The folder in which a sync keeps its state and its trash. It also marks a synced folder.
 pub const STATE_FOLDER: &str = ".ranch-sync";
+/// The file in that folder that the running sync locks.
+pub const LOCK_FILE: &str = "lock";
+pub const STATE_FILE: &str = "state";
 pub const IGNORE_FILE: &str = ".ranchignore";
 pub const GITIGNORE_FILE: &str = ".gitignore";
 /// Names that are never synced, at any depth. Version control systems run programs that their

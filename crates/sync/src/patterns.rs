@@ -54,14 +54,18 @@ impl Patterns {
 
     /// Whether the last pattern that matches an entry lists it. Its folders are not considered.
     pub fn lists(&self, path: &str, is_folder: bool) -> bool {
+        self.verdict(path, is_folder) == Some(true)
+    }
+
+    /// As [`Patterns::lists`]; `None` if no pattern matches.
+    pub fn verdict(&self, path: &str, is_folder: bool) -> Option<bool> {
         let path = comparable(path, self.ignores_case);
-        let last = self.groups.iter().rev().find_map(|(alphabet, group)| {
+        self.groups.iter().rev().find_map(|(alphabet, group)| {
             match group.matched(&*alphabet.narrow(&path), is_folder) {
                 Match::None => None,
                 found => Some(found.is_ignore()),
             }
-        });
-        last == Some(true)
+        })
     }
 }
 

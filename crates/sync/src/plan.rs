@@ -14,11 +14,9 @@ mod step;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ranch_api::secrets::Finding;
-
-use crate::consent::Consent;
-use crate::ignore::Ignore;
+use crate::holds::Holds;
 use crate::names::{self, Naming};
+use crate::protection::Protection;
 use crate::report::{Problem, Side};
 use crate::trees::{Digest, Row, Trees};
 pub(crate) use moves::is_single_move;
@@ -26,14 +24,10 @@ pub use step::Step;
 
 /// Everything that a plan depends on.
 #[derive(Clone, Copy)]
-pub struct Input<'a> {
+pub(crate) struct Input<'a> {
     pub trees: &'a Trees,
-    pub ignore: &'a Ignore,
-    pub consent: &'a Consent,
-    /// The files that contain a secret.
-    pub secrets: &'a BTreeMap<String, Finding>,
-    /// Local entries about which the scan knows nothing.
-    pub skipped: &'a BTreeMap<String, Problem>,
+    pub protection: &'a Protection,
+    pub holds: &'a Holds,
     /// New scrolls that are known to be moved ones, by their new paths.
     pub origins: &'a BTreeMap<String, Origin>,
     pub naming: Naming,
@@ -96,6 +90,15 @@ pub enum Action {
 }
 
 impl Action {
+    /// The size of what the action uploads or downloads.
+    pub fn transferred_bytes(&self, row: &Row) -> Option<u64> {
+        match self {
+            Self::Upload => Some(row.local?.size),
+            Self::Download => Some(row.remote?.size),
+            _ => None,
+        }
+    }
+
     /// The other path of a move.
     pub fn source(&self) -> Option<&str> {
         match self {
@@ -126,24 +129,24 @@ impl Plan<'_> {
     }
 }
 
-pub fn plan(input: Input<'_>) -> Plan<'_> {
+pub(crate) fn plan(input: Input<'_>) -> Plan<'_> {
     let mut plan = Plan::default();
     for (path, row) in input.trees.iter() {
         let is_suspended = row.synced.is_some_and(|synced| synced.is_suspended);
-        if !row.has_local_change() && !row.has_remote_change() && !is_suspended {
+        if !row.has_change() && !is_suspended {
             plan.actions.extend(action_for_bit(input, row).map(|action| (path, action)));
             continue;
         }
         let is_ignored = input.leaves_out(path);
-        let skipped = names::prefixes_of(path).find(|prefix| input.skipped.contains_key(*prefix));
+        let skipped = names::prefixes_of(path).find_map(|it| Some((it, input.holds.skipped(it)?)));
         if is_ignored || skipped.is_some() {
-            let is_brief = skipped.is_some_and(|it| input.skipped[it] == Problem::KeepsChanging);
+            let is_brief = skipped.is_some_and(|(_, problem)| *problem == Problem::KeepsChanging);
             if row.synced.is_some() && !is_suspended && !is_brief {
                 plan.actions.insert(path, Action::Suspend(true));
             }
             let is_waiting = !is_ignored && row.remote.is_some() && row.has_remote_change();
-            let is_named = |it: &&str| input.skipped[*it].is_protection();
-            if let Some(skipped) = skipped.filter(|it| is_waiting && !is_named(it)) {
+            if let Some((skipped, _)) = skipped.filter(|(_, it)| is_waiting && !it.is_protection())
+            {
                 plan.blocked.insert(path, Problem::BehindSkipped { skipped: skipped.to_owned() });
             }
         } else if let Err(problem) = input.naming.check(path) {

@@ -6,6 +6,7 @@ use ranch_api::secrets::Finding;
 use ranch_platform::plural::counted;
 use serde::Serialize;
 
+use crate::error::SyncError;
 use crate::names::{IGNORE_FILE, STATE_FOLDER};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
@@ -51,6 +52,10 @@ pub struct Outcome {
     pub files: usize,
     /// The paths that are not in step.
     pub problems: BTreeMap<String, Problem>,
+    /// Number of files that wait without an error: they have a secret, or a change lacks consent.
+    pub withheld: usize,
+    /// The mass changes that a watching sync holds, at most one for each side.
+    pub questions: Vec<SyncError>,
     /// Whether the last run has had the same paths that [lack consent](Problem::lacks_consent).
     pub repeats_last_run: bool,
     /// False if files or scrolls kept changing, so that another run has work to do.
@@ -58,6 +63,11 @@ pub struct Outcome {
 }
 
 impl Outcome {
+    /// Number of paths that keep the folder from being in sync.
+    pub fn held(&self) -> usize {
+        self.errors() + self.withheld
+    }
+
     /// Number of problems that leave the sync [incomplete](Problem::is_error).
     pub fn errors(&self) -> usize {
         self.problems.values().filter(|problem| problem.is_error()).count()
@@ -83,6 +93,10 @@ pub enum Problem {
     OwnData { what: &'static str },
     #[error("it contains {0}")]
     Secret(Finding),
+    #[error("it contains {finding}. To sync it anyway, add this line to {IGNORE_FILE}: {rule}")]
+    PossibleSecret { finding: Finding, rule: String },
+    #[error("a .gitignore lists it. To sync it, add this line to {IGNORE_FILE}: {rule}")]
+    Gitignored { rule: String },
     #[error("it may hold secrets. To sync it, add this line to {IGNORE_FILE}: {rule}")]
     Private { rule: String },
     #[error(
@@ -98,7 +112,7 @@ pub enum Problem {
     /// The file is left out, but the ranch has it already.
     #[error(transparent)]
     Exposed(Box<Self>),
-    #[error("the scroll is outside the scope of the key")]
+    #[error("the scroll is outside the scope of the key; use another key, or ignore the file")]
     OutsideOfScope,
     #[error("its path leads out of the folder")]
     OutsideOfFolder,
@@ -133,6 +147,14 @@ pub enum Problem {
     Corrupted,
     #[error("another program has it open; close it, and sync again")]
     InUse,
+    #[error("another program has the database open; it is synced once that program closes it")]
+    DatabaseInUse,
+    #[error("the database has changes in a journal; open it with its program, and close it again")]
+    UnfinishedDatabase,
+    #[error("database journals are not synced")]
+    Journal,
+    #[error("it is part of a mass change, which waits for your decision")]
+    Undecided,
     #[error("{reason}")]
     Disk { reason: String },
     #[error("it keeps changing; sync again")]
@@ -143,8 +165,8 @@ impl Problem {
     /// Whether the sync is incomplete. The other problems concern what a sync leaves out on
     /// purpose.
     pub fn is_error(&self) -> bool {
-        use Problem::{ExpiresSoon, Link, OtherFileSystem, OutsideOfScope, Reserved, Special};
-        !matches!(self, Link | Special | OtherFileSystem | ExpiresSoon | Reserved | OutsideOfScope)
+        use Problem::{ExpiresSoon, Journal, Link, OtherFileSystem, Reserved, Special};
+        !matches!(self, Link | Special | OtherFileSystem | ExpiresSoon | Reserved | Journal)
             && *self != Self::SyncedSeparately
             && !self.is_protection()
     }
@@ -153,10 +175,17 @@ impl Problem {
     pub fn is_protection(&self) -> bool {
         self.lacks_consent()
             || matches!(self, Self::OwnData { .. } | Self::Secret(_) | Self::Exposed(_))
+            || matches!(self, Self::PossibleSecret { .. })
     }
 
     /// Whether a rule in the ignore file would let the sync continue with the path.
     pub fn lacks_consent(&self) -> bool {
         matches!(self, Self::Private { .. } | Self::Program { .. } | Self::Uncovers { .. })
+            || matches!(self, Self::Gitignored { .. })
+    }
+
+    /// Whether the path waits for another program to close a file.
+    pub(crate) fn is_in_use(&self) -> bool {
+        matches!(self, Self::InUse | Self::DatabaseInUse | Self::UnfinishedDatabase)
     }
 }

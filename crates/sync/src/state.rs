@@ -4,9 +4,11 @@
 //! and each later one has the rows that changed. So a commit costs what has changed, and a crash
 //! loses at most the last one.
 
+use std::collections::BTreeMap;
 use std::fmt;
 
 use prost::Message;
+use ranch_api::secrets::RULES_JSON;
 use ranch_proto::phext::DEFAULT_PHEXT;
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -14,7 +16,8 @@ use crate::earlier::EarlierVersions;
 use crate::error::SyncError;
 use crate::local::Local;
 use crate::remote::Identity;
-use crate::trees::{Digest, Row, Synced, Trees};
+use crate::report::Problem;
+use crate::trees::{Digest, LocalFile, Row, Synced, Trees};
 
 /// Version of the format.
 const FORMAT: u32 = 1;
@@ -75,6 +78,9 @@ pub(crate) struct Head {
     pub last_damage_s: Option<u64>,
     #[prost(message, repeated, tag = "12")]
     pub uploads: Vec<OpenUpload>,
+    /// Whether all git-ignored files are left out. False if 0.5.0 or earlier has synced the folder.
+    #[prost(bool, tag = "13")]
+    pub follows_gitignore: bool,
 }
 
 /// A large file of which the ranch may have parts.
@@ -210,6 +216,28 @@ impl State {
     /// The scrolls with which the folder was last synced.
     pub fn location(&self) -> Option<&Location> {
         self.head.location.as_ref()
+    }
+
+    /// Whether a watching sync has held changes for a person's decision.
+    pub fn has_question(&self) -> bool {
+        self.trees.iter().any(|(_, row)| row.synced.is_some_and(|it| it.is_undecided))
+    }
+
+    /// Makes the next scan read all files, if another version has searched them for secrets.
+    pub(crate) fn apply_secret_rules(&mut self) {
+        let rules = xxh3_64(RULES_JSON.as_bytes());
+        if std::mem::replace(&mut self.head.secret_rules, rules) != rules {
+            self.trees.update_all(|_, row| {
+                row.local = row.local.map(|file| LocalFile { stamp: 0, ..file });
+            });
+        }
+    }
+
+    /// Stores which paths lack consent, and returns whether the last run has had the same ones.
+    pub(crate) fn remember_named(&mut self, problems: &BTreeMap<String, Problem>) -> bool {
+        let paths = problems.iter().filter(|(_, problem)| problem.lacks_consent());
+        let named = paths.fold(0, |hash, (path, _)| hash ^ xxh3_64(path.as_bytes()));
+        std::mem::replace(&mut self.head.named, named) == named
     }
 
     /// Stores all changes durably.

@@ -111,6 +111,9 @@ pub struct Synced {
     /// The executable bit that the file and the scroll last had in common.
     #[prost(bool, optional, tag = "10")]
     pub were_executable: Option<bool>,
+    /// Whether the loss of this version waits for a person's decision.
+    #[prost(bool, tag = "11")]
+    pub is_undecided: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Message)]
@@ -125,11 +128,24 @@ pub struct Row {
     /// gone, so that the file is recognized under a new name.
     #[prost(fixed64, tag = "4")]
     pub file_id: u64,
+    /// Whether the row has lost its synced version, for example in a conflict.
+    #[prost(bool, tag = "5")]
+    was_synced: bool,
 }
 
 impl Row {
     pub fn is_empty(&self) -> bool {
         self.local.is_none() && self.remote.is_none() && self.synced.is_none()
+    }
+
+    /// Whether the path has been synced. As in git, a `.gitignore` then no longer applies to it.
+    pub fn is_tracked(&self) -> bool {
+        self.synced.is_some() || self.was_synced
+    }
+
+    /// Whether either side has a change that the other one lacks.
+    pub fn has_change(&self) -> bool {
+        self.has_local_change() || self.has_remote_change()
     }
 
     /// Whether the file was created, changed or deleted since it was synced.
@@ -195,6 +211,7 @@ impl Trees {
         let before = self.get(path);
         let mut row = before;
         change(&mut row);
+        row.was_synced = row.synced.is_none() && before.is_tracked();
         row.record_common_bit();
         if row.is_empty() {
             row = Row::default();
@@ -211,6 +228,7 @@ impl Trees {
         self.rows.retain(|path, row| {
             let before = *row;
             change(path, row);
+            row.was_synced = row.synced.is_none() && before.is_tracked();
             if *row != before {
                 self.unsaved.insert(path.clone());
             }

@@ -8,6 +8,7 @@
 
 mod chain;
 mod exported;
+mod filter;
 mod find;
 mod folder;
 mod installation;

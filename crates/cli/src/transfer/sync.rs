@@ -4,11 +4,13 @@ mod origin;
 mod printer;
 mod progress;
 mod service;
+mod session;
 mod status;
+mod turns;
 mod vault;
+mod watch;
 
 use std::cell::RefCell;
-use std::fs;
 use std::io::{self, IsTerminal as _};
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
@@ -17,21 +19,17 @@ use clap::Args;
 use ranch_platform::plural::{counted, counted_as};
 use ranch_proto::Coordinate;
 use ranch_proto::coordinate::PATH_MARK;
-use ranch_proto::phext::{DEFAULT_PHEXT, PhextName};
-use ranch_sync::{
-    Deletions, Disk, Engine, Event, FolderKind, HttpRemote, Location, Options, Side, State, Status,
-    SyncError, names, own_data,
-};
+use ranch_sync::{Deletions, Disk, FolderKind, Options, Side, State, SyncError, names, own_data};
 
-use crate::connection::options::{ClientArgs, LocalArgs, local_path};
-use crate::connection::secrets;
+use crate::connection::options::{ClientArgs, local_path};
 use crate::error::{CliError, CommandError, FAILURE, NO_RESTART};
 use crate::output;
-use crate::process::shutdown::StopSignals;
 use crate::scrolls::windows_paths;
 use printer::Printer;
 use service::ServiceError;
 pub use service::supervisor;
+use session::Session;
+use turns::Signal;
 
 /// Arguments of `ranch sync`.
 #[derive(Debug, Args)]
@@ -47,8 +45,11 @@ Changes to different lines, properties or JSON members are merged. Otherwise, yo
 conflict copy next to the file. Removed and replaced files stay in FOLDER/.ranch-sync/trash for 30
 days. FOLDER/.ranchignore lists files to leave out, in .gitignore syntax.
 
-Ranch keys and data directories are never uploaded. Private files such as .env, and downloads of
-programs such as plugins, need a rule with ! in .ranchignore, which the first run shows.
+Ranch keys and data directories are never uploaded. Git-ignored files, private files such as .env,
+and downloads of programs such as plugins need a ! rule in .ranchignore, which the first run shows.
+
+A watch holds a mass deletion, and syncs the rest. To answer, run a second sync with --allow-changes
+or --undo-changes.
 
 With --json, each line is an object for one event.
 
@@ -76,8 +77,8 @@ pub struct SyncArgs {
     /// Show what would change, without changing anything.
     #[arg(long)]
     dry_run: bool,
-    /// Show whether the folder is in sync, with its pending changes and conflict copies. Changes
-    /// nothing, and works even while another sync runs.
+    /// Show whether the folder is in sync and a background sync is running, with pending changes
+    /// and conflict copies. Changes nothing.
     #[arg(long, conflicts_with_all = ["watch", "dry_run", "init", "reconnect"])]
     #[arg(conflicts_with_all = ["allow_deletions", "undo_deletions"])]
     status: bool,
@@ -89,7 +90,7 @@ pub struct SyncArgs {
     #[arg(long, visible_alias = "allow-changes", conflicts_with = "undo_deletions")]
     allow_deletions: bool,
     /// Restore the files that were deleted on one side since the last sync, and those whose changes
-    /// stopped the sync.
+    /// wait for a decision.
     #[arg(long, visible_alias = "undo-changes")]
     undo_deletions: bool,
     /// Continue with another tenant, prefix or phext, or with a restored tenant. Deletes nothing,
@@ -175,92 +176,52 @@ pub async fn run(args: SyncArgs) -> Result<(), CliError> {
 
 async fn sync(mut args: SyncArgs) -> Result<(), CliError> {
     args.dry_run |= args.status;
-    let phext = args.client.phext.as_deref().map(PhextName::parse).transpose();
-    let phext = phext.map_err(|error| SyncCommandError::Phext { reason: error.to_string() })?;
-    let is_missing = check_folder(&args).await?;
-    let access = origin::access(&args.folder, &args.client)?;
-    let http = access.http()?;
-    // A service may start before the network. The folder shows that the address has been right.
-    let may_wait = args.watch && is_synced_folder(&args.folder);
-    match HttpRemote::check(&if may_wait { http.without_retries() } else { http.clone() }).await {
-        Err(error) if may_wait && error.is_transient() => {}
-        checked => checked?,
+    check_folder(&args).await?;
+    match () {
+        () if args.status => Box::pin(status::run(&args)).await,
+        () if args.watch => Box::pin(watch::run(args)).await,
+        () => Box::pin(sync_once(&args)).await,
     }
-    if is_missing {
-        fs::create_dir_all(&args.folder).map_err(CliError::file("create", &args.folder))?;
-    }
-    let mut disk =
-        if args.dry_run { Disk::inspect(&args.folder)? } else { Disk::open(&args.folder)? };
-    let state = match State::load(&mut disk) {
-        Err(SyncError::DamagedState) if args.reconnect && args.prefix.is_some() => State::default(),
-        state => state?,
-    };
-    if args.status && state.location().is_none() {
-        return Err(SyncCommandError::NeverSynced { folder: args.folder }.into());
-    }
-    let default = Location { phext: DEFAULT_PHEXT.to_owned(), prefix: String::new() };
-    let last = state.location().cloned().unwrap_or(default);
-    let location = Location {
-        phext: phext.map_or(last.phext, PhextName::into_string),
-        prefix: args.prefix.clone().unwrap_or(last.prefix),
-    };
-    let deletions = match () {
-        () if args.allow_deletions => Deletions::Allow(usize::MAX),
-        () if args.undo_deletions => Deletions::Undo,
-        () => Deletions::Guard,
-    };
-    let (folder, remote) =
-        (disk.path().to_owned(), HttpRemote::new(http.clone(), location.clone(), args.watch));
-    let secrets = secrets::known(&[args.client.key.as_ref()], &LocalArgs::default());
-    let SyncArgs { dry_run, reconnect, .. } = args;
-    let is_prefix_guessed = args.prefix.is_none();
-    let options = Options { location, is_prefix_guessed, dry_run, reconnect, deletions, secrets };
-    if args.status {
-        return status::run(disk, remote, state, options).await;
-    }
-    let printer = Rc::new(RefCell::new(Printer::default()));
-    let events = Rc::clone(&printer);
-    let print = move |event: Event<'_>| events.borrow_mut().event(event);
-    let mut engine = Engine::new(disk, remote.clone(), state, options, print)?;
-    let meter = Rc::clone(&printer);
-    engine.on_progress(move |progress| meter.borrow_mut().meter.show(progress));
-    if !args.watch {
-        let outcome = loop {
-            match ranch_sync::sync_once(&mut engine).await {
-                Ok(outcome) => break outcome,
-                Err(error) => ask_about(error, &mut engine.options).await?,
-            }
-        };
-        if !dry_run {
-            origin::remember(&folder, &access)?;
-            vault::mark(http, folder, engine.options.location.clone()).await;
-        }
-        return printer.borrow_mut().finish(&outcome, &engine.options);
-    }
-    let mut signals = StopSignals::new().map_err(|source| CliError::Runtime { source })?;
-    let mut is_remembered = false;
+}
+
+async fn sync_once(args: &SyncArgs) -> Result<(), CliError> {
+    let has_answer = args.allow_deletions || args.undo_deletions || args.reconnect;
+    let borrows_folder = !args.dry_run
+        && Signal::Watching.is_raised(&args.folder)
+        && (has_answer || stored_state(&args.folder).is_some_and(|state| state.has_question()));
+    let (printer, mut deletions) = (Rc::new(RefCell::new(Printer::default())), None);
     loop {
-        let options = engine.options.clone();
-        let mut report = |status: Status<'_>| {
-            if matches!(status, Status::Synced(_) | Status::Transferring(_))
-                && !std::mem::replace(&mut is_remembered, true)
-            {
-                tokio::spawn(vault::mark(http.clone(), folder.clone(), options.location.clone()));
-                if let Err(error) = origin::remember(&folder, &access) {
-                    output::notice(&format!("warning: {error}"));
+        let turn =
+            if borrows_folder { Some(Signal::Answering.raise(&args.folder).await?) } else { None };
+        let Session { mut engine, folder, access, http, .. } =
+            Session::printing(args, borrows_folder, &printer).await?;
+        engine.options.deletions = deletions.unwrap_or(engine.options.deletions);
+        let result = ranch_sync::sync_once(&mut engine).await;
+        let mut options = engine.options.clone();
+        match result {
+            Ok(outcome) => {
+                if !args.dry_run {
+                    origin::remember(&folder, &access)?;
+                    vault::mark(http, folder, options.location.clone()).await;
                 }
+                return printer.borrow_mut().finish(&outcome, &options);
             }
-            printer.borrow_mut().status(&status, &options);
-        };
-        let error = tokio::select! {
-            error = ranch_sync::watch(&mut engine, &folder, &remote, &mut report) => error,
-            () = signals.next() => return Ok(()),
-        };
-        tokio::select! {
-            answer = ask_about(error, &mut engine.options) => answer?,
-            () = signals.next() => return Ok(()),
+            Err(error) => {
+                // A watch continues while the user thinks.
+                drop((engine, turn));
+                ask_about(error, &mut options).await?;
+                if !is_synced_folder(&args.folder) {
+                    return Err(SyncError::FolderGone { folder }.into());
+                }
+                deletions = Some(options.deletions);
+            }
         }
     }
+}
+
+/// The folder's state, if it is readable. This takes no lock.
+fn stored_state(folder: &Path) -> Option<State> {
+    Disk::inspect(folder).and_then(|mut disk| State::load(&mut disk)).ok()
 }
 
 fn is_synced_folder(folder: &Path) -> bool {
@@ -273,8 +234,8 @@ fn is_incomplete(error: &CliError) -> bool {
     matches!(error.downcast_ref(), Some(SyncCommandError::Incomplete { .. }))
 }
 
-/// Returns whether the folder must be created.
-async fn check_folder(args: &SyncArgs) -> Result<bool, CliError> {
+/// Checks that the folder may be synced, or created.
+async fn check_folder(args: &SyncArgs) -> Result<(), CliError> {
     own_data::check(&args.folder)?;
     let (kind, folder) = (FolderKind::of(&args.folder)?, args.folder.clone());
     if !is_synced_folder(&folder)
@@ -283,7 +244,7 @@ async fn check_folder(args: &SyncArgs) -> Result<bool, CliError> {
         return Err(SyncCommandError::Nested { folder, parent }.into());
     }
     let (question, error) = match kind {
-        FolderKind::Usable => return Ok(false),
+        FolderKind::Usable => return Ok(()),
         FolderKind::Missing => ("does not exist. Create it?", SyncCommandError::Missing { folder }),
         FolderKind::MaybeUnmounted => (
             "is empty, and may be the mount point of a missing disk. Download into it?",
@@ -292,7 +253,7 @@ async fn check_folder(args: &SyncArgs) -> Result<bool, CliError> {
     };
     let question = format!("{} {question}", args.folder.display());
     if args.init || (!args.dry_run && confirm(&question).await) {
-        return Ok(kind == FolderKind::Missing);
+        return Ok(());
     }
     Err(error.into())
 }

@@ -16,7 +16,7 @@ use crate::local::is_in_use;
 /// indexers open each new file for a moment.
 const RENAME_PAUSES_MS: [u64; 5] = [5, 15, 50, 130, 300];
 
-pub struct Dir(PathBuf);
+pub struct Dir(pub(super) PathBuf);
 
 impl Dir {
     pub const CAN_SYNC_EVERYTHING: bool = false;

@@ -4,10 +4,8 @@ use std::io::{self, ErrorKind, Read as _};
 use std::path::{MAIN_SEPARATOR, Path};
 
 use super::{Dir, Disk, Mode};
+use crate::gitignore::BYTES_MAX;
 use crate::names::{self, GITIGNORE_FILE};
-
-/// Maximum bytes of a `.gitignore`, which anybody who may write scrolls can create.
-const BYTES_MAX: u64 = 1 << 20;
 
 impl Disk {
     pub(super) fn inner_gitignore(&self, folder: &str) -> io::Result<Vec<u8>> {
@@ -32,9 +30,5 @@ impl Disk {
 fn read(dir: &Dir) -> io::Result<Vec<u8>> {
     let mut contents = Vec::new();
     dir.open_file(GITIGNORE_FILE, Mode::Read)?.take(BYTES_MAX + 1).read_to_end(&mut contents)?;
-    if contents.len() as u64 > BYTES_MAX {
-        Err(ErrorKind::FileTooLarge.into())
-    } else {
-        Ok(contents)
-    }
+    Ok(contents)
 }

@@ -12,7 +12,7 @@ use ranch_http_client::api::Attributes;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::Disk;
-use crate::local::Stat;
+use crate::local::{Stat, is_owner_only};
 
 /// The longest step of any file system's clock.
 const STEP_MAX: Duration = Duration::from_secs(2);
@@ -33,6 +33,7 @@ pub(super) fn stat(file: &Metadata, has_executable_bit: bool) -> Stat {
         id: born.map_or(0, |born| hash([inode, nanos(born), 0, 0])),
         modified_ms: mtime_ms.unwrap_or(0),
         is_executable: executable.filter(|_| has_executable_bit),
+        is_owner_only: is_owner_only(file),
     }
 }
 

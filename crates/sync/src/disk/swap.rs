@@ -6,20 +6,23 @@
 
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Read as _, Write as _};
-use std::time::SystemTime;
+use std::time::{Duration, Instant, SystemTime};
 
 use prost::Message;
 
 use super::paths::syncs_everything;
-use super::{Dir, Disk, Mode, set_executable, stamp};
+use super::{Dir, Disk, Mode, Writers, set_executable, stamp};
 use crate::local::{Failure, FileWrite, Local as _, Stat};
 use crate::names::{self, STATE_FOLDER};
 use crate::trees::Digest;
 
 pub(super) const STAGING: &str = "staging";
 /// The file that was taken from the folder. Briefly, it is the file that will replace it.
-const DISPLACED: &str = "displaced";
+pub(super) const DISPLACED: &str = "displaced";
 const NOTE: &str = "note";
+/// Maximum time per round for finding programs that opened a file just before it was displaced.
+/// Each search lists all open files, so in a mass change only the engine's earlier check remains.
+const WRITER_CHECKS_MAX: Duration = Duration::from_millis(200);
 
 #[derive(Message)]
 struct Note {
@@ -157,11 +160,22 @@ impl Disk {
         file.write_all(&note.encode_to_vec())?;
         drop(file);
         self.mark_unflushed(path);
-        let swapped = swap(&staging, new.map(|(staged, _)| staged), (&dir, &name), old);
+        let is_expected = || {
+            !self.has_writer(&staging) && digest_of(&staging, DISPLACED).is_ok_and(|it| it == old)
+        };
+        let swapped = swap(&staging, new.map(|(staged, _)| staged), (&dir, &name), is_expected);
         let settled = self.settle();
         swapped?;
         // A replacement is complete even if the old version is still on its way to the trash.
         if new.is_some() { Ok(()) } else { Ok(settled?) }
+    }
+
+    fn has_writer(&mut self, staging: &Dir) -> bool {
+        let began = Instant::now();
+        let found =
+            self.writer_checks < WRITER_CHECKS_MAX && Writers::default().has(staging, DISPLACED);
+        self.writer_checks += began.elapsed();
+        found
     }
 
     /// Moves the displaced file, if there is one, to the trash or back into the folder.
@@ -206,15 +220,14 @@ impl Disk {
     }
 }
 
-/// Moves a file to [`DISPLACED`]. If it has the digest `old`, the staged file takes its place.
+/// Moves a file to [`DISPLACED`]. If it is as expected there, the staged file takes its place.
 fn swap(
     staging: &Dir,
     staged: Option<&str>,
     file: (&Dir, &str),
-    old: Digest,
+    is_expected: impl FnOnce() -> bool,
 ) -> Result<(), Failure> {
     let (dir, name) = file;
-    let is_expected = || digest_of(staging, DISPLACED).is_ok_and(|digest| digest == old);
     if let Some(staged) = staged {
         // With an exchange, the path always has a file.
         staging.rename(staged, staging, DISPLACED)?;
@@ -229,6 +242,8 @@ fn swap(
     }
     dir.rename(name, staging, DISPLACED)?;
     if !is_expected() {
+        // If the path has a new file by now, `settle` finds another place.
+        let _ = staging.rename(DISPLACED, dir, name);
         return Err(Failure::Changed);
     }
     Ok(staged.map_or(Ok(()), |staged| staging.rename(staged, dir, name))?)

@@ -11,9 +11,10 @@ use std::task::{Context, Waker};
 use super::locks::is_short_lived;
 use super::queue::{Class, Lane, Queued, Running};
 use super::transfer::{Arrival, held_for_merge};
-use super::{Engine, Steps, attempt};
+use super::{Engine, Steps};
 use crate::contents::{Checksum, Contents, HELD_BYTES};
 use crate::error::SyncError;
+use crate::holds::attempt;
 use crate::local::{Failure, Local, Stat};
 use crate::names;
 use crate::plan::Action;
@@ -52,7 +53,7 @@ impl<L: Local, R: Remote> Engine<L, R> {
     pub async fn wait_for_transfers(&mut self) {
         poll_fn(|context| {
             let polled = self.queue.poll(context);
-            self.advance(0, 0);
+            self.reporter.advance(&self.queue, 0, 0);
             polled
         })
         .await;
@@ -74,7 +75,7 @@ impl<L: Local, R: Remote> Engine<L, R> {
                     self.fail(&step.path, Failure::Problem(Problem::Interrupted { reason }));
                 }
             }
-            self.advance(1, step.size);
+            self.reporter.advance(&self.queue, 1, step.size);
         }
         let mut batch = self.queue.take_batch(R::SIZES.batched * self.remote.window() as u64);
         batch.retain(|step| self.is_current(step));
@@ -113,7 +114,7 @@ impl<L: Local, R: Remote> Engine<L, R> {
 
     /// A step in the form of the queue; `None` if it is carried out at once.
     pub(super) fn queued(&self, action: &Action, path: &str) -> Option<Queued> {
-        let (size, sizes) = (self.transferred_bytes(action, path)?, R::SIZES);
+        let (size, sizes) = (action.transferred_bytes(&self.state.trees.get(path))?, R::SIZES);
         let is_upload = *action == Action::Upload;
         let is_large = if is_upload { self.needs_parts(path) } else { size > sizes.batched };
         let prompt = if names::is_document(path) { sizes.batched } else { sizes.prompt };
@@ -167,7 +168,7 @@ impl<L: Local, R: Remote> Engine<L, R> {
             Ok((work, transfer)) => self.queue.start(Running { step, work, arrived, transfer }),
             Err(failure) => {
                 self.fail(&step.path, failure);
-                self.advance(1, step.size);
+                self.reporter.advance(&self.queue, 1, step.size);
             }
         }
         self.save()

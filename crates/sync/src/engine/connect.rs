@@ -105,7 +105,8 @@ impl<L: Local, R: Remote> Engine<L, R> {
             known.extend(synced.map(|synced| (path.to_owned(), synced)));
             row.remote = None;
         });
-        self.state.head = Head::default();
+        let follows_gitignore = self.state.head.follows_gitignore;
+        self.state.head = Head { follows_gitignore, ..Head::default() };
         self.apply(listing).await?;
         for (path, synced) in known {
             self.state.trees.update(&path, |row| {
@@ -133,7 +134,13 @@ impl<L: Local, R: Remote> Engine<L, R> {
 
 /// The missing file of a suspended row is downloaded again.
 fn suspended(synced: Synced) -> Synced {
-    Synced { is_suspended: true, is_hidden: false, is_damaged: false, ..synced }
+    Synced {
+        is_suspended: true,
+        is_hidden: false,
+        is_damaged: false,
+        is_undecided: false,
+        ..synced
+    }
 }
 
 enum Evidence {

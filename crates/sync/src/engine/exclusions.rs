@@ -23,7 +23,7 @@ const PLACEHOLDER: &str = ".ranch-placeholder.md";
 impl<L: Local, R: Remote> Engine<L, R> {
     /// Returns whether the steps are outdated, because a folder must be held back.
     pub(super) async fn hold_excluded(&mut self, steps: &Steps) -> Result<bool, SyncError> {
-        let (mut asked, held) = (BTreeMap::<String, FolderMove>::new(), self.held_folders.len());
+        let (mut asked, held) = (BTreeMap::<String, FolderMove>::new(), self.holds.folders.len());
         for (from, moved) in self.possible_renames(steps) {
             let covers = |outer: &FolderMove| outer.target(&from).as_ref() == Some(&moved.to);
             let is_covered = names::folders_of(&from).filter_map(|it| asked.get(it)).any(covers);
@@ -32,11 +32,11 @@ impl<L: Local, R: Remote> Engine<L, R> {
                 continue;
             }
             if self.remote.would_expose(&from, &moved.to).await? {
-                self.held_folders.push(moved.clone());
+                self.holds.folders.push(moved.clone());
             }
             asked.insert(from, moved);
         }
-        Ok(self.held_folders.len() > held)
+        Ok(self.holds.folders.len() > held)
     }
 
     /// Whether new notes would lose their exclusion by following a folder. What looks like its
@@ -70,7 +70,7 @@ impl<L: Local, R: Remote> Engine<L, R> {
 
     /// Why a step waits, if it is part of a rename that is held back.
     pub(super) fn held_back(&self, action: &Action, path: &str) -> Option<Problem> {
-        let FolderMove { from, to, .. } = self.held_folders.iter().find(|held| match action {
+        let FolderMove { from, to, .. } = self.holds.folders.iter().find(|held| match action {
             Action::Upload | Action::MoveRemote { .. } => {
                 is_inside(path, &held.to) && self.state.trees.get(path).synced.is_none()
             }

@@ -72,8 +72,8 @@ impl<L: Local, R: Remote> Engine<L, R> {
         let mut found = self.find_followers(steps, &Action::Download, renames);
         found.retain(|(at, to, _)| {
             is_single_move(&self.state.trees, &steps[*at].1, to)
-                && !self.refused_moves.contains(to)
-                && !self.failed.contains_key(to)
+                && !self.holds.refused_moves.contains(to)
+                && self.holds.until(to).is_none()
         });
         let paths: Vec<_> = found.iter().map(|(at, ..)| steps[*at].1.as_str()).collect();
         let locks = self.find_locks(&paths).await?;
@@ -97,7 +97,11 @@ impl<L: Local, R: Remote> Engine<L, R> {
         let announced = self.read_announcements(&emptied).await?;
         renames.retain(|from, it| it.looks_renamed && announced.get(from) != Some(&true));
         let mut answers = BTreeMap::new();
-        for (at, to, rename) in self.find_followers(steps, &Action::Upload, &renames) {
+        let mut followers = self.find_followers(steps, &Action::Upload, &renames);
+        let paths: Vec<_> = followers.iter().map(|(at, ..)| steps[*at].1.as_str()).collect();
+        let open = self.local.being_written(&paths);
+        followers.retain(|(at, ..)| !open.contains(steps[*at].1.as_str()));
+        for (at, to, rename) in followers {
             let exposes = match answers.get(&rename.from) {
                 Some(answer) => *answer,
                 None => self.would_expose_new_notes(rename).await?,
@@ -129,7 +133,7 @@ impl<L: Local, R: Remote> Engine<L, R> {
             let is_new = row.synced.is_none() && row.local.is_some() != row.remote.is_some();
             let is_free = names::prefixes_of(&to).all(|it| trees.get(it).is_empty())
                 && trees.below(&to).next().is_none()
-                && !self.ignore.contains(&to);
+                && !self.protection.ignore.contains(&to);
             (action == creation && is_new && is_free && taken.insert(to.clone()))
                 .then_some((at, to, rename))
         };
@@ -138,7 +142,7 @@ impl<L: Local, R: Remote> Engine<L, R> {
 
     /// Whether the other side may cause a file to move to this path.
     fn may_follow(&mut self, from: &str, to: &str) -> bool {
-        self.consent.prepare(&self.local, to);
+        self.protection.consent.prepare(&self.local, to);
         let is_executable = self.state.trees.get(from).has_executable_file();
         let has_other_case = || {
             let (mut spellings, top) = (Spellings::default(), to.split('/').next().unwrap_or(to));
@@ -147,9 +151,11 @@ impl<L: Local, R: Remote> Engine<L, R> {
             }
             names::folded(from) == names::folded(to) || spellings.claim(to).is_some()
         };
-        [from, to].iter().all(|path| self.check_change(path, None).is_ok())
-            && self.consent.check_bit(&self.ignore, to, is_executable).is_ok()
-            && self.consent.private(&self.ignore, to).is_none()
+        [from, to]
+            .iter()
+            .all(|path| self.protection.check_change(&self.state.trees, path, None).is_ok())
+            && self.protection.consent.check_bit(&self.protection.ignore, to, is_executable).is_ok()
+            && self.protection.consent.private(&self.protection.ignore, to).is_none()
             && !(self.local.naming().ignores_case && has_other_case())
     }
 

@@ -1,12 +1,19 @@
-//! Stops a sync before it repeats a mass deletion, or mass [damage](crate::Damage), on the other
-//! side.
+//! Asks before a sync repeats a mass deletion, or mass [damage](crate::Damage), on the other side.
+//!
+//! A single run stops. A watch holds the affected paths, and marks them in the state. Otherwise,
+//! new files or a pause could shrink their share, and the changes would pass without an answer.
 
+use std::collections::HashMap;
+
+use super::overwrites::EXAMINED_BYTES_MAX;
 use super::{Engine, Steps};
+use crate::damage::Damage;
 use crate::error::{Overwrites, SyncError};
+use crate::holds::{Attempt, Until};
 use crate::local::Local;
 use crate::plan::Action;
 use crate::remote::Remote;
-use crate::report::Side;
+use crate::report::{Problem, Side};
 use crate::state::Losses;
 use crate::trees::{Digest, Row, Synced};
 
@@ -26,37 +33,78 @@ pub enum Deletions {
     Undo,
 }
 
+#[derive(Default)]
+pub(super) struct Guard {
+    /// The questions of the last plan.
+    pub questions: Vec<SyncError>,
+    /// The damage behind them, so that held files are not examined again in every round.
+    pub known_damage: HashMap<String, (Side, Attempt, Damage)>,
+}
+
+impl Guard {
+    /// Fails with the first question.
+    pub fn check(&mut self) -> Result<(), SyncError> {
+        self.questions.drain(..).next().map_or(Ok(()), Err)
+    }
+}
+
 fn is_large_share(count: usize, total: usize) -> bool {
     (count >= 10 && 4 * count > total) || (count >= 3 && 4 * count > 3 * total)
 }
 
 impl<L: Local, R: Remote> Engine<L, R> {
-    pub(super) async fn guard(&mut self, steps: &mut Steps) -> Result<(), SyncError> {
+    /// Returns the paths whose steps need a decision.
+    pub(super) async fn guard(&mut self, steps: &mut Steps) -> Result<Vec<String>, SyncError> {
         let now_s = self.local.now().as_secs();
         if self.state.head.last_damage_s.is_some_and(|last_s| now_s.abs_diff(last_s) >= PAUSE_S) {
             self.forget_damage();
         }
-        self.guard_side(Side::Remote, steps).await?;
-        self.guard_side(Side::Local, steps).await
+        self.guard.questions.clear();
+        let mut positions = self.guard_side(Side::Remote, steps).await?;
+        positions.extend(self.guard_side(Side::Local, steps).await?);
+        if positions.is_empty() {
+            self.guard.known_damage.clear();
+        }
+        Ok(positions.into_iter().map(|at| steps[at].1.clone()).collect())
     }
 
-    /// Checks the steps that would take contents from one side.
-    async fn guard_side(&mut self, side: Side, steps: &mut Steps) -> Result<(), SyncError> {
+    pub(super) fn hold_undecided(&mut self, paths: &[String]) {
+        for path in paths {
+            self.holds.add(path, Until::Round, Problem::Undecided);
+            self.state.trees.update(path, |row| {
+                row.synced = row.synced.map(|synced| Synced { is_undecided: true, ..synced });
+            });
+        }
+    }
+
+    pub(super) fn is_undecided(&self, path: &str) -> bool {
+        self.state.trees.get(path).synced.is_some_and(|synced| synced.is_undecided)
+    }
+
+    /// Whether a path waits for a decision that this run does not bring.
+    pub(super) fn stays_undecided(&self, path: &str) -> bool {
+        self.options.deletions == Deletions::Guard && self.is_undecided(path)
+    }
+
+    /// Checks the steps that would take contents from one side. Returns the positions of those
+    /// that need a decision.
+    async fn guard_side(&mut self, side: Side, steps: &mut Steps) -> Result<Vec<usize>, SyncError> {
         let (deleted, overwritten) = (self.deletions(side, steps), self.overwrites(side, steps));
         if deleted.is_empty() && overwritten.is_empty() {
-            return Ok(());
+            return Ok(Vec::new());
         }
+        let is_open = deleted.iter().chain(&overwritten).any(|at| self.is_undecided(&steps[*at].1));
         let (choice, total) = (self.options.deletions, self.active_files(steps));
         let recent_deletions = self.recent_losses(side) as usize;
         let synced = self.state.trees.iter().filter_map(|(_, row)| row.synced);
         let recent = recent_deletions + synced.filter(|it| it.is_damaged).count();
         let needs_decision = |count: usize, recent: usize| {
-            is_large_share(recent + count, recent_deletions + total)
+            (is_open || is_large_share(recent + count, recent_deletions + total))
                 && !matches!(choice, Deletions::Allow(limit) if count <= limit)
         };
         let mut damaged = Vec::new();
         if needs_decision(deleted.len() + overwritten.len(), recent) {
-            damaged = self.find_damage(side, steps, overwritten).await?;
+            damaged = self.find_damage(side, steps, overwritten.clone()).await?;
         }
         let count = deleted.len() + damaged.len();
         if !needs_decision(count, recent) {
@@ -70,18 +118,36 @@ impl<L: Local, R: Remote> Engine<L, R> {
             for (at, _) in damaged {
                 steps[at].0 = Action::Overrule(changed);
             }
-            return Ok(());
+            return Ok(Vec::new());
         }
         if let Some(&(at, damage)) = damaged.first() {
-            let (deleted, example) = (deleted.len(), steps[at].1.clone());
-            let overwrites = Overwrites { side, count, deleted, total, recent, example, damage };
-            return Err(SyncError::ManyOverwrites(overwrites));
+            let example = steps[at].1.clone();
+            let found =
+                Overwrites { side, count, deleted: deleted.len(), total, recent, example, damage };
+            self.guard.questions.push(SyncError::ManyOverwrites(found));
+            let unexamined = overwritten.into_iter().filter(|at| {
+                let scroll = self.state.trees.get(&steps[*at].1).remote.unwrap_or_default();
+                side == Side::Local && scroll.size > EXAMINED_BYTES_MAX
+            });
+            return Ok(damaged
+                .iter()
+                .map(|(at, _)| *at)
+                .chain(deleted)
+                .chain(unexamined)
+                .collect());
         }
         if let Some(at) = deleted.first().filter(|_| needs_decision(count, recent_deletions)) {
             let (recent, example) = (recent_deletions, steps[*at].1.clone());
-            return Err(SyncError::ManyDeletions { side, count, total, recent, example });
+            self.guard.questions.push(SyncError::ManyDeletions {
+                side,
+                count,
+                total,
+                recent,
+                example,
+            });
+            return Ok(deleted);
         }
-        Ok(())
+        Ok(Vec::new())
     }
 
     /// The positions of the steps that would delete on one side, unless the scroll has expired.
@@ -150,9 +216,17 @@ impl<L: Local, R: Remote> Engine<L, R> {
         }
     }
 
-    /// Ends a permission, so that it does not cover later losses.
-    pub(super) fn end_guarded_run(&mut self) {
-        if std::mem::take(&mut self.options.deletions) != Deletions::Guard {
+    /// Ends a permission, so that it does not cover later losses, and closes settled questions.
+    pub(super) fn end_guarded_run(&mut self, has_questions: bool) {
+        let was_answered = std::mem::take(&mut self.options.deletions) != Deletions::Guard;
+        if self.state.has_question() {
+            self.state.trees.update_all(|_, row| {
+                if !row.has_change() || (was_answered && !has_questions) {
+                    row.synced = row.synced.map(|synced| Synced { is_undecided: false, ..synced });
+                }
+            });
+        }
+        if was_answered {
             self.state.head.lost_files = Losses::default();
             self.state.head.lost_scrolls = Losses::default();
             self.forget_damage();

@@ -73,7 +73,8 @@ impl<L: Local, R: Remote> Engine<L, R> {
         for path in &locks {
             if self.state.trees.get(path).local.is_none() {
                 self.forget(path);
-            } else if let Err(problem) = self.check_change(path, None) {
+            } else if let Err(problem) = self.protection.check_change(&self.state.trees, path, None)
+            {
                 self.fail(path, Failure::Problem(problem));
             } else {
                 // Under its own name, the file would later be uploaded as a lock that never ends.

@@ -6,10 +6,10 @@ use super::{Engine, Steps};
 use crate::batches::batches;
 use crate::error::SyncError;
 use crate::local::Local;
+use crate::names;
 use crate::plan::{Action, Origin};
 use crate::remote::{Remote, Version};
 use crate::trees::{Digest, RemoteFile, Row};
-use crate::{names, own_data};
 
 /// Maximum histories that one round reads without finding a move. Each is a request.
 const MISSES_MAX: usize = 200;
@@ -35,9 +35,7 @@ impl<L: Local, R: Remote> Engine<L, R> {
         let new = rows().filter(|(action, _, row)| {
             **action == Action::Download && row.local.is_none() && row.synced.is_none()
         });
-        // Only a download checks that a scroll does not mark its folder as Ranch's own.
-        let new =
-            new.filter(|(_, path, _)| own_data::marker_named(names::file_name(path)).is_none());
+        let new = new.filter(|(_, path, _)| !self.protection.must_read(path));
         let mut new: Vec<_> = new.filter_map(|(_, path, row)| Some((path, row.remote?))).collect();
 
         let unedited = gone.iter().rev().filter(|(_, row)| !row.has_local_change());

@@ -10,6 +10,7 @@ use crate::batches::batches;
 use crate::contents::{Contents, HELD_BYTES};
 use crate::damage::{Damage, is_readable};
 use crate::error::SyncError;
+use crate::holds::attempt;
 use crate::local::Local;
 use crate::names;
 use crate::plan::Action;
@@ -22,7 +23,7 @@ const SAMPLE_FILES: usize = 32;
 /// Number of intact files by which each damaged file extends the search.
 const EXTENSION_FILES: usize = 8;
 /// Largest scroll that is downloaded only to be examined, in bytes.
-const EXAMINED_BYTES_MAX: u64 = 1 << 20;
+pub(super) const EXAMINED_BYTES_MAX: u64 = 1 << 20;
 
 /// The number of intact files after which a search ends.
 struct Sample(usize);
@@ -62,10 +63,21 @@ impl<L: Local, R: Remote> Engine<L, R> {
         steps: &Steps,
         mut positions: Vec<usize>,
     ) -> Result<Vec<(usize, Damage)>, SyncError> {
-        // In this order, the first files are a random sample.
-        positions.sort_by_cached_key(|at| xxh3_64(steps[*at].1.as_bytes()));
-        let (mut files, mut histories) = (Sample(SAMPLE_FILES), Sample(SAMPLE_FILES));
         let mut found = Vec::new();
+        positions.retain(|at| {
+            let path = &steps[*at].1;
+            let now = (side, attempt(&self.state.trees.get(path)));
+            let known =
+                self.guard.known_damage.get(path).filter(|(side, seen, _)| (*side, *seen) == now);
+            found.extend(known.map(|(.., damage)| (*at, *damage)));
+            known.is_none()
+        });
+        // In this order, the held files are followed by a random sample.
+        positions.sort_by_cached_key(|at| {
+            let path = &steps[*at].1;
+            (!self.is_undecided(path), xxh3_64(path.as_bytes()))
+        });
+        let (mut files, mut histories) = (Sample(SAMPLE_FILES), Sample(SAMPLE_FILES));
         for chunk in positions.chunks(SAMPLE_FILES) {
             let paths: Vec<_> = chunk.iter().map(|at| steps[*at].1.as_str()).collect();
             let mut scrolls =
@@ -85,7 +97,11 @@ impl<L: Local, R: Remote> Engine<L, R> {
                     histories.count(damage.is_some());
                 }
                 files.count(damage.is_some());
-                found.extend(damage.map(|damage| (*at, damage)));
+                if let Some(damage) = damage {
+                    let seen = attempt(&self.state.trees.get(path));
+                    self.guard.known_damage.insert(path.to_owned(), (side, seen, damage));
+                    found.push((*at, damage));
+                }
             }
             if files.has_ended() {
                 break;

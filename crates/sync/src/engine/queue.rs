@@ -8,8 +8,8 @@ use std::task::{Context, Poll};
 
 use ranch_http_client::ClientError;
 
-use super::Attempt;
 use super::background::Work;
+use crate::holds::Attempt;
 use crate::local::Failure;
 use crate::remote::{Arrived, Transfer};
 

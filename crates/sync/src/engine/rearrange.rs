@@ -46,7 +46,7 @@ impl<L: Local, R: Remote> Engine<L, R> {
         if row.synced.is_some_and(|synced| !synced.expires) {
             self.count_deletion(Side::Local);
         }
-        (self.report)(Event::Deleted { side: Side::Local, path });
+        self.reporter.event(Event::Deleted { side: Side::Local, path });
     }
 
     /// Durably forgets the synced versions of files that are about to leave their paths. After a
@@ -77,7 +77,7 @@ impl<L: Local, R: Remote> Engine<L, R> {
             let mut names = names::conflict_names(path, &today, digest);
             let copy = names.find(|name| self.state.trees.get(name).is_empty()).unwrap_or_default();
             if self.rename_file(path, &copy, path) {
-                (self.report)(Event::Conflict { path, copy: &copy });
+                self.reporter.event(Event::Conflict { path, copy: &copy });
             }
         }
         Ok(())
@@ -95,7 +95,7 @@ impl<L: Local, R: Remote> Engine<L, R> {
                 && self.rename_file(from, to, to)
             {
                 self.move_synced(from, to, *revision);
-                (self.report)(Event::Moved { side: Side::Local, from, to });
+                self.reporter.event(Event::Moved { side: Side::Local, from, to });
             }
         }
         self.end_intents();
@@ -104,7 +104,7 @@ impl<L: Local, R: Remote> Engine<L, R> {
 
     pub(super) fn follow(&mut self, from: &str, to: &str) {
         if self.rename_file(from, to, to) {
-            (self.report)(Event::Moved { side: Side::Local, from, to });
+            self.reporter.event(Event::Moved { side: Side::Local, from, to });
         }
     }
 
@@ -147,7 +147,7 @@ impl<L: Local, R: Remote> Engine<L, R> {
                 }
                 self.state.trees.update(path, |row| (row.remote, row.synced) = (None, None));
                 self.count_deletion(Side::Remote);
-                (self.report)(Event::Deleted { side: Side::Remote, path });
+                self.reporter.event(Event::Deleted { side: Side::Remote, path });
             }
         }
         Ok(())
@@ -180,12 +180,12 @@ impl<L: Local, R: Remote> Engine<L, R> {
                 Ok(()) => {
                     self.state.trees.update(from, |row| row.remote = None);
                     self.move_synced(from, to, 0);
-                    (self.report)(Event::Moved { side: Side::Remote, from, to });
+                    self.reporter.event(Event::Moved { side: Side::Remote, from, to });
                 }
                 Err(Failure::Changed) => self.fail(to, Failure::Changed),
                 // The next plan has an action for each path, and those report what is refused.
                 Err(Failure::Problem(_)) => {
-                    self.refused_moves.insert(to.to_owned());
+                    self.holds.refused_moves.insert(to.to_owned());
                 }
             }
         }

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use super::Engine;
 use crate::contents::{Contents, HELD_BYTES, Reading};
 use crate::error::SyncError;
+use crate::holds::Until;
 use crate::local::{Failure, Local, Scan, Stat};
 use crate::names;
 use crate::remote::Remote;
@@ -18,26 +19,27 @@ const TIME_STEP_S: u64 = 2;
 impl<L: Local, R: Remote> Engine<L, R> {
     /// Scans the outdated part of the folder. Returns whether a run may have new work to do.
     pub fn scan(&mut self) -> Result<bool, SyncError> {
-        let ignore = self.local.read_ignore_file()?;
-        let mut has_changed = ignore != self.ignore;
-        has_changed |= self.consent.refresh(&self.local, &self.stale);
+        let mut has_changed = self.protection.refresh(&mut self.local, &self.stale)?;
         if has_changed {
-            self.failed.retain(|_, (_, problem)| !problem.lacks_consent());
-            (self.ignore, self.has_new_rules, self.stale) = (ignore, true, Selection::ALL);
+            self.holds.release(|_, until, it| until != Until::Scan && it.is_protection());
+            self.stale = Selection::ALL;
         }
         if self.stale.is_empty() {
             return Ok(false);
         }
-        let mut scan = self.local.scan(&self.stale, &self.ignore)?;
+        let mut scan = self.local.scan(&self.stale, &self.protection.ignore)?;
         let scanned = std::mem::take(&mut self.stale);
         if scanned.contains("") {
-            self.apply_secret_rules();
+            self.state.apply_secret_rules();
         }
-        has_changed |= self.consent.leave_out(&self.local, &self.ignore, &scanned, &mut scan);
+        has_changed |=
+            self.protection.leave_out(&self.local, &self.state.trees, &scanned, &mut scan);
+        // A program may have closed a file without changing it.
+        has_changed |= self.holds.iter().any(|(path, it)| it.is_in_use() && scanned.contains(path));
         let Scan { mut files, skipped } = scan;
         let skipped: BTreeMap<_, _> = skipped.into_iter().collect();
-        let known = self.skipped.clone();
-        self.skipped.retain(|path, _| !scanned.contains(path));
+        let known = self.skipped();
+        self.holds.release(|path, until, _| until == Until::Scan && scanned.contains(path));
         // A link or an unreadable folder on the way to a selected path may have been repaired.
         let passed = known.keys().filter(|path| !scanned.contains(path) && scanned.touches(path));
         for path in passed.filter(|path| !skipped.get(*path).is_some_and(Problem::is_protection)) {
@@ -53,7 +55,9 @@ impl<L: Local, R: Remote> Engine<L, R> {
                 has_changed |= row.local.take().is_some();
             }
         });
-        self.skipped.extend(skipped);
+        for (path, problem) in skipped {
+            self.holds.add(&path, Until::Scan, problem);
+        }
         for (path, stat) in files {
             let before = self.state.trees.get(&path).local;
             if before.is_some_and(|file| file.stamp == stat.stamp) {
@@ -64,22 +68,26 @@ impl<L: Local, R: Remote> Engine<L, R> {
                     let known = before.map(|file| (file.digest, file.is_executable));
                     has_changed |= known != Some((contents.digest, stat.is_executable));
                 }
-                Err(failure) => self.skip(path, failure),
+                Err(failure) => self.skip(&path, failure),
             }
         }
-        Ok(has_changed || self.skipped != known || !self.stale.is_empty())
+        Ok(has_changed || self.skipped() != known || !self.stale.is_empty())
     }
 
-    fn skip(&mut self, path: String, failure: Failure) {
-        self.state.trees.update(&path, |row| row.local = None);
+    fn skipped(&self) -> BTreeMap<String, Problem> {
+        self.holds.all_skipped().map(|(path, it)| (path.to_owned(), it.clone())).collect()
+    }
+
+    fn skip(&mut self, path: &str, failure: Failure) {
+        self.state.trees.update(path, |row| row.local = None);
         let problem = match failure {
             Failure::Problem(problem) => problem,
             Failure::Changed => {
-                self.stale.add(&path);
+                self.stale.add(path);
                 Problem::KeepsChanging
             }
         };
-        self.skipped.insert(path, problem);
+        self.holds.add(path, Until::Scan, problem);
     }
 
     /// Reads a file, searches it for secrets, and records it in the local tree.
@@ -91,10 +99,11 @@ impl<L: Local, R: Remote> Engine<L, R> {
         let (stat, pieces) = self.local.read(path, self.identity.bytes_max())?;
         let mut reading = Reading::new(held_bytes);
         let mut pieces = pieces.map(|piece| piece.inspect(|piece| reading.add(piece)));
-        let finding = self.options.secrets.in_pieces(Some(path), &mut pieces)?;
+        let secrets = self.protection.ignore.secrets_for(path, &self.options.secrets);
+        let finding = secrets.in_pieces(Some(path), &mut pieces)?;
         pieces.try_for_each(|piece| piece.map(drop))?;
         let contents = reading.finish();
-        self.record_secret(path, finding);
+        self.protection.record_secret(path, finding);
         self.record_file(path, stat, contents.digest);
         Ok((stat, contents))
     }
@@ -115,7 +124,7 @@ impl<L: Local, R: Remote> Engine<L, R> {
 
     pub(super) fn record_file(&mut self, path: &str, stat: Stat, digest: Digest) {
         // The state does not say which files have secrets. Without a stamp, each run reads them.
-        let stamp = if self.secrets.contains_key(path) { 0 } else { stat.stamp };
+        let stamp = if self.protection.secrets.contains_key(path) { 0 } else { stat.stamp };
         let Stat { size, modified_ms, is_executable, .. } = stat;
         // The time may come from a computer whose clock is ahead.
         let now_s = u32::try_from(self.local.now().as_secs()).unwrap_or(u32::MAX);

@@ -11,10 +11,11 @@ use crate::contents::{Contents, HELD_BYTES, WHOLE_BYTES_MAX};
 use crate::damage::is_readable;
 use crate::earlier::fingerprint;
 use crate::error::SyncError;
+use crate::in_use;
 use crate::local::{Failure, FileWrite, Local, Stat};
 use crate::merge;
 use crate::names;
-use crate::plan::Step;
+use crate::plan::{Action, Step};
 use crate::remote::{Attributes, Remote, Scroll, ScrollWrite};
 use crate::report::{Event, Problem, Side};
 use crate::state::Intent;
@@ -58,7 +59,7 @@ impl<L: Local, R: Remote> Engine<L, R> {
     pub(super) async fn upload(&mut self, paths: &[&str]) -> Result<(), SyncError> {
         if self.options.dry_run {
             for path in paths {
-                (self.report)(Event::Uploaded { path });
+                self.reporter.event(Event::Uploaded { path });
             }
             return Ok(());
         }
@@ -68,9 +69,16 @@ impl<L: Local, R: Remote> Engine<L, R> {
         while let Some(batch) = take_batches(&mut left, self.remote.window(), |(_, size)| *size) {
             let (mut writes, mut intents) = (Vec::new(), Vec::new());
             for &(path, _) in batch {
+                let planned = self.state.trees.get(path).local.unwrap_or_default().digest;
                 let (stat, contents) = match self.read_file(path, WHOLE_BYTES_MAX) {
                     // The file has got a secret or has grown since the scan. The next plan decides.
-                    Ok(_) if self.secrets.contains_key(path) || self.needs_parts(path) => continue,
+                    Ok(_)
+                        if self.protection.secrets.contains_key(path) || self.needs_parts(path) =>
+                    {
+                        continue;
+                    }
+                    // A program has opened the database since the plan.
+                    Ok((_, it)) if it.digest != planned && in_use::is_sqlite(&it.held) => continue,
                     Ok(read) => read,
                     Err(failure) => {
                         self.fail(path, failure);
@@ -87,7 +95,11 @@ impl<L: Local, R: Remote> Engine<L, R> {
             for (intent, result) in intents.into_iter().zip(results) {
                 self.record_upload(intent, result);
             }
-            self.advance(batch.len(), batch.iter().map(|(_, size)| size).sum());
+            self.reporter.advance(
+                &self.queue,
+                batch.len(),
+                batch.iter().map(|(_, size)| size).sum(),
+            );
         }
         Ok(())
     }
@@ -133,7 +145,7 @@ impl<L: Local, R: Remote> Engine<L, R> {
                     self.count_creation(Side::Remote);
                 }
                 self.record_scroll(&path, Synced { revision, ..synced.unwrap_or_default() });
-                (self.report)(Event::Uploaded { path: &path });
+                self.reporter.event(Event::Uploaded { path: &path });
             }
             Err(failure) => self.fail(&path, failure),
         }
@@ -163,9 +175,11 @@ impl<L: Local, R: Remote> Engine<L, R> {
                 let row = self.state.trees.get(path);
                 let size = row.remote.map_or(0, |scroll| scroll.size);
                 if row.local.is_none() {
-                    return size <= LOCK_BYTES_MAX;
+                    return size <= LOCK_BYTES_MAX
+                        || (size <= WHOLE_BYTES_MAX && self.protection.refuses_download(path));
                 }
-                size <= WHOLE_BYTES_MAX && (row.has_local_change() || self.consent.concerns(path))
+                size <= WHOLE_BYTES_MAX
+                    && (row.has_local_change() || self.protection.consent.concerns(path))
             };
             let plain: Vec<_>;
             (to_read, plain) = paths.iter().copied().partition(must_read);
@@ -180,7 +194,11 @@ impl<L: Local, R: Remote> Engine<L, R> {
             let scrolls = self.remote.read(batch).await?;
             let arrivals = scrolls.into_iter().map(|scroll| scroll.map(Arrival::from));
             self.receive(batch.iter().map(|(path, _)| *path).zip(arrivals))?;
-            self.advance(batch.len(), batch.iter().map(|(_, scroll)| scroll.size).sum());
+            self.reporter.advance(
+                &self.queue,
+                batch.len(),
+                batch.iter().map(|(_, scroll)| scroll.size).sum(),
+            );
         }
         Ok(())
     }
@@ -194,7 +212,7 @@ impl<L: Local, R: Remote> Engine<L, R> {
             {
                 self.fail(path, Failure::Problem(Problem::ExpiresSoon));
             } else {
-                (self.report)(Event::Downloaded { path });
+                self.reporter.event(Event::Downloaded { path });
             }
         }
         Ok(())
@@ -206,7 +224,13 @@ impl<L: Local, R: Remote> Engine<L, R> {
         scrolls: impl IntoIterator<Item = (&'a str, Result<Arrival, Failure>)>,
     ) -> Result<(), SyncError> {
         let (mut writes, mut intents, mut conflicts) = (Vec::new(), Vec::new(), Vec::new());
+        let scrolls: Vec<_> = scrolls.into_iter().collect();
+        // A program may have opened a file during the download. The next plan holds it.
+        let download = Action::Download;
+        let steps = scrolls.iter().map(|(path, _)| (&download, *path));
+        let opened = in_use::find(&self.local, &self.state.trees, steps);
         for (path, scroll) in scrolls {
+            let scroll = if opened.contains_key(path) { Err(Failure::Changed) } else { scroll };
             let mtime_ms = scroll.as_ref().ok().and_then(|scroll| scroll.attributes.mtime_ms);
             match scroll.and_then(|scroll| self.compare(path, &scroll)) {
                 Ok((Verdict::Keep, synced)) => self.record_scroll(path, synced),
@@ -233,6 +257,7 @@ impl<L: Local, R: Remote> Engine<L, R> {
         if row.local.is_none() && is_lock(path, &contents.held, scroll.ttl_s) {
             return Err(Failure::Problem(Problem::ExpiresSoon));
         }
+        self.protection.check_arrival(path, &row, contents.digest).map_err(Failure::Problem)?;
         let synced = Synced {
             digest: contents.digest,
             size: contents.size,
@@ -257,10 +282,14 @@ impl<L: Local, R: Remote> Engine<L, R> {
         };
         match &verdict {
             Verdict::Keep | Verdict::Forget => Ok(()),
-            Verdict::Write(written) => self.check_change(path, Some(&written.held)),
-            Verdict::Conflict => self
-                .check_change(path, None)
-                .and_then(|()| self.check_change(path, Some(&contents.held))),
+            Verdict::Write(written) => {
+                self.protection.check_change(&self.state.trees, path, Some(&written.held))
+            }
+            Verdict::Conflict => {
+                self.protection.check_change(&self.state.trees, path, None).and_then(|()| {
+                    self.protection.check_change(&self.state.trees, path, Some(&contents.held))
+                })
+            }
         }
         .map_err(Failure::Problem)?;
         Ok((verdict, synced))
@@ -309,11 +338,12 @@ impl<L: Local, R: Remote> Engine<L, R> {
         let mut attributes = Attributes { mtime_ms, executable: None };
         // The planner decides about the bit of a file that exists.
         if replaces.is_none() {
-            let may_run = || self.consent.check_bit(&self.ignore, path, true).is_ok();
+            let may_run =
+                || self.protection.consent.check_bit(&self.protection.ignore, path, true).is_ok();
             attributes.executable = Some(synced.is_executable && may_run());
             synced.were_executable = attributes.executable;
         }
-        let is_private = self.consent.is_private(path)
+        let is_private = self.protection.consent.is_private(path)
             || self.options.secrets.in_file(path, &contents.held).is_some();
         let (synced, written) = (Some(synced), Some(contents.digest));
         let write = FileWrite { path, contents, attributes, replaces, is_private };
@@ -327,7 +357,7 @@ impl<L: Local, R: Remote> Engine<L, R> {
     ) -> Result<(), SyncError> {
         if self.options.dry_run || writes.is_empty() {
             for intent in intents {
-                (self.report)(event_of(intent));
+                self.reporter.event(event_of(intent));
             }
             return Ok(());
         }
@@ -341,13 +371,15 @@ impl<L: Local, R: Remote> Engine<L, R> {
                     if self.state.trees.get(path).local.is_none() {
                         self.count_creation(Side::Local);
                     }
-                    if write.is_private || self.secrets.contains_key(path) {
-                        let finding = self.options.secrets.in_file(path, &write.contents.held);
-                        self.record_secret(path, finding);
+                    if write.is_private || self.protection.secrets.contains_key(path) {
+                        let secrets =
+                            self.protection.ignore.secrets_for(path, &self.options.secrets);
+                        let finding = secrets.in_file(path, &write.contents.held);
+                        self.protection.record_secret(path, finding);
                     }
                     self.record_file(path, stat, intent.written.unwrap_or_default());
                     self.record_scroll(path, intent.synced.unwrap_or_default());
-                    (self.report)(event_of(intent));
+                    self.reporter.event(event_of(intent));
                 }
                 Err(failure) => self.fail(path, failure),
             }
@@ -365,7 +397,7 @@ impl<L: Local, R: Remote> Engine<L, R> {
                 row.local = row.local.map(|file| LocalFile { is_executable, stamp: 0, ..file });
             });
         }
-        (self.report)(Event::Downloaded { path });
+        self.reporter.event(Event::Downloaded { path });
     }
 
     /// Records that the file descends from this version of the scroll.

@@ -11,7 +11,7 @@ use crate::report::Problem;
 use crate::trees::Row;
 
 pub fn make_room<'a>(input: Input<'a>, plan: &mut Plan<'a>) {
-    let Input { trees, skipped, origins, naming, .. } = input;
+    let Input { trees, holds, origins, naming, .. } = input;
     let downloads = plan.actions.iter().filter(|(_, action)| **action == Action::Download);
     // A scroll that was just moved is only compared, because its file may have been deleted since.
     let is_new = |row: Row| row.local.is_none() && row.synced.is_none_or(|it| it.revision > 0);
@@ -22,7 +22,7 @@ pub fn make_room<'a>(input: Input<'a>, plan: &mut Plan<'a>) {
     let leaving: BTreeSet<String> = plan.leaving().into_iter().map(str::to_owned).collect();
     let mut spellings = Spellings::default();
     if naming.ignores_case {
-        for path in skipped.keys() {
+        for (path, _) in holds.all_skipped() {
             spellings.claim(path);
         }
         // Any other move may turn out to be impossible, so its source keeps its spelling.
@@ -45,6 +45,13 @@ pub fn make_room<'a>(input: Input<'a>, plan: &mut Plan<'a>) {
         if let Some(problem) = problem.or(is_folder.then_some(Problem::FolderOfSameName)) {
             plan.actions.remove(path);
             plan.blocked.insert(path, problem);
+            continue;
+        }
+        if let Some(file) =
+            names::folders_of(path).find(|it| input.protection.gitignored(it).is_some())
+        {
+            plan.actions.remove(path);
+            plan.blocked.insert(path, Problem::BehindSkipped { skipped: file.to_owned() });
             continue;
         }
         let is_in_the_way = |folder: &&str| trees.get(folder).local.is_some() && stays(folder);

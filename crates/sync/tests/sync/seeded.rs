@@ -43,9 +43,11 @@ fn run_seeds<F: Syncable>(default: Range<u64>) {
         "Moved { side: Remote",
         "ManyOverwrites",
         "cut off",
+        "InUse",
+        "Undecided",
         "executable: Some(true)",
     ];
-    let (mut counts, mut failed) = ([0; 8], Vec::new());
+    let (mut counts, mut failed) = ([0; 10], Vec::new());
     for seed in seeds.clone() {
         let naming = Naming { ignores_case: seed % 2 == 1, is_windows: seed % 4 == 3 };
         let world = World::<F>::new(seed, naming);
@@ -81,6 +83,12 @@ fn run<F: Syncable>(world: &Rc<World<F>>) {
     });
     for _ in 0..TURNS {
         let who = usize::from(world.happens(500));
+        if world.happens(150) {
+            let folder = &world.machines[who].folder;
+            let path = world.random.borrow_mut().choice(folder.files().into_keys());
+            world.note(format!("{who}: keep {path:?} open"));
+            folder.keep_open(path.as_deref());
+        }
         if world.happens(600) {
             world.edit();
         } else {
@@ -99,6 +107,9 @@ fn run<F: Syncable>(world: &Rc<World<F>>) {
 
 fn settle<F: Syncable>(world: &Rc<World<F>>) {
     world.chances.set(Chances::default());
+    for machine in &world.machines {
+        machine.folder.keep_open(None);
+    }
     for who in [0, 1].repeat(FINAL_SYNCS) {
         // A folder in memory does not report that a download has changed the case of a subfolder.
         world.stop(1);
@@ -129,6 +140,8 @@ fn undo_accident<F: Syncable>(world: &Rc<World<F>>) {
     let stops =
         || matches!(world.sync_deciding(0, Deletions::Guard), Err(SyncError::ManyOverwrites(_)));
     assert!((0..ATTEMPTS).any(|_| stops()), "the guard does not stop the sync");
+    let holds = || world.sync_promptly(0, 2).is_ok_and(|it| !it.questions.is_empty());
+    assert!((0..ATTEMPTS).any(|_| holds()), "a watch does not hold the damage");
     assert_eq!(both_sides(), before, "the damage has spread");
     let has_undone = || world.sync_deciding(0, Deletions::Undo).is_ok();
     assert!((0..ATTEMPTS).any(|_| has_undone()), "the sync does not end");

@@ -16,9 +16,9 @@ use ranch_proto::Coordinate;
 use ranch_sync::names::{normalized, prefixes_of};
 
 use super::Totals;
+use super::filter::Filter;
 use super::find::FoundFiles;
 use super::source::{Input, Source, SourceFormat};
-use crate::connection::secrets;
 use crate::error::CliError;
 use crate::transfer::export_record::Record;
 use crate::transfer::parallel;
@@ -93,7 +93,8 @@ pub fn find(
     let record = Record::read(folder, phext, scope);
     let mut coverage = Coverage::new(record.scope.clone());
     let room = AtomicUsize::new(KEPT_BYTES_MAX);
-    let checked = parallel::map(entries, |entry| check(entry, &record, secrets, &room));
+    let filter = secrets.map(|secrets| Filter::new(folder, entries, secrets));
+    let checked = parallel::map(entries, |entry| check(entry, &record, filter.as_ref(), &room));
     for (entry, checked) in entries.iter().zip(checked) {
         let shown = entry.path.display();
         if checked.is_err() {
@@ -136,7 +137,7 @@ enum Skip {
 fn check(
     entry: &FolderEntry,
     record: &Record,
-    secrets: Option<&Secrets>,
+    filter: Option<&Filter<'_>>,
     room: &AtomicUsize,
 ) -> Result<(FolderFile, Totals), Skip> {
     let other = |reason: &str| Err(Skip::Other(reason.to_owned()));
@@ -154,10 +155,10 @@ fn check(
     }
     let problem = |error: io::Error| Skip::Problem(error.to_string());
     let (source, attributes) = read(&entry.path).map_err(problem)?;
-    if let Some(known) = secrets
-        && let Some(finding) = secrets::find(known, Some(name), &source).map_err(problem)?
+    if let Some(filter) = filter
+        && let Some(reason) = filter.objection(&entry.path, name, &source).map_err(problem)?
     {
-        return other(&format!("it contains {finding}"));
+        return other(&reason);
     }
     let at = record.scope.coordinate(name).map_err(Skip::Problem)?;
     let is_kept = |bytes: &&Bytes| {

@@ -288,6 +288,8 @@ impl Source {
             SourceFormat::Folder(_) => Some(at.name()),
             SourceFormat::Phext | SourceFormat::Lines => None,
         };
+        // A folder's filter has applied the heuristics, with their exceptions.
+        let known = if self.is_folder() { &known.without_guesses() } else { known };
         let found = secrets::find(known, file.as_deref(), &scroll.payload.source);
         let Some(finding) = found.map_err(|error| self.read_error(error))? else {
             return Ok(scroll);

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use ranch_platform::plural::{counted, counted_as};
-use ranch_sync::{Event, Options, Outcome, Problem, Side, Status, names};
+use ranch_sync::{Event, Options, Outcome, Problem, Side, Status, SyncError, names};
 use serde_json::{Value, json};
 
 use super::SyncCommandError;
@@ -17,6 +17,7 @@ const PROBLEMS_NAMED: usize = 20;
 const EXPOSED: &str = "others may have read what is already in the ranch, so replace these \
                        secrets. `ranch delete PATH` and `ranch history PATH --erase` remove a \
                        scroll, and your file stays";
+const HOW_TO_ANSWER: &str = "Run a second sync with that option; this one keeps running";
 
 #[derive(Default)]
 pub struct Printer {
@@ -29,6 +30,8 @@ pub struct Printer {
     problems: BTreeMap<String, Problem>,
     /// The error for whose end a watch waits.
     waiting_for: Option<String>,
+    /// The questions of the last run.
+    questions: Vec<String>,
     has_begun: bool,
 }
 
@@ -54,7 +57,13 @@ impl Printer {
         let (repeated, new): (Vec<_>, Vec<_>) =
             new.into_iter().partition(|(_, problem)| is_named_before && problem.lacks_consent());
         for (path, problem) in &new {
-            let count = counts.entry(problem.to_string()).or_default();
+            let group = match problem {
+                Problem::Gitignored { .. } => {
+                    "a .gitignore lists them; --status names all".to_owned()
+                }
+                _ => problem.to_string(),
+            };
+            let count = counts.entry(group).or_default();
             *count += usize::from(!matches!(problem, Problem::Secret(_)));
             if *count <= PROBLEMS_NAMED {
                 output::notice(&problem_line(path, problem));
@@ -64,16 +73,28 @@ impl Printer {
             let more = format!("and {} more: {problem}", count - PROBLEMS_NAMED);
             output::notice(&output::escaped(&more));
         }
-        if !repeated.is_empty() {
-            let count = repeated.len();
-            output::notice(&format!(
-                "private files and programs that are still left out: {count}; --dry-run names them"
-            ));
+        let ignored =
+            repeated.iter().filter(|(_, it)| matches!(it, Problem::Gitignored { .. })).count();
+        let private = repeated.len() - ignored;
+        for (what, count) in
+            [("private files and programs", private), ("paths in .gitignore", ignored)]
+        {
+            if count > 0 {
+                output::notice(&format!(
+                    "{what} that are still left out: {count}; --dry-run names them"
+                ));
+            }
         }
         if new.iter().any(|(_, problem)| matches!(problem, Problem::Exposed(_))) {
             output::notice(EXPOSED);
         }
         self.problems.clone_from(&outcome.problems);
+        let questions: Vec<_> = outcome.questions.iter().map(ToString::to_string).collect();
+        for question in questions.iter().filter(|it| !self.questions.contains(it)) {
+            let text = format!("held: {}. {HOW_TO_ANSWER}", output::escaped(question));
+            announce(&json!({"event": "question", "message": question}), &text);
+        }
+        self.questions = questions;
     }
 
     pub fn finish(&mut self, outcome: &Outcome, options: &Options) -> Result<(), CliError> {
@@ -101,6 +122,19 @@ impl Printer {
         })
     }
 
+    /// Says once why a watch cannot sync.
+    pub fn wait(&mut self, error: &SyncError) {
+        let message = error.to_string();
+        if self.waiting_for.as_ref() != Some(&message) {
+            let event = json!({"event": "waiting", "message": message});
+            announce(&event, &format!("waiting: {message}"));
+            if error.holds_folder() {
+                output::advice(HOW_TO_ANSWER);
+            }
+        }
+        self.waiting_for = Some(message);
+    }
+
     pub fn status(&mut self, status: &Status<'_>, options: &Options) {
         if !matches!(status, Status::Transferring(_)) {
             self.meter.end();
@@ -118,14 +152,7 @@ impl Printer {
                 }
                 (self.changes, self.conflicts) = (0, 0);
             }
-            Status::Waiting(error) => {
-                let error = error.to_string();
-                if self.waiting_for.as_ref() != Some(&error) {
-                    let event = json!({"event": "waiting", "message": error});
-                    announce(&event, &format!("waiting: {error}"));
-                }
-                self.waiting_for = Some(error);
-            }
+            Status::Waiting(error) => self.wait(error),
             Status::Polling(reason) => announce(
                 &json!({"event": "polling", "message": reason}),
                 &format!("cannot watch the folder ({reason}), so it is scanned every second"),

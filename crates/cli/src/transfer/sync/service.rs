@@ -16,12 +16,12 @@ use std::{env, fs, io};
 
 use ranch_platform::atomic_file;
 use ranch_proto::{backup, hex};
-use ranch_sync::{Disk, SyncError};
 use serde_json::json;
 use tokio::process::Command;
 use tokio::time::{sleep, timeout};
 
-use super::{is_incomplete, is_synced_folder};
+use super::is_incomplete;
+use super::turns::Signal;
 use crate::connection::contexts;
 use crate::error::{CliError, CommandError};
 use crate::output;
@@ -156,6 +156,10 @@ pub async fn uninstall(folder: &Path) -> Result<(), CliError> {
     job.report("uninstalled", &format!("removed the {} {}; the folder stays", plan.kind, job.name))
 }
 
+pub fn is_installed(folder: &Path) -> bool {
+    Job::new(folder).is_ok_and(|job| job.plan().is_ok_and(|it| !it.installed_files().is_empty()))
+}
+
 impl Job {
     fn new(folder: &Path) -> Result<Self, CliError> {
         let program = env::current_exe().map_err(CliError::file("find", Path::new("ranch")))?;
@@ -231,9 +235,7 @@ impl Plan {
         }
         self.remove_files()?;
         let unlocked = async {
-            while is_synced_folder(folder)
-                && matches!(Disk::open(folder), Err(SyncError::Busy { .. }))
-            {
+            while [Signal::Watching, Signal::Syncing].iter().any(|it| it.is_raised(folder)) {
                 sleep(UNLOCK_PAUSE).await;
             }
         };

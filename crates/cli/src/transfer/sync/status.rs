@@ -3,31 +3,36 @@
 //! The answer comes from a dry run, which takes no lock. So it works while another sync runs.
 
 use std::cell::RefCell;
+use std::path::Path;
 use std::rc::Rc;
 
 use ranch_platform::plural::{counted, counted_as};
-use ranch_sync::{Disk, Engine, Event, HttpRemote, Options, Outcome, State, names};
+use ranch_sync::{Event, Outcome, names};
 use serde_json::{Value, json};
 
 use super::printer::{self, change_line, problem_json, problem_line};
+use super::session::Session;
+use super::turns::Signal;
+use super::{SyncArgs, service};
 use crate::error::CliError;
 use crate::output;
 
-pub async fn run(
-    disk: Disk,
-    remote: HttpRemote,
-    state: State,
-    options: Options,
-) -> Result<(), CliError> {
+pub async fn run(args: &SyncArgs) -> Result<(), CliError> {
+    let (background, background_line) = background(&args.folder);
+    // The line matters most when the ranch is out of reach.
+    let failed = |error: CliError| {
+        output::notice(background_line);
+        error
+    };
     let changes = Rc::new(RefCell::new(Vec::new()));
     let collected = Rc::clone(&changes);
     let collect =
         move |event: Event<'_>| collected.borrow_mut().push((json!(event), change_line(event)));
-    let mut engine = Engine::new(disk, remote, state, options, collect)?;
+    let mut engine = Session::open(args, false, Box::new(collect)).await.map_err(failed)?.engine;
     let (outcome, stop) = match ranch_sync::sync_once(&mut engine).await {
         Ok(outcome) => (Some(outcome), None),
         Err(error) if error.needs_decision() => (None, Some(error)),
-        Err(error) => return Err(error.into()),
+        Err(error) => return Err(failed(error.into())),
     };
     let (waiting, mut lines): (Vec<Value>, Vec<String>) = changes.take().into_iter().unzip();
     let problems: Vec<_> = outcome.iter().flat_map(|outcome| &outcome.problems).collect();
@@ -36,6 +41,7 @@ pub async fn run(
     let obstacles = obstacles(outcome.as_ref(), waiting.len());
     let status = json!({
         "in_step": obstacles.is_empty(),
+        "background": background,
         "phext": location.phext,
         "prefix": location.prefix,
         "files": outcome.as_ref().map(|outcome| outcome.files),
@@ -53,6 +59,7 @@ pub async fn run(
     lines.insert(0, verdict);
     lines.extend(problems.iter().map(|(path, problem)| problem_line(path, problem)));
     lines.extend(copies.iter().map(|copy| format!("conflict copy: {}", output::escaped(copy))));
+    lines.push(background_line.to_owned());
     output::report(&status, &lines.join("\n"))?;
     match stop {
         Some(error) => Err(error.into()),
@@ -60,9 +67,23 @@ pub async fn run(
     }
 }
 
+/// Whether a service or another watch keeps the folder in sync, in JSON and in words.
+fn background(folder: &Path) -> (&'static str, &'static str) {
+    match () {
+        () if Signal::Watching.is_raised(folder) => ("running", "background sync: running"),
+        () if Signal::Syncing.is_raised(folder) => {
+            ("busy", "background sync: a single sync or an older release is running")
+        }
+        () if service::is_installed(folder) => {
+            ("stopped", "background sync: installed, but not running; --install restarts it")
+        }
+        () => ("none", "background sync: not running; --install starts a service"),
+    }
+}
+
 /// Why the folder is not in step. A sync without an outcome has stopped.
 fn obstacles(outcome: Option<&Outcome>, changes: usize) -> Vec<String> {
-    let failed = outcome.map_or(0, Outcome::errors);
+    let failed = outcome.map_or(0, Outcome::held);
     let obstacles = [
         outcome.is_none().then(|| "the sync needs your decision".to_owned()),
         (changes > 0).then(|| counted_as(changes, "change waits", "changes wait")),

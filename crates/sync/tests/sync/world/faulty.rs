@@ -258,6 +258,14 @@ impl<F: Syncable> Local for FaultyLocal<F> {
         if self.link.step() { self.inner.read(path, bytes_max) } else { Err(Failure::Changed) }
     }
 
+    fn read_start(&self, path: &str, bytes: usize) -> Vec<u8> {
+        self.inner.read_start(path, bytes)
+    }
+
+    fn being_written<'a>(&self, paths: &[&'a str]) -> HashSet<&'a str> {
+        self.inner.being_written(paths)
+    }
+
     fn open_source(&mut self, path: &str) -> Result<Source, Failure> {
         self.on_file(|local| local.open_source(path))
     }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::path::Path;
 
+use parking_lot::Mutex;
 use ranch_sync::names::{self, STATE_FOLDER};
 use ranch_sync::remote::Attributes;
 use ranch_sync::walk::walk;
@@ -15,6 +16,8 @@ pub trait Folder {
     fn files(&self) -> Files;
     /// Saves a file in place, or by renaming a new one. Returns false if the path is impossible.
     fn save(&self, path: &str, contents: &[u8], in_place: bool) -> bool;
+    /// Opens a file for writing, and closes the previous one.
+    fn keep_open(&self, path: Option<&str>);
     fn delete(&self, path: &str);
     /// Renames a file. Returns false if the target exists or is impossible.
     fn move_file(&self, from: &str, to: &str) -> bool;
@@ -22,12 +25,15 @@ pub trait Folder {
     fn set_attributes(&self, path: &str, attributes: Attributes);
 }
 
-pub struct DiskFolder(TempDir);
+pub struct DiskFolder(TempDir, Mutex<Option<File>>);
 
 impl DiskFolder {
     pub fn new() -> Self {
         // In memory where possible, because these tests do not cut the power.
-        Self(tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir()).unwrap())
+        Self(
+            tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir()).unwrap(),
+            Mutex::default(),
+        )
     }
 
     pub fn path(&self) -> &Path {
@@ -67,6 +73,11 @@ impl Folder for DiskFolder {
             fs::write(&temporary, contents).and_then(|()| fs::rename(&temporary, path)).unwrap();
         }
         has_room
+    }
+
+    fn keep_open(&self, path: Option<&str>) {
+        let open = |path: &str| File::options().append(true).open(self.path().join(path)).unwrap();
+        *self.1.lock() = path.map(open);
     }
 
     fn delete(&self, path: &str) {

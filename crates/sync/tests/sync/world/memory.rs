@@ -25,6 +25,8 @@ pub struct MemoryFolder(Rc<RefCell<Contents>>);
 struct Contents {
     naming: Naming,
     files: BTreeMap<String, File>,
+    /// The id of the file that a program has open for writing.
+    open: Option<u64>,
     operations: u64,
     reads: usize,
     waited: Duration,
@@ -57,6 +59,7 @@ impl File {
             id: self.id,
             modified_ms: self.modified_ms,
             is_executable: Some(self.is_executable),
+            is_owner_only: false,
         }
     }
 }
@@ -99,6 +102,10 @@ impl Contents {
         let is_executable = self.files.remove(path).is_some_and(|old| old.is_executable);
         let file = File { contents, id, time, modified_ms: id.cast_signed(), is_executable };
         self.files.entry(path.to_owned()).or_insert(file)
+    }
+
+    fn is_open(&self, path: &str) -> bool {
+        self.files.get(path).is_some_and(|file| Some(file.id) == self.open)
     }
 
     fn digest(&self, path: &str) -> Option<Digest> {
@@ -155,6 +162,11 @@ impl Folder for MemoryFolder {
             this.put(path, Bytes::copy_from_slice(contents), id.filter(|_| in_place));
         }
         is_possible
+    }
+
+    fn keep_open(&self, path: Option<&str>) {
+        let mut this = self.0.borrow_mut();
+        this.open = path.map(|path| this.files[path].id);
     }
 
     fn delete(&self, path: &str) {
@@ -223,6 +235,15 @@ impl Local for MemoryFolder {
         Ok((stat, Box::new(std::iter::once(Ok(file.contents.clone())))))
     }
 
+    fn read_start(&self, path: &str, bytes: usize) -> Vec<u8> {
+        let this = self.0.borrow();
+        this.files.get(path).iter().flat_map(|it| it.contents.iter().take(bytes)).copied().collect()
+    }
+
+    fn being_written<'a>(&self, paths: &[&'a str]) -> HashSet<&'a str> {
+        paths.iter().copied().filter(|path| self.0.borrow().is_open(path)).collect()
+    }
+
     fn open_source(&mut self, path: &str) -> Result<Source, Failure> {
         Ok(self.0.borrow().files.get(path).ok_or(Failure::Changed)?.contents.clone().into())
     }
@@ -247,6 +268,7 @@ impl Local for MemoryFolder {
             if this.digest(path) != *replaces || (replaces.is_none() && !this.is_free(path)) {
                 return Err(Failure::Changed);
             }
+            assert!(!this.is_open(path), "{path} is replaced while it is open");
             assert!(contents.download.is_none_or(|name| this.downloads.remove(&name).is_some()));
             let file = this.put(path, contents.whole().unwrap().clone(), None);
             file.set(*attributes);
@@ -264,6 +286,7 @@ impl Local for MemoryFolder {
     fn remove(&mut self, path: &str, digest: Digest) -> Result<(), Failure> {
         let mut this = self.0.borrow_mut();
         let is_expected = this.digest(path) == Some(digest);
+        assert!(!is_expected || !this.is_open(path), "{path} is removed while it is open");
         is_expected.then(|| drop(this.files.remove(path))).ok_or(Failure::Changed)
     }
 

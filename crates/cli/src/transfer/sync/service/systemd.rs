@@ -51,7 +51,7 @@ ExecStartPre=test -d {marker}
 ExecStart={program} sync --watch {folder}
 Restart=on-failure
 RestartSec={restart_s}
-# A person must decide how to continue, as after a mass deletion.
+# A restart cannot help, as when a newer release has synced the folder.
 RestartPreventExitStatus={NO_RESTART}
 NoNewPrivileges=yes
 LimitCORE=0
