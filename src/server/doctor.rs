@@ -61,6 +61,11 @@ pub async fn run(args: DoctorArgs) -> Result<(), CliError> {
 }
 
 async fn examine(args: &DoctorArgs) -> Vec<Finding> {
+    if args.name.is_none()
+        && let Some(findings) = ranch::ask_as_client(&args.admin).await
+    {
+        return findings;
+    }
     let mut local = match LocalConfig::find(&args.admin.local) {
         Ok(local) => local,
         Err(error) => return vec![nodes::bad_configuration(&error)],

@@ -29,7 +29,7 @@ pub use admin::status::StatusArgs;
 pub use admin::verify_state::VerifyStateArgs;
 pub use admin::{ineffective, recover, restart, temporary_tenants};
 pub use client_command::ClientCommand;
-pub use connection::{key_file, local, options};
+pub use connection::{client_check, key_file, local, options};
 pub use operator_command::OperatorCommand;
 pub use process::{build, platform, runtime, shutdown};
 pub use scrolls::lock::is_guard as is_lock_guard;

@@ -1,5 +1,6 @@
 //! Commands that read, change and watch a tenant's scrolls.
 
+mod address;
 pub mod diff;
 pub mod edit;
 pub mod history;

@@ -4,8 +4,8 @@ use ranch_api::admin::{self, Node, Severity};
 use ranch_cli::error::CliError;
 use ranch_cli::local::{ADMIN_KEY_FILE, LocalConfig};
 use ranch_cli::options::AdminArgs;
-use ranch_cli::{ineffective, key_file};
-use ranch_http_client::{Call, ClientError};
+use ranch_cli::{client_check, ineffective, key_file};
+use ranch_http_client::{Call, ClientError, Http};
 use serde::Deserialize;
 
 use super::finding::Finding;
@@ -48,6 +48,27 @@ pub async fn ask(args: &AdminArgs, local: &LocalConfig) -> Vec<Finding> {
     findings
 }
 
+/// All findings for a machine that has no server, and is logged in to a ranch.
+pub async fn ask_as_client(args: &AdminArgs) -> Option<Vec<Finding>> {
+    let checked = if let Some(http) = client_check::tenant_client(args) {
+        let tenant = client_check::served_tenant(&http.without_retries()).await;
+        let says = |tenant| format!("{} is serving the tenant {tenant}", http.base());
+        tenant.map(|tenant| vec![Finding::ok(CHECK, says(tenant))])
+    } else if client_check::is_client_machine(args) && args.key.admin_key.is_none() {
+        read_report(&args.http().ok()?.0).await.map(|report| judge(&report))
+    } else {
+        return None;
+    };
+    let remedy = "check the network and the address, or log in again";
+    let mut findings =
+        checked.unwrap_or_else(|error| vec![Finding::problem(CHECK, error.to_string(), remedy)]);
+    findings.insert(
+        0,
+        Finding::ok("config", "this machine is a client; --config checks it as a server"),
+    );
+    Some(findings)
+}
+
 fn judge(report: &RanchReport) -> Vec<Finding> {
     if report.checks.is_empty() && report.problems.is_empty() && report.notes.is_empty() {
         return vec![Finding::ok(CHECK, "it reports no problems")];
@@ -88,8 +109,12 @@ async fn report(args: &AdminArgs, local: &LocalConfig) -> Result<Option<RanchRep
         let Some(key) = args.key.admin_key.clone().or_else(stored) else { return Ok(None) };
         args.url.or_local(local).http(Some(&key))?
     };
+    Ok(Some(read_report(&http).await?))
+}
+
+async fn read_report(http: &Http) -> Result<RanchReport, ClientError> {
     let call = Call::get("/api/v2/admin/cluster", "reading the state of the ranch");
-    Ok(Some(http.without_retries().ask_json(&call).await?))
+    http.without_retries().ask_json(&call).await
 }
 
 #[cfg(test)]

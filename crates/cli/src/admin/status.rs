@@ -9,11 +9,11 @@ use ranch_api::admin::{
 use ranch_api::operations::TenantOperation;
 use ranch_http_client::Call;
 use ranch_platform::plural::counted;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::ineffective;
-use crate::connection::local;
 use crate::connection::options::AdminArgs;
+use crate::connection::{client_check, local};
 use crate::error::CliError;
 use crate::output;
 use crate::scrolls::operations;
@@ -28,7 +28,8 @@ const BAR: u64 = 30;
                         The exit status is 1 if there is a problem, and 0 if there are only \
                         warnings. docs/reference/checks.md lists the checks. The JSON has \
                         `nodes`, `routers`, `shards`, `tenants`, `notes`, `checks` and \
-                        `problems`.")]
+                        `problems`.\n\nOn a machine with only a tenant's key, the command checks \
+                        that this tenant is served.")]
 // Health checks run this command, so an outage is its result.
 #[command(mut_arg("patience_s", |it| {
     it.default_value("0").help("Seconds to wait for a router that is down")
@@ -46,6 +47,13 @@ pub struct StatusArgs {
 
 /// Asks a router and prints.
 pub async fn run(args: StatusArgs) -> Result<(), CliError> {
+    if let Some(http) = client_check::tenant_client(&args.admin).filter(|_| !args.tasks) {
+        let (tenant, url) = (client_check::served_tenant(&http).await?, http.base());
+        let status = json!({"url": url, "tenant_id": tenant, "problems": []});
+        output::report(&status, &format!("{url} is serving the tenant {tenant}"))?;
+        output::advice("`ranch sync FOLDER --status` checks a synced folder");
+        return Ok(());
+    }
     let (http, local) = args.admin.http()?;
     let query = if args.tasks { "?tasks=true" } else { "" };
     let call =

@@ -28,7 +28,7 @@ const DETAILS: [&str; 3] = ["cause", "key_id", "key_label"];
   ranch history notes/todo --erase  erase all earlier versions, for example of a secret")]
 pub struct HistoryArgs {
     /// Path or coordinate of the scroll, which may be deleted.
-    #[arg(value_name = "PATH", value_parser = Coordinate::parse)]
+    #[arg(value_name = "PATH", value_parser = super::address::parse_scroll)]
     at: Coordinate,
     /// Maximum number of versions [default: all].
     #[arg(long, value_name = "N")]

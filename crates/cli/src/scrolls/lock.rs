@@ -64,7 +64,7 @@ background are stopped after 10 seconds.
 Exit status: the command's, 75 if the lock was not free in time, 76 if it was lost.")]
 pub struct LockArgs {
     /// Path of the scroll that represents the lock.
-    #[arg(value_parser = Coordinate::parse)]
+    #[arg(value_parser = super::address::parse_scroll)]
     name: Coordinate,
     /// Time after which the lock expires unless it is renewed: seconds, or a period such as `2m`.
     #[arg(long, value_name = "DURATION", default_value_t = 15)]

@@ -110,8 +110,11 @@ pub fn one_scroll(selection: &str, report: &ReportArgs) -> Result<Coordinate, Ra
     if report.dry_run {
         return Err(RangeError::ReportWithoutRecursive);
     }
-    Coordinate::parse(selection)
-        .map_err(|error| RangeError::NotRecursive { reason: error.to_string() })
+    Coordinate::parse(selection).map_err(|error| {
+        let is_folder = selection.ends_with('/');
+        let reason = if is_folder { format!("{selection} is a folder") } else { error.to_string() };
+        RangeError::NotRecursive { reason }
+    })
 }
 
 /// Moves scrolls.

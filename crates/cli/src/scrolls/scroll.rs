@@ -93,7 +93,7 @@ pub struct AppendArgs {
   ranch touch sessions/7 --ttl 0     keep it")]
 pub struct TouchArgs {
     /// Path or coordinate of the scroll.
-    #[arg(value_name = "PATH", value_parser = Coordinate::parse)]
+    #[arg(value_name = "PATH", value_parser = super::address::parse_scroll)]
     at: Coordinate,
     /// Delete the scroll after this many seconds, or a period such as `10m`; 0 for never.
     #[arg(long, value_name = "DURATION", value_parser = time::seconds(0..=TTL_S_MAX))]

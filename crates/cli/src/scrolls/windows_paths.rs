@@ -8,7 +8,7 @@ use ranch_proto::coordinate::PATH_MARK;
 
 /// Parses the address of a scroll that a command may create.
 pub fn parse_new_scroll(text: &str) -> Result<Coordinate, String> {
-    Coordinate::parse(&parse_target(text)?).map_err(|error| error.to_string())
+    super::address::parse_scroll(&parse_target(text)?)
 }
 
 /// Checks a path or folder at which a command may create scrolls.

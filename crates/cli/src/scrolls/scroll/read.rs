@@ -26,7 +26,7 @@ use crate::{output, time};
   ranch read notes/todo --at 2026-01-02T03:04:05Z")]
 pub struct ReadArgs {
     /// Path or coordinate of the scroll.
-    #[arg(value_name = "PATH", value_parser = Coordinate::parse)]
+    #[arg(value_name = "PATH", value_parser = crate::scrolls::address::parse_scroll)]
     at: Coordinate,
     /// Print the content as of this revision, time or age, such as `10m` [default: the current
     /// content].
