@@ -124,7 +124,7 @@ class Service(ServiceCase):
         self.assertIn("not synced", self.refusal("sync", self.name, "notes/", "--install"))
         self.assert_is_synced_in_background("oats")
 
-    def test_the_supervisor_waits_for_the_disk_and_stops_for_a_decision(self) -> None:
+    def test_the_supervisor_waits_for_the_disk_and_for_a_decision(self) -> None:
         save(self.folder, {f"{number}.md": "hay" for number in range(10)})
         self.env["RANCH_CONFIG_DIR"] = self.native(self.home / "config")
         self.ranch("login", self.target.url, stdin=self.key.encode())
@@ -144,8 +144,13 @@ class Service(ServiceCase):
         save(disk, {"new.md": "oats"})
         self.folder.rmdir()
         disk.rename(self.folder)
-        self.assertEqual(supervisor.wait(LIMIT_S), NEEDS_DECISION)
-        self.assertIn("--allow-deletions", log_of(record))
+        wait_until("the question", lambda: "--allow-deletions" in log_of(record))
+        self.assertEqual(self.scroll("notes/new.md"), "oats")
+        self.ranch("sync", self.name, "--undo-changes")
+        self.assertEqual(text_of(self.folder / "0.md"), "hay")
+        self.assert_is_synced_in_background("straw")
+        record.unlink()
+        self.assertEqual(supervisor.wait(LIMIT_S), 0)
 
 
 def log_of(record: Path) -> str:

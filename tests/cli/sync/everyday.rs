@@ -134,7 +134,7 @@ async fn a_key_with_fewer_rights_deletes_nothing_and_syncs_the_rest() {
     let scoped = setup.add_key("--scope notes/mine/").await;
     let error = refusal(&setup.try_sync(&scoped, a, "").await);
     assert!(error.contains("not synced: theirs/b.md: the ranch refuses"), "{error}");
-    assert!(error.contains("skipped: theirs/c.md: the scroll is outside the scope"), "{error}");
+    assert!(error.contains("not synced: theirs/c.md: the scroll is outside the scope"), "{error}");
     assert_eq!((setup.run("read notes/mine/a.md").await, files(a).len()), ("new".to_owned(), 3));
 
     let read_only = setup.add_key("--role ro").await;

@@ -16,7 +16,7 @@ const CHOSEN_KEY: &str = "correct-horse-battery";
 
 impl Setup {
     /// Runs a shell command in the folder `a`.
-    async fn shell(&self, line: &str) -> Output {
+    pub(super) async fn shell(&self, line: &str) -> Output {
         let mut command = Command::new("sh");
         command.args(["-ec", &format!("ranch() {{ \"$0\" \"$@\"; }}; {line}"), BINARY]);
         command.env("RANCH_URL", self.ranch.url()).env("RANCH_KEY", &self.key);
@@ -105,6 +105,23 @@ async fn sync_and_import_leave_out_keys_and_data_under_any_name() {
         ranch tenant archive will; unset RANCH_KEY; ranch import will.tar";
     setup.notices(deliberate).await;
     assert_eq!(setup.paths().await.len(), 6);
+}
+
+#[tokio::test]
+async fn an_import_leaves_out_ignored_files_only_if_they_look_sensitive() {
+    let setup = Setup::new().await;
+    save(&setup.a, "d/.gitignore", "*.txt\n*.json");
+    for (path, mode) in [("d/a.txt", 0o644), ("d/own.txt", 0o600), ("d/credentials.json", 0o644)] {
+        save(&setup.a, path, path);
+        fs::set_permissions(setup.a.join(path), fs::Permissions::from_mode(mode)).unwrap();
+    }
+    save(&setup.a, "sum", "5a".repeat(32));
+    let notices = setup.notices("ranch import . --at x/").await;
+    assert_eq!(setup.paths().await, ["x/d/a.txt"]);
+    let rules = notices.lines().filter_map(|line| Some(line.split_once(".ranchignore: ")?.1));
+    save(&setup.a, ".ranchignore", rules.collect::<Vec<_>>().join("\n"));
+    setup.notices("ranch import . --at x/").await;
+    assert_eq!(setup.paths().await.len(), 4);
 }
 
 #[tokio::test]

@@ -32,6 +32,7 @@ async fn mistakes_in_the_command_change_nothing() {
     fs::remove_file(a.join(".ranchignore")).unwrap();
     setup.sync(a).await;
     assert_eq!(assert_stops(&setup, key, a, "note/", "synced with notes/ in").await, 78);
+    assert_eq!(assert_stops(&setup, key, a, "note/ --watch", "synced with notes/ in").await, 78);
     assert_stops(&setup, key, a, "--phext other", "synced with notes/ in").await;
     let other = setup.ranch.add_tenant("ann").await.unwrap();
     assert_stops(&setup, &other, a, "", "the key belongs to ann").await;
@@ -60,7 +61,6 @@ async fn a_mass_deletion_needs_a_decision() {
     let planned = setup.try_sync(key, a, "--dry-run").await;
     assert_eq!((text(&planned.stdout).lines().count(), planned.status.code()), (12, Some(78)));
     assert_eq!(setup.sync_with(a, "--undo-deletions --dry-run").await.len(), 12);
-    assert_stops(&setup, key, a, "--watch", "12 of 24 files").await;
     assert_eq!(setup.sync_with(a, "--undo-deletions").await.len(), 12);
     fs::remove_dir_all(a.join("0")).unwrap();
     setup.sync_with(a, "--allow-deletions").await;

@@ -82,6 +82,49 @@ fn mass_damage_on_either_side_waits_for_a_decision() {
 }
 
 #[test]
+fn a_watch_holds_a_mass_deletion_until_it_gets_an_answer() {
+    for (choice, kept) in [(Deletions::Undo, NOTES), (Deletions::Allow(11), NOTES - 11)] {
+        let world = vault::<MemoryFolder>();
+        for number in 0..11 {
+            world.tenant.borrow_mut().put(&path(number), None);
+        }
+        // Neither new notes, nor a pause, nor a restart is an answer.
+        for round in 1..=3 {
+            (0..20).for_each(|it| world.write(0, &format!("{round}/{it}.md"), b"new"));
+            let outcome = world.sync_promptly(0, 0).unwrap();
+            let sizes = both_sides(&world, 0).map(|side| side.len() - 20 * round);
+            assert_eq!(sizes, [NOTES, NOTES - 11], "the deletion is no longer held");
+            assert_eq!(
+                (outcome.questions.len(), outcome.held(), outcome.is_settled),
+                (1, 11, true)
+            );
+            world.machines[0].folder.wait(Duration::from_hours(2));
+            world.stop(0);
+        }
+        assert!(world.sync_with(0, Options::default()).unwrap_err().needs_decision());
+        decide(&world, 0, choice);
+        assert_eq!(both_sides(&world, 0).map(|side| side.len() - 60), [kept; 2]);
+    }
+}
+
+#[test]
+fn held_damage_is_read_once_and_a_repair_ends_the_question() {
+    let world = vault::<MemoryFolder>();
+    write_notes(&world, CLIENT, 15, "first");
+    assert_eq!(world.sync_promptly(0, 0).unwrap().held(), 15);
+    let before = world.tenant.borrow().transferred;
+    world.write(CLIENT, &path(20), b"edited");
+    assert_eq!(world.sync_promptly(0, 0).unwrap().held(), 15);
+    assert_eq!(world.machines[0].folder.files()[&path(20)], b"edited");
+    assert!(world.tenant.borrow().transferred - before <= 2 * "edited".len());
+
+    write_notes(&world, CLIENT, 15, "second");
+    assert_eq!(world.sync_promptly(0, 0).unwrap().held(), 0);
+    world.tenant.borrow_mut().put(&path(0), None);
+    assert_eq!(world.sync_promptly(0, 0).unwrap().files, NOTES - 1);
+}
+
+#[test]
 fn mass_edits_and_repairs_pass() {
     let world = vault::<MemoryFolder>();
     let write_all = |contents: &[u8]| {

@@ -140,6 +140,17 @@ fn an_edit_at_the_moment_of_a_replacement_survives() {
 }
 
 #[test]
+fn a_file_that_is_opened_at_the_last_moment_stays() {
+    let (folder, mut disk) = open();
+    folder.save("a.md", b"old", true);
+    folder.keep_open(Some("a.md"));
+    assert_eq!(write(&mut disk, "a.md", "new", Some("old")), Err(Failure::Changed));
+    scan(&mut disk);
+    assert_eq!(disk.remove("a.md", Digest::of(b"old")), Err(Failure::Changed));
+    assert!(disk.being_written(&["a.md"]).contains("a.md") && folder.files().len() == 1);
+}
+
+#[test]
 fn a_file_that_a_crash_has_left_in_staging_is_put_back() {
     for (displaced, has_replacement) in [("edit", false), ("edit", true), ("old", false)] {
         let (folder, mut disk) = open();

@@ -9,6 +9,8 @@ mod attributes;
 #[cfg(unix)]
 mod disk;
 mod folders;
+#[cfg(unix)]
+mod in_use;
 mod merges;
 mod notes;
 mod protection;

@@ -3,7 +3,7 @@
 use std::rc::Rc;
 
 use ranch_sync::names::Naming;
-use ranch_sync::{Options, Outcome, Problem};
+use ranch_sync::{Deletions, Local as _, Options, Outcome, Problem};
 
 use crate::world::folder::{Files, Folder as _};
 use crate::world::{MemoryFolder, World};
@@ -88,9 +88,9 @@ fn private_files_go_up_only_with_the_rule_that_the_notice_names() {
         "inner/.obsidian-mobile/plugins/x/cache/token",
         ".token",
         "b/.local",
-        "build/.cache/x",
+        "build/a.md",
     ];
-    let harmless = [".env.example", ".local", ".obsidian/app.json", PLUGIN, "build/a.md", "env"];
+    let harmless = [".env.example", ".local", ".obsidian/app.json", PLUGIN, "env"];
     let setup = Setup::new(&[(".gitignore", "\u{feff}.token\r\nbuild/\r\n[\r\n")]);
     setup.save("b/.gitignore", "/.local");
     private.iter().chain(&harmless).for_each(|path| setup.save(path, path));
@@ -218,6 +218,7 @@ fn a_note_waits_while_it_has_a_key_and_loses_no_edit() {
         assert_eq!(problem.to_string(), "it contains a key of Ranch in line 2");
         assert_eq!(setup.scrolls(), ["a.md"]);
         assert_eq!(setup.scroll("a.md").unwrap(), theirs);
+        assert_eq!(setup.sync().held(), 1);
     }
     assert!(setup.folder.move_file("a.md", "b.md"));
     setup.sync();
@@ -267,4 +268,98 @@ fn a_scroll_cannot_mark_a_folder_as_data_of_ranch() {
     setup.put("b/identity.toml", Some("name = 'Ann'"));
     setup.sync();
     assert_eq!(setup.folder.files().into_keys().collect::<Vec<_>>(), ["b/identity.toml"]);
+}
+
+#[test]
+fn what_git_ignores_is_left_out_unless_a_rule_asks_for_it() {
+    let setup = Setup::new(&[(".gitignore", "build/\n*.log\n*.env"), ("d/.gitignore", "!*")]);
+    for path in ["build/a", "build/.cache/x", "a.log", "d/b.log", "d/prod.env"] {
+        setup.save(path, path);
+    }
+    for allow_list in ["", "*\n!*/\n!*"] {
+        setup.folder.set_ignore_file(allow_list);
+        let outcome = setup.sync();
+        assert_eq!(setup.scrolls(), [".gitignore", "d/.gitignore", "d/b.log"]);
+        assert_eq!(suggested(&outcome), "!/a.log\n!/build/\n!d/prod.env\n");
+        assert_eq!(outcome.held(), 0);
+    }
+    setup.folder.set_ignore_file("!*.log\n!/build/\n!d/prod.env");
+    assert_eq!(setup.sync().problems.keys().collect::<Vec<_>>(), ["build/.cache"]);
+    assert_eq!(setup.scrolls().len(), 6);
+}
+
+#[test]
+fn a_folder_of_an_earlier_release_leaves_out_only_sensitive_files() {
+    let mut setup = Setup::new(&[(".gitignore", "out/")]);
+    // A commit with the format and a location.
+    let commit = [8, 1, 18, 2, 10, 0];
+    let checksum = xxhash_rust::xxh3::xxh3_64(&commit).to_be_bytes();
+    setup.folder.write_state(&[&[0, 0, 0, 6][..], &checksum, &commit].concat(), false).unwrap();
+    for path in ["out/Secret Santa.md", "out/credentials.json", "secrets.yml"] {
+        setup.save(path, path);
+    }
+    assert_eq!(suggested(&setup.sync()), "!out/credentials.json\n");
+    assert_eq!(setup.scrolls(), [".gitignore", "out/Secret Santa.md", "secrets.yml"]);
+}
+
+#[test]
+fn a_synced_file_continues_although_git_ignores_it() {
+    let setup = Setup::new(&[("a/prod.env", "one")]);
+    setup.sync();
+    setup.save(".gitignore", "*.env");
+    assert!(setup.folder.move_file("a/prod.env", "b/prod.env"));
+    setup.save("b/prod.env", "two");
+    assert!(setup.sync().problems.is_empty());
+    setup.put("b/prod.env", None);
+    setup.world.sync_with(1, Options { deletions: Deletions::Undo, ..Options::default() }).unwrap();
+    assert_eq!(setup.scroll("b/prod.env").unwrap(), "two");
+
+    setup.folder.clone().write_state(b"", false).unwrap();
+    assert!(setup.sync().problems.is_empty());
+    setup.save("b/prod.env", "three");
+    setup.sync();
+    assert_eq!(setup.scroll("b/prod.env").unwrap(), "three");
+}
+
+#[test]
+fn no_change_in_the_ranch_uploads_an_ignored_file() {
+    let changes: [fn(&Setup); 8] = [
+        |it| it.put(".gitignore", Some("dist\n")),
+        |it| it.put(".gitignore", None),
+        |it| it.put("d/.gitignore", Some("!*")),
+        |it| it.move_scroll("note.md", "d/.gitignore"),
+        |it| it.move_scroll("note.md", "d/diary.txt"),
+        |it| it.put("d/diary.txt", Some("")),
+        |it| it.put("d/diary.txt", Some("theirs")),
+        |it| it.put("d/diary.txt/inner", Some("x")),
+    ];
+    let files = [(".gitignore", "diary.txt\ndist\n"), ("d/diary.txt", "secret"), ("note.md", "!*")];
+    for (number, change) in changes.into_iter().enumerate() {
+        let setup = Setup::new(&files);
+        setup.sync();
+        change(&setup);
+        setup.sync();
+        let scrolls = setup.world.tenant.borrow().files();
+        assert!(!scrolls.values().any(|it| it == b"secret"), "change {number} exposes the file");
+        assert_eq!(setup.file("d/diary.txt").unwrap(), "secret");
+    }
+    let setup = Setup::new(&files);
+    setup.sync();
+    setup.put(".gitignore", Some("*.txt\n"));
+    setup.sync();
+    setup.put("token.txt", Some("enter it here"));
+    setup.put("report.txt", Some("done"));
+    assert_eq!(setup.sync().problems.keys().collect::<Vec<_>>(), ["d/diary.txt", "token.txt"]);
+}
+
+#[test]
+fn a_rule_overrides_a_heuristic_but_not_a_key() {
+    let both = format!("RANCH_KEY=paste-the-key-from-the-admin\n{}", key());
+    let setup = Setup::new(&[("sum.txt", &"5a".repeat(32)), ("both.txt", &both)]);
+    let problems = setup.sync().problems;
+    assert!(problems["sum.txt"].to_string().ends_with(": !/sum.txt"));
+    assert!(matches!(problems["both.txt"], Problem::Secret(_)) && setup.scrolls().is_empty());
+    setup.folder.set_ignore_file("!*.txt\n!/both.txt");
+    setup.sync();
+    assert_eq!(setup.scrolls(), ["sum.txt"]);
 }

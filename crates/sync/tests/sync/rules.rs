@@ -67,6 +67,17 @@ fn the_ignore_file_has_the_syntax_of_git() {
 }
 
 #[test]
+fn temporary_files_are_ignored_by_default() {
+    let ignore = Ignore::parse(b"", Naming::default()).unwrap();
+    for path in ["a/Icon\r", "a.pdf.crdownload", "a.pdf.part", "lu4711x.tmp", "#a.md#"] {
+        assert!(ignore.contains(path), "{path}");
+    }
+    for path in ["Icon", "Icons", "Iconé", "gear.part", "lunch.md"] {
+        assert!(!ignore.contains(path), "{path}");
+    }
+}
+
+#[test]
 fn patterns_count_characters_and_have_no_alternatives() {
     for (pattern, ignored, kept) in [
         ("**.log", "a/b.log", "a/blog"),
