@@ -244,25 +244,34 @@ fn held_bytes_max(free: u64, reserve: u64, groups: u64) -> u64 {
     free.saturating_sub(reserve) / 4 / groups.max(1)
 }
 
-/// Runs garbage collection in the log and the state while they have enough garbage, and frees the
-/// space of deleted rows. Checks often, because collecting for longer than necessary rewrites
-/// live values for nothing.
+/// Frees the space of the state's deleted rows. It can take long, so it has its own task.
+pub(crate) async fn reclaim_space(replicas: Arc<Replicas>) -> Outcome {
+    // Compactions begin with a flush.
+    while !replicas.admission.disk().is_filling() {
+        let (store, disk) = (Arc::clone(&replicas.context.store), replicas.admission.disk());
+        let (space, is_full) = (disk.space(), disk.is_full());
+        match host::spawn_blocking(move || store.reclaim(space, is_full)).await {
+            Ok(Ok(true)) => {}
+            Ok(Err(error)) => return Err(TaskError::Failed(error.to_string())),
+            // Joining fails only if the process is ending.
+            Ok(Ok(false)) | Err(_) => break,
+        }
+    }
+    Ok(())
+}
+
+/// Frees log segments and unused search indexes, and adapts compactions to the free space.
 pub(crate) async fn collect_garbage(replicas: Arc<Replicas>) -> Outcome {
     let (store, log) = (Arc::clone(&replicas.context.store), replicas.context.log.clone());
     if replicas.admission.disk().is_filling() {
-        // Compactions begin with a flush.
+        // Both write to the disk.
         return Ok(());
     }
     let disk = replicas.admission.disk().space();
     let collecting = host::spawn_blocking(move || {
         store.expire_search_indexes(disk.scarce);
-        // The log comes first: its space is freed at once, and compactions of the state need free
-        // space.
         let of_log = log.collect_garbage(disk).map_err(|error| error.to_string());
-        let regulated = store.adjust_blob_gc(disk).and(store.adjust_compactions(disk));
-        let of_state = regulated.and_then(|()| store.reclaim_removed_rows(disk.scarce));
-        let of_state = of_state.and_then(|()| store.reclaim_deleted_rows());
-        of_log.and(of_state.map(drop).map_err(|error| error.to_string()))
+        of_log.and(store.adjust_compactions(disk).map_err(|error| error.to_string()))
     });
     // Joining fails only if the process is ending.
     collecting.await.unwrap_or(Ok(())).map_err(TaskError::Failed)

@@ -13,6 +13,7 @@ pub(crate) mod contents_totals;
 #[cfg(feature = "failpoints")]
 mod corrupt_row;
 mod deleted_rows;
+pub(crate) mod disk_space;
 pub(crate) mod erasure;
 pub(crate) mod file_check;
 pub(crate) mod large_command_permit;
@@ -23,7 +24,8 @@ pub(crate) mod options;
 pub(crate) mod packed_rows;
 pub(crate) mod pending_rows;
 pub(crate) mod progress;
-pub(crate) mod reclaim;
+mod range_compaction;
+mod reclaim;
 pub(crate) mod rows;
 pub(crate) mod rows_read;
 pub(crate) mod run_blocking;

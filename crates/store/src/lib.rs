@@ -34,6 +34,7 @@ pub mod value;
 
 pub use compat::change_backfill::PREPARED_SCROLLS_MAX;
 pub use db::changed_keys::MoveBacklog;
+pub use db::disk_space::DiskSpace;
 pub use db::erasure::Erasure;
 pub use db::machine::ApplyResult;
 pub use db::options::StateOptions;
@@ -60,7 +61,6 @@ pub use read::search::wrong_dimensions;
 pub use read::vectors::{
     Embedded, ShardVectors, VectorLag, VectorOptions, VectorPass, VectorRules, VectorStep,
 };
-pub use rocks::blob_gc::DiskSpace;
 pub use rocks::damage::DamageMarker;
 pub use scrolls::open_jobs::{OpenJob, OpenJobs};
 pub use scrolls::tenant_clock::EXPIRY_GRACE_MS;

@@ -1,7 +1,6 @@
 //! What the state database and a log in `RocksDB` share: options, blob files, metrics and damage.
 
 pub(crate) mod blob_files;
-pub mod blob_gc;
 pub mod damage;
 pub mod metrics;
 

@@ -60,9 +60,6 @@ impl Replicas {
         let removing = host::spawn_blocking(move || store.remove_group(group)).await;
         joined::<Result<(), StateError>>(group, removing)??;
         self.context.manifest.remove(group)?;
-        if let Err(error) = self.context.store.reclaim_group(group) {
-            tracing::warn!(%group, "the disk space of a deleted replica is freed later: {error}");
-        }
         Ok(true)
     }
 }

@@ -79,7 +79,7 @@ impl Round<'_> {
         })
         .await;
         self.step("rewrite tables", &erasure, |replicas, erasure| {
-            Ok(replicas.context.store.erase_from_tables(erasure))
+            Ok(replicas.context.store.erase_from_tables(erasure)?)
         })
         .await;
         self.step("rewrite blob files", &erasure, |replicas, erasure| {

@@ -62,6 +62,7 @@ pub(crate) fn spawn(options: &NodeOptions, shared: &Arc<RequestHandler>) -> Supe
     tasks.spawn("flush-state", HALF, FlushState::new(replicas(), &config.storage));
     tasks.spawn("purge-logs", HALF, PurgeLogs::new(replicas(), &config.storage));
     tasks.repeat("collect-garbage", SECOND, &shared.replicas, periodic_tasks::collect_garbage);
+    tasks.repeat("reclaim-space", SECOND, &shared.replicas, periodic_tasks::reclaim_space);
     let within = Duration::from_secs(config.storage.erase_within_s);
     let task = Erase { replicas: replicas(), within, clear_at: None };
     tasks.spawn("erase", erasure::interval(within), task);

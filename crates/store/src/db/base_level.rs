@@ -15,11 +15,9 @@ use crate::error::StateError;
 pub(crate) const BASE_LEVEL_BYTES: u64 = 48 << 20;
 /// Maximum size of the base level while flushed files are small.
 const SMALL_BASE_LEVEL_BYTES: u64 = 16 << 20;
-/// Size of a file of the base level. It doubles with further levels.
-pub(crate) const BASE_FILE_BYTES: u64 = 16 << 20;
-/// Size of a file of the base level while flushed files are small. The flushed rows are then in a
-/// few narrow key ranges, and a compaction rewrites each file that overlaps such a range.
-const SMALL_BASE_FILE_BYTES: u64 = 4 << 20;
+/// Size of a file of the base level. Files grow with further levels. They are small because a
+/// compaction of a narrow key range, as in an erasure, rewrites each file that overlaps it.
+pub(crate) const BASE_FILE_BYTES: u64 = 4 << 20;
 /// Number of small files in level 0 from which the base level shrinks. Shrinking it costs a
 /// compaction.
 const SMALL_FILES_MIN: u64 = 8;
@@ -36,15 +34,8 @@ impl StateStore {
         let was_small = self.has_small_base_level.load(Relaxed);
         let is_small = is_ample && has_small_flushes(files, mib).unwrap_or(was_small);
         if is_small != was_small {
-            let (level_bytes, file_bytes) = if is_small {
-                (SMALL_BASE_LEVEL_BYTES, SMALL_BASE_FILE_BYTES)
-            } else {
-                (BASE_LEVEL_BYTES, BASE_FILE_BYTES)
-            };
-            let set = self.db().set_options(&[
-                ("max_bytes_for_level_base", &level_bytes.to_string()),
-                ("target_file_size_base", &file_bytes.to_string()),
-            ]);
+            let bytes = if is_small { SMALL_BASE_LEVEL_BYTES } else { BASE_LEVEL_BYTES };
+            let set = self.db().set_options(&[("max_bytes_for_level_base", &bytes.to_string())]);
             set.map_err(StateError::engine("change its base level"))?;
             self.has_small_base_level.store(is_small, Relaxed);
         }
@@ -75,8 +66,8 @@ mod tests {
     use xxhash_rust::xxh3::xxh3_64_with_seed;
 
     use super::*;
+    use crate::db::disk_space::DiskSpace;
     use crate::db::options::StateOptions;
-    use crate::rocks::blob_gc::DiskSpace;
 
     /// Flushes rows of 4 KiB that do not compress, and waits for the compactions that follow.
     fn flush(store: &StateStore, keys: impl Iterator<Item = u32>) {

@@ -11,9 +11,8 @@ use rocksdb::{ErrorKind, WriteBatch};
 
 use crate::db::applied::encode_applied;
 use crate::db::changed_keys::BatchKeys;
-use crate::db::deleted_rows::DeletedRows;
+use crate::db::deleted_rows::{DeletedRows, RemovedRanges};
 use crate::db::large_command_permit::{LargeCommandLimiter, LargeCommandPermit};
-use crate::db::reclaim::RemovedRanges;
 use crate::db::run_blocking::run_blocking;
 use crate::db::store::StateStore;
 use crate::db::view::View;
@@ -190,11 +189,6 @@ impl ApplyBatch {
     pub(crate) fn mark_for_erasure(&mut self, range: Bounds) {
         self.tracked.note_erasure(&range.0);
         self.emptied.push(range);
-    }
-
-    /// Counts the bytes of a deleted part, so that the node reclaims their space.
-    pub(crate) fn count_deleted_part(&mut self, key: &[u8], bytes: u64) {
-        self.deleted.add(key, Some(bytes));
     }
 
     /// Counts the bytes of rows in deleted ranges.

@@ -5,9 +5,9 @@
 
 use std::sync::atomic::Ordering::Relaxed;
 
+use crate::db::disk_space::DiskSpace;
 use crate::db::store::StateStore;
 use crate::error::StateError;
-use crate::rocks::blob_gc::DiskSpace;
 
 /// Number of flushes after which a compaction begins: `RocksDB`'s default, with which a database is
 /// opened.

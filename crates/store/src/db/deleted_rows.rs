@@ -1,33 +1,36 @@
-//! Frees the disk space of rows that were deleted one by one.
+//! Tracks where deleted rows still take up disk space.
 //!
 //! Only a compaction frees it, and only writes start compactions. So each batch reports where it
-//! has deleted rows, and the node compacts these ranges once enough bytes are waiting and the
-//! deletions pause. Only the sizes of parts are known; those of other rows are estimated.
+//! has deleted rows, and the [collector](super::reclaim) compacts these ranges once enough bytes
+//! are waiting and the deletions pause. The sizes of rows are estimated.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
-use ranch_platform::host;
 use ranch_proto::schema::MetricFamily;
 
+use crate::db::range_compaction::overlap;
+use crate::db::reclaim::Urgency;
 use crate::db::store::StateStore;
-use crate::error::StateError;
 use crate::keys::{self, Bounds, Kind};
 
-/// A compaction must free the size of a blob file, divided by this number.
-const FILE_DIVISOR: u64 = 8;
-/// Each of its ranges must free that minimum, divided by this number.
+/// Each range of a compaction must free the compaction's minimum, divided by this number.
 const RANGE_DIVISOR: u64 = 8;
-/// Maximum bytes of tables in a range for each byte that its compaction frees.
-const REWRITTEN_MAX: u64 = 4;
-/// Calls of [`StateStore::reclaim_deleted_rows`] without deletions of a kind, after which its rows
-/// are compacted.
-const QUIET_CALLS: u32 = 5;
-/// Calls after which they are compacted although the deletions continue.
-const CALLS_MAX: u32 = 300;
-/// The call at which the parts are compacted once, because the previous process may have ended
-/// before it freed theirs. Only their keys are rewritten.
-const FIRST_COMPACTION_CALL: u64 = 15;
+/// Number of removed ranges that are compacted even if they held few bytes.
+const RANGES_MAX: usize = 1_024;
+/// The tick at which the deletions of the previous process are estimated. Its groups are open then.
+const RECOVERY_TICK: u64 = 5;
+/// The estimated size of a row, for the kinds that can fill a disk.
+const TYPICAL_BYTES: [(Kind, u64); 9] = [
+    (Kind::Header, 128),
+    (Kind::Body, 1 << 10),
+    (Kind::BodyPart, 128 << 10),
+    (Kind::Version, 32),
+    (Kind::Journal, 16 << 10),
+    (Kind::AppendedChunk, 16 << 10),
+    (Kind::Vector, 1 << 10),
+    (Kind::Staged, 256 << 10),
+    (Kind::Part, 64 << 10),
+];
 
 type GroupAndKind = (u32, u8);
 
@@ -37,9 +40,9 @@ struct Span {
     first: Vec<u8>,
     last: Vec<u8>,
     bytes: u64,
-    /// Calls since the first and since the last deletion.
-    calls: u32,
-    quiet_calls: u32,
+    /// Ticks since the first and since the last deletion.
+    ticks: u32,
+    quiet_ticks: u32,
 }
 
 /// Deleted rows that still take up disk space.
@@ -50,9 +53,15 @@ impl DeletedRows {
     /// Notes a deleted row, if its size is given or can be estimated.
     pub(crate) fn add(&mut self, key: &[u8], bytes: Option<u64>) {
         let Ok((group, kind)) = keys::read_head(key) else { return };
-        if let Some(bytes) = bytes.or(typical_bytes(kind)) {
+        let typical = TYPICAL_BYTES.iter().find(|(known, _)| *known == kind);
+        if let Some(bytes) = bytes.or(typical.map(|(_, bytes)| *bytes)) {
             self.extend((group.0, kind as u8), key, key, bytes);
         }
+    }
+
+    /// The first and the last key of each kind in each group.
+    pub(super) fn into_ranges(self) -> Vec<Bounds> {
+        self.0.into_values().map(|span| (span.first, span.last)).collect()
     }
 
     fn extend(&mut self, kind: GroupAndKind, first: &[u8], last: &[u8], bytes: u64) {
@@ -60,8 +69,8 @@ impl DeletedRows {
             first: first.to_vec(),
             last: last.to_vec(),
             bytes: 0,
-            calls: 0,
-            quiet_calls: 0,
+            ticks: 0,
+            quiet_ticks: 0,
         });
         if first < &span.first[..] {
             first.clone_into(&mut span.first);
@@ -69,16 +78,23 @@ impl DeletedRows {
         if last > &span.last[..] {
             last.clone_into(&mut span.last);
         }
-        (span.bytes, span.quiet_calls) = (span.bytes + bytes, 0);
+        (span.bytes, span.quiet_ticks) = (span.bytes + bytes, 0);
     }
 
-    /// Counts a call. Returns the spans with `bytes_min` that have waited long enough.
-    fn due(&mut self, bytes_min: u64) -> Vec<(GroupAndKind, Bounds, u64)> {
+    /// Counts a tick. Returns the spans with `bytes_min` that have waited long enough.
+    fn due(&mut self, urgency: Urgency, bytes_min: u64) -> Vec<(GroupAndKind, Bounds, u64)> {
+        // Ticks without deletions, and ticks after which the deletions need not pause.
+        let (quiet_min, ticks_max) = match urgency {
+            Urgency::Busy => (5, 300),
+            Urgency::Idle => (5, 60),
+            Urgency::Scarce => (3, 10),
+            Urgency::Full => (2, 5),
+        };
         let mut due = Vec::new();
         for (kind, span) in &mut self.0 {
-            span.calls = span.calls.saturating_add(1);
-            span.quiet_calls = span.quiet_calls.saturating_add(1);
-            let has_waited = span.quiet_calls >= QUIET_CALLS || span.calls >= CALLS_MAX;
+            span.ticks = span.ticks.saturating_add(1);
+            span.quiet_ticks = span.quiet_ticks.saturating_add(1);
+            let has_waited = span.quiet_ticks >= quiet_min || span.ticks >= ticks_max;
             if has_waited && span.bytes >= bytes_min {
                 due.push((*kind, (span.first.clone(), span.last.clone()), span.bytes));
             }
@@ -87,13 +103,22 @@ impl DeletedRows {
     }
 }
 
+/// Ranges whose rows were all deleted.
+#[derive(Debug, Default)]
+pub(crate) struct RemovedRanges {
+    pub(crate) ranges: Vec<Bounds>,
+    /// Approximate bytes of the rows.
+    pub(crate) bytes: u64,
+}
+
 /// The deleted rows of a database.
 #[derive(Debug, Default)]
 pub(crate) struct Backlog {
     rows: DeletedRows,
+    removed: RemovedRanges,
     /// No snapshot of the database from this sequence number on shows the rows.
     sequence: u64,
-    calls: u64,
+    ticks: u64,
 }
 
 impl StateStore {
@@ -108,40 +133,66 @@ impl StateStore {
         }
     }
 
-    /// Compacts the ranges of deleted rows that are due, on a separate thread. The caller repeats
-    /// this every second. Blocks on the disk.
-    ///
-    /// # Errors
-    /// When the thread cannot be started.
-    pub fn reclaim_deleted_rows(self: &Arc<Self>) -> Result<(), StateError> {
-        // The sizes of tables differ between runs of a simulation.
-        if host::simulator().is_some() || self.is_reclaiming() || !self.has_space_to_flush() {
-            return Ok(());
+    /// Remembers the ranges that a batch has removed.
+    pub(crate) fn record_removed(&self, removed: RemovedRanges) {
+        if !removed.ranges.is_empty() {
+            let mut backlog = self.deleted.lock();
+            backlog.removed.ranges.extend(removed.ranges);
+            backlog.removed.bytes += removed.bytes;
+            backlog.sequence = self.db().latest_sequence_number();
         }
-        let bytes_min = self.collector.file_bytes() / FILE_DIVISOR;
-        let oldest_snapshot = self.property("rocksdb.oldest-snapshot-sequence");
+    }
+
+    /// Forgets the removed ranges that have been compacted.
+    pub(super) fn forget_removed(&self, is_compacted: impl Fn(&Bounds) -> bool) {
+        let removed = &mut self.deleted.lock().removed;
+        removed.ranges.retain(|range| !is_compacted(range));
+        if removed.ranges.is_empty() {
+            removed.bytes = 0;
+        }
+    }
+
+    /// Counts a tick. Takes the ranges that are due if they free `bytes_min`, and returns them with
+    /// the sequence number of the last deletion.
+    pub(super) fn take_deleted(&self, urgency: Urgency, bytes_min: u64) -> (Vec<Bounds>, u64) {
         let mut backlog = self.deleted.lock();
-        backlog.calls += 1;
-        let is_first = backlog.calls == FIRST_COMPACTION_CALL;
-        let mut due = backlog.rows.due(bytes_min / RANGE_DIVISOR);
-        if (1..backlog.sequence).contains(&oldest_snapshot) {
-            due.clear();
-        }
+        backlog.ticks += 1;
+        let (tick, mut due) = (backlog.ticks, backlog.rows.due(urgency, bytes_min / RANGE_DIVISOR));
         // Batches must not wait while the tables are read.
         drop(backlog);
-        due.retain(|(_, range, bytes)| self.table_bytes(range) <= bytes * REWRITTEN_MAX);
-        let mut ranges = Vec::new();
+        if tick == RECOVERY_TICK {
+            self.record_deleted(self.stored_deletions());
+        }
+        due.retain(|(_, range, bytes)| self.table_bytes(range) <= bytes * urgency.cost_max());
+        let (mut backlog, mut ranges) = (self.deleted.lock(), Vec::new());
         if due.iter().map(|(.., bytes)| bytes).sum::<u64>() >= bytes_min {
-            let mut backlog = self.deleted.lock();
             let spans = due.iter().filter_map(|(kind, ..)| backlog.rows.0.remove(kind));
             ranges.extend(spans.map(|span| (span.first, span.last)));
         }
-        if is_first {
-            let groups = self.open_machines().into_iter().map(|machine| machine.group());
-            let parts = groups.map(|group| keys::kind_bounds(group, Kind::Part));
-            ranges.extend(parts.filter(|range| self.table_bytes(range) > 0));
+        let RemovedRanges { ranges: removed, bytes } = &backlog.removed;
+        if urgency >= Urgency::Scarce || *bytes >= bytes_min || removed.len() >= RANGES_MAX {
+            ranges.extend(std::mem::take(&mut backlog.removed).ranges);
         }
-        if ranges.is_empty() { Ok(()) } else { self.compact_once(ranges) }
+        (ranges, backlog.sequence)
+    }
+
+    /// An upper estimate from the tombstones in the tables, whose kinds are unknown.
+    fn stored_deletions(&self) -> DeletedRows {
+        let mut tables = self.db().live_files().unwrap_or_default();
+        tables.retain(|table| table.num_deletions > 0);
+        let mut rows = DeletedRows::default();
+        for group in self.open_machines().iter().map(|machine| machine.group()) {
+            for (kind, bytes) in TYPICAL_BYTES {
+                let range = keys::kind_bounds(group, kind);
+                for table in &tables {
+                    if let Some((first, last)) = overlap(table, &range) {
+                        let bytes = bytes * table.num_deletions;
+                        rows.extend((group.0, kind as u8), &first, &last, bytes);
+                    }
+                }
+            }
+        }
+        rows
     }
 
     pub(crate) fn deleted_metric(&self) -> MetricFamily {
@@ -149,18 +200,9 @@ impl StateStore {
             "ranch_state_deleted_bytes",
             "Estimated bytes of deleted rows that wait for a compaction.",
         );
-        let bytes: u64 = self.deleted.lock().rows.0.values().map(|span| span.bytes).sum();
-        family.push(&[], (bytes + self.removed.lock().bytes) as f64);
+        let backlog = self.deleted.lock();
+        let bytes: u64 = backlog.rows.0.values().map(|span| span.bytes).sum();
+        family.push(&[], (bytes + backlog.removed.bytes) as f64);
         family
-    }
-}
-
-/// The estimated size of a row, for the kinds other than parts that hold contents.
-fn typical_bytes(kind: Kind) -> Option<u64> {
-    match kind {
-        Kind::BodyPart | Kind::Staged => Some(256 << 10),
-        Kind::AppendedChunk | Kind::Journal => Some(16 << 10),
-        Kind::Body | Kind::Vector => Some(1 << 10),
-        _ => None,
     }
 }

@@ -4,17 +4,18 @@
 //! ranges in the same write or before it, so that a crash loses no mark. Marks belong to the node,
 //! not to a group. The node erases all marked ranges together; see docs/decisions/034.
 
-use std::collections::{BTreeSet, HashMap};
-use std::io;
+use std::collections::{BTreeSet, HashSet};
+use std::sync::OnceLock;
 
 use ranch_proto::ids::GroupId;
 use rocksdb::WriteBatch;
 
+use crate::db::disk_space::DiskSpace;
+use crate::db::range_compaction::join_ranges;
 use crate::db::store::StateStore;
 use crate::error::StateError;
-use crate::keys::{self, Bounds};
-use crate::rocks::blob_files::{self, BlobFile};
-use crate::rocks::blob_gc::DiskSpace;
+use crate::keys::{self, Bounds, ContentsKeys, Kind};
+use crate::rocks::blob_files::{self, Record};
 
 /// The ranges that were marked at one moment.
 #[derive(Debug, Default)]
@@ -27,6 +28,8 @@ pub struct Erasure {
     ranges: Vec<Bounds>,
     /// No snapshot of the database from this sequence number on shows the removed rows.
     sequence: u64,
+    /// The blob files to free. They are chosen once, so that later deletions add no work.
+    files: OnceLock<HashSet<u64>>,
 }
 
 impl Erasure {
@@ -64,76 +67,66 @@ impl StateStore {
 
     /// Rewrites the tables that contain removed rows. Returns false if it must be repeated later.
     /// Blocks on the disk, possibly for a long time.
-    pub fn erase_from_tables(&self, erasure: &Erasure) -> bool {
-        let oldest_snapshot = self.property("rocksdb.oldest-snapshot-sequence");
-        if (1..erasure.sequence).contains(&oldest_snapshot) || !self.has_space_to_flush() {
-            return false;
-        }
-        // Check the counter of errors, because a compaction does not return its errors.
-        let errors = self.background_errors();
-        self.compact_ranges(erasure.ranges.clone());
-        self.background_errors() == errors && !self.writer.is_closing()
+    pub fn erase_from_tables(&self, erasure: &Erasure) -> Result<bool, StateError> {
+        let _collector = self.collector.lock();
+        self.compact_ranges(&erasure.ranges, erasure.sequence)
     }
 
-    /// After [`Self::erase_from_tables`], frees the blob files that contain removed values, by
-    /// relocating their live values. Returns false if it must be repeated later. Blocks on the
-    /// disk, possibly for a long time.
-    ///
-    /// # Errors
-    /// When a file cannot be read, or the database rejects the options.
+    /// After [`Self::erase_from_tables`], frees the blob files that contain removed values. Returns
+    /// false if it must be repeated later. Blocks on the disk, possibly for a long time.
     pub fn erase_from_blob_files(
         &self,
         erasure: &Erasure,
         disk: impl Fn() -> DiskSpace,
     ) -> Result<bool, StateError> {
-        let failed = |source| StateError::io("read the blob files of", self.db().path())(source);
-        let affected = self.affected_blob_files(erasure).map_err(failed)?;
-        let mut left_before = None;
+        let affected = if let Some(affected) = erasure.files.get() {
+            affected
+        } else {
+            let Some(affected) = self.affected_blob_files(erasure)? else { return Ok(false) };
+            erasure.files.get_or_init(|| affected)
+        };
+        let mut left = usize::MAX;
         loop {
-            let files = blob_files::list(self.db()).map_err(failed)?;
-            let is_affected = |file: &BlobFile| affected.contains_key(&file.number);
-            let Some(newest) = files.iter().rposition(is_affected) else { return Ok(true) };
-            let fitting = fitting_files(&files[..=newest], disk());
-            if fitting == 0 || left_before.replace(newest).is_some_and(|before| newest >= before) {
+            let mut files = blob_files::list(self.db())?;
+            files.retain(|file| affected.contains(&file.number));
+            if files.is_empty() {
+                return Ok(true);
+            }
+            files.sort_by_key(|file| file.live_bytes());
+            if files.len() == left || !self.collector.lock().free(self, &files, disk())? {
                 return Ok(false);
             }
-            // RocksDB relocates from the oldest file on. If the disk has no space for that, the
-            // older files are freed first. Their keys may be in any range.
-            let spans = if fitting > newest {
-                files.iter().filter_map(|file| affected.get(&file.number).cloned()).collect()
-            } else {
-                vec![(Vec::new(), keys::erasure_bounds().0)]
-            };
-            let compact = || self.compact_ranges(spans);
-            let relocated = self.collector.relocating(self.db(), (fitting, files.len()), compact);
-            relocated.map_err(StateError::engine("change its garbage collection"))?;
+            left = files.len();
         }
     }
 
-    /// The first and the last key of each blob file that contains removed values, by file number.
-    fn affected_blob_files(&self, erasure: &Erasure) -> io::Result<HashMap<u64, Bounds>> {
-        let mut affected = HashMap::new();
+    /// The numbers of the blob files that contain removed values; `None` if the database closes.
+    fn affected_blob_files(&self, erasure: &Erasure) -> Result<Option<HashSet<u64>>, StateError> {
+        let mut affected = HashSet::new();
         let files = blob_files::list(self.db())?;
         for file in files.into_iter().filter(|file| file.garbage_bytes > 0) {
             if self.writer.is_closing() {
-                return Err(io::ErrorKind::Interrupted.into());
+                return Ok(None);
             }
-            let (mut span, mut is_affected) = (Bounds::default(), false);
-            let read = file.for_each_key(self.db(), |key| {
-                if span.0.is_empty() {
-                    key.clone_into(&mut span.0);
-                }
-                key.clone_into(&mut span.1);
-                is_affected |= erasure.contains(key);
-            });
-            match read {
-                Ok(()) => affected.extend(is_affected.then_some((file.number, span))),
-                // A compaction has deleted the file in the meantime.
-                Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-                Err(error) => return Err(error),
-            }
+            file.for_each(self.db(), |record| {
+                let is_removed = erasure.contains(record.key) && !self.still_has(record)?;
+                affected.extend(is_removed.then_some(file.number));
+                Ok(!is_removed)
+            })?;
         }
-        Ok(affected)
+        Ok(Some(affected))
+    }
+
+    /// Whether the record's row still has all of its bytes.
+    fn still_has(&self, record: &Record<'_>) -> Result<bool, StateError> {
+        // A part is named by its hash, so its small reference count has the answer.
+        if let Ok((_, Kind::Part)) = keys::read_head(record.key)
+            && let Ok((tenant, _)) = ContentsKeys::split(record.key)
+            && self.get(&tenant.part_count(&keys::part_name(record.key)))?.is_some()
+        {
+            return Ok(true);
+        }
+        Ok(self.get(record.key)?.is_some_and(|row| record.is_prefix_of(&row)))
     }
 
     /// Removes the marks of an erasure that is complete. Blocks on the disk.
@@ -143,34 +136,7 @@ impl StateStore {
     pub fn finish_erasure(&self, erasure: &Erasure) -> Result<(), StateError> {
         let mut batch = WriteBatch::default();
         erasure.marks.iter().for_each(|mark| batch.delete(mark));
-        self.removed.lock().forget(|(low, _)| erasure.contains(low));
+        self.forget_removed(|(low, _)| erasure.contains(low));
         self.write(batch)
     }
-}
-
-/// Number of the oldest files whose live values fit into half of the free space.
-fn fitting_files(files: &[BlobFile], disk: DiskSpace) -> usize {
-    let mut bytes = 0;
-    let fits = |file: &&BlobFile| {
-        bytes += file.bytes - file.garbage_bytes;
-        bytes <= disk.free_bytes / 2
-    };
-    files.iter().take_while(fits).count()
-}
-
-/// Sorts ranges, and merges two neighbours if `are_joined` returns true for the end of the first
-/// and the beginning of the second.
-pub(crate) fn join_ranges(
-    mut ranges: Vec<Bounds>,
-    are_joined: impl Fn(&[u8], &[u8]) -> bool,
-) -> Vec<Bounds> {
-    ranges.sort_unstable();
-    ranges.dedup_by(|next, last| {
-        let is_joined = are_joined(&last.1, &next.0);
-        if is_joined && next.1 > last.1 {
-            last.1 = std::mem::take(&mut next.1);
-        }
-        is_joined
-    });
-    ranges
 }

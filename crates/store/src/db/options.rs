@@ -6,8 +6,8 @@ use rocksdb::{
 };
 
 use crate::db::base_level::{BASE_FILE_BYTES, BASE_LEVEL_BYTES};
+use crate::db::range_compaction::COMPACTION_BYTES;
 use crate::rocks;
-use crate::rocks::blob_gc::BlobOptions;
 
 /// Settings of a node's state database.
 #[derive(Clone, Copy, Debug)]
@@ -24,8 +24,7 @@ pub struct StateOptions {
     pub large_batches_max: usize,
     /// Maximum files that the database keeps open.
     pub open_files_max: i32,
-    /// Size of a blob file, in bytes. Garbage is not collected while there is less than this
-    /// amount.
+    /// Maximum size of a blob file, in bytes. Less garbage than a quarter of this is not collected.
     pub blob_file_bytes: u64,
     /// Maximum bytes per second that flushes and compactions write.
     pub compaction_bytes_per_s: u64,
@@ -44,7 +43,7 @@ impl Default for StateOptions {
             search_index_files_max: 256,
             large_batches_max: 4,
             open_files_max: 512,
-            blob_file_bytes: 64 << 20,
+            blob_file_bytes: 32 << 20,
             compaction_bytes_per_s: rocks::WRITE_BYTES_PER_S,
             auto_compaction: true,
         }
@@ -53,10 +52,6 @@ impl Default for StateOptions {
 
 /// Size from which texts are stored in blob files, so that compactions do not rewrite them.
 const BLOB_MIN_BYTES: u64 = 8 << 10;
-/// Share of garbage in blob files from which it is collected. With 0.5, reclaiming a byte writes
-/// one to three bytes; with 0.3, it writes two to six, because shards that leave a node leave
-/// garbage in all files.
-const GARBAGE_SHARE_MIN: f64 = 0.5;
 const BLOOM_BITS: f64 = 10.0;
 const BLOCK_BYTES: usize = 16 << 10;
 /// Minimum size of a shard of the cache. The cache does not keep a block that is larger than its
@@ -75,25 +70,22 @@ impl StateOptions {
         options.set_db_write_buffer_size(self.write_buffer_bytes * 3);
         options.set_max_bytes_for_level_base(BASE_LEVEL_BYTES);
         options.set_target_file_size_base(BASE_FILE_BYTES);
-        options.set_target_file_size_multiplier(2);
+        options.set_target_file_size_multiplier(3);
+        options.set_max_compaction_bytes(COMPACTION_BYTES);
         options.set_memtable_prefix_bloom_ratio(0.05);
         options.set_memtable_whole_key_filtering(true);
         options.set_max_open_files(self.open_files_max);
         options.set_disable_auto_compactions(!self.auto_compaction);
-        self.blobs().set(&mut options);
+        // By default RocksDB disables the kernel's read-ahead. Reading many rows would then wait
+        // for the disk at every blob.
+        options.set_advise_random_on_open(false);
+        options.set_enable_blob_files(true);
+        options.set_min_blob_size(BLOB_MIN_BYTES);
+        options.set_blob_file_size(self.blob_file_bytes);
         options.set_blob_compression_type(DBCompressionType::Lz4);
         set_merge_operator(&mut options);
         options.set_max_log_file_size(4 << 20);
         options
-    }
-
-    /// Which values are stored in blob files.
-    pub(crate) fn blobs(&self) -> BlobOptions {
-        BlobOptions {
-            min_bytes: BLOB_MIN_BYTES,
-            file_bytes: self.blob_file_bytes,
-            garbage_ratio: GARBAGE_SHARE_MIN,
-        }
     }
 
     /// Options for the staging files of received snapshots. They are written like those of the

@@ -1,171 +1,75 @@
-//! Reclaiming disk space: rows of removed groups and purged tenants, and garbage in blob files.
+//! Reclaims the disk space of deleted and replaced rows; see docs/decisions/070.
 //!
-//! Removed rows are hidden at once. Their space is free when a compaction has rewritten their
-//! files.
+//! A compaction drops such rows from the tables, which turns their large values into garbage in
+//! blob files. `RocksDB` deletes a blob file once it is all garbage. To free a file sooner, the
+//! collector writes its live values again, and compacts their keys. The same steps merge small
+//! files and [erase](super::erasure) values. Nothing here is durable: an interrupted round only
+//! leaves more garbage.
 
-use std::sync::Arc;
+mod policy;
+mod rewrite;
+#[cfg(test)]
+mod tests;
 
-use ranch_proto::ids::GroupId;
-use rocksdb::{BottommostLevelCompaction, CompactOptions, Range};
+use std::collections::HashSet;
 
-use crate::background;
-use crate::db::erasure::join_ranges;
+use ranch_platform::host;
+
+pub(super) use self::policy::Urgency;
+use self::rewrite::RewrittenKeys;
+use crate::db::deleted_rows::DeletedRows;
+use crate::db::disk_space::DiskSpace;
+use crate::db::options::StateOptions;
 use crate::db::store::StateStore;
 use crate::error::StateError;
-use crate::keys::{self, Bounds};
-use crate::rocks::blob_gc::DiskSpace;
+use crate::keys::Bounds;
+use crate::rocks::blob_files::{self, BlobFile};
+use crate::rocks::metrics::{BLOB_BYTES, BLOB_GARBAGE};
 
-/// Maximum ranges to remember. Beyond this number, the ranges are compacted even if they held few
-/// bytes.
-const RANGES_MAX: usize = 1_024;
-/// Calls of [`StateStore::reclaim_removed_rows`] between the first two attempts to compact the same
-/// ranges. The number doubles with each attempt.
-const RETRY_CALLS: u32 = 4;
-/// Maximum attempts to compact the same ranges, which take about four minutes in total. Ordinary
-/// compactions do the rest. By then, a new tenant may have the same id, with rows in the same
-/// range.
-const ATTEMPTS_MAX: u32 = 7;
-/// Bytes of rows that do not justify another attempt, such as the totals row of a purged tenant.
-const RESIDUE_BYTES: u64 = 32 << 10;
+/// Bytes written between two ticks from which the database is busy.
+const BUSY_BYTES: u64 = 2 << 20;
+/// Ticks for which it then stays busy.
+const BUSY_TICKS: u64 = 5;
+/// Ticks after which files that could not be freed are tried again.
+const RETRY_TICKS: u64 = 120;
+/// Blob files that may be listed per tick on average. A listing holds `RocksDB`'s main lock.
+const LISTED_PER_TICK: u64 = 500;
 
-/// Ranges of removed rows that may still take up disk space.
-#[derive(Debug, Default)]
-pub(crate) struct RemovedRanges {
-    pub(crate) ranges: Vec<Bounds>,
-    /// Approximate bytes of the removed rows.
-    pub(crate) bytes: u64,
-    /// Attempts after which some of the space was still in use.
-    attempts: u32,
-    /// Calls to skip before the next attempt.
-    skip_calls: u32,
-}
-
-impl RemovedRanges {
-    /// Forgets the ranges whose space is free.
-    pub(super) fn forget(&mut self, is_free: impl Fn(&Bounds) -> bool) {
-        self.ranges.retain(|range| !is_free(range));
-        if self.ranges.is_empty() {
-            self.bytes = 0;
-        }
-    }
+/// The collector's memory. Its lock makes rounds and erasures run one at a time.
+#[derive(Default)]
+pub(super) struct Collector {
+    /// Bytes that a round must free while nothing is urgent.
+    gain_bytes: u64,
+    /// Size below which blob files are merged, in bytes.
+    small_bytes: u64,
+    tick: u64,
+    busy_until: u64,
+    /// Ranges that wait for a compaction, and the sequence number that it must cover.
+    waiting: (Vec<Bounds>, u64),
+    rewritten: RewrittenKeys,
+    /// Files that were tried recently. One unreadable file must not hold up the others.
+    tried: HashSet<u64>,
+    /// Files that are small only because their values compress well. Merging would recreate them.
+    dense: HashSet<u64>,
+    /// The number of files, the garbage and the urgency at the last listing.
+    listed: Option<(u64, u64, Urgency)>,
 }
 
 impl StateStore {
-    /// Starts or stops collecting garbage in blob files, depending on its amount and the free disk
-    /// space. Compactions do the work. The caller repeats this every few seconds. Blocks on the
-    /// disk when something changes.
-    ///
-    /// # Errors
-    /// When the database rejects the options.
-    pub fn adjust_blob_gc(&self, disk: DiskSpace) -> Result<(), StateError> {
-        let regulated = self.collector.adjust(self.db(), disk);
-        regulated.map_err(StateError::engine("change its garbage collection"))
-    }
-
-    /// Reclaims the disk space of a removed group, on a thread of its own.
-    ///
-    /// # Errors
-    /// When the thread cannot be started.
-    pub fn reclaim_group(self: &Arc<Self>, group: GroupId) -> Result<(), StateError> {
-        self.compact(format!("reclaim-{group}"), vec![keys::shard_bounds(group)], 0)
-    }
-
-    /// Remembers the ranges that a batch removed.
-    pub(crate) fn record_removed(&self, removed: RemovedRanges) {
-        if !removed.ranges.is_empty() {
-            let mut known = self.removed.lock();
-            known.ranges.extend(removed.ranges);
-            known.bytes += removed.bytes;
-            (known.attempts, known.skip_calls) = (0, 0);
+    /// Frees disk space if that is worth its cost. `is_full` says that the node rejects writes.
+    /// The caller repeats this every second, and immediately after it has returned true. Each call
+    /// is a *tick*. Blocks on the disk, possibly for a long time.
+    pub fn reclaim(&self, disk: DiskSpace, is_full: bool) -> Result<bool, StateError> {
+        // File sizes differ between runs of a simulation, so only its erasures free files.
+        if host::simulator().is_some() || !self.can_flush() {
+            return Ok(false);
         }
-    }
-
-    /// Schedules another attempt for ranges that a compaction could not clear, because a database
-    /// snapshot that is still open shows their rows.
-    fn retry_later(&self, ranges: Vec<Bounds>, attempts: u32) {
-        if !ranges.is_empty() && attempts < ATTEMPTS_MAX {
-            let mut known = self.removed.lock();
-            known.ranges.extend(ranges);
-            known.bytes += self.collector.file_bytes();
-            (known.attempts, known.skip_calls) = (attempts, RETRY_CALLS << attempts);
+        let Some(mut collector) = self.collector.try_lock() else { return Ok(false) };
+        let urgency = collector.begin_tick(self.writer.take_written_bytes(), disk, is_full);
+        if collector.waiting.0.is_empty() {
+            collector.waiting = self.take_deleted(urgency, urgency.gain_min(collector.gain_bytes));
         }
-    }
-
-    /// Approximate size of the rows of a range in the tables, without the values in blob files.
-    pub(super) fn table_bytes(&self, (low, high): &Bounds) -> u64 {
-        self.db().get_approximate_sizes(&[Range::new(low, high)]).iter().sum()
-    }
-
-    /// Whether a thread is compacting ranges.
-    pub(super) fn is_reclaiming(&self) -> bool {
-        self.compactions.lock().iter().any(|thread| !thread.is_finished())
-    }
-
-    /// Compacts ranges that also have live rows, on a separate thread.
-    pub(super) fn compact_once(self: &Arc<Self>, ranges: Vec<Bounds>) -> Result<(), StateError> {
-        self.compact("reclaim-rows".to_owned(), ranges, ATTEMPTS_MAX)
-    }
-
-    /// Reclaims the disk space of purged tenants on a separate thread, if that space is at least
-    /// the size of one file or the disk is `scarce`. Otherwise ordinary compactions reclaim it
-    /// eventually. A full disk cannot rely on those, because only writes trigger them. The caller
-    /// repeats this every second.
-    ///
-    /// # Errors
-    /// When the thread cannot be started.
-    pub fn reclaim_removed_rows(self: &Arc<Self>, scarce: bool) -> Result<(), StateError> {
-        let mut removed = self.removed.lock();
-        let many = removed.ranges.len() >= RANGES_MAX;
-        let due = scarce || many || removed.bytes >= self.collector.file_bytes();
-        let skip = removed.skip_calls > 0;
-        removed.skip_calls = removed.skip_calls.saturating_sub(1);
-        let is_idle = removed.ranges.is_empty() || !due || skip;
-        drop(removed);
-        // Check the space, because a compaction begins with a flush.
-        if is_idle || !self.has_space_to_flush() {
-            return Ok(());
-        }
-        let RemovedRanges { ranges, attempts, .. } = std::mem::take(&mut *self.removed.lock());
-        self.compact("reclaim-tenants".to_owned(), ranges, attempts)
-    }
-
-    /// Compacts the files with keys in these ranges. Ranges without a whole table between them are
-    /// compacted together, so that no table is rewritten for each of many small ranges.
-    pub(crate) fn compact_ranges(&self, ranges: Vec<Bounds>) {
-        let tables = self.db().live_files().unwrap_or_default().into_iter();
-        let tables: Vec<_> = tables.filter_map(|file| file.start_key.zip(file.end_key)).collect();
-        let are_joined = |end: &[u8], next: &[u8]| {
-            !tables.iter().any(|(first, last)| end < first.as_slice() && last.as_slice() < next)
-        };
-        let mut options = CompactOptions::default();
-        options.set_exclusive_manual_compaction(false);
-        // RocksDB may have moved files to the last level unchanged, with the removed rows.
-        options.set_bottommost_level_compaction(BottommostLevelCompaction::ForceOptimized);
-        for (low, high) in join_ranges(ranges, are_joined) {
-            self.db().compact_range_opt(Some(low), Some(high), &options);
-        }
-    }
-
-    /// Compacts the files with keys in these ranges on a new thread.
-    fn compact(
-        self: &Arc<Self>,
-        thread_name: String,
-        mut ranges: Vec<Bounds>,
-        attempts: u32,
-    ) -> Result<(), StateError> {
-        let store = Arc::clone(self);
-        let compact = move || {
-            store.compact_ranges(ranges.clone());
-            ranges.retain(|range| store.table_bytes(range) > RESIDUE_BYTES);
-            store.retry_later(ranges, attempts + 1);
-        };
-        let spawned = background::spawn(thread_name, compact);
-        let thread =
-            spawned.map_err(StateError::io("start a thread to compact", "the state database"))?;
-        let mut compactions = self.compactions.lock();
-        compactions.retain(|thread| !thread.is_finished());
-        compactions.push(thread);
-        Ok(())
+        Ok(collector.compact(self)? && collector.collect(self, disk, urgency)?)
     }
 
     /// Cancels all compactions permanently; the database does not flush afterwards either. Call it
@@ -175,9 +79,156 @@ impl StateStore {
         self.writer.close();
         self.search_indexes.close();
         self.db().cancel_all_background_work(true);
-        let threads = std::mem::take(&mut *self.compactions.lock());
-        for thread in threads {
-            thread.join();
+        // Waits for a running round.
+        drop(self.collector.lock());
+    }
+}
+
+impl Collector {
+    pub(super) fn new(options: StateOptions) -> Self {
+        let flushed_bytes = options.blob_file_bytes.min(options.write_buffer_bytes as u64);
+        let (gain_bytes, small_bytes) = (options.blob_file_bytes / 4, flushed_bytes / 4);
+        Self { gain_bytes, small_bytes, ..Self::default() }
+    }
+
+    fn begin_tick(&mut self, written_bytes: u64, disk: DiskSpace, is_full: bool) -> Urgency {
+        self.tick += 1;
+        if written_bytes >= BUSY_BYTES {
+            self.busy_until = self.tick + BUSY_TICKS;
         }
+        if self.tick.is_multiple_of(RETRY_TICKS) {
+            (self.tried, self.listed) = (HashSet::new(), None);
+        }
+        if is_full {
+            Urgency::Full
+        } else if disk.scarce {
+            Urgency::Scarce
+        } else if self.tick < self.busy_until {
+            Urgency::Busy
+        } else {
+            Urgency::Idle
+        }
+    }
+
+    /// Frees the blob files that are most worth it. Returns whether there may be more to do.
+    fn collect(
+        &mut self,
+        store: &StateStore,
+        disk: DiskSpace,
+        urgency: Urgency,
+    ) -> Result<bool, StateError> {
+        let count = store.property("rocksdb.num-blob-files");
+        let listed = Some((count, store.property(BLOB_GARBAGE), urgency));
+        let is_due = self.tick.is_multiple_of(1 + count / LISTED_PER_TICK) && self.listed != listed;
+        if !(is_due || self.listed.is_none() || urgency == Urgency::Full) {
+            return Ok(false);
+        }
+        self.listed = listed;
+        let mut files = blob_files::list(store.db())?;
+        self.dense.retain(|number| files.binary_search_by_key(number, |it| it.number).is_ok());
+        files.retain(|file| !self.tried.contains(&file.number));
+        let is_small =
+            |it: &BlobFile| it.bytes < self.small_bytes && !self.dense.contains(&it.number);
+        let chosen = policy::choose(files, urgency, is_small);
+        let gain = |files: &[BlobFile]| policy::gain(files, self.gain_bytes, is_small);
+        let round = self.fitting(store, &chosen, disk);
+        if round.is_empty() || gain(&chosen) < urgency.gain_min(self.gain_bytes) {
+            return Ok(false);
+        }
+        let (cost_max, dense) = (gain(round) * urgency.cost_max(), self.dense.len());
+        let ranges = self.survey(store, round)?;
+        if self.dense.len() == dense {
+            let cost: u64 = ranges.iter().map(|range| store.table_bytes(range)).sum();
+            if cost > cost_max || !self.rewrite(store, round, ranges)? {
+                return Ok(false);
+            }
+        }
+        self.listed = None;
+        self.compact(store)
+    }
+
+    /// Frees as many of the files as one round can. Returns false if it must be repeated later.
+    pub(super) fn free(
+        &mut self,
+        store: &StateStore,
+        files: &[BlobFile],
+        disk: DiskSpace,
+    ) -> Result<bool, StateError> {
+        if !self.compact(store)? {
+            return Ok(false);
+        }
+        let round = self.fitting(store, files, disk);
+        let ranges = self.survey(store, round)?;
+        Ok(self.rewrite(store, round, ranges)? && self.compact(store)?)
+    }
+
+    /// The files for one round. Rounds grow with the database, as the cost of their compaction does.
+    fn fitting<'a>(
+        &self,
+        store: &StateStore,
+        files: &'a [BlobFile],
+        disk: DiskSpace,
+    ) -> &'a [BlobFile] {
+        let tables = store.property("rocksdb.live-sst-files-size");
+        let round_bytes = (self.gain_bytes * 8).max(store.property(BLOB_BYTES) / 64).max(tables);
+        policy::fitting(files, round_bytes, disk.free_bytes)
+    }
+
+    /// Returns the key ranges of the files, and notes the dense files.
+    fn survey(
+        &mut self,
+        store: &StateStore,
+        files: &[BlobFile],
+    ) -> Result<Vec<Bounds>, StateError> {
+        let mut rows = DeletedRows::default();
+        for file in files {
+            let mut bytes = 0;
+            let read = file.for_each(store.db(), |record| {
+                rows.add(record.key, Some(0));
+                bytes += record.length();
+                Ok(true)
+            });
+            read.inspect_err(|_| self.tried.extend([file.number]))?;
+            if file.bytes < self.small_bytes && bytes >= self.small_bytes {
+                self.dense.insert(file.number);
+            }
+        }
+        Ok(rows.into_ranges())
+    }
+
+    /// Rewrites the files' live values, and queues the compaction of their `ranges`. Returns false
+    /// if it was interrupted.
+    fn rewrite(
+        &mut self,
+        store: &StateStore,
+        files: &[BlobFile],
+        ranges: Vec<Bounds>,
+    ) -> Result<bool, StateError> {
+        let newest = blob_files::list(store.db())?.last().map_or(0, |file| file.number);
+        let mut outcome = Ok(true);
+        for file in files {
+            outcome = rewrite::rewrite_file(store, *file, newest, &mut self.rewritten);
+            self.tried.extend((!matches!(outcome, Ok(false))).then_some(file.number));
+            if !matches!(outcome, Ok(true)) {
+                break;
+            }
+        }
+        self.waiting = (ranges, store.db().latest_sequence_number());
+        tracing::debug!(files = files.len(), ?outcome, "rewrote blob files");
+        // Short reads that began before the last rewrite end during the flush.
+        if store.can_flush() {
+            store.flush()?;
+        }
+        outcome
+    }
+
+    /// Compacts the waiting ranges. No further file is rewritten until this returns true, because
+    /// that would only fill the disk.
+    fn compact(&mut self, store: &StateStore) -> Result<bool, StateError> {
+        let is_done = store.compact_ranges(&self.waiting.0, self.waiting.1)?;
+        if is_done {
+            self.waiting.0.clear();
+        }
+        Ok(is_done)
     }
 }

@@ -12,7 +12,6 @@ use std::sync::{Arc, OnceLock, Weak};
 use parking_lot::Mutex;
 use ranch_platform::atomic_file;
 use ranch_platform::boot_clock::BootClocks;
-use ranch_platform::host::Thread;
 use ranch_platform::tenant_cache::TenantCache;
 use ranch_proto::ids::GroupId;
 use ranch_proto::schema::{LogId, MetricFamily};
@@ -22,18 +21,17 @@ use crate::db::applied::decode_applied;
 use crate::db::apply_times::ApplyTimes;
 use crate::db::block_sums::{self, BlockSums, Counts, Sum};
 use crate::db::changed_keys::KeyTrackers;
-use crate::db::deleted_rows::Backlog;
+use crate::db::deleted_rows::{Backlog, RemovedRanges};
 use crate::db::large_command_permit::LargeCommandLimiter;
 use crate::db::options::StateOptions;
 use crate::db::progress::Progress;
-use crate::db::reclaim::RemovedRanges;
+use crate::db::reclaim::Collector;
 use crate::db::search_index_cache::IndexCache;
 use crate::db::view::View;
 use crate::db::writer::{DatabaseStatus, Writer};
 use crate::error::StateError;
 use crate::keys;
 use crate::rocks;
-use crate::rocks::blob_gc::BlobGc;
 use crate::rocks::damage::DamageMarker;
 use crate::rocks::metrics::{self, BACKGROUND_ERRORS};
 
@@ -43,6 +41,8 @@ const VERSION_FILE: &str = "VERSION";
 const VERSION_LABEL: &str = "ranch-state ";
 const DATABASE_DIR: &str = "db";
 const STAGING_DIR: &str = "staging";
+/// The assumed size of a removed group, in bytes. It is always worth a compaction.
+const GROUP_BYTES: u64 = 64 << 20;
 /// Disk space that a flush needs in addition to the size of its rows, in bytes.
 const FLUSH_OVERHEAD_BYTES: u64 = 1 << 20;
 
@@ -64,13 +64,9 @@ pub struct StateStore {
     pub(crate) block_sums: TenantCache<Arc<BlockSums<Sum>>>,
     pub(crate) block_counts: TenantCache<Arc<BlockSums<Counts>>>,
     damage: OnceLock<DamageMarker>,
-    pub(crate) collector: BlobGc,
+    pub(super) collector: Mutex<Collector>,
     pub(crate) compacts_rarely: AtomicBool,
     pub(crate) has_small_base_level: AtomicBool,
-    /// Threads that compact ranges of removed rows.
-    pub(crate) compactions: Mutex<Vec<Thread>>,
-    /// Ranges of removed rows that are to be compacted.
-    pub(crate) removed: Mutex<RemovedRanges>,
     pub(super) deleted: Mutex<Backlog>,
 }
 
@@ -140,11 +136,9 @@ impl StateStore {
             block_sums: TenantCache::new(block_sums::CACHE_BYTES),
             block_counts: TenantCache::new(block_sums::CACHE_BYTES),
             damage: OnceLock::new(),
-            collector: BlobGc::new(options.blobs()),
+            collector: Mutex::new(Collector::new(options)),
             compacts_rarely: AtomicBool::new(false),
             has_small_base_level: AtomicBool::new(false),
-            compactions: Mutex::default(),
-            removed: Mutex::default(),
             deleted: Mutex::default(),
         })
     }
@@ -189,7 +183,7 @@ impl StateStore {
         self.machines.lock().get(&group).and_then(Weak::upgrade)
     }
 
-    /// Removes all rows of a group, durably. [`StateStore::reclaim_group`] frees their disk space.
+    /// Removes all rows of a group, durably. [`StateStore::reclaim`] frees their disk space.
     /// The group's state machine must not be open. Blocks on the disk.
     ///
     /// # Errors
@@ -200,6 +194,7 @@ impl StateStore {
         batch.delete_range(&range.0, &range.1);
         self.mark_for_erasure(&range, &mut batch);
         self.write(batch)?;
+        self.record_removed(RemovedRanges { ranges: vec![range], bytes: GROUP_BYTES });
         self.machines.lock().remove(&group);
         self.search_indexes.remove_group(group);
         // Clear the cached sums, because the rows of the group may have been wrong.

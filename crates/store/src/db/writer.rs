@@ -8,9 +8,10 @@
 //! After a flush has found no disk space, `RocksDB` rejects writes. It checks the disk every five
 //! seconds, and resumes when a write buffer fits. Until then, writes wait here.
 
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
 
+use parking_lot::{RwLock, RwLockWriteGuard};
 use ranch_platform::host;
 use rocksdb::{DB, ErrorKind, WriteBatch, WriteOptions};
 
@@ -19,6 +20,8 @@ use crate::db::run_blocking::run_blocking;
 
 /// Time between two attempts to write while the database waits for disk space.
 const NO_SPACE_PAUSE: Duration = Duration::from_millis(50);
+/// Time for which a change waits for a rewrite before other tasks move to another thread.
+const SHORT_WAIT: Duration = Duration::from_millis(1);
 /// Maximum size of a batch that is copied so that it can be repeated, in bytes.
 const COPIED_BYTES_MAX: usize = 8 << 20;
 
@@ -41,6 +44,24 @@ pub(crate) struct Writer {
     large_writes: AtomicUsize,
     /// Writes no longer wait for disk space.
     is_closing: AtomicBool,
+    /// Changes of rows share this lock, and a rewrite holds it alone.
+    order: RwLock<()>,
+    written_bytes: AtomicU64,
+}
+
+/// While this exists, no row changes.
+pub(super) struct Exclusive<'a> {
+    writer: &'a Writer,
+    guard: RwLockWriteGuard<'a, ()>,
+}
+
+impl Exclusive<'_> {
+    /// Writes a batch, and then lets the waiting changes proceed.
+    pub(super) fn write(self, db: &DB, batch: WriteBatch) -> Result<(), rocksdb::Error> {
+        let written = db.write_opt(batch, &self.writer.waiting);
+        RwLockWriteGuard::unlock_fair(self.guard);
+        written
+    }
 }
 
 impl Writer {
@@ -56,6 +77,8 @@ impl Writer {
             failing_if_stalled,
             large_writes: AtomicUsize::new(0),
             is_closing: AtomicBool::new(false),
+            order: RwLock::new(()),
+            written_bytes: AtomicU64::new(0),
         }
     }
 
@@ -75,7 +98,29 @@ impl Writer {
         }
     }
 
+    /// Runs something that changes rows, such as an ingestion, between two rewrites. It must not
+    /// call [`Writer::write`].
+    pub(crate) fn change<T>(&self, change: impl FnOnce() -> T) -> T {
+        let shared = self.order.try_read_for(SHORT_WAIT);
+        let _shared = shared.unwrap_or_else(|| run_blocking(|| self.order.read()));
+        change()
+    }
+
+    pub(super) fn exclusive(&self) -> Exclusive<'_> {
+        Exclusive { writer: self, guard: self.order.write() }
+    }
+
+    /// Bytes written since the last call, without rewrites.
+    pub(super) fn take_written_bytes(&self) -> u64 {
+        self.written_bytes.swap(0, Relaxed)
+    }
+
     pub(crate) fn write(&self, db: &DB, batch: WriteBatch) -> Result<(), rocksdb::Error> {
+        self.written_bytes.fetch_add(batch.size_in_bytes() as u64, Relaxed);
+        self.change(|| self.write_shared(db, batch))
+    }
+
+    fn write_shared(&self, db: &DB, batch: WriteBatch) -> Result<(), rocksdb::Error> {
         let is_large = batch.size_in_bytes() >= SLOW_WRITE_BYTES;
         if !is_large && self.large_writes.load(Relaxed) == 0 {
             // Write a copy, because a write consumes its batch even if it fails.

@@ -181,7 +181,8 @@ impl StagedSnapshot {
         let mut options = IngestExternalFileOptions::default();
         options.set_move_files(true);
         let files = vec![&self.file.path];
-        let ingested = store.db().ingest_external_file_opts(&options, files);
+        let ingested =
+            store.writer.change(|| store.db().ingest_external_file_opts(&options, files));
         ingested.map_err(StateError::engine("ingest a staging file"))?;
         crash_point("state-snapshot-after-ingest");
         // Marks the range again, because an erasure that began in between has not seen the

@@ -25,6 +25,11 @@ fn replica() -> Replica {
     Replica::with(StateOptions { blob_file_bytes: FILE_BYTES, auto_compaction: true, ..options() })
 }
 
+/// A replica without automatic compactions.
+fn quiet_replica() -> Replica {
+    Replica::with(StateOptions { blob_file_bytes: FILE_BYTES, ..options() })
+}
+
 /// A text that does not compress to less than half.
 fn text(seed: u64) -> String {
     let part =
@@ -59,7 +64,14 @@ fn write_all(replica: &mut Replica, places: impl Iterator<Item = u64>, seed: u64
 fn tick(replica: &mut Replica) {
     replica.op(write("2.1.1/1.1.1/1.1.1", "something small"));
     replica.store().flush_and_publish().unwrap();
-    replica.store().adjust_blob_gc(DiskSpace::default()).unwrap();
+    replica.store().reclaim(DiskSpace::default(), false).unwrap();
+}
+
+/// Runs the collector for as many ticks as it may wait.
+fn reclaim(store: &StateStore, disk: DiskSpace, is_full: bool) {
+    for _ in 0..20 {
+        while store.reclaim(disk, is_full).unwrap() {}
+    }
 }
 
 pub fn metric(store: &Arc<StateStore>, name: &str) -> f64 {
@@ -69,6 +81,10 @@ pub fn metric(store: &Arc<StateStore>, name: &str) -> f64 {
 
 fn blob_bytes(store: &Arc<StateStore>) -> f64 {
     metric(store, "ranch_rocksdb_blob_bytes")
+}
+
+fn stored_bytes(store: &Arc<StateStore>) -> f64 {
+    blob_bytes(store) + metric(store, "ranch_rocksdb_sst_bytes")
 }
 
 /// Waits until no compaction runs. A flush may start one a moment later.
@@ -117,8 +133,7 @@ fn space_of_overwritten_texts_is_reclaimed() {
         tick(&mut replica);
         settle(replica.store());
         let now = blob_bytes(replica.store());
-        // Garbage is collected once it is half of all bytes.
-        if now < once * 2.0 {
+        if now < once * 1.2 {
             break;
         }
         assert!(began.elapsed() < LIMIT, "{now} bytes for {once}");
@@ -136,55 +151,40 @@ fn space_of_a_removed_group_is_reclaimed() {
     let store = Arc::clone(replica.store());
     assert!(blob_bytes(&store) > 4.0 * FILE_BYTES as f64);
     store.remove_group(GROUP).unwrap();
-    store.reclaim_group(GROUP).unwrap();
-    let began = Instant::now();
-    while blob_bytes(&store) + metric(&store, "ranch_rocksdb_sst_bytes") > FILE_BYTES as f64 / 16.0
-    {
-        assert!(began.elapsed() < LIMIT, "{} bytes are left", blob_bytes(&store));
-        std::thread::park_timeout(Duration::from_millis(20));
-    }
+    reclaim(&store, DiskSpace::default(), false);
+    assert!(stored_bytes(&store) < FILE_BYTES as f64 / 16.0);
 }
 
 /// On a full disk there are no writes, so no ordinary compaction runs.
 #[test]
 fn space_of_a_purged_tenant_is_reclaimed_without_further_writes() {
-    let quiet =
-        StateOptions { blob_file_bytes: 64 * FILE_BYTES, auto_compaction: false, ..options() };
-    let mut replica = Replica::with(quiet);
+    let mut replica = Replica::with(StateOptions { blob_file_bytes: 64 * FILE_BYTES, ..options() });
     write_all(&mut replica, 0..TEXTS, 0);
     replica.run(1, purge(0));
-    let store = Arc::clone(replica.store());
-    store.flush().unwrap();
-    let left = || blob_bytes(&store) + metric(&store, "ranch_rocksdb_sst_bytes");
-    store.reclaim_removed_rows(false).unwrap();
-    settle(&store);
-    assert!(left() > 4.0 * FILE_BYTES as f64, "less space than a file is not reclaimed");
-    store.reclaim_removed_rows(true).unwrap();
-    let began = Instant::now();
-    while left() > FILE_BYTES as f64 / 16.0 {
-        assert!(began.elapsed() < LIMIT, "{} bytes are left", left());
-        std::thread::park_timeout(Duration::from_millis(20));
-    }
+    let store = replica.store();
+    reclaim(store, DiskSpace::default(), false);
+    assert!(stored_bytes(store) > 4.0 * FILE_BYTES as f64, "too little to be worth a compaction");
+    reclaim(store, DiskSpace { scarce: true, ..DiskSpace::default() }, false);
+    assert!(stored_bytes(store) < FILE_BYTES as f64 / 16.0);
 }
 
 #[test]
-fn space_of_deleted_scrolls_is_reclaimed_without_further_writes() {
-    let quiet = StateOptions { blob_file_bytes: FILE_BYTES, ..options() };
-    let mut replica = Replica::with(quiet);
-    write_all(&mut replica, 0..TEXTS, 0);
-    let store = Arc::clone(replica.store());
-    assert!(blob_bytes(&store) > 4.0 * FILE_BYTES as f64);
-    for n in 0..TEXTS {
-        replace(&mut replica, delete(&at(n)));
+fn space_of_deleted_scrolls_is_reclaimed_without_further_writes_even_after_a_restart() {
+    for restarts in [false, true] {
+        let mut replica = quiet_replica();
+        write_all(&mut replica, 0..TEXTS, 0);
+        for n in 0..TEXTS {
+            replace(&mut replica, delete(&at(n)));
+        }
+        assert!(metric(replica.store(), "ranch_state_deleted_bytes") > 4.0 * FILE_BYTES as f64);
+        if restarts {
+            replica.store().flush().unwrap();
+            replica.crash();
+        }
+        reclaim(replica.store(), DiskSpace::default(), false);
+        assert!(stored_bytes(replica.store()) < FILE_BYTES as f64);
+        assert!(metric(replica.store(), "ranch_state_deleted_bytes") < FILE_BYTES as f64);
     }
-    assert!(metric(&store, "ranch_state_deleted_bytes") > 4.0 * FILE_BYTES as f64);
-    let began = Instant::now();
-    while blob_bytes(&store) > FILE_BYTES as f64 {
-        assert!(began.elapsed() < LIMIT, "{} bytes are left", blob_bytes(&store));
-        store.reclaim_deleted_rows().unwrap();
-        std::thread::park_timeout(Duration::from_millis(20));
-    }
-    assert!(metric(&store, "ranch_state_deleted_bytes") < FILE_BYTES as f64);
 }
 
 /// Whether a file of the database has the beginning of a text.
@@ -198,7 +198,7 @@ pub(crate) fn is_on_disk(replica: &Replica, text: &str) -> bool {
 pub(crate) fn erase(replica: &Replica, free_bytes: u64, texts: &[String]) {
     let (store, disk) = (replica.store(), DiskSpace { free_bytes, scarce: false });
     let erasure = store.pending_erasure().unwrap().unwrap();
-    assert!(store.erase_from_tables(&erasure));
+    assert!(store.erase_from_tables(&erasure).unwrap());
     assert!(store.erase_from_blob_files(&erasure, || disk).unwrap());
     store.finish_erasure(&erasure).unwrap();
     assert!(store.pending_erasure().unwrap().is_none());
@@ -226,7 +226,7 @@ fn write_and_purge(replica: &mut Replica, texts: &[String]) {
 #[test]
 fn purged_texts_are_erased_also_after_a_restart_and_with_little_space() {
     for free_bytes in [u64::MAX, 3 * FILE_BYTES] {
-        let mut replica = Replica::with(StateOptions { blob_file_bytes: FILE_BYTES, ..options() });
+        let mut replica = quiet_replica();
         write_all(&mut replica, 0..200, 0);
         let texts = [text(1 << 40), text(2 << 40), text(3 << 40), text(4 << 40)[..200].to_owned()];
         write_and_purge(&mut replica, &texts);
@@ -301,7 +301,7 @@ fn an_erased_text_leaves_the_files_when_an_upload_of_it_expires() {
 
 #[test]
 fn the_erasure_of_small_texts_rewrites_no_blob_file() {
-    let mut replica = Replica::with(StateOptions { blob_file_bytes: FILE_BYTES, ..options() });
+    let mut replica = quiet_replica();
     write_all(&mut replica, 0..200, 0);
     let texts = [text(1 << 40)[..200].to_owned()];
     write_and_purge(&mut replica, &texts);
@@ -320,38 +320,39 @@ fn rows_that_a_snapshot_replaces_are_erased() {
     assert_eq!(replica.text(&at(1)).unwrap(), text(1));
 }
 
-/// The deleted texts are between others, so no blob file is garbage as a whole.
 #[test]
-fn scattered_garbage_is_reclaimed_on_a_scarce_disk() {
-    let mut replica = replica();
-    write_all(&mut replica, 0..TEXTS, 0);
-    let once = blob_bytes(replica.store());
-    for n in (0..TEXTS).filter(|n| n % 4 == 0) {
-        replace(&mut replica, delete(&at(n)));
-    }
-    replica.store().flush().unwrap();
-    let store = Arc::clone(replica.store());
-    let scarce = DiskSpace { free_bytes: 8 * FILE_BYTES, scarce: true };
-    let began = Instant::now();
-    while blob_bytes(&store) > once * 0.85 {
-        tick(&mut replica);
-        store.adjust_blob_gc(scarce).unwrap();
-        settle(&store);
-        assert!(began.elapsed() < LIMIT, "{} of {once} bytes are left", blob_bytes(&store));
-    }
-    for n in (0..TEXTS).filter(|n| n % 4 > 0) {
-        assert_eq!(replica.text(&at(n)).unwrap(), text(n));
-    }
+fn an_erasure_spares_blob_files_with_only_live_texts_of_its_tenant() {
+    let mut replica = quiet_replica();
+    let other = |op| Command { tenant: "ann".into(), quota_bytes: Some(0), ..command(vec![op]) };
+    replica.run(1, Command { quota_bytes: None, ..other(write("a", &text(1 << 40))) });
+    write_all(&mut replica, 0..20, 0);
+    replica.run(2, other(delete("a")));
+    replica.store().compact_all();
+    assert!(metric(replica.store(), "ranch_rocksdb_blob_garbage_bytes") > 0.0);
+    let before = blob_files(&replica);
+    write_all(&mut replica, 20..30, 0);
+    replica.op(write(&at(25), "public"));
+    replica.run(3, range(Kind::EraseHistory, &at(25), |_| ()));
+    erase(&replica, u64::MAX, &[text(25)]);
+    assert!(blob_files(&replica).is_superset(&before));
 }
 
+/// The deleted texts are between others, so no blob file is garbage as a whole.
 #[test]
-fn cancelled_compactions_release_the_database() {
-    let mut replica = replica();
-    write_all(&mut replica, 0..TEXTS, 0);
-    let store = Arc::clone(replica.store());
-    let users = Arc::strong_count(&store);
-    store.remove_group(GROUP).unwrap();
-    store.reclaim_group(GROUP).unwrap();
-    store.cancel_compactions();
-    assert_eq!(Arc::strong_count(&store), users);
+fn scattered_garbage_behind_old_files_is_reclaimed_on_a_full_disk() {
+    let mut replica = quiet_replica();
+    write_all(&mut replica, 0..TEXTS / 2, 0);
+    reclaim(replica.store(), DiskSpace::default(), false);
+    let oldest = blob_files(&replica).pop_first().unwrap();
+    write_all(&mut replica, TEXTS / 2..TEXTS, 0);
+    let once = blob_bytes(replica.store());
+    for n in (TEXTS / 2..TEXTS).step_by(4) {
+        replace(&mut replica, delete(&at(n)));
+    }
+    let rows = replica.rows();
+    reclaim(replica.store(), DiskSpace { free_bytes: 2 * FILE_BYTES, scarce: true }, true);
+    assert!(blob_bytes(replica.store()) < once * 0.89);
+    assert!(blob_files(&replica).contains(&oldest));
+    replica.crash();
+    assert_eq!(replica.rows(), rows);
 }

@@ -176,8 +176,7 @@ fn files_that_are_deleted_during_a_hash_are_not_damage() {
         } else if calls == 3 {
             let blob_files = files(&replica, "blob").len();
             store.remove_group(GROUP).unwrap();
-            store.reclaim_group(GROUP).unwrap();
-            ranch_store::background::wait_for_threads(SOON);
+            store.compact_all();
             assert!(files(&replica, "blob").len() < blob_files);
         }
         true

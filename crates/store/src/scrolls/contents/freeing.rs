@@ -92,9 +92,7 @@ impl Contents<'_> {
         if count.is_lent {
             self.totals.lent_bytes -= count.length;
         } else {
-            let key = self.keys.part(&part.name);
-            self.batch.count_deleted_part(&key, count.length);
-            self.rows.delete(key, self.batch);
+            self.rows.delete(self.keys.part(&part.name), self.batch);
         }
         Ok(())
     }

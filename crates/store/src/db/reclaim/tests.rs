@@ -1,0 +1,154 @@
+//! The collector on plain rows: races with changes, crashes, and rounds that must come to an end.
+
+use std::sync::{Arc, Once};
+use std::{fs, thread};
+
+use ranch_proto::ids::GroupId;
+use rocksdb::WriteBatch;
+use tempfile::TempDir;
+use xxhash_rust::xxh3::xxh3_64_with_seed;
+
+use super::*;
+use crate::keys;
+
+fn open(dir: &TempDir) -> Arc<StateStore> {
+    let options = StateOptions {
+        blob_file_bytes: 1 << 20,
+        write_buffer_bytes: 1 << 20,
+        auto_compaction: false,
+        ..StateOptions::default()
+    };
+    StateStore::open(dir.path(), options).unwrap()
+}
+
+fn key(row: u64) -> Vec<u8> {
+    keys::journal(GroupId(1), "ann", row)
+}
+
+/// 16 KiB that do not compress.
+fn noise(seed: u64) -> Vec<u8> {
+    (0..2_048).flat_map(|word| xxh3_64_with_seed(&seed.to_be_bytes(), word).to_be_bytes()).collect()
+}
+
+fn flush_rows(store: &StateStore, rows: impl Iterator<Item = u64>, value: fn(u64) -> Vec<u8>) {
+    let mut batch = WriteBatch::default();
+    for row in rows {
+        batch.put(key(row), value(row));
+    }
+    store.write(batch).unwrap();
+    store.flush().unwrap();
+}
+
+fn files(store: &StateStore) -> Vec<BlobFile> {
+    blob_files::list(store.db()).unwrap()
+}
+
+fn settle(store: &StateStore, is_full: bool) {
+    let has_worked = (0..30).map(|_| store.reclaim(DiskSpace::default(), is_full).unwrap());
+    assert!(has_worked.filter(|it| *it).count() < 10, "the collector does not come to rest");
+}
+
+#[test]
+fn a_rewrite_undoes_no_concurrent_change_even_after_a_crash() {
+    let (dir, crashed) = (TempDir::new().unwrap(), TempDir::new().unwrap());
+    let store = open(&dir);
+    flush_rows(&store, 0..4, noise);
+    let (writer, test, once) = (Arc::downgrade(&store), thread::current().id(), Once::new());
+    let change = move || {
+        let mut batch = WriteBatch::default();
+        batch.delete(key(0));
+        batch.put(key(1), "newer");
+        batch.merge(key(2), "more");
+        if thread::current().id() == test {
+            once.call_once(|| writer.upgrade().unwrap().write(batch).unwrap());
+        }
+    };
+    fail::cfg_callback("state-before-rewrite", change).unwrap();
+    let old = files(&store);
+    assert!(store.collector.lock().rewrite(&store, &old, Vec::new()).unwrap());
+
+    // The process ends before the compaction.
+    fs::create_dir(crashed.path().join("db")).unwrap();
+    fs::copy(dir.path().join("VERSION"), crashed.path().join("VERSION")).unwrap();
+    for file in fs::read_dir(store.db().path()).unwrap().map(Result::unwrap) {
+        fs::copy(file.path(), crashed.path().join("db").join(file.file_name())).unwrap();
+    }
+    for store in [store, open(&crashed)] {
+        assert!(store.collector.lock().free(&store, &old, DiskSpace::default()).unwrap());
+        let row = |row| store.db().get(key(row)).unwrap();
+        assert!(row(0).is_none(), "a deleted row is back");
+        assert!(row(1).unwrap() == b"newer", "a newer value is lost");
+        assert!(row(2).unwrap() == [&noise(2)[..], b"more"].concat(), "an append is lost");
+        assert!(row(3).unwrap() == noise(3));
+        assert!(files(&store).iter().all(|file| file.number != old[0].number));
+    }
+}
+
+#[test]
+fn replaced_values_start_no_endless_chain_of_rewrites() {
+    let dir = TempDir::new().unwrap();
+    let store = open(&dir);
+    flush_rows(&store, 0..30, noise);
+    flush_rows(&store, 10..40, noise);
+    store.compact_all();
+    settle(&store, true);
+    assert!(files(&store).iter().all(|file| file.garbage_bytes == 0));
+}
+
+#[test]
+fn small_files_are_merged() {
+    let dir = TempDir::new().unwrap();
+    let store = open(&dir);
+    for row in 0..20 {
+        flush_rows(&store, row..=row, noise);
+    }
+    settle(&store, false);
+    assert_eq!(files(&store).len(), 1);
+    assert!((0..20).all(|row| store.db().get(key(row)).unwrap() == Some(noise(row))));
+}
+
+#[test]
+fn files_that_are_small_through_compression_are_left_alone() {
+    let dir = TempDir::new().unwrap();
+    let store = open(&dir);
+    for row in 0..20 {
+        flush_rows(&store, row..=row, |_| vec![0; 800 << 10]);
+    }
+    let oldest = files(&store)[0].number;
+    settle(&store, false);
+    assert_eq!(files(&store)[0].number, oldest);
+}
+
+#[test]
+fn an_open_snapshot_delays_a_round_without_repeating_its_writes() {
+    let dir = TempDir::new().unwrap();
+    let store = open(&dir);
+    for row in 0..20 {
+        flush_rows(&store, row..=row, noise);
+    }
+    let snapshot = store.db().snapshot();
+    settle(&store, false);
+    assert_eq!(files(&store).len(), 21);
+    drop(snapshot);
+    settle(&store, false);
+    assert_eq!(files(&store).len(), 1);
+}
+
+#[test]
+fn a_compaction_rewrites_a_last_level_table_only_if_it_may_hide_rows() {
+    let dir = TempDir::new().unwrap();
+    let store = open(&dir);
+    flush_rows(&store, 0..1, noise);
+    let snapshot = store.db().snapshot();
+    flush_rows(&store, 0..1, |_| b"newer".to_vec());
+    store.compact_all();
+    drop(snapshot);
+    let compact = || {
+        assert!(store.compact_ranges(&[(key(0), key(1))], 0).unwrap());
+        store.db().live_files().unwrap().remove(0).name
+    };
+    assert_eq!(files(&store).len(), 1);
+    let table = compact();
+    assert!(files(&store).is_empty());
+    assert_eq!(compact(), table);
+}
