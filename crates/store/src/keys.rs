@@ -3,6 +3,8 @@
 //! ```text
 //! state   shard u32 | kind u8 | rest           big-endian, `rest` by kind, see [`Kind`]
 //!         0xFF × 5 | sequence u64 | key        a range that this node must erase
+//!         0xFF × 13 | sequence u64 | key       a range from which scrolls have moved
+//!         0xFF × 14                            this node marks such ranges
 //! log     group u64 | tag u8 | index u64       big-endian, 17 bytes always
 //! ```
 //!
@@ -20,7 +22,8 @@ mod vectors;
 
 pub use bounds::{
     Bounds, changes_after, deletions_from, erasure, erasure_bounds, idempotent_expiry_bounds,
-    kind_bounds, phext_bounds, shard_bounds, tenant_bounds, tenant_rows, version_bounds,
+    kind_bounds, move_mark, move_mark_bounds, phext_bounds, scroll_rows, shard_bounds,
+    tenant_bounds, tenant_rows, version_bounds,
 };
 pub use contents::{ContentsKeys, hash_in_name, hashed_part_name, part_name};
 pub use expiry::{expiry_clock, expiry_queue, expiry_queue_from, read_expiry_clock, read_queued};

@@ -35,15 +35,26 @@ pub(crate) struct Erase {
 impl Task for Erase {
     async fn run(&mut self) -> Outcome {
         let (replicas, within, now) = (&self.replicas, self.within, Instant::now());
-        let pending =
-            blocking(replicas, |replicas| Ok(replicas.context.store.pending_erasure()?));
+        let pending = blocking(replicas, |replicas| {
+            let store = &replicas.context.store;
+            store.mark_earlier_moves()?;
+            // In this order, the moves include all that precede the erasure.
+            Ok((store.pending_erasure()?, store.pending_moves()?))
+        });
         let unknown = |error| TaskError::Failed(format!("cannot find out what to erase: {error}"));
-        if let Some(erasure) = pending.await.map_err(unknown)? {
-            if self.clear_at.is_some_and(|since| now < since + within / 2) {
-                return Ok(());
-            }
-            let due = self.clear_at.unwrap_or(now) + within;
-            Round { replicas, interval: interval(within), due }.run(Arc::new(erasure)).await;
+        let (erasure, moves) = pending.await.map_err(unknown)?;
+        let is_marked = erasure.is_some() || moves.is_some();
+        if is_marked && self.clear_at.is_some_and(|since| now < since + within / 2) {
+            return Ok(());
+        }
+        let due = self.clear_at.unwrap_or(now) + within;
+        let round = Round { replicas, interval: interval(within), due };
+        if let Some(moves) = moves.map(Arc::new) {
+            round.rewrite_tables(&moves).await;
+            round.remove_marks(&moves).await;
+        }
+        if let Some(erasure) = erasure {
+            round.run(Arc::new(erasure)).await;
         }
         self.clear_at = Some(now);
         Ok(())
@@ -78,23 +89,30 @@ impl Round<'_> {
             Ok(true)
         })
         .await;
-        self.step("rewrite tables", &erasure, |replicas, erasure| {
-            Ok(replicas.context.store.erase_from_tables(erasure)?)
-        })
-        .await;
+        self.rewrite_tables(&erasure).await;
         self.step("rewrite blob files", &erasure, |replicas, erasure| {
             let disk = || replicas.admission.disk().space();
             Ok(replicas.context.store.erase_from_blob_files(erasure, disk)?)
         })
         .await;
-        self.step("remove the marks", &erasure, |replicas, erasure| {
+        self.remove_marks(&erasure).await;
+        tracing::info!(groups = ?erasure.groups, "the bytes of deleted data are erased");
+    }
+
+    async fn rewrite_tables(&self, erasure: &Arc<Erasure>) {
+        self.step("rewrite tables", erasure, |replicas, erasure| {
+            let is_filling = replicas.admission.disk().is_filling();
+            Ok(!is_filling && replicas.context.store.erase_from_tables(erasure)?)
+        })
+        .await;
+    }
+
+    async fn remove_marks(&self, erasure: &Arc<Erasure>) {
+        self.step("remove the marks", erasure, |replicas, erasure| {
             replicas.context.store.finish_erasure(erasure)?;
             Ok(true)
         })
         .await;
-        // Without this, the next start may repeat the round.
-        flush_if_possible(replicas).await;
-        tracing::info!(groups = ?erasure.groups, "the bytes of deleted data are erased");
     }
 
     /// Repeats blocking work until it returns true.

@@ -13,6 +13,7 @@ use crate::db::applied::encode_applied;
 use crate::db::changed_keys::BatchKeys;
 use crate::db::deleted_rows::{DeletedRows, RemovedRanges};
 use crate::db::large_command_permit::{LargeCommandLimiter, LargeCommandPermit};
+use crate::db::range_compaction::join_ranges;
 use crate::db::run_blocking::run_blocking;
 use crate::db::store::StateStore;
 use crate::db::view::View;
@@ -43,6 +44,7 @@ pub(crate) struct ApplyBatch {
     deleted: DeletedRows,
     /// Ranges whose rows were deleted one by one. They need an erasure, but no compaction.
     emptied: Vec<Bounds>,
+    moved: Vec<Bounds>,
     tracked: BatchKeys,
     /// Present while the batch contains a large command.
     permit: Option<LargeCommandPermit>,
@@ -58,6 +60,7 @@ impl Default for ApplyBatch {
             removed: RemovedRanges::default(),
             deleted: DeletedRows::default(),
             emptied: Vec::new(),
+            moved: Vec::new(),
             tracked: BatchKeys::default(),
             permit: None,
         }
@@ -191,6 +194,11 @@ impl ApplyBatch {
         self.emptied.push(range);
     }
 
+    /// Marks the scrolls from one header key to another as the source of a move.
+    pub(crate) fn mark_moved(&mut self, first: &[u8], last: &[u8]) {
+        self.moved.extend(keys::scroll_rows(first, last));
+    }
+
     /// Counts the bytes of rows in deleted ranges.
     pub(crate) fn count_removed_bytes(&mut self, bytes: u64) {
         self.removed.bytes += bytes;
@@ -204,8 +212,13 @@ impl ApplyBatch {
         applied: &SnapshotMeta,
     ) -> Result<(), StateError> {
         self.rows.put(keys::applied(group), encode_applied(applied));
-        for range in self.removed.ranges.iter().chain(&self.emptied) {
-            store.mark_for_erasure(range, &mut self.rows);
+        // Marks with the same beginning have the same key, so they must be joined.
+        self.emptied.extend_from_slice(&self.removed.ranges);
+        for range in join_ranges(self.emptied, |end, next| next <= end) {
+            store.mark_for_erasure(&range, &mut self.rows);
+        }
+        for range in join_ranges(self.moved, |end, next| next <= end) {
+            store.mark_moved(&range, &mut self.rows);
         }
         self.tracked.publish(|| store.write(self.rows))?;
         store.record_removed(self.removed);

@@ -1,8 +1,11 @@
 //! Erases the bytes of removed rows from the files of the database.
 //!
-//! A purge, the removal of a replica and a snapshot hide whole ranges of rows. Each marks its
+//! A purge, a history erasure, the removal of a replica and a snapshot hide rows. Each marks its
 //! ranges in the same write or before it, so that a crash loses no mark. Marks belong to the node,
 //! not to a group. The node erases all marked ranges together; see docs/decisions/034.
+//!
+//! A move leaves its scrolls' old rows in the tables, possibly for longer than the history
+//! remembers it. So it marks them, too, and an erasure need not search the tenant for them.
 
 use std::collections::{BTreeSet, HashSet};
 use std::sync::OnceLock;
@@ -33,9 +36,17 @@ pub struct Erasure {
 }
 
 impl Erasure {
-    fn contains(&self, key: &[u8]) -> bool {
+    /// Early releases stored long texts in body rows. Such a blob can stay at the source of a
+    /// forgotten move, so it counts as one of its tenant's long texts.
+    fn covers_blob(&self, key: &[u8]) -> bool {
+        let is_body = matches!(keys::read_head(key), Ok((_, Kind::Body)));
+        self.range_of(key).is_some()
+            || (is_body && self.range_of(&keys::body_part(key, 0, 0)).is_some())
+    }
+
+    fn range_of(&self, key: &[u8]) -> Option<&Bounds> {
         let next = self.ranges.partition_point(|(_, high)| high.as_slice() <= key);
-        self.ranges.get(next).is_some_and(|(low, _)| low.as_slice() <= key)
+        self.ranges.get(next).filter(|(low, _)| low.as_slice() <= key)
     }
 }
 
@@ -45,14 +56,41 @@ impl StateStore {
         batch.put(keys::erasure(self.db().latest_sequence_number(), low), high);
     }
 
+    pub(super) fn mark_moved(&self, (low, high): &Bounds, batch: &mut WriteBatch) {
+        batch.put(keys::move_mark(self.db().latest_sequence_number(), low), high);
+    }
+
     /// The ranges that are marked now; `None` if there is none. Blocks on the disk.
     ///
     /// # Errors
     /// When a mark cannot be read.
     pub fn pending_erasure(&self) -> Result<Option<Erasure>, StateError> {
+        self.marked(keys::erasure_bounds())
+    }
+
+    /// The ranges from which scrolls have moved. They need only [`Self::erase_from_tables`].
+    pub fn pending_moves(&self) -> Result<Option<Erasure>, StateError> {
+        self.marked(keys::move_mark_bounds())
+    }
+
+    /// Marks all rows as moved, once, because releases up to 0.5.0 did not mark their moves.
+    pub fn mark_earlier_moves(&self) -> Result<(), StateError> {
+        let (done, mut batch) = (keys::move_mark_bounds().1, WriteBatch::default());
+        if self.get(&done)?.is_some() {
+            return Ok(());
+        }
+        if self.property("rocksdb.live-sst-files-size") > 0 {
+            let all = (keys::shard_bounds(GroupId(1)).0, keys::erasure_bounds().0);
+            self.mark_moved(&all, &mut batch);
+        }
+        batch.put(done, b"");
+        self.write(batch)
+    }
+
+    fn marked(&self, marks: Bounds) -> Result<Option<Erasure>, StateError> {
         let mut erasure = Erasure::default();
         let mut ranges = Vec::new();
-        self.for_each(keys::erasure_bounds(), |mark, high| {
+        self.for_each(marks, |mark, high| {
             let malformed = |source| StateError::Key { what: "erasure", source };
             let (group, low) = keys::read_erasure(mark).map_err(malformed)?;
             erasure.groups.insert(group);
@@ -109,7 +147,7 @@ impl StateStore {
                 return Ok(None);
             }
             file.for_each(self.db(), |record| {
-                let is_removed = erasure.contains(record.key) && !self.still_has(record)?;
+                let is_removed = erasure.covers_blob(record.key) && !self.still_has(record)?;
                 affected.extend(is_removed.then_some(file.number));
                 Ok(!is_removed)
             })?;
@@ -136,7 +174,11 @@ impl StateStore {
     pub fn finish_erasure(&self, erasure: &Erasure) -> Result<(), StateError> {
         let mut batch = WriteBatch::default();
         erasure.marks.iter().for_each(|mark| batch.delete(mark));
-        self.forget_removed(|(low, _)| erasure.contains(low));
-        self.write(batch)
+        self.forget_removed(|(low, high)| erasure.range_of(low).is_some_and(|it| *high <= it.1));
+        self.write(batch)?;
+        // Marks contain paths. If a reader delays their removal, the next round completes it.
+        let marks = (keys::erasure_bounds().0, keys::move_mark_bounds().1);
+        let _collector = self.collector.lock();
+        self.compact_ranges(&[marks], 0).map(drop)
     }
 }

@@ -24,7 +24,7 @@ pub struct StateOptions {
     pub large_batches_max: usize,
     /// Maximum files that the database keeps open.
     pub open_files_max: i32,
-    /// Maximum size of a blob file, in bytes. Less garbage than a quarter of this is not collected.
+    /// Maximum size of a blob file, in bytes. Collection starts at a quarter of this in garbage.
     pub blob_file_bytes: u64,
     /// Maximum bytes per second that flushes and compactions write.
     pub compaction_bytes_per_s: u64,

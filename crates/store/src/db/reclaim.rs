@@ -162,7 +162,7 @@ impl Collector {
         Ok(self.rewrite(store, round, ranges)? && self.compact(store)?)
     }
 
-    /// The files for one round. Rounds grow with the database, as the cost of their compaction does.
+    /// The files for one round. Rounds grow with the database, like their compaction cost.
     fn fitting<'a>(
         &self,
         store: &StateStore,

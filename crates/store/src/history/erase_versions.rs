@@ -92,6 +92,7 @@ impl Past<'_> {
                 }
             }
             texts.contents.batch.put(key, rewritten);
+            texts.contents.batch.mark_for_erasure(self.pages(number, number));
         }
         // Data that was written without a journal has a row for each change.
         for revision in revisions {
@@ -126,13 +127,24 @@ impl Past<'_> {
         Ok(text.length.into())
     }
 
-    /// Marks all rows that can have held a text, so that the node erases their earlier contents
-    /// from its files. The marks cover the whole tenant, because the history forgets old moves
-    /// sooner than the files forget the texts at their sources.
-    pub(crate) fn erase_from_files(&self, batch: &mut ApplyBatch) {
-        use Kind::{AppendedChunk, Body, BodyPart, Copy, Header, Journal, Staged, Version};
-        for kind in [Header, Body, BodyPart, Version, AppendedChunk, Journal, Staged, Copy] {
+    /// Marks all rows that can have held a text of the scrolls with these header keys, so that the
+    /// node erases their earlier contents from its files.
+    pub(crate) fn erase_from_files(&self, scrolls: &BTreeSet<Vec<u8>>, batch: &mut ApplyBatch) {
+        use Kind::{AppendedChunk, BodyPart, Copy, Staged, Version};
+        for range in scrolls.iter().flat_map(|scroll| keys::scroll_rows(scroll, scroll)) {
+            batch.mark_for_erasure(range);
+        }
+        // Any version that the history has dropped may have been one of these scrolls.
+        let first_page = page_of(self.usage.change_totals().journal_start());
+        batch.mark_for_erasure(self.pages(0, first_page));
+        // These rows outlive a move under the old address, which the history may have forgotten.
+        for kind in [BodyPart, Version, AppendedChunk, Staged, Copy] {
             batch.mark_for_erasure(keys::tenant_bounds(kind, self.group, self.tenant));
         }
+    }
+
+    fn pages(&self, first: u64, last: u64) -> keys::Bounds {
+        let key = |page| keys::journal(self.group, self.tenant, page);
+        (key(first), key(last + 1))
     }
 }

@@ -37,6 +37,18 @@ pub fn erasure_bounds() -> Bounds {
     (ERASURE.to_vec(), erasure(u64::MAX, &[]))
 }
 
+/// As [`erasure`], for a range from which scrolls have moved.
+#[must_use]
+pub fn move_mark(sequence: u64, low: &[u8]) -> Vec<u8> {
+    [&move_mark_bounds().0[..], &sequence.to_be_bytes(), low].concat()
+}
+
+/// All marks of moves. The upper bound is the key that says that no earlier move lacks its mark.
+#[must_use]
+pub fn move_mark_bounds() -> Bounds {
+    (erasure(u64::MAX, &[]), erasure(u64::MAX, &[0xFF]))
+}
+
 /// All rows of one kind in a group.
 #[must_use]
 pub fn kind_bounds(group: GroupId, kind: Kind) -> Bounds {
@@ -82,6 +94,16 @@ pub fn tenant_bounds(kind: Kind, group: GroupId, tenant: &str) -> Bounds {
     });
     let high = past_text(&low);
     (low, high)
+}
+
+/// The headers and the bodies of the scrolls from one header key to another, both included.
+#[must_use]
+pub fn scroll_rows(first: &[u8], last: &[u8]) -> [Bounds; 2] {
+    [Kind::Header, Kind::Body].map(|kind| {
+        let (mut low, mut high) = (first.to_vec(), [last, &[0]].concat());
+        (low[KIND_AT], high[KIND_AT]) = (kind as u8, kind as u8);
+        (low, high)
+    })
 }
 
 /// All rows that a tenant owns in a group, one range for each kind.

@@ -31,7 +31,10 @@ pub fn read_head(key: &[u8]) -> Result<(GroupId, Kind), KeyError> {
 /// # Errors
 /// If the key is too short.
 pub fn read_erasure(key: &[u8]) -> Result<(GroupId, &[u8]), KeyError> {
-    let low = key.get(super::bounds::ERASURE.len() + size_of::<u64>()..).unwrap_or_default();
+    let rest = key.get(super::bounds::ERASURE.len()..).unwrap_or_default();
+    // The mark of a move has a longer prefix.
+    let rest = rest.strip_prefix(&[0xFF; 8]).unwrap_or(rest);
+    let low = rest.get(size_of::<u64>()..).unwrap_or_default();
     let group = low.first_chunk().ok_or(KeyError::Truncated { part: "shard" })?;
     Ok((GroupId(u32::from_be_bytes(*group)), low))
 }

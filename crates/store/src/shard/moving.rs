@@ -224,6 +224,9 @@ impl ShardMachine {
         }
         let mut fence = TenantFence { sequence: moved.sequence, digest: moved.digest, ..fence };
         if let Some(handover) = moved.last {
+            // Scrolls may have been renamed between two passes.
+            let (first, last) = keys::tenant_bounds(Kind::Header, self.group, tenant);
+            batch.mark_moved(&first, &last);
             fence.set_state(State::Open);
             self.executor.clocks.continue_at(tenant, handover.expiry_clock_ms)?;
             fence.upload_offset =

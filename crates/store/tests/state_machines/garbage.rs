@@ -100,9 +100,13 @@ fn settle(store: &Arc<StateStore>) {
 }
 
 fn blob_files(replica: &Replica) -> BTreeSet<String> {
+    files_with(replica, "blob")
+}
+
+fn files_with(replica: &Replica, extension: &str) -> BTreeSet<String> {
     let listed = std::fs::read_dir(replica.path().join("db")).unwrap();
     let names = listed.map(|file| file.unwrap().file_name().into_string().unwrap());
-    names.filter(|name| Path::new(name).extension().is_some_and(|of| of == "blob")).collect()
+    names.filter(|name| Path::new(name).extension().is_some_and(|of| of == extension)).collect()
 }
 
 #[test]
@@ -251,6 +255,31 @@ fn the_texts_of_a_moved_scroll_are_erased_from_the_files_under_all_names() {
         replica.run(4, range(Kind::EraseHistory, path, |_| ()));
     }
     erase(&replica, u64::MAX, &secrets);
+}
+
+#[test]
+fn a_text_leaves_the_source_of_a_move_that_the_history_has_forgotten() {
+    let (mut replica, secret) = (Replica::new(), text(2)[..100].to_owned());
+    replica.op(write("a/setup", &secret));
+    // More than fits into the base level, which each compaction of a flush rewrites.
+    for first in (0..14_000).step_by(100) {
+        let notes = (first..first + 100).map(|n| write(&format!("m/{n}"), &noise(n, 4_000)));
+        replica.run(2_000, command(notes.collect()));
+    }
+    replica.store().compact_all();
+    replica.run(10_000, transfer(Kind::Move, "a/", "z/"));
+    for _ in 0..9 {
+        replace(&mut replica, write("z/setup", "public"));
+    }
+    let files = |replica: &Replica| files_with(replica, "sst");
+    let before = files(&replica);
+    replica.run(11_000, range(Kind::EraseHistory, "z/setup", |_| ()));
+    let moves = replica.store().pending_moves().unwrap().expect("the move has left no mark");
+    assert!(replica.store().erase_from_tables(&moves).unwrap());
+    replica.store().finish_erasure(&moves).unwrap();
+    assert!(replica.store().pending_moves().unwrap().is_none());
+    erase(&replica, u64::MAX, &[secret]);
+    assert!(!files(&replica).is_disjoint(&before), "all of the tenant's tables were rewritten");
 }
 
 #[test]

@@ -65,7 +65,7 @@ pub(super) fn erase(
     scrolls.extend((is_done && cleans_up).then_some(named));
     // The client may leave after any step.
     if !scrolls.is_empty() {
-        past.erase_from_files(batch);
+        past.erase_from_files(&scrolls, batch);
         executor.with_contents(past.tenant, batch, |contents| {
             contents.erase_from_files();
             Ok(())

@@ -15,6 +15,7 @@ use crate::db::batch::ApplyBatch;
 use crate::error::StateError;
 use crate::history::past::{Past, Version};
 use crate::history::version_text::Source;
+use crate::keys;
 use crate::scrolls::batch_scrolls::UploadedText;
 use crate::scrolls::stored_text::StoredText;
 use crate::shard::EntryTime;
@@ -90,6 +91,10 @@ impl ScrollExecutor {
         }
         for index in plan.items.len() * ops_per_item..whole.ops.len() {
             self.run_op(&mut run, index)?;
+        }
+        // A restore can take a move back.
+        if matches!(cause, Cause::Move | Cause::Restore) {
+            mark_sources(past, &whole.ops, batch);
         }
         // A padded scroll that comes back must be found under its paths again, despite its new
         // revision. As after the restore of a backup, this extends the time of shared scrolls.
@@ -168,6 +173,17 @@ impl ScrollExecutor {
             };
             plan.items.iter().map(share).collect()
         })
+    }
+}
+
+/// Makes the node drop the deleted rows from its files, where a later erasure would not find them.
+fn mark_sources(past: &Past<'_>, ops: &[Op], batch: &mut ApplyBatch) {
+    let deletions = ops.iter().filter(|op| op.kind() == op::Kind::Delete);
+    let addresses = deletions.map(|op| (op.phext.as_str(), &op.coordinate[..]));
+    if let (Some(first), Some(last)) = (addresses.clone().min(), addresses.max()) {
+        let [first, last] =
+            [first, last].map(|at| keys::header(past.group, past.tenant, at.0, at.1));
+        batch.mark_moved(&first, &last);
     }
 }
 
