@@ -243,10 +243,14 @@ fn request_handler(
     let raft_config = group::config(timers, config.storage.log_keep_entries);
     let raft_config =
         raft_config.map_err(|error| NodeError::Timers { detail: error.to_string() })?;
-    let snapshot_bytes_per_s = mib(config.storage.snapshot_rate_mb_s);
-    let snapshots =
-        SnapshotSender::new(Arc::clone(&links), Arc::clone(&data.store), snapshot_bytes_per_s);
     let feed = MetaFeed::new(SharedDirectory::default());
+    let snapshot_bytes_per_s = mib(config.storage.snapshot_rate_mb_s);
+    let snapshots = SnapshotSender::new(
+        Arc::clone(&links),
+        Arc::clone(&data.store),
+        feed.version().clone(),
+        snapshot_bytes_per_s,
+    );
     feed.set_freshness(Freshness::Behind);
     let context = NodeContext {
         node,

@@ -42,6 +42,8 @@ pub const PROTOCOLS: VersionRange = VersionRange { min: 4, max: 4 };
 pub enum Feature {
     /// Differences and restores can select the changes of some keys.
     Authors,
+    /// A replica pulls only the rows of a snapshot that differ, and keeps them across restarts.
+    DifferentialSnapshots,
     // Every served cluster has these. They remain to replay older entries and read older data.
     /// An erasure follows moves, restores record their versions, and keys with a scope can erase.
     ErasureAcrossMoves,
@@ -106,7 +108,7 @@ impl Feature {
     #[must_use]
     pub const fn since(self) -> u32 {
         match self {
-            Self::Authors => 7,
+            Self::Authors | Self::DifferentialSnapshots => 7,
             Self::ErasureAcrossMoves
             | Self::RefreshGrace
             | Self::SetAside

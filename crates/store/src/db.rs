@@ -31,6 +31,7 @@ pub(crate) mod rows_read;
 pub(crate) mod run_blocking;
 pub(crate) mod search_index_cache;
 mod search_index_space;
+pub(crate) mod stage;
 pub(crate) mod store;
 pub(crate) mod totals_rows;
 pub(crate) mod vector_copies;

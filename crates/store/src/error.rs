@@ -198,6 +198,21 @@ pub enum SnapshotFault {
     /// The rows belong to another group, or to another log id than announced.
     #[error("its rows are not those of the announced group and log id")]
     Meta,
+    /// A message breaks the rules of the transfer.
+    #[error("a message is malformed")]
+    Malformed,
+    /// The link has broken, or a node is stopping.
+    #[error("the transfer was interrupted")]
+    Interrupted,
+    /// The replica has applied an entry, or is busy with another snapshot.
+    #[error("log entries or another snapshot have taken its place")]
+    Superseded,
+    /// The rows do not fit on the disk.
+    #[error("the disk needs {missing_bytes} more free bytes")]
+    NoSpace { missing_bytes: u64 },
+    /// The files with the received rows cannot be written or read.
+    #[error("its staged rows are unusable: {detail}")]
+    Tables { detail: String },
 }
 
 /// Why a read failed.

@@ -3,6 +3,7 @@
 //! ```text
 //! state   shard u32 | kind u8 | rest           big-endian, `rest` by kind, see [`Kind`]
 //!         0xFF × 5 | sequence u64 | key        a range that this node must erase
+//!         0xFF × 4 | 0xFE | key                a note about a row of an unfinished snapshot
 //!         0xFF × 13 | sequence u64 | key       a range from which scrolls have moved
 //!         0xFF × 14                            this node marks such ranges
 //! log     group u64 | tag u8 | index u64       big-endian, 17 bytes always
@@ -22,10 +23,12 @@ mod vectors;
 
 pub use bounds::{
     Bounds, changes_after, deletions_from, erasure, erasure_bounds, idempotent_expiry_bounds,
-    kind_bounds, move_mark, move_mark_bounds, phext_bounds, scroll_rows, shard_bounds,
-    tenant_bounds, tenant_rows, version_bounds,
+    kind_bounds, move_mark, move_mark_bounds, noted_key, phext_bounds, scroll_rows, shard_bounds,
+    stage_note, stage_notes, tenant_bounds, tenant_rows, version_bounds,
 };
-pub use contents::{ContentsKeys, hash_in_name, hashed_part_name, part_name};
+pub use contents::{
+    ContentsKeys, count_bound, counted_part, hash_in_name, hashed_part_name, part_name,
+};
 pub use expiry::{expiry_clock, expiry_queue, expiry_queue_from, read_expiry_clock, read_queued};
 pub use log::{
     LogKey, LogTag, log_bounds, log_committed, log_entry, log_entry_bounds, log_purged, log_vote,

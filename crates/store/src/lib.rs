@@ -70,8 +70,8 @@ pub use shard::{
     ShardOperations, dedup_id, is_postponed, moving_error,
 };
 pub use snapshot::{
-    Audit, HashAt, KindHash, MovePass, MovePiece, Snapshot, SnapshotBuilder, SnapshotHandle,
-    SnapshotPiece, SnapshotSink, SnapshotSource, SnapshotStage, StateHash, TenantSource, audit,
-    hash_at, hash_tenant_rows,
+    Audit, HashAt, KindHash, MovePass, MovePiece, SNAPSHOT_QUERIES_MAX, Snapshot, SnapshotBuilder,
+    SnapshotHandle, SnapshotLink, SnapshotPiece, SnapshotServer, SnapshotSink, SnapshotSource,
+    SnapshotStage, StateHash, TenantSource, audit, hash_at, hash_tenant_rows, pull_snapshot,
 };
 pub use state_machine::{Entry, StateMachine};

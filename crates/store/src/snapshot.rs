@@ -1,36 +1,40 @@
 //! Snapshots transfer the rows of a group, as of one applied log id, between stores.
 //!
 //! Building a snapshot costs nothing: it only reports up to where the state of this node is
-//! durable, which is how far the log may be purged. The rows are read when a follower needs them
-//! ([`source`]). The receiver collects them in a file ([`sink`], [`stage`]), which replaces the old
-//! rows with a single change of the database's manifest. So after a crash at any step the state is
-//! the old one or the new one, and the transfer starts again.
+//! durable, which is how far the log may be purged. A replica that needs the rows [pulls](pull)
+//! those that differ from the leader's [`server`]; see docs/decisions/072. Below cluster version 7,
+//! the leader sends all rows instead ([`source`], [`sink`], [`stage`]).
 
 mod audit;
+mod block_list;
+mod digests;
+mod draft;
 mod hash;
+mod pull;
 pub(crate) mod row_hasher;
+mod server;
 mod sink;
 mod source;
 mod stage;
 mod tenant_source;
-#[cfg(test)]
-mod tests;
 
 use std::sync::Arc;
 
 pub use audit::{Audit, audit};
 pub use hash::{HashAt, KindHash, StateHash, hash_at};
+pub use pull::{SNAPSHOT_QUERIES_MAX, SnapshotLink, pull_snapshot};
 use ranch_platform::host;
 use ranch_proto::ids::GroupId;
 use ranch_proto::schema::SnapshotMeta;
+pub use server::SnapshotServer;
 pub use sink::SnapshotSink;
 pub(crate) use source::applied;
 pub use source::{SnapshotPiece, SnapshotSource};
 pub use stage::SnapshotStage;
-pub(crate) use stage::StagedSnapshot;
 pub use tenant_source::{MovePass, MovePiece, TenantSource, hash_tenant_rows};
 
 use crate::db::progress::Progress;
+use crate::db::stage::SealedStage;
 use crate::db::store::StateStore;
 use crate::error::{SnapshotFault, StateError};
 
@@ -49,17 +53,23 @@ pub struct SnapshotHandle(Rows);
 enum Rows {
     /// In the store of this node, where they are read on demand.
     Local { store: Arc<StateStore>, group: GroupId },
-    /// In a staging file, complete and verified.
-    Staged(StagedSnapshot),
+    /// In a stage, complete and verified.
+    Staged(Box<SealedStage>),
 }
 
 impl SnapshotHandle {
-    pub(crate) fn local(store: &Arc<StateStore>, group: GroupId) -> Self {
+    /// Refers to the current rows of a group.
+    pub fn local(store: &Arc<StateStore>, group: GroupId) -> Self {
         Self(Rows::Local { store: Arc::clone(store), group })
     }
 
-    pub(crate) fn staged(snapshot: StagedSnapshot) -> Self {
-        Self(Rows::Staged(snapshot))
+    pub(crate) fn staged(snapshot: SealedStage) -> Self {
+        Self(Rows::Staged(Box::new(snapshot)))
+    }
+
+    /// Whether the snapshot can still be installed. Applying an entry discards staged rows.
+    pub fn is_current(&self) -> bool {
+        !matches!(&self.0, Rows::Staged(staged) if staged.stage.check().is_err())
     }
 
     /// Returns the staged rows of `group` for `store`. Rows of a local store are first copied.
@@ -68,9 +78,9 @@ impl SnapshotHandle {
         self,
         store: &Arc<StateStore>,
         group: GroupId,
-    ) -> Result<StagedSnapshot, StateError> {
+    ) -> Result<SealedStage, StateError> {
         match self.0 {
-            Rows::Staged(staged) if staged.group() == group => Ok(staged),
+            Rows::Staged(staged) if staged.stage.group == group => Ok(*staged),
             Rows::Staged(_) => Err(StateError::Snapshot(SnapshotFault::Meta)),
             Rows::Local { store: from, group: of } => copy(&from, of, store, group),
         }
@@ -82,7 +92,7 @@ fn copy(
     of: GroupId,
     store: &Arc<StateStore>,
     group: GroupId,
-) -> Result<StagedSnapshot, StateError> {
+) -> Result<SealedStage, StateError> {
     let mut source = SnapshotSource::open_blocking(from, of)?;
     let mut stage = SnapshotStage::begin(store, group, source.meta().clone())?;
     loop {

@@ -20,6 +20,7 @@ use crate::db::machine::{ApplyResult, Machine, SHORT_ALIGNMENT};
 use crate::db::progress::Progress;
 use crate::db::rows_read;
 use crate::db::run_blocking::run_blocking;
+use crate::db::stage::StageSlot;
 use crate::db::store::{StateStore, crash_point};
 use crate::error::{SnapshotFault, StateError};
 use crate::history::change_waiters::Waiters;
@@ -51,6 +52,7 @@ pub struct StateMachine {
     store: Arc<StateStore>,
     group: GroupId,
     progress: Arc<Progress>,
+    stage: Arc<StageSlot>,
     open_machine: OpenMachine,
     machine: Box<dyn Machine>,
     applied: SnapshotMeta,
@@ -123,6 +125,7 @@ impl StateMachine {
             store: Arc::clone(store),
             group,
             progress,
+            stage: store.stages.slot(group),
             open_machine,
             machine,
             applied,
@@ -319,7 +322,8 @@ impl StateMachine {
         }
         self.progress.begin_write(&self.applied);
         crash_point("state-before-apply-write");
-        batch.write(&self.store, self.group, &self.applied)?;
+        let write = || batch.write(&self.store, self.group, &self.applied);
+        self.stage.without_stage(&self.store, self.group, write)?;
         crash_point("state-after-apply-write");
         let changed = std::mem::take(&mut self.membership_changed);
         let membership = if changed { self.applied.membership.clone() } else { None };
@@ -359,10 +363,10 @@ impl StateMachine {
         self.progress.begin_write(meta);
         let task = host::spawn_blocking(move || {
             let staged = handle.stage_in(&store, group)?;
-            if *staged.meta() != expected {
+            if staged.meta != expected {
                 return Err(StateError::Snapshot(SnapshotFault::Meta));
             }
-            staged.ingest(&store)?;
+            staged.install()?;
             open_machine()
         });
         let lost = |_| StateError::ThreadLost { action: "install a snapshot" };

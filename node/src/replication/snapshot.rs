@@ -1,26 +1,31 @@
 //! Sends snapshots to replicas that are new or lag too far behind, and receives them. At most two
 //! snapshots of each priority are sent at a time, all together at the [`SnapshotRate`].
 
+mod attempts;
+mod incoming;
+mod pull;
+mod serve;
+mod whole;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use openraft::alias::SnapshotOf;
+use attempts::Attempts;
+pub(crate) use incoming::IncomingSnapshot;
 use parking_lot::Mutex;
 use ranch_net::link::Links;
-use ranch_proto::schema::{
-    SnapshotHead, SnapshotPart, SnapshotReply, SnapshotTransfer, snapshot_part::Content,
-};
+use ranch_net::service::ranch_client::RanchClient;
+use ranch_proto::schema::{SnapshotHead, SnapshotMeta, SnapshotTransfer, snapshot_part::Content};
+use ranch_proto::versions::{ClusterVersion, Feature};
 use ranch_proto::{GroupId, ReplicaId, ShardError};
-use ranch_raft::convert::{
-    log_id_from_wire, snapshot_meta_from_wire, snapshot_meta_to_wire, vote_from_wire, vote_to_wire,
-};
-use ranch_raft::group::{GroupCore, Retention};
-use ranch_raft::types::{SnapshotMeta, TypeConfig, Vote};
-use ranch_store::{SnapshotPiece, SnapshotSink, SnapshotSource, StateError, StateStore};
-use tokio::sync::{Semaphore, mpsc};
-use tokio_stream::wrappers::ReceiverStream;
-use tonic::{Status, Streaming};
+use ranch_raft::convert::{log_id_from_wire, vote_from_wire, vote_to_wire};
+use ranch_raft::group::Retention;
+use ranch_raft::types::Vote;
+use ranch_store::{StateError, StateStore};
+use tokio::sync::Semaphore;
+use tonic::Status;
+use tonic::transport::Channel;
 
 use crate::replication::snapshot_rate::SnapshotRate;
 
@@ -32,6 +37,10 @@ const REPEAT_MAX: Duration = Duration::from_mins(10);
 const CONCURRENT_MAX: usize = 2;
 /// Maximum time for one part of a snapshot.
 const PART_TIMEOUT: Duration = Duration::from_secs(30);
+/// Time for which a transfer that did not fit stays listed. The next attempt begins earlier.
+const REFUSAL_LISTED: Duration = Duration::from_secs(5);
+
+type Client = RanchClient<Channel>;
 
 /// Why a snapshot could not be sent.
 #[derive(Debug, thiserror::Error)]
@@ -54,10 +63,19 @@ pub(crate) enum SendError {
     },
 }
 
+impl From<Status> for SendError {
+    fn from(status: Status) -> Self {
+        Self::Receiver { status: Box::new(status) }
+    }
+}
+
 /// Sends the snapshots of all groups of a node.
 pub(crate) struct SnapshotSender {
     links: Arc<Links>,
     store: Arc<StateStore>,
+    version: ClusterVersion,
+    /// For the snapshots that this node receives.
+    attempts: Attempts,
     /// Permits for replicas that must catch up.
     permits: Semaphore,
     /// Permits for snapshots of low priority. These are slow and must not block the others.
@@ -78,26 +96,77 @@ type Receiver = (GroupId, ReplicaId);
 struct Progress {
     started: Instant,
     bytes: u64,
+    left_bytes: Option<u64>,
+    /// Disk space that the receiver lacks.
+    missing_bytes: u64,
+    ended: Option<Instant>,
 }
 
-/// Removes a transfer from the list when it has ended, successfully or not.
-struct TransferGuard<'a> {
+impl Progress {
+    fn is_listed(&self) -> bool {
+        self.ended.is_none_or(|at| self.missing_bytes > 0 && at.elapsed() < REFUSAL_LISTED)
+    }
+}
+
+/// One attempt to send a snapshot.
+struct Transfer<'a> {
     sender: &'a SnapshotSender,
     receiver: Receiver,
+    from: ReplicaId,
+    vote: Vote,
+    is_low_priority: bool,
+    /// Whether the last attempt did not fit on the receiver's disk.
+    was_refused: bool,
 }
 
-impl Drop for TransferGuard<'_> {
+impl Transfer<'_> {
+    /// The first message for the rows as of `meta`.
+    fn head(&self, meta: SnapshotMeta) -> Result<Content, SendError> {
+        let (group, target) = self.receiver;
+        let last = meta.last.as_ref().map(log_id_from_wire);
+        if last.is_some_and(|id| id.leader_id > self.vote.leader_id) {
+            return Err(SendError::Superseded);
+        }
+        if !self.was_refused {
+            tracing::info!(%group, %target, last = ?last.map(|id| id.index), "sending a snapshot");
+        }
+        Ok(Content::Head(SnapshotHead {
+            cluster_id: self.sender.links.options().cluster_id.read().clone(),
+            group: group.0,
+            from: self.from.0,
+            target: target.0,
+            vote: Some(vote_to_wire(&self.vote)),
+            meta: Some(meta),
+            version: VERSION,
+        }))
+    }
+
+    fn update(&self, change: impl FnOnce(&mut Progress)) {
+        if let Some(progress) = self.sender.transfers.lock().get_mut(&self.receiver) {
+            change(progress);
+        }
+    }
+}
+
+impl Drop for Transfer<'_> {
     fn drop(&mut self) {
-        self.sender.transfers.lock().remove(&self.receiver);
+        self.update(|progress| progress.ended = Some(Instant::now()));
     }
 }
 
 impl SnapshotSender {
     /// Sends the states in `store` with at most `bytes_per_s` in total.
-    pub(crate) fn new(links: Arc<Links>, store: Arc<StateStore>, bytes_per_s: u64) -> Self {
+    pub(crate) fn new(
+        links: Arc<Links>,
+        store: Arc<StateStore>,
+        version: ClusterVersion,
+        bytes_per_s: u64,
+    ) -> Self {
         Self {
             links,
             store,
+            version,
+            attempts: Attempts::default(),
             permits: Semaphore::new(CONCURRENT_MAX),
             low_priority_permits: Semaphore::new(CONCURRENT_MAX),
             limiter: SnapshotRate::new(bytes_per_s),
@@ -120,11 +189,14 @@ impl SnapshotSender {
     /// The snapshots of a group that are being sent.
     pub(crate) fn transfers(&self, group: GroupId) -> Vec<SnapshotTransfer> {
         let transfers = self.transfers.lock();
-        let of_group = transfers.iter().filter(|((other, _), _)| *other == group);
+        let of_group =
+            transfers.iter().filter(|((other, _), it)| *other == group && it.is_listed());
         let of_group = of_group.map(|((_, to), progress)| SnapshotTransfer {
             to: to.0,
             sent: progress.bytes,
             elapsed_ms: progress.started.elapsed().as_millis() as u64,
+            left_bytes: progress.left_bytes,
+            missing_bytes: progress.missing_bytes,
         });
         of_group.collect()
     }
@@ -139,44 +211,38 @@ impl SnapshotSender {
         vote: Vote,
     ) -> Result<Vote, SendError> {
         // Connects first, so that an unreachable replica does not hold a permit.
-        let mut client = self.links.client(target.node()).await?;
+        let client = self.links.client(target.node()).await?;
         let receiver = (group, target);
         let is_low_priority = self.is_low_priority(receiver);
         let permits = if is_low_priority { &self.low_priority_permits } else { &self.permits };
         // The semaphores are never closed, so waiting cannot fail.
         let _permit = permits.acquire().await.ok();
-        let progress = Progress { started: Instant::now(), bytes: 0 };
-        self.transfers.lock().insert(receiver, progress);
-        let _transfer = TransferGuard { sender: self, receiver };
-        let source = SnapshotSource::open(&self.store, group).await?;
-        let last = source.meta().last.as_ref().map(log_id_from_wire);
-        if last.is_some_and(|id| id.leader_id > vote.leader_id) {
-            return Err(SendError::Superseded);
-        }
-        tracing::info!(%group, %target, last = ?last.map(|id| id.index), "sending a snapshot");
-        let head = SnapshotHead {
-            cluster_id: self.links.options().cluster_id.read().clone(),
-            group: group.0,
-            from: from.0,
-            target: target.0,
-            vote: Some(vote_to_wire(&vote)),
-            meta: Some(source.meta().clone()),
-            version: VERSION,
+        let was_refused = self.list(receiver).missing_bytes > 0;
+        let transfer =
+            Transfer { sender: self, receiver, from, vote, is_low_priority, was_refused };
+        let reply = if self.version.allows(Feature::DifferentialSnapshots) {
+            transfer.serve(client).await?
+        } else {
+            transfer.send_whole(client).await?
         };
-        let (parts, outgoing) = mpsc::channel(2);
-        let sending = self.send_parts(head, source, parts, receiver, is_low_priority);
-        let installing = client.install_snapshot(ReceiverStream::new(outgoing));
-        let (sent, installed) = tokio::join!(sending, installing);
-        let reply = installed
-            .map_err(|status| SendError::Receiver { status: Box::new(status) })?
-            .into_inner();
-        sent?;
-        let bytes = self.transfers.lock().get(&receiver).map_or(0, |progress| progress.bytes);
-        self.retention(group).set_snapshot_bytes(bytes);
+        transfer.update(|progress| {
+            progress.missing_bytes = 0;
+            tracing::info!(%group, %target, bytes = progress.bytes, "sent a snapshot");
+        });
         self.record_installed(receiver);
-        reply.vote.as_ref().map(vote_from_wire).ok_or_else(|| SendError::Receiver {
-            status: Box::new(Status::internal("a reply without a vote")),
-        })
+        let vote = reply.vote.ok_or_else(|| Status::internal("a reply without a vote"))?;
+        Ok(vote_from_wire(&vote))
+    }
+
+    /// Lists a new attempt. The missing space stays until the receiver accepts the snapshot.
+    fn list(&self, receiver: Receiver) -> Progress {
+        let mut transfers = self.transfers.lock();
+        transfers.retain(|_, progress| progress.is_listed());
+        let missing_bytes = transfers.get(&receiver).map_or(0, |last| last.missing_bytes);
+        let started = Instant::now();
+        let progress = Progress { started, bytes: 0, left_bytes: None, missing_bytes, ended: None };
+        transfers.insert(receiver, progress);
+        progress
     }
 
     fn is_low_priority(&self, receiver: Receiver) -> bool {
@@ -191,116 +257,12 @@ impl SnapshotSender {
         installed.retain(|_, then| then.elapsed() < REPEAT_MAX);
         installed.insert(receiver, Instant::now());
     }
-
-    /// Writes the parts to the stream. Stops without an error if the receiver has closed it: the
-    /// reply says why.
-    async fn send_parts(
-        &self,
-        head: SnapshotHead,
-        mut source: SnapshotSource,
-        parts: mpsc::Sender<SnapshotPart>,
-        receiver: Receiver,
-        is_low_priority: bool,
-    ) -> Result<(), SendError> {
-        let mut part = Content::Head(head);
-        loop {
-            let bytes = size(&part);
-            let last = matches!(part, Content::End(_));
-            let sent = parts.send_timeout(SnapshotPart { content: Some(part) }, PART_TIMEOUT).await;
-            if last || sent.is_err() {
-                return Ok(());
-            }
-            if let Some(progress) = self.transfers.lock().get_mut(&receiver) {
-                progress.bytes += bytes;
-            }
-            self.limiter.acquire(bytes, is_low_priority).await;
-            part = match source.next().await? {
-                SnapshotPiece::Chunk(chunk) => Content::Chunk(chunk),
-                SnapshotPiece::End(end) => Content::End(end),
-            };
-        }
-    }
 }
 
 /// Whether a snapshot may be sent more slowly while requests need the processors: its replica does
 /// not vote yet, and has not installed another snapshot shortly before.
 fn is_low_priority(is_voter: bool, last_installed: Option<Duration>) -> bool {
     !is_voter && last_installed.is_none_or(|ago| ago >= REPEAT_MAX)
-}
-
-fn size(part: &Content) -> u64 {
-    let Content::Chunk(chunk) = part else { return 0 };
-    chunk.keys.iter().chain(&chunk.values).map(|bytes| bytes.len() as u64).sum()
-}
-
-/// An incoming snapshot whose head has been received and checked.
-pub(crate) struct IncomingSnapshot {
-    pub(crate) head: SnapshotHead,
-    vote: Vote,
-    meta: SnapshotMeta,
-}
-
-impl IncomingSnapshot {
-    /// Receives the head.
-    pub(crate) async fn begin(parts: &mut Streaming<SnapshotPart>) -> Result<Self, Status> {
-        let Some(Content::Head(head)) = next(parts).await? else {
-            return Err(Status::invalid_argument("a snapshot begins with its head"));
-        };
-        if head.version != VERSION {
-            return Err(Status::failed_precondition(format!(
-                "this node does not support snapshot version {}, only {VERSION}; upgrade this node",
-                head.version
-            )));
-        }
-        let vote = head.vote.as_ref().map(vote_from_wire);
-        let vote = vote.ok_or_else(|| Status::invalid_argument("the snapshot has no vote"))?;
-        let meta = head.meta.as_ref().map(snapshot_meta_from_wire);
-        let meta = meta
-            .ok_or_else(|| Status::invalid_argument("the snapshot has no log id"))?
-            .map_err(|error| Status::invalid_argument(error.to_string()))?;
-        Ok(Self { head, vote, meta })
-    }
-
-    /// Receives and checks the remaining parts, and installs the snapshot if the replica needs it.
-    pub(crate) async fn install(
-        self,
-        mut parts: Streaming<SnapshotPart>,
-        store: &Arc<StateStore>,
-        core: &GroupCore,
-    ) -> Result<SnapshotReply, Status> {
-        let group = core.group();
-        let sink = SnapshotSink::open(store, group, snapshot_meta_to_wire(&self.meta));
-        let mut sink = sink.map_err(|error| refuse(&error))?;
-        let staged = loop {
-            match next(&mut parts).await? {
-                Some(Content::Chunk(chunk)) => {
-                    sink = sink.push(chunk).await.map_err(|error| refuse(&error))?;
-                }
-                Some(Content::End(end)) => {
-                    break sink.finish(end).await.map_err(|error| refuse(&error))?;
-                }
-                Some(Content::Head(_)) | None => {
-                    return Err(Status::data_loss("the snapshot is incomplete"));
-                }
-            }
-        };
-        let last = self.meta.last_log_id.map(|id| id.index);
-        tracing::info!(%group, ?last, "installing a snapshot");
-        let snapshot = SnapshotOf::<TypeConfig, _> { meta: self.meta, snapshot: staged };
-        let installed = core.raft().install_full_snapshot(self.vote, snapshot).await;
-        let reply = installed.map_err(|fatal| Status::unavailable(fatal.to_string()))?;
-        Ok(SnapshotReply { vote: Some(vote_to_wire(&reply.vote)) })
-    }
-}
-
-async fn next(parts: &mut Streaming<SnapshotPart>) -> Result<Option<Content>, Status> {
-    let part = tokio::time::timeout(PART_TIMEOUT, parts.message()).await;
-    let part = part.map_err(|_| Status::deadline_exceeded("the sender stopped sending"))??;
-    Ok(part.and_then(|part| part.content))
-}
-
-fn refuse(error: &StateError) -> Status {
-    Status::data_loss(error.to_string())
 }
 
 #[cfg(test)]

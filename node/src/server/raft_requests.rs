@@ -54,6 +54,7 @@ pub(crate) async fn append(
     if !append.entries.is_empty() {
         replicas.admission.admit_entries(append.use_disk_reserve)?;
     }
+    let _admitted = core.admit_append()?;
     let arrived = Instant::now();
     let sleep = (append.sleep_ms > 0).then(|| Duration::from_millis(append.sleep_ms.into()));
     let response = core.raft().append_entries(append_from_wire(append)?).await;

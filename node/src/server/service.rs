@@ -14,11 +14,12 @@ use ranch_platform::host;
 use ranch_proto::directory::Freshness;
 use ranch_proto::schema::{
     Hello, JoinReply, JoinRequest, NodeStatusReply, NodeStatusRequest, Padding, ProbeReply,
-    ProbeRequest, RanchSettings, RouterStatus, SnapshotPart, SnapshotReply, WatchEvent,
-    WatchRequest, frame,
+    ProbeRequest, RanchSettings, RouterStatus, SnapshotPart, SnapshotReply, SnapshotRequest,
+    WatchEvent, WatchRequest, frame,
 };
 use ranch_proto::versions::SupportedVersions;
 use ranch_proto::{GroupId, NodeId, ReplicaId};
+use ranch_raft::GroupCore;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::server::Connected as _;
@@ -92,6 +93,26 @@ impl Service {
             return Err(Self::refuse(caller, why));
         }
         Ok(role)
+    }
+
+    /// Receives the head of a snapshot, checks its sender, and finds its replica.
+    async fn admit_snapshot(
+        &self,
+        request: Request<Streaming<SnapshotPart>>,
+    ) -> Result<(IncomingSnapshot, GroupCore), Status> {
+        let caller = caller(&request);
+        let role = self.admit(&caller)?;
+        let snapshot = IncomingSnapshot::begin(request.into_inner()).await?;
+        let head = &snapshot.head;
+        let authorized = role.authorize_replica(head.from, head.vote.as_ref());
+        authorized.map_err(|why| Self::refuse(&caller, why))?;
+        self.check_cluster(&head.cluster_id)?;
+        self.check_not_lost(ReplicaId(head.from).node())?;
+        let core = self.replicas().find(GroupId(head.group), ReplicaId(head.target));
+        let core = core.map_err(|_| Status::not_found("this node has no such replica"))?;
+        let is_current = raft_requests::check_era(&core, head.vote.as_ref());
+        is_current.map_err(|error| Status::failed_precondition(error.to_string()))?;
+        Ok((snapshot, core))
     }
 
     /// The role of a caller, even if it is a removed node. Refuses revoked certificates.
@@ -225,6 +246,7 @@ fn caller<T>(request: &Request<T>) -> Caller {
 #[tonic::async_trait]
 impl Ranch for Service {
     type LinkStream = BoxStream<Envelope>;
+    type OfferSnapshotStream = BoxStream<SnapshotRequest>;
     type WatchStream = BoxStream<WatchEvent>;
 
     async fn link(
@@ -265,24 +287,16 @@ impl Ranch for Service {
         &self,
         request: Request<Streaming<SnapshotPart>>,
     ) -> Result<Response<SnapshotReply>, Status> {
-        let caller = caller(&request);
-        let role = self.admit(&caller)?;
-        let mut parts = request.into_inner();
-        let snapshot = IncomingSnapshot::begin(&mut parts).await?;
-        let head = &snapshot.head;
-        let authorized = role.authorize_replica(head.from, head.vote.as_ref());
-        authorized.map_err(|why| Self::refuse(&caller, why))?;
-        self.check_cluster(&head.cluster_id)?;
-        self.check_not_lost(ReplicaId(head.from).node())?;
-        let core = self.replicas().find(GroupId(head.group), ReplicaId(head.target));
-        let core = core.map_err(|_| Status::not_found("this node has no such replica"))?;
-        let is_current = raft_requests::check_era(&core, head.vote.as_ref());
-        is_current.map_err(|error| Status::failed_precondition(error.to_string()))?;
-        if self.replicas().admission.disk().is_full() {
-            return Err(Status::resource_exhausted("the disk here is full"));
-        }
-        let store = &self.replicas().context.store;
-        snapshot.install(parts, store, &core).await.map(Response::new)
+        let (snapshot, core) = self.admit_snapshot(request).await?;
+        snapshot.receive_whole(self.replicas(), &core).await.map(Response::new)
+    }
+
+    async fn offer_snapshot(
+        &self,
+        request: Request<Streaming<SnapshotPart>>,
+    ) -> Result<Response<Self::OfferSnapshotStream>, Status> {
+        let (snapshot, core) = self.admit_snapshot(request).await?;
+        Ok(Response::new(Box::pin(snapshot.pull(Arc::clone(&self.handler.replicas), core))))
     }
 
     async fn node_status(

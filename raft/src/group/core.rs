@@ -2,6 +2,7 @@
 //! barrier, membership changes and status.
 
 mod disk_barrier;
+mod install;
 mod liveness;
 mod restart;
 mod submit;
@@ -79,6 +80,8 @@ pub struct Parts {
     apply_lag: Mutex<ApplyLag>,
     progress: Arc<Progress>,
     members: Arc<dyn Members>,
+    /// Closed while a snapshot is installed.
+    append_gate: tokio::sync::RwLock<()>,
 }
 
 impl GroupCore {
@@ -121,6 +124,7 @@ impl GroupCore {
             apply_lag: Mutex::default(),
             progress,
             members,
+            append_gate: tokio::sync::RwLock::default(),
         })))
     }
 

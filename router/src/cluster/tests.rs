@@ -262,7 +262,8 @@ fn moves_are_reported_and_are_no_problem() {
         ..ShardRecord::default()
     };
     directory.apply(Record { entity: Some(Entity::Shard(shard)), removed: false });
-    let sending = vec![SnapshotTransfer { to: four, sent: 300, elapsed_ms: 1_000 }];
+    let sending =
+        vec![SnapshotTransfer { to: four, sent: 300, elapsed_ms: 1_000, ..Default::default() }];
     let mut leader = GroupStatus { bytes: 900, sending, ..leading(1, 1, 4, 100) };
     leader.learners.push(four);
     let replies = StatusReplies::from([

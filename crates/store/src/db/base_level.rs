@@ -5,8 +5,6 @@
 //! base level, new rows pass through more levels, which makes storing new scrolls about 10 %
 //! slower.
 
-use std::sync::atomic::Ordering::Relaxed;
-
 use crate::db::store::StateStore;
 use crate::error::StateError;
 
@@ -15,6 +13,8 @@ use crate::error::StateError;
 pub(crate) const BASE_LEVEL_BYTES: u64 = 48 << 20;
 /// Maximum size of the base level while flushed files are small.
 const SMALL_BASE_LEVEL_BYTES: u64 = 16 << 20;
+/// A size of the base level that is far below any table.
+const TINY_BASE_LEVEL_BYTES: u64 = 10;
 /// Size of a file of the base level. Files grow with further levels. They are small because a
 /// compaction of a narrow key range, as in an erasure, rewrites each file that overlaps it.
 pub(crate) const BASE_FILE_BYTES: u64 = 4 << 20;
@@ -31,15 +31,31 @@ impl StateStore {
     /// Shrinks the base level or restores its size. It is small only while disk space `is_ample`.
     pub(crate) fn adjust_base_level(&self, is_ample: bool) -> Result<(), StateError> {
         let Some((files, mib)) = self.flushed_files() else { return Ok(()) };
-        let was_small = self.has_small_base_level.load(Relaxed);
-        let is_small = is_ample && has_small_flushes(files, mib).unwrap_or(was_small);
-        if is_small != was_small {
-            let bytes = if is_small { SMALL_BASE_LEVEL_BYTES } else { BASE_LEVEL_BYTES };
-            let set = self.db().set_options(&[("max_bytes_for_level_base", &bytes.to_string())]);
-            set.map_err(StateError::engine("change its base level"))?;
-            self.has_small_base_level.store(is_small, Relaxed);
+        let Some(mut was_small) = self.has_small_base_level.try_lock() else { return Ok(()) };
+        let is_small = is_ample && has_small_flushes(files, mib).unwrap_or(*was_small);
+        if is_small != *was_small {
+            self.set_base_level(level_bytes(is_small))?;
+            *was_small = is_small;
         }
         Ok(())
+    }
+
+    /// Runs `ingest` while the base level is so small that there are empty levels above all tables.
+    ///
+    /// `RocksDB` ingests no table between level 0 and the base level. Many tables in level 0 would
+    /// stall all writes, and be copied in one compaction. From other levels they sink one by one.
+    pub(super) fn with_all_levels(
+        &self,
+        ingest: impl FnOnce() -> Result<(), StateError>,
+    ) -> Result<(), StateError> {
+        let is_small = self.has_small_base_level.lock();
+        self.set_base_level(TINY_BASE_LEVEL_BYTES)?;
+        ingest().and(self.set_base_level(level_bytes(*is_small)))
+    }
+
+    fn set_base_level(&self, bytes: u64) -> Result<(), StateError> {
+        let set = self.db().set_options(&[("max_bytes_for_level_base", &bytes.to_string())]);
+        set.map_err(StateError::engine("change its base level"))
     }
 
     /// Number of the files in level 0, and their total size in MiB.
@@ -50,6 +66,10 @@ impl StateStore {
         let mut numbers = row.split_whitespace().map(|number| number.parse().ok());
         Some((numbers.next()??, numbers.next()??))
     }
+}
+
+fn level_bytes(is_small: bool) -> u64 {
+    if is_small { SMALL_BASE_LEVEL_BYTES } else { BASE_LEVEL_BYTES }
 }
 
 /// Whether `files` flushed files with a total of `mib` count as small; `None` if that is undecided.

@@ -57,7 +57,7 @@ const BLOCK_BYTES: usize = 16 << 10;
 /// Minimum size of a shard of the cache. The cache does not keep a block that is larger than its
 /// shard. Earlier versions wrote the filter of a table as one block of up to several MiB.
 const CACHE_SHARD_BYTES: usize = 8 << 20;
-/// Maximum files that a check keeps open, including 10 that `RocksDB` reserves.
+/// Maximum files that a check or a stage keeps open, including 10 that `RocksDB` reserves.
 const CHECK_FILES_MAX: i32 = 26;
 
 impl StateOptions {
@@ -88,10 +88,16 @@ impl StateOptions {
         options
     }
 
-    /// Options for the staging files of received snapshots. They are written like those of the
-    /// database, with a small cache, since staging never reads.
+    /// Options for the tables of a [stage](super::stage), and for the database that holds them.
     pub(crate) fn staging() -> Options {
-        tables(&Cache::new_lru_cache(1 << 20), rocks::WRITE_BYTES_PER_S)
+        let mut options = tables(&cache(1 << 20), rocks::WRITE_BYTES_PER_S);
+        options.create_if_missing(true);
+        options.set_disable_auto_compactions(true);
+        options.set_level_compaction_dynamic_level_bytes(false);
+        options.set_max_open_files(CHECK_FILES_MAX);
+        options.set_table_cache_num_shard_bits(0);
+        options.set_max_file_opening_threads(1);
+        options
     }
 
     /// Options for the read-only database of a [check](super::file_check).

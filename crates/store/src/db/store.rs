@@ -5,7 +5,7 @@
 
 use std::collections::HashMap;
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock, Weak};
 
@@ -27,6 +27,7 @@ use crate::db::options::StateOptions;
 use crate::db::progress::Progress;
 use crate::db::reclaim::Collector;
 use crate::db::search_index_cache::IndexCache;
+use crate::db::stage::Stages;
 use crate::db::view::View;
 use crate::db::writer::{DatabaseStatus, Writer};
 use crate::error::StateError;
@@ -49,7 +50,7 @@ const FLUSH_OVERHEAD_BYTES: u64 = 1 << 20;
 /// The state database of a node, shared by the state machines and readers of its groups.
 pub struct StateStore {
     db: DB,
-    staging: PathBuf,
+    pub(crate) stages: Stages,
     clocks: BootClocks,
     pub(crate) writer: Writer,
     write_buffer_bytes: u64,
@@ -66,7 +67,7 @@ pub struct StateStore {
     damage: OnceLock<DamageMarker>,
     pub(super) collector: Mutex<Collector>,
     pub(crate) compacts_rarely: AtomicBool,
-    pub(crate) has_small_base_level: AtomicBool,
+    pub(crate) has_small_base_level: Mutex<bool>,
     pub(super) deleted: Mutex<Backlog>,
 }
 
@@ -77,8 +78,7 @@ impl std::fmt::Debug for StateStore {
 }
 
 impl StateStore {
-    /// Opens the state in directory `path`, or creates it. Removes the files of unfinished snapshot
-    /// transfers. Blocks on the disk.
+    /// Opens the state in directory `path`, or creates it. Blocks on the disk.
     ///
     /// # Errors
     /// [`StateError::InUse`], [`StateError::Corrupt`], [`StateError::UnknownVersion`], or what the
@@ -98,8 +98,9 @@ impl StateStore {
         let database = root.join(DATABASE_DIR);
         check_version(root, &database)?;
         let db = rocks::open(&options.database(), &database).map_err(|e| classify(root, e))?;
-        clear_staging(&root.join(STAGING_DIR))?;
-        Ok(Self::with_database(db, root, options, clocks))
+        let store = Self::with_database(db, root, options, clocks);
+        store.remove_stale_stages()?;
+        Ok(store)
     }
 
     /// Opens the state of a stopped node without changing any file. Writes fail. Blocks on the
@@ -119,7 +120,7 @@ impl StateStore {
         Arc::new(Self {
             db,
             clocks,
-            staging: root.join(STAGING_DIR),
+            stages: Stages::new(root.join(STAGING_DIR)),
             writer: Writer::new(),
             write_buffer_bytes: options.write_buffer_bytes as u64,
             plain: ReadOptions::default(),
@@ -138,7 +139,7 @@ impl StateStore {
             damage: OnceLock::new(),
             collector: Mutex::new(Collector::new(options)),
             compacts_rarely: AtomicBool::new(false),
-            has_small_base_level: AtomicBool::new(false),
+            has_small_base_level: Mutex::new(false),
             deleted: Mutex::default(),
         })
     }
@@ -193,7 +194,7 @@ impl StateStore {
         let mut batch = WriteBatch::default();
         batch.delete_range(&range.0, &range.1);
         self.mark_for_erasure(&range, &mut batch);
-        self.write(batch)?;
+        self.stages.slot(group).without_stage(self, group, || self.write(batch))?;
         self.record_removed(RemovedRanges { ranges: vec![range], bytes: GROUP_BYTES });
         self.machines.lock().remove(&group);
         self.search_indexes.remove_group(group);
@@ -333,11 +334,6 @@ impl StateStore {
     pub(crate) fn large_commands(&self) -> &Arc<LargeCommandLimiter> {
         &self.large_commands
     }
-
-    /// The directory for received snapshots of a group.
-    pub(crate) fn staging_dir(&self, group: GroupId) -> PathBuf {
-        self.staging.join(group.to_string())
-    }
 }
 
 /// Aborts the process if a test has set the failpoint `name` to `return`.
@@ -383,16 +379,6 @@ fn check_version(root: &Path, database: &Path) -> Result<(), StateError> {
         }
         Err(error) => Err(StateError::io("read", file)(error)),
     }
-}
-
-fn clear_staging(staging: &Path) -> Result<(), StateError> {
-    match fs::remove_dir_all(staging) {
-        Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
-            return Err(StateError::io("remove", staging)(error));
-        }
-        _ => {}
-    }
-    fs::create_dir_all(staging).map_err(StateError::io("create", staging))
 }
 
 /// Converts an error from opening the database into the [`StateError`] that names the right remedy.

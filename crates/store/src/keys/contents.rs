@@ -94,6 +94,22 @@ pub fn part_name(key: &[u8]) -> Vec<u8> {
     [key.get(KIND_AT..REST_AT).unwrap_or_default(), rest.nth(1).unwrap_or_default()].concat()
 }
 
+/// Converts a bound within or at the end of a group's parts to the same bound for their counts.
+pub fn count_bound(part_bound: &[u8]) -> Vec<u8> {
+    let mut bound = part_bound.to_vec();
+    bound[KIND_AT] += Kind::PartCount as u8 - Kind::Part as u8;
+    if let Some(tenant) = bound[REST_AT..].iter().position(|&byte| byte == TEXT_END) {
+        bound.insert(REST_AT + tenant + 1, Kind::Part as u8);
+    }
+    bound
+}
+
+/// The key of the [`Kind::Part`] row that a count belongs to; `None` if it counts another kind.
+pub fn counted_part(count: &[u8]) -> Option<Vec<u8>> {
+    let (keys, name) = ContentsKeys::split(count).ok()?;
+    hash_in_name(name).map(|_| keys.part(name))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -106,6 +122,9 @@ mod tests {
         let name = hashed_part_name(b"hash");
         assert_eq!(KEYS.part(&name), b"\0\0\0\x07\x60t\0hash");
         assert_eq!(KEYS.part_count(&name), b"\0\0\0\x07\x61t\0\x60hash");
+        assert_eq!(count_bound(&KEYS.part(&name)), KEYS.part_count(&name));
+        assert_eq!(counted_part(&KEYS.part_count(&name)), Some(KEYS.part(&name)));
+        assert_eq!(keys::stage_note(b"key"), b"\xFF\xFF\xFF\xFF\xFEkey");
         assert_eq!(KEYS.contents(258), b"\0\0\0\x07\x62t\0\0\0\0\0\0\0\x01\x02");
         assert_eq!(
             KEYS.listed_part(1, 2),

@@ -97,7 +97,10 @@ fn start(store: &Arc<StateStore>, group: GroupId) -> Result<(MetaReceiver, Piece
     let (out, pieces) = mpsc::channel(READ_AHEAD);
     let store = Arc::clone(store);
     let spawned = background::spawn(format!("snapshot-{group}"), move || {
-        let snapshot = View::snapshot(&store);
+        let snapshot = match store.view_without_stage(group) {
+            Ok(snapshot) => snapshot,
+            Err(error) => return drop(opened.send(Err(error))),
+        };
         let meta = applied(&snapshot, group);
         let usable = meta.is_ok();
         // Sending fails if the caller of `open` is gone.

@@ -1,0 +1,103 @@
+//! Installs a complete stage. One record in the database's manifest adds its tables and deletes its
+//! receipts, so a crash leaves either the old rows and the stage, or the new rows.
+//!
+//! An error during the installation stops the replica. So [`Stage::seal`] does all that can be done
+//! before.
+
+use std::path::PathBuf;
+
+use ranch_proto::schema::SnapshotMeta;
+use rocksdb::{IngestExternalFileOptions, IteratorMode};
+
+use super::{Stage, State, has_receipts, is_part, noted_size, table_error};
+use crate::db::applied::decode_applied;
+use crate::db::deleted_rows::DeletedRows;
+use crate::db::store::{StateStore, crash_point};
+use crate::db::view::View;
+use crate::error::{SnapshotFault, StateError};
+use crate::keys;
+
+/// Maximum tables that an installation may add to level 0.
+const FEW_TABLES_MAX: usize = 4;
+
+/// A complete and verified stage, which no other transfer can take over.
+#[derive(Debug)]
+pub(crate) struct SealedStage {
+    pub(crate) stage: Stage,
+    pub(crate) meta: SnapshotMeta,
+    files: Vec<PathBuf>,
+    deleted: DeletedRows,
+    hides_rows: bool,
+}
+
+impl Stage {
+    /// Ends a transfer whose rows are verified, and checks that they are the rows as of `meta`.
+    pub(crate) fn seal(self, meta: SnapshotMeta) -> Result<SealedStage, StateError> {
+        let (store, group) = (&self.store, self.group);
+        let (range, applied) = (keys::shard_bounds(group), keys::applied(group));
+        self.save()?;
+        let old = store.get(&applied)?.map(|row| row.to_vec());
+        let hides_rows = old.is_some() || self.tables()?.is_resumed;
+        let row = self.saved()?.get(&applied).map_err(table_error)?.or(old);
+        if row.and_then(|row| decode_applied(&row).ok()).as_ref() != Some(&meta) {
+            return Err(SnapshotFault::Meta.into());
+        }
+        let mut files = self.tables()?.files(&range)?;
+        if has_receipts(&View::latest(store), group)? {
+            files.push(self.tables()?.range_deletion(keys::stage_notes(&range))?);
+        }
+        let deleted = self.deleted_rows()?;
+        if hides_rows {
+            store.mark_group(group)?;
+        }
+        store.flush()?;
+        if files.len() > FEW_TABLES_MAX {
+            // A table cannot sink below older rows in level 0. Each flush of them has this key.
+            store.db().compact_range(Some(&applied), Some(&applied));
+        }
+        self.state()?.is_sealed = true;
+        crash_point("state-snapshot-staged");
+        Ok(SealedStage { stage: self, meta, files, deleted, hides_rows })
+    }
+
+    fn deleted_rows(&self) -> Result<DeletedRows, StateError> {
+        let notes = StateStore::range(keys::stage_notes(&keys::shard_bounds(self.group)));
+        let mut deleted = DeletedRows::default();
+        for note in self.saved()?.iterator_opt(IteratorMode::Start, notes) {
+            let (note, size) = note.map_err(table_error)?;
+            let key = keys::noted_key(&note);
+            deleted.add(key, is_part(key).then_some(noted_size(&size)?));
+        }
+        Ok(deleted)
+    }
+}
+
+impl SealedStage {
+    /// Applies the stage to the group's rows, durably. Blocks.
+    pub(crate) fn install(self) -> Result<(), StateError> {
+        let Self { stage, files, deleted, hides_rows, .. } = self;
+        let (store, mut state) = (&stage.store, stage.state()?);
+        crash_point("state-snapshot-before-ingest");
+        let count = files.len();
+        let ingest = || {
+            let mut options = IngestExternalFileOptions::default();
+            options.set_move_files(true);
+            let ingested =
+                store.writer.change(|| store.db().ingest_external_file_opts(&options, files));
+            ingested.map_err(StateError::engine("ingest a snapshot"))
+        };
+        match count {
+            0 => {}
+            1..=FEW_TABLES_MAX => ingest()?,
+            _ => store.with_all_levels(ingest)?,
+        }
+        crash_point("state-snapshot-after-ingest");
+        if hides_rows {
+            store.mark_group(stage.group)?;
+        }
+        store.record_deleted(deleted);
+        let tables = state.tables.take();
+        *state = State { epoch: state.epoch, is_clear: true, ..State::default() };
+        tables.map_or(Ok(()), super::Tables::remove)
+    }
+}

@@ -1,0 +1,83 @@
+//! A draft is a replica's rows as they would be if its stage were installed. A transfer compares
+//! the draft with the sender's rows, and changes it until they are equal.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+
+use ranch_proto::schema::SnapshotRow;
+use rocksdb::IteratorMode;
+
+use super::digests::{CountedParts, Digest, Digests, Sum, overlay, read};
+use crate::db::stage::{Stage, noted_size, table_error};
+use crate::db::store::{StateStore, crash_point};
+use crate::db::view::View;
+use crate::error::{SnapshotFault, StateError};
+use crate::keys::{self, Bounds};
+
+pub(super) struct Draft {
+    pub(super) stage: Stage,
+    pub(super) counted: CountedParts,
+    /// Grows with each row that is read or received.
+    pub(super) steps: Arc<AtomicU64>,
+}
+
+impl Draft {
+    /// Lists a range, without the changes that are not saved yet.
+    fn digests<'a>(&'a self, view: &'a View<'_>, range: &Bounds) -> Digests<'a> {
+        let saved = |range, convert: fn(&[u8], &[u8]) -> Digest| -> Digests<'a> {
+            let rows = self.stage.saved.iterator_opt(IteratorMode::Start, StateStore::range(range));
+            Box::new(rows.map(move |row| row.map(|it| convert(&it.0, &it.1)).map_err(table_error)))
+        };
+        let deletions = saved(keys::stage_notes(range), |note, _| Digest {
+            key: keys::noted_key(note).to_vec(),
+            size: 0,
+            hash: None,
+        });
+        let parts = read(view, keys::stage_notes(range), |receipt, size| {
+            Ok(Some(Digest::of_part(keys::noted_key(receipt).to_vec(), noted_size(size)?)))
+        });
+        let layers = [deletions, parts, saved(range.clone(), Digest::of_row)];
+        let all = layers.into_iter().fold(self.counted.digests(view, range), overlay);
+        Box::new(all.filter(|row| {
+            self.steps.fetch_add(1, Relaxed);
+            !matches!(row, Ok(Digest { hash: None, .. }))
+        }))
+    }
+
+    /// The totals of a range, and its last row.
+    pub(super) fn sum(&self, range: &Bounds) -> Result<(Sum, Option<Digest>), StateError> {
+        self.stage.check()?;
+        self.steps.fetch_add(1, Relaxed);
+        let view = View::latest(&self.stage.store);
+        let (mut sum, mut last) = (Sum::default(), None);
+        for row in self.digests(&view, range) {
+            sum.add(last.insert(row?));
+        }
+        Ok((sum, last))
+    }
+
+    /// Makes `rows` the only rows of a range. The ranges of one transfer must ascend.
+    pub(super) fn replace(&self, range: &Bounds, rows: &[SnapshotRow]) -> Result<(), StateError> {
+        let is_inside = |row: &SnapshotRow| (&range.0[..]..&range.1[..]).contains(&&row.key[..]);
+        if !rows.iter().all(is_inside) || !rows.is_sorted_by(|a, b| a.key < b.key) {
+            return Err(SnapshotFault::Malformed.into());
+        }
+        self.steps.fetch_add(rows.len() as u64, Relaxed);
+        let view = View::latest(&self.stage.store);
+        let mut rows = rows.iter().peekable();
+        for old in self.digests(&view, range) {
+            let old = old?;
+            while let Some(new) = rows.next_if(|new| new.key < old.key) {
+                self.stage.put(&new.key, &new.value)?;
+            }
+            match rows.next_if(|new| new.key == old.key) {
+                Some(new) if Digest::of_row(&new.key, &new.value) == old => {}
+                Some(new) => self.stage.put(&new.key, &new.value)?,
+                None => self.stage.delete(&old.key, old.size)?,
+            }
+        }
+        rows.try_for_each(|new| self.stage.put(&new.key, &new.value))?;
+        crash_point("state-snapshot-chunk-in");
+        Ok(())
+    }
+}

@@ -1,0 +1,266 @@
+//! Receives a snapshot: finds the key ranges in which the [draft](super::draft) differs from the
+//! sender's rows, fetches them, and verifies the result.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+
+use ranch_proto::ids::GroupId;
+use ranch_proto::schema::snapshot_query::Kind;
+use ranch_proto::schema::{
+    SnapshotAnswer, SnapshotBlock, SnapshotMeta, SnapshotPage, SnapshotQuery,
+};
+
+use super::SnapshotHandle;
+use super::block_list::BlockList;
+use super::digests::{CountedParts, Sum, after};
+use super::draft::Draft;
+use super::server::unpack;
+use crate::db::stage::{Stage, UNSAVED_BYTES_MAX};
+use crate::db::store::StateStore;
+use crate::db::view::View;
+use crate::error::{SnapshotFault, StateError};
+use crate::keys::{self, Bounds};
+
+/// Maximum queries that wait for their answers.
+pub const SNAPSHOT_QUERIES_MAX: usize = 1_024;
+/// Rows per block in each round of the comparison.
+const BLOCK_ROWS: [u64; 4] = [4_096, 256, 16, 1];
+/// Size up to which fetching a block is cheaper than splitting it, in bytes.
+const SMALL_BLOCK_BYTES: u64 = 512;
+/// Number of samples that estimate how well the rows compress.
+const SAMPLES: u64 = 64;
+/// How often a transfer saves its stage, within the limits for unsaved bytes.
+const SAVES: u64 = 128;
+const UNSAVED_BYTES_MIN: u64 = 4 << 20;
+
+/// Connects a transfer to its sender and to the receiving node. The methods may block.
+pub trait SnapshotLink {
+    /// Sends a query to the sender's [`SnapshotServer`](super::SnapshotServer).
+    fn ask(&self, query: SnapshotQuery);
+
+    /// The next page of the oldest open query; `None` if the link is broken.
+    fn answer(&self) -> Option<SnapshotAnswer>;
+
+    /// Free space on the receiver's disk, in bytes.
+    fn free_bytes(&self) -> u64;
+
+    /// The free space below which that disk counts as full, in bytes.
+    fn reserve_bytes(&self) -> u64;
+
+    /// Reports the bytes of rows that are still to be fetched.
+    fn set_left_bytes(&self, bytes: u64);
+}
+
+/// Stages what `group` needs to have the sender's rows as of `meta`. After an error, the next call
+/// keeps what has arrived. `steps` grows as long as the work advances. Blocks.
+pub fn pull_snapshot(
+    store: &Arc<StateStore>,
+    group: GroupId,
+    meta: SnapshotMeta,
+    link: &dyn SnapshotLink,
+    steps: Arc<AtomicU64>,
+) -> Result<SnapshotHandle, StateError> {
+    let pull = || {
+        let stage = Stage::open(store, group, true)?;
+        // A wrong count on either side must not keep the replica behind forever.
+        let lists_parts = stage.has_failed_verification().load(Relaxed);
+        let counted = CountedParts::of(&View::latest(store), group)?;
+        let counted = if lists_parts { CountedParts::default() } else { counted };
+        let draft = Draft { stage, counted, steps };
+        let pulled = Pull { draft: &draft, link, lists_parts }.run();
+        if let Err(StateError::Snapshot(SnapshotFault::Tables { .. })) = pulled {
+            draft.stage.drop_tables()?;
+        }
+        pulled.and_then(|()| draft.stage.seal(meta))
+    };
+    pull().map(SnapshotHandle::staged).inspect_err(|error| store.record_damage(error))
+}
+
+struct Pull<'a> {
+    draft: &'a Draft,
+    link: &'a dyn SnapshotLink,
+    lists_parts: bool,
+}
+
+impl Pull<'_> {
+    fn run(&self) -> Result<(), StateError> {
+        let stage = &self.draft.stage;
+        let (start, end) = keys::shard_bounds(stage.group);
+        let whole = SnapshotBlock { start: start.into(), end: end.into(), ..Default::default() };
+        let (mut all, mut differing) =
+            (BlockList::new(&stage.store)?, BlockList::new(&stage.store)?);
+        let mut own_bytes = 0;
+        self.ask(&whole, Kind::BlockRows(BLOCK_ROWS[0]));
+        self.receive_blocks(whole, |block, own| {
+            own_bytes += own.bytes;
+            all.push(&block)?;
+            difference(block, own).map_or(Ok(()), |block| differing.push(&block))
+        })?;
+        for rows in &BLOCK_ROWS[1..] {
+            differing = self.split(differing, *rows)?;
+        }
+        // A replica whose disk is full must be able to learn of deletions.
+        let floor = self.link.reserve_bytes() / if all.bytes < own_bytes { 2 } else { 1 };
+        stage.save_every((all.bytes / SAVES).clamp(UNSAVED_BYTES_MIN, UNSAVED_BYTES_MAX))?;
+        self.fetch(differing.joined(&stage.store)?, floor)?;
+        stage.save()?;
+        self.verify(all)
+    }
+
+    /// Narrows the differences down to blocks of `rows` rows.
+    fn split(&self, mut blocks: BlockList, rows: u64) -> Result<BlockList, StateError> {
+        let mut differing = BlockList::new(&self.draft.stage.store)?;
+        let query = |block: &SnapshotBlock| block.needs_split.then_some(Kind::BlockRows(rows));
+        self.pipeline(&mut blocks, query, |block| {
+            if !block.needs_split {
+                return differing.push(&block);
+            }
+            self.receive_blocks(block, |part, own| {
+                difference(part, own).map_or(Ok(()), |part| differing.push(&part))
+            })
+        })?;
+        Ok(differing)
+    }
+
+    /// Stages the sender's rows for all blocks, if that leaves `floor` bytes free.
+    fn fetch(&self, mut blocks: BlockList, floor: u64) -> Result<(), StateError> {
+        let reserve = |bytes| self.draft.stage.reserve(bytes, self.link.free_bytes(), floor);
+        let mut left = blocks.bytes;
+        let percent = if reserve(left).is_ok() { 100 } else { self.stored_percent(&mut blocks)? };
+        let report = |left| reserve(left * percent / 100).map(|()| self.link.set_left_bytes(left));
+        report(left)?;
+        let query = |_: &SnapshotBlock| Some(Kind::Rows(true));
+        self.pipeline(&mut blocks, query, |block| {
+            let (mut start, end) = range(&block);
+            loop {
+                let page = unpack(&self.answer()?)?;
+                let last_row = page.rows.last().filter(|_| !page.is_last);
+                let page_end = last_row.map_or_else(|| end.clone(), |row| after(&row.key));
+                let range = (start, page_end.min(end.clone()));
+                self.draft.replace(&range, &page.rows)?;
+                let bytes: usize =
+                    page.rows.iter().map(|row| row.key.len() + row.value.len()).sum();
+                left = left.saturating_sub(bytes as u64);
+                report(left)?;
+                if page.is_last {
+                    return Ok(());
+                }
+                start = range.1;
+            }
+        })?;
+        report(0)
+    }
+
+    /// Estimates the blocks' size on disk, in percent, from evenly spaced samples.
+    fn stored_percent(&self, blocks: &mut BlockList) -> Result<u64, StateError> {
+        let (total, mut offset, mut weights) = (blocks.bytes.max(1), 0, Vec::new());
+        for block in blocks.read()? {
+            let block = block?;
+            let weight = (offset + block.bytes) * SAMPLES / total - offset * SAMPLES / total;
+            offset += block.bytes;
+            if weight > 0 {
+                self.ask(&block, Kind::Sample(true));
+                weights.push(weight);
+            }
+        }
+        let mut sum = 0;
+        for weight in weights {
+            let sample = self.answer()?;
+            sum += weight * (100 * sample.page.len() as u64 / sample.size.max(1)).min(100);
+        }
+        Ok(sum.div_ceil(SAMPLES))
+    }
+
+    fn verify(&self, mut all: BlockList) -> Result<(), StateError> {
+        let has_failed = self.draft.stage.has_failed_verification();
+        for block in all.read()? {
+            let block = block?;
+            if !self.draft.sums(std::slice::from_ref(&block))?[0].matches(&block) {
+                // A stage that has just been discarded is not wrong.
+                self.draft.stage.check()?;
+                has_failed.store(true, Relaxed);
+                return Err(SnapshotFault::Hash.into());
+            }
+        }
+        has_failed.store(false, Relaxed);
+        Ok(())
+    }
+
+    /// Calls `receive` with each block, and sends the queries for later blocks ahead.
+    fn pipeline(
+        &self,
+        blocks: &mut BlockList,
+        query: impl Fn(&SnapshotBlock) -> Option<Kind>,
+        mut receive: impl FnMut(SnapshotBlock) -> Result<(), StateError>,
+    ) -> Result<(), StateError> {
+        let (mut blocks, mut asked) = (blocks.read()?, VecDeque::new());
+        loop {
+            for block in blocks.by_ref().take(SNAPSHOT_QUERIES_MAX - asked.len()) {
+                let block = block?;
+                if let Some(kind) = query(&block) {
+                    self.ask(&block, kind);
+                }
+                asked.push_back(block);
+            }
+            let Some(block) = asked.pop_front() else { return Ok(()) };
+            receive(block)?;
+        }
+    }
+
+    /// Calls `visit` with the blocks into which the sender splits `whole`, and with the draft's
+    /// totals for each. The blocks leave no gap.
+    fn receive_blocks(
+        &self,
+        whole: SnapshotBlock,
+        mut visit: impl FnMut(SnapshotBlock, Sum) -> Result<(), StateError>,
+    ) -> Result<(), StateError> {
+        let mut start = whole.start;
+        loop {
+            let SnapshotPage { mut blocks, is_last, .. } = unpack(&self.answer()?)?;
+            if is_last && *blocks.last().map_or(&start, |block| &block.end) < whole.end {
+                blocks
+                    .push(SnapshotBlock { end: whole.end.clone(), ..Sum::default().into_block() });
+            }
+            for block in &mut blocks {
+                if block.end <= start || block.end > whole.end {
+                    return Err(SnapshotFault::Malformed.into());
+                }
+                block.start = std::mem::replace(&mut start, block.end.clone());
+            }
+            let sums = self.draft.sums(&blocks)?;
+            blocks.into_iter().zip(sums).try_for_each(|(block, own)| visit(block, own))?;
+            if is_last {
+                return Ok(());
+            }
+        }
+    }
+
+    fn ask(&self, block: &SnapshotBlock, kind: Kind) {
+        let (start, end, lists_parts) = (block.start.clone(), block.end.clone(), self.lists_parts);
+        self.link.ask(SnapshotQuery { start, end, lists_parts, kind: Some(kind) });
+    }
+
+    fn answer(&self) -> Result<SnapshotAnswer, SnapshotFault> {
+        self.draft.steps.fetch_add(1, Relaxed);
+        self.link.answer().ok_or(SnapshotFault::Interrupted)
+    }
+}
+
+/// What to split or fetch of a block, given the draft's totals for its range.
+fn difference(block: SnapshotBlock, own: Sum) -> Option<SnapshotBlock> {
+    if own.matches(&block) {
+        return None;
+    }
+    let needs_split = own.rows > 0 && block.rows > 1 && block.bytes > SMALL_BLOCK_BYTES;
+    let block = SnapshotBlock { needs_split, ..block };
+    Some(match own.last.filter(|last| last.is_only_row_of(&block)) {
+        // The sender's row is here already, after rows that it has deleted.
+        Some(last) => SnapshotBlock { end: last.key.into(), rows: 0, bytes: 0, ..block },
+        None => block,
+    })
+}
+
+fn range(block: &SnapshotBlock) -> Bounds {
+    (block.start.to_vec(), block.end.to_vec())
+}

@@ -1,0 +1,124 @@
+//! Serves a replica that pulls a snapshot. A thread with low priority answers its queries.
+
+use std::future::pending;
+use std::sync::Arc;
+
+use prost::Message as _;
+use ranch_platform::host;
+use ranch_proto::schema::snapshot_part::Content;
+use ranch_proto::schema::snapshot_request::Kind;
+use ranch_proto::schema::{
+    SnapshotAnswer, SnapshotPart, SnapshotQuery, SnapshotReply, SnapshotRequest,
+};
+use ranch_store::{SNAPSHOT_QUERIES_MAX, SnapshotServer, StateError, background};
+use tokio::sync::{mpsc, oneshot};
+use tokio::time::timeout;
+use tokio_stream::wrappers::ReceiverStream;
+use tonic::{Status, Streaming};
+
+use super::{Client, PART_TIMEOUT, SendError, Transfer};
+
+/// Bytes that are sent between two waits for the rate limit. Most answers are far smaller, and a
+/// wait takes at least a millisecond.
+const BURST_BYTES: u64 = 64 << 10;
+const LOST: StateError = StateError::ThreadLost { action: "read a snapshot" };
+
+type Answers = mpsc::Receiver<Result<SnapshotAnswer, StateError>>;
+
+impl Transfer<'_> {
+    /// Answers the receiver until it has installed the snapshot.
+    pub(super) async fn serve(&self, mut client: Client) -> Result<SnapshotReply, SendError> {
+        let (store, group) = (Arc::clone(&self.sender.store), self.receiver.0);
+        let (opened, opening) = oneshot::channel();
+        let (queries, mut asked) = mpsc::channel::<SnapshotQuery>(SNAPSHOT_QUERIES_MAX);
+        let (answered, answers) = mpsc::channel(2);
+        // Sending fails only if the transfer has ended, which also ends the queries.
+        let answer_all = move || match SnapshotServer::open(&store, group) {
+            Ok(server) => {
+                let _ = opened.send(Ok(server.meta().clone()));
+                let send = |answer| host::block_on(answered.send(answer)).is_ok();
+                while let Some(query) = host::block_on(asked.recv()) {
+                    if let Err(error) = server.answer(&query, &mut |page| send(Ok(page))) {
+                        send(Err(error));
+                        break;
+                    }
+                }
+            }
+            Err(error) => drop(opened.send(Err(error))),
+        };
+        background::spawn(format!("snapshot-{group}"), answer_all).map_err(|_| LOST)?;
+        let head = self.head(opening.await.map_err(|_| LOST)??)?;
+        let (parts, outgoing) = mpsc::channel(2);
+        let listening = async {
+            let call = timeout(PART_TIMEOUT, client.offer_snapshot(ReceiverStream::new(outgoing)));
+            self.listen(call.await.map_err(|_| silent())??.into_inner(), queries).await
+        };
+        tokio::select! {
+            biased;
+            reply = listening => reply,
+            error = self.send_answers(head, answers, parts) => Err(error.into()),
+        }
+    }
+
+    async fn listen(
+        &self,
+        mut requests: Streaming<SnapshotRequest>,
+        queries: mpsc::Sender<SnapshotQuery>,
+    ) -> Result<SnapshotReply, SendError> {
+        let mut steps = 0;
+        loop {
+            let request =
+                timeout(PART_TIMEOUT, requests.message()).await.map_err(|_| silent())??;
+            match request.and_then(|request| request.kind).ok_or_else(silent)? {
+                // If the thread has ended, its last answer says why.
+                Kind::Query(query) => drop(queries.send(query).await),
+                Kind::Progress(report) => self.update(|progress| {
+                    // The status must see that a receiver works even while it needs no rows.
+                    if std::mem::replace(&mut steps, report.steps) != report.steps {
+                        progress.bytes += report.encoded_len() as u64;
+                    }
+                    if report.left_bytes.is_some() {
+                        (progress.left_bytes, progress.missing_bytes) = (report.left_bytes, 0);
+                    }
+                }),
+                Kind::MissingBytes(bytes) => {
+                    self.update(|it| {
+                        (it.bytes, it.left_bytes, it.missing_bytes) = (0, None, bytes);
+                    });
+                    return Err(Status::resource_exhausted("its disk lacks the space").into());
+                }
+                Kind::Done(reply) => return Ok(reply),
+            }
+        }
+    }
+
+    /// Returns only if the rows cannot be read. If the stream ends, the requests say why.
+    async fn send_answers(
+        &self,
+        mut part: Content,
+        mut answers: Answers,
+        parts: mpsc::Sender<SnapshotPart>,
+    ) -> StateError {
+        let mut unpaid = 0;
+        while parts.send(SnapshotPart { content: Some(part) }).await.is_ok() {
+            if unpaid >= BURST_BYTES {
+                self.sender
+                    .limiter
+                    .acquire(std::mem::take(&mut unpaid), self.is_low_priority)
+                    .await;
+            }
+            let answer = match answers.recv().await.unwrap_or(Err(LOST)) {
+                Ok(answer) => answer,
+                Err(error) => return error,
+            };
+            unpaid += answer.size;
+            self.update(|progress| progress.bytes += answer.size);
+            part = Content::Answer(answer);
+        }
+        pending().await
+    }
+}
+
+fn silent() -> Status {
+    Status::deadline_exceeded("the receiver stopped responding")
+}
