@@ -261,6 +261,13 @@ impl Cluster {
         self.world.network.lock().cut(from, to);
     }
 
+    /// Holds back large packets in one direction until [`Cluster::heal`], and with them the rest of
+    /// their connections.
+    pub fn drop_large_packets(&self, from: Host, to: Host) {
+        self.trace(format_args!("black hole {from} > {to}"));
+        self.world.network.lock().black_holes.insert((from, to));
+    }
+
     /// Delays the packets that are sent in one direction until [`Cluster::heal`].
     pub fn delay(&self, from: Host, to: Host, time: Duration) {
         self.trace(format_args!("delay {from} > {to} by {time:?}"));

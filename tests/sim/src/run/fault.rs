@@ -71,6 +71,8 @@ faults! {
     /// Each direction of each connection of a node stalls at a moment of its own, for about as long
     /// as an election takes. They deliver their backlogs in any order.
     Backlogs = 0,
+    /// Large packets from or to a node are dropped.
+    BlackHole = 0,
 }
 
 impl Fault {

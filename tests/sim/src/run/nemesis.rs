@@ -128,6 +128,7 @@ impl<'a> Nemesis<'a> {
             Fault::LateRequests => self.delay_requests(injection).await,
             Fault::StalledConnections => self.stall_connections(injection).await,
             Fault::Backlogs => self.build_backlogs(injection).await,
+            Fault::BlackHole => self.drop_large_packets(injection).await,
             Fault::Resets => self.disturb_links(injection, Cluster::reset_connections).await,
             // Only an attacker on a link without TLS can repeat a write that a full disk has
             // rejected: routers never do, and TCP delivers no bytes to another connection.

@@ -53,6 +53,8 @@ const CONCENTRATED_PERCENT: u32 = 25;
 const DEPOSED_PERCENT: u32 = 10;
 /// Percentage of the remaining ones that have probes and backlogs among their other faults.
 const PROBED_PERCENT: u32 = 10;
+/// Percentage of them that have an MTU black hole.
+const BLACK_HOLE_PERCENT: u32 = 15;
 /// Percentage of the suitable runs whose servers are at distant sites.
 const DISTANT_PERCENT: u32 = 40;
 /// Maximum delay of a packet between sites, in milliseconds.
@@ -148,6 +150,11 @@ impl Plan {
             let after = milliseconds(&mut own_rng, 500..=3_000);
             let duration = milliseconds(&mut own_rng, FAULT_MS);
             plan.episodes[0].push(PlannedFault { fault: Fault::Backlogs, after, duration });
+        }
+        if chance(&mut own_rng, BLACK_HOLE_PERCENT) {
+            let after = milliseconds(&mut own_rng, 500..=3_000);
+            let duration = milliseconds(&mut own_rng, 2_000..=6_000);
+            plan.episodes[0].push(PlannedFault { fault: Fault::BlackHole, after, duration });
         }
         plan
     }

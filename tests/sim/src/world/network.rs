@@ -30,6 +30,8 @@ const DUPLICATE_OPEN_MS: u64 = 1_000;
 /// After a stall, packets arrive this many times faster than they were sent. If all arrived at
 /// once, a node would cancel every late request because its connection has closed.
 const CATCH_UP_FACTOR: u64 = 4;
+/// Maximum size of a packet that passes an MTU black hole.
+const BLACK_HOLE_MTU: usize = 1_280;
 /// The first bytes of HTTP/2, whose flow control would reject a duplicate.
 const HTTP2_PREFACE: &[u8] = b"PRI";
 
@@ -50,6 +52,9 @@ pub(crate) struct Network {
     held: BTreeMap<(u64, u64), Packet>,
     sent: u64,
     cuts: BTreeSet<(Host, Host)>,
+    pub(crate) black_holes: BTreeSet<(Host, Host)>,
+    /// The ends that wait for a packet which a black hole has dropped.
+    blocked: BTreeSet<EndId>,
     delays_ms: BTreeMap<(Host, Host), u64>,
     /// Until when new connections are held back.
     connects_held_until_ms: BTreeMap<(Host, Host), u64>,
@@ -146,7 +151,14 @@ impl Network {
                 self.in_flight.first_entry().filter(|first| first.key().0 <= self.now_ms)?;
             let (from, to) = (self.ends[first.get().to ^ 1].host, self.ends[first.get().to].host);
             let is_off = self.powered_off.contains(&from) || self.powered_off.contains(&to);
-            if !is_off && !self.cuts.contains(&(from, to)) {
+            let is_large = matches!(&first.get().kind, Kind::Data(it) if it.len() > BLACK_HOLE_MTU);
+            if is_large && self.black_holes.contains(&(from, to)) {
+                self.blocked.insert(first.get().to);
+            }
+            if !is_off
+                && !self.blocked.contains(&first.get().to)
+                && !self.cuts.contains(&(from, to))
+            {
                 return Some(to);
             }
             let (key, packet) = first.remove_entry();
@@ -282,6 +294,8 @@ impl Network {
 
     pub(crate) fn heal(&mut self) {
         self.cuts.clear();
+        self.black_holes.clear();
+        self.blocked.clear();
         self.delays_ms.clear();
         self.request_filter = None;
         self.in_flight.append(&mut self.held);

@@ -7,6 +7,7 @@
 #![recursion_limit = "256"]
 
 mod admission;
+mod bad_links;
 mod catch_up;
 mod costs;
 mod distant_routers;

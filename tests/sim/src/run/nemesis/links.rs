@@ -33,8 +33,14 @@ const STALL_INTERVAL: Duration = Duration::from_millis(250);
 /// One direction between two hosts.
 type Link = (Host, Host);
 
-/// The links of one fault, and their delay; `None` if they are cut.
-type LinkFault = (Vec<Link>, Option<Duration>);
+/// The links of one fault, and what happens to their packets.
+type LinkFault = (Vec<Link>, Effect);
+
+enum Effect {
+    Cut,
+    Delay(Duration),
+    DropLarge,
+}
 
 /// The cuts and delays in effect, so that one fault can end while others continue.
 pub(super) struct Links<'a> {
@@ -49,7 +55,7 @@ impl<'a> Links<'a> {
     }
 
     async fn cut(&self, links: Vec<Link>, duration: Duration) {
-        self.hold((links, None), duration).await;
+        self.hold((links, Effect::Cut), duration).await;
     }
 
     async fn hold(&self, fault: LinkFault, duration: Duration) {
@@ -65,11 +71,12 @@ impl<'a> Links<'a> {
         }
     }
 
-    fn apply(&self, (links, delay): &LinkFault) {
+    fn apply(&self, (links, effect): &LinkFault) {
         for &(from, to) in links {
-            match delay {
-                Some(delay) => self.cluster.delay(from, to, *delay),
-                None => self.cluster.cut(from, to),
+            match effect {
+                Effect::Delay(delay) => self.cluster.delay(from, to, *delay),
+                Effect::Cut => self.cluster.cut(from, to),
+                Effect::DropLarge => self.cluster.drop_large_packets(from, to),
             }
         }
     }
@@ -117,6 +124,15 @@ impl Nemesis<'_> {
         self.links.cut(links, injection.duration).await;
     }
 
+    pub(super) async fn drop_large_packets(
+        &self,
+        Injection { target, duration, mut rng }: Injection,
+    ) {
+        let mut links = between(&[target], &self.machines.servers());
+        links.retain(|_| chance(&mut rng, 75));
+        self.links.hold((links, Effect::DropLarge), duration).await;
+    }
+
     pub(super) async fn lose_replies(&self, mut injection: Injection) {
         let links = from_to(&self.target_or_all(&mut injection), &self.machines.routers());
         self.links.cut(links, injection.duration).await;
@@ -139,7 +155,7 @@ impl Nemesis<'_> {
 
     pub(super) async fn slow_watcher(&self, Injection { duration, mut rng, .. }: Injection) {
         let links = between(&self.plan.load.routers[..1], &self.machines.nodes());
-        self.links.hold((links, Some(milliseconds(&mut rng, 10..=40))), duration).await;
+        self.links.hold((links, Effect::Delay(milliseconds(&mut rng, 10..=40))), duration).await;
     }
 
     /// Slows the links of a node, or those of a router. Its watchers then read slowly, while other
@@ -147,7 +163,7 @@ impl Nemesis<'_> {
     pub(super) async fn slow_links(&self, Injection { target, duration, mut rng }: Injection) {
         let host = if rng.bool() { target } else { pick(&mut rng, &self.machines.routers()) };
         let links = between(&[host], &self.machines.servers());
-        self.links.hold((links, Some(milliseconds(&mut rng, 10..=400))), duration).await;
+        self.links.hold((links, Effect::Delay(milliseconds(&mut rng, 10..=400))), duration).await;
     }
 
     /// The router can send no retry before its deadline. Afterwards, its clients read and write on
