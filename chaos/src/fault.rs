@@ -11,10 +11,12 @@ pub mod clock;
 pub mod disk;
 pub mod link;
 pub mod members;
+pub mod names;
 pub mod network;
 pub mod process;
 pub mod rot;
 pub mod storm;
+pub mod throttle;
 
 use std::time::Duration;
 
@@ -52,6 +54,9 @@ pub struct FaultSpec {
     /// Percentage of packets on a slow link that arrive twice.
     #[serde(default = "few")]
     pub duplicate_percent: u32,
+    /// The rate at which a throttled node sends.
+    #[serde(default = "throttled")]
+    pub kbit_per_s: u32,
 }
 
 impl FaultSpec {
@@ -63,6 +68,10 @@ impl FaultSpec {
 
 fn slow() -> [u64; 2] {
     [10, 80]
+}
+
+fn throttled() -> u32 {
+    128
 }
 
 fn few() -> u32 {
@@ -107,6 +116,14 @@ pub enum FaultKind {
     Resets,
     /// Some packets from and to the node are lost.
     Loss,
+    /// Large packets from and to the node are dropped, as in a VPN with the wrong MTU.
+    BlackHole,
+    /// The node sends at a low rate.
+    Throttle,
+    /// No host name resolves, and the node restarts.
+    DnsDown,
+    /// The node gets another IP address while it runs, and its host name follows.
+    AddressChange,
     /// Packets from and to the node are delayed; some are reordered or duplicated.
     SlowLinks,
     /// Each direction of each of the node's connections stalls, and then delivers its backlog.
@@ -209,6 +226,10 @@ impl FaultKind {
             | Self::Star
             | Self::RouterCut
             | Self::Resets
+            | Self::BlackHole
+            | Self::Throttle
+            | Self::DnsDown
+            | Self::AddressChange
             | Self::Loss => Some(Need::Network),
         }
     }
@@ -237,6 +258,12 @@ impl FaultKind {
         matches!(self, Self::Join | Self::Leave | Self::Replace | Self::LongDead)
     }
 
+    /// Whether the nodes must have host names.
+    #[must_use]
+    pub fn needs_names(self) -> bool {
+        matches!(self, Self::DnsDown | Self::AddressChange)
+    }
+
     /// Whether the majority depends on a single node during the fault, so that no other node may be
     /// down.
     #[must_use]
@@ -253,6 +280,8 @@ impl FaultKind {
         let thaws = self == Self::DiskSlow || other == Self::DiskSlow;
         (self == other && !self.takes_down())
             || both(Need::Clocks)
+            // These end only when the cluster is healthy.
+|| self.needs_names() || other.needs_names()
             || (thaws && both(Need::Disks))
             || (self.changes_members() && other.changes_members())
     }
@@ -261,14 +290,16 @@ impl FaultKind {
     #[must_use]
     pub fn outage_max(self) -> Option<Duration> {
         let ms = match self {
-            Self::Kill | Self::Replace | Self::LongDead => 1_000,
+            Self::Kill | Self::Replace | Self::LongDead | Self::DnsDown => 1_000,
             Self::Pause => 1_200,
             Self::Partition
             | Self::Isolate
             | Self::OneWayOut
             | Self::OneWayIn
+            | Self::AddressChange
             | Self::RouterCut => 1_500,
             Self::Bridge | Self::Star | Self::DiskStall => 3_000,
+            Self::BlackHole | Self::Throttle => 10_000,
             _ => return None,
         };
         Some(Duration::from_millis(ms))
@@ -295,6 +326,10 @@ pub enum ActiveFault {
     Members(members::MembershipChange),
     /// Dropped packets.
     Network(network::PacketFilter),
+    /// Limited rates.
+    Throttle(throttle::Throttle),
+    /// Missing or changed host names.
+    Names(names::NameFault),
     /// Delayed packets.
     Link(link::SlowLinks),
     /// Stalled connections.
@@ -322,6 +357,12 @@ impl ActiveFault {
         rng: &mut Rng,
     ) -> Result<Self, HarnessError> {
         match injection.spec.kind.need() {
+            Some(Need::Network) if injection.spec.kind == FaultKind::Throttle => {
+                throttle::Throttle::begin(injection).map(Self::Throttle)
+            }
+            Some(Need::Network) if injection.spec.kind.needs_names() => {
+                names::NameFault::begin(injection, ranch).map(Self::Names)
+            }
             Some(Need::Network) => {
                 network::PacketFilter::begin(injection, ranch.network()?, rng).map(Self::Network)
             }
@@ -358,6 +399,8 @@ impl ActiveFault {
             Self::Process(down) => down.heal(ranch),
             Self::Members(change) => change.heal(ranch).await.map(Some),
             Self::Network(filter) => filter.heal().map(Some),
+            Self::Throttle(throttle) => throttle.heal().map(Some),
+            Self::Names(names) => names.heal(ranch).await.map(|()| None),
             Self::Link(links) => links.heal(ranch).map(Some),
             Self::Backlog(backlogs) => Ok(Some(backlogs.heal().await)),
             Self::Clock(clocks) => clocks.heal().map(Some),

@@ -49,6 +49,8 @@ pub struct Layout {
     pub disk_mib: u64,
     /// Whether each node has its own clock. Requires a world.
     pub clocks: bool,
+    /// Whether `ranch.toml` has host names instead of IP addresses. Requires a world.
+    pub host_names: bool,
     /// Seed for delaying packets, if links may be slow. Requires a world.
     pub detour_seed: Option<u64>,
     /// Whether connections to nodes pass through relays that can stall them. Excludes a world.
@@ -88,6 +90,7 @@ impl Default for Layout {
             world: None,
             disk_mib: 0,
             clocks: false,
+            host_names: false,
             detour_seed: None,
             relayed: false,
             election_ms: None,
@@ -223,6 +226,15 @@ impl Layout {
         (1..=self.machines()).filter(|_| own).map(|node| Disk::make(dir, node, mib)).collect()
     }
 
+    /// A node's `addr` in `ranch.toml`.
+    pub(crate) fn addr_of(&self, node: &NodeConfig) -> String {
+        if self.host_names {
+            format!("{}:{}", node.name, node.addr.port())
+        } else {
+            node.addr.to_string()
+        }
+    }
+
     /// The text of `ranch.toml` with these nodes and this certificate directory.
     pub(crate) fn config<'a>(
         &self,
@@ -256,7 +268,8 @@ impl Layout {
             let _ = writeln!(text, "dir = {certs}");
         }
         for node in nodes {
-            let NodeConfig { id, name, addr, bind, listen, data_dir, zone } = node;
+            let NodeConfig { id, name, bind, listen, data_dir, zone, .. } = node;
+            let addr = self.addr_of(node);
             let data_dir = toml::Value::from(data_dir.to_string_lossy().as_ref());
             let _ = write!(
                 text,

@@ -15,7 +15,7 @@ use crate::client::{Client, Response};
 use crate::cluster::Cluster;
 use crate::error::HarnessError;
 use crate::fault::backlog::NodeRelays;
-use crate::fault::clock;
+use crate::fault::{clock, names};
 use crate::layout::{Deployment, Layout, NodeConfig};
 use crate::process::{Process, Recipe};
 use crate::reaper::Reaper;
@@ -62,6 +62,9 @@ impl Ranch {
         let binary: PathBuf = binary.into();
         let network = layout.world.map(|_| Network::build(layout.machines())).transpose()?;
         let relay = layout.detour_seed.map(Relay::start).transpose()?;
+        if let Some(network) = network.filter(|_| layout.host_names) {
+            names::prepare(network)?;
+        }
         if layout.clocks {
             clock::prepare(&(1..=layout.machines()).collect::<Vec<_>>())?;
         }

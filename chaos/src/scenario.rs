@@ -19,7 +19,7 @@ use crate::world::network::NODES_MAX;
 use crate::world::relay::Relay;
 
 /// The built-in scenarios, by name.
-const CATALOG: [(&str, &str); 47] = [
+const CATALOG: [(&str, &str); 49] = [
     ("kill-leader", include_str!("../scenarios/kill-leader.toml")),
     ("kill-minority", include_str!("../scenarios/kill-minority.toml")),
     ("kill-all", include_str!("../scenarios/kill-all.toml")),
@@ -35,6 +35,8 @@ const CATALOG: [(&str, &str); 47] = [
     ("router-cut", include_str!("../scenarios/router-cut.toml")),
     ("unknown-outcomes", include_str!("../scenarios/unknown-outcomes.toml")),
     ("flaky-links", include_str!("../scenarios/flaky-links.toml")),
+    ("bad-links", include_str!("../scenarios/bad-links.toml")),
+    ("home-network", include_str!("../scenarios/home-network.toml")),
     ("three-sites", include_str!("../scenarios/three-sites.toml")),
     ("clock-skew", include_str!("../scenarios/clock-skew.toml")),
     ("locks", include_str!("../scenarios/locks.toml")),

@@ -155,6 +155,24 @@ async fn three_sites() {
     check_scenario(scenario, 3, Duration::from_secs(1)).await;
 }
 
+/// R1, R2, R3, R4, R6, R10.
+#[tokio::test(flavor = "multi_thread")]
+async fn bad_links() {
+    if std::env::var_os(IN_WORLD).is_none() {
+        return run_in_world().await;
+    }
+    check_scenario(Scenario::find("bad-links").unwrap(), 1, 3 * FAULTS).await;
+}
+
+/// R1, R2, R3, R4, R6, R10.
+#[tokio::test(flavor = "multi_thread")]
+async fn home_network() {
+    if std::env::var_os(IN_WORLD).is_none() {
+        return run_in_world().await;
+    }
+    check_scenario(Scenario::find("home-network").unwrap(), 1, FAULTS).await;
+}
+
 /// A client deletes scrolls without recording it, like a ranch that loses writes.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_checker_finds_the_canary() {

@@ -45,8 +45,12 @@ impl PacketFilter {
             return Self { table, places }.set(&rules);
         }
         let table = ["bridge".to_owned(), format!("fault{number}")];
-        let share = (spec.kind == FaultKind::Loss).then_some(spec.loss_percent);
-        let rules = drops(&table.join(" "), &directions(spec.kind, nodes, &all), share);
+        let condition = match spec.kind {
+            FaultKind::Loss => format!("numgen random mod 100 < {}", spec.loss_percent),
+            FaultKind::BlackHole => "ip length > 1280".to_owned(),
+            _ => String::new(),
+        };
+        let rules = drops(&table.join(" "), &directions(spec.kind, nodes, &all), &condition);
         Self { table, places: vec![Vec::new()] }.set(&rules)
     }
 
@@ -97,7 +101,9 @@ fn directions(kind: FaultKind, targets: &[u32], all: &[u32]) -> Vec<Direction> {
         FaultKind::RouterCut => both_directions(&[outside(ROUTER).collect()]),
         FaultKind::Bridge => both_directions(&[halves(targets, all)]),
         FaultKind::Star => both_directions(&[spokes(targets, all)]),
-        FaultKind::Loss => both_directions(&[out, outside(ROUTER).collect()]),
+        FaultKind::Loss | FaultKind::BlackHole => {
+            both_directions(&[out, outside(ROUTER).collect()])
+        }
         _ => both_directions(&[out]),
     }
 }
@@ -137,15 +143,14 @@ fn spokes(targets: &[u32], all: &[u32]) -> Vec<Direction> {
     rest.iter().enumerate().flat_map(from).collect()
 }
 
-/// Rules that drop packets in these directions: all of them, or a percentage.
-fn drops(table: &str, directions: &[Direction], share: Option<u32>) -> String {
+/// Rules that drop packets in these directions if they meet the condition.
+fn drops(table: &str, directions: &[Direction], condition: &str) -> String {
     let pairs: Vec<_> = directions.iter().map(|(from, to)| format!("{from} . {to}")).collect();
-    let some = share.map_or_else(String::new, |share| format!("numgen random mod 100 < {share} "));
     // Packets between machines pass the prerouting hook. Packets of clients, which run in this
     // namespace, pass the output hook.
     format!(
         "table {table} {{\n\
-         chain cut {{\nip saddr . ip daddr {{ {} }} {some}counter drop\n}}\n\
+         chain cut {{\nip saddr . ip daddr {{ {} }} {condition} counter drop\n}}\n\
          chain arriving {{\ntype filter hook prerouting priority 0\njump cut\n}}\n\
          chain leaving {{\ntype filter hook output priority 0\n\
          ip saddr {CLIENTS} jump cut\n}}\n}}\n",

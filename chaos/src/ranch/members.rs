@@ -173,7 +173,7 @@ impl Ranch {
     pub fn is_as_configured(&self, cluster: &Cluster) -> bool {
         cluster.nodes.iter().all(|node| {
             self.node_config(node.id).is_ok_and(|place| {
-                (&place.name, place.addr.to_string()) == (&node.name, node.addr.clone())
+                (&place.name, self.layout.addr_of(place)) == (&node.name, node.addr.clone())
             })
         })
     }
