@@ -3,6 +3,7 @@
 pub(crate) mod failure_detector;
 pub(crate) mod freshness;
 pub(crate) mod link_probes;
+pub(crate) mod purge_logs;
 pub(crate) mod snapshot;
 pub(crate) mod snapshot_rate;
 pub(crate) mod step_down;

@@ -18,13 +18,14 @@ use crate::membership::host_names::{self, SaveAddresses};
 use crate::membership::joined_config::{self, JOINED_FILE, KeepUpdated};
 use crate::membership::old_cluster;
 use crate::options::NodeOptions;
-use crate::periodic_tasks::{self, FlushState, Heartbeats, PurgeLogs, WatchDatabases};
+use crate::periodic_tasks::{self, FlushState, Heartbeats, WatchDatabases};
 use crate::placement::{
     drop_abandoned, expire_history, expire_scrolls, growth, load_balance, prepare_changes,
     run_operations, tenant_moves,
 };
 use crate::replication::failure_detector::{self, DetectFailures};
 use crate::replication::link_probes::{self, ProbeLinks};
+use crate::replication::purge_logs::PurgeLogs;
 use crate::replication::step_down::StepDown;
 use crate::replication::suspensions::{self, AskPeers, PreviewLog};
 use crate::server::request_handler::RequestHandler;
