@@ -240,7 +240,7 @@ fn request_handler(
         election_min_ms: config.cluster.election_min_ms,
         election_max_ms: config.cluster.election_max_ms,
     };
-    let raft_config = group::config(timers, config.storage.log_keep_entries);
+    let raft_config = group::config(timers);
     let raft_config =
         raft_config.map_err(|error| NodeError::Timers { detail: error.to_string() })?;
     let feed = MetaFeed::new(SharedDirectory::default());

@@ -181,6 +181,11 @@ impl Replicas {
         self.context.store.progress(group).map_or(0, |progress| progress.durable_applied())
     }
 
+    /// Approximate size of a shard's rows here; 0 for the meta group.
+    pub(crate) fn stored_bytes(&self, group: GroupId) -> u64 {
+        self.shard(group).map_or(0, |shard| shard.reader().bytes() + shard.reader().history_bytes())
+    }
+
     /// Prevents the replicas from voting for another node until `wait` has passed. A restarted
     /// follower does not know how recently it heard from its leader, and must not help to depose
     /// it.

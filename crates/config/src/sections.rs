@@ -76,9 +76,10 @@ section! {
         flush_interval_ms: u64 = 10_000,
         /// Size of the log written since the last flush that triggers the next one, in MiB.
         flush_log_mb: u64 = 256,
-        /// Log entries that each group keeps after they are in a snapshot. A follower that was away
-        /// briefly can catch up from them instead of receiving a snapshot.
-        log_keep_entries: u64 = 4_096,
+        /// Fixed number of log entries that each group keeps for an absent replica. By default, a
+        /// group keeps what the replica lacks while that is cheaper than a snapshot and fits on the
+        /// disk.
+        log_keep_entries: Option<u64> = None,
         /// Maximum size of the log that each group keeps although all replicas have it, in MiB.
         log_keep_mb: u64 = 64,
         /// Size of a node's cache for blocks read from disk, in MiB.

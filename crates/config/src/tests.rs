@@ -42,6 +42,7 @@ fn the_shipped_file_mentions_every_key() {
 fn the_lists_of_keys_are_complete() {
     let mut config = Config::default();
     config.cluster.shards = Some(3);
+    config.storage.log_keep_entries = Some(1);
     config.cluster.read_mode = Some(ReadMode::Index);
     config.router.tenants = Some("t".into());
     config.router.open_tenant = Some("o".into());

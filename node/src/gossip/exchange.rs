@@ -1,5 +1,5 @@
 //! Gossip between nodes, several times a second: whether disks are full, how much of each log is
-//! durable, which groups each node leads, and what the clock of its machine shows.
+//! durable and still needed, which groups each node leads, and what its machine's clock shows.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -8,7 +8,7 @@ use futures_util::future::join_all;
 use ranch_net::link::Lane;
 use ranch_platform::host;
 use ranch_platform::round_trip::stretch;
-use ranch_proto::schema::{Gossip, Request, reply, request};
+use ranch_proto::schema::{Gossip, NeededLog, Request, reply, request};
 use ranch_proto::{GroupId, NodeId, ReplicaId};
 use tokio::time::Interval;
 
@@ -40,13 +40,19 @@ pub(crate) fn receive(replicas: &Replicas, received: &Gossip) -> Gossip {
 fn own_gossip(replicas: &Replicas) -> Gossip {
     let context = &replicas.context;
     let replica = replicas.core(GroupId::META).map(|core| core.replica());
+    let leading = context.leaders.led_by(context.node);
+    let needed_logs = leading.iter().filter_map(|led| {
+        let after = context.snapshots.retention(GroupId(led.group)).needed_after()?;
+        Some(NeededLog { group: led.group, after })
+    });
     Gossip {
         node: context.node.0,
         disk_full: replicas.admission.disk().is_full(),
         incarnation: replica.map_or(0, ReplicaId::incarnation),
         log_end: context.log.durable_sequence(),
         known_log_end: 0,
-        leading: context.leaders.led_by(context.node),
+        needed_logs: needed_logs.collect(),
+        leading,
         name: context.node_config.name.clone(),
         addr: context.node_config.addr.clone(),
         oldest_router: replicas.routers.oldest_follower(),
@@ -64,6 +70,12 @@ fn merge(replicas: &Replicas, received: &Gossip) -> u64 {
     }
     let node = NodeId(received.node);
     replicas.context.leaders.merge(node, &received.leading);
+    for group in received.leading.iter().map(|led| GroupId(led.group)) {
+        if replicas.context.leaders.table().leader(group) == Some(node) {
+            let needed = received.needed_logs.iter().find(|needed| needed.group == group.0);
+            replicas.context.snapshots.retention(group).set_needed_after(needed.map(|it| it.after));
+        }
+    }
     if !received.addr.is_empty() {
         replicas.context.links.learn_address(node, &received.addr);
         replicas.claims.merge(node, received);

@@ -10,12 +10,28 @@ use crate::options::mib;
 use crate::replicas::Replicas;
 use crate::tasks::{Outcome, Task};
 
+/// Entries that a group keeps although no member is known to need them.
+const KEEP_ENTRIES: u64 = 4_096;
+/// Entries kept for members that are slightly behind, when disk space is scarce and the log is
+/// shorter than the distance between two size samples.
+const SCARCE_KEEP_ENTRIES: u64 = 64;
+/// Bytes by which a follower may always lag: a disk that stalls for some seconds is no reason to
+/// send a snapshot.
+const LAG_BYTES: u64 = 32 << 20;
+/// Bytes that all groups together keep for absent members. A restart reads the whole log, and an
+/// erasure copies it.
+const ABSENT_BYTES_MAX: u64 = 1 << 30;
+/// The same limit in entries. Each takes about 100 bytes of memory.
+const ABSENT_ENTRIES_MAX: u64 = 500_000;
+/// Ticks between two purges of a sleeping group.
+const ASLEEP_TICKS: u32 = 4;
+
 /// Purges log entries that are no longer needed. When disk space is scarce, purges every entry that
 /// all members have.
 pub(crate) struct PurgeLogs {
     replicas: Arc<Replicas>,
-    /// Entries kept for members that are disconnected.
-    keep_entries: u64,
+    /// Entries kept for absent members, if the operator has fixed that number.
+    keep_entries: Option<u64>,
     /// Bytes kept of entries that all members have.
     keep_bytes: u64,
     tick: u32,
@@ -26,44 +42,45 @@ impl PurgeLogs {
         let (keep_entries, keep_bytes) = (storage.log_keep_entries, mib(storage.log_keep_mb));
         Self { replicas, keep_entries, keep_bytes, tick: 0 }
     }
+
+    /// The limits of one log, while `holding` groups keep entries for other members.
+    fn limits(&self, core: &GroupCore, holding: u64) -> RetentionLimits {
+        let (group, disk) = (core.group(), self.replicas.admission.disk());
+        let by_size = |bytes| self.replicas.context.log.purge_index_for_size(group, bytes);
+        let last = core.metrics().last_log_index.unwrap_or(0);
+        let (purge_replicated, held_min) = if disk.space().scarce {
+            // A member whose disk was full a moment earlier can still catch up from this much.
+            let held_min = self.keep_bytes.min(disk.reserve_bytes() / 4 / holding);
+            (by_size(0).or(last.checked_sub(SCARCE_KEEP_ENTRIES)), held_min)
+        } else {
+            (by_size(self.keep_bytes), self.keep_bytes)
+        };
+        // A member writes entries twice, to its log and to its state, and a snapshot only once.
+        let lag_max = LAG_BYTES.max(self.replicas.stored_bytes(group) / 2);
+        let absent = by_size(lag_max.min(ABSENT_BYTES_MAX / holding).max(self.keep_bytes));
+        let absent = absent.unwrap_or(0).max(last.saturating_sub(ABSENT_ENTRIES_MAX / holding));
+        let held_max = held_bytes_max(disk.free_bytes(), disk.reserve_bytes(), holding);
+        RetentionLimits {
+            entries: self.keep_entries.unwrap_or(KEEP_ENTRIES),
+            hold_after: self.keep_entries.is_none().then_some(absent),
+            purge_replicated,
+            purge_lagging: by_size(lag_max.max(self.keep_bytes)),
+            purge_always: by_size(held_max.max(held_min)),
+        }
+    }
 }
 
 impl Task for PurgeLogs {
     async fn run(&mut self) -> Outcome {
-        /// Ticks between two purges of a sleeping group.
-        const ASLEEP_TICKS: u32 = 4;
-        /// Entries kept for members that are slightly behind, when disk space is scarce and the log
-        /// has had no writes since the node started.
-        const SCARCE_KEEP_ENTRIES: u64 = 64;
-
-        let replicas = &self.replicas;
-        let mut cores = replicas.cores();
-        if self.tick != 0 {
-            cores.retain(|core| !core.is_asleep());
-        }
+        let (replicas, cores) = (&self.replicas, self.replicas.cores());
         let retention = |core: &GroupCore| replicas.context.snapshots.retention(core.group());
         let holding =
             cores.iter().filter(|core| retention(core).retained_for_members() > 0).count();
-        let disk = replicas.admission.disk();
-        let held_max = held_bytes_max(disk.free_bytes(), disk.reserve_bytes(), holding as u64);
-        let is_scarce = disk.space().scarce;
         for core in cores {
-            let log = &replicas.context.log;
-            let purge_index =
-                |bytes| log.purge_index_for_size(core.group(), self.keep_bytes.max(bytes));
-            let unneeded = if is_scarce {
-                let older = || core.status().last_index.checked_sub(SCARCE_KEEP_ENTRIES);
-                log.purge_index_for_size(core.group(), 0).or_else(older)
-            } else {
-                purge_index(0)
-            };
-            let limits = RetentionLimits {
-                entries: self.keep_entries,
-                purge_replicated: unneeded,
-                purge_lagging: purge_index(retention(&core).lag_bytes_max()),
-                purge_always: purge_index(held_max),
-            };
-            core.purge(&retention(&core), &limits, |node| replicas.is_connected(node)).await;
+            if self.tick == 0 || !core.is_asleep() {
+                let limits = self.limits(&core, holding.max(1) as u64);
+                core.purge(&retention(&core), &limits, |node| replicas.is_connected(node)).await;
+            }
         }
         self.tick = (self.tick + 1) % ASLEEP_TICKS;
         Ok(())

@@ -52,7 +52,7 @@ pub struct GroupOptions {
 ///
 /// # Errors
 /// When the timers contradict each other.
-pub fn config(timers: Timers, log_keep_entries: u64) -> Result<Arc<Config>, ConfigError> {
+pub fn config(timers: Timers) -> Result<Arc<Config>, ConfigError> {
     let config = Config {
         cluster_name: "ranch".to_owned(),
         heartbeat_interval: heartbeat_interval_ms(timers),
@@ -73,7 +73,6 @@ pub fn config(timers: Timers, log_keep_entries: u64) -> Result<Arc<Config>, Conf
         quorum_loss_probe_interval: None,
         snapshot_policy: SnapshotPolicy::Never,
         max_in_snapshot_log_to_keep: u64::MAX,
-        replication_lag_threshold: log_keep_entries,
         max_payload_entries: 64,
         install_snapshot_timeout: 60_000,
         ..Config::default()
@@ -94,7 +93,7 @@ mod tests {
 
     fn interval(heartbeat_ms: u64, election_min_ms: u64, election_max_ms: u64) -> Option<u64> {
         let timers = Timers { heartbeat_ms, election_min_ms, election_max_ms };
-        config(timers, 100).ok().map(|config| config.heartbeat_interval)
+        config(timers).ok().map(|config| config.heartbeat_interval)
     }
 
     #[test]
@@ -109,7 +108,7 @@ mod tests {
     #[test]
     fn linearizable_reads_can_rely_on_openraft() {
         let timers = Timers { heartbeat_ms: 100, election_min_ms: 300, election_max_ms: 600 };
-        let config = config(timers, 100).unwrap();
+        let config = config(timers).unwrap();
         assert_eq!(config.enable_leader_restore, Some(false));
         assert_eq!(config.broadcast_submitted_on_append, Some(false));
     }

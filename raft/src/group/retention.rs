@@ -7,6 +7,10 @@
 //! one entry of a purge, it purges nothing at all. So openraft is asked to purge only entries that
 //! no member needs.
 //!
+//! Within a smaller budget, all replicas also keep what an absent member lacks, because any of them
+//! may lead when it returns. Followers learn that position from the leader. A replica that does not
+//! know it, after a restart or an election, assumes that the whole log is needed.
+//!
 //! If a member needs more entries than there is space for, the leader stops serving it from the
 //! log: its stream ends, the log is purged, and the member receives a snapshot. A member that fell
 //! behind although it was connected is slow: more log would not let it catch up, so the leader
@@ -26,9 +30,6 @@ use crate::types::TypeConfig;
 
 /// Minimum number of entries to purge at once, because each purge is a write to the log.
 const PURGE_ENTRIES_MIN: u64 = 256;
-/// Bytes by which a follower may always lag: a disk that stalls for some seconds is no reason to
-/// send a snapshot.
-const LAG_BYTES: u64 = 32 << 20;
 /// A connected member without progress for this long counts as absent.
 const SILENCE_MAX: Duration = Duration::from_secs(5);
 /// As [`SILENCE_MAX`], for a member that has just installed a snapshot, connected or not. Keeping
@@ -38,8 +39,11 @@ const SILENCE_AFTER_SNAPSHOT_MAX: Duration = Duration::from_mins(1);
 /// How much of a log to keep. Each index names the last entry to purge.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct RetentionLimits {
-    /// Number of entries to keep for members that are absent.
+    /// Number of entries to keep, whether or not a member needs them.
     pub entries: u64,
+    /// Keep the entries after this index that an absent member lacks. With `None`, only `entries`
+    /// are kept for it.
+    pub hold_after: Option<u64>,
     /// Purge these entries when all members have them.
     pub purge_replicated: Option<u64>,
     /// Purge these entries even if a connected member lacks them, because a snapshot is cheaper. A
@@ -58,7 +62,8 @@ pub struct Retention {
     /// Index of the last entry that no member may hold back; 0 if there is none.
     to_erase: AtomicU64,
     retained_for_members: AtomicU64,
-    snapshot_bytes: AtomicU64,
+    /// See [`Self::needed_after`]. It starts at 0, so a restart purges nothing that is needed.
+    needed_after: AtomicU64,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -145,16 +150,15 @@ impl Retention {
         self.retained_for_members.load(Relaxed)
     }
 
-    /// Bytes of log by which a connected member may lag before a snapshot is cheaper. The member
-    /// writes entries twice, to its log and to its state, and a snapshot only once.
+    /// The index after which some member lacks applied entries that the log can still supply.
     #[must_use]
-    pub fn lag_bytes_max(&self) -> u64 {
-        LAG_BYTES.max(self.snapshot_bytes.load(Relaxed) / 2)
+    pub fn needed_after(&self) -> Option<u64> {
+        Some(self.needed_after.load(Relaxed)).filter(|index| *index < u64::MAX)
     }
 
-    /// Sets the size of the last snapshot that was sent.
-    pub fn set_snapshot_bytes(&self, bytes: u64) {
-        self.snapshot_bytes.store(bytes, Relaxed);
+    /// Adopts the leader's [`Self::needed_after`].
+    pub fn set_needed_after(&self, index: Option<u64>) {
+        self.needed_after.store(index.unwrap_or(u64::MAX), Relaxed);
     }
 
     /// Requests a purge up to an index as soon as that index is durable, regardless of what members
@@ -177,7 +181,7 @@ impl Retention {
         let excess = durable.checked_sub(limits.entries);
         let mut members = self.members.lock();
         update_members(&mut members, metrics, excess, now);
-        let needed_after = |(replica, member): (&ReplicaId, &mut Member)| {
+        let served_after = |(replica, member): (&ReplicaId, &mut Member)| {
             let is_connected = is_connected(replica.node());
             let may_lag = member.may_lag(metrics.last_log_index);
             let too_far = if may_lag { None } else { limits.purge_lagging };
@@ -185,12 +189,22 @@ impl Retention {
             member.set_served(is_near && member.needs_log(is_connected, now), is_connected);
             member.is_served.then_some(member.position)
         };
-        let needed_after = members.iter_mut().filter_map(needed_after).min().unwrap_or(u64::MAX);
-        let replicated = replicated_to_all(metrics, |replica| {
+        let mut needed_after =
+            members.iter_mut().filter_map(served_after).min().unwrap_or(u64::MAX);
+        if metrics.replication.is_some() {
+            let applied = metrics.last_applied.as_ref().map_or(durable, |id| id.index);
+            let positions = members.values().map(|member| member.position);
+            self.set_needed_after(positions.filter(|at| at + 1 >= first && *at < applied).min());
+        }
+        let mut replicated = replicated_to_all(metrics, |replica| {
             let member = members.get(&replica)?;
             (member.snapshot != SnapshotStatus::None).then_some(member.position)
         });
         drop(members);
+        if let Some(hold_after) = limits.hold_after {
+            needed_after = needed_after.min(self.needed_after.load(Relaxed).max(hold_after));
+            replicated = Some(needed_after.min(durable));
+        }
 
         let excess_unneeded = excess.map(|upto| upto.min(needed_after));
         let replicated = limits.purge_replicated.min(replicated);

@@ -11,6 +11,7 @@ use ranch_store::keys::{self, LogTag};
 use super::error::{DamagedRow, EngineError, LogError};
 use super::record::{self, ChainDecoder, RecordError, RecordHash};
 use super::segments::rows::Rows;
+use super::size_index::LogSizeIndex;
 use super::tail::RecoveredLog;
 use crate::convert::{log_id_from_wire, vote_from_wire};
 use crate::types::{Entry, LogId};
@@ -82,8 +83,9 @@ impl Recovery<'_> {
             entries: begin..begin,
             last: purged,
             last_hash: None,
+            sizes: LogSizeIndex::default(),
         };
-        let log = match self.bounds(group)? {
+        let mut log = match self.bounds(group)? {
             None => empty,
             Some((first, last, hash)) => {
                 if purged.is_some() && first != begin {
@@ -97,6 +99,10 @@ impl Recovery<'_> {
         if let Some(committed) = log.committed.filter(|id| id.index >= log.entries.end) {
             let (path, last) = (self.path.to_owned(), log.last);
             return Err(LogError::CommittedMissing { path, group, committed, last });
+        }
+        let (from, to) = keys::log_entry_bounds(group, 0, u64::MAX);
+        for (index, length) in log.entries.clone().zip(self.rows.lengths(&from, &to)) {
+            log.sizes.append(index, length as usize);
         }
         Ok(log)
     }

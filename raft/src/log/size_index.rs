@@ -1,7 +1,7 @@
 //! Tracks the cumulative size of a log, to find how far it must be purged to shrink to a given
 //! size.
 //!
-//! It stores one entry for each MiB, and covers only entries appended since the log was opened.
+//! It stores one sample for each MiB.
 
 use std::collections::VecDeque;
 
@@ -9,17 +9,19 @@ use std::collections::VecDeque;
 const SAMPLE_INTERVAL_BYTES: u64 = 1 << 20;
 
 /// An entry, with the total size of all entries before it.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 struct Sample {
     index: u64,
     bytes_before: u64,
 }
 
 /// Sizes of the entries of a log.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct LogSizeIndex {
     /// Bytes of all entries appended so far, including purged ones.
     bytes: u64,
+    /// `bytes_before` of the last purged sample.
+    purged_bytes: u64,
     samples: VecDeque<Sample>,
 }
 
@@ -42,7 +44,16 @@ impl LogSizeIndex {
 
     /// Removes the entries up to and including `upto`.
     pub(super) fn purge(&mut self, upto: u64) {
-        while self.samples.pop_front_if(|sample| sample.index <= upto).is_some() {}
+        while let Some(purged) = self.samples.pop_front_if(|sample| sample.index <= upto) {
+            self.purged_bytes = purged.bytes_before;
+        }
+    }
+
+    /// Size of the entries after `index`, too high by at most one sample interval.
+    pub(super) fn bytes_after(&self, index: u64) -> u64 {
+        let earlier = self.samples.partition_point(|sample| sample.index <= index + 1);
+        let sample = earlier.checked_sub(1).map(|at| &self.samples[at]);
+        self.bytes - sample.map_or(self.purged_bytes, |sample| sample.bytes_before)
     }
 
     /// Index of the last entry to purge so that at most `bytes` remain, accurate to one sample
@@ -86,6 +97,7 @@ mod tests {
         let mut sizes = log_of(40);
         let at = |sizes: &LogSizeIndex, mib| sizes.purge_index_for_size(mib * MIB);
         sizes.purge(18);
+        assert_eq!([0, 20, 38].map(|index| sizes.bytes_after(index) / MIB), [6, 5, 1]);
         assert_eq!((at(&sizes, 5), at(&sizes, 4)), (None, Some(24)));
         sizes.truncate(33);
         assert_eq!((at(&sizes, 3), at(&sizes, 2)), (None, Some(24)));

@@ -258,11 +258,18 @@ impl LogStore {
     }
 
     /// Index of the last entry that must be purged so that about `bytes` of a group's log remain;
-    /// `None` if the log is not larger. Entries from before the store was opened do not count.
+    /// `None` if the log is not larger.
     #[must_use]
     pub fn purge_index_for_size(&self, group: GroupId, bytes: u64) -> Option<u64> {
         let state = self.shared().groups.lock().get(&group).cloned()?;
         state.tail.lock().purge_index_for_size(bytes)
+    }
+
+    /// Approximate size of a group's entries after `index`.
+    #[must_use]
+    pub fn bytes_after(&self, group: GroupId, index: u64) -> u64 {
+        let state = self.shared().groups.lock().get(&group).cloned();
+        state.map_or(0, |state| state.tail.lock().bytes_after(index))
     }
 
     /// Sets the marker that records damage found while the store is open.

@@ -78,6 +78,7 @@ pub(super) struct RecoveredLog {
     pub(super) last: Option<LogId>,
     /// Hash of the last entry's record.
     pub(super) last_hash: Option<RecordHash>,
+    pub(super) sizes: LogSizeIndex,
 }
 
 impl Tail {
@@ -89,6 +90,7 @@ impl Tail {
             end: recovered.entries.end,
             last_log_id: recovered.last,
             last_hash: recovered.last_hash,
+            sizes: recovered.sizes.clone(),
             ..Self::default()
         }
     }
@@ -126,6 +128,11 @@ impl Tail {
     /// Bytes of this group in the cache.
     pub(super) fn cached_bytes(&self) -> usize {
         self.cached_bytes
+    }
+
+    /// See [`LogSizeIndex::bytes_after`].
+    pub(super) fn bytes_after(&self, index: u64) -> u64 {
+        self.sizes.bytes_after(index)
     }
 
     /// See [`LogSizeIndex::purge_index_for_size`].

@@ -7,6 +7,7 @@ use super::*;
 /// Only the number of entries is limited.
 const LIMITS: RetentionLimits = RetentionLimits {
     entries: 1_000,
+    hold_after: None,
     purge_replicated: None,
     purge_lagging: None,
     purge_always: None,
@@ -197,11 +198,33 @@ fn a_new_leader_waits_for_the_positions_of_its_followers() {
 }
 
 #[test]
-fn a_member_may_lag_by_half_a_snapshot() {
-    let retention = Retention::default();
-    let allowed_mib = |snapshot_mib: u64| {
-        retention.set_snapshot_bytes(snapshot_mib << 20);
-        retention.lag_bytes_max() >> 20
+fn keeps_what_an_absent_member_lacks_within_a_budget() {
+    let log = Log::new();
+    let purge = |first, limits| {
+        let metrics = leader(first, 90_000, &[(2, Some(90_000)), (3, Some(2_000))]);
+        log.retention.purge_index(&metrics, &limits, |node| node != NodeId(3), log.now)
     };
-    assert_eq!([0, 40, 84, 1_024].map(allowed_mib), [32, 32, 42, 512]);
+    let holding = |after| RetentionLimits { hold_after: Some(after), ..LIMITS };
+    assert_eq!(purge(1, holding(0)), Some(2_000));
+    assert_eq!(log.retention.needed_after(), Some(2_000));
+    let scarce = RetentionLimits { purge_always: Some(7_000), ..holding(0) };
+    assert_eq!(purge(2_001, scarce), Some(7_000), "the disk needs the space");
+    assert_eq!(purge(2_001, holding(3_000)), Some(3_000), "the budget is used up");
+    assert_eq!(purge(3_001, holding(3_000)), Some(89_000), "the rest is useless");
+    assert_eq!(log.retention.needed_after(), None);
+    log.retention.erase_up_to(50_000);
+    assert_eq!(purge(2_001, holding(0)), Some(50_000), "an erasure does not wait");
+}
+
+#[test]
+fn a_follower_keeps_what_its_leader_asks_for() {
+    let (log, mut metrics) = (Log::new(), leader(101, 90_000, &[]));
+    metrics.replication = None;
+    let limits = RetentionLimits { hold_after: Some(0), purge_replicated: Some(80_000), ..LIMITS };
+    assert_eq!(log.purge(&metrics, limits), None, "it has just started");
+    log.retention.set_needed_after(Some(2_000));
+    assert_eq!(log.purge(&metrics, limits), Some(2_000));
+    assert_eq!(log.purge(&metrics, LIMITS), Some(89_000), "the number of entries is fixed");
+    log.retention.set_needed_after(None);
+    assert_eq!(log.purge(&metrics, limits), Some(89_000));
 }

@@ -53,6 +53,11 @@ impl Rows {
         Ok(())
     }
 
+    /// The lengths of the values in `from..to`, in order. Reads no file.
+    pub(in crate::log) fn lengths(&self, from: &[u8], to: &[u8]) -> Vec<u32> {
+        self.index.read().rows(Included(from), to).map(|(_, location)| location.length).collect()
+    }
+
     /// The last row in `from..to`.
     pub(in crate::log) fn last(&self, from: &[u8], to: &[u8]) -> Result<Option<Row>, EngineError> {
         let _reading = self.reading.read();

@@ -477,7 +477,7 @@ fn config(rng: &mut Rng) -> Config {
 
     let storage = &mut config.storage;
     storage.flush_interval_ms = log_uniform(rng, 500..=10_000);
-    storage.log_keep_entries = pick(rng, &[1, 2, 8, 32, 4_096]);
+    storage.log_keep_entries = pick(rng, &[Some(1), Some(2), Some(8), Some(32), None]);
     storage.verify_interval_s = pick(rng, &[0, 0, 5]);
 
     config.placement.moves_at_once = rng.u32(1..=3);

@@ -27,7 +27,7 @@ async fn write_large(ranch: &Ranch, tenant: &Tenant, entries: u32) {
 }
 
 fn short_log_and_slow_snapshots(config: &mut Config) {
-    config.storage.log_keep_entries = 8;
+    config.storage.log_keep_entries = Some(8);
     config.storage.log_keep_mb = 1;
     config.storage.snapshot_rate_mb_s = 1;
 }
@@ -135,8 +135,6 @@ fn large_entries_that_a_follower_lacks_are_kept() {
         ranch.isolate(followers[0]);
         let (missed, snapshots) = (status(leader).await.last_index, ranch.logged(SNAPSHOT));
         write_large(ranch, &tenant, 24).await;
-        // A follower purges its log without regard to others.
-        wait_until("the follower's log is short", async || is_short(followers[1]).await).await;
         let is_flushed = async || status(leader).await.durable_applied >= missed + KEPT;
         wait_until("the state is flushed", is_flushed).await;
         assert!(status(leader).await.purged <= missed, "a follower lacks purged entries");
