@@ -1,5 +1,6 @@
 //! Replication beyond openraft's messages: failure detection, leadership transfers and snapshots.
 
+pub(crate) mod catch_up;
 pub(crate) mod failure_detector;
 pub(crate) mod freshness;
 pub(crate) mod link_probes;

@@ -44,6 +44,8 @@ pub enum Feature {
     Authors,
     /// A replica pulls only the rows of a snapshot that differ, and keeps them across restarts.
     DifferentialSnapshots,
+    /// Large shards are verified in slices, and the cluster adds shards by itself.
+    Scaling,
     // Every served cluster has these. They remain to replay older entries and read older data.
     /// An erasure follows moves, restores record their versions, and keys with a scope can erase.
     ErasureAcrossMoves,
@@ -108,7 +110,7 @@ impl Feature {
     #[must_use]
     pub const fn since(self) -> u32 {
         match self {
-            Self::Authors | Self::DifferentialSnapshots => 7,
+            Self::Authors | Self::DifferentialSnapshots | Self::Scaling => 7,
             Self::ErasureAcrossMoves
             | Self::RefreshGrace
             | Self::SetAside

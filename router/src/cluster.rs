@@ -185,6 +185,16 @@ fn listed(items: &[impl ToString]) -> String {
     }
 }
 
+/// A duration in one unit, for a message.
+fn roughly(time: Duration) -> String {
+    match time.as_secs() {
+        seconds @ ..120 => format!("{} s", seconds.max(1)),
+        seconds @ 120..7_200 => format!("{} min", seconds / 60),
+        seconds @ 7_200..172_800 => format!("{} h", seconds / 3_600),
+        seconds => format!("{} days", seconds / 86_400),
+    }
+}
+
 /// The status of each replica of a group whose node has replied.
 fn statuses_of(
     replies: &StatusReplies,
@@ -216,6 +226,9 @@ fn shard(
     let adding = record.map_or(0, |shard| shard.adding);
     let lag = leader.and_then(|(_, status)| lag_of(status, adding));
     let name = verified::name(id);
+    let catching_up = leader
+        .map(|(_, status)| catch_up::check(&name, status, adding, replies, cluster))
+        .unwrap_or_default();
     match (leader, last_leader, lag) {
         (None, Some((node, _)), _) => cluster.report(
             Check::NO_LEADER,
@@ -227,7 +240,7 @@ fn shard(
         // The leader may be a node that cannot be asked, which is reported instead.
         (None, None, _) if replicas.iter().any(|node| cluster.is_unknown(node.0)) => {}
         (None, None, _) => cluster.report(Check::NO_LEADER, format!("{name} has no leader")),
-        (_, _, Some(lag)) if lag > LAG_MAX => {
+        (_, _, Some(lag)) if lag > LAG_MAX && catching_up.is_empty() => {
             let message = format!("a replica of {name} is {lag} entries behind");
             cluster.report(Check::REPLICA_BEHIND, message);
         }
@@ -248,7 +261,8 @@ fn shard(
         // A node that has lost its data answers before the leader knows of the loss.
         let is_missing = matches!(replies.get(&node), Some(Some(_)))
             && !statuses().any(|(_, status)| status.replica == replica.0);
-        if leader.is_some() && (is_missing || !voters.contains(&replica)) {
+        let is_reported = catching_up.iter().any(|it| it.node == node.0);
+        if leader.is_some() && !is_reported && (is_missing || !voters.contains(&replica)) {
             let message = format!("node {node}'s replica of {name} is catching up");
             cluster.report(Check::REPLICA_BEHIND, message);
         }
@@ -273,6 +287,7 @@ fn shard(
         term,
         lag,
         backlog,
+        catching_up,
     }
 }
 
@@ -303,6 +318,7 @@ fn lag_of(leader: &GroupStatus, adding: u64) -> Option<u64> {
 
 mod backlog;
 pub mod backup;
+mod catch_up;
 mod home_zones;
 mod links;
 mod majority;

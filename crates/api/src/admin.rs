@@ -22,8 +22,8 @@ pub use backup::{
 };
 pub use check::{Check, Finding, Severity};
 pub use cluster::{
-    Backlog, Cluster, ClusterResponse, LastBackup, Moves, Moving, Node, Router, Shard, Task,
-    TenantShard, Versions, build_name, split_build_name,
+    Backlog, CatchUp, Cluster, ClusterResponse, LastBackup, Moves, Moving, Node, Router, Shard,
+    Task, TenantShard, Versions, build_name, split_build_name,
 };
 pub use growth::{
     ClusterChanges, ClusterPlan, ClusterSettings, Growth, MovePhase, MoveReason, PlanStep,

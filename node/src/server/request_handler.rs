@@ -32,6 +32,7 @@ use crate::placement::shard_moves::why_not_remove;
 use crate::placement::tenant_moves::{self, MoveReports};
 use crate::placement::{dead_shards, run_operations};
 use crate::replicas::Replicas;
+use crate::replication::catch_up::CatchUps;
 use crate::replication::{link_probes, transfer_leadership};
 use crate::server::metrics::{Refusals, node_metrics, round_trip_metrics};
 use crate::server::raft_requests;
@@ -50,6 +51,7 @@ pub(crate) struct RequestHandler {
     pub(crate) calls: CallCounters,
     pub(crate) backups: BackupReader,
     pub(crate) verifier: Verifier,
+    pub(crate) catch_ups: CatchUps,
     pub(crate) tenant_moves: MoveReports,
     pub(crate) embeddings: Embeddings,
     pub(crate) set_aside: SetAside,
@@ -77,6 +79,7 @@ impl RequestHandler {
             calls: CallCounters::default(),
             backups: BackupReader::default(),
             verifier: Verifier::new(verify_bytes_per_s, data_dir),
+            catch_ups: CatchUps::default(),
             set_aside: SetAside::open(data_dir),
             refusals: Refusals::default(),
             tenant_moves: MoveReports::default(),
@@ -156,6 +159,7 @@ impl RequestHandler {
             let group = GroupId(status.group);
             status.elections = replicas.context.leaders.elections(group);
             status.sending = replicas.context.snapshots.transfers(group);
+            status.catch_ups = self.catch_ups.of(status);
             status.verified = self.verifier.result(group);
             status.quarantined = self.verifier.is_quarantined(group);
         }

@@ -23,6 +23,7 @@ use crate::placement::{
     drop_abandoned, expire_history, expire_scrolls, growth, load_balance, prepare_changes,
     run_operations, tenant_moves,
 };
+use crate::replication::catch_up;
 use crate::replication::failure_detector::{self, DetectFailures};
 use crate::replication::link_probes::{self, ProbeLinks};
 use crate::replication::purge_logs::PurgeLogs;
@@ -55,6 +56,7 @@ pub(crate) fn spawn(options: &NodeOptions, shared: &Arc<RequestHandler>) -> Supe
     let interval = Duration::from_secs(config.storage.verify_interval_s);
     let task = rounds::Rounds { handler: handler(), interval, due: BTreeMap::new() };
     tasks.spawn("verify-replicas", rounds::INTERVAL, task);
+    tasks.repeat("track-catch-ups", catch_up::INTERVAL, shared, catch_up::track);
     tasks.spawn("quarantine", quarantine::INTERVAL, quarantine::Quarantine { handler: handler() });
     tasks.spawn("preview-revocations", suspensions::LOG_INTERVAL, PreviewLog::new(replicas()));
     tasks.spawn("ask-for-revocations", suspensions::PEER_INTERVAL, AskPeers::new(replicas()));

@@ -99,6 +99,11 @@ checks! {
         "replica_behind",
         "wait for the replica to catch up; if it does not, run `ranch doctor` on its machine",
     );
+    REPLICA_STUCK = blocking(
+        "replica_stuck",
+        "free disk space on the node if it lacks any; otherwise check its disk and network with \
+         `ranch doctor`",
+    );
     REPLICA_LATE = blocking(
         "replica_late",
         "check the node's disk and processors with `ranch doctor`, and the load with `ranch tenant \

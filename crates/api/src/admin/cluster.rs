@@ -264,6 +264,24 @@ pub struct Shard {
     /// The backlog of each replica whose node reports it.
     #[serde(default)]
     pub backlog: Vec<Backlog>,
+    /// The replicas that have been behind for some seconds, although their nodes respond.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub catching_up: Vec<CatchUp>,
+}
+
+/// The progress of a replica that is behind.
+#[derive(Clone, Copy, Debug, Default, Deserialize, PartialEq, Eq, Serialize, ToSchema)]
+pub struct CatchUp {
+    /// The node with the replica.
+    pub node: u32,
+    /// Estimated bytes still to be sent; absent while that is unknown.
+    pub bytes_left: Option<u64>,
+    /// Estimated seconds until the end; absent while the rate is unknown.
+    pub eta_s: Option<u64>,
+    /// Whether the replica is not gaining on its leader.
+    pub stuck: bool,
+    /// Disk space that the node lacks to catch up.
+    pub missing_bytes: u64,
 }
 
 /// The entries that a replica has not applied yet, although it knows that they are committed.
