@@ -11,9 +11,10 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
 use parking_lot::RwLock;
+use prost::Message as _;
 use ranch_proto::CommandKind;
 use ranch_proto::schema::meta_command::Action;
-use ranch_proto::schema::{Command, DiskStatus, Gossip, Op, op, range_op};
+use ranch_proto::schema::{AppendRequest, Command, DiskStatus, Gossip, Op, op, range_op};
 use ranch_proto::{GroupId, NodeId, ShardError};
 use ranch_raft::log::LogStore;
 use ranch_store::StateStore;
@@ -26,6 +27,8 @@ pub(crate) const TRANSFER_MAX: Duration = Duration::from_millis(700);
 /// Bytes of the log's preallocated space that deletions must leave free for votes and for entries
 /// in progress.
 const LOG_SPACE_KEPT: u64 = 2 << 20;
+/// Size of a backlog that may always use the reserve: deletions that a majority has stored first.
+const BACKLOG_BYTES_MIN: u64 = 256 << 10;
 
 /// The disks of all nodes, as far as this node knows.
 pub(crate) struct DiskAdmission {
@@ -93,6 +96,17 @@ impl DiskAdmission {
             return Ok(());
         }
         Err(ShardError::DiskFull { node: self.node })
+    }
+
+    /// Whether an append may use the disk reserve. The leader allows that for deletions, but first
+    /// sends everything that the replica has refused, which can be far more than the reserve. A
+    /// full node also follows the directory, because that tells it to drop replicas.
+    pub(crate) fn may_use_reserve(&self, group: GroupId, append: &AppendRequest) -> bool {
+        // The rest is for deletions, and for the snapshot that can replace a backlog.
+        let room = self.disk.free_bytes().saturating_sub(self.disk.reserve_bytes() / 8 * 5);
+        // Entries are written to the log and to the state.
+        (append.use_disk_reserve || (group == GroupId::META && room > 0))
+            && backlog_bytes(append) <= BACKLOG_BYTES_MIN.max(room / 2)
     }
 
     /// Whether this node can store a write that frees space. Even with no free space, that works
@@ -202,6 +216,13 @@ fn shortage(
         return Some((first_full, true));
     }
     full.contains(&leader).then_some((leader, false))
+}
+
+/// Estimates the size of the committed entries from this append on, by the entries that it has.
+fn backlog_bytes(append: &AppendRequest) -> u64 {
+    let [commit, prev] = [append.commit, append.prev].map(|id| id.map_or(0, |id| id.index));
+    let entry_bytes = append.encoded_len() / append.entries.len().max(1);
+    commit.saturating_sub(prev).saturating_mul(entry_bytes as u64)
 }
 
 /// Whether a command only frees space.

@@ -52,7 +52,7 @@ pub(crate) async fn append(
     let core = replicas.find(group, target)?;
     check_era(&core, append.vote.as_ref())?;
     if !append.entries.is_empty() {
-        replicas.admission.admit_entries(append.use_disk_reserve)?;
+        replicas.admission.admit_entries(replicas.admission.may_use_reserve(group, &append))?;
     }
     let _admitted = core.admit_append()?;
     let arrived = Instant::now();
