@@ -282,9 +282,8 @@ fn request_handler(
     let fence = Fence::open(data_dir)?;
     fence.disconnect(&context.links);
     let replicas = Arc::new(Replicas::new(context, admission, log_positions, fence));
-    let verify_bytes_per_s = mib(config.storage.verify_rate_mb_s);
     let embeddings = Embeddings::new(&config.embeddings, options.files().model_requests)?;
-    Ok(Arc::new(RequestHandler::new(replicas, embeddings, verify_bytes_per_s, data_dir)))
+    Ok(Arc::new(RequestHandler::new(replicas, embeddings, &config.storage, data_dir)))
 }
 
 /// The background tasks of a node.

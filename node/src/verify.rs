@@ -7,9 +7,14 @@
 //! differs from a majority is divergent: it is quarantined, which means that it serves nothing, and
 //! its node discards its data and resyncs as soon as the others can do without it
 //! (`quarantine.rs`). If no majority agrees, an operator must decide.
+//!
+//! A large shard is compared in slices, each at its own index (`pass.rs`). Every replica remembers
+//! how far that has come, so a restart or an election loses little (`checkpoints.rs`).
 
+mod checkpoints;
 pub(crate) mod compare;
 pub(crate) mod discard_data;
+mod pass;
 pub(crate) mod quarantine;
 mod quarantine_file;
 pub(crate) mod rounds;
@@ -17,18 +22,21 @@ mod row_hashes;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::path::Path;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
+use ranch_config::StorageConfig;
 use ranch_proto::schema::{
-    DivergentRows, MetricFamily, RowsHash, VerifyResult, VerifyRowsReply, verify_result::Verdict,
+    DivergentRows, HashRows, MetricFamily, RowsHash, VerifyResult, VerifyRowsReply,
+    rows_hash::State, verify_result::Verdict,
 };
 use ranch_proto::{GroupId, NodeId, ReplicaId, ShardError};
-use ranch_store::StateStore;
 use tokio::sync::{Notify, watch};
 
+use crate::options::mib;
+use crate::replicas::Replicas;
+use checkpoints::Checkpoints;
 use quarantine_file::QuarantineFile;
 use row_hashes::{RowHashes, RowsAt};
 
@@ -36,9 +44,15 @@ use row_hashes::{RowHashes, RowsAt};
 const POLL_TIMEOUT: Duration = Duration::from_secs(1);
 /// Maximum requests that wait for one group, and results kept for them.
 const REQUESTS_MAX: usize = 64;
+/// A node reads rows for periodic comparisons during about `1 / READING_PART` of the time, at most.
+const READING_PART: u64 = 10;
 
 /// What a node knows about the comparisons of its groups.
 pub(crate) struct Verifier {
+    /// Minimum time between two comparisons of a group. If it is zero, they happen on request.
+    interval: Duration,
+    bytes_per_s: u64,
+    pub(crate) checkpoints: Checkpoints,
     hashes: RowHashes,
     /// Replicas here that are known to be divergent.
     quarantine: QuarantineFile,
@@ -64,9 +78,13 @@ struct Requests {
 }
 
 impl Verifier {
-    /// Hashes at most `bytes_per_s`. Quarantined replicas are listed in `data_dir`.
-    pub(crate) fn new(bytes_per_s: u64, data_dir: &Path) -> Self {
+    /// Quarantined replicas and checkpoints are stored in `data_dir`.
+    pub(crate) fn new(storage: &StorageConfig, data_dir: &Path) -> Self {
+        let bytes_per_s = mib(storage.verify_rate_mb_s);
         Self {
+            interval: Duration::from_secs(storage.verify_interval_s),
+            bytes_per_s,
+            checkpoints: Checkpoints::open(data_dir),
             hashes: RowHashes::new(bytes_per_s),
             quarantine: QuarantineFile::open(data_dir),
             requests: Mutex::default(),
@@ -126,13 +144,28 @@ impl Verifier {
     /// reply says so, and the leader must ask again.
     pub(crate) async fn hash_rows(
         &self,
-        store: &Arc<StateStore>,
-        version: &str,
+        replicas: &Replicas,
         group: GroupId,
         replica: ReplicaId,
-        index: u64,
+        HashRows { index, slice }: HashRows,
     ) -> RowsHash {
-        self.hashes.hash(store, version, RowsAt { group, replica, index }).await
+        let from = slice.as_ref().map(|slice| slice.from.clone()).unwrap_or_default();
+        let hash = self.hashes.hash(replicas, RowsAt { group, replica, index }, slice).await;
+        match hash.state() {
+            State::Done if hash.next.is_empty() => self.checkpoints.complete(group),
+            // The leader has compared only the slices before this one.
+            State::Done => self.checkpoints.advance(group, &from),
+            _ => {}
+        }
+        hash
+    }
+
+    /// Time between two comparisons of a group, given the node's data; zero if they are disabled.
+    pub(crate) fn period(&self, replicas: &Replicas) -> Duration {
+        let shards = replicas.shards().into_iter();
+        let bytes: u64 = shards.map(|shard| replicas.stored_bytes(shard.core().group())).sum();
+        let by_size = Duration::from_secs(bytes * READING_PART / self.bytes_per_s);
+        if self.interval.is_zero() { self.interval } else { self.interval.max(by_size) }
     }
 
     /// Waits for the result of a comparison that starts after the request. The reply is empty if
@@ -173,10 +206,11 @@ impl Verifier {
         Ok(None)
     }
 
-    /// The groups for which requests are waiting.
+    /// The groups for which requests are waiting, and no earlier ones are being served.
     fn requested_groups(&self) -> Vec<GroupId> {
         let requests = self.requests.lock();
-        let waiting = requests.iter().filter(|(_, requests)| !requests.waiting.is_empty());
+        let waiting =
+            requests.iter().filter(|(_, it)| !it.waiting.is_empty() && it.running.is_empty());
         waiting.map(|(group, _)| *group).collect()
     }
 
@@ -244,7 +278,7 @@ mod tests {
     #[tokio::test]
     async fn a_failed_comparison_is_not_requested_again_at_once() {
         let dir = tempfile::tempdir().unwrap();
-        let (verifier, group) = (Verifier::new(1, dir.path()), GroupId(1));
+        let (verifier, group) = (Verifier::new(&StorageConfig::default(), dir.path()), GroupId(1));
         let mut waiting = std::pin::pin!(verifier.wait_for_result(group, 7));
         assert!(waiting.as_mut().now_or_never().is_none());
         assert_eq!(verifier.requested_groups(), [group]);

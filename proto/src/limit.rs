@@ -62,6 +62,8 @@ pub enum Limit {
     EntriesInFlight,
     /// Minimum number of log entries to purge at once.
     PurgedEntries,
+    /// Size of the slices in which replicas are compared, in bytes.
+    VerifiedBytes,
     /// Memory for the newest log entries, in bytes.
     LogCacheBytes,
     /// Size of a segment file of the log, in bytes.

@@ -255,6 +255,9 @@ fn shard(
     if let Some(message) = verified::problem(&name, &members, all) {
         cluster.report(Check::REPLICAS_DIFFER, message);
     }
+    if let Some(message) = verified::overdue(id, replies, date::now_ms()) {
+        cluster.report(Check::VERIFY_OVERDUE, message);
+    }
     // A replica that a move adds is not a problem.
     for replica in record.iter().flat_map(|shard| &shard.replicas).copied().map(ReplicaId) {
         let node = replica.node();

@@ -98,8 +98,9 @@ section! {
         /// Free disk space below which a node rejects writes with 507, in MiB. On a small disk, the
         /// reserve is at most a tenth of its size.
         disk_reserve_mb: u64 = 512,
-        /// Interval at which the leader of a shard compares the rows of its replicas, in seconds. 0
-        /// disables it; `ranch verify-state` still works.
+        /// Minimum interval at which a shard's leader compares its replicas, in seconds. It grows
+        /// with the data, so that a node reads for a tenth of the time at most. 0 disables the
+        /// comparison; `ranch verify-state` still works.
         verify_interval_s: u64 = 3_600,
         /// Maximum rate at which a node reads rows for this comparison, in MiB per second.
         verify_rate_mb_s: u64 = 32,

@@ -27,7 +27,8 @@ pub use bounds::{
     stage_note, stage_notes, tenant_bounds, tenant_rows, version_bounds,
 };
 pub use contents::{
-    ContentsKeys, count_bound, counted_part, hash_in_name, hashed_part_name, part_name,
+    ContentsKeys, anonymous_position, count_bound, counted_part, hash_in_name, hashed_part_name,
+    part_name,
 };
 pub use expiry::{expiry_clock, expiry_queue, expiry_queue_from, read_expiry_clock, read_queued};
 pub use log::{

@@ -21,7 +21,7 @@ mod tenant_source;
 use std::sync::Arc;
 
 pub use audit::{Audit, audit};
-pub use hash::{HashAt, KindHash, StateHash, hash_at};
+pub use hash::{HashAt, KindHash, StateHash, hash_at, hash_slice_at};
 pub use pull::{SNAPSHOT_QUERIES_MAX, SnapshotLink, pull_snapshot};
 use ranch_platform::host;
 use ranch_proto::ids::GroupId;

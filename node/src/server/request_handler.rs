@@ -7,6 +7,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use ranch_config::StorageConfig;
 use ranch_net::link::{ConfirmedReads, Lane, expiry};
 use ranch_proto::CommandKind;
 use ranch_proto::parts::FILE_BYTES_MAX;
@@ -62,11 +63,10 @@ pub(crate) struct RequestHandler {
 }
 
 impl RequestHandler {
-    /// `verify_bytes_per_s` limits how fast rows are read to compare replicas.
     pub(crate) fn new(
         replicas: Arc<Replicas>,
         embeddings: Embeddings,
-        verify_bytes_per_s: u64,
+        storage: &StorageConfig,
         data_dir: &Path,
     ) -> Self {
         let context = &replicas.context;
@@ -78,7 +78,7 @@ impl RequestHandler {
             embeddings,
             calls: CallCounters::default(),
             backups: BackupReader::default(),
-            verifier: Verifier::new(verify_bytes_per_s, data_dir),
+            verifier: Verifier::new(storage, data_dir),
             catch_ups: CatchUps::default(),
             set_aside: SetAside::open(data_dir),
             refusals: Refusals::default(),
@@ -161,6 +161,7 @@ impl RequestHandler {
             status.sending = replicas.context.snapshots.transfers(group);
             status.catch_ups = self.catch_ups.of(status);
             status.verified = self.verifier.result(group);
+            status.unverified_ms = self.verifier.checkpoints.age(group).as_millis() as u64;
             status.quarantined = self.verifier.is_quarantined(group);
         }
         let mut metrics = node_metrics(replicas, self.started_ms);
@@ -194,6 +195,7 @@ impl RequestHandler {
             silence_ms: self.silences().into_iter().collect(),
             operations: run_operations::status(&shards),
             origins: self.calls.origins(),
+            verify_period_ms: self.verifier.period(replicas).as_millis() as u64,
             round_trips,
             bad_links,
         }
@@ -314,8 +316,7 @@ impl RequestHandler {
             }
             request::Body::HashRows(request) => {
                 replicas.find(group, target)?;
-                let (store, version) = (&replicas.context.store, &replicas.context.version);
-                let hash = self.verifier.hash_rows(store, version, group, target, request.index);
+                let hash = Box::pin(self.verifier.hash_rows(replicas, group, target, request));
                 Ok(reply::Body::RowsHash(hash.await))
             }
             request::Body::Verify(request) => Box::pin(self.verify(group, &request)).await,

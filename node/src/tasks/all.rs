@@ -1,6 +1,6 @@
 //! The background tasks of a node, with their names and intervals.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::HashSet;
 use std::future::ready;
 use std::sync::Arc;
 use std::time::Duration;
@@ -53,9 +53,7 @@ pub(crate) fn spawn(options: &NodeOptions, shared: &Arc<RequestHandler>) -> Supe
     tasks.spawn("step-down", link_probes::ROUND, StepDown::new(replicas()));
     let task = exchange::Exchange { replicas: replicas(), rounds: 0 };
     tasks.spawn("gossip", exchange::INTERVAL, task);
-    let interval = Duration::from_secs(config.storage.verify_interval_s);
-    let task = rounds::Rounds { handler: handler(), interval, due: BTreeMap::new() };
-    tasks.spawn("verify-replicas", rounds::INTERVAL, task);
+    tasks.spawn("verify-replicas", rounds::INTERVAL, rounds::Rounds::new(handler()));
     tasks.repeat("track-catch-ups", catch_up::INTERVAL, shared, catch_up::track);
     tasks.spawn("quarantine", quarantine::INTERVAL, quarantine::Quarantine { handler: handler() });
     tasks.spawn("preview-revocations", suspensions::LOG_INTERVAL, PreviewLog::new(replicas()));

@@ -82,7 +82,7 @@ pub(crate) fn describe(verified: &VerifyResult) -> String {
     verified.replicas.iter().map(one).collect::<Vec<_>>().join(", ")
 }
 
-fn hash(answer: &ReplicaAnswer) -> Option<&RowsHash> {
+pub(super) fn hash(answer: &ReplicaAnswer) -> Option<&RowsHash> {
     match answer {
         ReplicaAnswer::Hash(hash) => Some(hash),
         _ => None,

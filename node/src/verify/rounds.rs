@@ -1,30 +1,35 @@
 //! The leader's part of a comparison: schedules each group, chooses the index, and acts on the
-//! result. A node compares one group at a time, so that this takes only a part of the disk's
-//! throughput.
+//! result. A node compares one slice at a time, so that this takes only a part of the disk's
+//! throughput. Its groups take turns, so that a large one does not delay the others.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use bytes::Bytes;
 use futures_util::future::join_all;
+use ranch_platform::host;
 use ranch_proto::schema::{
-    DivergentRows, HashRows, Request, RowsHash, VerifyResult, reply, request, rows_hash::State,
-    verify_result::Verdict,
+    DivergentRows, HashRows, Request, RowSlice, RowsHash, VerifyResult, reply, request,
+    rows_hash::State, verify_result::Verdict,
 };
+use ranch_proto::versions::Feature;
 use ranch_proto::{GroupId, ReplicaId, ShardError};
 use ranch_raft::GroupCore;
 use tokio::time::Interval;
 
-use super::compare::{ReplicaAnswer, compare, describe, divergent_replicas, has_one_version};
+use super::checkpoints::Checkpoints;
+use super::compare::{ReplicaAnswer, compare, describe, divergent_replicas, has_one_version, hash};
+use super::pass::{Pass, is_agreed};
 use super::row_hashes::HASH_TIMEOUT;
 use crate::calls::now_ms;
 use crate::server::request_handler::RequestHandler;
-use crate::tasks::{Outcome, Task};
+use crate::tasks::{Outcome, Task, TaskError};
 
 /// Time between two checks whether a group is due.
 pub(crate) const INTERVAL: Duration = Duration::from_secs(1);
-/// Time after which a group with divergent replicas is compared again.
-const DIVERGENT_INTERVAL: Duration = Duration::from_mins(1);
+/// Time after which a comparison continues that has failed or found a difference.
+const REPEAT_INTERVAL: Duration = Duration::from_mins(1);
 /// Maximum indexes tried in one comparison. During many writes, a replica may have passed an index
 /// before it is asked.
 const ATTEMPTS_MAX: u32 = 12;
@@ -39,74 +44,135 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Compares the replicas of the groups that this node leads.
 pub(crate) struct Rounds {
-    pub(crate) handler: Arc<RequestHandler>,
-    /// Time between two comparisons of a group. If it is zero, they happen only on request.
-    pub(crate) interval: Duration,
-    pub(crate) due: BTreeMap<GroupId, Instant>,
+    handler: Arc<RequestHandler>,
+    groups: BTreeMap<GroupId, Schedule>,
+    /// The contents of the checkpoint file.
+    saved: String,
+    /// Whether a comparison has more slices.
+    is_busy: bool,
 }
 
-impl Task for Rounds {
-    async fn wait(&mut self, ticker: &mut Interval) {
-        tokio::select! {
-            _ = ticker.tick() => {}
-            () = self.handler.verifier.requested.notified() => {}
-        }
+struct Schedule {
+    pass: Pass,
+    /// When the next slice is due; `None` if only on request.
+    due: Option<Instant>,
+    is_requested: bool,
+}
+
+impl Rounds {
+    pub(crate) fn new(handler: Arc<RequestHandler>) -> Self {
+        Self { handler, groups: BTreeMap::new(), saved: String::new(), is_busy: false }
     }
 
-    async fn run(&mut self) -> Outcome {
-        let (handler, interval, due) = (&self.handler, self.interval, &mut self.due);
-        let verifier = &handler.verifier;
-        let cores = handler.replicas.cores().into_iter();
-        let led: Vec<_> = cores.filter(GroupCore::is_leader).collect();
-        let groups: Vec<_> = led.iter().map(GroupCore::group).collect();
-        verifier.retain_requests(&groups);
-        due.retain(|group, _| groups.contains(group));
-        if !interval.is_zero() {
-            for group in &groups {
-                // Randomized, so that groups are not all due at once after a start or an election.
-                due.entry(*group)
-                    .or_insert_with(|| Instant::now() + interval.mul_f64(fastrand::f64()));
-            }
+    async fn save_checkpoints(&mut self) -> Outcome {
+        let handler = Arc::clone(&self.handler);
+        // Otherwise, the replicas that are not open yet would lose their checkpoints.
+        if handler.replicas.is_starting() {
+            return Ok(());
         }
-        let requested = verifier.requested_groups();
-        let now = Instant::now();
-        for core in led {
-            let group = core.group();
-            let is_due = due.get(&group).is_some_and(|at| *at <= now);
-            if !is_due && !requested.contains(&group) {
-                continue;
-            }
-            let is_divergent = verify(handler, &core).await;
-            let is_soon = is_divergent && (interval.is_zero() || DIVERGENT_INTERVAL < interval);
-            let next = if is_soon { DIVERGENT_INTERVAL } else { interval };
-            if next.is_zero() {
-                due.remove(&group);
-            } else {
-                due.insert(group, Instant::now() + next.mul_f64(0.9 + fastrand::f64() / 10.0));
-            }
+        let cores = handler.replicas.cores();
+        let text = handler.verifier.checkpoints.render(cores.iter().map(GroupCore::group));
+        if text == self.saved {
+            return Ok(());
         }
+        let save = move || handler.verifier.checkpoints.save(&text).map(|()| text);
+        // Joining fails only if the process is ending.
+        let Ok(saved) = host::spawn_blocking(save).await else { return Ok(()) };
+        let failed = |error| TaskError::Deferred(format!("cannot save the progress: {error}"));
+        self.saved = saved.map_err(failed)?;
         Ok(())
     }
 }
 
-/// Compares the replicas of a group that this node leads, and acts on the result. Returns whether
-/// they differ.
-async fn verify(handler: &RequestHandler, core: &GroupCore) -> bool {
-    let group = core.group();
-    handler.verifier.start(group);
-    let result = compare_replicas(handler, core).await;
-    match &result {
-        Ok(result) => report_divergence(handler, group, result).await,
-        Err(error) => tracing::info!(%group, "cannot compare the replicas: {error}"),
+impl Task for Rounds {
+    async fn wait(&mut self, ticker: &mut Interval) {
+        if !std::mem::take(&mut self.is_busy) {
+            tokio::select! {
+                _ = ticker.tick() => {}
+                () = self.handler.verifier.requested.notified() => {}
+            }
+        }
     }
-    handler.verifier.finish(group, result.as_ref().ok());
-    result.is_ok_and(|result| result.verdict() == Verdict::Divergent)
+
+    async fn run(&mut self) -> Outcome {
+        let handler = &*self.handler;
+        let (verifier, replicas) = (&handler.verifier, &handler.replicas);
+        let led: Vec<_> = replicas.cores().into_iter().filter(GroupCore::is_leader).collect();
+        let groups: Vec<_> = led.iter().map(GroupCore::group).collect();
+        verifier.retain_requests(&groups);
+        self.groups.retain(|group, _| groups.contains(group));
+        let (period, requested) = (verifier.period(replicas), verifier.requested_groups());
+        for core in led {
+            let (group, now) = (core.group(), Instant::now());
+            let resume = || Schedule::resume(&verifier.checkpoints, group, period);
+            let schedule = self.groups.entry(group).or_insert_with(resume);
+            if requested.contains(&group) {
+                verifier.start(group);
+                schedule.pass.restart();
+                schedule.is_requested = true;
+            }
+            // The period shrinks with the data.
+            schedule.due = schedule.due.min(Some(now + period.max(REPEAT_INTERVAL)));
+            // A full disk needs the space that a hash would pin.
+            let is_due =
+                schedule.due.is_some_and(|at| at <= now) && !replicas.admission.disk().is_full();
+            if is_due || schedule.is_requested {
+                self.is_busy |= schedule.step(handler, &core, period).await;
+            }
+        }
+        self.save_checkpoints().await
+    }
 }
 
+impl Schedule {
+    /// Continues where the previous leader stopped.
+    fn resume(checkpoints: &Checkpoints, group: GroupId, period: Duration) -> Self {
+        let (position, soon) = (checkpoints.position(group), period.min(REPEAT_INTERVAL));
+        let rest = period.saturating_sub(checkpoints.age(group));
+        let wait = if position.is_empty() { rest.max(soon) } else { soon };
+        Self { pass: Pass::starting_at(position), due: due_within(wait), is_requested: false }
+    }
+
+    /// Compares one slice, and acts on the result. Returns whether more slices follow.
+    async fn step(&mut self, handler: &RequestHandler, core: &GroupCore, period: Duration) -> bool {
+        let (group, replicas, began) = (core.group(), &handler.replicas, Instant::now());
+        let slice = self.pass.slice(replicas.stored_bytes(group), handler.verifier.bytes_per_s);
+        let slice = slice.filter(|_| replicas.context.feed.version().allows(Feature::Scaling));
+        let result = match compare_replicas(handler, core, slice.as_ref()).await {
+            Ok((result, next)) => {
+                report_divergence(handler, group, &result).await;
+                let Some(result) = self.pass.add(result, next, began.elapsed()) else {
+                    return true;
+                };
+                Some(result)
+            }
+            Err(error) => {
+                tracing::info!(%group, "cannot compare the replicas: {error}");
+                None
+            }
+        };
+        handler.verifier.finish(group, result.as_ref());
+        self.is_requested = false;
+        self.due = due_within(match result {
+            Some(it) if is_agreed(&it) => period,
+            Some(it) if it.verdict() == Verdict::Divergent && period.is_zero() => REPEAT_INTERVAL,
+            _ => period.min(REPEAT_INTERVAL),
+        });
+        false
+    }
+}
+
+/// A moment near the end of `wait`, so that groups are not all due together; `None` if it is zero.
+fn due_within(wait: Duration) -> Option<Instant> {
+    (!wait.is_zero()).then(|| Instant::now() + wait.mul_f64(1.0 - fastrand::f64() / 4.0))
+}
+
+/// Returns the result for a slice, and where the next one begins.
 async fn compare_replicas(
     handler: &RequestHandler,
     core: &GroupCore,
-) -> Result<VerifyResult, ShardError> {
+    slice: Option<&RowSlice>,
+) -> Result<(VerifyResult, Bytes), ShardError> {
     let mut ahead = 0;
     let mut attempt = 0;
     loop {
@@ -117,15 +183,19 @@ async fn compare_replicas(
         let mut members = status.voters.clone();
         members.extend(status.learners.iter().filter(|one| !status.voters.contains(one)));
         let answers = members.into_iter().map(ReplicaId).map(|replica| async move {
-            (replica, request_hash(handler, core.group(), replica, index).await)
+            let rows = HashRows { index, slice: slice.cloned() };
+            (replica, request_hash(handler, core.group(), replica, rows).await)
         });
         let answers = join_all(answers).await;
         let any_is = |wanted: &ReplicaAnswer| answers.iter().any(|(_, answer)| answer == wanted);
-        let any_hash = answers.iter().any(|(_, answer)| matches!(answer, ReplicaAnswer::Hash(_)));
+        let next = answers.iter().find_map(|(_, answer)| Some(hash(answer)?.next.clone()));
         let must_retry =
-            any_is(&ReplicaAnswer::Past) || (!any_hash && any_is(&ReplicaAnswer::Behind));
+            any_is(&ReplicaAnswer::Past) || (next.is_none() && any_is(&ReplicaAnswer::Behind));
         if !must_retry || attempt == ATTEMPTS_MAX {
-            return Ok(compare(index, now_ms(), &status.voters, &answers));
+            return Ok((
+                compare(index, now_ms(), &status.voters, &answers),
+                next.unwrap_or_default(),
+            ));
         }
         ahead = count_writes(core).await * u64::from(attempt);
     }
@@ -144,12 +214,12 @@ async fn request_hash(
     handler: &RequestHandler,
     group: GroupId,
     replica: ReplicaId,
-    index: u64,
+    rows: HashRows,
 ) -> ReplicaAnswer {
     let give_up = Instant::now() + HASH_TIMEOUT;
     let mut failures = 0;
     while Instant::now() < give_up {
-        let body = request::Body::HashRows(HashRows { index });
+        let body = request::Body::HashRows(rows.clone());
         let error = match send(handler, group, replica, body).await {
             Ok(reply::Body::RowsHash(hash)) => {
                 failures = 0;

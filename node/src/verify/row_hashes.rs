@@ -12,18 +12,22 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 use ranch_platform::host;
 use ranch_platform::rate_limiter::{RateLimiter, time_for};
-use ranch_proto::schema::{KindHash, RowsHash, rows_hash::State};
+use ranch_proto::schema::{KindHash, RowSlice, RowsHash, rows_hash::State};
+use ranch_proto::versions::Feature;
 use ranch_proto::{GroupId, ReplicaId};
 use ranch_store::background;
-use ranch_store::{HashAt, StateError, StateStore, hash_at};
+use ranch_store::{HashAt, StateError, hash_slice_at};
 use tokio::sync::watch;
 
 use super::POLL_TIMEOUT;
+use crate::replicas::Replicas;
 
 /// Maximum wait for a replica to apply the index in question.
 const APPLY_TIMEOUT: Duration = Duration::from_secs(10);
-/// Maximum time to compute a hash. Meanwhile its snapshot makes the database keep all overwritten
-/// rows.
+/// Maximum time to hash a slice, or a shard that needs none. Meanwhile its snapshot makes the
+/// database keep all overwritten rows.
+const SLICE_TIMEOUT: Duration = Duration::from_mins(15);
+/// The same limit while the cluster version allows no slices.
 pub(super) const HASH_TIMEOUT: Duration = Duration::from_hours(2);
 /// Maximum time between two requests of one comparison. A leader gives up before that.
 const POLL_GAP_MAX: Duration = Duration::from_secs(15);
@@ -50,6 +54,7 @@ pub(super) struct RowHashes {
 
 struct Job {
     rows: RowsAt,
+    slice: Option<RowSlice>,
     result: watch::Receiver<Option<RowsHash>>,
     /// When the leader last asked for the result; `None` once the result has been sent.
     polled: Option<Instant>,
@@ -71,11 +76,11 @@ impl RowHashes {
     /// Hashes rows, or continues to wait for the hash that the same comparison has started.
     pub(super) async fn hash(
         &self,
-        store: &Arc<StateStore>,
-        version: &str,
+        replicas: &Replicas,
         rows: RowsAt,
+        slice: Option<RowSlice>,
     ) -> RowsHash {
-        let mut result = self.start(store, version, rows);
+        let mut result = self.start(replicas, rows, slice);
         let hash = match tokio::time::timeout(POLL_TIMEOUT, result.wait_for(Option::is_some)).await
         {
             Err(_) => return RowsHash { state: State::Pending.into(), ..RowsHash::default() },
@@ -94,33 +99,45 @@ impl RowHashes {
     /// other job of the group.
     fn start(
         &self,
-        store: &Arc<StateStore>,
-        version: &str,
+        replicas: &Replicas,
         rows: RowsAt,
+        slice: Option<RowSlice>,
     ) -> watch::Receiver<Option<RowsHash>> {
         let mut jobs = self.jobs.lock();
         let now = Instant::now();
         if let Some(job) = jobs.get_mut(&rows.group)
             && job.rows == rows
+            && job.slice == slice
             && job.polled.is_some_and(|polled| now - polled < POLL_GAP_MAX)
         {
             job.polled = Some(now);
             return job.result.clone();
         }
         let (sender, result) = watch::channel(None);
-        jobs.insert(rows.group, Job { rows, result: result.clone(), polled: Some(now) });
+        jobs.insert(
+            rows.group,
+            Job { rows, slice: slice.clone(), result: result.clone(), polled: Some(now) },
+        );
         drop(jobs);
+        let (context, admission) = (&replicas.context, Arc::clone(&replicas.admission));
+        let has_slices = context.feed.version().allows(Feature::Scaling);
         let mut limiter = ReadLimiter {
+            deadline: now + if has_slices { SLICE_TIMEOUT } else { HASH_TIMEOUT },
             bytes_per_s: self.bytes_per_s,
             busy: Arc::clone(&self.busy),
             alive: Arc::downgrade(&self.alive),
             permit: None,
             rate: RateLimiter::default(),
         };
-        let (store, version, group) = (Arc::clone(store), version.to_owned(), rows.group);
+        let (store, version, group) =
+            (Arc::clone(&context.store), context.version.clone(), rows.group);
         let started = background::spawn(format!("hash-{group}"), move || {
-            let goes_on = |bytes| !sender.is_closed() && limiter.wait(bytes);
-            let hashed = hash_at(&store, group, rows.index, APPLY_TIMEOUT, goes_on);
+            // A disk that fills up needs the space that the snapshot pins.
+            let was_full = admission.disk().is_full();
+            let has_filled = || !was_full && admission.disk().is_full();
+            let goes_on = |bytes| !sender.is_closed() && !has_filled() && limiter.wait(bytes);
+            let hashed =
+                hash_slice_at(&store, group, rows.index, slice.as_ref(), APPLY_TIMEOUT, goes_on);
             drop(store);
             sender.send_replace(Some(to_wire(hashed, version)));
         });
@@ -148,6 +165,7 @@ fn to_wire(hashed: Result<HashAt, StateError>, version: String) -> RowsHash {
                 .collect(),
             version,
             miscounted: hash.miscounted,
+            next: hash.next.into(),
         },
         Ok(HashAt::Past(_)) => without_hash(State::Past),
         Ok(HashAt::Behind(_)) => without_hash(State::Behind),
@@ -165,6 +183,7 @@ fn stopped() -> RowsHash {
 
 /// Limits how fast rows are read, and lets only one job of a node read at a time.
 struct ReadLimiter {
+    deadline: Instant,
     bytes_per_s: u64,
     busy: Arc<AtomicBool>,
     alive: Weak<()>,
@@ -175,7 +194,6 @@ struct ReadLimiter {
 /// The permit to read rows, of which a node has one.
 struct Permit {
     busy: Arc<AtomicBool>,
-    since: Instant,
 }
 
 impl Drop for Permit {
@@ -195,7 +213,7 @@ impl ReadLimiter {
             }
             let now = Instant::now();
             let wait = match &self.permit {
-                Some(permit) if now - permit.since > HASH_TIMEOUT => return false,
+                _ if now > self.deadline => return false,
                 Some(_) => {
                     let slot = time_for(bytes as u64, self.bytes_per_s);
                     let reserve = || now + self.rate.reserve(now.into(), slot);
@@ -203,7 +221,7 @@ impl ReadLimiter {
                 }
                 None if self.busy.swap(true, SeqCst) => INTERVAL,
                 None => {
-                    self.permit = Some(Permit { busy: Arc::clone(&self.busy), since: now });
+                    self.permit = Some(Permit { busy: Arc::clone(&self.busy) });
                     continue;
                 }
             };
@@ -221,7 +239,15 @@ mod tests {
 
     fn limiter(bytes_per_s: u64, busy: &Arc<AtomicBool>, alive: &Arc<()>) -> ReadLimiter {
         let (busy, alive) = (Arc::clone(busy), Arc::downgrade(alive));
-        ReadLimiter { bytes_per_s, busy, alive, permit: None, rate: RateLimiter::default() }
+        let deadline = Instant::now() + SLICE_TIMEOUT;
+        ReadLimiter {
+            deadline,
+            bytes_per_s,
+            busy,
+            alive,
+            permit: None,
+            rate: RateLimiter::default(),
+        }
     }
 
     #[test]

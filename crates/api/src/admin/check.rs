@@ -114,6 +114,10 @@ checks! {
         "check the disk and memory of the node; see 'Replicas that differ' in \
          docs/how-to/troubleshooting.md",
     );
+    VERIFY_OVERDUE = warning(
+        "verify_overdue",
+        "run `ranch verify-state`, which compares the replicas now and says what prevents that",
+    );
     REPLICAS_MISSING = problem(
         "replicas_missing",
         "add nodes if there are fewer than replicas, and wait for the cluster to copy the shards",

@@ -41,6 +41,12 @@ impl<'a> FileCheck<'a> {
         self.read_bytes
     }
 
+    /// Ends the pass before `high`.
+    pub(crate) fn end_at(&mut self, high: &[u8]) {
+        let low = self.rest.take().map(|(low, _)| low).filter(|low| low.as_slice() < high);
+        self.rest = low.map(|low| (low, high.to_vec()));
+    }
+
     /// Reads the next rows. Returns false if none were left. Blocks on the disk.
     pub(crate) fn step(&mut self) -> Result<bool, StateError> {
         let Some(range) = self.rest.take() else { return Ok(false) };

@@ -6,7 +6,7 @@
 use ranch_proto::ids::GroupId;
 
 use super::read::{ended_text as read_ended_text, read_head};
-use super::{Bounds, KIND_AT, KeyError, Kind, REST_AT, TEXT_END, built, ended_text, start};
+use super::{Bounds, KIND_AT, KeyError, Kind, Owner, REST_AT, TEXT_END, built, ended_text, start};
 
 /// Builds the keys of one tenant.
 #[derive(Clone, Copy, Debug)]
@@ -110,6 +110,19 @@ pub fn counted_part(count: &[u8]) -> Option<Vec<u8>> {
     hash_in_name(name).map(|_| keys.part(name))
 }
 
+/// A position at or before a key without its group, which reveals neither a path nor a part. It may
+/// be stored where an erasure does not reach.
+pub fn anonymous_position(key: &[u8]) -> &[u8] {
+    let kind = key.first().copied().and_then(Kind::from_byte);
+    let tenant_end = key.iter().position(|&byte| byte == TEXT_END).map_or(1, |at| at + 1);
+    let length = match kind {
+        Some(Kind::Part) => tenant_end + 2,
+        Some(kind) if kind.owner() == Owner::Tenant => tenant_end,
+        _ => 1,
+    };
+    key.get(..length).unwrap_or(key)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -132,6 +145,13 @@ mod tests {
         );
         assert_eq!(KEYS.large_version(3, 4), b"\0\0\0\x07\x64t\0\x03\0\0\0\0\0\0\0\x04");
         assert_eq!(KEYS.upload(b"id"), b"\0\0\0\x07\x65t\0id");
+    }
+
+    #[test]
+    fn an_anonymous_position_has_no_path_and_little_of_a_hash() {
+        assert_eq!(anonymous_position(b"\x21t\0index\0secret.md"), b"\x21t\0");
+        assert_eq!(anonymous_position(b"\x60t\0hash"), b"\x60t\0ha");
+        assert_eq!(anonymous_position(b""), b"");
     }
 
     #[test]

@@ -3,6 +3,10 @@
 //! Each reference adds a hash of its target to a sum, and each count subtracts that hash as often
 //! as it says. So the audit reads the rows once, in key order, and needs little memory however many
 //! parts a tenant has. It finds the tenant and the kind of a wrong count, but not its row.
+//!
+//! A large shard is read in slices, each from another snapshot. The slice with a tenant's totals
+//! audits that tenant without reading its parts, and each slice matches its own parts with their
+//! counts.
 
 use std::collections::BTreeMap;
 use std::num::Wrapping;
@@ -20,7 +24,7 @@ use crate::error::StateError;
 use crate::history::change_rows::ChangeRow;
 use crate::history::journal_rows::Record;
 use crate::history::{kept_texts, large_versions};
-use crate::keys::{self, ContentsKeys, Kind};
+use crate::keys::{self, Bounds, ContentsKeys, Kind};
 use crate::scrolls::contents::rows::{
     ContentsRow, LIST_ROW_COST, ListedPart, MISCOUNTED, PartCount, UploadRow, decode_row,
 };
@@ -29,7 +33,8 @@ use crate::shard::decode_fence;
 use crate::value::BodyRow;
 
 /// Maximum problems that an audit reports.
-const PROBLEMS_MAX: usize = 16;
+pub(super) const PROBLEMS_MAX: usize = 16;
+const UNMATCHED_PARTS: &str = "parts lack their bytes or their counts";
 
 /// The result of an [`audit`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -54,6 +59,35 @@ pub fn audit(store: &StateStore, group: GroupId) -> Result<Audit, StateError> {
     Ok(auditor.finish())
 }
 
+/// Audits one tenant, except for the bytes of its hashed parts. Gives up without a finding when
+/// `goes_on`, which gets the size of each row, returns false.
+pub(super) fn audit_tenant(
+    view: &View<'_>,
+    group: GroupId,
+    tenant: &str,
+    mut goes_on: impl FnMut(usize) -> bool,
+) -> Result<Vec<String>, StateError> {
+    let (mut auditor, mut continues) = (Auditor::new(view, group), true);
+    for (kind, bounds) in keys::tenant_ranges(group, tenant) {
+        if matches!(
+            kind,
+            Kind::Header | Kind::BodyPart | Kind::AppendedChunk | Kind::Vector | Kind::Part
+        ) {
+            continue;
+        }
+        view.for_each_uncached(bounds, |key, row| {
+            auditor.add(key, row);
+            continues = goes_on(key.len() + row.len());
+            Ok(continues)
+        })?;
+        if !continues {
+            return Ok(Vec::new());
+        }
+    }
+    auditor.tenants.values_mut().for_each(|tally| tally.hashed_parts = Wrapping(0));
+    Ok(auditor.finish().problems)
+}
+
 /// Receives all rows of a view in key order, so a tenant's totals come before its other rows.
 pub(super) struct Auditor<'a> {
     view: &'a View<'a>,
@@ -73,7 +107,8 @@ struct Tally {
     versions: Wrapping<u64>,
     list_sizes: Wrapping<u64>,
     lists: Wrapping<u64>,
-    parts: Wrapping<u64>,
+    own_parts: Wrapping<u64>,
+    hashed_parts: Wrapping<u64>,
     owners: Wrapping<u64>,
     /// The first row that could not be checked.
     error: Option<String>,
@@ -104,11 +139,35 @@ impl<'a> Auditor<'a> {
         }
     }
 
+    fn is_arriving(&self, tenant: &str) -> bool {
+        let fence = self.view.read_row(&keys::fence(self.group, tenant), decode_fence);
+        matches!(fence, Ok(Some(fence)) if fence.state() == State::Incoming)
+    }
+
+    /// Ends an audit that has received only the hashed parts within `slice`.
+    pub(super) fn finish_parts(mut self, slice: Bounds) -> Result<Vec<String>, StateError> {
+        let (view, parts) = (self.view, keys::kind_bounds(self.group, Kind::Part));
+        let (low, high) = (parts.0.max(slice.0), parts.1.min(slice.1));
+        if low < high {
+            view.for_each_uncached(
+                (keys::count_bound(&low), keys::count_bound(&high)),
+                |key, row| {
+                    if keys::counted_part(key).is_some() {
+                        self.add(key, row);
+                    }
+                    Ok(true)
+                },
+            )?;
+        }
+        let wrong = self.tenants.iter().filter(|(_, tally)| tally.hashed_parts.0 != 0);
+        let wrong = wrong.map(|(tenant, _)| tenant).filter(|tenant| !self.is_arriving(tenant));
+        Ok(wrong.map(|tenant| format!("tenant {tenant}: {UNMATCHED_PARTS}")).collect())
+    }
+
     pub(super) fn finish(self) -> Audit {
         let mut audit = Audit::default();
         for (tenant, tally) in &self.tenants {
-            let fence = self.view.read_row(&keys::fence(self.group, tenant), decode_fence);
-            if matches!(fence, Ok(Some(fence)) if fence.state() == State::Incoming) {
+            if self.is_arriving(tenant) {
                 continue;
             }
             let problems = tally.problems(self.view, ContentsKeys { group: self.group, tenant });
@@ -150,7 +209,7 @@ impl Tally {
                     self.add_change(view, keys, record.revision, record.change)?;
                 }
             }
-            Kind::Part => self.parts += hash(&keys::part_name(key), row.len() as u64),
+            Kind::Part => self.hashed_parts += hash(&keys::part_name(key), row.len() as u64),
             Kind::PartCount => self.add_count(view, split()?, decode_row(row)?)?,
             Kind::Contents => self.add_contents(number()?, &decode_row(row)?)?,
             Kind::ListedPart => {
@@ -219,11 +278,13 @@ impl Tally {
         count: PartCount,
     ) -> Result<(), StateError> {
         self.lists -= Wrapping(count.lists) * hash(name, count.length);
-        self.parts -= hash(name, count.length);
-        if keys::hash_in_name(name).is_none()
-            && let Some(row) = view.get(&keys.part(name))?
-        {
-            self.parts += hash(name, row.len() as u64);
+        if keys::hash_in_name(name).is_some() {
+            self.hashed_parts -= hash(name, count.length);
+        } else {
+            self.own_parts -= hash(name, count.length);
+            if let Some(row) = view.get(&keys.part(name))? {
+                self.own_parts += hash(name, row.len() as u64);
+            }
         }
         self.found.stored_bytes += count.length;
         if count.is_lent {
@@ -273,7 +334,7 @@ impl Tally {
             (self.versions.0 == 0, "contents miscount their versions"),
             (self.list_sizes.0 == 0, "contents do not match their lists"),
             (self.lists.0 == 0, "parts miscount their lists"),
-            (self.parts.0 == 0, "parts lack their bytes or their counts"),
+            (self.own_parts.0 == 0 && self.hashed_parts.0 == 0, UNMATCHED_PARTS),
             (self.owners.0 == 0, "lent rows do not match their owners"),
             (self.indexed_versions == found.large_versions, "a large version has no change"),
             (is_stacked, "dropped contents are not on the stack"),

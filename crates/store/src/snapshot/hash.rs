@@ -8,24 +8,35 @@
 //! The hash covers what clients would get, which may come from a cache. So a [`FileCheck`] reads
 //! the same rows from the disk, at the same pace. The pass also [audits](super::audit) the counts
 //! of parts, which a bug would make wrong on all replicas alike.
+//!
+//! The database keeps deleted rows while a hash reads its snapshot, so a large shard is hashed in
+//! slices. Where a slice ends depends only on the rows, and must be the same in every release.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use ranch_proto::ids::GroupId;
+use ranch_proto::schema::RowSlice;
 use xxhash_rust::xxh3::Xxh3Default;
 
 use crate::db::file_check::FileCheck;
+use crate::db::stage::has_receipts;
 use crate::db::store::StateStore;
+use crate::db::totals_rows::UsageRow;
 use crate::db::view::View;
 use crate::error::StateError;
 use crate::keys::{self, Kind};
 use crate::snapshot::applied;
-use crate::snapshot::audit::Auditor;
+use crate::snapshot::audit::{Auditor, PROBLEMS_MAX, audit_tenant};
 use crate::snapshot::row_hasher::RowHasher;
 
 /// Bytes of rows read between two calls of the rate limiter.
 const STEP_BYTES: usize = 256 << 10;
+/// Bytes that each of a tenant's scrolls adds to the slice that audits the tenant.
+const AUDIT_BYTES_PER_SCROLL: u64 = 1 << 10;
+/// A tenant's audit is given up when it has read as much as this many slices.
+const AUDIT_SLICES_MAX: u64 = 16;
 /// Position of the kind in a key, after the group.
 const KIND_AT: usize = 4;
 
@@ -40,6 +51,8 @@ pub struct StateHash {
     pub kinds: Vec<KindHash>,
     /// The problems that the audit has found.
     pub miscounted: Vec<String>,
+    /// Where the next slice begins; empty if no rows are left.
+    pub next: Vec<u8>,
 }
 
 /// The hash of all rows of one kind.
@@ -85,7 +98,19 @@ pub fn hash_at(
     wait: Duration,
     limit_rate: impl FnMut(usize) -> bool,
 ) -> Result<HashAt, StateError> {
-    let result = wait_and_hash(store, group, index, wait, limit_rate);
+    hash_slice_at(store, group, index, None, wait, limit_rate)
+}
+
+/// As [`hash_at`], but only for the rows of `slice` if there is one.
+pub fn hash_slice_at(
+    store: &Arc<StateStore>,
+    group: GroupId,
+    index: u64,
+    slice: Option<&RowSlice>,
+    wait: Duration,
+    limit_rate: impl FnMut(usize) -> bool,
+) -> Result<HashAt, StateError> {
+    let result = wait_and_hash(store, group, index, slice, wait, limit_rate);
     result.inspect_err(|error| store.record_damage(error))
 }
 
@@ -93,6 +118,7 @@ fn wait_and_hash(
     store: &StateStore,
     group: GroupId,
     index: u64,
+    slice: Option<&RowSlice>,
     wait: Duration,
     limit_rate: impl FnMut(usize) -> bool,
 ) -> Result<HashAt, StateError> {
@@ -113,15 +139,9 @@ fn wait_and_hash(
     match applied_index.cmp(&index) {
         std::cmp::Ordering::Less => Ok(HashAt::Behind(applied_index)),
         std::cmp::Ordering::Greater => Ok(HashAt::Past(applied_index)),
-        std::cmp::Ordering::Equal => {
-            let mut auditor = Auditor::new(&snapshot, group);
-            let files = FileCheck::new(store, keys::shard_bounds(group));
-            let Some(kinds) = hash_rows(&snapshot, group, &mut auditor, files, limit_rate)? else {
-                return Ok(HashAt::Stopped);
-            };
-            let (hash, miscounted) = (combine(&kinds), auditor.finish().problems);
-            Ok(HashAt::Hash(StateHash { index, hash, kinds, miscounted }))
-        }
+        // A half-received snapshot has added parts that no entry has.
+        std::cmp::Ordering::Equal if has_receipts(&snapshot, group)? => Ok(HashAt::Stopped),
+        std::cmp::Ordering::Equal => hash_rows(store, &snapshot, group, slice, limit_rate),
     }
 }
 
@@ -129,50 +149,82 @@ fn index_in(snapshot: &View<'_>, group: GroupId) -> Result<u64, StateError> {
     Ok(applied(snapshot, group)?.last.map_or(0, |id| id.index))
 }
 
-/// The hashes of all kinds; `None` if the rate limiter stopped the work.
+/// Calls a rate limiter once for each [`STEP_BYTES`].
+struct Pace<F> {
+    limit_rate: F,
+    uncharged_bytes: usize,
+    continues: bool,
+}
+
+impl<F: FnMut(usize) -> bool> Pace<F> {
+    fn charge(&mut self, bytes: usize) -> bool {
+        self.uncharged_bytes += bytes;
+        if self.continues && self.uncharged_bytes >= STEP_BYTES {
+            self.continues = (self.limit_rate)(std::mem::take(&mut self.uncharged_bytes));
+        }
+        self.continues
+    }
+}
+
 fn hash_rows(
+    store: &StateStore,
     snapshot: &View<'_>,
     group: GroupId,
-    auditor: &mut Auditor<'_>,
-    mut files: FileCheck<'_>,
+    slice: Option<&RowSlice>,
     mut limit_rate: impl FnMut(usize) -> bool,
-) -> Result<Option<Vec<KindHash>>, StateError> {
-    let mut options = StateStore::range(keys::shard_bounds(group));
-    options.fill_cache(false);
-    options.set_verify_checksums(true);
-    let mut kinds = Vec::new();
-    let mut current: Option<(u8, RowHasher)> = None;
-    let (mut bytes, mut charged_bytes) = (0, 0);
-    let mut continues = limit_rate(0);
-    snapshot.rows_with(options).for_each(|key, value| {
-        if !continues {
-            return Ok(false);
-        }
+) -> Result<HashAt, StateError> {
+    let mut pace = Pace { continues: limit_rate(0), limit_rate, uncharged_bytes: 0 };
+    let (from, size_max) = slice.map_or((&[][..], u64::MAX), |it| (&it.from[..], it.bytes));
+    let mut bounds = (keys::moved_key(group, from), keys::shard_bounds(group).1);
+    let mut files = FileCheck::new(store, bounds.clone());
+    let mut auditor = Auditor::new(snapshot, group);
+    let (mut hashers, mut miscounted) = (BTreeMap::<u8, RowHasher>::new(), Vec::new());
+    let (mut bytes, mut audit_size, mut next) = (0, 0, Vec::new());
+    snapshot.for_each_uncached(bounds.clone(), |key, value| {
         let kind = *key.get(KIND_AT).ok_or(StateError::Row { what: "unknown" })?;
-        if current.as_ref().is_some_and(|(of, _)| *of != kind) {
-            kinds.extend(current.take().map(finish_kind));
-        }
         if is_compared(kind) {
-            current.get_or_insert_with(|| (kind, RowHasher::default())).1.add(key, value);
+            hashers.entry(kind).or_default().add(key, value);
         }
-        auditor.add(key, value);
+        if slice.is_none() || kind == Kind::Part as u8 {
+            auditor.add(key, value);
+        } else if let Some((Kind::Usage, tenant)) = keys::tenant_of(key) {
+            let mut left = size_max.saturating_mul(AUDIT_SLICES_MAX);
+            let goes_on = |bytes| {
+                left = left.saturating_sub(bytes as u64);
+                pace.charge(bytes) && left > 0
+            };
+            let tenant = String::from_utf8_lossy(tenant);
+            miscounted.extend(audit_tenant(snapshot, group, &tenant, goes_on)?);
+            let scrolls = UsageRow::decode(value).map_or(0, |usage| usage.scrolls);
+            audit_size += scrolls.min(size_max) * AUDIT_BYTES_PER_SCROLL;
+        }
         bytes += key.len() + value.len();
-        if bytes >= STEP_BYTES {
-            charged_bytes += bytes;
-            continues = limit_rate(std::mem::take(&mut bytes));
-            if files.read_bytes() < charged_bytes {
-                files.step()?;
-            }
+        if files.read_bytes() + STEP_BYTES <= bytes {
+            files.step()?;
         }
-        Ok(true)
+        if bytes as u64 + audit_size >= size_max {
+            bounds.1 = [key, &[0]].concat();
+            next = keys::without_group(&bounds.1).to_vec();
+        }
+        Ok(pace.charge(key.len() + value.len()) && next.is_empty())
     })?;
     // The files may still have many rows whose deletion has not been flushed.
-    while continues && files.step()? {
-        continues = limit_rate(files.read_bytes().saturating_sub(charged_bytes));
-        charged_bytes = charged_bytes.max(files.read_bytes());
+    files.end_at(&bounds.1);
+    while pace.continues && files.step()? {
+        pace.charge(files.read_bytes().saturating_sub(bytes));
+        bytes = bytes.max(files.read_bytes());
     }
-    kinds.extend(current.map(finish_kind));
-    Ok(continues.then_some(kinds))
+    if !pace.continues {
+        return Ok(HashAt::Stopped);
+    }
+    miscounted.extend(match slice {
+        Some(_) => auditor.finish_parts(bounds)?,
+        None => auditor.finish().problems,
+    });
+    miscounted.truncate(PROBLEMS_MAX);
+    let kinds: Vec<_> = hashers.into_iter().map(finish_kind).collect();
+    let (index, hash) = (index_in(snapshot, group)?, combine(&kinds));
+    Ok(HashAt::Hash(StateHash { index, hash, kinds, miscounted, next }))
 }
 
 fn finish_kind((kind, rows): (u8, RowHasher)) -> KindHash {
