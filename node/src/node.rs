@@ -34,7 +34,7 @@ use crate::local_shards::LocalShards;
 use crate::membership::announce::announce;
 use crate::membership::bootstrap::{Bootstrapper, StartMode};
 use crate::membership::join_server::settings_of;
-use crate::membership::{host_names, old_cluster, removed_node};
+use crate::membership::{host_names, joined_config, old_cluster, removed_node};
 use crate::options::{NodeOptions, mib};
 use crate::placement::shard_moves::MoveLimits;
 use crate::placement::{self, Placement, addresses};
@@ -255,7 +255,7 @@ fn request_handler(
     let context = NodeContext {
         node,
         version: options.version.clone(),
-        settings: config.node_settings(),
+        settings: joined_config::reported_settings(config, &options.node.data_dir),
         log: data.log,
         work_admission: Arc::new(Admission::new(Arc::clone(&data.store), options.memory())),
         store: data.store,
@@ -338,7 +338,7 @@ impl BackgroundTasks {
                 () = old_cluster::wait_until_served(replicas) => {}
                 () = tasks.panicked() => return,
             }
-            tasks::all::spawn_for_tenants(&mut tasks, &self.handler);
+            tasks::all::spawn_for_tenants(&mut tasks, &config, &self.handler);
             tasks.panicked().await;
         };
         tokio::select! {

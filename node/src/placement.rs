@@ -4,6 +4,7 @@
 //! The loop keeps no essential state: each iteration compares the groups with their records and
 //! takes the next step. So whichever node leads after a failure continues an interrupted change.
 
+mod add_shards;
 pub(crate) mod addresses;
 pub(crate) mod admin_key;
 pub(crate) mod dead_shards;

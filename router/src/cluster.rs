@@ -104,6 +104,7 @@ fn summarize(directory: &Directory, replies: &StatusReplies, distrust: &Distrust
     scopes::check(directory, now_ms, &mut cluster);
     timeouts::check(&mut cluster);
     versions::describe(directory, &mut cluster);
+    cluster.notes.extend(shard_count::note(directory, replies, now_ms));
     cluster.notes.extend(settings::notes(directory, &cluster.nodes));
     cluster
 }
@@ -331,6 +332,7 @@ mod recovery;
 mod redundancy;
 mod scopes;
 mod settings;
+mod shard_count;
 pub mod shared_query;
 pub mod tenant_moves;
 mod timeouts;

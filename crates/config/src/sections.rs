@@ -37,8 +37,9 @@ section! {
         /// Name of the cluster. Nodes of clusters with different names refuse each other.
         name: String = "ranch".to_owned(),
         /// Number of shards, the Raft groups that store tenants: 1 to 1024. By default, a new
-        /// cluster gets 1 to 4 for each node, depending on its processors, and at least 3. After
-        /// the first start, use `ranch cluster set --shards`.
+        /// cluster gets 1 to 4 for each node, depending on its cores, and at least 3, and it adds
+        /// more as it grows. Setting this fixes the number. After the first start, use
+        /// `ranch cluster set --shards`.
         shards: Option<u32> = None,
         /// Number of replicas of each shard: 1, 3, 5 or 7. If there are fewer nodes, each node has
         /// one replica. After the first start, use `ranch cluster set --replicas`.
@@ -118,6 +119,9 @@ section! {
         /// Time after which the replicas of an unreachable node are placed on other nodes, in
         /// seconds. 0 disables this: the ranch waits for the node, or for `ranch node remove`.
         replace_dead_after_s: u64 = 0,
+        /// Average shard size above which the cluster adds shards, in MiB, unless their number is
+        /// fixed.
+        shard_target_mb: u64 = 20_480,
     }
 }
 

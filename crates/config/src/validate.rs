@@ -209,6 +209,7 @@ fn storage(s: &StorageConfig) -> Result<(), ConfigError> {
 
 fn placement(p: &PlacementConfig) -> Result<(), ConfigError> {
     ensure_between_1_and(64, "[placement] moves_at_once", p.moves_at_once.into())?;
+    ensure_between_1_and(1 << 30, "[placement] shard_target_mb", p.shard_target_mb)?;
     let key = "[placement] replace_dead_after_s";
     let after = p.replace_dead_after_s;
     let rule = "0 (never) or 10 to 31536000 seconds are allowed: less would mistake a restart for \

@@ -9,6 +9,7 @@ mod replan;
 mod replicas;
 mod ring;
 mod separate;
+mod shard_count;
 mod survey;
 mod traffic;
 
@@ -21,5 +22,6 @@ pub use replan::{ShardPlacement, replan};
 pub use replicas::place_replicas;
 pub use ring::{SHARD_VNODES, ShardRing};
 pub use separate::{Separation, TenantSize, overloaded_shards, separate_tenants};
+pub use shard_count::{ShardPlan, ShardPlanner, adds_shards};
 pub use survey::{Survey, tenant_loads_of};
 pub use traffic::{Calls, Delays, Traffic};

@@ -7,11 +7,11 @@ use std::time::{Duration, Instant};
 use futures_util::future::join_all;
 use ranch_platform::round_trip::stretch;
 use ranch_proto::directory::Directory;
-use ranch_proto::ids::{GroupId, NodeId};
+use ranch_proto::ids::{GroupId, NodeId, ReplicaId};
 use ranch_proto::schema::{
     GroupStatus, ListUsages, Loads, MoveReason, NodeCapacity, NodeStatusReply, OriginCalls,
-    ReadRequest, Request, ShardLoad, TenantLoads, TenantUsageRow, read_reply, read_request, reply,
-    request,
+    ReadRequest, Request, ShardLoad, ShardRecord, TenantLoads, TenantUsageRow, read_reply,
+    read_request, reply, request, verify_result::Verdict,
 };
 use ranch_proto::shards::Shards;
 
@@ -77,7 +77,8 @@ impl Survey {
         };
         let node = |id: &NodeId| {
             let groups = self.statuses.get(id).into_iter().flat_map(|status| &status.groups);
-            let measured = self.free_bytes(*id).map(|free| free + groups.map(size).sum::<u64>());
+            let used: u64 = groups.map(|status| size(status) + status.log_bytes).sum();
+            let measured = self.free_bytes(*id).map(|free| free + used);
             Some(NodeCapacity { node: id.0, bytes: measured.or(recorded.capacity(*id))? })
         };
         Loads {
@@ -121,7 +122,8 @@ impl Survey {
         let loads = self.loads(&shards.directory().read()).shards;
         let mut usages = Vec::new();
         for shard in overloaded_shards(&loads) {
-            usages.extend(self.usages(shards, shard).await.into_iter().map(|row| (shard, row)));
+            let rows = self.usages(shards, shard).await.unwrap_or_default();
+            usages.extend(rows.into_iter().map(|row| (shard, row)));
         }
         let directory = shards.directory().read();
         let size = |(shard, row): (GroupId, TenantUsageRow)| {
@@ -145,23 +147,65 @@ impl Survey {
         separate_tenants(&loads, &tenants, room)
     }
 
-    /// The usage of a shard's tenants, as far as one of its replicas reports it.
-    async fn usages<S: Shards>(&self, shards: &S, shard: GroupId) -> Vec<TenantUsageRow> {
+    /// The size of each tenant; `None` unless all shards report.
+    pub async fn tenant_bytes<S: Shards>(&self, shards: &S) -> Option<HashMap<String, u64>> {
+        let ids: Vec<GroupId> = shards.directory().read().shards.keys().copied().collect();
+        let mut sizes = HashMap::<String, u64>::new();
+        for shard in ids {
+            for row in self.usages(shards, shard).await? {
+                let bytes = row.usage.map_or(0, |usage| usage.storage_bytes + usage.history_bytes);
+                *sizes.entry(row.tenant).or_default() += bytes;
+            }
+        }
+        Some(sizes)
+    }
+
+    /// Whether nothing is moving, and all nodes and replicas work. A full disk does not count,
+    /// because spreading the data is its remedy.
+    pub fn is_healthy(&self, directory: &Directory) -> bool {
+        let is_full = |replica| {
+            let status = self.statuses.get(&ReplicaId(replica).node());
+            status.and_then(|it| it.disk).is_some_and(|disk| disk.full)
+        };
+        let groups = || self.statuses.values().flat_map(|status| &status.groups);
+        let leaders = groups().filter(|it| it.state == "leader" && !it.lost_majority);
+        let in_sync = leaders.filter(|leader| {
+            leader.catch_ups.iter().all(|member| is_full(member.replica))
+                && leader.verified.as_ref().is_none_or(|it| it.verdict() != Verdict::Divergent)
+        });
+        let voters: HashMap<_, _> = in_sync.map(|leader| (leader.group, &leader.voters)).collect();
+        let is_in_place = |shard: &ShardRecord| {
+            shard.move_ms == 0
+                && shard.goal_nodes().iter().all(|node| shard.nodes().contains(node))
+                && voters
+                    .get(&shard.id)
+                    .is_some_and(|all| shard.replicas.iter().all(|it| all.contains(it)))
+        };
+        directory.shards.values().all(is_in_place)
+            && directory.tenant_moves.is_empty()
+            && directory.reconciliation().is_none()
+            && !groups().any(|status| status.quarantined)
+            && directory.nodes.iter().all(|(id, node)| {
+                !(node.leaving || node.lost || node.draining)
+                    && self.statuses.get(id).is_some_and(|status| !status.starting)
+            })
+    }
+
+    /// The usage of a shard's tenants, if one of its replicas reports it.
+    async fn usages<S: Shards>(&self, shards: &S, shard: GroupId) -> Option<Vec<TenantUsageRow>> {
         let nodes = shards.directory().read().nodes_of(shard);
         let mut rows: Vec<TenantUsageRow> = Vec::new();
-        let Some(node) = nodes.into_iter().find(|node| self.statuses.contains_key(node)) else {
-            return rows;
-        };
+        let node = nodes.into_iter().find(|node| self.statuses.contains_key(node))?;
         loop {
             let after = rows.last().map(|row| row.tenant.clone()).unwrap_or_default();
             let kind = Some(read_request::Kind::Usages(ListUsages { after, limit: 0 }));
             let read = ReadRequest { kind, stale: true, ..ReadRequest::default() };
             let reply = ask(shards, node, shard, request::Body::Read(read)).await;
-            let Some(reply::Body::Read(reply)) = reply else { return rows };
-            let Some(read_reply::Kind::Usages(page)) = reply.kind else { return rows };
+            let Some(reply::Body::Read(reply)) = reply else { return None };
+            let Some(read_reply::Kind::Usages(page)) = reply.kind else { return None };
             rows.extend(page.tenants);
             if !page.more {
-                return rows;
+                return Some(rows);
             }
         }
     }

@@ -17,9 +17,9 @@ use ranch_placement::place_replicas;
 use ranch_proto::api_key::{KeyHash, Secret};
 use ranch_proto::schema::{
     Bootstrap, ClusterRecord, JoinNode, MetaCommand, MetaResult, MetaStatus, NodeRecord,
-    ProbeReply, ProbeRequest, Request, ShardRecord, meta_command, record, reply, request,
+    ProbeReply, ProbeRequest, Request, ShardRecord, Sizing, meta_command, record, reply, request,
 };
-use ranch_proto::versions::SupportedVersions;
+use ranch_proto::versions::{Feature, SupportedVersions};
 use ranch_proto::{GroupId, NodeId, ReplicaId, ShardError};
 
 use crate::error::NodeError;
@@ -273,11 +273,14 @@ impl Bootstrapper<'_> {
         salt: [u8; 32],
         admin_key: &Secret,
     ) -> Bootstrap {
+        let version = newest_common_format(probes);
+        let sizing = Sizing { nodes: self.config.nodes.len() as u32, ..Sizing::default() };
         let cluster = ClusterRecord {
             cluster_id: identity.cluster_id.clone(),
             name: self.config.cluster.name.clone(),
             key_salt: Bytes::copy_from_slice(&salt),
-            version: newest_common_format(probes),
+            version,
+            sizing: (version >= Feature::Scaling.since()).then_some(sizing),
             replicas: self.config.cluster.replicas,
             ..ClusterRecord::default()
         };

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
-use ranch_placement::{plan_home_zones, tenants_to_grow, tenants_to_move_home};
+use ranch_placement::{available_nodes, plan_home_zones, tenants_to_grow, tenants_to_move_home};
 use ranch_proto::GroupId;
 use ranch_proto::directory::Directory;
 use ranch_proto::schema::{HomeZones, MoveReason, MoveTenant, TenantMove, meta_command::Action};
@@ -64,8 +64,17 @@ impl Task for Growth {
             self.queue = Queue::default();
             return Ok(());
         }
-        let commands =
-            self.queue.next_commands(&context.feed.directory().read(), context.leaders.table());
+        let commands = {
+            let directory = context.feed.directory().read();
+            let is_down = |node| node != context.node && !replicas.is_connected(node);
+            // Nobody has asked for these moves, so they wait while a node is down.
+            if directory.is_adding_shards()
+                && available_nodes(&directory).iter().any(|(node, _)| is_down(*node))
+            {
+                return Ok(());
+            }
+            self.queue.next_commands(&directory, context.leaders.table())
+        };
         // The next search finds the tenants whose commands have failed.
         let results = join_all(commands.into_iter().map(|it| replicas.propose_meta(it))).await;
         let outcome = results.into_iter().try_for_each(|result| result.map(drop));

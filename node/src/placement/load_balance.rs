@@ -1,6 +1,6 @@
 //! Measures the loads of shards and the origins of their calls while this node leads the meta
 //! group, and records them for the placement of replicas and leaders. If the cluster allows it,
-//! also moves tenants off overloaded shards.
+//! also adds shards and moves tenants off overloaded shards.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,6 +9,7 @@ use ranch_placement::{ClientTracker, Separation, Survey, goals, settle};
 use ranch_proto::schema::{Loads, MoveReason, MoveTenant, meta_command::Action};
 use ranch_proto::{Directory, GroupId, Shards as _};
 
+use super::add_shards::AddShards;
 use crate::calls::now_ms;
 use crate::local_shards::LocalShards;
 use crate::server::request_handler::RequestHandler;
@@ -23,18 +24,19 @@ const SMOOTHING: u64 = 16;
 /// Measures and balances while this node leads the meta group.
 pub(crate) struct BalanceLoad {
     handler: Arc<RequestHandler>,
+    shard_target_bytes: u64,
     state: Balancer,
 }
 
 impl BalanceLoad {
-    pub(crate) fn new(handler: Arc<RequestHandler>) -> Self {
-        Self { handler, state: Balancer::default() }
+    pub(crate) fn new(handler: Arc<RequestHandler>, shard_target_bytes: u64) -> Self {
+        Self { handler, shard_target_bytes, state: Balancer::default() }
     }
 }
 
 impl Task for BalanceLoad {
     async fn run(&mut self) -> Outcome {
-        let Self { handler, state } = self;
+        let Self { handler, shard_target_bytes, state } = self;
         let (replicas, shards) = (&handler.replicas, LocalShards::new(Arc::clone(handler)));
         let is_leader = replicas.meta().is_some_and(|meta| meta.core().is_leader());
         if !is_leader {
@@ -42,11 +44,15 @@ impl Task for BalanceLoad {
             return Ok(());
         }
         let survey = Box::pin(Survey::take(&shards)).await;
-        let commands =
-            [state.record_loads(&shards, &survey), state.move_tenant(&shards, &survey).await];
+        let adding = state.add_shards.commands(&shards, &survey, *shard_target_bytes);
+        let mut commands = Box::pin(adding).await;
+        if commands.is_empty() {
+            commands.extend(state.record_loads(&shards, &survey));
+            commands.extend(state.move_tenant(&shards, &survey).await);
+        }
         state.last_survey = survey;
         let mut outcome = Ok(());
-        for command in commands.into_iter().flatten() {
+        for command in commands {
             outcome = outcome.and(replicas.propose_meta(command).await.map(drop));
         }
         outcome.map_err(|error| TaskError::Deferred(error.to_string()))
@@ -55,6 +61,7 @@ impl Task for BalanceLoad {
 
 #[derive(Default)]
 struct Balancer {
+    add_shards: AddShards,
     smoothed: Option<Loads>,
     last_survey: Survey,
     clients: ClientTracker,
@@ -70,6 +77,10 @@ impl Balancer {
         self.follow_clients(&directory, survey, &mut measured);
         let before = self.smoothed.as_ref().unwrap_or(&recorded);
         for load in &mut measured.shards {
+            if directory.is_adding_shards() {
+                // The recorded size is the one that the plan has predicted.
+                load.bytes = recorded.of_shard(GroupId(load.shard)).bytes;
+            }
             let before = before.of_shard(GroupId(load.shard)).work_us;
             load.work_us = (before * (SMOOTHING - 1) + load.work_us) / SMOOTHING;
         }

@@ -173,7 +173,7 @@ mod tests {
         let replicas = vec![ReplicaId::new(NodeId(1), 2).0];
         let shard = ShardRecord { id: 2, replicas, ..ShardRecord::default() };
         let check = |returned_ms| {
-            let growth = Some(Growth { from_shards: 1, started_ms: 100, moved: 0 });
+            let growth = Some(Growth { from_shards: 1, started_ms: 100, ..Growth::default() });
             let node = NodeRecord { id: 1, incarnation: 2, returned_ms, ..Default::default() };
             let mut directory = Directory::default();
             for entity in [

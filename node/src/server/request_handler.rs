@@ -160,6 +160,7 @@ impl RequestHandler {
             status.elections = replicas.context.leaders.elections(group);
             status.sending = replicas.context.snapshots.transfers(group);
             status.catch_ups = self.catch_ups.of(status);
+            status.log_bytes = replicas.context.log.bytes_after(group, status.purged);
             status.verified = self.verifier.result(group);
             status.unverified_ms = self.verifier.checkpoints.age(group).as_millis() as u64;
             status.quarantined = self.verifier.is_quarantined(group);

@@ -5,6 +5,7 @@ use std::future::ready;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ranch_config::Config;
 use ranch_raft::ShardGroup;
 use tokio::time::Instant;
 
@@ -17,7 +18,7 @@ use crate::gossip::{exchange, shortages};
 use crate::membership::host_names::{self, SaveAddresses};
 use crate::membership::joined_config::{self, JOINED_FILE, KeepUpdated};
 use crate::membership::old_cluster;
-use crate::options::NodeOptions;
+use crate::options::{NodeOptions, mib};
 use crate::periodic_tasks::{self, FlushState, Heartbeats, WatchDatabases};
 use crate::placement::{
     drop_abandoned, expire_history, expire_scrolls, growth, load_balance, prepare_changes,
@@ -89,7 +90,11 @@ pub(crate) fn spawn(options: &NodeOptions, shared: &Arc<RequestHandler>) -> Supe
 }
 
 /// Starts the tasks for the data of tenants, which write only formats that are served.
-pub(crate) fn spawn_for_tenants(tasks: &mut Supervisor, shared: &Arc<RequestHandler>) {
+pub(crate) fn spawn_for_tenants(
+    tasks: &mut Supervisor,
+    config: &Config,
+    shared: &Arc<RequestHandler>,
+) {
     let (handler, replicas) = (|| Arc::clone(shared), || Arc::clone(&shared.replicas));
     tasks.repeat("record-calls", flush::INTERVAL, shared, periodic_tasks::flush_calls);
     tasks.repeat("close-exports", backup_reader::IDLE_INTERVAL, shared, |handler| {
@@ -112,6 +117,7 @@ pub(crate) fn spawn_for_tenants(tasks: &mut Supervisor, shared: &Arc<RequestHand
     tasks.spawn("embed-passages", worker::INTERVAL, worker::EmbedPassages::new(handler()));
     tasks.spawn("move-tenants", tenant_moves::INTERVAL, tenant_moves::MoveTenants::new(handler()));
     tasks.spawn("fill-shards", growth::SEARCH_INTERVAL, growth::Growth::new(replicas()));
-    tasks.spawn("balance-load", load_balance::INTERVAL, load_balance::BalanceLoad::new(handler()));
+    let task = load_balance::BalanceLoad::new(handler(), mib(config.placement.shard_target_mb));
+    tasks.spawn("balance-load", load_balance::INTERVAL, task);
     tasks.spawn("reconcile", reconcile::INTERVAL, reconcile::Reconciler { handler: handler() });
 }

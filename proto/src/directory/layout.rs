@@ -25,6 +25,11 @@ impl Directory {
         zones.filter(|zone| !zone.is_empty()).collect()
     }
 
+    /// Whether tenants are moving to shards that the cluster has added by itself.
+    pub fn is_adding_shards(&self) -> bool {
+        self.cluster.as_ref().and_then(|it| it.growth).is_some_and(|growth| growth.automatic)
+    }
+
     /// The shards that are assigned to zones, in the order of their ids.
     pub fn home_zones(&self) -> &[HomeZone] {
         self.loads.as_ref().map_or(&[], |loads| &loads.home_zones)

@@ -93,6 +93,9 @@ pub struct ClusterChanges {
     /// Whether the cluster moves tenants off overloaded shards.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub balance_tenants: Option<bool>,
+    /// Whether the cluster adds shards as it grows. Giving only `shards` turns this off.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub auto_shards: Option<bool>,
 }
 
 /// The settings after a change. Tenants and replicas move in the background.
@@ -101,6 +104,9 @@ pub struct ClusterSettings {
     pub shards: u32,
     pub replicas: u32,
     pub balance_tenants: bool,
+    /// Whether the cluster adds shards as it grows.
+    #[serde(default)]
+    pub auto_shards: bool,
     /// Tenants that have yet to move to added shards.
     pub tenants_to_move: u64,
 }

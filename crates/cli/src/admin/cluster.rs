@@ -39,9 +39,13 @@ pub enum ClusterCommand {
 
 The cluster stays online. `ranch status` shows the progress.")]
 pub struct SetArgs {
-    /// Number of shards. It can only grow; the tenants of the added shards move there.
+    /// Fixed number of shards. It can only grow; the tenants of the added shards move there.
     #[arg(long, value_name = "N", group = "changes")]
     shards: Option<u32>,
+    /// Add shards automatically as nodes join and the data grows: on or off.
+    #[arg(long, value_name = "on|off", group = "changes", value_parser = BoolishValueParser::new(),
+          hide_possible_values = true)]
+    auto_shards: Option<bool>,
     /// Number of replicas per shard: 1, 3, 5 or 7.
     #[arg(long, value_name = "N", group = "changes")]
     replicas: Option<u32>,
@@ -106,7 +110,7 @@ pub async fn run(command: ClusterCommand) -> Result<(), CliError> {
 
 async fn set(args: SetArgs) -> Result<(), CliError> {
     let (http, _) = args.admin.http()?;
-    let SetArgs { shards, replicas, balance_tenants, .. } = args;
+    let SetArgs { shards, replicas, balance_tenants, auto_shards, .. } = args;
     // Ask for no confirmation of an even number: the router rejects it, and explains why.
     if let Some(to) = replicas.filter(|count| !args.yes && !count.is_multiple_of(2)) {
         let from = admin::current_cluster(&http, "reading the number of replicas").await?.replicas;
@@ -114,7 +118,7 @@ async fn set(args: SetArgs) -> Result<(), CliError> {
             return Err(FewerReplicas { from, to }.into());
         }
     }
-    let changes = ClusterChanges { shards, replicas, balance_tenants };
+    let changes = ClusterChanges { shards, replicas, balance_tenants, auto_shards };
     let call = Call::new(Method::PATCH, CLUSTER.to_owned(), "changing the cluster".to_owned());
     let mut settings: ClusterSettings = http.ask_json(&call.with_json(&changes)).await?;
     if args.wait {
@@ -123,7 +127,10 @@ async fn set(args: SetArgs) -> Result<(), CliError> {
     }
     let ClusterSettings { shards, replicas, tenants_to_move, .. } = settings;
     let balancing = if settings.balance_tenants { "on" } else { "off" };
-    let text = format!("shards: {shards}, replicas: {replicas}, balance tenants: {balancing}");
+    let mut text = format!("shards: {shards}, replicas: {replicas}, balance tenants: {balancing}");
+    if auto_shards.is_some() {
+        text += if settings.auto_shards { ", auto shards: on" } else { ", auto shards: off" };
+    }
     if tenants_to_move == 0 {
         return output::report(&settings, &text);
     }

@@ -45,9 +45,12 @@ pub(super) fn change_cluster(
             from_shards: before,
             started_ms: stamp_ms,
             moved: 0,
+            automatic: change.sizing.as_ref().is_some_and(|sizing| sizing.grown_ms > 0),
         });
     }
     cluster.balance_tenants = change.balance_tenants.unwrap_or(cluster.balance_tenants);
+    cluster.auto_shards = change.auto_shards.or(cluster.auto_shards);
+    cluster.sizing = change.sizing.clone().or(cluster.sizing);
     let is_changed = Some(&cluster) != directory.cluster.as_ref();
     let answer = put(Entity::Cluster(cluster));
     records.extend(is_changed.then(|| answer.clone()));

@@ -5,8 +5,9 @@ use std::collections::BTreeMap;
 use http::StatusCode;
 use ranch_api::admin::{ClusterChanges, ClusterSettings};
 use ranch_config::{REPLICAS_MAX, SHARDS_MAX};
-use ranch_placement::{Survey, available_nodes, goals, replan, tenants_to_grow};
-use ranch_proto::schema::{ChangeCluster, NewShard, meta_command::Action};
+use ranch_placement::{Survey, adds_shards, available_nodes, goals, replan, tenants_to_grow};
+use ranch_proto::schema::{ChangeCluster, NewShard, Sizing, meta_command::Action};
+use ranch_proto::versions::Feature;
 use ranch_proto::{Directory, GroupId, NodeId};
 
 use super::{check_space, propose};
@@ -21,14 +22,24 @@ pub async fn change(call: &Call<'_>, body: &[u8]) -> Result<Response, ApiError> 
     check_ranges(changes)?;
     let survey = call.app.survey().await;
     let new_shards = plan_shards(&call.app.directory().read(), &survey, changes)?;
-    let ClusterChanges { shards, replicas, balance_tenants } = changes;
-    let change = ChangeCluster { shards, new_shards, replicas, balance_tenants };
+    let ClusterChanges { shards, replicas, balance_tenants, auto_shards } = changes;
+    let is_supported = call.app.directory().read().allows(Feature::Scaling);
+    if auto_shards.is_some() && !is_supported {
+        let reason = "auto_shards needs cluster version 7; finish the upgrade first".to_owned();
+        return Err(ApiError::NotNow { reason });
+    }
+    // Every cluster has outgrown the empty sizing, so it reviews its shards now.
+    let sizing = (auto_shards == Some(true)).then(Sizing::default);
+    let auto_shards = auto_shards.or((shards.is_some() && is_supported).then_some(false));
+    let change =
+        ChangeCluster { shards, new_shards, replicas, balance_tenants, auto_shards, sizing };
     propose(call, Action::ChangeCluster(change), "change cluster", "").await?;
     let directory = call.app.directory().read();
     let settings = ClusterSettings {
         shards: directory.shards.len() as u32,
         replicas: tenant_moves::replicas(&directory),
         balance_tenants: directory.cluster.as_ref().is_some_and(|it| it.balance_tenants),
+        auto_shards: adds_shards(&directory, survey.statuses.values()),
         tenants_to_move: tenants_to_grow(&directory).len() as u64,
     };
     Ok(response::json(StatusCode::OK, &settings))
@@ -37,7 +48,8 @@ pub async fn change(call: &Call<'_>, body: &[u8]) -> Result<Response, ApiError> 
 fn check_ranges(changes: ClusterChanges) -> Result<(), ApiError> {
     let refuse = |field, expected| Err(ApiError::BadParameter { field, expected });
     if changes == ClusterChanges::default() {
-        let detail = "give at least one of shards, replicas and balance_tenants".to_owned();
+        let detail =
+            "give at least one of shards, replicas and balance_tenants, or auto_shards".to_owned();
         return Err(ApiError::BadJson { detail });
     }
     if changes.shards.is_some_and(|shards| !(1..=SHARDS_MAX).contains(&shards)) {
