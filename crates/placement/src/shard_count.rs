@@ -76,25 +76,23 @@ impl ShardPlanner {
         // A tenant cannot be split, so a huge one needs just one shard.
         let bytes: u64 = self.tenant_bytes.values().map(|it| self.target_bytes.min(*it)).sum();
         let is_half_full = now.node_bytes.iter().any(|(node, it)| self.capacity(*node) / 2 < *it);
-        let (least, reason) = if bytes > self.target_bytes * u64::from(shards) {
-            let needed = bytes.div_ceil(self.target_bytes).min(self.shards_max.into()) as u32;
-            (needed.max(shards * 2), "its shards exceeded [placement] shard_target_mb")
-        } else if nodes as usize <= self.replicas() {
-            return None;
-        } else if shards < nodes {
-            (nodes, "it had more nodes than shards")
-        } else if self.has_new_nodes || is_half_full {
-            (shards, "its data was spread unevenly over the nodes")
-        } else {
-            return None;
-        };
-        let least = least.min(self.shards_max);
-        let most = (nodes * SHARDS_PER_NODE_MAX).clamp(least, self.shards_max);
-        let counts = (least..=most).step_by(((most - least) / CANDIDATES + 1) as usize);
-        let fitting = counts.map(|count| self.predict(count)).filter(|it| self.fits(&now, it));
-        let Candidate { new_shards, loads, .. } =
-            fitting.min_by(|a, b| a.cost.total_cmp(&b.cost))?;
-        (!new_shards.is_empty()).then_some(ShardPlan { new_shards, loads, reason })
+        let needed = bytes.div_ceil(self.target_bytes).min(self.shards_max.into()) as u32;
+        let can_spread = nodes as usize > self.replicas();
+        let may_be_uneven = can_spread && (self.has_new_nodes || is_half_full);
+        let rules = [
+            (needed > shards, needed.max(shards * 2), "its shards exceeded shard_target_mb"),
+            (can_spread && shards < nodes, nodes, "it had more nodes than shards"),
+            (may_be_uneven, shards, "its data was spread unevenly over the nodes"),
+        ];
+        rules.into_iter().filter(|(applies, ..)| *applies).find_map(|(_, least, reason)| {
+            let least = least.min(self.shards_max);
+            let most = (nodes * SHARDS_PER_NODE_MAX).clamp(least, self.shards_max);
+            let counts = (least..=most).step_by(((most - least) / CANDIDATES + 1) as usize);
+            let fitting = counts.map(|count| self.predict(count)).filter(|it| self.fits(&now, it));
+            let Candidate { new_shards, loads, .. } =
+                fitting.min_by(|a, b| a.cost.total_cmp(&b.cost))?;
+            (!new_shards.is_empty()).then_some(ShardPlan { new_shards, loads, reason })
+        })
     }
 
     fn replicas(&self) -> usize {

@@ -14,7 +14,7 @@ use ranch_proto::{Directory, GroupId, NodeId, ReplicaId};
 /// The first stands for no zone.
 const ZONES: [&str; 6] = ["", "a", "b", "c", "d", "e"];
 
-fn cluster(zones: &[&str], shards: u32) -> Directory {
+pub fn cluster(zones: &[&str], shards: u32) -> Directory {
     let mut directory = Directory::default();
     directory.cluster = Some(ClusterRecord::default());
     for (id, zone) in (1..).zip(zones) {
@@ -47,7 +47,7 @@ fn add_tenants<'a>(directory: &mut Directory, zones: impl IntoIterator<Item = &'
 }
 
 /// Carries out the plan for replicas and leaders.
-fn place(directory: &mut Directory) {
+pub fn place(directory: &mut Directory) {
     let loads = directory.loads.clone().unwrap_or_default();
     let planned = replan(&available_nodes(directory), &goals(directory), 3, &loads);
     for (shard, nodes) in directory.shards.values_mut().zip(planned) {

@@ -7,3 +7,4 @@ mod near_leaders;
 mod placement;
 mod replan;
 mod replan_loads;
+mod shard_count;

@@ -8,9 +8,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use ranch_proto::schema::RowSlice;
 use ranch_store::keys::Kind;
-use ranch_store::{DamageMarker, HashAt, KindHash, StateHash, StateMachine, StateStore, hash_at};
+use ranch_store::{
+    DamageMarker, HashAt, KindHash, StateHash, StateMachine, StateStore, hash_at, hash_slice_at,
+};
 
+use crate::parts_support::{Leader, MIB, noise};
 use crate::support::*;
 
 const SOON: Duration = Duration::from_secs(20);
@@ -66,6 +70,42 @@ fn a_flipped_bit_changes_the_hash_of_its_kind_only() {
         assert!(matches!(differ[..], [(now, _)] if now.kind == kind as u8), "{kind:?}: {differ:?}");
         before = now;
     }
+}
+
+/// The number of rows in all slices of this size, and what their audits have found.
+fn hash_in_slices(replica: &Replica, bytes: u64) -> (u64, Vec<String>) {
+    let (mut rows, mut problems) = (0, Vec::new());
+    let (index, mut slice) = (replica.next - 1, RowSlice { bytes, ..RowSlice::default() });
+    loop {
+        let hashed = hash_slice_at(replica.store(), GROUP, index, Some(&slice), SOON, |_| true);
+        let HashAt::Hash(hash) = hashed.unwrap() else { panic!("no hash for {slice:?}") };
+        rows += hash.kinds.iter().map(|kind| kind.rows).sum::<u64>();
+        problems.extend(hash.miscounted);
+        if hash.next.is_empty() {
+            return (rows, problems);
+        }
+        slice.from = hash.next.into();
+    }
+}
+
+#[test]
+fn slices_cover_each_row_once_and_find_what_a_whole_audit_finds() {
+    let mut leader = Leader::new();
+    leader.put_file("photo", &noise(1, 3 * MIB));
+    leader.change(append("log", &noise(2, 50_000)));
+    let replica = &leader.replica;
+    replica.store().flush().unwrap();
+    let rows = current_hash(replica).kinds.iter().map(|kind| kind.rows).sum();
+    for bytes in [1, 20_000, 1 << 20, 1 << 30] {
+        assert_eq!(hash_in_slices(replica, bytes), (rows, Vec::new()), "slices of {bytes} bytes");
+    }
+    assert!(replica.store().corrupt_row(GROUP, Kind::PartCount).unwrap());
+    let (mut whole, mut sliced) =
+        (current_hash(replica).miscounted, hash_in_slices(replica, 20_000).1);
+    whole.sort();
+    sliced.sort();
+    assert!(whole.iter().any(|it| it.contains("parts lack their bytes")), "{whole:?}");
+    assert_eq!(sliced, whole);
 }
 
 #[test]

@@ -201,6 +201,9 @@ impl Plan {
                 limits.push((limit, log_uniform(rng, range)));
             }
         }
+        // Each slice of a comparison takes round trips, so slices are larger than pieces.
+        let piece = limits.iter().find(|(limit, _)| *limit == Limit::TransferBytes).copied();
+        limits.extend(piece.map(|(_, bytes)| (Limit::VerifiedBytes, bytes * 50)));
         let mut episodes = episodes(rng, is_long);
         if is_upgraded {
             limits.push((Limit::Format, u64::from(FORMATS.max - 1)));

@@ -17,10 +17,10 @@ use crate::ranch::{
 };
 use crate::tenant::Tenant;
 
-const SNAPSHOT: &str = "installing a snapshot";
+pub const SNAPSHOT: &str = "installing a snapshot";
 
 /// Appends entries of 256 KiB.
-async fn write_large(ranch: &Ranch, tenant: &Tenant, entries: u32) {
+pub async fn write_large(ranch: &Ranch, tenant: &Tenant, entries: u32) {
     for _ in 0..entries {
         ranch.call(tenant.append(&"hay ".repeat(64 << 10))).await;
     }

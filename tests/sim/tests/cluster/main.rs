@@ -6,6 +6,7 @@
 #![allow(clippy::expect_used, clippy::unwrap_used, reason = "tests fail by panicking")]
 #![recursion_limit = "256"]
 
+mod absences;
 mod admission;
 mod bad_links;
 mod catch_up;
@@ -29,9 +30,11 @@ mod request_costs;
 mod restores;
 mod revocations;
 mod round_trips;
+mod shard_count;
 mod sites;
 mod sleep;
 mod tenant;
 mod tenant_moves;
 mod transfers;
 mod unknown_outcomes;
+mod verification;

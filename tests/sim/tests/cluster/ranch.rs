@@ -60,6 +60,14 @@ pub async fn create(admin: &mut Client, path: &str, body: Value) -> Value {
     serde_json::from_slice(&created.body).unwrap()
 }
 
+/// The messages of the status for one check.
+pub async fn findings(admin: &mut Client, code: &str) -> Vec<String> {
+    let response = admin.get("/api/v2/admin/cluster").await.unwrap();
+    let cluster: Value = serde_json::from_slice(&response.body).unwrap();
+    let found = cluster["checks"].as_array().unwrap().iter().filter(|it| it["code"] == code);
+    found.map(|it| it["message"].as_str().unwrap().to_owned()).collect()
+}
+
 impl Ranch {
     pub fn new(cluster: Cluster, mut config: Config, tune: fn(&mut Config)) -> Self {
         config.cluster.shards = Some(SHARDS);

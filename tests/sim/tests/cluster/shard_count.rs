@@ -1,0 +1,86 @@
+//! When a cluster adds shards by itself, and when it does not.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use ranch_config::Config;
+use ranch_proto::limit::Limit;
+use ranch_proto::versions::{FORMATS, SERVED_MIN};
+use ranch_proto::{Directory, GroupId, NodeId};
+use ranch_sim::cluster::{base_config, node_config};
+use tokio::time::sleep;
+
+use crate::ranch::{NODES, Ranch, simulate, wait_until};
+use crate::tenant::Tenant;
+
+/// Longer than a healthy cluster takes to add shards.
+const A_WHILE: Duration = Duration::from_secs(50);
+
+fn four_nodes(config: &mut Config) {
+    config.nodes = (1..=4).map(|id| node_config(id, false)).collect();
+}
+
+async fn shards_after_a_while(ranch: &Ranch) -> usize {
+    sleep(A_WHILE).await;
+    ranch.directory(NODES[0]).shards.len()
+}
+
+/// Starts nodes from a file that lists four nodes and no number of shards.
+async fn start_unfixed(ranch: &Ranch, nodes: &[NodeId]) {
+    let mut config = Config::clone(&ranch.config);
+    config.cluster.shards = None;
+    four_nodes(&mut config);
+    for &node in nodes {
+        if ranch.cluster.is_running(node.into()) {
+            ranch.kill(node);
+        }
+        ranch.cluster.start(node.into(), Arc::new(config.clone()));
+        wait_until("the node listens", async || ranch.cluster.shards(node).is_some()).await;
+    }
+}
+
+#[test]
+fn a_fourth_node_adds_shards_if_their_number_is_open_and_all_nodes_are_up() {
+    simulate(async |ranch| {
+        let mut tenants = Vec::new();
+        for number in 0..12 {
+            tenants.push(
+                ranch.add_tenant(&format!("t{number}"), GroupId(number % 3 + 1), "hay").await,
+            );
+        }
+        start_unfixed(ranch, &[NodeId(4)]).await;
+        assert_eq!(shards_after_a_while(ranch).await, 3, "the number is fixed");
+        ranch.kill(NodeId(4));
+        start_unfixed(ranch, &NODES).await;
+        assert_eq!(shards_after_a_while(ranch).await, 3, "a node is down");
+        start_unfixed(ranch, &[NodeId(4)]).await;
+        let has_grown = |it: &Directory| it.shards.len() > 3 && !it.is_adding_shards();
+        let grown = ranch.wait_for_directory(NODES[0], "more shards", has_grown).await;
+        assert!(grown.tenants.values().any(|tenant| tenant.shard > 3));
+        assert_eq!(shards_after_a_while(ranch).await, grown.shards.len(), "once is enough");
+        for Tenant { id, .. } in tenants {
+            let group = GroupId(grown.tenants[&id].shard);
+            let leader =
+                ranch.wait_for_leader(&ranch.directory(NODES[0]).nodes_of(group), group).await;
+            assert_eq!(ranch.read_at(leader, &Tenant { id, group }).await.unwrap(), "hay");
+        }
+        let status = ranch.start_router().await.get("/api/v2/admin/cluster").await.unwrap();
+        assert!(status.text().contains("because it had more nodes than shards"));
+    });
+}
+
+#[test]
+fn an_upgrade_alone_adds_no_shards() {
+    ranch_sim::script::run(async |cluster| {
+        cluster.set_limit(Limit::Format, SERVED_MIN.into());
+        let test = async |ranch: &Ranch| {
+            ranch.cluster.set_limit(Limit::Format, FORMATS.max.into());
+            start_unfixed(ranch, &ranch.nodes()).await;
+            ranch
+                .wait_for_directory(NODES[0], "the upgrade", |it| it.version() == FORMATS.max)
+                .await;
+            assert_eq!(shards_after_a_while(ranch).await, 3, "the upgrade has added shards");
+        };
+        Box::pin(Ranch::new(cluster, base_config(), four_nodes).run(test)).await;
+    });
+}
