@@ -61,8 +61,6 @@ struct State {
 pub(crate) struct Stage {
     pub(crate) store: Arc<StateStore>,
     pub(crate) group: GroupId,
-    /// The saved tables: new rows, and a [note](keys::stage_note) for each deleted one.
-    pub(crate) saved: Arc<DB>,
     slot: Arc<StageSlot>,
     epoch: u64,
     /// Otherwise the stage has no receipts, and is discarded with its transfer.
@@ -113,7 +111,6 @@ impl StageSlot {
         self.reserved_bytes.store(0, Relaxed);
         remove_dir(&store.stage_dir(group)?)?;
         if has_receipts(&View::latest(store), group)? {
-            host::reached("the parts of an unfinished snapshot are discarded");
             store.mark_group(group)?;
             store.for_each(keys::stage_notes(&keys::shard_bounds(group)), |receipt, size| {
                 store.delete_received(keys::noted_key(receipt), noted_size(size)?).map(|()| true)
@@ -148,10 +145,13 @@ impl Stage {
             tracing::warn!(%group, %error, "receiving the rows of a snapshot again");
             remove_dir(&dir).and_then(|()| Tables::open(&dir))
         })?;
-        let (saved, epoch) = (Arc::clone(&tables.db), state.epoch);
+        if tables.is_resumed {
+            host::reached("a snapshot finds the stage of an earlier one");
+        }
+        let epoch = state.epoch;
         state.tables = Some(tables);
         drop(state);
-        Ok(Self { store: Arc::clone(store), group, saved, slot, epoch, is_resumable })
+        Ok(Self { store: Arc::clone(store), group, slot, epoch, is_resumable })
     }
 
     fn state(&self) -> Result<MutexGuard<'_, State>, StateError> {
@@ -162,6 +162,12 @@ impl Stage {
     fn tables(&self) -> Result<MappedMutexGuard<'_, Tables>, StateError> {
         let tables = MutexGuard::try_map(self.state()?, |state| state.tables.as_mut());
         tables.map_err(|_| SnapshotFault::Superseded.into())
+    }
+
+    /// The saved tables: new rows, and a [note](keys::stage_note) for each deleted one. Hold them
+    /// only briefly, because a new stage cannot open its tables before these are closed.
+    pub(crate) fn saved(&self) -> Result<Arc<DB>, StateError> {
+        Ok(Arc::clone(&self.tables()?.db))
     }
 
     /// Fails if the stage has been discarded or taken over, or the node is stopping.
@@ -198,6 +204,7 @@ impl Stage {
         if is_part(key) && self.has_receipt(key)? {
             self.store.delete_received(key, size)?;
         } else {
+            host::reached("a snapshot deletes a row");
             tables.delete(key, size)?;
         }
         self.save_if_full(&mut tables)

@@ -4,8 +4,9 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
-use ranch_proto::schema::SnapshotRow;
-use rocksdb::IteratorMode;
+use ranch_platform::host;
+use ranch_proto::schema::{SnapshotBlock, SnapshotRow};
+use rocksdb::{DB, IteratorMode};
 
 use super::digests::{CountedParts, Digest, Digests, Sum, overlay, read};
 use crate::db::stage::{Stage, noted_size, table_error};
@@ -23,9 +24,9 @@ pub(super) struct Draft {
 
 impl Draft {
     /// Lists a range, without the changes that are not saved yet.
-    fn digests<'a>(&'a self, view: &'a View<'_>, range: &Bounds) -> Digests<'a> {
+    fn digests<'a>(&'a self, view: &'a View<'_>, tables: &'a DB, range: &Bounds) -> Digests<'a> {
         let saved = |range, convert: fn(&[u8], &[u8]) -> Digest| -> Digests<'a> {
-            let rows = self.stage.saved.iterator_opt(IteratorMode::Start, StateStore::range(range));
+            let rows = tables.iterator_opt(IteratorMode::Start, StateStore::range(range));
             Box::new(rows.map(move |row| row.map(|it| convert(&it.0, &it.1)).map_err(table_error)))
         };
         let deletions = saved(keys::stage_notes(range), |note, _| Digest {
@@ -44,16 +45,22 @@ impl Draft {
         }))
     }
 
-    /// The totals of a range, and its last row.
-    pub(super) fn sum(&self, range: &Bounds) -> Result<(Sum, Option<Digest>), StateError> {
+    /// The draft's totals for the ranges of consecutive blocks.
+    pub(super) fn sums(&self, blocks: &[SnapshotBlock]) -> Result<Vec<Sum>, StateError> {
         self.stage.check()?;
-        self.steps.fetch_add(1, Relaxed);
-        let view = View::latest(&self.stage.store);
-        let (mut sum, mut last) = (Sum::default(), None);
-        for row in self.digests(&view, range) {
-            sum.add(last.insert(row?));
+        let (Some(first), Some(last)) = (blocks.first(), blocks.last()) else {
+            return Ok(Vec::new());
+        };
+        let (view, tables) = (View::latest(&self.stage.store), self.stage.saved()?);
+        let (mut sums, mut at) = (vec![Sum::default(); blocks.len()], 0);
+        for row in self.digests(&view, &tables, &(first.start.to_vec(), last.end.to_vec())) {
+            let row = row?;
+            while blocks[at].end <= row.key {
+                at += 1;
+            }
+            sums[at].add(row);
         }
-        Ok((sum, last))
+        Ok(sums)
     }
 
     /// Makes `rows` the only rows of a range. The ranges of one transfer must ascend.
@@ -63,9 +70,9 @@ impl Draft {
             return Err(SnapshotFault::Malformed.into());
         }
         self.steps.fetch_add(rows.len() as u64, Relaxed);
-        let view = View::latest(&self.stage.store);
+        let (view, tables) = (View::latest(&self.stage.store), self.stage.saved()?);
         let mut rows = rows.iter().peekable();
-        for old in self.digests(&view, range) {
+        for old in self.digests(&view, &tables, range) {
             let old = old?;
             while let Some(new) = rows.next_if(|new| new.key < old.key) {
                 self.stage.put(&new.key, &new.value)?;
@@ -77,6 +84,7 @@ impl Draft {
             }
         }
         rows.try_for_each(|new| self.stage.put(&new.key, &new.value))?;
+        host::reached("a page of a snapshot is staged");
         crash_point("state-snapshot-chunk-in");
         Ok(())
     }

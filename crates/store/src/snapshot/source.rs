@@ -15,7 +15,7 @@ use tokio::sync::{mpsc, oneshot};
 
 use crate::background;
 use crate::db::applied::{decode_applied, nothing_applied};
-use crate::db::store::{StateStore, crash_point};
+use crate::db::store::StateStore;
 use crate::db::view::View;
 use crate::error::StateError;
 use crate::keys;
@@ -143,7 +143,6 @@ fn read(
     while let Some((key, value)) = rows.item() {
         let key = &key[GROUP_BYTES..];
         if bytes > 0 && bytes + key.len() + value.len() > Limit::TransferBytes.of(CHUNK_BYTES) {
-            crash_point("state-snapshot-chunk-out");
             bytes = 0;
             if !send(std::mem::take(&mut chunk)) {
                 return Ok(None);

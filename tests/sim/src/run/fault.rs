@@ -71,6 +71,9 @@ faults! {
     /// Each direction of each connection of a node stalls at a moment of its own, for about as long
     /// as an election takes. They deliver their backlogs in any order.
     Backlogs = 0,
+    /// A node is off until the log has moved on, and its snapshots are then interrupted. Only runs
+    /// with a short log have it.
+    Absence = 0,
     /// Large packets from or to a node are dropped.
     BlackHole = 0,
 }

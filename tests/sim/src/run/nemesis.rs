@@ -112,6 +112,7 @@ impl<'a> Nemesis<'a> {
             Fault::PowerCutOfAll => return Ok(self.cut_power_of_all(injection).await),
             Fault::LostMajority => return self.lose_majority(injection).await,
             Fault::Restart => return self.restart(injection).await,
+            Fault::Absence => return Ok(self.stay_away(injection).await),
             Fault::Pause => return Ok(self.pause(injection).await),
             Fault::KillRouter => return Ok(self.kill_router(injection).await),
             Fault::LostDisk => return Ok(self.lose_disk(injection).await),

@@ -55,6 +55,8 @@ const DEPOSED_PERCENT: u32 = 10;
 const PROBED_PERCENT: u32 = 10;
 /// Percentage of them that have an MTU black hole.
 const BLACK_HOLE_PERCENT: u32 = 15;
+/// Percentage of the suitable runs in which a node misses more than the log keeps.
+const ABSENT_PERCENT: u32 = 30;
 /// Percentage of the suitable runs whose servers are at distant sites.
 const DISTANT_PERCENT: u32 = 40;
 /// Maximum delay of a packet between sites, in milliseconds.
@@ -269,6 +271,9 @@ impl Plan {
         if may_spread && chance(&mut own_rng, DISTANT_PERCENT) {
             plan.spread_over_sites(&mut own_rng);
         }
+        if !is_concentrated && plan.config.nodes.len() > 1 && chance(&mut own_rng, ABSENT_PERCENT) {
+            plan.add_absence(&mut own_rng);
+        }
         if plan.has_operator {
             for node in &mut plan.config.nodes {
                 node.zone = format!("zone{}", node.id);
@@ -338,6 +343,16 @@ impl Plan {
         }
         let load = &mut self.load;
         (load.has_team, load.folder_clients, load.rate_per_s) = (true, 0, load.rate_per_s / 3);
+    }
+
+    fn add_absence(&mut self, rng: &mut Rng) {
+        self.limits.retain(|(limit, _)| *limit != Limit::PurgedEntries);
+        self.limits.push((Limit::PurgedEntries, 1));
+        self.config.storage.flush_interval_ms = 500;
+        self.config.storage.log_keep_entries = Some(2);
+        let (after, duration) =
+            (milliseconds(rng, 1_000..=3_000), milliseconds(rng, 2_000..=4_000));
+        self.episodes[0].push(PlannedFault { fault: Fault::Absence, after, duration });
     }
 
     fn add_files(&mut self, rng: &mut Rng) {

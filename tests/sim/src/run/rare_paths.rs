@@ -14,7 +14,7 @@ use super::{files, model, pairs, team};
 
 /// Paths in the servers: parts of their log messages, or the names that they pass to
 /// [`ranch_platform::host::reached`].
-const IN_SERVERS: [&str; 40] = [
+const IN_SERVERS: [&str; 43] = [
     "a known request id gets its first result",
     "a command is older than the window of request ids",
     "a command is postponed to a later entry",
@@ -48,6 +48,9 @@ const IN_SERVERS: [&str; 40] = [
     "log batch torn in a crash",
     "sending a snapshot",
     "installing a snapshot",
+    "a page of a snapshot is staged",
+    "a snapshot deletes a row",
+    "a snapshot finds the stage of an earlier one",
     "changing members",
     "deleted a replica that has moved away",
     "transferred leadership to the preferred replica",

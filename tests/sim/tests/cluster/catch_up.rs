@@ -41,9 +41,10 @@ fn one_snapshot_is_enough_during_writes() {
 
     simulate_with(short_log_and_slow_snapshots, async |ranch| {
         let (tenant, leader) = ranch.first_tenant().await;
-        write_large(ranch, &ranch.add_tenant("heavy", tenant.group, "hay").await, 40).await;
+        let heavy = ranch.add_tenant("heavy", tenant.group, "hay").await;
         let (follower, status) = (others_than(leader)[1], |node| ranch.status(node, tenant.group));
         ranch.isolate(follower);
+        write_large(ranch, &heavy, 40).await;
         let steps = async {
             let missed = status(leader).await.last_index;
             wait_until("the log is purged", async || status(leader).await.purged > missed).await;
@@ -66,6 +67,62 @@ fn one_snapshot_is_enough_during_writes() {
         };
         let written = ranch.write_during(&tenant, Box::pin(steps)).await;
         assert_eq!(ranch.converged_text(&tenant).await, format!("first;{written}"));
+    });
+}
+
+/// R21, R22: the receiver first lacks disk space. Then it loses its link, restarts, and gets a new
+/// leader.
+#[test]
+fn a_snapshot_waits_for_space_and_survives_interruptions() {
+    const MIB: u64 = 1 << 20;
+
+    simulate_with(short_log_and_slow_snapshots, async |ranch| {
+        let (tenant, leader) = ranch.first_tenant().await;
+        let heavy = ranch.add_tenant("heavy", tenant.group, "hay").await;
+        ranch.wait_until_converged().await;
+        let (follower, group) = (others_than(leader)[1], tenant.group);
+        ranch.kill(follower);
+        for _ in 0..300 {
+            let text: String = (0..40 << 10).map(|_| fastrand::alphanumeric()).collect();
+            ranch.call(heavy.append(&text)).await;
+        }
+        for node in others_than(follower) {
+            wait_until("the log is purged", async || ranch.status(node, group).await.purged > 30)
+                .await;
+        }
+        let transfer = async || {
+            let statuses = ranch.statuses(&ranch.running(), group).await;
+            statuses.into_iter().flat_map(|status| status.sending).next().unwrap_or_default()
+        };
+        ranch.cluster.set_free_bytes(follower.into(), Some(10 * MIB));
+        ranch.start(follower).await;
+        wait_until("space is missing", async || transfer().await.missing_bytes > 5 * MIB).await;
+        ranch.cluster.set_free_bytes(follower.into(), None);
+        for left_mib in [10, 7, 4] {
+            let has_advanced =
+                async || transfer().await.left_bytes.is_some_and(|it| it < left_mib * MIB);
+            wait_until("the transfer advances", has_advanced).await;
+            let attempts = ranch.logged("sending a snapshot");
+            match left_mib {
+                10 => ranch.cluster.reset_connections(leader.into(), follower.into()),
+                7 => {
+                    ranch.kill(follower);
+                    ranch.start(follower).await;
+                }
+                _ => ranch.kill(leader),
+            }
+            wait_until("another attempt", async || ranch.logged("sending a snapshot") > attempts)
+                .await;
+            wait_until("it has compared", async || transfer().await.left_bytes.is_some()).await;
+            // A process that ends may lose the rows of one table.
+            let lost_mib = if left_mib == 7 { 4 } else { 0 };
+            let left = transfer().await.left_bytes.unwrap();
+            assert!(
+                left <= (left_mib + lost_mib) * MIB,
+                "{left} bytes are left, not {left_mib} MiB"
+            );
+        }
+        assert_eq!(ranch.converged_text(&tenant).await, "first;");
     });
 }
 
@@ -104,7 +161,11 @@ fn a_follower_applies_its_entries_after_a_snapshot_that_ends_before_them() {
         assert!(status(follower).await.last_index > status(leader).await.applied);
         let installed = ranch.logged(SNAPSHOT);
         ranch.cluster.heal();
-        ranch.lose_entries();
+        // A heartbeat would let the follower apply its entries, and the snapshot would be obsolete.
+        ranch.cluster.lose_requests(move |_, to, request| {
+            let Some(Body::Append(append)) = &request.body else { return false };
+            to == follower.into() || !append.entries.is_empty()
+        });
         wait_until("a snapshot is installed", async || ranch.logged(SNAPSHOT) > installed).await;
         ranch.cluster.heal();
         ranch.call(last).await;

@@ -8,7 +8,7 @@ use futures_util::future::join_all;
 use ranch_chaos::nemesis::READY_MAX;
 use ranch_proto::limit::Limit;
 use ranch_proto::versions::FORMATS;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use super::{Injection, Nemesis, REDUNDANT_NODES};
 use crate::cluster::{Cluster, Host};
@@ -20,6 +20,11 @@ use crate::run::plan::{chance, pick};
 const CLAIM_INTERVAL: Duration = Duration::from_millis(200);
 /// Time in which a node usually begins to write a batch of its log.
 const FSYNC_WAIT: Duration = Duration::from_millis(150);
+/// What a server reports when a transfer has staged a page of rows.
+const PAGE_STAGED: &str = "a page of a snapshot is staged";
+/// Maximum wait for that, and the interval between two checks.
+const PAGE_WAIT: Duration = Duration::from_secs(2);
+const PAGE_INTERVAL: Duration = Duration::from_millis(2);
 
 impl Nemesis<'_> {
     pub(super) async fn crash(&self, mut injection: Injection, end: fn(&Cluster, Host)) -> bool {
@@ -27,6 +32,38 @@ impl Nemesis<'_> {
         self.aim_at_fsync(&[claim.host], &mut injection.rng).await;
         end(self.cluster, claim.host);
         claim.start_after(injection.duration).await;
+        true
+    }
+
+    pub(super) async fn stay_away(
+        &self,
+        Injection { target, duration, mut rng }: Injection,
+    ) -> bool {
+        if !self.crash(Injection { target, duration, rng: rng.fork() }, Cluster::power_off).await {
+            return false;
+        }
+        let pages = || self.cluster.log_counts().get(PAGE_STAGED).copied().unwrap_or(0);
+        for _ in 0..rng.u32(..=3) {
+            let enough = pages() + rng.u64(1..=6);
+            let staging = async {
+                while pages() < enough {
+                    sleep(PAGE_INTERVAL).await;
+                }
+            };
+            if timeout(PAGE_WAIT, staging).await.is_err() {
+                break;
+            }
+            let nodes = self.machines.nodes();
+            for node in nodes.iter().filter(|node| **node != target) {
+                self.cluster.reset_connections(*node, target);
+            }
+            if rng.bool()
+                && let Some(claim) = self.machines.claim(pick(&mut rng, &nodes))
+            {
+                self.cluster.kill(claim.host);
+                claim.start_after(duration / 8).await;
+            }
+        }
         true
     }
 
