@@ -5,10 +5,9 @@ use std::path::Path;
 use std::process::{Command as Process, ExitStatus};
 
 use ranch_proto::schema::SnapshotEnd;
-use ranch_store::{
-    SnapshotPiece, SnapshotSource, SnapshotStage, StateError, StateMachine, StateStore,
-};
+use ranch_store::{StateError, StateMachine, StateStore};
 
+use crate::pull_support::Link;
 use crate::support::*;
 
 const ROLE: &str = "RANCH_STATE_TEST_ROLE";
@@ -49,7 +48,7 @@ fn fill(path: &Path, library: u32, scrolls: u32) -> SnapshotEnd {
     let store = StateStore::open(path, options()).unwrap();
     let (mut machine, _) = StateMachine::shard(&store, GROUP).unwrap();
     for n in 1..=scrolls {
-        let text = format!("{library} {n} ").repeat(400);
+        let text = format!("{library} {n} ").repeat(if n % 10 == 0 { 10_000 } else { 400 });
         let op = write(&format!("{library}.1.{n}/1.1.1/1.1.1"), &text);
         let entry = entry(n.into(), vec![command(vec![op])]);
         machine.replay([normal(u64::from(n) - 1, &entry)]).unwrap();
@@ -61,28 +60,15 @@ fn install(place: &Path) {
     let source = StateStore::open(place.join(SOURCE), options()).unwrap();
     let target = StateStore::open(place.join(TARGET), options()).unwrap();
     let (mut machine, _) = StateMachine::shard(&target, GROUP).unwrap();
-    block_on(async {
-        let mut reading = SnapshotSource::open(&source, GROUP).await.unwrap();
-        let meta = reading.meta().clone();
-        let mut stage = SnapshotStage::begin(&target, GROUP, meta.clone()).unwrap();
-        loop {
-            match reading.next().await.unwrap() {
-                SnapshotPiece::Chunk(chunk) => stage.push(&chunk).unwrap(),
-                SnapshotPiece::End(end) => {
-                    let handle = stage.finish(&end).unwrap();
-                    machine.install_snapshot(&meta, handle).await.unwrap();
-                    return;
-                }
-            }
-        }
-    });
+    let link = Link::to(&source);
+    block_on(machine.install_snapshot(link.server.meta(), link.stage(&target).unwrap())).unwrap();
 }
 
 #[test]
 fn a_crash_during_a_snapshot_leaves_the_old_or_the_new_state() {
     for (point, installed) in [
-        ("state-snapshot-chunk-out", false),
         ("state-snapshot-chunk-in", false),
+        ("state-snapshot-saved", false),
         ("state-snapshot-staged", false),
         ("state-snapshot-before-ingest", false),
         ("state-snapshot-after-ingest", true),

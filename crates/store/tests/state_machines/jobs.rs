@@ -13,8 +13,8 @@ use ranch_store::keys::Kind as Row;
 use ranch_store::{JobAction, ShardExport, is_postponed};
 
 use crate::journal::rows_of;
+use crate::pull_support::copy_of;
 use crate::ranges::{remove, restore, transfer};
-use crate::snapshot::{install, send};
 use crate::support::*;
 
 const MIB: usize = 1 << 20;
@@ -44,9 +44,7 @@ impl Leader {
 
     /// Continues with another replica, which has received a snapshot.
     pub fn fail_over(&mut self) {
-        let snapshot = send(self.replica.store());
-        self.replica = Replica::new();
-        install(&mut self.replica, &snapshot);
+        self.replica = copy_of(&self.replica);
     }
 
     /// Stages a batch and begins its job, or begins the job of a range.

@@ -1,13 +1,11 @@
 //! The journal: changes leave it without affecting the feed, and leave no rows behind.
 
-use std::time::Duration;
-
 use bytes::Bytes;
 use proptest::prelude::*;
 use ranch_proto::schema::{Command, ListChanges, Op, RestoredTotals, ShardEntry, get_version::At};
 use ranch_proto::sizes::INLINE_MAX;
 use ranch_store::keys::{self, Kind};
-use ranch_store::{HashAt, StateOptions, VERSION_COST, hash_at};
+use ranch_store::{StateOptions, VERSION_COST};
 use rocksdb::DB;
 use rocksdb::perf::{PerfContext, PerfMetric, PerfStatsLevel, set_perf_stats};
 use xxhash_rust::xxh3::xxh3_128;
@@ -20,9 +18,13 @@ use crate::snapshot::{install, send};
 use crate::support::*;
 
 pub fn rows_of(replica: &Replica, kind: Kind) -> u64 {
-    let hash = hash_at(replica.store(), GROUP, replica.next - 1, Duration::ZERO, |_| true);
-    let Ok(HashAt::Hash(hash)) = hash else { panic!("{hash:?}") };
-    hash.kinds.iter().find(|found| found.kind == kind as u8).map_or(0, |found| found.rows)
+    let mut rows = 0;
+    let count = |_: &[u8], _: &[u8]| {
+        rows += 1;
+        true
+    };
+    replica.store().visit_rows(keys::kind_bounds(GROUP, kind), count).unwrap();
+    rows
 }
 
 /// Numbers of change rows, pages of the journal, and earlier versions.

@@ -17,7 +17,7 @@ use ranch_store::keys::Kind as Row;
 
 use crate::changes::{text_at, version};
 use crate::journal::rows_of;
-use crate::snapshot::{install, send};
+use crate::pull_support::pull;
 use crate::support::*;
 
 const HOUR: u64 = 3_600_000;
@@ -206,7 +206,7 @@ fn a_large_move_is_checked_first_and_continues_on_another_replica() {
     assert_eq!(shard.step(&moving, STEP).done.unwrap().created, u64::from(STEP));
     assert_eq!(shard.texts(None).unwrap().len(), before.len());
     let mut successor = Replica::new();
-    install(&mut successor, &send(shard.replica.store()));
+    pull(&shard.replica, &mut successor);
     shard.replica = successor;
     let done = shard.finish(&moving);
     assert_eq!((done.state(), done.done.unwrap().created), (State::Done, MANY.into()));

@@ -5,8 +5,8 @@ use ranch_proto::schema::search_scrolls::Query;
 use ranch_proto::schema::{Command, Op, Restored, ScopeRule, SearchOrder, SearchScrolls};
 use ranch_store::StateOptions;
 
+use crate::pull_support::pull;
 use crate::search::search;
-use crate::snapshot::{install, send};
 use crate::support::*;
 
 /// Scrolls that make a tenant large enough for an index, with about `words` different words.
@@ -129,7 +129,7 @@ fn an_index_follows_an_installed_snapshot() {
     let (mut source, mut target) = (indexed(40_000), indexed(40_000));
     source.op(delete("notes/old"));
     source.op(write("notes/large", &format!("{}leader", " ".repeat(2 << 20))));
-    install(&mut target, &send(source.store()));
+    pull(&source, &mut target);
     assert!(!uses_index(&target, TENANT), "a scan is faster than indexing the large text");
     target.reader().maintain_search_index(TENANT);
     assert!(uses_index(&target, TENANT));

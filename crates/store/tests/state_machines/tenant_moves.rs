@@ -340,3 +340,19 @@ fn impossible_moves_are_refused() {
     assert!(meta.refused(move_to(to)).1.contains("being restored"));
     assert!(meta.directory().tenant_moves.is_empty());
 }
+
+#[test]
+fn a_snapshot_has_the_parts_that_arrive_before_their_counts() {
+    let (mut moving, mut follower) = (Move::begin(), Replica::new());
+    run(&mut moving.source, routed(0, vec![write(B, &noise(1, 900_000))]));
+    moving.rows.begin(MovePass::Copy).unwrap();
+    let mut has_lacked_counts = false;
+    while let Some(MovePiece::Changed(moved) | MovePiece::Copied(moved)) =
+        block_on(moving.rows.next()).unwrap()
+    {
+        step(&mut moving.target, Step::Rows(moved));
+        crate::pull_support::pull(&moving.target, &mut follower);
+        has_lacked_counts |= rows_of(&follower, Kind::Part) > rows_of(&follower, Kind::PartCount);
+    }
+    assert!(has_lacked_counts);
+}
