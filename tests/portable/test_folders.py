@@ -1,5 +1,9 @@
 """Export, import and sync, with the names and the open files of each system."""
 
+import sqlite3
+import sys
+from contextlib import closing
+
 from support import Case, files_of, save, text_of, wait_until
 
 NOTES = {"a.md": "hay\r\noats\r\n", "Größe/日本.md": "🐎", "deep/er/x y.md": "\ufeffmarked"}
@@ -120,6 +124,18 @@ class Sync(Case):
         self.assertEqual(files_of(self.one), {"a.md": "old", "b.md": "new"})
         self.sync("one")
         self.assertEqual(files_of(self.one), {"a.md": "new", "b.md": "new"})
+
+    def test_a_database_is_synced_once_it_is_closed(self) -> None:
+        if self.target.is_windows and sys.platform != "win32":
+            self.skipTest("Wine does not see the files that Linux programs have open")
+        save(self.one, {"a.md": "hay"})
+        with closing(sqlite3.connect(self.one / "memory.db", isolation_level=None)) as program:
+            program.execute("create table facts as select 7")
+            self.assertIn("has the database open", self.refusal("sync", "one", "notes/"))
+            self.assertEqual(self.paths(), {"notes/a.md"})
+        self.sync("one", "two")
+        with closing(sqlite3.connect(self.two / "memory.db")) as copy:
+            self.assertEqual(copy.execute("select * from facts").fetchall(), [(7,)])
 
     def test_a_watch_follows_both_sides_until_it_is_interrupted(self) -> None:
         save(self.one, {"a.md": "hay"})
