@@ -46,6 +46,10 @@ pub enum Feature {
     DifferentialSnapshots,
     /// Large shards are verified in slices, and the cluster adds shards by itself.
     Scaling,
+    /// A full history divides its budget among kinds of versions.
+    HistoryShares,
+    /// Idle uploads are evicted when their tenant needs the room.
+    UploadEviction,
     // Every served cluster has these. They remain to replay older entries and read older data.
     /// An erasure follows moves, restores record their versions, and keys with a scope can erase.
     ErasureAcrossMoves,
@@ -110,7 +114,11 @@ impl Feature {
     #[must_use]
     pub const fn since(self) -> u32 {
         match self {
-            Self::Authors | Self::DifferentialSnapshots | Self::Scaling => 7,
+            Self::Authors
+            | Self::DifferentialSnapshots
+            | Self::Scaling
+            | Self::HistoryShares
+            | Self::UploadEviction => 7,
             Self::ErasureAcrossMoves
             | Self::RefreshGrace
             | Self::SetAside
