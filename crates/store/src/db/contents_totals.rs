@@ -29,7 +29,7 @@ pub(crate) struct ContentsTotals {
     pub(crate) is_erasing: bool,
     /// Number of versions that the history drops before small ones.
     #[prost(uint64, tag = "8")]
-    pub(crate) large_versions: u64,
+    pub(crate) indexed_versions: u64,
     /// The last revision that replaced a version which was dropped before older ones.
     #[prost(uint64, tag = "9")]
     pub(crate) dropped_until: u64,

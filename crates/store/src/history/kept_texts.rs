@@ -11,7 +11,7 @@ use crate::db::totals_rows::ChangeTotals;
 use crate::error::StateError;
 use crate::history::budget::Budget;
 use crate::history::dropped_texts;
-use crate::history::large_versions::is_large;
+use crate::history::version_index::is_large;
 use crate::keys;
 use crate::scrolls::contents::Contents;
 use crate::scrolls::stored_text::StoredText;

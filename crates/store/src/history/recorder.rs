@@ -10,7 +10,7 @@
 //! replaced by the first change after [`ChangeTotals::history_start`], which may follow a gap. A
 //! text with rows of its own stays there and is never copied: the next text gets new rows. A text
 //! that is too large for the budget is dropped immediately, without evicting other versions, and a
-//! marker takes its place; see [`super::dropped_texts`]. [Large versions](super::large_versions)
+//! marker takes its place; see [`super::dropped_texts`]. [Large versions](super::version_index)
 //! are dropped in the same way while the history exceeds its budget.
 //!
 //! All rows follow from each operation alone, however entries are batched. The rows of a command
@@ -40,7 +40,7 @@ use crate::history::dropped_texts::SharedVersions;
 use crate::history::journal_rows::{Record, TEXT_BYTES_MAX};
 use crate::history::journal_writer::JournalWriter;
 use crate::history::kept_texts::KeptTexts;
-use crate::history::large_versions::{LargeVersion, is_large};
+use crate::history::version_index::{IndexedVersion, is_large};
 use crate::keys;
 use crate::scrolls::batch_scrolls::{OldText, ScrollMeta};
 use crate::scrolls::contents::Contents;
@@ -209,7 +209,7 @@ impl Change {
             return Ok(());
         }
         let revision = if matches!(text, OldText::Dropped(_)) { 0 } else { old.revision };
-        let version = LargeVersion::new(scroll, rows, length, revision);
+        let version = IndexedVersion::new(scroll, rows, length, revision);
         if target > 0 {
             return contents.index_moved_version(&version, self.revision, target);
         }
@@ -346,7 +346,7 @@ impl History {
         host::reached("the history drops a large version first");
         let dropped = self.drop_text(text, (version.revision, until), texts, budget)?;
         if is_large(dropped.kept_bytes) {
-            let rest = LargeVersion { length: dropped.kept_bytes, revision: 0, ..version };
+            let rest = IndexedVersion { length: dropped.kept_bytes, revision: 0, ..version };
             texts.contents.index_version(&rest, until);
         }
         Ok(Some(LARGEST_WORK + dropped.rows * ROW_WORK))

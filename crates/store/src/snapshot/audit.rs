@@ -23,7 +23,7 @@ use crate::db::view::{View, decode_body};
 use crate::error::StateError;
 use crate::history::change_rows::ChangeRow;
 use crate::history::journal_rows::Record;
-use crate::history::{kept_texts, large_versions};
+use crate::history::{kept_texts, version_index};
 use crate::keys::{self, Bounds, ContentsKeys, Kind};
 use crate::scrolls::contents::rows::{
     ContentsRow, LIST_ROW_COST, ListedPart, MISCOUNTED, PartCount, UploadRow, decode_row,
@@ -218,7 +218,7 @@ impl Tally {
                 self.list_sizes += list_size(number()?, part.length, 1);
                 self.found.stored_bytes += LIST_ROW_COST;
             }
-            Kind::LargeVersion => self.found.large_versions += 1,
+            Kind::LargeVersion => self.found.indexed_versions += 1,
             Kind::PartUpload => {
                 let upload: UploadRow = decode_row(row)?;
                 self.scrolls += hash_of_contents(upload.number, upload.received_bytes());
@@ -248,7 +248,7 @@ impl Tally {
             if rows.contents > 0 && length > 0 {
                 self.versions += hash_of_contents(rows.contents, 0);
             }
-            let indexed = large_versions::find(view, keys, length, revision)?;
+            let indexed = version_index::find(view, keys, length, revision)?;
             self.indexed_versions += u64::from(indexed.is_some());
             self.add_owner(view, StoredText::new(scroll, rows, length))?;
             change.kept_bytes = length;
@@ -336,7 +336,7 @@ impl Tally {
             (self.lists.0 == 0, "parts miscount their lists"),
             (self.own_parts.0 == 0 && self.hashed_parts.0 == 0, UNMATCHED_PARTS),
             (self.owners.0 == 0, "lent rows do not match their owners"),
-            (self.indexed_versions == found.large_versions, "a large version has no change"),
+            (self.indexed_versions == found.indexed_versions, "a large version has no change"),
             (is_stacked, "dropped contents are not on the stack"),
             (found == stored, "the totals of its parts are wrong"),
             (self.history_bytes == history_bytes, "the size of its history is wrong"),

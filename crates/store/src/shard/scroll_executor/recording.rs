@@ -300,7 +300,7 @@ impl ScrollExecutor {
         loop {
             let usage = self.tenants.get(tenant);
             let bytes = budget.charged_bytes(&usage.change_totals(), &usage.contents);
-            if usage.contents.large_versions == 0
+            if usage.contents.indexed_versions == 0
                 || !budget.is_exceeded_by(bytes)
                 || !budget.after_work(self.trim_work()).allows_more(TrimCost::default(), 0, bytes)
             {

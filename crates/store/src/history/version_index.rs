@@ -4,7 +4,7 @@
 //! so that of several versions of one file, the oldest goes first.
 //!
 //! ```text
-//! large version = 0x01, then the message LargeVersion
+//! large version = 0x01, then the message IndexedVersion
 //! ```
 
 use prost::Message;
@@ -24,7 +24,7 @@ const MOVED_RANK: u8 = u8::MAX;
 
 /// A version that owns its text. The key has the revision that replaced it.
 #[derive(Clone, PartialEq, Eq, Message)]
-pub(crate) struct LargeVersion {
+pub(crate) struct IndexedVersion {
     /// The part of the scroll's key after the tenant.
     #[prost(bytes = "vec", tag = "1")]
     pub(crate) scroll: Vec<u8>,
@@ -65,7 +65,7 @@ pub(crate) fn find(
     Ok(None)
 }
 
-impl LargeVersion {
+impl IndexedVersion {
     pub(super) fn new(scroll: &[u8], rows: TextRows, length: u32, revision: u64) -> Self {
         let mut encoded = Vec::new();
         rows.encode(&mut encoded);
@@ -79,14 +79,14 @@ impl LargeVersion {
 
 impl Contents<'_> {
     /// Adds a large version that was replaced at `until`.
-    pub(super) fn index_version(&mut self, version: &LargeVersion, until: u64) {
+    pub(super) fn index_version(&mut self, version: &IndexedVersion, until: u64) {
         self.put_version(version, rank(version.length), until);
     }
 
     /// Adds the source of a move, which is not dropped before the contents of its target.
     pub(super) fn index_moved_version(
         &mut self,
-        version: &LargeVersion,
+        version: &IndexedVersion,
         until: u64,
         target: u64,
     ) -> Result<(), StateError> {
@@ -97,7 +97,7 @@ impl Contents<'_> {
     /// Lets the source of a move be dropped like any other version, if the history still has it.
     pub(super) fn rank_moved_version(&mut self, until: u64) -> Result<(), StateError> {
         let key = self.keys.large_version(MOVED_RANK, until);
-        if let Some(version) = self.rows.read_row(&key, decode_row::<LargeVersion>)? {
+        if let Some(version) = self.rows.read_row(&key, decode_row::<IndexedVersion>)? {
             self.delete_version(key);
             self.index_version(&version, until);
         }
@@ -106,7 +106,7 @@ impl Contents<'_> {
 
     /// Removes a version, if the index has it.
     pub(super) fn unindex_version(&mut self, length: u32, until: u64) -> Result<(), StateError> {
-        if self.totals.large_versions > 0
+        if self.totals.indexed_versions > 0
             && let Some(key) = find(&*self.rows, self.keys, length, until)?
         {
             self.delete_version(key);
@@ -118,11 +118,11 @@ impl Contents<'_> {
     /// replaced it.
     pub(super) fn take_largest_version(
         &mut self,
-    ) -> Result<Option<(LargeVersion, u64)>, StateError> {
+    ) -> Result<Option<(IndexedVersion, u64)>, StateError> {
         let bounds = (self.keys.large_version(0, 0), self.keys.large_version(MOVED_RANK, 0));
         let mut first = None;
         self.rows.read_each(bounds, |key, row| {
-            first = Some((key.to_vec(), decode_row::<LargeVersion>(row)?));
+            first = Some((key.to_vec(), decode_row::<IndexedVersion>(row)?));
             Ok(false)
         })?;
         let Some((key, version)) = first else { return Ok(None) };
@@ -131,14 +131,14 @@ impl Contents<'_> {
         Ok(Some((version, until)))
     }
 
-    fn put_version(&mut self, version: &LargeVersion, rank: u8, until: u64) {
+    fn put_version(&mut self, version: &IndexedVersion, rank: u8, until: u64) {
         self.rows.put(self.keys.large_version(rank, until), encode_row(version), self.batch);
-        self.totals.large_versions += 1;
+        self.totals.indexed_versions += 1;
     }
 
     fn delete_version(&mut self, key: Vec<u8>) {
         self.rows.delete(key, self.batch);
-        self.totals.large_versions -= 1;
+        self.totals.indexed_versions -= 1;
     }
 }
 
@@ -148,7 +148,7 @@ mod tests {
 
     #[test]
     fn rows_match_the_golden_bytes() {
-        let version = LargeVersion::new(b"s", TextRows::own(1, 2), 3, 4);
+        let version = IndexedVersion::new(b"s", TextRows::own(1, 2), 3, 4);
         let golden = b"\x01\x0A\x01s\x12\x0C\0\0\0\0\0\0\0\x01\0\0\0\x02\x18\x03\x20\x04";
         assert_eq!(encode_row(&version), golden[..]);
         assert_eq!([1 << 30, 5 << 20, 15 << 20, 100 << 10].map(rank), [0, 4, 4, 7]);
