@@ -17,5 +17,6 @@ pub(crate) mod kept_texts;
 pub(crate) mod lineage;
 pub(crate) mod past;
 pub(crate) mod recorder;
+pub(crate) mod shares;
 pub(crate) mod version_index;
 pub(crate) mod version_text;

@@ -27,7 +27,7 @@ pub(crate) struct ContentsTotals {
     /// Whether the node must erase its files once that stack is empty.
     #[prost(bool, tag = "7")]
     pub(crate) is_erasing: bool,
-    /// Number of versions that the history drops before small ones.
+    /// Number of entries in the [version index](crate::history::version_index).
     #[prost(uint64, tag = "8")]
     pub(crate) indexed_versions: u64,
     /// The last revision that replaced a version which was dropped before older ones.
@@ -49,6 +49,22 @@ pub(crate) struct ContentsTotals {
     /// trim gains less than it has expected if other versions share them.
     #[prost(uint64, optional, tag = "14")]
     pub(crate) trim_budget: Option<u64>,
+    /// The full size of the versions in two of the index's queues, whatever parts they share.
+    #[prost(uint64, tag = "20")]
+    pub(crate) small_replaced_bytes: u64,
+    #[prost(uint64, tag = "21")]
+    pub(crate) large_replaced_bytes: u64,
+    /// Bytes of large versions that are not in contents, minus those of small versions that are.
+    #[prost(sint64, tag = "22")]
+    pub(crate) large_correction: i64,
+    /// The revisions before which three of the queues are empty. A seek begins there, and so skips
+    /// the tombstones of dropped entries.
+    #[prost(uint64, tag = "23")]
+    pub(crate) small_replaced_from: u64,
+    #[prost(uint64, tag = "24")]
+    pub(crate) large_replaced_from: u64,
+    #[prost(uint64, tag = "25")]
+    pub(crate) large_deleted_from: u64,
 }
 
 impl ContentsTotals {
@@ -59,6 +75,12 @@ impl ContentsTotals {
     pub(crate) fn take_number(&mut self) -> u64 {
         self.last_number += 1;
         self.last_number
+    }
+
+    /// What large versions add to the size of the history. Shared parts count once.
+    pub(crate) fn large_version_bytes(&self) -> u64 {
+        let in_contents = self.stored_bytes.saturating_sub(self.exempt_bytes);
+        in_contents.saturating_add_signed(self.large_correction)
     }
 
     /// What contents add to the size of the history. A lent row counts with its contents, and not

@@ -34,6 +34,17 @@ const OPERATION_WORK: u64 = 8 * ROW_WORK;
 /// Later trims delete the remaining ones.
 const TEXT_KEY_BYTES_MAX: usize = 512 << 10;
 
+/// The order in which a full history drops versions.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Order {
+    /// Up to cluster version 5.
+    OldestFirst,
+    /// Cluster version 6.
+    LargestFirst,
+    /// See [`super::shares`].
+    Shares,
+}
+
 /// The budget of a tenant's history after a command.
 #[derive(Clone, Copy)]
 pub(crate) struct Budget {
@@ -45,8 +56,7 @@ pub(crate) struct Budget {
     is_legacy: bool,
     /// Whether `Feature::KeptPrefixes` applies.
     keeps_prefixes: bool,
-    /// Whether `Feature::Parts` applies.
-    drops_large_first: bool,
+    order: Order,
     /// Number of operations of the command.
     operations: u64,
     /// The work of the entry's earlier trims; `None` without `Feature::ShortCleanups`.
@@ -72,7 +82,7 @@ impl Budget {
         count_limit: CountLimit::NONE,
         is_legacy: true,
         keeps_prefixes: false,
-        drops_large_first: false,
+        order: Order::OldestFirst,
         operations: 0,
         entry_work: None,
     };
@@ -115,7 +125,7 @@ impl Budget {
     /// the tenant's retention is not known.
     pub(crate) fn continued(bytes: u64, expiry: Expiry) -> Self {
         let unlimited = Self::unlimited(expiry.keeping(Some(u64::MAX)));
-        Self { bytes, keeps_prefixes: true, drops_large_first: true, ..unlimited }
+        Self { bytes, keeps_prefixes: true, ..unlimited }
     }
 
     /// The size with which later entries may continue a trim. The empty budget on a full disk
@@ -145,12 +155,26 @@ impl Budget {
         Self { keeps_prefixes, ..self }
     }
 
-    pub(crate) fn dropping_large_first(self, drops_large_first: bool) -> Self {
-        Self { drops_large_first, ..self }
+    pub(crate) fn in_order(self, order: Order) -> Self {
+        Self { order, ..self }
     }
 
-    pub(crate) fn drops_large_first(self) -> bool {
-        self.drops_large_first
+    pub(crate) fn order(self) -> Order {
+        self.order
+    }
+
+    /// Whether versions are indexed, so that they can be dropped before older ones.
+    pub(crate) fn uses_index(self) -> bool {
+        self.order != Order::OldestFirst
+    }
+
+    pub(crate) fn bytes(self) -> u64 {
+        self.bytes
+    }
+
+    /// The time since a change. A stamp from a clock that was far ahead counts as old.
+    pub(crate) fn age_ms(self, stamp_ms: u64) -> u64 {
+        self.expiry.stamp_ms.abs_diff(stamp_ms)
     }
 
     /// The same rules, but with room for all versions.
@@ -205,11 +229,13 @@ impl Budget {
         self.is_legacy || written_bytes < max
     }
 
-    /// Whether to drop a version that was replaced at `stamp_ms`. The history had `bytes_before`
-    /// when the trim began.
-    pub(crate) fn drops(self, stamp_ms: u64, bytes: u64, bytes_before: u64) -> bool {
+    pub(crate) fn has_expired(self, stamp_ms: u64) -> bool {
         self.expiry.has_expired(stamp_ms)
-            || (bytes_before > self.bytes && bytes > self.trimmed_bytes())
+    }
+
+    /// Whether a trim should free more. The history had `bytes_before` when the trim began.
+    pub(crate) fn needs_room(self, bytes: u64, bytes_before: u64) -> bool {
+        bytes_before > self.bytes && bytes > self.trimmed_bytes()
     }
 
     /// Once the budget is exceeded, a sixteenth of it is freed, so that most writes drop nothing.

@@ -46,7 +46,7 @@ pub(crate) struct Expiry {
     /// How long versions are kept.
     pub(crate) history_ms: u64,
     /// The entry's stamp, which is right for versions from after the last jump.
-    stamp_ms: u64,
+    pub(super) stamp_ms: u64,
     /// Time since the last jump; `None` before `Feature::ConfirmedTime`.
     since_jump_ms: Option<u64>,
 }

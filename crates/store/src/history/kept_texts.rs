@@ -11,7 +11,6 @@ use crate::db::totals_rows::ChangeTotals;
 use crate::error::StateError;
 use crate::history::budget::Budget;
 use crate::history::dropped_texts;
-use crate::history::version_index::is_large;
 use crate::keys;
 use crate::scrolls::contents::Contents;
 use crate::scrolls::stored_text::StoredText;
@@ -30,9 +29,8 @@ pub(crate) fn remaining_bytes(
     rows: TextRows,
     recorded: u32,
 ) -> Result<u32, StateError> {
-    // Only a large text is dropped after its change has been recorded.
-    if !is_large(recorded) {
-        return Ok(recorded);
+    if recorded == 0 {
+        return Ok(0);
     }
     let read = |marker: &[u8]| Ok(dropped_texts::kept_bytes(marker));
     let marked = source.read_row(&keys::dropped_text(scroll, rows.since), read)?;
@@ -45,8 +43,8 @@ impl KeptTexts<'_> {
         budget.charged_bytes(self.totals, self.contents.totals)
     }
 
-    /// What remains of the text of the change `until`, which then is no longer in the index of
-    /// large versions.
+    /// What remains of the text of the change `until`, which then is no longer in the version
+    /// index.
     pub(super) fn take_text<'k>(
         &mut self,
         scroll: &'k [u8],

@@ -10,8 +10,8 @@
 //! replaced by the first change after [`ChangeTotals::history_start`], which may follow a gap. A
 //! text with rows of its own stays there and is never copied: the next text gets new rows. A text
 //! that is too large for the budget is dropped immediately, without evicting other versions, and a
-//! marker takes its place; see [`super::dropped_texts`]. [Large versions](super::version_index)
-//! are dropped in the same way while the history exceeds its budget.
+//! marker takes its place; see [`super::dropped_texts`]. Versions that exceed their
+//! [share](super::shares) of a full history are dropped in the same way.
 //!
 //! All rows follow from each operation alone, however entries are batched. The rows of a command
 //! are held back until the command succeeds.
@@ -31,7 +31,7 @@ use crate::db::meter::ROW_WORK;
 use crate::db::store::StateStore;
 use crate::db::view::View;
 use crate::error::StateError;
-use crate::history::budget::{Budget, TrimCost};
+use crate::history::budget::{Budget, Order, TrimCost};
 use crate::history::change_log::{ChangeLog, Stored};
 use crate::history::change_rows::{
     ChangeKind, ChangeRow, DeletionRow, Details, VersionRow, VersionText,
@@ -40,10 +40,12 @@ use crate::history::dropped_texts::SharedVersions;
 use crate::history::journal_rows::{Record, TEXT_BYTES_MAX};
 use crate::history::journal_writer::JournalWriter;
 use crate::history::kept_texts::KeptTexts;
-use crate::history::version_index::{IndexedVersion, is_large};
+use crate::history::shares::Share;
+use crate::history::version_index::{IndexEntry, IndexedVersion, is_large};
 use crate::keys;
 use crate::scrolls::batch_scrolls::{OldText, ScrollMeta};
 use crate::scrolls::contents::Contents;
+use crate::scrolls::contents::rows::ContentsRow;
 use crate::scrolls::row_writer::NewText;
 use crate::scrolls::stored_text::StoredText;
 use crate::value::TextRows;
@@ -57,8 +59,8 @@ const VERSIONS_PER_ROW: u64 = 8;
 const REUSED_CHANGES: usize = 4;
 /// Work of a trim apart from its changes: it seeks the journal, and rewrites a page.
 const TRIM_WORK: u64 = 64 * ROW_WORK;
-/// Work of finding the largest version, without its rows.
-const LARGEST_WORK: u64 = 16 * ROW_WORK;
+/// Work of finding a version in the index, without its rows.
+const INDEX_WORK: u64 = 16 * ROW_WORK;
 /// Work of reading a record of the journal, without its bytes.
 const RECORD_WORK: u64 = ROW_WORK / 4;
 
@@ -195,26 +197,28 @@ impl Change {
         if before.contents > 0 { contents.release(before.contents) } else { Ok(()) }
     }
 
-    /// Adds the replaced version to the large ones, unless a scroll has the same contents. `target`
+    /// Adds the replaced version to the index, unless a scroll has the same contents. `target`
     /// is the number of the contents that a move has made of it, or 0.
-    fn index_if_large(
+    fn index(
         &self,
         scroll: &[u8],
         target: u64,
+        order: Order,
         contents: &mut Contents<'_>,
     ) -> Result<(), StateError> {
         let (length, Some((old, text))) = (self.kept_bytes(), &self.old) else { return Ok(()) };
-        let Some(rows) = self.kept_rows().filter(|_| is_large(length)) else { return Ok(()) };
+        let is_indexed = is_large(length) || (order == Order::Shares && length > 0 && target == 0);
+        let Some(rows) = self.kept_rows().filter(|_| is_indexed) else { return Ok(()) };
         if contents.has_scroll_with(StoredText::new(&self.scroll, rows, length))? {
             return Ok(());
         }
         let revision = if matches!(text, OldText::Dropped(_)) { 0 } else { old.revision };
         let version = IndexedVersion::new(scroll, rows, length, revision);
         if target > 0 {
-            return contents.index_moved_version(&version, self.revision, target);
+            return contents.index_moved_version(version, self.revision, target);
         }
-        contents.index_version(&version, self.revision);
-        Ok(())
+        let deleted_ms = (self.kind == ChangeKind::Delete).then_some(self.stamp_ms);
+        contents.index_version(IndexedVersion { deleted_ms, ..version }, self.revision, order)
     }
 }
 
@@ -287,8 +291,8 @@ impl History {
             }
             // Skip the group and the kind (5 bytes), the tenant, and its terminator.
             let scroll = &change.scroll[5 + name.len() + 1..];
-            if budget.drops_large_first() {
-                change.index_if_large(scroll, target, &mut texts.contents)?;
+            if budget.uses_index() {
+                change.index(scroll, target, budget.order(), &mut texts.contents)?;
             }
             let batch = &mut *texts.contents.batch;
             let mut replaced = 0;
@@ -328,28 +332,29 @@ impl History {
         Ok(deleted_bytes)
     }
 
-    /// Drops the first of the large versions, and returns its work; `None` if there is none.
-    pub(crate) fn drop_largest(
+    /// Drops the first version of a queue, and returns the work.
+    pub(crate) fn drop_indexed(
         &self,
+        entry: IndexEntry,
         texts: &mut KeptTexts<'_>,
         budget: Budget,
-    ) -> Result<Option<u64>, StateError> {
-        let Some((version, until)) = texts.contents.take_largest_version()? else {
-            return Ok(None);
-        };
+    ) -> Result<u64, StateError> {
+        texts.contents.dequeue(&entry)?;
+        let IndexEntry { version, until, .. } = entry;
         let scroll = &texts.contents.keys.header(&version.scroll);
         let text = StoredText::new(scroll, version.text_rows()?, version.length);
-        // The version that this scroll leaves later will drop the contents for both.
-        if texts.contents.has_scroll_with(text)? {
-            return Ok(Some(LARGEST_WORK));
+        // The last version with these contents will drop them for all.
+        let row = text.whole_contents().map(|number| texts.contents.row(number)).transpose()?;
+        let is_needed = |row: &ContentsRow| is_large(text.length) && outlives(row, until, budget);
+        if row.is_some_and(|row| row.scrolls > 0 || is_needed(&row)) {
+            return Ok(INDEX_WORK);
         }
-        host::reached("the history drops a large version first");
-        let dropped = self.drop_text(text, (version.revision, until), texts, budget)?;
-        if is_large(dropped.kept_bytes) {
-            let rest = IndexedVersion { length: dropped.kept_bytes, revision: 0, ..version };
-            texts.contents.index_version(&rest, until);
-        }
-        Ok(Some(LARGEST_WORK + dropped.rows * ROW_WORK))
+        host::reached("the history drops a version before older ones");
+        let revision = if is_large(version.length) { version.revision } else { 0 };
+        let dropped = self.drop_text(text, (revision, until), texts, budget)?;
+        let rest = IndexedVersion { length: dropped.kept_bytes, revision: 0, ..version };
+        texts.contents.index_version(rest, until, budget.order())?;
+        Ok(INDEX_WORK + dropped.rows * ROW_WORK)
     }
 
     /// Drops the text of the version that was current from `revision` to `until`, except for the
@@ -375,15 +380,15 @@ impl History {
             )?,
         };
         let deleted = texts.shorten(text, kept_bytes)?;
-        let mut dropped_until = if budget.drops_large_first() { until } else { 0 };
+        let mut dropped_until = if budget.uses_index() { until } else { 0 };
         // Other versions of large contents, such as the sources of moves, must not keep them.
         let is_last = kept_bytes == 0 && !is_held && is_large(text.rows.written);
-        if let Some(row) = contents.filter(|_| is_last) {
+        if let Some(row) = contents.filter(|row| is_last && !outlives(row, until, budget)) {
             if row.versions > 1 {
                 texts.contents.drop_versions(text.rows.contents)?;
                 dropped_until = dropped_until.max(row.replaced_at);
             }
-            texts.contents.rank_moved_version(row.source_until)?;
+            texts.contents.rank_moved_version(row.source_until, budget.order())?;
         }
         let totals = &mut *texts.contents.totals;
         totals.dropped_until = totals.dropped_until.max(dropped_until);
@@ -424,16 +429,18 @@ impl History {
 
     /// Drops the oldest versions of a tenant that is at this revision, until it is within its
     /// budget, or the budget allows no more for the current command. Returns its cost, and the
-    /// time of the last dropped change.
+    /// time of the last dropped change. With a `share`, it also stops at a version to spare.
     pub(crate) fn trim(
         &mut self,
         revision: u64,
         texts: &mut KeptTexts<'_>,
         budget: Budget,
+        share: Option<Share>,
     ) -> Result<(TrimCost, Option<u64>), StateError> {
         let (name, start) = (texts.contents.keys.tenant, texts.totals.journal_start());
         let mut trimming = Trimming {
             budget,
+            share,
             bytes_before: texts.bytes(budget),
             cost: TrimCost { work: TRIM_WORK, ..TrimCost::default() },
             last_ms: None,
@@ -471,6 +478,12 @@ impl Component for History {
     }
 }
 
+/// Whether a version that was replaced after `until` keeps these contents. A file that was restored
+/// and deleted again is as recent as its last deletion.
+fn outlives(contents: &ContentsRow, until: u64, budget: Budget) -> bool {
+    budget.order() == Order::Shares && contents.versions > 1 && contents.replaced_at > until
+}
+
 /// What the dropping of a text has done.
 struct DroppedText {
     kept_bytes: u32,
@@ -483,6 +496,7 @@ struct DroppedText {
 /// Drops versions in the order of the changes that replaced them.
 struct Trimming<'a, 'b> {
     budget: Budget,
+    share: Option<Share>,
     /// Bytes of the history at the beginning.
     bytes_before: u64,
     cost: TrimCost,
@@ -501,8 +515,11 @@ impl Trimming<'_, '_> {
     fn visit(&mut self, record: Record<'_>, stored: Stored) -> Result<bool, StateError> {
         let row = ChangeRow::decode(record.change)?;
         let bytes = self.texts.bytes(self.budget);
+        let is_spared = self.share.is_some_and(|share| self.texts.spares(&row, self.budget, share));
+        let is_due = self.budget.has_expired(row.stamp_ms)
+            || (self.budget.needs_room(bytes, self.bytes_before) && !is_spared);
         if !self.budget.allows_more(self.cost, self.bytes_before.saturating_sub(bytes), bytes)
-            || !self.budget.drops(row.stamp_ms, bytes, self.bytes_before)
+            || !is_due
         {
             self.texts.totals.history_since_ms = row.stamp_ms;
             return Ok(false);

@@ -1,26 +1,40 @@
-//! The index of the versions that the history drops before all others.
+//! The index of the versions that the history can drop before older ones.
 //!
-//! Its rows are ordered by rank, and then by age. Sizes within a factor of four have the same rank,
-//! so that of several versions of one file, the oldest goes first.
+//! Its rows are ordered by rank, and then by age. Each [`Queue`] has a rank. Cluster version 6
+//! indexes only large versions, and ranks them by size instead, the largest first.
 //!
 //! ```text
-//! large version = 0x01, then the message IndexedVersion
+//! indexed version = 0x01, then the message IndexedVersion
 //! ```
 
 use prost::Message;
 use ranch_proto::parts::part_bytes_min;
 use ranch_proto::sizes::INLINE_MAX;
 
+use crate::db::contents_totals::ContentsTotals;
 use crate::db::pending_rows::ReadRows;
 use crate::error::StateError;
+use crate::history::budget::Order;
 use crate::keys::{self, ContentsKeys};
 use crate::scrolls::contents::Contents;
-use crate::scrolls::contents::rows::{MISCOUNTED, decode_row, encode_row};
+use crate::scrolls::contents::rows::{LIST_ROW_COST, MISCOUNTED, decode_row, encode_row};
 use crate::value::TextRows;
 
 /// The rank of the source of a move while the contents of its target have its rows. Dropping it
 /// would free nothing, and the move could not be undone.
 const MOVED_RANK: u8 = u8::MAX;
+
+/// Versions of one kind, which are dropped oldest first. The discriminant is the rank.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Queue {
+    /// The versions that cluster version 6 has indexed, at all ranks below the next queue.
+    BySize = 0,
+    SmallReplaced = 0x80,
+    /// These are indexed only so that their contents count as small.
+    SmallDeleted = 0x81,
+    LargeReplaced = 0x82,
+    LargeDeleted = 0x83,
+}
 
 /// A version that owns its text. The key has the revision that replaced it.
 #[derive(Clone, PartialEq, Eq, Message)]
@@ -38,6 +52,17 @@ pub(crate) struct IndexedVersion {
     /// remain.
     #[prost(uint64, tag = "4")]
     pub(crate) revision: u64,
+    /// When its scroll was deleted; `None` if it was replaced, or is ranked by size.
+    #[prost(uint64, optional, tag = "5")]
+    pub(crate) deleted_ms: Option<u64>,
+}
+
+/// A row of the index.
+pub(crate) struct IndexEntry {
+    rank: u8,
+    /// The revision that replaced the version.
+    pub(super) until: u64,
+    pub(super) version: IndexedVersion,
 }
 
 pub(crate) fn is_large(length: u32) -> bool {
@@ -48,18 +73,23 @@ fn rank(length: u32) -> u8 {
     (length.leading_zeros() / 2) as u8
 }
 
-/// The key under which the index has a version of this length that was replaced at `until`.
+/// The entry for a version of this length that was replaced at `until`.
 pub(crate) fn find(
     source: &impl ReadRows,
     keys: ContentsKeys<'_>,
     length: u32,
     until: u64,
-) -> Result<Option<Vec<u8>>, StateError> {
-    if is_large(length) {
-        for key in [rank(length), MOVED_RANK].map(|rank| keys.large_version(rank, until)) {
-            if source.read_row(&key, |_| Ok(()))?.is_some() {
-                return Ok(Some(key));
-            }
+) -> Result<Option<IndexEntry>, StateError> {
+    let small = [Queue::SmallReplaced as u8, Queue::SmallDeleted as u8];
+    let large = [Queue::LargeReplaced as u8, Queue::LargeDeleted as u8, rank(length), MOVED_RANK];
+    let ranks: &[u8] = match length {
+        0 => &[],
+        _ if is_large(length) => &large,
+        _ => &small,
+    };
+    for &rank in ranks {
+        if let Some(version) = source.read_row(&keys.large_version(rank, until), decode_row)? {
+            return Ok(Some(IndexEntry { rank, until, version }));
         }
     }
     Ok(None)
@@ -69,76 +99,159 @@ impl IndexedVersion {
     pub(super) fn new(scroll: &[u8], rows: TextRows, length: u32, revision: u64) -> Self {
         let mut encoded = Vec::new();
         rows.encode(&mut encoded);
-        Self { scroll: scroll.to_vec(), rows: encoded, length, revision }
+        Self { scroll: scroll.to_vec(), rows: encoded, length, revision, deleted_ms: None }
     }
 
     pub(super) fn text_rows(&self) -> Result<TextRows, StateError> {
         TextRows::decode(&self.rows).map(|(rows, _)| rows).ok_or(MISCOUNTED)
     }
+
+    fn queue(&self) -> Queue {
+        match (is_large(self.length), self.deleted_ms) {
+            (false, None) => Queue::SmallReplaced,
+            (false, Some(_)) => Queue::SmallDeleted,
+            (true, None) => Queue::LargeReplaced,
+            (true, Some(_)) => Queue::LargeDeleted,
+        }
+    }
+}
+
+impl IndexEntry {
+    /// `None` for a version that is ranked by size, and for the source of a move.
+    fn queue(&self) -> Option<Queue> {
+        Some(self.version.queue()).filter(|queue| *queue as u8 == self.rank)
+    }
+
+    /// Adds this entry to the sizes of the queues if `sign` is 1, and subtracts it if that is -1.
+    pub(crate) fn count(&self, totals: &mut ContentsTotals, sign: i64) -> Result<(), StateError> {
+        let Some(queue) = self.queue() else { return Ok(()) };
+        let (rows, length) = (self.version.text_rows()?, self.version.length);
+        if is_large(length) {
+            totals.large_correction += sign * i64::from(rows.own_bytes(length));
+        } else if rows.contents > 0 {
+            totals.large_correction -=
+                sign * (i64::from(rows.written) + LIST_ROW_COST.cast_signed());
+        }
+        let bytes = match queue {
+            Queue::SmallReplaced => &mut totals.small_replaced_bytes,
+            Queue::LargeReplaced => &mut totals.large_replaced_bytes,
+            _ => return Ok(()),
+        };
+        *bytes = bytes.checked_add_signed(sign * i64::from(length)).ok_or(MISCOUNTED)?;
+        Ok(())
+    }
 }
 
 impl Contents<'_> {
-    /// Adds a large version that was replaced at `until`.
-    pub(super) fn index_version(&mut self, version: &IndexedVersion, until: u64) {
-        self.put_version(version, rank(version.length), until);
+    /// Adds a version that was replaced at `until`, if this order needs it.
+    pub(super) fn index_version(
+        &mut self,
+        mut version: IndexedVersion,
+        until: u64,
+        order: Order,
+    ) -> Result<(), StateError> {
+        let rank = match (order, version.queue()) {
+            (Order::Shares, Queue::SmallDeleted) if version.text_rows()?.contents == 0 => {
+                return Ok(());
+            }
+            (Order::Shares, queue) if version.length > 0 => queue as u8,
+            _ if is_large(version.length) => {
+                version.deleted_ms = None;
+                rank(version.length)
+            }
+            _ => return Ok(()),
+        };
+        self.put_entry(&IndexEntry { rank, until, version })
     }
 
     /// Adds the source of a move, which is not dropped before the contents of its target.
     pub(super) fn index_moved_version(
         &mut self,
-        version: &IndexedVersion,
+        version: IndexedVersion,
         until: u64,
         target: u64,
     ) -> Result<(), StateError> {
-        self.put_version(version, MOVED_RANK, until);
+        self.put_entry(&IndexEntry { rank: MOVED_RANK, until, version })?;
         self.set_source(target, until)
     }
 
     /// Lets the source of a move be dropped like any other version, if the history still has it.
-    pub(super) fn rank_moved_version(&mut self, until: u64) -> Result<(), StateError> {
+    pub(super) fn rank_moved_version(
+        &mut self,
+        until: u64,
+        order: Order,
+    ) -> Result<(), StateError> {
         let key = self.keys.large_version(MOVED_RANK, until);
-        if let Some(version) = self.rows.read_row(&key, decode_row::<IndexedVersion>)? {
-            self.delete_version(key);
-            self.index_version(&version, until);
-        }
-        Ok(())
+        let Some(version) = self.rows.read_row(&key, decode_row)? else { return Ok(()) };
+        let entry = IndexEntry { rank: MOVED_RANK, until, version };
+        self.delete_entry(&entry)?;
+        self.index_version(entry.version, until, order)
     }
 
     /// Removes a version, if the index has it.
     pub(super) fn unindex_version(&mut self, length: u32, until: u64) -> Result<(), StateError> {
         if self.totals.indexed_versions > 0
-            && let Some(key) = find(&*self.rows, self.keys, length, until)?
+            && let Some(entry) = find(&*self.rows, self.keys, length, until)?
         {
-            self.delete_version(key);
+            self.delete_entry(&entry)?;
         }
         Ok(())
     }
 
-    /// Removes the first version that may be dropped, and returns it with the revision that
-    /// replaced it.
-    pub(super) fn take_largest_version(
+    /// The first entry of a queue. The history has no version from before `history_start`.
+    pub(super) fn first_entry(
         &mut self,
-    ) -> Result<Option<(IndexedVersion, u64)>, StateError> {
-        let bounds = (self.keys.large_version(0, 0), self.keys.large_version(MOVED_RANK, 0));
+        queue: Queue,
+        history_start: u64,
+    ) -> Result<Option<IndexEntry>, StateError> {
+        if self.totals.indexed_versions == 0 {
+            return Ok(None);
+        }
+        let from = self.cursor(queue).map_or(0, |cursor| history_start.max(*cursor));
+        let end = if queue == Queue::BySize { Queue::SmallReplaced as u8 } else { queue as u8 + 1 };
+        let bounds = (self.keys.large_version(queue as u8, from), self.keys.large_version(end, 0));
         let mut first = None;
         self.rows.read_each(bounds, |key, row| {
-            first = Some((key.to_vec(), decode_row::<IndexedVersion>(row)?));
+            let version: IndexedVersion = decode_row(row)?;
+            let rank = if queue == Queue::BySize { rank(version.length) } else { queue as u8 };
+            let until = keys::last_number(key).map_err(|_| MISCOUNTED)?;
+            first = Some(IndexEntry { rank, until, version });
             Ok(false)
         })?;
-        let Some((key, version)) = first else { return Ok(None) };
-        let until = keys::last_number(&key).map_err(|_| MISCOUNTED)?;
-        self.delete_version(key);
-        Ok(Some((version, until)))
+        Ok(first)
     }
 
-    fn put_version(&mut self, version: &IndexedVersion, rank: u8, until: u64) {
-        self.rows.put(self.keys.large_version(rank, until), encode_row(version), self.batch);
+    /// Removes the first entry of its queue.
+    pub(super) fn dequeue(&mut self, entry: &IndexEntry) -> Result<(), StateError> {
+        if let Some(cursor) = entry.queue().and_then(|queue| self.cursor(queue)) {
+            *cursor = entry.until;
+        }
+        self.delete_entry(entry)
+    }
+
+    fn cursor(&mut self, queue: Queue) -> Option<&mut u64> {
+        match queue {
+            Queue::SmallReplaced => Some(&mut self.totals.small_replaced_from),
+            Queue::LargeReplaced => Some(&mut self.totals.large_replaced_from),
+            Queue::LargeDeleted => Some(&mut self.totals.large_deleted_from),
+            Queue::BySize | Queue::SmallDeleted => None,
+        }
+    }
+
+    fn put_entry(&mut self, entry: &IndexEntry) -> Result<(), StateError> {
+        if let Some(cursor) = entry.queue().and_then(|queue| self.cursor(queue)) {
+            *cursor = entry.until.min(*cursor);
+        }
+        let key = self.keys.large_version(entry.rank, entry.until);
+        self.rows.put(key, encode_row(&entry.version), self.batch);
         self.totals.indexed_versions += 1;
+        entry.count(self.totals, 1)
     }
 
-    fn delete_version(&mut self, key: Vec<u8>) {
-        self.rows.delete(key, self.batch);
+    fn delete_entry(&mut self, entry: &IndexEntry) -> Result<(), StateError> {
+        self.rows.delete(self.keys.large_version(entry.rank, entry.until), self.batch);
         self.totals.indexed_versions -= 1;
+        entry.count(self.totals, -1)
     }
 }
 
@@ -151,6 +264,8 @@ mod tests {
         let version = IndexedVersion::new(b"s", TextRows::own(1, 2), 3, 4);
         let golden = b"\x01\x0A\x01s\x12\x0C\0\0\0\0\0\0\0\x01\0\0\0\x02\x18\x03\x20\x04";
         assert_eq!(encode_row(&version), golden[..]);
+        let deleted = IndexedVersion { deleted_ms: Some(5), ..version };
+        assert_eq!(encode_row(&deleted), [&golden[..], b"\x28\x05"].concat());
         assert_eq!([1 << 30, 5 << 20, 15 << 20, 100 << 10].map(rank), [0, 4, 4, 7]);
     }
 }

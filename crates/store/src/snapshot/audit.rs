@@ -101,7 +101,7 @@ struct Tally {
     stored: UsageRow,
     found: ContentsTotals,
     history_bytes: u64,
-    /// Versions of the history that the index of large ones has.
+    /// Versions of the history that the version index has.
     indexed_versions: u64,
     scrolls: Wrapping<u64>,
     versions: Wrapping<u64>,
@@ -248,8 +248,10 @@ impl Tally {
             if rows.contents > 0 && length > 0 {
                 self.versions += hash_of_contents(rows.contents, 0);
             }
-            let indexed = version_index::find(view, keys, length, revision)?;
-            self.indexed_versions += u64::from(indexed.is_some());
+            if let Some(entry) = version_index::find(view, keys, length, revision)? {
+                self.indexed_versions += 1;
+                entry.count(&mut self.found, 1)?;
+            }
             self.add_owner(view, StoredText::new(scroll, rows, length))?;
             change.kept_bytes = length;
         }
@@ -325,6 +327,9 @@ impl Tally {
             dropped_until: stored.dropped_until,
             erased_uploads_until: stored.erased_uploads_until,
             trim_budget: stored.trim_budget,
+            small_replaced_from: stored.small_replaced_from,
+            large_replaced_from: stored.large_replaced_from,
+            large_deleted_from: stored.large_deleted_from,
             ..self.found
         };
         let is_stacked = self.stacked_parts(view, keys).is_ok_and(|it| it == found.unfreed_parts);
@@ -336,7 +341,7 @@ impl Tally {
             (self.lists.0 == 0, "parts miscount their lists"),
             (self.own_parts.0 == 0 && self.hashed_parts.0 == 0, UNMATCHED_PARTS),
             (self.owners.0 == 0, "lent rows do not match their owners"),
-            (self.indexed_versions == found.indexed_versions, "a large version has no change"),
+            (self.indexed_versions == found.indexed_versions, "an indexed version has no change"),
             (is_stacked, "dropped contents are not on the stack"),
             (found == stored, "the totals of its parts are wrong"),
             (self.history_bytes == history_bytes, "the size of its history is wrong"),

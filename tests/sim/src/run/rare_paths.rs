@@ -38,7 +38,7 @@ const IN_SERVERS: [&str; 43] = [
     "a part is stored already",
     "own rows are lent to contents",
     "a lent row outlives its owner",
-    "the history drops a large version first",
+    "the history drops a version before older ones",
     "contents are freed in several entries",
     "an idle upload expires",
     "a command expires in the queue",

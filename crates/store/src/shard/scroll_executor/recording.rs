@@ -1,5 +1,7 @@
 //! Records the changes of a command for the history, and keeps the history within its budget.
 
+use std::ops::ControlFlow::{Break, Continue};
+
 use ranch_proto::ids::is_tenant_id;
 use ranch_proto::schema::{Cause, Command, Op, op::Kind};
 use ranch_proto::sizes::SCROLL_COST;
@@ -10,11 +12,12 @@ use crate::compat::budgets;
 use crate::db::batch::ApplyBatch;
 use crate::db::totals_rows::{ChangeTotals, UsageRow};
 use crate::error::StateError;
-use crate::history::budget::{Budget, TrimCost};
+use crate::history::budget::{Budget, Order, TrimCost};
 use crate::history::change_rows::{ChangeKind, Details, VERSION_COST};
 use crate::history::clock::Expiry;
 use crate::history::kept_texts::KeptTexts;
 use crate::history::recorder::{Change, History};
+use crate::history::shares::{Share, Victim};
 use crate::keys::ContentsKeys;
 use crate::scrolls::batch_scrolls::OldText;
 use crate::scrolls::contents::Contents;
@@ -131,7 +134,7 @@ impl ScrollExecutor {
         let tenant = self.tenants.slot(&command.tenant)?;
         let usage = self.tenants.get(tenant);
         if restores && usage.change_totals().history_start < usage.revision {
-            self.trim_history(tenant, &command.tenant, Budget::NONE, batch)?;
+            self.trim_history(tenant, &command.tenant, Budget::NONE, None, batch)?;
         }
         Ok(())
     }
@@ -153,7 +156,7 @@ impl ScrollExecutor {
         let (name, budget) = (&*command.tenant, self.budget(command, tenant, used_before, expiry));
         let keeps_history = self.keeps_history();
         // Versions share contents, so even a version that is too large must stay for later steps.
-        let keeps_all = keeps_history && budget.drops_large_first();
+        let keeps_all = keeps_history && budget.uses_index();
         let recording = if keeps_all { budget.without_limit() } else { budget };
         let write =
             |history: &mut History, texts: &mut KeptTexts<'_>| history.write(texts, recording);
@@ -185,7 +188,9 @@ impl ScrollExecutor {
         if usage.sizes.is_some_and(|sizes| sizes.is_pinned(expiry.now_ms)) {
             self.set_trim_budget(tenant, None);
         } else if !self.keeps_history() {
-            let budget = Budget::continued(bytes, expiry).after_work(self.trim_work());
+            let budget = Budget::continued(bytes, expiry)
+                .in_order(self.order())
+                .after_work(self.trim_work());
             self.enforce_budget(tenant, name, budget, batch)?;
         }
         Ok(())
@@ -200,13 +205,18 @@ impl ScrollExecutor {
         batch: &mut ApplyBatch,
     ) -> Result<(), StateError> {
         loop {
-            self.drop_large_versions(tenant, name, budget, batch)?;
+            let share = self.drop_large_versions(tenant, name, budget, batch)?;
             let (budget, freed_before) = (budget.after_work(self.trim_work()), self.freed_parts);
             if self.should_trim(budget, &self.tenants.get(tenant)) {
-                self.trim_history(tenant, name, budget, batch)?;
+                self.trim_history(tenant, name, budget, share, batch)?;
             }
-            // Only the freeing of parts shows whether other versions share them.
-            if self.freed_parts == freed_before {
+            let work_before = self.trimmed.work;
+            if let Some(share) = share {
+                self.drop_rewrites((tenant, name), budget, share, batch)?;
+            }
+            // Only the freeing of parts shows whether other versions share them. And once the
+            // rewrites are within their share, the trim can pass what it has spared.
+            if self.freed_parts == freed_before && self.trimmed.work == work_before {
                 break;
             }
         }
@@ -266,7 +276,13 @@ impl ScrollExecutor {
         };
         self.tenants.set(tenant, UsageRow { changes: Some(usage.change_totals()), ..usage });
         let budget = budget.keeping_prefixes(self.format().has(Feature::KeptPrefixes));
-        budget.dropping_large_first(uses_parts).after_work(self.trim_work())
+        let order = if uses_parts { self.order() } else { Order::OldestFirst };
+        budget.in_order(order).after_work(self.trim_work())
+    }
+
+    /// The order for a tenant that can have contents.
+    fn order(&self) -> Order {
+        if self.format().has(Feature::HistoryShares) { Order::Shares } else { Order::LargestFirst }
     }
 
     /// Changes the history and the contents of a tenant, given by the slot of its totals and its
@@ -289,29 +305,59 @@ impl ScrollExecutor {
         Ok(result)
     }
 
-    /// Drops large versions until the history is within its budget, as far as the entry may.
+    /// Drops large versions while it is their turn, as far as the entry may. Returns the share for
+    /// the trim of small ones.
     fn drop_large_versions(
         &mut self,
         tenant: usize,
         name: &str,
         budget: Budget,
         batch: &mut ApplyBatch,
-    ) -> Result<(), StateError> {
-        loop {
-            let usage = self.tenants.get(tenant);
-            let bytes = budget.charged_bytes(&usage.change_totals(), &usage.contents);
-            if usage.contents.indexed_versions == 0
-                || !budget.is_exceeded_by(bytes)
-                || !budget.after_work(self.trim_work()).allows_more(TrimCost::default(), 0, bytes)
-            {
-                return Ok(());
-            }
-            let work = self.with_history((tenant, name), batch, |history, texts| {
-                history.drop_largest(texts, budget)
+    ) -> Result<Option<Share>, StateError> {
+        while self.tenants.get(tenant).contents.indexed_versions > 0
+            && self.droppable_bytes(tenant, budget).is_some_and(|it| budget.is_exceeded_by(it))
+        {
+            let step = self.with_history((tenant, name), batch, |history, texts| {
+                match texts.victim(budget)? {
+                    Victim::Indexed(it) => history.drop_indexed(it, texts, budget).map(Continue),
+                    Victim::Oldest(share) => Ok(Break(share)),
+                }
             })?;
-            let Some(work) = work else { return Ok(()) };
+            match step {
+                Continue(work) => self.trimmed.work += work,
+                Break(share) => return Ok(share),
+            }
+        }
+        Ok(None)
+    }
+
+    /// Drops small replaced versions beyond their share, if the history still exceeds its budget.
+    fn drop_rewrites(
+        &mut self,
+        tenant: (usize, &str),
+        budget: Budget,
+        share: Share,
+        batch: &mut ApplyBatch,
+    ) -> Result<(), StateError> {
+        let Some(before) = self.droppable_bytes(tenant.0, budget) else { return Ok(()) };
+        while self.droppable_bytes(tenant.0, budget).is_some_and(|it| budget.needs_room(it, before))
+        {
+            let work = self.with_history(tenant, batch, |history, texts| {
+                let entry = texts.excess_rewrite(share)?;
+                entry.map(|it| history.drop_indexed(it, texts, budget)).transpose()
+            })?;
+            let Some(work) = work else { break };
             self.trimmed.work += work;
         }
+        Ok(())
+    }
+
+    /// The size of a tenant's history; `None` if the entry may drop no further version.
+    fn droppable_bytes(&self, tenant: usize, budget: Budget) -> Option<u64> {
+        let usage = self.tenants.get(tenant);
+        let bytes = budget.charged_bytes(&usage.change_totals(), &usage.contents);
+        let budget = budget.after_work(self.trim_work());
+        budget.allows_more(TrimCost::default(), 0, bytes).then_some(bytes)
     }
 
     /// Drops the expired versions of a tenant, as many as one command may.
@@ -330,7 +376,7 @@ impl ScrollExecutor {
         let usage = self.tenants.get(tenant);
         let is_pinned = usage.sizes.is_some_and(|sizes| sizes.is_pinned(expiry.now_ms));
         if !is_pinned && !self.keeps_history() && self.should_trim(budget, &usage) {
-            self.trim_history(tenant, name, budget, batch)?;
+            self.trim_history(tenant, name, budget, None, batch)?;
         }
         Ok(())
     }
@@ -359,13 +405,14 @@ impl ScrollExecutor {
         tenant: usize,
         name: &str,
         budget: Budget,
+        share: Option<Share>,
         batch: &mut ApplyBatch,
     ) -> Result<(), StateError> {
         let UsageRow { changes: Some(_), revision, .. } = self.tenants.get(tenant) else {
             return Ok(());
         };
         let (cost, last_ms) = self.with_history((tenant, name), batch, |history, texts| {
-            history.trim(revision, texts, budget)
+            history.trim(revision, texts, budget, share)
         })?;
         self.trimmed.written_bytes += cost.written_bytes;
         self.trimmed.work += cost.work;
