@@ -56,6 +56,8 @@ pub enum Limit {
     CommandBytes,
     /// Minimum size of a part of a file, in bytes. The other sizes of parts shrink with it.
     PartBytes,
+    /// Time without a command after which an upload may be evicted, in milliseconds.
+    UploadIdleMs,
     /// Size of a piece of a snapshot or of a moving tenant, in bytes.
     TransferBytes,
     /// Number of entries that a leader has proposed and not applied.

@@ -37,6 +37,12 @@ const GEAR: [u32; 256] = {
 /// The name of a part within its tenant.
 pub type PartHash = [u8; 32];
 
+/// Time without a new part after which an upload yields its room, in milliseconds.
+#[must_use]
+pub fn upload_idle_ms() -> u64 {
+    Limit::UploadIdleMs.of(5_000)
+}
+
 /// [`PART_BYTES_MIN`], unless it is lowered.
 #[must_use]
 pub fn part_bytes_min() -> usize {

@@ -21,8 +21,12 @@ pub struct TenantStorage {
     pub scrolls: u64,
     /// The bytes of the scrolls, as the quota counts them.
     pub used_bytes: u64,
-    /// The bytes that open uploads have reserved.
+    /// The full size of the unfinished uploads, including bytes that have not arrived yet.
     pub upload_bytes: u64,
+    /// The number of unfinished uploads.
+    #[serde(default)]
+    #[schema(required)]
+    pub uploads: u64,
     /// The bytes that only earlier versions hold. The quota does not count them.
     pub history_bytes: u64,
     /// Null without a quota.

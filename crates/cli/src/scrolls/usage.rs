@@ -26,9 +26,15 @@ fn rows(usage: &TenantUsage) -> Vec<Vec<String>> {
     let mut rows = Vec::new();
     if let Some(storage) = usage.storage {
         let (used, scrolls) = (human_bytes(storage.used_bytes), counted(storage.scrolls, "scroll"));
+        let uploads = match (human_bytes(storage.upload_bytes), storage.uploads) {
+            (size, 0) => size,
+            (size, count) => {
+                format!("{size} in {}; idle ones yield to other writes", counted(count, "upload"))
+            }
+        };
         rows.extend([
             ("stored", format!("{used} in {scrolls}")),
-            ("unfinished uploads", human_bytes(storage.upload_bytes)),
+            ("unfinished uploads", uploads),
             ("quota", storage.quota_bytes.map_or_else(|| "none".to_owned(), human_bytes)),
             ("earlier versions", human_bytes(storage.history_bytes)),
         ]);

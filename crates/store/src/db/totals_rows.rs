@@ -392,7 +392,8 @@ impl UsageRow {
     /// Adds what a backup does not contain to that report: the history and the uploads.
     pub(crate) fn fill_history(&self, usage: &mut Usage) {
         usage.history_bytes = self.history_bytes();
-        usage.upload_bytes = self.contents.reserved_bytes;
+        usage.upload_bytes = self.contents.upload_bytes;
+        usage.uploads = self.contents.uploads;
         usage.history_complete_from = self.history_complete_from();
         let totals = self.change_totals();
         if totals.history_start > 0 && totals.history_start == usage.history_complete_from {

@@ -5,6 +5,7 @@
 //! reverted, so commands change counts only after they have succeeded.
 
 pub(crate) mod freeing;
+pub(crate) mod reservations;
 pub(crate) mod rows;
 mod sharing;
 pub(crate) mod uploads;

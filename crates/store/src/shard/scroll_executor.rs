@@ -81,6 +81,8 @@ pub(crate) struct ScrollExecutor {
     trimmed: TrimCost,
     /// Parts that the current entry has freed.
     freed_parts: u64,
+    /// Uploads that the current entry has read to find idle ones.
+    examined_uploads: usize,
     /// The uploaded text of the current command's only operation. The operation itself has only the
     /// beginning of the text.
     upload: Option<UploadedText>,
@@ -227,6 +229,7 @@ impl ScrollExecutor {
             entry_bytes: 0,
             trimmed: TrimCost::default(),
             freed_parts: 0,
+            examined_uploads: 0,
             upload: None,
             step: None,
             is_history_needed: false,
@@ -237,6 +240,7 @@ impl ScrollExecutor {
     pub(super) fn begin_entry(&mut self, format: Format) {
         self.scrolls.format = format;
         (self.entry_bytes, self.trimmed, self.freed_parts) = (0, TrimCost::default(), 0);
+        self.examined_uploads = 0;
     }
 
     /// The format of the current entry.
@@ -328,6 +332,14 @@ impl ScrollExecutor {
         let results = self.run_all(&mut run)?;
         if self.format().records_changes() {
             self.write_changes(command, tenant, used_before, time.expiry, batch)?;
+        }
+        let usage = self.tenants.get(tenant);
+        // An upload that the command adopts must end first.
+        if usage.contents.reserved_bytes > 0
+            && usage.used_bytes() > used_before
+            && command.ops.iter().all(|op| op.uploaded.is_none())
+        {
+            self.evict_uploads(command, time.stamp_ms, batch)?;
         }
         Ok(results)
     }

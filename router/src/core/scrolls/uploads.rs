@@ -3,10 +3,13 @@
 //! A client never names a part by its hash. It sends bytes, or refers to a version that its key may
 //! read. An upload also reserves its whole size, so no answer tells which parts the tenant has.
 
+mod begin;
 mod ranges;
 
 use std::ops::Range;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::stream::{self, BoxStream};
@@ -26,12 +29,14 @@ use crate::core::error::ApiError;
 use crate::core::forward::UploadId;
 use crate::core::scrolls::files::Download;
 use crate::core::scrolls::source::PARTS_IN_FLIGHT_MAX;
-use crate::core::scrolls::{self, ScrollAddress, history};
+use crate::core::scrolls::{self, ScrollAddress};
 use crate::core::upload_digests::{Digest, SharedDigest};
 use ranges::{Run, gaps};
 
 /// Maximum length of the name of an upload, in bytes.
 const NAME_BYTES_MAX: usize = 128;
+/// Interval at which a slow request tells the shard that its upload is not idle.
+const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(2);
 
 /// An upload that exists in its shard.
 pub struct Upload<'a> {
@@ -79,11 +84,8 @@ impl<'a> Upload<'a> {
         let upload = if let Some(upload) = Self::find(call.app, id.clone()).await? {
             upload
         } else {
-            let newest = history::list(call, caller, address, 0, 1).await?.versions;
-            let replaced_bytes = newest.first().map_or(0, |version| version.length);
-            let begin =
-                AddParts { length, replaced_bytes, is_resumable: true, ..AddParts::default() };
-            Self::begin(call.app, id, begin).await?
+            let state = Box::pin(begin::resumable(call, caller, address, &id, length)).await?;
+            Self::new(call.app, id, state, true)
         };
         if upload.length() != length {
             return Err(ApiError::UploadSize { size: upload.length() });
@@ -97,18 +99,10 @@ impl<'a> Upload<'a> {
         caller: &Caller,
         length: u64,
     ) -> Result<Self, ApiError> {
-        let begin = AddParts { length, replaced_bytes: length, ..AddParts::default() };
-        Self::begin(app, UploadId::random(caller.shard, &caller.tenant), begin).await
-    }
-
-    async fn begin(app: &'a Arc<App>, id: UploadId, begin: AddParts) -> Result<Self, ApiError> {
-        let is_resumable = begin.is_resumable;
-        let result = app.forward.add_parts(&id, begin).await?;
-        if let Some(state) = result.upload {
-            return Ok(Self::new(app, id, *state, is_resumable));
-        }
-        scrolls::check(result.results.first().ok_or(ApiError::InvalidReply)?)?;
-        Err(ApiError::InvalidReply)
+        let first = AddParts { length, replaced_bytes: length, ..AddParts::default() };
+        let id = UploadId::random(caller.shard, &caller.tenant);
+        let state = begin::state_of(app.forward.add_parts(&id, first).await?)?;
+        Ok(Self::new(app, id, state, false))
     }
 
     fn new(app: &'a Arc<App>, id: UploadId, state: schema::Upload, is_resumable: bool) -> Self {
@@ -137,6 +131,8 @@ impl<'a> Upload<'a> {
         pieces: BoxStream<'_, Result<Bytes, ApiError>>,
     ) -> Result<(), ApiError> {
         let Range { start: mut offset, end } = range;
+        let has_arrived = AtomicBool::new(false);
+        let pieces = pieces.inspect(|_| has_arrived.store(true, Relaxed)).boxed();
         let groups = cutting::groups(self.app, self.owner(), pieces, end - offset, Part::of);
         let runs = groups.map_ok(move |parts| {
             let run = Run::new(offset, parts);
@@ -145,11 +141,31 @@ impl<'a> Upload<'a> {
         });
         let stored = runs.map(move |run| async move { self.store(run?).await });
         let spare = self.app.budget.spare(self.owner(), GROUP_BYTES_MAX);
-        let mut stored = self.window.clone().run_reserving(spare, stored);
-        while let Some(outcome) = stored.next().await {
-            outcome?;
+        let stored = self.window.clone().run_reserving(spare, stored).try_collect::<()>();
+        self.keep_alive(|| has_arrived.swap(false, Relaxed), stored).await
+    }
+
+    /// Runs work that may add no part for a while, and prevents an eviction while it `is_active`.
+    async fn keep_alive(
+        &self,
+        is_active: impl Fn() -> bool + Send + Sync,
+        work: impl Future<Output = Result<(), ApiError>> + Send,
+    ) -> Result<(), ApiError> {
+        let touching = async {
+            loop {
+                tokio::time::sleep(KEEPALIVE_INTERVAL).await;
+                if self.command.is_resumable && is_active() {
+                    // Ignore an error: the work notices if the upload has ended.
+                    let _ =
+                        Box::pin(self.app.forward.add_parts(&self.id, self.command.clone())).await;
+                }
+            }
+        };
+        tokio::select! {
+            biased;
+            result = work => result,
+            never = touching => never,
         }
-        Ok(())
     }
 
     /// Copies a range of a version to `offset`. Whole parts are added by their hashes, and only the
@@ -195,7 +211,7 @@ impl<'a> Upload<'a> {
         }
         let start = self.digest.get().length();
         if start < end {
-            self.read_back(start..end).await?;
+            self.keep_alive(|| true, Box::pin(self.read_back(start..end))).await?;
         }
         Ok(self.digest.get())
     }

@@ -24,6 +24,7 @@ pub async fn read(call: &Call<'_>, caller: &Caller) -> Result<TenantUsage, ApiEr
         scrolls: usage.scrolls,
         used_bytes: usage.storage_bytes,
         upload_bytes: usage.upload_bytes,
+        uploads: usage.uploads,
         history_bytes: usage.history_bytes,
         quota_bytes: directory.tenants.get(&caller.tenant).and_then(|tenant| tenant.quota_bytes),
     };

@@ -97,6 +97,9 @@ pub(crate) struct UploadRow {
     /// The bytes of the quota that other uploads cannot have.
     #[prost(uint64, tag = "6")]
     pub(crate) reserved_bytes: u64,
+    /// As in `AddParts`.
+    #[prost(fixed64, tag = "7")]
+    pub(crate) target: u64,
 }
 
 pub(crate) fn encode_row(message: &impl Message) -> Bytes {
@@ -243,8 +246,10 @@ mod tests {
             stamp_ms: 4,
             is_resumable: true,
             reserved_bytes: 6,
+            target: 7,
         };
-        let golden = b"\x01\x08\x01\x10\x02\x1A\x02\x10\x03\x20\x04\x28\x01\x30\x06";
+        let golden = b"\x01\x08\x01\x10\x02\x1A\x02\x10\x03\x20\x04\x28\x01\x30\x06\
+                       \x39\x07\0\0\0\0\0\0\0";
         assert_eq!(encode_row(&upload), golden[..]);
     }
 }

@@ -1,7 +1,7 @@
 //! Uploads: contents whose parts arrive in any order, until a write adopts them.
 //!
-//! An upload holds its contents like a scroll, so its parts cannot be freed. It reserves its whole
-//! size when it begins. See `AddParts` in the schema for the results of its commands.
+//! An upload holds its contents like a scroll, so its parts cannot be freed. It first needs a
+//! [reservation](super::reservations). See `AddParts` in the schema for the results of commands.
 
 use std::collections::HashMap;
 
@@ -11,10 +11,11 @@ use ranch_proto::parts::{
     COMMAND_PARTS_MAX, FILE_BYTES_MAX, PART_BYTES_MAX, PartHash, part_bytes_min,
 };
 use ranch_proto::schema::{AddParts, ByteRange, OpStatus, Part, UploadedContents};
-use ranch_proto::stage::STAGED_BYTES_MAX;
 
+use super::reservations::{Refusal, Room};
 use super::rows::{UploadRow, decode_row, encode_row};
 use super::{Contents, hashed};
+use crate::db::contents_totals::ContentsTotals;
 use crate::db::pending_rows::ReadRows;
 use crate::error::StateError;
 use crate::keys::{self, Kind};
@@ -22,11 +23,6 @@ use crate::keys::{self, Kind};
 /// Time without a command after which an upload expires, if it can be resumed and if not.
 const RESUMABLE_MS: u64 = 24 * 3_600_000;
 const ABANDONED_MS: u64 = 45_000;
-/// Maximum uploads of a tenant, beyond which it can begin no resumable one. It may have twice as
-/// many in total, so that abandoned uploads never block other writes.
-const RESUMABLE_MAX: u64 = 4_096;
-/// Bytes by which the uploads of a tenant may exceed its quota, because they replace scrolls.
-const REPLACING_BYTES_MAX: u64 = 2 * STAGED_BYTES_MAX;
 /// Maximum separate ranges of an upload.
 const RANGES_MAX: usize = 1_024;
 /// Parts that an upload may have in addition to eight for each minimum size of a part.
@@ -34,19 +30,18 @@ const EXTRA_PARTS_MAX: u64 = 64;
 /// Maximum uploads that one command lets expire.
 pub(crate) const EXPIRED_MAX: usize = 256;
 /// Size of the id of an upload, in bytes.
-const ID_BYTES: usize = 16;
-
-/// The tenant's quota, and the bytes that its scrolls use.
-#[derive(Clone, Copy)]
-pub(crate) struct Quota {
-    pub(crate) bytes: u64,
-    pub(crate) used_bytes: u64,
-}
+pub(super) const ID_BYTES: usize = 16;
 
 impl UploadRow {
     /// Whether the upload has expired. After a jump of the clock, its client begins it again.
     pub(crate) fn is_idle(&self, now_ms: u64) -> bool {
         self.stamp_ms.abs_diff(now_ms) > if self.is_resumable { RESUMABLE_MS } else { ABANDONED_MS }
+    }
+
+    pub(super) fn subtract_from(&self, totals: &mut ContentsTotals) {
+        totals.uploads -= 1;
+        totals.upload_bytes -= self.length;
+        totals.reserved_bytes -= self.reserved_bytes;
     }
 
     /// Adds a range that overlaps no other.
@@ -70,9 +65,8 @@ impl Contents<'_> {
     pub(crate) fn add_parts(
         &mut self,
         add: &AddParts,
-        quota: Option<Quota>,
-        stamp_ms: u64,
-    ) -> Result<Result<u64, OpStatus>, StateError> {
+        room: &mut Room,
+    ) -> Result<Result<u64, Refusal>, StateError> {
         let known = self.upload(&add.upload)?;
         let is_other = add.number > 0 && known.as_ref().is_none_or(|it| it.number != add.number);
         if add.abandons {
@@ -82,17 +76,22 @@ impl Contents<'_> {
             return Ok(Ok(0));
         }
         if is_other {
-            return Ok(Err(OpStatus::OpNotStaged));
+            return Ok(Err(OpStatus::OpNotStaged.into()));
         }
-        let Some(range) = range_of(add) else { return Ok(Err(OpStatus::OpInvalid)) };
-        let mut upload = match known.map_or_else(|| self.new_upload(add, quota), Ok) {
+        let Some(range) = range_of(add) else { return Ok(Err(OpStatus::OpInvalid.into())) };
+        let opened = match known {
+            Some(upload) => Ok(upload),
+            None => self.reserve(add, room)?,
+        };
+        let stamp_ms = room.now_ms;
+        let mut upload = match opened {
             Ok(upload) if upload.length == add.length => UploadRow { stamp_ms, ..upload },
-            Ok(_) => return Ok(Err(OpStatus::OpInvalid)),
-            Err(status) => return Ok(Err(status)),
+            Ok(_) => return Ok(Err(OpStatus::OpInvalid.into())),
+            Err(refusal) => return Ok(Err(refusal)),
         };
         let is_new = range.start < range.end && !upload.has(range);
         if is_new && let Some(status) = self.refusal(&upload, &add.parts, range)? {
-            return Ok(Err(status));
+            return Ok(Err(status.into()));
         }
         if upload.number == 0 {
             upload.number = self.totals.take_number();
@@ -107,33 +106,6 @@ impl Contents<'_> {
         }
         self.rows.put(self.keys.upload(&add.upload), encode_row(&upload), self.batch);
         Ok(Ok(if is_new { range.end - range.start } else { 0 }))
-    }
-
-    /// The upload that a command begins, without a number, if the tenant has room for it.
-    fn new_upload(&self, add: &AddParts, quota: Option<Quota>) -> Result<UploadRow, OpStatus> {
-        let AddParts { length, is_resumable, .. } = *add;
-        // A short-lived upload replaces a staged command, whose trial has checked the quota.
-        let reserved_bytes =
-            if is_resumable { length.saturating_sub(add.replaced_bytes) } else { 0 };
-        let totals = &*self.totals;
-        let exceeds_quota = |quota: Quota| {
-            reserved_bytes > 0
-                && quota.used_bytes + totals.reserved_bytes + reserved_bytes > quota.bytes
-        };
-        let is_full = |quota: Quota| {
-            let bytes_max = quota.bytes.max(quota.used_bytes).saturating_add(REPLACING_BYTES_MAX);
-            // What resumable uploads have reserved must not block the writes of other clients.
-            let others = totals.upload_bytes - totals.reserved_bytes;
-            others > 0 && others + length - reserved_bytes > bytes_max
-        };
-        let uploads_max = if is_resumable { RESUMABLE_MAX } else { 2 * RESUMABLE_MAX };
-        if quota.is_some_and(exceeds_quota) {
-            Err(OpStatus::OpQuotaExceeded)
-        } else if quota.is_some_and(is_full) || totals.uploads >= uploads_max {
-            Err(OpStatus::OpStagingFull)
-        } else {
-            Ok(UploadRow { length, is_resumable, reserved_bytes, ..UploadRow::default() })
-        }
     }
 
     /// Why an upload cannot get these parts, which cover `range`.
@@ -216,16 +188,14 @@ impl Contents<'_> {
     }
 
     /// Ends an upload that no write has adopted.
-    fn drop_upload(&mut self, id: &[u8], upload: &UploadRow) -> Result<(), StateError> {
+    pub(super) fn drop_upload(&mut self, id: &[u8], upload: &UploadRow) -> Result<(), StateError> {
         self.totals.is_erasing |= upload.number <= self.totals.erased_uploads_until;
         self.end_upload(id, upload)
     }
 
     fn end_upload(&mut self, id: &[u8], upload: &UploadRow) -> Result<(), StateError> {
         self.rows.delete(self.keys.upload(id), self.batch);
-        self.totals.uploads -= 1;
-        self.totals.upload_bytes -= upload.length;
-        self.totals.reserved_bytes -= upload.reserved_bytes;
+        upload.subtract_from(self.totals);
         self.release(upload.number)
     }
 }

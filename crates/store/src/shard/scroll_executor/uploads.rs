@@ -2,13 +2,14 @@
 
 use ranch_proto::schema::{AddParts, Command, CommandResult, Op, OpResult, OpStatus, op::Kind};
 use ranch_proto::sizes::INLINE_MAX;
+use ranch_proto::versions::Feature;
 
 use super::{ScrollExecutor, done, generation_of, refused};
 use crate::db::batch::ApplyBatch;
 use crate::error::StateError;
 use crate::scrolls::batch_scrolls::UploadedText;
 use crate::scrolls::contents::Contents;
-use crate::scrolls::contents::uploads::Quota;
+use crate::scrolls::contents::reservations::Room;
 use crate::shard::EntryTime;
 use crate::value::TextRows;
 
@@ -31,11 +32,15 @@ impl ScrollExecutor {
         stamp_ms: u64,
         batch: &mut ApplyBatch,
     ) -> Result<CommandResult, StateError> {
-        let used_bytes = self.tenants.usage(&command.tenant)?.used_bytes();
-        let quota = command.quota_bytes.map(|bytes| Quota { bytes, used_bytes });
+        let mut room = self.room(command, stamp_ms)?;
         let (added, upload) = self.with_contents(&command.tenant, batch, |contents| {
-            Ok((contents.add_parts(add, quota, stamp_ms)?, contents.upload(&add.upload)?))
+            Ok((contents.add_parts(add, &mut room)?, contents.upload(&add.upload)?))
         })?;
+        self.examined_uploads = room.examined;
+        let result = match added {
+            Ok(bytes) => done(0, bytes),
+            Err(why) => OpResult { bytes: why.is_temporary.into(), ..refused(why.status, 0) },
+        };
         let upload = upload.filter(|upload| [0, upload.number].contains(&add.number));
         if upload.is_some() {
             // A purge of an earlier generation must not delete the upload.
@@ -44,9 +49,35 @@ impl ScrollExecutor {
             })?;
         }
         Ok(CommandResult {
-            results: vec![added.map_or_else(|status| refused(status, 0), |bytes| done(0, bytes))],
+            results: vec![result],
             upload: upload.map(|upload| Box::new(upload.to_wire())),
             ..CommandResult::default()
+        })
+    }
+
+    /// Evicts the idle uploads for which a command has left no room.
+    pub(super) fn evict_uploads(
+        &mut self,
+        command: &Command,
+        stamp_ms: u64,
+        batch: &mut ApplyBatch,
+    ) -> Result<(), StateError> {
+        let mut room = self.room(command, stamp_ms)?;
+        let reserved_bytes = self.tenants.usage(&command.tenant)?.contents.reserved_bytes;
+        if room.evicts && room.is_exceeded_by(reserved_bytes) {
+            self.with_contents(&command.tenant, batch, |it| it.evict_displaced_uploads(&mut room))?;
+            self.examined_uploads = room.examined;
+        }
+        Ok(())
+    }
+
+    fn room(&mut self, command: &Command, now_ms: u64) -> Result<Room, StateError> {
+        Ok(Room {
+            quota_bytes: command.quota_bytes,
+            used_bytes: self.tenants.usage(&command.tenant)?.used_bytes(),
+            now_ms,
+            evicts: self.format().has(Feature::UploadEviction),
+            examined: self.examined_uploads,
         })
     }
 
@@ -85,6 +116,7 @@ impl ScrollExecutor {
         let results = results?;
         if results.iter().all(|result| result.status() == OpStatus::OpOk) {
             self.with_contents(tenant, batch, |it| it.commit_upload(&named, &upload))?;
+            self.evict_uploads(command, time.stamp_ms, batch)?;
         }
         Ok(results)
     }
