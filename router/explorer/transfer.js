@@ -84,10 +84,10 @@ export async function store(client, target, file, {hasParts, overwrite, progress
 			return await client.act('PUT', `files/${path}`, {params: {...params, upload, hash}, headers});
 		} catch (error) {
 			const refusal = error instanceof Refusal ? error : undefined;
-			// An open upload counts against the quota until it expires.
+			// An open upload takes space until it is evicted or expires.
 			if (!refusal?.isTemporary)
 				await client.request(`uploads/${path}`, {method: 'DELETE', params: own}).catch(() => {});
-			// Another page has ended an upload with the same name, or the bytes were damaged.
+			// The upload was evicted, another page has ended it, or the bytes were damaged.
 			if (attempt === ATTEMPTS || !(refusal?.status === 409 || refusal?.status === 422))
 				throw error;
 			if (refusal.status === 409) upload = token();
@@ -153,6 +153,7 @@ async function send(client, path, own, file, planned, {base, progress}) {
 			/** @type {{ received: ByteRange[] }} */
 			const {received} = await client.json(path, {method: 'PUT', params, body});
 			const arrived = received.reduce((sum, range) => sum + range.end - range.start, 0);
+			if (arrived < most) throw new Refusal(409, 'The server has dropped the upload.');
 			if (arrived > most) [most, failures] = [arrived, 0];
 			progress?.(arrived);
 			if (Date.now() - began < QUICK_MS) size = Math.min(limit, size + body.size);
@@ -163,7 +164,7 @@ async function send(client, path, own, file, planned, {base, progress}) {
 				size
 			);
 		} catch (error) {
-			if (!(error instanceof Refusal)) throw error;
+			if (!(error instanceof Refusal) || error.status === 409) throw error;
 			failures += 1;
 			span = question;
 			if (body.size) size /= 2;

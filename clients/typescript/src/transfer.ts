@@ -20,6 +20,7 @@ const COPIED_BYTES_MAX = 64 << 20;
 const BASE_BYTES = 2 << 20;
 /** Attempts of an upload that the server has dropped. */
 const ATTEMPTS = 3;
+const DROPPED = 'the server has dropped the upload; nothing was changed';
 
 interface Range {
   start: number;
@@ -80,12 +81,12 @@ export class Transfer {
         await this.#send(blob, upload, matched(parts, stored.parts), stored.revision);
         return await commit(upload, hash);
       } catch (error) {
-        // An open upload counts against the quota until it expires.
+        // An open upload takes space until it is evicted or expires.
         if (isRefusal(error) || (error as Error | null)?.name === 'NotReadableError') {
           await this.#transport.attempt(this.#request('DELETE', 'uploads', { upload }), undefined);
         }
         if (!isRefusal(error) || attempt === ATTEMPTS) throw error;
-        // Another process has ended an upload with the same name.
+        // The upload was evicted, or another process has ended one with the same name.
         if (error.status === 409) hasRival = true;
         // The bytes were damaged on the way, or an earlier call has sent others.
         else if (error.kind !== 'upload-hash') throw error;
@@ -132,8 +133,9 @@ export class Transfer {
         received.some((it) => it.start <= part.start && part.end <= it.end);
       if (end > start && !has({ start, end })) throw notRanch(answer);
       const arrived = received.reduce((sum, range) => sum + range.end - range.start, 0);
+      if (arrived < most) throw new RanchError(DROPPED, 409);
       if (arrived > most) this.#link.progressed();
-      most = Math.max(most, arrived);
+      most = arrived;
       this.#options.onProgress?.(arrived, blob.size);
       const missing = spans.filter((part) => !has(part));
       span = joined(

@@ -319,6 +319,10 @@ impl Remote for HttpRemote {
         let (address, hash) = (self.address(&write.path), write.checksum.to_string());
         let upload = Upload { attributes, ..upload_of(write, &address) };
         let reply = self.transfers().commit(upload, &hash).await;
+        if reply.as_ref().is_err_and(ClientError::is_conflict) {
+            // The ranch has dropped the upload, so the next plan starts over.
+            return Ok(Err(Failure::Changed));
+        }
         let missing = || self.client.http.malformed("uploading changes", "the revision is missing");
         separate(reply.and_then(|reply| reply.revision.ok_or_else(missing)))
     }

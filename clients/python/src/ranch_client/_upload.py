@@ -36,6 +36,7 @@ if TYPE_CHECKING:
 Source = str | os.PathLike[str] | BinaryIO | bytes
 
 _CHANGED = "the file has changed during its upload; nothing was changed"
+_DROPPED = "the server has dropped the upload; nothing was changed"
 # Maximum bytes that one request copies from the stored version.
 _COPIED_BYTES_MAX = 64 << 20
 
@@ -134,7 +135,7 @@ class _Upload:
             try:
                 return (yield from self._attempt())
             except RanchError as error:  # noqa: PERF203
-                # Another process has ended an upload with the same name.
+                # The upload was evicted, or another process has ended one with the same name.
                 if error.status == httpx.codes.CONFLICT:
                     self.name = secrets.token_hex(16)
                 # The bytes were damaged on the way, or an earlier call has sent others.
@@ -155,7 +156,7 @@ class _Upload:
         except UnavailableError:
             raise
         except RanchError:
-            # An open upload counts against the quota until it expires.
+            # An open upload takes space until it is evicted or expires.
             with suppress(RanchError):
                 yield from success(self._request("DELETE"), 0)
             raise
@@ -192,6 +193,8 @@ class _Upload:
                 continue
             received = document(response, "received")["received"]
             arrived = sum(it["end"] - it["start"] for it in received)
+            if arrived < most:
+                raise RanchError(_DROPPED, status=httpx.codes.CONFLICT)
             if arrived > most:
                 most = arrived
                 link.progressed()

@@ -12,6 +12,7 @@ use ranch_api::Contents;
 use ranch_api::uploads::UploadState;
 use ranch_platform::plural::counted;
 use ranch_proto::phext::SCROLL_BYTES_MAX;
+use ranch_proto::{RequestId, hex};
 use tokio::time::Instant;
 
 use super::super::{Attributes, Precondition, Reply, resource};
@@ -28,6 +29,8 @@ const COPIED_BYTES_MAX: u64 = 64 << 20;
 const CHECKED_BYTES_PER_S: u64 = 4 << 20;
 /// Factor by which the requests of [`Transfers::send`] are shorter than those of other uploads.
 const BACKGROUND_BREVITY: u32 = 4;
+/// Attempts of an upload that the ranch has dropped.
+const ATTEMPTS: u32 = 3;
 
 /// A write of a text or a file.
 #[derive(Clone, Copy)]
@@ -92,15 +95,23 @@ impl Transfers {
         progress: &impl Fn(u64),
     ) -> Result<Reply, TransferError> {
         let mut sender = Sender::plan(self, upload).await?;
-        let mut stored = sender.store(progress).await;
-        if let Err(TransferError::Client(error)) = &stored
-            && (error.is_conflict() || has_other_hash(error))
-        {
-            // Another process with the same key has committed the same upload. Or the ranch has
-            // dropped it, because its bytes were damaged on the way or in an earlier attempt.
-            stored = sender.store(progress).await;
+        for _ in 1..ATTEMPTS {
+            match sender.store(progress).await {
+                // The upload was evicted, or another process has committed it. In that case, the
+                // new plan copies all parts, under a name that no third process can end.
+                Err(TransferError::Client(error)) if error.is_conflict() => {
+                    let next = Box::pin(Sender::plan(self, upload)).await?;
+                    if next.hash != sender.hash {
+                        return Err(changed().into());
+                    }
+                    sender = Sender { name: hex::encode(&RequestId::random_bytes()), ..next };
+                }
+                // Its bytes were damaged on the way or in an earlier attempt.
+                Err(TransferError::Client(error)) if has_other_hash(&error) => {}
+                stored => return stored,
+            }
         }
-        sender.conclude(stored).await
+        sender.store(progress).await
     }
 
     /// Sends the bytes of an upload, and returns their hash for [`Transfers::commit`]. Its requests
@@ -112,14 +123,28 @@ impl Transfers {
     ) -> Result<String, TransferError> {
         let mut sender =
             Sender { brevity: BACKGROUND_BREVITY, ..Sender::plan(self, upload).await? };
-        let sent = Box::pin(sender.send(&progress)).await;
+        let mut sent = Box::pin(sender.send(&progress)).await;
+        for _ in 1..ATTEMPTS {
+            if matches!(&sent, Err(TransferError::Client(error)) if error.is_conflict()) {
+                sent = Box::pin(sender.send(&progress)).await;
+            }
+        }
         sender.conclude(sent).await.map(|()| sender.hash)
     }
 
-    /// Stores the contents that were sent with this hash.
+    /// Stores the contents that were sent with this hash. After a conflict, send them again.
     pub async fn commit(&self, upload: Upload<'_>, hash: &str) -> Result<Reply, ClientError> {
+        self.commit_named(upload, hash, hash).await
+    }
+
+    async fn commit_named(
+        &self,
+        upload: Upload<'_>,
+        name: &str,
+        hash: &str,
+    ) -> Result<Reply, ClientError> {
         let Upload { at, source, media_type, attributes, only_if, pairs, .. } = upload;
-        let call = self.upload_call(Method::PUT, "files", at, hash).with("hash", hash);
+        let call = self.upload_call(Method::PUT, "files", at, name).with("hash", hash);
         let call = call.with_some("media_type", media_type).with_attributes(attributes);
         let mut client = self.client.clone();
         client.http =
@@ -127,16 +152,24 @@ impl Transfers {
         client.change(&call.only_if(only_if).with_all(pairs)).await
     }
 
-    /// Frees the tenant's quota of an upload that cannot succeed.
-    pub async fn abandon(&self, at: &str, hash: &str) {
-        // If this fails, the upload expires.
-        let _ =
-            self.client.http.ask_once(&self.upload_call(Method::DELETE, "uploads", at, hash)).await;
+    /// Checks that the ranch accepts new bytes for a scroll now, without changing it.
+    pub async fn check_writable(&self, at: &str) -> Result<(), ClientError> {
+        let call = self.upload_call(Method::PUT, "uploads", at, "check").with("size", 0);
+        self.client.http.ask_bytes(&Call { changes: false, ..call }).await?;
+        self.abandon(at, "check").await;
+        Ok(())
     }
 
-    fn upload_call(&self, method: Method, endpoint: &str, at: &str, hash: &str) -> Call {
+    /// Frees the tenant's quota of an upload that cannot succeed.
+    pub async fn abandon(&self, at: &str, name: &str) {
+        // If this fails, the upload expires.
+        let _ =
+            self.client.http.ask_once(&self.upload_call(Method::DELETE, "uploads", at, name)).await;
+    }
+
+    fn upload_call(&self, method: Method, endpoint: &str, at: &str, name: &str) -> Call {
         let call = self.client.call(method, &resource(endpoint, at), format!("writing {at}"));
-        call.with("upload", hash)
+        call.with("upload", name)
     }
 }
 
@@ -199,6 +232,7 @@ struct Sender<'a> {
     transfers: &'a Transfers,
     upload: Upload<'a>,
     hash: String,
+    name: String,
     parts: Vec<Span>,
     base_revision: Option<u64>,
     /// Factor by which requests are shorter than usual.
@@ -240,10 +274,12 @@ impl<'a> Sender<'a> {
         })
         .await?;
         let base_revision = base.map(|base| base.revision);
+        let hash = hasher.finish();
         Ok(Self {
             transfers,
             upload,
-            hash: hasher.finish(),
+            name: hash.clone(),
+            hash,
             parts: spans,
             base_revision,
             brevity: 1,
@@ -251,8 +287,13 @@ impl<'a> Sender<'a> {
     }
 
     async fn store(&mut self, progress: &impl Fn(u64)) -> Result<Reply, TransferError> {
+        let stored = Box::pin(self.send_and_commit(progress)).await;
+        self.conclude(stored).await
+    }
+
+    async fn send_and_commit(&mut self, progress: &impl Fn(u64)) -> Result<Reply, TransferError> {
         Box::pin(self.send(progress)).await?;
-        match Box::pin(self.transfers.commit(self.upload, &self.hash)).await {
+        match Box::pin(self.transfers.commit_named(self.upload, &self.name, &self.hash)).await {
             Err(error) if has_other_hash(&error) && self.upload.source.hash()? != self.hash => {
                 Err(changed().into())
             }
@@ -272,7 +313,7 @@ impl<'a> Sender<'a> {
                 most_bytes = most_bytes.max(bytes);
                 progress(bytes);
             };
-            let pass = self.send_missing(&mut size, report).await?;
+            let pass = self.send_missing(&mut size, bytes_before, report).await?;
             if most_bytes > bytes_before {
                 attempts = Attempts::new(http, &question);
             }
@@ -286,7 +327,7 @@ impl<'a> Sender<'a> {
             if error.is_too_large() && size.refused(sent_bytes) {
                 continue;
             }
-            if is_copy && !error.is_transient() {
+            if is_copy && !error.is_transient() && !error.is_conflict() {
                 // The history has dropped the base meanwhile.
                 for part in &mut self.parts {
                     part.in_base = None;
@@ -305,6 +346,7 @@ impl<'a> Sender<'a> {
     async fn send_missing(
         &self,
         size: &mut RequestSize,
+        known_bytes: u64,
         mut progress: impl FnMut(u64),
     ) -> Result<Pass, TransferError> {
         let (question, began) = (self.put(0), Instant::now());
@@ -312,6 +354,7 @@ impl<'a> Sender<'a> {
             Ok(state) => state,
             Err(error) => return Ok(Pass::Failed(None, error)),
         };
+        self.check_not_dropped(&state, known_bytes)?;
         size.set_delay(began.elapsed());
         let (mut unsent, mut running, mut failed) =
             (&self.parts[..], FuturesUnordered::new(), None);
@@ -323,19 +366,23 @@ impl<'a> Sender<'a> {
             {
                 unsent = &unsent[unsent.partition_point(|it| it.range.start < span.range.end)..];
                 let (call, in_flight) = (self.request(&span)?, running.len() + 1);
+                let known_bytes = received_bytes(&state);
                 running.push(async move {
                     let began = Instant::now();
                     let reply = self.ask_once(&call).await;
-                    (span, reply, in_flight, began.elapsed())
+                    (span, reply, known_bytes, in_flight, began.elapsed())
                 });
             }
-            let Some((span, reply, in_flight, took)) = running.next().await else { break };
+            let Some((span, reply, known_bytes, in_flight, took)) = running.next().await else {
+                break;
+            };
             match reply {
                 Ok(now) if !span.is_in(&now) => {
                     let http = &self.transfers.client.http;
                     return Err(http.malformed(&question.what, "sent bytes are missing").into());
                 }
                 Ok(now) => {
+                    self.check_not_dropped(&now, known_bytes)?;
                     if span.in_base.is_none() {
                         size.succeeded(span.length(), in_flight, took);
                     }
@@ -349,6 +396,15 @@ impl<'a> Sender<'a> {
         Ok(failed.unwrap_or(if is_complete { Pass::Complete } else { Pass::Unconfirmed }))
     }
 
+    /// An upload only grows. If it has shrunk, the request has begun a new one with its name.
+    fn check_not_dropped(&self, now: &UploadState, known_bytes: u64) -> Result<(), TransferError> {
+        if received_bytes(now) < known_bytes {
+            let detail = "the ranch has dropped the upload; nothing was changed";
+            return Err(self.upload.refusal(StatusCode::CONFLICT, detail));
+        }
+        Ok(())
+    }
+
     async fn ask_once(&self, call: &Call) -> Result<UploadState, ClientError> {
         let http = &self.transfers.client.http;
         let body = http.whole(http.ask_once(call).await?.into_body(), &call.what).await?;
@@ -357,7 +413,7 @@ impl<'a> Sender<'a> {
 
     /// A request without bytes, which begins the upload if necessary.
     fn put(&self, offset: u64) -> Call {
-        let call = self.transfers.upload_call(Method::PUT, "uploads", self.upload.at, &self.hash);
+        let call = self.transfers.upload_call(Method::PUT, "uploads", self.upload.at, &self.name);
         let call = call.with("size", self.upload.source.size()).with("offset", offset);
         // No scroll changes before the commit.
         Call { changes: false, ..call.with_header("accept", JSON) }
@@ -378,7 +434,7 @@ impl<'a> Sender<'a> {
         match &result {
             Ok(_) => {}
             Err(TransferError::Client(error)) if error.is_transient() => {}
-            Err(_) => self.transfers.abandon(self.upload.at, &self.hash).await,
+            Err(_) => self.transfers.abandon(self.upload.at, &self.name).await,
         }
         result
     }
