@@ -208,6 +208,18 @@ pub enum BackupError {
     )]
     Quota { tenant: String, bytes: u64, quota: u64 },
     #[error(
+        "unfinished uploads of tenant {tenant} have reserved {} that the restore needs: raise the \
+         quota with `ranch tenant quota`, or wait until they expire; nothing was changed",
+        counted(*bytes, "byte")
+    )]
+    Reserved { tenant: String, bytes: u64 },
+    #[error(
+        "{scroll} has {} in the backup, but [limits] {setting} is {limit}: raise it; nothing was \
+         changed",
+        counted(*bytes, "byte")
+    )]
+    OverLimit { scroll: String, bytes: u64, setting: &'static str, limit: u64 },
+    #[error(
         "{source}. Tenant {tenant} may be partly restored: run this command again to finish, or \
          with --abandon to give up. Its revision before was {undo_at}"
     )]

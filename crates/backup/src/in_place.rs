@@ -1,12 +1,14 @@
 //! Restores a tenant that still exists: compares its scrolls with those of a backup, and writes the
 //! differences as ordinary changes. So keys, settings, history and watchers stay.
 //!
-//! The backup is verified and compared before the first change. Changes that free space come first,
-//! so that the quota rejects no change if the final state fits. Each change requires the
-//! revision that was compared, so it overwrites no later write and no lock that was just acquired.
+//! The backup is verified and compared, and the plan is [checked](preflight), before the first
+//! change. Changes that free space come first, so that the quota rejects no change if the final
+//! state fits. Each change requires the revision that was compared, so it overwrites no later write
+//! and no lock that was just acquired.
 //! From the first change to the last, the tenant's record says that the restore is unfinished.
 
 mod plan;
+mod preflight;
 mod rules;
 
 use chrono::{DateTime, SecondsFormat};
@@ -130,11 +132,7 @@ async fn restore(
     api.close(&export).await;
     let (mut plan, undo_at) = compared?;
     confirm(api, &record).await?;
-    if let Some(quota) = record.quota_bytes.filter(|quota| *quota < plan.storage_bytes)
-        && plan.writes.iter().any(|write| write.kind.needs_space())
-    {
-        return Err(BackupError::Quota { tenant: name.clone(), bytes: plan.storage_bytes, quota });
-    }
+    Box::pin(preflight::check(api, &record, &plan, options.dry_run)).await?;
     let created = plan.writes.iter().filter(|write| write.kind == WriteKind::Create).count();
     let mut summary = InPlaceSummary {
         backup: source.backup_of(id).to_owned(),

@@ -5,6 +5,7 @@ use std::cmp::Ordering;
 use std::collections::VecDeque;
 
 use ranch_proto::schema::BackupScroll;
+use ranch_proto::sizes::name_cost;
 use ranch_proto::{Coordinate, backup};
 
 use super::rules::{Outcome, Rules};
@@ -26,6 +27,9 @@ pub struct Plan {
     pub conflicts: Vec<Address>,
     /// Bytes that count against the quota afterwards.
     pub storage_bytes: u64,
+    /// The largest text and the largest file among the writes, with their sizes.
+    pub largest_text: Option<(Address, u64)>,
+    pub largest_file: Option<(Address, u64)>,
 }
 
 #[derive(Debug, serde::Serialize)]
@@ -141,7 +145,13 @@ impl<F: AsyncFn(usize) -> Result<Vec<BackupScroll>, BackupError>> Planner<F> {
         };
         let (chunk, bytes) = (self.next_chunk - 1, stored.length());
         let replaces = current.map_or(0, |current| current.revision);
-        self.plan.writes.push(Write { chunk, position, bytes, kind, replaces });
+        let plan = &mut self.plan;
+        let largest =
+            if stored.is_file() { &mut plan.largest_file } else { &mut plan.largest_text };
+        if largest.as_ref().is_none_or(|(_, size)| *size < bytes) {
+            *largest = Some((Address::of(&stored)?, bytes));
+        }
+        plan.writes.push(Write { chunk, position, bytes, kind, replaces });
         Ok(())
     }
 
@@ -155,7 +165,8 @@ impl<F: AsyncFn(usize) -> Result<Vec<BackupScroll>, BackupError>> Planner<F> {
             Outcome::Newer | Outcome::Conflict => self.plan.newer += 1,
         }
         let afterwards = if outcome == Outcome::Restored { stored } else { current };
-        self.plan.storage_bytes += afterwards.map_or(0, backup::cost);
+        let cost = |it: &BackupScroll| backup::cost(it) + name_cost(&it.phext, &it.coordinate);
+        self.plan.storage_bytes += afterwards.map_or(0, cost);
         outcome
     }
 }

@@ -51,11 +51,17 @@ pub struct Transfers {
     pub file_max_bytes: Option<u64>,
 }
 
+impl PhextClient {
+    /// The client's tenant, and the limits of its ranch.
+    pub async fn identity(&self) -> Result<TenantIdentity, ClientError> {
+        self.http.ask_json(&self.call(Method::GET, "identity", "checking the key")).await
+    }
+}
+
 impl Transfers {
     /// Asks the ranch what it supports.
     pub async fn new(client: &PhextClient) -> Result<Self, ClientError> {
-        let call = client.call(Method::GET, "identity", "checking the key");
-        let TenantIdentity { file_max_bytes, .. } = client.http.ask_json(&call).await?;
+        let TenantIdentity { file_max_bytes, .. } = client.identity().await?;
         Ok(Self { client: client.clone(), file_max_bytes })
     }
 
