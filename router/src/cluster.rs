@@ -156,6 +156,16 @@ fn check_node(
         let message = format!("{node} cannot embed passages of {}", reply.embedding_problem);
         cluster.report(Check::EMBEDDINGS, message);
     }
+    if let Some(overflow) = &reply.search_overflow {
+        for tenant in &overflow.tenants {
+            let message = format!(
+                "the search index of tenant {tenant} does not fit on {node}, where [storage] \
+                 search_index_mb is {}; each search reads all of its scrolls",
+                overflow.limit_mb
+            );
+            cluster.report(Check::SEARCH_INDEX_FULL, message);
+        }
+    }
     for what in &reply.tls_problems {
         cluster.report(Check::CERTIFICATE, format!("{node}: {what}"));
     }

@@ -29,6 +29,9 @@ const COMMANDS_BYTES_MIN: u64 = 16 << 20;
 const PROCESSOR_BYTES: u64 = 48 << 20;
 /// Memory for the responses of the model for embeddings, if there is one, in bytes.
 const EMBEDDINGS_BYTES: u64 = 32 << 20;
+/// Minimum and maximum memory for search indexes unless `search_index_mb` is set, in bytes.
+const INDEX_BYTES_MIN: u64 = 64 << 20;
+const INDEX_BYTES_MAX: u64 = 1 << 30;
 /// Minimum number of processors for which a node budgets memory.
 const PROCESSORS_MIN: u64 = 2;
 
@@ -41,6 +44,8 @@ pub struct NodeMemory {
     pub commands_bytes: u64,
     /// Memory for the requests and replies of tenants on all links, in bytes.
     pub links_bytes: u64,
+    /// Memory for search indexes, in bytes.
+    pub search_index_bytes: u64,
     /// Number of processors that the node can keep busy with bulk work.
     pub processors: u32,
 }
@@ -52,13 +57,16 @@ impl NodeMemory {
         Self::new(config, node_bytes(&config.limits, has_router), processors)
     }
 
-    /// Divides `limit` bytes. Of the memory beyond `needed_bytes`, a quarter is for commands, half
-    /// is for bulk work, and an eighth for links. The rest is a margin for the allocator.
+    /// Divides `limit` bytes. Search indexes get up to half of the memory beyond `needed_bytes`. Of
+    /// the remainder, a quarter is for commands, half is for bulk work, and an eighth for links.
+    /// The rest is a margin for the allocator.
     pub fn new(config: &Config, limit: u64, processors: u64) -> Self {
         let storage = &config.storage;
         // The database fills a third write buffer while two are being flushed.
         let buffers_mb = storage.write_buffer_mb * 3 / 2;
-        let caches = (storage.block_cache_mb + buffers_mb + storage.search_index_mb) << 20;
+        let configured = storage.search_index_mb.map(|mb| mb << 20);
+        let index_min = configured.unwrap_or(INDEX_BYTES_MIN);
+        let caches = ((storage.block_cache_mb + buffers_mb) << 20) + index_min;
         // One large command at a time is in memory as parts, as rows, and briefly in a buffer.
         let large_command = config.limits.scroll_max_bytes.max(BATCH_BYTES) * 5 / 2;
         let embeddings = if config.embeddings.url.is_some() { EMBEDDINGS_BYTES } else { 0 };
@@ -70,11 +78,15 @@ impl NodeMemory {
             + COMMANDS_BYTES_MIN
             + PROCESSORS_MIN * PROCESSOR_BYTES;
         let spare = limit.saturating_sub(needed_bytes);
+        let wanted = configured.unwrap_or((limit / 4).clamp(INDEX_BYTES_MIN, INDEX_BYTES_MAX));
+        let search_index_bytes = wanted.min(index_min + spare / 2);
+        let spare = spare - (search_index_bytes - index_min);
         let processors = processors.min(PROCESSORS_MIN + spare / 2 / PROCESSOR_BYTES);
         Self {
             needed_bytes,
             commands_bytes: COMMANDS_BYTES_MIN + spare / 4,
             links_bytes: LINKS_BYTES_MIN + spare / 8,
+            search_index_bytes,
             processors: processors.max(PROCESSORS_MIN) as u32,
         }
     }
@@ -136,13 +148,26 @@ mod tests {
         let config = Config::default();
         let needed = NodeMemory::new(&config, 0, 1).needed_bytes;
         assert_eq!(needed, 480 << 20);
-        for (limit, processors, busy) in [(512 << 20, 64, 2), (1 << 30, 64, 7), (8 << 30, 16, 16)] {
+        for (limit, processors, busy) in [(512 << 20, 64, 2), (1 << 30, 64, 5), (8 << 30, 16, 16)] {
             let node = NodeMemory::new(&config, limit, processors);
             assert_eq!(node.processors, busy);
             let added = (u64::from(node.processors) - PROCESSORS_MIN) * PROCESSOR_BYTES;
             let added = added + node.links_bytes - LINKS_BYTES_MIN;
+            let added = added + node.search_index_bytes - INDEX_BYTES_MIN;
             assert!(needed + added + node.commands_bytes - COMMANDS_BYTES_MIN <= limit);
         }
+    }
+
+    #[test]
+    fn search_indexes_grow_with_the_limit_unless_they_have_a_setting() {
+        let index_mb = |config: &Config| {
+            [256, 512, 768, 1_024, 16_384]
+                .map(|mb: u64| NodeMemory::new(config, mb << 20, 2).search_index_bytes >> 20)
+        };
+        let mut config = Config::default();
+        assert_eq!(index_mb(&config), [64, 80, 192, 256, 1_024]);
+        config.storage.search_index_mb = Some(0);
+        assert_eq!(index_mb(&config), [0; 5]);
     }
 
     #[test]

@@ -25,6 +25,8 @@ const PEER_RESERVE: u64 = 6;
 const TABLES: u64 = 512;
 /// Files of search indexes for each MiB of `search_index_mb`.
 const INDEX_FILES_PER_MB: u64 = 4;
+/// Files of search indexes without that setting.
+const INDEX_FILES: u64 = 1_024;
 /// Concurrent requests of searches to the model for embeddings.
 const MODEL_REQUESTS: u64 = 256;
 /// No maximum is lowered below this number, however low the limit is.
@@ -66,7 +68,8 @@ impl FileBudget {
         let mut budget = Self { reserve, ..Self::default() };
         if role != Role::Router {
             budget.tables = TABLES;
-            budget.index_files = config.storage.search_index_mb * INDEX_FILES_PER_MB;
+            budget.index_files =
+                config.storage.search_index_mb.map_or(INDEX_FILES, |mb| mb * INDEX_FILES_PER_MB);
             budget.model_requests = config.embeddings.url.as_ref().map_or(0, |_| MODEL_REQUESTS);
             budget.reserve += NODE_RESERVE;
         }

@@ -88,8 +88,9 @@ section! {
         /// Size of a node's memory for writes that are not flushed yet, in MiB.
         write_buffer_mb: u64 = 32,
         /// Maximum memory of a node's search indexes, in MiB; 0 disables them. Their temporary
-        /// files take up to 16 times as much disk space.
-        search_index_mb: u64 = 64,
+        /// files take up to 16 times as much disk space. By default, a quarter of the node's
+        /// memory limit if it can spare that, from 64 to 1024.
+        search_index_mb: Option<u64> = None,
         /// Maximum write rate of a node's flushes and compactions, in MiB per second. Raise it if a
         /// node receives more than 10 MiB of small writes per second for a long time.
         compaction_rate_mb_s: u64 = 128,

@@ -201,7 +201,8 @@ fn storage(s: &StorageConfig) -> Result<(), ConfigError> {
         ensure_between_1_and(max, &format!("[storage] {name}"), value)?;
     }
     let rule = "0 (no indexes) to 65536 MiB are allowed";
-    ensure(s.search_index_mb <= 1 << 16, "[storage] search_index_mb", s.search_index_mb, rule)?;
+    let index_mb = s.search_index_mb.unwrap_or(0);
+    ensure(index_mb <= 1 << 16, "[storage] search_index_mb", index_mb, rule)?;
     let (key, interval) = ("[storage] verify_interval_s", s.verify_interval_s);
     let rule = "0 (only on request) to 31536000 seconds are allowed";
     ensure(interval <= 31_536_000, key, interval, rule)

@@ -193,6 +193,7 @@ impl RequestHandler {
             recovery: reconcile::status(self),
             tasks: replicas.context.tasks.statuses(),
             embedding_problem: self.embeddings.problem(),
+            search_overflow: replicas.context.store.search_overflow(),
             silence_ms: self.silences().into_iter().collect(),
             operations: run_operations::status(&shards),
             origins: self.calls.origins(),

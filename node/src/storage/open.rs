@@ -89,7 +89,7 @@ fn open(options: &NodeOptions, damage: DamageMarker) -> Result<NodeData, NodeErr
         block_cache_bytes: mib(storage.block_cache_mb) as usize,
         write_buffer_bytes: mib(storage.write_buffer_mb) as usize / 2,
         large_batches_max: options.memory().processors as usize * 2,
-        search_index_bytes: mib(storage.search_index_mb) as usize,
+        search_index_bytes: options.memory().search_index_bytes as usize,
         search_index_files_max: options.files().index_files as usize,
         open_files_max: i32::try_from(options.files().tables).unwrap_or(i32::MAX),
         compaction_bytes_per_s,

@@ -89,6 +89,10 @@ checks! {
         "embeddings",
         "start the model, or correct [embeddings]; searches use words meanwhile",
     );
+    SEARCH_INDEX_FULL = warning(
+        "search_index_full",
+        "raise [storage] search_index_mb in ranch.toml, and restart the nodes one after the other",
+    );
     NO_LEADER = blocking("no_leader", "start the nodes that do not answer, or repair the network");
     MAJORITY_LOST = blocking(
         "majority_lost",

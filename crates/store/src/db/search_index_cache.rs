@@ -3,7 +3,7 @@
 //! Only searches create entries. Any index may be dropped at any time, because a scan finds the
 //! same results. Time is counted in calls of [`IndexCache::tick`], one each second.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -71,6 +71,8 @@ impl TenantIndex {
 #[derive(Debug)]
 pub(crate) struct IndexCache {
     entries: Mutex<HashMap<IndexKey, Entry>>,
+    /// The tenants whose last build ran out of space, with the seconds since then.
+    overflows: Mutex<BTreeMap<IndexKey, u32>>,
     /// These share the space of the indexes.
     pub(crate) vectors: VectorCopies,
     space: IndexSpace,
@@ -92,6 +94,7 @@ impl IndexCache {
     pub(crate) fn new(dir: PathBuf, memory_bytes: usize, files_max: usize) -> Self {
         Self {
             entries: Mutex::default(),
+            overflows: Mutex::default(),
             vectors: VectorCopies::default(),
             space: IndexSpace::new(dir, memory_bytes, files_max),
             building: Mutex::default(),
@@ -154,6 +157,9 @@ impl IndexCache {
 
     /// Sets or drops the index of a tenant, unless its entry was removed meanwhile.
     pub(crate) fn set(&self, key: &IndexKey, index: Option<TenantIndex>) {
+        if index.is_some() {
+            self.overflows.lock().remove(key);
+        }
         if let Some(entry) = self.entries.lock().get_mut(key) {
             *entry = Entry { index: index.map(Arc::new), idle_s: 0 };
         }
@@ -164,7 +170,20 @@ impl IndexCache {
         if !matches!(error, IndexingError::Cancelled) {
             tracing::warn!(tenant = key.1, "searching without an index: {error}");
         }
+        if matches!(error, IndexingError::NoSpace) {
+            self.overflows.lock().insert(key.clone(), 0);
+        }
         self.set(key, None);
+    }
+
+    /// The tenants that were searched recently, and whose indexes do not fit.
+    pub(crate) fn overflows(&self) -> Vec<IndexKey> {
+        self.overflows.lock().keys().cloned().collect()
+    }
+
+    /// The memory for all indexes, in bytes.
+    pub(crate) fn memory_bytes(&self) -> usize {
+        self.space.memory_bytes
     }
 
     /// Stores a segment, and evicts the least recently used indexes if necessary.
@@ -207,6 +226,10 @@ impl IndexCache {
         is_valid: impl Fn(&IndexKey, &TenantIndex) -> bool,
     ) {
         self.is_disk_scarce.store(is_disk_scarce, Relaxed);
+        self.overflows.lock().retain(|_, age_s| {
+            *age_s += 1;
+            *age_s < IDLE_S_MAX
+        });
         self.entries.lock().retain(|key, entry| {
             entry.idle_s += 1;
             match &entry.index {
@@ -220,6 +243,7 @@ impl IndexCache {
     /// Drops the indexes of a shard, including one that is being built.
     pub(crate) fn remove_group(&self, group: GroupId) {
         self.entries.lock().retain(|key, _| key.0 != group);
+        self.overflows.lock().retain(|key, _| key.0 != group);
         self.vectors.remove_if(|key| key.0 == group);
     }
 

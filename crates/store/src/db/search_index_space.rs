@@ -23,7 +23,7 @@ pub(crate) struct IndexSpace {
     dir: PathBuf,
     memory: Arc<Semaphore>,
     disk: Arc<Semaphore>,
-    memory_bytes: usize,
+    pub(super) memory_bytes: usize,
     /// Minimum bytes that are charged for a file, which limits the number of open files.
     file_cost_min: usize,
 }

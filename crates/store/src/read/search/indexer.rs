@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use ranch_proto::schema::{ChangeKind, ListChanges};
+use ranch_proto::schema::{ChangeKind, ListChanges, SearchOverflow};
 use ranch_proto::scope::Scope;
 use ranch_search::{Index, SegmentBuilder, cut};
 
@@ -33,6 +33,8 @@ const SCAN_SPEEDUP: u64 = 24;
 const UPDATE_BYTES_MAX: u64 = 128 << 20;
 /// The work of reading a change, in bytes of texts that could be indexed in that time.
 const CHANGE_COST: u64 = 1 << 10;
+/// Maximum tenants without an index that the status names.
+const REPORTED_MAX: usize = 5;
 
 impl StateStore {
     /// Drops the search indexes of idle and purged tenants, and all of them if the disk is
@@ -43,6 +45,18 @@ impl StateStore {
         });
         let version = |key: &IndexKey| vector_copy::version(&View::latest(self), key);
         self.search_indexes.vectors.tick(|key| version(key).filter(|_| !scarce));
+    }
+
+    /// The tenants that are searched without an index for lack of space, if there are any.
+    pub fn search_overflow(&self) -> Option<SearchOverflow> {
+        let needs_index = |(group, tenant): &IndexKey| {
+            usage_row(&View::latest(self), *group, tenant)
+                .is_ok_and(|usage| usage.storage_bytes >= TENANT_BYTES_MIN)
+        };
+        let keys = self.search_indexes.overflows().into_iter().filter(needs_index);
+        let tenants: Vec<_> = keys.take(REPORTED_MAX).map(|(_, tenant)| tenant).collect();
+        let limit_mb = self.search_indexes.memory_bytes() as u64 >> 20;
+        (!tenants.is_empty()).then_some(SearchOverflow { tenants, limit_mb })
     }
 
     /// Number of tenants with a search index.
