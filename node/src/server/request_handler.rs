@@ -43,6 +43,8 @@ use crate::verify::discard_data::may_discard_data;
 
 /// Maximum wait for a request that is forwarded to a leader.
 const FORWARD_TIMEOUT: Duration = Duration::from_secs(2);
+/// Interval at which a relay checks whether the leader that it waits for has a successor.
+const TERM_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
 type HandlerResult = Result<reply::Body, ShardError>;
 
@@ -247,12 +249,28 @@ impl RequestHandler {
         if leader == context.node || !self.replicas.is_connected(leader) {
             return Err(ShardError::NotLeader { leader: Some(leader), term });
         }
-        let wait = match request.deadline_ms {
-            0 => FORWARD_TIMEOUT,
-            ms => FORWARD_TIMEOUT.min(Duration::from_millis(ms.into())),
+        // A large command may need its whole deadline. A read waits longer while its reply arrives.
+        let wait = match (request.deadline_ms, &request.body) {
+            (0, _) => FORWARD_TIMEOUT,
+            (ms, Some(request::Body::Command(_))) => Duration::from_millis(ms.into()),
+            (ms, _) => FORWARD_TIMEOUT.min(Duration::from_millis(ms.into())),
+        };
+        let group = GroupId(request.group);
+        let current_term = || self.replicas.core(group).map(|core| core.leader().0);
+        let deposed = async {
+            let first_term = current_term();
+            while current_term() == first_term {
+                tokio::time::sleep(TERM_CHECK_INTERVAL).await;
+            }
         };
         let request = Request { relay: false, ..*request };
-        let reply = self.send(leader, request, Instant::now() + wait).await?;
+        let reply = tokio::select! {
+            biased;
+            reply = self.send(leader, request, Instant::now() + wait) => reply?,
+            () = deposed => {
+                return Err(ShardError::Unknown { detail: "the leader has changed".to_owned() });
+            }
+        };
         reply.body.ok_or_else(|| ShardError::Unknown { detail: "an empty reply".to_owned() })
     }
 

@@ -17,6 +17,7 @@ mod nearby;
 mod relocate;
 mod retry_policy;
 mod scope;
+mod slow_attempts;
 mod staged;
 mod stale_reads;
 mod uploads;
@@ -172,9 +173,7 @@ impl<S: Shards> Forward<S> {
         if let Some(index) = self.applied.get(shard) {
             return index;
         }
-        let kind = Some(read_request::Kind::Usages(ListUsages { limit: 1, ..Default::default() }));
-        let read = ReadRequest { kind, stale: true, ..ReadRequest::default() };
-        let mut request = request(shard, request::Body::Read(read));
+        let mut request = smallest_read(shard);
         // Without the index, a write that is sent twice may have an unknown outcome.
         let limit = self.timeout(shard, INDEX_TIMEOUT);
         let (kind, mut deadline) = (RequestKind::StaleRead, Instant::now() + limit);
@@ -397,7 +396,7 @@ impl<S: Shards> Forward<S> {
             // 0 would mean no limit.
             request.deadline_ms = ((until - now).as_millis() as u32).max(1);
             let error = match asked {
-                Some(node) => match self.attempt(node, request, kind, until).await {
+                Some(node) => match self.attempt(node, request, kind, until, deadline).await {
                     Ok(body) if policy.is_outcome_unknown() && staged::lacks_parts(&body) => {
                         // An earlier attempt may still arrive, together with delayed copies of the
                         // parts, and succeed.
@@ -477,13 +476,18 @@ impl<S: Shards> Forward<S> {
         }
     }
 
+    /// One attempt, which usually ends at `until`. The request ends at `deadline`.
     async fn attempt(
         &self,
         node: NodeId,
         request: &Request,
         kind: RequestKind,
         until: Instant,
+        deadline: Instant,
     ) -> Result<reply::Body, ShardError> {
+        if let Some(latest) = slow_attempts::latest_end(request, deadline) {
+            return Box::pin(self.slow_attempt(node, request, until, latest)).await;
+        }
         let outcome = body_of(self.shards.call(node, request.clone(), until).await);
         if kind == RequestKind::StaleRead {
             self.note_stale_read(GroupId(request.group), node, &outcome);
@@ -599,6 +603,12 @@ impl<S: Shards> Forward<S> {
 
 fn request(group: GroupId, body: request::Body) -> Request {
     Request { group: group.0, body: Some(body), ..Request::default() }
+}
+
+/// A read that any replica answers without work.
+fn smallest_read(shard: GroupId) -> Request {
+    let kind = Some(read_request::Kind::Usages(ListUsages { limit: 1, ..Default::default() }));
+    request(shard, request::Body::Read(ReadRequest { kind, stale: true, ..ReadRequest::default() }))
 }
 
 /// Delays an unknown outcome until the write has expired, so that the client's next read shows

@@ -83,7 +83,8 @@ impl<S: Shards> Forward<S> {
         };
         let node = self.nearby_replica(shard).filter(|node| !is_remote_leader(*node));
         let node = node.ok_or(ForwardError::Unavailable)?;
-        match self.attempt(node, &request, RequestKind::StaleRead, Instant::now() + TIMEOUT).await {
+        let until = Instant::now() + TIMEOUT;
+        match self.attempt(node, &request, RequestKind::StaleRead, until, until).await {
             Ok(reply::Body::Read(reply)) => Ok(reply),
             Ok(_) => Err(invalid_reply(shard)),
             Err(_) => Err(ForwardError::Unavailable),

@@ -179,7 +179,7 @@ impl Download {
             async move { within_range(number, &version.part(number as u32).await?) }
         });
         let reserve = source.budget().spare(source.owner(), PART_BYTES);
-        let rest = source.window(IN_FLIGHT).run_reserving(reserve, reads);
+        let rest = Source::window(IN_FLIGHT).run_reserving(reserve, reads);
         Ok(stream::iter(first).chain(rest).boxed())
     }
 }

@@ -235,7 +235,7 @@ impl Source {
         let numbers = u32::from(scroll.text.is_some())..scroll.parts;
         let reads = stream::iter(numbers).map(move |number| self.part(phext, scroll, number));
         // A wide window needs no more memory: the room of its parts in `text` is still untouched.
-        let mut parts = self.window(IN_FLIGHT).run(reads);
+        let mut parts = Self::window(IN_FLIGHT).run(reads);
         while let Some(part) = parts.next().await {
             let Some(part) = part? else { return Ok(None) };
             text.extend_from_slice(&part);
@@ -243,9 +243,10 @@ impl Source {
         if text.len() == length { Ok(Some(text.into())) } else { Err(ForwardError::InvalidReply) }
     }
 
-    /// A window for reading parts, of which `usual` keep a nearby replica busy.
-    pub fn window(&self, usual: usize) -> Window {
-        self.app.forward.window(self.shard.shard, usual, PARTS_IN_FLIGHT_MAX)
+    /// A window for reading parts, of which `usual` keep a nearby replica busy. It starts slowly,
+    /// because a relay hides the distance to the leader.
+    pub fn window(usual: usize) -> Window {
+        Window::new(usual, PARTS_IN_FLIGHT_MAX).with_slow_start()
     }
 
     /// Reads one part of a text; `None` if the shard no longer has the scroll's revision.

@@ -380,6 +380,10 @@ impl Shards for MemoryShards {
             Fault::Overloaded => return Err(ShardError::Overloaded { detail: detail() }),
             Fault::DiskFull => return Err(ShardError::DiskFull { node: NodeId(2) }),
             Fault::Hang => {
+                // A real node that hangs fails the probes that prolong the wait for a command.
+                let is_command = matches!(body, request::Body::Command(_));
+                let probed = Instant::now() + Duration::from_millis(2_500);
+                let deadline = if is_command { deadline.min(probed) } else { deadline };
                 tokio::time::sleep_until(deadline.into()).await;
                 return Err(ShardError::Unknown { detail: detail() });
             }

@@ -1,0 +1,75 @@
+//! Keeps waiting for an attempt that may be crossing a slow link which this router cannot see: a
+//! large command on its way to the followers, or a reply on its way to a relay.
+//!
+//! A retry would send the same bytes again, behind the first copy. So the attempt continues while
+//! its node answers probes. If the node falls silent, its link breaks, which ends the attempt.
+
+use std::time::{Duration, Instant};
+
+use prost::Message as _;
+use ranch_proto::schema::{PendingCalls, Request, reply, request};
+use ranch_proto::{GroupId, NodeId, ShardError, Shards};
+
+use super::{ATTEMPT_TIMEOUT, BULK_BYTES_MIN, Forward, body_of, smallest_read};
+
+/// Interval between probes. Each may take much longer, because it queues on the slow link too.
+const PROBE_INTERVAL: Duration = Duration::from_millis(250);
+/// The slowest replication for which a command is awaited, in bytes per millisecond.
+const BYTES_PER_MS_MIN: u64 = 16;
+
+/// The time until which an attempt may continue, if it can be slow. A command is not proposed after
+/// its `deadline`, but its result may come later.
+pub(super) fn latest_end(request: &Request, deadline: Instant) -> Option<Instant> {
+    match &request.body {
+        Some(request::Body::Read(_)) if request.relay => Some(deadline),
+        Some(request::Body::Command(command)) => {
+            let bytes = Some(command.encoded_len()).filter(|bytes| *bytes >= BULK_BYTES_MIN)?;
+            let sending = Duration::from_millis(bytes as u64 / BYTES_PER_MS_MIN);
+            Some(deadline.max(Instant::now() + sending))
+        }
+        _ => None,
+    }
+}
+
+impl<S: Shards> Forward<S> {
+    /// An attempt that lasts until `until` in any case, and until `latest` if its node works.
+    pub(super) async fn slow_attempt(
+        &self,
+        node: NodeId,
+        request: &Request,
+        until: Instant,
+        latest: Instant,
+    ) -> Result<reply::Body, ShardError> {
+        let deadline_ms = latest.saturating_duration_since(Instant::now()).as_millis() as u32;
+        let patient = Request { deadline_ms: deadline_ms.max(1), ..request.clone() };
+        let probing = async {
+            tokio::time::sleep_until(until.into()).await;
+            // A leader that is cut off may not know yet that it has a successor.
+            let leader = || self.shards.leaders().leader(GroupId(request.group));
+            while (request.relay || leader().is_none_or(|it| it == node))
+                && Box::pin(self.probe(node, request)).await
+            {
+                tokio::time::sleep(PROBE_INTERVAL).await;
+            }
+            ShardError::Unknown { detail: "no reply before the deadline".to_owned() }
+        };
+        tokio::select! {
+            biased;
+            reply = self.shards.call(node, patient, latest) => body_of(reply),
+            error = probing => Err(error),
+        }
+    }
+
+    /// Whether a relay still answers, or a leader still leads.
+    async fn probe(&self, node: NodeId, slow: &Request) -> bool {
+        let group = GroupId(slow.group);
+        let probe = if slow.relay {
+            // A read keeps waiting while the relayed reply arrives ahead of its own.
+            Request { expires_at_us: slow.expires_at_us, ..smallest_read(group) }
+        } else {
+            super::request(group, request::Body::PendingCalls(PendingCalls::default()))
+        };
+        let until = Instant::now() + self.timeout(group, ATTEMPT_TIMEOUT);
+        body_of(self.shards.call(node, probe, until).await).is_ok()
+    }
+}
