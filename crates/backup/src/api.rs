@@ -247,17 +247,21 @@ impl Api {
         self.http.ask_json(&call).await
     }
 
-    /// Restores the scrolls of a chunk; `shared_paths` comes from the backup's records.
+    /// Restores the scrolls of a chunk, without retries. `shared_paths` comes from the backup's
+    /// records.
     pub(crate) async fn put(
         &self,
         tenant: &str,
         chunk: Bytes,
         shared_paths: bool,
     ) -> Result<(), ClientError> {
-        let what = format!("restoring scrolls of tenant {tenant}");
-        let call = call(Method::POST, &format!("restore/tenants/{tenant}/scrolls"), &what);
-        let call = call.with_some("shared_paths", shared_paths.then_some(true));
-        self.http.ask_bytes(&call.with_body(chunk)).await.map(drop)
+        let call = put_call(tenant).with_some("shared_paths", shared_paths.then_some(true));
+        self.once.ask_bytes(&call.with_body(chunk)).await.map(drop)
+    }
+
+    /// The retry policy for [`Api::put`].
+    pub(crate) fn put_attempts(&self, tenant: &str) -> Attempts<'_> {
+        Attempts::new(&self.http, &put_call(tenant))
     }
 
     /// Adds bytes to an upload of `size` bytes, which a scroll of a later chunk adopts.
@@ -301,6 +305,11 @@ fn if_supported<T>(response: Result<T, ClientError>) -> Result<Option<T>, Client
         }
         response => response.map(Some),
     }
+}
+
+fn put_call(tenant: &str) -> Call {
+    let what = format!("restoring scrolls of tenant {tenant}");
+    call(Method::POST, &format!("restore/tenants/{tenant}/scrolls"), &what)
 }
 
 fn call(method: Method, path: &str, what: &str) -> Call {

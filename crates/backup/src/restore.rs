@@ -5,6 +5,7 @@
 //! A tenant that is restored under another id is a copy: a new tenant, without the keys of the
 //! original.
 
+mod pace;
 mod sender;
 
 use std::collections::HashSet;
@@ -26,6 +27,7 @@ use crate::restores::{NAMING_BYTES, Restores};
 use crate::source::{BackupChoice, DamagedTenant, Source};
 use crate::transfer_rate::TransferRate;
 use crate::verify::read_scrolls;
+use pace::Pace;
 use sender::Sender;
 
 /// Maximum concurrent chunks of one tenant.
@@ -135,6 +137,7 @@ async fn restore_from(
         now_ms: api.now_ms().await?,
         accepts_slices: api.accepts_slices().await?,
         limiter: TransferRate::new(options.rate_mb_s),
+        pace: Pace::new(),
     };
     let done = match &options.selection {
         Some(one) => restore.one(source.tenant(&one.tenant)?, &one.name).await?,
@@ -155,6 +158,7 @@ struct Restore<'a> {
     now_ms: u64,
     accepts_slices: bool,
     limiter: TransferRate,
+    pace: Pace,
 }
 
 impl Restore<'_> {
@@ -272,6 +276,7 @@ impl Restore<'_> {
             api: self.api,
             repository: self.repository,
             limiter: &self.limiter,
+            pace: &self.pace,
             bar,
             tenant: name,
             shared_paths: self.source.records.shared_paths,

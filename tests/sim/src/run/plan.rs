@@ -11,7 +11,6 @@ use fastrand::Rng;
 use ranch_chaos::workload::Mix;
 use ranch_config::Config;
 use ranch_model::{Environment, Feature, Features, Setup};
-use ranch_proto::job::change_work;
 use ranch_proto::limit::Limit;
 use ranch_proto::versions::FORMATS;
 
@@ -65,8 +64,6 @@ const DELAY_MS_MAX: u64 = 64;
 const SHORT_DELAY_MS_MAX: u64 = 8;
 /// Minimum number of round trips within the deadline of a request.
 const DEADLINE_ROUND_TRIPS: u32 = 12;
-/// Maximum size of a request of a restore, which must cross a slow uplink within its deadline.
-const RESTORED_BYTES_MAX: u64 = 400_000;
 /// Maximum delay of an expiry after a power cut. The clients of locks check the usual delay.
 const EXPIRY_DELAY_MS_MAX: u64 = 11 * 60_000;
 /// Minimum request rate of runs that are neither long nor have further clients.
@@ -398,8 +395,7 @@ impl Plan {
         let (cluster, default) = (&mut self.config.cluster, Config::default().cluster);
         cluster.election_min_ms = cluster.election_min_ms.max(default.election_min_ms);
         cluster.election_max_ms = cluster.election_max_ms.max(default.election_max_ms);
-        let restore = if self.has_operator { self.restore_time(&sites) } else { Duration::ZERO };
-        let deadline = self.request_deadline().max(DEADLINE_ROUND_TRIPS * round_trip).max(restore);
+        let deadline = self.request_deadline().max(DEADLINE_ROUND_TRIPS * round_trip);
         self.config.limits.request_deadline_ms = deadline.as_millis() as u64;
         self.sites = Some(sites);
 
@@ -414,16 +410,6 @@ impl Plan {
             self.load.routers = embedded.chain([Host::Router(1)]).collect();
             rng.shuffle(&mut self.load.routers);
         }
-    }
-
-    /// The time of a request of a restore. It is one step with the real limits, but lowered ones
-    /// make it many steps that do not overlap.
-    fn restore_time(&self, sites: &Sites) -> Duration {
-        let lowered = self.limits.iter().find(|(limit, _)| *limit == Limit::StepWork);
-        // A step changes at least one scroll.
-        let step_work = lowered.map(|(_, work)| change_work(0, 0).max(*work));
-        let steps = step_work.map_or(0, |work| change_work(0, RESTORED_BYTES_MAX) / work);
-        sites.sending_time(RESTORED_BYTES_MAX) + sites.round_trip_max() * steps as u32
     }
 
     /// Lets the clients of two routers work on the same scrolls.

@@ -44,11 +44,6 @@ impl Sites {
         2 * self.paths.values().map(|path| path.delay + path.jitter).max().unwrap_or_default()
     }
 
-    /// The time in which the slow uplink sends these bytes to both other sites.
-    pub fn sending_time(&self, bytes: u64) -> Duration {
-        Duration::from_millis(self.uplink.map_or(0, |(_, bytes_per_s)| 2_000 * bytes / bytes_per_s))
-    }
-
     /// Puts a new server at its site, at a distance from the `others` at other sites.
     pub fn place(&self, cluster: &Cluster, server: Host, others: &[Host]) {
         for (from, to) in others.iter().flat_map(|other| [(server, *other), (*other, server)]) {

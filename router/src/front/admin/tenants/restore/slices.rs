@@ -2,7 +2,7 @@
 //! when its chunk follows.
 
 use bytes::Bytes;
-use futures_util::future::try_join_all;
+use futures_util::{StreamExt, TryStreamExt, stream};
 use http::StatusCode;
 use ranch_platform::host;
 use ranch_proto::backup;
@@ -18,7 +18,7 @@ use crate::core::error::ApiError;
 use crate::core::forward::{ForwardError, TenantLocation, UploadId, text_of_upload};
 use crate::http::response::{self, Response};
 
-/// Adds the contents of a slice to an upload.
+/// Adds the contents of a slice to an upload. A repeated request adds only what is missing.
 pub(super) async fn add(call: &Call<'_>, id: &str, slice: Bytes) -> Result<Response, ApiError> {
     let missing = |field| ApiError::BadParameter { field, expected: "given" };
     let name = call.query.get("upload").ok_or_else(|| missing("upload"))?;
@@ -27,9 +27,15 @@ pub(super) async fn add(call: &Call<'_>, id: &str, slice: Bytes) -> Result<Respo
     let upload = upload(call, &restoring(call, id).await?, name)?;
     // Use another thread: cutting and hashing would block this worker.
     let groups = host::spawn_blocking(move || cut(slice, length, offset)).await;
-    let groups = groups.map_err(|_| ForwardError::Unavailable)?;
-    let adding = groups.into_iter().map(|parts| call.app.forward.add_parts(&upload, parts));
-    let results = try_join_all(adding).await?.into_iter().flat_map(|result| result.results);
+    let mut groups = groups.map_err(|_| ForwardError::Unavailable)?;
+    let (forward, upload) = (&call.app.forward, &upload);
+    if let Some(state) = forward.read_upload(upload, None).await?.upload {
+        groups.retain(|add| state.length != length || !has_arrived(add, &state.received));
+    }
+    let adding = stream::iter(groups).map(move |parts| forward.add_parts(upload, parts));
+    let results: Vec<_> =
+        forward.upload_window(upload).with_slow_start().run(adding).try_collect().await?;
+    let results = results.into_iter().flat_map(|result| result.results);
     match results.map(|result| result.status()).find(|status| *status != OpStatus::OpOk) {
         None => Ok(response::empty(StatusCode::NO_CONTENT)),
         Some(OpStatus::OpStagingFull) => Err(ForwardError::Overloaded.into()),
@@ -37,6 +43,11 @@ pub(super) async fn add(call: &Call<'_>, id: &str, slice: Bytes) -> Result<Respo
             reason: format!("a slice of tenant {id} was refused ({status:?})"),
         }),
     }
+}
+
+fn has_arrived(add: &AddParts, received: &[ByteRange]) -> bool {
+    let end = add.offset + add.parts.iter().map(|part| u64::from(part.length)).sum::<u64>();
+    received.iter().any(|range| range.start <= add.offset && end <= range.end)
 }
 
 /// The commands for a slice at `offset` in contents of `length` bytes.
