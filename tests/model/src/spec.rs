@@ -24,6 +24,7 @@ pub mod names;
 pub mod retention;
 mod scrolls;
 mod search;
+mod shares;
 mod uploads;
 mod watch;
 
@@ -142,7 +143,7 @@ impl Tenant {
             keys: BTreeMap::from([(OWNER, Key::owner())]),
             remembered: BTreeMap::new(),
             uploads: BTreeMap::new(),
-            retention: Retention::default(),
+            retention: Retention::new(setup),
             quota: None,
             used: 0,
             has_memory_profile: setup.has_memory_profile,
@@ -183,14 +184,20 @@ impl Tenant {
         if effect.is_accepted {
             self.remember(op, time, Some(response));
         }
-        self.append(effect.changes, time);
+        let peak = self.append(effect.changes, time);
         for (revision, deadline) in effect.touches {
             self.changes[revision as usize - 1].deadline = deadline;
         }
         self.erase(effect.erased);
         if let Some((id, upload)) = effect.upload {
-            self.uploads.remove(&id);
+            let is_new = self.uploads.remove(&id).is_none();
+            if let Some(new) = upload.as_ref().filter(|it| is_new && it.reserved > 0) {
+                self.displace_uploads(self.used + new.reserved);
+            }
             self.uploads.extend(upload.map(|upload| (id, upload)));
+        }
+        if peak > 0 {
+            self.displace_uploads(peak);
         }
         match &op.action {
             Action::Admin(Admin::AddKey { number, grant }) => self.add_key(*number, grant),
@@ -201,16 +208,22 @@ impl Tenant {
         }
     }
 
-    fn append(&mut self, changes: Vec<Change>, time: Span) {
+    /// Returns the highest usage after a change that has raised it; 0 if there is none.
+    fn append(&mut self, changes: Vec<Change>, time: Span) -> u64 {
+        let mut peak = 0;
         let mut usages = Vec::new();
         for change in changes {
             let before = self.current(&change.place).map_or(0, Change::cost);
             self.used = self.used + change.cost() - before;
+            if change.cost() > before {
+                peak = peak.max(self.used);
+            }
             usages.push(self.used);
             self.places.entry(change.place.clone()).or_default().push(change.revision);
             self.changes.push(change);
         }
         self.retain_versions(&usages, time);
+        peak
     }
 
     pub fn revision(&self) -> Revision {

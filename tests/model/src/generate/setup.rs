@@ -103,7 +103,7 @@ impl fmt::Debug for Features {
 }
 
 /// Lowered limits of the product; `None` is the built-in value. The specification depends on the
-/// first five, so a driver that chooses limits itself must state these in its [`Setup`].
+/// first six, so a driver that chooses limits itself must state these in its [`Setup`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Limits {
     /// The budget of the history.
@@ -115,6 +115,8 @@ pub struct Limits {
     pub scroll_bytes: Option<u64>,
     /// The least size of a part. The specification also holds for larger parts.
     pub part_bytes: Option<u64>,
+    /// The time after which an upload may be evicted. With 0, no upload ever waits for another.
+    pub upload_idle_ms: Option<u64>,
     /// Of the pages that a router reads from a shard.
     pub page_changes: Option<u64>,
     pub page_bytes: Option<u64>,
@@ -135,6 +137,7 @@ impl Limits {
             atomic_scrolls: lower(2, &[1, 2, 3, 5]),
             scroll_bytes: lower(8, &[100, 5_000, 20_000]),
             part_bytes: lower(2, &[256, 1_024]),
+            upload_idle_ms: Some(0),
             page_changes: lower(2, &[1, 2, 5]),
             page_bytes: lower(2, &[1, 200, 5_000]),
             read_slice: lower(2, &[1_000, 6_000, 15_000]),

@@ -2,19 +2,23 @@
 //!
 //! The history drops versions in the order in which they were replaced. It keeps those that were
 //! replaced after [`Retention::kept_after`], and has none that were replaced up to
-//! [`Retention::dropped_until`]. In between, the product may choose. While the history exceeds its
-//! budget, it may also drop the contents of any large version, but never those of a small one.
+//! [`Retention::dropped_until`]. In between, the product may choose. It may also drop the
+//! contents of versions that exceed their [share](super::shares) of a full history.
 
 use std::collections::BTreeSet;
 
 use super::expiry::Span;
+use super::shares::{Kind, Shares, Sizes};
 use super::{Change, Tenant, name_cost};
+use crate::generate::setup::{Feature, Setup};
 use crate::op::Revision;
 use crate::shape::{Certainty, Shape};
 
 const DEFAULT_S: u64 = 7 * 24 * 3_600;
 /// Time after the end of the retention within which a version is deleted.
 const DELAY_MS: u64 = 2 * 3_600_000;
+/// Time for which a deletion of large scrolls can be undone, even if it takes most of the budget.
+const UNDO_MS: u64 = 3_600_000;
 /// The least budget of a tenant without a quota, in bytes.
 const BUDGET_MIN: u64 = 64 << 20;
 /// A version counts like a scroll, and this many bytes more unless it was deleted.
@@ -37,28 +41,69 @@ pub struct Retention {
     /// The revision from which the product has called its history complete. This holds until the
     /// next write, or until the retention of a later version ends.
     pub promised_from: Option<Revision>,
-    /// For each change: when it was made, and at most how many bytes it adds to the history.
-    charges: Vec<(Span, u64)>,
-    /// The sum of the charges after `kept_after`.
-    charged: u64,
+    /// One for each change.
+    charges: Vec<Charge>,
+    /// Whether the clocks of the product do not jump.
+    has_exact_times: bool,
     /// Versions whose contents may have been too large to keep.
     too_large: BTreeSet<Revision>,
-    /// Large versions that are not among these yet.
-    large: Vec<Revision>,
     erased: BTreeSet<Revision>,
 }
 
+/// What a change adds to the history.
+#[derive(Clone, Debug)]
+struct Charge {
+    made: Span,
+    /// The most bytes that it can take from other versions.
+    bytes: u64,
+    /// The part of these bytes that dropping the content certainly frees.
+    droppable: u64,
+    /// The size of the replaced version, even if that is dropped immediately.
+    size: u64,
+    kind: Kind,
+    is_deletion: bool,
+    /// Whether the history may drop the change once it has dropped all older ones.
+    may_be_forgotten: bool,
+    /// The versions that lose their contents with the replaced one.
+    versions: Vec<Revision>,
+}
+
 impl Retention {
-    /// Allows the history to drop the oldest version that it had to keep.
-    fn release(&mut self) {
-        self.charged -= self.charges[self.kept_after as usize].1;
-        self.kept_after += 1;
+    pub(super) fn new(setup: &Setup) -> Self {
+        Self { has_exact_times: setup.features.has(Feature::Times), ..Self::default() }
+    }
+
+    /// Allows the history to drop what exceeds a budget.
+    fn limit_to(&mut self, budget: u64, now_ms: u64) {
+        let mut shares = Shares { budget, held: Sizes::default() };
+        for charge in self.charges.iter().skip(self.dropped_until as usize) {
+            shares.held.add(charge.kind, charge.size);
+        }
+        if !shares.is_filled_by(shares.held.total()) {
+            return;
+        }
+        let (mut sizes, mut charged) = (Sizes::default(), Sizes::default());
+        for charge in self.charges.iter_mut().rev() {
+            sizes.add(charge.kind, charge.size);
+            charged.add(charge.kind, charge.droppable);
+            charged.add(Kind::Plain, charge.bytes - charge.droppable);
+            let is_recent = self.has_exact_times && now_ms < charge.made.start_ms + UNDO_MS;
+            if shares.may_drop(charge.kind, is_recent, sizes) {
+                self.too_large.extend(charge.versions.drain(..));
+            }
+            if shares.may_forget(charge.is_deletion, charged) {
+                charge.may_be_forgotten = true;
+            }
+        }
+        while self.charges.get(self.kept_after as usize).is_some_and(|it| it.may_be_forgotten) {
+            self.kept_after += 1;
+        }
     }
 
     /// Whether the retention of what the change after `revision` has replaced may end by this time.
     fn expires_by(&self, revision: Revision, until_ms: u64) -> bool {
         let made = self.charges.get(revision as usize);
-        made.is_some_and(|(made, _)| made.start_ms + self.period_ms() <= until_ms)
+        made.is_some_and(|it| it.made.start_ms + self.period_ms() <= until_ms)
     }
 
     fn period_ms(&self) -> u64 {
@@ -75,7 +120,7 @@ impl Tenant {
     pub fn age_history(&mut self, until_ms: u64) {
         let retention = &mut self.retention;
         while retention.expires_by(retention.kept_after, until_ms) {
-            retention.release();
+            retention.kept_after += 1;
         }
         retention.promised_from =
             retention.promised_from.filter(|from| !retention.expires_by(*from, until_ms));
@@ -101,7 +146,7 @@ impl Tenant {
         }
         let overdue_ms = self.retention.period_ms() + DELAY_MS;
         let mut changes = self.changes.iter().zip(&self.retention.charges);
-        let last = changes.rfind(|(change, (made, _))| {
+        let last = changes.rfind(|(change, Charge { made, .. })| {
             made.end_ms + overdue_ms <= idle.end_ms && self.replaced_by(change).is_some()
         });
         let last = last.map_or(0, |(change, _)| change.revision);
@@ -114,7 +159,7 @@ impl Tenant {
     }
 
     /// Charges the versions that the last changes have replaced. `usages` has the tenant's usage
-    /// after each of them. A full history frees a sixteenth of its budget.
+    /// after each of them.
     pub(super) fn retain_versions(&mut self, usages: &[u64], time: Span) {
         self.retention.promised_from = None;
         let budgets: Vec<u64> = usages.iter().map(|used| self.budget(*used)).collect();
@@ -123,25 +168,48 @@ impl Tenant {
         };
         let first = self.revision() + 1 - budgets.len() as u64;
         for (revision, budget) in (first..).zip(budgets) {
-            let (charge, too_large) = self.charge(self.change(revision), least, most);
-            let old = self.replaced_by(self.change(revision)).filter(|old| self.is_large(old));
-            let large = old.map(|old| self.lost_with(old, least)).unwrap_or_default();
-            let retention = &mut self.retention;
-            retention.large.extend(large);
-            if !too_large.is_empty() {
-                retention.too_large.extend(retention.large.drain(..).chain(too_large));
-            }
-            retention.charges.push((time, charge));
-            retention.charged += charge;
-            // Versions that the history need not keep may still fill it, and large ones go first.
-            let held = retention.charges.iter().skip(retention.dropped_until as usize);
-            if held.map(|(_, charge)| charge).sum::<u64>() > budget - budget / 16 {
-                retention.too_large.extend(retention.large.drain(..));
-            }
-            while retention.charged > budget - budget / 16 {
-                retention.release();
-            }
+            let change = self.change(revision);
+            let (bytes, too_large) = self.charge(change, least, most);
+            let added = self.classify(change, bytes, time);
+            self.retention.too_large.extend(too_large);
+            self.retention.charges.push(added);
+            self.retention.limit_to(budget, time.end_ms);
         }
+    }
+
+    fn classify(&self, change: &Change, bytes: u64, made: Span) -> Charge {
+        let is_deletion = change.content.is_none();
+        let mut added = Charge {
+            made,
+            bytes,
+            droppable: 0,
+            size: bytes,
+            kind: Kind::Plain,
+            is_deletion,
+            may_be_forgotten: false,
+            versions: Vec::new(),
+        };
+        let Some(old) = self.replaced_by(change) else { return added };
+        let is_move = change.cause == Some("move");
+        added.kind = match (self.is_large(old), is_deletion) {
+            (true, true) if !is_move => Kind::LargeDeleted,
+            (true, _) => Kind::LargeReplaced,
+            (false, false) if old.size() > SHORT_BYTES_MAX => Kind::SmallReplaced,
+            (false, _) => return added,
+        };
+        added.size = bytes.max(old.size() + self.cost_of_parts(old));
+        if !change.is_append && !self.may_be_shared(old) && bytes >= added.size {
+            added.droppable = old.size() + self.cost_of_parts(old);
+        }
+        let is_earlier = |it: &&Change| self.successor(it).is_some();
+        let twins = self.sharing_with(old).filter(is_earlier).map(|it| it.revision);
+        added.versions = twins.chain([old.revision]).collect();
+        added
+    }
+
+    fn cost_of_parts(&self, version: &Change) -> u64 {
+        let parts = version.size() / self.part_bytes() + SHORT_PARTS_MAX;
+        if version.size() > SHORT_BYTES_MAX { parts * PART_COST } else { 0 }
     }
 
     fn part_bytes(&self) -> u64 {
@@ -154,10 +222,16 @@ impl Tenant {
 
     /// Whether another version may have the same stored bytes, which then count only once.
     fn may_be_shared(&self, version: &Change) -> bool {
+        self.sharing_with(version).next().is_some()
+    }
+
+    fn sharing_with<'a>(&'a self, version: &'a Change) -> impl Iterator<Item = &'a Change> {
         fn start(version: &Change) -> Option<&[u8]> {
             version.content.as_ref()?.bytes.get(..SHORT_BYTES_MAX as usize)
         }
-        self.changes.iter().any(|it| it.revision != version.revision && start(it) == start(version))
+        self.changes
+            .iter()
+            .filter(move |it| it.revision != version.revision && start(it) == start(version))
     }
 
     /// The earlier versions that a version begins with, newest first.
@@ -186,8 +260,7 @@ impl Tenant {
         let Some(old) = self.replaced_by(change) else { return (0, Vec::new()) };
         let overhead =
             name_cost(&old.place) + if change.content.is_some() { OVERWRITE_COST } else { 0 };
-        let parts = old.size() / self.part_bytes() + SHORT_PARTS_MAX;
-        let of_parts = if old.size() > SHORT_BYTES_MAX { parts * PART_COST } else { 0 };
+        let of_parts = self.cost_of_parts(old);
         let cost = overhead + old.size() + of_parts;
         if cost <= least - least / 16 {
             return (cost, Vec::new());

@@ -22,8 +22,10 @@ pub(super) struct Upload {
     /// `None` for a byte that has not arrived.
     bytes: Vec<Option<u8>>,
     /// Bytes of the quota that it has reserved.
-    reserved: u64,
+    pub(super) reserved: u64,
     began_ms: u64,
+    /// Whether the tenant has needed its room, so that it is gone if it was idle.
+    is_displaced: bool,
 }
 
 impl Upload {
@@ -53,6 +55,15 @@ impl Tenant {
     /// The bytes that open uploads have reserved.
     pub(super) fn reserved(&self) -> u64 {
         self.uploads.values().map(|upload| upload.reserved).sum()
+    }
+
+    /// Allows the eviction of uploads if the quota has no room for them next to `needed` bytes.
+    pub(super) fn displace_uploads(&mut self, needed: u64) {
+        if self.quota.is_some_and(|quota| needed + self.reserved() > quota) {
+            for upload in self.uploads.values_mut() {
+                upload.is_displaced |= upload.reserved > 0;
+            }
+        }
     }
 
     /// Drops the upload of a commit that was refused because of its hash.
@@ -97,7 +108,7 @@ impl Call<'_> {
     }
 
     fn may_have_expired(&self, upload: &Upload) -> bool {
-        upload.began_ms + KEPT_MS < self.time.end_ms
+        upload.is_displaced || upload.began_ms + KEPT_MS < self.time.end_ms
     }
 
     /// Bytes that have arrived never change.
@@ -121,7 +132,8 @@ impl Call<'_> {
             return Err(Stop::Refused);
         }
         let began_ms = self.time.start_ms;
-        let empty = || Upload { bytes: vec![None; size as usize], reserved, began_ms };
+        let empty =
+            || Upload { bytes: vec![None; size as usize], reserved, began_ms, is_displaced: false };
         let mut upload = open.cloned().unwrap_or_else(empty);
         for (stored, byte) in upload.bytes[offset as usize..].iter_mut().zip(bytes) {
             stored.get_or_insert(byte);
@@ -129,13 +141,13 @@ impl Call<'_> {
         Ok(upload)
     }
 
-    /// An upload reserves what it adds to the scroll that it will replace. The quota must have room
-    /// for the reservations of all open uploads.
+    /// An upload reserves what it adds to the scroll that it will replace. Other uploads keep their
+    /// reservations only while they are active.
     fn reserve(&mut self, place: &Place, size: u64) -> u64 {
         let tenant = self.tenant;
         let reserved = size.saturating_sub(tenant.current(place).map_or(0, Change::size));
-        let kept = tenant.uploads.values().filter(|upload| !self.may_have_expired(upload));
-        let [least, most] = [kept.map(|upload| upload.reserved).sum(), tenant.reserved()]
+        let are_idle = tenant.limits.upload_idle_ms == Some(0);
+        let [least, most] = [0, if are_idle { 0 } else { tenant.reserved() }]
             .map(|others: u64| tenant.used + others)
             .map(|used| self.exceeds_quota(used, used + reserved));
         self.refuse_if(least, 507);
@@ -202,10 +214,16 @@ impl Call<'_> {
         if tenant.uploads.values().any(|upload| self.may_have_expired(upload)) {
             return Err(Stop::Unspecified("the upload may have expired"));
         }
+        // In a real cluster, a failed write can leave an upload of its own for a minute.
+        let bytes = tenant.uploads.values().map(|upload| upload.bytes.len() as u64).sum();
+        let at_least = |it| {
+            Shape::Between(it, if tenant.limits.upload_idle_ms.is_none() { u64::MAX } else { it })
+        };
         let storage = fields! {
             "scrolls": tenant.scrolls().count(),
             "used_bytes": tenant.used,
-            "upload_bytes": tenant.reserved(),
+            "upload_bytes": at_least(bytes),
+            "uploads": at_least(tenant.uploads.len() as u64),
         };
         Ok(fields! {
             "storage": (!self.key.is_scoped()).then_some(storage),

@@ -74,6 +74,7 @@ fn lower(limits: Limits) {
         (Limit::Deletions, limits.deletions),
         (Limit::StepScrolls, limits.atomic_scrolls),
         (Limit::PartBytes, limits.part_bytes),
+        (Limit::UploadIdleMs, limits.upload_idle_ms),
         (Limit::PageChanges, limits.page_changes),
         (Limit::PageBytes, limits.page_bytes),
         (Limit::ReadSlice, limits.read_slice),

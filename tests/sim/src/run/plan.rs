@@ -310,6 +310,7 @@ impl Plan {
         let mut setup = Setup::random(rng.u64(..), &self.model_environment());
         // The other clients write longer texts.
         setup.limits.scroll_bytes = None;
+        setup.limits.upload_idle_ms = None;
         // The plan chooses the size of parts, and the model only needs a lower bound.
         setup.limits.part_bytes = Some(128);
         // They also expect every operation on a small folder to be atomic.
