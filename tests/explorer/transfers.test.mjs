@@ -52,6 +52,16 @@ async function stored(p, address) {
   return Buffer.from(await response.arrayBuffer());
 }
 
+/** @type {(page: Page, buffer: Buffer) => Promise<void>} */
+async function uploadRide(page, buffer) {
+  await press(page, 'Upload');
+  const chooser = page.waitForEvent('filechooser');
+  await press(page, 'Upload files');
+  await (await chooser).setFiles({ name: 'ride.bin', mimeType: 'video/mp4', buffer });
+  await page.locator('dialog').getByRole('button', { name: 'Upload' }).click();
+  await page.locator('dialog').waitFor({ state: 'detached' });
+}
+
 for (const [p, buffer] of Object.entries({
   small: Buffer.from(MARK.repeat(3), 'base64'),
   large: VIDEO,
@@ -60,16 +70,29 @@ for (const [p, buffer] of Object.entries({
     await ranch.write(p, { 'a.md': 'a' });
     const page = await openInsecure(`#${p}`);
     const flips = await flipOnce(page, 'request');
-    await press(page, 'Upload');
-    const chooser = page.waitForEvent('filechooser');
-    await press(page, 'Upload files');
-    await (await chooser).setFiles({ name: 'ride.bin', mimeType: 'video/mp4', buffer });
-    await page.locator('dialog').getByRole('button', { name: 'Upload' }).click();
-    await page.locator('dialog').waitFor({ state: 'detached' });
+    await uploadRide(page, buffer);
     assert.equal(flips.count, 1);
     assert.ok(buffer.equals(await stored(p, 'ride.bin')));
   });
 }
+
+test('an upload that the server has dropped starts over', { skip }, async () => {
+  await ranch.write('dropped', { 'a.md': 'a' });
+  const page = await openInsecure('#dropped');
+  let drops = 0;
+  await page.route(/\/api\/v2\/uploads/, async (route) => {
+    const params = new URL(route.request().url()).searchParams;
+    if (!drops && Number(params.get('offset')) > 1 << 20) {
+      drops += 1;
+      const upload = `uploads/ride.bin?p=dropped&upload=${params.get('upload')}`;
+      await ranch.api(upload, { method: 'DELETE' });
+    }
+    return route.continue();
+  });
+  await uploadRide(page, VIDEO);
+  assert.equal(drops, 1);
+  assert.ok(VIDEO.equals(await stored('dropped', 'ride.bin')));
+});
 
 test('a damaged note is saved again', { skip }, async () => {
   await ranch.write('note', { 'a.md': 'a' });

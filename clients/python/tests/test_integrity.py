@@ -43,6 +43,19 @@ async def test_a_damaged_upload_is_sent_again(ranch: Ranch, phext: str, data: by
     assert len(list(ranch.history("a.bin"))) == 1
 
 
+def test_an_upload_that_has_ended_on_the_server_starts_over(ranch: Ranch) -> None:
+    arrived: list[int] = []
+
+    def overtake_once(done: int, _size: int) -> None:
+        if done and not any(arrived):
+            ranch.upload("a.bin", LARGE)
+        arrived.append(done)
+
+    ranch.upload("a.bin", LARGE, on_progress=overtake_once)
+    assert stored(ranch) == LARGE
+    assert len(list(ranch.history("a.bin"))) == 2
+
+
 def test_damaged_writes_and_reads_are_repeated(phext: str) -> None:
     text = SMALL.decode()
     with start_relay() as relay, connect(relay.url, phext=phext) as ranch:

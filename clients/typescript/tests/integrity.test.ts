@@ -63,6 +63,13 @@ for (const [name, data] of Object.entries({ small: SMALL, large: LARGE })) {
     }));
 }
 
+test('concurrent uploads of one file all succeed', async () => {
+  const ranch = connect();
+  const revisions = await Promise.all([1, 2, 3, 4].map(() => ranch.upload('a.bin', LARGE)));
+  assert.equal(new Set(revisions).size, 4);
+  await assertStored(ranch, LARGE);
+});
+
 test('damaged writes and reads are repeated', () =>
   withRelay(async (relay) => {
     const [ranch, text] = [connect(relay.url), String(SMALL)];

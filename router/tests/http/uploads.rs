@@ -303,19 +303,20 @@ async fn limits_apply_before_the_body_is_read() {
         let answer = raw(router.addr, head.as_bytes()).await;
         assert!(answer.starts_with(&format!("HTTP/1.1 {status}")), "{answer}");
     }
-    // An open upload counts, and the scroll that it replaces does not.
+    // The scroll that an upload replaces does not count.
     let film = noise(600_000);
     add(&will, FILM, &film, 0..film.len()).await;
-    assert_eq!(add(&will, "v/other.mp4", &film, 0..0).await.status, 507);
     assert_eq!(succeed(&will, "GET usage").await.json()["storage"]["upload_bytes"], 600_000);
     succeed(&will, "PUT files/v/film.mp4?upload=u").await;
     let storage = json!({
-        "scrolls": 1, "used_bytes": 600_064, "upload_bytes": 0, "quota_bytes": 1 << 20,
+        "scrolls": 1, "used_bytes": 600_064, "upload_bytes": 0, "uploads": 0,
+        "quota_bytes": 1 << 20,
     });
     let mut usage = succeed(&will, "GET usage").await.json();
     assert!(usage["storage"].as_object_mut().unwrap().remove("history_bytes").is_some());
     assert_eq!(usage["storage"], storage);
     add(&will, FILM, &film, 0..film.len()).await;
+    assert_eq!(succeed(&will, "GET usage").await.json()["storage"]["upload_bytes"], 600_000);
     succeed(&will, "PUT files/v/film.mp4?upload=u").await;
 }
 

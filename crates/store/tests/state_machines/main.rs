@@ -22,6 +22,7 @@ mod garbage;
 mod grants;
 mod hash;
 mod history;
+mod history_shares;
 mod isolation;
 mod job_spans;
 mod jobs;

@@ -128,6 +128,49 @@ fn resumable_uploads_count_against_the_quota_until_they_expire() {
     leader.assert_all_is_freed();
 }
 
+/// The status of the first command of an upload, and whether waiting could change it.
+fn begin(leader: &mut Leader, id: u8, mib: usize, target: u64) -> (OpStatus, bool) {
+    let result = leader.add(AddParts { target, ..adding(id, mib * MIB, 0, &[]) }).results.remove(0);
+    (result.status(), result.bytes > 0)
+}
+
+#[test]
+fn only_idle_uploads_are_evicted_and_only_as_many_as_help() {
+    let mut leader = Leader::with_quota(10 * MIB);
+    for (id, mib) in [(2, 2), (1, 3), (3, 4)] {
+        assert_eq!(status(&mut leader, adding(id, mib * MIB, 0, &cut("start"))), OpStatus::OpOk);
+    }
+    let waits = (OpStatus::OpQuotaExceeded, true);
+    assert_eq!(begin(&mut leader, 4, 3, 0), waits, "an active upload was evicted");
+    leader.now_ms += 6_000;
+    leader.add(adding(3, 4 * MIB, 5, &cut("more")));
+    assert_eq!(begin(&mut leader, 4, 11, 0), (OpStatus::OpQuotaExceeded, false));
+    assert_eq!(begin(&mut leader, 4, 7, 0), waits);
+    leader.version = Feature::UploadEviction.since() - 1;
+    assert_eq!(begin(&mut leader, 4, 3, 0), (OpStatus::OpQuotaExceeded, false));
+    leader.version = Feature::UploadEviction.since();
+    assert_eq!(leader.usage().uploads, 3);
+    assert_eq!(begin(&mut leader, 4, 3, 0).0, OpStatus::OpOk);
+    assert_eq!(leader.usage().upload_bytes, 10 * MIB as u64, "the oldest has yielded");
+    for _ in 0..2 {
+        leader.change(append("note", "hay"));
+        assert_eq!(leader.usage().uploads, 2, "the write displaces one idle upload");
+    }
+    leader.change(delete("note"));
+    leader.assert_all_is_freed();
+}
+
+#[test]
+fn uploads_of_one_file_share_their_reservation() {
+    let mut leader = Leader::with_quota(10 * MIB);
+    for id in 1..=3 {
+        assert_eq!(begin(&mut leader, id, 6, 7).0, OpStatus::OpOk);
+    }
+    assert_eq!(begin(&mut leader, 4, 6, 8).0, OpStatus::OpQuotaExceeded);
+    assert_eq!(leader.usage().upload_bytes, 18 * MIB as u64);
+    leader.assert_all_is_freed();
+}
+
 #[test]
 fn late_copies_neither_begin_an_upload_again_nor_abandon_a_later_one() {
     let mut leader = Leader::new();

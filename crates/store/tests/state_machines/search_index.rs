@@ -189,12 +189,14 @@ fn indexes_stay_within_their_limits() {
         uses_index(&replica, tenant)
     };
     assert!(gets_index("a") && !gets_index("b"));
+    assert_eq!(replica.store().search_overflow().unwrap().tenants, ["b"]);
     wait(60);
     assert!(!gets_index("b"), "a failed build is not repeated soon");
     assert!(gets_index("c") && !uses_index(&replica, "a"));
     wait(3_600);
     assert_eq!(replica.store().search_index_count(), 0);
     assert!(gets_index("b"));
+    assert_eq!(replica.store().search_overflow(), None);
     replica.store().expire_search_indexes(true);
     assert!(!gets_index("b"), "the disk is nearly full");
 }

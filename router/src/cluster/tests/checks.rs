@@ -67,6 +67,18 @@ fn a_shared_zone_is_a_warning_if_its_failure_stops_a_shard() {
 }
 
 #[test]
+fn a_search_index_that_does_not_fit_is_a_warning_that_names_the_setting() {
+    let directory = directory_of(&["a", "b", "c"], 3, 3);
+    let mut replies = replies_of(&directory);
+    let overflow =
+        ranch_proto::schema::SearchOverflow { tenants: vec!["ann".into()], limit_mb: 64 };
+    replies.get_mut(&NodeId(1)).unwrap().as_mut().unwrap().search_overflow = Some(overflow);
+    let cluster = summarize(&directory, &replies);
+    assert_eq!(codes(&cluster), ["search_index_full"]);
+    assert!(cluster.checks[0].message.contains("[storage] search_index_mb is 64"));
+}
+
+#[test]
 fn a_new_cluster_is_ready_only_when_its_voters_are_committed() {
     let with_one_voter = |directory: &Directory| {
         let mut replies = replies_of(directory);

@@ -37,4 +37,5 @@ mod tenant;
 mod tenant_moves;
 mod transfers;
 mod unknown_outcomes;
+mod uploads;
 mod verification;

@@ -1,11 +1,13 @@
-//! Restores during outages.
+//! Restores during outages, over slow links, and into tenants without room.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
+use http::Method;
 use indicatif::ProgressBar;
 use ranch_backup::{
-    Api, BackupChoice, BackupError, BackupOptions, Console, Location, RepositoryOptions,
-    RestoreOptions, Retention, TenantSelection, back_up, restore,
+    Api, BackupChoice, BackupError, BackupOptions, Console, InPlaceOptions, Location,
+    RepositoryOptions, RestoreOptions, Retention, TenantSelection, back_up, restore,
+    restore_in_place,
 };
 use ranch_http_client::{Http, IDLE_TIMEOUT, Trust};
 use ranch_proto::api_key::Secret;
@@ -14,6 +16,9 @@ use ranch_proto::{Directory, GroupId};
 use ranch_sim::cluster::{ADMIN_KEY, Host};
 
 use crate::ranch::{NODES, simulate, wait_until};
+use crate::sites::simulate_sites;
+use crate::transfers::{SLOW_BYTES_PER_S, noise};
+use crate::uploads::{NEARBY, small_tenant, status};
 
 const PATIENCE: Duration = Duration::from_secs(2);
 const CONSOLE: Console = Console { print_notice: |_| {}, create_bar: |_, _| ProgressBar::hidden() };
@@ -95,5 +100,65 @@ fn pruning_keeps_the_backup_of_a_restore_that_an_outage_has_interrupted() {
         restore(&api, &options).await.unwrap();
         assert_eq!(ranch.read(&tenant).await, "the only copy");
         assert_eq!(run_timer().await.backups, 2);
+    });
+}
+
+/// R21: no round trip shows that the link is slow.
+#[test]
+fn a_restore_passes_the_slow_uplink_of_its_leader() {
+    simulate_sites(NEARBY, async |ranch| {
+        let key = small_tenant(ranch).await;
+        let sizes = [[2_000_000, 1_000_000].as_slice(), &[100_000; 20]].concat();
+        for (number, size) in sizes.into_iter().enumerate() {
+            let (path, bytes) = (format!("files/{number}.jpg"), noise(1 + (size >> 20)));
+            assert_eq!(status(&key, Method::PUT, &path, &bytes[..size]).await, 200);
+        }
+        back_up(&api(), &timer()).await.unwrap();
+        for node in NODES {
+            ranch.cluster.set_uplink(node.into(), SLOW_BYTES_PER_S);
+        }
+        let selection = Some(TenantSelection { tenant: "ann".into(), name: "copy".into() });
+        let began = Instant::now();
+        restore(&api(), &RestoreOptions { selection, ..restore_of("ann") }).await.unwrap();
+        let took = began.elapsed();
+        assert!(took.as_secs() < 75, "the bytes alone take 40 s, the restore {took:?}");
+    });
+}
+
+/// R19.
+#[test]
+fn an_in_place_restore_deletes_nothing_unless_it_can_finish() {
+    simulate_sites(NEARBY, async |ranch| {
+        let key = small_tenant(ranch).await;
+        let send = async |method, path: &str| status(&key, method, path, b"").await;
+        assert_eq!(status(&key, Method::PUT, "files/film.mp4", &noise(3)).await, 200);
+        back_up(&api(), &timer()).await.unwrap();
+        assert_eq!(send(Method::DELETE, "delete/film.mp4").await, 200);
+        assert_eq!(status(&key, Method::PUT, "files/later.md", b"oats").await, 200);
+        let RestoreOptions { repository, backup, selection, .. } = restore_of("ann");
+        let options = InPlaceOptions {
+            repository,
+            backup,
+            selection: selection.unwrap(),
+            include_expiring: false,
+            allow_other_origin: false,
+            dry_run: false,
+            rate_mb_s: 0.0,
+        };
+        let set_free_bytes = async |bytes| {
+            for node in NODES {
+                ranch.cluster.set_free_bytes(node.into(), bytes);
+            }
+            tokio::time::sleep(Duration::from_secs(5)).await;
+        };
+        set_free_bytes(Some(1 << 20)).await;
+        let error = restore_in_place(&api(), &options).await.unwrap_err();
+        assert!(error.to_string().contains("507"), "{error}");
+        assert_eq!(send(Method::GET, "files/later.md").await, 200, "{error}");
+
+        set_free_bytes(None).await;
+        assert_eq!(send(Method::PUT, "uploads/other.mp4?upload=u&size=4000000").await, 200);
+        restore_in_place(&api(), &options).await.unwrap();
+        assert_eq!(send(Method::HEAD, "files/film.mp4").await, 200);
     });
 }

@@ -20,7 +20,7 @@ use crate::tenant_moves::move_tenant;
 
 const ROUND_TRIP: Duration = Duration::from_millis(100);
 /// 2 Mbit/s, the slowest uplink that the manual allows.
-const SLOW_BYTES_PER_S: u64 = 250_000;
+pub const SLOW_BYTES_PER_S: u64 = 250_000;
 /// Time after which a router asks a lagging replica again.
 const AVOIDANCE_END: Duration = Duration::from_secs(2);
 const FILM: &str = "files/film.mp4";
@@ -73,7 +73,7 @@ impl User {
     }
 }
 
-fn noise(mib: usize) -> Bytes {
+pub fn noise(mib: usize) -> Bytes {
     let mut bytes = vec![0; mib << 20];
     fastrand::fill(&mut bytes);
     bytes.into()
@@ -183,6 +183,26 @@ fn large_reads_pass_the_slow_uplink_of_their_leader() {
         assert!(count < 55.0 && body == film, "one MiB takes 42 round trips, the read {count}");
         let (count, body) = user.get("select?p=long&c=1.1.1/1.1.1/1.1.1").await;
         assert!(count < 200.0 && body == text, "the text takes 168 round trips, the read {count}");
+    });
+}
+
+/// R21: the router cannot reach the leader, and does not see the bytes arrive at its relay.
+#[test]
+fn large_relayed_reads_and_writes_pass_the_slow_uplink_of_their_leader() {
+    simulate_sites(ROUND_TRIP, async |ranch| {
+        let (mut user, film, router) = (User::new(ranch).await, noise(3), Host::Router(1));
+        user.send(Method::PUT, FILM, film.clone()).await;
+        ranch.wait_until_converged().await;
+        ranch.cluster.cut(router, user.leader.into());
+        ranch.start_router().await;
+        user.client =
+            Client::new(router.http_addr(), Some(&user.key)).with_limit(Duration::from_mins(1));
+        user.get("usage").await;
+        ranch.cluster.set_uplink(user.leader.into(), SLOW_BYTES_PER_S);
+        let (count, body) = user.get(FILM).await;
+        assert!(count < 160.0 && body == film, "the file takes 126 round trips, the read {count}");
+        let (count, _) = user.send(Method::PUT, FILM, noise(3)).await;
+        assert!(count < 320.0, "the bytes alone take 252 round trips, the write {count}");
     });
 }
 
