@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::path::Path;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, Once};
 use std::time::{Duration, Instant};
 
 use ranch_proto::limit::{Limit, lower_on_this_thread};
@@ -384,4 +384,57 @@ fn scattered_garbage_behind_old_files_is_reclaimed_on_a_full_disk() {
     assert!(blob_files(&replica).contains(&oldest));
     replica.crash();
     assert_eq!(replica.rows(), rows);
+}
+
+#[test]
+fn a_rewrite_undoes_no_concurrent_change_even_after_a_crash() {
+    let (mut replica, tail) = (quiet_replica(), noise(1, 10_000));
+    replica.run(1, command(vec![write(&at(0), &text(0)), write(&at(1), &text(1))]));
+    replica.op(append(&at(1), &tail));
+    write_all(&mut replica, 2..12, 0);
+    for n in 2..12 {
+        replace(&mut replica, delete(&at(n)));
+    }
+    let store = Arc::clone(replica.store());
+    let shared = Arc::new(Mutex::new((replica, None)));
+    let (racing, test, once) = (Arc::downgrade(&shared), std::thread::current().id(), Once::new());
+    let change = move || {
+        let shared = racing.upgrade().unwrap();
+        let (replica, rows) = &mut *shared.lock().unwrap();
+        replace(replica, delete(&at(0)));
+        replica.op(append(&at(1), "more"));
+        *rows = Some(replica.rows());
+    };
+    let in_this_test = move || {
+        if std::thread::current().id() == test {
+            once.call_once(&change);
+        }
+    };
+    fail::cfg_callback("state-before-rewrite", in_this_test).unwrap();
+    reclaim(&store, DiskSpace::default(), true);
+    drop(store);
+    let (replica, rows) = &mut *shared.lock().unwrap();
+    assert_eq!(Some(replica.rows()), *rows, "a rewrite has changed rows");
+    replica.crash();
+    assert_eq!(Some(replica.rows()), *rows);
+    assert_eq!(replica.text(&at(1)).unwrap(), text(1) + &tail + "more");
+}
+
+/// The page keeps its key, and its blob file has no other garbage.
+#[test]
+fn a_text_is_erased_from_a_journal_page_in_a_blob_file() {
+    let mut replica = quiet_replica();
+    let secret = noise(0, 3_000);
+    for n in 0..40 {
+        replica.op(write("other", &noise(n + 1, 3_000)));
+        if n == 20 {
+            replica.op(write("setup", &secret));
+            replica.op(write("setup", "public"));
+        }
+    }
+    replica.store().flush().unwrap();
+    assert!(is_on_disk(&replica, &secret));
+    replica.run(2_000, range(Kind::EraseHistory, "setup", |_| ()));
+    erase(&replica, u64::MAX, &[]);
+    assert!(!is_on_disk(&replica, &secret), "a text is left");
 }

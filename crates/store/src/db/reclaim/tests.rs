@@ -1,7 +1,7 @@
-//! The collector on plain rows: races with changes, crashes, and rounds that must come to an end.
+//! The collector on plain rows: ordering, restarts, and rounds that must come to an end.
 
-use std::sync::{Arc, Once};
-use std::{fs, thread};
+use std::sync::Arc;
+use std::time::Duration;
 
 use ranch_proto::ids::GroupId;
 use rocksdb::WriteBatch;
@@ -49,39 +49,37 @@ fn settle(store: &StateStore, is_full: bool) {
 }
 
 #[test]
-fn a_rewrite_undoes_no_concurrent_change_even_after_a_crash() {
-    let (dir, crashed) = (TempDir::new().unwrap(), TempDir::new().unwrap());
+fn a_round_can_be_repeated_after_a_restart() {
+    let dir = TempDir::new().unwrap();
     let store = open(&dir);
     flush_rows(&store, 0..4, noise);
-    let (writer, test, once) = (Arc::downgrade(&store), thread::current().id(), Once::new());
-    let change = move || {
-        let mut batch = WriteBatch::default();
-        batch.delete(key(0));
-        batch.put(key(1), "newer");
-        batch.merge(key(2), "more");
-        if thread::current().id() == test {
-            once.call_once(|| writer.upgrade().unwrap().write(batch).unwrap());
-        }
-    };
-    fail::cfg_callback("state-before-rewrite", change).unwrap();
     let old = files(&store);
     assert!(store.collector.lock().rewrite(&store, &old, Vec::new()).unwrap());
+    store.db().merge(key(2), "more").unwrap();
+    drop(store);
+    let store = open(&dir);
+    assert!(store.collector.lock().free(&store, &old, DiskSpace::default()).unwrap());
+    assert_eq!(store.db().get(key(2)).unwrap().unwrap(), [&noise(2)[..], b"more"].concat());
+    assert_eq!(files(&store).len(), 1);
+}
 
-    // The process ends before the compaction.
-    fs::create_dir(crashed.path().join("db")).unwrap();
-    fs::copy(dir.path().join("VERSION"), crashed.path().join("VERSION")).unwrap();
-    for file in fs::read_dir(store.db().path()).unwrap().map(Result::unwrap) {
-        fs::copy(file.path(), crashed.path().join("db").join(file.file_name())).unwrap();
-    }
-    for store in [store, open(&crashed)] {
-        assert!(store.collector.lock().free(&store, &old, DiskSpace::default()).unwrap());
-        let row = |row| store.db().get(key(row)).unwrap();
-        assert!(row(0).is_none(), "a deleted row is back");
-        assert!(row(1).unwrap() == b"newer", "a newer value is lost");
-        assert!(row(2).unwrap() == [&noise(2)[..], b"more"].concat(), "an append is lost");
-        assert!(row(3).unwrap() == noise(3));
-        assert!(files(&store).iter().all(|file| file.number != old[0].number));
-    }
+#[test]
+fn a_write_waits_for_a_rewrite() {
+    let dir = TempDir::new().unwrap();
+    let store = open(&dir);
+    let put = |value: &str| {
+        let mut batch = WriteBatch::default();
+        batch.put(key(0), value);
+        batch
+    };
+    let exclusive = store.writer.exclusive();
+    std::thread::scope(|scope| {
+        scope.spawn(|| store.write(put("newer")).unwrap());
+        // A write that waits cannot be observed.
+        host::sleep(Duration::from_millis(50));
+        exclusive.write(store.db(), put("older")).unwrap();
+    });
+    assert_eq!(store.db().get(key(0)).unwrap().unwrap(), b"newer");
 }
 
 #[test]
