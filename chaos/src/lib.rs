@@ -5,6 +5,7 @@
 //! was sent and answered. The checker decides from that history alone whether the ranch kept its
 //! promises. The harness never looks inside a node, so a faulty node cannot deceive it.
 
+pub mod ageing;
 pub mod bad_day;
 pub mod bugs;
 mod cgroup;

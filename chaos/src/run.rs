@@ -26,7 +26,7 @@ use crate::states::States;
 use crate::verdict::{Evidence, FaultRecord, Times, Verdict};
 use crate::workload::{Mix, RunningWorkload, Workload};
 use crate::world::World;
-use crate::{bad_day, disaster};
+use crate::{ageing, bad_day, disaster};
 
 /// Number of writes that must succeed before the first fault.
 const FIRST_WRITES: u64 = 50;
@@ -94,6 +94,9 @@ impl Outcome {
 /// # Errors
 /// When the harness itself fails: the ranch cannot be started, or does not serve at the end.
 pub async fn run(plan: &Plan, say: impl Fn(String)) -> Result<Outcome, HarnessError> {
+    if let Some(settings) = &plan.scenario.ageing {
+        return Box::pin(ageing::run(settings, plan, layout(plan), say)).await;
+    }
     match &plan.scenario.bad_day {
         Some(day) => bad_day::run(day, plan, layout(plan), say).await,
         None => Box::pin(run_under_load(plan, say)).await,

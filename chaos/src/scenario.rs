@@ -6,6 +6,7 @@ use std::path::Path;
 
 use serde::{Deserialize, Serialize};
 
+use crate::ageing::Ageing;
 use crate::bad_day::BadDay;
 use crate::disaster::Disaster;
 use crate::error::HarnessError;
@@ -19,7 +20,7 @@ use crate::world::network::NODES_MAX;
 use crate::world::relay::Relay;
 
 /// The built-in scenarios, by name.
-const CATALOG: [(&str, &str); 49] = [
+const CATALOG: [(&str, &str); 50] = [
     ("kill-leader", include_str!("../scenarios/kill-leader.toml")),
     ("kill-minority", include_str!("../scenarios/kill-minority.toml")),
     ("kill-all", include_str!("../scenarios/kill-all.toml")),
@@ -49,6 +50,7 @@ const CATALOG: [(&str, &str); 49] = [
     ("slow-disk", include_str!("../scenarios/slow-disk.toml")),
     ("stalled-disk", include_str!("../scenarios/stalled-disk.toml")),
     ("full-disk", include_str!("../scenarios/full-disk.toml")),
+    ("ageing", include_str!("../scenarios/ageing.toml")),
     ("fsync-error", include_str!("../scenarios/fsync-error.toml")),
     ("power-cut-one", include_str!("../scenarios/power-cut-one.toml")),
     ("power-cut-all", include_str!("../scenarios/power-cut-all.toml")),
@@ -104,11 +106,13 @@ pub enum Promise {
     R17,
     /// No tool for disasters makes a loss larger.
     R19,
+    /// Maintenance costs follow the change, not the stored data.
+    R22,
 }
 
 impl Promise {
     /// All of them, in order.
-    pub const ALL: [Self; 14] = [
+    pub const ALL: [Self; 15] = [
         Self::R1,
         Self::R2,
         Self::R3,
@@ -123,6 +127,7 @@ impl Promise {
         Self::R14,
         Self::R17,
         Self::R19,
+        Self::R22,
     ];
 }
 
@@ -158,6 +163,8 @@ pub struct Scenario {
     pub disasters: Vec<Disaster>,
     /// Recoveries, backups and restores with a load of their own, instead of faults.
     pub bad_day: Option<BadDay>,
+    /// Disks that fill again and again under their own load, instead of faults.
+    pub ageing: Option<Ageing>,
     /// The names given to [`Self::restrict`].
     #[serde(skip)]
     pub only: Vec<String>,
@@ -375,8 +382,13 @@ impl Scenario {
             let needs = "[bad_day] needs three nodes and four spares, and excludes other faults";
             return Err(wrong(needs.to_owned()));
         }
+        let RanchShape { nodes, disk_mib, .. } = scenario.ranch;
+        if scenario.ageing.is_some() && (has_other || is_bad_day || nodes != 3 || disk_mib == 0) {
+            let needs = "[ageing] needs three nodes and disk_mib, and excludes other faults";
+            return Err(wrong(needs.to_owned()));
+        }
         match &scenario.neighbour {
-            None if !has_other && !is_bad_day => {
+            None if !has_other && !is_bad_day && scenario.ageing.is_none() => {
                 return Err(wrong("it has no fault".to_owned()));
             }
             Some(neighbour) if has_faults || neighbour.loads.is_empty() => {

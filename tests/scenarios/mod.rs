@@ -25,8 +25,9 @@ const IN_WORLD: &str = "RANCH_TEST_IN_WORLD";
 /// Runs a scenario, and fails unless each of its promises was tested and kept.
 async fn check_scenario(mut scenario: Scenario, seed: u64, duration: Duration) {
     scenario.workload.rate_per_s.get_or_insert(RATE_PER_S);
-    // No test needs disks of its own, so each world counts as that of a user.
-    let world = std::env::var_os(IN_WORLD).map(|_| World::User);
+    // Only ageing needs its own disks, so other worlds count as those of a user.
+    let world = if scenario.ageing.is_some() { World::Root } else { World::User };
+    let world = std::env::var_os(IN_WORLD).map(|_| world);
     let plan = Plan {
         scenario,
         seed,
@@ -50,6 +51,10 @@ async fn run_in_world() {
     let Some(world) = World::granted().ok().filter(|_| Relay::is_possible()) else {
         return skip("delaying packets needs namespaces and /dev/net/tun");
     };
+    run_again(world).await;
+}
+
+async fn run_again(world: World) {
     let mut test = world.command(&std::env::current_exe().unwrap());
     let status = test.args(this_test_args()).env(IN_WORLD, "1").status().await;
     assert!(status.unwrap().success(), "the test in the namespaces failed");
@@ -132,6 +137,20 @@ async fn a_lost_majority_of_five() {
     let mut scenario = Scenario::find("majority-lost-of-five").unwrap();
     scenario.disasters.truncate(1);
     check_scenario(scenario, 7, Duration::ZERO).await;
+}
+
+/// R1, R8, R22, for one season on smaller disks.
+#[tokio::test(flavor = "multi_thread")]
+async fn an_ageing_cluster() {
+    if std::env::var_os(IN_WORLD).is_some() {
+        let mut scenario = Scenario::find("ageing").unwrap();
+        scenario.ranch.disk_mib = 512;
+        check_scenario(scenario, 1, Duration::ZERO).await;
+    } else if matches!(World::granted(), Ok(World::Root)) {
+        run_again(World::Root).await;
+    } else {
+        skip("only root can mount the small file systems of this test");
+    }
 }
 
 /// R1, R19, for one round of episodes.
