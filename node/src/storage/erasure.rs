@@ -22,6 +22,8 @@ use crate::tasks::{Outcome, Task, TaskError};
 const INTERVAL_MAX: Duration = Duration::from_secs(10);
 /// Number of checks within the erasure deadline, if the deadline is short.
 const CHECKS: u32 = 16;
+/// Bytes of its log that a group without marks keeps during a round.
+const SMALL_LOG_BYTES: u64 = 1 << 20;
 
 /// Begins a round when a mark has waited for half of the deadline.
 pub(crate) struct Erase {
@@ -78,7 +80,10 @@ impl Round<'_> {
         let replicas = self.replicas;
         let applied =
             |group: &GroupId| Some((*group, replicas.context.store.progress(*group)?.applied()));
-        let last_entries: Vec<_> = erasure.groups.iter().filter_map(applied).collect();
+        let mut last_entries: Vec<_> = erasure.groups.iter().filter_map(applied).collect();
+        // What remains of all logs is copied, so the other groups drop what no member needs.
+        let groups = replicas.cores().into_iter().map(|core| core.group());
+        last_entries.extend(groups.filter_map(|group| Some((group, unneeded(replicas, group)?))));
         tokio::time::sleep(self.interval).await;
         self.repeat("flush the state", || async { Ok(flush_if_possible(replicas).await) }).await;
         for (group, index) in last_entries {
@@ -148,6 +153,14 @@ impl Round<'_> {
             tokio::time::sleep(self.interval.max(began.elapsed())).await;
         }
     }
+}
+
+/// The last entry that all members of a group have, unless the log is small.
+fn unneeded(replicas: &Replicas, group: GroupId) -> Option<u64> {
+    let context = &replicas.context;
+    let excess = context.log.purge_index_for_size(group, SMALL_LOG_BYTES)?;
+    let needed_after = context.snapshots.retention(group).needed_after().unwrap_or(u64::MAX);
+    Some(excess.min(needed_after).min(context.store.progress(group)?.applied()))
 }
 
 /// Purges a group's log up to an index. Returns whether the purge is complete.
