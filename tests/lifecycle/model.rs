@@ -108,7 +108,8 @@ async fn an_upgrade_agrees_with_the_model() {
     let environment = Environment { has_faults: true, ..environment() };
     let mut sessions = Vec::new();
     for seed in 100..104 {
-        let setup = Setup::random(seed, &environment);
+        let mut setup = Setup::random(seed, &environment);
+        setup.features = setup.features.without(&[Feature::Authors]);
         sessions.push(Session::open(HttpDriver::new(&ranch, &environment), setup).await.unwrap());
     }
     let is_upgraded = Cell::new(false);

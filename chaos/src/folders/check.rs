@@ -224,6 +224,7 @@ fn action_of(request: &Request, at: Moment) -> Action {
             selection: Selection::everything(),
             at,
             until: None,
+            by: None,
             skips_lost: false,
         },
     };

@@ -116,6 +116,7 @@ fn of_request(op: &Op) -> impl Iterator<Item = Feature> {
             (Some(Feature::Restores), Some(&selection.pattern))
         }
         Action::Restore { .. } => (Some(Feature::Restores), None),
+        Action::Merge { .. } => (Some(Feature::Merges), None),
         Action::History(_) => (Some(Feature::History), None),
         Action::Upload(..) | Action::Parts { .. } | Action::Usage => (Some(Feature::Uploads), None),
         Action::Erase(_) => (Some(Feature::Erasure), None),
@@ -142,7 +143,13 @@ fn of_request(op: &Op) -> impl Iterator<Item = Feature> {
             ..
         }
     );
+    let has_author = matches!(
+        &op.action,
+        Action::Diff { by: Some(_), .. }
+            | Action::Folder { change: FolderChange::Restore { by: Some(_), .. }, .. }
+    );
     let used = [
+        (Feature::Authors, has_author),
         (Feature::Conditions, accesses.iter().any(|access| !access.condition.is_empty())),
         (Feature::Expiry, accesses.iter().any(sets_ttl)),
         (

@@ -9,16 +9,16 @@ use fastrand::Rng;
 
 use crate::http;
 use crate::op::{
-    ANY_REVISION, Access, Action, Admin, Api, BodyHash, Fault, FolderChange, Format, Grant,
-    Lifetime, Listing, Moment, OWNER, Op, Place, Query, Revision, Rule, Transfer, Verb,
+    ANY_REVISION, Access, Action, Admin, Api, BodyHash, Content, Fault, FolderChange, Format,
+    Grant, Lifetime, Listing, Moment, OWNER, Op, Place, Query, Revision, Rule, Transfer, Verb,
 };
 use crate::spec::Tenant;
 use crate::spec::expiry::Span;
 use names::{AWKWARD_WORDS, PLAIN_WORDS};
 use setup::Feature::{
-    self, Appends, AwkwardNames, Batches, Conditions, Erasure, Expiry, Exports, Faults, Files,
-    FolderDeletions, History, IdempotencyKeys, Links, Mcp, Pages, Quota, Restores, Retention,
-    Scopes, Search, Sq, Times, Transfers, Uploads, Waits, Watches,
+    self, Appends, Authors, AwkwardNames, Batches, Conditions, Erasure, Expiry, Exports, Faults,
+    Files, FolderDeletions, History, IdempotencyKeys, Links, Mcp, Merges, Pages, Quota, Restores,
+    Retention, Scopes, Search, Sq, Times, Transfers, Uploads, Waits, Watches,
 };
 use setup::{Environment, Features, Setup};
 
@@ -44,6 +44,7 @@ const KINDS: &[Kind] = &[
     (Some(Restores), 3, |draw| draw.restore()),
     (Some(History), 5, |draw| Action::History(draw.place())),
     (Some(History), 4, |draw| draw.diff()),
+    (Some(Merges), 3, |draw| draw.merge()),
     (Some(Erasure), 2, |draw| Action::Erase(draw.moved_place())),
     (Some(Exports), 3, |draw| draw.export()),
     (Some(Watches), 4, |draw| draw.watch()),
@@ -445,7 +446,23 @@ impl Draw<'_> {
         }
         let (at, skips_lost) = (self.moment(), self.chance(25));
         let until = self.uses(Links, 40).then(|| self.moment());
-        self.folder(FolderChange::Restore { selection, at, until, skips_lost })
+        let by = self.author();
+        self.folder(FolderChange::Restore { selection, at, until, by, skips_lost })
+    }
+
+    /// Sometimes the key of a recent change.
+    fn author(&mut self) -> Option<usize> {
+        let revision = self.uses(Authors, 50).then(|| self.recent_revision());
+        self.tenant.change(revision.filter(|it| *it > 0)?).key
+    }
+
+    /// Adds a first line to one of a scroll's last versions.
+    fn merge(&mut self) -> Action {
+        let (place, tenant) = (self.place(), self.tenant);
+        let base = tenant.changes_of(&place).nth_back(self.rng.usize(..3));
+        let old = base.and_then(|it| it.content.as_ref()).map_or("", Content::as_text);
+        let text = Content::text(&format!("{}\n{old}", tenant.revision()));
+        Action::Merge { place, base: base.map_or(0, |it| it.revision), text }
     }
 
     fn list(&mut self) -> Action {
@@ -481,7 +498,12 @@ impl Draw<'_> {
     }
 
     fn diff(&mut self) -> Action {
-        Action::Diff { selection: self.selection(), at: self.moment(), until: self.earlier() }
+        Action::Diff {
+            selection: self.selection(),
+            at: self.moment(),
+            until: self.earlier(),
+            by: self.author(),
+        }
     }
 
     fn watch(&mut self) -> Action {
@@ -549,7 +571,9 @@ impl Draw<'_> {
             Rule { phext, pattern, may_write }
         };
         let rules = if self.chance(2) { 0 } else { self.rng.usize(1..=3) };
-        let scope = self.chance(90).then(|| (0..rules).map(|_| rule(self)).collect());
+        // Keys without a scope more often change the same scrolls.
+        let is_scoped = self.chance(90) && !self.uses(Authors, 40);
+        let scope = is_scoped.then(|| (0..rules).map(|_| rule(self)).collect());
         Action::Admin(Admin::AddKey { number, grant: Grant { may_write: self.chance(85), scope } })
     }
 }

@@ -162,6 +162,10 @@ impl Context<'_> {
         format!("key-{key}-of-tenant-{}", self.tenant_id)
     }
 
+    fn key_id(&self, number: Option<usize>) -> Option<&str> {
+        self.tenant.key(number?)?.id.as_deref()
+    }
+
     fn moment(&self, moment: Moment) -> String {
         match moment {
             Moment::Revision(revision) => revision.to_string(),

@@ -70,6 +70,12 @@ pub enum Action {
         old: &'static str,
         new: &'static str,
     },
+    /// Writes a text that is based on a revision.
+    Merge {
+        place: Place,
+        base: Revision,
+        text: Content,
+    },
     Batch {
         accesses: Vec<Access>,
         is_atomic: bool,
@@ -122,6 +128,8 @@ pub enum Action {
         selection: Selection,
         at: Moment,
         until: Option<Moment>,
+        /// The number of the only key whose changes count.
+        by: Option<usize>,
     },
     Watch {
         selection: Selection,
@@ -245,8 +253,17 @@ pub enum Moment {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum FolderChange {
     Transfer(Transfer),
-    Delete { phext: Phext, pattern: String },
-    Restore { selection: Selection, at: Moment, until: Option<Moment>, skips_lost: bool },
+    Delete {
+        phext: Phext,
+        pattern: String,
+    },
+    Restore {
+        selection: Selection,
+        at: Moment,
+        until: Option<Moment>,
+        by: Option<usize>,
+        skips_lost: bool,
+    },
 }
 
 /// A move or copy.
@@ -343,6 +360,7 @@ impl Action {
             Self::Upload(_, step) => *step != UploadStep::Show,
             Self::Change(_)
             | Self::Edit { .. }
+            | Self::Merge { .. }
             | Self::Restore { .. }
             | Self::Folder { .. }
             | Self::Erase(_) => true,
@@ -402,7 +420,7 @@ impl Action {
                 accesses.iter_mut().flat_map(|access| &mut access.condition).collect()
             }
             Self::Read { cached, condition, .. } => cached.iter_mut().chain(condition).collect(),
-            Self::Watch { from, .. } => vec![from],
+            Self::Watch { from, .. } | Self::Merge { base: from, .. } => vec![from],
             _ => Vec::new(),
         };
         for revision in revisions.into_iter().filter(|it| **it != ANY_REVISION) {

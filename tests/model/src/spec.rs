@@ -12,6 +12,7 @@
 //!
 //! If even its effect is open, an operation is [unspecified](Stop::Unspecified), and is not sent.
 
+mod authors;
 mod erasure;
 pub mod expiry;
 mod folders;
@@ -342,6 +343,7 @@ impl<'a> Call<'a> {
         match &self.op.action {
             Action::Change(access) => self.change_one(access),
             Action::Edit { place, old, new } => self.edit(place, old, new),
+            Action::Merge { place, base, text } => self.merge(place, *base, text),
             Action::Batch { accesses, is_atomic, at, .. } => self.batch(accesses, *is_atomic, *at),
             Action::Read { place, at, cached, condition, range } => {
                 self.read(place, *at, *cached, condition, range.clone())
@@ -361,7 +363,7 @@ impl<'a> Call<'a> {
             }
             Action::Export { phext, at, format } => self.export(phext, *at, *format),
             Action::Phexts { at } => self.phexts(*at),
-            Action::Diff { selection, at, until } => self.diff(selection, *at, *until),
+            Action::Diff { selection, at, until, by } => self.diff(selection, (*at, *until), *by),
             Action::Watch { selection, from, every, texts } => {
                 self.watch(selection, *from, *every, *texts)
             }

@@ -60,6 +60,10 @@ features! {
     Waits,
     /// See [`crate::Fault`].
     Faults,
+    /// Differences and restores of one key's changes. They need cluster version 7.
+    Authors,
+    /// Writes that name their base.
+    Merges,
 }
 
 /// A set of features.

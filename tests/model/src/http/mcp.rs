@@ -28,6 +28,7 @@ pub(super) fn serves(action: &Action) -> bool {
             }
         },
         Action::Edit { .. }
+        | Action::Merge { .. }
         | Action::History(_)
         | Action::List { at: None, listing: Listing::Scrolls, .. }
         | Action::Phexts { at: None }
@@ -65,6 +66,10 @@ pub(super) fn request(context: &Context<'_>, op: &Op, after: &Value) -> Option<R
             });
             (name, at(place, arguments))
         }
+        Action::Merge { place, base, text } => {
+            let arguments = json!({"text": text.as_text(), "if_revision": base, "merge": true});
+            ("write_scroll", at(place, arguments))
+        }
         Action::Edit { place, old, new } => {
             ("edit_scroll", at(place, json!({"old_text": old, "new_text": new})))
         }
@@ -84,11 +89,12 @@ pub(super) fn request(context: &Context<'_>, op: &Op, after: &Value) -> Option<R
             ("delete_scrolls", json!({"phext": phext, "pattern": pattern, "dry_run": is_dry_run}))
         }
         Action::Folder {
-            change: FolderChange::Restore { selection, at, until, .. },
+            change: FolderChange::Restore { selection, at, until, by, .. },
             is_dry_run,
         } => {
             let (at, until) = (context.moment(*at), until.map(|until| context.moment(until)));
-            let arguments = json!({"at": at, "until": until, "dry_run": is_dry_run});
+            let by = context.key_id(*by);
+            let arguments = json!({"at": at, "until": until, "by": by, "dry_run": is_dry_run});
             ("restore_scrolls", within(selection, arguments))
         }
         Action::History(place) => ("scroll_history", at(place, json!({}))),
@@ -132,8 +138,9 @@ pub(super) fn page(response: &Response) -> Result<Value, String> {
 pub(super) fn finish(action: &Action, mut value: Value) -> Value {
     let (renamed, unreported): (&[_], &[_]) = match action {
         Action::List { .. } => (&[], &["size", "modified", "ttl_s", "media_type"]),
-        Action::Watch { .. } => (&[("phext", "p")], &["key_id", "media_type"]),
-        Action::Phexts { .. } | Action::Search { .. } => (&[("phext", "p")], &["media_type"]),
+        Action::Watch { .. } | Action::Phexts { .. } | Action::Search { .. } => {
+            (&[("phext", "p")], &["media_type"])
+        }
         _ => (&[], &[]),
     };
     for result in value["results"].as_array_mut().into_iter().flatten() {

@@ -19,6 +19,10 @@ pub(super) fn request(context: &Context<'_>, op: &Op) -> Option<Request> {
     let moment = |moment: &Option<_>| moment.map(|it| context.moment(it));
     Some(match &op.action {
         Action::Change(access) => change(op, access),
+        Action::Merge { place, base, text } => {
+            let request = by_path(op, "PUT", "write/{}", place).with("merge_base", base);
+            Request { body: text.bytes.to_vec(), ..request }
+        }
         Action::Batch { accesses, is_atomic, reads_files, at } => {
             let ops: Vec<_> = accesses.iter().map(|access| batch_op(op, access)).collect();
             let body =
@@ -67,11 +71,12 @@ pub(super) fn request(context: &Context<'_>, op: &Op) -> Option<Request> {
         Action::Phexts { at } => Request::new("GET", "phexts", &[])
             .with_some("at", moment(at))
             .with_header("accept", JSON),
-        Action::Diff { selection, at, until } => {
+        Action::Diff { selection, at, until, by } => {
             by_pattern(["diff", "diff/{}"], &selection.pattern)
                 .with("p", selection.phext.unwrap_or("*"))
                 .with("at", context.moment(*at))
                 .with_some("until", moment(until))
+                .with_some("by", context.key_id(*by))
         }
         Action::Watch { selection, from, every, texts } => within("watch", selection)
             .with("from", from)
@@ -243,12 +248,13 @@ fn change_folder(context: &Context<'_>, change: &FolderChange) -> Request {
         FolderChange::Delete { phext, pattern } => {
             Request::new("DELETE", "delete/{}", &[pattern]).with("p", phext).with("recursive", true)
         }
-        FolderChange::Restore { selection, at, until, skips_lost } => {
+        FolderChange::Restore { selection, at, until, by, skips_lost } => {
             Request::new("POST", "restore/{}", &[&selection.pattern])
                 .with("p", selection.phext.unwrap_or("*"))
                 .with("recursive", true)
                 .with("at", context.moment(*at))
                 .with_some("until", until.map(|until| context.moment(until)))
+                .with_some("by", context.key_id(*by))
                 .with_flag("skip_lost", *skips_lost)
         }
     }
@@ -319,7 +325,10 @@ pub(super) fn page(action: &Action, response: &Response) -> Result<Value, String
             })
         }
         Action::Upload(_, UploadStep::Abandon) => json!({}),
-        Action::Change(_) | Action::Restore { .. } | Action::Upload(_, UploadStep::Commit(_)) => {
+        Action::Change(_)
+        | Action::Merge { .. }
+        | Action::Restore { .. }
+        | Action::Upload(_, UploadStep::Commit(_)) => {
             json!({"revision": number("x-ranch-revision"), "ttl_s": ttl_s})
         }
         Action::Export { format, .. } => match format {

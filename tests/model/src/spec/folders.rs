@@ -15,12 +15,14 @@ struct Plan<'a> {
     /// Each place with the version whose content and deadline it gets; `None` deletes its scroll.
     items: Vec<(Place, Option<&'a Change>)>,
     skipped: u64,
+    /// The scrolls in which an author's changes remain.
+    kept: Vec<Shape>,
 }
 
 impl<'a> Call<'a> {
     /// Changes all scrolls or none.
     pub(super) fn change_folder(&mut self, change: &FolderChange, is_dry_run: bool) -> Answer {
-        let (Plan { items, mut skipped }, cause) = match change {
+        let (Plan { items, mut skipped, kept }, cause) = match change {
             FolderChange::Transfer(it) => {
                 (self.plan_transfer(it)?, Some(if it.is_move { "move" } else { "copy" }))
             }
@@ -28,8 +30,8 @@ impl<'a> Call<'a> {
                 let selection = Selection { phext: Some(phext), pattern: pattern.clone() };
                 (self.plan_deletion(&selection)?, None)
             }
-            FolderChange::Restore { selection, at, until, skips_lost } => {
-                (self.plan_restore(selection, (*at, *until), *skips_lost)?, Some("restore"))
+            FolderChange::Restore { selection, at, until, by, skips_lost } => {
+                (self.plan_restore(selection, (*at, *until), *by, *skips_lost)?, Some("restore"))
             }
         };
         // The pattern may be entirely outside the scope.
@@ -82,7 +84,11 @@ impl<'a> Call<'a> {
             preview.clear();
         }
         let count = |kind| kinds.iter().filter(|it| **it == kind).count();
+        let total = kept.len();
+        let is_listed = Certainty::yes_or(total <= PREVIEW_MAX, Certainty::Maybe);
+        let kept = Shape::Set(kept.into_iter().map(|it| (is_listed, it)).collect(), Order::Any);
         Ok(fields! {
+            "kept": (total > 0).then(|| fields! { "total": total, "scrolls": kept }),
             "done": true,
             "dry_run": is_dry_run,
             "changes": Shape::Set(preview, Order::Any),
@@ -119,7 +125,10 @@ impl<'a> Call<'a> {
         let mut places = self.select(selection)?;
         places.retain(|place| self.tenant.current(place).is_some());
         self.check_kinds(&selection.pattern, places.iter().copied());
-        Ok(Plan { items: places.into_iter().map(|it| (it.clone(), None)).collect(), skipped: 0 })
+        Ok(Plan {
+            items: places.into_iter().map(|it| (it.clone(), None)).collect(),
+            ..Plan::default()
+        })
     }
 
     /// Writes the scrolls whose contents, attributes or deadlines differ, and deletes those that
@@ -128,14 +137,26 @@ impl<'a> Call<'a> {
         &mut self,
         selection: &Selection,
         (at, until): (Moment, Option<Moment>),
+        by: Option<usize>,
         skips_lost: bool,
     ) -> Result<Plan<'a>, Stop> {
         let (tenant, at) = (self.tenant, self.state_at(Some(at))?);
         let until = until.map(|until| self.end_of_period(at, until)).transpose()?;
+        let author =
+            by.map(|key| self.author(key, selection, (at, until.unwrap_or(Revision::MAX))));
+        let (author, until) = (author.transpose()?, until.filter(|_| by.is_none()));
         let (mut plan, mut existing) = (Plan::default(), Vec::new());
         for place in self.select(selection)? {
-            let (then, now) = (tenant.version_at(place, at), tenant.current(place));
+            let (mut then, now) = (tenant.version_at(place, at), tenant.current(place));
             existing.extend(then.or(now).map(|_| place));
+            if let Some(author) = &author {
+                let work = self.work_of(author, place)?;
+                plan.kept.extend(work.kept.map(|reason| {
+                    fields! { "p": place.phext, "coordinate": &place.address, "reason": reason }
+                }));
+                let Some([before, _]) = work.undone else { continue };
+                then = before;
+            }
             let last = tenant.changes_of(place).next_back();
             let later = until.zip(last).filter(|(until, last)| last.revision > *until);
             if let Some((until, last)) = later {

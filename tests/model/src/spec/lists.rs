@@ -130,7 +130,12 @@ impl<'a> Call<'a> {
         Ok(fields! { "results": Shape::List(results.collect()) })
     }
 
-    pub(super) fn diff(&mut self, of: &Selection, at: Moment, until: Option<Moment>) -> Answer {
+    pub(super) fn diff(
+        &mut self,
+        of: &Selection,
+        (at, until): (Moment, Option<Moment>),
+        by: Option<usize>,
+    ) -> Answer {
         let (at, until) = (self.state_at(Some(at))?, self.state_at(until)?);
         let described = |it: &Change| {
             fields! {
@@ -140,8 +145,12 @@ impl<'a> Call<'a> {
                 "media_type": it.media_type(),
             }
         };
-        let results = self.select(of)?.into_iter().map(|place| {
-            let [before, after] = [at, until].map(|it| self.tenant.version_at(place, it));
+        let author = by.map(|key| self.author(key, of, (at.min(until), at.max(until))));
+        let (author, mut results) = (author.transpose()?, Vec::new());
+        for place in self.select(of)? {
+            let work = author.as_ref().map(|author| self.work_of(author, place)).transpose()?;
+            let states = [at, until].map(|it| self.tenant.version_at(place, it));
+            let [before, after] = work.map_or(states, |work| work.shown.unwrap_or_default());
             let result = fields! {
                 "coordinate": &place.address,
                 "c": &place.address,
@@ -149,10 +158,11 @@ impl<'a> Call<'a> {
                 "change": kind_of_change(before, after),
                 "before": before.map(described),
                 "after": after.map(described),
+                "kept": work.and_then(|work| work.kept),
             };
-            (self.differ(before, after), result)
-        });
-        let results = Shape::Set(results.collect(), Order::Any);
+            results.push((self.differ(before, after), result));
+        }
+        let results = Shape::Set(results, Order::Any);
         Ok(fields! { "results": results, "at": at, "until": until })
     }
 

@@ -6,7 +6,7 @@ use super::{Answer, Call, Change, Stop, Tenant};
 use crate::op::{
     ANY_REVISION, Access, Action, Api, Content, Lifetime, Moment, Place, Revision, Verb,
 };
-use crate::shape::{Shape, fields};
+use crate::shape::{Certainty, Shape, fields};
 
 /// Bytes that the reads of a batch with writes may return.
 const READ_BYTES_MAX: u64 = 1 << 20;
@@ -87,6 +87,38 @@ impl Call<'_> {
         self.stop_if(text.matches(old).count() != 1, 400)?;
         let verb = Verb::Write(Content::text(&text.replace(old, new)), Lifetime::Keep);
         self.change_one(&Access { place: place.clone(), verb, condition: Vec::new() })
+    }
+
+    /// Of all merges, this specifies only a new first line, and a change that leaves room for it.
+    pub(super) fn merge(&mut self, place: &Place, base: Revision, text: &Content) -> Answer {
+        let write = |text: &str, condition| {
+            let verb = Verb::Write(Content::text(text), Lifetime::Default);
+            Access { place: place.clone(), verb, condition: vec![condition] }
+        };
+        let (tenant, text) = (self.tenant, text.as_text());
+        let old = tenant.changes_of(place).find(|it| it.revision == base);
+        if old.is_none() && base > 0 {
+            return Err(Stop::Unspecified("the base may be from before a move"));
+        }
+        let is_text = |it: &&Change| it.content.iter().any(|it| !it.is_file() || it.size() == 0);
+        let now = tenant.current(place).filter(|it| it.revision != base);
+        let Some((old, now)) = old.filter(is_text).zip(now.filter(is_text)) else {
+            return self.change_one(&write(text, base));
+        };
+        let [before, after] = [old, now].map(|it| it.content.as_ref().map_or("", Content::as_text));
+        let is_one_line = |text: &str| text.lines().count() == 1;
+        let leaves_room =
+            before.lines().next() == after.lines().next() && after.starts_with(before);
+        let is_plain = |text: &str| (1..4_000).contains(&text.len()) && !text.contains('\r');
+        let is_specified = is_plain(before)
+            && is_plain(after)
+            && (leaves_room || (is_one_line(before) && is_one_line(after)));
+        let line = text.strip_suffix(before).filter(|it| is_specified && !after.starts_with(it));
+        let line = line.ok_or(Stop::Unspecified("the merge is not a simple one"))?;
+        self.may_refuse_if(tenant.has_content(old) < Certainty::Yes, 412);
+        self.refuse_if(tenant.has_content(old) == Certainty::No, 412);
+        self.refuse_if(tenant.limits.scroll_bytes.is_some_and(|it| text.len() as u64 > it), 413);
+        self.change_one(&write(&format!("{line}{after}"), now.revision))
     }
 
     /// Operations see the effects of those before them. An atomic batch has all effects or none,
