@@ -76,6 +76,22 @@ async fn imports_and_exports_report_in_json() {
 }
 
 #[tokio::test]
+async fn a_revert_by_key_lists_what_it_keeps() {
+    let (ranch, key) = small_ranch("will").await;
+    let run = async |args: &[&str]| cli(&ranch, &key, args).await;
+    for (path, text) in [("a", "hay"), ("b", "hay"), ("b", "oats")] {
+        stdout(&run(&["write", path, text]).await);
+    }
+    let history = parsed(&run(&["history", "a", "--json"]).await);
+    let by = format!("--by={}", history["results"][0]["key_id"].as_str().unwrap());
+    let diff = stdout(&run(&["diff", &by, "--at=1h", "--until=2"]).await);
+    assert_eq!(diff, "created\tindex\ta\ncreated\tindex\tb\tchanged again since\n");
+    let report = stdout(&run(&["revert", &by, "--at=1h", "--until=2"]).await);
+    assert!(report.starts_with("kept\tindex\tb\t"), "{report}");
+    assert_eq!(stdout(&run(&["list"]).await), "b\n");
+}
+
+#[tokio::test]
 async fn an_edit_is_saved_or_kept_in_its_file() {
     let (ranch, key) = small_ranch("will").await;
     let run = async |args: &[&str]| cli(&ranch, &key, args).await;
@@ -92,6 +108,8 @@ async fn an_edit_is_saved_or_kept_in_its_file() {
     let is_left = |name: std::ffi::OsString| name.to_string_lossy().starts_with("ranch-edit-");
     assert!(!fs::read_dir(ranch.dir()).unwrap().any(|entry| is_left(entry.unwrap().file_name())));
 
+    stdout(&edit(r#"echo salt >>"$1"; echo straw | "$RANCH" append 'notes/to do.md'"#).await);
+    assert_eq!(read().await, "hay\noats\nstraw\nsalt\n");
     let error = refusal(&edit(r#"echo mine >"$1"; "$RANCH" write 'notes/to do.md' theirs"#).await);
     assert!(error.contains("has changed while you edited it"), "{error}");
     assert_eq!(kept(&error), "mine\n");

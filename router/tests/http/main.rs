@@ -8,6 +8,7 @@ mod support;
 
 mod admin;
 mod attributes;
+mod authors;
 mod batch;
 mod caching;
 mod connections;
@@ -32,6 +33,8 @@ mod links;
 mod literal_paths;
 mod malformed_requests;
 mod mcp;
+mod mcp_listing;
+mod merges;
 mod metrics;
 mod new_lines;
 mod oauth;

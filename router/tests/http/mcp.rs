@@ -39,13 +39,13 @@ async fn use_tool(client: &Client, name: &str, arguments: Value) -> (bool, Vec<S
 }
 
 /// The JSON that a tool answers.
-async fn answer_of(client: &Client, name: &str, arguments: Value) -> Value {
+pub async fn answer_of(client: &Client, name: &str, arguments: Value) -> Value {
     let (is_error, texts) = use_tool(client, name, arguments).await;
     assert!(!is_error, "{texts:?}");
     serde_json::from_str(&texts[0]).unwrap()
 }
 
-async fn refusal_of(client: &Client, name: &str, arguments: Value) -> String {
+pub async fn refusal_of(client: &Client, name: &str, arguments: Value) -> String {
     let (is_error, texts) = use_tool(client, name, arguments).await;
     assert!(is_error, "{texts:?}");
     texts.join("\n")
@@ -251,8 +251,10 @@ async fn scrolls_are_found_by_their_text() {
         client.post(&format!("/api/v2/write/{path}?p=plans"), text).await;
     }
     let found = answer_of(&client, "search_scrolls", json!({"query": "horse*", "limit": 1})).await;
+    let history = client.get("/api/v2/history/a?p=plans").await.json();
     let first = json!({
         "phext": "plans", "coordinate": "a", "revision": 1, "excerpt": "Feed the horses",
+        "modified": history["results"][0]["modified"],
     });
     assert_eq!(found["results"], json!([first]));
     let rest = json!({"query": "horse*", "after": found["next"]});
@@ -384,6 +386,7 @@ async fn agents_follow_what_others_change() {
     let deletion = json!({
         "phext": "index", "coordinate": "notes/1", "revision": 61, "op": "delete", "bytes": 0,
         "modified": modified,
+        "key_id": "k-01",
     });
     assert_eq!(last, json!({"results": [deletion], "next": null}));
     assert!(changes(&client, json!({"after": 61})).await.is_empty());

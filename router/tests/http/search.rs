@@ -27,9 +27,10 @@ async fn results_have_pages() {
     let first = first.json();
     let score = first["results"][0]["score"].as_f64().unwrap();
     assert!(score > 0.0);
+    let history = client.get("/api/v2/history/1.1.1/1.1.1/1.1.1?p=a").await.json();
     let hit = json!({
         "p": "a", "coordinate": "1.1.1/1.1.1/1.1.1", "score": score, "revision": 1, "offset": 8,
-        "parts": ["The new ", "leader", ""],
+        "parts": ["The new ", "leader", ""], "modified": history["results"][0]["modified"],
     });
     assert_eq!(first["results"], json!([hit]));
     assert_eq!(first["revision"], 3);

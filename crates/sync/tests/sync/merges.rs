@@ -89,6 +89,30 @@ fn an_added_line_stays_under_its_parent_and_heading() {
 }
 
 #[test]
+fn similar_insertions_are_a_conflict() {
+    let base = "# Stable\n\n- Hay\n";
+    let long = "Comet has lost a shoe in the river field, and must rest until it is replaced\n";
+    for (ours, theirs, is_similar) in [
+        ("## Vett\n- Pay\n- One dose\n", "## Vet\n- Pay\n- One dose\n", true),
+        ("- Call the vett\n", "- Call the vet\n", true),
+        ("- Call the vet\n", "- Call the vet today\n", true),
+        ("- a\n- [ ] Oats\n- b\n", "- c\n- [x] Oats\n- d\n", true),
+        (long, long.replace("lost", "thrown").replace(", ", ",\n").as_str(), true),
+        ("> [!tip] Wet hay\n> Dry it.\n", "> [!tip] Wet hay\n> Let it dry.\n", true),
+        ("- Buy straw\n", "- Buy oats\n", false),
+        ("- 10:00 fed the horses\n", "- 18:00 fed the horses\n", false),
+        ("## Monday\n### Notes\nRain\n", "## Friday\n### Notes\nSun\n", false),
+    ] {
+        let [local, remote] = [ours, theirs].map(|added| format!("{base}\n{added}"));
+        for path in ["a.md", "notes/todo"] {
+            assert_eq!(merged(path, [base, &local, &remote]).is_none(), is_similar, "{ours:?}");
+        }
+    }
+    assert_conflicts("a.md", &[[base, &format!("{long}\n{base}"), &format!("{base}\n{long}")]]);
+    assert_conflicts("Makefile", &[["a:\n", "a:\n\tb\n", "a:\n\tc\n"]]);
+}
+
+#[test]
 fn properties_are_merged_by_their_keys() {
     let merges = [
         ["a: 1\n", "a: 1\nb: 2\n", "a: 1\nc: 3\n", "a: 1\nc: 3\nb: 2\n"],
