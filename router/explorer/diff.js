@@ -1,4 +1,4 @@
-// Differences between two texts, and the union of two changes to the same text.
+// Differences between two texts.
 // The algorithm is the greedy one of E. Myers, "An O(ND) Difference Algorithm and Its Variations"
 // (1986).
 
@@ -65,26 +65,16 @@ export function changes(a, b) {
 	}
 }
 
-/**
- * Both changes of a text in one, or null when they touch the same lines.
- * @param {string} base
- * @param {string} mine
- * @param {string} theirs
- */
-export function merge(base, mine, theirs) {
-	const [lines, a, b] = [base.split('\n'), mine.split('\n'), theirs.split('\n')];
-	const all = [
-		...changes(lines, a).map(hunk => ({...hunk, from: a})),
-		...changes(lines, b).map(hunk => ({...hunk, from: b}))
-	].sort((x, y) => x.a0 - y.a0 || x.a1 - y.a1);
-	const merged = [];
-	let done = -1;
-	for (const {a0, a1, b0, b1, from} of all) {
-		if (a0 <= done) return null;
-		merged.push(...lines.slice(Math.max(done, 0), a0), ...from.slice(b0, b1));
+/** Two versions in one text, with Git's marks around each difference. @param {string} theirs @param {string} mine */
+export function marked(theirs, mine) {
+	const [a, b] = [theirs.split(/\r?\n/), mine.split(/\r?\n/)];
+	let done = 0;
+	const parts = changes(a, b).flatMap(({a0, a1, b0, b1}) => {
+		const equal = a.slice(done, a0);
 		done = a1;
-	}
-	return [...merged, ...lines.slice(Math.max(done, 0))].join('\n');
+		return [equal, '<<<<<<< theirs', a.slice(a0, a1), '=======', b.slice(b0, b1), '>>>>>>> mine'];
+	});
+	return [...parts, a.slice(done)].flat().join('\n');
 }
 
 /**

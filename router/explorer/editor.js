@@ -1,10 +1,9 @@
 // Edits one scroll. A save is repeated until the server gives a definite answer, with one
 // idempotency key, so that it applies once. The typed text stays in the editor until then, also
-// while the reader looks at other scrolls.
+// while the reader looks at other scrolls. The router merges it with what others have written.
 
 import {encode} from './address.js';
 import {Refusal, token} from './client.js';
-import {compared, merge} from './diff.js';
 import {button, h, replace} from './dom.js';
 import {movedAway} from './moves.js';
 
@@ -26,7 +25,7 @@ export class Editor {
 	/**
 	 * @param {App} app
 	 * @param {Draft} draft
-	 * @param {(revision: number | null) => void} closed called with the revision saved, or null
+	 * @param {(revision: number | null, isMerged: boolean) => void} closed null means not saved
 	 */
 	constructor(app, draft, closed) {
 		this.#app = app;
@@ -122,10 +121,10 @@ export class Editor {
 	}
 
 	/** @param {number | null} revision */
-	#close(revision) {
+	#close(revision, isMerged = false) {
 		this.#isClosed = true;
 		this.#skipPause();
-		this.closed(revision);
+		this.closed(revision, isMerged);
 	}
 
 	/**
@@ -177,30 +176,51 @@ export class Editor {
 		await this.#attaching;
 		const {text, draft} = this;
 		/** @type {Record<string, string>} */
-		const condition = draft.revision ? {'If-Match': `"${draft.revision}"`} : {'If-None-Match': '*'};
-		const headers = {
-			...condition,
-			'Idempotency-Key': token(),
-			'Content-Type': 'text/plain; charset=utf-8'
-		};
+		const headers = draft.revision ? {'If-Match': `"${draft.revision}"`} : {'If-None-Match': '*'};
 		try {
-			const answer = await this.#insist(() =>
-				this.#client.request(`write/${encode(draft.address)}`, {
-					method: 'PUT',
-					params: {p: draft.p, tenant: draft.tenant, keep_ttl: draft.ttl && true},
-					headers,
-					body: text
-				})
-			);
+			const answer = await this.#write(text, {params: {keep_ttl: draft.ttl && true}, headers});
 			if (answer) this.#saved(Number(answer.headers.get('x-ranch-revision')), text);
 		} catch (error) {
 			if (!(error instanceof Refusal)) throw error;
-			if (error.status === 412) await this.#settle(text);
+			if (error.status === 412) await this.#merge();
 			else this.#say(`Not saved. ${error.message}`, 'bad');
 		} finally {
 			this.#isSaving = false;
 		}
 		if (this.#saveAgain && !this.#isClosed && this.conflict.hidden) await this.save();
+	}
+
+	/** @param {string} body @param {RequestOptions} options */
+	#write(body, {params, headers}) {
+		const {p, address, tenant} = this.draft;
+		const request = {
+			method: 'PUT',
+			params: {p, tenant, ...params},
+			headers: {
+				...headers,
+				'Idempotency-Key': token(),
+				'Content-Type': 'text/plain; charset=utf-8'
+			},
+			body
+		};
+		return this.#insist(() => this.#client.request(`write/${encode(address)}`, request));
+	}
+
+	/** Another writer was faster. No revision could be the base of anything typed during a merge. */
+	async #merge() {
+		const {text, draft} = this;
+		this.area.readOnly = true;
+		try {
+			const answer = await this.#write(text, {
+				params: {merge_base: draft.revision, keep_ttl: true}
+			});
+			if (answer) this.#close(Number(answer.headers.get('x-ranch-revision')), true);
+		} catch (error) {
+			if (!(error instanceof Refusal)) throw error;
+			await this.#settle(text);
+		} finally {
+			this.area.readOnly = false;
+		}
 	}
 
 	/** @param {number} revision @param {string} text */
@@ -211,7 +231,7 @@ export class Editor {
 		else this.#say('Saved. What you typed since is not.');
 	}
 
-	/** Another writer was faster: shows both versions. @param {string} mine */
+	/** Shows both versions. @param {string} mine */
 	async #settle(mine) {
 		const {draft} = this;
 		let revision = 0;
@@ -234,11 +254,11 @@ export class Editor {
 		if (theirs === mine) return this.#saved(revision, mine);
 		const move = !revision && (await movedAway(this.#client, draft.p, draft.address));
 		const gone = move ? `moved to ${move.to?.coordinate ?? 'another place'}` : 'deleted';
-		const both = merge(draft.base, mine, theirs);
-		draft.revision = revision;
-		draft.base = theirs;
 		this.#say('Not saved: this scroll changed while you were editing.', 'bad');
+		const {compared, marked} = await import('./diff.js');
 		const done = () => {
+			// Only a choice changes the base. After a reload, the conflict must appear again.
+			Object.assign(draft, {revision, base: theirs});
 			this.conflict.hidden = true;
 			this.area.hidden = false;
 			this.saveButton.disabled = false;
@@ -250,8 +270,8 @@ export class Editor {
 			this.area.focus();
 		};
 		const choices = [
-			both !== null && button('Edit both together', edit(both)),
 			button('Edit mine', edit(mine)),
+			revision > 0 && button('Edit both together', edit(marked(theirs, mine))),
 			button('Save mine over theirs', () => {
 				done();
 				this.area.value = mine;

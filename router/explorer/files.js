@@ -19,7 +19,17 @@ import {withEnding} from './names.js';
 import {choose} from './upload.js';
 
 const DELETED_PAGE = 200;
-const AGES = {'10m': '10 minutes ago', '1h': '1 hour ago', '1d': '1 day ago', '7d': '1 week ago'};
+export const AGES = {
+	'10m': '10 minutes ago',
+	'1h': '1 hour ago',
+	'1d': '1 day ago',
+	'7d': '1 week ago'
+};
+export const RESTORED = {
+	created: 'comes back',
+	replaced: 'gets its old text',
+	deleted: 'is deleted'
+};
 
 /** @param {string} address '' is the whole phext */
 const isFolder = address =>
@@ -32,7 +42,7 @@ const asFolder = folder => `${folder.trim()}/`.replace(/\/+/g, '/').replace(/^\/
  * @param {number} total
  * @param {Record<string, string>} words for each kind of change
  */
-function preview(changes, total, words) {
+export function preview(changes, total, words) {
 	const rows = changes.map(({c, change}) =>
 		h('li', {}, h('bdi', {}, c), h('span', {class: `tag ${change}`}, words[change]))
 	);
@@ -105,7 +115,7 @@ export class Files {
 	 * @param {Record<string, any>} params
 	 * @param {Progress} [progress] without it, nothing is changed
 	 */
-	async #range(method, path, params, progress) {
+	async range(method, path, params, progress) {
 		const {client} = this.#app;
 		const all = {p: this.#p, ...params, [progress ? 'progress' : 'dry_run']: true};
 		const options = client.once({params: all});
@@ -125,17 +135,21 @@ export class Files {
 		return `${verb}/${encode(selector(folder)) || '*'}`;
 	}
 
-	/** @param {string} folder */
-	create(folder) {
+	/** @param {string} opened the open folder, if any */
+	async create(opened) {
+		const value = opened || (await this.#app.names(this.#p).home());
 		const hint = 'A name such as Ideas or Plans/Spring, or a coordinate.';
 		ask({
-			title: folder ? `New note in ${folder}` : 'New note',
-			fields: [{name: 'name', label: 'Name', required: true, hint}],
+			title: 'New note',
+			fields: [
+				{name: 'name', label: 'Name', required: true, hint},
+				{name: 'folder', label: 'Folder', value, hint: 'Leave it empty for the top.'}
+			],
 			action: 'Create',
-			run: async ({name = ''}) => {
+			run: async ({name = '', folder = ''}) => {
 				const address = coordinate(name)
 					? name
-					: addressOf(withEnding(folder + name.replace(/^\/+/, '')));
+					: addressOf(withEnding(asFolder(folder) + name.replace(/^\/+/, '')));
 				const options = {params: {p: this.#p}};
 				try {
 					await (await this.#app.client.request(`read/${encode(address)}`, options)).body?.cancel();
@@ -199,10 +213,10 @@ export class Files {
 				const to = target(typed);
 				if (to === from) return;
 				const names = {from: selector(from), to: selector(to)};
-				if (!isFolder(from) && (await this.#range('POST', 'move', names)).total > 1) {
+				if (!isFolder(from) && (await this.range('POST', 'move', names)).total > 1) {
 					throw new Refusal(409, `The folder ${from}/ would move, too. Rename it first.`);
 				}
-				const done = await this.#range(
+				const done = await this.range(
 					'POST',
 					'move',
 					{...names, update_links: update && true},
@@ -233,7 +247,7 @@ export class Files {
 	async #undo({undo_at: at, revision: until}, from, to) {
 		const {say} = this.#app;
 		try {
-			await this.#range('POST', 'restore/*', {recursive: true, at, until}, say);
+			await this.range('POST', 'restore/*', {recursive: true, at, until}, say);
 			say(`Moved ${to} back to ${from}`);
 			this.#app.moved(this.#p, to, from);
 		} catch (error) {
@@ -269,14 +283,14 @@ export class Files {
 			isDangerous: true,
 			preview: async () => {
 				if (!isFolder(address)) return null;
-				const {changes, total} = await this.#range('DELETE', this.#below('delete', address), {
+				const {changes, total} = await this.range('DELETE', this.#below('delete', address), {
 					recursive: true
 				});
 				return preview(changes, total, {deleted: 'deleted'});
 			},
 			run: async (_, progress) => {
 				if (isFolder(address)) {
-					const {scrolls} = await this.#range(
+					const {scrolls} = await this.range(
 						'DELETE',
 						this.#below('delete', address),
 						{recursive: true},
@@ -356,7 +370,6 @@ export class Files {
 
 	/** @param {string} folder */
 	putBack(folder) {
-		const words = {created: 'comes back', replaced: 'gets its old text', deleted: 'is deleted'};
 		/** The moment of the preview. An age would mean a later one when the user confirms. */
 		let at = '';
 		const path = () => this.#below('restore', folder);
@@ -384,17 +397,17 @@ export class Files {
 					params
 				});
 				const revision = listing.headers.get('x-ranch-revision') ?? moment;
-				const {changes, total, ...counts} = await this.#range('POST', path(), {
+				const {changes, total, ...counts} = await this.range('POST', path(), {
 					recursive: true,
 					at: revision
 				});
 				if (isCurrent()) at = revision;
 				if (!total) throw new Refusal(400, 'Nothing has changed here since then.');
 				const summary = `${count(counts.created)} to bring back, ${count(counts.replaced)} to revert, ${count(counts.deleted)} to delete`;
-				return h('div', {}, h('p', {}, summary), preview(changes, total, words));
+				return h('div', {}, h('p', {}, summary), preview(changes, total, RESTORED));
 			},
 			run: async (_, progress) => {
-				const result = await this.#range('POST', path(), {recursive: true, at}, progress);
+				const result = await this.range('POST', path(), {recursive: true, at}, progress);
 				this.#app.say(
 					`Put ${plural(result.scrolls, 'note')} back. Revision ${result.undo_at} has the state before.`
 				);

@@ -11,7 +11,7 @@ import {Permissions} from './permissions.js';
 import {PhextView} from './phext.js';
 import {format, parse} from './route.js';
 import {SearchView} from './search.js';
-import {remember, resume, signOut, stored} from './session.js';
+import {keepDrafts, remember, resume, signOut, stored} from './session.js';
 import {StartView} from './start.js';
 import {Watch} from './watch.js';
 
@@ -322,4 +322,10 @@ resume(login => {
 		/** @type {HTMLDialogElement | null} */ (document.querySelector('dialog.key'))?.close();
 	// The user may keep the page for the sake of an unsaved text.
 	else say('You have signed out in another tab.');
-}).then(show);
+}).then(() => {
+	client.tenant = route.params.tenant ?? '';
+	const kept = keepDrafts(() => app.unsaved().map(({draft, text}) => ({draft, text})));
+	for (const {draft, text} of kept) phext.reader.addEditor(draft).area.value = text;
+	drafts();
+	show();
+});

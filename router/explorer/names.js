@@ -1,7 +1,7 @@
 // The paths of one phext. They resolve links as Obsidian does, and find notes by their names
 // and aliases. `crates/markdown/src/links/names.rs` has the same rules for moves.
 
-import {coordinate, encode, folderOf, nameOf, show} from './address.js';
+import {coordinate, encode, folderOf, nameOf, show, unmarked} from './address.js';
 import {aliasesOf, propertyPattern} from './properties.js';
 
 /** Paths that are loaded. Beyond them, each link is looked up on its own. */
@@ -158,6 +158,22 @@ export class Names {
 		const vault = this.vaultOf(from);
 		const roots = vault === undefined ? foldersAbove(from) : [vault];
 		return roots.map(root => this.#exactly(root + path)).find(Boolean) ?? path;
+	}
+
+	/**
+	 * Where new files go if no folder is open, so that a sync finds them: a marked vault, or else the
+	 * folder that has nearly all notes.
+	 */
+	async home() {
+		await this.load().catch(() => {});
+		const [vault] = [...this.#vaults.keys()].sort();
+		if (vault !== undefined) return vault;
+		const all = [...this.#paths.values()].flatMap(paths => [...paths].map(unmarked)).sort();
+		const inside = (/** @type {string} */ folder) => all.filter(it => it.startsWith(folder)).length;
+		// A folder with most of the paths has the middle one.
+		const folders = foldersAbove(all[all.length >> 1] ?? '').slice(1);
+		const most = inside(folders[0] ?? '');
+		return (most >= 0.8 * all.length && folders.findLast(it => inside(it) === most)) || '';
 	}
 
 	/** All folders, as suggestions for a field. */

@@ -60,7 +60,7 @@ export class PhextView {
 		this.tree = new Tree(open, () => this.files);
 		this.reader = new Reader(app, () => this.files);
 		const upload = tool('upload', 'Upload', () =>
-			menu(upload, 'Upload', this.files.items('').slice(1, 3))
+			menu(upload, 'Upload', this.files.items(this.#folder).slice(1, 3))
 		);
 		const more = tool('more', 'Actions for this phext', () => this.files.menu(more, ''));
 		const create = tool('plus', 'New note', () => this.files.create(this.#folder), {
@@ -104,7 +104,7 @@ export class PhextView {
 			event.preventDefault();
 			if (!this.#mayWrite) return app.say('Your key can only read.');
 			const row = /** @type {Element} */ (event.target).closest('.named')?.getAttribute('data-key');
-			const folder = row?.endsWith('/') ? row : folderOf(row ?? '');
+			const folder = row?.endsWith('/') ? row : row ? folderOf(row) : this.#folder;
 			drop(app, this.#contents?.p ?? '', folder, event.dataTransfer).catch(() =>
 				app.say('The files could not be read.')
 			);

@@ -2,7 +2,6 @@
 
 import {encode, isCanvas, nameOf, originalOf} from './address.js';
 import {Refusal} from './client.js';
-import {compared} from './diff.js';
 import {TextView} from './text.js';
 import {
 	ago,
@@ -386,7 +385,7 @@ export class Reader {
 	}
 
 	/**
-	 * Saves the state of a task, unless another writer has changed the note.
+	 * Saves the state of a task, and keeps what others have written.
 	 * @param {Scroll} scroll
 	 * @param {TextView} view
 	 * @param {number} index of the opening bracket
@@ -402,7 +401,15 @@ export class Reader {
 				headers: {'If-Match': `"${scroll.revision}"`},
 				body
 			};
-			const {revision} = await this.#client.act('PUT', path, options);
+			const merge = async (/** @type {Refusal} */ error) => {
+				if (error.status !== 412) throw error;
+				const params = {p, keep_ttl: true, merge_base: scroll.revision};
+				await this.#client.act('PUT', path, {params, body});
+				if (this.document === view) this.#load('');
+				// The text on the screen is still based on the old revision.
+				return scroll;
+			};
+			const {revision} = await this.#client.act('PUT', path, options).catch(merge);
 			Object.assign(scroll, {revision, text: body});
 		};
 		this.#ticking.count += 1;
@@ -421,7 +428,6 @@ export class Reader {
 		const scroll = this.#scroll;
 		if (!scroll || scroll.isCut || scroll.type || this.#editors.has(this.#name)) return;
 		if (!this.#mayWrite) return this.#say('Your key cannot change this scroll.');
-		const name = this.#name;
 		const draft = {
 			p: this.#p,
 			address: this.#address,
@@ -430,17 +436,24 @@ export class Reader {
 			base: scroll.text,
 			ttl: scroll.ttl
 		};
-		const editor = new Editor(this.#app, draft, revision => {
+		this.#showEditor(this.addEditor(draft));
+	}
+
+	/** Adds an editor, which appears whenever its scroll is shown. @param {Draft} draft */
+	addEditor(draft) {
+		const name = `${draft.tenant}\n${draft.p}\n${draft.address}`;
+		const editor = new Editor(this.#app, draft, (revision, isMerged) => {
 			this.#editors.delete(name);
 			this.#app.drafts();
-			if (revision !== null) this.#say(`Saved ${draft.address}, revision ${revision}.`);
+			const how = isMerged ? ', merged with changes by others' : '';
+			if (revision !== null) this.#say(`Saved ${draft.address}, revision ${revision}${how}.`);
 			if (this.#name !== name) return;
 			this.#showText();
 			this.#load('').then(() => this.body.focus());
 		});
 		editor.area.addEventListener('input', this.#app.drafts);
 		this.#editors.set(name, editor);
-		this.#showEditor(editor);
+		return editor;
 	}
 
 	/** @param {Editor} editor */
@@ -560,6 +573,7 @@ export class Reader {
 	async #compare(revision) {
 		const old = this.#shown.scroll?.text ?? '';
 		const now = this.#scroll ?? (await this.#read('', this.#loading.signal));
+		const {compared} = await import('./diff.js');
 		replace(this.body, compared(old, now.text, [`Revision ${revision}`, 'Now']));
 	}
 

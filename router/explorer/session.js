@@ -3,6 +3,7 @@
 // reaches tabs that were asleep then.
 
 const LOGIN = 'ranch-login';
+const DRAFTS = 'ranch-drafts';
 const EPOCH = 'ranch-epoch';
 /** Time that a new tab waits for the others before it shows anything, in milliseconds. */
 const REPLY_TIMEOUT_MS = 150;
@@ -35,6 +36,28 @@ function current() {
 /** @param {Login} login */
 export function remember({key, role}) {
 	stored(LOGIN, JSON.stringify({key, role, epoch: stored(EPOCH)}), 'sessionStorage');
+}
+
+/**
+ * Keeps unsaved texts in session storage while the page is hidden, reloaded or discarded, but not
+ * beyond a sign-out. Returns those of the previous page.
+ * @param {() => KeptDraft[]} unsaved
+ * @returns {KeptDraft[]}
+ */
+export function keepDrafts(unsaved) {
+	const epoch = stored(EPOCH);
+	const kept = JSON.parse(stored(DRAFTS, undefined, 'sessionStorage') || 'null');
+	const store = (/** @type {boolean} */ isHidden) => {
+		// If the texts exceed the browser's limit, older ones must not return in their place.
+		stored(DRAFTS, '', 'sessionStorage');
+		if (isHidden && epoch === stored(EPOCH))
+			stored(DRAFTS, JSON.stringify({epoch, drafts: unsaved()}), 'sessionStorage');
+	};
+	addEventListener('pagehide', () => store(true));
+	addEventListener('visibilitychange', () => store(document.hidden));
+	if (kept?.epoch === epoch) return kept.drafts;
+	store(false);
+	return [];
 }
 
 function restart() {

@@ -1,6 +1,6 @@
 // The start page: all phexts, and what changed last.
 
-import {coordinate} from './address.js';
+import {coordinate, encode} from './address.js';
 import {Refusal} from './client.js';
 import {button, bytes, count, failed, h, note, plural, replace, time, update} from './dom.js';
 import {format} from './route.js';
@@ -32,6 +32,9 @@ export class StartView {
 	#drawing = 0;
 	/** The scope whose phexts are shown and whose changes are followed. */
 	#scope = '';
+	#mayWrite = false;
+	/** The names of keys, by scope and id. @type {Map<string, string>} */
+	#authors = new Map();
 
 	/** @param {App} app */
 	constructor(app) {
@@ -76,6 +79,7 @@ export class StartView {
 		const {client} = this.#app;
 		try {
 			await this.load();
+			this.#mayWrite = await this.#app.permissions.mayWrite('');
 		} catch (error) {
 			if (!(error instanceof Refusal)) throw error;
 			if (client.role === 'admin' && !client.tenant) return;
@@ -159,6 +163,34 @@ export class StartView {
 		update(this.list, table, this.#hasMore && button('More phexts', more));
 	}
 
+	/** Who has made a change, and the offer to undo their work. @param {Change} change */
+	#author(change) {
+		const {client} = this.#app;
+		const {key_id: id, p, revision} = change;
+		if (!id) return [];
+		const key = `${client.scope} ${id}`;
+		if (!this.#authors.has(key)) {
+			this.#authors.set(key, id);
+			// A change has only the key's id. The history also has its label.
+			const params = {p, after: revision + 1, limit: 1};
+			client.json(`history/${encode(change.coordinate)}`, {params}).then(
+				({results: [version]}) => {
+					if (version?.key_id !== id) return this.#authors.delete(key);
+					this.#authors.set(key, version.key_label ?? id);
+					return this.#drawChanges();
+				},
+				() => this.#authors.delete(key)
+			);
+		}
+		const name = this.#authors.get(key) ?? id;
+		const undo = async () => (await import('./undo.js')).undo(this.#app, change, name);
+		const props = {'aria-label': `Undo changes by ${name}`, 'data-key': revision};
+		return [
+			h('span', {class: 'author', title: id}, 'by ', h('bdi', {}, name)),
+			this.#mayWrite && button('Undo…', undo, props)
+		];
+	}
+
 	#drawChanges() {
 		const {watch, client} = this.#app;
 		const {tenant} = client;
@@ -177,7 +209,8 @@ export class StartView {
 				{'data-revision': change.revision},
 				link,
 				h('span', {}, what),
-				time(change.modified)
+				time(change.modified),
+				...this.#author(change)
 			);
 		});
 		const hint =

@@ -3,7 +3,8 @@
 import {h} from './dom.js';
 
 /** @type {(app: App, p: string, folder: string, files: Upload[]) => Promise<void>} */
-const upload = async (...all) => (await import('./uploader.js')).upload(...all);
+const upload = async (app, p, folder, files) =>
+	(await import('./uploader.js')).upload(app, p, folder || (await app.names(p).home()), files);
 
 /**
  * @param {App} app

@@ -20,6 +20,11 @@ export function upload(app, p, folder, chosen) {
 	/** Files that an earlier attempt has dealt with. */
 	let done = 0;
 	const {scope} = app.client;
+	// A folder that is uploaded again must not end up inside itself.
+	const top = `${visible[0]?.[0].split('/')[0]}/`;
+	const again = visible.every(([path]) => path.startsWith(top))
+		? `/${folder}`.lastIndexOf(`/${top}`)
+		: -1;
 	ask({
 		title: `Upload ${plural(visible.length, 'file')}, ${bytes(size)}`,
 		text: visible.length < chosen.length ? 'Hidden files and folders are left out.' : '',
@@ -27,7 +32,7 @@ export function upload(app, p, folder, chosen) {
 			{
 				name: 'folder',
 				label: 'Into the folder',
-				value: folder,
+				value: again < 0 ? folder : folder.slice(0, again),
 				hint: 'Leave it empty for the top.'
 			},
 			{name: 'overwrite', label: 'Replace notes that exist', type: 'checkbox'}

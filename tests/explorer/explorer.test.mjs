@@ -82,14 +82,12 @@ test('from the key to search, link, edit and conflict by keyboard alone', async 
   await keyboard.press('Control+Enter');
   await page.locator('.conflict .changed').first().waitFor();
   assert.match(await page.locator('.compared').innerText(), /Two froze[\s\S]*never froze/);
+  await keyboard.press('Tab');
   await keyboard.press('Enter'); // Edit both together
   await keyboard.press('Control+Enter');
   await text(page).getByText('Written first').waitFor();
   const saved = mock.phexts.get('almanac')?.newest('2.3.1/1.2.1/1.1.1')?.text;
-  assert.equal(
-    saved,
-    'Written first.\nWhere the water comes from\n\nThree springs feed the river field. Two froze.\n',
-  );
+  assert.match(saved ?? '', /Written first.*<<<<<<< theirs.*Two froze.*=======.*never froze/s);
 });
 
 test('a reload and a new tab stay signed in until the user signs out', async () => {

@@ -421,8 +421,9 @@ export class Mock {
    * @param {string} body
    * @param {(words: string, headers: Record<string, any>) => void} text
    */
-  #write({ method, headers }, p, address, body, text) {
+  #write({ method, headers, url }, p, address, body, text) {
     if (method !== 'PUT' && method !== 'POST') throw new Problem(405, 'write takes PUT and POST');
+    if (url?.includes('merge_base=')) throw new Problem(412, 'the changes conflict');
     const once = String(headers['idempotency-key'] ?? '');
     const before = this.#answered.get(once);
     if (once && before) return text(before[1], { 'x-ranch-revision': before[0] });

@@ -113,7 +113,7 @@ type Result = {
   passage?: { heading?: string };
   similarity?: number;
 };
-type PlannedChange = { c: string; change: 'created' | 'replaced' | 'deleted' };
+type PlannedChange = { c: string; change: string };
 type Upload = [path: string, file: File];
 /** Items `a0` to `a1` of the first list became `b0` to `b1` of the second. */
 type Hunk = { a0: number; a1: number; b0: number; b1: number };
@@ -152,6 +152,7 @@ interface Change {
   bytes: number;
   modified: string;
   cause?: Version['cause'];
+  key_id?: string;
 }
 
 interface Version {
@@ -180,6 +181,11 @@ interface Scroll {
   ttl: string | null;
   /** The media type of a file that has bytes. */
   type?: string;
+}
+
+interface KeptDraft {
+  draft: Draft;
+  text: string;
 }
 
 interface Draft {

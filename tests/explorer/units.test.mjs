@@ -14,7 +14,7 @@ import {
 } from '../../router/explorer/address.js';
 import { p99, Traffic } from '../../router/explorer/charts.js';
 import { Contents } from '../../router/explorer/contents.js';
-import { changes, merge } from '../../router/explorer/diff.js';
+import { changes } from '../../router/explorer/diff.js';
 import { excerpt, withoutComments } from '../../router/explorer/excerpt.js';
 import { pieces } from '../../router/explorer/markdown.js';
 import { Names } from '../../router/explorer/names.js';
@@ -167,14 +167,6 @@ test('differences lead from one text to the other, and are few', () => {
     { a0: 1, a1: 2, b0: 1, b1: 2 },
     { a0: 4, a1: 4, b0: 4, b1: 5 },
   ]);
-});
-
-test('two changes merge unless they touch the same lines', () => {
-  const base = 'a\nb\nc\nd\ne';
-  assert.equal(merge(base, 'A\nb\nc\nd\ne', 'a\nb\nc\nd\nE\nf'), 'A\nb\nc\nd\nE\nf');
-  assert.equal(merge(base, 'new\na\nb\nc\nd\ne', 'a\nb\nc\ne'), 'new\na\nb\nc\ne');
-  assert.equal(merge(base, 'a\nB\nc\nd\ne', 'a\nX\nc\nd\ne'), null);
-  assert.equal(merge('', 'mine', 'theirs'), null);
 });
 
 test('events are found wherever the stream is cut', async () => {

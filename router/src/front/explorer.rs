@@ -56,7 +56,8 @@ static FILES: &[File] = files! {
         "media.js" "menu.js" "moves.js" "names.js" "overview.js" "panes.js" "parts.js"
         "permissions.js" "phext.js" "position.js" "properties.js" "reader.js" "route.js" "search.js"
         "secrets.js" "session.js" "sha256.js" "shards.js" "start.js" "tenant.js" "tenants.js"
-        "text.js" "transfer.js" "tree.js" "upload.js" "uploader.js" "watch.js" "xxh3.js";
+        "text.js" "transfer.js" "tree.js" "undo.js" "upload.js" "uploader.js" "watch.js"
+        "xxh3.js";
 };
 
 impl File {
