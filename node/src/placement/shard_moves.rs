@@ -118,6 +118,9 @@ pub(crate) fn why_not_remove(directory: &Directory, id: u32) -> Option<String> {
 
 /// The shards whose goals change.
 fn plan(directory: &Directory, replicas: usize) -> Vec<ShardGoal> {
+    let is_shrinking_to_one =
+        directory.nodes.len() == 2 && directory.nodes.values().any(|it| it.leaving);
+    let replicas = if is_shrinking_to_one { 1 } else { replicas };
     let (shards, loads) = (goals(directory), directory.loads.clone().unwrap_or_default());
     let planned = replan(&available_nodes(directory), &shards, replicas.max(1), &loads);
     let planned = planned.into_iter().zip(&shards);

@@ -41,6 +41,10 @@ fn check_replicas(directory: &Directory, configured: usize, cluster: &mut Cluste
         let message = format!("{shards} a single replica, so the loss of one disk loses data");
         cluster.report(Check::SINGLE_COPY, message);
     }
+    if nodes == 2 {
+        let message = "with two nodes, both must be up: either one's failure stops the cluster";
+        cluster.report(Check::TWO_NODES, message.to_owned());
+    }
 }
 
 /// Whether replicas share a zone, and the others are no majority. Five replicas in three zones

@@ -127,6 +127,10 @@ checks! {
         "add nodes if there are fewer than replicas, and wait for the cluster to copy the shards",
     );
     TOO_FEW_NODES = warning("too_few_nodes", "add nodes; the cluster then copies the shards");
+    TWO_NODES = warning(
+        "two_nodes",
+        "add a third node, or go back to one with `ranch node remove NAME`",
+    );
     SINGLE_COPY = warning(
         "single_copy",
         "run at least three nodes with three replicas (`ranch cluster set --replicas 3`), and take \
