@@ -26,8 +26,8 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     config.boxed(".ranch.v1.Op.uploaded");
     config.boxed(".ranch.v1.Command.cancel").boxed(".ranch.v1.RangeProgress.operation");
     config.boxed(".ranch.v1.Reply.body.status");
-    // A join request contains a secret, so `join_token.rs` implements a `Debug` that omits it.
-    config.skip_debug([".ranch.v1.JoinRequest"]);
+    // These contain secrets, so `join_token.rs` implements a `Debug` that omits them.
+    config.skip_debug([".ranch.v1.JoinRequest", ".ranch.v1.JoinReply"]);
     config.compile_fds(files)?;
     Ok(())
 }

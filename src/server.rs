@@ -11,6 +11,7 @@ mod node;
 mod offline_recovery;
 mod process;
 mod router;
+mod setup;
 mod socket_passing;
 mod system_limits;
 mod tls;
@@ -37,6 +38,8 @@ const THREADS_TIMEOUT: Duration = Duration::from_secs(2);
 pub enum OperatorCommand {
     /// Start this machine's nodes and a router.
     Up(up::UpArgs),
+    /// Start a new cluster on this machine, as a service with TLS.
+    Init(setup::InitArgs),
     /// Run one node, or manage the nodes of a running ranch.
     Node(NodeArgs),
     /// Run a router: the HTTP server, without a node.
@@ -72,7 +75,11 @@ impl OperatorCommand {
             Self::Node(NodeArgs { action: Some(Action::Manage(action)), .. }) => {
                 action.needs_output()
             }
-            Self::Upgrade(_) | Self::Doctor(_) | Self::Recover(_) | Self::VerifyState(_) => true,
+            Self::Init(_)
+            | Self::Upgrade(_)
+            | Self::Doctor(_)
+            | Self::Recover(_)
+            | Self::VerifyState(_) => true,
             _ => false,
         }
     }
@@ -81,6 +88,7 @@ impl OperatorCommand {
     pub fn run(self) -> Result<(), CliError> {
         let result = match self {
             Self::Up(args) => serve(Box::pin(up::run(args)), CLOSE_TIMEOUT),
+            Self::Init(args) => runtime::run(Box::pin(setup::init(args))),
             Self::Node(args) => match args.action {
                 None => serve(Box::pin(node::run(args)), CLOSE_TIMEOUT),
                 Some(Action::Join(args)) => serve(Box::pin(join::join(args)), CLOSE_TIMEOUT),

@@ -282,6 +282,7 @@ fn request_handler(
     let fence = Fence::open(data_dir)?;
     fence.disconnect(&context.links);
     let replicas = Arc::new(Replicas::new(context, admission, log_positions, fence));
+    replicas.version_hold.load(data_dir);
     let embeddings = Embeddings::new(&config.embeddings, options.files().model_requests)?;
     Ok(Arc::new(RequestHandler::new(replicas, embeddings, &config.storage, data_dir)))
 }

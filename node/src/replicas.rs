@@ -32,6 +32,7 @@ use crate::gossip::log_positions::LogPositions;
 use crate::gossip::wall_clocks::{Reading, WallClocks};
 use crate::membership::claims::Claims;
 use crate::membership::routers::Routers;
+use crate::membership::version_hold::VersionHold;
 use crate::network::Network;
 use crate::replication::snapshot::SnapshotSender;
 use crate::replication::suspensions;
@@ -85,6 +86,7 @@ pub(crate) struct Replicas {
     /// The names and addresses that the other nodes use.
     pub(crate) claims: Claims,
     pub(crate) routers: Routers,
+    pub(crate) version_hold: VersionHold,
     pub(crate) wall_clocks: WallClocks,
     /// The replicas do not vote for other nodes before this time.
     votes_from: OnceLock<Instant>,
@@ -115,6 +117,7 @@ impl Replicas {
             link_health: LinkHealth::default(),
             claims: Claims::default(),
             routers: Routers::default(),
+            version_hold: VersionHold::default(),
             votes_from: OnceLock::new(),
             running: AtomicBool::new(false),
             closing: watch::Sender::new(false),

@@ -257,6 +257,14 @@ impl Directory {
         all.find(|(id, name)| *name == name_or_id || id.to_string() == name_or_id).map(|(id, _)| id)
     }
 
+    /// The node with this machine key, even if it has been removed.
+    #[must_use]
+    pub fn owner_of_machine_key(&self, key: &str) -> Option<NodeId> {
+        let present = self.nodes.iter().map(|(id, node)| (*id, &node.machine_key));
+        let removed = self.removed_nodes.iter().map(|(id, node)| (*id, &node.machine_key));
+        present.chain(removed).find(|(_, own)| !key.is_empty() && *own == key).map(|(id, _)| id)
+    }
+
     /// Whether a node must not lead groups.
     #[must_use]
     pub fn is_draining(&self, node: NodeId) -> bool {

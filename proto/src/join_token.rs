@@ -2,13 +2,15 @@
 //!
 //! Like API keys, tokens are held in a [`Secret`], and the ranch stores only their hashes. A token
 //! contains the beginning of the cluster id, so that another ranch can refuse it with a clear
-//! message.
+//! message. If the cluster uses machine keys, the token ends with the key hashes of some nodes, by
+//! which a new machine recognizes the cluster.
 
 use std::fmt;
 
 use crate::api_key::Secret;
 use crate::hex;
-use crate::schema::JoinRequest;
+use crate::ids::CERTIFICATE_ID_BYTES;
+use crate::schema::{JoinReply, JoinRequest};
 
 const PREFIX: &str = "ranch-join-";
 /// Number of bytes of the cluster id in a token.
@@ -40,13 +42,27 @@ pub fn generate(cluster_id: &[u8]) -> Result<Secret, getrandom::Error> {
     Ok(Secret::new(format!("{PREFIX}{}-{}", ranch_part(cluster_id), hex::encode(&random))))
 }
 
+/// Appends the machine keys of the nodes to which a token may be sent.
+#[must_use]
+pub fn pin(token: &Secret, keys: &[&str]) -> Secret {
+    Secret::new([&[token.expose()], keys].concat().join("-"))
+}
+
+/// The machine keys that a token names.
+pub fn pinned_keys(token: &str) -> impl Iterator<Item = &str> {
+    token.strip_prefix(PREFIX).unwrap_or_default().split('-').skip(2)
+}
+
 /// Checks the form of a token and that it names this ranch. Only the token's hash shows whether the
 /// ranch has issued it.
 pub fn check(token: &str, cluster_id: &[u8]) -> Result<(), TokenError> {
     let rest = token.strip_prefix(PREFIX).ok_or(TokenError::Malformed)?;
     let (ranch, random) = rest.split_once('-').ok_or(TokenError::Malformed)?;
+    let random = random.split('-').next().unwrap_or_default();
     let has_length = |text: &str, len| hex::decode(text).is_some_and(|bytes| bytes.len() == len);
-    if !has_length(ranch, CLUSTER_ID_BYTES) || !has_length(random, RANDOM_BYTES) {
+    let has_whole_keys = pinned_keys(token).all(|key| has_length(key, CERTIFICATE_ID_BYTES));
+    if !has_whole_keys || !has_length(ranch, CLUSTER_ID_BYTES) || !has_length(random, RANDOM_BYTES)
+    {
         return Err(TokenError::Malformed);
     }
     if ranch == ranch_part(cluster_id) { Ok(()) } else { Err(TokenError::OtherRanch) }
@@ -56,6 +72,14 @@ impl fmt::Debug for JoinRequest {
     /// Omits the token.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("JoinRequest").field("node", &self.node).finish_non_exhaustive()
+    }
+}
+
+impl fmt::Debug for JoinReply {
+    /// Omits the CA's key.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let mut fields = f.debug_struct("JoinReply");
+        fields.field("refused", &self.refused).field("node", &self.node).finish_non_exhaustive()
     }
 }
 

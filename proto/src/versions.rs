@@ -40,6 +40,8 @@ pub const PROTOCOLS: VersionRange = VersionRange { min: 4, max: 4 };
 /// A feature that requires a minimum cluster version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Feature {
+    /// Nodes register machine keys, and a cluster of two can shrink to one.
+    MachineKeys,
     /// Differences and restores can select the changes of some keys.
     Authors,
     /// A replica pulls only the rows of a snapshot that differ, and keeps them across restarts.
@@ -118,7 +120,8 @@ impl Feature {
             | Self::DifferentialSnapshots
             | Self::Scaling
             | Self::HistoryShares
-            | Self::UploadEviction => 7,
+            | Self::UploadEviction
+            | Self::MachineKeys => 7,
             Self::ErasureAcrossMoves
             | Self::RefreshGrace
             | Self::SetAside

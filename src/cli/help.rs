@@ -11,7 +11,7 @@ const GROUPS: [(&str, &str); 4] = [
     ("Commands for tenants and backups", "usage tenant admin-key backup verify restore"),
     (
         "Commands for operators",
-        "up node router upgrade status cluster certs verify-state doctor recover debug bench",
+        "up init node router upgrade status cluster certs verify-state doctor recover debug bench",
     ),
 ];
 /// Maximum width of the help, in columns.

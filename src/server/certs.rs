@@ -6,6 +6,7 @@
 
 mod authority;
 mod files;
+pub mod machine;
 mod revoke;
 mod show;
 mod subject;

@@ -18,6 +18,7 @@ mod memory;
 mod nodes;
 mod peers;
 mod ranch;
+mod service_user;
 mod temp_dir;
 
 use clap::Args;
@@ -29,7 +30,7 @@ use ranch_config::NodeConfig;
 use ranch_config::open_files::Role;
 
 use super::process::host_name;
-use finding::{Finding, Report};
+use finding::{Finding, Level, Report};
 use peers::{Peers, ProbeResult};
 
 /// Arguments of `ranch doctor`.
@@ -60,6 +61,32 @@ pub async fn run(args: DoctorArgs) -> Result<(), CliError> {
     }
 }
 
+/// Checks a machine before it is set up. Prints only what needs attention.
+pub async fn check_new_machine(local: &LocalConfig, node: &NodeConfig) -> Result<(), CliError> {
+    let config = &local.config;
+    for (addr, flag) in [(node.bind_addr(), "--addr"), (&config.router.listen, "--listen")] {
+        super::process::listen(addr, flag, true).await?;
+    }
+    let state = data_dir::inspect(&node.data_dir);
+    let mut findings = data_dir::judge(&state, config.storage.disk_reserve_mb);
+    if let Some(dir) = state.writable_dir() {
+        // One slow measurement must not prevent the set-up.
+        let fsync = fsync::judge(dir, &fsync::measure(dir).await, &config.cluster);
+        findings.push(Finding { level: fsync.level.min(Level::Warning), ..fsync });
+    }
+    findings.push(clock::judge(&[], clock::synchronized().await));
+    findings.push(memory::judge(&memory::inspect(&[]), config, 1));
+    findings.retain(|finding| finding.level != Level::Ok);
+    let report = Report { findings };
+    if !report.findings.is_empty() {
+        output::line(&report.text())?;
+    }
+    match report.problems() {
+        0 => Ok(()),
+        problems => Err(CliError::ProblemsFound { problems }),
+    }
+}
+
 async fn examine(args: &DoctorArgs) -> Vec<Finding> {
     if args.name.is_none()
         && let Some(findings) = ranch::ask_as_client(&args.admin).await
@@ -75,12 +102,13 @@ async fn examine(args: &DoctorArgs) -> Vec<Finding> {
     }
     let mut findings = vec![nodes::configuration(&local)];
     let machine = nodes::ThisMachine {
-        requested: args.name.clone(),
+        requested: args.name.clone().or_else(|| Some(local.config.own_node()?.name.clone())),
         host: host_name(),
         by_addr: local.nodes().into_iter().cloned().collect(),
     };
     let (mine, found) = nodes::local_nodes(&local.config, &machine);
     findings.push(found);
+    local.config.add_members();
     let peers = Peers::probe(&local.config, mine.first()).await;
     findings.push(clock::judge(&peers.clocks(&mine), clock::synchronized().await));
     let mut disks = fsync::Disks::default();
@@ -94,6 +122,7 @@ async fn examine(args: &DoctorArgs) -> Vec<Finding> {
     findings.push(peers::versions(&peers));
     findings.push(memory::judge(&memory::inspect(&peers.pids(&mine)), &local.config, mine.len()));
     findings.extend(keys::judge(&keys::inspect(&local.root)));
+    findings.extend(service_user::check(&local, &mine));
     let temporary = std::env::temp_dir();
     findings.push(temp_dir::judge(&temporary, &temp_dir::inspect(&temporary)));
     findings.extend(certificates::judge(&local.config, mine.first()));

@@ -1,78 +1,85 @@
 //! `ranch node join`: nodes that are not in `ranch.toml`.
 //!
-//! Such a node stores what it needs for later starts in `joined.toml` of its data directory. If the
-//! ranch uses TLS, the node needs a certificate before it joins, which also determines its id.
+//! If the token names machine keys, [`setup`] does the rest. Otherwise the node stores what it
+//! needs for later starts in `joined.toml` of its data directory. With a CA, it needs a certificate
+//! before it joins, which also determines its id.
 
 use std::fs;
+use std::io::{self, IsTerminal};
 use std::path::{Path, PathBuf};
 
 use clap::Args;
 use ranch_cli::error::CliError;
 use ranch_cli::local::LocalConfig;
-use ranch_cli::options::{AdminKeyArg, LocalArgs, parse_secret};
-use ranch_cli::{build, output};
+use ranch_cli::options::{AdminKeyArg, parse_secret};
+use ranch_cli::{build, output, prompt};
 use ranch_config::{Config, NodeConfig};
 use ranch_net::tls::Security;
 use ranch_node::{JOINED_FILE, Joiner};
 use ranch_proto::api_key::Secret;
+use ranch_proto::join_token::{self, TokenError};
 
 use super::process::{ServerError, host_name};
+use super::setup::{self, MachineArgs, SetupError};
 use super::{node, tls};
 
 /// Arguments of `ranch node join`.
 #[derive(Debug, Args)]
-#[command(after_help = "Example:
+#[command(after_help = "In a cluster that `ranch init` has started, run this as root. It creates
+the machine's key and ranch.toml, and starts the services:
+  RANCH_JOIN_TOKEN=ranch-join-… ranch node join 10.0.0.1:7100
+
+In other clusters, the command runs only a node, in the foreground:
   ranch node join 10.0.0.1:7101 --token ranch-join-… \\
     --addr 10.0.0.9:7101 --data-dir /var/lib/ranch
 
 Afterwards, `ranch node --data-dir /var/lib/ranch` starts the node.
 
-If the ranch uses TLS, first issue a certificate (`ranch certs issue node4 --id 4`), copy ca.crt,
+If the ranch has a CA, first issue a certificate (`ranch certs issue node4 --id 4`), copy ca.crt,
 node4.crt and node4.key to the new machine, and run there
   ranch node join 10.0.0.1:7101 --token ranch-join-… --name node4 \\
     --addr 10.0.0.9:7101 --data-dir /var/lib/ranch --tls-dir /etc/ranch/certs")]
 pub struct JoinArgs {
-    /// Address of any node in the ranch.
+    /// Address of a node in the cluster, or several separated by commas.
     #[arg(value_name = "HOST:PORT")]
     at: String,
-    /// Token printed by `ranch node token`.
+    /// Token printed by `ranch node token` [default: read from standard input].
     #[arg(long, env = "RANCH_JOIN_TOKEN", hide_env_values = true, value_parser = parse_secret)]
-    token: Secret,
-    /// Name of the new node [default: the host name].
-    #[arg(long)]
-    name: Option<String>,
-    /// Address at which the other machines reach the new node.
-    #[arg(long, value_name = "HOST:PORT")]
-    addr: String,
-    /// Address on which the new node listens [default: same as --addr].
-    #[arg(long, value_name = "HOST:PORT")]
-    bind: Option<String>,
+    token: Option<Secret>,
     /// Directory with ca.crt, NAME.crt and NAME.key, for a ranch that uses TLS. The certificate
     /// determines the node's id [default: [tls] dir of a ranch.toml here].
     #[arg(long, value_name = "DIR")]
     tls_dir: Option<PathBuf>,
-    /// Failure zone; replicas of a shard are spread over zones first.
-    #[arg(long, default_value = "")]
-    zone: String,
-    /// Join without starting the node, for use with a service manager.
-    #[arg(long)]
-    no_start: bool,
     #[command(flatten)]
     key: AdminKeyArg,
     #[command(flatten)]
-    local: LocalArgs,
+    machine: MachineArgs,
 }
 
 /// Joins, and runs the node unless `--no-start` is given.
 pub async fn join(args: JoinArgs) -> Result<(), CliError> {
+    let JoinArgs { at, token, tls_dir, key, machine: args } = args;
+    let token = match token {
+        Some(token) => token,
+        None => read_token().await.map_err(|reason| SetupError::NoToken { reason })?,
+    };
+    if join_token::pinned_keys(token.expose()).next().is_some() && tls_dir.is_none() {
+        return setup::join(&at, token, &args).await;
+    }
+    if args.addr.is_none() && join_token::check(token.expose(), &[]) == Err(TokenError::Malformed) {
+        return Err(SetupError::NoToken { reason: TokenError::Malformed.to_string() }.into());
+    }
+    if args.listen.is_some() || !args.sans.is_empty() {
+        return Err(SetupError::UnusedFlags { flags: "--listen and --san" }.into());
+    }
     let mut local = LocalConfig::load(&args.local)?;
     let name = args.name.unwrap_or_else(host_name);
-    let tls_dir = absolute(args.tls_dir.or_else(|| local.config.tls.dir.clone()))?;
+    let tls_dir = absolute(tls_dir.or_else(|| local.config.tls.dir.clone()))?;
     let mut own = NodeConfig {
         id: 0,
         data_dir: local.root.join(&name),
         name,
-        addr: args.addr,
+        addr: args.addr.ok_or(SetupError::NoAddress)?,
         bind: args.bind,
         zone: args.zone,
         listen: None,
@@ -84,8 +91,10 @@ pub async fn join(args: JoinArgs) -> Result<(), CliError> {
         (security, own.id) = (by_certificate, id.0);
     }
     let request = Joiner {
-        at: args.at,
-        token: args.token,
+        at,
+        token,
+        machine_key: None,
+        router_url: String::new(),
         node: own.clone(),
         security,
         tls_dir: tls_dir.clone(),
@@ -103,7 +112,15 @@ pub async fn join(args: JoinArgs) -> Result<(), CliError> {
     }
     // A local ranch.toml overrides the settings of the ranch, but not the flags of this command.
     local.config.tls.dir = tls_dir;
-    node::serve(local, Some(name), None, args.key, false).await
+    node::serve(local, Some(name), None, key, false).await
+}
+
+async fn read_token() -> Result<Secret, String> {
+    let is_typed = io::stdin().is_terminal();
+    let line =
+        if is_typed { prompt::hidden_line("Join token: ").await } else { prompt::first_line() };
+    let line = line.map_err(|error| error.to_string())?;
+    parse_secret(&String::from_utf8_lossy(&line)).map_err(|why| why.replace("key", "token"))
 }
 
 /// Makes the path absolute, because later starts may be in another directory.

@@ -50,7 +50,7 @@ pub struct NodeArgs {
 pub enum Action {
     #[command(flatten)]
     Manage(NodeAction),
-    /// Join a ranch with a token, and run the new node.
+    /// Add this machine to a cluster, with a token.
     Join(join::JoinArgs),
 }
 
@@ -130,7 +130,10 @@ pub fn select(local: &mut LocalConfig, mut name: Option<String>) -> Result<NodeC
     if let Some((config, joined)) = join::load_joined(local, name.as_deref())? {
         (local.config, name) = (config, Some(joined));
     }
-    Ok(find_node(&local.config, name)?.clone())
+    let name = name.or_else(|| Some(local.config.own_node()?.name.clone()));
+    let node = find_node(&local.config, name)?.clone();
+    local.config.add_members();
+    Ok(node)
 }
 
 /// Finds a node by name or id, or by the host name.

@@ -76,6 +76,7 @@ pub async fn run(args: RouterArgs) -> Result<(), CliError> {
     tls::warn_if_unencrypted(&config);
     let security = tls::load_and_watch(&config, None)?;
     let router_tls = tls::for_router(&config, &security)?;
+    config.add_members();
     let shards = RemoteShards::start(&addresses(&config), link_options(security)).into_any();
     let stopped = stop.next_or_parent_exit(args.follow_parent);
     let mut stopped = std::pin::pin!(stopped);

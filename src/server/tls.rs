@@ -4,11 +4,13 @@
 use std::path::Path;
 use std::sync::Arc;
 
+use ranch_cli::error::CliError;
 use ranch_config::{Config, NodeConfig};
 use ranch_net::tls::{CertFiles, CertificateHealth, Identity, Material, ROUTER_STEM, Security};
 use ranch_proto::NodeId;
 use ranch_router::{Https, HttpsKey, WatchedCertificates};
 
+use super::certs::machine;
 use super::process::ServerError;
 
 /// Certificates of a router.
@@ -28,8 +30,14 @@ pub fn load(config: &Config, node: Option<&NodeConfig>) -> Result<Security, Serv
         Some(node) => (node.name.as_str(), Identity::node(cluster, NodeId(node.id))),
         None => (ROUTER_STEM, Identity::router(cluster)),
     };
-    let Some(dir) = &config.tls.dir else { return Ok(Security::Plain) };
-    Ok(Security::Tls(Material::open(&CertFiles::new(dir), stem, &identity)?))
+    if !config.encrypts_links() {
+        return Ok(Security::Plain);
+    }
+    let files = config.tls.dir.as_ref().map(CertFiles::new);
+    // A machine that is switching from a CA creates its key when it next starts.
+    let dir = config.tls.identity_dir.as_ref().filter(|dir| files.is_none() || dir.exists());
+    let key = dir.map(|dir| machine::load(dir, Some(&identity))).transpose()?;
+    Ok(Security::Tls(Material::open_with(files.as_ref().zip(Some(stem)), key, &identity)?))
 }
 
 /// Like [`load`], for a node whose id is determined by the certificate `name` in `dir`.
@@ -39,7 +47,10 @@ pub fn load_and_identify(dir: &Path, name: &str) -> Result<(Security, NodeId), S
 }
 
 /// Like [`load`], but reloads the files when they change. Must be called in a runtime.
-pub fn load_and_watch(config: &Config, node: Option<&NodeConfig>) -> Result<Security, ServerError> {
+pub fn load_and_watch(config: &Config, node: Option<&NodeConfig>) -> Result<Security, CliError> {
+    if let (Some(_), Some(dir)) = (&config.tls.dir, &config.tls.identity_dir) {
+        machine::create(dir)?;
+    }
     let security = load(config, node)?;
     if let Some(credentials) = security.credentials() {
         credentials.follow();
@@ -57,6 +68,7 @@ pub fn for_router(config: &Config, links: &Security) -> Result<RouterTls, Server
         certificates: links.map(WatchedCertificates).into_iter().collect(),
     };
     if let (Some(cert), Some(key)) = (&config.router.tls_cert, &config.router.tls_key) {
+        machine::keep_https_renewed(config);
         let https = Https::open(cert, key)?;
         https.follow();
         router_tls

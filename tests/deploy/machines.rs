@@ -112,7 +112,8 @@ impl Machines {
             for unit in ["ranch-node", "ranch-router"] {
                 let log = root.join(format!("var/log/{unit}.log"));
                 let Ok(log) = fs::read_to_string(log) else { continue };
-                let lines: Vec<_> = log.lines().rev().take(20).collect();
+                let lines: Vec<_> =
+                    log.lines().filter(|it| !it.contains(" request: ")).rev().take(12).collect();
                 let lines: Vec<_> = lines.into_iter().rev().collect();
                 // Writing to a string cannot fail.
                 let _ = writeln!(text, "--- {unit} on {name}\n{}", lines.join("\n"));

@@ -27,7 +27,7 @@ const FURTHER_ROWS: &[Row] = &[
 ];
 /// The commands that have no row, with the reason.
 const NOT_RUN: &[(&[&str], &str)] = &[
-    (&["up", "router", "node join", "completions"], "they report nothing"),
+    (&["up", "init", "router", "node join", "completions"], "they report nothing"),
     (&["debug log", "debug rows", "debug export"], "they print only JSON"),
     (&["node remove", "node restart"], "they would disturb the cluster of the other rows"),
 ];

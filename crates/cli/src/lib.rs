@@ -22,13 +22,14 @@ pub mod time;
 mod transfer;
 
 pub use admin::cluster::ClusterCommand;
-pub use admin::lifecycle::NodeAction;
+pub use admin::lifecycle::{NodeAction, token as join_tokens};
 #[cfg(target_os = "linux")]
 pub use admin::ssh;
 pub use admin::status::StatusArgs;
 pub use admin::verify_state::VerifyStateArgs;
 pub use admin::{ineffective, recover, restart, temporary_tenants};
 pub use client_command::ClientCommand;
+pub use connection::login::{invitation, prompt};
 pub use connection::{client_check, key_file, local, options};
 pub use operator_command::OperatorCommand;
 pub use process::{build, platform, runtime, shutdown};

@@ -10,6 +10,7 @@
 
 mod environment;
 mod error;
+pub mod members;
 pub mod memory;
 pub mod open_files;
 pub mod redirect_uri;

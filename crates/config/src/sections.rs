@@ -227,6 +227,9 @@ section! {
         /// Directory of the certificates that `ranch certs` creates. With it, nodes and routers use
         /// TLS and authenticate each other.
         dir: Option<PathBuf> = None,
+        /// Directory with this machine's key and the member list. With it, nodes and routers use
+        /// TLS without a CA.
+        identity_dir: Option<PathBuf> = None,
         /// Whether to allow unencrypted connections to other machines. Loopback is always allowed.
         allow_plaintext: bool = false,
     }

@@ -57,6 +57,8 @@ impl Config {
             let rule = "HTTPS needs both tls_cert and tls_key";
             ensure(other.is_some(), key, path.display(), rule)?;
         }
+        let is_set = self.tls.identity_dir.as_ref().is_none_or(|dir| !dir.as_os_str().is_empty());
+        ensure(is_set, "[tls] identity_dir", "empty", "it must name a directory")?;
         let Some(dir) = &self.tls.dir else { return Ok(()) };
         let is_set = !dir.as_os_str().is_empty();
         ensure(is_set, "[tls] dir", "empty", "it must name a directory")?;
@@ -98,7 +100,7 @@ impl Config {
         if self.tls.allow_plaintext {
             return Ok(());
         }
-        if self.tls.dir.is_none() {
+        if !self.encrypts_links() {
             let rule = "unencrypted connections work on loopback only: set `dir` in [tls] \
                         (`ranch certs init` makes certificates), use a loopback address, or set \
                         `allow_plaintext = true` in [tls] if the network itself is protected";
@@ -131,7 +133,7 @@ impl Config {
     /// Describes the addresses outside of loopback whose connections are not encrypted.
     #[must_use]
     pub fn unencrypted_addresses(&self) -> Vec<String> {
-        let nodes = self.nodes.iter().filter(|_| self.tls.dir.is_none());
+        let nodes = self.nodes.iter().filter(|_| !self.encrypts_links());
         let nodes = nodes.flat_map(link_addresses);
         let routers = self.http_listeners().filter(|_| self.router.tls_cert.is_none());
         let all = nodes.chain(routers).filter(|(_, addr)| !is_loopback(addr));

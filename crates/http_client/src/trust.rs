@@ -5,9 +5,9 @@ use std::error::Error;
 use std::fmt;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
-use ranch_net::tls::{Certificate, certificates, provider};
+use ranch_net::tls::{Certificate, CertificateId, certificates, provider};
 use rustls::client::WebPkiServerVerifier;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature};
@@ -29,9 +29,11 @@ pub enum Trust {
     Ca(PathBuf),
     /// By the CAs in a PEM text. Messages call it `name`.
     Pem { name: String, text: String },
-    /// By the first certificate in a file, whatever host names it has. Used for this machine's own
-    /// router.
+    /// By the key of the first certificate in a file, whatever host names it has. Used for this
+    /// machine's own router.
     Pinned(PathBuf),
+    /// By the CA with this id in the router's own chain, which is then stored in `found`.
+    CaId { id: CertificateId, found: Arc<OnceLock<Certificate>> },
 }
 
 impl Trust {
@@ -40,7 +42,9 @@ impl Trust {
         let provider = provider();
         let algorithms = provider.signature_verification_algorithms;
         let verifier: Arc<dyn ServerCertVerifier> = match self {
-            Self::Pinned(path) => Arc::new(PinnedCertificate { path: path.clone(), algorithms }),
+            Self::Pinned(_) | Self::CaId { .. } => {
+                Arc::new(PinnedKey { trust: self.clone(), algorithms })
+            }
             Self::System | Self::Ca(_) | Self::Pem { .. } => {
                 let roots = Arc::new(self.roots()?);
                 WebPkiServerVerifier::builder_with_provider(roots, Arc::clone(&provider))
@@ -63,7 +67,7 @@ impl Trust {
                 let parsed = certificates(Path::new(name), text.as_bytes());
                 Some(parsed.map_err(|error| ca_error(self, error))?)
             }
-            Self::System | Self::Pinned(_) => None,
+            Self::System | Self::Pinned(_) | Self::CaId { .. } => None,
         };
         if let Some(given) = given {
             for ca in given {
@@ -87,6 +91,7 @@ impl fmt::Display for Trust {
             Self::System => f.write_str("the CAs of this system"),
             Self::Ca(path) | Self::Pinned(path) => path.display().fmt(f),
             Self::Pem { name, .. } => f.write_str(name),
+            Self::CaId { id, .. } => write!(f, "the CA {id}"),
         }
     }
 }
@@ -101,31 +106,51 @@ fn read(path: &Path) -> Result<Vec<Certificate>, ClientError> {
     certificates(path, &text).map_err(|error| ca_error(&trust(), error))
 }
 
-/// Accepts a single certificate. The file is read for each connection, since the certificate may
-/// have been renewed.
-struct PinnedCertificate {
-    path: PathBuf,
+/// Verifies for [`Trust::Pinned`] and [`Trust::CaId`].
+#[derive(Debug)]
+struct PinnedKey {
+    trust: Trust,
     algorithms: WebPkiSupportedAlgorithms,
 }
 
-impl fmt::Debug for PinnedCertificate {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Own({})", self.path.display())
-    }
-}
-
-impl ServerCertVerifier for PinnedCertificate {
+impl ServerCertVerifier for PinnedKey {
     fn verify_server_cert(
         &self,
         leaf: &CertificateDer<'_>,
-        _more: &[CertificateDer<'_>],
-        _name: &ServerName<'_>,
-        _ocsp: &[u8],
-        _now: UnixTime,
+        more: &[CertificateDer<'_>],
+        name: &ServerName<'_>,
+        ocsp: &[u8],
+        now: UnixTime,
     ) -> Result<ServerCertVerified, rustls::Error> {
-        let pinned = read(&self.path).map_err(|error| rustls::Error::General(error.to_string()))?;
-        if pinned.first().is_some_and(|pinned| pinned.der.as_ref() == leaf.as_ref()) {
-            return Ok(ServerCertVerified::assertion());
+        let failed = |reason: &dyn fmt::Display| rustls::Error::General(reason.to_string());
+        let parse = |der: &CertificateDer<'_>| Certificate::parse(der.clone().into_owned()).ok();
+        match &self.trust {
+            Trust::CaId { id, found } => {
+                let ca = more.iter().filter_map(parse).find(|ca| ca.id == *id);
+                let ca = ca.ok_or_else(|| {
+                    failed(&"its CA has another id: check the address and --ca-id")
+                })?;
+                let mut roots = RootCertStore::empty();
+                roots.add(ca.der.clone())?;
+                let verifier =
+                    WebPkiServerVerifier::builder_with_provider(roots.into(), provider());
+                let verifier = verifier.build().map_err(|error| failed(&error))?;
+                let proof = verifier.verify_server_cert(leaf, more, name, ocsp, now)?;
+                found.get_or_init(|| ca);
+                return Ok(proof);
+            }
+            // The file is read for each connection, since the key may have been replaced.
+            Trust::Pinned(path) => {
+                let pinned = read(path).map_err(|error| failed(&error))?;
+                if pinned
+                    .first()
+                    .zip(parse(leaf))
+                    .is_some_and(|(pinned, leaf)| pinned.id == leaf.id)
+                {
+                    return Ok(ServerCertVerified::assertion());
+                }
+            }
+            Trust::System | Trust::Ca(_) | Trust::Pem { .. } => {}
         }
         Err(CertificateError::UnknownIssuer.into())
     }
@@ -185,6 +210,7 @@ fn describe(error: &rustls::Error) -> String {
         Tls::InvalidMessage(InvalidMessage::InvalidContentType) => {
             "it does not use TLS: use http://".to_owned()
         }
+        Tls::General(reason) => reason.clone(),
         other => other.to_string(),
     }
 }

@@ -21,6 +21,7 @@ mod clock;
 mod confirmed_reads;
 mod connection;
 mod dial;
+mod enrolment;
 mod envelope;
 mod flow;
 mod frame_queue;
@@ -46,8 +47,9 @@ use tokio::sync::Notify;
 pub use active_connection::PendingReply;
 pub use clock::{clock_us, expiry};
 pub use confirmed_reads::ConfirmedReads;
-pub use connection::{Caller, Connection};
+pub use connection::{Accepted, Caller, Connection};
 pub use dial::warn_refused;
+pub use enrolment::{Enrolment, enrol};
 pub use envelope::Envelope;
 pub use flow::{Flow, FlowShares};
 pub use frame_queue::{

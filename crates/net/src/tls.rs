@@ -4,7 +4,8 @@
 //! certificates, [`Material`] is their loaded form, and [`Reloadable`] reloads them when the files
 //! change. Invariants:
 //!
-//! - Both sides of a connection must have a certificate signed by the ranch's own CA.
+//! - Both sides of a connection must have a certificate from the cluster's CA, or a [`MachineKey`]
+//!   in its member list.
 //! - The side that connects checks that it has reached the intended node.
 //! - Only TLS 1.3 is used.
 //! - Sessions are not resumed, because they could outlive the certificates.
@@ -15,6 +16,7 @@ mod error;
 mod explain;
 mod files;
 mod identity;
+pub(crate) mod machine;
 mod material;
 mod reloadable;
 mod stream;
@@ -25,6 +27,7 @@ pub use error::TlsError;
 pub use explain::{explain, explain_io, is_untrusted, lacks_tls};
 pub use files::CertFiles;
 pub use identity::{Identity, Role};
+pub use machine::MachineKey;
 pub use material::{Material, provider};
 pub use ranch_config::{CA_STEM, ROUTER_STEM};
 pub use reloadable::{CertificateHealth, Expiry, HasExpiry, Reloadable};
@@ -57,6 +60,12 @@ impl Security {
             Self::Plain => None,
             Self::Tls(credentials) => Some(credentials),
         }
+    }
+
+    /// This machine's key, if it has one.
+    #[must_use]
+    pub fn machine_key(&self) -> Option<MachineKey> {
+        Some(self.credentials()?.current().machine()?.0.clone())
     }
 
     /// Error messages for the operator, one for each problem with the certificates.

@@ -56,6 +56,7 @@ fn own_gossip(replicas: &Replicas) -> Gossip {
         name: context.node_config.name.clone(),
         addr: context.node_config.addr.clone(),
         oldest_router: replicas.routers.oldest_follower(),
+        held_version: replicas.version_hold.get(),
         clock: Some(context.store.clocks().now()),
         steady_time_ms: replicas.wall_clocks.steady_ms(Reading::now(context)),
         stalled_links: stalled_links(&context.links),
@@ -86,6 +87,7 @@ fn merge(replicas: &Replicas, received: &Gossip) -> u64 {
     replicas.wall_clocks.merge(node, received.steady_time_ms);
     replicas.link_health.merge(replicas.context.node, received);
     replicas.routers.merge(received);
+    replicas.version_hold.merge(received.held_version);
     replicas.witness.note_node(received.node);
     replicas.log_positions.merge(received)
 }

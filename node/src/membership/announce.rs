@@ -13,7 +13,7 @@ use bytes::Bytes;
 use ranch_config::NodeConfig;
 use ranch_proto::directory::Directory;
 use ranch_proto::schema::{JoinNode, MetaStatus, NodeRecord, meta_command::Action};
-use ranch_proto::versions::{SERVED_MIN, SupportedVersions};
+use ranch_proto::versions::{Feature, SERVED_MIN, SupportedVersions};
 use ranch_proto::{NodeId, ShardError};
 
 use crate::error::NodeError;
@@ -158,7 +158,9 @@ fn next_update(
         let NodeRecord { name, addr, zone, version, .. } = node.clone();
         (name, addr, zone, version, node.format_min, node.format_max)
     };
-    let is_changed = announced(known) != announced(&record);
+    let has_new_key = directory.allows(Feature::MachineKeys)
+        && (known.machine_key != record.machine_key || known.router_url != record.router_url);
+    let is_changed = has_new_key || announced(known) != announced(&record);
     Update { record: is_changed.then_some(record), waiting_for }
 }
 

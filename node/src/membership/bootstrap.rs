@@ -204,13 +204,23 @@ impl Bootstrapper<'_> {
 
     /// The record by which this node announces its changes once it is a member.
     pub(crate) fn announcement(&self, identity: &Identity) -> NodeRecord {
-        node_record(self.node, identity.incarnation, identity.boot_nonce.clone(), self.version)
+        let key = self.links.options().security.machine_key();
+        NodeRecord {
+            machine_key: key.map(|key| key.id.to_string()).unwrap_or_default(),
+            router_url: self.config.router_url_at(self.node).unwrap_or_default(),
+            ..node_record(
+                self.node,
+                identity.incarnation,
+                identity.boot_nonce.clone(),
+                self.version,
+            )
+        }
     }
 
     /// Asks the ranch to admit this node. Returns `false` if no node could answer yet.
     async fn join(&self, identity: &mut Identity) -> Result<bool, NodeError> {
-        let record = node_record(self.node, 0, identity.boot_nonce.clone(), self.version);
-        let record = NodeRecord { data_loss: self.data_loss.clone(), ..record };
+        let record =
+            NodeRecord { data_loss: self.data_loss.clone(), ..self.announcement(identity) };
         let join = JoinNode { node: Some(record), ..JoinNode::default() };
         // All nodes get the same request id, so that the node is admitted once.
         let command = meta_command(meta_command::Action::Join(join));
@@ -284,7 +294,12 @@ impl Bootstrapper<'_> {
             replicas: self.config.cluster.replicas,
             ..ClusterRecord::default()
         };
+        let has_machine_key = self.config.tls.identity_dir.is_some()
+            && cluster.version >= Feature::MachineKeys.since();
         let nodes = self.config.nodes.iter().map(|node| {
+            if has_machine_key && node.id == self.node.id {
+                return self.announcement(identity);
+            }
             let Some(probe) = probes.get(&node.id) else {
                 return node_record(node, 1, identity.boot_nonce.clone(), self.version);
             };
@@ -311,7 +326,9 @@ impl Bootstrapper<'_> {
             ..ShardRecord::default()
         });
         let hash = KeyHash::of(&salt, admin_key.expose());
-        let key = admin_key_record(Bytes::copy_from_slice(&hash.0), "first".to_owned());
+        let mut key = admin_key_record(Bytes::copy_from_slice(&hash.0), "first".to_owned());
+        // Removing the first machine then revokes its admin key, as for any other machine.
+        key.nodes.extend(has_machine_key.then_some(self.node.id));
         Bootstrap {
             cluster: Some(cluster),
             nodes: nodes.collect(),

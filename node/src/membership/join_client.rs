@@ -1,19 +1,18 @@
 //! Joins a ranch by token, for a machine that no `ranch.toml` lists.
 //!
-//! With TLS, the machine has the id of its certificate. Otherwise the ranch gives it one.
+//! A machine with a certificate has the id in it. Otherwise the cluster assigns one.
 //!
 //! The nonce of the data directory is on disk before the ranch is asked. So a machine that does not
 //! receive the answer gets the same id when it asks again. The identity is complete only when
 //! everything else that a later start needs has been stored.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use futures_util::future::BoxFuture;
 use ranch_config::NodeConfig;
-use ranch_net::link::{JoinCallError, ask_to_join};
-use ranch_net::tls::Security;
-use ranch_platform::host::TcpListener;
+use ranch_net::link::{JoinCallError, Listener, ask_to_join, enrol};
+use ranch_net::tls::{MachineKey, Security};
 use ranch_proto::api_key::Secret;
 use ranch_proto::schema::{JoinReply, JoinRequest, NodeRecord};
 use ranch_proto::versions::SupportedVersions;
@@ -33,7 +32,7 @@ const REPLY_TIMEOUT: Duration = Duration::from_secs(8);
 /// A machine that wants to join a ranch.
 #[derive(Clone, Debug)]
 pub struct Joiner {
-    /// Address of a node of the ranch.
+    /// Addresses of one or more nodes, separated by commas.
     pub at: String,
     /// The join token.
     pub token: Secret,
@@ -42,6 +41,10 @@ pub struct Joiner {
     pub node: NodeConfig,
     /// Its certificate, if it has one.
     pub security: Security,
+    /// The key to register, if the cluster uses machine keys.
+    pub machine_key: Option<MachineKey>,
+    /// Where clients will reach its router; may be empty.
+    pub router_url: String,
     /// Directory of the certificate, for later starts.
     pub tls_dir: Option<PathBuf>,
     /// Version of the binary.
@@ -55,22 +58,56 @@ pub struct Joiner {
 /// directory belongs to a node of a ranch; others when files cannot be written or no node answers.
 #[inline(never)]
 pub fn join(joiner: &Joiner) -> BoxFuture<'_, Result<JoinedConfig, NodeError>> {
-    Box::pin(join_and_store(joiner))
+    Box::pin(async move {
+        let admission = request_admission(joiner).await?;
+        let text = admission.config.to_toml(&joiner.node, joiner.tls_dir.as_deref());
+        replace_file(&joiner.node.data_dir.join(JOINED_FILE), text.as_bytes())?;
+        admission.complete()
+    })
 }
 
-async fn join_and_store(joiner: &Joiner) -> Result<JoinedConfig, NodeError> {
+/// The cluster has admitted this machine, which has not recorded that yet.
+pub struct Admission {
+    pub config: JoinedConfig,
+    pub reply: JoinReply,
+    identity: Identity,
+}
+
+impl Admission {
+    /// Call this after storing everything that later starts need.
+    pub fn complete(self) -> Result<JoinedConfig, NodeError> {
+        self.identity.save().map(|()| self.config)
+    }
+}
+
+/// Whether a data directory belongs to a node, or to a machine that has begun to join.
+#[must_use]
+pub fn has_identity(data_dir: &Path) -> bool {
+    Identity::is_in(data_dir)
+}
+
+/// The first half of [`join`], for a caller that stores the configuration itself.
+#[inline(never)]
+pub fn request_admission(joiner: &Joiner) -> BoxFuture<'_, Result<Admission, NodeError>> {
+    Box::pin(check_and_ask(joiner))
+}
+
+async fn check_and_ask(joiner: &Joiner) -> Result<Admission, NodeError> {
     let (dir, addr) = (&joiner.node.data_dir, joiner.node.bind_addr().to_owned());
-    // Check the address first, so that an error leaves nothing behind here or in the ranch.
-    let listening = async {
-        let resolved: Vec<_> = tokio::net::lookup_host(&addr).await?.collect();
-        TcpListener::bind(&resolved).await
-    };
-    let listening = listening.await;
-    drop(listening.map_err(|source| NodeError::Listen { addr, source })?);
-    check_reachable(&joiner.node, matches!(joiner.security, Security::Tls(_)), &joiner.at).await?;
     let is_new = !Identity::is_in(dir);
+    if !is_new {
+        // A member's address is in use, which would hide the real reason.
+        Identity::open_unnumbered(dir)?;
+    }
+    // Check the address first, so that an error leaves nothing behind here or in the cluster. The
+    // cluster calls back to check the firewall.
+    let has_tls = joiner.machine_key.is_some() || joiner.security.credentials().is_some();
+    let listener = Listener::bind(&addr, has_tls && joiner.node.bind.is_none()).await;
+    let _listener = listener.map_err(|source| NodeError::Listen { addr, source })?;
+    check_reachable(&joiner.node, has_tls, joiner.at.split(',').next().unwrap_or_default()).await?;
     let mut identity = Identity::open_unnumbered(dir)?;
     let record = node_record(&joiner.node, 0, identity.boot_nonce.clone(), &joiner.version);
+    let record = NodeRecord { router_url: joiner.router_url.clone(), ..record };
     let reply = match ask(joiner, record).await {
         Ok(reply) => reply,
         Err(error) => {
@@ -82,21 +119,18 @@ async fn join_and_store(joiner: &Joiner) -> Result<JoinedConfig, NodeError> {
             return Err(error);
         }
     };
-    let (Some(node), Some(settings)) = (reply.node, reply.settings) else {
+    let (Some(node), Some(settings)) = (&reply.node, reply.settings.clone()) else {
         return Err(NodeError::Refused { reason: "the answer is incomplete".into() });
     };
     if ![0, node.id].contains(&joiner.node.id) {
         let reason = format!("the answer is for node {}, not {}", node.id, joiner.node.id);
         return Err(NodeError::Refused { reason });
     }
-    let config = JoinedConfig { id: node.id, settings, peers: reply.peers };
-    let text = config.to_toml(&joiner.node, joiner.tls_dir.as_deref());
-    replace_file(&dir.join(JOINED_FILE), text.as_bytes())?;
+    let config = JoinedConfig { id: node.id, settings, peers: reply.peers.clone() };
     identity.node = node.id;
     identity.incarnation = node.incarnation;
-    identity.cluster_id = reply.cluster_id;
-    identity.save()?;
-    Ok(config)
+    identity.cluster_id = reply.cluster_id.clone();
+    Ok(Admission { config, reply, identity })
 }
 
 async fn ask(joiner: &Joiner, node: NodeRecord) -> Result<JoinReply, NodeError> {
@@ -107,15 +141,28 @@ async fn ask(joiner: &Joiner, node: NodeRecord) -> Result<JoinReply, NodeError> 
     };
     let give_up = Instant::now() + RETRY_TIMEOUT;
     let timed_out = || JoinCallError::Unanswered { detail: "it does not answer".to_owned() };
+    let mut addrs: Vec<_> = joiner.at.split(',').collect();
     loop {
-        let asking = ask_to_join(&joiner.at, &joiner.security, request.clone());
+        let at = addrs[0];
+        addrs.rotate_left(1);
+        let asking = async {
+            match &joiner.machine_key {
+                Some(key) => enrol(at, key, &request).await,
+                None => ask_to_join(at, &joiner.security, request.clone()).await,
+            }
+        };
         let answer = tokio::time::timeout(REPLY_TIMEOUT, asking).await;
         let why = match answer.unwrap_or_else(|_| Err(timed_out())) {
             Ok(reply) if reply.refused.is_empty() => return Ok(reply),
             Ok(reply) => return Err(NodeError::Refused { reason: reply.refused }),
             Err(JoinCallError::TlsMismatch { .. }) => return Err(tls_mismatch(joiner)),
+            // Another machine may have taken over a dead node's address.
+            Err(JoinCallError::Refused { reason }) if addrs.len() > 1 => {
+                addrs.pop();
+                reason
+            }
             Err(JoinCallError::Refused { reason }) => {
-                return Err(NodeError::Refused { reason: format!("{}: {reason}", joiner.at) });
+                return Err(NodeError::Refused { reason: format!("{at}: {reason}") });
             }
             Err(JoinCallError::Unanswered { detail }) => detail,
         };

@@ -1,8 +1,15 @@
 //! Admits a machine that presents a join token and is not listed in any `ranch.toml`. Any node can
-//! do this. With TLS, the machine also presents a certificate, which determines its id.
+//! do this. With TLS, the machine also presents its machine key, or a certificate from the
+//! cluster's CA, which determines its id.
+
+use std::sync::Weak;
 
 use ranch_config::Config;
+use ranch_config::members::{Member, Members};
+use ranch_net::link::Enrolment;
+use ranch_net::tls::{CA_STEM, CertFiles};
 use ranch_proto::ShardError;
+use ranch_proto::api_key::KeyHash;
 use ranch_proto::directory::Directory;
 use ranch_proto::join_token;
 use ranch_proto::schema::{
@@ -12,8 +19,11 @@ use ranch_proto::schema::{
 use ranch_proto::versions::SupportedVersions;
 use tonic::Status;
 
+use crate::calls::now_ms;
 use crate::replicas::Replicas;
+use crate::replication::freshness;
 use crate::server::caller_role::CallerRole;
+use crate::server::service::Service;
 
 /// The settings that a joining machine must share with all nodes. [`admit`] adds the number of
 /// shards, which only the directory knows.
@@ -27,6 +37,67 @@ pub(crate) fn settings_of(config: &Config) -> RanchSettings {
         election_min_ms: cluster.election_min_ms,
         election_max_ms: cluster.election_max_ms,
         allow_plaintext: config.tls.allow_plaintext,
+    }
+}
+
+/// Answers a machine that joins with a machine key. Without a reply, it tries again.
+pub(crate) async fn enrol(service: Weak<Service>, mut enrolment: Enrolment) {
+    let Ok(mut request) = enrolment.request().await else { return };
+    let (Some(service), Some(node)) = (service.upgrade(), &mut request.node) else { return };
+    node.machine_key = enrolment.key.to_string();
+    if let Some(reply) = admit_key(&service, request).await {
+        // The machine repeats its request if the reply is lost.
+        let _ = enrolment.reply(&reply).await;
+    }
+}
+
+async fn admit_key(service: &Service, request: JoinRequest) -> Option<JoinReply> {
+    let (replicas, node) = (&*service.handler.replicas, request.node.as_ref()?);
+    let certs = CertFiles::new(replicas.context.links.options().security.machine_key()?.dir);
+    let refusal = |refused| Some(JoinReply { refused, ..JoinReply::default() });
+    // This node may not have applied a new token yet.
+    freshness::catch_up(&service.handler).await.ok()?;
+    let checked = check_enrolment(&replicas.context.feed.directory().read(), node, &request.token);
+    if let Err(reason) = checked {
+        return refusal(reason);
+    }
+    if let Err(error) = Enrolment::call_back(&node.addr).await {
+        return refusal(format!(
+            "it cannot connect to {} ({error}): open that port in this machine's firewall, or \
+             correct --addr",
+            node.addr
+        ));
+    }
+    let mut reply = admit(replicas, &service.settings, CallerRole::Unknown, request).await.ok()?;
+    if let Some(admitted) = &reply.node {
+        let mut members = Members::of(&replicas.context.feed.directory().read());
+        members.merge([Member::from(admitted)]);
+        reply.members = members.to_toml();
+        let read = |path| std::fs::read_to_string(path).ok();
+        let ca = read(certs.cert(CA_STEM)).zip(read(certs.key(CA_STEM)));
+        (reply.https_ca, reply.https_ca_key) = ca.unwrap_or_default();
+    }
+    Some(reply)
+}
+
+/// Keeps strangers from causing log entries or outgoing connections. Apply checks the token again.
+fn check_enrolment(directory: &Directory, node: &NodeRecord, token: &str) -> Result<(), String> {
+    let hash = directory.hash_key(token);
+    let is_valid = directory.tokens.values().any(|known| {
+        KeyHash::from_slice(&known.hash) == hash
+            && known.expires_ms > now_ms()
+            && known.used < known.uses
+    });
+    if !is_valid && directory.nodes.values().all(|it| it.machine_key != node.machine_key) {
+        return Err(
+            "the token is wrong, expired or used up: create one with `ranch node token`".into()
+        );
+    }
+    match directory.nodes.values().find(|member| member.machine_key.is_empty()) {
+        Some(member) => {
+            Err(format!("{} has no machine key: set [tls] identity_dir there", member.name))
+        }
+        None => Ok(()),
     }
 }
 
@@ -56,11 +127,11 @@ pub(crate) async fn admit(
             let others = directory.nodes.values().filter(|other| other.id != node.id);
             let shards = directory.shards.len() as u32;
             Ok(JoinReply {
-                refused: String::new(),
                 peers: others.cloned().collect(),
                 node: Some(node),
                 cluster_id,
                 settings: Some(RanchSettings { shards, ..settings.clone() }),
+                ..JoinReply::default()
             })
         }
         (MetaStatus::MetaNotBootstrapped, _) => Err(Status::unavailable(result.reason)),

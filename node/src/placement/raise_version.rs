@@ -27,6 +27,7 @@ impl VersionRaiser {
         let newest = upgrade::newest_recorded(replicas);
         let current = replicas.context.feed.directory().read().version();
         let is_blocked = || upgrade::blocking_reason(replicas, newest).is_some();
+        let is_held = is_held || replicas.version_hold.get() == current;
         if is_held || !is_leader || newest <= current || is_blocked() {
             self.stable = None;
             return None;

@@ -55,7 +55,7 @@ async fn use_stored_directory(replicas: &Replicas, own_replica: ReplicaId, peers
 }
 
 /// Whether this node has no leader of the meta group, or no disk space for its entries.
-pub(super) fn is_directory_stuck(replicas: &Replicas) -> bool {
+pub(crate) fn is_directory_stuck(replicas: &Replicas) -> bool {
     // A leader that has restarted is connected, but does not lead any more.
     let has_leader = replicas.meta().is_some_and(|meta| is_leader_alive(replicas, meta.core()));
     !has_leader

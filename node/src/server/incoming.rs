@@ -6,11 +6,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::Stream;
-use ranch_net::link::{Connection, Listener};
+use ranch_net::link::{Accepted, Connection, Listener};
 use ranch_net::tls::Security;
 use tokio::sync::{Semaphore, mpsc};
 use tokio_stream::wrappers::ReceiverStream;
 
+use crate::membership::join_server;
 use crate::server::service::Service;
 
 /// Maximum concurrent TLS handshakes. Further connections wait to be accepted.
@@ -59,8 +60,14 @@ async fn accept_all(
         // A silent caller must not keep the databases of a stopped node open.
         let service = Arc::downgrade(service);
         tokio::spawn(async move {
-            // A failed handshake has been logged.
-            let Ok(mut connection) = Connection::accept(stream, &security).await else { return };
+            let mut connection = match Box::pin(Connection::accept(stream, &security)).await {
+                Ok(Accepted::Member(connection)) => *connection,
+                Ok(Accepted::Joiner(enrolment)) => {
+                    return join_server::enrol(service, *enrolment).await;
+                }
+                // It has been logged.
+                Err(_) => return,
+            };
             drop(permit);
             let Ok(is_framed) = connection.is_framed_link().await else { return };
             if !is_framed {

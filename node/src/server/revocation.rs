@@ -27,8 +27,15 @@ pub(crate) struct Peer {
 pub(crate) fn is_revoked(feed: &MetaFeed, peer: Peer) -> bool {
     let Some(CertificateId(id)) = peer.certificate else { return false };
     let directory = feed.directory().read();
+    // A router with a machine key leaves together with its node.
+    let has_left = || {
+        directory.owner_of_machine_key(&CertificateId(id).to_string()).is_some_and(|node| {
+            directory.removed_nodes.contains_key(&node) || directory.suspensions.has_node(node)
+        })
+    };
     directory.revoked_certificates.contains_key(&id[..])
-        || (peer.role == CallerRole::Router && directory.suspensions.has_certificate(&id))
+        || (peer.role == CallerRole::Router
+            && (directory.suspensions.has_certificate(&id) || has_left()))
 }
 
 /// Completes when the certificate is revoked. Never completes if there is no certificate.

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use futures_util::{Stream, StreamExt as _};
 use parking_lot::RwLock;
+use ranch_config::members::Members;
 use ranch_net::link::{
     Caller, Connection, Envelope, Flow, FrameSender, Inbound, Outgoing, start_framed,
 };
@@ -145,6 +146,11 @@ impl Service {
         }
     }
 
+    /// Only committed members, so that nothing spreads that this node has merely been told.
+    fn members(&self) -> String {
+        Members::of(&self.replicas().context.feed.directory().read()).to_toml()
+    }
+
     fn was_removed_from_cluster(&self, node: NodeId) -> bool {
         self.replicas().context.feed.directory().read().removed_nodes.contains_key(&node)
     }
@@ -264,7 +270,9 @@ impl Ranch for Service {
         request: Request<WatchRequest>,
     ) -> Result<Response<Self::WatchStream>, Status> {
         let caller = caller(&request);
-        let peer = Peer { role: self.admit(&caller)?, certificate: caller.certificate };
+        self.admit(&caller)?;
+        // Unlike its links, a removed node's watch ends immediately.
+        let peer = Peer { role: CallerRole::Router, certificate: caller.certificate };
         let request = request.into_inner();
         self.check_cluster(&request.cluster_id)?;
         self.replicas().witness.note_router(&request);
@@ -333,6 +341,7 @@ impl Ranch for Service {
             let version = directory.cluster.is_some().then(|| directory.version());
             (directory.removed_nodes.contains_key(&node), version)
         };
+        let members = if request.wants_members { self.members() } else { String::new() };
         let lost = self.replicas().fence.contains(node);
         if lost {
             self.replicas().witness.note_lost_node(request);
@@ -357,6 +366,7 @@ impl Ranch for Service {
             versions: Some(SupportedVersions::ours().to_wire()),
             cluster_version: cluster_version.unwrap_or(0),
             clock_us: clock_us(),
+            members,
             planned_ms_ago: None,
             served_ms_ago: (served_ms != 0).then(|| age_ms(served_ms)),
         }))

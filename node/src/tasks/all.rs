@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ranch_config::Config;
+use ranch_config::members::Members;
 use ranch_raft::ShardGroup;
 use tokio::time::Instant;
 
@@ -17,6 +18,7 @@ use crate::embeddings::worker;
 use crate::gossip::{exchange, shortages};
 use crate::membership::host_names::{self, SaveAddresses};
 use crate::membership::joined_config::{self, JOINED_FILE, KeepUpdated};
+use crate::membership::member_list::{self, UpdateMembers};
 use crate::membership::old_cluster;
 use crate::options::{NodeOptions, mib};
 use crate::periodic_tasks::{self, FlushState, Heartbeats, WatchDatabases};
@@ -81,6 +83,10 @@ pub(crate) fn spawn(options: &NodeOptions, shared: &Arc<RequestHandler>) -> Supe
     let task = restart::Restart { replicas: replicas(), is_decided: false };
     tasks.spawn("recover", restart::INTERVAL, task);
     tasks.spawn("save-addresses", host_names::INTERVAL, SaveAddresses::new(&options.node.data_dir));
+    if let Some(dir) = options.config.tls.identity_dir.clone() {
+        let task = UpdateMembers { handler: Arc::clone(shared), written: Members::read(&dir), dir };
+        tasks.spawn("update-members", member_list::INTERVAL, task);
+    }
     let path = options.node.data_dir.join(JOINED_FILE);
     if path.exists() {
         let task = KeepUpdated { replicas: replicas(), path, written: Vec::new() };

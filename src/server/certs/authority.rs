@@ -57,11 +57,7 @@ impl<'a> Authority<'a> {
             ErrorKind::NotFound => CertsError::NoCaKey { path: path.clone() }.into(),
             _ => CliError::file("read", &path)(error),
         })?;
-        // The parser's error may contain parts of the key.
-        let key = KeyPair::from_pem(&text).map_err(|_| {
-            let detail = "it contains no private key in PEM format".to_owned();
-            CertsError::from(TlsError::Malformed { path, detail })
-        })?;
+        let key = parse_key(&path, &text).map_err(CertsError::from)?;
         let trusted = read(&certs.cert(CA_STEM))?;
         // A certificate file that was parsed has at least one certificate.
         let name = trusted.first().and_then(|ca| ca.common_name.clone()).unwrap_or_default();
@@ -76,14 +72,28 @@ impl<'a> Authority<'a> {
         options: &CertOptions,
     ) -> Result<(), CliError> {
         let stem = subject.stem();
-        let params = leaf_params(config, subject, options)?;
-        let failed =
-            |error: rcgen::Error| creation_error(&format!("the certificate of {stem}"), &error);
-        let key = KeyPair::generate().map_err(failed)?;
-        let cert = params.signed_by(&key, &self.issuer).map_err(failed)?.pem();
+        let key = KeyPair::generate().map_err(|error| creation_error("a key", &error))?;
+        let cert = self.sign(config, subject, options, &key)?;
         self.verify(config, subject, &cert, &key)?;
         files::write(&self.certs.key(stem), &key.serialize_pem(), KEY_MODE)?;
         files::write(&self.certs.cert(stem), &cert, CERT_MODE)
+    }
+
+    /// A certificate for an existing key, in PEM form.
+    pub fn sign(
+        &self,
+        config: &Config,
+        subject: &Subject,
+        options: &CertOptions,
+        key: &KeyPair,
+    ) -> Result<String, CertsError> {
+        let signed = leaf_params(config, subject, options)?.signed_by(key, &self.issuer);
+        let what = format!("the certificate of {}", subject.stem());
+        Ok(signed.map_err(|error| creation_error(&what, &error))?.pem())
+    }
+
+    pub fn has_issued(&self, certificate: &Certificate) -> bool {
+        self.trusted.first().is_some_and(|ca| ca.subject == certificate.issuer)
     }
 
     /// Verifies a new certificate in the same way as the process that will use it.
@@ -170,7 +180,15 @@ pub fn check_identity(
     }
 }
 
-fn read(path: &Path) -> Result<Vec<Certificate>, CertsError> {
+pub fn parse_key(path: &Path, text: &str) -> Result<KeyPair, TlsError> {
+    // The parser's error may contain parts of the key.
+    KeyPair::from_pem(text).map_err(|_| {
+        let detail = "it contains no private key in PEM format".to_owned();
+        TlsError::Malformed { path: path.to_owned(), detail }
+    })
+}
+
+pub fn read(path: &Path) -> Result<Vec<Certificate>, CertsError> {
     let text = fs::read(path).map_err(|source| match source.kind() {
         ErrorKind::NotFound => TlsError::Missing { path: path.to_owned() },
         _ => TlsError::Read { path: path.to_owned(), source },
@@ -178,7 +196,7 @@ fn read(path: &Path) -> Result<Vec<Certificate>, CertsError> {
     Ok(certificates(path, &text)?)
 }
 
-fn creation_error(what: &str, reason: &dyn std::fmt::Display) -> CertsError {
+pub fn creation_error(what: &str, reason: &dyn std::fmt::Display) -> CertsError {
     CertsError::Make { what: what.to_owned(), reason: reason.to_string() }
 }
 
@@ -236,7 +254,7 @@ fn leaf_params(
     Ok(params)
 }
 
-fn host_name(host: &str) -> Result<SanType, CertsError> {
+pub fn host_name(host: &str) -> Result<SanType, CertsError> {
     if let Ok(ip) = host.parse::<IpAddr>() {
         return Ok(SanType::IpAddress(ip));
     }

@@ -24,7 +24,7 @@ pub async fn check_node(
 ) -> Finding {
     for peer in &config.nodes {
         if let Err(error) =
-            ranch_node::check_reachable(node, config.tls.dir.is_some(), &peer.addr).await
+            ranch_node::check_reachable(node, config.encrypts_links(), &peer.addr).await
         {
             return Finding::problem(
                 "address",

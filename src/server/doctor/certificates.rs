@@ -10,7 +10,7 @@ const CHECK: &str = "links";
 
 /// Judges the configured encryption, for the node `me` or for a router.
 pub fn judge(config: &Config, me: Option<&NodeConfig>) -> Vec<Finding> {
-    if config.tls.dir.is_some() {
+    if config.encrypts_links() {
         return certificates(config, me);
     }
     let outside: Vec<_> = config

@@ -13,7 +13,7 @@ use crate::error::CliError;
 use crate::output;
 use token::TokenArgs;
 
-mod token;
+pub mod token;
 
 /// Subcommands of `ranch node`.
 #[derive(Debug, Subcommand)]

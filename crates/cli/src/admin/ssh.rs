@@ -61,9 +61,9 @@ impl Ssh {
 
     /// The command that reaches a node's machine.
     pub fn command(&self, node: &Node) -> String {
-        let host = output::quoted(host_and_port(node).0);
+        let host = output::quoted_if_needed(host_and_port(node).0);
         let parts: Vec<_> = self.0.split("{}").map(|it| it.replace("{host}", &host)).collect();
-        parts.join(&output::quoted(&node.name))
+        parts.join(&output::quoted_if_needed(&node.name))
     }
 
     /// Runs a script as root, and returns its output. The script can use `variables`, `NODE_NAME`,

@@ -80,7 +80,11 @@ impl LocalConfig {
         let mut config = Config::load(config_file.as_deref()).ok()?;
         let Config { nodes, router, tls, embeddings, .. } = &mut config;
         let optional = [&mut router.tls_cert, &mut router.tls_key, &mut router.tenants];
-        let optional = optional.into_iter().chain([&mut tls.dir, &mut embeddings.key_file]);
+        let optional = optional.into_iter().chain([
+            &mut tls.dir,
+            &mut tls.identity_dir,
+            &mut embeddings.key_file,
+        ]);
         for path in nodes.iter_mut().map(|node| &mut node.data_dir).chain(optional.flatten()) {
             *path = dir.join(&*path);
         }

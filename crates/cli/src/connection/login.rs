@@ -1,11 +1,12 @@
 //! `ranch login` checks addresses and a key, and stores them with the CA as a context.
 
 pub mod invitation;
-mod prompt;
+pub mod prompt;
 mod store;
 
 use std::io::{self, IsTerminal as _};
 use std::path::{Path, PathBuf};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
@@ -14,7 +15,7 @@ use futures_util::future::join_all;
 use http::StatusCode;
 use ranch_api::identity::TenantIdentity;
 use ranch_http_client::{ClientError, Http, Trust, is_loopback_url};
-use ranch_net::tls::certificates;
+use ranch_net::tls::{Certificate, CertificateId, certificates};
 use ranch_platform::text_file;
 use ranch_proto::api_key::Secret;
 
@@ -31,6 +32,8 @@ const PATIENCE: Duration = Duration::from_secs(10);
 const CHECK_TIMEOUT: Duration = Duration::from_secs(5);
 /// Bytes of a certificate in one line of a PEM text.
 const PEM_LINE_BYTES: usize = 48;
+/// Precedes a stored CA that the routers present, so that others can log in by its id too.
+const PINNED_MARK: &str = "Pinned with --ca-id\n";
 
 /// Arguments of `ranch login`.
 #[derive(Debug, Args)]
@@ -57,6 +60,9 @@ pub struct LoginArgs {
     /// context gets a copy [default: the system CAs].
     #[arg(long, env = "RANCH_CA", value_name = "FILE")]
     ca: Option<PathBuf>,
+    /// Trust the CA with this id, which the router presents; `ranch init` prints it.
+    #[arg(long, value_name = "ID", value_parser = parse_ca_id)]
+    ca_id: Option<CertificateId>,
     // Unlike the flag, the variable does not apply to every address, so clap must not read it.
     #[arg(long, value_parser = parse_secret)]
     #[arg(help = "Key to use instead of prompting for one [env: RANCH_KEY]")]
@@ -98,7 +104,10 @@ pub async fn run(args: LoginArgs) -> Result<(), CliError> {
     let edited = edited.filter(|(_, context)| context.urls != urls);
     let is_https = |url: &Address| url.as_str().starts_with("https://");
     let ca = args.ca.as_deref().filter(|_| urls.iter().any(is_https)).map(read_ca).transpose()?;
-    let ca = ca.or_else(|| edited?.1.ca.clone());
+    let ca = match args.ca_id {
+        Some(id) => Some(fetch_ca(&list, id, args.deadlines.patience_or(PATIENCE)).await?),
+        None => ca.or_else(|| edited?.1.ca.clone()),
+    };
     let http = Http::for_routers(&list, &trust(ca.as_deref()), None)?
         .with_patience(args.deadlines.patience_or(PATIENCE))
         .with_idle_timeout(args.deadlines.idle_timeout())
@@ -185,13 +194,35 @@ fn read_ca(path: &Path) -> Result<String, ClientError> {
     let error = |reason: String| ClientError::Ca { by: path.display().to_string(), reason };
     let bytes = std::fs::read(path).map_err(|it| error(it.to_string()))?;
     let text = text_file::decode(&bytes).map_err(|it| error(it.to_string()))?;
+    Ok(to_pem(&certificates(path, text.as_bytes()).map_err(|it| error(it.to_string()))?))
+}
+
+fn parse_ca_id(text: &str) -> Result<CertificateId, &'static str> {
+    CertificateId::parse(&text.to_lowercase()).ok_or("a CA id has 32 hexadecimal digits")
+}
+
+/// Takes the CA with this id from a router's certificate chain. Sends no key.
+async fn fetch_ca(urls: &str, id: CertificateId, patience: Duration) -> Result<String, CliError> {
+    let found = Arc::new(OnceLock::new());
+    let http = Http::for_routers(urls, &Trust::CaId { id, found: Arc::clone(&found) }, None)?;
+    let answer = tenant_of_key(&http.with_patience(patience)).await;
+    match (found.get(), answer) {
+        (Some(ca), _) => Ok(PINNED_MARK.to_owned() + &to_pem(std::slice::from_ref(ca))),
+        (None, Ok(_) | Err(ClientError::NoKey)) => {
+            Err(LoginError::Address { reason: "--ca-id needs HTTPS" }.into())
+        }
+        (None, Err(error)) => Err(explain(error)),
+    }
+}
+
+fn to_pem(certificates: &[Certificate]) -> String {
     let mut lines = Vec::new();
-    for certificate in certificates(path, text.as_bytes()).map_err(|it| error(it.to_string()))? {
+    for certificate in certificates {
         lines.push("-----BEGIN CERTIFICATE-----".to_owned());
         lines.extend(certificate.der.chunks(PEM_LINE_BYTES).map(|it| BASE64_STANDARD.encode(it)));
         lines.push("-----END CERTIFICATE-----".to_owned());
     }
-    Ok(lines.join("\n") + "\n")
+    lines.join("\n") + "\n"
 }
 
 /// The key in `RANCH_KEY`, unless `RANCH_URL` shows that it belongs to another ranch.

@@ -13,14 +13,18 @@ use ranch_platform::host::TcpStream;
 use ranch_platform::round_trip::stretch;
 use ranch_proto::ids::NodeId;
 use rustls::pki_types::ServerName;
+use rustls::server::Acceptor;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, ReadBuf};
-use tokio_rustls::{TlsAcceptor, TlsConnector, TlsStream};
+use tokio_rustls::{LazyConfigAcceptor, TlsConnector, TlsStream};
 use tonic::transport::server::Connected;
 
+use super::enrolment::Enrolment;
 use super::framed::PREFACE;
 use super::host_names;
+use crate::tls::machine::{JOIN_NAME, MEMBER_NAME};
 use crate::tls::{
-    Certificate, CertificateId, Identity, Security, Stream, explain_io, is_untrusted, lacks_tls,
+    Certificate, CertificateId, Identity, Material, Security, Stream, explain_io, is_untrusted,
+    lacks_tls,
 };
 
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
@@ -44,6 +48,13 @@ pub struct Caller {
     pub identity: Option<Identity>,
     /// The id of its certificate; `None` without TLS.
     pub certificate: Option<CertificateId>,
+}
+
+/// An incoming connection.
+pub enum Accepted {
+    Member(Box<Connection>),
+    /// From an unknown machine, which may only ask to join.
+    Joiner(Box<Enrolment>),
 }
 
 /// A connection that has been established, including the TLS handshake.
@@ -170,8 +181,8 @@ impl Connection {
             None => material.client_of_any_node(),
         };
         let config = config.map_err(io::Error::other)?;
-        // rustls requires a name. The verifier ignores it and checks the identity instead.
-        let name = ServerName::try_from("ranch").map_err(io::Error::other)?;
+        // The name only selects machine keys. The verifier checks the identity instead.
+        let name = ServerName::try_from(MEMBER_NAME).map_err(io::Error::other)?;
         let handshake = TlsConnector::from(config).connect(name, stream);
         let timeout = stretch(CLIENT_HANDSHAKE_TIMEOUT, round_trip);
         let stream = with_timeout(timeout, "the TLS handshake", handshake).await;
@@ -188,7 +199,7 @@ impl Connection {
     /// # Errors
     /// With TLS, if the handshake fails or the peer has no certificate of this ranch. The error has
     /// been logged.
-    pub async fn accept(stream: TcpStream, security: &Security) -> io::Result<Self> {
+    pub async fn accept(stream: TcpStream, security: &Security) -> io::Result<Accepted> {
         configure(&stream)?;
         let addr = stream.peer_addr().ok();
         let host = addr.map_or_else(|| "?".to_owned(), |addr| addr.ip().to_string());
@@ -197,23 +208,26 @@ impl Connection {
         let Security::Tls(credentials) = security else {
             let caller = Caller { addr, ..Caller::default() };
             let first_tls_byte = Some(TLS_HANDSHAKE);
-            return Ok(Self { stream: stream.into(), caller, first_tls_byte, faults });
+            let connection = Self { stream: stream.into(), caller, first_tls_byte, faults };
+            return Ok(Accepted::Member(Box::new(connection)));
         };
-        let acceptor = TlsAcceptor::from(credentials.current().server());
-        let handshake = acceptor.accept(stream).into_fallible();
-        let handshake = async { Ok(handshake.await) };
-        let accepted = with_timeout(SERVER_HANDSHAKE_TIMEOUT, "the TLS handshake", handshake);
-        let stream = match accepted.await? {
-            Ok(stream) => TlsStream::from(stream),
-            Err((error, stream)) => {
-                let error = faults.report(error);
-                close_refused(stream).await;
-                return Err(error);
-            }
-        };
-        let (identity, id) = identity_of(&stream).map_err(|error| faults.report(error))?;
-        let caller = Caller { addr, identity: Some(identity), certificate: Some(id) };
-        Ok(Self { stream: stream.into(), caller, first_tls_byte: None, faults })
+        let material = credentials.current();
+        let handshake = server_handshake(stream, &material, &faults);
+        let (stream, is_joining) =
+            with_timeout(SERVER_HANDSHAKE_TIMEOUT, "the TLS handshake", handshake).await?;
+        let certificate = certificate_of(&stream).map_err(|error| faults.report(error))?;
+        if is_joining {
+            return Ok(Accepted::Joiner(Box::new(Enrolment { stream, key: certificate.id })));
+        }
+        if certificate.identity.is_none() {
+            let owner = certificate.owner();
+            let why = format!("its certificate is for {owner}: it needs one made by `ranch certs`");
+            return Err(faults.report(peer_fault(why)));
+        }
+        let caller =
+            Caller { addr, identity: certificate.identity, certificate: Some(certificate.id) };
+        let connection = Self { stream: stream.into(), caller, first_tls_byte: None, faults };
+        Ok(Accepted::Member(Box::new(connection)))
     }
 
     /// Whether the caller begins a framed link instead of HTTP/2. If so, consumes the link's
@@ -251,6 +265,31 @@ impl Connection {
     }
 }
 
+/// Returns the stream, and whether the caller asks to join.
+async fn server_handshake(
+    stream: TcpStream,
+    material: &Material,
+    faults: &FaultReporter,
+) -> io::Result<(TlsStream<TcpStream>, bool)> {
+    let mut acceptor = LazyConfigAcceptor::new(Acceptor::default(), stream);
+    let (error, stream) = match (&mut acceptor).await {
+        Ok(start) => {
+            let name = start.client_hello().server_name().map(str::to_owned);
+            let config = material.server(name.as_deref()).map_err(io::Error::other)?;
+            match start.into_stream(config).into_fallible().await {
+                Ok(stream) => return Ok((stream.into(), name.as_deref() == Some(JOIN_NAME))),
+                Err((error, stream)) => (error, Some(stream)),
+            }
+        }
+        Err(error) => (error, acceptor.take_io()),
+    };
+    let error = faults.report(error);
+    if let Some(stream) = stream {
+        close_refused(stream).await;
+    }
+    Err(error)
+}
+
 /// Closes the connection of a refused peer so that the peer can read the reason. Closing it with
 /// unread bytes would reset it, and the peer would lose the TLS alert that was sent last.
 async fn close_refused(mut stream: TcpStream) {
@@ -262,19 +301,14 @@ async fn close_refused(mut stream: TcpStream) {
     let _ = tokio::time::timeout(DRAIN_TIMEOUT, drain).await;
 }
 
-/// The identity in the peer's certificate, and the certificate's id.
-fn identity_of(stream: &TlsStream<TcpStream>) -> io::Result<(Identity, CertificateId)> {
+fn certificate_of(stream: &TlsStream<TcpStream>) -> io::Result<Certificate> {
     let (_, connection) = stream.get_ref();
     if connection.alpn_protocol() != Some(b"h2") {
         return Err(peer_fault("it is not a process of a ranch: it does not use HTTP/2"));
     }
     let leaf = connection.peer_certificates().and_then(<[_]>::first);
     let leaf = leaf.ok_or_else(|| peer_fault("it has no certificate"))?;
-    let certificate = Certificate::parse(leaf.clone().into_owned()).map_err(peer_fault)?;
-    certificate.identity.clone().zip(Some(certificate.id)).ok_or_else(|| {
-        let owner = certificate.owner();
-        peer_fault(format!("its certificate is for {owner}: it needs one made by `ranch certs`"))
-    })
+    Certificate::parse(leaf.clone().into_owned()).map_err(peer_fault)
 }
 
 impl Connected for Connection {

@@ -14,6 +14,12 @@ pub enum TlsError {
         path.display()
     )]
     Missing { path: PathBuf },
+    #[error(
+        "{} does not exist: `ranch init` and `ranch node join` create it. A machine that has lost \
+         its key must be removed, and join again without its ranch.toml",
+        path.display()
+    )]
+    NoMachineKey { path: PathBuf },
     /// A file cannot be read.
     #[error("cannot read {}: {source}", path.display())]
     Read { path: PathBuf, source: std::io::Error },

@@ -4,8 +4,10 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use ranch_config::CA_STEM;
+use ranch_config::members::{MEMBERS_FILE, Members};
 use ranch_proto::ids::NodeId;
 use rustls::client::Resumption;
+use rustls::client::danger::ServerCertVerifier;
 use rustls::crypto::CryptoProvider;
 use rustls::pki_types::UnixTime;
 use rustls::server::danger::ClientCertVerifier;
@@ -18,6 +20,7 @@ use super::certificate::{Certificate, certificates, private_key};
 use super::error::TlsError;
 use super::files::CertFiles;
 use super::identity::{Identity, Role};
+use super::machine::{AcceptedKeys, JOIN_NAME, MEMBER_NAME, MachineKey};
 use super::reloadable::{Expiry, HasExpiry, Reloadable, read};
 use super::verifier::{ExpectedPeer, PeerVerifier};
 
@@ -32,7 +35,12 @@ pub fn provider() -> Arc<CryptoProvider> {
 
 pub struct Material {
     identity: Identity,
-    provider: Arc<CryptoProvider>,
+    ca: Option<CaMaterial>,
+    machine: Option<(MachineKey, Arc<Members>)>,
+}
+
+/// The certificates in `[tls] dir`.
+struct CaMaterial {
     roots: Arc<RootCertStore>,
     own: Arc<CertifiedKey>,
     server: Arc<ServerConfig>,
@@ -57,10 +65,33 @@ impl Material {
         stem: &str,
         identity: &Identity,
     ) -> Result<Arc<Reloadable<Self>>, TlsError> {
-        let paths = Paths { ca: files.cert(CA_STEM), cert: files.cert(stem), key: files.key(stem) };
-        let list = vec![paths.ca.clone(), paths.cert.clone(), paths.key.clone()];
+        Self::open_with(Some((files, stem)), None, identity)
+    }
+
+    /// As [`Material::open`], with certificates from a CA, a machine key, or both.
+    pub fn open_with(
+        ca: Option<(&CertFiles, &str)>,
+        machine: Option<MachineKey>,
+        identity: &Identity,
+    ) -> Result<Arc<Reloadable<Self>>, TlsError> {
+        let paths = ca.map(|(files, stem)| Paths {
+            ca: files.cert(CA_STEM),
+            cert: files.cert(stem),
+            key: files.key(stem),
+        });
+        let list = paths.iter().flat_map(|it| [&it.ca, &it.cert, &it.key]).cloned();
+        let list = list.chain(machine.iter().map(|key| key.dir.join(MEMBERS_FILE))).collect();
         let identity = identity.clone();
-        Reloadable::open(list, move |texts| Self::load(&paths, &identity, texts)).map(Arc::new)
+        let load = move |texts: &[Vec<u8>]| {
+            let ca = paths.as_ref().map(|it| CaMaterial::load(it, &identity, texts)).transpose()?;
+            let machine = machine.as_ref().zip(texts.last()).map(|(key, text)| {
+                let malformed =
+                    |detail| TlsError::Malformed { path: key.dir.join(MEMBERS_FILE), detail };
+                Members::parse(text).map(|it| (key.clone(), Arc::new(it))).map_err(malformed)
+            });
+            Ok(Self { identity: identity.clone(), ca, machine: machine.transpose()? })
+        };
+        Reloadable::open(list, load).map(Arc::new)
     }
 
     /// As [`Material::open`], for a joining node that does not know its id. Returns the id in its
@@ -82,9 +113,75 @@ impl Material {
         }
     }
 
+    #[must_use]
+    pub fn identity(&self) -> &Identity {
+        &self.identity
+    }
+
+    /// This machine's key, and the members that it accepts.
+    #[must_use]
+    pub fn machine(&self) -> Option<&(MachineKey, Arc<Members>)> {
+        self.machine.as_ref()
+    }
+
+    /// The configuration for an incoming connection with this TLS server name.
+    pub(crate) fn server(&self, name: Option<&str>) -> Result<Arc<ServerConfig>, Error> {
+        match &self.machine {
+            Some((key, _)) if name == Some(JOIN_NAME) => key.server(AcceptedKeys::Joiners),
+            Some((key, members)) if name == Some(MEMBER_NAME) || self.ca.is_none() => {
+                key.server(AcceptedKeys::Callers(Arc::clone(members)))
+            }
+            _ => Ok(Arc::clone(&self.ca()?.server)),
+        }
+    }
+
+    /// The configuration for a connection to the process `expected`.
+    pub fn client(&self, expected: Identity) -> Result<Arc<ClientConfig>, Error> {
+        if let Role::Node(node) = expected.role
+            && let Some((key, members)) = self.machine_for(|members| {
+                members.all.iter().any(|it| it.id == node.0 && !it.key.is_empty())
+            })
+        {
+            return key.client(AcceptedKeys::Node(node, Arc::clone(members)));
+        }
+        self.ca()?.client(ExpectedPeer::Process(expected))
+    }
+
+    /// The configuration for a connection to any node of the same cluster.
+    pub fn client_of_any_node(&self) -> Result<Arc<ClientConfig>, Error> {
+        match self.machine_for(|members| members.current().all(|it| !it.key.is_empty())) {
+            Some((key, members)) => key.client(AcceptedKeys::AnyNode(Arc::clone(members))),
+            None => self.ca()?.client(ExpectedPeer::AnyNode(self.identity.cluster.clone())),
+        }
+    }
+
+    /// The machine key, if both sides have registered one, or if there is no CA to use instead.
+    fn machine_for(
+        &self,
+        peer_has_key: impl Fn(&Members) -> bool,
+    ) -> Option<&(MachineKey, Arc<Members>)> {
+        self.machine.as_ref().filter(|(key, members)| {
+            let own = key.id.to_string();
+            self.ca.is_none()
+                || (peer_has_key(members) && members.all.iter().any(|it| it.key == own))
+        })
+    }
+
+    fn ca(&self) -> Result<&CaMaterial, Error> {
+        self.ca.as_ref().ok_or_else(|| Error::General("[tls] dir is not set".to_owned()))
+    }
+}
+
+impl HasExpiry for Material {
+    fn expiries(&self) -> &[Expiry] {
+        self.ca.as_ref().map_or(&[], |ca| &ca.expiries)
+    }
+}
+
+impl CaMaterial {
     /// Checks and loads the contents of the three files.
     fn load(paths: &Paths, identity: &Identity, texts: &[Vec<u8>]) -> Result<Self, TlsError> {
-        let [ca, cert, key] = texts else {
+        let [ca, cert, key, ..] = texts else {
             let detail = "expected the contents of three files".to_owned();
             return Err(TlsError::Unusable { path: paths.cert.clone(), detail });
         };
@@ -111,61 +208,18 @@ impl Material {
             WebPkiClientVerifier::builder_with_provider(Arc::clone(&roots), Arc::clone(&provider));
         let verifier = verifier.build().map_err(|error| unusable(&paths.ca, error))?;
         check_chain(paths, &chain, &verifier)?;
-        let server = server_config(&provider, &own, verifier);
+        let server = server_config(&own, verifier);
         let server = Arc::new(server.map_err(|error| unusable(&paths.cert, error))?);
         let expiries = [
             Expiry { of: "links", not_after_s: leaf.not_after_s },
             Expiry { of: "ca", not_after_s: ca_not_after_s },
         ];
-        Ok(Self { identity: identity.clone(), provider, roots, own, server, expiries })
+        Ok(Self { roots, own, server, expiries })
     }
 
-    #[must_use]
-    pub fn identity(&self) -> &Identity {
-        &self.identity
-    }
-
-    /// The configuration for incoming connections.
-    #[must_use]
-    pub fn server(&self) -> Arc<ServerConfig> {
-        Arc::clone(&self.server)
-    }
-
-    /// The configuration for a connection to the process `expected`.
-    ///
-    /// # Errors
-    /// If the cryptography provider does not support TLS 1.3. ring does.
-    pub fn client(&self, expected: Identity) -> Result<Arc<ClientConfig>, Error> {
-        self.client_for(ExpectedPeer::Process(expected))
-    }
-
-    /// The configuration for a connection to any node of the same ranch.
-    ///
-    /// # Errors
-    /// As [`Material::client`].
-    pub fn client_of_any_node(&self) -> Result<Arc<ClientConfig>, Error> {
-        self.client_for(ExpectedPeer::AnyNode(self.identity.cluster.clone()))
-    }
-
-    fn client_for(&self, expected: ExpectedPeer) -> Result<Arc<ClientConfig>, Error> {
-        let verifier = PeerVerifier::new(expected, Arc::clone(&self.roots), &self.provider);
-        let builder = ClientConfig::builder_with_provider(Arc::clone(&self.provider));
-        let mut config = builder
-            .with_protocol_versions(&[&TLS13])?
-            .dangerous()
-            .with_custom_certificate_verifier(Arc::new(verifier))
-            .with_client_cert_resolver(Arc::new(SingleCertAndKey::from(Arc::clone(&self.own))));
-        config.alpn_protocols = vec![ALPN.to_vec()];
-        config.resumption = Resumption::disabled();
-        // Processes are identified by their certificates, not by host names.
-        config.enable_sni = false;
-        Ok(Arc::new(config))
-    }
-}
-
-impl HasExpiry for Material {
-    fn expiries(&self) -> &[Expiry] {
-        &self.expiries
+    fn client(&self, expected: ExpectedPeer) -> Result<Arc<ClientConfig>, Error> {
+        let verifier = PeerVerifier::new(expected, Arc::clone(&self.roots), &provider());
+        client_config(&self.own, Arc::new(verifier)).map(Arc::new)
     }
 }
 
@@ -205,12 +259,27 @@ fn check_chain(
     })
 }
 
-fn server_config(
-    provider: &Arc<CryptoProvider>,
+pub(super) fn client_config(
+    own: &Arc<CertifiedKey>,
+    verifier: Arc<dyn ServerCertVerifier>,
+) -> Result<ClientConfig, Error> {
+    let mut config = ClientConfig::builder_with_provider(provider())
+        .with_protocol_versions(&[&TLS13])?
+        .dangerous()
+        .with_custom_certificate_verifier(verifier)
+        .with_client_cert_resolver(Arc::new(SingleCertAndKey::from(Arc::clone(own))));
+    config.alpn_protocols = vec![ALPN.to_vec()];
+    config.resumption = Resumption::disabled();
+    // Processes are identified by their certificates, not by host names.
+    config.enable_sni = false;
+    Ok(config)
+}
+
+pub(super) fn server_config(
     own: &Arc<CertifiedKey>,
     verifier: Arc<dyn ClientCertVerifier>,
 ) -> Result<ServerConfig, Error> {
-    let mut config = ServerConfig::builder_with_provider(Arc::clone(provider))
+    let mut config = ServerConfig::builder_with_provider(provider())
         .with_protocol_versions(&[&TLS13])?
         .with_client_cert_verifier(verifier)
         .with_cert_resolver(Arc::new(SingleCertAndKey::from(Arc::clone(own))));

@@ -93,6 +93,12 @@ impl<T: HasExpiry> Reloadable<T> {
         });
     }
 
+    /// Loads files that this process has just written, without waiting for the next checks.
+    pub fn reload(&self) {
+        self.check();
+        self.check();
+    }
+
     /// Checks the files once, and loads them if they have changed.
     fn check(&self) {
         let texts = self.paths.iter().map(|path| read(path)).collect::<Result<Vec<_>, _>>();
@@ -113,11 +119,12 @@ impl<T: HasExpiry> Reloadable<T> {
         match texts.and_then(|texts| (self.load)(&texts)) {
             Ok(value) => {
                 let expiry = value.expiries().iter().map(|expiry| expiry.not_after_s).min();
-                let left = span(expiry.unwrap_or_default().saturating_sub(now_s()));
+                let left = expiry.map(|at| span(at.saturating_sub(now_s())));
+                let left = left.map(|left| format!("; they expire in {left}")).unwrap_or_default();
                 *self.current.write() = Arc::new(value);
                 state.loaded = found;
                 state.failed = None;
-                tracing::info!("loaded new certificates (files: {first} …); they expire in {left}");
+                tracing::info!("loaded new certificates (files: {first} …){left}");
             }
             Err(error) => {
                 self.failures.fetch_add(1, Relaxed);

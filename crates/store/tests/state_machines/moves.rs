@@ -234,7 +234,7 @@ fn at_version(at: u32) -> Meta {
 }
 
 fn current(node: NodeRecord) -> NodeRecord {
-    NodeRecord { format_min: 1, format_max: 3, ..node }
+    NodeRecord { format_min: 1, format_max: 7, ..node }
 }
 
 #[test]
@@ -362,6 +362,7 @@ fn records_match_the_golden_bytes() {
     let gone = Record {
         entity: Some(Is::RemovedNode(RemovedNode {
             planned_ms: 0,
+            machine_key: String::new(),
             id: 4,
             name: "n".into(),
             removed_ms: 3,

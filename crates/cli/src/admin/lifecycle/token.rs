@@ -6,6 +6,7 @@ use clap::Args;
 use ranch_api::admin::{TokenRequest, TokenResponse};
 use ranch_http_client::{Call, Http};
 use ranch_platform::plural::counted;
+use ranch_proto::join_token;
 use serde_json::Value;
 
 use crate::connection::options::AdminArgs;
@@ -37,25 +38,50 @@ pub async fn token(args: TokenArgs) -> Result<(), CliError> {
         return revoke_all(&http).await;
     }
     let request = TokenRequest { lifetime_s: args.lifetime_s, uses: args.uses };
-    let call =
-        Call::post("/api/v2/admin/cluster/tokens", "creating a join token").with_json(&request);
-    let answer: Value = http.ask_json(&call).await?;
-    let made: TokenResponse = http.parse_json(&call.what, answer.clone())?;
-    let at = made.nodes.first().map_or("HOST:PORT", String::as_str);
+    let (answer, made) = create(&http, &request).await?;
     // A token that a script captures must appear neither on the screen nor in a log.
     let is_shown = io::stdout().is_terminal() && io::stderr().is_terminal();
+    let certificates = if has_machine_keys(&made) {
+        ""
+    } else {
+        "\n\nIf the ranch uses TLS, the machine first needs a certificate, and --tls-dir: see \
+         `ranch node join --help`."
+    };
     let explanation = format!(
         "The token admits {} until {} and is shown only once. On the new machine, run:\n\
-         \n\
-         \x20 RANCH_JOIN_TOKEN={} ranch node join {at} --addr ITS-HOST:PORT --data-dir DIR\n\
-         \n\
-         If the ranch uses TLS, the machine first needs a certificate, and --tls-dir: see `ranch \
-         node join --help`.",
+         \n  {}{certificates}",
         counted(made.uses, "machine"),
         made.expires_at,
-        if is_shown { &made.token } else { "TOKEN" },
+        join_command(&made, if is_shown { &made.token } else { "TOKEN" }),
     );
     output::secret(&answer, &made.token, &explanation)
+}
+
+/// Creates a token. Returns the response as it came, and parsed.
+pub async fn create(
+    http: &Http,
+    request: &TokenRequest,
+) -> Result<(Value, TokenResponse), CliError> {
+    let call =
+        Call::post("/api/v2/admin/cluster/tokens", "creating a join token").with_json(request);
+    let answer: Value = http.ask_json(&call).await?;
+    let made = http.parse_json(&call.what, answer.clone())?;
+    Ok((answer, made))
+}
+
+/// The command for a new machine. A variable does not appear in the process list.
+pub fn join_command(made: &TokenResponse, token: &str) -> String {
+    let arguments = if has_machine_keys(made) {
+        output::quoted_if_needed(&made.nodes.join(","))
+    } else {
+        let at = made.nodes.first().map_or("HOST:PORT", String::as_str);
+        format!("{at} --addr ITS-HOST:PORT --data-dir DIR")
+    };
+    format!("RANCH_JOIN_TOKEN={token} ranch node join {arguments}")
+}
+
+fn has_machine_keys(made: &TokenResponse) -> bool {
+    join_token::pinned_keys(&made.token).next().is_some()
 }
 
 async fn revoke_all(http: &Http) -> Result<(), CliError> {

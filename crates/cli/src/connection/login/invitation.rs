@@ -2,11 +2,14 @@
 
 use std::fs;
 use std::net::IpAddr;
+use std::path::Path;
 
-use ranch_config::{RouterConfig, host_and_port};
+use ranch_config::members::Members;
+use ranch_config::{Config, RouterConfig, host_and_port};
 use ranch_http_client::Trust;
-use ranch_net::tls::{Certificate, certificates};
+use ranch_net::tls::{CA_STEM, CertFiles, Certificate, certificates};
 
+use super::PINNED_MARK;
 use crate::connection::access::Role;
 use crate::connection::address::{Address, Addresses};
 use crate::connection::local::LocalConfig;
@@ -19,16 +22,41 @@ pub fn print(admin: &AdminArgs, role: Role) {
     let Ok((access, local)) = admin.access() else { return };
     let Ok(url) = Addresses::parse(access.router.url(), Address::parse) else { return };
     let is_own_router = url.others.is_empty() && url.first.is(&local.router_url());
+    let is_public = local.config.oauth.url.is_some() && role == Role::Tenant;
+    let pinned = match access.router.trust() {
+        _ if is_own_router => for_all_routers(&local.config).filter(|_| !is_public),
+        Trust::Pem { text, .. } if text.starts_with(PINNED_MARK) => {
+            with_ca_id(&url.to_string(), text.as_bytes())
+        }
+        _ => None,
+    };
+    if let Some(command) = pinned {
+        return output::notice(&format!("its owner logs in with the key:\n  {command}"));
+    }
     let (url, needs_ca) = match &local.config.oauth.url {
         // The proxy at the public address rejects admin keys.
         Some(public) if is_own_router && role == Role::Tenant => (public.clone(), false),
         _ if is_own_router => own_router(&local, &url.first),
         _ => (url.to_string(), !matches!(access.router.trust(), Trust::System)),
     };
-    let is_plain = url.chars().all(|it| it.is_ascii_alphanumeric() || "-._:/".contains(it));
-    let url = if is_plain { url } else { output::quoted(&url) };
+    let url = output::quoted_if_needed(&url);
     let (note, ca) = if needs_ca { (" and a copy of ca.crt", " --ca ca.crt") } else { ("", "") };
     output::notice(&format!("its owner logs in with the key{note}:\n  ranch login {url}{ca}"));
+}
+
+/// The command for a cluster whose routers issue their own certificates.
+pub fn for_all_routers(config: &Config) -> Option<String> {
+    let dir = config.automatic_https_dir()?;
+    let members = Members::read(dir);
+    let urls = members.current().map(|member| member.router_url.as_str());
+    let urls = urls.filter(|url| !url.is_empty()).collect::<Vec<_>>().join(",");
+    with_ca_id(&urls, &fs::read(CertFiles::new(dir).cert(CA_STEM)).ok()?)
+        .filter(|_| !urls.is_empty())
+}
+
+fn with_ca_id(urls: &str, pem: &[u8]) -> Option<String> {
+    let id = certificates(Path::new(CA_STEM), pem).ok()?.first()?.id;
+    Some(format!("ranch login {} --ca-id {id}", output::quoted_if_needed(urls)))
 }
 
 /// The address at which others reach this machine's router, and whether they need the ranch's CA.

@@ -74,7 +74,7 @@ fn handshake(client: &Material, server: &Material, expected: Identity) -> [Optio
 fn handshake_with(client: Arc<ClientConfig>, server: &Material) -> [Option<String>; 2] {
     let name = ServerName::try_from("ranch").unwrap();
     let mut client = ClientConnection::new(client, name).unwrap();
-    let mut server = ServerConnection::new(server.server()).unwrap();
+    let mut server = ServerConnection::new(server.server(None).unwrap()).unwrap();
     let mut errors = [None, None];
     for _ in 0..6 {
         let mut wire = Vec::new();
@@ -234,7 +234,7 @@ fn an_expired_certificate_is_refused_by_the_other_side() {
     let chain = certificates(&ca.files().cert("old"), &text(ca.files().cert("old"))).unwrap();
     let key = private_key(&ca.files().key("old"), &text(ca.files().key("old"))).unwrap();
     let expired = CertifiedKey::from_der(vec![chain[0].der.clone()], key, &provider()).unwrap();
-    Arc::get_mut(&mut one).unwrap().own = Arc::new(expired);
+    Arc::get_mut(&mut one).unwrap().ca.as_mut().unwrap().own = Arc::new(expired);
     let errors = handshake(&one, &two, Identity::node("r", NodeId(2)));
     assert_errors(&errors, "expired by its clock", "has expired");
 }

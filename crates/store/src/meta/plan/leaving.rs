@@ -6,6 +6,7 @@ use ranch_proto::schema::{
     DrainNode, JoinToken, MarkNodeLost, NodeRecord, Record, RemovedNode, ShardRecord,
     record::Entity,
 };
+use ranch_proto::versions::Feature;
 
 use super::{Plan, Refusal, keys, put};
 
@@ -27,7 +28,9 @@ pub(super) fn remove(directory: &Directory, id: u32) -> Result<Plan, Refusal> {
         return Ok(update(node, node.clone()));
     }
     let stay = directory.nodes.values().filter(|node| !node.leaving && node.id != id).count();
-    let needed = directory.nodes_needed();
+    // Two nodes are less available than one, so the operator may go back.
+    let is_pair = directory.nodes.len() == 2 && directory.allows(Feature::MachineKeys);
+    let needed = if is_pair { 1 } else { directory.nodes_needed() };
     if stay < needed {
         return Err(Refusal::exists(format!(
             "without node {id} ({}) there would be {stay} nodes for {needed} copies of each \
@@ -51,11 +54,16 @@ pub(super) fn forget(directory: &Directory, id: u32, stamp_ms: u64) -> Result<Pl
         let reason = format!("shard {} is still on node {id}", shard.id);
         return Err(Refusal::exists(reason));
     }
-    let name = node.name.clone();
-    let removed = RemovedNode { id, name, removed_ms: stamp_ms, ..RemovedNode::default() };
+    let (name, machine_key) = (node.name.clone(), node.machine_key.clone());
+    let removed =
+        RemovedNode { id, name, machine_key, removed_ms: stamp_ms, ..RemovedNode::default() };
     let record = Record { entity: Some(Entity::Node(node.clone())), removed: true };
     let answer = put(Entity::RemovedNode(removed));
     let mut records = vec![record, answer.clone()];
+    if !node.machine_key.is_empty() {
+        // The machine may know a token, and new machines would trust it if their token names it.
+        records.extend(revoke_tokens(directory).records);
+    }
     records.extend(keys::without_holder(directory, id, stamp_ms));
     Ok(Plan { records, answer: Some(answer) })
 }

@@ -132,6 +132,10 @@ pub(super) fn join(directory: &Directory, join: JoinNode, stamp_ms: u64) -> Resu
         return Err(Refusal::invalid("a node's nonce must have 16 bytes"));
     }
     check_version(directory, &requested)?;
+    if !directory.allows(Feature::MachineKeys) {
+        // Replicas of the previous release drop these fields.
+        (requested.machine_key, requested.router_url) = Default::default();
+    }
     let used = by_token(directory, &mut requested, &join.token, stamp_ms)?;
     if let Some(removed) = directory.removed_nodes.get(&NodeId(requested.id)) {
         return Err(Refusal::exists(format!(
@@ -140,6 +144,7 @@ pub(super) fn join(directory: &Directory, join: JoinNode, stamp_ms: u64) -> Resu
             removed.id, removed.name
         )));
     }
+    check_machine_key(directory, &requested)?;
     let known = directory.nodes.get(&NodeId(requested.id));
     let exchanges = known.is_some() && directory.allows(Feature::ExchangedAddresses);
     let others = directory.nodes.values().filter(|node| node.id != requested.id && !exchanges);
@@ -201,7 +206,10 @@ fn by_token(
     if token.is_empty() || chosen && !directory.allows(Feature::JoinTokens) {
         return Ok(None);
     }
-    let known = directory.nodes.values().find(|node| node.boot_nonce == requested.boot_nonce);
+    // Every machine that was ever a member knows the nonces, so they prove nothing alone.
+    let known = directory.nodes.values().find(|node| {
+        node.boot_nonce == requested.boot_nonce && node.machine_key == requested.machine_key
+    });
     if let Some(known) = known.filter(|known| !chosen || known.id == requested.id) {
         // The node repeats its request. It has joined already, so the token does not matter.
         requested.id = known.id;
@@ -219,6 +227,17 @@ fn by_token(
         )));
     }
     Ok(Some(used))
+}
+
+/// A machine key belongs to one node forever.
+fn check_machine_key(directory: &Directory, requested: &NodeRecord) -> Result<(), Refusal> {
+    match directory.owner_of_machine_key(&requested.machine_key) {
+        Some(owner) if owner.0 != requested.id => Err(Refusal::invalid(format!(
+            "this machine has the key of node {owner}: to join as a new node, first move its \
+             ranch.toml and its whole data directory away"
+        ))),
+        _ => Ok(()),
+    }
 }
 
 /// An id that no node has had.

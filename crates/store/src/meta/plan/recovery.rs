@@ -33,11 +33,21 @@ pub(super) fn recover(
     let reconciliation = Some(pending);
     let cluster = ClusterRecord { version, reconciliation, ..cluster };
     let mut records = vec![put(Entity::Cluster(cluster))];
+    if directory.nodes.values().any(|node| !node.machine_key.is_empty()) {
+        records.extend(super::leaving::revoke_tokens(directory).records);
+    }
     let mut survivors = BTreeMap::new();
     for (id, node) in &directory.nodes {
         if recover.lost.contains(&node.id) {
             let (id, name, planned_ms) = (node.id, node.name.clone(), recover.planned_ms);
-            let removed = RemovedNode { id, name, removed_ms: stamp_ms, lost: true, planned_ms };
+            let removed = RemovedNode {
+                id,
+                name,
+                removed_ms: stamp_ms,
+                lost: true,
+                planned_ms,
+                machine_key: node.machine_key.clone(),
+            };
             records.push(Record { entity: Some(Entity::Node(node.clone())), removed: true });
             records.push(put(Entity::RemovedNode(removed)));
         } else {

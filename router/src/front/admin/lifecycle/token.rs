@@ -20,6 +20,8 @@ use crate::http::response::{self, Response};
 const LIFETIME_MAX_S: u64 = 30 * 86_400;
 /// Maximum nodes that join with one token.
 const USES_MAX: u32 = 1_000;
+/// Maximum nodes whose machine keys a token names. Two of them may be down.
+const PINNED_NODES_MAX: usize = 3;
 
 pub(super) async fn make(call: &Call<'_>, body: &Bytes) -> Result<Response, ApiError> {
     let request: TokenRequest = input::json(body)?;
@@ -34,9 +36,16 @@ pub(super) async fn make(call: &Call<'_>, body: &Bytes) -> Result<Response, ApiE
         let directory = call.app.directory().read();
         let cluster = directory.cluster.as_ref().ok_or(ForwardError::Unavailable)?;
         let token = join_token::generate(&cluster.cluster_id);
-        let token = token.map_err(|_| ApiError::NoRandomness)?;
+        let mut token = token.map_err(|_| ApiError::NoRandomness)?;
+        let mut nodes: Vec<_> = directory.nodes.values().collect();
+        if nodes.iter().all(|node| !node.machine_key.is_empty()) {
+            nodes.sort_by_key(|node| node.leaving || node.lost);
+            nodes.truncate(PINNED_NODES_MAX);
+            let keys: Vec<_> = nodes.iter().map(|node| node.machine_key.as_str()).collect();
+            token = join_token::pin(&token, &keys);
+        }
         let hash = directory.hash_key(token.expose()).ok_or(ForwardError::Unavailable)?;
-        let nodes = directory.nodes.values().map(|node| node.addr.clone()).collect();
+        let nodes = nodes.iter().map(|node| node.addr.clone()).collect();
         (token, hash, nodes)
     };
     let now_ms = host::unix_time().as_millis() as u64;

@@ -1,0 +1,172 @@
+//! `members.toml` in `[tls] identity_dir`: the machines that this one trusts, and their addresses.
+//! The node keeps it in sync with the cluster metadata.
+
+use std::path::{Path, PathBuf};
+
+use ranch_proto::directory::Directory;
+use ranch_proto::schema::NodeRecord;
+use serde::{Deserialize, Serialize};
+
+use crate::{Config, NodeConfig, host_and_port, is_loopback};
+
+pub const MEMBERS_FILE: &str = "members.toml";
+/// The HTTPS certificate in `identity_dir` that the router renews by itself.
+pub const HTTPS_CERT_FILE: &str = "https.crt";
+const HEADER: &str = "# The cluster's machines. The node rewrites this file; do not edit it.\n\n";
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
+#[serde(default)]
+pub struct Member {
+    pub id: u32,
+    pub name: String,
+    pub addr: String,
+    /// The hash of the machine's public key; empty if it has registered none.
+    pub key: String,
+    /// Where clients reach its router; empty if that is unknown.
+    pub router_url: String,
+    pub removed: bool,
+}
+
+impl From<&NodeRecord> for Member {
+    fn from(node: &NodeRecord) -> Self {
+        let NodeRecord { id, name, addr, machine_key, router_url, .. } = node.clone();
+        Self { id, name, addr, key: machine_key, router_url, removed: false }
+    }
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
+pub struct Members {
+    #[serde(default, rename = "member")]
+    pub all: Vec<Member>,
+}
+
+impl Members {
+    #[must_use]
+    pub fn of(directory: &Directory) -> Self {
+        let mut members = Self { all: directory.nodes.values().map(Member::from).collect() };
+        members.merge(directory.removed_nodes.values().map(|node| Member {
+            id: node.id,
+            name: node.name.clone(),
+            key: node.machine_key.clone(),
+            removed: true,
+            ..Member::default()
+        }));
+        members
+    }
+
+    pub fn parse(text: &[u8]) -> Result<Self, String> {
+        toml::from_slice(text).map_err(|error| error.message().to_owned())
+    }
+
+    /// The list in a directory; empty if it is unreadable. Loading the certificates reports why.
+    #[must_use]
+    pub fn read(dir: &Path) -> Self {
+        Self::parse(&std::fs::read(dir.join(MEMBERS_FILE)).unwrap_or_default()).unwrap_or_default()
+    }
+
+    #[must_use]
+    pub fn to_toml(&self) -> String {
+        // Strings and numbers always have a TOML form.
+        HEADER.to_owned() + &toml::to_string(self).unwrap_or_default()
+    }
+
+    /// The members that have not been removed.
+    pub fn current(&self) -> impl Iterator<Item = &Member> {
+        self.all.iter().filter(|member| !member.removed)
+    }
+
+    /// Adds what another list knows. Either may be the older one, so this never replaces a key or
+    /// undoes a removal.
+    pub fn merge(&mut self, others: impl IntoIterator<Item = Member>) {
+        for other in others {
+            let Some(known) = self.all.iter_mut().find(|known| known.id == other.id) else {
+                self.all.push(other);
+                continue;
+            };
+            known.removed |= other.removed;
+            if known.key.is_empty() {
+                known.key = other.key;
+            }
+        }
+        self.all.sort_by_key(|member| member.id);
+    }
+}
+
+impl Config {
+    /// Whether nodes and routers use TLS between each other.
+    #[must_use]
+    pub fn encrypts_links(&self) -> bool {
+        self.tls.dir.is_some() || self.tls.identity_dir.is_some()
+    }
+
+    /// The only node in a file that `ranch init` or a join has written. It runs on this machine,
+    /// whatever the host's name is.
+    #[must_use]
+    pub fn own_node(&self) -> Option<&NodeConfig> {
+        self.nodes.first().filter(|_| self.nodes.len() == 1 && self.tls.identity_dir.is_some())
+    }
+
+    /// Appends the members that `ranch.toml` does not list to the nodes.
+    pub fn add_members(&mut self) {
+        let Some(dir) = &self.tls.identity_dir else { return };
+        for Member { id, name, addr, .. } in Members::read(dir).current().cloned() {
+            if self.nodes.iter().all(|node| node.id != id) {
+                let (data_dir, zone) = (PathBuf::from("elsewhere").join(&name), String::new());
+                self.nodes.push(NodeConfig {
+                    id,
+                    name,
+                    addr,
+                    data_dir,
+                    zone,
+                    bind: None,
+                    listen: None,
+                });
+            }
+        }
+    }
+
+    /// `identity_dir`, if the router issues its own HTTPS certificate there.
+    #[must_use]
+    pub fn automatic_https_dir(&self) -> Option<&Path> {
+        let dir = self.tls.identity_dir.as_deref()?;
+        (self.router.tls_cert == Some(dir.join(HTTPS_CERT_FILE))).then_some(dir)
+    }
+
+    /// Where clients reach the router on a node's machine, if it issues its own certificate.
+    #[must_use]
+    pub fn router_url_at(&self, node: &NodeConfig) -> Option<String> {
+        self.automatic_https_dir()?;
+        let listen = node.listen.as_ref().unwrap_or(&self.router.listen);
+        match host_and_port(listen)? {
+            ("0.0.0.0" | "::", port) => {
+                Some(format!("https://{}:{port}", node.addr.rsplit_once(':')?.0))
+            }
+            _ if is_loopback(listen) && !is_loopback(&node.addr) => None,
+            _ => Some(format!("https://{listen}")),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn members(all: &[(u32, &str, bool)]) -> Members {
+        let member = |&(id, key, removed): &(u32, &str, bool)| Member {
+            id,
+            key: key.to_owned(),
+            removed,
+            ..Member::default()
+        };
+        Members { all: all.iter().map(member).collect() }
+    }
+
+    #[test]
+    fn merging_replaces_no_key_and_undoes_no_removal() {
+        let mut ours = members(&[(1, "a", false), (2, "b", true), (4, "", false)]);
+        let theirs = members(&[(1, "x", true), (2, "b", false), (3, "c", false), (4, "d", false)]);
+        ours.merge(Members::parse(theirs.to_toml().as_bytes()).unwrap().all);
+        let merged = members(&[(1, "a", true), (2, "b", true), (3, "c", false), (4, "d", false)]);
+        assert_eq!(ours, merged);
+    }
+}

@@ -1,0 +1,90 @@
+//! The connection on which a machine without a certificate asks to join. Anybody can open one, so
+//! it carries a single request and never reaches the node's other services.
+
+use std::io;
+use std::time::Duration;
+
+use prost::Message;
+use ranch_platform::host::TcpStream;
+use ranch_proto::join_token;
+use ranch_proto::schema::{JoinReply, JoinRequest};
+use rustls::pki_types::ServerName;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::time::timeout;
+use tokio_rustls::{TlsConnector, TlsStream};
+
+use super::{JoinCallError, host_names};
+use crate::tls::machine::{AcceptedKeys, JOIN_NAME};
+use crate::tls::{CertificateId, MachineKey, explain_io};
+
+const REQUEST_BYTES_MAX: u64 = 16 << 10;
+const REPLY_BYTES_MAX: u64 = 4 << 20;
+/// Maximum time to connect, or to transfer a message.
+const STEP_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// The accepting side.
+pub struct Enrolment {
+    pub(super) stream: TlsStream<TcpStream>,
+    /// The key that the caller has proved to own.
+    pub key: CertificateId,
+}
+
+impl Enrolment {
+    pub async fn request(&mut self) -> io::Result<JoinRequest> {
+        timeout(STEP_TIMEOUT, receive(&mut self.stream, REQUEST_BYTES_MAX)).await?
+    }
+
+    pub async fn reply(mut self, reply: &JoinReply) -> io::Result<()> {
+        timeout(STEP_TIMEOUT, send(&mut self.stream, reply)).await?
+    }
+
+    /// Checks that this machine can connect to a new node's address.
+    pub async fn call_back(addr: &str) -> io::Result<()> {
+        connect(addr).await.map(drop)
+    }
+}
+
+/// Sends a join request, but only if the node at `addr` has a key that the token names.
+pub async fn enrol(
+    addr: &str,
+    key: &MachineKey,
+    request: &JoinRequest,
+) -> Result<JoinReply, JoinCallError> {
+    let pinned = join_token::pinned_keys(&request.token).map(str::to_owned).collect();
+    let exchange = async {
+        let config = key.client(AcceptedKeys::Pinned(pinned)).map_err(io::Error::other)?;
+        let name = ServerName::try_from(JOIN_NAME).map_err(io::Error::other)?;
+        let stream = TlsConnector::from(config).connect(name, connect(addr).await?).await?;
+        let mut stream = stream.into();
+        send(&mut stream, request).await?;
+        receive(&mut stream, REPLY_BYTES_MAX).await
+    };
+    exchange.await.map_err(|error| match explain_io(&error) {
+        Some(reason) => JoinCallError::Refused { reason },
+        None if error.kind() == io::ErrorKind::UnexpectedEof => {
+            JoinCallError::Unanswered { detail: "it cannot reach a majority".to_owned() }
+        }
+        None => JoinCallError::Unanswered { detail: format!("{error}; is the port open?") },
+    })
+}
+
+async fn connect(addr: &str) -> io::Result<TcpStream> {
+    timeout(STEP_TIMEOUT, host_names::connect(addr)).await?
+}
+
+/// A message ends where its sender closes the stream. TLS detects a truncation.
+async fn send(stream: &mut TlsStream<TcpStream>, message: &impl Message) -> io::Result<()> {
+    stream.write_all(&message.encode_to_vec()).await?;
+    stream.shutdown().await
+}
+
+async fn receive<M: Message + Default>(
+    stream: &mut TlsStream<TcpStream>,
+    bytes_max: u64,
+) -> io::Result<M> {
+    let mut bytes = Vec::new();
+    if stream.take(bytes_max + 1).read_to_end(&mut bytes).await? as u64 > bytes_max {
+        return Err(io::Error::other("the message is too large"));
+    }
+    M::decode(bytes.as_slice()).map_err(io::Error::other)
+}

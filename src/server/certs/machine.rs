@@ -1,0 +1,142 @@
+//! The keys in `[tls] identity_dir`: the machine key for links, and an HTTPS certificate that the
+//! router renews by itself. Private keys are generated here, and never replaced.
+
+use std::fs;
+use std::io::ErrorKind;
+use std::path::Path;
+use std::time::Duration;
+
+use ranch_cli::error::CliError;
+use ranch_cli::local::is_this_machine;
+use ranch_config::Config;
+use ranch_config::members::{HTTPS_CERT_FILE, MEMBERS_FILE};
+use ranch_net::tls::{CA_STEM, CertFiles, Identity, MachineKey, TlsError, now_s};
+use ranch_platform::atomic_file;
+use rcgen::{CertificateParams, KeyPair, SanType};
+
+use super::authority::{self, Authority, CertOptions};
+use super::files::{self, CERT_MODE, KEY_MODE};
+use super::subject::Subject;
+use super::{CertsError, DAYS};
+use crate::server::process::host_name;
+
+pub const MACHINE_KEY_FILE: &str = "machine.key";
+pub const HTTPS_KEY_FILE: &str = "https.key";
+/// Lifetime of the HTTPS CA, in days. Replacing it makes every client log in again.
+const CA_DAYS: u32 = 36_500;
+/// Remaining validity at which the HTTPS certificate is renewed.
+const RENEW_BEFORE: Duration = Duration::from_hours(180 * 24);
+/// Interval between checks. It is short, because a clock can jump after a boot or a suspension.
+const CHECK_INTERVAL: Duration = Duration::from_secs(30);
+
+/// Creates the machine key and an empty member list, unless they exist.
+pub fn create(dir: &Path) -> Result<(), CliError> {
+    files::create_dir(&CertFiles::new(dir))?;
+    create_key(&dir.join(MACHINE_KEY_FILE))?;
+    create_once(&dir.join(MEMBERS_FILE), "", CERT_MODE)
+}
+
+/// Loads the machine key. A machine that has not joined yet has no identity.
+pub fn load(dir: &Path, identity: Option<&Identity>) -> Result<MachineKey, TlsError> {
+    let path = dir.join(MACHINE_KEY_FILE);
+    let key = read_key(&path)?;
+    let unusable =
+        |error: rcgen::Error| TlsError::Unusable { path: path.clone(), detail: error.to_string() };
+    let mut params = CertificateParams::default();
+    if let Some(identity) = identity {
+        let uri = identity.to_string().try_into().map_err(unusable)?;
+        params.subject_alt_names.push(SanType::URI(uri));
+    }
+    let cert = params.self_signed(&key).map_err(unusable)?;
+    MachineKey::new(dir.to_owned(), cert.der().clone(), key.serialize_der())
+}
+
+pub fn create_https_ca(dir: &Path, cluster: &str) -> Result<(), CliError> {
+    Authority::create(&CertFiles::new(dir), cluster, CA_DAYS).map(drop)
+}
+
+pub fn store_https_ca(dir: &Path, cert: &str, key: &str) -> Result<(), CliError> {
+    let certs = CertFiles::new(dir);
+    files::write(&certs.key(CA_STEM), key, KEY_MODE)?;
+    files::write(&certs.cert(CA_STEM), cert, CERT_MODE)
+}
+
+/// Issues the HTTPS certificate if it is missing, half expired, from another CA, or lacks a name.
+/// Does nothing if the operator provides the certificate.
+pub fn renew_https(config: &Config, more_names: &[String]) -> Result<(), CliError> {
+    let Some(dir) = config.automatic_https_dir() else { return Ok(()) };
+    let (certs, path) = (CertFiles::new(dir), dir.join(HTTPS_CERT_FILE));
+    let authority = Authority::open(&certs)?;
+    let mut sans = more_names.to_vec();
+    if let Some(old) = authority::read(&path).unwrap_or_default().first() {
+        let (now, renew_before) = (now_s(), RENEW_BEFORE.as_secs());
+        let is_fresh = old.not_before_s <= now && now + renew_before < old.not_after_s;
+        if is_fresh && authority.has_issued(old) && sans.iter().all(|it| old.names.contains(it)) {
+            return Ok(());
+        }
+        sans.extend(old.names.iter().cloned());
+    }
+    create_key(&dir.join(HTTPS_KEY_FILE))?;
+    let key = read_key(&dir.join(HTTPS_KEY_FILE)).map_err(CertsError::from)?;
+    let cert = authority.sign(config, &Subject::Router, &CertOptions { days: DAYS, sans }, &key)?;
+    // `ranch login --ca-id` takes the CA from the chain.
+    let ca = fs::read_to_string(certs.cert(CA_STEM)).map_err(CliError::file("read", dir))?;
+    files::write(&path, &(cert + &ca), CERT_MODE)
+}
+
+/// This machine's host name, and the hosts in its nodes' addresses.
+pub fn own_names(config: &Config) -> Vec<String> {
+    let own = config.nodes.iter().filter(|node| is_this_machine(&node.addr));
+    let hosts = own.flat_map(|node| Subject::Node(node.clone()).hosts(config));
+    hosts.chain([host_name()]).filter(|host| check_name(host).is_ok()).collect()
+}
+
+pub fn check_name(host: &str) -> Result<String, CertsError> {
+    authority::host_name(host).map(|_| host.to_owned())
+}
+
+/// Renews the HTTPS certificate now and in the background. After a failure, the old one stays.
+pub fn keep_https_renewed(config: &Config) {
+    if config.automatic_https_dir().is_none() {
+        return;
+    }
+    let renew = |config: &Config, names: &[String]| {
+        if let Err(error) = renew_https(config, names) {
+            tracing::warn!("cannot renew the HTTPS certificate: {error}");
+        }
+    };
+    renew(config, &own_names(config));
+    let config = config.clone();
+    tokio::spawn(async move {
+        loop {
+            tokio::time::sleep(CHECK_INTERVAL).await;
+            let config = config.clone();
+            // Fails only while the process is stopping.
+            let _ = tokio::task::spawn_blocking(move || renew(&config, &[])).await;
+        }
+    });
+}
+
+fn create_key(path: &Path) -> Result<(), CliError> {
+    let key = KeyPair::generate().map_err(|error| authority::creation_error("a key", &error))?;
+    create_once(path, &key.serialize_pem(), KEY_MODE)
+}
+
+/// A node and its router may create the file concurrently.
+fn create_once(path: &Path, text: &str, mode: u32) -> Result<(), CliError> {
+    if path.exists() {
+        return Ok(());
+    }
+    match atomic_file::write_new(path, text.as_bytes(), mode) {
+        Err(error) if error.kind() == ErrorKind::AlreadyExists => Ok(()),
+        written => written.map_err(CliError::file("write", path)),
+    }
+}
+
+fn read_key(path: &Path) -> Result<KeyPair, TlsError> {
+    let text = fs::read_to_string(path).map_err(|source| match source.kind() {
+        ErrorKind::NotFound => TlsError::NoMachineKey { path: path.to_owned() },
+        _ => TlsError::Read { path: path.to_owned(), source },
+    })?;
+    authority::parse_key(path, &text)
+}

@@ -1,0 +1,59 @@
+//! Starts a new machine's systemd services, and waits until they serve.
+
+use std::path::Path;
+use std::process::Command;
+use std::time::{Duration, Instant};
+
+use ranch_cli::error::CliError;
+use ranch_cli::key_file;
+use ranch_cli::local::ADMIN_KEY_FILE;
+use ranch_cli::options::UrlArgs;
+use ranch_cli::output;
+use ranch_http_client::Http;
+use ranch_http_client::api::admin;
+
+use super::SetupError;
+use super::machine::{DATA_ROOT, Machine};
+
+/// Maximum wait until the node has the cluster metadata, and the router serves.
+const START_TIMEOUT: Duration = Duration::from_secs(90);
+const CHECK_INTERVAL: Duration = Duration::from_millis(300);
+
+/// Creates the service user, which only the package does by itself, and checks for the units.
+pub fn prepare() -> Result<(), SetupError> {
+    run("systemd-sysusers ranch.conf")?;
+    run("systemd-tmpfiles --create ranch.conf")?;
+    run("systemctl daemon-reload")?;
+    run("systemctl cat ranch-node ranch-router").map(drop)
+}
+
+pub async fn start(machine: &Machine) -> Result<Http, CliError> {
+    run("systemctl enable --now ranch-node ranch-router")?;
+    let (began, spinner) = (Instant::now(), output::spinner("starting".to_owned()));
+    let ready = loop {
+        match connect(machine).await {
+            Err(_) if began.elapsed() < START_TIMEOUT => tokio::time::sleep(CHECK_INTERVAL).await,
+            ready => break ready,
+        }
+    };
+    spinner.finish_and_clear();
+    Ok(ready.map_err(|error| SetupError::NotReady { reason: error.to_string() })?)
+}
+
+async fn connect(machine: &Machine) -> Result<Http, Box<dyn std::error::Error>> {
+    let key = key_file::read(&Path::new(DATA_ROOT).join(ADMIN_KEY_FILE))?;
+    let key = key.ok_or("the node has not started")?;
+    let http = UrlArgs::default().or_local(&machine.local).http(Some(&key))?;
+    let cluster = admin::current_cluster(&http.without_retries(), "reading the status").await?;
+    let is_up = cluster.nodes.iter().any(|it| it.id == machine.node().id && it.state == "up");
+    if is_up && cluster.is_ready() { Ok(http) } else { Err("the node is still starting".into()) }
+}
+
+/// Runs a fixed command line, and returns its output.
+pub fn run(command: &'static str) -> Result<String, SetupError> {
+    let failed = |reason| SetupError::Tool { command: command.to_owned(), reason };
+    let ended = Command::new("sh").args(["-c", command]).output();
+    let ended = ended.map_err(|error| failed(error.to_string()))?;
+    let text = |bytes| String::from_utf8_lossy(bytes).trim().to_owned();
+    if ended.status.success() { Ok(text(&ended.stdout)) } else { Err(failed(text(&ended.stderr))) }
+}
