@@ -3,26 +3,37 @@
 //! that is held back.
 
 mod binary;
+mod remote;
+mod restarter;
+mod rollout;
 
 use std::path::PathBuf;
 
 use clap::Args;
 use ranch_api::admin::{FinishUpgradeResponse, Router};
 use ranch_cli::error::{CliError, CommandError};
+use ranch_cli::local::{LocalConfig, is_this_machine};
 use ranch_cli::options::AdminArgs;
 use ranch_cli::restart::status::{ClusterStatus, Node};
-use ranch_cli::restart::{self, RestartError};
+use ranch_cli::restart::{RestartError, Rolling};
+use ranch_cli::ssh::Ssh;
 use ranch_cli::{output, time};
 use ranch_http_client::{Call, Http};
+use ranch_node::HOLD_FILE;
+use ranch_platform::atomic_file;
 use ranch_platform::plural::{counted, counted_as};
 use ranch_proto::versions::VersionRange;
 use serde_json::json;
 
-use super::up::control::{ControlClient, ControlRequest, ControlResponse, ROUTER};
+use super::up::control::{ControlClient, ROUTER};
 use binary::{Binary, BinaryVersions};
+use remote::Remote;
+use restarter::Restarter;
+use rollout::Rollout;
 
 const EXAMPLES: &str = "\
 Examples:
+  ranch upgrade --binary ranch_2_amd64.deb --ssh 'ssh root@{}' --hold
   ranch upgrade --binary /opt/ranch-2/ranch
   ranch upgrade --binary /opt/ranch-2/ranch --restart 'ssh {} systemctl restart ranch-node'
   ranch upgrade --finish
@@ -34,9 +45,26 @@ still at its old cluster version.";
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub struct UpgradeArgs {
-    /// New `ranch` binary.
+    /// New `ranch` binary, or its Debian package.
     #[arg(long, value_name = "PATH", required_unless_present = "finish")]
     binary: Option<PathBuf>,
+    /// Command that runs its arguments as root on a machine; {} stands for the node's name, and
+    /// {host} for the host in its address. The upgrade then installs the binary or package, and
+    /// restarts the node and router services. Not needed on a single server.
+    #[arg(long, value_name = "COMMAND", requires = "binary", conflicts_with = "restart")]
+    ssh: Option<Ssh>,
+    /// Machines that run only a router, to upgrade with --ssh.
+    #[arg(long, value_name = "HOSTS", value_delimiter = ',', requires = "ssh")]
+    routers: Vec<String>,
+    /// Nodes to leave out. They may be down if every group can spare one more node.
+    #[arg(long, value_name = "NAMES", value_delimiter = ',', conflicts_with = "finish")]
+    skip: Vec<String>,
+    /// Keep the cluster version until --finish, so that you can roll back.
+    #[arg(long, conflicts_with_all = ["restart", "finish"])]
+    hold: bool,
+    /// Print the plan, and change nothing.
+    #[arg(long, conflicts_with = "finish")]
+    dry_run: bool,
     /// Shell command that restarts a node with the new binary, where no `ranch up` runs the nodes;
     /// {} stands for the node's name.
     #[arg(long, value_name = "COMMAND", requires = "binary")]
@@ -45,7 +73,7 @@ pub struct UpgradeArgs {
     #[arg(long, default_value_t = 300, value_name = "SECONDS")]
     #[arg(value_parser = time::seconds(0..=u64::MAX))]
     wait_s: u64,
-    /// Raise the cluster version that `hold_version` holds back, which cannot be undone.
+    /// Raise the cluster version that --hold or `hold_version` holds back, which cannot be undone.
     #[arg(long, conflicts_with = "binary")]
     finish: bool,
     #[command(flatten)]
@@ -75,7 +103,7 @@ pub enum UpgradeError {
     Protocol { version: String, ours: VersionRange, name: String, theirs: VersionRange },
     #[error(
         "no `ranch up` is running in {}: pass its data directory with --data-dir, or a command \
-         that restarts a node with --restart", looked_at.display()
+         that restarts a node with --restart, or use --ssh", looked_at.display()
     )]
     NoSupervisor { looked_at: PathBuf },
     #[error(
@@ -85,6 +113,16 @@ pub enum UpgradeError {
         counted(*all, "node")
     )]
     OtherBuild { name: String, found: String, wanted: String, done: usize, all: usize },
+    #[error(
+        "the upgrade has stopped, and that machine runs its previous binary again. {done} of {} \
+         upgraded; to go back everywhere, run this command with the old binary or package",
+        counted_as(*all, "machine is", "machines are")
+    )]
+    RolledBack { done: usize, all: usize },
+    #[error("the upgrade has stopped, and that machine could not go back either: {reason}")]
+    NotRolledBack { reason: String },
+    #[error("the cluster version has risen, so the previous binary would not start")]
+    VersionHasRisen,
 }
 
 impl CommandError for UpgradeError {}
@@ -96,42 +134,149 @@ pub async fn run(args: UpgradeArgs) -> Result<(), CliError> {
     let binary = Binary::inspect(path).await?;
     let status = ClusterStatus::ask(&http).await?;
     binary.check(&status)?;
-    let mut restarter = match args.restart {
-        Some(command) => Restarter::Command(command),
-        None => match ControlClient::find(&local.root).await {
-            Some(client) => Restarter::RanchUp(client),
-            None => return Err(UpgradeError::NoSupervisor { looked_at: local.root }.into()),
-        },
+    let mut method = Method::choose(&args, &local, &status, &binary).await?;
+    let names = match &mut method {
+        Method::Restart(restarter) => restarter.names().await?,
+        Method::Distribute(_) => None,
     };
-    let names = restarter.names().await?;
     let ours = |node: &Node| names.as_ref().is_none_or(|names| names.contains(&node.name));
-    let nodes = restart::plan(&http, &ours).await?;
+    let id_of = |name: &String| {
+        status
+            .node(name)
+            .map(|node| node.id)
+            .ok_or_else(|| RestartError::UnknownNode { name: name.clone() })
+    };
+    let skipped = args.skip.iter().map(id_of).collect::<Result<Vec<_>, _>>()?;
+    let rolling = Rolling {
+        http: &http,
+        wait_s: args.wait_s,
+        skipped: &skipped,
+        is_single: status.nodes.len() == 1,
+    };
+    let nodes = rolling.plan(&ours).await?;
+    print_plan(&args, &binary, &status, &nodes)?;
+    if args.dry_run {
+        let names: Vec<_> = nodes.iter().map(|node| &node.name).collect();
+        let plan = json!({"version": binary.versions.build(), "nodes": names, "dry_run": true});
+        return output::report(&plan, "dry run: nothing was changed");
+    }
+    let cluster_version = status.cluster_version;
+    let holds = args.hold && binary.versions.formats.max > cluster_version;
+    let rollout = Rollout { rolling, binary: &binary, nodes: &nodes };
+    match method {
+        Method::Distribute(ssh) => {
+            let machine = |host: &String| Node {
+                name: host.clone(),
+                addr: format!("{host}:"),
+                ..Node::default()
+            };
+            let routers: Vec<_> = args.routers.iter().map(machine).collect();
+            let remote = Remote { ssh, binary: &binary, cluster_version };
+            Box::pin(rollout.distribute(&remote, &routers, holds)).await?;
+        }
+        Method::Restart(mut restarter) => {
+            if holds {
+                hold_here(&local, &nodes, cluster_version)?;
+            }
+            rollout.restart_all(&mut restarter).await?;
+            if names.is_some_and(|names| names.iter().any(|name| name == ROUTER)) {
+                restarter.restart(ROUTER, &binary).await?;
+                output::line("router: a new one has taken over")?;
+            }
+        }
+    }
+    report(&http, &binary, &nodes, holds).await
+}
+
+enum Method {
+    Distribute(Ssh),
+    Restart(Restarter),
+}
+
+impl Method {
+    async fn choose(
+        args: &UpgradeArgs,
+        local: &LocalConfig,
+        status: &ClusterStatus,
+        binary: &Binary,
+    ) -> Result<Self, UpgradeError> {
+        let is_single_server = matches!(&status.nodes[..], [only] if is_this_machine(&only.addr));
+        let restarter = match (&args.ssh, &args.restart) {
+            (Some(ssh), _) => return Ok(Self::Distribute(ssh.clone())),
+            (_, Some(command)) => Restarter::Command(command.clone()),
+            _ => match ControlClient::find(&local.root).await {
+                Some(client) => Restarter::RanchUp(client),
+                None if is_single_server => return Ok(Self::Distribute(Ssh::local())),
+                None => return Err(UpgradeError::NoSupervisor { looked_at: local.root.clone() }),
+            },
+        };
+        if binary.in_package.is_some() {
+            let reason = "a package needs --ssh".to_owned();
+            return Err(UpgradeError::Unusable { path: binary.path.clone(), reason });
+        }
+        Ok(Self::Restart(restarter))
+    }
+}
+
+fn print_plan(
+    args: &UpgradeArgs,
+    binary: &Binary,
+    status: &ClusterStatus,
+    nodes: &[Node],
+) -> Result<(), CliError> {
+    let (version, at) = (binary.versions.build(), status.cluster_version);
+    let mut lines = vec![format!("upgrading to version {version} ({})", binary.path.display())];
+    for (number, node) in (1..).zip(nodes) {
+        let by = args.ssh.as_ref().map(|ssh| format!(", by `{}`", ssh.command(node)));
+        lines.push(format!(
+            "  {number}. {}, from {}{}",
+            node.name,
+            node.build(),
+            by.unwrap_or_default()
+        ));
+    }
+    lines.extend(args.routers.iter().map(|host| format!("  then the router on {host}")));
+    if status.nodes.len() < 3 {
+        lines.push("  with fewer than three nodes, requests wait during each restart".to_owned());
+    }
+    if binary.versions.formats.max > at {
+        lines.push(if args.hold {
+            format!("  the cluster stays at version {at} until `ranch upgrade --finish`")
+        } else {
+            "  rollback ends once the cluster version rises; --hold postpones that".to_owned()
+        });
+    }
+    for Node { name, .. } in
+        status.nodes.iter().filter(|it| nodes.iter().all(|own| own.id != it.id))
+    {
+        lines.push(if args.skip.contains(name) {
+            format!("{name}: skipped; run this command again when it is back")
+        } else {
+            format!("{name}: runs on another machine; run this command there as well")
+        });
+    }
+    output::line(&lines.join("\n"))
+}
+
+/// Holds the cluster version at the nodes that `ranch up` runs here.
+fn hold_here(local: &LocalConfig, nodes: &[Node], version: u32) -> Result<(), CliError> {
+    for Node { name, .. } in nodes {
+        let configured = local.config.node(name).map(|node| node.data_dir.clone());
+        let path = configured.unwrap_or_else(|| local.root.join(name)).join(HOLD_FILE);
+        atomic_file::write(&path, version.to_string().as_bytes(), atomic_file::SHARED)
+            .map_err(CliError::file("write", &path))?;
+    }
+    Ok(())
+}
+
+async fn report(
+    http: &Http,
+    binary: &Binary,
+    nodes: &[Node],
+    is_held: bool,
+) -> Result<(), CliError> {
     let version = binary.versions.build();
-    output::line(&format!("upgrading to version {version} ({})", binary.path.display()))?;
-    for node in status.nodes.iter().filter(|node| !ours(node)) {
-        output::line(&format!(
-            "{}: runs on another machine; run this command there as well",
-            node.name
-        ))?;
-    }
-    for (done, node) in nodes.iter().enumerate() {
-        let (name, all) = (&node.name, nodes.len());
-        let consequence = format!(
-            "the upgrade has stopped: the new binary runs on {done} of {}. See the log of \
-             {name}. To continue, run `ranch node undrain {name}` and this command again; to go \
-             back, run this command with the old binary",
-            counted(all, "node")
-        );
-        let restart = Box::pin(restarter.restart(name, &binary));
-        let back = restart::restart_node(&http, node, restart, args.wait_s, &consequence).await?;
-        check_build(&back, &binary.versions, done, all)?;
-        output::line(&format!("{name}: runs version {} ({} of {all})", back.build(), done + 1))?;
-    }
-    if names.is_some_and(|names| names.iter().any(|name| name == ROUTER)) {
-        restarter.restart(ROUTER, &binary).await?;
-        output::line("router: a new one has taken over")?;
-    }
-    let routers = ClusterStatus::ask(&http).await.map(|status| status.routers.clone());
+    let routers = ClusterStatus::ask(http).await.map(|status| status.routers.clone());
     let is_behind = |router: &&Router| !router.supports(binary.versions.formats.max);
     for router in routers.unwrap_or_default().iter().filter(is_behind) {
         let (host, build) = (&router.host, router.build());
@@ -142,26 +287,12 @@ pub async fn run(args: UpgradeArgs) -> Result<(), CliError> {
     let names: Vec<_> = nodes.iter().map(|node| &node.name).collect();
     let text = format!("{} version {version}", counted_as(names.len(), "node runs", "nodes run"));
     output::report(&json!({"version": version, "nodes": names}), &text)?;
-    output::advice("`ranch status` shows the rest");
+    output::advice(if is_held {
+        "when you no longer need to roll back, run `ranch upgrade --finish`"
+    } else {
+        "`ranch status` shows the rest"
+    });
     Ok(())
-}
-
-/// Fails unless a restarted node runs the new build. `done` of `all` nodes came before it.
-fn check_build(
-    node: &Node,
-    new: &BinaryVersions,
-    done: usize,
-    all: usize,
-) -> Result<(), UpgradeError> {
-    if new.runs_on(node) {
-        return Ok(());
-    }
-    let describe = |build, formats| {
-        format!("version {build} (cluster versions {})", VersionRange::from(formats))
-    };
-    let (found, wanted) =
-        (describe(node.build(), node.formats), describe(new.build(), new.formats));
-    Err(UpgradeError::OtherBuild { name: node.name.clone(), found, wanted, done, all })
 }
 
 /// Prints the versions that this binary supports, for [`Binary::inspect`].
@@ -182,44 +313,6 @@ async fn finish(http: &Http) -> Result<(), CliError> {
         format!("raised the cluster version from {before} to {cluster_version}")
     };
     output::report(&finished, &text)
-}
-
-/// How processes are restarted.
-enum Restarter {
-    /// By the `ranch up` that runs them.
-    RanchUp(ControlClient),
-    /// By a shell command.
-    Command(String),
-}
-
-impl Restarter {
-    /// Names of the processes that can be restarted; `None` if any can.
-    async fn names(&mut self) -> Result<Option<Vec<String>>, RestartError> {
-        let Self::RanchUp(client) = self else { return Ok(None) };
-        let failed = |reason| RestartError::NotRestarted { name: "`ranch up`".to_owned(), reason };
-        match client.send(&ControlRequest::List).await {
-            Ok(ControlResponse::Names(names)) => Ok(Some(names)),
-            Ok(ControlResponse::Refused(reason)) => Err(failed(reason)),
-            Ok(other) => Err(failed(format!("it answered {other:?}"))),
-            Err(error) => Err(failed(error.to_string())),
-        }
-    }
-
-    async fn restart(&mut self, name: &str, binary: &Binary) -> Result<(), RestartError> {
-        let client = match self {
-            Self::RanchUp(client) => client,
-            Self::Command(command) => return restart::run_command(command, name).await,
-        };
-        let request =
-            ControlRequest::Restart { name: name.to_owned(), program: binary.path.clone() };
-        let reason = match client.send(&request).await {
-            Ok(ControlResponse::Done) => return Ok(()),
-            Ok(ControlResponse::Refused(reason)) => reason,
-            Ok(ControlResponse::Names(_)) => "unexpected response of `ranch up`".to_owned(),
-            Err(error) => error.to_string(),
-        };
-        Err(RestartError::NotRestarted { name: name.to_owned(), reason })
-    }
 }
 
 #[cfg(test)]

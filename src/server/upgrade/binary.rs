@@ -1,5 +1,6 @@
 //! Checks the new binary before anything is changed.
 
+use std::io;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::Duration;
@@ -9,6 +10,7 @@ use ranch_cli::build;
 use ranch_cli::restart::status::ClusterStatus;
 use ranch_proto::versions::{SupportedVersions, VersionRange};
 use serde::{Deserialize, Serialize};
+use tempfile::TempDir;
 
 use super::UpgradeError;
 
@@ -51,8 +53,11 @@ impl BinaryVersions {
 /// A binary to upgrade to.
 #[derive(Debug)]
 pub struct Binary {
-    /// Absolute path.
+    /// Absolute path of the binary or its package.
     pub path: PathBuf,
+    pub bytes: u64,
+    /// The binary's path within the Debian package, if the file is one.
+    pub in_package: Option<&'static str>,
     pub versions: BinaryVersions,
 }
 
@@ -62,7 +67,12 @@ impl Binary {
         let shown = path.to_owned();
         let unusable = |reason: String| UpgradeError::Unusable { path: shown.clone(), reason };
         let path = path.canonicalize().map_err(|error| unusable(error.to_string()))?;
-        let output = tokio::process::Command::new(&path)
+        let bytes = path.metadata().map_err(|error| unusable(error.to_string()))?.len();
+        let is_package = path.extension().is_some_and(|it| it.eq_ignore_ascii_case("deb"));
+        let unpacked = is_package.then(|| unpack(&path)).transpose();
+        let unpacked = unpacked.map_err(|error| unusable(error.to_string()))?;
+        let program = unpacked.as_ref().map(|(dir, inside)| dir.path().join(inside));
+        let output = tokio::process::Command::new(program.as_ref().unwrap_or(&path))
             .arg("versions")
             .stdin(Stdio::null())
             .kill_on_drop(true)
@@ -73,7 +83,7 @@ impl Binary {
             .map_err(|error| unusable(error.to_string()))?;
         let versions = serde_json::from_slice(&output.stdout)
             .map_err(|_| unusable("it does not print the versions that it supports".to_owned()))?;
-        Ok(Self { path, versions })
+        Ok(Self { path, bytes, in_package: unpacked.map(|(_, inside)| inside), versions })
     }
 
     /// Refuses a binary that is not compatible with the running ranch.
@@ -97,4 +107,20 @@ impl Binary {
         }
         Ok(())
     }
+}
+
+/// Unpacks a Debian package, and returns the binary's path within it.
+fn unpack(package: &Path) -> io::Result<(TempDir, &'static str)> {
+    let dir = tempfile::tempdir()?;
+    let ended = std::process::Command::new("dpkg-deb")
+        .arg("--extract")
+        .args([package, dir.path()])
+        .output();
+    let ended = ended.map_err(|error| io::Error::other(format!("cannot run dpkg-deb: {error}")))?;
+    if !ended.status.success() {
+        return Err(io::Error::other(String::from_utf8_lossy(&ended.stderr).trim()));
+    }
+    let mut places = ["usr/bin/ranch", "usr/local/bin/ranch"].into_iter();
+    let inside = places.find(|inside| dir.path().join(inside).is_file());
+    Ok((dir, inside.ok_or_else(|| io::Error::other("it is not a package of Ranch"))?))
 }

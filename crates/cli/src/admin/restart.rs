@@ -17,7 +17,7 @@ use serde_json::json;
 use crate::connection::options::AdminArgs;
 use crate::error::{CliError, CommandError};
 use crate::{output, time};
-use status::{ClusterStatus, Node, blocking_reason};
+use status::{ClusterStatus, Node, blocking_reason_without};
 
 /// Interval at which a restarted node is checked.
 const CHECK_INTERVAL: Duration = Duration::from_millis(300);
@@ -73,107 +73,144 @@ pub async fn run(args: RestartArgs) -> Result<(), CliError> {
         return Err(RestartError::UnknownNode { name: name.clone() }.into());
     }
     let is_selected = |node: &Node| names.is_empty() || names.iter().any(|it| is_named(node, it));
-    let nodes = plan(&http, &is_selected).await?;
+    let rolling = Rolling { http: &http, wait_s, skipped: &[], is_single: status.nodes.len() == 1 };
+    let nodes = rolling.plan(&is_selected).await?;
     for (done, node) in nodes.iter().enumerate() {
         let (name, all) = (&node.name, nodes.len());
         let consequence = format!(
             "the restart has stopped after {done} of {all}. See the log of {name}. To continue, \
              run `ranch node undrain {name}` and this command again"
         );
-        restart_node(&http, node, run_command(&command, name), wait_s, &consequence).await?;
+        rolling.restart(node, run_command(&command, name), &consequence).await?;
         output::line(&format!("{name}: is healthy ({} of {all})", done + 1))?;
     }
     let names: Vec<_> = nodes.iter().map(|node| &node.name).collect();
     output::report(&json!({"nodes": names}), &format!("restarted {}", counted(names.len(), "node")))
 }
 
-/// The selected nodes in the order of their restarts, once the ranch allows that they stop.
-#[inline(never)]
-pub fn plan<'a>(
-    http: &'a Http,
-    is_selected: &'a dyn Fn(&Node) -> bool,
-) -> LocalBoxFuture<'a, Result<Vec<Node>, CliError>> {
-    Box::pin(plan_when_healthy(http, is_selected))
+/// A rolling restart.
+pub struct Rolling<'a> {
+    pub http: &'a Http,
+    /// Seconds to wait for a restarted node.
+    pub wait_s: u64,
+    /// The ids of nodes that are down and are not waited for.
+    pub skipped: &'a [u32],
+    /// Whether there is only one node, which cannot be drained.
+    pub is_single: bool,
 }
 
-async fn plan_when_healthy(
-    http: &Http,
-    is_selected: impl Fn(&Node) -> bool,
-) -> Result<Vec<Node>, CliError> {
-    let began = Instant::now();
-    loop {
-        let status = ClusterStatus::ask(http).await?;
-        let mut nodes: Vec<_> = status.nodes.iter().filter(|it| is_selected(it)).cloned().collect();
-        nodes.sort_by_key(|node| node.state != "down");
-        let count = |state| status.nodes.iter().filter(|node| node.state == state).count();
-        // One node may be down if it comes first: a restart continues, and an upgrade is undone, at
-        // the node that did not come back.
-        let repairs = count("down") == 1
-            && count("unknown") == 0
-            && nodes.first().is_some_and(|first| first.state == "down");
-        let Some(trouble) = blocking_reason(&status).filter(|_| !repairs) else { return Ok(nodes) };
-        if began.elapsed() >= PROBLEM_TIMEOUT {
-            return Err(RestartError::UnhealthyRanch { trouble }.into());
+impl Rolling<'_> {
+    /// The selected nodes in the order of their restarts, once the cluster allows that they stop.
+    pub async fn plan(&self, is_selected: &dyn Fn(&Node) -> bool) -> Result<Vec<Node>, CliError> {
+        let began = Instant::now();
+        loop {
+            let status = ClusterStatus::ask(self.http).await?;
+            let expected = || status.nodes.iter().filter(|node| !self.skipped.contains(&node.id));
+            let mut nodes: Vec<_> = expected().filter(|it| is_selected(it)).cloned().collect();
+            nodes.sort_by_key(|node| node.state != "down");
+            let count = |state| expected().filter(|node| node.state == state).count();
+            // One node may be down if it comes first: a restart continues, and an upgrade is
+            // undone, at the node that did not come back.
+            let repairs = count("down") == 1
+                && count("unknown") == 0
+                && nodes.first().is_some_and(|first| first.state == "down");
+            let trouble = blocking_reason_without(&status, self.skipped).filter(|_| !repairs);
+            let Some(trouble) = trouble else { return Ok(nodes) };
+            if began.elapsed() >= PROBLEM_TIMEOUT {
+                return Err(RestartError::UnhealthyRanch { trouble }.into());
+            }
+            tokio::time::sleep(CHECK_INTERVAL).await;
         }
-        tokio::time::sleep(CHECK_INTERVAL).await;
     }
-}
 
-/// Drains a node, awaits `restart`, and undrains the node once the ranch is healthy. Returns its
-/// new status. `consequence` ends the error about a node that takes longer than `wait_s`.
-#[inline(never)]
-pub fn restart_node<'a>(
-    http: &'a Http,
-    node: &'a Node,
-    restart: LocalBoxFuture<'a, Result<(), RestartError>>,
-    wait_s: u64,
-    consequence: &'a str,
-) -> LocalBoxFuture<'a, Result<Node, CliError>> {
-    Box::pin(drain_and_restart(http, node, restart, wait_s, consequence))
-}
+    /// Drains a node, awaits `restart`, and continues with [`Self::resume`].
+    pub async fn restart(
+        &self,
+        node: &Node,
+        restart: LocalBoxFuture<'_, Result<(), RestartError>>,
+        consequence: &str,
+    ) -> Result<Node, CliError> {
+        let name = &node.name;
+        if !self.is_single {
+            output::line(&format!("{name}: transferring its leaderships"))?;
+        }
+        let restarted = match self.act(name, "drain").await? {
+            0 => {
+                output::line(&format!("{name}: restarting"))?;
+                restart.await.map_err(CliError::from)
+            }
+            leads => Err(CliError::StillLeads { name: name.clone(), leads }),
+        };
+        if let Err(error) = restarted {
+            if !matches!(node.duty.as_str(), "draining" | "leaving") {
+                // The node runs as before, or `ranch status` shows the problem.
+                let _ = self.act(name, "undrain").await;
+            }
+            return Err(error);
+        }
+        self.resume(node, consequence).await
+    }
 
-async fn drain_and_restart(
-    http: &Http,
-    node: &Node,
-    restart: impl Future<Output = Result<(), RestartError>>,
-    wait_s: u64,
-    consequence: &str,
-) -> Result<Node, CliError> {
-    let name = &node.name;
-    let act = async |action: &str| {
+    /// Undrains a restarted node once the cluster is healthy, and returns its new status.
+    /// `consequence` ends the error about a node that takes too long.
+    pub async fn resume(&self, node: &Node, consequence: &str) -> Result<Node, CliError> {
+        let name = &node.name;
+        let spinner = output::spinner(format!("waiting for {name} to become healthy"));
+        let back = self.wait_until_healthy(node).await;
+        spinner.finish_and_clear();
+        let back = back.map_err(|last| RestartError::NotHealthy {
+            name: name.clone(),
+            seconds: self.wait_s,
+            last,
+            consequence: consequence.to_owned(),
+        })?;
+        if stays_drained(node) {
+            output::line(&format!("{name}: stays drained, as it was before"))?;
+        } else {
+            self.act(name, "undrain").await?;
+        }
+        Ok(back)
+    }
+
+    /// Drains or undrains a node, and returns how many leaderships are left to transfer.
+    async fn act(&self, name: &str, action: &str) -> Result<u64, CliError> {
+        if self.is_single {
+            return Ok(0);
+        }
         let call = node_action(name, action, format!("{action}ing node {name}"));
-        http.ask_json::<NodeResponse>(&call).await
-    };
-    output::line(&format!("{name}: transferring its leaderships"))?;
-    let restarted = match act("drain").await?.leads {
-        0 => {
-            output::line(&format!("{name}: restarting"))?;
-            restart.await.map_err(CliError::from)
-        }
-        leads => Err(CliError::StillLeads { name: name.clone(), leads }),
-    };
-    if let Err(error) = restarted {
-        if !matches!(node.duty.as_str(), "draining" | "leaving") {
-            // The node runs as before, or `ranch status` shows the problem.
-            let _ = act("undrain").await;
-        }
-        return Err(error);
+        Ok(self.http.ask_json::<NodeResponse>(&call).await?.leads)
     }
-    let spinner = output::spinner(format!("waiting for {name} to become healthy"));
-    let back = wait_until_healthy(http, node, Duration::from_secs(wait_s)).await;
-    spinner.finish_and_clear();
-    let back = back.map_err(|last| RestartError::NotHealthy {
-        name: name.clone(),
-        seconds: wait_s,
-        last,
-        consequence: consequence.to_owned(),
-    })?;
-    if stays_drained(node) {
-        output::line(&format!("{name}: stays drained, as it was before"))?;
-    } else {
-        act("undrain").await?;
+
+    /// Waits until the node runs as a new process and the ranch is healthy. The error is the last
+    /// reason for waiting.
+    async fn wait_until_healthy(&self, before: &Node) -> Result<Node, String> {
+        let (began, mut was_starting) = (Instant::now(), false);
+        loop {
+            let last = match ClusterStatus::ask(&self.http.without_retries()).await {
+                Ok(status) => match status.node(&before.name) {
+                    Some(node)
+                        if node.state == "up" && is_restarted(before, node, was_starting) =>
+                    {
+                        let Some(trouble) = blocking_reason_without(&status, self.skipped) else {
+                            return Ok(node.clone());
+                        };
+                        trouble
+                    }
+                    Some(node) if node.state == "starting" => {
+                        was_starting = true;
+                        "it is starting".to_owned()
+                    }
+                    Some(_) => "it does not answer, or was not restarted".to_owned(),
+                    None => "it is no longer part of the ranch".to_owned(),
+                },
+                Err(error) => error.to_string(),
+            };
+            if began.elapsed() >= Duration::from_secs(self.wait_s) {
+                return Err(last);
+            }
+            tokio::time::sleep(CHECK_INTERVAL).await;
+        }
     }
-    Ok(back)
 }
 
 /// Whether the operator has drained a node. Undraining one that leaves would cancel its removal. A
@@ -203,33 +240,6 @@ pub fn run_command<'a>(
         };
         Err(RestartError::NotRestarted { name: name.to_owned(), reason })
     })
-}
-
-/// Waits until the node runs as a new process and the ranch is healthy. The error is the last
-/// reason for waiting.
-async fn wait_until_healthy(http: &Http, before: &Node, limit: Duration) -> Result<Node, String> {
-    let (began, mut was_starting) = (Instant::now(), false);
-    loop {
-        let last = match ClusterStatus::ask(&http.without_retries()).await {
-            Ok(status) => match status.node(&before.name) {
-                Some(node) if node.state == "up" && is_restarted(before, node, was_starting) => {
-                    let Some(trouble) = blocking_reason(&status) else { return Ok(node.clone()) };
-                    trouble
-                }
-                Some(node) if node.state == "starting" => {
-                    was_starting = true;
-                    "it is starting".to_owned()
-                }
-                Some(_) => "it does not answer, or was not restarted".to_owned(),
-                None => "it is no longer part of the ranch".to_owned(),
-            },
-            Err(error) => error.to_string(),
-        };
-        if began.elapsed() >= limit {
-            return Err(last);
-        }
-        tokio::time::sleep(CHECK_INTERVAL).await;
-    }
 }
 
 /// Whether a node has restarted. In a container, the process id stays the same. Routers of 0.2.0

@@ -3,7 +3,7 @@
 use std::ops::Deref;
 
 use futures_util::future::LocalBoxFuture;
-use ranch_api::admin::{Cluster, Shard};
+use ranch_api::admin::{Check, Cluster, Shard};
 use ranch_http_client::api::admin;
 use ranch_http_client::{ClientError, Http};
 use ranch_platform::plural::counted_as;
@@ -50,4 +50,71 @@ pub fn blocking_reason(cluster: &Cluster) -> Option<String> {
     let behind = groups.filter(behind).count();
     let shards = counted_as(behind, "shard has", "shards have");
     (behind > 0).then(|| format!("{shards} a replica that is behind, or no leader"))
+}
+
+/// Like [`blocking_reason`], but accepts that the `skipped` nodes are down, as long as every group
+/// keeps its majority when one more node stops.
+pub(super) fn blocking_reason_without(cluster: &Cluster, skipped: &[u32]) -> Option<String> {
+    let mut down = cluster.nodes.iter().filter(|node| node.state != "up");
+    if down.clone().next().is_none() || skipped.is_empty() {
+        return blocking_reason(cluster);
+    }
+    if let Some(node) = down.find(|node| !skipped.contains(&node.id)) {
+        return Some(format!("{} is {}", node.name, node.state));
+    }
+    for group in cluster.shards.iter().chain(&cluster.meta).filter(|it| it.leader.is_some()) {
+        let voters = group.voters.iter().filter_map(|voter| voter.split('.').next()?.parse().ok());
+        let running = voters.filter(|node| !skipped.contains(node)).count();
+        if running <= group.voters.len() / 2 + 1 {
+            let id = group.id;
+            return Some(format!("without the skipped nodes, group {id} cannot spare another one"));
+        }
+    }
+    let mut rest = cluster.clone();
+    let expected = [Check::NODE_DOWN.code, Check::REPLICA_BEHIND.code];
+    rest.checks.retain(|finding| !expected.contains(&finding.code.as_str()));
+    for group in rest.shards.iter_mut().chain(&mut rest.meta) {
+        // The lag is the slowest replica's, which is the absent one.
+        if group.catching_up.is_empty() && group.replicas.iter().any(|it| skipped.contains(it)) {
+            group.lag = group.backlog.iter().map(|backlog| backlog.entries).max();
+        } else if let Some(behind) = group.catching_up.first() {
+            return Some(format!("node {} is catching up", behind.node));
+        }
+    }
+    rest.problems.clear();
+    blocking_reason(&rest)
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    /// Five nodes, of which the last is down and far behind.
+    fn cluster(replicas: &[u32]) -> Cluster {
+        let nodes = [1, 2, 3, 4, 5].map(|id| {
+            let state = if id == 5 { "down" } else { "up" };
+            json!({"id": id, "name": format!("n{id}"), "addr": "a", "state": state, "version": "1"})
+        });
+        let voters: Vec<_> = replicas.iter().map(|node| format!("{node}.1")).collect();
+        let lag = if replicas.contains(&5) { 90_000 } else { 0 };
+        let shard = json!({
+            "id": 1, "leader": 1, "replicas": replicas, "voters": voters, "term": 1, "lag": lag,
+        });
+        let mut cluster: Cluster =
+            serde_json::from_value(json!({"nodes": nodes, "shards": [shard]})).unwrap();
+        cluster.report(Check::NODE_DOWN, "n5 does not answer".to_owned());
+        cluster
+    }
+
+    #[test]
+    fn an_absent_node_is_skipped_only_if_every_group_can_spare_another() {
+        let reason = |replicas, skipped| blocking_reason_without(&cluster(replicas), skipped);
+        assert_eq!(reason(&[1, 2, 3, 4, 5], &[5]), None);
+        assert_eq!(reason(&[1, 2, 3], &[5]), None);
+        assert!(reason(&[1, 2, 5], &[5]).unwrap().contains("group 1 cannot spare"));
+        assert_eq!(reason(&[1, 2, 3], &[]).unwrap(), "n5 does not answer");
+        assert_eq!(reason(&[1, 2, 3], &[4]).unwrap(), "n5 is down");
+    }
 }
