@@ -13,7 +13,7 @@ groups:
         # Every check that has no alert of its own below.
         expr: >-
           max by (code, level, remedy) (ranch_check_findings{
-          code!~"node_down|no_leader|replica_late|disk_full|disk_low|backup_overdue|backup_failed"
+          code!~"node_down|no_leader|replica_stuck|replica_late|disk_full|disk_low|backup_overdue|backup_failed"
           }) > 0
         for: 10m
         labels: { severity: ticket }
@@ -68,6 +68,16 @@ groups:
         annotations:
           summary: "A replica of group {{ $labels.group }} lags"
           remedy: "`ranch status` names its node; run `ranch doctor` there to check disk and network"
+          panel: "{{ $externalLabels.grafana }}/d/ranch/ranch?viewPanel=23"
+
+      - alert: RanchReplicaStuck
+        # The range bridges short bursts of progress.
+        expr: max(max_over_time(ranch_check_findings{code="replica_stuck"}[2m])) > 0
+        for: 5m
+        labels: { severity: page, code: replica_stuck }
+        annotations:
+          summary: "A replica cannot catch up: another failure may interrupt service"
+          remedy: "free disk space on the node if it lacks any; otherwise check its disk and network with `ranch doctor`"
           panel: "{{ $externalLabels.grafana }}/d/ranch/ranch?viewPanel=23"
 
       - alert: RanchReplicaAppliesLate
