@@ -49,14 +49,14 @@ UNTIMED_CHECKS = test-examples test-reference test-site test-dependencies
 SIDE_BY_SIDE = $(MAKE) --no-print-directory --jobs
 
 test: deps tools verify ## Run all checks of CI: verify, all but the long tests, documentation examples, clients, explorer.
-	@scripts/deps clients proxies s3 embeddings docs explorer
+	@scripts/deps clients proxies ssh s3 embeddings docs explorer
 	scripts/nextest --no-run
 	$(SIDE_BY_SIDE) test-rust test-untimed
 	$(SIDE_BY_SIDE) --output-sync test-some-with-tls test-portable
 	$(SIDE_BY_SIDE) --output-sync test-clients test-explorer
 
 test-long: deps tools ## Run the long tests, or one of them: make test-long ARGS=three_sites.
-	@scripts/deps clients proxies s3 embeddings
+	@scripts/deps clients proxies ssh s3 embeddings
 	NEXTEST_PROFILE=long scripts/nextest $(ARGS)
 	NEXTEST_PROFILE=long-tls NEXTEST_NO_TESTS=pass RANCH_TEST_TLS=1 scripts/nextest $(ARGS)
 

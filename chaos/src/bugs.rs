@@ -255,7 +255,19 @@ impl Bug {
         }
         let (build, run) = match &self.manifest.catcher {
             Catcher::Test { suite, name } => (
-                workspace.cargo(["test", "--workspace", "--locked", "--test", suite, "--no-run"]),
+                if name.starts_with("deploy::") {
+                    // These tests also run the drill.
+                    workspace.cargo(["build", "--workspace", "--locked", "--test", suite, "--bins"])
+                } else {
+                    workspace.cargo([
+                        "test",
+                        "--workspace",
+                        "--locked",
+                        "--test",
+                        suite,
+                        "--no-run",
+                    ])
+                },
                 workspace.cargo([
                     "test",
                     "--workspace",
