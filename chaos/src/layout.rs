@@ -21,7 +21,7 @@ const PORTS: std::ops::Range<u16> = 15_000..27_000;
 /// its old addresses, where no other test may listen. The data of 0.3.0 has ports below [`PORTS`].
 const RELEASED_PORTS: std::ops::Range<u16> = 27_000..30_000;
 /// Environment variable that enables TLS between the processes of every ranch under test if it is
-/// 1, as `docs/how-to/deploy.md` recommends.
+/// 1, as `docs/how-to/declarative.md` recommends.
 pub const TLS: &str = "RANCH_TEST_TLS";
 /// `f_type` of file systems that live in memory, from `linux/magic.h`: tmpfs and ramfs.
 const IN_MEMORY: [i64; 2] = [0x0102_1994, 0x8584_58f6];

@@ -1,4 +1,4 @@
-//! The reverse proxies of docs/how-to/deploy.md do not repeat writes, even if the router closes the
+//! The proxies of docs/how-to/reverse-proxy.md do not repeat writes, even if the router closes the
 //! connection after it received one.
 
 use std::net::{Ipv4Addr, SocketAddr};
@@ -16,7 +16,7 @@ use crate::support::{KillOnDrop, LIMIT};
 
 /// The code block of the document that contains `line`, without its fences.
 fn block_with(line: &str) -> String {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("docs/how-to/deploy.md");
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("docs/how-to/reverse-proxy.md");
     let document = std::fs::read_to_string(path).unwrap();
     let block = document.split("```").find(|block| block.contains(line)).unwrap();
     // The language follows the fence.

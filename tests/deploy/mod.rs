@@ -1,4 +1,4 @@
-//! Follows `docs/how-to/deploy.md` on five machines: runs its blocks of commands in order, each on
+//! Follows `docs/how-to/declarative.md` on five machines: runs its blocks of commands in order, each on
 //! the machine that it names, and compares the output. Two short scripts in `stand-ins/` replace
 //! ssh and systemd. A second test continues with `docs/how-to/recovery.md`, and a third follows
 //! `docs/how-to/single-server.md`.
@@ -72,7 +72,7 @@ ln -s /tmp/package/usr/local/bin /usr/local/bin";
 /// Deploys a ranch on new machines, and calls `test`.
 fn after_deployment(test: fn(&Machines)) {
     with_machines(|machines| {
-        follow(machines, "docs/how-to/deploy.md", 14);
+        follow(machines, "docs/how-to/declarative.md", 14);
         test(machines);
     });
 }

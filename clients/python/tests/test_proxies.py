@@ -1,4 +1,4 @@
-"""The configurations of nginx and Caddy in docs/how-to/deploy.md, with HTTPS.
+"""The configurations of nginx and Caddy in docs/how-to/reverse-proxy.md, with HTTPS.
 
 Only addresses and the paths of certificates are replaced.
 """
@@ -26,7 +26,7 @@ from ranch_client import Ranch
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-DOCUMENT = (Path(__file__).parents[3] / "docs/how-to/deploy.md").read_text(encoding="utf-8")
+DOCUMENT = (Path(__file__).parents[3] / "docs/how-to/reverse-proxy.md").read_text(encoding="utf-8")
 START_MAX_S = 60
 EVENTS = {"Accept": "text/event-stream"}
 
