@@ -17,7 +17,7 @@ pub const NAMES: [&str; 5] = ["ranch1", "ranch2", "ranch3", "ranch4", "desk"];
 /// Size of each disk. Its file is sparse.
 const DISK_MIB: u64 = 8 << 10;
 /// Time limit for one block of the document, in seconds.
-const BLOCK_LIMIT: &str = "120";
+const BLOCK_LIMIT: &str = "600";
 /// Files of `/etc` that programs need to find libraries, users and hosts.
 const ETC: [&str; 9] = [
     "passwd",
@@ -89,9 +89,16 @@ impl Machines {
         if stripped.is_err() {
             fs::copy(env!("CARGO_BIN_EXE_ranch"), &binary).unwrap();
         }
+        let chaos = Path::new(env!("CARGO_BIN_EXE_ranch")).with_file_name("ranch-chaos");
+        fs::copy(chaos, root.join("root/ranch-chaos-binary")).expect("scripts/nextest builds it");
         run("mount", &["--rbind", "/run", &text(&root.join("run"))]);
         let mounted = Path::new("/run/machines/desk");
         run("mount", &["--rbind", &text(root), &text(mounted)]);
+    }
+
+    /// Copies a file to the administrator's home directory.
+    pub fn copy_to_desk(&self, file: &Path, name: &str) {
+        fs::copy(file, self.roots.last().unwrap().join("root").join(name)).unwrap();
     }
 
     /// Runs commands on a machine, as root.

@@ -1,11 +1,13 @@
-//! Follows `docs/how-to/declarative.md` on five machines: runs its blocks of commands in order, each on
-//! the machine that it names, and compares the output. Two short scripts in `stand-ins/` replace
-//! ssh and systemd. A second test continues with `docs/how-to/recovery.md`, and a third follows
-//! `docs/how-to/single-server.md`.
+//! Follows the deployment guides on five machines: runs their blocks of commands in order, each on
+//! the machine that it names, and compares the output. A script in `stand-ins/` replaces systemd.
+//! Another replaces ssh, unless a test starts the real one.
 //!
 //! The machines are namespaces, which only root can create as needed here.
 
+mod drill;
+mod identity;
 mod machines;
+mod upgrade;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsStr;
@@ -22,12 +24,27 @@ use crate::support::{document, programs, this_test_args};
 const DIR_INSIDE: &str = "RANCH_TEST_DEPLOY";
 
 #[test]
+fn three_commands_deploy_a_cluster_that_is_drilled_upgraded_and_repaired() {
+    after_init(|machines| {
+        let user = "ps -o user= $(systemctl show --property=MainPID --value ranch-node)";
+        assert_eq!(output_of(machines, "ranch2", user), "ranch\n");
+        output_of(machines, "ranch3", "ranch doctor");
+        with_a_client(machines, "desk", || {
+            drill::passes(machines, &["ranch1"]);
+            upgrade::goes_forward_and_back(machines);
+            identity::replace_the_first_machine(machines);
+        });
+    });
+}
+
+#[test]
 fn the_documented_steps_set_up_a_healthy_ranch() {
     after_deployment(|machines| {
         replicas_are_balanced(machines);
         doctor_finds_no_problem(machines);
         alerts_use_existing_metrics(machines);
         units_are_valid(machines);
+        identity::doctor_finds_a_key_of_root(machines);
         a_removed_node_is_not_restarted(machines);
     });
 }
@@ -45,13 +62,17 @@ fn one_server_gets_a_laptop_and_a_backup_and_grows() {
         output_of(machines, "desk", DISTRIBUTE_PACKAGE);
         follow(machines, "docs/how-to/single-server.md", 8);
         let added = output_of(machines, "ranch1", "ranch tenant key add will 2>&1");
-        assert!(added.contains("login https://ranch.example.org:1337 --ca ca.crt"), "{added}");
+        assert!(added.contains("https://10.77.0.13:1337' --ca-id "), "{added}");
         let status = json(machines, "ranch2", "ranch status --json");
         let mut shards = status["shards"].as_array().unwrap().iter();
         assert!(shards.all(|it| it["replicas"].as_array().unwrap().len() == 3), "{status:#}");
-        // The laptop needs neither its copy of the CA nor the first node.
-        output_of(machines, "ranch1", "systemctl stop ranch-node; rm -r /var/lib/ranch/ranch1");
-        let sync = "cd ~; rm ca.crt; mkdir Copy; ranch sync Copy notes/ >&2; cat Copy/todo.md";
+        // The laptop no longer needs the first machine.
+        output_of(
+            machines,
+            "ranch1",
+            "systemctl stop ranch-node ranch-router; rm -r /var/lib/ranch/ranch1",
+        );
+        let sync = "cd ~; mkdir Copy; ranch sync Copy notes/ >&2; cat Copy/todo.md";
         assert_eq!(output_of(machines, "desk", sync), "Buy hay\n");
     });
 }
@@ -64,15 +85,59 @@ install -D deploy/deb/postinst /tmp/package/DEBIAN/postinst
 printf '%s\n' 'Package: ranch' 'Version: 1' 'Architecture: all' 'Maintainer: Ranch' \
   'Description: Ranch' > /tmp/package/DEBIAN/control
 dpkg-deb -Znone --build /tmp/package /tmp/ranch.deb
-for machine in ranch1 ranch2 ranch3; do
+for machine in ranch1 ranch2 ranch3 ranch4; do
   ssh root@$machine 'mkdir -p /var/lib/dpkg; cat > ~/ranch_1.deb' < /tmp/ranch.deb
 done
 ln -s /tmp/package/usr/local/bin /usr/local/bin";
 
+/// Starts sshd on the servers, and makes the administrator use it.
+const START_SSHD: &str = r#"
+ssh-keygen -q -t ed25519 -N '' -f /tmp/key
+install -D -m 600 /tmp/key ~/.ssh/id_ed25519
+printf '%s\n' 'StrictHostKeyChecking accept-new' 'BatchMode yes' 'LogLevel ERROR' > ~/.ssh/config
+for machine in ranch1 ranch2 ranch3 ranch4; do
+  ssh root@$machine 'mkdir -p ~/.ssh /run/sshd; cat > ~/.ssh/authorized_keys
+    sed -i "s/^root:[^:]*/root:*/" /etc/shadow
+    ssh-keygen -q -t ed25519 -N "" -f /etc/host_key
+    /usr/sbin/sshd -f /dev/null -h /etc/host_key -o "SetEnv PATH=$PATH"
+    until ss -Hltn | grep -q :22; do sleep 0.1; done' < /tmp/key.pub
+done
+rm /stand-ins/ssh"#;
+
+const WAIT_UNTIL_HEALTHY: &str = "for _ in $(seq 180); do
+  ranch status --json | jq -e '.checks == [] and .moves == null' && exit; sleep 1
+done; ranch status; false";
+
+/// Appends 1, 2, 3 and so on to a scroll while `change` runs. No call may fail.
+fn with_a_client(machines: &Machines, machine: &str, change: impl FnOnce()) {
+    let start = r#"rm -f /tmp/stop /tmp/calls; (n=0; until [ -e /tmp/stop ]; do
+      n=$((n + 1)); echo $n | ranch append numbers.txt >/dev/null || echo "FAILED $n"; sleep 0.3
+    done; echo $n > /tmp/calls) > /tmp/client.log 2>&1 &"#;
+    output_of(machines, machine, start);
+    change();
+    let check = "touch /tmp/stop; until [ -s /tmp/calls ]; do sleep 0.1; done
+      ranch read numbers.txt | diff - <(seq $(cat /tmp/calls)); cat /tmp/client.log";
+    let log = output_of(machines, machine, check);
+    assert!(!log.contains("FAILED"), "{log}");
+}
+
+/// Deploys a cluster with `ranch init` and a real sshd, and calls `test`.
+fn after_init(test: fn(&Machines)) {
+    if !Path::new("/usr/sbin/sshd").exists() {
+        return programs::skip("sshd is missing; `scripts/deps ssh` installs it");
+    }
+    with_machines(|machines| {
+        output_of(machines, "desk", START_SSHD);
+        output_of(machines, "desk", DISTRIBUTE_PACKAGE);
+        follow(machines, "docs/how-to/deploy.md", 6);
+        test(machines);
+    });
+}
+
 /// Deploys a ranch on new machines, and calls `test`.
 fn after_deployment(test: fn(&Machines)) {
     with_machines(|machines| {
-        follow(machines, "docs/how-to/declarative.md", 14);
+        follow(machines, "docs/how-to/declarative.md", 13);
         test(machines);
     });
 }
@@ -102,17 +167,39 @@ fn with_machines(test: impl Fn(&Machines)) {
 fn follow(machines: &Machines, page: &str, blocks_min: usize) {
     let blocks = document::blocks(page);
     assert!(blocks.len() >= blocks_min, "{}", blocks.len());
+    let mut printed = String::new();
     for block in &blocks {
         // The first line of each block is a comment with the machines that run it.
         for machine in block.script.lines().next().unwrap().trim_start_matches("# ").split(", ") {
             assert!(machines::NAMES.contains(&machine), "{page}: no machine {machine:?}");
             let began = Instant::now();
-            let output = machines.run(machine, &block.script);
+            let output = machines.run(machine, &paste(&block.script, &printed));
             let what = format!("on {machine}:\n{}", block.script);
-            block.assert_printed(&successful_output(machines, &output, &what));
+            let output = successful_output(machines, &output, &what);
+            block.assert_printed(&output);
+            printed += &output;
             println!("{:6.1} s on {machine}", began.elapsed().as_secs_f64());
         }
     }
+}
+
+/// Replaces abbreviated commands with those that were printed last, as a reader would.
+fn paste(script: &str, printed: &str) -> String {
+    ["RANCH_JOIN_TOKEN=", "ranch login "].iter().fold(script.to_owned(), |script, start| {
+        let command = printed.lines().map(str::trim).rfind(|line| line.starts_with(start));
+        script.replace(&format!("{start}…"), command.unwrap_or("false"))
+    })
+}
+
+/// Runs a command that must fail, and checks its output.
+fn assert_fails(machines: &Machines, machine: &str, command: &str, says: &str) {
+    let output = machines.run(machine, &format!("exec 2>&1; {command}"));
+    let text = String::from_utf8_lossy(&output.stdout);
+    assert!(
+        !output.status.success() && text.contains(says),
+        "{command}\n{text}{}",
+        machines.logs()
+    );
 }
 
 /// Standard output of a command that must have succeeded.
@@ -243,7 +330,7 @@ fn units_are_valid(machines: &Machines) {
 /// A removed node exits with the status after which its unit does not restart it.
 fn a_removed_node_is_not_restarted(machines: &Machines) {
     output_of(machines, "ranch1", "ranch node remove ranch4 --wait");
-    let status = output_of(machines, "ranch4", "systemctl show ranch-node");
+    let status = output_of(machines, "ranch4", "systemctl --exit-status ranch-node");
     let unit =
         output_of(machines, "ranch4", "cat /usr/local/lib/systemd/system/ranch-node.service");
     let mut settings =

@@ -178,14 +178,28 @@ async fn uptime_s(growing: &GrowingRanch) -> f64 {
 /// With `hold_version`, only `ranch upgrade --finish` raises the cluster version.
 #[tokio::test]
 async fn a_held_version_rises_only_on_request() {
+    assert_held(|ranch| ranch.node(1).unwrap().set_env("RANCH_CLUSTER_HOLD_VERSION", Some("true")))
+        .await;
+}
+
+#[tokio::test]
+async fn the_file_of_an_upgrade_holds_the_version() {
+    assert_held(|ranch| {
+        let file = ranch.data_dir(1).join(ranch_node::HOLD_FILE);
+        std::fs::write(file, format!("{OLD_FORMAT}\n")).unwrap();
+    })
+    .await;
+}
+
+async fn assert_held(hold: fn(&mut ranch_chaos::Ranch)) {
     let mut growing = GrowingRanch::prepare(&Layout::default());
     growing.ranch.node(1).unwrap().set_env(VERSIONS, Some(OLD));
     let key = growing.start(1).await;
     let node = growing.ranch.node(1).unwrap();
     node.stop(LIMIT).await.unwrap();
     node.set_env(VERSIONS, None);
-    node.set_env("RANCH_CLUSTER_HOLD_VERSION", Some("true"));
-    node.start().unwrap();
+    hold(&mut growing.ranch);
+    growing.ranch.node(1).unwrap().start().unwrap();
     let status = growing
         .wait("the new binary to serve", |status| {
             status["next_version"] == FORMATS.max

@@ -254,8 +254,8 @@ pub fn assert_answer(answer: &Response, status: u16, body: &str) {
 }
 
 /// The arguments with which this binary runs only the calling test.
-pub fn this_test_args() -> [String; 3] {
+pub fn this_test_args() -> [String; 4] {
     let thread = std::thread::current();
     let name = thread.name().filter(|name| name.contains("::")).expect("the thread of a test");
-    [name, "--exact", "--nocapture"].map(str::to_owned)
+    [name, "--exact", "--nocapture", "--include-ignored"].map(str::to_owned)
 }

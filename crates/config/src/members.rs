@@ -44,7 +44,8 @@ impl Members {
     #[must_use]
     pub fn of(directory: &Directory) -> Self {
         let mut members = Self { all: directory.nodes.values().map(Member::from).collect() };
-        members.merge(directory.removed_nodes.values().map(|node| Member {
+        let removed = directory.removed_nodes.values().filter(|it| !it.machine_key.is_empty());
+        members.merge(removed.map(|node| Member {
             id: node.id,
             name: node.name.clone(),
             key: node.machine_key.clone(),

@@ -71,7 +71,8 @@ pub fn renew_https(config: &Config, more_names: &[String]) -> Result<(), CliErro
     if let Some(old) = authority::read(&path).unwrap_or_default().first() {
         let (now, renew_before) = (now_s(), RENEW_BEFORE.as_secs());
         let is_fresh = old.not_before_s <= now && now + renew_before < old.not_after_s;
-        if is_fresh && authority.has_issued(old) && sans.iter().all(|it| old.names.contains(it)) {
+        let is_usable = is_fresh && dir.join(HTTPS_KEY_FILE).exists();
+        if is_usable && authority.has_issued(old) && sans.iter().all(|it| old.names.contains(it)) {
             return Ok(());
         }
         sans.extend(old.names.iter().cloned());

@@ -1,0 +1,153 @@
+//! Machine keys: joining, leaving, and years without upkeep.
+
+use ranch_chaos::fault::clock;
+
+use super::{
+    DISTRIBUTE_PACKAGE, Machines, WAIT_UNTIL_HEALTHY, after_deployment, after_init, assert_fails,
+    follow, json, output_of, with_a_client, with_machines,
+};
+
+/// Creates a token, and returns the command that joins through `member`.
+fn join_command(machines: &Machines, member: &str) -> String {
+    let token = output_of(machines, member, "ranch node token");
+    format!("echo {} | ranch node join {member}", token.trim())
+}
+
+pub fn replace_the_first_machine(machines: &Machines) {
+    let admin_key = output_of(machines, "ranch1", "cat /var/lib/ranch/admin.key");
+    output_of(machines, "ranch1", "systemctl kill --signal=KILL ranch-node");
+    let join = join_command(machines, "ranch2").replace("join ranch2", "join ranch1,ranch2");
+    output_of(machines, "ranch4", &format!("dpkg -i ~/ranch_*.deb; {join}"));
+    output_of(machines, "desk", "ranch node remove ranch1 --wait");
+    output_of(machines, "ranch4", WAIT_UNTIL_HEALTHY);
+
+    // Neither its admin key, its running router nor its node has access any more.
+    let with_old_key = format!("ranch tenant list --admin-key {admin_key}");
+    assert_fails(machines, "ranch2", &with_old_key, "key");
+    let valid_key = output_of(machines, "ranch2", "cat /var/lib/ranch/admin.key");
+    let at_old_router = format!("ranch tenant add intruder --patience-s 0 --admin-key {valid_key}");
+    assert_fails(machines, "ranch1", &at_old_router, "503");
+    let restart = "systemctl start ranch-node; systemctl --exit-status ranch-node";
+    assert_eq!(output_of(machines, "ranch1", restart), "79\n");
+    assert_fails(machines, "ranch1", USE_HTTPS_CA_FOR_LINKS, "PROBLEM  peer");
+}
+
+/// Issues link certificates with the HTTPS CA, and contacts a member with them.
+const USE_HTTPS_CA_FOR_LINKS: &str = r#"mkdir /tmp/own; cd /tmp/own; cp /var/lib/ranch/identity/ca.* .
+printf '[tls]\ndir = "."\n' > ranch.toml
+printf '[[node]]\nid = %s\nname = "%s"\naddr = "%s:7100"\ndata_dir = "%s"\n' \
+  9 ranch1 ranch1 a 2 ranch2 ranch2 b >> ranch.toml
+ranch certs issue --all
+ranch doctor"#;
+
+pub fn doctor_finds_a_key_of_root(machines: &Machines) {
+    let key = "/etc/ranch/certs/router.key";
+    let doctor = format!("chown root {key}; trap 'chown ranch {key}' EXIT; ranch doctor");
+    assert_fails(machines, "ranch1", &doctor, &format!("cannot read {key}"));
+    let renew = "cd ~; chown 321:322 certs/router.key; chmod 640 certs/router.key
+      ./ranch-binary certs rotate router --dir certs >&2; stat -c '%u %g %a' certs/router.key";
+    assert_eq!(output_of(machines, "desk", renew), "321 322 640\n");
+}
+
+#[test]
+fn mistakes_change_nothing_and_two_machines_shrink_to_one() {
+    with_machines(|machines| {
+        let run = |machine, command: &str| output_of(machines, machine, command);
+        let fails = |machine, command: &str, says| assert_fails(machines, machine, command, says);
+        run("desk", DISTRIBUTE_PACKAGE);
+        for machine in ["ranch1", "ranch2", "ranch3"] {
+            run(machine, "dpkg -i ~/ranch_*.deb");
+        }
+        run("ranch1", "umask 077; ranch init --no-start; ranch init");
+        let key = run("ranch1", "ranch tenant add will").trim().to_owned();
+        run("ranch1", &format!("ranch write note.txt kept --key {key}"));
+        let login = format!("ranch login ranch1:1337 --key {key} --ca-id {}", "0".repeat(32));
+        fails("desk", &login, "its CA has another id");
+
+        let join = join_command(machines, "ranch1");
+        let zeroed = |part: usize, len| {
+            join.replace(&join.split('-').nth(part).unwrap()[..len], &"0".repeat(len))
+        };
+        fails("ranch2", &zeroed(3, 40), "the token is wrong");
+        fails("ranch2", &zeroed(4, 32), "the token was not sent");
+        fails("ranch2", &format!("{join} --name ranch1"), "cannot have the name ranch1");
+        let firewall = "nft 'table inet f { chain c { type filter hook input priority 0;
+          tcp dport 7100 drop; }; }'; trap 'nft flush ruleset' EXIT";
+        fails("ranch2", &format!("{firewall}; {join}"), "open that port");
+        assert_eq!(json(machines, "ranch1", "ranch status --json")["nodes"].get(1), None);
+
+        assert!(run("ranch2", &format!("{join} --no-start; {join}; {join}")).contains("BOTH"));
+        fails("ranch3", &join, "used up");
+        fails("ranch3", "mkdir -p /var/lib/ranch/old/state; ranch init", "nothing was changed");
+        run("ranch2", "until ranch status --json | jq -e '.moves == null'; do sleep 1; done");
+        assert!(run("ranch2", "ranch status || true").contains("both must be up"));
+
+        run("ranch2", "ranch node remove ranch1 --wait");
+        assert_eq!(run("ranch1", "systemctl --exit-status ranch-node"), "79\n");
+        run("ranch2", "systemctl restart ranch-node ranch-router");
+        assert_eq!(run("ranch2", &format!("ranch read note.txt --key {key}")), "kept");
+    });
+}
+
+#[test]
+fn a_cluster_with_a_ca_switches_to_machine_keys() {
+    after_deployment(|machines| {
+        output_of(machines, "ranch2", "jq -r .api_key ~/will.json | ranch login 127.0.0.1:1337");
+        with_a_client(machines, "ranch2", || follow(machines, "docs/how-to/tls.md", 2));
+        let restart = "rm -r /etc/ranch/certs; systemctl restart ranch-node ranch-router";
+        output_of(machines, "ranch1", restart);
+        output_of(machines, "ranch1", WAIT_UNTIL_HEALTHY);
+    });
+}
+
+#[test]
+fn two_years_pass_and_a_machine_returns_after_thirteen_months() {
+    after_init(|machines| {
+        let run = |machine, command: &str| output_of(machines, machine, command);
+        let library = clock::library().expect("`scripts/deps chaos` installs it").display();
+        let set_clocks = |days: u32| {
+            for machine in super::machines::NAMES {
+                run(machine, &format!("echo +{days}d > /etc/faketimerc"));
+            }
+        };
+        run("ranch4", "dpkg -i ~/ranch_*.deb");
+        run("ranch3", "systemctl stop ranch-node ranch-router");
+        set_clocks(396);
+        let use_clock = format!(
+            r#"mkdir -p /etc/ranch; printf '%s\n' LD_PRELOAD={library} \
+              FAKETIME_DONT_FAKE_MONOTONIC=1 FAKETIME_CACHE_DURATION=1 > /etc/ranch/ranch.env
+            echo 'exec env $(cat /etc/ranch/ranch.env) /usr/local/bin/ranch "$@"' |
+              install /dev/stdin /stand-ins/ranch"#
+        );
+        for machine in super::machines::NAMES {
+            run(machine, &use_clock);
+        }
+        for machine in ["ranch1", "ranch2"] {
+            run(machine, "systemctl restart ranch-node ranch-router");
+        }
+        // A machine that the absent one has never met comes to lead the meta group.
+        run("ranch4", &join_command(machines, "ranch2"));
+        let hand_over = "until (ranch status --json || true) | jq -e '.meta.leader == 4'; do
+          ranch node drain ranch1 || true; ranch node drain ranch2 || true; done";
+        run("ranch4", hand_over);
+        run("ranch3", "systemctl start ranch-node ranch-router");
+        let wait_for_no_problem =
+            "for _ in $(seq 90); do ranch status && exit; sleep 1; done; false";
+        run("ranch3", wait_for_no_problem);
+        run("ranch3", "ranch node undrain ranch2; ranch node remove ranch1 --wait");
+        assert_eq!(run("desk", "ranch read hello.txt"), "Hello");
+
+        // The routers renew their certificates while they run.
+        set_clocks(730);
+        for machine in ["ranch2", "ranch3", "ranch4"] {
+            let is_renewed = "openssl x509 -checkend $((1000 * 86400)) -in https.crt";
+            run(
+                machine,
+                &format!("cd /var/lib/ranch/identity; until {is_renewed}; do sleep 1; done"),
+            );
+        }
+        set_clocks(800);
+        run("ranch3", wait_for_no_problem);
+        run("desk", "until ranch write hello.txt again; do sleep 1; done");
+    });
+}

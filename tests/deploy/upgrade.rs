@@ -1,0 +1,83 @@
+//! `ranch upgrade --ssh`.
+
+use std::path::Path;
+
+use super::{
+    Machines, START_SSHD, WAIT_UNTIL_HEALTHY, assert_fails, follow, json, output_of, with_a_client,
+    with_machines,
+};
+
+const UPGRADE: &str = "ranch upgrade --ssh 'ssh root@{}' --binary";
+
+/// A binary that differs only in its bytes, and one that reports its versions but cannot serve.
+const MAKE_BINARIES: &str = r#"
+cp ~/ranch-binary /tmp/new; echo new >> /tmp/new
+printf '#!/bin/sh\n[ $1 = versions ] && cat <<END\n%s\nEND\n' "$(ranch versions)" > /tmp/broken
+chmod +x /tmp/broken"#;
+
+pub fn goes_forward_and_back(machines: &Machines) {
+    output_of(machines, "desk", MAKE_BINARIES);
+    let plan = output_of(machines, "desk", &format!("{UPGRADE} /tmp/new --dry-run"));
+    assert!(plan.contains("3. ranch3, from"), "{plan}");
+    all_run(machines, "~/ranch-binary");
+
+    output_of(machines, "desk", &format!("{UPGRADE} /tmp/new --hold"));
+    all_run(machines, "/tmp/new");
+
+    let broken = format!("{UPGRADE} /tmp/broken --wait-s 20");
+    assert_fails(machines, "desk", &broken, "runs its previous binary again. 0 of 3");
+    all_run(machines, "/tmp/new");
+    assert_eq!(
+        json(machines, "desk", "ranch status --json || true")["nodes"][0]["duty"],
+        "serving"
+    );
+
+    output_of(machines, "desk", &format!("{UPGRADE} /tmp/ranch.deb"));
+    all_run(machines, "~/ranch-binary");
+}
+
+/// The nodes and routers run this binary. The machines share their process list.
+fn all_run(machines: &Machines, binary: &str) {
+    let compare = format!(
+        "for machine in ranch1 ranch2 ranch3; do for unit in ranch-node ranch-router; do
+          cmp {binary} /proc/$(cat /run/machines/$machine/run/units/$unit.pid)/exe
+        done; done"
+    );
+    output_of(machines, "desk", &compare);
+}
+
+/// The previous release's routers listen only on loopback.
+const CONNECT: &str = "
+install -D ~/new /usr/local/bin/ranch
+for n in 1 2 3; do ssh -fN -L 134$n:127.0.0.1:1337 root@ranch$n >/dev/null 2>&1; done
+routers=127.0.0.1:1341,127.0.0.1:1342,127.0.0.1:1343
+ranch login $routers < ~/admin.key
+ranch tenant add counter | ranch login $routers";
+
+#[test]
+#[ignore = "needs the previous release's binary in RANCH_PREVIOUS_BINARY"]
+fn the_previous_release_is_upgraded_and_rolled_back() {
+    with_machines(|machines| {
+        let previous = std::env::var("RANCH_PREVIOUS_BINARY").unwrap();
+        output_of(machines, "desk", "mv ~/ranch-binary ~/new");
+        machines.copy_to_desk(Path::new(&previous), "ranch-binary");
+        output_of(machines, "desk", START_SSHD);
+        follow(machines, "docs/how-to/declarative.md", 13);
+        output_of(machines, "desk", CONNECT);
+        let version =
+            || json(machines, "desk", "ranch status --json || true")["cluster_version"].take();
+        let before = version();
+        with_a_client(machines, "desk", || {
+            for binary in ["~/new", "~/ranch-binary", "~/new"] {
+                // Without the hold, the version would rise after five seconds.
+                output_of(machines, "desk", &format!("{UPGRADE} {binary} --hold; sleep 12"));
+                all_run(machines, binary);
+                assert_eq!(version(), before);
+            }
+            output_of(machines, "desk", "ranch upgrade --finish");
+            assert_ne!(version(), before);
+            follow(machines, "docs/how-to/tls.md", 2);
+            output_of(machines, "desk", WAIT_UNTIL_HEALTHY);
+        });
+    });
+}
