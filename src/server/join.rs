@@ -46,6 +46,9 @@ pub struct JoinArgs {
     /// Token printed by `ranch node token` [default: read from standard input].
     #[arg(long, env = "RANCH_JOIN_TOKEN", hide_env_values = true, value_parser = parse_secret)]
     token: Option<Secret>,
+    /// Take the place of the dead node with this name, for example after losing its disk.
+    #[arg(long)]
+    replace: bool,
     /// Directory with ca.crt, NAME.crt and NAME.key, for a ranch that uses TLS. The certificate
     /// determines the node's id [default: [tls] dir of a ranch.toml here].
     #[arg(long, value_name = "DIR")]
@@ -58,19 +61,19 @@ pub struct JoinArgs {
 
 /// Joins, and runs the node unless `--no-start` is given.
 pub async fn join(args: JoinArgs) -> Result<(), CliError> {
-    let JoinArgs { at, token, tls_dir, key, machine: args } = args;
+    let JoinArgs { at, token, replace, tls_dir, key, machine: args } = args;
     let token = match token {
         Some(token) => token,
         None => read_token().await.map_err(|reason| SetupError::NoToken { reason })?,
     };
     if join_token::pinned_keys(token.expose()).next().is_some() && tls_dir.is_none() {
-        return setup::join(&at, token, &args).await;
+        return setup::join(&at, token, replace, &args).await;
     }
     if args.addr.is_none() && join_token::check(token.expose(), &[]) == Err(TokenError::Malformed) {
         return Err(SetupError::NoToken { reason: TokenError::Malformed.to_string() }.into());
     }
-    if args.listen.is_some() || !args.sans.is_empty() {
-        return Err(SetupError::UnusedFlags { flags: "--listen and --san" }.into());
+    if replace || args.listen.is_some() || !args.sans.is_empty() {
+        return Err(SetupError::UnusedFlags { flags: "--replace, --listen and --san" }.into());
     }
     let mut local = LocalConfig::load(&args.local)?;
     let name = args.name.unwrap_or_else(host_name);
@@ -94,6 +97,7 @@ pub async fn join(args: JoinArgs) -> Result<(), CliError> {
         at,
         token,
         machine_key: None,
+        replace,
         router_url: String::new(),
         node: own.clone(),
         security,

@@ -141,7 +141,12 @@ pub async fn init(args: InitArgs) -> Result<(), CliError> {
 }
 
 /// Joins a cluster that uses machine keys.
-pub async fn join(at: &str, token: Secret, args: &MachineArgs) -> Result<(), CliError> {
+pub async fn join(
+    at: &str,
+    token: Secret,
+    replace: bool,
+    args: &MachineArgs,
+) -> Result<(), CliError> {
     let at: Vec<_> = at.split(',').map(machine::with_default_port).collect();
     let mut machine = Machine::plan(args, Some(&at))?;
     let dir = machine.identity_dir();
@@ -157,6 +162,7 @@ pub async fn join(at: &str, token: Secret, args: &MachineArgs) -> Result<(), Cli
     let joiner = Joiner {
         at: at.join(","),
         token,
+        replace,
         node: ranch_config::NodeConfig { id: 0, ..machine.node().clone() },
         security: Security::Plain,
         machine_key: Some(keys::load(&dir, None).map_err(ServerError::from)?),

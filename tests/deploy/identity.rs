@@ -32,6 +32,17 @@ pub fn replace_the_first_machine(machines: &Machines) {
     assert_fails(machines, "ranch1", USE_HTTPS_CA_FOR_LINKS, "PROBLEM  peer");
 }
 
+pub fn replace_a_disk(machines: &Machines) {
+    let lose = "systemctl stop ranch-node ranch-router; rm -r /var/lib/ranch /etc/ranch/ranch.toml";
+    output_of(machines, "ranch3", lose);
+    let join = join_command(machines, "ranch2");
+    assert_fails(machines, "ranch3", &join, "pass --replace");
+    output_of(machines, "ranch3", &format!("{join} --replace"));
+    output_of(machines, "ranch3", WAIT_UNTIL_HEALTHY);
+    let nodes = r#"ranch status --json | jq -j '.nodes[] | "\(.id) \(.name), "'"#;
+    assert_eq!(output_of(machines, "ranch3", nodes), "2 ranch2, 4 ranch4, 5 ranch3, ");
+}
+
 /// Issues link certificates with the HTTPS CA, and contacts a member with them.
 const USE_HTTPS_CA_FOR_LINKS: &str = r#"mkdir /tmp/own; cd /tmp/own; cp /var/lib/ranch/identity/ca.* .
 printf '[tls]\ndir = "."\n' > ranch.toml
@@ -70,7 +81,11 @@ fn mistakes_change_nothing_and_two_machines_shrink_to_one() {
         };
         fails("ranch2", &zeroed(3, 40), "the token is wrong");
         fails("ranch2", &zeroed(4, 32), "the token was not sent");
-        fails("ranch2", &format!("{join} --name ranch1"), "cannot have the name ranch1");
+        fails(
+            "ranch2",
+            &format!("{join} --name ranch1 --replace"),
+            "has the name ranch1, and is running",
+        );
         let firewall = "nft 'table inet f { chain c { type filter hook input priority 0;
           tcp dport 7100 drop; }; }'; trap 'nft flush ruleset' EXIT";
         fails("ranch2", &format!("{firewall}; {join}"), "open that port");

@@ -33,6 +33,7 @@ fn three_commands_deploy_a_cluster_that_is_drilled_upgraded_and_repaired() {
             drill::passes(machines, &["ranch1"]);
             upgrade::goes_forward_and_back(machines);
             identity::replace_the_first_machine(machines);
+            identity::replace_a_disk(machines);
         });
     });
 }

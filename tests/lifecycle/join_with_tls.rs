@@ -196,6 +196,7 @@ async fn ask(at: SocketAddr, security: &Security, claimed: u32, token: &str) -> 
         ..NodeRecord::default()
     };
     let request = JoinRequest {
+        replace: false,
         token: token.to_owned(),
         node: Some(record),
         versions: Some(SupportedVersions::ours().to_wire()),

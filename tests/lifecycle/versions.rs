@@ -185,7 +185,7 @@ async fn a_held_version_rises_only_on_request() {
 #[tokio::test]
 async fn the_file_of_an_upgrade_holds_the_version() {
     assert_held(|ranch| {
-        let file = ranch.data_dir(1).join(ranch_node::HOLD_FILE);
+        let file = ranch.dir().join("node1").join(ranch_node::HOLD_FILE);
         std::fs::write(file, format!("{OLD_FORMAT}\n")).unwrap();
     })
     .await;

@@ -43,6 +43,8 @@ pub struct Joiner {
     pub security: Security,
     /// The key to register, if the cluster uses machine keys.
     pub machine_key: Option<MachineKey>,
+    /// Whether it takes the place of a dead node with its name.
+    pub replace: bool,
     /// Where clients will reach its router; may be empty.
     pub router_url: String,
     /// Directory of the certificate, for later starts.
@@ -137,6 +139,7 @@ async fn ask(joiner: &Joiner, node: NodeRecord) -> Result<JoinReply, NodeError> 
     let request = JoinRequest {
         token: joiner.token.expose().to_owned(),
         node: Some(node),
+        replace: joiner.replace,
         versions: Some(SupportedVersions::ours().to_wire()),
     };
     let give_up = Instant::now() + RETRY_TIMEOUT;

@@ -167,8 +167,38 @@ fn join_command(
         }
         CallerRole::Node(id) => id.0,
     };
+    let replaces = replaced_node(replicas, &directory, &node, request.replace)?;
     let node = NodeRecord { id, incarnation: 0, ..node };
-    Ok((cluster_id, Action::Join(JoinNode { node: Some(node), token })))
+    Ok((cluster_id, Action::Join(JoinNode { node: Some(node), token, replaces })))
+}
+
+/// The node whose name a machine with a new key takes over, or 0.
+fn replaced_node(
+    replicas: &Replicas,
+    directory: &Directory,
+    new: &NodeRecord,
+    may_replace: bool,
+) -> Result<u32, String> {
+    let is_other =
+        |it: &NodeRecord| !new.machine_key.is_empty() && it.machine_key != new.machine_key;
+    let Some((id, old)) =
+        directory.nodes.iter().find(|(_, it)| it.name == new.name && is_other(it))
+    else {
+        return Ok(0);
+    };
+    let name = &old.name;
+    if *id == replicas.context.node || replicas.is_connected(*id) {
+        return Err(format!(
+            "node {id} has the name {name}, and is running: choose another --name"
+        ));
+    }
+    if !may_replace {
+        return Err(format!(
+            "node {id} has the name {name}: choose another --name, or pass --replace if that node \
+             is gone for good"
+        ));
+    }
+    Ok(old.id)
 }
 
 /// Refuses to admit a machine by token to an old cluster. Version 1 would ignore the token, and

@@ -87,12 +87,17 @@ impl CallerRole {
         use meta_command::Action;
 
         match &command.action {
-            Some(Action::Join(JoinNode { node: Some(node), .. })) if node.id == 0 => {
+            Some(Action::Join(JoinNode { node: Some(node), token, .. }))
+                if node.id == 0
+                    && (node.machine_key.is_empty()
+                        || token.is_empty()
+                        || self == Self::Router) =>
+            {
                 Err("with TLS a machine has the id its certificate is for, before it joins".into())
             }
             // Forwarded by the node that the machine asked, which has checked its certificate. With
             // a token, a machine cannot replace an existing node.
-            Some(Action::Join(JoinNode { node: Some(_), token }))
+            Some(Action::Join(JoinNode { node: Some(_), token, .. }))
                 if !token.is_empty() && matches!(self, Self::Node(_)) =>
             {
                 Ok(())
@@ -221,7 +226,7 @@ mod tests {
 
     fn join_with(id: u32, token: &'static [u8]) -> Request {
         let node = Some(NodeRecord { id, ..NodeRecord::default() });
-        let join = JoinNode { node, token: token.into() };
+        let join = JoinNode { node, token: token.into(), replaces: 0 };
         let action = Some(meta_command::Action::Join(join));
         request(0, request::Body::Meta(Box::new(MetaCommand { action, ..MetaCommand::default() })))
     }

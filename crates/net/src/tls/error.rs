@@ -16,7 +16,7 @@ pub enum TlsError {
     Missing { path: PathBuf },
     #[error(
         "{} does not exist: `ranch init` and `ranch node join` create it. A machine that has lost \
-         its key must be removed, and join again without its ranch.toml",
+         its disk joins again with --replace, after you move its ranch.toml away",
         path.display()
     )]
     NoMachineKey { path: PathBuf },

@@ -180,7 +180,7 @@ fn nodes_without_an_id_join_by_token_and_get_one() {
     let mut meta = four_nodes();
     let by_token = |requested: NodeRecord, token: u8| {
         let node = Some(NodeRecord { id: 0, ..requested });
-        Action::Join(JoinNode { node, token: vec![token; 32].into() })
+        Action::Join(JoinNode { node, token: vec![token; 32].into(), replaces: 0 })
     };
     let (_, reason) = meta.refused(by_token(node(7, 7), 9));
     assert!(reason.contains("not one of this ranch") && reason.contains("ranch node token"));
@@ -209,7 +209,7 @@ fn a_token_admits_a_limited_number_of_nodes() {
     meta.run(Action::AddToken(token));
     let join = |nonce: u8| {
         let node = Some(NodeRecord { id: 0, ..node(u32::from(nonce), nonce) });
-        Action::Join(JoinNode { node, token: vec![9; 32].into() })
+        Action::Join(JoinNode { node, token: vec![9; 32].into(), replaces: 0 })
     };
     assert_eq!(node_record_of(&meta.run(join(7))).id, 5);
     assert_eq!(meta.directory().tokens.values().map(|token| token.used).sum::<u32>(), 1);
@@ -220,6 +220,31 @@ fn a_token_admits_a_limited_number_of_nodes() {
         5,
         "a node that has joined may repeat its request"
     );
+}
+
+#[test]
+fn a_machine_key_belongs_to_one_node_forever() {
+    let with_key = |number: u8, key: &str| {
+        let node =
+            NodeRecord { id: 0, machine_key: key.into(), ..current(node(number.into(), number)) };
+        Action::Join(JoinNode { node: Some(node), token: vec![9; 32].into(), replaces: 0 })
+    };
+    let token = || Action::AddToken(JoinToken { uses: 1, ..join_token(9, u64::MAX) });
+    let mut old = at_version(6);
+    old.run(token());
+    assert_eq!(node_record_of(&old.run(with_key(7, "a"))).machine_key, "");
+
+    let mut meta = at_version(7);
+    meta.run(token());
+    for _ in 0..2 {
+        assert_eq!(node_record_of(&meta.run(with_key(7, "a"))).id, 5);
+    }
+    assert!(meta.refused(with_key(7, "b")).1.contains("as many machines"), "a copied nonce");
+    meta.run(Action::RemoveNode(5));
+    meta.run(Action::ForgetNode(5));
+    assert!(meta.directory().tokens.is_empty());
+    meta.run(token());
+    assert!(meta.refused(with_key(8, "a")).1.contains("has the key of node 5"));
 }
 
 /// A cluster of four nodes at version `at`, all of which support the latest version.
@@ -276,7 +301,11 @@ fn nodes_exchange_names_and_addresses() {
 #[test]
 fn a_token_admits_only_unused_ids() {
     let join_with_token = |node: NodeRecord, token: u8| {
-        Action::Join(JoinNode { node: Some(current(node)), token: vec![token; 32].into() })
+        Action::Join(JoinNode {
+            node: Some(current(node)),
+            token: vec![token; 32].into(),
+            replaces: 0,
+        })
     };
     let token = || JoinToken { uses: 2, ..join_token(9, u64::MAX) };
     // As in the previous version, the token is ignored if the node has an id.
@@ -324,8 +353,11 @@ fn tokens_expire() {
     while meta.next < 30 {
         meta.run(Action::ShardInitialized(1));
     }
-    let late =
-        JoinNode { node: Some(NodeRecord { id: 0, ..node(7, 7) }), token: vec![1; 32].into() };
+    let late = JoinNode {
+        node: Some(NodeRecord { id: 0, ..node(7, 7) }),
+        token: vec![1; 32].into(),
+        replaces: 0,
+    };
     assert!(meta.refused(Action::Join(late)).1.contains("expired"));
     meta.run(Action::AddToken(join_token(2, u64::MAX)));
     assert_eq!(meta.directory().tokens.len(), 1, "expired tokens are removed");

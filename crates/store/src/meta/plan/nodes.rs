@@ -148,11 +148,19 @@ pub(super) fn join(directory: &Directory, join: JoinNode, stamp_ms: u64) -> Resu
     let known = directory.nodes.get(&NodeId(requested.id));
     let exchanges = known.is_some() && directory.allows(Feature::ExchangedAddresses);
     let others = directory.nodes.values().filter(|node| node.id != requested.id && !exchanges);
-    check_node(&requested, others)?;
+    let replaced = directory
+        .nodes
+        .get(&NodeId(join.replaces))
+        .filter(|_| used.is_some() && !requested.machine_key.is_empty());
+    check_node(&requested, others.filter(|other| Some(*other) != replaced))?;
     let Some(known) = known else {
         let answer = put(Entity::Node(NodeRecord { incarnation: 1, ..requested }));
         let token = used.map(Entity::Token).map(put);
-        let records = token.into_iter().chain([answer.clone()]).collect();
+        let leaving = replaced.map(|old| {
+            let name = format!("{}-old{}", old.name, old.id);
+            put(Entity::Node(NodeRecord { name, leaving: true, ..old.clone() }))
+        });
+        let records = token.into_iter().chain(leaving).chain([answer.clone()]).collect();
         return Ok(Plan { records, answer: Some(answer) });
     };
     // Bootstrap lists nodes that have not started yet. They have no nonce, so any nonce is
