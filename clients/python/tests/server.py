@@ -38,6 +38,9 @@ class Received:
 
 
 DROPPED = Answer(breaks=True)
+# Waits until the client closes the connection.
+SILENT = Answer()
+HEALTHY = Answer(200, b'{"nodes": 1, "nodes_up": 1}')
 
 
 def json_answer(content: Any, status: int = 200) -> Answer:
@@ -64,7 +67,13 @@ def events(*items: tuple[str, dict[str, Any]]) -> Answer:
 class Server:
     """Gives each answer once, in order, and keeps the requests."""
 
-    def __init__(self, *answers: Answer, tls: ssl.SSLContext | None = None) -> None:
+    def __init__(
+        self,
+        *answers: Answer,
+        tls: ssl.SSLContext | None = None,
+        health: Answer = HEALTHY,
+        address: tuple[str, int] = ("127.0.0.1", 0),
+    ) -> None:
         self.answers = list(answers)
         self.received: list[Received] = []
         server = self
@@ -77,10 +86,14 @@ class Server:
                 headers = {name.lower(): value for name, value in self.headers.items()}
                 body = self.rfile.read(length)
                 received = Received(self.command, url.path, params, headers, body)
-                server.received.append(received)
                 self.close_connection = True
-                answer = server.answers.pop(0)
-                if answer is DROPPED:
+                answer = health
+                if url.path != "/health" or "authorization" in headers:
+                    server.received.append(received)
+                    answer = server.answers.pop(0)
+                if answer is SILENT:
+                    self.rfile.read()
+                if answer is DROPPED or answer is SILENT:
                     return
                 self.send_response(answer.status)
                 for name, value in answer.headers.items():
@@ -94,10 +107,11 @@ class Server:
             def log_message(self, format: str, *args: Any) -> None:  # noqa: A002
                 """Print nothing."""
 
-        self._http = ThreadingHTTPServer(("127.0.0.1", 0), Handler)
+        self._http = ThreadingHTTPServer(address, Handler)
+        self.port = self._http.server_port
         if tls:
             self._http.socket = tls.wrap_socket(self._http.socket, server_side=True)
-        self.url = f"{'https' if tls else 'http'}://127.0.0.1:{self._http.server_port}"
+        self.url = f"{'https' if tls else 'http'}://{address[0]}:{self.port}"
 
     def __enter__(self) -> Self:
         threading.Thread(target=self._http.serve_forever, args=(0.01,), daemon=True).start()

@@ -51,7 +51,8 @@ def test_waits_and_locks_need_no_free_connection(
     monkeypatch.setattr(_pools, "_CALLS_MAX", 1)
     with Ranch(phext=phext, timeout=5, patience=0) as ranch, ExitStack() as slow_call:
         with ranch.lock("lock"):
-            pool = ranch._pools.get().queued  # noqa: SLF001
+            pools = ranch._pools.get()  # noqa: SLF001
+            pool = pools.pool(pools.routers.routes()[0], is_queued=True)
             slow_call.enter_context(pool.stream("GET", "watch"))
             assert ranch.wait("0" * 32) is None
         slow_call.close()

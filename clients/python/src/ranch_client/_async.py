@@ -11,17 +11,18 @@ import httpx
 
 from . import _download, _keys, _process, _ranges, _upload
 from ._connection import connection
-from ._events import SILENCE_MAX_S, Follower
+from ._events import Follower
 from ._lock import Lease
+from ._monitor import Attempt
 from ._operations import Operations, Pages
 from ._pools import Pools
-from ._steps import Pause, Reply, Request, Steps, verified
+from ._steps import Pause, Reply, Request, Steps, Work, is_untrusted, verified
 from ._types import WriteFile
 
 if TYPE_CHECKING:
     import builtins
     import ssl
-    from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
+    from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Sequence
     from datetime import datetime
 
     from typing_extensions import Self
@@ -31,6 +32,7 @@ if TYPE_CHECKING:
     from ._lock import Lock
     from ._operations import At, Match, Order
     from ._ranges import OnProgress
+    from ._routers import Route
     from ._types import (
         Change,
         Difference,
@@ -58,6 +60,9 @@ class AsyncRanch:
     of `ranch login` applies. `context` names another one, which replaces the variables. `verify`
     decides which CAs are trusted: by default those in `$RANCH_CA`, the context or the system.
 
+    `url` may be a list, or several URLs separated by commas. The client fails over among them, and
+    among the addresses of each host name.
+
     Methods that are given no `phext` use that of the client. After a failure, a request is repeated
     for up to `patience` seconds while the server cannot be reached or asks to come back later; a
     write is still applied only once. `timeout` is the maximum time without a byte in either
@@ -69,7 +74,7 @@ class AsyncRanch:
 
     def __init__(
         self,
-        url: str | None = None,
+        url: str | Sequence[str] | None = None,
         key: str | None = None,
         *,
         context: str | None = None,
@@ -92,9 +97,8 @@ class AsyncRanch:
 
     async def close(self) -> None:
         """Close all connections of this process."""
-        pools = self._pools.get()
-        await pools.queued.aclose()
-        await pools.unlimited.aclose()
+        for pool in self._pools.get().retire():
+            await pool.aclose()
 
     async def read(
         self,
@@ -373,7 +377,7 @@ class AsyncRanch:
             reply: Reply | None = None
             process = _process.current()
             try:
-                response = await self._open(follower.request())
+                attempt, response = await self._open(follower.build, is_queued=False)
                 pieces = response.aiter_bytes()
                 try:
                     if follower.is_open(response):
@@ -386,7 +390,10 @@ class AsyncRanch:
                     else:
                         await response.aread()
                         reply = response
+                except httpx.RequestError as error:
+                    reply = error
                 finally:
+                    self._pools.get().monitor.end(attempt, reply)
                     if process == _process.current():
                         await response.aclose()
                     else:
@@ -578,25 +585,49 @@ class AsyncRanch:
         """Revoke a key, and return whether the tenant had it. The client needs an admin key."""
         return await self._run(_keys.revoke(tenant, key_id, self._operations.patience))
 
-    async def _open(self, request: Request) -> httpx.Response:
-        http = self._pools.get().unlimited
-        timeout = httpx.Timeout(http.timeout.connect, read=SILENCE_MAX_S)
-        built = http.build_request(
-            request.method,
-            request.path,
-            params=request.params,
-            headers=request.headers,
-            timeout=timeout,
-        )
-        return await http.send(built, stream=True)
+    async def _open(
+        self, build: Callable[[httpx.AsyncClient], httpx.Request], *, is_queued: bool
+    ) -> tuple[Attempt, httpx.Response]:
+        """Send a request over the first route that connects. The caller ends the attempt."""
+        pools = self._pools.get()
+        if pools.routers.must_resolve():
+            await Work(pools.routers.resolve, may_block=True).async_run()
+        errors: dict[Route, httpx.RequestError] = {}
+        while route := next((it for it in pools.routers.routes() if it not in errors), None):
+            http = pools.pool(route, is_queued=is_queued)
+            attempt = Attempt(route, build(http))
+            attempt.request.extensions.update(route.extensions, trace=attempt.async_trace)
+            pools.monitor.begin(attempt)
+            try:
+                attempt.response = await http.send(attempt.request, stream=True)
+            except httpx.RequestError as error:
+                errors[route] = error
+                if not isinstance(error, (httpx.ConnectError, httpx.ConnectTimeout)):
+                    raise
+            else:
+                route.has_answered = True
+                return attempt, attempt.response
+            finally:
+                if not attempt.response:
+                    pools.monitor.end(attempt, errors.get(route))
+        # One bad certificate must not end the wait for a router that has worked before.
+        raise errors[max(errors, key=lambda it: (it.has_answered, is_untrusted(errors[it])))]
 
     async def _send(self, request: Request, *, is_queued: bool) -> Reply:
-        pools = self._pools.get()
-        http = pools.queued if is_queued else pools.unlimited
         try:
-            return verified(await http.send(request.build(http)))
+            attempt, response = await self._open(request.build, is_queued=is_queued)
         except httpx.RequestError as error:
             return error
+        reply: Reply | None = None
+        try:
+            await response.aread()
+            reply = verified(response)
+        except httpx.RequestError as error:
+            reply = error
+        finally:
+            self._pools.get().monitor.end(attempt, reply)
+            await response.aclose()
+        return reply
 
     async def _run(self, steps: Steps[T], *, is_queued: bool = True) -> T:
         answer: Any = None

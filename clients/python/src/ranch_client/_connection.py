@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import json
 import os
+import re
 import sys
+import warnings
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -15,7 +17,7 @@ from ._trust import Trust
 
 if TYPE_CHECKING:
     import ssl
-    from collections.abc import Mapping
+    from collections.abc import Mapping, Sequence
 
 _DEFAULT_URL = "http://127.0.0.1:1337"
 # The version of the file of contexts that this library reads.
@@ -26,21 +28,25 @@ _FORMAT = 1
 class Connection:
     """The settings of an HTTP client."""
 
-    base_url: str
+    urls: list[str]
     headers: dict[str, str] = field(repr=False)
     trust: Trust
 
 
 @dataclass(frozen=True, slots=True)
 class _Context:
-    url: str
+    urls: list[str]
     key: str = field(repr=False)
     ca: str | None
     is_admin: bool
 
 
 def connection(
-    url: str | None, key: str | None, name: str | None, *, verify: ssl.SSLContext | bool
+    url: str | Sequence[str] | None,
+    key: str | None,
+    name: str | None,
+    *,
+    verify: ssl.SSLContext | bool,
 ) -> Connection:
     """Combine the settings. Arguments win over variables, and these over the context."""
     variables: Mapping[str, str] = {} if name else os.environ
@@ -48,23 +54,36 @@ def connection(
     name = name or variables.get("RANCH_CONTEXT")
     # A program that has its own key is not redirected because somebody has logged in.
     context = _context(name) if name or not key else None
-    url = url or (context.url if context else _DEFAULT_URL)
-    if not url.startswith(("http://", "https://")):
-        # It is not quoted, because it may be a key in the wrong place.
-        raise ValueError(
-            "invalid address in `url` or $RANCH_URL: begin it with http:// or https://"
-        )
-    if context and _canonical(context.url) != _canonical(url):
+    urls = _split(url or (context.urls if context else _DEFAULT_URL))
+    stored = context.urls if context else []
+    own = [it for it in urls if _canonical(it) in map(_canonical, stored)]
+    only_for = f"is only for {','.join(stored)}, not {','.join(it for it in urls if it not in own)}"
+    if not own:
         if name and not key:
-            raise ValueError(f"the key of the context {name} is only for {context.url}, not {url}")
+            raise ValueError(f"the key of the context {name} {only_for}")
         context = None
+    elif not key and own != urls:
+        warnings.warn(f"the stored key {only_for}: add addresses with `ranch login`", stacklevel=3)
+        urls = own
     # Without HTTPS, no CAs are loaded. No redirect can lead to another scheme.
-    verify = url.startswith("https://") and verify
+    verify = any(it.startswith("https://") for it in urls) and verify
     trust = Trust(variables.get("RANCH_CA"), context.ca if context else None, given=verify)
     key = key or (context.key if context else None)
     authorization = {"Authorization": f"Bearer {_sendable(key)}"} if key else {}
     headers = {"Accept": "application/json", "User-Agent": "ranch-client", **authorization}
-    return Connection(f"{url.rstrip('/')}/api/v2/", headers, trust)
+    return Connection(urls, headers, trust)
+
+
+def _split(given: str | Sequence[str]) -> list[str]:
+    """Split a list of URLs. A path may contain commas, so only one before a scheme separates."""
+    items = re.split(r",(?=[^,]*://)", given) if isinstance(given, str) else given
+    urls = [it.strip(", \t\r\n").rstrip("/") for it in items]
+    if not all(re.match(r"https?://([^/]*@)?[^/,]+(/|$)", it) for it in urls):
+        # It is not quoted, because it may be a key in the wrong place.
+        raise ValueError(
+            "invalid address in `url` or $RANCH_URL: begin it with http:// or https://"
+        )
+    return urls
 
 
 def _canonical(url: str) -> tuple[str, str, int | None, bytes]:
@@ -107,7 +126,12 @@ def _read_contexts() -> tuple[str, dict[str, _Context]]:
         stored = json.loads(data)
         if stored["ranch_contexts"] == _FORMAT:
             return stored.get("current") or "", {
-                name: _Context(it["url"], it["key"].strip(), it.get("ca"), bool(it.get("admin")))
+                name: _Context(
+                    [it["url"], *it.get("other_urls", [])],
+                    it["key"].strip(),
+                    it.get("ca"),
+                    bool(it.get("admin")),
+                )
                 for name, it in stored["contexts"].items()
             }
     except (OSError, ValueError, KeyError, TypeError, AttributeError):

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any
 
 import httpx
 
-from ._steps import Reply, Request, Retry
+from ._steps import Reply, Retry
 from ._times import from_ms
 from ._types import Change
 
@@ -39,10 +39,16 @@ class Follower:
         self._rest = b""
         self._event: dict[str, str] = {}
 
-    def request(self) -> Request:
-        """Return the request for everything after the last event."""
+    def build(self, http: httpx.Client | httpx.AsyncClient) -> httpx.Request:
+        """Make the request for everything after the last event."""
         self._rest, self._event = b"", {}
-        return Request("GET", "watch", dict(self._params), {"Accept": "text/event-stream"})
+        return http.build_request(
+            "GET",
+            "watch",
+            params=self._params,
+            headers={"Accept": "text/event-stream"},
+            timeout=httpx.Timeout(http.timeout.connect, read=SILENCE_MAX_S),
+        )
 
     def is_open(self, response: httpx.Response) -> bool:
         """Whether events follow."""

@@ -3,8 +3,12 @@
 from __future__ import annotations
 
 from typing import TYPE_CHECKING, Generic, TypeVar
+from weakref import WeakKeyDictionary
 
 import httpx
+
+from ._monitor import Monitor
+from ._routers import Route, Routers
 
 if TYPE_CHECKING:
     from ._connection import Connection
@@ -18,29 +22,45 @@ _IDLE_S = 5.0
 
 
 class Pools(Generic[Client]):
-    """`queued` is for ordinary calls.
+    """Two pools for each route: one with a queue for ordinary calls, and an unlimited one.
 
-    `unlimited` is for requests that would block others, such as watches, and for lock renewals,
+    The second is for requests that would block others, such as watches, and for lock renewals,
     which others must not block.
     """
 
     def __init__(self, kind: type[Client], connection: Connection, timeout: float) -> None:
-        def pool(size: int | None) -> Client:
-            return kind(
-                base_url=connection.base_url,
-                headers=connection.headers,
-                timeout=timeout,
-                verify=connection.trust.context(),
-                limits=httpx.Limits(
-                    max_connections=size,
-                    max_keepalive_connections=_IDLE_MAX,
-                    keepalive_expiry=_IDLE_S,
-                ),
-                # A redirect would turn a POST into a GET.
-                follow_redirects=False,
-                # For $HTTPS_PROXY, $HTTP_PROXY and $NO_PROXY.
-                trust_env=True,
-            )
+        self.routers = Routers(connection)
+        self.monitor = Monitor(self.routers)
+        self._kind: type[Client] = kind
+        self._connection = connection
+        self._timeout = timeout
+        self._by_route: WeakKeyDictionary[Route, dict[bool, Client]] = WeakKeyDictionary()
+        self._is_closed = False
 
-        self.queued: Client = pool(_CALLS_MAX)
-        self.unlimited: Client = pool(None)
+    def pool(self, route: Route, *, is_queued: bool) -> Client:
+        """Return one of a route's pools."""
+        if self._is_closed:
+            raise RuntimeError("Cannot send a request, as the client has been closed.")
+        pools = self._by_route.setdefault(route, {})
+        size = _CALLS_MAX if is_queued else None
+        return pools.get(is_queued) or pools.setdefault(is_queued, self._create(route, size))
+
+    def retire(self) -> list[Client]:
+        """Refuse further requests, and return the pools to close."""
+        self._is_closed = True
+        return [pool for pools in self._by_route.values() for pool in pools.values()]
+
+    def _create(self, route: Route, size: int | None) -> Client:
+        return self._kind(
+            base_url=f"{route.url}/api/v2/",
+            headers={**self._connection.headers, **route.headers},
+            timeout=self._timeout,
+            verify=self._connection.trust.context(),
+            limits=httpx.Limits(
+                max_connections=size, max_keepalive_connections=_IDLE_MAX, keepalive_expiry=_IDLE_S
+            ),
+            # A redirect would turn a POST into a GET.
+            follow_redirects=False,
+            # For $HTTPS_PROXY, $HTTP_PROXY and $NO_PROXY. Only names without a proxy are resolved.
+            trust_env=not route.address,
+        )

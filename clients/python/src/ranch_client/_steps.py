@@ -76,18 +76,22 @@ class Request:
             content=self.content,
             timeout=timeout,
         )
-        request.stream = _Pieces(self.content or b"")
+        request.stream = Pieces(self.content or b"")
         return request
 
 
-class _Pieces(httpx.SyncByteStream, httpx.AsyncByteStream):
+class Pieces(httpx.SyncByteStream, httpx.AsyncByteStream):
+    """A request body that knows how much of it has left."""
+
     def __init__(self, content: bytes) -> None:
         self._content = content
+        self.sent_bytes = 0
         # Whether the last piece may have left. Until then, the server cannot apply the request.
         self.is_sent = len(content) <= _PIECE_BYTES
 
     def __iter__(self) -> Iterator[bytes]:
         for start in range(0, len(self._content), _PIECE_BYTES):
+            self.sent_bytes = start
             self.is_sent = start + _PIECE_BYTES >= len(self._content)
             yield self._content[start : start + _PIECE_BYTES]
 
@@ -223,7 +227,7 @@ def _now() -> tuple[float, float]:
 def _describe(error: httpx.RequestError) -> str:
     reason = str(error) or type(error).__name__
     if isinstance(error, (httpx.ConnectError, httpx.ConnectTimeout)):
-        return f"cannot connect to {error.request.url.netloc.decode()} ({reason})"
+        return f"cannot connect to {error.request.headers['host']} ({reason})"
     if isinstance(error, (httpx.ReadTimeout, httpx.WriteTimeout)):
         return "the connection was silent for longer than `timeout`"
     return f"the connection failed ({reason})"
@@ -236,9 +240,12 @@ def _is_temporary(reply: Reply) -> bool:
             return refusal(reply).kind == "body-hash"
         return status in _TEMPORARY or (status == _DISK_FULL and "retry-after" in reply.headers)
     # An invalid certificate or URL stays invalid.
-    return not (
-        isinstance(reply, httpx.UnsupportedProtocol) or "CERTIFICATE_VERIFY_FAILED" in str(reply)
-    )
+    return not (isinstance(reply, httpx.UnsupportedProtocol) or is_untrusted(reply))
+
+
+def is_untrusted(error: httpx.RequestError) -> bool:
+    """Whether the router's certificate was rejected."""
+    return "CERTIFICATE_VERIFY_FAILED" in str(error)
 
 
 def _is_outcome_unknown(reply: Reply) -> bool:
@@ -251,7 +258,7 @@ def _is_outcome_unknown(reply: Reply) -> bool:
     # Only the end of a stream has no request.
     with suppress(RuntimeError):
         body = reply.request.stream
-        return not isinstance(body, _Pieces) or body.is_sent
+        return not isinstance(body, Pieces) or body.is_sent
     return True
 
 

@@ -11,17 +11,18 @@ import httpx
 
 from . import _download, _keys, _process, _ranges, _upload
 from ._connection import connection
-from ._events import SILENCE_MAX_S, Follower
+from ._events import Follower
 from ._lock import Lease
+from ._monitor import Attempt
 from ._operations import Operations, Pages
 from ._pools import Pools
-from ._steps import Pause, Reply, Request, Steps, verified
+from ._steps import Pause, Reply, Request, Steps, Work, is_untrusted, verified
 from ._types import WriteFile
 
 if TYPE_CHECKING:
     import builtins
     import ssl
-    from collections.abc import Callable, Iterable, Iterator
+    from collections.abc import Callable, Iterable, Iterator, Sequence
     from datetime import datetime
 
     from typing_extensions import Self
@@ -31,6 +32,7 @@ if TYPE_CHECKING:
     from ._lock import Lock
     from ._operations import At, Match, Order
     from ._ranges import OnProgress
+    from ._routers import Route
     from ._types import (
         Change,
         Difference,
@@ -58,6 +60,9 @@ class Ranch:
     of `ranch login` applies. `context` names another one, which replaces the variables. `verify`
     decides which CAs are trusted: by default those in `$RANCH_CA`, the context or the system.
 
+    `url` may be a list, or several URLs separated by commas. The client fails over among them, and
+    among the addresses of each host name.
+
     Methods that are given no `phext` use that of the client. After a failure, a request is repeated
     for up to `patience` seconds while the server cannot be reached or asks to come back later; a
     write is still applied only once. `timeout` is the maximum time without a byte in either
@@ -69,7 +74,7 @@ class Ranch:
 
     def __init__(
         self,
-        url: str | None = None,
+        url: str | Sequence[str] | None = None,
         key: str | None = None,
         *,
         context: str | None = None,
@@ -92,9 +97,8 @@ class Ranch:
 
     def close(self) -> None:
         """Close all connections of this process."""
-        pools = self._pools.get()
-        pools.queued.close()
-        pools.unlimited.close()
+        for pool in self._pools.get().retire():
+            pool.close()
 
     def read(
         self,
@@ -369,7 +373,7 @@ class Ranch:
             reply: Reply | None = None
             process = _process.current()
             try:
-                response = self._open(follower.request())
+                attempt, response = self._open(follower.build, is_queued=False)
                 pieces = response.iter_bytes()
                 try:
                     if follower.is_open(response):
@@ -381,7 +385,10 @@ class Ranch:
                     else:
                         response.read()
                         reply = response
+                except httpx.RequestError as error:
+                    reply = error
                 finally:
+                    self._pools.get().monitor.end(attempt, reply)
                     if process == _process.current():
                         response.close()
                     else:
@@ -571,25 +578,49 @@ class Ranch:
         """Revoke a key, and return whether the tenant had it. The client needs an admin key."""
         return self._run(_keys.revoke(tenant, key_id, self._operations.patience))
 
-    def _open(self, request: Request) -> httpx.Response:
-        http = self._pools.get().unlimited
-        timeout = httpx.Timeout(http.timeout.connect, read=SILENCE_MAX_S)
-        built = http.build_request(
-            request.method,
-            request.path,
-            params=request.params,
-            headers=request.headers,
-            timeout=timeout,
-        )
-        return http.send(built, stream=True)
+    def _open(
+        self, build: Callable[[httpx.Client], httpx.Request], *, is_queued: bool
+    ) -> tuple[Attempt, httpx.Response]:
+        """Send a request over the first route that connects. The caller ends the attempt."""
+        pools = self._pools.get()
+        if pools.routers.must_resolve():
+            Work(pools.routers.resolve, may_block=True).run()
+        errors: dict[Route, httpx.RequestError] = {}
+        while route := next((it for it in pools.routers.routes() if it not in errors), None):
+            http = pools.pool(route, is_queued=is_queued)
+            attempt = Attempt(route, build(http))
+            attempt.request.extensions.update(route.extensions, trace=attempt.trace)
+            pools.monitor.begin(attempt)
+            try:
+                attempt.response = http.send(attempt.request, stream=True)
+            except httpx.RequestError as error:
+                errors[route] = error
+                if not isinstance(error, (httpx.ConnectError, httpx.ConnectTimeout)):
+                    raise
+            else:
+                route.has_answered = True
+                return attempt, attempt.response
+            finally:
+                if not attempt.response:
+                    pools.monitor.end(attempt, errors.get(route))
+        # One bad certificate must not end the wait for a router that has worked before.
+        raise errors[max(errors, key=lambda it: (it.has_answered, is_untrusted(errors[it])))]
 
     def _send(self, request: Request, *, is_queued: bool) -> Reply:
-        pools = self._pools.get()
-        http = pools.queued if is_queued else pools.unlimited
         try:
-            return verified(http.send(request.build(http)))
+            attempt, response = self._open(request.build, is_queued=is_queued)
         except httpx.RequestError as error:
             return error
+        reply: Reply | None = None
+        try:
+            response.read()
+            reply = verified(response)
+        except httpx.RequestError as error:
+            reply = error
+        finally:
+            self._pools.get().monitor.end(attempt, reply)
+            response.close()
+        return reply
 
     def _run(self, steps: Steps[T], *, is_queued: bool = True) -> T:
         answer: Any = None

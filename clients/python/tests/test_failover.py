@@ -1,0 +1,111 @@
+"""A client with several routers leaves one that has failed (R23)."""
+
+from __future__ import annotations
+
+import json
+import socket
+import ssl
+from typing import TYPE_CHECKING, Any
+
+import pytest
+from server import SILENT, Answer, Server, events, json_answer
+from test_contexts import NO_PHEXTS, run_ranch
+
+from ranch_client import AsyncRanch, Ranch, RanchError
+
+if TYPE_CHECKING:
+    from pathlib import Path
+
+DONE = Answer(200, b"Updated 3 bytes", {"ETag": '"7"', "X-Ranch-Revision": "7"})
+MINORITY = json_answer({"nodes": 3, "nodes_up": 1})
+# No test waits this long.
+NEVER_S = 3600
+
+
+def problem(status: int, kind: str, detail: str) -> Answer:
+    return json_answer({"type": f"urn:ranch:error:{kind}", "detail": detail}, status)
+
+
+@pytest.mark.parametrize(
+    ("answer", "health"),
+    [
+        (SILENT, SILENT),
+        (SILENT, MINORITY),
+        (Answer(502), MINORITY),
+        (problem(503, "unavailable", "the ranch cannot answer at the moment"), MINORITY),
+    ],
+)
+def test_a_write_moves_on_with_its_idempotency_key(answer: Answer, health: Answer) -> None:
+    with (
+        Server(answer, health=health) as bad,
+        Server(DONE, DONE) as good,
+        Ranch([bad.url, good.url], "oats", timeout=NEVER_S) as ranch,
+    ):
+        assert [ranch.write("a", "hay"), ranch.write("b", "hay")] == [7, 7]
+    [first] = bad.received
+    assert first.headers["idempotency-key"] == good.received[0].headers["idempotency-key"]
+
+
+@pytest.mark.anyio
+async def test_an_asynchronous_watch_moves_on() -> None:
+    change = {"revision": 7, "op": "write", "p": "p", "coordinate": "a", "bytes": 3}
+    stream = events(("change", {**change, "modified": "2026-01-02T03:04:05Z"}))
+    with Server(SILENT, health=MINORITY) as bad, Server(stream) as good:
+        async with AsyncRanch(f"{bad.url}, {good.url}", "oats") as ranch:
+            assert (await anext(ranch.watch(since=6))).path == "a"
+    assert good.received[0].params["from"] == "6"
+
+
+def test_limits_of_the_tenant_cause_no_failover() -> None:
+    limits = [problem(429, "rate-limited", "slow"), problem(503, "overloaded", "too many")]
+    with Server(*limits, DONE) as own, Server() as other, Ranch([own.url, other.url], "k") as ranch:
+        ranch.write("a", "hay")
+    assert not other.received
+
+
+def test_a_closed_port_needs_no_patience() -> None:
+    with socket.socket() as closed, Server(DONE) as good:
+        closed.bind(("127.0.0.1", 0))
+        urls = [f"http://127.0.0.1:{closed.getsockname()[1]}", good.url]
+        with Ranch(urls, "oats", patience=0) as ranch:
+            assert ranch.write("a", "hay") == 7
+
+
+def test_each_address_of_a_name_is_used(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    def look_up(host: str, *more: Any, **options: Any) -> list[Any]:
+        hosts = ["127.0.0.1", "127.0.0.2"] if host.endswith(".test") else [host]
+        return [entry for it in hosts for entry in real(it, *more, **options)]
+
+    real = socket.getaddrinfo
+    monkeypatch.setattr(socket, "getaddrinfo", look_up)
+    monkeypatch.setenv("no_proxy", "*")
+    run_ranch("certs", "init", "--dir", tmp_path, "--san", "ranch.test")
+    monkeypatch.setenv("RANCH_CA", str(tmp_path / "ca.crt"))
+    tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    tls.load_cert_chain(tmp_path / "router.crt", tmp_path / "router.key")
+    with (
+        Server(SILENT, health=MINORITY, tls=tls) as bad,
+        Server(DONE, tls=tls, address=("127.0.0.2", bad.port)) as good,
+        Ranch(f"https://ranch.test:{bad.port}", "oats", timeout=NEVER_S) as ranch,
+        Ranch(f"https://other.test:{bad.port}", "oats") as misnamed,
+    ):
+        ranch.write("a", "hay")
+        with pytest.raises(RanchError, match="CERTIFICATE"):
+            misnamed.write("a", "hay")
+    assert good.received[0].headers["host"] == f"ranch.test:{bad.port}"
+
+
+def test_a_stored_key_goes_only_to_its_own_routers(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("RANCH_CONFIG_DIR", str(tmp_path))
+    with Server(Answer(502)) as first, Server(NO_PHEXTS, NO_PHEXTS) as second, Server() as new:
+        context = {"url": first.url, "other_urls": [second.url], "key": "oats"}
+        stored = {"ranch_contexts": 1, "contexts": {"home": context}}
+        (tmp_path / "contexts.json").write_text(json.dumps(stored))
+        assert not list(Ranch(context="home").phexts())
+        with pytest.warns(UserWarning, match="ranch login"):
+            assert not list(Ranch([new.url, second.url], context="home").phexts())
+    assert not new.received
+    with pytest.raises(ValueError, match="begin it with"):
+        Ranch("https://a.test,b.test", "oats")
