@@ -1,14 +1,17 @@
 // Finds the address, the key and the CA: in settings, variables, or a context of `ranch login`.
 
-import { builtin, currentProcess, type Fetch, fetchTrusting } from './node.js';
+import { builtin, currentProcess } from './node.js';
 
 const DEFAULT_URL = 'http://127.0.0.1:1337';
 /** The version of the file of contexts that this library reads. */
 const FORMAT = 1;
 
 export interface ConnectionSettings {
-  /** Address of a router; by default `$RANCH_URL`, that of the context, or `http://127.0.0.1:1337`. */
-  url?: string;
+  /**
+   * Address of a router, or several to fail over among, as a list or separated by commas; by default
+   * `$RANCH_URL`, the context's, or `http://127.0.0.1:1337`.
+   */
+  url?: string | readonly string[];
   /** Key of a tenant; by default `$RANCH_KEY`, or that of the context if it is for the address. */
   key?: string;
   /**
@@ -19,13 +22,15 @@ export interface ConnectionSettings {
 }
 
 export interface Connection {
-  url: string;
+  urls: string[];
   key: string | undefined;
-  fetch: Fetch;
+  /** The trusted CAs as a PEM text, unless they are the system's. */
+  ca: string | undefined;
 }
 
 interface Context {
   url: string;
+  other_urls?: string[];
   key: string;
   ca?: string;
   admin?: boolean;
@@ -38,23 +43,36 @@ export function connection(settings: ConnectionSettings): Connection {
   const key = settings.key ?? variable('RANCH_KEY');
   // A program that has its own key is not redirected because somebody has logged in.
   const context = name || key === undefined ? findContext(name) : undefined;
-  const url = settings.url ?? variable('RANCH_URL') ?? context?.url ?? DEFAULT_URL;
-  checkAddress(url);
-  const own = context && canonical(context.url) === canonical(url) ? context : undefined;
+  const stored = context && [context.url, ...(context.other_urls ?? [])];
+  const given = split(settings.url ?? variable('RANCH_URL') ?? stored ?? DEFAULT_URL);
+  const isStored = (url: string) => stored?.map(canonical).includes(canonical(url));
+  const own = given.some(isStored) ? context : undefined;
+  const onlyFor = `is only for ${stored}, not ${given.filter((url) => !isStored(url))}`;
   if (name && !own && key === undefined) {
-    throw new TypeError(`the key of the context ${name} is only for ${context?.url}, not ${url}`);
+    throw new TypeError(`the key of the context ${name} ${onlyFor}`);
   }
-  const ca = url.startsWith('https://') && (readCa(variable('RANCH_CA')) ?? own?.ca);
-  // The global function is looked up for each request, because programs may replace it.
-  const send: Fetch = ca ? fetchTrusting(ca) : (to, init) => fetch(to, init);
-  return { url, key: sendable(key ?? own?.key), fetch: send };
+  const urls = own && key === undefined ? given.filter(isStored) : given;
+  if (urls.length < given.length) {
+    currentProcess().emitWarning?.(`the stored key ${onlyFor}: add addresses with \`ranch login\``);
+  }
+  const hasTls = urls.some((url) => url.startsWith('https://'));
+  const ca = hasTls ? (readCa(variable('RANCH_CA')) ?? own?.ca) : undefined;
+  return { urls, key: sendable(key ?? own?.key), ca };
+}
+
+/** A path may contain commas, so only a comma before a scheme separates URLs. */
+function split(given: string | readonly string[]): string[] {
+  const items = typeof given === 'string' ? given.split(/,(?=[^,]*:\/\/)/) : given;
+  const urls = items.map((url) => url.replace(/^[\s,]+|[\s,]+$/g, ''));
+  for (const url of urls.length ? urls : ['']) checkAddress(url);
+  return urls;
 }
 
 /** The address is not quoted, because it may contain a key. */
 function checkAddress(url: string): void {
   const invalid = (remedy: string) =>
     new TypeError(`invalid address in \`url\` or $RANCH_URL: ${remedy}`);
-  if (!/^https?:\/\//.test(url)) throw invalid('begin it with http:// or https://');
+  if (!/^https?:\/\/[^/,]+(\/|$)/.test(url)) throw invalid('begin it with http:// or https://');
   if (/^\w+:\/\/[^/]*@/.test(url)) throw invalid('remove the user name and password');
 }
 

@@ -4,6 +4,7 @@
 interface Process {
   env?: Record<string, string | undefined>;
   platform?: string;
+  emitWarning?(message: string): void;
   /** Since Node.js 20.16. */
   getBuiltinModule?(name: string): unknown;
 }
@@ -12,6 +13,8 @@ interface Modules {
   fs: { existsSync(path: string): boolean; readFileSync(path: string): Uint8Array };
   path: { isAbsolute(path: string): boolean; join(...names: string[]): string };
   https: { request(url: URL, options: object, respond: (it: Incoming) => void): Outgoing };
+  http: Modules['https'];
+  dns: { promises: { lookup(name: string, options: object): Promise<{ address: string }[]> } };
   stream: {
     Readable: { toWeb(stream: Incoming): ReadableStream<Uint8Array> };
     promises: { pipeline(from: ReadableStream, to: Outgoing): Promise<void> };
@@ -41,19 +44,31 @@ export function builtin<Name extends keyof Modules>(name: Name): Modules[Name] |
   return currentProcess().getBuiltinModule?.(`node:${name}`) as Modules[Name] | undefined;
 }
 
-/** A `fetch` that trusts only the CAs in a PEM text. The global one has no such option. */
-export function fetchTrusting(ca: string): Fetch {
-  const [https, stream] = [builtin('https'), builtin('stream')];
-  if (!https || !stream) throw new Error('a private CA needs Node.js 20.16 or later');
+/** The addresses of a host; none outside of Node.js. */
+export async function addressesOf(host: string): Promise<string[]> {
+  if (host.startsWith('[')) return [];
+  const found = await builtin('dns')?.promises.lookup(host, { all: true });
+  return [...new Set(found?.map((it) => it.address))];
+}
+
+/**
+ * A `fetch` that trusts only the CAs in a PEM text, or connects to one of its host's addresses. The
+ * global one has no such options.
+ */
+export function nodeFetch(ca: string | undefined, address?: string): Fetch {
+  const [http, https, stream] = [builtin('http'), builtin('https'), builtin('stream')];
+  if (!http || !https || !stream) throw new Error('a private CA needs Node.js 20.16 or later');
   return async (url, init) => {
     const request = new Request(url, init);
     const isStream = init.body instanceof ReadableStream;
     const bytes = isStream ? undefined : new Uint8Array(await request.arrayBuffer());
     const headers = Object.fromEntries(request.headers);
     if (bytes?.length) headers['content-length'] = String(bytes.length);
-    const options = { method: request.method, headers, ca, signal: init.signal };
+    headers.host = url.host;
+    const target = address && { hostname: address, servername: url.hostname };
+    const options = { method: request.method, headers, ca, signal: init.signal, ...target };
     const incoming = await new Promise<Incoming>((resolve, reject) => {
-      const outgoing = https.request(url, options, resolve);
+      const outgoing = (url.protocol === 'https:' ? https : http).request(url, options, resolve);
       outgoing.on('error', reject);
       if (isStream && request.body) stream.promises.pipeline(request.body, outgoing).catch(reject);
       else outgoing.end(bytes);

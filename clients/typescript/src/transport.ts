@@ -4,22 +4,23 @@ import { holdConnection, isCrossOrigin } from './browser.js';
 import type { Connection } from './connection.js';
 import { type Answer, isWebPage, RanchError, refusal, UnavailableError } from './errors.js';
 import { HASH, hashOf } from './hashes.js';
-import type { Fetch } from './node.js';
+import { type Route, Routers } from './routers.js';
 import { type Body, type BodyOptions, upload } from './upload.js';
+import { Watchdog } from './watchdog.js';
 import { Hasher } from './xxh3.js';
 
 const PAUSE_MS_MIN = 100;
 const PAUSE_MS_MAX = 3_000;
 /** The server remembers idempotency keys for at least 10 minutes. */
 export const PATIENCE_MS_MAX = 540_000;
-/** A longer timer would fire at once. */
-const TIMER_MS_MAX = 2 ** 31 - 1;
 // Refusals that may pass: slow body, limits on calls, proxies without a backend, no leader.
 const TEMPORARY = new Set([408, 429, 502, 503, 504, 520, 521, 522, 523, 524]);
 const DISK_FULL = 507;
 // Failures before anything was sent.
 const NOT_SENT = /^(ECONNREFUSED|ENOTFOUND|EAI_AGAIN|EHOSTUNREACH|ENETUNREACH|UND_ERR_CONNECT)/;
 const BAD_CERTIFICATE = /CERT|SIGNATURE/;
+/** How Ranch's messages begin if a router reaches no leader. */
+const NO_LEADER = /^(the ranch cannot answer|outcome: unknown)/;
 /** A shorter key could be a word of a message. */
 const HIDDEN_LENGTH_MIN = 8;
 
@@ -52,43 +53,6 @@ class ConnectionError extends Error {
 }
 
 export type Failure = Answer | ConnectionError;
-
-/** Aborts a request when nothing moves for some time, or when the user cancels it. */
-class Watchdog {
-  readonly #controller = new AbortController();
-  readonly #ms: number;
-  readonly #user: AbortSignal | undefined;
-  readonly #cancel = () => this.#controller.abort(this.#user?.reason);
-  #timer: ReturnType<typeof setTimeout> | undefined;
-  #isStopped = false;
-
-  constructor(ms: number, user: AbortSignal | undefined) {
-    user?.throwIfAborted();
-    this.#ms = ms;
-    this.#user = user;
-    user?.addEventListener('abort', this.#cancel);
-    this.reset();
-  }
-
-  get signal(): AbortSignal {
-    return this.#controller.signal;
-  }
-
-  /** Begins to wait again, for `ms` if that differs from the usual time. */
-  reset(ms = this.#ms): void {
-    if (this.#isStopped) return;
-    clearTimeout(this.#timer);
-    const seconds = Math.round(ms / 100) / 10;
-    const expire = () => this.#controller.abort(new Error(`no data for ${seconds} s`));
-    this.#timer = setTimeout(expire, Math.min(ms, TIMER_MS_MAX));
-  }
-
-  stop(): void {
-    this.#isStopped = true;
-    clearTimeout(this.#timer);
-    this.#user?.removeEventListener('abort', this.#cancel);
-  }
-}
 
 /** Decides whether and when to repeat a request. An outage begins with the first failure. */
 export class Retry {
@@ -201,6 +165,15 @@ function isOutcomeUnknown(failure: Failure): boolean {
   return failure.status >= 500 && ['not-ranch', 'outcome-unknown'].includes(refusal(failure).kind);
 }
 
+/** Whether another router may do better. A tenant's limits apply at all of them. */
+function blamesRouter(reply: Failure): boolean {
+  if (reply instanceof ConnectionError) return true;
+  const { status } = reply;
+  if (status < 300 || (status >= 400 && status < 500 && status !== 404)) return false;
+  const { kind, message } = refusal(reply);
+  return kind === 'not-ranch' || NO_LEADER.test(message);
+}
+
 function retryAfterMs(failure: Failure): number {
   if (failure instanceof ConnectionError) return 0;
   const seconds = Number(failure.headers.get('retry-after') ?? 0);
@@ -224,16 +197,16 @@ export function sleep(ms: number, signal: AbortSignal | undefined): Promise<void
 }
 
 export class Transport {
-  readonly #send: Fetch;
-  readonly #base: URL;
+  readonly #routers: Routers;
+  readonly #answered = new WeakSet<Route>();
   readonly #key: string;
   readonly #headers: Record<string, string>;
   readonly #timeout: number;
   readonly patience: number;
 
-  constructor({ url, key, fetch }: Connection, timeoutMs: number, patienceMs: number) {
-    this.#send = fetch;
-    this.#base = new URL(`${url.replace(/\/+$/, '')}/api/v2/`);
+  constructor(connection: Connection, timeoutMs: number, patienceMs: number) {
+    const { key } = connection;
+    this.#routers = new Routers(connection);
     this.#key = key ?? '';
     this.#headers = { Accept: 'application/json', ...(key && { Authorization: `Bearer ${key}` }) };
     this.#timeout = timeoutMs;
@@ -242,7 +215,7 @@ export class Transport {
 
   /** Reserves a connection for a watch or a long poll. */
   holdConnection(): (() => void) | undefined {
-    return holdConnection(this.#base);
+    return holdConnection(this.#routers.routes()[0].base);
   }
 
   /** Sends a request until it succeeds, or throws the error that ends it. */
@@ -279,9 +252,48 @@ export class Transport {
     silenceMs: number,
     signal: AbortSignal | undefined,
   ): AsyncGenerator<Uint8Array, Failure> {
-    const watchdog = new Watchdog(silenceMs, signal);
+    const failures = new Map<Route, Failure>();
+    for (let [route] = this.#routers.routes(); ; ) {
+      const next = this.#next(
+        route,
+        yield* this.#streamOn(route, request, silenceMs, signal),
+        failures,
+      );
+      if (!('base' in next)) return next;
+      route = next;
+    }
+  }
+
+  /** Sends a request once, over the first route that connects. */
+  async attempt(request: Request, signal: AbortSignal | undefined): Promise<Failure> {
+    const failures = new Map<Route, Failure>();
+    for (let [route] = this.#routers.routes(); ; ) {
+      const next = this.#next(route, await this.#attemptOn(route, request, signal), failures);
+      if (!('base' in next)) return next;
+      route = next;
+    }
+  }
+
+  /** Returns an untried route if nothing was sent, or else the outcome of the attempt. */
+  #next(route: Route, reply: Failure, failures: Map<Route, Failure>): Route | Failure {
+    if (blamesRouter(reply)) this.#routers.leave(route);
+    if (!(reply instanceof ConnectionError && isUnconnected(reply))) return reply;
+    failures.set(route, reply);
+    const untried = this.#routers.routes().find((it) => !failures.has(it));
+    // One bad certificate must not end the wait for a router that has worked before.
+    const known = [...failures].find(([it]) => this.#answered.has(it));
+    return untried ?? known?.[1] ?? reply;
+  }
+
+  async *#streamOn(
+    route: Route,
+    request: Request,
+    silenceMs: number,
+    signal: AbortSignal | undefined,
+  ): AsyncGenerator<Uint8Array, Failure> {
+    const watchdog = new Watchdog(silenceMs, signal, true, () => this.#routers.check(route));
     try {
-      const response = await this.#fetch(request, watchdog);
+      const response = await this.#fetch(route, request, watchdog);
       const isStream = response.headers.get('content-type')?.startsWith('text/event-stream');
       if (response.status === 200 && isStream) {
         // An empty piece says that the stream is open.
@@ -298,15 +310,19 @@ export class Transport {
     }
   }
 
-  /** Sends a request once. */
-  async attempt(request: Request, signal: AbortSignal | undefined): Promise<Failure> {
+  async #attemptOn(
+    route: Route,
+    request: Request,
+    signal: AbortSignal | undefined,
+  ): Promise<Failure> {
     // The commit verifies the parts of an upload. Routers of 0.5.0 refuse the header in a preflight.
-    const hasHash = !request.path.startsWith('uploads/') && !isCrossOrigin(this.#base);
+    const hasHash = !request.path.startsWith('uploads/') && !isCrossOrigin(route.base);
     const headers = { ...request.headers, ...(hasHash && { [HASH]: await hashOf(request.body) }) };
-    const watchdog = new Watchdog(this.#timeout, signal);
+    const isHeld = Boolean(request.params?.wait);
+    const watchdog = new Watchdog(this.#timeout, signal, isHeld, () => this.#routers.check(route));
     const sent = upload(request.body, this.#timeout, (ms) => watchdog.reset(ms));
     try {
-      const response = await this.#fetch({ ...request, headers }, watchdog, sent.options);
+      const response = await this.#fetch(route, { ...request, headers }, watchdog, sent.options);
       const isWhole = response.status === 200 && request.method !== 'HEAD';
       const expected = isWhole ? response.headers.get(HASH) : null;
       const body = verified(pieces(response, watchdog), expected);
@@ -326,12 +342,17 @@ export class Transport {
     return { ...answer, text: answer.text.replaceAll(this.#key, '***') };
   }
 
-  async #fetch(request: Request, watchdog: Watchdog, body: BodyOptions = {}): Promise<Response> {
-    const url = new URL(request.path, this.#base);
+  async #fetch(
+    route: Route,
+    request: Request,
+    watchdog: Watchdog,
+    body: BodyOptions = {},
+  ): Promise<Response> {
+    const url = new URL(request.path, route.base);
     for (const [name, value] of Object.entries(request.params ?? {})) {
       if (value !== undefined) url.searchParams.set(name, String(value));
     }
-    const response = await this.#send(url, {
+    const response = await route.send(url, {
       ...body,
       method: request.method,
       headers: { ...this.#headers, ...body.headers, ...request.headers },
@@ -341,6 +362,7 @@ export class Transport {
       signal: watchdog.signal,
     });
     watchdog.reset();
+    this.#answered.add(route);
     return response;
   }
 }
