@@ -28,6 +28,7 @@ pub mod plot;
 pub mod probes;
 pub mod process;
 pub mod ranch;
+pub mod real_client;
 pub mod reaper;
 pub mod relay;
 pub mod report;

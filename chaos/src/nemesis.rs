@@ -13,7 +13,9 @@ use crate::cluster::Cluster;
 use crate::error::HarnessError;
 use crate::fault::{ActiveFault, FaultKind, FaultSpec, Injection, Need, Target};
 use crate::ranch::{OLD_BACKUP, Ranch};
+use crate::real_client::{Downtimes, RealClient};
 use crate::run::Plan;
+use crate::scenario::Promise;
 use crate::states::States;
 use crate::verdict::{FaultRecord, SERVES_MAX};
 use crate::wait::until;
@@ -51,12 +53,14 @@ pub struct Nemesis {
     restored: usize,
     /// Number of replicas per shard, if faults change their placement.
     replicas: Option<usize>,
+    pub downtimes: Downtimes,
 }
 
 /// A fault in progress.
 struct RunningFault {
     fault: FaultRecord,
     active: ActiveFault,
+    client: Option<RealClient>,
     takes_down: bool,
     until: Instant,
     pause_ms: [u64; 2],
@@ -78,6 +82,7 @@ impl Nemesis {
             supervised: false,
             restored: 0,
             replicas: None,
+            downtimes: Downtimes::default(),
         }
     }
 
@@ -255,6 +260,10 @@ impl Nemesis {
         if nodes.is_empty() {
             return Ok(None);
         }
+        let mut client = None;
+        if plan.scenario.promises.contains(&Promise::R23) {
+            client = Some(RealClient::start(&self.ranch, &nodes, self.injections).await?);
+        }
         let began_us = self.running.elapsed_us();
         self.injections += 1;
         let injection = Injection { spec, nodes: &nodes, number: self.injections };
@@ -274,10 +283,13 @@ impl Nemesis {
             recovered_us: None,
         };
         let takes_down = spec.kind.takes_down();
-        Ok(Some(RunningFault { fault, active, takes_down, until, pause_ms: spec.pause_ms }))
+        Ok(Some(RunningFault { fault, active, client, takes_down, until, pause_ms: spec.pause_ms }))
     }
 
     async fn heal(&mut self, held: RunningFault) -> Result<FaultRecord, HarnessError> {
+        if let Some(client) = held.client {
+            self.downtimes.record(held.fault.kind, client.finish().await);
+        }
         let held_us = self.running.elapsed_us().saturating_sub(held.fault.began_us);
         let cannot_serve = held.takes_down && held.fault.target == Target::Majority;
         let reported_ready = cannot_serve

@@ -129,6 +129,7 @@ async fn run_under_load(plan: &Plan, say: impl Fn(String)) -> Result<Outcome, Ha
     let rng = Rng::with_seed(plan.seed);
     let mut nemesis = Nemesis::new(ranch, running, rng, first_tenant);
     nemesis.run(plan, &say).await?;
+    let failover = nemesis.downtimes.judge(plan.slack);
     let (mut ranch, running, injected) = nemesis.into_parts();
     faults.extend(injected);
     let mut incomplete = None;
@@ -169,6 +170,9 @@ async fn run_under_load(plan: &Plan, say: impl Fn(String)) -> Result<Outcome, Ha
     if let Some(((_, verdict), locks)) = promise.zip(locks) {
         let outages: Vec<_> = outcome.faults.iter().map(FaultRecord::outage).collect();
         *verdict = locks.judge(&outages, plan.slack);
+    }
+    if let Some((_, verdict)) = outcome.verdicts.iter_mut().find(|(it, _)| *it == Promise::R23) {
+        *verdict = failover;
     }
     let per_minute = f64::from(plan.scenario.ranch.snapshots_per_minute);
     let least = per_minute * plan.duration.as_secs_f64() / 60.0;
@@ -304,7 +308,9 @@ fn layout(plan: &Plan) -> Layout {
     let has_sites = scenario.sites.is_some();
     Layout {
         nodes,
-        embedded: has_sites || scenario.workload.probes,
+        embedded: has_sites
+            || scenario.workload.probes
+            || scenario.promises.contains(&Promise::R23),
         zones: if has_sites { nodes } else { 0 },
         spare: scenario.ranch.spare,
         replace_dead_after_s: scenario.ranch.replace_dead_after_s,

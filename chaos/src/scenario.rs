@@ -20,7 +20,7 @@ use crate::world::network::NODES_MAX;
 use crate::world::relay::Relay;
 
 /// The built-in scenarios, by name.
-const CATALOG: [(&str, &str); 50] = [
+const CATALOG: [(&str, &str); 51] = [
     ("kill-leader", include_str!("../scenarios/kill-leader.toml")),
     ("kill-minority", include_str!("../scenarios/kill-minority.toml")),
     ("kill-all", include_str!("../scenarios/kill-all.toml")),
@@ -33,6 +33,7 @@ const CATALOG: [(&str, &str); 50] = [
     ("partition-leader", include_str!("../scenarios/partition-leader.toml")),
     ("one-way", include_str!("../scenarios/one-way.toml")),
     ("bridge", include_str!("../scenarios/bridge.toml")),
+    ("lost-router", include_str!("../scenarios/lost-router.toml")),
     ("router-cut", include_str!("../scenarios/router-cut.toml")),
     ("unknown-outcomes", include_str!("../scenarios/unknown-outcomes.toml")),
     ("flaky-links", include_str!("../scenarios/flaky-links.toml")),
@@ -108,11 +109,13 @@ pub enum Promise {
     R19,
     /// Maintenance costs follow the change, not the stored data.
     R22,
+    /// A client that knows several routers keeps working while one of them reaches a majority.
+    R23,
 }
 
 impl Promise {
     /// All of them, in order.
-    pub const ALL: [Self; 15] = [
+    pub const ALL: [Self; 16] = [
         Self::R1,
         Self::R2,
         Self::R3,
@@ -128,6 +131,7 @@ impl Promise {
         Self::R17,
         Self::R19,
         Self::R22,
+        Self::R23,
     ];
 }
 

@@ -179,6 +179,7 @@ impl Evidence<'_> {
             // The clients of locks have a history of their own.
             Promise::R17 => Verdict::NotShown("no client used locks".to_owned()),
             Promise::R22 => Verdict::NotShown("only ageing tests it".to_owned()),
+            Promise::R23 => Verdict::NotShown("no client lost its router".to_owned()),
             Promise::R19 => Verdict::NotShown("only a bad day tests it".to_owned()),
             Promise::R14 => match &self.scenario.neighbour {
                 Some(neighbour) => isolation::judge(neighbour, self.turns, self.history),

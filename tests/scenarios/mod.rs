@@ -72,6 +72,15 @@ async fn paused_leaders() {
     check_scenario(Scenario::find("pause-leader").unwrap(), 2, FAULTS).await;
 }
 
+/// R1, R2, R3, R10, R23, with one paused router.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_client_loses_its_router() {
+    let faults = vec!["pause".to_owned()];
+    let mut scenario = Scenario::find("lost-router").unwrap().restrict(faults).unwrap();
+    scenario.ranch.topology = Topology::Processes;
+    check_scenario(scenario, 1, Duration::from_secs(1)).await;
+}
+
 /// R1, R2, R3, R4, R5, R10.
 #[tokio::test(flavor = "multi_thread")]
 async fn tenants_near_their_quota() {
