@@ -1,6 +1,7 @@
 //! `ranch login`, `ranch whoami`, contexts, and which ranch a command uses.
 
 mod invalid;
+mod kept_keys;
 mod precedence;
 mod synced_folders;
 
@@ -129,6 +130,7 @@ async fn an_administrator_logs_in_and_gets_the_line_for_a_new_key() {
         let login = notices.lines().find_map(|it| it.trim().strip_prefix("ranch ")).unwrap();
         stdout(&ann.run_with_input(login, key));
     }
+    stdout(&ann.run(&format!("logout --context ann@{}", ranch.addr())));
     // The current context has the admin key, and the other one the only key of a tenant.
     stdout(&ann.run("tenant list"));
     assert!(refusal(&ann.run("write a.md hay")).contains("403"));

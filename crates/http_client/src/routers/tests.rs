@@ -133,3 +133,17 @@ async fn each_address_of_a_name_is_a_route() {
     urls[0].set_addrs(&[bad.addr], tls);
     assert_eq!(http.routers.routes().len(), 1);
 }
+
+#[tokio::test]
+async fn remote_hosts_are_reached_through_the_proxy() {
+    let proxy = Router::start("403 Forbidden\r\n\r\n", SILENT).await;
+    let variable = |name: &str| (name == "HTTPS_PROXY").then(|| proxy.addr.to_string());
+    let local = format!("https://{}", Router::start(DONE, MAJORITY).await.addr);
+    for (list, cause) in [("https://a.test,https://b.test", "proxy"), (&local, "not trusted")] {
+        let routers = Routers::parse(list, &Trust::System, variable).unwrap();
+        let error = write(&Http::with_routers(routers, None).unwrap()).await.unwrap_err();
+        assert!(error.to_string().contains(cause), "{error}");
+    }
+    let tunnels = ["CONNECT a.test:443", "CONNECT b.test:443", "CONNECT 127"];
+    assert_eq!(tunnels.map(|start| proxy.received(start).len()), [1, 1, 0]);
+}
