@@ -140,6 +140,27 @@ export class Ranch {
   }
 
   /**
+   * Writes an edit of the revision `base`, merged with what others have written since. Returns the
+   * stored scroll, on which further edits must be based. The expiry stays. If the changes conflict,
+   * throws a `ChangedError` and writes nothing.
+   */
+  async merge(
+    path: string,
+    text: string,
+    base: number,
+    options: Options = {},
+  ): Promise<Pick<Scroll, 'path' | 'text' | 'revision'>> {
+    if (typeof text !== 'string') throw new TypeError(`the text is ${text}`);
+    // As a string, a missing base is rejected. It must not make the write unconditional.
+    const more = { merge_base: String(base), keep_ttl: true };
+    const request = this.#request('PUT', `write/${encode(path)}`, options, more);
+    const headers = { 'Content-Type': 'text/plain; charset=utf-8' };
+    const answer = await this.#once({ ...request, headers, body: text }, options);
+    if (!answer.headers.has('x-ranch-merged')) return { path, text, revision: revision(answer) };
+    return (await this.read(path, options)) ?? { path, text: '', revision: 0 };
+  }
+
+  /**
    * Stores any bytes, even none, and returns the revision. Without `mediaType`, a valid text is
    * stored as a text, and anything else as a file with the type of the `Blob` or of its extension.
    * The other options are those of `write`.
@@ -416,6 +437,7 @@ export class Ranch {
       revision: item.revision,
       offset: item.offset,
       parts: item.parts,
+      ...(item.modified && { modified: new Date(item.modified) }),
       ...mediaType(item.media_type),
       ...((item.match === 'any' || item.match === 'meaning') && { partial: true }),
       ...(item.match === 'meaning' && { byMeaning: true }),
@@ -544,17 +566,24 @@ export class Ranch {
    * `*` stands for all phexts. Throws a `GoneError` if the history lacks some of them; `skipLost`
    * leaves out those whose text was erased or too large to keep. With `until`, only the changes up to
    * that moment are undone. With `operation`, only those of the operation whose `undoAt` is `at`.
+   * With `by`, only those of the key with this id or label.
    */
   async restoreAll(
     pattern: string,
     at: At,
-    options: RangeOptions & { skipLost?: boolean; until?: At; operation?: boolean } = {},
+    options: RangeOptions & {
+      skipLost?: boolean;
+      until?: At;
+      operation?: boolean;
+      by?: string;
+    } = {},
   ): Promise<Report> {
     const more = { recursive: true, at: moment(at), skip_lost: options.skipLost || undefined };
     return this.#range('POST', `restore/${encode(pattern)}`, options, {
       ...more,
       until: moment(options.until),
       operation: options.operation || undefined,
+      by: options.by,
     });
   }
 
@@ -598,14 +627,17 @@ export class Ranch {
     return (await this.eraseVersions(path, options)).scrolls;
   }
 
-  /** Lists the scrolls whose texts differ between `at` and `until`, which is now by default. */
+  /**
+   * Lists the scrolls whose texts differ between `at` and `until`, which is now by default. With
+   * `by`, only the changes of the key with this id or label count.
+   */
   diff(
     pattern: string,
     at: At,
-    options: Options & { until?: At } = {},
+    options: Options & { until?: At; by?: string } = {},
   ): AsyncGenerator<Difference> {
     const path = pattern ? `diff/${encode(pattern)}` : 'diff';
-    const more = { at: moment(at), until: moment(options.until) };
+    const more = { at: moment(at), until: moment(options.until), by: options.by };
     return this.#pages(this.#request('GET', path, options, more), LIST_PAGE, options, toDifference);
   }
 
@@ -829,6 +861,7 @@ function toReport(answer: any): Report {
     ...(answer.links?.warning && { linkWarning: answer.links.warning }),
     ...(answer.id && { id: answer.id }),
     ...(answer.undoable !== undefined && { undoable: answer.undoable }),
+    ...(answer.kept && { kept: answer.kept.scrolls.map(toKept) }),
     ...(answer.erasure && { erasure: toErasure(answer.erasure) }),
   };
 }
@@ -853,9 +886,13 @@ function toOperation(item: any): Operation {
 function toErasure({ erased, kept, complete }: ErasureJson): Erasure {
   return {
     erased: erased.map(({ p, coordinate, versions }) => ({ phext: p, path: coordinate, versions })),
-    kept: kept.map(({ p, coordinate, reason }) => ({ phext: p, path: coordinate, reason })),
+    kept: kept.map(toKept),
     complete,
   };
+}
+
+function toKept<Reason>(item: { p: string; coordinate: string; reason: Reason }) {
+  return { phext: item.p, path: item.coordinate, reason: item.reason };
 }
 
 interface ErasureJson {
@@ -865,7 +902,7 @@ interface ErasureJson {
 }
 
 // biome-ignore lint/suspicious/noExplicitAny: JSON of the server
-function toDifference({ p, c, change, before, after, from }: any): Difference {
+function toDifference({ p, c, change, before, after, from, kept }: any): Difference {
   return {
     phext: p,
     path: c,
@@ -873,6 +910,7 @@ function toDifference({ p, c, change, before, after, from }: any): Difference {
     ...(before && { before: before.revision }),
     ...(after && { after: after.revision }),
     ...(from && { source: from }),
+    ...(kept && { kept }),
   };
 }
 

@@ -111,6 +111,7 @@ export interface SearchResult {
   coordinate: string;
   match?: string;
   media_type?: string;
+  modified?: string;
   offset: number;
   p: string;
   parts: string[];

@@ -79,6 +79,8 @@ export interface Hit {
   path: string;
   score: number;
   revision: number;
+  /** Absent if a server of 0.5.0 has answered. */
+  modified?: Date;
   /** Offset of the first match, in bytes of the UTF-8 text. */
   offset: number;
   /** The text around the matches; every second element is a match. */
@@ -136,6 +138,8 @@ export interface Difference {
   after?: number;
   /** The path from which a move or copy takes the text. */
   source?: string;
+  /** In a `diff` with `by`: why a restore would not undo all of the key's changes. */
+  kept?: 'changed-later' | 'changed-between' | 'moved-here';
 }
 
 /** Where versions were erased, and which addresses may still have their texts. */
@@ -172,6 +176,8 @@ export interface Report {
   id?: string;
   /** Given for an erasure, from cluster version 6 on. */
   erasure?: Erasure;
+  /** For a restore with `by`: the first 100 scrolls in which the key's changes remain. */
+  kept?: { phext: string; path: string; reason: NonNullable<Difference['kept']> }[];
   /** Given if links that were written during a move could not be updated. */
   linkWarning?: string;
   /** The first 100 changes of a dry run. */

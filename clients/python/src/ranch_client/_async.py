@@ -134,6 +134,14 @@ class AsyncRanch:
         steps = self._operations.write(path, text, phext, if_revision, ttl_s, keep_ttl=keep_ttl)
         return await self._run(steps)
 
+    async def merge(self, path: str, text: str, base: int, *, phext: str | None = None) -> Scroll:
+        """Write an edit of the revision `base`, merged with what others have written since.
+
+        Returns the stored scroll, on which further edits must be based. The expiry stays. If the
+        changes conflict, raises `ChangedError` and writes nothing.
+        """
+        return await self._run(self._operations.merge(path, text, base, phext))
+
     async def read_file(
         self,
         path: str,
@@ -493,6 +501,7 @@ class AsyncRanch:
         skip_lost: bool = False,
         until: At | None = None,
         operation: bool = False,
+        by: str | None = None,
         on_progress: OnProgress = None,
     ) -> Report:
         """Put the scrolls of a pattern back as they were, and delete those created since then.
@@ -500,7 +509,7 @@ class AsyncRanch:
         The phext `*` stands for all phexts. Raises `GoneError` if the history lacks some of them;
         `skip_lost` leaves out those whose text was erased or too large to keep. With `until`, only
         the changes up to that moment are undone. With `operation`, only those of the operation
-        whose `undo_at` is `at`.
+        whose `undo_at` is `at`. With `by`, only those of the key with this id or label.
         """
         return await self._run(
             self._operations.restore_all(
@@ -512,6 +521,7 @@ class AsyncRanch:
                 skip_lost=skip_lost,
                 until=until,
                 operation=operation,
+                by=by,
             )
         )
 
@@ -541,10 +551,19 @@ class AsyncRanch:
         return report.scrolls
 
     def diff(
-        self, pattern: str, at: At, until: At | None = None, *, phext: str | None = None
+        self,
+        pattern: str,
+        at: At,
+        until: At | None = None,
+        *,
+        phext: str | None = None,
+        by: str | None = None,
     ) -> AsyncIterator[Difference]:
-        """List the scrolls whose texts differ between `at` and `until`, which is now by default."""
-        return self._each(self._operations.diff(pattern, at, until, phext))
+        """List the scrolls whose texts differ between `at` and `until`, which is now by default.
+
+        With `by`, only the changes of the key with this id or label count.
+        """
+        return self._each(self._operations.diff(pattern, at, until, phext, by))
 
     def phexts(self) -> AsyncIterator[Phext]:
         """List the phexts of the tenant."""

@@ -217,6 +217,14 @@ class Operations:
             "write", WriteFile(path, text.encode(), phext, if_revision, ttl_s, keep_ttl)
         )
 
+    def merge(self, path: str, text: str, base: int, phext: str | None) -> Steps[Scroll]:
+        """Write a text that is based on a revision, and return the result."""
+        op = WriteFile(path, text.encode(), phext, keep_ttl=True)
+        response = yield from self.send_put("write", op, merge_base=str(base))
+        if "x-ranch-merged" not in response.headers:
+            return Scroll(path, text, revision_of(response))
+        return (yield from self.read(path, phext)) or Scroll(path, "", 0)
+
     def write_file(self, op: WriteFile) -> Steps[int]:
         """Replace a scroll with any bytes."""
         # Without this check, `None` would become an empty file.
@@ -426,12 +434,13 @@ class Operations:
         skip_lost: bool,
         until: At | None,
         operation: bool = False,
+        by: str | None = None,
     ) -> Steps[Report]:
         """Put the scrolls of a pattern back."""
         flags = _ranges.flags(
             recursive=True, dry_run=dry_run, skip_lost=skip_lost, operation=operation
         )
-        params = self.params(phext, at=_moment(at), until=_moment(until), **flags)
+        params = self.params(phext, at=_moment(at), until=_moment(until), by=by, **flags)
         request = Request("POST", f"restore/{encode(pattern)}", params)
         return _ranges.run(request, self.patience, on_progress)
 
@@ -440,9 +449,11 @@ class Operations:
         request = Request("DELETE", f"history/{encode(path)}", self.params(phext))
         return _ranges.run(request, self.patience, None)
 
-    def diff(self, pattern: str, at: At, until: At | None, phext: str | None) -> Pages[Difference]:
+    def diff(
+        self, pattern: str, at: At, until: At | None, phext: str | None, by: str | None = None
+    ) -> Pages[Difference]:
         """List the scrolls that differ between two moments."""
-        params = self.params(phext, at=_moment(at), until=_moment(until))
+        params = self.params(phext, at=_moment(at), until=_moment(until), by=by)
         request = Request("GET", f"diff/{encode(pattern)}" if pattern else "diff", params)
         return self._pages(request, _ranges.difference, limit=None)
 
@@ -526,6 +537,7 @@ class Operations:
                 by_meaning=item.get("match") == "meaning",
                 passage=Passage(part["start"], part["end"], part.get("heading")) if part else None,
                 similarity=item.get("similarity"),
+                modified=parse_time(item["modified"]) if "modified" in item else None,
             )
 
         request = Request("GET", "search", params)

@@ -10,7 +10,7 @@ from urllib.parse import quote
 from ._errors import document
 from ._events import parse_time
 from ._steps import Request, Steps, success, unless
-from ._types import Difference, Erased, Erasure, Kept, LinkChange, Operation, Report
+from ._types import Difference, Erased, Erasure, Kept, KeptChange, LinkChange, Operation, Report
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -83,6 +83,7 @@ def _operation(item: dict[str, Any]) -> Operation:
 
 def _report(answer: dict[str, Any]) -> Report:
     links = answer.get("links", {})
+    kept = answer.get("kept", {}).get("scrolls", ())
     return Report(
         scrolls=answer["scrolls"],
         total=answer["total"],
@@ -102,6 +103,7 @@ def _report(answer: dict[str, Any]) -> Report:
         erasure=_erasure(answer["erasure"]) if "erasure" in answer else None,
         id=answer.get("id"),
         undoable=answer.get("undoable"),
+        kept=tuple(KeptChange(it["p"], it["coordinate"], it["reason"]) for it in kept),
     )
 
 
@@ -123,6 +125,7 @@ def difference(item: dict[str, Any]) -> Difference:
         before=before.get("revision"),
         after=after.get("revision"),
         source=item.get("from"),
+        kept=item.get("kept"),
     )
 
 

@@ -128,6 +128,7 @@ class SearchResult(TypedDict):
     coordinate: str
     match: NotRequired[str]
     media_type: NotRequired[str]
+    modified: NotRequired[str]
     offset: int
     p: str
     parts: list[str]

@@ -134,6 +134,14 @@ class Ranch:
         steps = self._operations.write(path, text, phext, if_revision, ttl_s, keep_ttl=keep_ttl)
         return self._run(steps)
 
+    def merge(self, path: str, text: str, base: int, *, phext: str | None = None) -> Scroll:
+        """Write an edit of the revision `base`, merged with what others have written since.
+
+        Returns the stored scroll, on which further edits must be based. The expiry stays. If the
+        changes conflict, raises `ChangedError` and writes nothing.
+        """
+        return self._run(self._operations.merge(path, text, base, phext))
+
     def read_file(
         self,
         path: str,
@@ -486,6 +494,7 @@ class Ranch:
         skip_lost: bool = False,
         until: At | None = None,
         operation: bool = False,
+        by: str | None = None,
         on_progress: OnProgress = None,
     ) -> Report:
         """Put the scrolls of a pattern back as they were, and delete those created since then.
@@ -493,7 +502,7 @@ class Ranch:
         The phext `*` stands for all phexts. Raises `GoneError` if the history lacks some of them;
         `skip_lost` leaves out those whose text was erased or too large to keep. With `until`, only
         the changes up to that moment are undone. With `operation`, only those of the operation
-        whose `undo_at` is `at`.
+        whose `undo_at` is `at`. With `by`, only those of the key with this id or label.
         """
         return self._run(
             self._operations.restore_all(
@@ -505,6 +514,7 @@ class Ranch:
                 skip_lost=skip_lost,
                 until=until,
                 operation=operation,
+                by=by,
             )
         )
 
@@ -534,10 +544,19 @@ class Ranch:
         return report.scrolls
 
     def diff(
-        self, pattern: str, at: At, until: At | None = None, *, phext: str | None = None
+        self,
+        pattern: str,
+        at: At,
+        until: At | None = None,
+        *,
+        phext: str | None = None,
+        by: str | None = None,
     ) -> Iterator[Difference]:
-        """List the scrolls whose texts differ between `at` and `until`, which is now by default."""
-        return self._each(self._operations.diff(pattern, at, until, phext))
+        """List the scrolls whose texts differ between `at` and `until`, which is now by default.
+
+        With `by`, only the changes of the key with this id or label count.
+        """
+        return self._each(self._operations.diff(pattern, at, until, phext, by))
 
     def phexts(self) -> Iterator[Phext]:
         """List the phexts of the tenant."""

@@ -114,6 +114,7 @@ class Hit:
     passage: Passage | None = None
     # The cosine between the query and the closest passage. It does not depend on other scrolls.
     similarity: float | None = None
+    modified: datetime | None = field(default=None, compare=False)
 
     @property
     def snippet(self) -> str:
@@ -161,6 +162,17 @@ class Difference:
     before: int | None = None
     after: int | None = None
     source: str | None = None
+    # In a `diff` with `by`: why a restore would not undo all of the key's changes.
+    kept: Literal["changed-later", "changed-between", "moved-here"] | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class KeptChange:
+    """A scroll in which a restore with `by` has not undone all of the key's changes."""
+
+    phext: str
+    path: str
+    reason: Literal["changed-later", "changed-between", "moved-here"]
 
 
 @dataclass(frozen=True, slots=True)
@@ -228,6 +240,8 @@ class Report:
     id: str | None = field(default=None, compare=False)
     # Whether the history has all that an undo needs, from cluster version 6 on.
     undoable: bool | None = field(default=None, compare=False)
+    # For a restore with `by`: the first 100 such scrolls. `diff` lists all.
+    kept: tuple[KeptChange, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
