@@ -86,7 +86,7 @@ pub const PROGRESS_INTERVAL: Duration = Duration::from_millis(100);
 /// Time without further bytes of an incomplete message after which an overdue read gives up.
 const PROGRESS_TIMEOUT: Duration = Duration::from_millis(500);
 /// Time for which a link counts as stalled after an overdue ping, so that gossip can report it.
-const STALL_MEMORY: Duration = Duration::from_secs(2);
+const STALL_MEMORY: Duration = Duration::from_secs(5);
 /// Interval between HTTP/2 pings, which both ends of a connection send. Without them, a process
 /// that only waits for a reply would never notice that the other machine has disappeared.
 pub const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(5);

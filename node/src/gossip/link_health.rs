@@ -53,7 +53,7 @@ impl LinkHealth {
         });
     }
 
-    /// Records that a ping has overtaken a probe.
+    /// Records that a probe has waited for another round.
     pub(crate) fn record_round(&self, node: NodeId) {
         self.update(node, |peer| peer.waiting_rounds = ROUNDS_MAX.min(peer.waiting_rounds + 1));
     }

@@ -1,9 +1,9 @@
 //! Finds links on which heartbeats pass, but log entries do not.
 //!
 //! A probe sends a few full packets to a peer and back. It has its own connection and touches no
-//! disk, so it waits in none of Ranch's queues. Its duration is counted in *rounds*: pings that the
-//! peer answers meanwhile, one at a time. Distance, pauses and busy CPUs delay pings just as much,
-//! so they do not make a link look bad.
+//! disk, so it waits in none of Ranch's queues. Its duration is counted in *rounds* of one ping
+//! each. A round lasts longer if the peer is distant or busy, or if this process pauses, so none of
+//! these makes a link look bad.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -22,11 +22,14 @@ use crate::tasks::{Outcome, Task};
 
 /// Minimum duration of a round, and time between two checks for stalled links.
 pub(crate) const ROUND: Duration = Duration::from_millis(100);
+/// Maximum duration of a round, unless the peer is farther away. A throttled link's full queue
+/// delays pings too, which must not excuse it.
+const ROUND_MAX: Duration = Duration::from_millis(200);
 /// Minimum pause after a probe. A slow probe adds its duration, to leave the link some capacity.
 const PAUSE_MIN: Duration = Duration::from_secs(1);
 /// Additional pause for a link that shows no symptoms.
 const ROUTINE_PAUSE: Duration = Duration::from_secs(30);
-/// Maximum wait for a ping's reply, or for a probe that a leader has requested, on a LAN.
+/// Maximum wait for a probe that a leader has requested, on a LAN.
 pub(super) const REPLY_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Starts the probes that are due.
@@ -93,23 +96,24 @@ async fn probe(replicas: &Replicas, node: NodeId) {
         }
     });
     for rounds in 0..ROUNDS_MAX {
-        let round = async { tokio::join!(answers_ping(links, node), sleep(ROUND)).0 };
-        let is_alive = tokio::select! {
+        tokio::select! {
             biased;
             () = &mut echoed => return health.record_success(node, rounds),
-            is_alive = round => is_alive,
-        };
-        if !is_alive {
+            () = round(links, node) => {}
+        }
+        if !links.is_connected(node) {
             return;
         }
         health.record_round(node);
     }
 }
 
-async fn answers_ping(links: &Links, node: NodeId) -> bool {
-    let Some(link) = links.get(node, Lane::Control) else { return false };
+async fn round(links: &Links, node: NodeId) {
+    let Some(link) = links.get(node, Lane::Control) else { return };
     let ping = Request { body: Some(request::Body::Ping(true)), ..Request::default() };
-    link.call(ping, Instant::now() + links.timeout(node, REPLY_TIMEOUT)).await.is_ok()
+    let deadline = Instant::now() + ROUND_MAX.max(link.round_trip().unwrap_or_default());
+    // The link itself detects a peer that no longer answers.
+    let _ = tokio::join!(link.call(ping, deadline), sleep(ROUND));
 }
 
 /// Probes links for a leader that is looking for a successor.

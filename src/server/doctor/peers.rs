@@ -11,8 +11,10 @@ use ranch_cli::build;
 use ranch_cli::output::human_ms;
 use ranch_config::{Config, NodeConfig};
 use ranch_net::link::{LinkOptions, Links, host_names};
+use ranch_platform::host::TcpStream;
 use ranch_proto::NodeId;
 use ranch_proto::schema::{ProbeReply, ProbeRequest};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 use super::clock::Offset;
 use super::finding::Finding;
@@ -22,6 +24,8 @@ use crate::server::tls;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// Maximum time for each answer, after which the process does not count as a node.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(3);
+/// Time after which a failed TLS handshake was unanswered rather than refused.
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(1);
 /// Number of probes. The fastest one gives the best estimate of clock and round-trip time.
 const TIMES: usize = 5;
 /// Round trips for the status of a node, including the handshakes of a new link.
@@ -36,6 +40,8 @@ pub enum ProbeResult {
     Unreachable(String),
     /// A process listens that does not answer like a node, for this reason.
     OtherProcess(String),
+    /// Small messages are answered, but large ones are not.
+    BlackHole,
     Node(NodeAnswer),
 }
 
@@ -49,8 +55,6 @@ pub struct NodeAnswer {
     pub removed: bool,
     /// Round-trip time.
     pub round_trip: Duration,
-    /// Whether it answers small requests, but not a large one.
-    pub loses_large_packets: bool,
     /// How far its clock is ahead, in microseconds, if it reported its time.
     pub ahead_us: Option<i64>,
     /// Process id on its machine.
@@ -172,23 +176,22 @@ pub fn judge(node: &NodeConfig, config: &Config, probed: &ProbeResult) -> Findin
                           firewalls: every machine must reach the addr of every other";
             return Finding::problem(CHECK, says, remedy);
         }
+        ProbeResult::BlackHole => {
+            let says =
+                format!("{name} answers small packets, but large ones are lost: an MTU black hole");
+            let remedy = "lower the MTU of the VPN or interface on both machines until `ping -M do -s \
+                      SIZE` passes with the MTU minus 28, or let firewalls pass ICMP";
+            return Finding::problem(CHECK, says, remedy);
+        }
         ProbeResult::OtherProcess(reason) => {
             let says = format!("{name}: the process at {addr} is not a node ({reason})");
-            let remedy = "correct its addr in ranch.toml, or stop that process on its machine. \
-                          If the node is running there, check its certificate and the link's MTU";
+            let remedy = "correct its addr in ranch.toml, or stop that process on its machine";
             return Finding::problem(CHECK, says, remedy);
         }
     };
     if let Some(mismatch) = answer.mismatch(node, &config.cluster.name) {
         let remedy = "give each [[node]] its own addr, and all machines the same ranch.toml";
         return Finding::problem(CHECK, format!("{name}: {mismatch}"), remedy);
-    }
-    if answer.loses_large_packets {
-        let says =
-            format!("{name} answers small packets, but large ones are lost: an MTU black hole");
-        let remedy = "lower the MTU of the VPN or interface on both machines until `ping -M do -s \
-                      SIZE` passes with the MTU minus 28, or let firewalls pass ICMP";
-        return Finding::problem(CHECK, says, remedy);
     }
     let version = answer.version.as_deref().unwrap_or("unknown version");
     let says = format!("{name} answers in {}, {version}", human_ms(answer.round_trip));
@@ -224,15 +227,36 @@ pub fn versions(peers: &Peers) -> Finding {
 
 /// Probes the address of one node.
 async fn probe(links: &Links, node: &NodeConfig, me: u32) -> ProbeResult {
-    match tokio::time::timeout(CONNECT_TIMEOUT, host_names::connect(&node.addr)).await {
+    let stream = match tokio::time::timeout(CONNECT_TIMEOUT, host_names::connect(&node.addr)).await
+    {
         Err(_) => return ProbeResult::Unreachable("timed out".to_owned()),
         Ok(Err(error)) if error.kind() == ErrorKind::ConnectionRefused => {
             return ProbeResult::Refused;
         }
         Ok(Err(error)) => return ProbeResult::Unreachable(error.to_string()),
-        Ok(Ok(_)) => {}
+        Ok(Ok(stream)) => stream,
+    };
+    let began = Instant::now();
+    let reason = match query(links, node, me).await {
+        Ok(result) => return result,
+        Err(reason) => reason,
+    };
+    // The certificates may already be too large for the link.
+    if began.elapsed() >= HANDSHAKE_TIMEOUT && sends_tls_alert(stream).await {
+        return ProbeResult::BlackHole;
     }
-    query(links, node, me).await.map_or_else(ProbeResult::OtherProcess, ProbeResult::Node)
+    ProbeResult::OtherProcess(reason)
+}
+
+/// Whether a TLS server promptly rejects plain text, which takes only small packets.
+async fn sends_tls_alert(mut stream: TcpStream) -> bool {
+    const ALERT: u8 = 0x15;
+
+    let exchange = async {
+        stream.write_all(b"ranch doctor\n").await?;
+        stream.read_u8().await
+    };
+    matches!(tokio::time::timeout(HANDSHAKE_TIMEOUT / 2, exchange).await, Ok(Ok(ALERT)))
 }
 
 /// Each step has its own deadline, because all of them together take long at a distant node.
@@ -240,7 +264,7 @@ async fn in_time<T>(step: impl Future<Output = T>) -> Result<T, String> {
     tokio::time::timeout(REPLY_TIMEOUT, step).await.map_err(|_| "no answer".to_owned())
 }
 
-async fn query(links: &Links, node: &NodeConfig, me: u32) -> Result<NodeAnswer, String> {
+async fn query(links: &Links, node: &NodeConfig, me: u32) -> Result<ProbeResult, String> {
     let id = NodeId(node.id);
     let mut client = in_time(links.client(id)).await?.map_err(|error| error.to_string())?;
     let request = ProbeRequest { node: me, ..ProbeRequest::default() };
@@ -262,16 +286,18 @@ async fn query(links: &Links, node: &NodeConfig, me: u32) -> Result<NodeAnswer, 
     // The small request rules out a node that has stopped answering altogether.
     let loses_large_packets = tokio::time::timeout(echo_timeout, links.echo(id)).await.is_err()
         && matches!(in_time(client.probe(request)).await, Ok(Ok(_)));
-    Ok(NodeAnswer {
+    if loses_large_packets {
+        return Ok(ProbeResult::BlackHole);
+    }
+    Ok(ProbeResult::Node(NodeAnswer {
         node: reply.node,
         ranch: reply.cluster_name,
         removed: reply.removed,
         round_trip,
-        loses_large_packets,
         ahead_us: clock_offset_us(reply.clock_us, asked_us, round_trip),
         pid: status.as_ref().map(|status| status.pid),
         version: status.map(|status| status.version),
-    })
+    }))
 }
 
 /// Offset of a clock that was read halfway between request and response.
@@ -318,8 +344,7 @@ mod tests {
         let remedy =
             "in ranch.toml on all machines, raise [cluster] election_max_ms from 600 to 1400";
         assert_eq!((far.level, far.remedy.as_deref()), (Level::Warning, Some(remedy)));
-        let black_hole = NodeAnswer { loses_large_packets: true, ..answer(1) };
-        assert_eq!(level(&ProbeResult::Node(black_hole)), Level::Problem);
+        assert_eq!(level(&ProbeResult::BlackHole), Level::Problem);
         let other = NodeAnswer { node: 3, ..answer(1) };
         assert_eq!(level(&ProbeResult::Node(other)), Level::Problem);
         let elsewhere = NodeAnswer { ranch: "other".to_owned(), ..answer(1) };
