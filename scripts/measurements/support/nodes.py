@@ -1,0 +1,45 @@
+"""A temporary cluster with default settings, whose nodes start and stop one by one."""
+
+import secrets
+from contextlib import ExitStack, suppress
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from typing import TYPE_CHECKING
+
+from .cluster import BINARY, Ranch, configuration, free_ports
+from .common import wait_until
+
+if TYPE_CHECKING:
+    from subprocess import Popen
+
+
+class Nodes:
+    """The processes of a cluster. They end with `stack`."""
+
+    def __init__(self, stack: ExitStack) -> None:
+        self._stack = stack
+        self._ports: dict[int, int] = {}
+        self.processes: dict[int, Popen[bytes]] = {}
+        self.folder = Path(stack.enter_context(TemporaryDirectory()))
+        self.ranch = Ranch(free_ports(1)[0], secrets.token_hex(16), BINARY, str(self.folder))
+
+    def start(self, *numbers: int) -> None:
+        """Start nodes, and wait until the cluster has settled."""
+        self._ports = dict(zip(numbers, free_ports(len(numbers)), strict=True)) | self._ports
+        config = configuration(self.ranch.port, self._ports, "", "warn")
+        (self.folder / "ranch.toml").write_text(config)
+        if not self.processes:
+            self._stack.enter_context(self.ranch.start("router --config ranch.toml"))
+        for number in numbers:
+            command = f"node --config ranch.toml --name node{number}"
+            self.processes[number] = self._stack.enter_context(self.ranch.start(command))
+        wait_until(self.is_settled, 0.5)
+
+    def is_settled(self) -> bool:
+        """Tell whether all nodes are up and in sync, and nothing is moving."""
+        with suppress(OSError, RuntimeError):
+            status = self.ranch.admin("cluster")
+            is_busy = status["problems"] or status.get("moves") or status.get("growth")
+            is_in_sync = all(shard.get("lag") == 0 for shard in status["shards"])
+            return len(status["nodes"]) == len(self._ports) and is_in_sync and not is_busy
+        return False
