@@ -1,5 +1,7 @@
 //! The ignore file, in the syntax of `.gitignore`. It applies to files and to scrolls.
 
+use std::sync::LazyLock;
+
 use ranch_api::secrets::Secrets;
 use ranch_platform::text_file;
 
@@ -39,9 +41,20 @@ lu*.tmp
 *.*.download/
 .ranch-vault";
 
+/// For disks that respect case, and that ignore it. Every scan parses the ignore file again.
+static DEFAULT_PATTERNS: [LazyLock<Patterns>; 2] =
+    [LazyLock::new(|| defaults(false)), LazyLock::new(|| defaults(true))];
+
+#[expect(clippy::expect_used, reason = "the list is a constant, and the tests use it")]
+fn defaults(ignores_case: bool) -> Patterns {
+    let naming = Naming { ignores_case, is_windows: false };
+    Patterns::parse(DEFAULTS.lines(), naming, |_, _| {}).expect("the list is short")
+}
+
 #[derive(Debug)]
 pub struct Ignore {
     text: String,
+    defaults: &'static Patterns,
     ignored: Patterns,
     /// The rules with `!` that count as [consent](crate::consent), without their `!`.
     included: Patterns,
@@ -58,10 +71,9 @@ impl Ignore {
         let invalid = |line, reason| SyncError::IgnoreFile { line, reason };
         let text = text_file::decode_marked(file).map_err(|error| invalid(1, error.to_string()))?;
         let mut first_error = None;
-        let ignored =
-            Patterns::parse(DEFAULTS.lines().chain(text.lines()), naming, |at, reason| {
-                first_error.get_or_insert(invalid(at + 1 - DEFAULTS.lines().count(), reason));
-            });
+        let ignored = Patterns::parse(text.lines(), naming, |at, reason| {
+            first_error.get_or_insert(invalid(at + 1, reason));
+        });
         if let Some(error) = first_error {
             return Err(error);
         }
@@ -70,6 +82,7 @@ impl Ignore {
             Patterns::parse(text.lines().filter_map(pick), naming, |_, _| {}).map_err(too_large)
         };
         Ok(Self {
+            defaults: &DEFAULT_PATTERNS[usize::from(naming.ignores_case)],
             ignored: ignored.map_err(too_large)?,
             included: select(|line| line.strip_prefix('!').filter(|it| is_specific(it)))?,
             exceptions: select(|line| line.strip_prefix('!').filter(|it| it.trim_end() != "*/"))?,
@@ -105,7 +118,8 @@ impl Ignore {
 
     /// Whether an entry is ignored, given that its folders are not.
     pub fn matches(&self, path: &str, is_folder: bool) -> bool {
-        self.ignored.lists(path, is_folder)
+        let verdict = self.ignored.verdict(path, is_folder);
+        verdict.unwrap_or_else(|| self.defaults.lists(path, is_folder))
     }
 
     /// Whether a rule with `!` asks for this entry in particular.
