@@ -12,7 +12,7 @@ pub(crate) mod component;
 pub(crate) mod contents_totals;
 #[cfg(feature = "failpoints")]
 mod corrupt_row;
-mod deleted_rows;
+pub(crate) mod deleted_rows;
 pub(crate) mod disk_space;
 pub(crate) mod erasure;
 pub(crate) mod file_check;

@@ -199,6 +199,11 @@ impl ApplyBatch {
         self.moved.extend(keys::scroll_rows(first, last));
     }
 
+    /// Counts further bytes that a compaction of this key would free.
+    pub(crate) fn count_freed(&mut self, key: &[u8], bytes: u64) {
+        self.deleted.add(key, Some(bytes));
+    }
+
     /// Counts the bytes of rows in deleted ranges.
     pub(crate) fn count_removed_bytes(&mut self, bytes: u64) {
         self.removed.bytes += bytes;

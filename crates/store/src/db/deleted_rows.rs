@@ -7,6 +7,7 @@
 use std::collections::BTreeMap;
 
 use ranch_proto::schema::MetricFamily;
+use ranch_proto::sizes::INLINE_MAX;
 
 use crate::db::range_compaction::overlap;
 use crate::db::reclaim::Urgency;
@@ -19,10 +20,12 @@ const RANGE_DIVISOR: u64 = 8;
 const RANGES_MAX: usize = 1_024;
 /// The tick at which the deletions of the previous process are estimated. Its groups are open then.
 const RECOVERY_TICK: u64 = 5;
+/// The estimated size of a body row. Apply reports what exceeds it.
+pub(crate) const BODY_BYTES: u64 = 512;
 /// The estimated size of a row, for the kinds that can fill a disk.
 const TYPICAL_BYTES: [(Kind, u64); 9] = [
     (Kind::Header, 128),
-    (Kind::Body, 1 << 10),
+    (Kind::Body, BODY_BYTES),
     (Kind::BodyPart, 128 << 10),
     (Kind::Version, 32),
     (Kind::Journal, 16 << 10),
@@ -186,6 +189,7 @@ impl StateStore {
                 let range = keys::kind_bounds(group, kind);
                 for table in &tables {
                     if let Some((first, last)) = overlap(table, &range) {
+                        let bytes = if kind == Kind::Body { INLINE_MAX } else { bytes };
                         let bytes = bytes * table.num_deletions;
                         rows.extend((group.0, kind as u8), &first, &last, bytes);
                     }

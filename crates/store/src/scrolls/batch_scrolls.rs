@@ -14,6 +14,7 @@ use xxhash_rust::xxh3::xxh3_128;
 
 use crate::compat::tails::{self, Tail};
 use crate::db::batch::ApplyBatch;
+use crate::db::deleted_rows::BODY_BYTES;
 use crate::db::pending_rows::PendingRows;
 use crate::db::store::StateStore;
 use crate::db::view::{self, View};
@@ -526,6 +527,7 @@ impl BatchScrolls {
             let deadline = |meta: Option<&ScrollMeta>| meta.map_or(0, |meta| meta.expires_ms);
             let new = scroll.as_ref().map(|(meta, _)| meta);
             requeue(key, deadline(stored.as_ref()), deadline(new), batch)?;
+            count_freed(key, stored.as_ref(), new, batch);
             tails::delete_replaced_parts(self.format, key, stored.as_ref(), new, batch);
             match scroll {
                 None if stored.is_none() => {}
@@ -573,6 +575,20 @@ fn requeue(key: &[u8], old_ms: u64, new_ms: u64, batch: &mut ApplyBatch) -> Resu
         batch.put(keys::expiry_queue(scroll, new_ms), b"");
     }
     Ok(())
+}
+
+/// Reports the bytes by which a body row shrinks, unless a deleted row's estimate covers them.
+fn count_freed(
+    key: &[u8],
+    old: Option<&ScrollMeta>,
+    new: Option<&ScrollMeta>,
+    batch: &mut ApplyBatch,
+) {
+    let [old, new] = [old, new].map(|meta| meta.map(|it| it.length).filter(|it| *it <= INLINE_MAX));
+    let freed = old.unwrap_or(0).saturating_sub(new.unwrap_or(0));
+    if freed > BODY_BYTES {
+        batch.count_freed(&view::body_key(key), freed - BODY_BYTES);
+    }
 }
 
 fn row_kind(with_text: bool) -> Kind {

@@ -191,6 +191,22 @@ fn space_of_deleted_scrolls_is_reclaimed_without_further_writes_even_after_a_res
     }
 }
 
+#[test]
+fn space_of_shortened_notes_is_reclaimed_from_the_tables() {
+    let mut replica = quiet_replica();
+    for n in 0..TEXTS {
+        replica.op(write(&at(n), &noise(n, 4_000)));
+    }
+    replica.store().compact_all();
+    reclaim(replica.store(), DiskSpace::default(), false);
+    let once = stored_bytes(replica.store());
+    for n in (0..TEXTS).step_by(4) {
+        replace(&mut replica, write(&at(n), "short"));
+    }
+    reclaim(replica.store(), DiskSpace::default(), false);
+    assert!(stored_bytes(replica.store()) < once * 0.8);
+}
+
 /// Whether a file of the database has the beginning of a text.
 pub(crate) fn is_on_disk(replica: &Replica, text: &str) -> bool {
     let files = std::fs::read_dir(replica.path().join("db")).unwrap();
