@@ -203,7 +203,9 @@ async fn serve(
                 };
             }
             Some(end) = connections.join_next() => {
-                if matches!(end, Ok(Ok(End::Crashed))) {
+                // A crash that ends after the next rule has arrived would never be healed.
+                let is_wanted = shared.state().rule.fault == Fault::Crash;
+                if is_wanted && matches!(end, Ok(Ok(End::Crashed))) {
                     listener = None;
                     connections.shutdown().await;
                 }
