@@ -137,8 +137,8 @@ impl Downtimes {
             times.sort_unstable();
             let (count, median, max) =
                 (times.len(), times[times.len() / 2], times[times.len() - 1]);
-            let limit =
-                if kind == FaultKind::Kill { KILLED_MAX } else { SILENT_MAX }.mul_f64(slack);
+            let limit = if kind == FaultKind::Kill { KILLED_MAX } else { SILENT_MAX };
+            let limit = limit.max(kind.outage_max().unwrap_or_default()).mul_f64(slack);
             if max > limit {
                 broken.push(format!("{kind:?}: no write for {max:.2?}; the limit is {limit:.2?}"));
             }

@@ -179,8 +179,8 @@ pub fn judge(node: &NodeConfig, config: &Config, probed: &ProbeResult) -> Findin
         ProbeResult::BlackHole => {
             let says =
                 format!("{name} answers small packets, but large ones are lost: an MTU black hole");
-            let remedy = "lower the MTU of the VPN or interface on both machines until `ping -M do -s \
-                      SIZE` passes with the MTU minus 28, or let firewalls pass ICMP";
+            let remedy = "lower the MTU of the VPN or interface on both machines until `ping -M do \
+                          -s SIZE` passes with the MTU minus 28, or let firewalls pass ICMP";
             return Finding::problem(CHECK, says, remedy);
         }
         ProbeResult::OtherProcess(reason) => {
