@@ -233,7 +233,7 @@ impl Stage {
         if std::mem::take(&mut tables.has_unsaved_parts) { self.store.flush() } else { Ok(()) }
     }
 
-    /// Drops the tables after they have failed. The parts stay.
+    /// Drops the tables, which ends the transfer. The parts stay.
     pub(crate) fn drop_tables(&self) -> Result<(), StateError> {
         self.state()?.tables.take().map_or(Ok(()), Tables::remove)
     }

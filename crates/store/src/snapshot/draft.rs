@@ -63,6 +63,28 @@ impl Draft {
         Ok(sums)
     }
 
+    /// Deletes the staged parts of a range, and returns their bytes.
+    pub(super) fn drop_staged_parts(&self, range: &Bounds) -> Result<u64, StateError> {
+        let mut bytes = 0;
+        self.steps.fetch_add(1, Relaxed);
+        self.stage.store.for_each(keys::stage_notes(range), |receipt, size| {
+            let size = noted_size(size)?;
+            bytes += size;
+            self.stage.delete(keys::noted_key(receipt), size).map(|()| true)
+        })?;
+        Ok(bytes)
+    }
+
+    /// Bytes of the other staged rows of a range.
+    pub(super) fn staged_table_bytes(&self, range: Bounds) -> Result<u64, StateError> {
+        let (tables, mut bytes) = (self.stage.saved()?, 0);
+        for row in tables.iterator_opt(IteratorMode::Start, StateStore::range(range)) {
+            let (key, value) = row.map_err(table_error)?;
+            bytes += (key.len() + value.len()) as u64;
+        }
+        Ok(bytes)
+    }
+
     /// Makes `rows` the only rows of a range. The ranges of one transfer must ascend.
     pub(super) fn replace(&self, range: &Bounds, rows: &[SnapshotRow]) -> Result<(), StateError> {
         let is_inside = |row: &SnapshotRow| (&range.0[..]..&range.1[..]).contains(&&row.key[..]);

@@ -129,7 +129,11 @@ impl Pull<'_> {
         let mut left = blocks.bytes;
         let percent = if reserve(left).is_ok() { 100 } else { self.stored_percent(&mut blocks)? };
         let report = |left| reserve(left * percent / 100).map(|()| self.link.set_left_bytes(left));
-        report(left)?;
+        let admitted = report(left);
+        if let Err(StateError::Snapshot(SnapshotFault::NoSpace { missing_bytes })) = admitted {
+            self.drop_outdated(&mut blocks, missing_bytes)?;
+        }
+        admitted?;
         let query = |_: &SnapshotBlock| Some(Kind::Rows(true));
         self.pipeline(&mut blocks, query, |block| {
             let (mut start, end) = range(&block);
@@ -150,6 +154,19 @@ impl Pull<'_> {
             }
         })?;
         report(0)
+    }
+
+    /// Frees what earlier transfers have staged in the differing blocks, so that it cannot keep a
+    /// snapshot from fitting. Tables go only as a whole, and only if that helps.
+    fn drop_outdated(&self, blocks: &mut BlockList, missing_bytes: u64) -> Result<(), StateError> {
+        let (mut part_bytes, mut table_bytes) = (0, 0);
+        for block in blocks.read()? {
+            let range = range(&block?);
+            part_bytes += self.draft.drop_staged_parts(&range)?;
+            table_bytes += self.draft.staged_table_bytes(range)?;
+        }
+        let helps = part_bytes < missing_bytes && part_bytes + table_bytes >= missing_bytes;
+        if helps { self.draft.stage.drop_tables() } else { Ok(()) }
     }
 
     /// Estimates the blocks' size on disk, in percent, from evenly spaced samples.

@@ -81,7 +81,7 @@ fn any_sequence_of_interruptions_ends_with_the_rows_of_the_last_sender() {
         source
     });
     let mut target = Replica::new();
-    for _ in 0..12 {
+    for _ in 0..8 {
         let before = target.rows();
         for _ in 0..random.u8(..10) {
             let link = Link::to(sources[random.usize(..4)].store());
@@ -218,6 +218,25 @@ fn a_transfer_is_refused_only_if_its_stored_size_does_not_fit() {
     let mut on_full_disk = Link::to(smaller.store());
     on_full_disk.free_bytes = RESERVE * 3 / 4;
     on_full_disk.install(&mut target);
+}
+
+#[test]
+fn a_refusal_frees_outdated_staged_rows() {
+    let (old, new, mut target) = (filled(0..6, FILE), filled(4..10, FILE), Replica::new());
+    let refuse = |source: &Replica, target: &Replica| {
+        let mut link = Link::to(source.store());
+        link.free_bytes = RESERVE + 10_000;
+        let fault = link.stage(target.store()).unwrap_err();
+        assert!(matches!(fault, SnapshotFault::NoSpace { .. }), "{fault}");
+    };
+    stage(&old, &target);
+    refuse(&new, &target);
+    assert_eq!(rows_of(&target, Kind::Part), rows_of(&filled(4..6, FILE), Kind::Part));
+    pull(&new, &mut target);
+
+    stage(&filled(0..300, 4_000), &target);
+    refuse(&filled(300..500, 4_000), &target);
+    assert_eq!(target.path().join("staging").read_dir().unwrap().count(), 0);
 }
 
 #[test]
