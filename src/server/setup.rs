@@ -82,9 +82,12 @@ pub enum SetupError {
     NotRoot,
     #[error("the services use /etc/ranch and /var/lib/ranch: other locations need --no-start")]
     OtherLocation,
-    #[error("{} belongs to another set-up, so nothing was changed: move it away first", path.display())]
+    #[error(
+        "{} belongs to another set-up, so nothing was changed: move it away first",
+        path.display()
+    )]
     Occupied { path: PathBuf },
-    #[error("{} already has another value for {flag}: edit that file, or omit the flag", path.display())]
+    #[error("{} has another value for {flag}: edit it, or omit the flag", path.display())]
     Differs { path: PathBuf, flag: &'static str },
     #[error("cannot tell how other machines reach this one: pass --addr HOST:PORT")]
     NoAddress,
@@ -233,6 +236,7 @@ fn redundancy(machines: usize) -> &'static str {
 fn print_login(config: &Config) -> Result<(), CliError> {
     let Some(command) = invitation::for_all_routers(config) else { return Ok(()) };
     output::line(&format!(
-        "\nTo connect a laptop, create a key with `ranch tenant add NAME`, and run there:\n  {command}"
+        "\nTo connect a laptop, create a key with `ranch tenant add NAME`, and run there:\n  \
+         {command}"
     ))
 }

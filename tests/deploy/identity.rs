@@ -23,7 +23,7 @@ pub fn replace_the_first_machine(machines: &Machines) {
 
     // Neither its admin key, its running router nor its node has access any more.
     let with_old_key = format!("ranch tenant list --admin-key {admin_key}");
-    assert_fails(machines, "ranch2", &with_old_key, "key");
+    assert_fails(machines, "ranch2", &with_old_key, "401");
     let valid_key = output_of(machines, "ranch2", "cat /var/lib/ranch/admin.key");
     let at_old_router = format!("ranch tenant add intruder --patience-s 0 --admin-key {valid_key}");
     assert_fails(machines, "ranch1", &at_old_router, "503");
@@ -34,17 +34,24 @@ pub fn replace_the_first_machine(machines: &Machines) {
 
 pub fn replace_a_disk(machines: &Machines) {
     let lose = "systemctl stop ranch-node ranch-router; rm -r /var/lib/ranch /etc/ranch/ranch.toml";
+    let admin_key = output_of(machines, "ranch3", "cat /var/lib/ranch/admin.key");
     output_of(machines, "ranch3", lose);
     let join = join_command(machines, "ranch2");
     assert_fails(machines, "ranch3", &join, "pass --replace");
     output_of(machines, "ranch3", &format!("{join} --replace"));
+    assert_fails(machines, "ranch2", &format!("ranch tenant list --admin-key {admin_key}"), "401");
+    assert!(
+        json(machines, "ranch3", "ranch status --json || true")["revoked_certificates"][0]
+            .is_string()
+    );
     output_of(machines, "ranch3", WAIT_UNTIL_HEALTHY);
     let nodes = r#"ranch status --json | jq -j '.nodes[] | "\(.id) \(.name), "'"#;
     assert_eq!(output_of(machines, "ranch3", nodes), "2 ranch2, 4 ranch4, 5 ranch3, ");
 }
 
 /// Issues link certificates with the HTTPS CA, and contacts a member with them.
-const USE_HTTPS_CA_FOR_LINKS: &str = r#"mkdir /tmp/own; cd /tmp/own; cp /var/lib/ranch/identity/ca.* .
+const USE_HTTPS_CA_FOR_LINKS: &str = r#"
+mkdir /tmp/own; cd /tmp/own; cp /var/lib/ranch/identity/ca.* .
 printf '[tls]\ndir = "."\n' > ranch.toml
 printf '[[node]]\nid = %s\nname = "%s"\naddr = "%s:7100"\ndata_dir = "%s"\n' \
   9 ranch1 ranch1 a 2 ranch2 ranch2 b >> ranch.toml

@@ -60,6 +60,16 @@ pub(super) fn without_holder(directory: &Directory, node: u32, stamp_ms: u64) ->
     held.into_iter().map(update).collect()
 }
 
+/// Revokes the admin keys that only these machines hold. Every other node adds its own.
+pub(super) fn revoke_of_machines(directory: &Directory, nodes: &[u32]) -> Vec<Record> {
+    let is_theirs =
+        |key: &&KeyRecord| !key.nodes.is_empty() && key.nodes.iter().all(|it| nodes.contains(it));
+    let mut held: Vec<_> = directory.keys_of("").filter(is_theirs).collect();
+    held.sort_unstable_by(|a, b| a.hash.cmp(&b.hash));
+    let revoked = |key: &KeyRecord| KeyRecord { revoked: true, nodes: Vec::new(), ..key.clone() };
+    held.into_iter().map(revoked).map(Entity::Key).map(put).collect()
+}
+
 /// Revokes a key by its public name, and deletes its grants.
 pub(super) fn remove_key(
     directory: &Directory,

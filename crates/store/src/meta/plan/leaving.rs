@@ -1,9 +1,10 @@
 //! Nodes that are drained, removed or lost, and tokens with which new nodes join.
 
 use ranch_proto::directory::Directory;
+use ranch_proto::hex;
 use ranch_proto::ids::{NodeId, ReplicaId};
 use ranch_proto::schema::{
-    DrainNode, JoinToken, MarkNodeLost, NodeRecord, Record, RemovedNode, ShardRecord,
+    DrainNode, JoinToken, MarkNodeLost, NodeRecord, Record, RemovedNode, Revocation, ShardRecord,
     record::Entity,
 };
 use ranch_proto::versions::Feature;
@@ -39,6 +40,19 @@ pub(super) fn remove(directory: &Directory, id: u32) -> Result<Plan, Refusal> {
         )));
     }
     Ok(update(node, NodeRecord { leaving: true, ..node.clone() }))
+}
+
+/// Begins to remove a dead node whose name another machine takes. Its access ends immediately,
+/// because moving its shards can take hours.
+pub(super) fn replace(directory: &Directory, old: &NodeRecord, stamp_ms: u64) -> Vec<Record> {
+    let name = format!("{}-old{}", old.name, old.id);
+    let mut records = keys::revoke_of_machines(directory, &[old.id]);
+    let revocation = |id: Vec<u8>| Revocation { id: id.into(), revoked_ms: stamp_ms };
+    records.extend(
+        hex::decode(&old.machine_key).map(revocation).map(Entity::RevokedCertificate).map(put),
+    );
+    records.push(put(Entity::Node(NodeRecord { name, leaving: true, ..old.clone() })));
+    records
 }
 
 /// Removes the record of a leaving node, once no shard has a replica on it or plans to add one.

@@ -15,7 +15,7 @@ use ranch_proto::schema::{
 use ranch_proto::versions::Feature;
 
 use super::cluster_version::formats;
-use super::{Plan, Refusal, put, shard_moves};
+use super::{Plan, Refusal, leaving, put, shard_moves};
 
 const CLUSTER_ID_BYTES: usize = 16;
 const SALT_BYTES: usize = 32;
@@ -156,10 +156,8 @@ pub(super) fn join(directory: &Directory, join: JoinNode, stamp_ms: u64) -> Resu
     let Some(known) = known else {
         let answer = put(Entity::Node(NodeRecord { incarnation: 1, ..requested }));
         let token = used.map(Entity::Token).map(put);
-        let leaving = replaced.map(|old| {
-            let name = format!("{}-old{}", old.name, old.id);
-            put(Entity::Node(NodeRecord { name, leaving: true, ..old.clone() }))
-        });
+        let leaving =
+            replaced.into_iter().flat_map(|old| leaving::replace(directory, old, stamp_ms));
         let records = token.into_iter().chain(leaving).chain([answer.clone()]).collect();
         return Ok(Plan { records, answer: Some(answer) });
     };

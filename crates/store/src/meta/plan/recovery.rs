@@ -12,7 +12,9 @@ use ranch_proto::schema::{
 };
 use ranch_proto::versions::Feature;
 
-use super::{Plan, Refusal, grants, losses, put, shard_moves, tenant_moves, tenants};
+use super::{
+    Plan, Refusal, grants, keys, leaving, losses, put, shard_moves, tenant_moves, tenants,
+};
 
 /// Replica numbers that each survivor skips, because lost entries may have given them out.
 const NUMBERS_SKIPPED: u32 = 10_000;
@@ -34,7 +36,8 @@ pub(super) fn recover(
     let cluster = ClusterRecord { version, reconciliation, ..cluster };
     let mut records = vec![put(Entity::Cluster(cluster))];
     if directory.nodes.values().any(|node| !node.machine_key.is_empty()) {
-        records.extend(super::leaving::revoke_tokens(directory).records);
+        records.extend(leaving::revoke_tokens(directory).records);
+        records.extend(keys::revoke_of_machines(directory, &recover.lost));
     }
     let mut survivors = BTreeMap::new();
     for (id, node) in &directory.nodes {
