@@ -51,6 +51,21 @@ class Service(ServiceCase):
         self.ranch("sync", self.name)
         self.assertIn("no service syncs", self.refusal("sync", self.name, "--uninstall"))
 
+    def test_a_service_keeps_the_proxy_settings(self) -> None:
+        if not self.has_stand_ins or self.target.is_windows or sys.platform != "linux":
+            self.skipTest("needs stand-ins and /proc")
+        setting = "barn.test, 10.0.0.0/8"
+        self.env["NO_PROXY"] = setting
+        for program in ("systemctl", "launchctl"):
+            self.use_manager(program)
+            self.install(self.name)
+            self.assert_is_synced_in_background(program)
+            [pid] = [file.read_text().strip() for file in self.state.glob("*.pid")]
+            children = Path(f"/proc/{pid}/task/{pid}/children").read_text().split()
+            variables = Path("/proc", [pid, *children][-1], "environ").read_text()
+            self.assertIn(f"NO_PROXY={setting}", variables)
+            self.ranch("sync", self.name, "--uninstall")
+
     def test_a_systemd_unit(self) -> None:
         self.use_stand_in("systemctl")
         self.check_life_of_a_service()
