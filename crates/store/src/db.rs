@@ -5,6 +5,7 @@ pub(crate) mod apply_barrier;
 mod apply_times;
 mod base_level;
 pub(crate) mod batch;
+mod blob_files;
 pub(crate) mod block_sums;
 pub(crate) mod changed_keys;
 mod compaction_trigger;

@@ -1,6 +1,5 @@
 //! What the state database and a log in `RocksDB` share: options, blob files, metrics and damage.
 
-pub(crate) mod blob_files;
 pub mod damage;
 pub mod metrics;
 

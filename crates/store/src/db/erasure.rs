@@ -13,12 +13,12 @@ use std::sync::OnceLock;
 use ranch_proto::ids::GroupId;
 use rocksdb::WriteBatch;
 
+use crate::db::blob_files::{self, Record};
 use crate::db::disk_space::DiskSpace;
 use crate::db::range_compaction::join_ranges;
 use crate::db::store::StateStore;
 use crate::error::StateError;
 use crate::keys::{self, Bounds, ContentsKeys, Kind};
-use crate::rocks::blob_files::{self, Record};
 
 /// The ranges that were marked at one moment.
 #[derive(Debug, Default)]

@@ -17,13 +17,13 @@ use ranch_platform::host;
 
 pub(super) use self::policy::Urgency;
 use self::rewrite::RewrittenKeys;
+use crate::db::blob_files::{self, BlobFile};
 use crate::db::deleted_rows::DeletedRows;
 use crate::db::disk_space::DiskSpace;
 use crate::db::options::StateOptions;
 use crate::db::store::StateStore;
 use crate::error::StateError;
 use crate::keys::Bounds;
-use crate::rocks::blob_files::{self, BlobFile};
 use crate::rocks::metrics::{BLOB_BYTES, BLOB_GARBAGE};
 
 /// Bytes written between two ticks from which the database is busy.

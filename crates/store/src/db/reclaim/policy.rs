@@ -1,6 +1,6 @@
 //! Decides which blob files are worth rewriting. No I/O.
 
-use crate::rocks::blob_files::BlobFile;
+use crate::db::blob_files::BlobFile;
 
 /// Number of small files that justify a round by themselves.
 const SMALL_FILES: u64 = 16;

@@ -9,9 +9,9 @@ use std::collections::HashMap;
 use rocksdb::WriteBatch;
 use xxhash_rust::xxh3::xxh3_64;
 
+use crate::db::blob_files::BlobFile;
 use crate::db::store::StateStore;
 use crate::error::StateError;
-use crate::rocks::blob_files::BlobFile;
 
 /// Bytes of values after which a batch is written. Apply waits for at most one such batch.
 const BATCH_BYTES: usize = 256 << 10;
