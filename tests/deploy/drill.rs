@@ -58,7 +58,7 @@ fn a_killed_drill_leaves_no_fault(machines: &Machines) {
 }
 
 /// A fault that deletes the drill's scrolls behind its back. The script has Windows line endings.
-const LOSE_WRITES: &str = r#"mkdir /tmp/faults; sed 's/$/\r/' > /tmp/faults/kill.sh <<'END'
+const LOSE_WRITES: &str = r"mkdir /tmp/faults; sed 's/$/\r/' > /tmp/faults/kill.sh <<'END'
 check() { true; }
 undo() { true; }
 inject() {
@@ -67,7 +67,7 @@ inject() {
     for n in 1 2 3 4; do ranch delete --key $key --phext chaos 1.1.1/1.1.1/1.1.$n || true; done
   done
 }
-END"#;
+END";
 
 const WATCH: &str = r#"
 ranch-chaos drill --watch --yes --rate 60 --report /tmp/report 2> /tmp/watch.log &

@@ -475,6 +475,9 @@ fn the_store_iterates_only_with_a_meter() {
         "crates/store/src/db/rows.rs",
         "crates/store/src/db/view.rs",
         "crates/store/src/db/file_check.rs",
+        // These iterate over a snapshot's stage, which is a separate database.
+        "crates/store/src/db/stage/install.rs",
+        "crates/store/src/snapshot/draft.rs",
     ];
     let ways = ["iterator(", "iterator_opt(", "iterator_cf", "DBRawIterator", "DBIterator"];
     let mut faults = Vec::new();

@@ -124,15 +124,9 @@ impl Listener {
     }
 }
 
-impl From<TcpListener> for Listener {
-    fn from(socket: TcpListener) -> Self {
-        Self(watch::channel(vec![Arc::new(socket)]).1)
-    }
-}
-
-impl From<tokio::net::TcpListener> for Listener {
-    fn from(socket: tokio::net::TcpListener) -> Self {
-        TcpListener::from(socket).into()
+impl<S: Into<TcpListener>> From<S> for Listener {
+    fn from(socket: S) -> Self {
+        Self(watch::channel(vec![Arc::new(socket.into())]).1)
     }
 }
 

@@ -15,6 +15,7 @@ impl ApiError {
         self.row().1
     }
 
+    #[expect(clippy::too_many_lines, reason = "one table with a row for each error")]
     pub(super) fn row(&self) -> Row {
         use StatusCode as S;
         match self {

@@ -56,7 +56,7 @@ impl Watch {
             if let Err(error) = result {
                 match cause(&error) {
                     Some(SyncError::Busy { .. }) if !is_first => {
-                        Signal::Syncing.wait_until(false, &folder).await
+                        Signal::Syncing.wait_until(false, &folder).await;
                     }
                     Some(cause) if cause.holds_folder() => {
                         self.printer.borrow_mut().wait(cause);

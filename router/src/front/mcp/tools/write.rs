@@ -327,7 +327,7 @@ async fn respond(
             return Ok(CallToolResult::success(vec![ContentBlock::text(written)]));
         }
         Err(error @ (ApiError::Changed { .. } | ApiError::MergeConflict { .. })) => {
-            call.app.metrics.error(error.kind())
+            call.app.metrics.error(error.kind());
         }
         Err(error) => return Err(error.into()),
     }
