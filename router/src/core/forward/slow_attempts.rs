@@ -69,7 +69,8 @@ impl<S: Shards> Forward<S> {
         } else {
             super::request(group, request::Body::PendingCalls(PendingCalls::default()))
         };
-        let until = Instant::now() + self.timeout(group, ATTEMPT_TIMEOUT);
-        body_of(self.shards.call(node, probe, until).await).is_ok()
+        let timeout = self.timeout(group, ATTEMPT_TIMEOUT);
+        let probe = Request { deadline_ms: timeout.as_millis() as u32, ..probe };
+        body_of(self.shards.call(node, probe, Instant::now() + timeout).await).is_ok()
     }
 }

@@ -352,6 +352,10 @@ impl Shards for MemoryShards {
             let loads = if node.0 == 1 { self.tenant_load.snapshot() } else { <_>::default() };
             return Ok(Reply { body: Some(reply::Body::TenantLoads(loads)) });
         }
+        if matches!(&body, request::Body::PendingCalls(calls) if calls.tenants.is_empty()) {
+            // A router probes a node whose command is overdue, which here means that it hangs.
+            return Err(ShardError::unavailable("scripted"));
+        }
         self.calls.lock().push(RecordedCall { node: node.0, group, request_id, relay });
         let detail = || "scripted".to_owned();
         if self.is_silenced(&body) {
@@ -380,10 +384,6 @@ impl Shards for MemoryShards {
             Fault::Overloaded => return Err(ShardError::Overloaded { detail: detail() }),
             Fault::DiskFull => return Err(ShardError::DiskFull { node: NodeId(2) }),
             Fault::Hang => {
-                // A real node that hangs fails the probes that prolong the wait for a command.
-                let is_command = matches!(body, request::Body::Command(_));
-                let probed = Instant::now() + Duration::from_millis(2_500);
-                let deadline = if is_command { deadline.min(probed) } else { deadline };
                 tokio::time::sleep_until(deadline.into()).await;
                 return Err(ShardError::Unknown { detail: detail() });
             }
