@@ -78,7 +78,7 @@ groups:
         annotations:
           summary: "A replica cannot catch up: another failure may interrupt service"
           remedy: "free disk space on the node if it lacks any; otherwise check its disk and network with `ranch doctor`"
-          panel: "{{ $externalLabels.grafana }}/d/ranch/ranch?viewPanel=23"
+          panel: "{{ $externalLabels.grafana }}/d/ranch/ranch?viewPanel=7"
 
       - alert: RanchReplicaAppliesLate
         # A replica may apply late for a while after a restart.

@@ -41,6 +41,11 @@ fn three_commands_deploy_a_cluster_that_is_drilled_upgraded_and_repaired() {
 #[test]
 fn the_documented_steps_set_up_a_healthy_ranch() {
     after_deployment(|machines| {
+        // The doctor would mention that three shards cannot fill four nodes.
+        let add_shard = "ranch cluster set --auto-shards off; ranch cluster set --shards 4
+          until ranch status --json | jq -e '.notes == [] and .moves == null and .growth == null'
+          do sleep 1; done";
+        output_of(machines, "ranch1", add_shard);
         replicas_are_balanced(machines);
         doctor_finds_no_problem(machines);
         alerts_use_existing_metrics(machines);

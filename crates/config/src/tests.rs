@@ -50,6 +50,8 @@ fn the_lists_of_keys_are_complete() {
     config.router.tls_key = Some("k".into());
     config.oauth.url = Some("u".into());
     config.tls.dir = Some("d".into());
+    config.tls.identity_dir = Some("i".into());
+    config.storage.search_index_mb = Some(1);
     config.embeddings.url = Some("u".into());
     config.embeddings.model = Some("m".into());
     config.embeddings.key_file = Some("k".into());

@@ -56,7 +56,8 @@ async fn finds_the_entries_to_purge_for_a_size() {
     drop((large, little));
     drop(store);
     let store = LogStore::open(dir.path(), LogOptions::default()).unwrap();
-    assert_eq!(purge_index(&store, 1, 0), None, "entries from before a restart do not count");
+    let entries = purge_index(&store, 1, 2).expect("sizes survive a restart") - index;
+    assert!((PER_MIB..4 * PER_MIB).contains(&entries), "{entries}");
 }
 
 /// R10: on a slow disk one fsync covers more writes, so that a slow follower can keep up.

@@ -410,7 +410,9 @@ fn settings_that_are_not_in_effect_are_noted() {
             let settings = config.node_settings().into_iter().collect();
             (node, reply.map(|reply| NodeStatusReply { settings, ..reply }))
         });
-        summarize(&directory, &replies.collect()).notes
+        let mut notes = summarize(&directory, &replies.collect()).notes;
+        assert!(notes.remove(0).contains("too few shards to fill 3 nodes"));
+        notes
     };
     let mut other = config.clone();
     other.storage.block_cache_mb += 1;

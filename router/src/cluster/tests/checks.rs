@@ -50,7 +50,7 @@ fn add_tenant(directory: &mut Directory, tenant: TenantRecord) {
 fn missing_replicas_are_a_problem_unless_the_cluster_has_never_had_the_nodes() {
     assert_eq!(verdict(&directory_of(&[""; 3], 3, 3)), "ok");
     assert_eq!(verdict(&directory_of(&[""; 3], 1, 1)), "ok single_copy");
-    assert_eq!(verdict(&directory_of(&[""; 2], 3, 2)), "ok too_few_nodes");
+    assert_eq!(verdict(&directory_of(&[""; 2], 3, 2)), "ok too_few_nodes two_nodes");
     assert_eq!(verdict(&directory_of(&[""; 3], 3, 2)), "degraded replicas_missing");
     let mut alone = directory_of(&[""], 3, 1);
     assert_eq!(verdict(&alone), "ok too_few_nodes single_copy");
