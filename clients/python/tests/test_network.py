@@ -113,6 +113,7 @@ ROWS: dict[str, Callable[[Case], Any]] = {
     "append": lambda it: it.ranch.append("a", "hay") > it.first,
     "touch": lambda it: [it.ranch.touch(path, 600) for path in ("a", "none")],
     "lock": lock,
+    "merge": lambda it: it.ranch.merge("a", "one", it.first).text,
     "edit": lambda it: it.ranch.edit("a", lambda text: text + "!") > it.first,
     "delete": lambda it: [it.ranch.delete(path) for path in ("a", "none")],
     "list": lambda it: [entry.path for entry in it.ranch.list()],

@@ -65,6 +65,7 @@ const ROWS: Record<string, (it: Case) => Promise<unknown>> = {
   touch: async ({ ranch }) => [await ranch.touch('a', 600), await ranch.touch('none', 600)],
   lock: ({ ranch }) => ranch.lock('lock', (lock) => lock.signal.aborted, { ttlS: 60, waitS: 0 }),
   edit: async (it) => (await it.ranch.edit('a', (text) => `${text}!`)) > it.first,
+  merge: async (it) => (await it.ranch.merge('a', 'one', it.first)).text,
   delete: async ({ ranch }) => [await ranch.delete('a'), await ranch.delete('none')],
   list: ({ ranch }) => all(ranch.list(), pathOf),
   batch: async ({ ranch }) => (await ranch.batch([{ op: 'append', path: 'a', text: '!' }])).length,
