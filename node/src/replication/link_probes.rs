@@ -51,7 +51,10 @@ impl Task for ProbeLinks {
         let (links, health) = (&self.replicas.context.links, &self.replicas.link_health);
         let now = Instant::now();
         while let Some(Ok((node, began))) = self.running.try_join_next() {
-            self.earliest.insert(node, Some(now + PAUSE_MIN + ROUTINE_PAUSE.min(now - began)));
+            // A link that keeps breaking must be probed whenever it is up.
+            let pause = PAUSE_MIN + ROUTINE_PAUSE.min(now - began);
+            self.earliest
+                .insert(node, Some(if links.is_connected(node) { now + pause } else { now }));
         }
         let peers = connected_peers(links);
         // If large requests do not arrive here, only their sender notices.
@@ -90,7 +93,7 @@ async fn probe(replicas: &Replicas, node: NodeId) {
         // A TLS handshake can be too large as well. But a failure to connect says nothing about
         // links that are open and working.
         while links.echo(node).await.is_err()
-            && (links.is_stalled(node) || health.reports_stall(node))
+            && (links.is_stalled(node) || health.reports_stall(node) || !links.is_connected(node))
         {
             sleep(ROUND).await;
         }

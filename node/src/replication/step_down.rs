@@ -23,7 +23,7 @@ use crate::tasks::{Outcome, Task};
 /// Factor by which a successor's links must be faster. Among equal links, the leader's are a few
 /// times slower because they carry the load.
 const SPEEDUP_MIN: u32 = 8;
-/// Pause after a search for successors. It doubles while the searches fail.
+/// Pause after a search for successors. It doubles while the voters answer, but none is better.
 const RETRY_MIN: Duration = Duration::from_millis(250);
 const RETRY_MAX: Duration = Duration::from_secs(4);
 
@@ -56,7 +56,9 @@ impl Task for StepDown {
         let offers = collect_offers(replicas, &groups).await;
         join_all(groups.iter().map(|core| hand_over(replicas, core, &offers))).await;
         tokio::time::sleep(self.retry).await;
-        self.retry = RETRY_MAX.min(self.retry * 2);
+        if !offers.is_empty() {
+            self.retry = RETRY_MAX.min(self.retry * 2);
+        }
         Ok(())
     }
 }
@@ -85,8 +87,11 @@ async fn collect_offers(replicas: &Replicas, groups: &[GroupCore]) -> Offers {
     let voters = groups.iter().flat_map(|core| successors(replicas, core.group(), Successors::Any));
     let nodes: BTreeSet<_> = voters.map(ReplicaId::node).collect();
     let rounds = nodes.iter().filter_map(|node| replicas.link_health.bad_rounds(*node)).min();
+    // A throttled node is rarely connected to all voters at the same time.
+    let voters = groups.iter().flat_map(|core| core.status().voters).map(|id| ReplicaId(id).node());
+    let others: BTreeSet<_> = voters.filter(|node| *node != replicas.context.node).collect();
     let body = &request::Body::FindFastLinks(FindFastLinks {
-        nodes: nodes.iter().map(|node| node.0).collect(),
+        nodes: others.iter().map(|node| node.0).collect(),
         within_ms: (ROUND * rounds.unwrap_or(0) / SPEEDUP_MIN).as_millis() as u32,
     });
     let offers = nodes.into_iter().map(|node| async move {
