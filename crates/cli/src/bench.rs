@@ -15,7 +15,9 @@ mod report;
 mod run;
 mod seats;
 mod steal_time;
+mod values;
 
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -75,6 +77,10 @@ pub struct BenchArgs {
     /// Size of each scroll in bytes.
     #[arg(long, default_value_t = 1024, value_parser = clap::value_parser!(u32).range(1..))]
     size: u32,
+    /// Write consecutive slices of this file, which is read into memory. Needs the admin key
+    /// [default: 32 values of random letters and digits].
+    #[arg(long, value_name = "FILE", conflicts_with = "key")]
+    values: Option<PathBuf>,
     /// Number of scrolls, divided among the tenants; requests choose one at random. All are written
     /// before reads begin.
     #[arg(long, default_value_t = 10_000, value_parser = clap::value_parser!(u32).range(1..))]
@@ -175,6 +181,8 @@ pub enum BenchError {
          as {at}: use another tenant, or a temporary one without --key and RANCH_KEY"
     )]
     PhextInUse { at: Coordinate },
+    #[error("{} is shorter than one value: use a larger file, or lower --size", path.display())]
+    ShortFile { path: PathBuf },
     #[error("every request failed, most often with: {reason}")]
     NothingSucceeded { reason: String },
     #[error("interrupted before anything was measured")]
@@ -194,7 +202,7 @@ pub async fn run(mut args: BenchArgs) -> Result<(), CliError> {
             (Role::of_key(args.key.is_none()), args.key.as_ref().or(key.admin_key.as_ref()));
         args.admin.url = Request { args: url, key, role, local }.resolve()?.router;
     }
-    let plan = Arc::new(Plan::new(&args));
+    let plan = Arc::new(Plan::new(&args)?);
     let mut stop = StopSignals::new().map_err(|source| CliError::Signals { source })?;
     let count = args.tenants.unwrap_or(1);
     if count > args.clients && args.target != [TargetKind::Etcd] {

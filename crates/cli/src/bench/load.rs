@@ -9,11 +9,10 @@ use bytes::Bytes;
 use hdrhistogram::Histogram;
 use tokio::task::JoinSet;
 
+use super::values::Values;
 use super::{BenchArgs, BenchError, Mode};
 use crate::error::CliError;
 
-/// Number of different texts, so that the target cannot deduplicate them all into one.
-pub(super) const TEXTS: usize = 32;
 /// Maximum latency that is recorded, in microseconds; longer latencies are clamped to it.
 const LONGEST_US: u64 = 120_000_000;
 
@@ -35,7 +34,7 @@ pub struct Plan {
     pub(super) read_percent: u8,
     /// Scrolls of each tenant.
     pub(super) keys: u32,
-    pub(super) texts: Vec<Bytes>,
+    pub(super) values: Values,
     pub(super) warmup: Duration,
     pub(super) measured: Duration,
     /// Length of an interval that is reported separately.
@@ -44,24 +43,27 @@ pub struct Plan {
     pub(super) rate: Option<u32>,
 }
 
-/// The texts that benchmarks of this size write. They are the same in every run.
-pub fn texts(size: usize) -> impl Iterator<Item = Bytes> {
-    let mut random = fastrand::Rng::with_seed(0x72_61_6e_63_68);
-    (0..TEXTS).map(move |_| (0..size).map(|_| random.alphanumeric()).collect::<String>().into())
-}
-
 impl Plan {
-    pub fn new(args: &BenchArgs) -> Self {
-        Self {
+    pub fn new(args: &BenchArgs) -> Result<Self, CliError> {
+        let size = args.size as usize;
+        let values = match &args.values {
+            None => Values::generated(size),
+            Some(path) => {
+                let content = std::fs::read(path).map_err(CliError::file("read", path))?;
+                Values::slices(content.into(), size)
+                    .ok_or_else(|| BenchError::ShortFile { path: path.clone() })?
+            }
+        };
+        Ok(Self {
             mode: args.mode,
             read_percent: args.read_percent,
             keys: args.keys_per_tenant(),
-            texts: texts(args.size as usize).collect(),
+            values,
             warmup: Duration::from_secs(args.warmup_seconds),
             measured: Duration::from_secs(args.seconds),
             interval: Duration::from_secs(args.interval.unwrap_or(args.seconds)),
             rate: args.rate,
-        }
+        })
     }
 }
 
@@ -118,8 +120,7 @@ pub async fn fill<T: Target>(
         let (rank, sharers) = (index / tenants, (count - index % tenants).div_ceil(tenants));
         fills.spawn(async move {
             for key in (rank..plan.keys).step_by(sharers as usize) {
-                let text = plan.texts[key as usize % TEXTS].clone();
-                if let Err(reason) = client.write(key, text).await {
+                if let Err(reason) = client.write(key, plan.values.take()).await {
                     return Err(BenchError::Unusable { target: client.name(), reason });
                 }
             }

@@ -19,8 +19,9 @@ use ranch_proto::{Coordinate, Pattern};
 use rustls::pki_types::ServerName;
 use tokio_rustls::{TlsConnector, TlsStream};
 
-use super::load::{self, Target};
+use super::load::Target;
 use super::seats::{Seat, seats};
+use super::values::is_generated;
 use super::{BenchArgs, BenchError};
 use crate::error::CliError;
 
@@ -108,7 +109,7 @@ async fn check_phext(scrolls: &PhextClient) -> Result<(), CliError> {
     let listed = scrolls.list(&Pattern::ALL, &page).await?;
     for at in String::from_utf8_lossy(&listed).lines().flat_map(Coordinate::parse) {
         if let Some(text) = scrolls.read(&at).await?
-            && !load::texts(text.len()).any(|known| known == text)
+            && !is_generated(&text)
         {
             return Err(BenchError::PhextInUse { at }.into());
         }

@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use tokio::task::JoinHandle;
 
 use super::Mode;
-use super::load::{Measurements, Plan, TEXTS, Target};
+use super::load::{Measurements, Plan, Target};
 use super::steal_time;
 use crate::error::CliError;
 
@@ -173,8 +173,7 @@ impl<T: Target> Client<T> {
         let result = if is_read {
             self.target.read(key).await
         } else {
-            let text = self.plan.texts[fastrand::usize(..TEXTS)].clone();
-            self.target.write(key, text).await
+            self.target.write(key, self.plan.values.take()).await
         };
         match result {
             Ok(()) if counted => {

@@ -6,6 +6,7 @@ use std::future::pending;
 use bytes::Bytes;
 
 use super::super::load::fill;
+use super::super::values::Values;
 use super::*;
 
 /// Records which scrolls were written; reads of others fail.
@@ -37,7 +38,7 @@ fn plan(mode: Mode, rate: Option<u32>) -> Arc<Plan> {
         mode,
         read_percent: 80,
         keys: 10,
-        texts: vec![Bytes::from_static(b"x"); TEXTS],
+        values: Values::generated(1),
         warmup: Duration::ZERO,
         measured: Duration::from_secs(1),
         interval: Duration::from_secs(1),
