@@ -260,6 +260,9 @@ impl<L: Local, R: Remote> Engine<L, R> {
         }
         self.plan_local_folders(&mut steps).await?;
         self.plan_remote_folders(&mut steps).await?;
+        if self.local.naming().ignores_case && !self.options.dry_run {
+            plan::postpone_case_changes(&self.state.trees, &mut self.holds, &mut steps);
+        }
         Ok(steps)
     }
 

@@ -65,6 +65,13 @@ impl Spellings {
             (spelling != prefix).then(|| spelling.clone())
         })
     }
+
+    /// As [`Self::claim`], but reserves nothing.
+    pub fn other(&self, path: &str) -> Option<String> {
+        prefixes_of(path)
+            .find_map(|it| self.0.get(&folded(it)).filter(|found| *found != it))
+            .cloned()
+    }
 }
 
 /// Whether a name is reserved in any spelling that some file system takes for the same name.

@@ -20,6 +20,7 @@ use crate::protection::Protection;
 use crate::report::{Problem, Side};
 use crate::trees::{Digest, Row, Trees};
 pub(crate) use moves::is_single_move;
+pub(crate) use places::postpone_case_changes;
 pub use step::Step;
 
 /// Everything that a plan depends on.

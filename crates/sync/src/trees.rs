@@ -158,6 +158,13 @@ impl Row {
         self.remote.map(|scroll| scroll.revision) != self.synced.map(|synced| synced.revision)
     }
 
+    /// Whether the scroll of an existing file was deleted or moved since it was synced.
+    pub fn has_lost_scroll(&self) -> bool {
+        self.local.is_some()
+            && self.remote.is_none()
+            && self.synced.is_some_and(|it| !it.is_suspended)
+    }
+
     pub fn has_executable_file(&self) -> bool {
         self.local.is_some_and(|file| file.is_executable == Some(true))
     }

@@ -21,13 +21,8 @@ impl<L: Local, R: Remote> Engine<L, R> {
         steps: &Steps,
     ) -> Result<BTreeMap<String, Origin>, SyncError> {
         let trees = &self.state.trees;
-        let has_lost_scroll = |row: &Row| {
-            row.local.is_some()
-                && row.remote.is_none()
-                && row.synced.is_some_and(|it| !it.is_suspended)
-        };
         let rows = || steps.iter().map(|(action, path)| (action, path.as_str(), trees.get(path)));
-        let gone = rows().filter(|(.., row)| has_lost_scroll(row));
+        let gone = rows().filter(|(.., row)| row.has_lost_scroll());
         let mut gone: BTreeMap<_, _> = gone.map(|(_, path, row)| (path, row)).collect();
         if gone.is_empty() {
             return Ok(BTreeMap::new());

@@ -6,16 +6,16 @@
 use std::collections::BTreeSet;
 
 use super::{Action, Input, Plan};
+use crate::holds::{Holds, Until};
 use crate::names::{self, Spellings};
 use crate::report::Problem;
-use crate::trees::Row;
+use crate::trees::{Row, Trees};
 
 pub fn make_room<'a>(input: Input<'a>, plan: &mut Plan<'a>) {
     let Input { trees, holds, origins, naming, .. } = input;
     let downloads = plan.actions.iter().filter(|(_, action)| **action == Action::Download);
-    // A scroll that was just moved is only compared, because its file may have been deleted since.
-    let is_new = |row: Row| row.local.is_none() && row.synced.is_none_or(|it| it.revision > 0);
-    let new: Vec<_> = downloads.map(|(path, _)| *path).filter(|it| is_new(trees.get(it))).collect();
+    let new: Vec<_> =
+        downloads.map(|(path, _)| *path).filter(|it| is_new(&trees.get(it))).collect();
     if new.is_empty() {
         return;
     }
@@ -71,4 +71,34 @@ pub fn make_room<'a>(input: Input<'a>, plan: &mut Plan<'a>) {
             plan.actions.remove(path);
         }
     }
+}
+
+/// On a disk that ignores case, a new file gives its folder its own spelling. This postpones such
+/// steps until the old files have left. If a removal failed, its file would otherwise get a new
+/// path, and be uploaded again.
+pub fn postpone_case_changes(trees: &Trees, holds: &mut Holds, steps: &mut Vec<(Action, String)>) {
+    let moving: BTreeSet<_> = steps.iter().filter_map(|(action, _)| action.source()).collect();
+    let (mut leaving, mut removed) = (Spellings::default(), Spellings::default());
+    for (path, _) in trees.iter().filter(|(_, row)| row.has_lost_scroll()) {
+        leaving.claim(path);
+        if !moving.contains(path) {
+            removed.claim(path);
+        }
+    }
+    steps.retain(|(action, path)| {
+        let other = match action {
+            Action::Download if is_new(&trees.get(path)) => leaving.other(path),
+            // Two moves could wait for each other forever.
+            Action::MoveLocal { .. } | Action::Follow { .. } => removed.other(path),
+            _ => None,
+        };
+        let Some(other) = other else { return true };
+        holds.add(path, Until::Plan, Problem::SameButForCase { other });
+        false
+    });
+}
+
+/// A scroll that was just moved is only compared, because its file may have been deleted since.
+fn is_new(row: &Row) -> bool {
+    row.local.is_none() && row.synced.is_none_or(|it| it.revision > 0)
 }

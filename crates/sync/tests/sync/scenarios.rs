@@ -391,3 +391,22 @@ fn a_renamed_file_does_not_take_along_the_folder_that_has_got_its_name() {
     setup.sync().unwrap();
     setup.assert_both(&[("d/a.md", "a.md"), ("e", "d")]);
 }
+
+#[test]
+fn a_folder_keeps_its_case_until_its_deleted_files_are_gone() {
+    let naming = Naming { ignores_case: true, is_windows: false };
+    for source in [None, Some("a.md"), Some("D/a.md")] {
+        let setup = Setup::new(naming, &[&["D/old.md"], source.as_slice()].concat());
+        setup.world.tenant.borrow_mut().put("D/old.md", None);
+        match source {
+            Some(from) => setup.world.tenant.borrow_mut().rename(from, "d/a.md").unwrap(),
+            None => setup.put("d/a.md", "new"),
+        }
+        setup.folder.make_immutable(Some("D/old.md"));
+        let problems = setup.sync().unwrap().problems;
+        setup.folder.make_immutable(None);
+        assert_eq!(setup.sync().unwrap().errors(), 0);
+        setup.assert_both(&[("d/a.md", source.unwrap_or("new"))]);
+        assert_eq!(problems["d/a.md"], Problem::SameButForCase { other: "D".to_owned() });
+    }
+}

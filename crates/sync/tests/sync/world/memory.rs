@@ -27,6 +27,8 @@ struct Contents {
     files: BTreeMap<String, File>,
     /// The id of the file that a program has open for writing.
     open: Option<u64>,
+    /// The path of a file that cannot be removed.
+    immutable: Option<String>,
     operations: u64,
     reads: usize,
     waited: Duration,
@@ -130,6 +132,10 @@ impl MemoryFolder {
 
     pub fn set_ignore_file(&self, text: &str) {
         text.clone_into(&mut self.0.borrow_mut().ignore_file);
+    }
+
+    pub fn make_immutable(&self, path: Option<&str>) {
+        self.0.borrow_mut().immutable = path.map(str::to_owned);
     }
 
     /// Advances the clock of the sync.
@@ -285,6 +291,9 @@ impl Local for MemoryFolder {
 
     fn remove(&mut self, path: &str, digest: Digest) -> Result<(), Failure> {
         let mut this = self.0.borrow_mut();
+        if this.immutable.as_deref() == Some(path) {
+            return Err(io::Error::from(io::ErrorKind::PermissionDenied).into());
+        }
         let is_expected = this.digest(path) == Some(digest);
         assert!(!is_expected || !this.is_open(path), "{path} is removed while it is open");
         is_expected.then(|| drop(this.files.remove(path))).ok_or(Failure::Changed)
