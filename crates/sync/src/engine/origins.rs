@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 
+use super::folders::paths_of;
 use super::{Engine, Steps};
 use crate::batches::batches;
 use crate::error::SyncError;
@@ -33,6 +34,7 @@ impl<L: Local, R: Remote> Engine<L, R> {
         let new = new.filter(|(_, path, _)| !self.protection.must_read(path));
         let mut new: Vec<_> = new.filter_map(|(_, path, row)| Some((path, row.remote?))).collect();
 
+        self.disown_replaced(steps, &gone).await?;
         let unedited = gone.iter().rev().filter(|(_, row)| !row.has_local_change());
         let unedited: Vec<_> = unedited.map(|(path, row)| (*path, *row)).collect();
         let mut origins = self.match_contents(&unedited, &new).await?;
@@ -51,10 +53,7 @@ impl<L: Local, R: Remote> Engine<L, R> {
             // A deletion at this path ends the history of the present scroll.
             let is_present =
                 |version: &&Version| version.size.is_some() || version.path.as_deref() != Some(to);
-            let from = history.iter().take_while(is_present).find_map(|version| {
-                let path = version.path.as_deref()?;
-                (gone.get(path)?.synced?.revision <= version.revision).then_some(path)
-            });
+            let from = history.iter().take_while(is_present).find_map(|it| former_path(it, &gone));
             if let Some(from) = from {
                 gone.remove(from);
                 origins.insert(to.to_owned(), Origin { path: from.to_owned(), revision: 0 });
@@ -63,6 +62,26 @@ impl<L: Local, R: Remote> Engine<L, R> {
             }
         }
         Ok(origins)
+    }
+
+    /// Forgets the merge base of each edited file whose scroll a move has replaced. A merge would
+    /// apply the file's deletions to the moved scroll, just as that scroll's own file is removed.
+    async fn disown_replaced(
+        &mut self,
+        steps: &Steps,
+        gone: &BTreeMap<&str, Row>,
+    ) -> Result<(), SyncError> {
+        let merges = paths_of(steps, &Action::Download).filter(|path| {
+            let row = self.state.trees.get(path);
+            row.local.is_some() && row.synced.is_some() && row.has_local_change()
+        });
+        for path in merges.take(MISSES_MAX).collect::<Vec<_>>() {
+            let history = self.remote.history(path).await?.unwrap_or_default();
+            if history.iter().any(|version| former_path(version, gone).is_some()) {
+                self.disown(&[path])?;
+            }
+        }
+        Ok(())
     }
 
     /// For a file without an edit, equal contents are proof enough. They show in the hint of a new
@@ -118,4 +137,10 @@ impl<L: Local, R: Remote> Engine<L, R> {
         }
         Ok(origins)
     }
+}
+
+/// The path of a version, if it belongs to one of the files whose scrolls are gone.
+fn former_path<'a>(version: &'a Version, gone: &BTreeMap<&str, Row>) -> Option<&'a str> {
+    let path = version.path.as_deref()?;
+    (gone.get(path)?.synced?.revision <= version.revision).then_some(path)
 }

@@ -49,9 +49,9 @@ impl<L: Local, R: Remote> Engine<L, R> {
         self.reporter.event(Event::Deleted { side: Side::Local, path });
     }
 
-    /// Durably forgets the synced versions of files that are about to leave their paths. After a
-    /// crash, their absence would otherwise count as a deletion or rename by the user.
-    fn disown(&mut self, paths: &[&str]) -> Result<(), SyncError> {
+    /// Durably forgets synced versions. If a file leaves its path without this, its absence counts
+    /// as a deletion or rename by the user after a crash.
+    pub(super) fn disown(&mut self, paths: &[&str]) -> Result<(), SyncError> {
         for path in paths {
             self.forget(path);
         }

@@ -410,3 +410,20 @@ fn a_folder_keeps_its_case_until_its_deleted_files_are_gone() {
         assert_eq!(problems["d/a.md"], Problem::SameButForCase { other: "D".to_owned() });
     }
 }
+
+#[test]
+fn an_edit_is_not_merged_into_a_scroll_that_was_moved_over_its_own() {
+    let setup = setup(&[]);
+    for path in ["today.md", "archive.md"] {
+        setup.put(path, "hay\n");
+    }
+    setup.sync().unwrap();
+    // Each side gives up one copy, and relies on the other.
+    setup.save("today.md", "oats\n");
+    setup.world.tenant.borrow_mut().put("today.md", None);
+    setup.world.tenant.borrow_mut().rename("archive.md", "today.md").unwrap();
+    setup.sync().unwrap();
+    let copy = setup.folder.files().into_keys().next().unwrap();
+    assert_ne!(copy, "today.md");
+    setup.assert_both(&[(&copy, "oats\n"), ("today.md", "hay\n")]);
+}
