@@ -17,6 +17,12 @@ use serde::Deserialize;
 /// The source of the rules.
 pub const RULES_JSON: &str = include_str!("../../../router/explorer/secrets.json");
 
+/// Precedes each PEM key that Ranch generates, so that the rules can tell it from other keys. Its
+/// length is a multiple of three, because older clients look for the rest in Base64.
+pub const TLS_KEY_LABEL: &str = "# Ranch TLS private key\n";
+/// Begins each generated backup key, which would otherwise look like any checksum.
+pub const BACKUP_KEY_PREFIX: [u8; 5] = [0xba, 0xc4, 0x0b, 0x5e, 0xc7];
+
 /// Bytes at the end of a piece that are searched again with the next one. No secret is longer.
 const OVERLAP_BYTES: usize = 16 << 10;
 
@@ -235,7 +241,8 @@ impl fmt::Display for Finding {
 
 #[cfg(test)]
 mod tests {
-    use ranch_proto::{api_key, join_token};
+    use base64::prelude::{BASE64_STANDARD, Engine as _};
+    use ranch_proto::{api_key, hex, join_token};
 
     use super::*;
 
@@ -270,6 +277,29 @@ mod tests {
         for key in [api_key::generate().unwrap(), join_token::generate(&[7; 16]).unwrap()] {
             let text = format!("# Setup\n\nUse `{}`.", key.expose());
             assert_eq!(Secrets::default().in_text(text.as_bytes()).unwrap().line, 3);
+        }
+    }
+
+    #[test]
+    fn only_ranch_keys_are_certain() {
+        let body = "MIGHAgEAMBMGByqGSM49AgEGCCqGSM49AwEHBG0wawIBAQQg0a1b2c3d0a1b2c3d";
+        let pem = format!("-----BEGIN PRIVATE KEY-----\n{body}\n");
+        let labelled = format!("{TLS_KEY_LABEL}{pem}");
+        let token = join_token::generate(&[7; 16]).unwrap();
+        for (name, text, is_guess) in [
+            ("web.key", pem.clone(), true),
+            ("ca.key", pem.replace("MIGH", "MIIE"), true),
+            ("ca.key", pem, false),
+            ("a.json", format!("{labelled:?}"), false),
+            ("a.yaml", BASE64_STANDARD.encode(&labelled), false),
+            ("a", labelled, false),
+            ("a.key", "5a".repeat(32), true),
+            ("backup.key", "5a".repeat(32), false),
+            ("a", hex::encode(&BACKUP_KEY_PREFIX) + &"5a".repeat(27), false),
+            ("a", join_token::pin(&token, &["0a1b"]).expose().to_owned(), false),
+        ] {
+            let found = Secrets::default().in_file(name, text.as_bytes());
+            assert_eq!(found.map(|it| it.is_guess), Some(is_guess), "{name}: {text}");
         }
     }
 

@@ -4,6 +4,7 @@
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
+use ranch_api::secrets::BACKUP_KEY_PREFIX;
 use ranch_platform::atomic_file;
 use ranch_proto::hex;
 use ring::aead::{AES_256_GCM, Aad, LessSafeKey, MAX_TAG_LEN, NONCE_LEN, Nonce, UnboundKey};
@@ -26,9 +27,11 @@ pub struct EncryptionKey {
 }
 
 impl EncryptionKey {
-    /// Creates a file with a random key. It never replaces a file.
+    /// Creates a file with a key that has 216 random bits. It never replaces a file.
     pub fn create_file(path: &Path) -> Result<(), BackupError> {
-        let text = hex::encode(&random::<KEY_BYTES>()?) + "\n";
+        let mut key = random::<KEY_BYTES>()?;
+        key[..BACKUP_KEY_PREFIX.len()].copy_from_slice(&BACKUP_KEY_PREFIX);
+        let text = hex::encode(&key) + "\n";
         match atomic_file::write_new(path, text.as_bytes(), atomic_file::PRIVATE) {
             Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {
                 Err(BackupError::KeyFileExists { path: path.to_owned() })

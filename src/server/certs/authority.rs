@@ -5,6 +5,7 @@ use std::io::ErrorKind;
 use std::net::IpAddr;
 use std::path::Path;
 
+use ranch_api::secrets::TLS_KEY_LABEL;
 use ranch_cli::error::CliError;
 use ranch_config::Config;
 use ranch_net::tls::{CA_STEM, CertFiles, Certificate, Material, TlsError, certificates};
@@ -44,7 +45,7 @@ impl<'a> Authority<'a> {
     /// Creates a CA. None may exist yet.
     pub fn create(certs: &'a CertFiles, cluster: &str, days: u32) -> Result<Self, CliError> {
         let (params, key, pem) = new_ca(cluster, days)?;
-        files::write(&certs.key(CA_STEM), &key.serialize_pem(), KEY_MODE)?;
+        files::write(&certs.key(CA_STEM), &key_text(&key), KEY_MODE)?;
         files::write(&certs.cert(CA_STEM), &pem, CERT_MODE)?;
         let trusted = read(&certs.cert(CA_STEM))?;
         Ok(Self { certs, issuer: Issuer::new(params, key), trusted })
@@ -75,7 +76,7 @@ impl<'a> Authority<'a> {
         let key = KeyPair::generate().map_err(|error| creation_error("a key", &error))?;
         let cert = self.sign(config, subject, options, &key)?;
         self.verify(config, subject, &cert, &key)?;
-        files::write(&self.certs.key(stem), &key.serialize_pem(), KEY_MODE)?;
+        files::write(&self.certs.key(stem), &key_text(&key), KEY_MODE)?;
         files::write(&self.certs.cert(stem), &cert, CERT_MODE)
     }
 
@@ -112,7 +113,7 @@ impl<'a> Authority<'a> {
             let ca = ca.map_err(CliError::file("read", &self.certs.cert(CA_STEM)))?;
             files::write(&draft.cert(CA_STEM), &ca, CERT_MODE)?;
             files::write(&draft.cert(subject.stem()), cert, CERT_MODE)?;
-            files::write(&draft.key(subject.stem()), &key.serialize_pem(), KEY_MODE)?;
+            files::write(&draft.key(subject.stem()), &key_text(key), KEY_MODE)?;
             let tried = Material::open(&draft, subject.stem(), &subject.identity(config));
             tried.map(drop).map_err(|error| match error {
                 TlsError::Untrusted { .. } => {
@@ -137,7 +138,7 @@ impl<'a> Authority<'a> {
         // The certificate is written first: a trusted CA without its key can be replaced, but a key
         // without a trusted CA would issue certificates that nobody accepts.
         files::write(&path, &format!("{pem}{old}"), CERT_MODE)?;
-        files::write(&self.certs.key(CA_STEM), &key.serialize_pem(), KEY_MODE)
+        files::write(&self.certs.key(CA_STEM), &key_text(&key), KEY_MODE)
     }
 
     /// Trusts only the newest CA, if it has issued all certificates here.
@@ -178,6 +179,11 @@ pub fn check_identity(
         }
         _ => Ok(()),
     }
+}
+
+/// The contents of a key file. PEM parsers skip the label (RFC 7468, section 2).
+pub fn key_text(key: &KeyPair) -> String {
+    format!("{TLS_KEY_LABEL}{}", key.serialize_pem())
 }
 
 pub fn parse_key(path: &Path, text: &str) -> Result<KeyPair, TlsError> {

@@ -120,7 +120,7 @@ pub fn keep_https_renewed(config: &Config) {
 
 fn create_key(path: &Path) -> Result<(), CliError> {
     let key = KeyPair::generate().map_err(|error| authority::creation_error("a key", &error))?;
-    create_once(path, &key.serialize_pem(), KEY_MODE)
+    create_once(path, &authority::key_text(&key), KEY_MODE)
 }
 
 /// A node and its router may create the file concurrently.

@@ -57,7 +57,7 @@ async fn sync_and_import_leave_out_keys_and_data_under_any_name() {
         windows.encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<_>>(),
     );
     save(a, "guide.md", "RANCH_KEY=pmb-v1-...");
-    save(a, ".ranchignore", "!data/\n!chosen.md");
+    save(a, ".ranchignore", "!data/\n!chosen.md\n!hay\n!invitation\n!authority");
     let create =
         "ranch backup --new-key hay; ranch backup deep/copies; ranch node token > invitation
         (cd ..; ranch certs init > /dev/null; cp certs/ca.key a/authority)";
@@ -101,7 +101,7 @@ async fn sync_and_import_leave_out_keys_and_data_under_any_name() {
     assert_eq!(setup.paths().await, ["imported/guide.md", "synced/guide.md"]);
 
     let deliberate = "ranch write w --allow-secrets < authority; ranch write x $RANCH_KEY
-        cat hay | ranch write y; ranch import authority --at z --allow-secrets
+        printf %064d 7 | ranch write y; ranch import authority --at z --allow-secrets
         ranch tenant archive will; unset RANCH_KEY; ranch import will.tar";
     setup.notices(deliberate).await;
     assert_eq!(setup.paths().await.len(), 6);

@@ -1,6 +1,7 @@
 //! The keys that a command knows, so that it can keep them out of what it uploads.
 
-use std::{env, io};
+use std::path::Path;
+use std::{env, fs, io};
 
 use ranch_api::secrets::{Finding, Secrets};
 use ranch_http_client::api::Source;
@@ -33,8 +34,8 @@ pub fn find(secrets: &Secrets, name: Option<&str>, source: &Source) -> io::Resul
     }
 }
 
-/// Knows the given keys, and those in the environment, the contexts and this machine's data
-/// directory.
+/// Knows the given keys, and those in the environment, the contexts and this machine's data and
+/// certificate directories.
 pub fn known(given: &[Option<&Secret>], local: &LocalArgs) -> Secrets {
     let mut keys: Vec<_> = given.iter().flatten().copied().cloned().collect();
     let variables = ["RANCH_KEY", "RANCH_ADMIN_KEY"].map(env::var);
@@ -44,6 +45,19 @@ pub fn known(given: &[Option<&Secret>], local: &LocalArgs) -> Secrets {
     if let Ok(local) = LocalConfig::find(local) {
         keys.extend(local.demo_key());
         keys.extend(key_file::read(&local.root.join(ADMIN_KEY_FILE)).ok().flatten());
+        let tls = &local.config.tls;
+        keys.extend(tls.dir.iter().chain(&tls.identity_dir).flat_map(|dir| tls_keys(dir)));
     }
     Secrets::knowing(keys)
+}
+
+/// The first Base64 line of each readable PEM key. Keys from older releases have no label.
+fn tls_keys(dir: &Path) -> Vec<Secret> {
+    let files = fs::read_dir(dir).into_iter().flatten().flatten().map(|entry| entry.path());
+    let files = files.filter(|it| it.extension() == Some("key".as_ref()) && it.is_file());
+    let first_line = |file| {
+        let text = fs::read_to_string(file).ok()?;
+        Some(Secret::new(text.split_once("PRIVATE KEY-----")?.1.split_whitespace().next()?))
+    };
+    files.filter_map(first_line).collect()
 }
