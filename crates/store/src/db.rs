@@ -18,6 +18,7 @@ pub(crate) mod disk_space;
 pub(crate) mod erasure;
 pub(crate) mod file_check;
 pub(crate) mod large_command_permit;
+pub(crate) mod last_marks;
 pub(crate) mod lookups;
 pub(crate) mod machine;
 pub(crate) mod meter;

@@ -114,6 +114,9 @@ pub enum Kind {
     Operation = 0x3B,
     /// The revisions of a job. Rest: `tenant 0x00 last u64`; `u64::MAX` while it is open.
     JobRevisions = 0x3C,
+    /// The last entry that has marked a tenant's rows for erasure. It outlives the tenant. Rest:
+    /// `reason u8 tenant`; empty for the row that says that the shard records these entries.
+    LastMark = 0x3D,
     /// A record of the directory. Rest: `type u8 id`.
     MetaRecord = 0x40,
     /// The directory's epoch. The key ends after the kind.
@@ -151,7 +154,7 @@ const REST_AT: usize = 5;
 const TEXT_END: u8 = 0x00;
 
 impl Kind {
-    const ALL: [Self; 38] = [
+    const ALL: [Self; 39] = [
         Self::Applied,
         Self::Usage,
         Self::Phext,
@@ -180,6 +183,7 @@ impl Kind {
         Self::Fence,
         Self::Operation,
         Self::JobRevisions,
+        Self::LastMark,
         Self::MetaRecord,
         Self::MetaEpoch,
         Self::MetaDedup,
@@ -237,6 +241,7 @@ impl Kind {
             | Self::ChangesState
             | Self::Fence
             | Self::Job
+            | Self::LastMark
             | Self::MetaRecord
             | Self::MetaEpoch
             | Self::MetaDedup => Owner::Group,
@@ -506,6 +511,11 @@ pub fn idempotent_expiry(group: GroupId, stamp_ms: u64, tenant: &str, hash: &[u8
         ended_text(key, tenant);
         key.extend_from_slice(hash);
     })
+}
+
+/// Key of a tenant's [`Kind::LastMark`], given the lower bound of that kind.
+pub(crate) fn last_mark(prefix: &[u8], reason: u8, tenant: &[u8]) -> Vec<u8> {
+    [prefix, &[reason], tenant].concat()
 }
 
 /// Key of a shard's clock.

@@ -96,6 +96,7 @@ use crate::compat::change_backfill::ChangesState;
 use crate::compat::{entries, staged_texts};
 use crate::db::batch::ApplyBatch;
 use crate::db::component::Component;
+use crate::db::last_marks::LastMarks;
 use crate::db::machine::{ApplyResult, BATCH_ALIGNMENT, Machine, check_entry};
 use crate::db::run_blocking::run_blocking;
 use crate::db::store::StateStore;
@@ -121,6 +122,7 @@ pub(crate) struct ShardMachine {
     idempotency_keys: IdempotencyKeys,
     pub(crate) staging: Staging,
     fences: Fences,
+    last_marks: LastMarks,
     pub(crate) jobs: Jobs,
     operations: ShardOperations,
     vectors: VectorWriter,
@@ -165,6 +167,7 @@ impl ShardMachine {
             idempotency_keys: IdempotencyKeys::new(Arc::clone(store), group),
             staging: Staging::load(store, group)?,
             fences: Fences::load(store, group, totals)?,
+            last_marks: LastMarks::load(store, group)?,
             jobs: Jobs::load(store, group, totals)?,
             operations,
             vectors: VectorWriter::new(Arc::clone(store), group),
@@ -562,6 +565,7 @@ impl Machine for ShardMachine {
                 if must_wait { postponed() } else { self.handle_command(command, time, batch)? };
             results.push(CommandResult { index, ..result });
         }
+        self.last_marks.end_entry(index, format, batch);
         self.dedup.end_entry(index, format, stamp_ms, batch);
         batch.count_held_bytes(self.executor.take_loaded_bytes());
         Ok(ApplyResult::Commands(results))

@@ -3,6 +3,7 @@
 //!
 //! A batch is only written, never read. State machines keep in memory what they changed within it.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use ranch_proto::ids::GroupId;
@@ -13,6 +14,7 @@ use crate::db::applied::encode_applied;
 use crate::db::changed_keys::BatchKeys;
 use crate::db::deleted_rows::{DeletedRows, RemovedRanges};
 use crate::db::large_command_permit::{LargeCommandLimiter, LargeCommandPermit};
+use crate::db::last_marks::Reason;
 use crate::db::range_compaction::join_ranges;
 use crate::db::run_blocking::run_blocking;
 use crate::db::store::StateStore;
@@ -45,6 +47,8 @@ pub(crate) struct ApplyBatch {
     /// Ranges whose rows were deleted one by one. They need an erasure, but no compaction.
     emptied: Vec<Bounds>,
     moved: Vec<Bounds>,
+    /// The tenants whose rows the current entry has marked. They are the same on all replicas.
+    marked_tenants: BTreeSet<(Reason, Vec<u8>)>,
     tracked: BatchKeys,
     /// Present while the batch contains a large command.
     permit: Option<LargeCommandPermit>,
@@ -61,6 +65,7 @@ impl Default for ApplyBatch {
             deleted: DeletedRows::default(),
             emptied: Vec::new(),
             moved: Vec::new(),
+            marked_tenants: BTreeSet::new(),
             tracked: BatchKeys::default(),
             permit: None,
         }
@@ -143,6 +148,7 @@ impl ApplyBatch {
     /// The node later erases their bytes, which is expensive.
     pub(crate) fn delete_range(&mut self, (low, high): Bounds) {
         self.tracked.note_range(&low);
+        self.note_mark(Reason::Erased, &low);
         self.rows.delete_range(&low, &high);
         self.removed.ranges.push((low, high));
     }
@@ -162,6 +168,8 @@ impl ApplyBatch {
         /// differs between replicas, but both ways of deleting leave the same rows.
         const SKIPPED_MAX: u64 = 4_096;
 
+        // Only some replicas may mark the range, but all must record the same.
+        self.note_mark(Reason::Erased, &bounds.0);
         let (mut found, mut bytes) = (Vec::new(), 0);
         let mut options = StateStore::range(bounds.clone());
         options.set_max_skippable_internal_keys(SKIPPED_MAX);
@@ -191,12 +199,23 @@ impl ApplyBatch {
     /// files.
     pub(crate) fn mark_for_erasure(&mut self, range: Bounds) {
         self.tracked.note_erasure(&range.0);
+        self.note_mark(Reason::Erased, &range.0);
         self.emptied.push(range);
     }
 
     /// Marks the scrolls from one header key to another as the source of a move.
     pub(crate) fn mark_moved(&mut self, first: &[u8], last: &[u8]) {
+        self.note_mark(Reason::Moved, first);
         self.moved.extend(keys::scroll_rows(first, last));
+    }
+
+    fn note_mark(&mut self, reason: Reason, key: &[u8]) {
+        self.marked_tenants
+            .extend(keys::tenant_of(key).map(|(_, tenant)| (reason, tenant.to_vec())));
+    }
+
+    pub(super) fn take_marked_tenants(&mut self) -> BTreeSet<(Reason, Vec<u8>)> {
+        std::mem::take(&mut self.marked_tenants)
     }
 
     /// Counts further bytes that a compaction of this key would free.

@@ -110,13 +110,10 @@ impl StageSlot {
         *state = State { epoch: state.epoch + 1, ..State::default() };
         self.reserved_bytes.store(0, Relaxed);
         remove_dir(&store.stage_dir(group)?)?;
-        if has_receipts(&View::latest(store), group)? {
-            store.mark_group(group)?;
-            store.for_each(keys::stage_notes(&keys::shard_bounds(group)), |receipt, size| {
-                store.delete_received(keys::noted_key(receipt), noted_size(size)?).map(|()| true)
-            })?;
-            store.mark_group(group)?;
-        }
+        // The parts need no mark: the replica has yet to reach any entry that erases them.
+        store.for_each(keys::stage_notes(&keys::shard_bounds(group)), |receipt, size| {
+            store.delete_received(keys::noted_key(receipt), noted_size(size)?).map(|()| true)
+        })?;
         state.is_clear = true;
         Ok(())
     }
@@ -325,15 +322,6 @@ impl StateStore {
         batch.delete(keys::stage_note(key));
         deleted.add(key, Some(size));
         self.write(batch).map(|()| self.record_deleted(deleted))
-    }
-
-    /// Marks a whole group for erasure, because its replica cannot know which erasures it has
-    /// missed. Call this before hiding rows, in case of a crash, and again afterwards, in case an
-    /// erasure has begun in between.
-    fn mark_group(&self, group: GroupId) -> Result<(), StateError> {
-        let mut batch = WriteBatch::default();
-        self.mark_for_erasure(&keys::shard_bounds(group), &mut batch);
-        self.write(batch)
     }
 }
 

@@ -12,6 +12,7 @@ use ranch_store::{DiskSpace, StateOptions, StateStore};
 use xxhash_rust::xxh3::xxh3_128;
 
 use crate::parts_support::{Leader, noise};
+use crate::pull_support::{copy_of, pull};
 use crate::ranges::{range, restore, transfer};
 use crate::support::*;
 
@@ -453,4 +454,45 @@ fn a_text_is_erased_from_a_journal_page_in_a_blob_file() {
     replica.run(2_000, range(Kind::EraseHistory, "setup", |_| ()));
     erase(&replica, u64::MAX, &[]);
     assert!(!is_on_disk(&replica, &secret), "a text is left");
+}
+
+/// R22: on an aged replica, every blob file has a little garbage.
+#[test]
+fn a_snapshot_erases_only_for_the_tenants_whose_erasures_it_skips() {
+    let (mut source, secret) = (Replica::new(), text(TEXTS));
+    write_all(&mut source, 0..20, 0);
+    source.run(2_000, range(Kind::EraseHistory, &at(0), |_| ()));
+    let mut target = copy_of(&source);
+    target.store().compact_all();
+    let archive = blob_files(&target);
+    assert!(!archive.is_empty());
+    replace(&mut source, delete(&at(1)));
+    let of_ann = |command| Command { tenant: "ann".into(), ..command };
+    source.run(3_000, of_ann(command(vec![write("setup", &secret)])));
+    pull(&source, &mut target);
+    assert!(target.store().pending_erasure().unwrap().is_none(), "nothing was erased");
+
+    source.run(4_000, of_ann(purge(0)));
+    pull(&source, &mut target);
+    assert!(is_on_disk(&target, &secret));
+    erase(&target, u64::MAX, &[secret]);
+    assert!(blob_files(&target).is_superset(&archive), "another tenant's files were rewritten");
+}
+
+#[test]
+fn a_snapshot_passes_on_moves_and_erasures_that_change_no_scroll() {
+    let (mut source, secret) = (Replica::new(), text(1));
+    source.op(write("a/setup", &secret));
+    let mut target = copy_of(&source);
+    source.run(2_000, transfer(Kind::Move, "a/", "z/"));
+    replace(&mut source, write("z/setup", "public"));
+    pull(&source, &mut target);
+    assert!(target.store().pending_moves().unwrap().is_some());
+    assert!(is_on_disk(&target, &secret));
+    for _ in 0..2 {
+        source.run(3_000, range(Kind::EraseHistory, "z/setup", |_| ()));
+        pull(&source, &mut target);
+        target.crash();
+        erase(&target, u64::MAX, std::slice::from_ref(&secret));
+    }
 }

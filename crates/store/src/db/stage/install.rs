@@ -9,9 +9,10 @@ use std::path::PathBuf;
 use ranch_proto::schema::SnapshotMeta;
 use rocksdb::{IngestExternalFileOptions, IteratorMode};
 
-use super::{Stage, State, has_receipts, is_part, noted_size, table_error};
+use super::{Stage, State, has_receipts, noted_size, table_error};
 use crate::db::applied::decode_applied;
 use crate::db::deleted_rows::DeletedRows;
+use crate::db::last_marks::MissedMarks;
 use crate::db::store::{StateStore, crash_point};
 use crate::db::view::View;
 use crate::error::{SnapshotFault, StateError};
@@ -27,7 +28,7 @@ pub(crate) struct SealedStage {
     pub(crate) meta: SnapshotMeta,
     files: Vec<PathBuf>,
     deleted: DeletedRows,
-    hides_rows: bool,
+    missed: MissedMarks,
 }
 
 impl Stage {
@@ -47,9 +48,12 @@ impl Stage {
             files.push(self.tables()?.range_deletion(keys::stage_notes(&range))?);
         }
         let deleted = self.deleted_rows()?;
-        if hides_rows {
-            store.mark_group(group)?;
-        }
+        let missed = if hides_rows {
+            MissedMarks::find(store, group, &*self.saved()?)?
+        } else {
+            MissedMarks::default()
+        };
+        missed.write(store)?;
         store.flush()?;
         if files.len() > FEW_TABLES_MAX {
             // A table cannot sink below older rows in level 0. Each flush of them has this key.
@@ -57,7 +61,7 @@ impl Stage {
         }
         self.state()?.is_sealed = true;
         crash_point("state-snapshot-staged");
-        Ok(SealedStage { stage: self, meta, files, deleted, hides_rows })
+        Ok(SealedStage { stage: self, meta, files, deleted, missed })
     }
 
     fn deleted_rows(&self) -> Result<DeletedRows, StateError> {
@@ -66,7 +70,7 @@ impl Stage {
         for note in self.saved()?.iterator_opt(IteratorMode::Start, notes) {
             let (note, size) = note.map_err(table_error)?;
             let key = keys::noted_key(&note);
-            deleted.add(key, is_part(key).then_some(noted_size(&size)?));
+            deleted.add(key, Some(key.len() as u64 + noted_size(&size)?));
         }
         Ok(deleted)
     }
@@ -75,7 +79,7 @@ impl Stage {
 impl SealedStage {
     /// Applies the stage to the group's rows, durably. Blocks.
     pub(crate) fn install(self) -> Result<(), StateError> {
-        let Self { stage, files, deleted, hides_rows, .. } = self;
+        let Self { stage, files, deleted, missed, .. } = self;
         let (store, mut state) = (&stage.store, stage.state()?);
         crash_point("state-snapshot-before-ingest");
         let count = files.len();
@@ -92,9 +96,7 @@ impl SealedStage {
             _ => store.with_all_levels(ingest)?,
         }
         crash_point("state-snapshot-after-ingest");
-        if hides_rows {
-            store.mark_group(stage.group)?;
-        }
+        missed.write(store)?;
         store.record_deleted(deleted);
         let tables = state.tables.take();
         *state = State { epoch: state.epoch, is_clear: true, ..State::default() };
