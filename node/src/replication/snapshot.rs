@@ -55,6 +55,9 @@ pub(crate) enum SendError {
     /// under this node's vote.
     #[error("this node no longer leads the group")]
     Superseded,
+    /// The snapshot pins deleted rows. The next one keeps what has been sent.
+    #[error("the transfer continues with a newer snapshot, so that this node can free its disk")]
+    BlocksReclaim,
     /// The receiver refused, or the stream broke.
     #[error("the receiver did not take the snapshot: {status}")]
     Receiver {

@@ -12,6 +12,7 @@ mod rewrite;
 mod tests;
 
 use std::collections::HashSet;
+use std::sync::atomic::Ordering::Relaxed;
 
 use ranch_platform::host;
 
@@ -69,7 +70,18 @@ impl StateStore {
         if collector.waiting.0.is_empty() {
             collector.waiting = self.take_deleted(urgency, urgency.gain_min(collector.gain_bytes));
         }
-        Ok(collector.compact(self)? && collector.collect(self, disk, urgency)?)
+        let has_more = collector.compact(self)? && collector.collect(self, disk, urgency)?;
+        let (ranges, sequence) = &collector.waiting;
+        self.awaited_sequence
+            .store(if is_full && !ranges.is_empty() { *sequence } else { 0 }, Relaxed);
+        Ok(has_more)
+    }
+
+    /// For a long reader that begins now: returns a check whether it keeps a full disk from being
+    /// freed.
+    pub fn blocks_reclaim(&self) -> impl Fn() -> bool {
+        let began = self.db().latest_sequence_number();
+        move || began < self.awaited_sequence.load(Relaxed)
     }
 
     /// Cancels all compactions permanently; the database does not flush afterwards either. Call it

@@ -6,7 +6,7 @@
 use std::collections::HashMap;
 use std::fs;
 use std::path::Path;
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, OnceLock, Weak};
 
 use parking_lot::Mutex;
@@ -66,6 +66,8 @@ pub struct StateStore {
     pub(crate) block_counts: TenantCache<Arc<BlockSums<Counts>>>,
     damage: OnceLock<DamageMarker>,
     pub(super) collector: Mutex<Collector>,
+    /// Database snapshots below this sequence number keep a full disk from being freed.
+    pub(super) awaited_sequence: AtomicU64,
     pub(crate) compacts_rarely: AtomicBool,
     pub(crate) has_small_base_level: Mutex<bool>,
     pub(super) deleted: Mutex<Backlog>,
@@ -138,6 +140,7 @@ impl StateStore {
             block_counts: TenantCache::new(block_sums::CACHE_BYTES),
             damage: OnceLock::new(),
             collector: Mutex::new(Collector::new(options)),
+            awaited_sequence: AtomicU64::new(0),
             compacts_rarely: AtomicBool::new(false),
             has_small_base_level: Mutex::new(false),
             deleted: Mutex::default(),

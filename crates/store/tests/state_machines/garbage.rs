@@ -12,7 +12,7 @@ use ranch_store::{DiskSpace, StateOptions, StateStore};
 use xxhash_rust::xxh3::xxh3_128;
 
 use crate::parts_support::{Leader, noise};
-use crate::pull_support::{copy_of, pull};
+use crate::pull_support::{Link, copy_of, pull};
 use crate::ranges::{range, restore, transfer};
 use crate::support::*;
 
@@ -495,4 +495,23 @@ fn a_snapshot_passes_on_moves_and_erasures_that_change_no_scroll() {
         target.crash();
         erase(&target, u64::MAX, std::slice::from_ref(&secret));
     }
+}
+
+/// R8: a slow transfer must not keep its sender's disk full.
+#[test]
+fn a_transfer_learns_that_it_keeps_a_full_disk_from_being_freed() {
+    let mut replica = quiet_replica();
+    write_all(&mut replica, 0..64, 0);
+    let store = Arc::clone(replica.store());
+    let (blocks, transfer) = (store.blocks_reclaim(), Link::to(&store));
+    (0..64).for_each(|n| replace(&mut replica, delete(&at(n))));
+    for is_full in [false, true] {
+        reclaim(&store, DiskSpace::default(), is_full);
+        assert_eq!(blocks(), is_full);
+    }
+    drop(transfer);
+    let (blocks, _renewed) = (store.blocks_reclaim(), Link::to(&store));
+    assert!(!blocks());
+    reclaim(&store, DiskSpace::default(), true);
+    assert!(blob_bytes(&store) < 1.0);
 }

@@ -21,8 +21,8 @@ const REPEAT_FACTOR: u32 = 20;
 #[derive(Default)]
 pub(super) struct Attempts {
     refusals: Mutex<BTreeMap<GroupId, Refusal>>,
-    /// The difference with which each group's last attempt began, in bytes.
-    differences: Mutex<BTreeMap<GroupId, u64>>,
+    /// Each group's last attempt that ran out of time: its first difference in bytes, and its time.
+    renewals: Mutex<BTreeMap<GroupId, (u64, Duration)>>,
 }
 
 struct Refusal {
@@ -50,18 +50,21 @@ impl Attempts {
         self.refusals.lock().insert(group, Refusal { needed_free_bytes, until });
     }
 
-    /// How long an attempt may fetch rows, once it has `compared` them. If the last attempt has not
-    /// shrunk the difference, there is no limit: renewing again might never end.
+    /// How long an attempt may take, once it has `compared` the rows. The time doubles if a whole
+    /// attempt has not shrunk the difference, because renewing might otherwise never end.
     pub(super) fn time_max(&self, group: GroupId, difference: u64, compared: Duration) -> Duration {
-        match self.differences.lock().insert(group, difference) {
-            Some(last) if difference >= last => Duration::MAX,
-            _ => RENEWAL_MIN.max(compared * REPEAT_FACTOR),
-        }
+        let futile = self.renewals.lock().get(&group).copied().filter(|it| difference >= it.0);
+        futile.map_or(RENEWAL_MIN, |(_, time)| time * 2).max(compared * REPEAT_FACTOR)
+    }
+
+    /// Records that an attempt which began with `difference` has used up its `time`.
+    pub(super) fn renew(&self, group: GroupId, difference: u64, time: Duration) {
+        self.renewals.lock().insert(group, (difference, time));
     }
 
     pub(super) fn forget(&self, group: GroupId) {
         self.refusals.lock().remove(&group);
-        self.differences.lock().remove(&group);
+        self.renewals.lock().remove(&group);
     }
 }
 
@@ -70,11 +73,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_transfer_is_renewed_only_while_it_gains() {
+    fn only_a_whole_attempt_without_gain_extends_the_next_one() {
         let (attempts, group, hour) = (Attempts::default(), GroupId(1), Duration::from_hours(1));
         assert_eq!(attempts.time_max(group, 900, Duration::ZERO), RENEWAL_MIN);
         assert_eq!(attempts.time_max(group, 800, hour), 20 * hour);
-        assert_eq!(attempts.time_max(group, 800, Duration::ZERO), Duration::MAX);
+        assert_eq!(attempts.time_max(group, 900, Duration::ZERO), RENEWAL_MIN, "a broken link");
+        attempts.renew(group, 800, hour);
+        assert_eq!(attempts.time_max(group, 799, Duration::ZERO), RENEWAL_MIN);
+        assert_eq!(attempts.time_max(group, 800, Duration::ZERO), 2 * hour);
         attempts.forget(group);
         assert_eq!(attempts.time_max(group, 900, Duration::ZERO), RENEWAL_MIN);
     }

@@ -132,7 +132,7 @@ impl Pull {
 
     /// Reports the progress until the transfer must end, and returns the reason.
     async fn supervise(&self) -> &'static str {
-        let (mut last_steps, mut advanced, mut time_max) = (0, self.started, None);
+        let (mut last_steps, mut advanced, mut limit) = (0, self.started, None);
         loop {
             tokio::time::sleep(REPORT_INTERVAL).await;
             let (steps, left_bytes) = (self.steps.load(Relaxed), *self.left_bytes.lock());
@@ -144,11 +144,13 @@ impl Pull {
             }
             let (attempts, elapsed) =
                 (&self.replicas.context.snapshots.attempts, self.started.elapsed());
-            if let Some(left @ 1..) = left_bytes
-                && elapsed
-                    > *time_max.get_or_insert_with(|| attempts.time_max(self.group, left, elapsed))
-            {
-                return "the transfer continues with a newer snapshot";
+            if let Some(left @ 1..) = left_bytes {
+                let (difference, time_max) = *limit
+                    .get_or_insert_with(|| (left, attempts.time_max(self.group, left, elapsed)));
+                if elapsed > time_max {
+                    attempts.renew(self.group, difference, time_max);
+                    return "the transfer continues with a newer snapshot";
+                }
             }
             // If the queue is full, its requests show the sender that this node is alive.
             let report = request(Kind::Progress(SnapshotProgress { left_bytes, steps }));

@@ -12,7 +12,7 @@ use ranch_proto::schema::{
 };
 use ranch_store::{SNAPSHOT_QUERIES_MAX, SnapshotServer, StateError, background};
 use tokio::sync::{mpsc, oneshot};
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
 
@@ -29,6 +29,7 @@ impl Transfer<'_> {
     /// Answers the receiver until it has installed the snapshot.
     pub(super) async fn serve(&self, mut client: Client) -> Result<SnapshotReply, SendError> {
         let (store, group) = (Arc::clone(&self.sender.store), self.receiver.0);
+        let blocks_reclaim = self.sender.store.blocks_reclaim();
         let (opened, opening) = oneshot::channel();
         let (queries, mut asked) = mpsc::channel::<SnapshotQuery>(SNAPSHOT_QUERIES_MAX);
         let (answered, answers) = mpsc::channel(2);
@@ -51,7 +52,8 @@ impl Transfer<'_> {
         let (parts, outgoing) = mpsc::channel(2);
         let listening = async {
             let call = timeout(PART_TIMEOUT, client.offer_snapshot(ReceiverStream::new(outgoing)));
-            self.listen(call.await.map_err(|_| silent())??.into_inner(), queries).await
+            self.listen(call.await.map_err(|_| silent())??.into_inner(), queries, blocks_reclaim)
+                .await
         };
         tokio::select! {
             biased;
@@ -64,12 +66,21 @@ impl Transfer<'_> {
         &self,
         mut requests: Streaming<SnapshotRequest>,
         queries: mpsc::Sender<SnapshotQuery>,
+        blocks_reclaim: impl Fn() -> bool,
     ) -> Result<SnapshotReply, SendError> {
-        let mut steps = 0;
+        let (mut steps, started, mut compared) = (0, Instant::now(), None);
         loop {
             let request =
                 timeout(PART_TIMEOUT, requests.message()).await.map_err(|_| silent())??;
-            match request.and_then(|request| request.kind).ok_or_else(silent)? {
+            let kind = request.and_then(|request| request.kind).ok_or_else(silent)?;
+            // Each attempt fetches for at least as long as it has compared, so the transfer ends.
+            if matches!(&kind, Kind::Progress(report) if report.left_bytes > Some(0))
+                && started.elapsed() > *compared.get_or_insert_with(|| started.elapsed()) * 2
+                && blocks_reclaim()
+            {
+                return Err(SendError::BlocksReclaim);
+            }
+            match kind {
                 // If the thread has ended, its last answer says why.
                 Kind::Query(query) => drop(queries.send(query).await),
                 Kind::Progress(report) => self.update(|progress| {
