@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use ranch_platform::host;
 use ranch_proto::GroupId;
+use ranch_proto::versions::Feature;
 use ranch_store::Erasure;
 use tokio::time::Instant;
 
@@ -30,6 +31,8 @@ pub(crate) struct Erase {
     pub(crate) replicas: Arc<Replicas>,
     /// The erasure deadline.
     pub(crate) within: Duration,
+    /// Bytes of log that a round copies at most for absent members.
+    pub(crate) copied_bytes: u64,
     /// The last time at which no mark was waiting for a round.
     pub(crate) clear_at: Option<Instant>,
 }
@@ -56,7 +59,7 @@ impl Task for Erase {
             round.remove_marks(&moves).await;
         }
         if let Some(erasure) = erasure {
-            round.run(Arc::new(erasure)).await;
+            round.run(Arc::new(erasure), self.copied_bytes).await;
         }
         self.clear_at = Some(now);
         Ok(())
@@ -76,14 +79,12 @@ struct Round<'a> {
 }
 
 impl Round<'_> {
-    async fn run(&self, erasure: Arc<Erasure>) {
+    async fn run(&self, erasure: Arc<Erasure>, copied_bytes: u64) {
         let replicas = self.replicas;
         let applied =
             |group: &GroupId| Some((*group, replicas.context.store.progress(*group)?.applied()));
         let mut last_entries: Vec<_> = erasure.groups.iter().filter_map(applied).collect();
-        // What remains of all logs is copied, so the other groups drop what no member needs.
-        let groups = replicas.cores().into_iter().map(|core| core.group());
-        last_entries.extend(groups.filter_map(|group| Some((group, unneeded(replicas, group)?))));
+        last_entries.extend(not_worth_copying(replicas, copied_bytes));
         tokio::time::sleep(self.interval).await;
         self.repeat("flush the state", || async { Ok(flush_if_possible(replicas).await) }).await;
         for (group, index) in last_entries {
@@ -155,12 +156,24 @@ impl Round<'_> {
     }
 }
 
-/// The last entry that all members of a group have, unless the log is small.
-fn unneeded(replicas: &Replicas, group: GroupId) -> Option<u64> {
+/// A round copies what remains of all logs. Returns the last entry that each large log drops first.
+/// Absent members that lack more than their share of `copied_bytes` get a snapshot instead.
+fn not_worth_copying(replicas: &Replicas, copied_bytes: u64) -> Vec<(GroupId, u64)> {
     let context = &replicas.context;
-    let excess = context.log.purge_index_for_size(group, SMALL_LOG_BYTES)?;
-    let needed_after = context.snapshots.retention(group).needed_after().unwrap_or(u64::MAX);
-    Some(excess.min(needed_after).min(context.store.progress(group)?.applied()))
+    let by_size = |group, bytes| context.log.purge_index_for_size(group, bytes);
+    let groups = replicas.cores().into_iter().map(|core| core.group());
+    let large: Vec<_> =
+        groups.filter_map(|group| Some((group, by_size(group, SMALL_LOG_BYTES)?))).collect();
+    let has_cheap_snapshots = context.feed.version().allows(Feature::DifferentialSnapshots);
+    let last_dropped = |&(group, excess): &(GroupId, u64)| {
+        let retention = context.snapshots.retention(group);
+        let over_share = by_size(group, copied_bytes / large.len() as u64);
+        let given_up = over_share.filter(|_| has_cheap_snapshots).unwrap_or(0);
+        let needed_after = retention.needed_after().unwrap_or(u64::MAX);
+        let kept_after = needed_after.max(given_up.min(retention.served_after()));
+        Some((group, excess.min(kept_after).min(context.store.progress(group)?.applied())))
+    };
+    large.iter().filter_map(last_dropped).collect()
 }
 
 /// Purges a group's log up to an index. Returns whether the purge is complete.

@@ -68,7 +68,8 @@ pub(crate) fn spawn(options: &NodeOptions, shared: &Arc<RequestHandler>) -> Supe
     tasks.repeat("collect-garbage", SECOND, &shared.replicas, periodic_tasks::collect_garbage);
     tasks.repeat("reclaim-space", SECOND, &shared.replicas, periodic_tasks::reclaim_space);
     let within = Duration::from_secs(config.storage.erase_within_s);
-    let task = Erase { replicas: replicas(), within, clear_at: None };
+    let copied_bytes = crate::options::mib(config.storage.log_keep_mb) / 2;
+    let task = Erase { replicas: replicas(), within, copied_bytes, clear_at: None };
     tasks.spawn("erase", erasure::interval(within), task);
     tasks.spawn("check-disks", shortages::INTERVAL, shortages::Shortages { replicas: replicas() });
     let task = WatchDatabases { replicas: replicas(), running_at: Instant::now() };

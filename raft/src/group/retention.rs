@@ -64,6 +64,8 @@ pub struct Retention {
     retained_for_members: AtomicU64,
     /// See [`Self::needed_after`]. It starts at 0, so a restart purges nothing that is needed.
     needed_after: AtomicU64,
+    /// See [`Self::served_after`].
+    served_after: AtomicU64,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -156,6 +158,12 @@ impl Retention {
         Some(self.needed_after.load(Relaxed)).filter(|index| *index < u64::MAX)
     }
 
+    /// The index after which this replica's entries are needed by members that are catching up now.
+    #[must_use]
+    pub fn served_after(&self) -> u64 {
+        self.served_after.load(Relaxed)
+    }
+
     /// Adopts the leader's [`Self::needed_after`].
     pub fn set_needed_after(&self, index: Option<u64>) {
         self.needed_after.store(index.unwrap_or(u64::MAX), Relaxed);
@@ -191,6 +199,7 @@ impl Retention {
         };
         let mut needed_after =
             members.iter_mut().filter_map(served_after).min().unwrap_or(u64::MAX);
+        self.served_after.store(needed_after, Relaxed);
         if metrics.replication.is_some() {
             let applied = metrics.last_applied.as_ref().map_or(durable, |id| id.index);
             let positions = members.values().map(|member| member.position);

@@ -3,6 +3,8 @@
 use std::time::Duration;
 
 use ranch_config::Config;
+use ranch_proto::GroupId;
+use ranch_proto::schema::meta_command::Action;
 use ranch_proto::schema::request::Body;
 use tokio::time::sleep;
 
@@ -35,6 +37,31 @@ fn any_leader_serves_an_absent_node_from_its_log() {
             wait_until("the log is short", async || status(node).await.purged > missed + 16).await;
         }
         assert_eq!(ranch.logged(SNAPSHOT), snapshots);
+    });
+}
+
+/// R22: an erasure copies the logs of other shards, so it keeps them only while they are short.
+#[test]
+fn an_erasure_does_not_copy_a_long_log_for_an_absent_node() {
+    let configure = |config: &mut Config| {
+        (config.storage.log_keep_mb, config.storage.erase_within_s) = (8, 4);
+    };
+    simulate_with(configure, async |ranch| {
+        let (tenant, leader) = ranch.first_tenant().await;
+        let (absent, follower) = (others_than(leader)[0], others_than(leader)[1]);
+        let missed = ranch.status(absent, tenant.group).await.last_index;
+        ranch.kill(absent);
+        for (guest, entries, is_kept) in [("cat", 8, true), ("dan", 20, false)] {
+            write_large(ranch, &tenant, entries).await;
+            let guest = ranch.add_tenant(guest, GroupId(2), "secret").await;
+            ranch.propose(Action::PurgeTenant(guest.id)).await;
+            sleep(Duration::from_secs(15)).await;
+            for node in [leader, follower] {
+                assert_eq!(ranch.status(node, tenant.group).await.purged <= missed, is_kept);
+            }
+        }
+        ranch.start(absent).await;
+        ranch.wait_until_converged().await;
     });
 }
 
