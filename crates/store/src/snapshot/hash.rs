@@ -195,6 +195,9 @@ fn hash_rows(
             };
             let tenant = String::from_utf8_lossy(tenant);
             miscounted.extend(audit_tenant(snapshot, group, &tenant, goes_on)?);
+            if left == 0 {
+                tracing::warn!(%group, %tenant, "too large to audit; raise verify_rate_mb_s");
+            }
             let scrolls = UsageRow::decode(value).map_or(0, |usage| usage.scrolls);
             audit_size += scrolls.min(size_max) * AUDIT_BYTES_PER_SCROLL;
         }
