@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use ranch_store::StateOptions;
 
-use crate::garbage::erase;
 use crate::pull::fill;
 use crate::pull_support::Link;
 use crate::support::*;
@@ -52,7 +51,7 @@ fn measure(scrolls: u64, bytes: usize) {
         joining += Link::to(source.store()).install(&mut target);
         fill(&mut source, (0..scrolls).step_by(scrolls as usize / 100), 500);
         catching_up = Link::to(source.store()).install(&mut target);
-        erase(&target, 1 << 40, &[]);
+        target.store().compact_all();
     });
     assert_eq!(target.rows(), source.rows());
     let stored = used_bytes(&dir);
