@@ -154,6 +154,8 @@ fn an_in_place_restore_deletes_nothing_unless_it_can_finish() {
         set_free_bytes(Some(1 << 20)).await;
         let error = restore_in_place(&api(), &options).await.unwrap_err();
         assert!(error.to_string().contains("507"), "{error}");
+        // Here the meta group refuses too, but in a larger cluster it can be on other disks.
+        assert!(error.to_string().contains("writing"), "the shard was not tried first: {error}");
         assert_eq!(send(Method::GET, "files/later.md").await, 200, "{error}");
 
         set_free_bytes(None).await;
