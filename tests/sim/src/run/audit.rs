@@ -78,7 +78,7 @@ async fn stop_and_check(
     for &id in ids {
         machines.stop(Host::Node(id)).await?;
         let dir = machines.node_options(id)?.node.data_dir;
-        let (mut stored, mut charged) = (BTreeMap::<_, u64>::new(), BTreeMap::new());
+        let (mut stored, mut charged) = (BTreeMap::<_, BTreeMap<_, u64>>::new(), BTreeMap::new());
         let mut failure = None;
         Dump::open(&dir, "the node", DumpFilter::default())?.rows(|row| {
             let Some(tenant) = row["tenant"].as_str() else { return true };
@@ -98,7 +98,9 @@ async fn stop_and_check(
             }
             let number = |value: &Value| value.as_u64().unwrap_or(0);
             let key_bytes = admin::text(&row["key"]).len() as u64 / 2;
-            *stored.entry(*tenant).or_default() += key_bytes + number(&row["bytes"]);
+            let kind = admin::text(&row["kind"]).to_owned();
+            *stored.entry(*tenant).or_default().entry(kind).or_default() +=
+                key_bytes + number(&row["bytes"]);
             if row["kind"] == "Usage" {
                 let parts = ["storage_bytes", "history_bytes"].map(|it| number(&row["value"][it]));
                 charged.insert(*tenant, (parts, !row["value"]["pinned_until_ms"].is_null()));
@@ -115,7 +117,8 @@ async fn stop_and_check(
             let percent = |bytes: u64| 100 * bytes / quota;
             let exempt = if was_pinned { PINNED_BYTES_MIN.max(3 * quota) } else { 0 };
             let charged = scrolls + history.saturating_sub(exempt);
-            counts.add_peak(STORED, percent(stored[tenant]));
+            tracing::info!(tenant, quota, was_pinned, kinds = ?stored[tenant], "bytes of rows");
+            counts.add_peak(STORED, percent(stored[tenant].values().sum()));
             counts.add_peak(CHARGED, percent(charged));
             if percent(charged) > CHARGED_PERCENT_MAX {
                 let name = format!("{CHARGED} ({tenant}: {scrolls} + {history} of {quota} bytes)");
