@@ -2,7 +2,13 @@
 //!
 //! Calls share no context, so the size of one result reveals nothing about another call's data.
 
+mod stream;
+#[cfg(test)]
+mod tests;
+
 use flate2::{Compress, Compression, Decompress, FlushCompress, FlushDecompress, Status};
+
+pub use stream::{Decoder, Encoder};
 
 /// Shortest data that is compressed, in bytes.
 pub const BYTES_MIN: usize = 256;
@@ -16,6 +22,8 @@ const SAMPLES_MAX: usize = 32;
 const SAMPLE_BYTES: usize = 128;
 /// Maximum distinct bytes in a compressible sample. Random data has about 100, and text under 70.
 const DISTINCT_MAX: usize = 84;
+/// The same for ASCII. Base64 has about 55, compresses slowly, and shrinks only by a quarter.
+const DISTINCT_ASCII_MAX: usize = 48;
 
 /// Why data cannot be decompressed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -35,11 +43,12 @@ pub fn looks_compressible(data: &[u8]) -> bool {
     let sections = data.chunks_exact((data.len() / SAMPLES_MAX).max(SAMPLE_BYTES));
     let samples = sections.len();
     let compressible = sections.filter(|section| {
-        let mut seen = [false; 256];
-        for &byte in &section[..SAMPLE_BYTES] {
+        let (sample, mut seen) = (&section[..SAMPLE_BYTES], [false; 256]);
+        for &byte in sample {
             seen[usize::from(byte)] = true;
         }
-        seen.iter().filter(|&&it| it).count() <= DISTINCT_MAX
+        let limit = if sample.is_ascii() { DISTINCT_ASCII_MAX } else { DISTINCT_MAX };
+        seen.iter().filter(|&&it| it).count() <= limit
     });
     compressible.count() * SAVING_MIN > samples
 }
