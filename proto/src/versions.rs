@@ -52,6 +52,8 @@ pub enum Feature {
     HistoryShares,
     /// Idle uploads are evicted when their tenant needs the room.
     UploadEviction,
+    /// Backups compress their chunks, which the previous release could not restore.
+    CompressedBackups,
     // Every served cluster has these. They remain to replay older entries and read older data.
     /// An erasure follows moves, restores record their versions, and keys with a scope can erase.
     ErasureAcrossMoves,
@@ -119,6 +121,7 @@ impl Feature {
             Self::Authors
             | Self::DifferentialSnapshots
             | Self::Scaling
+            | Self::CompressedBackups
             | Self::HistoryShares
             | Self::UploadEviction
             | Self::MachineKeys => 7,

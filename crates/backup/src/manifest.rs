@@ -8,6 +8,9 @@
 //!
 //! A manifest that exceeds an object is cut into pieces, which are stored as chunks. A list of
 //! these chunks takes its place, with the version `1.1`.
+//!
+//! A manifest has version `1.2` if its chunks may be compressed. Release 0.5.0 then prunes nothing,
+//! instead of taking the backup for a damaged one, and still restores earlier backups.
 
 use bytes::Bytes;
 use ranch_api::admin::ExportedTenant;
@@ -19,6 +22,8 @@ use serde::{Deserialize, Serialize};
 pub const PIECE_BYTES: usize = 4 << 20;
 /// Beginning of the first line, with the version of the format.
 const HEAD: &str = "ranch-backup 1 ";
+/// The same if chunks may be compressed.
+const COMPRESSED_HEAD: &str = "ranch-backup 1.2 ";
 /// The same for the list of the pieces of a manifest.
 const PIECES_HEAD: &str = "ranch-backup 1.1 ";
 /// Beginning of the first line in every version of the format.
@@ -52,6 +57,9 @@ pub struct Manifest {
     /// such a copy.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub marked: Vec<String>,
+    /// Whether chunks may be compressed, which the first line records.
+    #[serde(skip)]
+    pub is_compressed: bool,
 }
 
 #[derive(Clone, Debug, Deserialize, PartialEq, Eq, Serialize)]
@@ -166,15 +174,18 @@ impl Manifest {
 
     /// Encodes the file.
     pub fn encode(&self) -> Result<Vec<u8>, serde_json::Error> {
-        serde_json::to_vec(self).map(|json| with_head(HEAD, &json))
+        let head = if self.is_compressed { COMPRESSED_HEAD } else { HEAD };
+        serde_json::to_vec(self).map(|json| with_head(head, &json))
     }
 
     /// Decodes a file. Returns the manifest with its digest, or a description of the damage.
     pub fn decode(stored: &[u8]) -> Result<(Self, Digest), String> {
-        let (json, found) = without_head(HEAD, stored)?;
+        let is_compressed = stored.starts_with(COMPRESSED_HEAD.as_bytes());
+        let head = if is_compressed { COMPRESSED_HEAD } else { HEAD };
+        let (json, found) = without_head(head, stored)?;
         let manifest: Self = serde_json::from_slice(json).map_err(|error| error.to_string())?;
         check_digests(manifest.chunks())?;
-        Ok((manifest, found))
+        Ok((Self { is_compressed, ..manifest }, found))
     }
 }
 
@@ -253,6 +264,7 @@ mod tests {
             }],
             missing: Vec::new(),
             marked: Vec::new(),
+            is_compressed: false,
         }
     }
 
@@ -289,6 +301,10 @@ mod tests {
         let head = format!("ranch-backup 1 {}\n", hex::encode(&digest(json.as_bytes())));
         assert_eq!(String::from_utf8(stored.clone()).unwrap(), format!("{head}{json}\n"));
         assert_eq!(Manifest::decode(&stored).unwrap().0, manifest());
+        let compressed = Manifest { is_compressed: true, ..manifest() };
+        let stored = compressed.encode().unwrap();
+        assert_eq!(stored, (head.replacen('1', "1.2", 1) + &json + "\n").as_bytes());
+        assert_eq!(Manifest::decode(&stored).unwrap().0, compressed);
         assert_eq!(manifest().totals(), (4, 5));
     }
 

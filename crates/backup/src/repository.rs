@@ -15,6 +15,9 @@
 //! the next run verifies its chunks and uses them. If the repository has a key, this module
 //! encrypts every object in this list except `ranch-backup` and the pins, which contain no data.
 //!
+//! A chunk that is stored with fewer bytes than its reference states is gzip. Names and digests
+//! always refer to the uncompressed bytes, so both forms are the same chunk.
+//!
 //! File systems and file managers add entries of their own. These are ignored and never removed.
 
 use std::collections::{BTreeMap, HashMap};
@@ -25,6 +28,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http::StatusCode;
+use ranch_compression::decompress;
 use ranch_proto::backup::{Digest, digest};
 use ranch_proto::hex;
 
@@ -102,7 +106,7 @@ pub struct Listing<T> {
 /// The objects of a chunk.
 #[derive(Clone, Copy, Default)]
 pub struct ListedChunk {
-    /// Length of the chunk; 0 if only its second copy exists.
+    /// Length of the chunk, perhaps compressed; 0 if only its second copy exists.
     pub bytes: u64,
     /// Changes when one of the objects does.
     pub stamp: u64,
@@ -532,7 +536,11 @@ impl Repository {
         let path = || self.storage.path_of(&key);
         let object = self.storage.get(&key).await?;
         let object = object.ok_or_else(|| BackupError::MissingChunk { path: path() })?;
-        let plain = self.decrypt(&key, object).filter(|plain| {
+        let plain = self.decrypt(&key, object).and_then(|stored| {
+            let length = chunk.bytes as usize;
+            if stored.len() < length { decompress(&stored, length).ok() } else { Some(stored) }
+        });
+        let plain = plain.filter(|plain| {
             plain.len() as u64 == chunk.bytes && hex::encode(&digest(plain)) == chunk.digest
         });
         plain.map(Bytes::from).ok_or_else(|| BackupError::DamagedChunk { path: path() })

@@ -179,7 +179,8 @@ pub async fn take(
     info: BackupInfo,
     base: Base<'_>,
 ) -> Result<Taken, BackupError> {
-    let (uploads, uploading) = Uploads::start(repository, base.chunks, base.intact);
+    let (uploads, uploading) =
+        Uploads::start(repository, base.chunks, base.intact, info.allows_compression);
     let reading = async {
         let reader = ShardReader::new(api, limiter, &uploads, base.previous, base.index);
         let manifest = read_tenants(api, &reader, &uploads, info, base.previous).await?;
@@ -286,6 +287,7 @@ async fn read_tenants(
         tenants,
         missing,
         marked,
+        is_compressed: info.allows_compression,
     })
 }
 

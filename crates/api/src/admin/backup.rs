@@ -22,6 +22,9 @@ pub struct BackupInfo {
     /// Whether a restore may upload slices; absent below cluster version 6.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub accepts_slices: bool,
+    /// Whether a backup may compress its chunks; absent below cluster version 7.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub allows_compression: bool,
 }
 
 /// A restore that runs or was interrupted.

@@ -81,6 +81,7 @@ impl Fixture {
             tenants: vec![StoredTenant { chunks, ..StoredTenant::default() }],
             missing: Vec::new(),
             marked: Vec::new(),
+            is_compressed: false,
         };
         let catalog = self.index().await.catalog();
         let name = catalog::unused_name(&catalog, &manifest.begun);

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, stream};
+use ranch_platform::host;
 use ranch_proto::backup::digest;
 use ranch_proto::hex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
@@ -18,7 +19,8 @@ use crate::repository::{CONCURRENT_OBJECTS, ChunkListing, ListedChunk, Repositor
 /// Maximum bytes of the chunks that are being stored. A larger chunk is stored alone.
 const BYTES_MAX: u32 = 16 << 20;
 
-type Upload = (ChunkRef, Bytes, OwnedSemaphorePermit);
+/// The flag says whether to compress the chunk.
+type Upload = (ChunkRef, Bytes, bool, OwnedSemaphorePermit);
 /// Each chunk with its stamp, or with the error by which the storage has refused its size.
 type Uploaded = Result<Vec<(ChunkRef, Result<u64, BackupError>)>, BackupError>;
 
@@ -31,6 +33,7 @@ pub struct Uploads<'a> {
     verified: RefCell<HashMap<String, u64>>,
     queue: mpsc::Sender<Upload>,
     budget: Arc<Semaphore>,
+    may_compress: bool,
 }
 
 impl<'a> Uploads<'a> {
@@ -39,10 +42,12 @@ impl<'a> Uploads<'a> {
         repository: &'a Repository,
         listing: &'a ChunkListing,
         intact: HashSet<String>,
+        may_compress: bool,
     ) -> (Self, impl Future<Output = Uploaded>) {
         let (queue, mut queued) = mpsc::channel::<Upload>(1);
         let storing = stream::poll_fn(move |context| queued.poll_recv(context)).map(
-            move |(chunk, bytes, permit)| async move {
+            move |(chunk, bytes, compress, permit)| async move {
+                let bytes = if compress { compressed(bytes).await } else { bytes };
                 let stored = repository.store(&chunk, bytes).await;
                 drop(permit);
                 match stored {
@@ -57,6 +62,7 @@ impl<'a> Uploads<'a> {
             intact: RefCell::new(intact),
             verified: RefCell::default(),
             queue,
+            may_compress,
             budget: Arc::new(Semaphore::new(BYTES_MAX as usize)),
         };
         (uploads, storing.buffer_unordered(CONCURRENT_OBJECTS).try_collect::<Vec<_>>())
@@ -80,7 +86,8 @@ impl<'a> Uploads<'a> {
         if self.is_intact(chunk) {
             return Ok(true);
         }
-        let Some(listed) = self.listed(chunk).filter(|listed| listed.bytes == chunk.bytes) else {
+        let Some(listed) = self.listed(chunk).filter(|it| (1..=chunk.bytes).contains(&it.bytes))
+        else {
             return Ok(false);
         };
         // Check the stored chunk: no backup refers to it, so a crash may have left it damaged.
@@ -94,6 +101,15 @@ impl<'a> Uploads<'a> {
 
     /// Verifies a fetched chunk, and queues it.
     pub async fn store(&self, chunk: &ChunkRef, bytes: Bytes) -> Result<(), BackupError> {
+        self.enqueue(chunk, bytes, self.may_compress).await
+    }
+
+    async fn enqueue(
+        &self,
+        chunk: &ChunkRef,
+        bytes: Bytes,
+        compress: bool,
+    ) -> Result<(), BackupError> {
         if hex::encode(&digest(&bytes)) != chunk.digest {
             return Err(BackupError::Transfer);
         }
@@ -106,14 +122,23 @@ impl<'a> Uploads<'a> {
         // The semaphore and the channel are closed only after an upload has failed, which ends the
         // whole run.
         let permit = permit.map_err(|_| BackupError::Transfer)?;
-        self.queue.send((chunk.clone(), bytes, permit)).await.map_err(|_| BackupError::Transfer)
+        let upload = (chunk.clone(), bytes, compress, permit);
+        self.queue.send(upload).await.map_err(|_| BackupError::Transfer)
     }
 
-    /// Stores a piece of the tenants' records, and its second copy.
+    /// Stores a piece of the tenants' records, and its second copy. They stay uncompressed, because
+    /// they combine the key hashes of all tenants.
     pub async fn store_records(&self, chunk: &ChunkRef, bytes: Bytes) -> Result<(), BackupError> {
         if !self.is_intact(chunk) || !self.listed(chunk).is_some_and(|listed| listed.has_copy) {
             self.repository.store_copy(chunk, bytes.clone()).await?;
         }
-        if self.has(chunk).await? { Ok(()) } else { self.store(chunk, bytes).await }
+        if self.has(chunk).await? { Ok(()) } else { self.enqueue(chunk, bytes, false).await }
     }
+}
+
+/// The bytes as gzip, if that is shorter.
+async fn compressed(bytes: Bytes) -> Bytes {
+    let plain = bytes.clone();
+    let packed = host::spawn_blocking(move || ranch_compression::compress(&plain)).await;
+    packed.ok().flatten().map_or(bytes, Bytes::from)
 }
