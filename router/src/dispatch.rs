@@ -6,7 +6,8 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use http::header::{
-    CONNECTION, CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_RANGE, HeaderValue, ORIGIN,
+    ACCEPT_ENCODING, CONNECTION, CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_RANGE, HeaderValue,
+    ORIGIN,
 };
 use http::request::Parts;
 use http::{HeaderMap, Method, Request, StatusCode, Version};
@@ -27,7 +28,9 @@ use crate::core::forward::{ForwardError, RequestKey};
 use crate::core::params::Query;
 use crate::core::scrolls::preconditions;
 use crate::core::wait_for_directory::DIRECTORY_TIMEOUT;
-use crate::core::{audit, body_hash, call_accounting, known_length, open_tenant, tokens};
+use crate::core::{
+    audit, body_hash, call_accounting, compression, known_length, open_tenant, tokens,
+};
 use crate::front::admin::{health, reload};
 use crate::front::explorer::{markdown, permissions};
 use crate::front::rest::{batch, identity, operations, phexts, ranges, search, usage, watch};
@@ -49,6 +52,8 @@ use crate::tenants_file::TenantsFile;
 /// Maximum characters of an unknown parameter's name, and maximum names, in an error.
 const NAME_MAX: usize = 40;
 const NAMES_MAX: usize = 5;
+/// An id that no tenant has. Compressing the explorer's files is charged to it.
+const EXPLORER: &str = "/explorer";
 
 /// The core of a router, and the state of its front ends.
 pub struct Router {
@@ -122,6 +127,12 @@ async fn respond(router: &Router, peer: Peer, slot: &Slot, request: Request<Inco
     if let Some(server) = oauth.filter(|_| must_sign_in) {
         server.add_challenge(&parts.headers, headers);
     }
+    // Offers compressed requests (RFC 7694), but only to clients that know about codings.
+    let may_compress =
+        parts.headers.contains_key(ACCEPT_ENCODING) || parts.method == Method::OPTIONS;
+    if may_compress && of_oauth.is_none() {
+        headers.insert(ACCEPT_ENCODING, negotiate::GZIP);
+    }
     headers.insert(REQUEST_ID, id.clone());
     let endpoint = Endpoint::at(parts.uri.path());
     app.metrics.request(endpoint, response.status(), started.elapsed());
@@ -173,8 +184,13 @@ async fn route(
         return Box::pin(health::respond(app, monitor, *endpoint, parts.uri.query())).await;
     }
     if let Route::Explorer(file) = target
-        && let Some(response) = explorer::respond(file, parts)
+        && let Some(mut response) = explorer::respond(file, parts)
     {
+        if compression::negotiate(parts, &mut response) {
+            let owner = Owner::tenant(EXPLORER);
+            response =
+                Box::pin(compression::apply(app, owner, peer.address, parts, response)).await;
+        }
         return Ok(response);
     }
     if *target == Route::WellKnown {
@@ -268,7 +284,7 @@ async fn serve(
     router: &Router,
     peer: Peer,
     parts: &Parts,
-    body: Incoming,
+    mut body: Incoming,
     target: &Route<'_>,
     caller: Option<&Caller>,
     query: Result<Query<'_>, ApiError>,
@@ -283,7 +299,7 @@ async fn serve(
         check_parameters(target, parts, &query)?;
     }
     if usage == DataAccess::Write || parts.method == Method::POST {
-        check_content(&parts.headers)?;
+        body.is_gzip = check_content(&parts.headers)?;
     }
     let (headers, method) = (&parts.headers, &parts.method);
     if !target.handles_preconditions() {
@@ -334,6 +350,9 @@ async fn serve(
     if headers.contains_key(body_hash::HEADER) {
         Box::pin(body_hash::add(&call, owner(), &mut response)).await;
     }
+    if target.may_compress() && compression::negotiate(parts, &mut response) {
+        response = Box::pin(compression::apply(app, owner(), address, parts, response)).await;
+    }
     if parts.version < Version::HTTP_11 && parts.method != Method::HEAD {
         response = Box::pin(known_length::add(response, &app.budget, owner())).await?;
     }
@@ -381,18 +400,21 @@ fn check_parameters(target: &Route<'_>, parts: &Parts, query: &Query<'_>) -> Res
     Err(ApiError::UnknownParameters { names: names.join(", "), effect, known })
 }
 
-/// Refuses a body that is not the complete and unencoded text (RFC 9110, sections 14.4 and 8.4).
-fn check_content(headers: &HeaderMap) -> Result<(), ApiError> {
+/// Refuses a partial body or an unknown coding (RFC 9110, sections 14.4 and 8.4). Returns whether
+/// the body is gzip.
+fn check_content(headers: &HeaderMap) -> Result<bool, ApiError> {
     if headers.contains_key(CONTENT_RANGE) {
         return Err(ApiError::PartOfBody);
     }
-    let is_identity = |coding: &[u8]| {
-        let coding = coding.trim_ascii();
-        coding.is_empty() || coding.eq_ignore_ascii_case(b"identity")
-    };
+    let is = |coding: &[u8], name: &str| coding.trim_ascii().eq_ignore_ascii_case(name.as_bytes());
     let codings = headers.get_all(CONTENT_ENCODING).iter();
-    let mut codings = codings.flat_map(|value| value.as_bytes().split(|byte| *byte == b','));
-    if codings.all(is_identity) { Ok(()) } else { Err(ApiError::EncodedBody) }
+    let codings = codings.flat_map(|value| value.as_bytes().split(|byte| *byte == b','));
+    let mut codings = codings.filter(|coding| !is(coding, "") && !is(coding, "identity"));
+    match (codings.next(), codings.next()) {
+        (None, _) => Ok(false),
+        (Some(only), None) if negotiate::GZIP_NAMES.iter().any(|name| is(only, name)) => Ok(true),
+        _ => Err(ApiError::EncodedBody),
+    }
 }
 
 /// The tenant of a request. With a tenant's key, `tenant` is optional but must match. With an admin

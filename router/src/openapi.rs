@@ -36,7 +36,9 @@ use crate::paths::BASE;
 const UTF8_BYTES: &str = r#"{"type":"string","format":"binary","description":"Text in UTF-8."}"#;
 const ABOUT: &str = "A replicated store of scrolls at phext coordinates, with SQ's API and a REST \
     API. All responses have `Cache-Control: no-store`. A write gets 400 if it has `If-Match`, \
-    `If-None-Match` or `If-Unmodified-Since`, and its operation does not support the header.";
+    `If-None-Match` or `If-Unmodified-Since`, and its operation does not support the header. \
+    Request bodies may have `Content-Encoding: gzip`, and other codings get 415. Responses honour \
+    `Accept-Encoding: gzip`. Limits, hashes, ranges and `ETag` refer to the decoded bytes.";
 const REFUSED: &str =
     "An error: a line of text, or a problem if the client or the endpoint uses JSON.";
 const HASH: Parameter = header(

@@ -199,6 +199,16 @@ impl<'a> Route<'a> {
         )
     }
 
+    /// Whether responses may be compressed. Their size must not reveal a credential or another
+    /// tenant's data, so the admin API compresses only the chunks of backups.
+    pub fn may_compress(&self) -> bool {
+        matches!(self.audience(), Audience::Tenants | Audience::Anyone)
+            || matches!(
+                self,
+                Self::Admin(admin::Endpoint::Backup(admin::backup::Endpoint::Bytes(..)))
+            )
+    }
+
     /// Memory to reserve for the replies of shards and the responses built from them, in bytes.
     /// Batches, watches and MCP reserve memory later, when they know what they read.
     pub fn page_memory_bytes(&self, query: &Query<'_>) -> u64 {

@@ -105,7 +105,7 @@ fn admin(call: &Call<'_>) -> String {
 }
 
 /// The client's address according to the last proxy. Without a proxy, a client can forge it.
-fn forwarded_for(headers: &HeaderMap) -> Option<IpAddr> {
+pub fn forwarded_for(headers: &HeaderMap) -> Option<IpAddr> {
     let last = headers.get_all("x-forwarded-for").iter().next_back()?;
     last.to_str().ok()?.rsplit(',').next()?.trim().parse().ok()
 }

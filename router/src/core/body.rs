@@ -1,13 +1,17 @@
-//! Reads request bodies within limits of size, time and memory.
+//! Reads request bodies within limits of size, time and memory. The limits apply to the decoded
+//! bytes of a compressed body, which is decoded in small steps.
 
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use futures_util::stream::{self, BoxStream, StreamExt};
 use http_body::Body;
 use http_body_util::BodyExt;
+use ranch_compression::Decoder;
 use ranch_platform::shares::{Owner, Share};
 
+use crate::core::app::App;
 use crate::core::auth::Caller;
 use crate::core::call::Call;
 use crate::core::error::ApiError;
@@ -85,7 +89,7 @@ impl Received {
 pub async fn read(
     call: &Call<'_>,
     caller: Option<&Caller>,
-    mut body: Incoming,
+    body: Incoming,
     BodyLimit { bytes: limit, memory }: BodyLimit,
 ) -> Result<Received, ApiError> {
     let (app, announced) = (&**call.app, body.size_hint());
@@ -96,8 +100,9 @@ pub async fn read(
     let wait_max = app.options.body_timeout;
     let mut started = Instant::now();
     let (mut first, mut all) = (Bytes::new(), Vec::new());
-    let has_body = !body.is_end_stream();
-    while has_body && let Some(data) = next_data(&mut body, wait_max).await? {
+    let has_body = body.is_gzip || !body.is_end_stream();
+    let mut body = Contents::new(call, share.owner(), body)?;
+    while has_body && let Some(data) = body.next(wait_max).await? {
         let received = (first.len() + all.len() + data.len()) as u64;
         check_progress(received, limit, started.elapsed().saturating_sub(wait_max))?;
         let assumed = if received <= ASSUMED_BYTES { ASSUMED_BYTES.min(limit) } else { limit };
@@ -138,17 +143,18 @@ pub async fn read(
 /// as [`read`] does if the body is too large, too slow or broken.
 pub fn pieces(
     call: &Call<'_>,
+    caller: &Caller,
     body: Incoming,
     limit: u64,
-) -> BoxStream<'static, Result<Bytes, ApiError>> {
+) -> Result<BoxStream<'static, Result<Bytes, ApiError>>, ApiError> {
     let (wait_max, started) = (call.app.options.body_timeout, Instant::now());
-    let next = move |(mut body, received): (Incoming, u64)| async move {
-        let Some(data) = next_data(&mut body, wait_max).await? else { return Ok(None) };
+    let next = move |(mut body, received): (Contents, u64)| async move {
+        let Some(data) = body.next(wait_max).await? else { return Ok(None) };
         let received = received + data.len() as u64;
         check_progress(received, limit, started.elapsed().saturating_sub(wait_max))?;
         Ok::<_, ApiError>(Some((data, (body, received))))
     };
-    stream::try_unfold((body, 0), next).boxed()
+    Ok(stream::try_unfold((Contents::new(call, caller.owner(), body)?, 0), next).boxed())
 }
 
 /// Refuses a body that is not empty. `expected` completes the sentence "body must be".
@@ -163,6 +169,55 @@ pub async fn refuse(
             Err(ApiError::BadParameter { field: "body", expected })
         }
         outcome => outcome.map(drop),
+    }
+}
+
+/// A body without its content coding.
+struct Contents {
+    body: Incoming,
+    gzip: Option<Box<Gzip>>,
+}
+
+struct Gzip {
+    app: Arc<App>,
+    decoder: Decoder,
+    memory: Share,
+}
+
+impl Contents {
+    fn new(call: &Call<'_>, owner: Owner, body: Incoming) -> Result<Self, ApiError> {
+        if !body.is_gzip {
+            return Ok(Self { body, gzip: None });
+        }
+        let memory = call.app.budget.lasting(owner, Decoder::MEMORY_BYTES)?;
+        let gzip = Gzip { app: Arc::clone(call.app), decoder: Decoder::default(), memory };
+        Ok(Self { body, gzip: Some(Box::new(gzip)) })
+    }
+
+    /// The next bytes, which may be empty; `None` at the end.
+    async fn next(&mut self, wait_max: Duration) -> Result<Option<Bytes>, ApiError> {
+        let Some(gzip) = &mut self.gzip else { return next_data(&mut self.body, wait_max).await };
+        Box::pin(gzip.next(&mut self.body, wait_max)).await
+    }
+}
+
+impl Gzip {
+    async fn next(
+        &mut self,
+        body: &mut Incoming,
+        wait_max: Duration,
+    ) -> Result<Option<Bytes>, ApiError> {
+        let mut decoder = std::mem::take(&mut self.decoder);
+        if decoder.needs_input() {
+            let Some(data) = next_data(body, wait_max).await? else {
+                return decoder.finish().map(|()| None).map_err(|_| ApiError::DamagedGzip);
+            };
+            decoder.feed(data);
+        }
+        let step = move || (decoder.step(), decoder);
+        let (data, decoder) = self.app.budget.on_thread(self.memory.owner(), step).await?;
+        self.decoder = decoder;
+        Ok(Some(data.map_err(|_| ApiError::DamagedGzip)?.into()))
     }
 }
 

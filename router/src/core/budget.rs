@@ -38,6 +38,8 @@ pub struct Budget {
     spare_bytes: u64,
     /// Memory for the recent changes that watchers share.
     pub changes: Shares,
+    /// Memory for compressed responses. Nothing waits for it.
+    pub compression: Shares,
     /// Temporary files with responses.
     pub files: Shares,
     /// Memory for responses that are made page by page.
@@ -53,7 +55,7 @@ pub struct Budget {
 pub struct BudgetExhausted;
 
 impl Budget {
-    /// Divides seven eighths of the router's memory. The rest is for the program, its connections
+    /// Divides nine tenths of the router's memory. The rest is for the program, its connections
     /// and the allocator.
     pub fn new(options: &Options) -> Self {
         let sixteenths = |count: u64| options.memory_bytes / 16 * count;
@@ -66,6 +68,7 @@ impl Budget {
             // largest scroll.
             texts: Shares::new(sixteenths(7), 0, 2),
             spare_bytes: sixteenths(7) / 4,
+            compression: Shares::new(sixteenths(1) / 2, 0, 3),
             files: Shares::new(FILES_MAX, 0, 2),
             pages: Shares::new(sixteenths(3), PAGE_MEMORY_BYTES, 3),
             threads: Shares::new(processors.max(2), 1, 7),

@@ -78,7 +78,7 @@ pub enum ApiError {
     /// A write of a part of a text.
     #[error("Content-Range is not supported; send the whole text. Nothing was changed")]
     PartOfBody,
-    /// A compressed or otherwise encoded body.
+    /// A body in a coding other than gzip.
     #[error("Content-Encoding is not supported; send the body without it. Nothing was changed")]
     EncodedBody,
     /// A search demands a minimum similarity, but its query has no vector.
@@ -163,6 +163,8 @@ pub enum ApiError {
     /// The client stopped sending in the middle of a body.
     #[error("the body ended early")]
     BrokenBody,
+    #[error("the body is not valid gzip, or is truncated; nothing was changed")]
+    DamagedGzip,
     /// The client did not send its body in time.
     #[error("the body arrived too slowly")]
     SlowBody,

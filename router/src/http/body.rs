@@ -26,6 +26,8 @@ pub struct Incoming {
     end: Option<End>,
     rest: Arc<Mutex<Remainder>>,
     activity: Arc<Activity>,
+    /// Whether the frames must be decoded. The length of the contents is then unknown.
+    pub is_gzip: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -51,7 +53,10 @@ impl Incoming {
     pub fn new(body: hyper::body::Incoming, activity: Arc<Activity>) -> (Self, Rest) {
         let rest = Arc::default();
         let end = body.is_end_stream().then_some(End::Read);
-        (Self { body: Some(body), end, rest: Arc::clone(&rest), activity }, Rest(rest))
+        (
+            Self { body: Some(body), end, rest: Arc::clone(&rest), activity, is_gzip: false },
+            Rest(rest),
+        )
     }
 
     /// Keeps the request running if its HTTP/1 client leaves, so that it can use all bytes that
@@ -84,7 +89,7 @@ impl Body for Incoming {
     }
 
     fn size_hint(&self) -> SizeHint {
-        self.body.as_ref().map_or_else(SizeHint::default, Body::size_hint)
+        self.body.as_ref().filter(|_| !self.is_gzip).map_or_else(SizeHint::default, Body::size_hint)
     }
 }
 

@@ -12,13 +12,13 @@ const METHODS: HeaderValue = HeaderValue::from_static("GET, POST, PUT, PATCH, DE
 const ACCEPTED: HeaderValue = HeaderValue::from_static(
     "Authorization, Content-Type, X-SQ-API-Key, Idempotency-Key, If-Match, If-None-Match, \
      If-Modified-Since, If-Unmodified-Since, Range, If-Range, Last-Event-ID, \
-     MCP-Protocol-Version, Mcp-Session-Id, Mcp-Method, Mcp-Name, X-Ranch-Hash",
+     MCP-Protocol-Version, Mcp-Session-Id, Mcp-Method, Mcp-Name, X-Ranch-Hash, Content-Encoding",
 );
 const EXPOSED: HeaderValue = HeaderValue::from_static(
     "ETag, Retry-After, X-Request-Id, X-Ranch-Revision, X-Ranch-Stored-At, X-Ranch-Applied, \
      X-Ranch-Omitted, X-Ranch-TTL, X-Ranch-Media-Type, Accept-Ranges, Content-Range, \
      X-Ranch-Merged, Content-Disposition, Mcp-Session-Id, X-Ranch-Hash, X-Ranch-Mtime-Ms, \
-     X-Ranch-Executable",
+     X-Ranch-Executable, X-Ranch-Size, Accept-Encoding",
 );
 const DAY: HeaderValue = HeaderValue::from_static("86400");
 const ANY: HeaderValue = HeaderValue::from_static("*");

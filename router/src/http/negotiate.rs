@@ -1,7 +1,11 @@
-//! Evaluates the `Accept` header.
+//! Evaluates the `Accept` and `Accept-Encoding` headers.
 
 use http::HeaderMap;
-use http::header::ACCEPT;
+use http::header::{ACCEPT, ACCEPT_ENCODING, HeaderName, HeaderValue};
+
+/// The only content coding, and the names that clients may use for it.
+pub const GZIP: HeaderValue = HeaderValue::from_static("gzip");
+pub const GZIP_NAMES: [&str; 2] = ["gzip", "x-gzip"];
 
 /// Whether the client lists a JSON type explicitly. Only then do endpoints that respond in text
 /// send errors as `application/problem+json`. `*/*`, which curl sends by default, does not count.
@@ -22,17 +26,29 @@ pub fn asks_for_html(headers: &HeaderMap) -> bool {
     any_range(headers, |range| range == "text/html")
 }
 
+/// Whether the client accepts gzip, and does not rank an unencoded response higher.
+pub fn prefers_gzip(headers: &HeaderMap) -> bool {
+    let weight_of = |names: &[&str]| {
+        let found = weighted(headers, ACCEPT_ENCODING).find(|it| names.contains(&it.0.as_str()));
+        found.map(|(_, weight)| weight)
+    };
+    let weight = |names: &[&str]| weight_of(names).or_else(|| weight_of(&["*"])).unwrap_or(0.0);
+    let gzip = weight(&GZIP_NAMES);
+    gzip > 0.0 && gzip >= weight(&["identity"])
+}
+
 fn any_range(headers: &HeaderMap, wanted: impl Fn(&str) -> bool) -> bool {
-    headers.get_all(ACCEPT).iter().filter_map(|value| value.to_str().ok()).any(|value| {
-        value.split(',').any(|item| {
-            let mut parts = item.split(';').map(|part| part.trim().to_ascii_lowercase());
-            let range = parts.next().unwrap_or_default();
-            let refused = parts.any(|part| {
-                let weight = part.strip_prefix("q=").and_then(|q| q.trim().parse::<f32>().ok());
-                weight.is_some_and(|weight| weight <= 0.0)
-            });
-            !refused && wanted(&range)
-        })
+    weighted(headers, ACCEPT).any(|(range, weight)| weight > 0.0 && wanted(&range))
+}
+
+/// The members of a list in lower case, each with its `q`.
+fn weighted(headers: &HeaderMap, name: HeaderName) -> impl Iterator<Item = (String, f32)> {
+    let lines = headers.get_all(name).into_iter().filter_map(|value| value.to_str().ok());
+    lines.flat_map(|line| line.split(',')).map(|item| {
+        let mut parts = item.split(';').map(|part| part.trim().to_ascii_lowercase());
+        let member = parts.next().unwrap_or_default();
+        let weight = parts.find_map(|part| part.strip_prefix("q=")?.trim().parse().ok());
+        (member, weight.unwrap_or(1.0))
     })
 }
 

@@ -71,15 +71,15 @@ async fn a_part_of_a_text_or_an_encoded_one_is_refused() {
         let answer = resumed.send(method.clone(), path, "the second").await;
         assert_eq!(answer.status.as_u16(), 400, "{path}");
         assert!(answer.text().contains("Content-Range"), "{}", answer.text());
-        for coding in ["gzip", "identity, br"] {
+        for coding in ["gzip, gzip", "identity, br"] {
             let encoded = client.with("content-encoding", coding);
             let answer = encoded.send(method.clone(), path, "\u{1f}\u{8b}").await;
             assert_eq!(answer.status.as_u16(), 415, "{path} {coding}");
-            assert_eq!(answer.header("accept-encoding"), "identity");
+            assert_eq!(answer.header("accept-encoding"), "gzip");
         }
     }
     // Reads reject an encoded body, too.
-    let encoded = client.with("content-encoding", "gzip").post("/api/v2/delta", "x").await;
+    let encoded = client.with("content-encoding", "br").post("/api/v2/delta", "x").await;
     assert_eq!(encoded.status.as_u16(), 415);
     client.get("/api/v2/select").await.is(200, "the first half, the second");
     let plain = client.with("content-encoding", "Identity");

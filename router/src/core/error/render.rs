@@ -8,6 +8,7 @@ use utoipa::ToSchema;
 
 use crate::core::error::ApiError;
 use crate::core::forward::ForwardError;
+use crate::http::negotiate;
 use crate::http::response::{self, Response};
 use crate::truncate::{MESSAGE_BYTES_MAX, truncate};
 
@@ -43,7 +44,7 @@ impl ApiError {
                 headers.extend(range.map(|range| (http::header::CONTENT_RANGE, range)));
             }
             Self::EncodedBody => {
-                headers.insert(ACCEPT_ENCODING, HeaderValue::from_static("identity"));
+                headers.insert(ACCEPT_ENCODING, negotiate::GZIP);
             }
             Self::NoScroll { applied, .. } => response::mark_stale(&mut response, *applied),
             Self::Unauthorized => {

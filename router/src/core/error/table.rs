@@ -57,6 +57,7 @@ impl ApiError {
             Self::BodyHash { .. } => (S::UNPROCESSABLE_ENTITY, "body-hash", Some("X-Ranch-Hash")),
             Self::UploadFragmented => (S::CONFLICT, "upload-fragmented", Some("offset")),
             Self::TooManyUploads => (S::INSUFFICIENT_STORAGE, "too-many-uploads", None),
+            Self::DamagedGzip => (S::BAD_REQUEST, "gzip", Some("body")),
             Self::BrokenBody => (S::BAD_REQUEST, "broken-body", Some("body")),
             Self::SlowBody => (S::REQUEST_TIMEOUT, "slow-body", Some("body")),
             Self::BodyTooLarge { .. } => (S::PAYLOAD_TOO_LARGE, "body-too-large", Some("body")),

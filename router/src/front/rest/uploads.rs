@@ -93,12 +93,17 @@ async fn add(
             writers.wait(&id, call.app.options.request_deadline / WAIT_DIVISOR).await;
         }
         let upload = Upload::open(call, caller, address, id, size).await?;
-        let pieces = body::pieces(call, body, end - offset).map_err(|error| match error {
+        let is_gzip = body.is_gzip;
+        let pieces = body::pieces(call, caller, body, end - offset)?.map_err(|error| match error {
             ApiError::BodyTooLarge { .. } => BEYOND_END,
             other => other,
         });
-        upload.write(offset..end, pieces.boxed()).await?;
-        return Ok(upload.state());
+        let written = upload.write(offset..end, pieces.boxed()).await;
+        if is_gzip && (written == Err(ApiError::DamagedGzip) || written == Err(BEYOND_END)) {
+            // gzip's checksum comes last, so wrong bytes may already be stored.
+            upload.abandon().await;
+        }
+        return written.map(|()| upload.state());
     };
     body::refuse(call, caller, body, "omitted with from").await?;
     let version = Download::open(call, caller, &source, Some(At::Revision(revision))).await?;
