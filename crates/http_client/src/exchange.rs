@@ -3,23 +3,25 @@
 //! An attempt moves to another router by itself only if that cannot apply a change twice. All other
 //! repetitions are left to [`Attempts`](crate::Attempts), which tracks unknown outcomes.
 
+use std::io;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bytes::Bytes;
-use http::header::AUTHORIZATION;
+use http::header::{ACCEPT_ENCODING, AUTHORIZATION};
 use http::response::Parts;
-use http::{Request, Response};
+use http::{Request, Response, StatusCode};
 use http_body_util::{BodyExt as _, Full};
 use hyper::body::{Frame, Incoming};
 use hyper_util::client::legacy::connect::{CaptureConnection, capture_connection};
+use ranch_compression::Decoder;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use crate::routers::Route;
 use crate::silence::{Traffic, with_buffers};
-use crate::{Call, ClientError, Http, root_cause, simulated};
+use crate::{Call, ClientError, Http, compression, root_cause, simulated};
 
 /// The part of the idle timeout after which a silence is reported.
 const NOTICE_DIVISOR: u32 = 4;
@@ -30,9 +32,10 @@ const SUSPICIOUS_IF_HELD: Duration = Duration::from_secs(3);
 /// The reason in the error of a request whose router was replaced.
 const REPLACED: &str = "the router is silent, or cut off from its cluster";
 
-/// A response body, which [`Http::piece`] reads.
+/// A decoded response body, which [`Http::piece`] reads.
 pub struct Body {
     incoming: Incoming,
+    decoder: Option<Box<Decoder>>,
     route: Arc<Route>,
 }
 
@@ -44,13 +47,29 @@ impl std::fmt::Debug for Body {
 
 impl hyper::body::Body for Body {
     type Data = Bytes;
-    type Error = hyper::Error;
+    type Error = io::Error;
 
     fn poll_frame(
-        mut self: Pin<&mut Self>,
+        self: Pin<&mut Self>,
         cx: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<Bytes>, hyper::Error>>> {
-        hyper::body::Body::poll_frame(Pin::new(&mut self.incoming), cx)
+    ) -> Poll<Option<Result<Frame<Bytes>, io::Error>>> {
+        let Self { incoming, decoder, .. } = self.get_mut();
+        let mut poll = || {
+            hyper::body::Body::poll_frame(Pin::new(&mut *incoming), cx).map_err(io::Error::other)
+        };
+        let Some(decoder) = decoder else { return poll() };
+        loop {
+            if decoder.needs_input() {
+                let Some(frame) = ready!(poll()) else {
+                    return Poll::Ready(decoder.finish().err().map(io::Error::other).map(Err));
+                };
+                decoder.feed(frame?.into_data().unwrap_or_default());
+            }
+            let data = decoder.step().map_err(io::Error::other)?;
+            if !data.is_empty() {
+                return Poll::Ready(Some(Ok(Frame::data(data.into()))));
+            }
+        }
     }
 }
 
@@ -96,7 +115,29 @@ impl Http {
         Err(error)
     }
 
+    /// Sends a call compressed if possible. Repeats it as it is after a refusal that its coding may
+    /// have caused, which has changed nothing.
     async fn exchange_on(
+        &self,
+        route: &Arc<Route>,
+        call: &Call,
+        idle_timeout: Duration,
+    ) -> Result<Response<Body>, ClientError> {
+        if self.compresses
+            && let Some(packed) = compression::compressed(route, call).await
+        {
+            let response = self.send_on(route, &packed, idle_timeout).await?;
+            if !matches!(
+                response.status(),
+                StatusCode::BAD_REQUEST | StatusCode::UNSUPPORTED_MEDIA_TYPE
+            ) {
+                return Ok(response);
+            }
+        }
+        self.send_on(route, call, idle_timeout).await
+    }
+
+    async fn send_on(
         &self,
         route: &Arc<Route>,
         call: &Call,
@@ -118,7 +159,10 @@ impl Http {
             response = response => {
                 let mut response = response?;
                 response.extensions_mut().insert(Arc::clone(route));
-                return Ok(response.map(|incoming| Body { incoming, route: Arc::clone(route) }));
+                let (headers, route) = (response.headers_mut(), Arc::clone(route));
+                route.negotiation.record(headers, call.body.len(), started.elapsed());
+                let decoder = self.compresses.then(|| compression::decoder(headers)).flatten();
+                return Ok(response.map(|incoming| Body { incoming, decoder, route }));
             }
             limit = self.silence(route, &connection, idle_timeout) => {
                 route.timed_out(&call.what, limit)
@@ -138,6 +182,11 @@ impl Http {
         let mut request = Request::builder().method(&call.method).uri(&url);
         if let Some(key) = &self.authorization {
             request = request.header(AUTHORIZATION, key);
+        }
+        if self.compresses
+            && let Some(coding) = compression::accepted(call)
+        {
+            request = request.header(ACCEPT_ENCODING, coding);
         }
         for (name, value) in &call.headers {
             request = request.header(*name, value);
@@ -193,12 +242,12 @@ impl Http {
 
     /// Reads the next piece of a streamed body; `None` at its end.
     pub async fn piece(&self, body: &mut Body, what: &str) -> Result<Option<Bytes>, ClientError> {
-        let Body { incoming, route } = body;
-        let (route, limit, started) = (&*route, self.hold + self.idle_timeout, Instant::now());
+        let route = &Arc::clone(&body.route);
+        let (limit, started) = (self.hold + self.idle_timeout, Instant::now());
         let error = loop {
             let frame = tokio::select! {
                 biased;
-                frame = timeout(limit, incoming.frame()) => frame,
+                frame = timeout(limit, body.frame()) => frame,
                 () = Box::pin(self.replacement(route, move || Some(started))) => {
                     break route.broken(what, REPLACED.to_owned());
                 }

@@ -7,6 +7,7 @@ pub mod api;
 mod backoff;
 mod body_hash;
 mod call;
+mod compression;
 mod error;
 mod exchange;
 mod origin;
@@ -71,18 +72,21 @@ pub struct Http {
     /// Time for which the server may be silent on purpose.
     hold: Duration,
     notices: Notices,
+    /// Whether to negotiate gzip, which only clients of routers do.
+    compresses: bool,
 }
 
 impl Http {
     /// Creates a client that fails over among comma-separated `urls` and all their addresses. It
-    /// honours `HTTPS_PROXY` and `NO_PROXY`.
+    /// honours `HTTPS_PROXY` and `NO_PROXY`, and compresses bodies.
     pub fn for_routers(
         urls: &str,
         trust: &Trust,
         key: Option<&Secret>,
     ) -> Result<Self, ClientError> {
         let variable = |name: &str| std::env::var(name).ok().filter(|value| !value.is_empty());
-        Self::with_routers(Routers::parse(urls, trust, variable)?, key)
+        let http = Self::with_routers(Routers::parse(urls, trust, variable)?, key)?;
+        Ok(Self { compresses: true, ..http })
     }
 
     /// Creates a client that presents `key` to the one server at `url`. `trust` verifies https://
@@ -110,6 +114,7 @@ impl Http {
             idle_timeout: IDLE_TIMEOUT,
             hold: Duration::ZERO,
             notices: Notices::new(|_| {}),
+            compresses: false,
         })
     }
 

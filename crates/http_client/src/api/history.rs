@@ -45,6 +45,8 @@ impl PhextClient {
     /// Opens a stream of changes, in one phext or in all if the client has none.
     pub async fn watch(&self, pairs: &[(&str, &str)], what: &str) -> Result<Body, ClientError> {
         let call = self.call(Method::GET, "watch", what).with_all(pairs);
+        // A compressing proxy could hold events back.
+        let call = call.with_header("accept-encoding", "identity");
         Ok(self.http.ask_once(&call).await?.into_body())
     }
 

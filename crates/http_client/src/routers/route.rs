@@ -18,6 +18,7 @@ use serde::Deserialize;
 use tokio::time::timeout;
 
 use super::shared_task::SharedTask;
+use crate::compression::Negotiation;
 use crate::silence::Connector;
 use crate::{ClientError, Proxy, root_cause, trust};
 
@@ -33,6 +34,7 @@ pub struct Route {
     pub(super) addr: Option<SocketAddr>,
     /// Whether this route has failed while another one works.
     pub(super) verdict: SharedTask<bool>,
+    pub(crate) negotiation: Negotiation,
     has_answered: AtomicBool,
     pool: Pool,
 }
@@ -68,7 +70,8 @@ impl Route {
             None => Pool::Direct(Box::new(client.build(https.wrap_connector(connector)))),
         };
         let (verdict, has_answered) = (SharedTask::default(), AtomicBool::new(false));
-        Arc::new(Self { base: base.to_owned(), addr, verdict, has_answered, pool })
+        let negotiation = Negotiation::default();
+        Arc::new(Self { base: base.to_owned(), addr, verdict, negotiation, has_answered, pool })
     }
 
     pub async fn send(&self, request: Request<Full<Bytes>>) -> Result<Response<Incoming>, Error> {

@@ -78,7 +78,7 @@ impl Transfers {
         progress(done);
         for range in missing {
             into.seek(SeekFrom::Start(range.start))?;
-            let mut reader = self.client.reader(at, revision, range);
+            let mut reader = self.client.reader(at, revision, range).of_size(size);
             while let Some(piece) = Box::pin(reader.piece()).await? {
                 into.write_all(&piece)?;
                 done += piece.len() as u64;

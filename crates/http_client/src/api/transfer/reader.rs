@@ -18,6 +18,8 @@ pub struct Reader {
     revision: u64,
     /// The bytes that are still to come from the ranch.
     left: Range<u64>,
+    /// The size of the version, if it is known.
+    size: Option<u64>,
     /// The response in progress, with the offset of its next byte.
     response: Option<(Body, u64)>,
     /// All bytes of a small version.
@@ -30,7 +32,7 @@ impl PhextClient {
     pub fn reader(&self, at: &str, revision: u64, range: Range<u64>) -> Reader {
         let (client, at) = (self.clone(), at.to_owned());
         let check = Check::Nothing;
-        Reader { client, at, revision, left: range, response: None, whole: None, check }
+        Reader { client, at, revision, left: range, size: None, response: None, whole: None, check }
     }
 
     /// Begins to read a text or a file, now or as it was at `moment`, a revision or a time. The
@@ -57,12 +59,22 @@ impl PhextClient {
         at: &str,
         call: &Call,
     ) -> Result<(Option<Metadata>, Reader), ClientError> {
-        let (head, body) = self.http.ask_once(call).await?.into_parts();
+        let (mut head, mut body) = self.http.ask_once(call).await?.into_parts();
+        if head.headers.contains_key("content-encoding") && Metadata::of(&head.headers).is_none() {
+            // A proxy has compressed the response, and removed its length.
+            drop(body);
+            let plain = call.clone().with_header("accept-encoding", "identity");
+            (head, body) = self.http.ask_once(&plain).await?.into_parts();
+        }
         let metadata = Metadata::of(&head.headers);
         let reader = if let Some(large) = metadata.as_ref().filter(|it| it.size > SMALL_BYTES) {
             let check = Check::of(self, at, large.revision, large.hash.as_deref()).await?;
             let response = Some((body, 0));
-            Reader { response, check, ..self.reader(at, large.revision, 0..large.size) }
+            Reader {
+                response,
+                check,
+                ..self.reader(at, large.revision, 0..large.size).of_size(large.size)
+            }
         } else {
             let whole = self.http.whole(body, &call.what).await?;
             self.http.check_hash(call, &head, &whole)?;
@@ -73,6 +85,12 @@ impl PhextClient {
 }
 
 impl Reader {
+    /// Lets the reader request a whole version without a range, so that it can be compressed.
+    #[must_use]
+    pub(super) fn of_size(self, size: u64) -> Self {
+        Self { size: Some(size), ..self }
+    }
+
     /// The next bytes; `None` at the end. Each call has the whole patience of the client.
     pub async fn piece(&mut self) -> Result<Option<Bytes>, ClientError> {
         if self.left.is_empty() {
@@ -123,6 +141,10 @@ impl Reader {
             if offset > self.left.start {
                 let wanted = self.left.start - start..offset.min(self.left.end) - start;
                 self.left.start = start + wanted.end;
+                if self.size == Some(offset) {
+                    // Reading the gzip trailer keeps the connection. The hash verifies the bytes.
+                    let _ = Box::pin(http.piece(&mut body, &what)).await;
+                }
                 self.response = Some((body, offset));
                 return Ok(piece.slice(wanted.start as usize..wanted.end as usize));
             }
@@ -147,6 +169,9 @@ impl Reader {
     fn call(&self) -> Call {
         let (path, what) = (resource("files", &self.at), format!("reading {}", self.at));
         let call = self.client.call(Method::GET, &path, what).with("at", self.revision);
+        if self.size.is_some_and(|size| self.left == (0..size)) {
+            return call;
+        }
         call.with_header("range", format!("bytes={}-{}", self.left.start, self.left.end - 1))
     }
 }
