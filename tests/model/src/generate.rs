@@ -141,8 +141,9 @@ impl Generator {
     }
 
     pub fn next(&mut self, tenant: &Tenant) -> Op {
-        let op = self.next_without_hash(tenant);
-        match self.hash_rng.u8(..100) {
+        let percent = self.hash_rng.u8(..100);
+        let op = Op { is_compressed: percent.is_multiple_of(4), ..self.next_without_hash(tenant) };
+        match percent {
             // The client sends a damaged request again, with the same idempotency key.
             ..4 if op.action.has_body() => {
                 self.planned.push(op.clone());

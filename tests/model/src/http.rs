@@ -4,6 +4,7 @@
 //! `status`, and for single scrolls `text`, `revision` and `ttl_s`.
 
 mod curl;
+mod gzip;
 mod mcp;
 mod rest;
 
@@ -155,6 +156,7 @@ impl Context<'_> {
         let idempotency_key =
             op.idempotency_key.as_ref().filter(|_| op.action.takes_idempotency_key());
         let request = request.with_key(&self.secret(op.key)).with_hash(op.body_hash);
+        let request = if op.is_compressed { request.with_gzip() } else { request };
         Some(request.with_header("idempotency-key", idempotency_key))
     }
 

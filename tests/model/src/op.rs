@@ -32,6 +32,7 @@ pub struct Op {
     /// Whether the request uses the rarer of two spellings: `./` before any path, and entity tags
     /// as compressing proxies change them.
     pub is_respelled: bool,
+    pub is_compressed: bool,
     pub body_hash: Option<BodyHash>,
     pub fault: Option<Fault>,
 }
@@ -348,7 +349,17 @@ impl Op {
     pub fn new(action: Action) -> Self {
         let (idempotency_key, limit, body_hash, fault) = (None, None, None, None);
         let (key, api) = (OWNER, Api::Rest);
-        Self { action, key, idempotency_key, api, limit, is_respelled: false, body_hash, fault }
+        Self {
+            action,
+            key,
+            idempotency_key,
+            api,
+            limit,
+            is_respelled: false,
+            is_compressed: false,
+            body_hash,
+            fault,
+        }
     }
 }
 

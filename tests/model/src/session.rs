@@ -347,7 +347,9 @@ impl<D: Driver> Session<D> {
         for _ in 0..PAGES_MAX {
             let request = self.context().request(op, &after);
             let request = request.ok_or(Problem::Unknown("the API does not serve an action"))?;
+            let request = request.encoded().map_err(Problem::Wrong)?;
             let response = self.send(&request, may_break_off).await?;
+            let response = response.decoded(&request).map_err(Problem::Wrong)?;
             after = pages.add(op, &response).map_err(Problem::Wrong)?;
             if after.is_null() {
                 return Ok(pages.finish(op));

@@ -89,6 +89,7 @@ fn simpler(op: &Op) -> Vec<Op> {
         Op { api, ..op.clone() },
         Op { idempotency_key: None, ..op.clone() },
         Op { body_hash: None, ..op.clone() },
+        Op { is_compressed: false, ..op.clone() },
         Op { fault: None, ..op.clone() },
     ];
     if let Action::Batch { accesses, .. } = &op.action

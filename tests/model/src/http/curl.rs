@@ -13,10 +13,15 @@ impl fmt::Display for Request {
         if !self.body.is_empty() {
             write!(f, "printf %s {} | ", word(&self.body))?;
         }
+        if self.has_header("content-encoding") {
+            f.write_str("gzip | ")?;
+        }
         write!(f, "curl -sw '\\n' -X {} \"$RANCH_URL\"'{}'", self.method, self.target)?;
         for (name, value) in &self.headers {
             if *name == "authorization" && self.route.starts_with("admin/") {
                 f.write_str(" -H \"authorization: Bearer $ADMIN\"")?;
+            } else if *name == "accept-encoding" {
+                f.write_str(" --compressed")?;
             } else {
                 write!(f, " -H '{name}: {value}'")?;
             }
