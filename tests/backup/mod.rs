@@ -2,6 +2,7 @@
 //! while clients and nodes are killed. Tests name the promises of `chaos/README.md` that they
 //! check, such as R1.
 
+mod compression;
 mod consistency;
 mod damaged_chunks;
 mod encryption;

@@ -19,7 +19,7 @@ mod released;
 mod tenant_moves;
 mod tls;
 mod upgrade;
-mod versions;
+pub(crate) mod versions;
 mod wrong_addresses;
 mod zones;
 

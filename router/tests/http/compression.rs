@@ -85,8 +85,7 @@ async fn ranges_events_media_and_credentials_stay_uncompressed() {
     will.send(Method::PUT, NOTE, noise.clone()).await.is(200, "Updated 2097152 bytes");
     assert!(will.get(NOTE).await.body == noise);
 
-    let rules =
-        (0..20).map(|it| serde_json::json!({"prefix": format!("{it:060}x/"), "role": "ro"}));
+    let rules = (0..20).map(|it| serde_json::json!({"in": format!("x{it:060}/")}));
     let request = serde_json::json!({"scope": rules.collect::<Vec<_>>()});
     let key = admin.post("/api/v2/admin/tenants/will/keys", request.to_string()).await;
     assert!(!is_gzip(&key), "a response with a key is compressed");

@@ -147,3 +147,20 @@ async fn remote_hosts_are_reached_through_the_proxy() {
     let tunnels = ["CONNECT a.test:443", "CONNECT b.test:443", "CONNECT 127"];
     assert_eq!(tunnels.map(|start| proxy.received(start).len()), [1, 1, 0]);
 }
+
+#[tokio::test]
+async fn a_body_is_compressed_only_while_the_router_offers_that() {
+    const OFFER: &str = "HTTP/1.1 200 OK\r\nconnection: close\r\naccept-encoding: gzip\r\n\r\n";
+    const PLAIN: &str = "HTTP/1.1 200 OK\r\nconnection: close\r\n\r\n";
+    const REFUSAL: &str = "HTTP/1.1 415 No\r\nconnection: close\r\n\r\n";
+    let answers = vec![PLAIN, OFFER, OFFER, REFUSAL, PLAIN, PLAIN];
+    let (http, requests) = crate::test_server::recording(answers).await;
+    let http = Http::for_routers(http.base(), &Trust::System, None).unwrap();
+    let call = Call::post("/write", "writing").with_body("hay ".repeat(2_000));
+    for _ in 0..5 {
+        http.ask_bytes(&call).await.unwrap();
+    }
+    let is_plain: Vec<_> =
+        requests.await.unwrap().iter().map(|it| it.ends_with(&call.body)).collect();
+    assert_eq!(is_plain, [true, true, false, false, true, true]);
+}
