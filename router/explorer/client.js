@@ -57,6 +57,11 @@ const hashes = () =>
 		return interrupted();
 	});
 
+/** The decoded length of a body; 0 if it is unknown. @param {Response} response */
+export function sizeOf({headers}) {
+	return Number(headers.get('x-ranch-size') ?? headers.get('content-length'));
+}
+
 /** Lets a body fail at its end if it differs from its hash. @param {Response} response */
 async function verified(response) {
 	const expected = response.headers.get(HASH);

@@ -1,7 +1,7 @@
 // Lists the conflict copies that a sync has made, and compares each with its note.
 
 import {encode, originalOf, selector} from './address.js';
-import {Refusal} from './client.js';
+import {Refusal, sizeOf} from './client.js';
 import {ask} from './dialogs.js';
 import {compared} from './diff.js';
 import {button, h, note, replace, time} from './dom.js';
@@ -19,7 +19,7 @@ const COMPARED_BYTES_MAX = 1 << 20;
 async function textOf(client, p, address) {
 	try {
 		const response = await client.request(`files/${encode(address)}`, {params: {p}});
-		const size = Number(response.headers.get('content-length'));
+		const size = sizeOf(response);
 		const isFile = size > 0 && response.headers.has('x-ranch-media-type');
 		if (!isFile && size <= COMPARED_BYTES_MAX) return await response.text();
 		return await response.body?.cancel();

@@ -1,7 +1,7 @@
 // Shows one scroll: its text with outline and backlinks, its earlier versions, and its editor.
 
 import {encode, isCanvas, nameOf, originalOf} from './address.js';
-import {Refusal} from './client.js';
+import {Refusal, sizeOf} from './client.js';
 import {TextView} from './text.js';
 import {
 	ago,
@@ -43,7 +43,7 @@ async function beginning(response) {
 	const parts = [];
 	let size = 0;
 	const reader = response.body?.getReader();
-	const length = Number(response.headers.get('content-length'));
+	const length = sizeOf(response);
 	const limit = length > WHOLE_BYTES_MAX ? CUT_BYTES : WHOLE_BYTES_MAX;
 	let isCut = false;
 	while (reader && !isCut) {

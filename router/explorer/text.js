@@ -2,7 +2,7 @@
 // shown piece by piece as the user scrolls.
 
 import {encode, links, titleOf} from './address.js';
-import {Refusal} from './client.js';
+import {Refusal, sizeOf} from './client.js';
 import {button, failed, h, RETRY_MS, replace} from './dom.js';
 import {excerpt, slug, withoutComments} from './excerpt.js';
 import {Footnotes} from './footnotes.js';
@@ -261,7 +261,7 @@ export class TextView {
 		this.embedded.notes += 1;
 		if (this.embedded.notes > EMBEDDED_NOTES_MAX) return;
 		const response = await this.#app.client.request(`read/${encode(address)}`, {params: {p}});
-		if (Number(response.headers.get('content-length')) > EMBEDDED_BYTES_MAX)
+		if (sizeOf(response) > EMBEDDED_BYTES_MAX)
 			return response.body?.cancel();
 		const text = await response.text();
 		const view = new TextView(this.#app, {...this.#place, address, part, outer: chain}, text, true);
