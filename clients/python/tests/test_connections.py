@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import gzip
 import io
 import pickle
 import ssl
@@ -104,6 +105,16 @@ def test_a_body_that_cannot_be_decompressed_is_requested_again() -> None:
     broken = Answer(200, b"hay", {"Content-Encoding": "gzip"})
     with Server(broken, NO_PHEXTS) as server, Ranch(server.url) as ranch:
         assert not list(ranch.phexts())
+
+
+def test_a_body_is_compressed_only_while_the_router_offers_that() -> None:
+    plain, text = Answer(200, b"", {"X-Ranch-Revision": "7"}), "hay " * 2000
+    offer = Answer(200, b"", {**plain.headers, "Accept-Encoding": "gzip"})
+    with Server(offer, offer, Answer(415), plain, plain) as server, Ranch(server.url) as ranch:
+        assert [ranch.write("a", text) for _ in range(4)] == [7] * 4
+    codings = [it.headers.get("content-encoding") for it in server.received]
+    assert codings == [None, "gzip", "gzip", None, None]
+    assert gzip.decompress(server.received[1].body) == server.received[3].body == text.encode()
 
 
 def test_the_cas_of_the_system_are_trusted(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -16,7 +16,7 @@ interface Modules {
   http: Modules['https'];
   dns: { promises: { lookup(name: string, options: object): Promise<{ address: string }[]> } };
   stream: {
-    Readable: { toWeb(stream: Incoming): ReadableStream<Uint8Array> };
+    Readable: { toWeb(stream: Incoming): ReadableStream };
     promises: { pipeline(from: ReadableStream, to: Outgoing): Promise<void> };
   };
 }
@@ -64,6 +64,8 @@ export function nodeFetch(ca: string | undefined, address?: string): Fetch {
     const bytes = isStream ? undefined : new Uint8Array(await request.arrayBuffer());
     const headers = Object.fromEntries(request.headers);
     if (bytes?.length) headers['content-length'] = String(bytes.length);
+    const isPlain = headers.range || request.method === 'HEAD';
+    headers['accept-encoding'] = isPlain ? 'identity' : 'gzip';
     headers.host = url.host;
     const target = address && { hostname: address, servername: url.hostname };
     const options = { method: request.method, headers, ca, signal: init.signal, ...target };
@@ -79,7 +81,9 @@ export function nodeFetch(ca: string | undefined, address?: string): Fetch {
       headers: fields.map(([name, values]): [string, string] => [name, values.join(', ')]),
     };
     if (!WITHOUT_BODY.includes(head.status)) {
-      return new Response(stream.Readable.toWeb(incoming), head);
+      const body = stream.Readable.toWeb(incoming);
+      const isGzip = incoming.headersDistinct['content-encoding']?.[0] === 'gzip';
+      return new Response(isGzip ? body.pipeThrough(new DecompressionStream('gzip')) : body, head);
     }
     incoming.resume();
     return new Response(null, head);

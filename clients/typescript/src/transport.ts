@@ -1,6 +1,7 @@
 // Sends requests, and repeats them while the server cannot be reached or asks to come back later.
 
 import { holdConnection, isCrossOrigin } from './browser.js';
+import { compressed } from './compression.js';
 import type { Connection } from './connection.js';
 import { type Answer, isWebPage, RanchError, refusal, UnavailableError } from './errors.js';
 import { HASH, hashOf } from './hashes.js';
@@ -199,6 +200,8 @@ export function sleep(ms: number, signal: AbortSignal | undefined): Promise<void
 export class Transport {
   readonly #routers: Routers;
   readonly #answered = new WeakSet<Route>();
+  /** The routes whose last response has offered gzip. */
+  readonly #offersGzip = new WeakSet<Route>();
   readonly #key: string;
   readonly #headers: Record<string, string>;
   readonly #timeout: number;
@@ -318,11 +321,24 @@ export class Transport {
     // The commit verifies the parts of an upload. Routers of 0.5.0 refuse the header in a preflight.
     const hasHash = !request.path.startsWith('uploads/') && !isCrossOrigin(route.base);
     const headers = { ...request.headers, ...(hasHash && { [HASH]: await hashOf(request.body) }) };
+    // Admin requests may contain keys.
+    const mayCompress = this.#offersGzip.has(route) && !request.path.startsWith('admin/');
+    const body = mayCompress && !isCrossOrigin(route.base) && (await compressed(request.body));
+    if (body) {
+      const packed = { ...request, body, headers: { ...headers, 'Content-Encoding': 'gzip' } };
+      const reply = await this.#exchange(route, packed, signal);
+      // A router that refuses damaged or unsupported gzip has changed nothing.
+      if (reply instanceof ConnectionError || ![400, 415].includes(reply.status)) return reply;
+    }
+    return this.#exchange(route, { ...request, headers }, signal);
+  }
+
+  async #exchange(route: Route, request: Request, signal?: AbortSignal): Promise<Failure> {
     const isHeld = Boolean(request.params?.wait);
     const watchdog = new Watchdog(this.#timeout, signal, isHeld, () => this.#routers.check(route));
     const sent = upload(request.body, this.#timeout, (ms) => watchdog.reset(ms));
     try {
-      const response = await this.#fetch(route, { ...request, headers }, watchdog, sent.options);
+      const response = await this.#fetch(route, request, watchdog, sent.options);
       const isWhole = response.status === 200 && request.method !== 'HEAD';
       const expected = isWhole ? response.headers.get(HASH) : null;
       const body = verified(pieces(response, watchdog), expected);
@@ -363,6 +379,8 @@ export class Transport {
     });
     watchdog.reset();
     this.#answered.add(route);
+    if (response.headers.get('accept-encoding') === 'gzip') this.#offersGzip.add(route);
+    else this.#offersGzip.delete(route);
     return response;
   }
 }

@@ -26,6 +26,16 @@ test('a write is repeated with one key', async () => {
   assert.deepEqual(new Set(requests.map((request) => request.body)), new Set(['hay']));
 });
 
+test('a body is compressed only while the router offers that', async () => {
+  const offer = { headers: { ...WRITTEN.headers, 'Accept-Encoding': 'gzip' } };
+  const requests = await serve([offer, offer, { status: 415 }, WRITTEN, WRITTEN], async (url) => {
+    const ranch = new Ranch({ url });
+    for (const path of 'abcd') assert.equal(await ranch.write(path, 'hay '.repeat(2000)), 7);
+  });
+  const sent = requests.map((it) => it.headers['content-encoding'] ?? it.body.length);
+  assert.deepEqual(sent, [8000, 'gzip', 'gzip', 8000, 8000]);
+});
+
 test('Retry-After is obeyed, but not for too long', async () => {
   const slower = (seconds: string) => ({ status: 429, headers: { 'Retry-After': seconds } });
   await serve([slower('1'), WRITTEN, slower('3600')], async (url) => {

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any, TypeVar, cast
 import anyio
 import httpx
 
-from . import _download, _keys, _process, _ranges, _upload
+from . import _compression, _download, _keys, _process, _ranges, _upload
 from ._connection import connection
 from ._events import Follower
 from ._lock import Lease
@@ -625,6 +625,7 @@ class AsyncRanch:
                     raise
             else:
                 route.has_answered = True
+                pools.accepts_gzip = attempt.response.headers.get("Accept-Encoding") == "gzip"
                 return attempt, attempt.response
             finally:
                 if not attempt.response:
@@ -633,6 +634,15 @@ class AsyncRanch:
         raise errors[max(errors, key=lambda it: (it.has_answered, is_untrusted(errors[it])))]
 
     async def _send(self, request: Request, *, is_queued: bool) -> Reply:
+        if self._pools.get().accepts_gzip and _compression.is_eligible(request):
+            sent = await Work(partial(_compression.compressed, request)).async_run()
+            reply = await self._exchange(sent, is_queued=is_queued)
+            status = reply.status_code if isinstance(reply, httpx.Response) else 0
+            if not (sent.packed and status in _compression.REFUSALS):
+                return reply
+        return await self._exchange(request, is_queued=is_queued)
+
+    async def _exchange(self, request: Request, *, is_queued: bool) -> Reply:
         try:
             attempt, response = await self._open(request.build, is_queued=is_queued)
         except httpx.RequestError as error:

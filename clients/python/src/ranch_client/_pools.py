@@ -31,6 +31,8 @@ class Pools(Generic[Client]):
     def __init__(self, kind: type[Client], connection: Connection, timeout: float) -> None:
         self.routers = Routers(connection)
         self.monitor = Monitor(self.routers)
+        # Whether the last response has offered it.
+        self.accepts_gzip = False
         self._kind: type[Client] = kind
         self._connection = connection
         self._timeout = timeout

@@ -52,6 +52,8 @@ class Request:
     headers: dict[str, str] = field(default_factory=dict, repr=False)
     content: bytes | None = field(default=None, repr=False)
     is_write: bool = False
+    # `content` as gzip, which is then sent instead.
+    packed: bytes | None = field(default=None, repr=False)
 
     def once(self) -> Request:
         """Have the server carry out the request only once, however often it is sent."""
@@ -68,15 +70,18 @@ class Request:
         factor = 1 + min(len(self.content or b"") / (1 << 20), _BUFFERED_MIB_MAX)
         timeout.read = timeout.read and timeout.read * factor
         timeout.write = timeout.write and timeout.write * factor
+        headers = {**self.headers, _hashes.HEADER: _hashes.of_bytes(self.content or b"")}
+        if self.packed:
+            headers["Content-Encoding"] = "gzip"
         request = http.build_request(
             self.method,
             self.path,
             params=self.params,
-            headers={**self.headers, _hashes.HEADER: _hashes.of_bytes(self.content or b"")},
-            content=self.content,
+            headers=headers,
+            content=self.packed or self.content,
             timeout=timeout,
         )
-        request.stream = Pieces(self.content or b"")
+        request.stream = Pieces(self.packed or self.content or b"")
         return request
 
 

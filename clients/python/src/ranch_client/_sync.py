@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any, TypeVar, cast
 
 import httpx
 
-from . import _download, _keys, _process, _ranges, _upload
+from . import _compression, _download, _keys, _process, _ranges, _upload
 from ._connection import connection
 from ._events import Follower
 from ._lock import Lease
@@ -618,6 +618,7 @@ class Ranch:
                     raise
             else:
                 route.has_answered = True
+                pools.accepts_gzip = attempt.response.headers.get("Accept-Encoding") == "gzip"
                 return attempt, attempt.response
             finally:
                 if not attempt.response:
@@ -626,6 +627,15 @@ class Ranch:
         raise errors[max(errors, key=lambda it: (it.has_answered, is_untrusted(errors[it])))]
 
     def _send(self, request: Request, *, is_queued: bool) -> Reply:
+        if self._pools.get().accepts_gzip and _compression.is_eligible(request):
+            sent = Work(partial(_compression.compressed, request)).run()
+            reply = self._exchange(sent, is_queued=is_queued)
+            status = reply.status_code if isinstance(reply, httpx.Response) else 0
+            if not (sent.packed and status in _compression.REFUSALS):
+                return reply
+        return self._exchange(request, is_queued=is_queued)
+
+    def _exchange(self, request: Request, *, is_queued: bool) -> Reply:
         try:
             attempt, response = self._open(request.build, is_queued=is_queued)
         except httpx.RequestError as error:
