@@ -6,5 +6,6 @@ pub(crate) mod exchange;
 pub(crate) mod leader_tracker;
 pub(crate) mod link_health;
 pub(crate) mod log_positions;
+mod schedule;
 pub(crate) mod shortages;
 pub(crate) mod wall_clocks;

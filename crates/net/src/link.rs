@@ -33,12 +33,13 @@ mod listener;
 mod nearest_node;
 mod peer_liveness;
 mod pending_requests;
+mod pings;
 mod presence;
 mod remote_shards;
 mod round_trips;
 mod task;
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use parking_lot::RwLock;
@@ -73,13 +74,15 @@ use task::LinkTask;
 use crate::tls::Security;
 use ranch_proto::ids::NodeId;
 use ranch_proto::refusal::ShardError;
-use ranch_proto::schema::{Hello, Reply, Request, WatchRequest, Watcher, request};
+use ranch_proto::schema::{Hello, Reply, Request, WatchRequest, Watcher, frame, request};
 use ranch_proto::versions::SupportedVersions;
 
 /// Maximum size of a message on a link, in bytes.
 pub const MESSAGE_BYTES_MAX: usize = 8 << 20;
 /// Maximum size of the first message, which has the hello, in bytes.
 const HELLO_BYTES_MAX: usize = 4 << 10;
+/// Size of a full Ethernet packet, in bytes.
+const PACKET_BYTES: usize = 1_500;
 /// Interval at which an incomplete message or a pending reply counts as a sign of life, as long as
 /// bytes keep arriving.
 pub const PROGRESS_INTERVAL: Duration = Duration::from_millis(100);
@@ -152,11 +155,16 @@ struct LinkState {
     round_trips: RoundTrips,
 }
 
+/// The state of the control link to a peer, once that is started. A router never starts one.
+type ControlState = Arc<OnceLock<Arc<LinkState>>>;
+
 impl Link {
     /// Starts a link to `node`, which is expected at one of `addresses`.
     #[must_use]
     fn start(
         node: NodeId,
+        lane: Lane,
+        control: ControlState,
         addresses: Arc<Addresses>,
         options: LinkOptions,
         dialer: Dialer,
@@ -169,7 +177,11 @@ impl Link {
             liveness: PeerLiveness::new(),
             round_trips: RoundTrips::default(),
         });
-        let task = LinkTask { node, addresses, options, dialer, state: Arc::clone(&state) };
+        if lane == Lane::Control {
+            control.get_or_init(|| Arc::clone(&state));
+        }
+        let task =
+            LinkTask { node, lane, control, addresses, options, dialer, state: Arc::clone(&state) };
         Self { state, task: tokio::spawn(task.run()) }
     }
 
@@ -215,6 +227,14 @@ impl Link {
                 _ => return Err(unknown("no reply before the deadline")),
             }
         }
+    }
+
+    /// Sends a full packet and a ping. If the path drops large packets, the link stalls.
+    pub fn test_packet_size(&self) {
+        let Ok(connection) = self.connection() else { return };
+        let padding = frame::Body::Padding(padding(PACKET_BYTES));
+        connection.queue.push(Outgoing::small(Flow::LINK, 0, padding));
+        connection.ping_if(|pings, now| Some(pings.ping(true, now)));
     }
 
     fn connection(&self) -> Result<Arc<ActiveConnection>, ShardError> {
@@ -308,6 +328,11 @@ impl LinkState {
             active.close(reason);
         }
     }
+}
+
+/// Random bytes, because a VPN may compress packets.
+fn padding(bytes: usize) -> bytes::Bytes {
+    std::iter::repeat_with(|| fastrand::u8(..)).take(bytes).collect()
 }
 
 fn queue_full() -> ShardError {

@@ -25,6 +25,7 @@ const REST_MS: u64 = 6 * 3_600_000;
 /// What the nodes that respond have reported.
 #[derive(Debug, Default)]
 pub struct Survey {
+    /// They may lack the metrics, the tasks, and the settings outside `[cluster]`.
     pub statuses: BTreeMap<NodeId, NodeStatusReply>,
     /// Microseconds of work per second, by tenant.
     work_us: HashMap<String, u64>,
@@ -34,10 +35,7 @@ impl Survey {
     pub async fn take<S: Shards>(shards: &S) -> Self {
         let nodes: Vec<NodeId> = shards.directory().read().nodes.keys().copied().collect();
         let measure = |node| async move {
-            let limit = stretch(RESPONSE_TIMEOUT, shards.round_trip_max(node).unwrap_or_default());
-            let status = shards.node_status(node, Instant::now() + limit);
-            let status = tokio::time::timeout(limit, status).await.ok()?.ok()?;
-            Some((node, status, tenant_loads_of(shards, node).await))
+            Some((node, status_of(shards, node).await?, tenant_loads_of(shards, node).await))
         };
         let mut survey = Self::default();
         let reports = join_all(nodes.into_iter().map(measure)).await;
@@ -217,6 +215,16 @@ pub async fn tenant_loads_of<S: Shards>(shards: &S, node: NodeId) -> Option<Tena
         reply::Body::TenantLoads(loads) => Some(loads),
         _ => None,
     }
+}
+
+/// Prefers the brief status on the existing link. Nodes up to 0.5.0 have only the full one.
+async fn status_of<S: Shards>(shards: &S, node: NodeId) -> Option<NodeStatusReply> {
+    let brief = ask(shards, node, GroupId::META, request::Body::Status(false)).await;
+    if let Some(reply::Body::Status(status)) = brief {
+        return Some(*status);
+    }
+    let limit = stretch(RESPONSE_TIMEOUT, shards.round_trip_max(node).unwrap_or_default());
+    tokio::time::timeout(limit, shards.node_status(node, Instant::now() + limit)).await.ok()?.ok()
 }
 
 async fn ask<S: Shards>(

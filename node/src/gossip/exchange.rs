@@ -1,6 +1,7 @@
-//! Gossip between nodes, several times a second: whether disks are full, how much of each log is
-//! durable and still needed, which groups each node leads, and what its machine's clock shows.
+//! Gossip between nodes: whether disks are full, how much of each log is durable and still needed,
+//! which groups each node leads, and what its machine's clock shows.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -13,6 +14,7 @@ use ranch_proto::{GroupId, NodeId, ReplicaId};
 use tokio::time::Interval;
 
 use crate::error::NodeError;
+use crate::gossip::schedule::Schedule;
 use crate::gossip::shortages;
 use crate::gossip::wall_clocks::Reading;
 use crate::replicas::Replicas;
@@ -96,12 +98,12 @@ fn merge(replicas: &Replicas, received: &Gossip) -> u64 {
 struct Round {
     /// A peer remembers more of this node's log than the node has.
     is_rolled_back: bool,
-    all_answered: bool,
+    unanswered: Vec<NodeId>,
 }
 
-async fn run_round(replicas: &Replicas) -> Round {
+async fn run_round(replicas: &Replicas, peers: &[NodeId]) -> Round {
     let links = &replicas.context.links;
-    let answers = links.peers().into_iter().map(|(node, _)| async move {
+    let answers = peers.iter().map(|&node| async move {
         let body = Some(request::Body::Gossip(own_gossip(replicas)));
         let request = Request { body, ..Request::default() };
         let deadline = Instant::now() + links.timeout(node, REPLY_TIMEOUT);
@@ -112,10 +114,15 @@ async fn run_round(replicas: &Replicas) -> Round {
     });
     let known_ends = join_all(answers).await;
     let end = replicas.context.log.durable_sequence();
+    let unanswered = peers.iter().zip(&known_ends).filter(|(_, known)| known.is_none());
     Round {
         is_rolled_back: known_ends.iter().flatten().any(|known| *known > end),
-        all_answered: known_ends.iter().all(Option::is_some),
+        unanswered: unanswered.map(|(node, _)| *node).collect(),
     }
+}
+
+fn peers(replicas: &Replicas) -> Vec<NodeId> {
+    replicas.context.links.peers().into_iter().map(|(node, _)| node).collect()
 }
 
 /// Starts the links to all peers, so that [`check_for_rollback`] knows how distant these are.
@@ -131,13 +138,13 @@ pub(crate) fn start_links(replicas: &Replicas) {
 pub(crate) async fn check_for_rollback(replicas: &Replicas) -> Result<(), NodeError> {
     let (links, began) = (&replicas.context.links, Instant::now());
     loop {
-        let round = run_round(replicas).await;
+        let round = run_round(replicas, &peers(replicas)).await;
         if round.is_rolled_back {
             return Err(rolled_back(replicas));
         }
         let round_trips = links.peers().into_iter().filter_map(|(node, _)| links.round_trip(node));
         let limit = stretch(START_MAX, round_trips.max().unwrap_or_default());
-        if round.all_answered || began.elapsed() >= limit {
+        if round.unanswered.is_empty() || began.elapsed() >= limit {
             return Ok(());
         }
         tokio::time::sleep(START_INTERVAL).await;
@@ -146,8 +153,15 @@ pub(crate) async fn check_for_rollback(replicas: &Replicas) -> Result<(), NodeEr
 
 /// Exchanges gossip with all peers. Stops this node if it has lost a part of its log.
 pub(crate) struct Exchange {
-    pub(crate) replicas: Arc<Replicas>,
-    pub(crate) rounds: u32,
+    replicas: Arc<Replicas>,
+    rounds: u32,
+    schedules: BTreeMap<NodeId, Schedule>,
+}
+
+impl Exchange {
+    pub(crate) fn new(replicas: Arc<Replicas>) -> Self {
+        Self { replicas, rounds: 0, schedules: BTreeMap::new() }
+    }
 }
 
 impl Task for Exchange {
@@ -159,7 +173,13 @@ impl Task for Exchange {
     }
 
     async fn run(&mut self) -> Outcome {
-        if run_round(&self.replicas).await.is_rolled_back {
+        let (replicas, schedules) = (&*self.replicas, &mut self.schedules);
+        let (gossip, now, mut due) = (own_gossip(replicas), Instant::now(), peers(replicas));
+        due.retain(|node| schedules.entry(*node).or_default().take_turn(&gossip, now));
+        let round = run_round(replicas, &due).await;
+        schedules
+            .retain(|node, _| replicas.is_connected(*node) && !round.unanswered.contains(node));
+        if round.is_rolled_back {
             return Err(TaskError::Fatal(rolled_back(&self.replicas)));
         }
         self.rounds += 1;

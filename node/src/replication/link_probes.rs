@@ -27,8 +27,10 @@ pub(crate) const ROUND: Duration = Duration::from_millis(100);
 const ROUND_MAX: Duration = Duration::from_millis(200);
 /// Minimum pause after a probe. A slow probe adds its duration, to leave the link some capacity.
 const PAUSE_MIN: Duration = Duration::from_secs(1);
-/// Additional pause for a link that shows no symptoms.
-const ROUTINE_PAUSE: Duration = Duration::from_secs(30);
+/// Additional pause for a link that shows no symptoms. A probe costs about 30 kB.
+const ROUTINE_PAUSE: Duration = Duration::from_mins(15);
+/// Time between two full packets on each data link, so that even an idle one shows symptoms.
+const PACKET_INTERVAL: Duration = Duration::from_secs(28);
 /// Maximum wait for a probe that a leader has requested, on a LAN.
 pub(super) const REPLY_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -38,11 +40,13 @@ pub(crate) struct ProbeLinks {
     /// The earliest start of each peer's next probe; `None` while one is running.
     earliest: BTreeMap<NodeId, Option<Instant>>,
     running: JoinSet<(NodeId, Instant)>,
+    next_packets: Instant,
 }
 
 impl ProbeLinks {
     pub(crate) fn new(replicas: Arc<Replicas>) -> Self {
-        Self { replicas, earliest: BTreeMap::new(), running: JoinSet::new() }
+        let next_packets = Instant::now() + PACKET_INTERVAL;
+        Self { replicas, earliest: BTreeMap::new(), running: JoinSet::new(), next_packets }
     }
 }
 
@@ -52,11 +56,17 @@ impl Task for ProbeLinks {
         let now = Instant::now();
         while let Some(Ok((node, began))) = self.running.try_join_next() {
             // A link that keeps breaking must be probed whenever it is up.
-            let pause = PAUSE_MIN + ROUTINE_PAUSE.min(now - began);
+            let pause = PAUSE_MIN + PACKET_INTERVAL.min(now - began);
             self.earliest
                 .insert(node, Some(if links.is_connected(node) { now + pause } else { now }));
         }
         let peers = connected_peers(links);
+        if now >= self.next_packets {
+            self.next_packets = now + PACKET_INTERVAL;
+            for link in peers.iter().filter_map(|node| links.get(*node, Lane::Data)) {
+                link.test_packet_size();
+            }
+        }
         // If large requests do not arrive here, only their sender notices.
         let is_reported = peers.iter().any(|node| health.reports_stall(*node));
         for node in peers {

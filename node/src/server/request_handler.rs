@@ -205,6 +205,13 @@ impl RequestHandler {
         }
     }
 
+    /// The status without the large parts, which the periodic survey does not need.
+    fn brief_status(&self) -> NodeStatusReply {
+        let mut status = self.status();
+        status.settings.retain(|name, _| name.starts_with("[cluster]"));
+        NodeStatusReply { metrics: Vec::new(), tasks: Vec::new(), ..status }
+    }
+
     /// The round trips to the connected nodes. Those of a broken link would be outdated.
     fn round_trips(&self) -> Vec<PeerRoundTrip> {
         let context = &self.replicas.context;
@@ -282,7 +289,8 @@ impl RequestHandler {
         // The futures of rare requests are boxed, so that those of all others stay small.
         match request.body.ok_or_else(|| ShardError::invalid("an empty request"))? {
             request::Body::Ping(_) => Ok(reply::Body::Pong(true)),
-            request::Body::Status(_) => Ok(reply::Body::Status(Box::new(self.status()))),
+            request::Body::Status(true) => Ok(reply::Body::Status(Box::new(self.status()))),
+            request::Body::Status(false) => Ok(reply::Body::Status(Box::new(self.brief_status()))),
             request::Body::FindFastLinks(request) => {
                 let fast = link_probes::find_fast_links(&replicas.context.links, &request);
                 Ok(reply::Body::FastLinks(Box::pin(fast).await))

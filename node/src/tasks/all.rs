@@ -54,8 +54,7 @@ pub(crate) fn spawn(options: &NodeOptions, shared: &Arc<RequestHandler>) -> Supe
     tasks.spawn("detect-failures", interval, DetectFailures::new(replicas(), lease));
     tasks.spawn("probe-links", link_probes::ROUND, ProbeLinks::new(replicas()));
     tasks.spawn("step-down", link_probes::ROUND, StepDown::new(replicas()));
-    let task = exchange::Exchange { replicas: replicas(), rounds: 0 };
-    tasks.spawn("gossip", exchange::INTERVAL, task);
+    tasks.spawn("gossip", exchange::INTERVAL, exchange::Exchange::new(replicas()));
     tasks.spawn("verify-replicas", rounds::INTERVAL, rounds::Rounds::new(handler()));
     tasks.repeat("track-catch-ups", catch_up::INTERVAL, shared, catch_up::track);
     tasks.spawn("quarantine", quarantine::INTERVAL, quarantine::Quarantine { handler: handler() });

@@ -3,7 +3,9 @@
 use std::pin::Pin;
 use std::sync::{Arc, Weak};
 use std::task::{Context, Poll};
+use std::time::Instant;
 
+use parking_lot::Mutex;
 use ranch_platform::host;
 use ranch_proto::ids::NodeId;
 use ranch_proto::refusal::ShardError;
@@ -14,13 +16,15 @@ use super::clock::PeerClock;
 use super::flow::Flow;
 use super::frame_queue::{FrameSender, Outgoing};
 use super::pending_requests::PendingRequests;
-use super::{not_connected, unknown};
+use super::pings::Pings;
+use super::{Lane, not_connected, unknown};
 
 /// A connection on which the peer's hello has arrived.
 pub(super) struct ActiveConnection {
     pub(super) queue: FrameSender,
     pub(super) pending: PendingRequests,
     pub(super) clock: PeerClock,
+    pub(super) pings: Mutex<Pings>,
     peer: NodeId,
 }
 
@@ -34,9 +38,10 @@ pub struct PendingReply {
 }
 
 impl ActiveConnection {
-    pub(super) fn new(queue: FrameSender, peer: NodeId) -> Arc<Self> {
+    pub(super) fn new(queue: FrameSender, peer: NodeId, lane: Lane) -> Arc<Self> {
         let (pending, clock) = (PendingRequests::default(), PeerClock::default());
-        Arc::new(Self { queue, pending, clock, peer })
+        let pings = Mutex::new(Pings::new(lane, Instant::now()));
+        Arc::new(Self { queue, pending, clock, pings, peer })
     }
 
     /// Queues a request, whether or not its flow has room.
@@ -54,19 +59,20 @@ impl ActiveConnection {
             ShardError::invalid(format!("the request is too large: {error}"))
         })?;
         if !is_lost {
+            self.ping_if(Pings::before_request);
             self.queue.push(outgoing);
         }
         Ok(PendingReply { id, flow, connection: Arc::downgrade(self), reply })
     }
 
-    /// Sends a ping whose reply no caller waits for. Returns whether there was room for it.
-    pub(super) fn ping(&self, id: u64) -> bool {
-        let request = Request { body: Some(request::Body::Ping(true)), ..Request::default() };
-        let has_room = self.queue.has_room(Flow::LINK);
-        if has_room {
+    /// Sends the ping that `decide` asks for. No caller waits for its reply.
+    pub(super) fn ping_if(&self, decide: impl FnOnce(&mut Pings, Instant) -> Option<u64>) {
+        let Some(id) = decide(&mut self.pings.lock(), Instant::now()) else { return };
+        // At most one ping with an id is queued.
+        if id != 0 || self.queue.has_room(Flow::LINK) {
+            let request = Request { body: Some(request::Body::Ping(true)), ..Request::default() };
             self.queue.push(Outgoing::small(Flow::LINK, id, frame::Body::Request(request)));
         }
-        has_room
     }
 
     /// Ends the connection and all requests on it.
@@ -111,7 +117,7 @@ mod tests {
 
     fn connect() -> (Arc<ActiveConnection>, FrameReceiver) {
         let (queue, sent) = frame_queue();
-        (ActiveConnection::new(queue, NodeId(1)), sent)
+        (ActiveConnection::new(queue, NodeId(1), Lane::Data), sent)
     }
 
     fn send(

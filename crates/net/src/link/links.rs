@@ -20,7 +20,7 @@ use super::addresses::Addresses;
 use super::dial::Dialer;
 use super::presence::{self, Presence};
 use super::task::{LinkError, client_on};
-use super::{Link, LinkOptions, not_connected};
+use super::{ControlState, Link, LinkOptions, not_connected, padding};
 use crate::service::ranch_client::RanchClient;
 
 /// Round-trip time for which a timeout allows until the link has measured one.
@@ -49,6 +49,7 @@ struct PeerLinks {
     addresses: Arc<Addresses>,
     control: Option<Arc<Link>>,
     data: Option<Arc<Link>>,
+    control_state: ControlState,
 }
 
 impl Links {
@@ -69,8 +70,12 @@ impl Links {
     /// Adds a peer, or an address of a known peer. Links try all known addresses until the peer
     /// answers. Existing connections are not affected.
     pub fn add_peer(&self, node: NodeId, addr: &str) {
-        let new =
-            || PeerLinks { addresses: Arc::new(Addresses::new(addr)), control: None, data: None };
+        let new = || PeerLinks {
+            addresses: Arc::new(Addresses::new(addr)),
+            control: None,
+            data: None,
+            control_state: Arc::default(),
+        };
         self.peers.write().entry(node).or_insert_with(new).addresses.add(addr);
     }
 
@@ -127,8 +132,7 @@ impl Links {
     /// [`ShardError::Unavailable`] if the connection fails.
     pub async fn echo(&self, node: NodeId) -> Result<Duration, ShardError> {
         let mut client = self.client(node).await?;
-        // Random, because a VPN may compress packets.
-        let bytes = std::iter::repeat_with(|| fastrand::u8(..)).take(ECHO_BYTES).collect();
+        let bytes = padding(ECHO_BYTES);
         let sent = Instant::now();
         match client.echo(Padding { bytes }).await {
             // Nodes up to 0.5.0 lack the method, so their links are assumed to work.
@@ -169,14 +173,15 @@ impl Links {
         }
         let mut peers = self.peers.write();
         let peer = peers.get_mut(&node)?;
-        let addresses = Arc::clone(&peer.addresses);
+        let (addresses, control) = (Arc::clone(&peer.addresses), Arc::clone(&peer.control_state));
         let slot = match lane {
             Lane::Control => &mut peer.control,
             Lane::Data => &mut peer.data,
         };
         let (options, dialer) = (self.options.clone(), self.dialer.clone());
         let refused = Arc::clone(&self.refused);
-        let start = || Arc::new(Link::start(node, addresses, options, dialer, refused));
+        let start =
+            || Arc::new(Link::start(node, lane, control, addresses, options, dialer, refused));
         Some(Arc::clone(slot.get_or_insert_with(start)))
     }
 

@@ -34,6 +34,10 @@ impl PendingRequests {
         Some(id)
     }
 
+    pub(super) fn is_empty(&self) -> bool {
+        self.state.lock().waiters.is_empty()
+    }
+
     /// Removes a request whose caller has stopped waiting. Returns whether it had no result yet.
     pub(super) fn forget(&self, id: u64) -> bool {
         self.state.lock().waiters.remove(&id).is_some()

@@ -18,20 +18,15 @@ use super::addresses::Addresses;
 use super::dial::{Dialer, PeerChannel, warn_refused};
 use super::framed::{Inbound, start_framed};
 use super::host_names::RESOLVER;
+use super::pings::{GAP_MAX, MEASURING_ID, Pings};
 use super::{
-    Flow, FrameReceiver, FrameSender, LinkOptions, LinkState, MESSAGE_BYTES_MAX, Outgoing,
-    frame_queue,
+    ControlState, Flow, FrameReceiver, FrameSender, Lane, LinkOptions, LinkState,
+    MESSAGE_BYTES_MAX, Outgoing, frame_queue,
 };
 use crate::service::ranch_client::RanchClient;
 
 /// Interval at which the link checks how long the peer has been silent.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
-/// Silence of the peer after which the link sends a ping.
-const PING_AFTER: Duration = Duration::from_millis(210);
-/// Maximum time between two pings that measure the round-trip time.
-const MEASURE_INTERVAL: Duration = Duration::from_millis(500);
-/// Id of such a ping, which no request reaches. Other pings have the id 0.
-const MEASURING_ID: u64 = u64::MAX;
 /// Silence of the peer after which the link disconnects.
 const DEAD_AFTER: Duration = Duration::from_millis(500);
 /// Timeout for opening the stream on a new connection, and for the peer's hello.
@@ -46,6 +41,8 @@ const STABLE_AFTER: Duration = Duration::from_secs(1);
 
 pub(super) struct LinkTask {
     pub(super) node: NodeId,
+    pub(super) lane: Lane,
+    pub(super) control: ControlState,
     pub(super) addresses: Arc<Addresses>,
     pub(super) options: LinkOptions,
     pub(super) dialer: Dialer,
@@ -189,7 +186,9 @@ impl LinkTask {
     }
 
     fn timeout(&self, on_lan: Duration) -> Duration {
-        stretch(on_lan, self.state.round_trips.long().unwrap_or_default())
+        // An idle data link has few samples, and learns late that the path has changed.
+        let of_control = self.control.get().and_then(|link| link.round_trips.long());
+        stretch(on_lan, self.state.round_trips.long().max(of_control).unwrap_or_default())
     }
 
     fn queue_with_hello(&self) -> (FrameSender, FrameReceiver) {
@@ -217,17 +216,16 @@ impl LinkTask {
         }
         self.state.liveness.record_hello(&hello)?;
         self.state.liveness.record_message();
-        let active = ActiveConnection::new(queue, self.node);
+        let active = ActiveConnection::new(queue, self.node, self.lane);
         deliver(&active, frames)?;
         Ok(NewConnection { active, inbound })
     }
 
     /// Delivers replies until the stream ends or the peer is silent for too long.
     async fn deliver_replies(&self, active: &ActiveConnection, mut inbound: Inbound) -> LinkError {
-        let (opened, round_trips) = (Instant::now(), &self.state.round_trips);
-        // One measuring ping is in flight at a time, so a pause of the peer spoils only one sample.
-        let mut measuring_since = None;
-        let mut next_measurement = opened;
+        // Silence counts only from the start of this connection.
+        let mut alive_at = Instant::now();
+        let mut gap = std::pin::pin!(tokio::time::sleep(GAP_MAX));
         let mut tick = ranch_platform::ticker(CHECK_INTERVAL);
         loop {
             tokio::select! {
@@ -241,34 +239,51 @@ impl LinkTask {
                             Ok(is_measured) => is_measured,
                             Err(error) => return error,
                         };
-                        if let Some(sent) = measuring_since.take_if(|_| is_measured) {
-                            round_trips.record(sent, Instant::now());
+                        if is_measured
+                            && let Some(sent) = active.pings.lock().measuring_since.take()
+                        {
+                            self.state.round_trips.record(sent, Instant::now());
                         }
                         self.state.liveness.record_message();
                     }
                     Some(Err(status)) => return LinkError::Stream { status: Box::new(status) },
                     None => return LinkError::Closed,
                 },
+                () = &mut gap, if self.lane == Lane::Control => {
+                    active.ping_if(Pings::fill_gap);
+                    gap.as_mut().reset(active.pings.lock().gap_end().into());
+                }
                 _ = tick.tick() => {
-                    // Count silence only from the start of this connection.
-                    let silence = self.state.liveness.silence().min(opened.elapsed());
-                    let unanswered = measuring_since.as_ref().map_or(silence, Instant::elapsed);
-                    if silence.max(unanswered) >= self.timeout(DEAD_AFTER) {
-                        self.state.liveness.record_stall();
-                    }
-                    if silence >= self.timeout(DEAD_AFTER) {
-                        return LinkError::Silent;
-                    }
-                    let (now, is_silent) = (Instant::now(), silence >= PING_AFTER);
-                    if measuring_since.is_none() && (is_silent || now >= next_measurement) {
-                        measuring_since = active.ping(MEASURING_ID).then_some(now);
-                        next_measurement = now + MEASURE_INTERVAL;
-                    } else if is_silent {
-                        active.ping(0);
+                    if let Err(error) = self.check_silence(active, &mut alive_at) {
+                        return error;
                     }
                 }
             }
         }
+    }
+
+    /// Pings the peer if necessary. An idle data link adopts the control link's signs of life in
+    /// `alive_at`, so it notices a dead peer just as early without frequent pings.
+    fn check_silence(
+        &self,
+        active: &ActiveConnection,
+        alive_at: &mut Instant,
+    ) -> Result<(), LinkError> {
+        let (now, has_pending) = (Instant::now(), !active.pending.is_empty());
+        let control = self.control.get().filter(|_| active.pings.lock().is_idle(has_pending, now));
+        if let Some(heard) = control.and_then(|link| now.checked_sub(link.liveness.silence())) {
+            *alive_at = heard.max(*alive_at);
+        }
+        let silence = self.state.liveness.silence().min(now - *alive_at);
+        let unanswered = active.pings.lock().measuring_since.map_or(silence, |sent| now - sent);
+        if silence.max(unanswered) >= self.timeout(DEAD_AFTER) {
+            self.state.liveness.record_stall();
+        }
+        if silence >= self.timeout(DEAD_AFTER) {
+            return Err(LinkError::Silent);
+        }
+        active.ping_if(|pings, now| pings.check(silence, control.is_some(), now));
+        Ok(())
     }
 }
 

@@ -347,6 +347,10 @@ impl Shards for MemoryShards {
             request::Body::Meta(command) => command.request_id.clone(),
             _ => Bytes::new(),
         };
+        if matches!(body, request::Body::Status(_)) {
+            let status = Box::new(self.node_status(node, deadline).await?);
+            return Ok(Reply { body: Some(reply::Body::Status(status)) });
+        }
         if matches!(body, request::Body::TenantLoads(_)) {
             self.node_status(node, deadline).await?;
             let loads = if node.0 == 1 { self.tenant_load.snapshot() } else { <_>::default() };
