@@ -28,7 +28,7 @@ const DEPENDENCIES: &[(&str, &[&str])] = &[
     ("markdown", &["front-matter", "proto"]),
     ("merge", &["front-matter"]),
     ("net", &["compression", "config", "platform", "proto"]),
-    ("store", &["markdown", "placement", "platform", "proto", "search"]),
+    ("store", &["compression", "markdown", "placement", "platform", "proto", "search"]),
     ("raft", &["config", "platform", "proto", "store"]),
     (
         "node",

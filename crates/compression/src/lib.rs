@@ -2,6 +2,7 @@
 //!
 //! Calls share no context, so the size of one result reveals nothing about another call's data.
 
+pub mod mixed;
 mod stream;
 #[cfg(test)]
 mod tests;

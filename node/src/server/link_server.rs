@@ -42,10 +42,13 @@ pub(crate) async fn serve(
             Some(()) = requests.finish_next() => {}
             message = inbound.next(), if may_read => {
                 let Some(Ok(envelope)) = message else { return };
-                requests.record_arrival(Instant::now());
+                let now = Instant::now();
+                requests.record_arrival(now);
                 if receive(&handler, peer, envelope, &mut requests, &out).await.is_err() {
                     return;
                 }
+                // Only the caller knows the distance, so its wish applies to both directions.
+                out.negotiate_compression(out.compresses(), now);
             }
             () = &mut removed => return,
             () = &mut closing => break,
@@ -88,6 +91,7 @@ async fn receive(
                 Err(error) => requests.reply_at_once(id, handler.refuse(error)),
             },
             Some(frame::Body::Cancel(_)) => requests.cancel(id),
+            Some(frame::Body::Compress(compresses)) => out.set_compresses(compresses),
             _ => {}
         }
     }

@@ -193,7 +193,7 @@ fn tls(args: &BenchArgs, host: &str) -> Result<(TlsConnector, ServerName<'static
 async fn connect(
     router: &Router,
 ) -> Result<SendRequest<Full<Bytes>>, Box<dyn std::error::Error + Send + Sync>> {
-    let stream = TcpStream::Real(tokio::net::TcpStream::connect(&router.authority).await?);
+    let stream = TcpStream::from(tokio::net::TcpStream::connect(&router.authority).await?);
     stream.set_nodelay(true)?;
     let stream: Stream = match &router.tls {
         None => stream.into(),

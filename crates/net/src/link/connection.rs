@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use ranch_platform::host::TcpStream;
@@ -20,7 +20,7 @@ use tonic::transport::server::Connected;
 
 use super::enrolment::Enrolment;
 use super::framed::PREFACE;
-use super::host_names;
+use super::{Pace, host_names};
 use crate::tls::machine::{JOIN_NAME, MEMBER_NAME};
 use crate::tls::{
     Certificate, CertificateId, Identity, Material, Security, Stream, explain_io, is_untrusted,
@@ -65,6 +65,8 @@ pub struct Connection {
     /// the first byte has arrived.
     first_tls_byte: Option<u8>,
     faults: FaultReporter,
+    /// Present on a framed link.
+    pub(super) pace: Option<Arc<Mutex<Pace>>>,
 }
 
 /// Logs the faults of a connection and keeps the last one.
@@ -155,6 +157,10 @@ async fn with_timeout<T>(
 }
 
 impl Connection {
+    fn new(stream: Stream, caller: Caller, tls_byte: Option<u8>, faults: FaultReporter) -> Self {
+        Self { stream, caller, first_tls_byte: tls_byte, faults, pace: None }
+    }
+
     /// Connects to `addr`. With TLS, it checks that the peer is `node`, or any node of the ranch if
     /// `node` is `None`. The timeouts follow `round_trip`.
     pub(super) async fn dial(
@@ -172,7 +178,7 @@ impl Connection {
         let Security::Tls(credentials) = security else {
             let caller = Caller { addr: peer, ..Caller::default() };
             let first_tls_byte = Some(TLS_ALERT);
-            return Ok(Self { stream: stream.into(), caller, first_tls_byte, faults });
+            return Ok(Self::new(stream.into(), caller, first_tls_byte, faults));
         };
         let material = credentials.current();
         let expected = node.map(|node| Identity::node(&material.identity().cluster, node));
@@ -191,7 +197,7 @@ impl Connection {
         }
         let stream = TlsStream::from(stream.map_err(|error| faults.report(error))?).into();
         let caller = Caller { addr: peer, identity: expected, certificate: None };
-        Ok(Self { stream, caller, first_tls_byte: None, faults })
+        Ok(Self::new(stream, caller, None, faults))
     }
 
     /// Accepts an incoming connection.
@@ -208,7 +214,7 @@ impl Connection {
         let Security::Tls(credentials) = security else {
             let caller = Caller { addr, ..Caller::default() };
             let first_tls_byte = Some(TLS_HANDSHAKE);
-            let connection = Self { stream: stream.into(), caller, first_tls_byte, faults };
+            let connection = Self::new(stream.into(), caller, first_tls_byte, faults);
             return Ok(Accepted::Member(Box::new(connection)));
         };
         let material = credentials.current();
@@ -226,7 +232,7 @@ impl Connection {
         }
         let caller =
             Caller { addr, identity: certificate.identity, certificate: Some(certificate.id) };
-        let connection = Self { stream: stream.into(), caller, first_tls_byte: None, faults };
+        let connection = Self::new(stream.into(), caller, None, faults);
         Ok(Accepted::Member(Box::new(connection)))
     }
 
@@ -325,7 +331,7 @@ impl AsyncRead for Connection {
         cx: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        let before = buffer.filled().len();
+        let (before, read) = (buffer.filled().len(), self.stream.tcp().bytes_read());
         match Pin::new(&mut self.stream).poll_read(cx, buffer) {
             Poll::Ready(Err(error)) => Poll::Ready(Err(self.faults.report(error))),
             Poll::Ready(Ok(())) => match buffer.filled().get(before) {
@@ -334,7 +340,15 @@ impl AsyncRead for Connection {
                 }
                 _ => Poll::Ready(Ok(())),
             },
-            Poll::Pending => Poll::Pending,
+            Poll::Pending => {
+                // TLS holds back an incomplete record, so the link's decoder cannot see this wait.
+                if self.stream.tcp().bytes_read() > read
+                    && let Some(pace) = &self.pace
+                {
+                    pace.lock().begin_wait(Instant::now());
+                }
+                Poll::Pending
+            }
         }
     }
 }

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use std::future::poll_fn;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::task::{Context, Poll, ready};
 use std::time::Instant;
 
@@ -15,14 +16,16 @@ use futures_util::Stream;
 use futures_util::task::AtomicWaker;
 use parking_lot::Mutex;
 use prost::Message as _;
+use ranch_compression::mixed::Span;
 use ranch_proto::schema::{Frame, frame};
 use rustc_hash::FxHashMap;
 use tokio::sync::Notify;
 
-use super::MESSAGE_BYTES_MAX;
 use super::clock::clock_us;
+use super::compression::{Owner, find_spans};
 use super::envelope::{Envelope, encode_frame};
 use super::flow::{Flow, FlowShares};
+use super::{MESSAGE_BYTES_MAX, Pace};
 
 /// Maximum size of a frame in bytes. The rest of a message is reserved for a clock reading.
 const FRAME_BYTES_MAX: usize = MESSAGE_BYTES_MAX - 64;
@@ -122,6 +125,12 @@ struct Queue {
     receiver: AtomicWaker,
     /// Notified after frames were removed.
     shrunk: Notify,
+    /// Whether the peer has asked this end to compress.
+    compresses: AtomicBool,
+    /// Whether this end has asked the peer to compress.
+    wants_compression: AtomicBool,
+    /// How fast the peer's messages arrive.
+    pace: Arc<Mutex<Pace>>,
 }
 
 /// The position of a frame in the fair queue: its virtual finish time in bytes, and a sequence
@@ -262,6 +271,25 @@ impl FrameSender {
         }
     }
 
+    /// Whether the peer has asked for compression.
+    #[must_use]
+    pub fn compresses(&self) -> bool {
+        self.queue().compresses.load(Relaxed)
+    }
+
+    /// Follows the peer's request to start or stop compressing.
+    pub fn set_compresses(&self, compresses: bool) {
+        self.queue().compresses.store(compresses, Relaxed);
+    }
+
+    /// Asks the peer to compress while `is_wanted` holds or its messages arrive slowly.
+    pub fn negotiate_compression(&self, is_wanted: bool, now: Instant) {
+        let wants = is_wanted || self.queue().pace.lock().is_slow(now);
+        if self.queue().wants_compression.swap(wants, Relaxed) != wants {
+            self.push(Outgoing::small(Flow::LINK, 0, frame::Body::Compress(wants)));
+        }
+    }
+
     /// Whether the link has ended.
     #[must_use]
     pub fn is_closed(&self) -> bool {
@@ -305,17 +333,28 @@ impl FrameReceiver {
         Poll::Ready(!state.frames.is_empty())
     }
 
-    /// Removes the frames of the next message, and appends them to `buffer`.
-    pub(super) fn encode_message(&self, buffer: &mut Vec<u8>) {
+    pub(super) fn pace(&self) -> Arc<Mutex<Pace>> {
+        Arc::clone(&self.queue.pace)
+    }
+
+    /// Removes the frames of the next message, and appends them to `buffer`. Returns the parts of
+    /// the buffer that should be compressed.
+    pub(super) fn encode_message(&self, buffer: &mut Vec<u8>) -> Vec<Span<Owner>> {
+        let (compresses, mut spans) = (self.queue.compresses.load(Relaxed), Vec::new());
         let message = self.queue.state.lock().take_message();
         self.queue.shrunk.notify_waiters();
         for outgoing in message {
+            let start = buffer.len();
             encode_frame(&outgoing.frame, buffer);
+            if compresses && outgoing.bytes >= ranch_compression::BYTES_MIN {
+                spans.extend(find_spans(&outgoing.frame, buffer, start));
+            }
         }
         if self.clock {
             let body = Some(frame::Body::ClockUs(clock_us(Instant::now())));
             encode_frame(&Frame { id: 0, body }, buffer);
         }
+        spans
     }
 
     /// Whether no further frame will be added.

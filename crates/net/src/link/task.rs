@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use std::{io, iter};
 
-use ranch_platform::round_trip::stretch;
+use ranch_platform::round_trip::{is_distant, stretch};
 use ranch_proto::ids::NodeId;
 use ranch_proto::schema::{Frame, frame};
 use ranch_proto::versions::Incompatible;
@@ -29,6 +29,8 @@ use crate::service::ranch_client::RanchClient;
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// Silence of the peer after which the link disconnects.
 const DEAD_AFTER: Duration = Duration::from_millis(500);
+/// Shortest recent round trip that busy CPUs cannot explain.
+const QUEUED_MIN: Duration = Duration::from_millis(50);
 /// Timeout for opening the stream on a new connection, and for the peer's hello.
 const OPEN_TIMEOUT: Duration = Duration::from_millis(500);
 /// Delay between attempts to connect. Up to half of this value is added as jitter.
@@ -191,6 +193,13 @@ impl LinkTask {
         stretch(on_lan, self.state.round_trips.long().max(of_control).unwrap_or_default())
     }
 
+    /// Whether the peer is distant, or behind a queue that never drains. A proxy can delay whole
+    /// messages in this way, which [`Pace`](super::Pace) does not notice.
+    fn is_distant(&self) -> bool {
+        let path = self.control.get().unwrap_or(&self.state).round_trips.shortest();
+        path.is_some_and(is_distant) || self.state.round_trips.shortest() >= Some(QUEUED_MIN)
+    }
+
     fn queue_with_hello(&self) -> (FrameSender, FrameReceiver) {
         let (queue, frames) = frame_queue();
         queue.push(Outgoing::small(Flow::LINK, 0, frame::Body::Hello(self.options.hello())));
@@ -257,6 +266,7 @@ impl LinkTask {
                     if let Err(error) = self.check_silence(active, &mut alive_at) {
                         return error;
                     }
+                    active.queue.negotiate_compression(self.is_distant(), Instant::now());
                 }
             }
         }
@@ -299,6 +309,7 @@ fn deliver(
             Some(frame::Body::Reply(_)) if id == MEASURING_ID => is_measured = true,
             Some(frame::Body::Reply(reply)) => active.pending.complete(id, reply),
             Some(frame::Body::ClockUs(peer_us)) => active.clock.record(peer_us, Instant::now()),
+            Some(frame::Body::Compress(compresses)) => active.queue.set_compresses(compresses),
             _ => {}
         }
     }

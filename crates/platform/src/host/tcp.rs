@@ -33,7 +33,12 @@ pub trait Listener: Send + Sync {
 }
 
 /// One end of a connection.
-pub enum TcpStream {
+pub struct TcpStream {
+    kind: Kind,
+    bytes_read: u64,
+}
+
+enum Kind {
     /// A socket of the kernel.
     Real(tokio::net::TcpStream),
     /// A socket of a simulation.
@@ -48,21 +53,36 @@ pub enum TcpListener {
     Simulated(Box<dyn Listener>),
 }
 
+impl From<tokio::net::TcpStream> for TcpStream {
+    fn from(stream: tokio::net::TcpStream) -> Self {
+        Self { kind: Kind::Real(stream), bytes_read: 0 }
+    }
+}
+
 impl TcpStream {
+    fn simulated(socket: Box<dyn Socket>) -> Self {
+        Self { kind: Kind::Simulated(socket), bytes_read: 0 }
+    }
+
     /// Connects to the first of these addresses that accepts.
     pub async fn connect(addrs: &[SocketAddr]) -> io::Result<Self> {
         match simulator().zip(addrs.first()) {
-            Some((simulator, addr)) => simulator.connect(*addr).await.map(Self::Simulated),
-            None => tokio::net::TcpStream::connect(addrs).await.map(Self::Real),
+            Some((simulator, addr)) => simulator.connect(*addr).await.map(Self::simulated),
+            None => tokio::net::TcpStream::connect(addrs).await.map(Self::from),
         }
     }
 
     /// The socket of the kernel, for setting options.
     pub fn real(&self) -> Option<&tokio::net::TcpStream> {
-        match self {
-            Self::Real(stream) => Some(stream),
-            Self::Simulated(_) => None,
+        match &self.kind {
+            Kind::Real(stream) => Some(stream),
+            Kind::Simulated(_) => None,
         }
+    }
+
+    /// The number of bytes that have been read so far.
+    pub fn bytes_read(&self) -> u64 {
+        self.bytes_read
     }
 
     /// Sets whether small writes are sent at once.
@@ -72,9 +92,9 @@ impl TcpStream {
 
     /// The address of the other end.
     pub fn peer_addr(&self) -> io::Result<SocketAddr> {
-        match self {
-            Self::Real(stream) => stream.peer_addr(),
-            Self::Simulated(socket) => Ok(socket.peer_addr()),
+        match &self.kind {
+            Kind::Real(stream) => stream.peer_addr(),
+            Kind::Simulated(socket) => Ok(socket.peer_addr()),
         }
     }
 
@@ -85,13 +105,13 @@ impl TcpStream {
 
     /// Polls [`TcpStream::peek`].
     pub fn poll_peek(&self, cx: &mut Context<'_>) -> Poll<io::Result<Option<u8>>> {
-        match self {
-            Self::Real(stream) => {
+        match &self.kind {
+            Kind::Real(stream) => {
                 let mut byte = [0];
                 let peeked = stream.poll_peek(cx, &mut ReadBuf::new(&mut byte));
                 peeked.map_ok(|count| (count > 0).then_some(byte[0]))
             }
-            Self::Simulated(socket) => socket.poll_peek(cx),
+            Kind::Simulated(socket) => socket.poll_peek(cx),
         }
     }
 
@@ -100,9 +120,9 @@ impl TcpStream {
     /// # Errors
     /// If it has reset the connection.
     pub fn is_read_closed(&self) -> io::Result<bool> {
-        let stream = match self {
-            Self::Real(stream) => stream,
-            Self::Simulated(socket) => return socket.is_read_closed(),
+        let stream = match &self.kind {
+            Kind::Real(stream) => stream,
+            Kind::Simulated(socket) => return socket.is_read_closed(),
         };
         let ready = stream.ready(Interest::READABLE).now_or_never().transpose()?;
         if !ready.is_some_and(tokio::io::Ready::is_read_closed) {
@@ -132,9 +152,9 @@ impl TcpListener {
     /// Waits for the next connection.
     pub async fn accept(&self) -> io::Result<TcpStream> {
         match self {
-            Self::Real(listener) => Ok(TcpStream::Real(listener.accept().await?.0)),
+            Self::Real(listener) => Ok(TcpStream::from(listener.accept().await?.0)),
             Self::Simulated(listener) => {
-                Ok(TcpStream::Simulated(poll_fn(|cx| listener.poll_accept(cx)).await))
+                Ok(TcpStream::simulated(poll_fn(|cx| listener.poll_accept(cx)).await))
             }
         }
     }
@@ -159,10 +179,13 @@ impl AsyncRead for TcpStream {
         cx: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        match self.get_mut() {
-            Self::Real(stream) => Pin::new(stream).poll_read(cx, buffer),
-            Self::Simulated(socket) => Pin::new(socket).poll_read(cx, buffer),
-        }
+        let (this, before) = (self.get_mut(), buffer.filled().len());
+        let polled = match &mut this.kind {
+            Kind::Real(stream) => Pin::new(stream).poll_read(cx, buffer),
+            Kind::Simulated(socket) => Pin::new(socket).poll_read(cx, buffer),
+        };
+        this.bytes_read += (buffer.filled().len() - before) as u64;
+        polled
     }
 }
 
@@ -173,9 +196,9 @@ impl AsyncWrite for TcpStream {
         cx: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
-        match self.get_mut() {
-            Self::Real(stream) => Pin::new(stream).poll_write(cx, bytes),
-            Self::Simulated(socket) => Pin::new(socket).poll_write(cx, bytes),
+        match &mut self.get_mut().kind {
+            Kind::Real(stream) => Pin::new(stream).poll_write(cx, bytes),
+            Kind::Simulated(socket) => Pin::new(socket).poll_write(cx, bytes),
         }
     }
 
@@ -185,9 +208,9 @@ impl AsyncWrite for TcpStream {
         cx: &mut Context<'_>,
         slices: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        match self.get_mut() {
-            Self::Real(stream) => Pin::new(stream).poll_write_vectored(cx, slices),
-            Self::Simulated(socket) => Pin::new(socket).poll_write_vectored(cx, slices),
+        match &mut self.get_mut().kind {
+            Kind::Real(stream) => Pin::new(stream).poll_write_vectored(cx, slices),
+            Kind::Simulated(socket) => Pin::new(socket).poll_write_vectored(cx, slices),
         }
     }
 
@@ -201,9 +224,9 @@ impl AsyncWrite for TcpStream {
     }
 
     fn poll_shutdown(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        match self.get_mut() {
-            Self::Real(stream) => Pin::new(stream).poll_shutdown(cx),
-            Self::Simulated(socket) => Pin::new(socket).poll_shutdown(cx),
+        match &mut self.get_mut().kind {
+            Kind::Real(stream) => Pin::new(stream).poll_shutdown(cx),
+            Kind::Simulated(socket) => Pin::new(socket).poll_shutdown(cx),
         }
     }
 }

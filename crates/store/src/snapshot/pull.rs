@@ -15,7 +15,7 @@ use super::SnapshotHandle;
 use super::block_list::BlockList;
 use super::digests::{CountedParts, Sum, after};
 use super::draft::Draft;
-use super::server::unpack;
+use super::server::{stored_bytes, unpack};
 use crate::db::stage::{Stage, UNSAVED_BYTES_MAX};
 use crate::db::store::StateStore;
 use crate::db::view::View;
@@ -184,7 +184,7 @@ impl Pull<'_> {
         let mut sum = 0;
         for weight in weights {
             let sample = self.answer()?;
-            sum += weight * (100 * sample.page.len() as u64 / sample.size.max(1)).min(100);
+            sum += weight * (100 * stored_bytes(&sample)? / sample.size.max(1)).min(100);
         }
         Ok(sum.div_ceil(SAMPLES))
     }

@@ -4,6 +4,9 @@ use std::mem::take;
 
 use bytes::Bytes;
 use prost::Message as _;
+use prost::encoding::message;
+use ranch_compression::mixed::{self, Span};
+use ranch_platform::host;
 use ranch_proto::ids::GroupId;
 use ranch_proto::limit::Limit;
 use ranch_proto::schema::snapshot_query::Kind;
@@ -37,6 +40,7 @@ pub struct SnapshotServer<'a> {
     group: GroupId,
     meta: SnapshotMeta,
     counted: CountedParts,
+    compresses: &'a (dyn Fn() -> bool + Sync),
 }
 
 impl<'a> SnapshotServer<'a> {
@@ -45,7 +49,13 @@ impl<'a> SnapshotServer<'a> {
     pub fn open(store: &'a StateStore, group: GroupId) -> Result<Self, StateError> {
         let view = store.view_without_stage(group)?;
         let (meta, counted) = (applied(&view, group)?, CountedParts::of(&view, group)?);
-        Ok(Self { store, view, group, meta, counted })
+        Ok(Self { store, view, group, meta, counted, compresses: &|| false })
+    }
+
+    /// Compresses the pages for which `compresses` returns true.
+    #[must_use]
+    pub fn compress_while(self, compresses: &'a (dyn Fn() -> bool + Sync)) -> Self {
+        Self { compresses, ..self }
     }
 
     /// The last applied entry and membership of these rows.
@@ -62,7 +72,8 @@ impl<'a> SnapshotServer<'a> {
         let range = (query.start.to_vec(), query.end.to_vec());
         let (first, end) = keys::shard_bounds(self.group);
         let send: SendPage<'_> = &mut |page| {
-            if send(pack(&page)) { Ok(()) } else { Err(SnapshotFault::Interrupted.into()) }
+            let answer = pack(&page, (self.compresses)());
+            if send(answer) { Ok(()) } else { Err(SnapshotFault::Interrupted.into()) }
         };
         let answered = match query.kind.filter(|_| [&first, &range.0, &range.1, &end].is_sorted()) {
             Some(Kind::BlockRows(rows)) => {
@@ -112,15 +123,66 @@ fn send_blocks(rows: Digests<'_>, rows_max: u64, send: SendPage<'_>) -> Result<(
     send(SnapshotPage { is_last: true, ..page })
 }
 
-fn pack(page: &SnapshotPage) -> SnapshotAnswer {
-    let bytes = page.encode_to_vec();
-    let page = lz4_flex::block::compress(&bytes).into();
-    SnapshotAnswer { page, size: bytes.len() as u64, checksum: xxh3_64(&bytes) }
+fn pack(page: &SnapshotPage, compresses: bool) -> SnapshotAnswer {
+    let (bytes, mut packed) = (page.encode_to_vec(), Vec::new());
+    let spans = if compresses { tenant_spans(page) } else { Vec::new() };
+    mixed::pack(&bytes, &spans, &mut packed);
+    if packed.len() < bytes.len() {
+        host::reached("a snapshot page is compressed");
+    }
+    SnapshotAnswer { page: packed.into(), size: bytes.len() as u64, checksum: xxh3_64(&bytes) }
+}
+
+/// Locates each tenant's blocks and rows in the encoded page. All other rows stay uncompressed,
+/// because they mix tenants or hold credentials.
+fn tenant_spans(page: &SnapshotPage) -> Vec<Span<&[u8]>> {
+    let blocks = page.blocks.iter().map(|block| (&block.end, message::encoded_len(1, block)));
+    let rows = page.rows.iter().map(|row| (&row.key, message::encoded_len(2, row)));
+    let (mut spans, mut end) = (Vec::<Span<&[u8]>>::new(), 0);
+    for (key, bytes) in blocks.chain(rows) {
+        let start = end;
+        end += bytes;
+        let Some((_, tenant)) = keys::tenant_of(key) else { continue };
+        match spans.last_mut() {
+            Some((last, owner)) if (last.end, *owner) == (start, tenant) => last.end = end,
+            _ => spans.push((start..end, tenant)),
+        }
+    }
+    spans
 }
 
 pub(super) fn unpack(answer: &SnapshotAnswer) -> Result<SnapshotPage, SnapshotFault> {
-    let bytes = lz4_flex::block::decompress(&answer.page, answer.size.min(PAGE_BYTES_MAX) as usize);
-    let bytes = bytes.ok().filter(|bytes| xxh3_64(bytes) == answer.checksum);
-    let bytes = Bytes::from(bytes.ok_or(SnapshotFault::Hash)?);
-    SnapshotPage::decode(bytes).map_err(|_| SnapshotFault::Malformed)
+    let (bytes_max, mut bytes) = (answer.size.min(PAGE_BYTES_MAX) as usize, Vec::new());
+    let unpacked = mixed::unpack(&answer.page, bytes_max, &mut bytes);
+    if unpacked.is_err() || xxh3_64(&bytes) != answer.checksum {
+        return Err(SnapshotFault::Hash);
+    }
+    SnapshotPage::decode(Bytes::from(bytes)).map_err(|_| SnapshotFault::Malformed)
+}
+
+/// Estimates a sample's size in a table, which RocksDB compresses with LZ4.
+pub(super) fn stored_bytes(sample: &SnapshotAnswer) -> Result<u64, SnapshotFault> {
+    Ok(lz4_flex::block::compress(&unpack(sample)?.encode_to_vec()).len() as u64)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// R4.
+    #[test]
+    fn only_the_rows_of_one_tenant_share_a_context() {
+        let value: Bytes = (0..2_000_u32).map(|it| xxh3_64(&it.to_be_bytes()) as u8 % 16).collect();
+        let packed_kb = |keys: [Vec<u8>; 2]| {
+            let rows = keys.map(|key| SnapshotRow { key: key.into(), value: value.clone() });
+            let page = SnapshotPage { rows: rows.into(), ..SnapshotPage::default() };
+            let answer = pack(&page, true);
+            assert_eq!(unpack(&answer).unwrap(), page);
+            answer.page.len() / 1_000
+        };
+        let note = |tenant| keys::body(GroupId(1), tenant, "notes", b"x");
+        assert_eq!(packed_kb(["a", "a"].map(note)), 1);
+        assert_eq!(packed_kb(["a", "b"].map(note)), 2, "the size reveals a correct guess");
+        assert_eq!(packed_kb([1, 2].map(|kind| keys::meta_record(kind, b"a"))), 4);
+    }
 }

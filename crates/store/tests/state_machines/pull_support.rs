@@ -32,7 +32,7 @@ pub struct Link<'a> {
 impl<'a> Link<'a> {
     pub fn to(source: &'a StateStore) -> Self {
         Self {
-            server: SnapshotServer::open(source, GROUP).unwrap(),
+            server: SnapshotServer::open(source, GROUP).unwrap().compress_while(&|| true),
             filter: Box::new(|_, _| true),
             free_bytes: 1 << 50,
             sent: Cell::default(),

@@ -2,9 +2,13 @@
 
 use std::future::pending;
 use std::sync::Arc;
+use std::time::Instant;
 
+use parking_lot::Mutex;
 use prost::Message as _;
+use ranch_net::link::Pace;
 use ranch_platform::host;
+use ranch_platform::round_trip::is_distant;
 use ranch_proto::schema::snapshot_part::Content;
 use ranch_proto::schema::snapshot_request::Kind;
 use ranch_proto::schema::{
@@ -33,9 +37,19 @@ impl Transfer<'_> {
         let (opened, opening) = oneshot::channel();
         let (queries, mut asked) = mpsc::channel::<SnapshotQuery>(SNAPSHOT_QUERIES_MAX);
         let (answered, answers) = mpsc::channel(2);
+        let pace = Arc::<Mutex<Pace>>::default();
+        let compresses = {
+            let (links, pace) = (Arc::clone(&self.sender.links), Arc::clone(&pace));
+            let node = self.receiver.1.node();
+            move || {
+                links.round_trip(node).is_some_and(is_distant)
+                    || pace.lock().is_slow(Instant::now())
+            }
+        };
         // Sending fails only if the transfer has ended, which also ends the queries.
         let answer_all = move || match SnapshotServer::open(&store, group) {
             Ok(server) => {
+                let server = server.compress_while(&compresses);
                 let _ = opened.send(Ok(server.meta().clone()));
                 let send = |answer| host::block_on(answered.send(answer)).is_ok();
                 while let Some(query) = host::block_on(asked.recv()) {
@@ -58,7 +72,7 @@ impl Transfer<'_> {
         tokio::select! {
             biased;
             reply = listening => reply,
-            error = self.send_answers(head, answers, parts) => Err(error.into()),
+            error = self.send_answers(head, answers, parts, &pace) => Err(error.into()),
         }
     }
 
@@ -109,9 +123,11 @@ impl Transfer<'_> {
         mut part: Content,
         mut answers: Answers,
         parts: mpsc::Sender<SnapshotPart>,
+        pace: &Mutex<Pace>,
     ) -> StateError {
-        let mut unpaid = 0;
+        let (mut unpaid, mut packed_bytes) = (0, 0);
         while parts.send(SnapshotPart { content: Some(part) }).await.is_ok() {
+            pace.lock().record(packed_bytes, Instant::now());
             if unpaid >= BURST_BYTES {
                 self.sender
                     .limiter
@@ -124,6 +140,11 @@ impl Transfer<'_> {
             };
             unpaid += answer.size;
             self.update(|progress| progress.bytes += answer.size);
+            packed_bytes = answer.page.len();
+            // Small answers wait for other tasks, not for the network.
+            if answer.size >= BURST_BYTES {
+                pace.lock().begin_wait(Instant::now());
+            }
             part = Content::Answer(answer);
         }
         pending().await

@@ -14,7 +14,7 @@ use super::{files, model, pairs, team};
 
 /// Paths in the servers: parts of their log messages, or the names that they pass to
 /// [`ranch_platform::host::reached`].
-const IN_SERVERS: [&str; 43] = [
+const IN_SERVERS: [&str; 45] = [
     "a known request id gets its first result",
     "a command is older than the window of request ids",
     "a command is postponed to a later entry",
@@ -29,6 +29,8 @@ const IN_SERVERS: [&str; 43] = [
     "a retry gets its first result after its tenant has moved",
     "a page of changes has a replaced write",
     "a request is relayed to the leader",
+    "a message is compressed",
+    "a snapshot page is compressed",
     "a read needs no round",
     "a read is repeated without its confirmation",
     "rounds of reads overlap",
