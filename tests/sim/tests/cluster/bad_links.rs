@@ -10,6 +10,7 @@ use tokio::time::{sleep, timeout};
 
 use crate::ranch::{BRIEFLY, NODES, ROUTERS, Ranch, others_than, simulate, wait_until};
 use crate::sites::{client_at, simulate_sites};
+use crate::transfers::dense_text;
 
 const LAN: Duration = Duration::from_millis(2);
 const NOTE_BYTES: usize = 14_000;
@@ -21,8 +22,7 @@ const THROTTLED_BYTES_PER_S: u64 = 5_000;
 /// Retries until a note is stored.
 async fn write_note(client: &mut Client) {
     loop {
-        let note: String = std::iter::repeat_with(fastrand::alphabetic).take(NOTE_BYTES).collect();
-        let written = client.write("barn", "1.1.1/1.1.1/1.1.1", note).await;
+        let written = client.write("barn", "1.1.1/1.1.1/1.1.1", dense_text(NOTE_BYTES)).await;
         if written.is_ok_and(|response| response.status < 300) {
             return;
         }
@@ -95,6 +95,16 @@ fn a_leader_that_cannot_send_entries_steps_down_and_returns_later() {
 #[test]
 fn a_leader_that_receives_no_large_requests_steps_down() {
     simulate_sites(LAN, async |ranch| _ = survive_black_hole(ranch, true).await);
+}
+
+#[test]
+fn an_idle_cluster_finds_a_black_hole() {
+    simulate_sites(LAN, async |ranch| {
+        sleep(5 * BRIEFLY).await;
+        ranch.cluster.drop_large_packets(Host::Node(2), Host::Node(3));
+        sleep(Duration::from_secs(35)).await;
+        assert!(status_says(NODES[0], "large ones do not arrive").await);
+    });
 }
 
 #[test]
@@ -182,7 +192,7 @@ fn a_cluster_is_healthy_while_only_new_connections_fail() {
                 ranch.cluster.hold_new_connections(from, to.into(), Duration::from_hours(1));
             }
         }
-        // Long enough for a routine probe.
+        // Long enough for a routine check of the links.
         sleep(Duration::from_secs(35)).await;
         for path in ["/health/serving", "/health/ready?settled=true"] {
             assert_eq!(admin.get(path).await.unwrap().status, 200, "{path}");

@@ -15,6 +15,7 @@ use tokio::time::{sleep, timeout};
 use crate::ranch::{BRIEFLY, NODES, Ranch, SOON, others_than, request};
 use crate::sites::{round_trips, simulate_sites};
 use crate::tenant::Tenant;
+use crate::transfers::dense_text;
 
 const ROUND_TRIP: Duration = Duration::from_millis(100);
 /// The longest round trip for which the default timeouts are meant.
@@ -24,7 +25,7 @@ const BULK_BYTES: usize = 256 << 10;
 
 /// The round trips of a write at the leader, whose first attempt must succeed.
 async fn write(ranch: &Ranch, leader: NodeId, tenant: &Tenant, bytes: usize) -> f64 {
-    let request = tenant.append(&"x".repeat(bytes));
+    let request = tenant.append(&dense_text(bytes));
     let (count, answer) = round_trips(ROUND_TRIP, ranch.ask(leader, request)).await;
     answer.expect("the leader accepts the write");
     count

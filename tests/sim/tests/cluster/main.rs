@@ -35,6 +35,7 @@ mod sites;
 mod sleep;
 mod tenant;
 mod tenant_moves;
+mod traffic;
 mod transfers;
 mod unknown_outcomes;
 mod uploads;

@@ -79,8 +79,18 @@ pub fn noise(mib: usize) -> Bytes {
     bytes.into()
 }
 
+/// Text that links cannot compress. It uses most byte values about equally often.
+pub fn dense_text(bytes: usize) -> String {
+    let mut text = String::new();
+    while text.len() < bytes {
+        let is_wide = text.len() + 1 < bytes && fastrand::u8(..3) == 0;
+        text.push(fastrand::char(if is_wide { '\u{a0}'..='\u{7ff}' } else { ' '..='~' }));
+    }
+    text
+}
+
 fn long_text(mib: usize) -> Bytes {
-    noise(mib).iter().map(|byte| b'a' + byte % 26).collect()
+    dense_text(mib << 20).into()
 }
 
 fn occurrences(word: &str, body: &[u8]) -> usize {
