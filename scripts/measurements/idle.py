@@ -1,0 +1,62 @@
+"""Measure what an idle cluster sends, per node and day.
+
+The nodes have embedded routers and use TLS. They run in a new network namespace, whose counter
+includes all IP, TCP and TLS headers. Needs `unshare` and `ip`.
+"""
+
+import os
+import secrets
+import subprocess
+import sys
+import time
+from argparse import ArgumentParser
+from contextlib import ExitStack
+from pathlib import Path
+from tempfile import TemporaryDirectory
+
+from .support.cluster import BINARY, Ranch, node_section
+from .support.common import add_count, row, table
+
+# Longer than the first elections take, and the shards need to fall asleep.
+SETTLE_S = 20
+DAY_S = 24 * 3600
+ROUTER_PORT, NODE_PORT = 1300, 7100
+
+
+def add_arguments(parser: ArgumentParser) -> None:
+    """Add the options."""
+    add_count(parser, "--nodes", 3, "nodes in the cluster")
+    add_count(parser, "--seconds", 900, "duration; the default includes the rarest messages")
+
+
+def sent_bytes() -> int:
+    """Read the size of all IP packets that this namespace has sent."""
+    lines = Path("/proc/net/netstat").read_text().splitlines()
+    names, values = (line.split() for line in lines if line.startswith("IpExt:"))
+    return int(values[names.index("OutOctets")])
+
+
+def main(nodes: int, seconds: int) -> None:
+    """Print the table."""
+    if "MEASURE_IDLE_ISOLATED" not in os.environ:
+        command = ["unshare", "--map-root-user", "--net", sys.executable, *sys.argv]
+        sys.exit(subprocess.call(command, env=os.environ | {"MEASURE_IDLE_ISOLATED": "1"}))
+    subprocess.check_call(["ip", "link", "set", "lo", "up", "mtu", "1500", "gso_max_segs", "1"])
+    with TemporaryDirectory() as folder, ExitStack() as stack:
+        ranch = Ranch(ROUTER_PORT + 1, secrets.token_hex(16), BINARY, folder)
+        config = "[tls]\ndir = 'certs'\n"
+        for number in range(1, nodes + 1):
+            config += node_section(number, NODE_PORT + number)
+            config += f"listen = '127.0.0.1:{ROUTER_PORT + number}'\n"
+        Path(folder, "ranch.toml").write_text(config)
+        ranch.run("certs init")
+        for number in range(1, nodes + 1):
+            stack.enter_context(ranch.start(f"node --name node{number}"))
+        time.sleep(SETTLE_S)
+        before = sent_bytes()
+        time.sleep(seconds)
+        per_day = (sent_bytes() - before) / nodes / seconds * DAY_S
+        # Fails unless the cluster is healthy.
+        ranch.run("status")
+        table("nodes", "sent per node and day (MB)")
+        row(nodes, round(per_day / 1e6))
