@@ -33,6 +33,16 @@ async fn the_first_listing_is_short_and_names_all_folders() {
 }
 
 #[tokio::test]
+async fn a_scroll_outside_a_vault_does_not_hide_its_folders() {
+    let (_router, client) = Router::with_client(WILL).await;
+    let paths = (0..80).map(|it| format!("vault/Field number {it}/a.md")).chain(["todo".into()]);
+    let ops: Value = paths.map(|c| json!({"op": "write", "c": c, "text": "hay"})).collect();
+    succeed(&client, &format!("POST batch {}", json!({"ops": ops}))).await;
+    let first = answer_of(&client, "phext_toc", json!({})).await;
+    assert_eq!(first["folders"].as_object().unwrap().len(), 81);
+}
+
+#[tokio::test]
 async fn characters_that_look_alike_are_pointed_out() {
     let (_router, client) = Router::with_client(WILL).await;
     let path = "Dr.\u{a0}Hay/Bills.md";

@@ -154,7 +154,8 @@ async fn count_folders(
         total = scrolls.max(total);
         counts.list.retain(|it| it.folder && !folders.contains_key(&it.name));
         let added: usize = counts.list.iter().map(|it| it.name.len()).sum();
-        if scrolls < total && bytes + added > SUBFOLDER_BYTES_MAX {
+        // A few scrolls outside a vault must not hide its folders.
+        if 10 * scrolls < 9 * total && bytes + added > SUBFOLDER_BYTES_MAX {
             continue;
         }
         for folder in counts.list {
