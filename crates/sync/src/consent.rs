@@ -175,10 +175,12 @@ impl Consent {
             return None;
         }
         let [private, ..] = &*LISTS;
-        // A visible folder that git ignores is synced, but its hidden entries are not.
+        // A visible folder that git ignores may be synced, but its hidden entries need a rule that
+        // names them or the folder.
         let mut is_in_listed_folder = false;
         first_without_consent(ignore, path, |entry| {
-            is_in_listed_folder |= self.is_gitignored(entry, entry != path);
+            is_in_listed_folder = (is_in_listed_folder || self.is_gitignored(entry, entry != path))
+                && (names::is_hidden(entry) || !ignore.is_some_and(|it| it.includes(entry, true)));
             let is_listed = names::is_hidden(entry) && std::mem::take(&mut is_in_listed_folder);
             is_listed || self.is_in(private, entry)
         })

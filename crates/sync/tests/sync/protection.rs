@@ -273,7 +273,7 @@ fn a_scroll_cannot_mark_a_folder_as_data_of_ranch() {
 #[test]
 fn what_git_ignores_is_left_out_unless_a_rule_asks_for_it() {
     let setup = Setup::new(&[(".gitignore", "build/\n*.log\n*.env"), ("d/.gitignore", "!*")]);
-    for path in ["build/a", "build/.cache/x", "a.log", "d/b.log", "d/prod.env"] {
+    for path in ["build/a", "build/.cache/x", "build/.env", "a.log", "d/b.log", "d/prod.env"] {
         setup.save(path, path);
     }
     for allow_list in ["", "*\n!*/\n!*"] {
@@ -284,8 +284,8 @@ fn what_git_ignores_is_left_out_unless_a_rule_asks_for_it() {
         assert_eq!(outcome.held(), 0);
     }
     setup.folder.set_ignore_file("!*.log\n!/build/\n!d/prod.env");
-    assert_eq!(setup.sync().problems.keys().collect::<Vec<_>>(), ["build/.cache"]);
-    assert_eq!(setup.scrolls().len(), 6);
+    assert_eq!(setup.sync().problems.keys().collect::<Vec<_>>(), ["build/.env"]);
+    assert_eq!(setup.scrolls().len(), 7);
 }
 
 #[test]
