@@ -409,10 +409,16 @@ impl<L: Local, R: Remote> Engine<L, R> {
         if self.options.dry_run { Ok(()) } else { self.state.save(&mut self.local) }
     }
 
-    fn outcome(&mut self, is_settled: bool) -> Outcome {
+    /// The paths that are held or left out, even if the last run has stopped over a question.
+    pub fn problems(&self) -> BTreeMap<String, Problem> {
         let held = self.holds.iter().map(|(path, problem)| (path.to_owned(), problem.clone()));
         let mut problems: BTreeMap<_, _> = held.collect();
         self.protection.name_left_out(&self.state.trees, &self.holds, &mut problems);
+        problems
+    }
+
+    fn outcome(&mut self, is_settled: bool) -> Outcome {
+        let mut problems = self.problems();
         let repeats_last_run = self.state.remember_named(&problems);
         let (mut files, mut withheld) = (0, 0);
         for (path, row) in self.state.trees.iter() {

@@ -59,9 +59,11 @@ async fn the_status_names_what_waits_and_changes_nothing() {
     for path in files(a).keys() {
         fs::remove_file(a.join(path)).unwrap();
     }
+    save(a, ".env", "private");
     let stopped = setup.try_sync(key, a, "--status").await;
     assert_eq!(stopped.status.code(), Some(78));
     assert!(text(&stopped.stdout).contains("needs your decision, 4 changes wait"), "{stopped:?}");
+    assert!(text(&stopped.stdout).contains("left out: .env"), "{stopped:?}");
 }
 
 #[tokio::test]

@@ -35,7 +35,7 @@ pub async fn run(args: &SyncArgs) -> Result<(), CliError> {
         Err(error) => return Err(failed(error.into())),
     };
     let (waiting, mut lines): (Vec<Value>, Vec<String>) = changes.take().into_iter().unzip();
-    let problems: Vec<_> = outcome.iter().flat_map(|outcome| &outcome.problems).collect();
+    let problems = outcome.as_ref().map_or_else(|| engine.problems(), |it| it.problems.clone());
     let copies: Vec<_> = engine.conflict_copies().collect();
     let location = &engine.options.location;
     let obstacles = obstacles(outcome.as_ref(), waiting.len());
