@@ -1,30 +1,27 @@
-"""Compare the rates of Ranch with those of etcd, NATS and another binary.
+"""Compare Ranch's throughput with etcd, NATS, PostgreSQL and another build.
 
-Each system has three nodes on this machine, and values have 1 KiB. Each run gets a new cluster,
-which is the only one on the machine. The systems take turns, each round in another order. The first
-table has the median rate of each system, and the median and range of Ranch's rate divided by that
-of each other system in the same round. The second has the mean latency, also divided by the round
-trip, and the processor time for a request. Ranch logs its requests, as it does by default. Fails
-if a request fails.
+Each system has three nodes on this machine. Each run gets a new cluster, which runs alone, and the
+systems take turns. Cells have the median and range of all rounds, and ratios are taken within each
+round. Ranch logs its requests, as it does by default. Fails if a request fails.
 
 With --round-trip-ms, all traffic between the nodes passes the relay of `ranch-chaos`, which must be
-beside the binary or in RANCH_CHAOS. Clients bypass it. etcd gets the timeouts that its tuning guide
-recommends, Ranch keeps its defaults, and NATS does not take part.
+next to the binary or in RANCH_CHAOS. With --uplink-mbit, each node has a network namespace instead,
+and `tc tbf` limits what it sends to its peers. Clients bypass both. etcd gets the timeouts that its
+tuning guide recommends, Ranch keeps its defaults, and the other systems do not take part.
 
-The clients belong to ten tenants. --placement says where they connect:
+--placement says where the clients connect:
   router  Ranch's stand-alone router, and all nodes of the others (default without a delay)
   spread  all nodes, in equal shares for each tenant; Ranch's routers are embedded (default with it)
   sites   one node for each tenant. The measurement begins when each tenant's leader has followed
           its clients, or else after 100 seconds
   homes   the same, and each tenant has the zone of its node as its home zone
 
-The load comes from `ranch bench`. With --h2load, it comes from that independent generator, which
-cannot speak to NATS, and only the first table is printed.
+The load comes from `ranch bench`, or from pgbench for PostgreSQL. With --h2load, it comes from that
+independent generator, which always sends the same 1 KiB for eight tenants, and cannot use NATS.
 
-Needs the Debian packages etcd-server, nats-server and nghttp2-client.
+Needs the Debian packages etcd-server, nats-server, postgresql, nghttp2-client and linux-doc.
 """
 
-import os
 import sys
 from argparse import ArgumentParser, Namespace
 from collections.abc import Callable
@@ -33,11 +30,14 @@ from itertools import product
 from statistics import median
 from typing import Any
 
-from .support.bench import add_load_arguments
+from .support.bench import TENANTS, add_load_arguments
 from .support.cluster import BINARY
-from .support.common import add_baseline, add_count, positive, row, spread, table
+from .support.common import add_baseline, add_count, alternate, positive, row, spread, table
 from .support.h2load import h2load_on_etcd, h2load_on_ranch
+from .support.postgres import run_on_postgres
 from .support.systems import Load, Result, run_on_etcd, run_on_nats, run_on_ranch
+from .support.uplinks import isolate
+from .support.values import KINDS
 
 System = Callable[[Load], Result]
 # The results of each system in all rounds. The first system is Ranch.
@@ -52,28 +52,24 @@ def choose_systems(options: Namespace) -> dict[str, System]:
         name: partial(on_ranch, binary) for name, binary in binaries.items() if binary
     }
     systems["etcd"] = h2load_on_etcd if options.h2load else run_on_etcd
-    if not (options.h2load or options.round_trip_ms or options.no_nats):
+    if not (options.h2load or options.round_trip_ms or options.uplink_mbit or options.no_nats):
         systems["NATS"] = run_on_nats
+    if options.postgres:
+        systems["PostgreSQL"] = run_on_postgres
     return systems
 
 
-def measure(systems: dict[str, System], load: Load, rounds: int) -> Results:
-    """Let the systems take turns with one load."""
-    results: Results = {name: [] for name in systems}
-    for number in range(rounds):
-        for name in list(systems)[:: -1 if number % 2 else 1]:
-            # What the previous cluster has written or deleted would delay the fsyncs of this one.
-            os.sync()
-            results[name].append(systems[name](load))
-    return results
+def describe(load: Load, options: Namespace) -> dict[str, object]:
+    """Make the cells that tell a load from the others, by their headings."""
+    varying = (it for it in ("clients", "tenants", "values") if len(getattr(options, it)) > 1)
+    return {name: getattr(load, name) for name in varying}
 
 
-def print_rates(load: Load, results: Results) -> None:
-    """Print a row of the first table."""
+def rates_and_ratios(results: Results) -> list[str]:
+    """Make the figures of a row in the first table."""
     ours, *others = rates = [[result.rate for result in each] for each in results.values()]
     ratios = ([a / b for a, b in zip(ours, theirs, strict=True)] for theirs in others)
-    medians = (f"{median(each):,.0f}" for each in rates)
-    row(f"{load.mode}s", load.clients, *medians, *map(spread, ratios))
+    return [*(spread(each, decimals=0) for each in rates), *map(spread, ratios)]
 
 
 def costs(load: Load, rounds: list[Result]) -> dict[str, object]:
@@ -91,12 +87,13 @@ def costs(load: Load, rounds: list[Result]) -> dict[str, object]:
     return cells
 
 
-def print_costs(measured: dict[Load, Results]) -> None:
+def print_costs(measured: dict[Load, Results], options: Namespace) -> None:
     """Print the second table."""
     rows = [
-        {"one request": load.mode, "clients": load.clients, "system": name} | costs(load, rounds)
+        {"one request": load.mode, **describe(load, options), "system": name} | costs(load, rounds)
         for load, results in measured.items()
         for name, rounds in results.items()
+        if rounds[0].processor_us
     ]
     table(*rows[0])
     for cells in rows:
@@ -108,28 +105,43 @@ def add_arguments(parser: ArgumentParser) -> None:
     add_baseline(parser)
     add_load_arguments(parser, seconds=4)
     add_count(parser, "--keys", 1000, "scrolls of each tenant")
+    add_count(parser, "--size", 1024, "bytes of each value")
+    parser.add_argument("--values", choices=KINDS, nargs="+", default=["prose"])
+    parser.add_argument("--tenants", type=positive, nargs="+", default=[TENANTS])
+    parser.add_argument("--uplink-mbit", type=positive, default=0, help="Mbit/s from each node")
     parser.add_argument("--round-trip-ms", type=positive, default=0, help="delay between the nodes")
     parser.add_argument("--placement", choices=["router", "spread", "sites", "homes"])
     parser.add_argument("--h2load", action="store_true", help="make the load with h2load")
     parser.add_argument("--no-nats", action="store_true", help="leave NATS out")
+    parser.add_argument("--postgres", action="store_true", help="add PostgreSQL")
+    parser.add_argument("--costs", action="store_true", help="also print latencies and CPU times")
 
 
 def main(**given: Any) -> None:
     """Measure each mode with each number of clients, and print the tables."""
     options = Namespace(**given)
-    delay_ms = options.round_trip_ms
-    placement = options.placement or ("spread" if delay_ms else "router")
-    if delay_ms and placement == "router":
+    is_distant = options.round_trip_ms or options.uplink_mbit
+    placement = options.placement or ("spread" if is_distant else "router")
+    if is_distant and placement == "router":
         sys.exit("a stand-alone router has no site: choose another --placement")
-    if options.h2load and placement != "router":
-        sys.exit("h2load needs the stand-alone router: omit --placement and --round-trip-ms")
+    if is_distant and options.postgres:
+        sys.exit("PostgreSQL runs only on loopback: omit --round-trip-ms and --uplink-mbit")
+    shape = placement, options.size, options.values, options.tenants, options.costs
+    if options.h2load and shape != ("router", 1024, ["prose"], [TENANTS], False):
+        sys.exit("h2load has fixed values, tenants and placement, and reports no --costs")
+    if options.uplink_mbit:
+        isolate()
+    fixed = {it: given[it] for it in ("keys", "seconds", "size", "round_trip_ms", "uplink_mbit")}
+    cases = product(options.modes, options.clients, options.tenants, options.values)
+    loads = [
+        Load(mode, clients, min(clients, tenants), placement=placement, values=values, **fixed)
+        for mode, clients, tenants, values in cases
+    ]
     systems, measured = choose_systems(options), {}
     ratios = (f"Ranch / {name}" for name in list(systems)[1:])
-    generator = "h2load" if options.h2load else "ranch bench"
-    table(f"{generator}, per second", "clients", *systems, *ratios)
-    for mode, clients in product(options.modes, options.clients):
-        load = Load(mode, clients, options.keys, options.seconds, placement, delay_ms)
-        measured[load] = measure(systems, load, options.rounds)
-        print_rates(load, measured[load])
-    if not options.h2load:
-        print_costs(measured)
+    table("per second", *describe(loads[0], options), *systems, *ratios)
+    for load in loads:
+        measured[load] = alternate(systems, load, options.rounds)
+        row(f"{load.mode}s", *describe(load, options).values(), *rates_and_ratios(measured[load]))
+    if options.costs:
+        print_costs(measured, options)

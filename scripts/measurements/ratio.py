@@ -6,6 +6,10 @@ tenants and files also varies, so each round has new clusters. The table has the
 of the rate of RANCH divided by that of the baseline, and likewise of the processor time that
 router and nodes take for a request. Fails if a router responds with an error, or if a generator
 ends early.
+
+Those pauses would hide compactions. With --sustained, each cluster therefore runs alone and without
+a pause, and the binaries alternate. The routers are embedded, and each tenant has 5,000 scrolls of
+prose, which needs the Debian package linux-doc. Give it at least `--seconds 30`.
 """
 
 import signal
@@ -14,17 +18,22 @@ import time
 from argparse import ArgumentParser
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
+from functools import partial
 from itertools import product
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
-from .support.bench import add_load_arguments, answered, workload
+from .support.bench import TENANTS, add_load_arguments, answered, workload
 from .support.cluster import BINARY, Ranch, start_ranch
-from .support.common import add_baseline, row, spread, table
+from .support.common import add_baseline, alternate, row, spread, table
+from .support.systems import Load, run_on_ranch
 
 TURN_S = 0.1
 # Time in which a cluster completes the requests of its last turn.
 PAUSE_S = 0.06
-KEYS = 100
+# Scrolls of each tenant.
+KEYS, SUSTAINED_KEYS = 100, 5000
+# A mode, and a number of clients.
+Case = tuple[str, int]
 
 
 class Result(NamedTuple):
@@ -70,15 +79,11 @@ def measure(ranches: list[Ranch], mode: str, clients: int, seconds: int) -> list
         return results
 
 
-def add_arguments(parser: ArgumentParser) -> None:
-    """Add the options."""
-    add_baseline(parser, required=True)
-    add_load_arguments(parser, seconds=3)
-
-
-def main(baseline: str, rounds: int, seconds: int, clients: list[int], modes: list[str]) -> None:
-    """Print the ratio for each mode and number of clients."""
-    ratios: dict[tuple[str, int], list[Result]] = {case: [] for case in product(modes, clients)}
+def interleaved(
+    baseline: str, cases: list[Case], rounds: int, seconds: int
+) -> dict[Case, list[Result]]:
+    """Measure the ratios of clusters that take short turns."""
+    ratios: dict[Case, list[Result]] = {case: [] for case in cases}
     for _ in range(rounds):
         with (
             start_ranch(log_level="info") as ours,
@@ -87,6 +92,32 @@ def main(baseline: str, rounds: int, seconds: int, clients: list[int], modes: li
             for (mode, count), each in ratios.items():
                 new, old = measure([ours, theirs], mode, count, seconds)
                 each.append(Result(new.rate / old.rate, new.processor_time / old.processor_time))
+    return ratios
+
+
+def alone(baseline: str, cases: list[Case], rounds: int, seconds: int) -> dict[Case, list[Result]]:
+    """Measure the ratios of clusters that run one after the other."""
+    systems = {"new": partial(run_on_ranch, BINARY), "old": partial(run_on_ranch, baseline)}
+    ratios = {}
+    for mode, count in cases:
+        load = Load(mode, count, min(count, TENANTS), SUSTAINED_KEYS, seconds, "spread", "prose")
+        ratios[mode, count] = [
+            Result(new.rate / old.rate, new.processor_us[0] / old.processor_us[0])
+            for new, old in zip(*alternate(systems, load, rounds).values(), strict=True)
+        ]
+    return ratios
+
+
+def add_arguments(parser: ArgumentParser) -> None:
+    """Add the options."""
+    add_baseline(parser, required=True)
+    add_load_arguments(parser, seconds=3)
+    parser.add_argument("--sustained", action="store_true", help="include flushes and compactions")
+
+
+def main(*, sustained: bool, clients: list[int], modes: list[str], **options: Any) -> None:
+    """Print the ratio for each mode and number of clients."""
+    ratios = (alone if sustained else interleaved)(cases=list(product(modes, clients)), **options)
     table("", "clients", "rate, Ranch / baseline", "CPU time, Ranch / baseline")
     for (mode, count), each in ratios.items():
         row(f"{mode}s", count, *map(spread, zip(*each, strict=True)))

@@ -4,7 +4,7 @@ Each row has a new cluster of three nodes in each round, and each upload a new f
 Plain HTTP is one PUT and one GET. Without --round-trip-ms, the client uses the stand-alone router.
 With it, the client is at the embedded router of a follower, and all traffic between the nodes
 passes the relay of `ranch-chaos`, which must be beside the binary or in RANCH_CHAOS. A cell has the
-median seconds, and in parentheses their ratio to the first row. Fails if a download differs.
+median and the range of all transfers. Fails if a download differs.
 """
 
 import os
@@ -12,15 +12,15 @@ import subprocess
 import time
 from argparse import ArgumentParser
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from itertools import product
-from statistics import median
 from tempfile import TemporaryFile
 
 from .support.client import Client, request
 from .support.cluster import BINARY, Ranch, absolute, start_ranch
-from .support.common import add_baseline, add_count, positive, row, table
-from .support.sites import SITES, start_sites
+from .support.common import add_baseline, add_count, positive, row, spread, table
+from .support.network import SITES, Network
+from .support.sites import Sites
 
 TENANT = "speed"
 # Time in which followers apply the last entries, in seconds.
@@ -71,7 +71,8 @@ def start(binary: str, round_trip_ms: int) -> Iterator[tuple[Callable[[], Ranch]
 
             yield stand_alone, ranch.add_tenant(TENANT).key
         return
-    with start_sites(binary, round_trip_ms) as sites:
+    with ExitStack() as stack:
+        sites = Sites(binary, Network(stack, round_trip_ms))
 
         def follower() -> Ranch:
             time.sleep(CATCH_UP_S)
@@ -101,9 +102,7 @@ def main(baseline: str | None, mib: int, rounds: int, runs: int, round_trip_ms: 
         os.sync()
         with start(absolute(binaries[name]), delay_ms) as (router, key):
             times[name, delay_ms] += [transfer(router, key, f"f{run}", mib) for run in range(runs)]
-    medians = {case: list(map(median, zip(*each, strict=True))) for case, each in times.items()}
-    first = next(iter(medians.values()))
     table(f"{mib} MiB, seconds", "PUT", "GET", "`ranch write`", "`ranch read`")
-    for (name, delay_ms), seconds in medians.items():
-        cells = (f"{it:.2f} ({it / base:.2f})" for it, base in zip(seconds, first, strict=True))
+    for (name, delay_ms), each in times.items():
+        cells = map(spread, zip(*each, strict=True))
         row(f"{name}, {delay_ms} ms" if delay_ms else name, *cells)

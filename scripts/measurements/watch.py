@@ -86,7 +86,7 @@ def main(watchers: int) -> None:
             writer = connect(ranch.port)
             delay = delay_ms(writer, sockets, puts, pause, lambda text: b"Updated" in text)
             row("Ranch", count, f"{delay:.3f}")
-    with etcd.start_members() as ((port, *_), _, _):
+    with etcd.start_members() as (port, *_):
         for count, writes, pause in rounds:
             sockets = [etcd.connect_grpc(port) for _ in range(count)]
             for watcher in sockets:

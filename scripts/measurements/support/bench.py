@@ -19,9 +19,9 @@ def add_load_arguments(parser: ArgumentParser, seconds: int) -> None:
     parser.add_argument("--modes", choices=modes, nargs="+", default=modes)
 
 
-def workload(mode: str, clients: int, keys: int) -> str:
+def workload(mode: str, clients: int, keys: int, tenants: int = TENANTS) -> str:
     """Make the options for a load. Deleting its tenants would slow the next system down."""
-    tenants = min(clients, TENANTS)
+    tenants = min(clients, tenants)
     words = f"--mode {mode} --clients {clients} --tenants {tenants} --keys {tenants * keys}"
     return f"{words} --keep-tenants"
 

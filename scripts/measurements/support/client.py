@@ -5,10 +5,12 @@ import socket
 from collections.abc import Mapping, Sequence
 from typing import Any
 
+LOOPBACK = "127.0.0.1"
 
-def connect(port: int) -> socket.socket:
-    """Connect to a server on loopback."""
-    connection = socket.create_connection(("127.0.0.1", port), timeout=60)
+
+def connect(port: int, host: str = LOOPBACK) -> socket.socket:
+    """Connect to a server."""
+    connection = socket.create_connection((host, port), timeout=60)
     connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
     return connection
 
@@ -33,8 +35,8 @@ def request(key: str, path: str, body: object = None, method: str = "") -> bytes
 class Client:
     """An HTTP connection. `http.client` would take a large part of the measured times."""
 
-    def __init__(self, port: int) -> None:
-        self.socket = connect(port)
+    def __init__(self, port: int, host: str = LOOPBACK) -> None:
+        self.socket = connect(port, host)
         self._input = self.socket.makefile("rb")
 
     def receive(self) -> bytes:
@@ -62,12 +64,12 @@ class Client:
 class Tenant:
     """A connection with a key, that of a tenant or the admin key."""
 
-    def __init__(self, port: int, key: str) -> None:
-        self.key, self.client, self._port = key, Client(port), port
+    def __init__(self, port: int, key: str, host: str = LOOPBACK) -> None:
+        self.key, self.client, self._port, self._host = key, Client(port, host), port, host
 
     def another(self) -> "Tenant":
         """Open another connection, for another thread or after a long pause."""
-        return Tenant(self._port, self.key)
+        return Tenant(self._port, self.key, self._host)
 
     def send(self, path: str, body: object = None) -> bytes:
         """Send a request, and return the body of its response."""

@@ -14,7 +14,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory, TemporaryFile
 from typing import Any, NamedTuple
 
-from .client import Tenant, exchange_all, request
+from .client import LOOPBACK, Tenant, exchange_all, request
 
 TARGET = os.environ.get("CARGO_TARGET_DIR", Path.home() / ".cache/ranch/target")
 BINARY = os.environ.get("RANCH", f"{TARGET}/release/ranch")
@@ -54,22 +54,22 @@ def output_of(process: subprocess.Popen[bytes]) -> bytes:
     return output
 
 
-def node_section(number: int, port: int) -> str:
+def node_section(number: int, addr: str) -> str:
     """Make the section of a node in ranch.toml."""
     text = f"[[node]]\nid = {number}\nname = 'node{number}'\ndata_dir = 'node{number}'\n"
-    return f"{text}addr = '127.0.0.1:{port}'\n"
+    return f"{text}addr = '{addr}'\n"
 
 
 def configuration(port: int, peers: Mapping[int, int], sections: str, log_level: str) -> str:
     """Make a ranch.toml. `peers` has the ports of the nodes by their numbers."""
     text = f"[log]\nlevel = '{log_level}'\n[router]\nlisten = '127.0.0.1:{port}'\n{sections}"
-    return text + "".join(node_section(number, peer) for number, peer in peers.items())
+    return text + "".join(node_section(n, f"{LOOPBACK}:{peer}") for n, peer in peers.items())
 
 
 class Servers(NamedTuple):
-    """The ports of any system for its clients, its processes, and that of its relay, if any."""
+    """A system's comma-separated client addresses, its processes, and its relay, if any."""
 
-    ports: list[int]
+    urls: str
     pids: list[int]
     relay_pids: list[int]
 
@@ -83,10 +83,11 @@ class Ranch:
     binary: str
     folder: str
     pid: int = 0
+    host: str = LOOPBACK
 
     def environment(self) -> dict[str, str]:
         """Make the environment in which commands of the binary reach this ranch."""
-        return {"RANCH_URL": f"http://127.0.0.1:{self.port}", "RANCH_ADMIN_KEY": self.admin_key}
+        return {"RANCH_URL": f"http://{self.host}:{self.port}", "RANCH_ADMIN_KEY": self.admin_key}
 
     @contextmanager
     def start(
@@ -126,12 +127,12 @@ class Ranch:
 
     def admin(self, path: str, body: object = None) -> Any:
         """Send a request to a path below /api/v2/admin, and parse the response."""
-        return Tenant(self.port, self.admin_key).call(f"admin/{path}", body)
+        return Tenant(self.port, self.admin_key, self.host).call(f"admin/{path}", body)
 
     def add_tenant(self, name: str) -> Tenant:
         """Add a tenant with a large quota."""
         added = self.admin("tenants/add", {"tenant_id": name, "quota_mb": 4096})
-        return Tenant(self.port, added["api_key"])
+        return Tenant(self.port, added["api_key"], self.host)
 
     def add_tenants(self, count: int) -> list[str]:
         """Add many tenants, and return their keys."""

@@ -1,9 +1,14 @@
 """Options, waits, times and tables."""
 
+import os
 import time
 from argparse import ArgumentParser
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from statistics import median
+from typing import TypeVar
+
+Case = TypeVar("Case")
+Figure = TypeVar("Figure")
 
 
 def positive(text: str) -> int:
@@ -49,11 +54,23 @@ def percentile(values: Sequence[float], percent: int) -> float:
     return sorted(values)[len(values) * percent // 100]
 
 
-def spread(ratios: Sequence[float]) -> str:
-    """Format the median and the range of ratios, given one ratio per round."""
-    if len(ratios) == 1:
-        return f"{ratios[0]:.2f} (one round)"
-    return f"{median(ratios):.2f} ({min(ratios):.2f} to {max(ratios):.2f})"
+def alternate(
+    systems: Mapping[str, Callable[[Case], Figure]], case: Case, rounds: int
+) -> dict[str, list[Figure]]:
+    """Let the systems take turns with one case, reversing their order after each round."""
+    results: dict[str, list[Figure]] = {name: [] for name in systems}
+    for number in range(rounds):
+        for name in list(systems)[:: -1 if number % 2 else 1]:
+            # What the previous cluster has written or deleted would delay the fsyncs of this one.
+            os.sync()
+            results[name].append(systems[name](case))
+    return results
+
+
+def spread(values: Sequence[float], decimals: int = 2) -> str:
+    """Format the median and the range, given one value per round."""
+    middle, low, high = (f"{it:,.{decimals}f}" for it in (median(values), min(values), max(values)))
+    return f"{middle} ({low} to {high})" if len(values) > 1 else f"{middle} (one round)"
 
 
 def table(*headings: object) -> None:

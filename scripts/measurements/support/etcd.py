@@ -1,20 +1,19 @@
-"""A temporary etcd cluster on loopback, and its gRPC requests as bytes.
+"""A temporary etcd cluster, and its gRPC requests as bytes.
 
 A gRPC library would hide the socket, whose timestamps are measured.
 """
 
 import json
 import socket
-import subprocess
 import time
 from collections.abc import Iterator
 from contextlib import ExitStack, closing, contextmanager, suppress
+from http import HTTPStatus
 from http.client import HTTPConnection
-from tempfile import TemporaryDirectory
+from typing import Any
 
 from .client import connect
-from .cluster import Servers, free_ports, urls
-from .relay import delayed
+from .network import SITES, Network
 
 DATA, HEADERS, SETTINGS, WINDOW_UPDATE = 0, 1, 4, 8
 END_STREAM, ACK, END_HEADERS = 1, 1, 4
@@ -73,17 +72,6 @@ def connect_grpc(port: int) -> socket.socket:
     return connection
 
 
-def _find_leader(ports: list[int]) -> int:
-    for port in ports * 100:
-        time.sleep(0.1)
-        with suppress(OSError), closing(HTTPConnection("127.0.0.1", port, timeout=5)) as http:
-            http.request("POST", "/v3/maintenance/status", "{}")
-            status = json.load(http.getresponse())
-            if "leader" in status and status["leader"] == status["header"]["member_id"]:
-                return port
-    raise RuntimeError("etcd did not start")
-
-
 def _timeouts(round_trip_ms: int) -> list[str]:
     """Follow https://etcd.io/docs/v3.5/tuning, and keep at least the default election timeout."""
     if round_trip_ms <= LOCAL_MS:
@@ -92,22 +80,53 @@ def _timeouts(round_trip_ms: int) -> list[str]:
     return [f"--heartbeat-interval={round_trip_ms}", f"--election-timeout={election_ms}"]
 
 
+class Etcd:
+    """Three running members."""
+
+    def __init__(self, network: Network) -> None:
+        self._network = network
+        for site in range(SITES):
+            self.start(site)
+        self.leader()
+
+    def start(self, site: int) -> None:
+        """Start or restart a member."""
+        places = self._network.places
+        members = ",".join(f"m{number}=http://{it.addr}" for number, it in enumerate(places))
+        place = places[site]
+        words = f"""
+            etcd --name=m{site} --initial-cluster={members} --quota-backend-bytes={8 << 30}
+            --listen-client-urls={place.url} --advertise-client-urls={place.url}
+            --listen-peer-urls=http://{place.bind} --initial-advertise-peer-urls=http://{place.addr}
+        """
+        self._network.start(site, words.split() + _timeouts(self._network.round_trip_ms))
+
+    def call(self, site: int, path: str, body: object) -> Any:
+        """Send a request to a member's JSON gateway."""
+        place = self._network.places[site]
+        with closing(HTTPConnection(place.host, place.port, timeout=10)) as http:
+            http.request("POST", f"/v3/{path}", json.dumps(body))
+            response = http.getresponse()
+            if response.status != HTTPStatus.OK:
+                raise ConnectionError(response.read())
+            return json.load(response)
+
+    def leader(self) -> int:
+        """Wait until all members respond, and return the leader's site."""
+        for _ in range(300):
+            with suppress(OSError, ValueError):
+                statuses = [self.call(site, "maintenance/status", {}) for site in range(SITES)]
+                return [it.get("leader") == it["header"]["member_id"] for it in statuses].index(
+                    True
+                )
+            time.sleep(0.1)
+        raise RuntimeError("etcd did not start")
+
+
 @contextmanager
-def start_members(round_trip_ms: int = 0) -> Iterator[Servers]:
-    """Run three members with a delay between them. The first port is that of the leader."""
-    ports, pids = free_ports(6), []
-    clients, peers = ports[:3], ports[3:]
-    with TemporaryDirectory() as data, delayed(peers, round_trip_ms) as relay, ExitStack() as stack:
-        advertised = [urls("http", [port]) for port in relay.ports]
-        members = ",".join(f"m{number}={url}" for number, url in enumerate(advertised))
-        for number, url in enumerate(advertised):
-            client, peer = urls("http", [clients[number]]), urls("http", [peers[number]])
-            command = ["etcd", f"--name=m{number}", f"--initial-cluster={members}"]
-            command += [f"--listen-client-urls={client}", f"--advertise-client-urls={client}"]
-            command += [f"--listen-peer-urls={peer}", f"--initial-advertise-peer-urls={url}"]
-            command += _timeouts(round_trip_ms)
-            member = subprocess.Popen(command, cwd=data, stderr=subprocess.DEVNULL)
-            stack.callback(stack.enter_context(member).kill)
-            pids.append(member.pid)
-        leader = _find_leader(clients)
-        yield Servers(sorted(clients, key=lambda port: port != leader), pids, relay.pids)
+def start_members() -> Iterator[list[int]]:
+    """Run three members on loopback, and return their ports. The leader's comes first."""
+    with ExitStack() as stack:
+        network = Network(stack)
+        leader = Etcd(network).leader()
+        yield [network.places[(leader + step) % SITES].port for step in range(SITES)]

@@ -108,6 +108,6 @@ def h2load_on_ranch(binary: str, load: Load) -> Result:
 
 def h2load_on_etcd(load: Load) -> Result:
     """Measure the rate of etcd."""
-    with start_members() as etcd, TemporaryDirectory() as folder:
-        requests = EtcdLoad(etcd.ports, Path(folder))
+    with start_members() as ports, TemporaryDirectory() as folder:
+        requests = EtcdLoad(ports, Path(folder))
         return Result(requests.rate(load.mode, load.clients, load.seconds))

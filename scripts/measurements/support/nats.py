@@ -28,4 +28,4 @@ def start_nats() -> Iterator[Servers]:
             lambda: any("metadata leader" in log.read_text() for log in Path(data).glob("*.log")),
             limit_s=ELECTION_TIMEOUT_S,
         )
-        yield Servers(ports[:3], pids, [])
+        yield Servers(urls("nats", ports[:3]), pids, [])

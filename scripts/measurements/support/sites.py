@@ -1,15 +1,12 @@
 """A ranch at three sites, each with a node and its embedded router."""
 
+import secrets
 from collections import Counter
-from collections.abc import Iterator
-from contextlib import contextmanager
-from dataclasses import dataclass, replace
+from pathlib import Path
 
-from .cluster import Ranch, free_ports, node_section, run_ranch
+from .cluster import Ranch, absolute, node_section
 from .common import wait_until
-from .relay import Relay, delayed
-
-SITES = 3
+from .network import SITES, Network
 
 
 def zone(site: int) -> str:
@@ -17,17 +14,26 @@ def zone(site: int) -> str:
     return f"site{site + 1}"
 
 
-@dataclass
 class Sites:
-    """A running ranch, the ports of its embedded routers, and the relay between its nodes."""
+    """A running ranch with the default settings, and without TLS."""
 
-    ranch: Ranch
-    ports: list[int]
-    relay: Relay
+    def __init__(self, binary: str, network: Network) -> None:
+        self._binary, self._network = absolute(binary), network
+        self._admin_key = secrets.token_hex(16)
+        config = "[tls]\nallow_plaintext = true\n"
+        for site, place in enumerate(network.places):
+            config += f"{node_section(site + 1, place.addr)}zone = '{zone(site)}'\n"
+            config += f"bind = '{place.bind}'\nlisten = '{place.host}:{place.port}'\n"
+        Path(network.folder, "ranch.toml").write_text(config)
+        for site in range(SITES):
+            command = [self._binary, "node", "--config=ranch.toml", f"--name=node{site + 1}"]
+            network.start(site, command, {"RANCH_ADMIN_KEY": self._admin_key})
+        wait_until(self.is_balanced, limit_s=60)
 
     def at(self, site: int) -> Ranch:
         """Return the ranch as the clients at a site reach it."""
-        return replace(self.ranch, port=self.ports[site])
+        place, folder = self._network.places[site], self._network.folder
+        return Ranch(place.port, self._admin_key, self._binary, folder, host=place.host)
 
     def leaders(self) -> dict[str, int]:
         """Find the site that leads each tenant. Omits tenants that move or have no leader."""
@@ -42,23 +48,10 @@ class Sites:
 
     def is_balanced(self) -> bool:
         """Tell whether all shards are complete, and the sites lead equally many."""
-        shards = self.at(0).admin("cluster")["shards"]
+        try:
+            shards = self.at(0).admin("cluster")["shards"]
+        except (OSError, RuntimeError):
+            return False
         led = Counter(shard["leader"] for shard in shards if len(shard["voters"]) == SITES)
         counts = [led[site + 1] for site in range(SITES)]
-        return sum(counts) == len(shards) and max(counts) - min(counts) <= 1
-
-
-@contextmanager
-def start_sites(binary: str, round_trip_ms: int) -> Iterator[Sites]:
-    """Run a new ranch with the default settings. Only its clients bypass the relay."""
-    port, *ports = free_ports(1 + 2 * SITES)
-    routers, peers = ports[:SITES], ports[SITES:]
-    with delayed(peers, round_trip_ms) as relay:
-        config = f"[router]\nlisten = '127.0.0.1:{port}'\n"
-        for site in range(SITES):
-            config += f"{node_section(site + 1, relay.ports[site])}zone = '{zone(site)}'\n"
-            config += f"bind = '127.0.0.1:{peers[site]}'\nlisten = '127.0.0.1:{routers[site]}'\n"
-        with run_ranch(binary, config, port) as ranch:
-            sites = Sites(ranch, routers, relay)
-            wait_until(sites.is_balanced, limit_s=60)
-            yield sites
+        return 0 < sum(counts) == len(shards) and max(counts) - min(counts) <= 1

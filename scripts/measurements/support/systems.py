@@ -2,21 +2,28 @@
 
 import json
 import math
+import os
 import subprocess
 import time
 from collections.abc import Callable, Iterator, Sequence
+from contextlib import ExitStack
 from dataclasses import dataclass
 from itertools import islice
+from tempfile import NamedTemporaryFile
 from typing import NamedTuple
 
-from .bench import TENANTS, workload
-from .cluster import BINARY, Servers, processor_seconds, start_ranch, urls
-from .etcd import start_members
+from .bench import workload
+from .cluster import BINARY, Servers, absolute, processor_seconds, start_ranch
+from .etcd import Etcd
 from .nats import start_nats
-from .sites import SITES, Sites, start_sites, zone
+from .network import SITES, Network
+from .sites import Sites, zone
+from .values import content
 
 # Maximum wait for leaders to move to their clients, in seconds. They begin after 75.
 FOLLOW_S = 100
+# Warm-up behind limited uplinks, in seconds. Queues must fill, and TCP must find its rate.
+UPLINK_WARM_UP_S = 4
 
 
 @dataclass(frozen=True)
@@ -25,10 +32,14 @@ class Load:
 
     mode: str
     clients: int
+    tenants: int
     keys: int
     seconds: int
     placement: str
-    round_trip_ms: int
+    values: str
+    size: int = 1024
+    round_trip_ms: int = 0
+    uplink_mbit: int = 0
 
     @property
     def is_pinned(self) -> bool:
@@ -37,7 +48,7 @@ class Load:
 
 
 class Result(NamedTuple):
-    """The figures of a run. h2load gives only the rate."""
+    """The figures of a run. h2load and pgbench give only the rate."""
 
     rate: float
     mean_ms: float = 0
@@ -54,14 +65,21 @@ def _run(
     environment: dict[str, str],
     is_settled: Callable[[], bool] | None = None,
 ) -> Result:
-    """Apply the load, and measure it after a second of warm-up, or once it has settled."""
-    words = f"bench --json {target} {workload(load.mode, load.clients, load.keys)}"
+    """Apply the load, and measure it after a warm-up, or once it has settled."""
+    words = f"bench --json {target} {workload(load.mode, load.clients, load.keys, load.tenants)}"
     words += f" --warmup-seconds 0 --interval 1 --seconds {2 * FOLLOW_S + load.seconds}"
-    command = [BINARY, *words.split(), *(["--pin-tenants"] if load.is_pinned else [])]
-    with subprocess.Popen(command, cwd="/", env=environment, stdout=subprocess.PIPE) as bench:
+    words += f" --size {load.size}{' --pin-tenants' if load.is_pinned else ''}"
+    with ExitStack() as stack:
+        values = stack.enter_context(NamedTemporaryFile(buffering=0))
+        values.write(content(load.values))
+        os.fsync(values)
+        command = [absolute(BINARY), *words.split(), "--values", values.name]
+        bench = subprocess.Popen(command, cwd="/", env=environment, stdout=subprocess.PIPE)
+        stack.enter_context(bench)
         try:
             seconds = map(_parse_second, bench.stdout or [])
-            if next(seconds, None) and is_settled:
+            warm_up = list(islice(seconds, UPLINK_WARM_UP_S if load.uplink_mbit else 1))
+            if warm_up and is_settled:
                 _skip_until(is_settled, seconds)
             groups = servers.pids, servers.relay_pids, [bench.pid]
             before = [processor_seconds(pids) for pids in groups]
@@ -103,7 +121,7 @@ class _PinnedTenants:
     """The tenants that `ranch bench` has added, each with its clients at one site."""
 
     def __init__(self, sites: Sites, load: Load) -> None:
-        self._sites, self._count = sites, min(load.clients, TENANTS)
+        self._sites, self._count = sites, load.tenants
         self._needs_homes = load.placement == "homes"
 
     def count_local(self) -> int:
@@ -125,10 +143,12 @@ def run_on_ranch(binary: str, load: Load) -> Result:
     """Measure a build of Ranch."""
     if load.placement == "router":
         with start_ranch(binary=binary, log_level="info") as ranch:
-            return _run(load, "", Servers([ranch.port], ranch.pids(), []), ranch.environment())
-    with start_sites(binary, load.round_trip_ms) as sites:
-        servers = Servers(sites.ports, sites.ranch.pids(), sites.relay.pids)
-        target, environment = f"--ranch-url {urls('http', sites.ports)}", sites.at(0).environment()
+            return _run(load, "", Servers("", ranch.pids(), []), ranch.environment())
+    with ExitStack() as stack:
+        network = Network(stack, load.round_trip_ms, load.uplink_mbit)
+        sites = Sites(binary, network)
+        servers = network.servers()
+        target, environment = f"--ranch-url {servers.urls}", sites.at(0).environment()
         if not load.is_pinned:
             return _run(load, target, servers, environment)
         tenants = _PinnedTenants(sites, load)
@@ -138,13 +158,15 @@ def run_on_ranch(binary: str, load: Load) -> Result:
 
 def run_on_etcd(load: Load) -> Result:
     """Measure etcd. Its leader is at the site with the most clients."""
-    with start_members(load.round_trip_ms) as etcd:
-        result = _run(load, f"--target etcd --etcd-url {urls('http', etcd.ports)}", etcd, {})
-    at_first_site = len(range(0, min(load.clients, TENANTS), SITES))
+    with ExitStack() as stack:
+        network = Network(stack, load.round_trip_ms, load.uplink_mbit)
+        etcd = network.servers(first=Etcd(network).leader())
+        result = _run(load, f"--target etcd --etcd-url {etcd.urls}", etcd, {})
+    at_first_site = len(range(0, load.tenants, SITES))
     return result._replace(local_tenants=at_first_site if load.is_pinned else None)
 
 
 def run_on_nats(load: Load) -> Result:
     """Measure NATS, without a delay."""
     with start_nats() as nats:
-        return _run(load, f"--target nats --nats-url {urls('nats', nats.ports)}", nats, {})
+        return _run(load, f"--target nats --nats-url {nats.urls}", nats, {})

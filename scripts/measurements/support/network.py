@@ -1,0 +1,70 @@
+"""The network between three nodes of any system, and their processes. Clients bypass it."""
+
+import subprocess
+from contextlib import ExitStack
+from tempfile import TemporaryDirectory, TemporaryFile
+from typing import NamedTuple
+
+from . import uplinks
+from .client import LOOPBACK
+from .cluster import CHAOS, Servers, free_ports
+
+SITES = 3
+
+
+class Place(NamedTuple):
+    """A node's addresses: clients connect to `host` and `port`, and peers to `addr`."""
+
+    host: str
+    port: int
+    addr: str
+    bind: str
+    # The command prefix that enters the node's network namespace.
+    enter: str = ""
+
+    @property
+    def url(self) -> str:
+        """The address for clients."""
+        return f"http://{self.host}:{self.port}"
+
+
+class Network:
+    """Three places for nodes, and a folder for their data. Everything ends with `stack`."""
+
+    def __init__(self, stack: ExitStack, round_trip_ms: int = 0, uplink_mbit: int = 0) -> None:
+        self._stack, self.round_trip_ms = stack, round_trip_ms
+        self._relay_pids: list[int] = []
+        self.folder = stack.enter_context(TemporaryDirectory())
+        self.nodes: dict[int, subprocess.Popen[bytes]] = {}
+        self.places = self._on_machines(uplink_mbit) if uplink_mbit else self._on_loopback()
+
+    def _on_machines(self, uplink_mbit: int) -> list[Place]:
+        machines = [uplinks.add_machine(self._stack, site, uplink_mbit) for site in range(SITES)]
+        self._relay_pids.append(uplinks.connect(self._stack, machines, self.round_trip_ms))
+        return [
+            Place(it.local_ip, 1337, f"{it.uplink_ip}:7100", f"{it.uplink_ip}:7100", it.enter)
+            for it in machines
+        ]
+
+    def _on_loopback(self) -> list[Place]:
+        ports = free_ports(2 * SITES)
+        addrs = binds = [f"{LOOPBACK}:{port}" for port in ports[SITES:]]
+        if self.round_trip_ms:
+            command = [CHAOS, "delay", f"--round-trip-ms={self.round_trip_ms}", *binds]
+            relay = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE)
+            self._relay_pids.append(self._stack.enter_context(relay).pid)
+            addrs = [relay.stdout.readline().decode().strip() for _ in binds if relay.stdout]
+        return [Place(LOOPBACK, *each) for each in zip(ports[:SITES], addrs, binds, strict=True)]
+
+    def start(self, site: int, command: list[str], variables: dict[str, str] | None = None) -> None:
+        """Start a site's node. It logs to a file, as it would in production."""
+        command = [*self.places[site].enter.split(), *command]
+        with TemporaryFile() as log:
+            node = subprocess.Popen(command, cwd=self.folder, env=variables, stdout=log, stderr=log)
+        self._stack.callback(self._stack.enter_context(node).kill)
+        self.nodes[site] = node
+
+    def servers(self, first: int = 0) -> Servers:
+        """Describe the running nodes, starting with the address of the site `first`."""
+        urls = ",".join(place.url for place in self.places[first:] + self.places[:first])
+        return Servers(urls, [node.pid for node in self.nodes.values()], self._relay_pids)

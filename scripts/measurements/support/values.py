@@ -1,0 +1,37 @@
+"""The content that comparisons write: English prose, or random bytes.
+
+The prose is the Linux kernel's documentation, by the kernel developers, from Debian's linux-doc.
+"""
+
+import gzip
+import random
+import re
+import sys
+from functools import cache
+from pathlib import Path
+
+KINDS = ["prose", "random"]
+RANDOM_BYTES = 16 << 20
+# Code, tables and markup have a lower share of letters, and would compress unusually well.
+LETTERS_MIN = 0.7
+
+
+def _prose() -> bytes:
+    """Join the documentation's paragraphs, each only once and without its indentation."""
+    folder = max(Path("/usr/share/doc").glob("linux-doc*/Documentation"), default=None)
+    files = sorted(folder.rglob("*.rst.gz")) if folder else []
+    if not files:
+        sys.exit("no prose found: install the Debian package linux-doc, or pass --values random")
+    texts = (gzip.decompress(it.read_bytes()) for it in files if "translations" not in it.parts)
+    paragraphs = (b" ".join(it.split()) for text in texts for it in text.split(b"\n\n"))
+    return b"\n\n".join(
+        it
+        for it in dict.fromkeys(paragraphs)
+        if it.isascii() and len(re.sub(rb"[^a-z]+", b"", it)) > LETTERS_MIN * len(it)
+    )
+
+
+@cache
+def content(kind: str) -> bytes:
+    """Return the bytes from which values are cut."""
+    return _prose() if kind == "prose" else random.Random(1).randbytes(RANDOM_BYTES)
