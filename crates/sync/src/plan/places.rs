@@ -77,19 +77,24 @@ pub fn make_room<'a>(input: Input<'a>, plan: &mut Plan<'a>) {
 /// steps until the old files have left. If a removal failed, its file would otherwise get a new
 /// path, and be uploaded again.
 pub fn postpone_case_changes(trees: &Trees, holds: &mut Holds, steps: &mut Vec<(Action, String)>) {
-    let moving: BTreeSet<_> = steps.iter().filter_map(|(action, _)| action.source()).collect();
-    let (mut leaving, mut removed) = (Spellings::default(), Spellings::default());
-    for (path, _) in trees.iter().filter(|(_, row)| row.has_lost_scroll()) {
-        leaving.claim(path);
-        if !moving.contains(path) {
-            removed.claim(path);
+    let spellings_without = |exempt: BTreeSet<&str>| {
+        let mut spellings = Spellings::default();
+        for (path, _) in
+            trees.iter().filter(|(it, row)| row.has_lost_scroll() && !exempt.contains(it))
+        {
+            spellings.claim(path);
         }
-    }
+        spellings
+    };
+    let leaving = spellings_without(BTreeSet::new());
+    // Two moves that both change a case could wait for each other forever.
+    let respelling =
+        steps.iter().filter_map(|(it, to)| it.source().filter(|_| leaving.other(to).is_some()));
+    let leaving_first = spellings_without(respelling.collect());
     steps.retain(|(action, path)| {
         let other = match action {
             Action::Download if is_new(&trees.get(path)) => leaving.other(path),
-            // Two moves could wait for each other forever.
-            Action::MoveLocal { .. } | Action::Follow { .. } => removed.other(path),
+            Action::MoveLocal { .. } | Action::Follow { .. } => leaving_first.other(path),
             _ => None,
         };
         let Some(other) = other else { return true };

@@ -427,3 +427,15 @@ fn an_edit_is_not_merged_into_a_scroll_that_was_moved_over_its_own() {
     assert_ne!(copy, "today.md");
     setup.assert_both(&[(&copy, "oats\n"), ("today.md", "hay\n")]);
 }
+
+#[test]
+fn a_folder_keeps_its_case_until_its_moved_files_are_gone() {
+    let setup = Setup::new(Naming { ignores_case: true, is_windows: false }, &["a.md", "d/b.md"]);
+    for (from, to) in [("a.md", "D/a.md"), ("d/b.md", "e/b.md")] {
+        setup.world.tenant.borrow_mut().rename(from, to).unwrap();
+    }
+    for _ in 0..2 {
+        assert_eq!(setup.sync().unwrap().errors(), 0);
+    }
+    setup.assert_both(&[("D/a.md", "a.md"), ("e/b.md", "d/b.md")]);
+}
