@@ -488,6 +488,9 @@ impl<S: Shards> Forward<S> {
         if let Some(latest) = slow_attempts::latest_end(request, deadline) {
             return Box::pin(self.slow_attempt(node, request, until, latest)).await;
         }
+        if matches!(request.body, Some(request::Body::Command(_))) && !request.relay {
+            return self.queued_attempt(node, request, until, deadline).await;
+        }
         let outcome = body_of(self.shards.call(node, request.clone(), until).await);
         if kind == RequestKind::StaleRead {
             self.note_stale_read(GroupId(request.group), node, &outcome);

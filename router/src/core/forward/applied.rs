@@ -30,6 +30,8 @@ struct Known {
     newest: u64,
     /// When the last reply was recorded.
     heard: Instant,
+    /// When `newest` last grew.
+    advanced: Option<Instant>,
     /// An index that was known at least [`LAG_MAX`] ago.
     due: u64,
     /// The index that becomes due next, and since when it is known.
@@ -48,6 +50,11 @@ impl AppliedIndexes {
         self.known(group).is_some_and(|known| index < known.due)
     }
 
+    /// Whether a reply within this time has shown new entries.
+    pub(super) fn has_advanced_within(&self, group: GroupId, time: Duration) -> bool {
+        self.known(group).and_then(|known| known.advanced).is_some_and(|at| at.elapsed() < time)
+    }
+
     /// Records a reply that reflects `index`.
     pub(super) fn learn(&self, group: GroupId, index: u64, now: Instant) {
         let age = |time| now.saturating_duration_since(time);
@@ -58,8 +65,12 @@ impl AppliedIndexes {
         if groups.len() <= at {
             groups.resize(at + 1, None);
         }
-        let first = Known { newest: index, heard: now, due: 0, next_due: (index, now) };
+        let first =
+            Known { newest: index, heard: now, advanced: None, due: 0, next_due: (index, now) };
         let known = groups[at].get_or_insert(first);
+        if index > known.newest {
+            known.advanced = Some(now);
+        }
         // An older index would be correct, too, but a stale read must not replace a newer one.
         (known.newest, known.heard) = (known.newest.max(index), now);
         if age(known.next_due.1) >= LAG_MAX {

@@ -3,6 +3,7 @@
 //!
 //! A retry would send the same bytes again, behind the first copy. So the attempt continues while
 //! its node answers probes. If the node falls silent, its link breaks, which ends the attempt.
+//! Small commands can fill such a link too. They wait while the leader completes other commands.
 
 use std::time::{Duration, Instant};
 
@@ -10,10 +11,14 @@ use prost::Message as _;
 use ranch_proto::schema::{PendingCalls, Request, reply, request};
 use ranch_proto::{GroupId, NodeId, ShardError, Shards};
 
-use super::{ATTEMPT_TIMEOUT, BULK_BYTES_MIN, Forward, body_of, smallest_read};
+use super::{
+    ATTEMPT_TIMEOUT, BULK_BYTES_MIN, FIRST_ATTEMPT_TIMEOUT, Forward, body_of, smallest_read,
+};
 
 /// Interval between probes. Each may take much longer, because it queues on the slow link too.
 const PROBE_INTERVAL: Duration = Duration::from_millis(250);
+/// Interval at which an overdue small command checks its leader.
+const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 /// The slowest replication for which a command is awaited, in bytes per millisecond.
 const BYTES_PER_MS_MIN: u64 = 16;
 
@@ -31,6 +36,12 @@ pub(super) fn latest_end(request: &Request, deadline: Instant) -> Option<Instant
     }
 }
 
+/// A copy of `request` on which its node works until `latest`.
+fn patient(request: &Request, latest: Instant) -> Request {
+    let deadline_ms = latest.saturating_duration_since(Instant::now()).as_millis() as u32;
+    Request { deadline_ms: deadline_ms.max(1), ..request.clone() }
+}
+
 impl<S: Shards> Forward<S> {
     /// An attempt that lasts until `until` in any case, and until `latest` if its node works.
     pub(super) async fn slow_attempt(
@@ -40,8 +51,6 @@ impl<S: Shards> Forward<S> {
         until: Instant,
         latest: Instant,
     ) -> Result<reply::Body, ShardError> {
-        let deadline_ms = latest.saturating_duration_since(Instant::now()).as_millis() as u32;
-        let patient = Request { deadline_ms: deadline_ms.max(1), ..request.clone() };
         let probing = async {
             tokio::time::sleep_until(until.into()).await;
             // A leader that is cut off may not know yet that it has a successor.
@@ -55,8 +64,35 @@ impl<S: Shards> Forward<S> {
         };
         tokio::select! {
             biased;
-            reply = self.shards.call(node, patient, latest) => body_of(reply),
+            reply = self.shards.call(node, patient(request, latest), latest) => body_of(reply),
             error = probing => Err(error),
+        }
+    }
+
+    /// An attempt with a small command. It lasts until `until` in any case, and longer while the
+    /// leader's queue moves. It leaves time for another attempt before the `deadline`.
+    pub(super) async fn queued_attempt(
+        &self,
+        node: NodeId,
+        request: &Request,
+        until: Instant,
+        deadline: Instant,
+    ) -> Result<reply::Body, ShardError> {
+        let group = GroupId(request.group);
+        let latest = deadline.checked_sub(ATTEMPT_TIMEOUT).map_or(until, |at| at.max(until));
+        let stalled = async {
+            tokio::time::sleep_until(until.into()).await;
+            while self.shards.leaders().leader(group).is_none_or(|it| it == node)
+                && self.applied.has_advanced_within(group, FIRST_ATTEMPT_TIMEOUT)
+            {
+                tokio::time::sleep(CHECK_INTERVAL).await;
+            }
+            ShardError::Unknown { detail: "no reply before the deadline".to_owned() }
+        };
+        tokio::select! {
+            biased;
+            reply = self.shards.call(node, patient(request, latest), latest) => body_of(reply),
+            error = stalled => Err(error),
         }
     }
 

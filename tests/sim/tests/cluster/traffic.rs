@@ -16,7 +16,7 @@ const DISTANT: Duration = Duration::from_millis(40);
 /// 10 Mbit/s.
 const UPLINK_BYTES_PER_S: u64 = 1_250_000;
 const NOTE_BYTES: usize = 4_096;
-const NOTES: usize = 600;
+const NOTES: usize = 900;
 
 /// Compresses a little better than 2:1, like prose.
 fn text(bytes: usize) -> String {
@@ -27,9 +27,9 @@ fn sent_bytes(ranch: &Ranch, node: NodeId) -> f64 {
     ranch.cluster.count(node.into(), Counter::SentBytes) as f64
 }
 
-/// Writes notes with 64 clients. Every first attempt must succeed.
-async fn write_notes(node: NodeId, key: &str) {
-    let writes = stream::iter(0..NOTES).for_each_concurrent(64, |number| async move {
+/// Writes notes with several clients. Every request must succeed.
+async fn write_notes(node: NodeId, key: &str, clients: usize) {
+    let writes = stream::iter(0..NOTES).for_each_concurrent(clients, |number| async move {
         let (mut client, path) = (client_at(node, key), format!("n{number}.md"));
         assert_eq!(client.write("notes", &path, text(NOTE_BYTES)).await.unwrap().status, 200);
     });
@@ -37,16 +37,16 @@ async fn write_notes(node: NodeId, key: &str) {
 }
 
 /// R6.
-fn assert_full_of_compressed_notes(round_trip: Duration) {
-    simulate_sites(round_trip, async |ranch| {
+fn assert_full_of_compressed_notes(round_trip: Duration, clients: usize) {
+    simulate_sites(round_trip, async move |ranch| {
         let (tenant, leader) = ranch.first_tenant().await;
         let (key, elections) = (ranch.add_key(&tenant.id).await, ranch.cluster.elections());
         let follower = others_than(leader)[0];
         ranch.set_fsync_ms(1);
         ranch.cluster.set_uplink(leader.into(), UPLINK_BYTES_PER_S);
-        write_notes(follower, &key).await;
+        write_notes(follower, &key, 64).await;
         let (before, began) = (sent_bytes(ranch, leader), Instant::now());
-        write_notes(follower, &key).await;
+        write_notes(follower, &key, clients).await;
         let sent = sent_bytes(ranch, leader) - before;
         let ratio = sent / (2 * NOTES * NOTE_BYTES) as f64;
         assert!(ratio < 0.55, "entries were uncompressed or sent again: {ratio}");
@@ -58,12 +58,17 @@ fn assert_full_of_compressed_notes(round_trip: Duration) {
 
 #[test]
 fn compressed_entries_fill_a_distant_uplink() {
-    assert_full_of_compressed_notes(DISTANT);
+    assert_full_of_compressed_notes(DISTANT, 64);
 }
 
 #[test]
 fn compressed_entries_fill_a_slow_link_nearby() {
-    assert_full_of_compressed_notes(LAN);
+    assert_full_of_compressed_notes(LAN, 64);
+}
+
+#[test]
+fn writes_that_queue_for_an_uplink_are_not_sent_again() {
+    assert_full_of_compressed_notes(DISTANT, 480);
 }
 
 #[test]
@@ -72,8 +77,8 @@ fn a_busy_lan_compresses_nothing() {
         let (tenant, leader) = ranch.first_tenant().await;
         let key = ranch.add_key(&tenant.id).await;
         ranch.set_fsync_ms(200);
-        write_notes(others_than(leader)[0], &key).await;
-        assert_eq!(ranch.logged("is compressed"), 0);
+        write_notes(others_than(leader)[0], &key, 64).await;
+        assert_eq!(ranch.logged("a message is compressed"), 0);
     });
 }
 
