@@ -16,7 +16,7 @@
 use std::io;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use bytes::BytesMut;
 use futures_util::{Stream, TryStreamExt as _};
@@ -41,6 +41,9 @@ const MORE: u8 = 1;
 /// Maximum uncompressed size of a piece, in bytes. Other tasks run between two pieces, and the peer
 /// sees progress even if the CPU is slow.
 const PIECE_BYTES: usize = 64 << 10;
+/// A link compresses for at most half of its time, after a burst of this length. So the CPU does
+/// not limit a link that is distant but fast.
+const BURST_MAX: Duration = Duration::from_millis(500);
 /// Size of the length before each message.
 const LENGTH_BYTES: usize = 4;
 /// Initial size of the buffer for reading, in bytes.
@@ -135,13 +138,13 @@ async fn write_messages(
     mut writer: impl AsyncWrite + Unpin,
     queue: FrameReceiver,
 ) -> io::Result<()> {
-    let mut buffer = Vec::new();
+    let (mut buffer, mut rested_at) = (Vec::new(), Instant::now());
     while queue.has_frames().await {
         // Other tasks that are ready run first, so that the message includes their frames.
         tokio::task::yield_now().await;
         buffer.resize(LENGTH_BYTES, 0);
         let spans = queue.encode_message(&mut buffer);
-        if spans.is_empty() {
+        if spans.is_empty() || rested_at > Instant::now() + BURST_MAX {
             write_with_length(&mut writer, &mut buffer, &queue).await?;
             continue;
         }
@@ -149,7 +152,9 @@ async fn write_messages(
             let range = start..buffer.len().min(start + PIECE_BYTES);
             let mut piece = vec![0; LENGTH_BYTES];
             piece.push(if range.end == buffer.len() { LAST } else { MORE });
+            let began = Instant::now();
             mixed::pack(&buffer[range.clone()], &clip(&spans, &range), &mut piece);
+            rested_at = rested_at.max(began) + 2 * began.elapsed();
             if piece.len() < range.len() {
                 host::reached("a message is compressed");
             }
