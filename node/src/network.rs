@@ -238,10 +238,11 @@ impl RaftNetworkV2<TypeConfig> for Peer {
             } else {
                 commit_delay::coalesce(input.map(commit_delay::throttle())).right_stream()
             };
+            let round_trip = peer.network.links.round_trip(peer.target.node());
             let timeout = match peer.appends {
                 // A heartbeat that waits for a slow disk must not delay the next one.
                 Lane::Control => peer.network.links.timeout(peer.target.node(), option.hard_ttl()),
-                Lane::Data if link.round_trip().is_some_and(is_distant) => DISTANT_APPEND_TIMEOUT,
+                Lane::Data if round_trip.is_some_and(is_distant) => DISTANT_APPEND_TIMEOUT,
                 Lane::Data => APPEND_TIMEOUT,
             };
             // `send_append` queues the request before it returns, which keeps openraft's order.

@@ -98,7 +98,8 @@ fn merge(replicas: &Replicas, received: &Gossip) -> u64 {
 struct Round {
     /// A peer remembers more of this node's log than the node has.
     is_rolled_back: bool,
-    unanswered: Vec<NodeId>,
+    /// In the order of the peers.
+    replies: Vec<Option<Gossip>>,
 }
 
 async fn run_round(replicas: &Replicas, peers: &[NodeId]) -> Round {
@@ -110,15 +111,12 @@ async fn run_round(replicas: &Replicas, peers: &[NodeId]) -> Round {
         let reply = links.get(node, Lane::Control)?.call(request, deadline).await.ok()?;
         let reply::Body::Gossip(received) = reply.body? else { return None };
         merge(replicas, &received);
-        Some(received.known_log_end)
+        Some(received)
     });
-    let known_ends = join_all(answers).await;
+    let replies = join_all(answers).await;
     let end = replicas.context.log.durable_sequence();
-    let unanswered = peers.iter().zip(&known_ends).filter(|(_, known)| known.is_none());
-    Round {
-        is_rolled_back: known_ends.iter().flatten().any(|known| *known > end),
-        unanswered: unanswered.map(|(node, _)| *node).collect(),
-    }
+    let is_rolled_back = replies.iter().flatten().any(|reply| reply.known_log_end > end);
+    Round { is_rolled_back, replies }
 }
 
 fn peers(replicas: &Replicas) -> Vec<NodeId> {
@@ -144,7 +142,7 @@ pub(crate) async fn check_for_rollback(replicas: &Replicas) -> Result<(), NodeEr
         }
         let round_trips = links.peers().into_iter().filter_map(|(node, _)| links.round_trip(node));
         let limit = stretch(START_MAX, round_trips.max().unwrap_or_default());
-        if round.unanswered.is_empty() || began.elapsed() >= limit {
+        if round.replies.iter().all(Option::is_some) || began.elapsed() >= limit {
             return Ok(());
         }
         tokio::time::sleep(START_INTERVAL).await;
@@ -177,8 +175,15 @@ impl Task for Exchange {
         let (gossip, now, mut due) = (own_gossip(replicas), Instant::now(), peers(replicas));
         due.retain(|node| schedules.entry(*node).or_default().take_turn(&gossip, now));
         let round = run_round(replicas, &due).await;
-        schedules
-            .retain(|node, _| replicas.is_connected(*node) && !round.unanswered.contains(node));
+        for (node, reply) in due.into_iter().zip(round.replies) {
+            match reply {
+                Some(reply) => {
+                    schedules.entry(node).or_default().record_reply(reply, Instant::now())
+                }
+                None => drop(schedules.remove(&node)),
+            }
+        }
+        schedules.retain(|node, _| replicas.is_connected(*node));
         if round.is_rolled_back {
             return Err(TaskError::Fatal(rolled_back(&self.replicas)));
         }

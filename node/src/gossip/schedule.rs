@@ -13,10 +13,11 @@ const REFRESH_INTERVAL: Duration = Duration::from_secs(5);
 /// Deviation from the expected time at which a clock reading is news, in milliseconds.
 const JUMP_MS: u64 = 100;
 
-/// What one peer has been told.
+/// The last exchange with one peer.
 #[derive(Default)]
 pub(super) struct Schedule {
     told: Option<(Gossip, Instant)>,
+    heard: Option<Gossip>,
     repeat_until: Option<Instant>,
 }
 
@@ -34,19 +35,28 @@ impl Schedule {
         self.told = Some((gossip.clone(), now));
         true
     }
+
+    /// Asks again after a reply with news. If that state ends before the peer's own next round, the
+    /// peer sees no change to report.
+    pub(super) fn record_reply(&mut self, reply: Gossip, now: Instant) {
+        if self.heard.as_ref().is_some_and(|heard| timeless(&reply) != timeless(heard)) {
+            self.repeat_until = Some(now + REPEAT_FOR);
+        }
+        self.heard = Some(reply);
+    }
 }
 
 /// Whether anything has changed, except that the clocks have advanced by `passed`.
 fn is_news(gossip: &Gossip, told: &Gossip, passed: Duration) -> bool {
     let times = |it: &Gossip| [it.clock.map(|clock| clock.ms), it.steady_time_ms];
-    let timeless = |it: &Gossip| Gossip {
-        clock: it.clock.map(|clock| BootTime { ms: 0, ..clock }),
-        steady_time_ms: it.steady_time_ms.and(Some(0)),
-        ..it.clone()
-    };
     let mut pairs = times(gossip).into_iter().flatten().zip(times(told).into_iter().flatten());
     timeless(gossip) != timeless(told)
         || pairs.any(|(new, old)| new.abs_diff(old + passed.as_millis() as u64) >= JUMP_MS)
+}
+
+fn timeless(gossip: &Gossip) -> Gossip {
+    let clock = gossip.clock.map(|clock| BootTime { ms: 0, ..clock });
+    Gossip { clock, steady_time_ms: gossip.steady_time_ms.and(Some(0)), ..gossip.clone() }
 }
 
 #[cfg(test)]
@@ -63,5 +73,10 @@ mod tests {
             schedule.take_turn(&gossip, start + Duration::from_secs(second))
         });
         assert_eq!(seconds.collect::<Vec<_>>(), [0, 1, 6, 8, 9, 14, 17, 18]);
+        for disk_full in [false, true] {
+            let now = start + Duration::from_secs(20);
+            schedule.record_reply(Gossip { disk_full, ..Gossip::default() }, now);
+            assert_eq!(schedule.repeat_until > Some(now), disk_full);
+        }
     }
 }

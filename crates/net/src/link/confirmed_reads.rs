@@ -105,7 +105,7 @@ impl ConfirmedReads {
     ) -> Option<Vec<(ReplicaId, Arc<Link>)>> {
         let ranked = |replica: ReplicaId| {
             let link = self.links.get(replica.node(), Lane::Data)?;
-            let rank = self.ranking.rank(replica.node(), link.round_trip());
+            let rank = self.ranking.rank(replica.node(), self.links.round_trip(replica.node()));
             (link.is_connected() && !rank.is_avoided()).then_some((rank, (replica, link)))
         };
         let own = NodeId(self.links.options().node);

@@ -14,7 +14,7 @@ use super::Lane;
 /// Id of a ping that measures the round trip, which no request reaches. Others have the id 0.
 pub(super) const MEASURING_ID: u64 = u64::MAX;
 /// Maximum gap between two messages on a control link. Raft's default heartbeats leave none.
-pub(super) const GAP_MAX: Duration = Duration::from_millis(225);
+pub(super) const GAP_MAX: Duration = Duration::from_millis(215);
 /// Silence after which a data link pings at each check.
 const DATA_SILENCE_MAX: Duration = Duration::from_millis(210);
 /// The same for a control link, and for a data link that relies on one.
