@@ -4,10 +4,8 @@ The nodes have embedded routers and use TLS. They run in a new network namespace
 includes all IP, TCP and TLS headers. Needs `unshare` and `ip`.
 """
 
-import os
 import secrets
 import subprocess
-import sys
 import time
 from argparse import ArgumentParser
 from contextlib import ExitStack
@@ -16,6 +14,7 @@ from tempfile import TemporaryDirectory
 
 from .support.cluster import BINARY, Ranch, node_section
 from .support.common import add_count, row, table
+from .support.uplinks import isolate
 
 # Longer than the first elections take, and the shards need to fall asleep.
 SETTLE_S = 20
@@ -38,9 +37,7 @@ def sent_bytes() -> int:
 
 def main(nodes: int, seconds: int) -> None:
     """Print the table."""
-    if "MEASURE_IDLE_ISOLATED" not in os.environ:
-        command = ["unshare", "--map-root-user", "--net", sys.executable, *sys.argv]
-        sys.exit(subprocess.call(command, env=os.environ | {"MEASURE_IDLE_ISOLATED": "1"}))
+    isolate()
     subprocess.check_call(["ip", "link", "set", "lo", "up", "mtu", "1500", "gso_max_segs", "1"])
     with TemporaryDirectory() as folder, ExitStack() as stack:
         ranch = Ranch(ROUTER_PORT + 1, secrets.token_hex(16), BINARY, folder)
