@@ -2,7 +2,6 @@
 
 use std::future::pending;
 use std::sync::Arc;
-use std::time::Instant;
 
 use parking_lot::Mutex;
 use prost::Message as _;
@@ -43,7 +42,7 @@ impl Transfer<'_> {
             let node = self.receiver.1.node();
             move || {
                 links.round_trip(node).is_some_and(is_distant)
-                    || pace.lock().is_slow(Instant::now())
+                    || pace.lock().is_slow(Instant::now().into_std())
             }
         };
         // Sending fails only if the transfer has ended, which also ends the queries.
@@ -127,7 +126,7 @@ impl Transfer<'_> {
     ) -> StateError {
         let (mut unpaid, mut packed_bytes) = (0, 0);
         while parts.send(SnapshotPart { content: Some(part) }).await.is_ok() {
-            pace.lock().record(packed_bytes, Instant::now());
+            pace.lock().record(packed_bytes, Instant::now().into_std());
             if unpaid >= BURST_BYTES {
                 self.sender
                     .limiter
@@ -143,7 +142,7 @@ impl Transfer<'_> {
             packed_bytes = answer.page.len();
             // Small answers wait for other tasks, not for the network.
             if answer.size >= BURST_BYTES {
-                pace.lock().begin_wait(Instant::now());
+                pace.lock().begin_wait(Instant::now().into_std());
             }
             part = Content::Answer(answer);
         }
