@@ -30,6 +30,11 @@ async fn only_new_chunks_are_compressed_and_only_after_the_upgrade() {
     back_up(&ranch, &dir).await;
     assert!((plain..plain + plain / 10).contains(&stored()), "{} after {plain}", stored());
 
+    let old = chunk_files(&dir).into_iter().max_by_key(|it| it.metadata().unwrap().len());
+    std::fs::remove_file(old.unwrap()).unwrap();
+    assert_eq!(back_up(&ranch, &dir).await["repaired_chunks"], 1);
+    assert!(stored() > plain, "a repair has compressed a chunk of the old backup");
+
     // As after an interrupted run, no manifest names the chunks.
     std::fs::remove_dir_all(dir.join("backups")).unwrap();
     assert!(back_up(&ranch, &dir).await["new_bytes"].as_u64().unwrap() < 5_000);

@@ -180,7 +180,7 @@ pub async fn take(
     base: Base<'_>,
 ) -> Result<Taken, BackupError> {
     let (uploads, uploading) =
-        Uploads::start(repository, base.chunks, base.intact, info.allows_compression);
+        Uploads::start(repository, base.chunks, base.index, base.intact, info.allows_compression);
     let reading = async {
         let reader = ShardReader::new(api, limiter, &uploads, base.previous, base.index);
         let manifest = read_tenants(api, &reader, &uploads, info, base.previous).await?;
