@@ -27,7 +27,8 @@ fn reveals(dir: &Path, word: &str) -> bool {
 #[tokio::test]
 async fn an_encrypted_backup_needs_its_key_and_detects_changes() {
     let (ranch, key) = small_ranch("william").await;
-    fill(&ranch, &key, 0..20, 100).await;
+    // This chunk is too short to be compressed, which would also hide its text.
+    fill(&ranch, &key, 0..1, 40).await;
     let (dir, plain) = (backups(&ranch), ranch.dir().join("plain"));
     let [key_file, other_key] = ["backup.key", "other.key"].map(|name| ranch.dir().join(name));
     for file in [&key_file, &other_key] {

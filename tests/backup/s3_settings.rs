@@ -108,7 +108,8 @@ async fn an_upload_that_is_changed_on_its_way_is_sent_again() {
     for kind in [Kind::Minio, Kind::Garage] {
         let Some(it) = Setup::new(kind).await else { return };
         let proxy = Relay::start(it.server.addr).unwrap();
-        proxy.set(Fault::Flip("hay hay".to_owned()).into()).await.unwrap();
+        // The gzip header of each compressed chunk has these bytes.
+        proxy.set(Fault::Flip("\u{8}\0\0\0\0\0\0".to_owned()).into()).await.unwrap();
         stdout(&it.run("backup", &[("AWS_ENDPOINT_URL", proxy.url())]).await);
         assert!(proxy.hits() > 1, "{kind:?}");
         it.check_restore(&[]).await;

@@ -11,6 +11,7 @@ use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::process::Command;
 
 use crate::network::LIMIT;
+use crate::network::state::LARGE;
 use crate::support::{as_admin, cli, command, launch, refusal, small_ranch, stdout};
 
 pub async fn relay_with(server: std::net::SocketAddr, rule: &str) -> Relay {
@@ -46,7 +47,7 @@ async fn the_router_serves_a_slow_download_to_its_end() {
     let limits = "body_timeout_ms = 3000".to_owned();
     let layout = Layout { nodes: 1, shards: 1, replicas: 1, limits, ..Layout::default() };
     let (ranch, key) = launch(&layout, "will").await;
-    let text = "hay ".repeat(3 << 19);
+    let text = LARGE.repeat(7);
     let mut client = ranch.client(Some(&key)).with_limit(LIMIT);
     assert_eq!(client.write("index", "large", text.clone()).await.unwrap().status, 200);
     let relay = relay_with(ranch.addr(), "rate=200000").await;

@@ -10,6 +10,7 @@ use tokio::process::Command;
 
 use crate::network::LIMIT;
 use crate::network::special::{relay_with, through};
+use crate::network::state::LARGE;
 use crate::support::{cli, command, small_ranch, stdout};
 
 const SIZE: u64 = 6 << 20;
@@ -103,7 +104,7 @@ async fn only_what_the_other_side_lacks_is_transferred() {
     let (user, video) = User::start().await;
     let dir = user.ranch.dir();
     for number in 0..50 {
-        fs::write(dir.join(format!("in/{number}.md")), "hay ".repeat(5_000)).unwrap();
+        fs::write(dir.join(format!("in/{number}.md")), &LARGE[..20_000]).unwrap();
     }
     for line in ["import in/", "export out/"] {
         user.bytes("count", line).await;
@@ -145,12 +146,13 @@ async fn a_flipped_bit_is_never_stored_or_saved() {
         assert!(user.bytes(&flip_response, "export out/").await > 0);
         assert!(user.has(&format!("out/{name}"), contents), "{name}");
     }
-    // An appended text has no hash.
-    fs::write(user.ranch.dir().join("long.md"), "hay\n".repeat(1 << 20)).unwrap();
+    // An appended text has no hash. This one travels uncompressed, so the relay finds the mark.
+    let text = LARGE.replace(MARK, "");
+    fs::write(user.ranch.dir().join("long.md"), text.repeat(5)).unwrap();
     user.bytes("none", "import long.md --at long.md").await;
     user.bytes("none", &format!("append long.md {marks}")).await;
     assert!(user.bytes(&flip_response, "read long.md --output saved").await > 0);
-    assert!(user.has("saved", ("hay\n".repeat(1 << 20) + &marks).as_bytes()));
+    assert!(user.has("saved", (text.repeat(5) + &marks).as_bytes()));
     // Bytes that are printed cannot be repaired.
     for name in ["large.mp4", "long.md"] {
         assert!(user.command(&format!("read {name}")).output().await.unwrap().status.success());
