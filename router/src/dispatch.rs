@@ -298,8 +298,10 @@ async fn serve(
     if usage == DataAccess::Write || target.is_strict(parts.uri.query()) {
         check_parameters(target, parts, &query)?;
     }
-    if usage == DataAccess::Write || parts.method == Method::POST {
-        body.is_gzip = check_content(&parts.headers)?;
+    let has_content = usage == DataAccess::Write || parts.method == Method::POST;
+    if has_content && check_content(&parts.headers)? {
+        let size = parts.headers.get(compression::SIZE);
+        body.set_gzip(size.and_then(|size| size.to_str().ok()?.parse().ok()));
     }
     let (headers, method) = (&parts.headers, &parts.method);
     if !target.handles_preconditions() {

@@ -323,9 +323,9 @@ export class Transport {
     const headers = { ...request.headers, ...(hasHash && { [HASH]: await hashOf(request.body) }) };
     // Admin requests may contain keys.
     const mayCompress = this.#offersGzip.has(route) && !request.path.startsWith('admin/');
-    const body = mayCompress && !isCrossOrigin(route.base) && (await compressed(request.body));
-    if (body) {
-      const packed = { ...request, body, headers: { ...headers, 'Content-Encoding': 'gzip' } };
+    const gzip = mayCompress && !isCrossOrigin(route.base) && (await compressed(request.body));
+    if (gzip) {
+      const packed = { ...request, body: gzip.body, headers: { ...headers, ...gzip.headers } };
       const reply = await this.#exchange(route, packed, signal);
       // A router that refuses damaged or unsupported gzip has changed nothing.
       if (reply instanceof ConnectionError || ![400, 415].includes(reply.status)) return reply;

@@ -16,6 +16,8 @@ use ranch_platform::host;
 use crate::Call;
 use crate::routers::Route;
 
+/// The decoded length of a compressed body.
+const SIZE: &str = "x-ranch-size";
 /// Largest body that is never compressed, in bytes.
 const SMALL_BYTES: usize = 4 << 10;
 /// Smallest body that is worth a round trip to ask for gzip, and shows a link's speed, in bytes.
@@ -63,7 +65,8 @@ pub async fn compressed(route: &Route, call: &Call) -> Option<Call> {
         return None;
     }
     let packed = host::spawn_blocking(move || compress(&body)).await.ok()??;
-    Some(call.clone().with_header("content-encoding", "gzip").with_body(Bytes::from(packed)))
+    let call = call.clone().with_header(SIZE, call.body.len().to_string());
+    Some(call.with_header("content-encoding", "gzip").with_body(Bytes::from(packed)))
 }
 
 /// The `Accept-Encoding` to add to a call. A compressing proxy could remove the length from the
@@ -78,7 +81,7 @@ pub fn accepted(call: &Call) -> Option<&'static str> {
 pub fn decoder(response: &mut HeaderMap) -> Option<Box<Decoder>> {
     response.get(CONTENT_ENCODING).filter(|it| it.as_bytes().eq_ignore_ascii_case(b"gzip"))?;
     response.remove(CONTENT_LENGTH);
-    if let Some(size) = response.remove("x-ranch-size") {
+    if let Some(size) = response.remove(SIZE) {
         response.insert(CONTENT_LENGTH, size);
     }
     Some(Box::default())

@@ -1,17 +1,17 @@
 //! Reads request bodies within limits of size, time and memory. The limits apply to the decoded
-//! bytes of a compressed body, which is decoded in small steps.
+//! bytes of a compressed body.
 
-use std::sync::Arc;
+mod gzip;
+
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use futures_util::stream::{self, BoxStream, StreamExt};
 use http_body::Body;
 use http_body_util::BodyExt;
-use ranch_compression::Decoder;
 use ranch_platform::shares::{Owner, Share};
 
-use crate::core::app::App;
+use self::gzip::Gzip;
 use crate::core::auth::Caller;
 use crate::core::call::Call;
 use crate::core::error::ApiError;
@@ -100,11 +100,11 @@ pub async fn read(
     let wait_max = app.options.body_timeout;
     let mut started = Instant::now();
     let (mut first, mut all) = (Bytes::new(), Vec::new());
-    let has_body = body.is_gzip || !body.is_end_stream();
-    let mut body = Contents::new(call, share.owner(), body)?;
+    let has_body = body.is_gzip() || !body.is_end_stream();
+    let mut body = Contents::new(call, share.owner(), body);
     while has_body && let Some(data) = body.next(wait_max).await? {
         let received = (first.len() + all.len() + data.len()) as u64;
-        check_progress(received, limit, started.elapsed().saturating_sub(wait_max))?;
+        body.check_progress(received, limit, started.elapsed().saturating_sub(wait_max))?;
         let assumed = if received <= ASSUMED_BYTES { ASSUMED_BYTES.min(limit) } else { limit };
         let expected = announced.exact().unwrap_or(assumed);
         let capacity = capacity(received, expected);
@@ -146,15 +146,15 @@ pub fn pieces(
     caller: &Caller,
     body: Incoming,
     limit: u64,
-) -> Result<BoxStream<'static, Result<Bytes, ApiError>>, ApiError> {
+) -> BoxStream<'static, Result<Bytes, ApiError>> {
     let (wait_max, started) = (call.app.options.body_timeout, Instant::now());
     let next = move |(mut body, received): (Contents, u64)| async move {
         let Some(data) = body.next(wait_max).await? else { return Ok(None) };
         let received = received + data.len() as u64;
-        check_progress(received, limit, started.elapsed().saturating_sub(wait_max))?;
+        body.check_progress(received, limit, started.elapsed().saturating_sub(wait_max))?;
         Ok::<_, ApiError>(Some((data, (body, received))))
     };
-    Ok(stream::try_unfold((Contents::new(call, caller.owner(), body)?, 0), next).boxed())
+    stream::try_unfold((Contents::new(call, caller.owner(), body), 0), next).boxed()
 }
 
 /// Refuses a body that is not empty. `expected` completes the sentence "body must be".
@@ -178,20 +178,9 @@ struct Contents {
     gzip: Option<Box<Gzip>>,
 }
 
-struct Gzip {
-    app: Arc<App>,
-    decoder: Decoder,
-    memory: Share,
-}
-
 impl Contents {
-    fn new(call: &Call<'_>, owner: Owner, body: Incoming) -> Result<Self, ApiError> {
-        if !body.is_gzip {
-            return Ok(Self { body, gzip: None });
-        }
-        let memory = call.app.budget.lasting(owner, Decoder::MEMORY_BYTES)?;
-        let gzip = Gzip { app: Arc::clone(call.app), decoder: Decoder::default(), memory };
-        Ok(Self { body, gzip: Some(Box::new(gzip)) })
+    fn new(call: &Call<'_>, owner: Owner, body: Incoming) -> Self {
+        Self { gzip: body.is_gzip().then(|| Box::new(Gzip::new(call.app, owner))), body }
     }
 
     /// The next bytes, which may be empty; `None` at the end.
@@ -199,25 +188,23 @@ impl Contents {
         let Some(gzip) = &mut self.gzip else { return next_data(&mut self.body, wait_max).await };
         Box::pin(gzip.next(&mut self.body, wait_max)).await
     }
-}
 
-impl Gzip {
-    async fn next(
-        &mut self,
-        body: &mut Incoming,
-        wait_max: Duration,
-    ) -> Result<Option<Bytes>, ApiError> {
-        let mut decoder = std::mem::take(&mut self.decoder);
-        if decoder.needs_input() {
-            let Some(data) = next_data(body, wait_max).await? else {
-                return decoder.finish().map(|()| None).map_err(|_| ApiError::DamagedGzip);
-            };
-            decoder.feed(data);
+    /// Checks the bytes that have arrived. `overtime` is the time since the first timeout.
+    fn check_progress(
+        &self,
+        received: u64,
+        limit: u64,
+        overtime: Duration,
+    ) -> Result<(), ApiError> {
+        if received > limit {
+            return Err(ApiError::BodyTooLarge { limit });
         }
-        let step = move || (decoder.step(), decoder);
-        let (data, decoder) = self.app.budget.on_thread(self.memory.owner(), step).await?;
-        self.decoder = decoder;
-        Ok(Some(data.map_err(|_| ApiError::DamagedGzip)?.into()))
+        // A few bytes that expand to many must not earn hours.
+        let sent = self.gzip.as_ref().map_or(received, |gzip| gzip.sent_bytes);
+        if overtime > Duration::from_secs(sent / RATE_MIN) {
+            return Err(ApiError::SlowBody);
+        }
+        Ok(())
     }
 }
 
@@ -234,17 +221,6 @@ async fn next_data(body: &mut Incoming, wait_max: Duration) -> Result<Option<Byt
             return Ok(Some(data));
         }
     }
-}
-
-/// Checks the bytes that have arrived. `overtime` is the time since the first timeout.
-fn check_progress(received: u64, limit: u64, overtime: Duration) -> Result<(), ApiError> {
-    if received > limit {
-        return Err(ApiError::BodyTooLarge { limit });
-    }
-    if overtime > Duration::from_secs(received / RATE_MIN) {
-        return Err(ApiError::SlowBody);
-    }
-    Ok(())
 }
 
 /// The size of a buffer for `received` bytes, in steps that end exactly at the `expected` length.

@@ -24,8 +24,8 @@ use crate::core::audit;
 use crate::http::negotiate::{self, GZIP};
 use crate::http::response::{BodyError, EVENTS, Pieces, Response, ResponseBody};
 
-/// The length of a compressed response after decoding, if it is known in advance.
-const SIZE: HeaderName = HeaderName::from_static("x-ranch-size");
+/// The length of a compressed body after decoding, if its sender knows that in advance.
+pub const SIZE: HeaderName = HeaderName::from_static("x-ranch-size");
 /// The body sizes that are compressed. A shorter body fits in one packet.
 const SIZES: RangeInclusive<u64> = 1 << 10..=u64::MAX;
 /// The same for a private address. Its link is probably fast, so small requests and large transfers

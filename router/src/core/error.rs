@@ -163,7 +163,7 @@ pub enum ApiError {
     /// The client stopped sending in the middle of a body.
     #[error("the body ended early")]
     BrokenBody,
-    #[error("the body is not valid gzip, or is truncated; nothing was changed")]
+    #[error("the body is not complete gzip, or differs from X-Ranch-Size; nothing was changed")]
     DamagedGzip,
     /// The client did not send its body in time.
     #[error("the body arrived too slowly")]

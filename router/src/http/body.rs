@@ -26,8 +26,8 @@ pub struct Incoming {
     end: Option<End>,
     rest: Arc<Mutex<Remainder>>,
     activity: Arc<Activity>,
-    /// Whether the frames must be decoded. The length of the contents is then unknown.
-    pub is_gzip: bool,
+    /// The decoded size, if the frames are gzip.
+    gzip: Option<SizeHint>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -53,10 +53,16 @@ impl Incoming {
     pub fn new(body: hyper::body::Incoming, activity: Arc<Activity>) -> (Self, Rest) {
         let rest = Arc::default();
         let end = body.is_end_stream().then_some(End::Read);
-        (
-            Self { body: Some(body), end, rest: Arc::clone(&rest), activity, is_gzip: false },
-            Rest(rest),
-        )
+        (Self { body: Some(body), end, rest: Arc::clone(&rest), activity, gzip: None }, Rest(rest))
+    }
+
+    /// Marks the frames as gzip. The size hint then refers to the decoded bytes.
+    pub fn set_gzip(&mut self, decoded_bytes: Option<u64>) {
+        self.gzip = Some(decoded_bytes.map(SizeHint::with_exact).unwrap_or_default());
+    }
+
+    pub fn is_gzip(&self) -> bool {
+        self.gzip.is_some()
     }
 
     /// Keeps the request running if its HTTP/1 client leaves, so that it can use all bytes that
@@ -89,7 +95,10 @@ impl Body for Incoming {
     }
 
     fn size_hint(&self) -> SizeHint {
-        self.body.as_ref().filter(|_| !self.is_gzip).map_or_else(SizeHint::default, Body::size_hint)
+        self.gzip.as_ref().map_or_else(
+            || self.body.as_ref().map(Body::size_hint).unwrap_or_default(),
+            Clone::clone,
+        )
     }
 }
 

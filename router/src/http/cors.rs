@@ -12,7 +12,8 @@ const METHODS: HeaderValue = HeaderValue::from_static("GET, POST, PUT, PATCH, DE
 const ACCEPTED: HeaderValue = HeaderValue::from_static(
     "Authorization, Content-Type, X-SQ-API-Key, Idempotency-Key, If-Match, If-None-Match, \
      If-Modified-Since, If-Unmodified-Since, Range, If-Range, Last-Event-ID, \
-     MCP-Protocol-Version, Mcp-Session-Id, Mcp-Method, Mcp-Name, X-Ranch-Hash, Content-Encoding",
+     MCP-Protocol-Version, Mcp-Session-Id, Mcp-Method, Mcp-Name, X-Ranch-Hash, X-Ranch-Size, \
+     Content-Encoding",
 );
 const EXPOSED: HeaderValue = HeaderValue::from_static(
     "ETag, Retry-After, X-Request-Id, X-Ranch-Revision, X-Ranch-Stored-At, X-Ranch-Applied, \

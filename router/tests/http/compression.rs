@@ -98,6 +98,10 @@ async fn only_complete_gzip_within_the_limit_is_stored() {
     let will = router.client(WILL).with("content-encoding", "gzip");
     let packed = gzip(&prose(1_000));
     will.send(Method::PUT, NOTE, packed.repeat(2)).await.is(200, "Updated 2000 bytes");
+    for (size, status) in [("1999", 400), ("2001", 400), ("2000000", 413), ("2000", 200)] {
+        let reply = will.with("x-ranch-size", size).send(Method::PUT, NOTE, packed.repeat(2)).await;
+        assert_eq!(reply.status, status, "{size}");
+    }
     for (body, status) in [
         (Vec::new(), 400),
         (prose(1_000), 400),

@@ -73,6 +73,7 @@ class Request:
         headers = {**self.headers, _hashes.HEADER: _hashes.of_bytes(self.content or b"")}
         if self.packed:
             headers["Content-Encoding"] = "gzip"
+            headers["X-Ranch-Size"] = str(len(self.content or b""))
         request = http.build_request(
             self.method,
             self.path,

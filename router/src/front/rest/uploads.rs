@@ -93,8 +93,8 @@ async fn add(
             writers.wait(&id, call.app.options.request_deadline / WAIT_DIVISOR).await;
         }
         let upload = Upload::open(call, caller, address, id, size).await?;
-        let is_gzip = body.is_gzip;
-        let pieces = body::pieces(call, caller, body, end - offset)?.map_err(|error| match error {
+        let is_gzip = body.is_gzip();
+        let pieces = body::pieces(call, caller, body, end - offset).map_err(|error| match error {
             ApiError::BodyTooLarge { .. } => BEYOND_END,
             other => other,
         });
