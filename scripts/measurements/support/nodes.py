@@ -1,4 +1,4 @@
-"""A temporary cluster with default settings, whose nodes start and stop one by one."""
+"""A temporary cluster whose nodes start and stop one by one."""
 
 import secrets
 from contextlib import ExitStack, suppress
@@ -14,10 +14,10 @@ if TYPE_CHECKING:
 
 
 class Nodes:
-    """The processes of a cluster. They end with `stack`."""
+    """The processes of a cluster. They end with `stack`, and `sections` go into ranch.toml."""
 
-    def __init__(self, stack: ExitStack) -> None:
-        self._stack = stack
+    def __init__(self, stack: ExitStack, sections: str = "") -> None:
+        self._stack, self._sections = stack, sections
         self._ports: dict[int, int] = {}
         self.processes: dict[int, Popen[bytes]] = {}
         self.folder = Path(stack.enter_context(TemporaryDirectory()))
@@ -25,15 +25,19 @@ class Nodes:
 
     def start(self, *numbers: int) -> None:
         """Start nodes, and wait until the cluster has settled."""
+        self.launch(*numbers)
+        wait_until(self.is_settled, 0.5)
+
+    def launch(self, *numbers: int) -> None:
+        """Start nodes without waiting."""
         self._ports = dict(zip(numbers, free_ports(len(numbers)), strict=True)) | self._ports
-        config = configuration(self.ranch.port, self._ports, "", "warn")
+        config = configuration(self.ranch.port, self._ports, self._sections, "warn")
         (self.folder / "ranch.toml").write_text(config)
         if not self.processes:
             self._stack.enter_context(self.ranch.start("router --config ranch.toml"))
         for number in numbers:
             command = f"node --config ranch.toml --name node{number}"
             self.processes[number] = self._stack.enter_context(self.ranch.start(command))
-        wait_until(self.is_settled, 0.5)
 
     def is_settled(self) -> bool:
         """Tell whether all nodes are up and in sync, and nothing is moving."""
