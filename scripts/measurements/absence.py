@@ -3,7 +3,7 @@
 Two nodes store files of 1 MiB, or notes of 400 random characters, and a third one joins them. The
 traffic is what all of its connections receive. Its disk peak includes the log, but not the reserve.
 Settings are the defaults, except that erasures begin within seconds. Needs `ss`, and disk space for
-three copies of the data.
+three copies of the data. With --etcd, an etcd follower with the same data misses the same writes.
 """
 
 import itertools
@@ -12,6 +12,7 @@ import re
 import subprocess
 import time
 from argparse import ArgumentParser
+from base64 import b64encode
 from collections.abc import Callable
 from contextlib import ExitStack, suppress
 from pathlib import Path
@@ -20,11 +21,24 @@ from signal import SIGKILL, SIGSTOP
 from .space import ERASE_SOON, MIB, send, text
 from .support.client import Tenant
 from .support.common import add_count, row, table, wait_until
+from .support.etcd import Etcd
+from .support.network import SITES, Network
 from .support.nodes import Nodes
 
 KILLS = 5
 # Longer than a node takes to flush its state, purge its log and begin an erasure.
 QUIET_S = 15
+MISSED_NOTES = MIB // 200 + 1
+SHORT_ABSENCE = f"has missed 1 MiB in {MISSED_NOTES:,} writes"
+# etcd's limit for the operations in a transaction.
+TRANSACTION_OPS_MAX = 128
+
+
+def received_bytes(pid: int) -> dict[str, int]:
+    """List what each open connection of a process has received."""
+    lines = subprocess.check_output(["ss", "-tinpeO"], text=True)
+    counts = re.findall(rf"pid={pid},.* ino:(\d+).*bytes_received:(\d+)", lines)
+    return {inode: int(count) for inode, count in counts}
 
 
 class Returner:
@@ -47,9 +61,7 @@ class Returner:
 
     def sample(self) -> None:
         """Update the counts. Closed connections keep their last one."""
-        lines = subprocess.check_output(["ss", "-tinpeO"], text=True)
-        pattern = rf"pid={self.nodes.processes[3].pid},.* ino:(\d+).*bytes_received:(\d+)"
-        self.received |= {inode: int(count) for inode, count in re.findall(pattern, lines)}
+        self.received |= received_bytes(self.nodes.processes[3].pid)
         self.peak_mib = max(self.peak_mib, self.used_mib())
 
     def watch_until(self, condition: Callable[[], bool]) -> None:
@@ -76,13 +88,15 @@ class Returner:
         self.watch_until(lambda: time.monotonic() > end)
         return self.written_mib() < before + 1
 
-    def catch_up(self, case: str) -> None:
+    def catch_up(self, case: str, *, verifies: bool = False) -> None:
         """Run the node until it is in sync and quiet, and print a row."""
         self.nodes.launch(3)
         self.watch_until(self.nodes.is_settled)
         wait_until(self.is_quiet)
         sizes = [self.used_mib("state"), self.peak_mib, self.written_mib()]
         row(case, sum(self.received.values()) / MIB, *map(round, sizes))
+        if verifies:
+            self.nodes.ranch.run("verify-state")
         self.nodes.processes[3].terminate()
         self.nodes.processes[3].wait()
 
@@ -126,10 +140,10 @@ def measure(nodes: Nodes, files: int, notes: int) -> None:
     joiner.catch_up(f"joins, and is killed {KILLS} times")
 
     writer = owner.another()
-    for number in range(MIB // 200 + 1):
+    for number in range(MISSED_NOTES):
         writer.send(f"write/new/{number}.md", text(200))
     time.sleep(QUIET_S)
-    Returner(nodes).catch_up("has missed 1 MiB in 5,243 writes")
+    Returner(nodes).catch_up(SHORT_ABSENCE)
 
     # Without a history, the replaced files leave some garbage in many blob files.
     if files:
@@ -139,21 +153,54 @@ def measure(nodes: Nodes, files: int, notes: int) -> None:
         store(owner, "PUT", f"files/{paths[number * len(paths) // 100]}", text(MIB // 100))
     purge_neighbour(nodes)
     time.sleep(2 * QUIET_S)
-    Returner(nodes).catch_up("has missed 1 MiB in 100 scattered scrolls, and the log is gone")
+    case = "has missed 1 MiB in 100 scattered scrolls, and the log is gone"
+    Returner(nodes).catch_up(case, verifies=True)
+
+
+def on_etcd(files_mib: int, notes: int) -> int:
+    """Count the bytes that an etcd member receives."""
+
+    def put(key: str, value: bytes) -> dict[str, str]:
+        return {"key": b64encode(key.encode()).decode(), "value": b64encode(value).decode()}
+
+    with ExitStack() as stack:
+        network = Network(stack)
+        etcd = Etcd(network)
+        leader = etcd.leader()
+        absent = (leader + 1) % SITES
+        for number in range(files_mib):
+            etcd.call(leader, "kv/put", put(f"{number}.jpg", os.urandom(MIB)))
+        ops = [{"requestPut": put(f"old/{number}.md", text(400))} for number in range(notes)]
+        for start in range(0, notes, TRANSACTION_OPS_MAX):
+            etcd.call(leader, "kv/txn", {"success": ops[start : start + TRANSACTION_OPS_MAX]})
+        # A member answers a linearizable read once it has caught up.
+        read = {"key": b64encode(b"none").decode()}
+        etcd.call(absent, "kv/range", read)
+        network.nodes[absent].terminate()
+        network.nodes[absent].wait()
+        for number in range(MISSED_NOTES):
+            etcd.call(leader, "kv/put", put(f"new/{number}.md", text(200)))
+        etcd.start(absent)
+        etcd.leader()
+        etcd.call(absent, "kv/range", read)
+        return sum(received_bytes(network.nodes[absent].pid).values())
 
 
 def add_arguments(parser: ArgumentParser) -> None:
     """Add the options."""
     parser.add_argument("--only", choices=["files", "notes"], help="use a single kind of data")
-    add_count(parser, "--files", 3_000, "number of files")
+    add_count(parser, "--files-mib", 3_000, "MiB of files")
     add_count(parser, "--notes", 1_000_000, "number of notes")
+    parser.add_argument("--etcd", action="store_true", help="also measure etcd")
 
 
-def main(only: str | None, files: int, notes: int) -> None:
+def main(only: str | None, files_mib: int, notes: int, *, etcd: bool) -> None:
     """Print a table for each kind of data."""
-    for kind, counts in {"files": (files, 0), "notes": (0, notes)}.items():
+    for kind, counts in {"files": (files_mib, 0), "notes": (0, notes)}.items():
         if only in (None, kind):
             title = f"MiB with {sum(counts):,} {kind}, for a node that"
             table(title, "received", "state", "disk peak", "written since its last start")
             with ExitStack() as stack:
                 measure(Nodes(stack, ERASE_SOON), *counts)
+            if etcd:
+                row(f"{SHORT_ABSENCE}, in etcd", on_etcd(*counts) / MIB, "", "", "")
