@@ -14,6 +14,8 @@ use crate::ranch::{ADMIN_KEY, Ranch};
 /// Maximum time until all replicas can be compared and are identical. A node that finds damage
 /// during a comparison is refilled within this time.
 const COMPARISON_TIMEOUT: Duration = Duration::from_mins(2);
+/// The same while a comparison runs. At the default rate, it reads 2 GB per minute.
+const RUNNING_TIMEOUT: Duration = Duration::from_mins(10);
 /// Pause between two comparisons.
 const PAUSE: Duration = Duration::from_millis(500);
 const TARGET: &str = "/api/v2/admin/cluster/verify?wait_s=10";
@@ -86,12 +88,16 @@ impl States {
     /// When a node cannot be started.
     pub async fn compare(ranch: &mut Ranch, supervised: bool) -> Result<Self, HarnessError> {
         let mut client = ranch.client(Some(ADMIN_KEY)).with_limit(Duration::from_secs(30));
-        let until = Instant::now() + COMPARISON_TIMEOUT;
+        let began = Instant::now();
         loop {
             if supervised {
                 ranch.revive()?;
             }
-            let (states, differ) = match Comparison::ask(&mut client).await {
+            let asked = Comparison::ask(&mut client).await;
+            let is_running =
+                asked.iter().flat_map(Comparison::groups).any(|it| it.verdict == Verdict::Running);
+            let until = began + if is_running { RUNNING_TIMEOUT } else { COMPARISON_TIMEOUT };
+            let (states, differ) = match asked {
                 Ok(found) => (Self::judge(&found), found.groups().any(differs)),
                 Err(error) => (Self { faults: vec![error.to_string()], ..Self::default() }, false),
             };

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use ranch_placement::{Separation, Survey};
 use ranch_platform::round_trip::stretch;
 use ranch_proto::directory::SharedDirectory;
@@ -46,6 +47,8 @@ pub struct App {
     pub checksums: ChecksumCache,
     pub upload_digests: UploadDigests,
     pub upload_writers: UploadWriters,
+    /// The id of a running comparison that was polled without it, and the last reply's time.
+    pub unnamed_comparison: Mutex<Option<(u64, Instant)>>,
 }
 
 impl App {
@@ -65,6 +68,7 @@ impl App {
             checksums: ChecksumCache::default(),
             upload_digests: UploadDigests::default(),
             upload_writers: UploadWriters::default(),
+            unnamed_comparison: Mutex::default(),
             shards,
             options,
         })

@@ -185,3 +185,13 @@ async fn replicas_are_compared_shard_by_shard() {
     let got = admin.get("/api/v2/admin/cluster/verify").await;
     assert_eq!(got.status.as_u16(), 405);
 }
+
+#[tokio::test]
+async fn polling_without_an_id_does_not_restart_a_comparison() {
+    let (_router, admin) = Router::with_client(ADMIN).await;
+    let target = "/api/v2/admin/cluster/verify?wait_s=0";
+    let id = admin.post(target, "").await.json()["id"].clone();
+    assert_eq!(admin.post(target, "").await.json()["id"], id);
+    admin.post(&format!("{target}&id={id}"), "").await;
+    assert_ne!(admin.post(target, "").await.json()["id"], id, "its client uses the id");
+}

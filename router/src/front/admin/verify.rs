@@ -2,7 +2,8 @@
 //!
 //! The leaders do the comparison, and the router polls each of them until it has a result. A large
 //! shard takes a long time, so the response may say `running` for some shards. The same request
-//! with the `id` of the response continues the comparison.
+//! with the `id` of the response continues the comparison. So does a prompt repetition without
+//! an `id`, because a client that started over each time would never get a result.
 
 use std::time::{Duration, Instant};
 
@@ -24,13 +25,19 @@ const WAIT_S: u64 = 30;
 const WAIT_S_MAX: u64 = 600;
 /// Interval at which a leader is polled.
 const PAUSE: Duration = Duration::from_millis(50);
+/// Time within which a request without an id counts as a repetition.
+const REPEAT_MAX: Duration = Duration::from_mins(1);
 
 pub async fn respond(call: &Call<'_>) -> Result<Response, ApiError> {
-    let id = call.query.number("id")?.unwrap_or_else(|| fastrand::u64(1..1 << 53));
+    let named: Option<u64> = call.query.number("id")?;
     let wait_s = call.query.number("wait_s")?.unwrap_or(WAIT_S);
     if wait_s > WAIT_S_MAX {
         return Err(ApiError::BadParameter { field: "wait_s", expected: "0 to 600" });
     }
+    let unnamed = &call.app.unnamed_comparison;
+    let last = unnamed.lock().take_if(|(id, _)| named.is_none_or(|named| named == *id));
+    let repeated = last.filter(|(_, at)| at.elapsed() < REPEAT_MAX).map(|(id, _)| id);
+    let id = named.or(repeated).unwrap_or_else(|| fastrand::u64(1..1 << 53));
     let until = Instant::now() + Duration::from_secs(wait_s);
     let groups: Vec<GroupId> = {
         let directory = call.app.directory().read();
@@ -51,6 +58,9 @@ pub async fn respond(call: &Call<'_>) -> Result<Response, ApiError> {
         }
     });
     let mut shards = join_all(comparisons).await;
+    if named.is_none() && shards.iter().any(|shard| shard.verdict == Verdict::Running) {
+        *unnamed.lock() = Some((id, Instant::now()));
+    }
     // Verdicts are ordered from worst to best.
     let verdict = shards.iter().map(|shard| shard.verdict).min().unwrap_or(Verdict::Unknown);
     // The first group is the meta group.
