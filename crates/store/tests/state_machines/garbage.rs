@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use ranch_proto::limit::{Limit, lower_on_this_thread};
 use ranch_proto::schema::range_op::Kind;
 use ranch_proto::schema::{Command, Op, OpStatus, TenantGeneration};
-use ranch_store::{DiskSpace, StateOptions, StateStore};
+use ranch_store::{DiskSpace, StateOptions, StateStore, keys};
 use xxhash_rust::xxh3::xxh3_128;
 
 use crate::parts_support::{Leader, noise};
@@ -357,9 +357,12 @@ fn the_erasure_of_small_texts_rewrites_no_blob_file() {
 }
 
 #[test]
-fn rows_that_a_snapshot_replaces_are_erased() {
+fn a_snapshot_erases_all_replaced_rows_if_their_marks_are_unknown() {
     let (mut replica, mut leader) = (replica(), replica());
     write_all(&mut replica, 0..1, 0);
+    // As before cluster version 7.
+    replica
+        .edit_database(|db| db.delete(keys::kind_bounds(GROUP, keys::Kind::LastMark).0).unwrap());
     write_all(&mut leader, 1..3, 0);
     crate::snapshot::install(&mut replica, &crate::snapshot::send(leader.store()));
     erase(&replica, u64::MAX, &[text(0)]);
@@ -460,13 +463,14 @@ fn a_text_is_erased_from_a_journal_page_in_a_blob_file() {
 #[test]
 fn a_snapshot_erases_only_for_the_tenants_whose_erasures_it_skips() {
     let (mut source, secret) = (Replica::new(), text(TEXTS));
-    write_all(&mut source, 0..20, 0);
-    source.run(2_000, range(Kind::EraseHistory, &at(0), |_| ()));
+    crate::pull::fill(&mut source, 0..6, 200_000);
+    source.run(2_000, range(Kind::EraseHistory, "n/0000000.md", |_| ()));
     let mut target = copy_of(&source);
+    replace(&mut source, delete("n/0000001.md"));
+    pull(&source, &mut target);
     target.store().compact_all();
     let archive = blob_files(&target);
-    assert!(!archive.is_empty());
-    replace(&mut source, delete(&at(1)));
+    assert!(metric(target.store(), "ranch_rocksdb_blob_garbage_bytes") > 0.0);
     let of_ann = |command| Command { tenant: "ann".into(), ..command };
     source.run(3_000, of_ann(command(vec![write("setup", &secret)])));
     pull(&source, &mut target);

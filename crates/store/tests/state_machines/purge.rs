@@ -52,8 +52,8 @@ fn a_purge_deletes_everything_of_one_tenant_and_nothing_of_others() {
     assert!(replica.reader().phexts(TENANT).unwrap().phexts.is_empty());
     assert_eq!(replica.text(AT), None);
     assert_eq!(replica.reader().scrolls(), scrolls_before - 9);
-    // Two request ids, an expiry row and the ended generation stay.
-    assert_eq!(replica.rows().pairs, before.pairs + 2 + 1 + 1);
+    // Two request ids, an expiry row, the ended generation and the last mark stay.
+    assert_eq!(replica.rows().pairs, before.pairs + 2 + 1 + 1 + 1);
     for tenant in neighbours {
         assert_eq!(replica.reader().usage(tenant).unwrap().scrolls, 9, "{tenant}");
         assert_eq!(replica.reader().phexts(tenant).unwrap().phexts.len(), 3, "{tenant}");

@@ -18,8 +18,8 @@ fn large() -> Command {
 }
 
 /// Rows of a shard without any data: the last applied entry, the clock, the last forgotten entry,
-/// and the state of the change feed.
-const BARE: u64 = 4;
+/// the state of the change feed, and the row that says that marks are recorded.
+const BARE: u64 = 5;
 
 fn status(result: &CommandResult) -> OpStatus {
     assert_eq!(result.results.len(), 1);
@@ -55,7 +55,7 @@ fn a_command_runs_once_whatever_the_order_of_its_parts() {
     let again = replica.run(5, commit);
     assert_eq!((again.repeated_request, &again.results), (true, &first.results));
     assert_eq!(replica.text(A).unwrap().len(), LENGTH);
-    // The four rows of an empty shard, then usage, phext, header, manifest and the change. The
+    // The five rows of an empty shard, then usage, phext, header, manifest and the change. The
     // contents have five list rows, and two different parts with their counts. No row is staged.
     assert_eq!(other_rows(&replica, 1) - bare, BARE + 5 + (1 + 5 + 2 * 2));
 }
