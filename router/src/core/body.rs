@@ -104,7 +104,7 @@ pub async fn read(
     let mut body = Contents::new(call, share.owner(), body);
     while has_body && let Some(data) = body.next(wait_max).await? {
         let received = (first.len() + all.len() + data.len()) as u64;
-        body.check_progress(received, limit, started.elapsed().saturating_sub(wait_max))?;
+        check_progress(received, limit, started.elapsed().saturating_sub(wait_max))?;
         let assumed = if received <= ASSUMED_BYTES { ASSUMED_BYTES.min(limit) } else { limit };
         let expected = announced.exact().unwrap_or(assumed);
         let capacity = capacity(received, expected);
@@ -151,7 +151,7 @@ pub fn pieces(
     let next = move |(mut body, received): (Contents, u64)| async move {
         let Some(data) = body.next(wait_max).await? else { return Ok(None) };
         let received = received + data.len() as u64;
-        body.check_progress(received, limit, started.elapsed().saturating_sub(wait_max))?;
+        check_progress(received, limit, started.elapsed().saturating_sub(wait_max))?;
         Ok::<_, ApiError>(Some((data, (body, received))))
     };
     stream::try_unfold((Contents::new(call, caller.owner(), body), 0), next).boxed()
@@ -188,24 +188,6 @@ impl Contents {
         let Some(gzip) = &mut self.gzip else { return next_data(&mut self.body, wait_max).await };
         Box::pin(gzip.next(&mut self.body, wait_max)).await
     }
-
-    /// Checks the bytes that have arrived. `overtime` is the time since the first timeout.
-    fn check_progress(
-        &self,
-        received: u64,
-        limit: u64,
-        overtime: Duration,
-    ) -> Result<(), ApiError> {
-        if received > limit {
-            return Err(ApiError::BodyTooLarge { limit });
-        }
-        // A few bytes that expand to many must not earn hours.
-        let sent = self.gzip.as_ref().map_or(received, |gzip| gzip.sent_bytes);
-        if overtime > Duration::from_secs(sent / RATE_MIN) {
-            return Err(ApiError::SlowBody);
-        }
-        Ok(())
-    }
 }
 
 /// The next bytes of a body; `None` at its end.
@@ -221,6 +203,17 @@ async fn next_data(body: &mut Incoming, wait_max: Duration) -> Result<Option<Byt
             return Ok(Some(data));
         }
     }
+}
+
+/// Checks the bytes that have arrived. `overtime` is the time since the first timeout.
+fn check_progress(received: u64, limit: u64, overtime: Duration) -> Result<(), ApiError> {
+    if received > limit {
+        return Err(ApiError::BodyTooLarge { limit });
+    }
+    if overtime > Duration::from_secs(received / RATE_MIN) {
+        return Err(ApiError::SlowBody);
+    }
+    Ok(())
 }
 
 /// The size of a buffer for `received` bytes, in steps that end exactly at the `expected` length.

@@ -1,14 +1,14 @@
 //! Decodes a request body in small steps, on the tenant's share of threads.
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use http_body::Body as _;
 use ranch_compression::{Decoder, decompress};
 use ranch_platform::shares::{Owner, Share};
 
-use super::next_data;
+use super::{check_progress, next_data};
 use crate::core::app::App;
 use crate::core::error::ApiError;
 use crate::http::SMALL_BYTES;
@@ -23,14 +23,24 @@ pub struct Gzip {
     /// `None` after the end.
     decoder: Option<Decoder>,
     memory: Option<Share>,
-    pub sent_bytes: u64,
+    sent_bytes: u64,
+    /// The time spent waiting for the client.
+    waited: Duration,
     decoded_bytes: u64,
 }
 
 impl Gzip {
     pub fn new(app: &Arc<App>, owner: Owner) -> Self {
         let (app, decoder) = (Arc::clone(app), Some(Decoder::default()));
-        Self { app, owner, decoder, memory: None, sent_bytes: 0, decoded_bytes: 0 }
+        Self {
+            app,
+            owner,
+            decoder,
+            memory: None,
+            sent_bytes: 0,
+            waited: Duration::ZERO,
+            decoded_bytes: 0,
+        }
     }
 
     /// Enforces the announced size, because memory is reserved by it.
@@ -56,11 +66,15 @@ impl Gzip {
     ) -> Result<Option<Vec<u8>>, ApiError> {
         let Some(mut decoder) = self.decoder.take() else { return Ok(None) };
         if decoder.needs_input() {
+            let began = Instant::now();
             let Some(data) = next_data(body, wait_max).await? else {
                 return decoder.finish().map(|()| None).map_err(|_| ApiError::DamagedGzip);
             };
             let is_whole = self.sent_bytes == 0 && body.is_end_stream();
             self.sent_bytes += data.len() as u64;
+            self.waited += began.elapsed();
+            // A few bytes that expand to many must not earn the client hours.
+            check_progress(self.sent_bytes, u64::MAX, self.waited.saturating_sub(wait_max))?;
             if is_whole
                 && data.len() <= INLINE_BYTES_MAX
                 && let Ok(small) = decompress(&data, SMALL_BYTES as usize)
