@@ -4,7 +4,7 @@
 //! No peer connects to a node that is not a member, so the node may keep believing in its last
 //! leader. So the node probes the others in turn, and all of them while it knows no leader. It
 //! always probes peers to which it has no link, because the survivors of a recovery refuse its
-//! links.
+//! links. Each probe costs a TLS handshake, so a node without any reason for doubt sends none.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -15,6 +15,7 @@ use ranch_net::link::Links;
 use ranch_proto::NodeId;
 use ranch_proto::schema::{ProbeReply, ProbeRequest};
 use ranch_proto::versions::SupportedVersions;
+use ranch_raft::GroupCore;
 
 use crate::calls::now_ms;
 use crate::disaster_recovery::objection;
@@ -74,7 +75,9 @@ pub(crate) async fn watch(replicas: Arc<Replicas>) -> NodeError {
         // Without a connection to any peer, the known leader may be outdated.
         let is_connected = peers.iter().any(|(node, _)| replicas.is_connected(*node));
         let has_leader = is_connected && meta.core().leader().1.is_some();
-        if has_leader && !peers.is_empty() {
+        if is_surely_member(&replicas, meta.core()) {
+            peers.clear();
+        } else if has_leader && !peers.is_empty() {
             peers.sort();
             turn = turn.wrapping_add(1);
             let next = peers[turn % peers.len()].0;
@@ -102,6 +105,19 @@ pub(crate) async fn watch(replicas: Arc<Replicas>) -> NodeError {
             return reason;
         }
     }
+}
+
+/// Whether this node reaches all peers, and is listed in a directory that a leader keeps current.
+fn is_surely_member(replicas: &Replicas, meta: &GroupCore) -> bool {
+    let context = &replicas.context;
+    let is_led = if meta.is_leader() {
+        !meta.status().lost_majority
+    } else {
+        meta.last_append_age().is_some_and(|age| age < meta.stretched_lease())
+    };
+    is_led
+        && context.links.peers().iter().all(|(node, _)| replicas.is_connected(*node))
+        && context.feed.directory().read().nodes.contains_key(&context.node)
 }
 
 /// Whether a removed node has deleted its replicas and is no voter of the meta group. A leader of

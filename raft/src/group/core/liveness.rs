@@ -136,6 +136,12 @@ impl GroupCore {
             || self.election_timer.is_asleep(self.lease())
     }
 
+    /// The time since an append of a leader last arrived.
+    #[must_use]
+    pub fn last_append_age(&self) -> Option<Duration> {
+        self.election_timer.last_append_age()
+    }
+
     /// Records when an append of the current leader arrived, and for how long the group sleeps.
     pub fn record_append(&self, arrived: Instant, sleep: Option<Duration>) {
         self.election_timer.record_append(arrived, sleep);
