@@ -20,14 +20,18 @@ use crate::server::revocation::{Peer, check_member};
 /// Grace period for requests in flight at shutdown.
 const SHUTDOWN_GRACE: Duration = Duration::from_millis(200);
 
+/// Minimum time between two records that the caller is alive. They stop a mistaken recovery.
+const WITNESS_INTERVAL: Duration = Duration::from_millis(100);
+
 /// Time for which the link of a removed node stays open. The node uses it to ask whether it may
 /// delete its replicas.
 const REMOVED_GRACE: Duration = CLEARING_MAX.saturating_add(Duration::from_secs(5));
 
-/// Serves a link until either side ends it.
+/// Serves a link until either side ends it. `node` is the caller's id, or 0 for a router.
 pub(crate) async fn serve(
     handler: Arc<RequestHandler>,
     peer: Peer,
+    node: u32,
     mut inbound: Inbound,
     out: FrameSender,
     budget: Arc<LinkBudget>,
@@ -35,6 +39,7 @@ pub(crate) async fn serve(
     let mut requests = LinkRequests::new(out.clone(), &budget);
     let mut removed = std::pin::pin!(grace_of_removed_node(&handler.replicas, peer.role));
     let mut closing = std::pin::pin!(handler.replicas.closing());
+    let mut noted = Instant::now();
     while !out.is_closed() {
         let may_read = requests.accepts_more();
         tokio::select! {
@@ -44,6 +49,10 @@ pub(crate) async fn serve(
                 let Some(Ok(envelope)) = message else { return };
                 let now = Instant::now();
                 requests.record_arrival(now);
+                if node != 0 && now - noted >= WITNESS_INTERVAL {
+                    noted = now;
+                    handler.replicas.witness.note_node(node);
+                }
                 if receive(&handler, peer, envelope, &mut requests, &out).await.is_err() {
                     return;
                 }

@@ -196,7 +196,8 @@ impl Service {
         let feed = Arc::clone(&self.replicas().context.feed);
         let budget = Arc::clone(&self.link_budget);
         let peer = Peer { role, certificate: caller.certificate };
-        let served = link_server::serve(Arc::clone(&self.handler), peer, inbound, out, budget);
+        let served =
+            link_server::serve(Arc::clone(&self.handler), peer, hello.node, inbound, out, budget);
         let fenced = self.replicas().fence.wait_for(NodeId(hello.node));
         let served = async move {
             tokio::select! {
