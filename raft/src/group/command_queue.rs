@@ -38,6 +38,10 @@ const COMMANDS_MAX: usize = 256;
 /// An entry with this much work gets no further command. This work corresponds to less than 512
 /// KiB, and a shard's commands are not larger than that either, so its entries do not exceed 1 MiB.
 const ENTRY_WORK_TARGET: Duration = Duration::from_millis(8);
+/// Number of entries over which a burst for a distant majority is spread, and their minimum work.
+/// If all clients shared one entry, a slow uplink would be idle while they wait for their replies.
+const SPREAD_ENTRIES: usize = 4;
+const SPREAD_WORK_MIN: Duration = Duration::from_micros(750);
 /// Bulk work in flight from which further bulk commands wait, while the group has small commands.
 const SHARED_BULK_TARGET: Duration = Duration::from_millis(6);
 /// The same for a group without small commands, if its majority is distant.
@@ -188,11 +192,14 @@ impl<T> CommandQueue<T> {
     pub(super) fn take_entry(&mut self, class: Class) -> (Vec<T>, EntryCost) {
         let target = if class == Class::Bulk { self.bulk_target() } else { ENTRY_WORK_TARGET };
         let ends_entry = self.ends_entry;
+        let spreads = class == Class::Small && self.pipeline.is_distant();
         let queue = self.class(class);
+        let share = (queue.waiting.size() as usize + queue.commands_in_flight) / SPREAD_ENTRIES;
         let capacity = COMMANDS_MAX.min(queue.waiting.size() as usize);
         let (mut entry, mut work) = (Vec::with_capacity(capacity), Duration::ZERO);
         while entry.len() < COMMANDS_MAX
             && work < target
+            && !(spreads && work >= SPREAD_WORK_MIN && entry.len() >= share)
             && !entry.last().is_some_and(ends_entry)
             && let Some((added, command)) = queue.waiting.pop()
         {
