@@ -25,7 +25,7 @@ const BULK_BYTES: usize = 256 << 10;
 
 /// The round trips of a write at the leader, whose first attempt must succeed.
 async fn write(ranch: &Ranch, leader: NodeId, tenant: &Tenant, bytes: usize) -> f64 {
-    let request = tenant.append(&dense_text(bytes));
+    let request = tenant.append(&(dense_text(bytes - 1) + "x"));
     let (count, answer) = round_trips(ROUND_TRIP, ranch.ask(leader, request)).await;
     answer.expect("the leader accepts the write");
     count
