@@ -373,7 +373,7 @@ impl<L: Local, R: Remote> Engine<L, R> {
             Action::Suspend(is_suspended) => self.suspend(&paths, *is_suspended),
             Action::Overrule(side) => self.overrule(*side, &paths),
             Action::Rebase { from } => self.move_synced(from, path, 0),
-            Action::RemoveLocal => paths.iter().for_each(|path| self.remove_local(path)),
+            Action::RemoveLocal => self.remove_local(&paths)?,
             Action::Evict => self.evict(&paths)?,
             Action::SetAside => self.set_aside(&paths)?,
             Action::Announce { is_kept } => self.announce(&paths, *is_kept).await?,

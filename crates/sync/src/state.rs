@@ -136,6 +136,11 @@ pub(crate) struct Intent {
 }
 
 impl Intent {
+    /// A file's removal is stored as a move to its own path, which earlier releases ignore.
+    pub fn removal(path: &str) -> Self {
+        Self { moved_from: Some(path.to_owned()), ..Self::new(path) }
+    }
+
     pub fn new(path: &str) -> Self {
         Self { path: path.to_owned(), ..Self::default() }
     }

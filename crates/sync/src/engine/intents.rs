@@ -41,6 +41,13 @@ impl<L: Local, R: Remote> Engine<L, R> {
         let mut uploads = Vec::new();
         for Intent { path, synced, written, moved_from } in self.state.head.intents.clone() {
             let row = self.state.trees.get(&path);
+            if moved_from.as_ref() == Some(&path) {
+                // A different file may be a new one, which does not descend from the removed one.
+                if row.has_local_change() && self.holds.skipped(&path).is_none() {
+                    self.forget(&path);
+                }
+                continue;
+            }
             if let Some(from) = moved_from {
                 let source = self.state.trees.get(&from);
                 let is_done = match written {

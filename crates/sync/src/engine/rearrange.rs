@@ -34,7 +34,16 @@ impl<L: Local, R: Remote> Engine<L, R> {
         self.forget(from);
     }
 
-    pub(super) fn remove_local(&mut self, path: &str) {
+    pub(super) fn remove_local(&mut self, paths: &[&str]) -> Result<(), SyncError> {
+        self.begin_intents(paths.iter().map(|path| Intent::removal(path)).collect())?;
+        for path in paths {
+            self.remove_file(path);
+        }
+        self.end_intents();
+        Ok(())
+    }
+
+    fn remove_file(&mut self, path: &str) {
         let row = self.state.trees.get(path);
         let Some(file) = row.local else { return };
         if !self.options.dry_run
@@ -61,7 +70,7 @@ impl<L: Local, R: Remote> Engine<L, R> {
     pub(super) fn evict(&mut self, paths: &[&str]) -> Result<(), SyncError> {
         self.disown(paths)?;
         for path in paths {
-            self.remove_local(path);
+            self.remove_file(path);
         }
         Ok(())
     }

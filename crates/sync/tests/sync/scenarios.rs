@@ -439,3 +439,17 @@ fn a_folder_keeps_its_case_until_its_moved_files_are_gone() {
     }
     setup.assert_both(&[("D/a.md", "a.md"), ("e/b.md", "d/b.md")]);
 }
+
+#[test]
+fn a_new_file_is_no_edit_of_one_that_was_removed_before_a_crash() {
+    let mut setup = Setup::new(Naming { ignores_case: true, is_windows: true }, &["a.md"]);
+    setup.world.tenant.borrow_mut().rename("a.md", "what?.md").unwrap();
+    setup.sync().unwrap();
+    // The crash has interrupted the last write of the state.
+    let state = setup.folder.read_state().unwrap();
+    setup.folder.write_state(&state[..state.len() - 1], false).unwrap();
+    setup.save("a.md", "new");
+    setup.world.tenant.borrow_mut().rename("what?.md", "b.md").unwrap();
+    setup.sync().unwrap();
+    setup.assert_both(&[("a.md", "new"), ("b.md", "a.md")]);
+}
