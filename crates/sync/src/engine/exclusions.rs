@@ -16,6 +16,7 @@ use crate::plan::Action;
 use crate::plan::folders::{self, FolderMove};
 use crate::remote::Remote;
 use crate::report::{Problem, Side};
+use crate::trees::RemoteFile;
 
 /// A reserved name, which no version of Ranch downloads.
 const PLACEHOLDER: &str = ".ranch-placeholder.md";
@@ -47,7 +48,11 @@ impl<L: Local, R: Remote> Engine<L, R> {
     ) -> Result<bool, SyncError> {
         // The ranch judges only scrolls that exist.
         let path = format!("{}/{PLACEHOLDER}", moved.from);
-        let revision = self.state.trees.get(&path).remote_revision();
+        let RemoteFile { revision, size } = self.state.trees.get(&path).remote.unwrap_or_default();
+        // Somebody has written to a placeholder that an interrupted run left behind.
+        if size > 1 {
+            return Ok(self.remote.would_expose(&moved.from, &moved.to).await?);
+        }
         let written = self.write_one(&path, Some(Bytes::from_static(b"\n")), revision).await?;
         let Ok(revision) = written else { return Ok(true) };
         let exposes = self.remote.would_expose(&moved.from, &moved.to).await;

@@ -453,3 +453,14 @@ fn a_new_file_is_no_edit_of_one_that_was_removed_before_a_crash() {
     setup.sync().unwrap();
     setup.assert_both(&[("a.md", "new"), ("b.md", "a.md")]);
 }
+
+#[test]
+fn an_edited_placeholder_is_not_overwritten() {
+    let setup = setup(&["d/a.md", "d/b.md"]);
+    setup.world.tenant.borrow_mut().rename("d/", "e/").unwrap();
+    setup.put("d/.ranch-placeholder.md", "hay");
+    setup.save("d/new.md", "new");
+    setup.sync().unwrap();
+    let scrolls = setup.world.tenant.borrow().files();
+    assert!(scrolls.keys().eq(["d/.ranch-placeholder.md", "e/a.md", "e/b.md", "e/new.md"]));
+}
