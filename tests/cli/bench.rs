@@ -67,6 +67,27 @@ async fn temporary_tenants_are_deleted_after_a_run_and_after_an_interrupt() {
 }
 
 #[tokio::test]
+async fn text_and_binary_values_from_a_file_are_written_and_read_in_several_rounds() {
+    let (ranch, _) = small_ranch("will").await;
+    let file = tempfile::NamedTempFile::new().unwrap();
+    for content in [b"hay ", b"\xff\x17\0a"] {
+        std::fs::write(&file, content.repeat(1_000)).unwrap();
+        let path = file.path().to_str().unwrap();
+        let args = [
+            "--values",
+            path,
+            "--rounds=2",
+            "--seconds=1",
+            "--warmup-seconds=0",
+            "--keys=4",
+            "--mode=read",
+        ];
+        let ended = bench(&ranch, &args).wait_with_output().await.unwrap();
+        assert!(ended.status.success(), "{}", text(&ended.stderr));
+    }
+}
+
+#[tokio::test]
 async fn clients_are_spread_over_all_addresses() {
     let (ranch, _) = small_ranch("will").await;
     let addresses = format!("{0},{0}/wrong", ranch.url());

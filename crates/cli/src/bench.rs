@@ -77,8 +77,9 @@ pub struct BenchArgs {
     /// Size of each scroll in bytes.
     #[arg(long, default_value_t = 1024, value_parser = clap::value_parser!(u32).range(1..))]
     size: u32,
-    /// Write consecutive slices of this file, which is read into memory. Needs the admin key
-    /// [default: 32 values of random letters and digits].
+    /// Write consecutive slices of this file, which is read into memory. Ranch stores them as files
+    /// unless the content is plain ASCII text. Needs the admin key [default: 32 values of random
+    /// letters and digits].
     #[arg(long, value_name = "FILE", conflicts_with = "key")]
     values: Option<PathBuf>,
     /// Number of scrolls, divided among the tenants; requests choose one at random. All are written
@@ -249,7 +250,8 @@ async fn run_rounds(
         for &target in &args.target {
             let (report, is_complete) = match target {
                 TargetKind::Ranch => {
-                    measure(args, target, plan, ranch::clients(args, keys).await?, stop).await?
+                    measure(args, target, plan, ranch::clients(args, keys, plan).await?, stop)
+                        .await?
                 }
                 TargetKind::Etcd => {
                     measure(args, target, plan, etcd::clients(args).await?, stop).await?

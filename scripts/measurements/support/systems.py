@@ -95,11 +95,11 @@ def _run(
 
 
 def _skip_until(is_settled: Callable[[], bool], seconds: Iterator[object]) -> None:
-    """Skip the reports of the generator, up to the first one after the load has settled."""
+    """Skip the reports of the generator, until the load has settled and warmed up again."""
     began = time.monotonic()
     while not is_settled() and time.monotonic() - began < FOLLOW_S:
         time.sleep(1)
-    for _ in range(math.ceil(time.monotonic() - began)):
+    for _ in range(math.ceil(time.monotonic() - began) + 2):
         next(seconds, None)
 
 

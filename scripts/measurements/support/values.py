@@ -27,7 +27,7 @@ def _prose() -> bytes:
     return b"\n\n".join(
         it
         for it in dict.fromkeys(paragraphs)
-        if it.isascii() and len(re.sub(rb"[^a-z]+", b"", it)) > LETTERS_MIN * len(it)
+        if re.fullmatch(rb"[ -~]+", it) and len(re.sub(rb"[^a-z]+", b"", it)) > LETTERS_MIN * len(it)
     )
 
 

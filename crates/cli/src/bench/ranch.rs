@@ -19,7 +19,7 @@ use ranch_proto::{Coordinate, Pattern};
 use rustls::pki_types::ServerName;
 use tokio_rustls::{TlsConnector, TlsStream};
 
-use super::load::Target;
+use super::load::{Plan, Target};
 use super::seats::{Seat, seats};
 use super::values::is_generated;
 use super::{BenchArgs, BenchError};
@@ -27,6 +27,8 @@ use crate::error::CliError;
 
 /// The phext with the scrolls.
 const PHEXT: &str = "bench";
+/// The endpoint for values that are not text. It needs a path instead of a coordinate.
+const FILES: &str = "files";
 /// Scrolls of that phext that are checked before it is overwritten.
 const CHECKED_SCROLLS: u64 = 10;
 /// Maximum time for a response.
@@ -67,7 +69,8 @@ impl Uris {
         if let Some(uri) = self.prepared.get(key as usize) {
             return Ok(uri.clone());
         }
-        let uri = format!("{}/api/v2/{}/{}?p={PHEXT}", self.base, self.verb, coordinate(key));
+        let at = if self.verb == FILES { format!("{key}.bin") } else { coordinate(key) };
+        let uri = format!("{}/api/v2/{}/{at}?p={PHEXT}", self.base, self.verb);
         uri.parse::<Uri>().map_err(|error| error.to_string())
     }
 }
@@ -79,13 +82,18 @@ pub struct RanchClient {
     connection: Option<SendRequest<Full<Bytes>>>,
 }
 
-/// Creates all clients, and distributes them over the keys and the routers. Each key is checked
-/// first.
-pub async fn clients(args: &BenchArgs, keys: &[Secret]) -> Result<Vec<RanchClient>, CliError> {
+/// Creates all clients, and distributes them over the keys and the routers. A key given with
+/// `--key` is checked first.
+pub async fn clients(
+    args: &BenchArgs,
+    keys: &[Secret],
+    plan: &Plan,
+) -> Result<Vec<RanchClient>, CliError> {
+    let verbs = if plan.values.are_text() { ["read", "write"] } else { [FILES; 2] };
     let mut routers = Vec::new();
     for url in args.ranch_urls() {
         let unusable = |reason: String| BenchError::Unusable { target: url.to_owned(), reason };
-        routers.push(Router::new(args, url).map_err(unusable)?);
+        routers.push(Router::new(args, url, verbs).map_err(unusable)?);
     }
     let headers: Result<Vec<_>, _> = keys.iter().map(authorization).collect();
     let headers = headers?;
@@ -95,7 +103,8 @@ pub async fn clients(args: &BenchArgs, keys: &[Secret]) -> Result<Vec<RanchClien
         connection: None,
     };
     let clients = seats(args, routers.len()).map(client).collect();
-    for key in keys {
+    // Temporary tenants hold only what earlier rounds have written.
+    if let Some(key) = &args.key {
         // Reports a wrong key as one error, instead of many failed requests.
         let http = args.admin.url.http(Some(key))?;
         check_phext(&PhextClient { http, phext: Some(PHEXT.to_owned()), tenant: None }).await?;
@@ -118,7 +127,11 @@ async fn check_phext(scrolls: &PhextClient) -> Result<(), CliError> {
 }
 
 impl Router {
-    fn new(args: &BenchArgs, url: &str) -> Result<Arc<Self>, String> {
+    fn new(
+        args: &BenchArgs,
+        url: &str,
+        [read, write]: [&'static str; 2],
+    ) -> Result<Arc<Self>, String> {
         let http = Http::new(url, &args.admin.url.trust(), None);
         let http = http.map_err(|error| error.to_string())?;
         let base: Uri = http.base().parse().map_err(|_| "it is not a valid address".to_owned())?;
@@ -131,8 +144,8 @@ impl Router {
             host: HeaderValue::try_from(&authority).map_err(|error| error.to_string())?,
             authority,
             tls,
-            reads: Uris::new(&base, "read", args.keys_per_tenant())?,
-            writes: Uris::new(&base, "write", args.keys_per_tenant())?,
+            reads: Uris::new(&base, read, args.keys_per_tenant())?,
+            writes: Uris::new(&base, write, args.keys_per_tenant())?,
             size: args.size as usize,
         }))
     }

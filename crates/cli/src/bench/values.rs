@@ -29,6 +29,11 @@ impl Values {
         Some(Self { content, size, per_pass, taken: AtomicUsize::new(0) })
     }
 
+    /// Whether every slice is valid text, wherever it is cut.
+    pub fn are_text(&self) -> bool {
+        self.content.iter().all(|byte| byte.is_ascii_graphic() || byte.is_ascii_whitespace())
+    }
+
     pub fn take(&self) -> Bytes {
         let number = self.taken.fetch_add(1, Ordering::Relaxed);
         let spare = self.content.len() - self.per_pass * self.size;
@@ -62,6 +67,13 @@ mod tests {
         let single = Values::slices("abc".into(), 3).unwrap();
         assert!((0..3).all(|_| single.take() == "abc"));
         assert!(Values::slices("ab".into(), 3).is_none());
+    }
+
+    #[test]
+    fn content_is_not_text_if_a_slice_could_split_a_character() {
+        let are_text =
+            |content: &'static str| Values::slices(content.into(), 2).unwrap().are_text();
+        assert_eq!(["hay, oats\n", "café", "a\x17b"].map(are_text), [true, false, false]);
     }
 
     #[test]
