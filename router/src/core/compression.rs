@@ -11,8 +11,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures_util::stream::{self, Fuse, StreamExt};
 use http::header::{
-    ACCEPT_RANGES, CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_TYPE, HeaderName, HeaderValue, RANGE,
-    VARY,
+    ACCEPT_ENCODING, ACCEPT_RANGES, CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_TYPE, HeaderName,
+    HeaderValue, RANGE, VARY,
 };
 use http::request::Parts;
 use http::{HeaderMap, Method, StatusCode, Version};
@@ -41,8 +41,10 @@ const COST: usize = 4;
 
 /// Adds `Vary` if the coding depends on the request. Returns whether to call [`apply`].
 pub fn negotiate(request: &Parts, response: &mut Response) -> bool {
+    // Small plain reads save the cost of `Vary`. Any client could use such a response.
+    let sizes = if request.headers.contains_key(ACCEPT_ENCODING) { SIZES } else { PRIVATE_SIZES };
     let varies = response.status() == StatusCode::OK
-        && length_of(response).is_none_or(|length| SIZES.contains(&length))
+        && length_of(response).is_none_or(|length| length >= *sizes.start())
         && response.headers().get(CONTENT_TYPE).is_none_or(|found| *found != EVENTS);
     if varies || response.status() == StatusCode::NOT_MODIFIED {
         response.headers_mut().append(VARY, HeaderValue::from_static("Accept-Encoding"));

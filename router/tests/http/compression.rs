@@ -40,9 +40,10 @@ async fn compressed_responses_have_the_same_contents_and_validators() {
         for path in [NOTE, "/api/v2/read/note.md", "/api/v2/json-export"] {
             let (plain, packed) = (will.get(path).await, far.get(path).await);
             assert_eq!((is_gzip(&plain), is_gzip(&packed)), (false, plain.body.len() >= 1_024));
-            for name in ["etag", "x-ranch-hash", "content-type", "vary"] {
+            for name in ["etag", "x-ranch-hash", "content-type"] {
                 assert_eq!(packed.header(name), plain.header(name), "{name} of {path}");
             }
+            assert!(length < 5_000 || plain.header("vary") == "Accept-Encoding");
             if is_gzip(&packed) {
                 assert!(packed.body.len() < length / 2, "{path}");
                 assert!(decompress(&packed.body, usize::MAX).unwrap() == plain.body, "{path}");
