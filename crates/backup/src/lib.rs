@@ -3,6 +3,7 @@
 
 mod api;
 mod catalog;
+mod compression;
 mod console;
 mod encryption;
 mod error;

@@ -15,8 +15,8 @@
 //! the next run verifies its chunks and uses them. If the repository has a key, this module
 //! encrypts every object in this list except `ranch-backup` and the pins, which contain no data.
 //!
-//! A chunk that is stored with fewer bytes than its reference states is gzip. Names and digests
-//! always refer to the uncompressed bytes, so both forms are the same chunk.
+//! A chunk that is stored with fewer bytes than its reference states is compressed. Names and
+//! digests refer to the uncompressed bytes, so both forms are the same chunk.
 //!
 //! File systems and file managers add entries of their own. These are ignored and never removed.
 
@@ -28,11 +28,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http::StatusCode;
-use ranch_compression::decompress;
 use ranch_proto::backup::{Digest, digest};
 use ranch_proto::hex;
 
 use crate::catalog;
+use crate::compression::unpack;
 use crate::console::Console;
 use crate::encryption::{EncryptionKey, OVERHEAD_BYTES};
 use crate::error::BackupError;
@@ -536,10 +536,7 @@ impl Repository {
         let path = || self.storage.path_of(&key);
         let object = self.storage.get(&key).await?;
         let object = object.ok_or_else(|| BackupError::MissingChunk { path: path() })?;
-        let plain = self.decrypt(&key, object).and_then(|stored| {
-            let length = chunk.bytes as usize;
-            if stored.len() < length { decompress(&stored, length).ok() } else { Some(stored) }
-        });
+        let plain = self.decrypt(&key, object).and_then(|it| unpack(it, chunk.bytes as usize));
         let plain = plain.filter(|plain| {
             plain.len() as u64 == chunk.bytes && hex::encode(&digest(plain)) == chunk.digest
         });

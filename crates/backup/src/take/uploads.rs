@@ -6,11 +6,11 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, stream};
-use ranch_platform::host;
 use ranch_proto::backup::digest;
 use ranch_proto::hex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 
+use crate::compression::pack;
 use crate::error::BackupError;
 use crate::index::{Contents, unless_damaged};
 use crate::manifest::ChunkRef;
@@ -56,7 +56,7 @@ impl<'a> Uploads<'a> {
         let (queue, mut queued) = mpsc::channel::<Upload>(1);
         let storing = stream::poll_fn(move |context| queued.poll_recv(context)).map(
             move |(chunk, bytes, compress, permit)| async move {
-                let bytes = if compress { compressed(bytes).await } else { bytes };
+                let bytes = if compress { pack(bytes).await } else { bytes };
                 let stored = repository.store(&chunk, bytes).await;
                 drop(permit);
                 match stored {
@@ -146,11 +146,4 @@ impl<'a> Uploads<'a> {
         }
         if self.has(chunk).await? { Ok(()) } else { self.enqueue(chunk, bytes, false).await }
     }
-}
-
-/// The bytes as gzip, if that is shorter.
-async fn compressed(bytes: Bytes) -> Bytes {
-    let plain = bytes.clone();
-    let packed = host::spawn_blocking(move || ranch_compression::compress(&plain)).await;
-    packed.ok().flatten().map_or(bytes, Bytes::from)
 }
