@@ -261,8 +261,7 @@ export class TextView {
 		this.embedded.notes += 1;
 		if (this.embedded.notes > EMBEDDED_NOTES_MAX) return;
 		const response = await this.#app.client.request(`read/${encode(address)}`, {params: {p}});
-		if (sizeOf(response) > EMBEDDED_BYTES_MAX)
-			return response.body?.cancel();
+		if (sizeOf(response) > EMBEDDED_BYTES_MAX) return response.body?.cancel();
 		const text = await response.text();
 		const view = new TextView(this.#app, {...this.#place, address, part, outer: chain}, text, true);
 		view.embedded = this.embedded;
