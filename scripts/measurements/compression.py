@@ -53,5 +53,5 @@ def main(notes: Path) -> None:
             row(name, f"{set_rule('none') / size:.2f}")
         stored = sum(it.stat().st_size for it in backups.rglob("*") if it.is_file())
         row("backup, stored", f"{stored / size:.2f}")
-        if notes_in(second) != found:
-            raise RuntimeError("the downloaded notes differ")
+        if lost := [str(found[it]) for it in found.keys() - notes_in(second).keys()]:
+            raise SystemExit(f"these notes were held back or changed: {', '.join(lost)}")
