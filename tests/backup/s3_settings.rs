@@ -2,6 +2,7 @@
 
 use std::process::Output;
 
+use http::Method;
 use ranch_chaos::Ranch;
 use ranch_chaos::relay::{Fault, Relay};
 use ranch_http_client::test_server;
@@ -9,7 +10,7 @@ use serde_json::{Value, json};
 
 use crate::backup::{empty, fill, tenant_data};
 use crate::support::s3_server::{BUCKET, Kind, S3Server};
-use crate::support::{refusal, stdout, text};
+use crate::support::{noise, refusal, stdout, text};
 
 type Variables<'a> = &'a [(&'a str, String)];
 
@@ -90,6 +91,10 @@ async fn a_pod_backs_up_with_the_credentials_of_its_role() {
 #[tokio::test]
 async fn an_unreadable_object_stops_no_backup_and_a_full_bucket_no_restore() {
     let Some(it) = Setup::new(Kind::Minio).await else { return };
+    // Its slice stays large, because it cannot be compressed.
+    let mut client = it.ranch.client(Some(&it.key));
+    let photo = client.send(Method::PUT, "/api/v2/files/a.jpg", &[], noise(1, 300_000)).await;
+    assert_eq!(photo.unwrap().status, 200);
     stdout(&it.run("backup", &[]).await);
     assert_eq!(it.server.damage_large_objects("ranch/chunks").await, 1);
     let message = refusal(&it.run("verify", &[]).await);
