@@ -178,7 +178,7 @@ impl Task for Exchange {
         for (node, reply) in due.into_iter().zip(round.replies) {
             match reply {
                 Some(reply) => {
-                    schedules.entry(node).or_default().record_reply(reply, Instant::now())
+                    schedules.entry(node).or_default().record_reply(reply, Instant::now());
                 }
                 None => drop(schedules.remove(&node)),
             }

@@ -160,7 +160,7 @@ pub(super) fn unpack(answer: &SnapshotAnswer) -> Result<SnapshotPage, SnapshotFa
     SnapshotPage::decode(Bytes::from(bytes)).map_err(|_| SnapshotFault::Malformed)
 }
 
-/// Estimates a sample's size in a table, which RocksDB compresses with LZ4.
+/// Estimates a sample's size on disk, where tables are compressed with LZ4.
 pub(super) fn stored_bytes(sample: &SnapshotAnswer) -> Result<u64, SnapshotFault> {
     Ok(lz4_flex::block::compress(&unpack(sample)?.encode_to_vec()).len() as u64)
 }
