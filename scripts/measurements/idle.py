@@ -43,7 +43,7 @@ def main(nodes: int, seconds: int) -> None:
         ranch = Ranch(ROUTER_PORT + 1, secrets.token_hex(16), BINARY, folder)
         config = "[tls]\ndir = 'certs'\n"
         for number in range(1, nodes + 1):
-            config += node_section(number, NODE_PORT + number)
+            config += node_section(number, f"127.0.0.1:{NODE_PORT + number}")
             config += f"listen = '127.0.0.1:{ROUTER_PORT + number}'\n"
         Path(folder, "ranch.toml").write_text(config)
         ranch.run("certs init")
