@@ -238,7 +238,8 @@ impl RaftNetworkV2<TypeConfig> for Peer {
             } else {
                 commit_delay::coalesce(input.map(commit_delay::throttle())).right_stream()
             };
-            let round_trip = peer.network.links.round_trip(peer.target.node());
+            let round_trip =
+                peer.network.links.round_trip(peer.target.node()).max(link.round_trip());
             let timeout = match peer.appends {
                 // A heartbeat that waits for a slow disk must not delay the next one.
                 Lane::Control => peer.network.links.timeout(peer.target.node(), option.hard_ttl()),

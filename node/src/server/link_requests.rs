@@ -77,8 +77,8 @@ impl LinkRequests {
         self.internal < INTERNAL_MAX
     }
 
-    /// Records that a message or a part of one has arrived. If messages keep arriving while no
-    /// reply is sent, sends a pong: the caller's pings may be waiting behind its other messages.
+    /// Records that a message has arrived. If messages keep arriving while no reply is sent, sends
+    /// a pong: the caller's pings may be waiting behind its other messages.
     pub(super) fn record_arrival(&mut self, now: Instant) {
         if now - *self.unanswered_since.get_or_insert(now) >= PROGRESS_INTERVAL {
             self.reply_at_once(0, reply::Body::Pong(true));

@@ -48,7 +48,12 @@ pub(crate) async fn serve(
             message = inbound.next(), if may_read => {
                 let Some(Ok(envelope)) = message else { return };
                 let now = Instant::now();
-                requests.record_arrival(now);
+                if envelope == Envelope::default() {
+                    // A message is arriving slowly, and the caller's pings wait behind it.
+                    requests.reply_at_once(0, reply::Body::Pong(true));
+                } else {
+                    requests.record_arrival(now);
+                }
                 if node != 0 && now - noted >= WITNESS_INTERVAL {
                     noted = now;
                     handler.replicas.witness.note_node(node);

@@ -29,6 +29,8 @@ use crate::service::ranch_client::RanchClient;
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// Silence of the peer after which the link disconnects.
 const DEAD_AFTER: Duration = Duration::from_millis(500);
+/// The same for a data link that may only be congested.
+const CONGESTED_MAX: Duration = Duration::from_secs(2);
 /// Shortest recent round trip that busy CPUs cannot explain.
 const QUEUED_MIN: Duration = Duration::from_millis(50);
 /// Timeout for opening the stream on a new connection, and for the peer's hello.
@@ -272,6 +274,16 @@ impl LinkTask {
         }
     }
 
+    /// Whether a full uplink can explain a short silence, because the control link still works.
+    /// Reconnecting would only send the same data again.
+    fn may_be_congested(&self, active: &ActiveConnection) -> bool {
+        let works = |link: &Arc<LinkState>| link.liveness.silence() < self.timeout(DEAD_AFTER);
+        // The peer asks for compression exactly if the link is distant or slow.
+        active.queue.compresses()
+            && self.state.liveness.silence() < CONGESTED_MAX
+            && self.control.get().is_some_and(works)
+    }
+
     /// Pings the peer if necessary. An idle data link adopts the control link's signs of life in
     /// `alive_at`, so it notices a dead peer just as early without frequent pings.
     fn check_silence(
@@ -289,7 +301,7 @@ impl LinkTask {
         if silence.max(unanswered) >= self.timeout(DEAD_AFTER) {
             self.state.liveness.record_stall();
         }
-        if silence >= self.timeout(DEAD_AFTER) {
+        if silence >= self.timeout(DEAD_AFTER) && !self.may_be_congested(active) {
             return Err(LinkError::Silent);
         }
         active.ping_if(|pings, now| pings.check(silence, control.is_some(), now));
