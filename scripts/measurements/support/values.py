@@ -27,7 +27,8 @@ def _prose() -> bytes:
     return b"\n\n".join(
         it
         for it in dict.fromkeys(paragraphs)
-        if re.fullmatch(rb"[ -~]+", it) and len(re.sub(rb"[^a-z]+", b"", it)) > LETTERS_MIN * len(it)
+        if re.fullmatch(rb"[ -~]+", it)
+        and len(re.sub(rb"[^a-z]+", b"", it)) > LETTERS_MIN * len(it)
     )
 
 
