@@ -6,10 +6,9 @@
 
 use ranch_proto::ids::GroupId;
 use ranch_proto::versions::Feature;
-use rocksdb::{DB, IteratorMode, WriteBatch};
+use rocksdb::WriteBatch;
 
 use crate::db::batch::ApplyBatch;
-use crate::db::stage::table_error;
 use crate::db::store::StateStore;
 use crate::error::StateError;
 use crate::format::Format;
@@ -59,20 +58,18 @@ pub(super) struct MissedMarks {
 }
 
 impl MissedMarks {
-    /// `staged` has the rows that the snapshot changes.
+    /// `changed` has the keys of the [`Kind::LastMark`] rows that the snapshot changes.
     pub(super) fn find(
         store: &StateStore,
         group: GroupId,
-        staged: &DB,
+        changed: &[Box<[u8]>],
     ) -> Result<Self, StateError> {
         let (own, mut missed) = (LastMarks::load(store, group)?, Self::default());
         if !own.is_recording {
             missed.erased.push(keys::shard_bounds(group));
             return Ok(missed);
         }
-        let range = StateStore::range(keys::kind_bounds(group, Kind::LastMark));
-        for row in staged.iterator_opt(IteratorMode::Start, range) {
-            let (key, _) = row.map_err(table_error)?;
+        for key in changed {
             let Some((&reason, tenant)) = key[own.prefix.len()..].split_first() else { continue };
             let tenant = String::from_utf8_lossy(tenant);
             if reason == Reason::Moved as u8 {

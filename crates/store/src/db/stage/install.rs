@@ -48,11 +48,7 @@ impl Stage {
             files.push(self.tables()?.range_deletion(keys::stage_notes(&range))?);
         }
         let deleted = self.deleted_rows()?;
-        let missed = if hides_rows {
-            MissedMarks::find(store, group, &*self.saved()?)?
-        } else {
-            MissedMarks::default()
-        };
+        let missed = if hides_rows { self.missed_marks()? } else { MissedMarks::default() };
         missed.write(store)?;
         store.flush()?;
         if files.len() > FEW_TABLES_MAX {
@@ -62,6 +58,15 @@ impl Stage {
         self.state()?.is_sealed = true;
         crash_point("state-snapshot-staged");
         Ok(SealedStage { stage: self, meta, files, deleted, missed })
+    }
+
+    fn missed_marks(&self) -> Result<MissedMarks, StateError> {
+        let range = StateStore::range(keys::kind_bounds(self.group, keys::Kind::LastMark));
+        let mut changed = Vec::new();
+        for row in self.saved()?.iterator_opt(IteratorMode::Start, range) {
+            changed.push(row.map_err(table_error)?.0);
+        }
+        MissedMarks::find(&self.store, self.group, &changed)
     }
 
     fn deleted_rows(&self) -> Result<DeletedRows, StateError> {
