@@ -210,7 +210,7 @@ fn issue(dir: &Path, stem: &str, identity: &str, left: time::Duration) {
     fs::write(dir.join(format!("{stem}.key")), key.serialize_pem()).unwrap();
 }
 
-/// Nodes 1 and 2 are refused by the router, and node 3 refuses the router.
+/// Links that are already open keep working, so each process reports its own certificate.
 #[tokio::test]
 async fn the_status_names_certificates_that_expire_while_the_ranch_runs() {
     let (growing, _key) = GrowingRanch::launch(&secure(), 3).await;
@@ -221,14 +221,11 @@ async fn the_status_names_certificates_that_expire_while_the_ranch_runs() {
     }
     let expired = async || {
         let status = text(&as_admin(ranch, ["status"]).await.stdout);
-        (status.matches("for its state").count() == 3).then_some(status)
+        (status.matches("the certificate has expired").count() == 3).then_some(status)
     };
     let status = until("the certificates to expire", LIMIT, expired).await.unwrap();
-    for cause in [
-        "node 1 (node1) for its state: its certificate has expired",
-        "node 3 (node3) for its state: it refuses our certificate, which has expired",
-    ] {
-        assert!(status.contains(cause), "{status}");
+    for owner in ["node 1 (node1)", "node 2 (node2)", "this router"] {
+        assert!(status.contains(&format!("{owner}: the certificate has expired")), "{status}");
     }
     for wrong in ["no leader", "does not answer", "down", "none", "recover"] {
         assert!(!status.contains(wrong), "{status}");
