@@ -26,10 +26,14 @@ use crate::keys::{self, Bounds};
 const ENTRIES_MAX: usize = 256;
 /// A batch is written once its entries and their rows hold this many bytes of memory.
 const BYTES_MAX: usize = 4 << 20;
+/// A batch is also written once its rows alone have this size, so that they rarely outgrow
+/// [`RESERVED_LARGE_BYTES`].
+const ROW_BYTES_MAX: usize = 256 << 10;
 /// Initial capacity of a batch, in bytes, so that most batches never reallocate.
-const RESERVED_BYTES: usize = 16 << 10;
-/// The same for a batch that begins with a large entry. Its entries take the rest of the maximum.
-const RESERVED_LARGE_BYTES: usize = BYTES_MAX / 4 * 3;
+const RESERVED_BYTES: usize = 64 << 10;
+/// The same for a batch that begins with a large entry. From 1 MiB, glibc would map new memory for
+/// each batch, and the page faults would take a sixth of an upload's CPU time.
+const RESERVED_LARGE_BYTES: usize = 1_000 << 10;
 /// Size of an entry or a batch that can have thousands of operations, in bytes.
 pub(crate) const SLOW_BYTES: usize = 128 << 10;
 /// Size of a batch from which writing it is worth a switch to another thread, in bytes. The batch
@@ -119,7 +123,10 @@ impl ApplyBatch {
 
     /// Whether the batch must be written now.
     pub(crate) fn is_full(&self) -> bool {
-        self.closed || self.entries >= ENTRIES_MAX || self.bytes() >= BYTES_MAX
+        self.closed
+            || self.entries >= ENTRIES_MAX
+            || self.bytes() >= BYTES_MAX
+            || self.rows.size_in_bytes() >= ROW_BYTES_MAX
     }
 
     /// Collects the keys of the group's moving tenants from now on.
