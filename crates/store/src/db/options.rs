@@ -53,7 +53,9 @@ impl Default for StateOptions {
 /// Size from which texts are stored in blob files, so that compactions do not rewrite them.
 const BLOB_MIN_BYTES: u64 = 8 << 10;
 const BLOOM_BITS: f64 = 10.0;
-const BLOCK_BYTES: usize = 16 << 10;
+/// Size of a table's blocks. Larger ones compress better, but each write decompresses a whole block
+/// to read the version that it replaces.
+pub(crate) const BLOCK_BYTES: usize = 8 << 10;
 /// Minimum size of a shard of the cache. The cache does not keep a block that is larger than its
 /// shard. Earlier versions wrote the filter of a table as one block of up to several MiB.
 const CACHE_SHARD_BYTES: usize = 8 << 20;
@@ -140,6 +142,7 @@ fn tables(cache: &Cache, compaction_bytes_per_s: u64) -> Options {
     let mut blocks = BlockBasedOptions::default();
     blocks.set_block_cache(cache);
     blocks.set_block_size(BLOCK_BYTES);
+    blocks.set_metadata_block_size(BLOCK_BYTES);
     blocks.set_bloom_filter(BLOOM_BITS, false);
     // Without this, filters and indexes of many files would exceed the cache.
     blocks.set_cache_index_and_filter_blocks(true);

@@ -23,7 +23,7 @@ use crate::keys::{self, Bounds};
 /// Bytes of rows after which a page ends.
 const PAGE_BYTES: usize = 256 << 10;
 /// Bytes of rows after which a sample ends. Tables compress blocks of this size.
-const SAMPLE_BYTES: usize = 16 << 10;
+const SAMPLE_BYTES: usize = crate::db::options::BLOCK_BYTES;
 /// Maximum size of a received page, in bytes. It is far more than the largest row.
 const PAGE_BYTES_MAX: u64 = 64 << 20;
 /// Maximum blocks on a page, which limits the time between two pages.
