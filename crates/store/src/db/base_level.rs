@@ -1,9 +1,13 @@
-//! Adapts the size of the base level to the size of the flushed files that are merged into it.
+//! Adapts the size of the base level to the load, and to the files that are merged into it.
 //!
 //! Flushed files are small if the same scrolls are overwritten, or if the texts are in blob files.
 //! Rewriting a large base level would then be most of the work of compactions. But with a small
 //! base level, new rows pass through more levels, which makes storing new scrolls about 10 %
 //! slower.
+//!
+//! Under sustained load, the base level is large, so that each compaction merges more flushed
+//! files. These files last only seconds, so they are not compressed. When the load ends, the
+//! postponed compactions run. Otherwise the next erasure would have to pay for them.
 
 use crate::db::store::StateStore;
 use crate::error::StateError;
@@ -13,6 +17,12 @@ use crate::error::StateError;
 pub(crate) const BASE_LEVEL_BYTES: u64 = 48 << 20;
 /// Maximum size of the base level while flushed files are small.
 const SMALL_BASE_LEVEL_BYTES: u64 = 16 << 20;
+/// Maximum size of the base level under sustained load.
+const LARGE_BASE_LEVEL_BYTES: u64 = 128 << 20;
+/// Rows written between two adjustments, which are a second apart, from which a database is busy.
+const BUSY_ROWS: u64 = 2_000;
+/// Number of quiet adjustments that end a period of load.
+const QUIET_ADJUSTMENTS: u8 = 4;
 /// A size of the base level that is far below any table.
 const TINY_BASE_LEVEL_BYTES: u64 = 10;
 /// Size of a file of the base level. Files grow with further levels. They are small because a
@@ -27,15 +37,62 @@ const SMALL_FILE_MIB: u64 = 2;
 /// base level keeps its size.
 const LARGE_FILE_MIB: u64 = 4;
 
+/// The current settings, and what they are based on.
+#[derive(Default)]
+pub(super) struct BaseLevel {
+    size: Size,
+    has_small_flushes: bool,
+    /// The database's sequence number at the last adjustment. It counts written rows.
+    sequence: Option<u64>,
+    /// Adjustments left until the period of load ends.
+    busy_for: u8,
+}
+
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+enum Size {
+    Small,
+    #[default]
+    Normal,
+    Large,
+}
+
+impl Size {
+    fn bytes(self) -> u64 {
+        match self {
+            Self::Small => SMALL_BASE_LEVEL_BYTES,
+            Self::Normal => BASE_LEVEL_BYTES,
+            Self::Large => LARGE_BASE_LEVEL_BYTES,
+        }
+    }
+
+    /// The compression of flushed files, and of all other levels.
+    fn compression(self) -> &'static str {
+        match self {
+            Self::Small | Self::Normal => "kLZ4Compression:kLZ4Compression",
+            Self::Large => "kNoCompression:kLZ4Compression",
+        }
+    }
+}
+
 impl StateStore {
-    /// Shrinks the base level or restores its size. It is small only while disk space `is_ample`.
+    /// Resizes the base level. It has its normal size unless disk space `is_ample`.
     pub(crate) fn adjust_base_level(&self, is_ample: bool) -> Result<(), StateError> {
         let Some((files, mib)) = self.flushed_files() else { return Ok(()) };
-        let Some(mut was_small) = self.has_small_base_level.try_lock() else { return Ok(()) };
-        let is_small = is_ample && has_small_flushes(files, mib).unwrap_or(*was_small);
-        if is_small != *was_small {
-            self.set_base_level(level_bytes(is_small))?;
-            *was_small = is_small;
+        let Some(mut level) = self.base_level.try_lock() else { return Ok(()) };
+        let sequence = self.db().latest_sequence_number();
+        let is_busy = level.sequence.replace(sequence).is_some_and(|at| sequence >= at + BUSY_ROWS);
+        level.busy_for = if is_busy { QUIET_ADJUSTMENTS } else { level.busy_for.saturating_sub(1) };
+        level.has_small_flushes = has_small_flushes(files, mib).unwrap_or(level.has_small_flushes);
+        let size = match (is_ample, level.has_small_flushes, level.busy_for) {
+            (true, true, _) => Size::Small,
+            (true, false, 1..) => Size::Large,
+            _ => Size::Normal,
+        };
+        if size != level.size {
+            self.set_base_level(size.bytes())?;
+            let set = self.db().set_options(&[("compression_per_level", size.compression())]);
+            set.map_err(StateError::engine("change its compression"))?;
+            level.size = size;
         }
         Ok(())
     }
@@ -48,9 +105,9 @@ impl StateStore {
         &self,
         ingest: impl FnOnce() -> Result<(), StateError>,
     ) -> Result<(), StateError> {
-        let is_small = self.has_small_base_level.lock();
+        let level = self.base_level.lock();
         self.set_base_level(TINY_BASE_LEVEL_BYTES)?;
-        ingest().and(self.set_base_level(level_bytes(*is_small)))
+        ingest().and(self.set_base_level(level.size.bytes()))
     }
 
     fn set_base_level(&self, bytes: u64) -> Result<(), StateError> {
@@ -66,10 +123,6 @@ impl StateStore {
         let mut numbers = row.split_whitespace().map(|number| number.parse().ok());
         Some((numbers.next()??, numbers.next()??))
     }
-}
-
-fn level_bytes(is_small: bool) -> u64 {
-    if is_small { SMALL_BASE_LEVEL_BYTES } else { BASE_LEVEL_BYTES }
 }
 
 /// Whether `files` flushed files with a total of `mib` count as small; `None` if that is undecided.
@@ -127,6 +180,30 @@ mod tests {
             flush(&store, (0..6_000).step_by(3));
         }
         assert_eq!(files(&store, 0).len(), 3, "they would have filled a small base level");
+    }
+
+    #[test]
+    fn a_busy_database_postpones_compaction_and_compression_until_it_is_quiet() {
+        let dir = tempfile::tempdir().unwrap();
+        let store = StateStore::open(dir.path(), StateOptions::default()).unwrap();
+        let adjust = || store.adjust_compactions(DiskSpace::default()).unwrap();
+        let table_bytes = || {
+            store.db().wait_for_compact(&WaitForCompactOptions::default()).unwrap();
+            store.property("rocksdb.live-sst-files-size")
+        };
+        adjust();
+        for _ in 0..6 {
+            let mut batch = WriteBatch::default();
+            (0..BUSY_ROWS).for_each(|key| batch.put(key.to_be_bytes(), [b'a'; 5_000]));
+            store.write(batch).unwrap();
+            adjust();
+            store.flush().unwrap();
+        }
+        for _ in 0..QUIET_ADJUSTMENTS {
+            assert!(table_bytes() > BASE_LEVEL_BYTES);
+            adjust();
+        }
+        assert!(table_bytes() < 1 << 20);
     }
 
     #[test]

@@ -19,6 +19,7 @@ use rocksdb::{DB, DBPinnableSlice, ErrorKind, FlushOptions, ReadOptions, WriteBa
 
 use crate::db::applied::decode_applied;
 use crate::db::apply_times::ApplyTimes;
+use crate::db::base_level::BaseLevel;
 use crate::db::block_sums::{self, BlockSums, Counts, Sum};
 use crate::db::changed_keys::KeyTrackers;
 use crate::db::deleted_rows::{Backlog, RemovedRanges};
@@ -69,7 +70,7 @@ pub struct StateStore {
     /// Database snapshots below this sequence number keep a full disk from being freed.
     pub(super) awaited_sequence: AtomicU64,
     pub(crate) compacts_rarely: AtomicBool,
-    pub(crate) has_small_base_level: Mutex<bool>,
+    pub(super) base_level: Mutex<BaseLevel>,
     pub(super) deleted: Mutex<Backlog>,
 }
 
@@ -142,7 +143,7 @@ impl StateStore {
             collector: Mutex::new(Collector::new(options)),
             awaited_sequence: AtomicU64::new(0),
             compacts_rarely: AtomicBool::new(false),
-            has_small_base_level: Mutex::new(false),
+            base_level: Mutex::default(),
             deleted: Mutex::default(),
         })
     }
