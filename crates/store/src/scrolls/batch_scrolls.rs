@@ -520,7 +520,8 @@ impl BatchScrolls {
         batch: &mut ApplyBatch,
     ) -> Result<(), StateError> {
         self.slot_of.clear();
-        // In the order of their loading: neighbouring keys are inserted faster.
+        // Neighbouring keys are inserted faster.
+        self.slots.sort_unstable_by(|a, b| a.key.cmp(&b.key));
         // Each text is freed as soon as the batch has its copy.
         for slot in self.slots.drain(..) {
             let Slot { key, scroll, stored, media_type, dirty: true } = &slot else { continue };
