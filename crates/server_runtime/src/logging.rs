@@ -21,11 +21,11 @@ use tracing_subscriber::util::SubscriberInitExt as _;
 use repeats::RepeatLimit;
 
 /// Maximum request log lines in the queue. Requests wait when it is full.
-const LINES: usize = 4_096;
+const LINES: usize = 8_192;
 /// Bytes of request logs that are written at a time.
 const WRITE_BYTES: usize = 64 << 10;
 /// Time for which request logs are collected after a write.
-const WRITE_INTERVAL: Duration = Duration::from_millis(5);
+const WRITE_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Pauses after each flush. The thread that writes request logs flushes whenever its queue is
 /// empty. Without the pause, nearly every request would wake it, and pay for a write.
