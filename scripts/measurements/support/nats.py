@@ -1,9 +1,10 @@
 """A temporary NATS cluster on loopback."""
 
+import json
 import subprocess
 from collections.abc import Iterator
-from contextlib import ExitStack, contextmanager
-from pathlib import Path
+from contextlib import ExitStack, closing, contextmanager
+from http.client import HTTPConnection
 from tempfile import TemporaryDirectory
 
 from .cluster import Servers, free_ports, urls
@@ -12,20 +13,30 @@ from .common import wait_until
 ELECTION_TIMEOUT_S = 60
 
 
+def _leads_all(monitor: int) -> bool:
+    """Tell whether a server is the leader, and can place a stream on both of its peers."""
+    try:
+        with closing(HTTPConnection("127.0.0.1", monitor)) as connection:
+            connection.request("GET", "/jsz")
+            peers = json.load(connection.getresponse()).get("meta_cluster", {}).get("replicas", [])
+    except OSError:
+        return False
+    return [peer["current"] and not peer.get("offline") for peer in peers] == [True, True]
+
+
 @contextmanager
 def start_nats() -> Iterator[Servers]:
     """Run three servers with JetStream."""
-    ports, pids = free_ports(6), []
+    free, pids = free_ports(9), []
+    ports, monitors = free[:6], free[6:]
     with TemporaryDirectory() as data, ExitStack() as stack:
         for number, (client, peer) in enumerate(zip(ports[:3], ports[3:], strict=True)):
             options = f"--name n{number} --jetstream --store_dir n{number} --log n{number}.log"
             options += f" --addr 127.0.0.1 --port {client} --cluster_name measure"
             options += f" --cluster {urls('nats', [peer])} --routes {urls('nats', ports[3:])}"
+            options += f" --http_port {monitors[number]}"
             server = subprocess.Popen(["nats-server", *options.split()], cwd=data)
             stack.callback(stack.enter_context(server).kill)
             pids.append(server.pid)
-        wait_until(
-            lambda: any("metadata leader" in log.read_text() for log in Path(data).glob("*.log")),
-            limit_s=ELECTION_TIMEOUT_S,
-        )
+        wait_until(lambda: any(map(_leads_all, monitors)), limit_s=ELECTION_TIMEOUT_S)
         yield Servers(urls("nats", ports[:3]), pids, [])
