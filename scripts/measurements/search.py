@@ -23,7 +23,7 @@ PAIRS = [(1, 2), (45, 60), (300, 500), (2_000, 3_000)]
 EXPRESSIONS = [
     WORDS[20_000],
     WORDS[300][1:],
-    f"(?i)({WORDS[500]}|{WORDS[600]}) the",
+    f"(?i)({WORDS[500]}|{WORDS[601]}) the",
     r"\w+@\w+\.com",
     r"\d{4}-\d\d",
     "the",
