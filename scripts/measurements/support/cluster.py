@@ -2,13 +2,14 @@
 
 import json
 import os
+import random
 import shutil
 import socket
 import subprocess
 import sys
 import time
 from collections.abc import Iterable, Iterator, Mapping
-from contextlib import AbstractContextManager, ExitStack, contextmanager
+from contextlib import AbstractContextManager, contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
 from tempfile import TemporaryDirectory, TemporaryFile
@@ -21,13 +22,19 @@ BINARY = os.environ.get("RANCH", f"{TARGET}/release/ranch")
 CHAOS = os.environ.get("RANCH_CHAOS", f"{BINARY}-chaos")
 # Connections with which many tenants are added.
 CONNECTIONS = 200
+# Below Linux's ephemeral ports, one of which a relay or a client could take before the server does.
+PORTS = range(8_000, 10_000)
 
 
 def free_ports(count: int) -> list[int]:
     """Find ports that are not in use."""
-    with ExitStack() as stack:
-        servers = [socket.create_server(("127.0.0.1", 0)) for _ in range(count)]
-        return [stack.enter_context(server).getsockname()[1] for server in servers]
+    ports: list[int] = []
+    for port in random.SystemRandom().sample(PORTS, len(PORTS)):
+        with suppress(OSError), socket.create_server((LOOPBACK, port)):
+            ports.append(port)
+        if len(ports) == count:
+            return ports
+    raise RuntimeError("too few ports are free")
 
 
 def urls(scheme: str, ports: list[int]) -> str:
