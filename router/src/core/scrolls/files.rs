@@ -30,7 +30,7 @@ use crate::http::response::Response;
 /// The media type of a file. Responses about texts lack it.
 const MEDIA_TYPE: HeaderName = HeaderName::from_static("x-ranch-media-type");
 /// Parts of a download that are requested at once from a nearby replica.
-const IN_FLIGHT: usize = 3;
+const IN_FLIGHT: usize = 2;
 
 /// Parses the media type in a parameter or header.
 pub fn parse_type(field: &'static str, given: &str) -> Result<String, ApiError> {
