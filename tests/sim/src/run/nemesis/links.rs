@@ -94,20 +94,29 @@ impl Nemesis<'_> {
         }
         // The usual target is a leader, but followers matter here.
         injection.target = pick(&mut injection.rng, &self.machines.nodes());
+        let transfers = self.planned_transfers();
         let (target, before) = (injection.target, admin::status().await?);
         self.cut_off(injection, &self.machines.nodes()).await;
         let after = admin::status().await?;
+        // A home zone can change and change back between the two samples.
+        let transfers = self.planned_transfers() - transfers;
         for (before, after) in before.shards.iter().zip(&after.shards) {
             // Any other leader transfers its leadership to the preferred replica, which changes
             // when the operator sets a home zone.
             let preferred = [before, after].map(|shard| shard.replicas.first().copied());
             let is_preferred = preferred == [before.leader; 2];
             let is_stable = is_preferred && before.leader.map(Host::Node) != Some(target);
-            if is_stable && after.term > before.term {
+            if is_stable && after.term > before.term + transfers {
                 return Err(Failure::NeedlessElection { shard: before.id });
             }
         }
         Ok(true)
+    }
+
+    fn planned_transfers(&self) -> u64 {
+        let logged = self.machines.cluster.log_counts().into_iter();
+        let planned = logged.filter(|(message, _)| message.contains("to the preferred replica"));
+        planned.map(|(_, count)| count).sum()
     }
 
     pub(super) async fn split_brain(&self, mut injection: Injection) {
