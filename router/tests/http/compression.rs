@@ -91,6 +91,9 @@ async fn ranges_events_media_and_credentials_stay_uncompressed() {
     let key = admin.post("/api/v2/admin/tenants/will/keys", request.to_string()).await;
     assert!(!is_gzip(&key), "a response with a key is compressed");
     assert!(key.body.len() > 1_024 && key.text().contains("pmb-v1-"));
+    let keys = admin.get("/api/v2/admin/tenants/will/keys").await;
+    assert!(!is_gzip(&keys), "an admin response is compressed");
+    assert!(keys.status == 200 && keys.body.len() > 1_024);
 }
 
 #[tokio::test]
