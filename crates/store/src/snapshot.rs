@@ -10,6 +10,7 @@ mod block_list;
 mod digests;
 mod draft;
 mod hash;
+mod page;
 mod pull;
 pub(crate) mod row_hasher;
 mod server;

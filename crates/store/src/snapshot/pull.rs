@@ -15,7 +15,7 @@ use super::SnapshotHandle;
 use super::block_list::BlockList;
 use super::digests::{CountedParts, Sum, after};
 use super::draft::Draft;
-use super::server::{stored_bytes, unpack};
+use super::page::{stored_bytes, unpack};
 use crate::db::stage::{Stage, UNSAVED_BYTES_MAX};
 use crate::db::store::StateStore;
 use crate::db::view::View;
