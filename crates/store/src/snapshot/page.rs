@@ -1,6 +1,8 @@
 //! Encodes the pages of a snapshot for their transfer.
 
-use bytes::Bytes;
+use std::mem::take;
+
+use bytes::{Buf as _, Bytes};
 use prost::Message as _;
 use prost::encoding::message;
 use ranch_compression::mixed::{self, Span};
@@ -15,20 +17,48 @@ use crate::keys;
 const PAGE_BYTES_MAX: u64 = 64 << 20;
 
 pub(super) fn pack(page: &SnapshotPage, compresses: bool) -> SnapshotAnswer {
-    let (bytes, mut packed) = (page.encode_to_vec(), Vec::new());
-    let spans = if compresses { tenant_spans(page) } else { Vec::new() };
+    let short = shorten_keys(page);
+    let (bytes, mut packed) = (short.encode_to_vec(), Vec::new());
+    let spans = if compresses { tenant_spans(page, &short) } else { Vec::new() };
     mixed::pack(&bytes, &spans, &mut packed);
     if packed.len() < bytes.len() {
         host::reached("a snapshot page is compressed");
     }
-    SnapshotAnswer { page: packed.into(), size: bytes.len() as u64, checksum: xxh3_64(&bytes) }
+    let size = page.encoded_len().max(bytes.len()) as u64;
+    SnapshotAnswer { page: packed.into(), size, checksum: xxh3_64(&bytes) }
 }
 
-/// Locates each tenant's blocks and rows in the encoded page. All other rows stay uncompressed,
-/// because they mix tenants or hold credentials.
-fn tenant_spans(page: &SnapshotPage) -> Vec<Span<&[u8]>> {
+/// Omits the prefix that a key shares with the previous key of the same tenant. Each row of a note
+/// would otherwise repeat its tenant, phext and folder.
+fn shorten_keys(page: &SnapshotPage) -> SnapshotPage {
+    let (mut short, mut lengths) = (page.clone(), vec![0; page.rows.len()]);
+    for (index, pair) in (1..).zip(page.rows.windows(2)) {
+        let (previous, key) = (&pair[0].key, &pair[1].key);
+        if keys::tenant_of(key).is_some_and(|owner| keys::tenant_of(previous) == Some(owner)) {
+            let shared = previous.iter().zip(key).take_while(|(a, b)| a == b).count();
+            lengths[index] = u8::try_from(shared).unwrap_or(u8::MAX);
+            short.rows[index].key.advance(lengths[index].into());
+        }
+    }
+    SnapshotPage { shared_key_bytes: lengths.into(), ..short }
+}
+
+/// Reverses [`shorten_keys`]; `None` if the lengths do not fit the rows.
+fn restore_keys(mut page: SnapshotPage) -> Option<SnapshotPage> {
+    let (lengths, mut previous) = (take(&mut page.shared_key_bytes), &[][..]);
+    for (row, shared) in page.rows.iter_mut().zip(&lengths) {
+        row.key = [previous.get(..usize::from(*shared))?, &row.key].concat().into();
+        previous = &row.key;
+    }
+    (lengths.len() == page.rows.len()).then_some(page)
+}
+
+/// Locates each tenant's blocks and rows in the encoding of `short`. All other rows stay
+/// uncompressed, because they mix tenants or hold credentials.
+fn tenant_spans<'a>(page: &'a SnapshotPage, short: &SnapshotPage) -> Vec<Span<&'a [u8]>> {
     let blocks = page.blocks.iter().map(|block| (&block.end, message::encoded_len(1, block)));
-    let rows = page.rows.iter().map(|row| (&row.key, message::encoded_len(2, row)));
+    let sizes = short.rows.iter().map(|row| message::encoded_len(2, row));
+    let rows = page.rows.iter().map(|row| &row.key).zip(sizes);
     let (mut spans, mut end) = (Vec::<Span<&[u8]>>::new(), 0);
     for (key, bytes) in blocks.chain(rows) {
         let start = end;
@@ -48,12 +78,16 @@ pub(super) fn unpack(answer: &SnapshotAnswer) -> Result<SnapshotPage, SnapshotFa
     if unpacked.is_err() || xxh3_64(&bytes) != answer.checksum {
         return Err(SnapshotFault::Hash);
     }
-    SnapshotPage::decode(Bytes::from(bytes)).map_err(|_| SnapshotFault::Malformed)
+    SnapshotPage::decode(Bytes::from(bytes))
+        .ok()
+        .and_then(restore_keys)
+        .ok_or(SnapshotFault::Malformed)
 }
 
-/// Estimates a sample's size on disk, where tables are compressed with LZ4.
-pub(super) fn stored_bytes(sample: &SnapshotAnswer) -> Result<u64, SnapshotFault> {
-    Ok(lz4_flex::block::compress(&unpack(sample)?.encode_to_vec()).len() as u64)
+/// Estimates a sample's size in LZ4-compressed tables, as a percentage of its full size.
+pub(super) fn stored_percent(sample: &SnapshotAnswer) -> Result<u64, SnapshotFault> {
+    let bytes = unpack(sample)?.encode_to_vec();
+    Ok((100 * lz4_flex::block::compress(&bytes).len() / bytes.len().max(1)).min(100) as u64)
 }
 
 #[cfg(test)]
@@ -62,6 +96,41 @@ mod tests {
     use ranch_proto::schema::SnapshotRow;
 
     use super::*;
+
+    fn page_of(keys: [Vec<u8>; 2]) -> SnapshotPage {
+        let rows = keys.map(|key| SnapshotRow { key: key.into(), value: Bytes::new() });
+        SnapshotPage { rows: rows.into(), ..SnapshotPage::default() }
+    }
+
+    #[test]
+    fn only_the_keys_of_one_tenant_share_a_prefix() {
+        let note = |tenant, length| keys::body(GroupId(1), tenant, "notes", &vec![b'x'; length]);
+        for (keys, saved) in [
+            ([note("a", 100), note("a", 101)], 100..130),
+            ([note("a", 900), note("a", 901)], 240..255),
+            ([note("a", 100), note("b", 100)], 0..1),
+            ([100, 101].map(|length| keys::meta_record(1, &vec![b'x'; length])), 0..1),
+        ] {
+            let page = page_of(keys);
+            let answer = pack(&page, false);
+            assert_eq!(unpack(&answer).unwrap(), page);
+            assert!(answer.size >= page.encoded_len() as u64, "the sender paces by full keys");
+            let found = page.encoded_len().saturating_sub(answer.page.len());
+            assert!(saved.contains(&found), "{found} is not in {saved:?}");
+        }
+    }
+
+    #[test]
+    fn prefix_lengths_must_fit_the_rows() {
+        let restore = |lengths: &'static [u8]| {
+            let page = page_of(["ab", "c"].map(Vec::from));
+            restore_keys(SnapshotPage { shared_key_bytes: lengths.into(), ..page })
+        };
+        assert_eq!(restore(&[0, 2]), Some(page_of(["ab", "abc"].map(Vec::from))));
+        for lengths in [&[1, 0][..], &[0, 3], &[0], &[0, 0, 0]] {
+            assert_eq!(restore(lengths), None, "{lengths:?}");
+        }
+    }
 
     /// R4.
     #[test]

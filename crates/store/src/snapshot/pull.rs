@@ -15,7 +15,7 @@ use super::SnapshotHandle;
 use super::block_list::BlockList;
 use super::digests::{CountedParts, Sum, after};
 use super::draft::Draft;
-use super::page::{stored_bytes, unpack};
+use super::page::{stored_percent, unpack};
 use crate::db::stage::{Stage, UNSAVED_BYTES_MAX};
 use crate::db::store::StateStore;
 use crate::db::view::View;
@@ -183,8 +183,7 @@ impl Pull<'_> {
         }
         let mut sum = 0;
         for weight in weights {
-            let sample = self.answer()?;
-            sum += weight * (100 * stored_bytes(&sample)? / sample.size.max(1)).min(100);
+            sum += weight * stored_percent(&self.answer()?)?;
         }
         Ok(sum.div_ceil(SAMPLES))
     }
