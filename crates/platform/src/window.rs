@@ -18,7 +18,7 @@ const FIRST_MAX: usize = 4;
 /// Minimum requests, unless fewer are usual or the link is slow. The queues may be those of other
 /// clients.
 const SIZE_MIN: usize = 2;
-/// Delay from which a window may exceed its usual size.
+/// Delay from which a window may exceed its size for a nearby server.
 const DISTANT: Duration = Duration::from_millis(20);
 /// Maximum delay of a path. If all requests take longer, the link is slow.
 const DELAY_MAX: Duration = Duration::from_secs(1);
@@ -30,6 +30,7 @@ const QUEUED_MAX: Duration = Duration::from_millis(500);
 #[derive(Clone, Debug)]
 pub struct Window {
     usual: usize,
+    nearby_max: usize,
     max: usize,
     learned: Arc<Mutex<Learned>>,
 }
@@ -41,10 +42,16 @@ struct Learned {
 }
 
 impl Window {
-    /// `usual` requests keep a nearby server busy, and a distant one gets up to `max`.
+    /// A nearby server gets `usual` requests, and a distant one up to `max`.
     pub fn new(usual: usize, max: usize) -> Self {
         let first = Learned { size: usual.min(FIRST_MAX), delay: DELAY_MAX };
-        Self { usual, max, learned: Arc::new(Mutex::new(first)) }
+        Self { usual, nearby_max: usual, max, learned: Arc::new(Mutex::new(first)) }
+    }
+
+    /// Lets a nearby server get up to `nearby_max` requests, if there is memory for them.
+    #[must_use]
+    pub fn with_nearby_max(self, nearby_max: usize) -> Self {
+        Self { nearby_max, ..self }
     }
 
     /// Begins with one request, for a link that may carry no more within their deadline.
@@ -70,7 +77,7 @@ impl Window {
         };
         let distant = if delay < DISTANT { 0 } else { filling(delay.min(QUEUED_MAX)) };
         let min = if took < DELAY_MAX * in_flight as u32 { SIZE_MIN } else { 1 };
-        let goal = filling(QUEUED_MAX).max(min).min(self.usual).max(distant).min(self.max);
+        let goal = filling(QUEUED_MAX).max(min).min(self.nearby_max).max(distant).min(self.max);
         // A request that began beside few others says nothing against a larger window.
         let size = if goal < in_flight { goal } else { goal.max(learned.size) };
         *learned = Learned { size, delay };
@@ -96,7 +103,7 @@ impl Window {
         let mut requests = Box::pin(requests.fuse());
         let (mut running, mut reserved) = (FuturesOrdered::new(), Vec::new());
         let results = stream::poll_fn(move |context| {
-            let size = self.size();
+            let size = if requests.is_done() { 0 } else { self.size() };
             let wanted = size.max(running.len()).saturating_sub(self.usual);
             reserved.truncate(wanted);
             reserved.extend(std::iter::from_fn(&mut reserve).take(wanted - reserved.len()));
@@ -175,6 +182,18 @@ mod tests {
         window.record(1, Duration::from_millis(600));
         window.record(window.size(), Duration::from_secs(7));
         assert_eq!(window.size(), 1);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_nearby_server_gets_extra_requests_only_with_memory() {
+        for (spare, rounds) in [(0, 60), (1, 41), (9, 31)] {
+            let (memory, began) = (tokio::sync::Semaphore::new(spare), Instant::now());
+            let delay = Duration::from_millis(10);
+            let requests = stream::repeat_with(|| tokio::time::sleep(delay)).take(120);
+            let window = Window::new(2, 64).with_nearby_max(4);
+            window.run_reserving(|| memory.try_acquire().ok(), requests).count().await;
+            assert_eq!(began.elapsed(), delay * rounds, "{spare}");
+        }
     }
 
     #[tokio::test(start_paused = true)]

@@ -29,8 +29,11 @@ use crate::http::response::Response;
 
 /// The media type of a file. Responses about texts lack it.
 const MEDIA_TYPE: HeaderName = HeaderName::from_static("x-ranch-media-type");
-/// Parts of a download that are requested at once from a nearby replica.
+/// Parts in flight for which a download always has memory.
 const IN_FLIGHT: usize = 2;
+/// Parts in flight from a nearby replica if there is spare memory. With fewer, the replica idles
+/// while the router writes to the client.
+const NEARBY_MAX: usize = 4;
 
 /// Parses the media type in a parameter or header.
 pub fn parse_type(field: &'static str, given: &str) -> Result<String, ApiError> {
@@ -179,7 +182,8 @@ impl Download {
             async move { within_range(number, &version.part(number as u32).await?) }
         });
         let reserve = source.budget().spare(source.owner(), PART_BYTES);
-        let rest = Source::window(IN_FLIGHT).run_reserving(reserve, reads);
+        let window = Source::window(IN_FLIGHT).with_nearby_max(NEARBY_MAX);
+        let rest = window.run_reserving(reserve, reads);
         Ok(stream::iter(first).chain(rest).boxed())
     }
 }
