@@ -21,6 +21,16 @@ pub fn goes_forward_and_back(machines: &Machines) {
     assert!(plan.contains("3. ranch3, from"), "{plan}");
     all_run(machines, "~/ranch-binary");
 
+    output_of(
+        machines,
+        "desk",
+        &format!("{UPGRADE} /tmp/new --skip ranch2,ranch3 --routers ranch3"),
+    );
+    some_run(machines, "ranch1 ranch3", "router", "/tmp/new");
+    some_run(machines, "ranch1", "node", "/tmp/new");
+    some_run(machines, "ranch2 ranch3", "node", "~/ranch-binary");
+    some_run(machines, "ranch2", "router", "~/ranch-binary");
+
     output_of(machines, "desk", &format!("{UPGRADE} /tmp/new --hold"));
     all_run(machines, "/tmp/new");
 
@@ -36,11 +46,15 @@ pub fn goes_forward_and_back(machines: &Machines) {
     all_run(machines, "~/ranch-binary");
 }
 
-/// The nodes and routers run this binary. The machines share their process list.
 fn all_run(machines: &Machines, binary: &str) {
+    some_run(machines, "ranch1 ranch2 ranch3", "node router", binary);
+}
+
+/// The given services run this binary. The machines share their process list.
+fn some_run(machines: &Machines, names: &str, services: &str, binary: &str) {
     let compare = format!(
-        "for machine in ranch1 ranch2 ranch3; do for unit in ranch-node ranch-router; do
-          cmp {binary} /proc/$(cat /run/machines/$machine/run/units/$unit.pid)/exe
+        "for machine in {names}; do for service in {services}; do
+          cmp {binary} /proc/$(cat /run/machines/$machine/run/units/ranch-$service.pid)/exe
         done; done"
     );
     output_of(machines, "desk", &compare);

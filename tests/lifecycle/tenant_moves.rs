@@ -89,6 +89,22 @@ async fn added_shards_get_exactly_the_tenants_of_the_larger_ring() {
     judge(&ranch, running).await;
 }
 
+#[tokio::test]
+async fn choosing_the_number_of_shards_turns_auto_shards_off() {
+    let (ranch, _) = ranch_with(TENANT).await;
+    for (flags, is_on) in [
+        ("--auto-shards on", true),
+        ("--balance-tenants off", true),
+        ("--shards 5 --wait", false),
+        ("--shards 6 --wait --auto-shards on", true),
+        ("--auto-shards off", false),
+    ] {
+        let settings = run(&ranch, &format!("cluster set {flags} --json")).await;
+        let settings: serde_json::Value = serde_json::from_str(&settings).unwrap();
+        assert_eq!(settings["auto_shards"], is_on, "{flags}");
+    }
+}
+
 /// R1, R2, R3, R7.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_number_of_replicas_goes_up_and_down() {
