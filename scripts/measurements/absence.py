@@ -1,14 +1,14 @@
 """Measure what it costs a node to join, and to catch up after an absence.
 
 Two nodes store files of 1 MiB, or notes of 400 random characters, and a third one joins them. The
-traffic is what all of its connections receive. Its disk peak includes the log, but not the reserve.
-Settings are the defaults, except that erasures begin within seconds. Needs `ss`, and disk space for
-three copies of the data. With --etcd, an etcd follower with the same data misses the same writes.
+traffic is all IP packets that its network namespace receives. Its disk peak includes the log, but
+not the reserve. Settings are the defaults, except that erasures begin within seconds. Needs
+`unshare`, `ip`, and disk space for three copies of the data. With --etcd, an etcd follower with the
+same data misses the same writes.
 """
 
 import itertools
 import os
-import re
 import subprocess
 import time
 from argparse import ArgumentParser
@@ -22,8 +22,9 @@ from .space import ERASE_SOON, MIB, send, text
 from .support.client import Tenant
 from .support.common import add_count, row, table, wait_until
 from .support.etcd import Etcd
-from .support.network import SITES, Network
+from .support.network import SITES, Network, Place
 from .support.nodes import Nodes
+from .support.uplinks import ip_bytes, isolate
 
 KILLS = 5
 # Longer than a node takes to flush its state, purge its log and begin an erasure.
@@ -34,19 +35,17 @@ SHORT_ABSENCE = f"has missed 1 MiB in {MISSED_NOTES:,} writes"
 TRANSACTION_OPS_MAX = 128
 
 
-def received_bytes(pid: int) -> dict[str, int]:
-    """List what each open connection of a process has received."""
-    lines = subprocess.check_output(["ss", "-tinpeO"], text=True)
-    counts = re.findall(rf"pid={pid},.* ino:(\d+).*bytes_received:(\d+)", lines)
-    return {inode: int(count) for inode, count in counts}
+def received_mib(place: Place) -> float:
+    """Count what a machine has received, also on connections that have ended."""
+    return ip_bytes("In", place.enter) / MIB
 
 
 class Returner:
-    """Runs node 3, and samples its traffic and disk space."""
+    """Runs node 3, counts its traffic and samples its disk space."""
 
     def __init__(self, nodes: Nodes) -> None:
         self.nodes, self.peak_mib = nodes, 0.0
-        self.received: dict[str, int] = {}
+        self.earlier_mib = received_mib(nodes.places[3])
 
     def used_mib(self, folder: str = "") -> float:
         """Measure a folder with `du`, which counts a file with two links once."""
@@ -60,8 +59,7 @@ class Returner:
         return int(counts.split("wchar:")[1].split()[0]) / MIB
 
     def sample(self) -> None:
-        """Update the counts. Closed connections keep their last one."""
-        self.received |= received_bytes(self.nodes.processes[3].pid)
+        """Update the peak."""
         self.peak_mib = max(self.peak_mib, self.used_mib())
 
     def watch_until(self, condition: Callable[[], bool]) -> None:
@@ -94,7 +92,7 @@ class Returner:
         self.watch_until(self.nodes.is_settled)
         wait_until(self.is_quiet)
         sizes = [self.used_mib("state"), self.peak_mib, self.written_mib()]
-        row(case, sum(self.received.values()) / MIB, *map(round, sizes))
+        row(case, received_mib(self.nodes.places[3]) - self.earlier_mib, *map(round, sizes))
         if verifies:
             self.nodes.ranch.run("verify-state")
         self.nodes.processes[3].terminate()
@@ -157,14 +155,14 @@ def measure(nodes: Nodes, files: int, notes: int) -> None:
     Returner(nodes).catch_up(case, verifies=True)
 
 
-def on_etcd(files_mib: int, notes: int) -> int:
-    """Count the bytes that an etcd member receives."""
+def on_etcd(files_mib: int, notes: int) -> float:
+    """Count the MiB that an etcd member receives."""
 
     def put(key: str, value: bytes) -> dict[str, str]:
         return {"key": b64encode(key.encode()).decode(), "value": b64encode(value).decode()}
 
     with ExitStack() as stack:
-        network = Network(stack)
+        network = Network.local(stack)
         etcd = Etcd(network)
         leader = etcd.leader()
         absent = (leader + 1) % SITES
@@ -180,10 +178,11 @@ def on_etcd(files_mib: int, notes: int) -> int:
         network.nodes[absent].wait()
         for number in range(MISSED_NOTES):
             etcd.call(leader, "kv/put", put(f"new/{number}.md", text(200)))
+        earlier_mib = received_mib(network.places[absent])
         etcd.start(absent)
         etcd.leader()
         etcd.call(absent, "kv/range", read)
-        return sum(received_bytes(network.nodes[absent].pid).values())
+        return received_mib(network.places[absent]) - earlier_mib
 
 
 def add_arguments(parser: ArgumentParser) -> None:
@@ -196,11 +195,12 @@ def add_arguments(parser: ArgumentParser) -> None:
 
 def main(only: str | None, files_mib: int, notes: int, *, etcd: bool) -> None:
     """Print a table for each kind of data."""
+    isolate()
     for kind, counts in {"files": (files_mib, 0), "notes": (0, notes)}.items():
         if only in (None, kind):
             title = f"MiB with {sum(counts):,} {kind}, for a node that"
             table(title, "received", "state", "disk peak", "written since its last start")
             with ExitStack() as stack:
-                measure(Nodes(stack, ERASE_SOON), *counts)
+                measure(Nodes(stack, ERASE_SOON, Network.local(stack).places), *counts)
             if etcd:
-                row(f"{SHORT_ABSENCE}, in etcd", on_etcd(*counts) / MIB, "", "", "")
+                row(f"{SHORT_ABSENCE}, in etcd", on_etcd(*counts), "", "", "")

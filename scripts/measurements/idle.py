@@ -14,7 +14,7 @@ from tempfile import TemporaryDirectory
 
 from .support.cluster import BINARY, Ranch, node_section
 from .support.common import add_count, row, table
-from .support.uplinks import isolate
+from .support.uplinks import ip_bytes, isolate
 
 # Longer than the first elections take, and the shards need to fall asleep.
 SETTLE_S = 20
@@ -26,13 +26,6 @@ def add_arguments(parser: ArgumentParser) -> None:
     """Add the options."""
     add_count(parser, "--nodes", 3, "nodes in the cluster")
     add_count(parser, "--seconds", 900, "duration; the default includes the rarest messages")
-
-
-def sent_bytes() -> int:
-    """Read the size of all IP packets that this namespace has sent."""
-    lines = Path("/proc/net/netstat").read_text().splitlines()
-    names, values = (line.split() for line in lines if line.startswith("IpExt:"))
-    return int(values[names.index("OutOctets")])
 
 
 def main(nodes: int, seconds: int) -> None:
@@ -50,9 +43,9 @@ def main(nodes: int, seconds: int) -> None:
         for number in range(1, nodes + 1):
             stack.enter_context(ranch.start(f"node --name node{number}"))
         time.sleep(SETTLE_S)
-        before = sent_bytes()
+        before = ip_bytes("Out")
         time.sleep(seconds)
-        per_day = (sent_bytes() - before) / nodes / seconds * DAY_S
+        per_day = (ip_bytes("Out") - before) / nodes / seconds * DAY_S
         # Fails unless the cluster is healthy.
         ranch.run("status")
         table("nodes", "sent per node and day (MB)")

@@ -67,10 +67,10 @@ def node_section(number: int, addr: str) -> str:
     return f"{text}addr = '{addr}'\n"
 
 
-def configuration(port: int, peers: Mapping[int, int], sections: str, log_level: str) -> str:
-    """Make a ranch.toml. `peers` has the ports of the nodes by their numbers."""
+def configuration(port: int, peers: Mapping[int, str], sections: str, log_level: str) -> str:
+    """Make a ranch.toml. `peers` has the addresses of the nodes by their numbers."""
     text = f"[log]\nlevel = '{log_level}'\n[router]\nlisten = '127.0.0.1:{port}'\n{sections}"
-    return text + "".join(node_section(n, f"{LOOPBACK}:{peer}") for n, peer in peers.items())
+    return text + "".join(node_section(number, addr) for number, addr in peers.items())
 
 
 class Servers(NamedTuple):
@@ -98,13 +98,15 @@ class Ranch:
 
     @contextmanager
     def start(
-        self, words: str, *paths: Path | str, key: str = "", binary: str = ""
+        self, words: str, *paths: Path | str, key: str = "", binary: str = "", enter: str = ""
     ) -> Iterator[subprocess.Popen[bytes]]:
         """Start a command, with the key of a tenant. It is killed at the end of the block.
 
         Its messages would interrupt a table, so they are printed only if the block fails.
+        `enter` is a command prefix that enters a network namespace.
         """
         command = [absolute(binary or self.binary), *words.split(), *map(str, paths)]
+        command = [*enter.split(), *command]
         environment = self.environment() | ({"RANCH_KEY": key} if key else {})
         # An older binary would reject a newer ranch.toml in its directory.
         folder = "/" if binary else self.folder
@@ -176,7 +178,8 @@ def start_ranch(
     """Run a new ranch, with further sections in its ranch.toml."""
     port, *peers = free_ports(1 + nodes)
     sections = f"[cluster]\nreplicas = {nodes}\n{sections}"
-    config = configuration(port, dict(enumerate(peers, 1)), sections, log_level)
+    addrs = {number: f"{LOOPBACK}:{peer}" for number, peer in enumerate(peers, 1)}
+    config = configuration(port, addrs, sections, log_level)
     return run_ranch(binary, config, port)
 
 

@@ -38,6 +38,17 @@ class Network:
         self.nodes: dict[int, subprocess.Popen[bytes]] = {}
         self.places = self._on_machines(uplink_mbit) if uplink_mbit else self._on_loopback()
 
+    @classmethod
+    def local(cls, stack: ExitStack) -> "Network":
+        """Make an unlimited network in which each node has its own packet counters."""
+        network = cls(stack)
+        machines = (uplinks.add_local_machine(stack, site) for site in range(SITES))
+        network.places = [
+            Place(ip, 1337, f"{ip}:7100", f"{ip}:7100", uplinks.entering(pid))
+            for ip, pid in machines
+        ]
+        return network
+
     def _on_machines(self, uplink_mbit: int) -> list[Place]:
         machines = [uplinks.add_machine(self._stack, site, uplink_mbit) for site in range(SITES)]
         self._relay_pids.append(uplinks.connect(self._stack, machines, self.round_trip_ms))

@@ -15,7 +15,7 @@ import sys
 import time
 from collections import deque
 from contextlib import ExitStack
-from typing import NamedTuple
+from typing import Literal, NamedTuple
 
 # From Linux's if_tun.h.
 TUNSETIFF, IFF_TUN, IFF_NO_PI = 0x400454CA, 0x1, 0x1000
@@ -40,32 +40,58 @@ def isolate() -> None:
         os.execvp("unshare", ["unshare", "-rn", sys.executable, *sys.argv])  # noqa: S606
 
 
-def add_machine(stack: ExitStack, number: int, uplink_mbit: int) -> Machine:
-    """Add a machine whose uplink queues packets for up to 100 ms, and drops further ones."""
+def ip_bytes(direction: Literal["In", "Out"], enter: str = "") -> int:
+    """Read the size of all IP packets that a namespace has received or sent."""
+    lines = subprocess.check_output([*enter.split(), "cat", "/proc/net/netstat"], text=True)
+    names, values = (line.split() for line in lines.splitlines() if line.startswith("IpExt:"))
+    return int(values[names.index(f"{direction}Octets")])
+
+
+def add_local_machine(stack: ExitStack, number: int) -> tuple[str, int]:
+    """Add a machine with an unlimited link. Return its address, and a process in its namespace."""
     command = ["unshare", "-n", "sh", "-c", "echo; exec cat"]
     holder = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE)
     stack.enter_context(holder)
     if not (holder.stdout and holder.stdout.readline()):
         raise RuntimeError("cannot create a network namespace")
-    tun = os.open("/dev/net/tun", os.O_RDWR)
-    stack.callback(os.close, tun)
-    fcntl.ioctl(tun, TUNSETIFF, struct.pack("16sH22x", b"uplink", IFF_TUN | IFF_NO_PI))
-    enter, link = f"nsenter -n -t {holder.pid}", f"site{number}"
-    machine = Machine(f"10.1.{number}.2", f"10.0.0.{number + 1}", enter, tun)
+    link = f"site{number}"
     script = f"""
         ip link add {link} up type veth peer name clients netns {holder.pid}
         ip addr add 10.1.{number}.1/24 dev {link}
-        ip link set uplink netns {holder.pid}
-        {enter} ip addr add {machine.local_ip}/24 dev clients
-        {enter} ip addr add {machine.uplink_ip}/24 dev uplink
-        {enter} ip link set lo up
-        {enter} ip link set clients up
-        {enter} ip link set uplink mtu {MTU} gso_max_segs 1 up
-        {enter} tc qdisc add dev uplink root tbf rate {uplink_mbit}mbit burst 16kb latency 100ms
+        {entering(holder.pid)} sh -ec '
+            ip addr add 10.1.{number}.2/24 dev clients
+            ip link set lo up
+            ip link set clients up
+            ip route add 10.1.0.0/16 via 10.1.{number}.1'
+        ip link set lo up
+        echo 1 >/proc/sys/net/ipv4/conf/{link}/forwarding
     """
     subprocess.run(["sh", "-ec", script], check=True)
     # The kernel would remove it too late for the next cluster.
     stack.callback(subprocess.run, ["ip", "link", "delete", link], check=False)
+    return f"10.1.{number}.2", holder.pid
+
+
+def entering(pid: int) -> str:
+    """Make the command prefix that enters the network namespace of a process."""
+    return f"nsenter -n -t {pid}"
+
+
+def add_machine(stack: ExitStack, number: int, uplink_mbit: int) -> Machine:
+    """Add a machine whose uplink queues packets for up to 100 ms, and drops further ones."""
+    local_ip, pid = add_local_machine(stack, number)
+    tun = os.open("/dev/net/tun", os.O_RDWR)
+    stack.callback(os.close, tun)
+    fcntl.ioctl(tun, TUNSETIFF, struct.pack("16sH22x", b"uplink", IFF_TUN | IFF_NO_PI))
+    enter = entering(pid)
+    machine = Machine(local_ip, f"10.0.0.{number + 1}", enter, tun)
+    script = f"""
+        ip link set uplink netns {pid}
+        {enter} ip addr add {machine.uplink_ip}/24 dev uplink
+        {enter} ip link set uplink mtu {MTU} gso_max_segs 1 up
+        {enter} tc qdisc add dev uplink root tbf rate {uplink_mbit}mbit burst 16kb latency 100ms
+    """
+    subprocess.run(["sh", "-ec", script], check=True)
     return machine
 
 
