@@ -25,11 +25,17 @@ struct HttpDriver {
     environment: Environment,
     client: Client,
     start: Instant,
+    has_released_nodes: bool,
 }
 
 impl HttpDriver {
     fn new(ranch: &Ranch, environment: &Environment) -> Self {
-        Self { environment: environment.clone(), client: ranch.client(None), start: Instant::now() }
+        Self {
+            environment: environment.clone(),
+            client: ranch.client(None),
+            start: Instant::now(),
+            has_released_nodes: false,
+        }
     }
 }
 
@@ -40,6 +46,10 @@ impl Driver for HttpDriver {
 
     async fn send(&mut self, request: &Request) -> Result<Response, String> {
         self.client.send_for_model(request).await
+    }
+
+    fn may_reach_previous_release(&self) -> bool {
+        self.has_released_nodes
     }
 
     fn now_ms(&self) -> u64 {
@@ -110,7 +120,9 @@ async fn an_upgrade_agrees_with_the_model() {
     for seed in 100..104 {
         let mut setup = Setup::random(seed, &environment);
         setup.features = setup.features.without(&[Feature::Authors]);
-        sessions.push(Session::open(HttpDriver::new(&ranch, &environment), setup).await.unwrap());
+        let mut driver = HttpDriver::new(&ranch, &environment);
+        driver.has_released_nodes = released.is_some();
+        sessions.push(Session::open(driver, setup).await.unwrap());
     }
     let is_upgraded = Cell::new(false);
     let upgrade = async {
@@ -134,6 +146,7 @@ async fn an_upgrade_agrees_with_the_model() {
             session.driver().pause(20).await;
         }
         session.driver().pause(environment.propagation_ms).await;
+        session.driver().has_released_nodes = false;
         session.set_features(environment.features.without(&[Feature::Mcp, Feature::Waits]));
         session.generate(80).await.unwrap();
     });
