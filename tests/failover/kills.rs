@@ -39,10 +39,15 @@ async fn no_data_is_lost_if_all_nodes_are_killed() {
     start_and_wait(&mut ranch).await;
     let mut client = ranch.client(Some(&key));
     for last in history.iter().rev().take(4) {
-        let Outcome::Seen { tokens, .. } = &last.outcome else { panic!("{last:?}") };
+        let Outcome::Seen { revision, tokens, .. } = &last.outcome else { panic!("{last:?}") };
         let read = client.read(ranch_chaos::workload::PHEXT, &last.scroll).await.unwrap();
-        let found = ranch_chaos::token::tokens(&read.text());
-        assert_eq!(&found, tokens, "{}", last.scroll);
+        let found = match read.status {
+            200 => (read.etag(), ranch_chaos::token::tokens(&read.text())),
+            // The workload also deletes scrolls.
+            404 => (None, Vec::new()),
+            status => panic!("{status}: {}", read.text()),
+        };
+        assert_eq!(found, (*revision, tokens.clone()), "{}", last.scroll);
     }
 }
 
