@@ -109,7 +109,8 @@ class Service(ServiceCase):
         self.assertIn("--reconnect", error)
         self.assert_is_synced_in_background("oats")
 
-        shutil.rmtree(self.folder)
+        # The folder must vanish in one step, because the service may still be saving its state.
+        self.folder.rename(self.home / "trash")
         self.ranch("sync", self.name, "--uninstall")
         self.script("bin/systemctl", sh="echo Failed to connect to bus >&2; exit 1", cmd="")
         error = self.refusal("sync", self.name, "notes/", "--install", "--init")
