@@ -112,6 +112,8 @@ mod tests {
             ([100, 101].map(|length| keys::meta_record(1, &vec![b'x'; length])), 0..1),
         ] {
             let page = page_of(keys);
+            let is_unchanged = shorten_keys(&page).rows == page.rows;
+            assert_eq!(is_unchanged, saved.start == 0, "{page:?}");
             let answer = pack(&page, false);
             assert_eq!(unpack(&answer).unwrap(), page);
             assert!(answer.size >= page.encoded_len() as u64, "the sender paces by full keys");
