@@ -21,7 +21,7 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use crate::routers::Route;
 use crate::silence::{Traffic, with_buffers};
-use crate::{Call, ClientError, Http, compression, root_cause, simulated};
+use crate::{Call, ClientError, Http, compression, root_cause};
 
 /// The part of the idle timeout after which a silence is reported.
 const NOTICE_DIVISOR: u32 = 4;
@@ -147,17 +147,10 @@ impl Http {
         let (connection, started) = (capture_connection(&mut request), Instant::now());
         let is_connected = || connection.connection_metadata().is_some();
         let last_byte = || is_connected().then(|| Traffic::of(&connection, started).last);
-        let response = async {
-            if ranch_platform::host::simulator().is_some() {
-                let sent = Box::pin(simulated::send(request)).await;
-                return sent.map_err(|error| route.broken(&call.what, root_cause(&error)));
-            }
-            route.send(request).await.map_err(|error| route.error(&call.what, &error))
-        };
         let error = tokio::select! {
             biased;
-            response = response => {
-                let mut response = response?;
+            response = route.send(request) => {
+                let mut response = response.map_err(|error| route.error(&call.what, &error))?;
                 response.extensions_mut().insert(Arc::clone(route));
                 let (headers, route) = (response.headers_mut(), Arc::clone(route));
                 route.negotiation.record(headers, call.body.len(), started.elapsed());

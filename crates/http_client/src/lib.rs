@@ -17,7 +17,6 @@ mod reconnects;
 mod retry;
 mod routers;
 mod silence;
-mod simulated;
 #[cfg(any(test, feature = "test-server"))]
 pub mod test_server;
 mod trust;

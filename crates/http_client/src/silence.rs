@@ -17,8 +17,8 @@ use hyper_util::client::legacy::connect::{
 };
 use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
+use ranch_platform::host::TcpStream;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use tokio::net::TcpStream;
 use tokio::time::{Instant, timeout};
 use tower_service::Service;
 
@@ -97,13 +97,17 @@ impl Service<Uri> for Connector {
 
     fn call(&mut self, server: Uri) -> Self::Future {
         let Self { mut by_name, addr } = self.clone();
+        // Hyper's connector cannot reach the network of a simulation, whose URLs have addresses.
+        let addr = addr.or_else(|| server.authority()?.as_str().parse().ok());
         Box::pin(async move {
             let stream = match addr {
-                Some(addr) => timeout(CONNECT_TIMEOUT, TcpStream::connect(addr)).await??,
-                None => by_name.call(server).await?.into_inner(),
+                Some(addr) => timeout(CONNECT_TIMEOUT, TcpStream::connect(&[addr])).await??,
+                None => by_name.call(server).await?.into_inner().into(),
             };
             stream.set_nodelay(true)?;
-            ranch_net::limit_unsent_bytes(&stream, ranch_net::HTTP_UNSENT_BYTES_MAX);
+            if let Some(socket) = stream.real() {
+                ranch_net::limit_unsent_bytes(socket, ranch_net::HTTP_UNSENT_BYTES_MAX);
+            }
             let traffic = Arc::new(Mutex::new(Traffic::at(Instant::now())));
             Ok(TokioIo::new(Metered { stream, traffic }))
         })
@@ -134,7 +138,7 @@ impl Metered {
 
 impl Connection for Metered {
     fn connected(&self) -> Connected {
-        self.stream.connected().extra(Arc::clone(&self.traffic))
+        Connected::new().extra(Arc::clone(&self.traffic))
     }
 }
 
