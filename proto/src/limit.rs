@@ -32,6 +32,8 @@ pub fn lower_on_this_thread(limits: &'static [(Limit, u64)]) {
 pub enum Limit {
     /// Memory of a shard's window of request ids, in bytes.
     RequestIdBytes,
+    /// Time for which an idempotency key is remembered, in milliseconds. Clients rely on half.
+    IdempotencyMs,
     /// Budget of a tenant's history, in bytes.
     HistoryBytes,
     /// Number of deletions that a tenant's change feed remembers.

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use ranch_platform::host;
 use ranch_proto::RequestId;
+use ranch_proto::limit::Limit;
 use tokio::time::Instant;
 
 use crate::error::{Effect, TRY_AGAIN};
@@ -79,7 +80,7 @@ impl<'a> Attempts<'a> {
             _ => false,
         };
         let may_apply_twice =
-            self.uncertain_since.is_some_and(|since| since.elapsed() >= IDEMPOTENCY_WINDOW);
+            self.uncertain_since.is_some_and(|since| since.elapsed() >= idempotency_window());
         self.began = Moment::now();
         if has_waited && !may_apply_twice { Ok(()) } else { Err(self.give_up(error)) }
     }
@@ -124,6 +125,11 @@ impl<'a> Attempts<'a> {
         }
         ClientError::GaveUp { last: Box::new(error), seconds, effect }
     }
+}
+
+/// [`IDEMPOTENCY_WINDOW`], unless a simulation has shortened it.
+fn idempotency_window() -> Duration {
+    IDEMPOTENCY_WINDOW.min(Duration::from_millis(Limit::IdempotencyMs.of(u64::MAX) / 2))
 }
 
 /// Adds an `Idempotency-Key` to a request that may change something.

@@ -9,6 +9,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use ranch_proto::ids::GroupId;
+use ranch_proto::limit::Limit;
 use ranch_proto::schema::Command;
 use ranch_proto::versions::Feature;
 
@@ -46,7 +47,7 @@ pub(super) struct KeyRow {
 impl KeyRow {
     /// Creates the row; `age_ms` is the shard's clock at execution.
     pub(super) fn new(content: [u8; 16], outcome: Outcome, age_ms: u64) -> Self {
-        let expires_ms = age_ms.saturating_add(IDEMPOTENCY_MS);
+        let expires_ms = age_ms.saturating_add(Limit::IdempotencyMs.of(IDEMPOTENCY_MS));
         Self { content, expires_ms, outcome, progress: Vec::new() }
     }
 }
