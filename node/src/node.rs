@@ -245,12 +245,8 @@ fn request_handler(
         raft_config.map_err(|error| NodeError::Timers { detail: error.to_string() })?;
     let feed = MetaFeed::new(SharedDirectory::default());
     let snapshot_bytes_per_s = mib(config.storage.snapshot_rate_mb_s);
-    let snapshots = SnapshotSender::new(
-        Arc::clone(&links),
-        Arc::clone(&data.store),
-        feed.version().clone(),
-        snapshot_bytes_per_s,
-    );
+    let snapshots =
+        SnapshotSender::new(Arc::clone(&links), Arc::clone(&data.store), snapshot_bytes_per_s);
     feed.set_freshness(Freshness::Behind);
     let context = NodeContext {
         node,

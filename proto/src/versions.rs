@@ -31,30 +31,24 @@ use crate::refusal::ShardError;
 use crate::schema::{Recover, Versions};
 
 /// Formats that this binary opens and replays.
-pub const FORMATS: VersionRange = VersionRange { min: 1, max: 7 };
+pub const FORMATS: VersionRange = VersionRange { min: 1, max: 8 };
 /// The oldest cluster version at which this binary serves clients: that of the previous release.
-pub const SERVED_MIN: u32 = 6;
+pub const SERVED_MIN: u32 = 7;
 /// Protocols that this binary supports.
 pub const PROTOCOLS: VersionRange = VersionRange { min: 4, max: 4 };
 
 /// A feature that requires a minimum cluster version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Feature {
+    // Every served cluster has these. They remain to replay older entries and read older data.
     /// Nodes register machine keys, and a cluster of two can shrink to one.
     MachineKeys,
-    /// Differences and restores can select the changes of some keys.
-    Authors,
-    /// A replica pulls only the rows of a snapshot that differ, and keeps them across restarts.
-    DifferentialSnapshots,
-    /// Large shards are verified in slices, and the cluster adds shards by itself.
-    Scaling,
+    /// Shards record each tenant's last erasure and move, for replicas that install a snapshot.
+    LastMarks,
     /// A full history divides its budget among kinds of versions.
     HistoryShares,
     /// Idle uploads are evicted when their tenant needs the room.
     UploadEviction,
-    /// Backups compress their chunks, which the previous release could not restore.
-    CompressedBackups,
-    // Every served cluster has these. They remain to replay older entries and read older data.
     /// An erasure follows moves, restores record their versions, and keys with a scope can erase.
     ErasureAcrossMoves,
     /// A refresh token of a grant can be presented again during a grace period.
@@ -118,13 +112,7 @@ impl Feature {
     #[must_use]
     pub const fn since(self) -> u32 {
         match self {
-            Self::Authors
-            | Self::DifferentialSnapshots
-            | Self::Scaling
-            | Self::CompressedBackups
-            | Self::HistoryShares
-            | Self::UploadEviction
-            | Self::MachineKeys => 7,
+            Self::MachineKeys | Self::LastMarks | Self::HistoryShares | Self::UploadEviction => 7,
             Self::ErasureAcrossMoves
             | Self::RefreshGrace
             | Self::SetAside

@@ -9,7 +9,6 @@ use std::collections::{BTreeMap, HashMap};
 use ranch_proto::directory::Directory;
 use ranch_proto::ids::{GroupId, NodeId};
 use ranch_proto::schema::{Loads, MoveReason, NewShard, NodeStatusReply, ShardLoad};
-use ranch_proto::versions::Feature;
 
 use super::{ShardRing, available_nodes, goals, replan};
 
@@ -30,7 +29,7 @@ pub fn adds_shards<'a>(
     mut nodes: impl Iterator<Item = &'a NodeStatusReply>,
 ) -> bool {
     let chosen = directory.cluster.as_ref().and_then(|cluster| cluster.auto_shards);
-    directory.allows(Feature::Scaling)
+    !directory.awaits_upgrade()
         && chosen.unwrap_or_else(|| !nodes.any(|it| it.settings.contains_key("[cluster] shards")))
 }
 

@@ -170,28 +170,6 @@ impl From<StateError> for io::Error {
 /// Why a received snapshot was refused. The state is unchanged.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SnapshotFault {
-    /// A chunk has different numbers of keys and values.
-    #[error("a chunk has {keys} keys but {values} values")]
-    Unpaired {
-        /// Keys in the chunk.
-        keys: usize,
-        /// Values in the chunk.
-        values: usize,
-    },
-    /// A key is empty, or not greater than the one before it.
-    #[error("row {at} is out of order")]
-    Order {
-        /// Number of the row, from 1.
-        at: u64,
-    },
-    /// Rows are missing, or there are too many.
-    #[error("{found} of {expected} rows arrived")]
-    Count {
-        /// Number of rows that the sender reports.
-        expected: u64,
-        /// Number of rows received.
-        found: u64,
-    },
     /// The hash of the rows differs from the sender's.
     #[error("the checksum of its rows differs from the sender's")]
     Hash,

@@ -71,8 +71,7 @@ pub use shard::{
 };
 pub use snapshot::{
     Audit, HashAt, KindHash, MovePass, MovePiece, SNAPSHOT_QUERIES_MAX, Snapshot, SnapshotBuilder,
-    SnapshotHandle, SnapshotLink, SnapshotPiece, SnapshotServer, SnapshotSink, SnapshotSource,
-    SnapshotStage, StateHash, TenantSource, audit, hash_at, hash_slice_at, hash_tenant_rows,
-    pull_snapshot,
+    SnapshotHandle, SnapshotLink, SnapshotServer, StateHash, TenantSource, audit, hash_at,
+    hash_slice_at, hash_tenant_rows, pull_snapshot,
 };
 pub use state_machine::{Entry, StateMachine};

@@ -2,21 +2,18 @@
 //!
 //! Building a snapshot costs nothing: it only reports up to where the state of this node is
 //! durable, which is how far the log may be purged. A replica that needs the rows [pulls](pull)
-//! those that differ from the leader's [`server`]; see docs/decisions/072. Below cluster version 7,
-//! the leader sends all rows instead ([`source`], [`sink`], [`stage`]).
+//! those that differ from the leader's [`server`]; see docs/decisions/072.
 
 mod audit;
 mod block_list;
 mod digests;
 mod draft;
 mod hash;
+mod local;
 mod page;
 mod pull;
 pub(crate) mod row_hasher;
 mod server;
-mod sink;
-mod source;
-mod stage;
 mod tenant_source;
 
 use std::sync::Arc;
@@ -28,16 +25,15 @@ use ranch_platform::host;
 use ranch_proto::ids::GroupId;
 use ranch_proto::schema::SnapshotMeta;
 pub use server::SnapshotServer;
-pub use sink::SnapshotSink;
-pub(crate) use source::applied;
-pub use source::{SnapshotPiece, SnapshotSource};
-pub use stage::SnapshotStage;
 pub use tenant_source::{MovePass, MovePiece, TenantSource, hash_tenant_rows};
 
+use crate::db::applied::{decode_applied, nothing_applied};
 use crate::db::progress::Progress;
 use crate::db::stage::SealedStage;
 use crate::db::store::StateStore;
+use crate::db::view::View;
 use crate::error::{SnapshotFault, StateError};
+use crate::keys;
 
 /// The rows of a group as of one applied entry.
 #[derive(Debug)]
@@ -82,26 +78,18 @@ impl SnapshotHandle {
     ) -> Result<SealedStage, StateError> {
         match self.0 {
             Rows::Staged(staged) if staged.stage.group == group => Ok(*staged),
-            Rows::Staged(_) => Err(StateError::Snapshot(SnapshotFault::Meta)),
-            Rows::Local { store: from, group: of } => copy(&from, of, store, group),
+            Rows::Local { store: from, group: of } if of == group => {
+                local::copy(&from, store, group)?.stage_in(store, group)
+            }
+            _ => Err(StateError::Snapshot(SnapshotFault::Meta)),
         }
     }
 }
 
-fn copy(
-    from: &Arc<StateStore>,
-    of: GroupId,
-    store: &Arc<StateStore>,
-    group: GroupId,
-) -> Result<SealedStage, StateError> {
-    let mut source = SnapshotSource::open_blocking(from, of)?;
-    let mut stage = SnapshotStage::begin(store, group, source.meta().clone())?;
-    loop {
-        match source.next_blocking()? {
-            SnapshotPiece::Chunk(chunk) => stage.push(&chunk)?,
-            SnapshotPiece::End(end) => return stage.finish_staged(&end),
-        }
-    }
+/// The last applied entry and membership in a database snapshot.
+pub(crate) fn applied(snapshot: &View<'_>, group: GroupId) -> Result<SnapshotMeta, StateError> {
+    let row = snapshot.get(&keys::applied(group))?;
+    row.map_or_else(|| Ok(nothing_applied()), |row| decode_applied(&row))
 }
 
 /// Reports up to where the state is durable.

@@ -158,6 +158,7 @@ fn next_update(
         let NodeRecord { name, addr, zone, version, .. } = node.clone();
         (name, addr, zone, version, node.format_min, node.format_max)
     };
+    // An old cluster drops these fields, so the node would announce them again and again.
     let has_new_key = directory.allows(Feature::MachineKeys)
         && (known.machine_key != record.machine_key || known.router_url != record.router_url);
     let is_changed = has_new_key || announced(known) != announced(&record);

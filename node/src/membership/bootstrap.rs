@@ -19,7 +19,7 @@ use ranch_proto::schema::{
     Bootstrap, ClusterRecord, JoinNode, MetaCommand, MetaResult, MetaStatus, NodeRecord,
     ProbeReply, ProbeRequest, Request, ShardRecord, Sizing, meta_command, record, reply, request,
 };
-use ranch_proto::versions::{Feature, SupportedVersions};
+use ranch_proto::versions::SupportedVersions;
 use ranch_proto::{GroupId, NodeId, ReplicaId, ShardError};
 
 use crate::error::NodeError;
@@ -290,12 +290,11 @@ impl Bootstrapper<'_> {
             name: self.config.cluster.name.clone(),
             key_salt: Bytes::copy_from_slice(&salt),
             version,
-            sizing: (version >= Feature::Scaling.since()).then_some(sizing),
+            sizing: Some(sizing),
             replicas: self.config.cluster.replicas,
             ..ClusterRecord::default()
         };
-        let has_machine_key = self.config.tls.identity_dir.is_some()
-            && cluster.version >= Feature::MachineKeys.since();
+        let has_machine_key = self.config.tls.identity_dir.is_some();
         let nodes = self.config.nodes.iter().map(|node| {
             if has_machine_key && node.id == self.node.id {
                 return self.announcement(identity);

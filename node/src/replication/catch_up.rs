@@ -10,7 +10,6 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use ranch_proto::schema::{CatchUp, GroupStatus, ReplicaProgress};
-use ranch_proto::versions::Feature;
 use ranch_proto::{GroupId, ReplicaId};
 
 use crate::replicas::Replicas;
@@ -125,7 +124,6 @@ fn relieve_full_disk(
     if history.shard_bytes_max - bytes > history.shard_bytes_max / SHRUNK_PART
         && history.report(member).is_some()
         && replicas.admission.is_full(ReplicaId(member.replica).node())
-        && context.feed.version().allows(Feature::DifferentialSnapshots)
     {
         context.snapshots.retention(group).erase_up_to(member.matched + 1);
     }

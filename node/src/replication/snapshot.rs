@@ -5,7 +5,6 @@ mod attempts;
 mod incoming;
 mod pull;
 mod serve;
-mod whole;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,7 +16,6 @@ use parking_lot::Mutex;
 use ranch_net::link::Links;
 use ranch_net::service::ranch_client::RanchClient;
 use ranch_proto::schema::{SnapshotHead, SnapshotMeta, SnapshotTransfer, snapshot_part::Content};
-use ranch_proto::versions::{ClusterVersion, Feature};
 use ranch_proto::{GroupId, ReplicaId, ShardError};
 use ranch_raft::convert::{log_id_from_wire, vote_from_wire, vote_to_wire};
 use ranch_raft::group::Retention;
@@ -76,7 +74,6 @@ impl From<Status> for SendError {
 pub(crate) struct SnapshotSender {
     links: Arc<Links>,
     store: Arc<StateStore>,
-    version: ClusterVersion,
     /// For the snapshots that this node receives.
     attempts: Attempts,
     /// Permits for replicas that must catch up.
@@ -159,16 +156,10 @@ impl Drop for Transfer<'_> {
 
 impl SnapshotSender {
     /// Sends the states in `store` with at most `bytes_per_s` in total.
-    pub(crate) fn new(
-        links: Arc<Links>,
-        store: Arc<StateStore>,
-        version: ClusterVersion,
-        bytes_per_s: u64,
-    ) -> Self {
+    pub(crate) fn new(links: Arc<Links>, store: Arc<StateStore>, bytes_per_s: u64) -> Self {
         Self {
             links,
             store,
-            version,
             attempts: Attempts::default(),
             permits: Semaphore::new(CONCURRENT_MAX),
             low_priority_permits: Semaphore::new(CONCURRENT_MAX),
@@ -223,11 +214,7 @@ impl SnapshotSender {
         let was_refused = self.list(receiver).missing_bytes > 0;
         let transfer =
             Transfer { sender: self, receiver, from, vote, is_low_priority, was_refused };
-        let reply = if self.version.allows(Feature::DifferentialSnapshots) {
-            transfer.serve(client).await?
-        } else {
-            transfer.send_whole(client).await?
-        };
+        let reply = transfer.serve(client).await?;
         transfer.update(|progress| {
             progress.missing_bytes = 0;
             tracing::info!(%group, %target, bytes = progress.bytes, "sent a snapshot");

@@ -15,8 +15,8 @@ use ranch_platform::host;
 use ranch_proto::directory::Freshness;
 use ranch_proto::schema::{
     Hello, JoinReply, JoinRequest, NodeStatusReply, NodeStatusRequest, Padding, ProbeReply,
-    ProbeRequest, RanchSettings, RouterStatus, SnapshotPart, SnapshotReply, SnapshotRequest,
-    WatchEvent, WatchRequest, frame,
+    ProbeRequest, RanchSettings, RouterStatus, SnapshotPart, SnapshotRequest, WatchEvent,
+    WatchRequest, frame,
 };
 use ranch_proto::versions::SupportedVersions;
 use ranch_proto::{GroupId, NodeId, ReplicaId};
@@ -290,14 +290,6 @@ impl Ranch for Service {
             drop(registration);
         };
         Ok(Response::new(Box::pin(ReceiverStream::new(stream).take_until(end).map(Ok))))
-    }
-
-    async fn install_snapshot(
-        &self,
-        request: Request<Streaming<SnapshotPart>>,
-    ) -> Result<Response<SnapshotReply>, Status> {
-        let (snapshot, core) = self.admit_snapshot(request).await?;
-        snapshot.receive_whole(self.replicas(), &core).await.map(Response::new)
     }
 
     async fn offer_snapshot(

@@ -9,7 +9,6 @@ use std::time::Duration;
 
 use ranch_platform::host;
 use ranch_proto::GroupId;
-use ranch_proto::versions::Feature;
 use ranch_store::Erasure;
 use tokio::time::Instant;
 
@@ -164,11 +163,9 @@ fn not_worth_copying(replicas: &Replicas, copied_bytes: u64) -> Vec<(GroupId, u6
     let groups = replicas.cores().into_iter().map(|core| core.group());
     let large: Vec<_> =
         groups.filter_map(|group| Some((group, by_size(group, SMALL_LOG_BYTES)?))).collect();
-    let has_cheap_snapshots = context.feed.version().allows(Feature::DifferentialSnapshots);
     let last_dropped = |&(group, excess): &(GroupId, u64)| {
         let retention = context.snapshots.retention(group);
-        let over_share = by_size(group, copied_bytes / large.len() as u64);
-        let given_up = over_share.filter(|_| has_cheap_snapshots).unwrap_or(0);
+        let given_up = by_size(group, copied_bytes / large.len() as u64).unwrap_or(0);
         let needed_after = retention.needed_after().unwrap_or(u64::MAX);
         let kept_after = needed_after.max(given_up.min(retention.served_after()));
         Some((group, excess.min(kept_after).min(context.store.progress(group)?.applied())))

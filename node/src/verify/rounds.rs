@@ -13,7 +13,6 @@ use ranch_proto::schema::{
     DivergentRows, HashRows, Request, RowSlice, RowsHash, VerifyResult, reply, request,
     rows_hash::State, verify_result::Verdict,
 };
-use ranch_proto::versions::Feature;
 use ranch_proto::{GroupId, ReplicaId, ShardError};
 use ranch_raft::GroupCore;
 use tokio::time::Interval;
@@ -21,7 +20,7 @@ use tokio::time::Interval;
 use super::checkpoints::Checkpoints;
 use super::compare::{ReplicaAnswer, compare, describe, divergent_replicas, has_one_version, hash};
 use super::pass::{Pass, is_agreed};
-use super::row_hashes::HASH_TIMEOUT;
+use super::row_hashes::SLICE_TIMEOUT;
 use crate::calls::now_ms;
 use crate::server::request_handler::RequestHandler;
 use crate::tasks::{Outcome, Task, TaskError};
@@ -137,7 +136,6 @@ impl Schedule {
     async fn step(&mut self, handler: &RequestHandler, core: &GroupCore, period: Duration) -> bool {
         let (group, replicas, began) = (core.group(), &handler.replicas, Instant::now());
         let slice = self.pass.slice(replicas.stored_bytes(group), handler.verifier.bytes_per_s);
-        let slice = slice.filter(|_| replicas.context.feed.version().allows(Feature::Scaling));
         let result = match compare_replicas(handler, core, slice.as_ref()).await {
             Ok((result, next)) => {
                 report_divergence(handler, group, &result).await;
@@ -216,7 +214,7 @@ async fn request_hash(
     replica: ReplicaId,
     rows: HashRows,
 ) -> ReplicaAnswer {
-    let give_up = Instant::now() + HASH_TIMEOUT;
+    let give_up = Instant::now() + SLICE_TIMEOUT;
     let mut failures = 0;
     while Instant::now() < give_up {
         let body = request::Body::HashRows(rows.clone());

@@ -13,7 +13,6 @@ use parking_lot::Mutex;
 use ranch_platform::host;
 use ranch_platform::rate_limiter::{RateLimiter, time_for};
 use ranch_proto::schema::{KindHash, RowSlice, RowsHash, rows_hash::State};
-use ranch_proto::versions::Feature;
 use ranch_proto::{GroupId, ReplicaId};
 use ranch_store::background;
 use ranch_store::{HashAt, StateError, hash_slice_at};
@@ -26,9 +25,7 @@ use crate::replicas::Replicas;
 const APPLY_TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum time to hash a slice, or a shard that needs none. Meanwhile its snapshot makes the
 /// database keep all overwritten rows.
-const SLICE_TIMEOUT: Duration = Duration::from_mins(15);
-/// The same limit while the cluster version allows no slices.
-pub(super) const HASH_TIMEOUT: Duration = Duration::from_hours(2);
+pub(super) const SLICE_TIMEOUT: Duration = Duration::from_mins(15);
 /// Maximum time between two requests of one comparison. A leader gives up before that.
 const POLL_GAP_MAX: Duration = Duration::from_secs(15);
 /// Time between two checks whether a hash is still wanted.
@@ -120,9 +117,8 @@ impl RowHashes {
         );
         drop(jobs);
         let (context, admission) = (&replicas.context, Arc::clone(&replicas.admission));
-        let has_slices = context.feed.version().allows(Feature::Scaling);
         let mut limiter = ReadLimiter {
-            deadline: now + if has_slices { SLICE_TIMEOUT } else { HASH_TIMEOUT },
+            deadline: now + SLICE_TIMEOUT,
             bytes_per_s: self.bytes_per_s,
             busy: Arc::clone(&self.busy),
             alive: Arc::downgrade(&self.alive),

@@ -1,6 +1,5 @@
 //! Differences and restores of one key's changes. The model covers their combinations.
 
-use ranch_proto::versions::SERVED_MIN;
 use serde_json::{Value, json};
 
 use crate::mcp::answer_of;
@@ -76,7 +75,5 @@ async fn an_author_is_never_ignored() {
     for query in ["recursive=true&by=", "recursive=true&by=Ana", "by=Anna"] {
         assert_eq!(send(&will, &format!("POST restore/a?at=0&{query}")).await.status, 400);
     }
-    router.set_version(SERVED_MIN);
-    assert_eq!(send(&will, "POST restore/a?at=0&recursive=true&by=Anna").await.status, 409);
     send(&will, "GET read/a").await.is(200, "hay");
 }

@@ -37,7 +37,7 @@ impl LastMarks {
 
     /// Once begun, this covers entries of any version, because a new leader's version can be stale.
     pub(crate) fn end_entry(&mut self, index: u64, format: Format, batch: &mut ApplyBatch) {
-        if !self.is_recording && format.has(Feature::DifferentialSnapshots) {
+        if !self.is_recording && format.has(Feature::LastMarks) {
             self.is_recording = true;
             batch.put(&self.prefix, b"");
         }

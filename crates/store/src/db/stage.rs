@@ -63,8 +63,6 @@ pub(crate) struct Stage {
     pub(crate) group: GroupId,
     slot: Arc<StageSlot>,
     epoch: u64,
-    /// Otherwise the stage has no receipts, and is discarded with its transfer.
-    is_resumable: bool,
 }
 
 impl Stages {
@@ -120,16 +118,9 @@ impl StageSlot {
 }
 
 impl Stage {
-    pub(crate) fn open(
-        store: &Arc<StateStore>,
-        group: GroupId,
-        is_resumable: bool,
-    ) -> Result<Self, StateError> {
+    pub(crate) fn open(store: &Arc<StateStore>, group: GroupId) -> Result<Self, StateError> {
         let slot = store.stages.slot(group);
         let mut state = slot.unsealed()?;
-        if !is_resumable {
-            slot.discard(&mut state, store, group)?;
-        }
         (state.epoch, state.is_clear) = (state.epoch + 1, false);
         // Otherwise a restart would apply entries again, which discards the stage.
         store.flush()?;
@@ -148,7 +139,7 @@ impl Stage {
         let epoch = state.epoch;
         state.tables = Some(tables);
         drop(state);
-        Ok(Self { store: Arc::clone(store), group, slot, epoch, is_resumable })
+        Ok(Self { store: Arc::clone(store), group, slot, epoch })
     }
 
     fn state(&self) -> Result<MutexGuard<'_, State>, StateError> {
@@ -179,9 +170,8 @@ impl Stage {
     pub(crate) fn put(&self, key: &[u8], value: &[u8]) -> Result<(), StateError> {
         let mut tables = self.tables()?;
         tables.unsaved_bytes += (key.len() + value.len()) as u64;
-        let is_new_part = self.is_resumable
-            && is_part(key)
-            && (self.has_receipt(key)? || self.store.get(key)?.is_none());
+        let is_new_part =
+            is_part(key) && (self.has_receipt(key)? || self.store.get(key)?.is_none());
         if is_new_part {
             let mut batch = WriteBatch::default();
             batch.put(key, value);
@@ -265,13 +255,8 @@ impl Drop for Stage {
         let Ok(mut state) = self.state() else { return };
         state.is_sealed = false;
         self.slot.reserved_bytes.store(0, Relaxed);
-        let ended = if self.is_resumable {
-            let saved = state.tables.as_mut().map_or(Ok(()), Tables::save);
-            saved.inspect_err(|_| state.tables = None)
-        } else {
-            self.slot.discard(&mut state, &self.store, self.group)
-        };
-        if let Err(error) = ended {
+        if let Err(error) = state.tables.as_mut().map_or(Ok(()), Tables::save) {
+            state.tables = None;
             tracing::warn!(group = %self.group, %error, "cannot close an unfinished snapshot");
         }
     }

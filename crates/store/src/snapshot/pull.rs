@@ -62,7 +62,7 @@ pub fn pull_snapshot(
     steps: Arc<AtomicU64>,
 ) -> Result<SnapshotHandle, StateError> {
     let pull = || {
-        let stage = Stage::open(store, group, true)?;
+        let stage = Stage::open(store, group)?;
         // A wrong count on either side must not keep the replica behind forever.
         let lists_parts = stage.has_failed_verification().load(Relaxed);
         let counted = CountedParts::of(&View::latest(store), group)?;

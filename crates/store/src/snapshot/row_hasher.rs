@@ -1,5 +1,4 @@
-//! Hashes rows in key order. Sender and receiver of a snapshot compare the result, and so do
-//! replicas.
+//! Hashes rows in key order. Replicas compare the result, and so do the shards of a moving tenant.
 
 use xxhash_rust::xxh3::Xxh3Default;
 

@@ -11,6 +11,7 @@ use ranch_proto::schema::{SnapshotAnswer, SnapshotMeta, SnapshotPage, SnapshotQu
 use super::applied;
 use super::digests::{CountedParts, Digests, Sum};
 use super::page::pack;
+use super::row_hasher::RowHasher;
 use crate::db::store::StateStore;
 use crate::db::view::View;
 use crate::error::{SnapshotFault, StateError};
@@ -55,6 +56,16 @@ impl<'a> SnapshotServer<'a> {
     /// The last applied entry and membership of these rows.
     pub fn meta(&self) -> &SnapshotMeta {
         &self.meta
+    }
+
+    /// Reads all rows, and returns their number and hash. Tests pin this hash for each release.
+    pub fn count_and_hash(&self) -> Result<(u64, [u8; 16]), StateError> {
+        let mut hasher = RowHasher::default();
+        self.view.for_each_uncached(keys::shard_bounds(self.group), |key, value| {
+            hasher.add(keys::without_group(key), value);
+            Ok(true)
+        })?;
+        Ok((hasher.count(), hasher.finish()))
     }
 
     /// Calls `send` with each page of the answer. It returns false if the receiver is gone.

@@ -4,7 +4,6 @@
 use std::path::Path;
 use std::process::{Command as Process, ExitStatus};
 
-use ranch_proto::schema::SnapshotEnd;
 use ranch_store::{StateError, StateMachine, StateStore};
 
 use crate::pull_support::Link;
@@ -44,7 +43,7 @@ fn child() {
     }
 }
 
-fn fill(path: &Path, library: u32, scrolls: u32) -> SnapshotEnd {
+fn fill(path: &Path, library: u32, scrolls: u32) -> RowSummary {
     let store = StateStore::open(path, options()).unwrap();
     let (mut machine, _) = StateMachine::shard(&store, GROUP).unwrap();
     for n in 1..=scrolls {

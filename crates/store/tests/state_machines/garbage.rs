@@ -364,7 +364,7 @@ fn a_snapshot_erases_all_replaced_rows_if_their_marks_are_unknown() {
     replica
         .edit_database(|db| db.delete(keys::kind_bounds(GROUP, keys::Kind::LastMark).0).unwrap());
     write_all(&mut leader, 1..3, 0);
-    crate::snapshot::install(&mut replica, &crate::snapshot::send(leader.store()));
+    crate::pull_support::pull(&leader, &mut replica);
     erase(&replica, u64::MAX, &[text(0)]);
     assert_eq!(replica.text(&at(1)).unwrap(), text(1));
 }

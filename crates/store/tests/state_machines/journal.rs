@@ -14,7 +14,7 @@ use crate::changes::{
     Log, PLACES, all_changes, assert_changes, check, text_at, version, versions, within,
 };
 use crate::garbage::metric;
-use crate::snapshot::{install, send};
+use crate::pull_support::pull;
 use crate::support::*;
 
 pub fn rows_of(replica: &Replica, kind: Kind) -> u64 {
@@ -122,9 +122,8 @@ proptest! {
         for (number, some) in entries.chunks(size).enumerate() {
             together.apply(some);
             if number % 7 == 1 {
-                let sent = send(together.store());
-                together = Replica::with(options);
-                install(&mut together, &sent);
+                let source = std::mem::replace(&mut together, Replica::with(options));
+                pull(&source, &mut together);
             } else {
                 together.store().flush().unwrap();
             }

@@ -2,56 +2,20 @@
 
 use std::sync::Arc;
 
-use bytes::Bytes;
 use ranch_proto::ids::GroupId;
 use ranch_proto::schema::entry::Payload;
 use ranch_proto::schema::{
-    CallMethod, Command, Membership, MethodCalls, OpStatus, ReplicaSet, SnapshotChunk, SnapshotEnd,
-    SnapshotMeta, TenantCalls,
+    CallMethod, Command, Membership, MethodCalls, OpStatus, ReplicaSet, SnapshotMeta, TenantCalls,
 };
-use ranch_store::{
-    Entry, SnapshotFault, SnapshotHandle, SnapshotPiece, SnapshotSink, SnapshotSource,
-    SnapshotStage, StateError, StateMachine, StateStore,
-};
+use ranch_store::{Entry, SnapshotFault, StateMachine};
 
+use crate::pull_support::{Link, pull};
 use crate::support::*;
 
 const A: &str = "1.1.1/1.1.1/1.1.1";
 /// A scroll in parts, and the scroll of an unfinished upload.
 const PARTED: &str = "5.1.1/1.1.1/1.1.1";
 const UPLOADED: &str = "6.1.1/1.1.1/1.1.1";
-
-#[derive(Clone)]
-pub struct SentSnapshot {
-    meta: SnapshotMeta,
-    chunks: Vec<SnapshotChunk>,
-    end: SnapshotEnd,
-}
-
-pub fn send(store: &Arc<StateStore>) -> SentSnapshot {
-    block_on(async {
-        let mut source = SnapshotSource::open(store, GROUP).await.unwrap();
-        let mut chunks = Vec::new();
-        loop {
-            match source.next().await.unwrap() {
-                SnapshotPiece::Chunk(chunk) => chunks.push(chunk),
-                SnapshotPiece::End(end) => {
-                    return SentSnapshot { meta: source.meta().clone(), chunks, end };
-                }
-            }
-        }
-    })
-}
-
-fn receive(store: &Arc<StateStore>, sent: &SentSnapshot) -> Result<SnapshotHandle, StateError> {
-    block_on(async {
-        let mut sink = SnapshotSink::open(store, GROUP, sent.meta.clone())?;
-        for chunk in &sent.chunks {
-            sink = sink.push(chunk.clone()).await?;
-        }
-        sink.finish(sent.end.clone()).await
-    })
-}
 
 /// A replica with scrolls, some of them large, a membership and remembered commands.
 fn source() -> Replica {
@@ -89,12 +53,6 @@ fn target() -> Replica {
     replica
 }
 
-pub fn install(replica: &mut Replica, sent: &SentSnapshot) {
-    let handle = receive(replica.store(), sent).unwrap();
-    block_on(replica.machine().install_snapshot(&sent.meta, handle)).unwrap();
-    replica.next = sent.meta.last.unwrap().index + 1;
-}
-
 #[test]
 fn an_installed_snapshot_replaces_all_rows_of_its_group() {
     let (mut source, mut target) = (source(), target());
@@ -106,21 +64,19 @@ fn an_installed_snapshot_replaces_all_rows_of_its_group() {
 
     let retried = command(vec![append(A, "!")]);
     let answer = source.run(77, retried.clone());
-    let sent = send(source.store());
-    assert!(sent.chunks.len() > 1, "the test should cover more than one chunk");
-    install(&mut target, &sent);
+    let meta = source.machine().applied().clone();
+    pull(&source, &mut target);
 
-    assert_eq!(target.rows(), source.rows());
     assert_eq!(rows(target.store(), other), before);
     assert_eq!(target.text("9.9.1/1.1.1/1.1.1"), None);
     assert_eq!(target.text("1.1.50/1.1.1/1.1.1"), source.text("1.1.50/1.1.1/1.1.1"));
     assert_eq!(target.text(PARTED).unwrap(), "ä".repeat(1_300_000));
-    assert_eq!(target.reader().applied(), sent.meta.last.unwrap().index);
+    assert_eq!(target.reader().applied(), meta.last.unwrap().index);
     assert_eq!(target.reader().durable_applied(), target.reader().applied());
     assert_eq!(target.reader().scrolls(), source.reader().scrolls());
-    assert_eq!(*target.machine().applied(), sent.meta);
+    assert_eq!(*target.machine().applied(), meta);
     let current = target.machine().current_snapshot().unwrap();
-    assert_eq!(current.meta, sent.meta);
+    assert_eq!(current.meta, meta);
     drop(current);
 
     // The upload can continue on both replicas.
@@ -145,104 +101,51 @@ fn an_installed_snapshot_replaces_all_rows_of_its_group() {
 #[test]
 fn an_installed_snapshot_is_durable_at_once() {
     let (source, mut target) = (source(), target());
-    install(&mut target, &send(source.store()));
+    pull(&source, &mut target);
     target.crash();
     assert_eq!(target.rows(), source.rows());
 }
 
 #[test]
 fn a_snapshot_shows_one_moment() {
-    let mut source = source();
-    let before = source.rows();
-    let (reading, meta) = block_on(async {
-        let reading = SnapshotSource::open(source.store(), GROUP).await.unwrap();
-        let meta = reading.meta().clone();
-        (reading, meta)
-    });
+    let (mut source, mut target) = (source(), target());
+    let (before, store) = (source.rows(), Arc::clone(source.store()));
+    let link = Link::to(&store);
     for n in 1..=300_u32 {
         source.op(write(&format!("1.1.{n}/1.1.1/1.1.1"), "changed"));
     }
-    let mut reading = reading;
-    let end = block_on(async {
-        loop {
-            if let SnapshotPiece::End(end) = reading.next().await.unwrap() {
-                return end;
-            }
-        }
-    });
-    assert_eq!(end, before);
-    assert_eq!(meta.last, Some(log_id(304)));
-}
-
-fn damaged(change: impl FnOnce(&mut SentSnapshot)) -> SnapshotFault {
-    let (source, mut target) = (source(), target());
-    let mut sent = send(source.store());
-    change(&mut sent);
-    let before = target.rows();
-    let fault = match receive(target.store(), &sent) {
-        Err(StateError::Snapshot(fault)) => fault,
-        other => panic!("expected a refusal, got {other:?}"),
-    };
+    link.install(&mut target);
     assert_eq!(target.rows(), before);
-    target.reopen();
-    assert_eq!(target.rows(), before);
-    fault
+    assert_eq!(link.server.meta().last, Some(log_id(304)));
 }
 
 #[test]
 fn damaged_transfers_are_refused_and_change_nothing() {
-    let flipped = damaged(|sent| {
-        let value = &mut sent.chunks[1].values[0];
-        let mut bytes = value.to_vec();
-        let last = bytes.len() - 1;
-        bytes[last] ^= 1;
-        *value = Bytes::from(bytes);
+    let (source, mut target) = (source(), target());
+    let before = target.rows();
+    let mut link = Link::to(source.store());
+    link.filter = Box::new(|answer, left| {
+        answer.checksum ^= u64::from(left.is_some_and(|left| left < 1_000_000));
+        true
     });
-    assert_eq!(flipped, SnapshotFault::Hash);
-    let swapped = damaged(|sent| sent.chunks.swap(0, 1));
-    assert!(matches!(swapped, SnapshotFault::Order { .. }));
-    let twice = damaged(|sent| sent.chunks.insert(1, sent.chunks[0].clone()));
-    assert!(matches!(twice, SnapshotFault::Order { .. }));
-    let lost = damaged(|sent| {
-        sent.chunks.pop();
-    });
-    assert!(matches!(lost, SnapshotFault::Count { .. }));
-    let unpaired = damaged(|sent| {
-        sent.chunks[0].values.pop();
-    });
-    assert!(matches!(unpaired, SnapshotFault::Unpaired { .. }));
-    let wrong_hash = damaged(|sent| sent.end.hash = vec![0; 16].into());
-    assert_eq!(wrong_hash, SnapshotFault::Hash);
-    let elsewhere = damaged(|sent| sent.meta.last = Some(log_id(999)));
-    assert_eq!(elsewhere, SnapshotFault::Meta);
-    let empty_key = damaged(|sent| sent.chunks[0].keys[0] = Bytes::new());
-    assert_eq!(empty_key, SnapshotFault::Order { at: 1 });
+    assert_eq!(link.stage(target.store()).unwrap_err(), SnapshotFault::Hash);
+    assert_eq!(target.text("9.9.1/1.1.1/1.1.1").unwrap(), "old");
+    target.reopen();
+    assert_eq!(target.rows(), before);
 }
 
 #[test]
 fn a_snapshot_is_installed_only_where_it_belongs() {
     let (source, mut target) = (source(), target());
-    let sent = send(source.store());
-    let before = target.rows();
-    let handle = receive(target.store(), &sent).unwrap();
-    let other = SnapshotMeta { last: Some(log_id(5)), ..sent.meta.clone() };
+    let (before, link) = (target.rows(), Link::to(source.store()));
+    let handle = link.stage(target.store()).unwrap();
+    let other = SnapshotMeta { last: Some(log_id(5)), ..link.server.meta().clone() };
     block_on(target.machine().install_snapshot(&other, handle)).unwrap_err();
     assert_eq!(target.rows(), before);
     let (mut wrong, _) = StateMachine::shard(target.store(), GroupId(8)).unwrap();
-    let handle = receive(target.store(), &sent).unwrap();
-    block_on(wrong.install_snapshot(&sent.meta, handle)).unwrap_err();
+    let handle = link.stage(target.store()).unwrap();
+    block_on(wrong.install_snapshot(link.server.meta(), handle)).unwrap_err();
     assert_eq!(rows(target.store(), GroupId(8)).pairs, 0);
-}
-
-#[test]
-fn transfers_of_one_group_may_overlap() {
-    let (source, mut target) = (source(), target());
-    let sent = send(source.store());
-    let mut broken_off = SnapshotStage::begin(target.store(), GROUP, sent.meta.clone()).unwrap();
-    broken_off.push(&sent.chunks[0]).unwrap();
-    install(&mut target, &sent);
-    drop(broken_off);
-    assert_eq!(target.rows(), source.rows());
 }
 
 #[test]

@@ -10,14 +10,14 @@ use ranch_proto::ids::{GroupId, RequestId};
 use ranch_proto::schema::LogId;
 use ranch_proto::schema::entry::Payload;
 use ranch_proto::schema::{
-    Command, CommandResult, Op, OpResult, OpStatus, ReadRequest, ShardEntry, SnapshotEnd,
-    TenantGeneration, op::Kind, read_reply, read_request,
+    Command, CommandResult, Op, OpResult, OpStatus, ReadRequest, ShardEntry, TenantGeneration,
+    op::Kind, read_reply, read_request,
 };
 use ranch_proto::stage::CommandParts;
 use ranch_proto::versions::{FORMATS, Feature};
 use ranch_store::{
-    ApplyResult, Entry, LeaderTime, ShardReader, SnapshotPiece, SnapshotSource, StateMachine,
-    StateOptions, StateStore,
+    ApplyResult, Entry, LeaderTime, ShardReader, SnapshotServer, StateMachine, StateOptions,
+    StateStore,
 };
 
 pub const GROUP: GroupId = GroupId(3);
@@ -178,8 +178,7 @@ impl Replica {
         self.machine().applied().last.map_or(0, |id| id.index + 1)
     }
 
-    /// Number and hash of all rows.
-    pub fn rows(&self) -> SnapshotEnd {
+    pub fn rows(&self) -> RowSummary {
         rows(self.store(), GROUP)
     }
 }
@@ -190,15 +189,16 @@ fn open(path: &Path, options: StateOptions) -> OpenReplica {
     OpenReplica { store, machine, reader }
 }
 
-pub fn rows(store: &Arc<StateStore>, group: GroupId) -> SnapshotEnd {
-    block_on(async {
-        let mut source = SnapshotSource::open(store, group).await.unwrap();
-        loop {
-            if let SnapshotPiece::End(end) = source.next().await.unwrap() {
-                return end;
-            }
-        }
-    })
+/// Number and hash of a group's rows.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RowSummary {
+    pub pairs: u64,
+    pub hash: Vec<u8>,
+}
+
+pub fn rows(store: &StateStore, group: GroupId) -> RowSummary {
+    let (pairs, hash) = SnapshotServer::open(store, group).unwrap().count_and_hash().unwrap();
+    RowSummary { pairs, hash: hash.to_vec() }
 }
 
 fn copy_dir(from: &Path, to: &Path) -> std::io::Result<()> {

@@ -26,7 +26,10 @@ pub(crate) struct IncomingSnapshot {
 impl IncomingSnapshot {
     /// Receives the head.
     pub(crate) async fn begin(mut parts: Streaming<SnapshotPart>) -> Result<Self, Status> {
-        let Some(Content::Head(head)) = next(&mut parts).await? else {
+        let first = tokio::time::timeout(PART_TIMEOUT, parts.message()).await;
+        let first =
+            first.map_err(|_| Status::deadline_exceeded("the sender stopped sending"))??;
+        let Some(Content::Head(head)) = first.and_then(|part| part.content) else {
             return Err(Status::invalid_argument("a snapshot begins with its head"));
         };
         if head.version != VERSION {
@@ -75,12 +78,6 @@ impl IncomingSnapshot {
         let vote = installed.map_err(|error| Status::unavailable(error.to_string()))?;
         Ok(SnapshotReply { vote: Some(vote_to_wire(&vote)) })
     }
-}
-
-pub(super) async fn next(parts: &mut Streaming<SnapshotPart>) -> Result<Option<Content>, Status> {
-    let part = tokio::time::timeout(PART_TIMEOUT, parts.message()).await;
-    let part = part.map_err(|_| Status::deadline_exceeded("the sender stopped sending"))??;
-    Ok(part.and_then(|part| part.content))
 }
 
 pub(super) fn refuse(error: &StateError) -> Status {

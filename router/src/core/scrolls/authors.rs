@@ -2,7 +2,6 @@
 
 use ranch_api::ranges::Obstacle;
 use ranch_proto::schema::{self, Difference};
-use ranch_proto::versions::Feature;
 
 use crate::core::auth::Caller;
 use crate::core::call::Call;
@@ -21,11 +20,6 @@ pub fn label(call: &Call<'_>, caller: &Caller, key_id: &str) -> Option<String> {
 /// The key with this id, or else all keys with this label. The result is never empty.
 pub fn key_ids(call: &Call<'_>, caller: &Caller, by: &str) -> Result<Vec<String>, ApiError> {
     let directory = call.app.directory().read();
-    // An older node would ignore the selection, and restore everybody's changes.
-    if !directory.allows(Feature::Authors) {
-        let reason = "selecting changes by key needs cluster version 7; finish the upgrade first";
-        return Err(ApiError::NotNow { reason: reason.to_owned() });
-    }
     let keys = || directory.all_keys_of(&caller.tenant);
     // The history outlasts the records of some keys, such as ended OAuth grants.
     let digits = by.strip_prefix("k-").filter(|digits| digits.len() == 8);

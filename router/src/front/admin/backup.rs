@@ -18,7 +18,6 @@ use ranch_proto::schema::export_reply::Content;
 use ranch_proto::schema::{
     self, ExportBase, ExportReply, ExportRequest, Record, TenantRecord, record,
 };
-use ranch_proto::versions::Feature;
 use ranch_proto::{Directory, GroupId, NodeId, ShardError, hex};
 
 use crate::core::call::{Call, Methods};
@@ -191,7 +190,7 @@ fn about(call: &Call<'_>) -> Result<Response, ApiError> {
         shards: directory.shards.keys().map(|shard| shard.0).collect(),
         unfinished_restores: directory.tenants.values().filter_map(unfinished).collect(),
         accepts_slices: true,
-        allows_compression: directory.allows(Feature::CompressedBackups),
+        allows_compression: true,
     };
     Ok(response::json(StatusCode::OK, &info))
 }

@@ -56,7 +56,7 @@ fn record_the_next_release() {
         workload(&mut leader);
         let entries = std::mem::take(&mut leader.log);
         let answer_hash = answer_hash(&follower.apply(&entries));
-        let row_hash = follower.rows().hash.to_vec();
+        let row_hash = follower.rows().hash;
         log.sections.push(Section { name: name.into(), entries, row_hash, answer_hash });
     }
     let path = format!("{FOLDER}/next.pb");

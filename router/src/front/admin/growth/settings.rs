@@ -7,7 +7,6 @@ use ranch_api::admin::{ClusterChanges, ClusterSettings};
 use ranch_config::{REPLICAS_MAX, SHARDS_MAX};
 use ranch_placement::{Survey, adds_shards, available_nodes, goals, replan, tenants_to_grow};
 use ranch_proto::schema::{ChangeCluster, NewShard, Sizing, meta_command::Action};
-use ranch_proto::versions::Feature;
 use ranch_proto::{Directory, GroupId, NodeId};
 
 use super::{check_space, propose};
@@ -23,14 +22,9 @@ pub async fn change(call: &Call<'_>, body: &[u8]) -> Result<Response, ApiError> 
     let survey = call.app.survey().await;
     let new_shards = plan_shards(&call.app.directory().read(), &survey, changes)?;
     let ClusterChanges { shards, replicas, balance_tenants, auto_shards } = changes;
-    let is_supported = call.app.directory().read().allows(Feature::Scaling);
-    if auto_shards.is_some() && !is_supported {
-        let reason = "auto_shards needs cluster version 7; finish the upgrade first".to_owned();
-        return Err(ApiError::NotNow { reason });
-    }
     // Every cluster has outgrown the empty sizing, so it reviews its shards now.
     let sizing = (auto_shards == Some(true)).then(Sizing::default);
-    let auto_shards = auto_shards.or((shards.is_some() && is_supported).then_some(false));
+    let auto_shards = auto_shards.or(shards.and(Some(false)));
     let change =
         ChangeCluster { shards, new_shards, replicas, balance_tenants, auto_shards, sizing };
     propose(call, Action::ChangeCluster(change), "change cluster", "").await?;
