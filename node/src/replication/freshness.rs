@@ -76,8 +76,6 @@ pub(crate) fn is_directory_current(replicas: &Replicas) -> bool {
 /// Waits until the directory has every change that was acknowledged before this call.
 pub(crate) async fn catch_up(handler: &RequestHandler) -> Result<(), ShardError> {
     let context = &handler.replicas.context;
-    // Asks twice, because a leader of 0.5.0 reads its epoch before it has caught up.
-    leader_epoch(handler, context.node).await?;
     let epoch = leader_epoch(handler, context.node).await?;
     let mut epochs = context.feed.epochs();
     let applied = timeout(LEADER_TIMEOUT, epochs.wait_for(|applied| *applied >= epoch)).await;
@@ -95,10 +93,7 @@ async fn current_epoch(handler: &RequestHandler) -> u64 {
     let nodes = context.links.peers().into_iter().map(|(node, _)| node).chain([context.node]);
     let ask = |node| async move {
         loop {
-            // Asks twice, because a leader of 0.5.0 reads its epoch before it has caught up.
-            if leader_epoch(handler, node).await.is_ok()
-                && let Ok(epoch) = leader_epoch(handler, node).await
-            {
+            if let Ok(epoch) = leader_epoch(handler, node).await {
                 return epoch;
             }
             tokio::time::sleep(RETRY_INTERVAL).await;

@@ -357,13 +357,9 @@ impl Cluster {
         self.nodes.iter().any(|it| it.id == node && it.state == "unknown")
     }
 
-    /// The first problem that makes it unsafe to restart a node. Routers of 0.3.0 and older send no
-    /// findings, so all their problems count.
+    /// The first problem that makes it unsafe to restart a node.
     #[must_use]
     pub fn upgrade_blocker(&self) -> Option<&str> {
-        if self.checks.is_empty() {
-            return self.problems.first().map(String::as_str);
-        }
         self.checks.iter().find(|it| it.blocks_upgrade).map(|it| it.message.as_str())
     }
 
@@ -477,8 +473,6 @@ mod tests {
         assert_eq!((cluster.upgrade_blocker(), cluster.problems.len()), (None, 1));
         cluster.report(Check::NODE_DOWN, "silent".to_owned());
         assert_eq!(cluster.upgrade_blocker(), Some("silent"));
-        let of_old_router = Cluster { problems: vec!["any".to_owned()], ..Cluster::default() };
-        assert_eq!(of_old_router.upgrade_blocker(), Some("any"));
     }
 
     #[test]

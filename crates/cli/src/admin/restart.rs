@@ -184,22 +184,17 @@ impl Rolling<'_> {
     /// Waits until the node runs as a new process and the ranch is healthy. The error is the last
     /// reason for waiting.
     async fn wait_until_healthy(&self, before: &Node) -> Result<Node, String> {
-        let (began, mut was_starting) = (Instant::now(), false);
+        let began = Instant::now();
         loop {
             let last = match ClusterStatus::ask(&self.http.without_retries()).await {
                 Ok(status) => match status.node(&before.name) {
-                    Some(node)
-                        if node.state == "up" && is_restarted(before, node, was_starting) =>
-                    {
+                    Some(node) if node.state == "up" && is_restarted(before, node) => {
                         let Some(trouble) = blocking_reason_without(&status, self.skipped) else {
                             return Ok(node.clone());
                         };
                         trouble
                     }
-                    Some(node) if node.state == "starting" => {
-                        was_starting = true;
-                        "it is starting".to_owned()
-                    }
+                    Some(node) if node.state == "starting" => "it is starting".to_owned(),
                     Some(_) => "it does not answer, or was not restarted".to_owned(),
                     None => "it is no longer part of the ranch".to_owned(),
                 },
@@ -242,14 +237,9 @@ pub fn run_command<'a>(
     })
 }
 
-/// Whether a node has restarted. In a container, the process id stays the same. Routers of 0.2.0
-/// and older report no boot id, so other signs are used with them.
-fn is_restarted(before: &Node, now: &Node, was_starting: bool) -> bool {
-    if let (Some(before), Some(now)) = (&before.boot_id, &now.boot_id) {
-        return before != now;
-    }
-    let is_other_build = now.build() != before.build() || now.formats != before.formats;
-    now.pid != before.pid || is_other_build || was_starting
+/// Whether a node that is up has restarted. In a container, the process id stays the same.
+fn is_restarted(before: &Node, now: &Node) -> bool {
+    before.boot_id != now.boot_id
 }
 
 #[cfg(test)]
@@ -271,12 +261,8 @@ mod tests {
             boot_id: boot_id.map(str::to_owned),
             ..Node::default()
         };
-        assert!(is_restarted(&node(Some("a")), &node(Some("b")), false));
-        assert!(!is_restarted(&node(Some("a")), &node(Some("a")), true));
-        let behind_old_router = node(None);
-        assert!(!is_restarted(&behind_old_router, &behind_old_router, false));
-        assert!(is_restarted(&behind_old_router, &behind_old_router, true));
-        let upgraded = Node { version: "9".to_owned(), ..node(None) };
-        assert!(is_restarted(&behind_old_router, &upgraded, false));
+        assert!(is_restarted(&node(Some("a")), &node(Some("b"))));
+        assert!(!is_restarted(&node(Some("a")), &node(Some("a"))));
+        assert!(is_restarted(&node(None), &node(Some("a"))), "it was down");
     }
 }

@@ -127,9 +127,7 @@ fn tasks_text(tasks: &[Task]) -> String {
 /// The warnings and then the problems. The findings of each check are followed by its remedy.
 fn findings_text(cluster: &Cluster) -> String {
     if cluster.checks.is_empty() {
-        // Routers of 0.3.0 and older send only the messages of problems.
-        let problems = prefixed("PROBLEM", &cluster.problems);
-        return if problems.is_empty() { "no problems\n".to_owned() } else { problems };
+        return "no problems\n".to_owned();
     }
     let mut findings: Vec<&Finding> = cluster.checks.iter().collect();
     findings.sort_by_key(|finding| (finding.severity == Severity::Problem, &finding.code));
@@ -290,6 +288,8 @@ mod tests {
             "backup": {"stored_at": "2026-11-26T22:49:11.000Z", "age_s": 7300,
                        "ended_at": "2026-11-27T00:49:11.000Z", "failure": "no room",
                        "damaged_chunks": 0},
+            "checks": [{"code": "no_leader", "severity": "problem", "remedy": "wait",
+                        "message": "shard 2 has no leader", "blocks_upgrade": true}],
             "problems": ["shard 2 has no leader"],
             "notes": ["node 2 (b) came back as incarnation 2"],
             "news": {"of": "a later version"},

@@ -74,12 +74,6 @@ impl<S: Shards> Forward<S> {
     /// # Errors
     /// Any but [`ForwardError::OutcomeUnknown`].
     pub async fn current_epoch(&self) -> Result<u64, ForwardError> {
-        // Asks twice, because a leader of 0.5.0 reads its epoch before it has caught up.
-        self.meta_epoch().await?;
-        self.meta_epoch().await
-    }
-
-    async fn meta_epoch(&self) -> Result<u64, ForwardError> {
         let request = super::request(GroupId::META, request::Body::Members(true));
         match self.send_with_retries(request, RequestKind::Read, self.deadline).await? {
             reply::Body::Members(members) => Ok(members.epoch),
