@@ -22,7 +22,7 @@ const OTHER_RANCH: &str = "the token is of another ranch: make one with `ranch n
 const NAME_TAKEN: &str = "cannot have the name node2: node 2 has it; give it another one, or \
                           remove node 2 first if this machine is to take its place";
 const TOO_OLD: &str =
-    "cluster version 7, and version … can do 1 to 6: run the version the other machines run";
+    "cluster version 8, and version … can do 1 to 7: run the version the other machines run";
 const NO_COMMON_PROTOCOL: &str = "speaks protocol 5 to 6 and this one 4, so they cannot work \
                                   together: upgrade the older one";
 

@@ -25,17 +25,11 @@ struct HttpDriver {
     environment: Environment,
     client: Client,
     start: Instant,
-    has_released_nodes: bool,
 }
 
 impl HttpDriver {
     fn new(ranch: &Ranch, environment: &Environment) -> Self {
-        Self {
-            environment: environment.clone(),
-            client: ranch.client(None),
-            start: Instant::now(),
-            has_released_nodes: false,
-        }
+        Self { environment: environment.clone(), client: ranch.client(None), start: Instant::now() }
     }
 }
 
@@ -46,10 +40,6 @@ impl Driver for HttpDriver {
 
     async fn send(&mut self, request: &Request) -> Result<Response, String> {
         self.client.send_for_model(request).await
-    }
-
-    fn may_reach_previous_release(&self) -> bool {
-        self.has_released_nodes
     }
 
     fn now_ms(&self) -> u64 {
@@ -118,10 +108,8 @@ async fn an_upgrade_agrees_with_the_model() {
     let environment = Environment { has_faults: true, ..environment() };
     let mut sessions = Vec::new();
     for seed in 100..104 {
-        let mut setup = Setup::random(seed, &environment);
-        setup.features = setup.features.without(&[Feature::Authors]);
-        let mut driver = HttpDriver::new(&ranch, &environment);
-        driver.has_released_nodes = released.is_some();
+        let setup = Setup::random(seed, &environment);
+        let driver = HttpDriver::new(&ranch, &environment);
         sessions.push(Session::open(driver, setup).await.unwrap());
     }
     let is_upgraded = Cell::new(false);
@@ -146,7 +134,6 @@ async fn an_upgrade_agrees_with_the_model() {
             session.driver().pause(20).await;
         }
         session.driver().pause(environment.propagation_ms).await;
-        session.driver().has_released_nodes = false;
         session.set_features(environment.features.without(&[Feature::Mcp, Feature::Waits]));
         session.generate(80).await.unwrap();
     });

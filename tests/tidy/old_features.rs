@@ -6,9 +6,11 @@ use crate::sources::{Source, files, root};
 /// Single conditions within code that all versions share, in their order in each file. Add to this
 /// list only when `SERVED_MIN` is raised.
 const REMAINING: &[(&str, &[&str])] = &[
+    ("db/last_marks.rs", &["LastMarks"]),
     ("history/clock.rs", &["ConfirmedTime", "ConfirmedTime"]),
     ("meta/plan/keys.rs", &["Revocations"]),
-    ("meta/plan/nodes.rs", &["ExchangedAddresses", "JoinTokens"]),
+    ("meta/plan/leaving.rs", &["MachineKeys"]),
+    ("meta/plan/nodes.rs", &["MachineKeys", "ExchangedAddresses", "JoinTokens"]),
     ("meta/plan/recovery.rs", &["LossMarks", "LossMarks"]),
     ("meta/plan/restore.rs", &["Revocations"]),
     ("meta/plan/tenants.rs", &["Revocations"]),
@@ -21,7 +23,11 @@ const REMAINING: &[(&str, &[&str])] = &[
     ("shard/scroll_executor.rs", &["PhextChanges", "Parts"]),
     ("shard/scroll_executor/expiry.rs", &["TextRows"]),
     ("shard/scroll_executor/ranges.rs", &["LiteralPaths", "ErasureAcrossMoves", "Parts"]),
-    ("shard/scroll_executor/recording.rs", &["KeptPrefixes", "Parts", "KeptPrefixes"]),
+    (
+        "shard/scroll_executor/recording.rs",
+        &["KeptPrefixes", "Parts", "KeptPrefixes", "HistoryShares"],
+    ),
+    ("shard/scroll_executor/uploads.rs", &["UploadEviction"]),
 ];
 
 /// The word after each occurrence of `prefix`, outside of comments.

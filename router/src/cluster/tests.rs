@@ -286,7 +286,7 @@ fn moves_are_reported_and_are_no_problem() {
 fn notes_say_what_prevents_the_next_version() {
     use ranch_proto::versions::{SupportedVersions, VersionRange};
 
-    let (one, seven) = (VersionRange { min: 1, max: 1 }, VersionRange { min: 6, max: 7 });
+    let (one, eight) = (VersionRange { min: 1, max: 1 }, VersionRange { min: 7, max: 8 });
     let cluster_at = |at: u32, formats: [Option<VersionRange>; 3]| {
         let mut directory = directory();
         let cluster = ClusterRecord { version: at, ..directory.cluster.clone().unwrap() };
@@ -299,20 +299,20 @@ fn notes_say_what_prevents_the_next_version() {
         });
         summarize(&directory, &replies.collect())
     };
-    let old = cluster_at(5, [Some(seven), Some(VersionRange { min: 1, max: 5 }), Some(seven)]);
+    let old = cluster_at(6, [Some(eight), Some(VersionRange { min: 1, max: 6 }), Some(eight)]);
     let pending = old.checks.iter().find(|it| it.code == Check::UPGRADE_PENDING.code).unwrap();
-    assert!(pending.message.ends_with("from 6 on: it waits for node2"), "{pending:?}");
-    let mixed = cluster_at(6, [Some(seven), None, Some(seven)]);
-    assert_eq!((mixed.cluster_version, mixed.next_version), (6, None));
+    assert!(pending.message.ends_with("from 7 on: it waits for node2"), "{pending:?}");
+    let mixed = cluster_at(7, [Some(eight), None, Some(eight)]);
+    assert_eq!((mixed.cluster_version, mixed.next_version), (7, None));
     assert_eq!(mixed.nodes[1].formats, Versions { min: 1, max: 1 }, "one that says nothing");
-    assert_eq!(mixed.notes, ["the ranch stays at cluster version 6 until node2 supports 7, too"]);
-    let ready = cluster_at(6, [Some(seven); 3]);
-    assert_eq!(ready.next_version, Some(7));
+    assert_eq!(mixed.notes, ["the ranch stays at cluster version 7 until node2 supports 8, too"]);
+    let ready = cluster_at(7, [Some(eight); 3]);
+    assert_eq!(ready.next_version, Some(8));
     assert!(ready.notes[0].contains("upgrade --finish"), "{:?}", ready.notes);
-    let done = cluster_at(7, [Some(seven); 3]);
-    assert_eq!((done.cluster_version, done.next_version, done.notes.len()), (7, None, 0));
+    let done = cluster_at(8, [Some(eight); 3]);
+    assert_eq!((done.cluster_version, done.next_version, done.notes.len()), (8, None, 0));
     let shown = serde_json::to_value(&done).unwrap();
-    assert_eq!(shown["cluster_version"], 7);
+    assert_eq!(shown["cluster_version"], 8);
     assert_eq!(shown["nodes"][0]["protocols"], serde_json::json!({"min": 1, "max": 1}));
 }
 

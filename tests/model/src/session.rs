@@ -45,11 +45,6 @@ pub trait Driver {
     fn may_have_dropped_history(&mut self) -> bool {
         false
     }
-
-    /// Whether a node of the previous release may answer, with faults that are now fixed.
-    fn may_reach_previous_release(&self) -> bool {
-        false
-    }
 }
 
 /// An operation that was performed, with the tenant's revisions before and after it.
@@ -261,9 +256,6 @@ impl<D: Driver> Session<D> {
     }
 
     fn expect(&mut self, op: &Op, time: Span) -> Result<Expected, &'static str> {
-        if matches!(op.action, Action::Usage) && self.driver.may_reach_previous_release() {
-            return Err("0.5.0 reports only the reserved bytes of uploads");
-        }
         let has_dropped = self.driver.may_have_dropped_history();
         self.tenant.age_history(if has_dropped { u64::MAX } else { time.end_ms });
         let expected = self.tenant.expect(op, time)?;

@@ -60,7 +60,7 @@ features! {
     Waits,
     /// See [`crate::Fault`].
     Faults,
-    /// Differences and restores of one key's changes. They need cluster version 7.
+    /// Differences and restores of one key's changes.
     Authors,
     /// Writes that name their base.
     Merges,

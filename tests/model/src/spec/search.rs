@@ -12,11 +12,9 @@ impl Call<'_> {
     pub(super) fn search(&self, selection: &Selection, query: &Query) -> Answer {
         let places = self.select(selection)?.into_iter();
         let results = places.filter_map(|place| self.tenant.current(place)).filter_map(|scroll| {
-            // A node of 0.5.0 does not report the time.
-            let modified = Shape::from(scroll.modified.as_str());
             let result = fields! {
                 "revision": scroll.revision,
-                "modified": modified.when(Certainty::Maybe, Shape::null()),
+                "modified": scroll.modified.as_str(),
                 "p": scroll.place.phext,
                 "media_type": scroll.media_type(),
                 "coordinate": &scroll.place.address,

@@ -4,13 +4,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ranch_config::Config;
-use ranch_proto::limit::Limit;
-use ranch_proto::versions::{FORMATS, SERVED_MIN};
+use ranch_proto::schema::meta_command::Action;
+use ranch_proto::schema::{ChangeCluster, Sizing};
 use ranch_proto::{Directory, GroupId, NodeId};
-use ranch_sim::cluster::{base_config, node_config};
+use ranch_sim::cluster::node_config;
 use tokio::time::sleep;
 
-use crate::ranch::{NODES, Ranch, simulate, wait_until};
+use crate::ranch::{NODES, Ranch, simulate, simulate_with, wait_until};
 use crate::tenant::Tenant;
 
 /// Longer than a healthy cluster takes to add shards.
@@ -70,17 +70,15 @@ fn a_fourth_node_adds_shards_if_their_number_is_open_and_all_nodes_are_up() {
 }
 
 #[test]
-fn an_upgrade_alone_adds_no_shards() {
-    ranch_sim::script::run(async |cluster| {
-        cluster.set_limit(Limit::Format, SERVED_MIN.into());
-        let test = async |ranch: &Ranch| {
-            ranch.cluster.set_limit(Limit::Format, FORMATS.max.into());
-            start_unfixed(ranch, &ranch.nodes()).await;
-            ranch
-                .wait_for_directory(NODES[0], "the upgrade", |it| it.version() == FORMATS.max)
-                .await;
-            assert_eq!(shards_after_a_while(ranch).await, 3, "the upgrade has added shards");
-        };
-        Box::pin(Ranch::new(cluster, base_config(), four_nodes).run(test)).await;
+fn a_cluster_that_has_not_grown_adds_no_shards() {
+    simulate_with(four_nodes, async |ranch| {
+        // A cluster that has shrunk records its size anew, as an upgraded one does.
+        let sizing = Some(Sizing { nodes: 5, ..Sizing::default() });
+        let change = ChangeCluster { sizing, ..ChangeCluster::default() };
+        ranch.propose(Action::ChangeCluster(change)).await;
+        start_unfixed(ranch, &ranch.nodes()).await;
+        assert_eq!(shards_after_a_while(ranch).await, 3, "shards were added without growth");
+        let sizing = ranch.directory(NODES[0]).cluster.unwrap().sizing;
+        assert_eq!(sizing.unwrap().nodes, 4);
     });
 }
