@@ -156,6 +156,20 @@ def test_tenants_write_read_and_watch(proxy: Proxy, phext: str) -> None:
         assert ping.json()["result"] == {}
 
 
+def test_only_clients_that_ask_for_gzip_cause_compression(proxy: Proxy, phext: str) -> None:
+    text, target = "hay " * 50_000, f"/api/v2/files/feed.csv?p={phext}"
+    with proxy.before(os.environ["RANCH_URL"]) as http:
+        http.put(target, content=text).raise_for_status()
+        packed = http.get(target, headers={"Accept-Encoding": "gzip"})
+        assert (packed.headers["Content-Encoding"], packed.text) == ("gzip", text)
+        # curl sends no such header by default.
+        del http.headers["Accept-Encoding"]
+        plain = http.get(target)
+        assert plain.text == text
+        assert plain.headers.get("Content-Length") == str(len(text))
+        assert plain.headers.get("Accept-Ranges") == "bytes"
+
+
 def test_administration_is_closed(proxy: Proxy) -> None:
     admin = {"Authorization": f"Bearer {os.environ['RANCH_ADMIN_KEY']}"}
     targets = ["admin/cluster", "metrics", "list?tenant=demo", "list?%74enant=demo"]
