@@ -4,6 +4,8 @@
 //!
 //! This crate is barely optimized, so it must not instantiate code that runs for each request. It
 //! calls nodes and routers through non-generic functions that return boxed futures.
+//!
+//! The futures are boxed because an `async fn` is compiled in each crate that awaits it.
 
 mod cli;
 #[cfg(feature = "server")]

@@ -12,6 +12,10 @@
 //! 7. A lost node that returns stops, unless it has served since the plan ([`objection`]).
 //!
 //! Each step can be repeated. Steps 1 and 7 rely on what a node has seen ([`witness`]).
+//!
+//! A recovery never discards a live majority, and no lost node changes a recovered group. Rows
+//! leave a shard only if a later copy of their tenant continues, or a durable file has their
+//! scrolls.
 
 pub(crate) mod coordinator;
 pub(crate) mod fence;

@@ -3,6 +3,8 @@
 //!
 //! Only this crate converts wire messages into openraft's types. It serves no HTTP; a router
 //! embedded in a node reaches it through [`LocalShards`].
+//!
+//! `node.rs` lists the steps that start and stop a node, and `tasks/all.rs` its background tasks.
 
 mod backup_reader;
 mod calls;

@@ -4,6 +4,9 @@
 //! and searches first wait for a [turn](turns), in an order that gives each tenant a share of the
 //! time in proportion to its weight. A request that cannot start soon is rejected with
 //! `Overloaded`, and its router sends it again later. See decision 030.
+//!
+//! A node queues about a second of work, and a small request never queues behind bulk work. A
+//! rejected request has no effect.
 
 mod fair_queue;
 mod neighbours;

@@ -4,6 +4,8 @@
 //! [`MetaGroup`] add the commands of their state machines. Each group has two queues: the
 //! [`proposer`] packs waiting commands into one log entry, and the [`barrier`] confirms leadership
 //! once for all waiting reads.
+//!
+//! A slow disk neither delays heartbeats nor prevents elections.
 
 mod apply_lag;
 mod barrier;

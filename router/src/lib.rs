@@ -9,6 +9,15 @@
 //!   applied once;
 //! - all memory is charged to a tenant's share of one budget;
 //! - the status and the message of every error come from one table, [`error`].
+//!
+//! Each of these layers imports only those after it:
+//!
+//! - `server`, `dispatch` and `routes` start a router, identify a request's caller, and call its
+//!   endpoint.
+//! - `front` has the front ends, none of which imports another.
+//! - `cluster` runs the status checks, and `tenants_file` follows a tenants file.
+//! - `core` has what the front ends share: keys, shares, scroll operations, forwarding and errors.
+//! - `http` has connections, deadlines, bodies and CORS.
 
 pub mod options;
 pub mod tenants_file;

@@ -1,5 +1,11 @@
 //! Takes, prunes, verifies and restores backups of a running ranch, through its HTTP API. All
 //! backups in a repository share their chunks, and each can be restored into any ranch.
+//!
+//! `repository.rs` has the layout, `run.rs` takes a backup, and `restore.rs` and `in_place.rs`
+//! restore one. Invariants:
+//!
+//! - A manifest is written after its chunks and removed before them, and only under a valid lock.
+//! - A chunk does not count as intact just because its object exists.
 
 mod api;
 mod catalog;

@@ -11,6 +11,9 @@
 //!
 //! A manifest has version `1.2` if its chunks may be compressed. Release 0.5.0 then prunes nothing,
 //! instead of taking the backup for a damaged one, and still restores earlier backups.
+//!
+//! A manifest lists every object that its backup needs, including the slices of large scrolls. So
+//! pruning keeps them, whichever release does it.
 
 use bytes::Bytes;
 use ranch_api::admin::ExportedTenant;

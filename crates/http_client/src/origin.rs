@@ -2,6 +2,8 @@
 //!
 //! Every release sends `X-Request-Id`. Some proxies add this header to their own responses, so the
 //! status and the body count, too. Routers of all releases must pass these tests.
+//!
+//! Only a response from Ranch counts as success, or as "missing".
 
 use std::time::Duration;
 

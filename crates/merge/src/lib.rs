@@ -4,6 +4,8 @@
 //! are merged by their members, and notes by lines that must stay under their parents.
 //!
 //! An array of three versions has the order base, local, remote.
+//!
+//! A merge changes no byte that neither side has changed.
 
 mod commented_json;
 mod doubles;

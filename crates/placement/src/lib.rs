@@ -1,5 +1,8 @@
 //! Placement of tenants on shards and of replicas on nodes. The plans are pure functions, and the
 //! meta group stores their results. Only [`Survey`] asks the nodes, for the inputs of a plan.
+//!
+//! A placement is computed once and then stored, and only the meta group's state machine changes
+//! it. One plan chooses all preferred leaders. Clients and home zones only narrow its choice.
 
 mod client_tracker;
 mod goals;

@@ -1,4 +1,7 @@
 //! How waits and windows follow the round-trip time that links measure. See decision 059.
+//!
+//! No write waits for another write's round trip, and no timeout is shorter than a few round trips.
+//! A LAN keeps the built-in values.
 
 use std::time::Duration;
 

@@ -1,4 +1,7 @@
 //! The changes of scrolls and their earlier versions: recording, finding and dropping them.
+//!
+//! A client that reads changes from any revision misses none, or is told to list all scrolls again.
+//! A read at an earlier moment returns that moment's text, or says that it is unknown.
 
 pub(crate) mod authorship;
 pub(crate) mod budget;

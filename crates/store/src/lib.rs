@@ -14,6 +14,19 @@
 //!
 //! Deliberately absent: leaders, quorums and proposals. Callers decide before they read how fresh
 //! the answer must be.
+//!
+//! # Layers
+//!
+//! Each module imports only those before it in this list, and `compat`.
+//!
+//! - `keys` and `value` encode keys and scroll rows.
+//! - `format` decides which rules apply to an entry, by its cluster version.
+//! - `rocks` and `db` have the database: options, batches, views, staged snapshots and disk space.
+//! - `scrolls` has the rows of scrolls and parts, and the tenants' totals.
+//! - `history` has the journal of changes, and earlier versions.
+//! - `shard` and `meta` execute commands for tenants and for the cluster metadata.
+//! - `read` answers reads and searches, and exports tenants for backups.
+//! - `snapshot` compares replicas, and transfers their difference.
 
 pub mod background;
 mod compat;

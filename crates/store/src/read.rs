@@ -1,4 +1,8 @@
 //! Reads of a shard. They use the database directly, and never involve the state machine.
+//!
+//! - A page ends after a slice of work, and advances by at least one row. Its cursor can name a
+//!   scroll outside the key's scope, so routers never pass it to a client.
+//! - A file's bytes reach only requests that ask for files. See decision 046.
 
 mod abandoned;
 pub(crate) mod appended_texts;

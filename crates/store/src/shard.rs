@@ -28,6 +28,16 @@
 //! The state machine writes the rows in a [`Component`], which is listed in
 //! [`ShardMachine::components`]; what follows from a change of a scroll is written in
 //! [`scroll_executor`]. Backups contain scrolls and the totals of tenants, nothing else.
+//!
+//! # Invariants
+//!
+//! - An entry's work and memory are bounded, whatever it touches and however much has expired. A
+//!   write neither reads nor copies a stored text over 4 KiB, and no new entry, row or reply for a
+//!   scroll exceeds 1 MiB.
+//! - Rows that no client sees, such as uploads and staged commands, have a limit for each tenant.
+//!   They are dropped after their client has left.
+//! - Revisions are unique within a tenant and grow, wherever the tenant lives. They can have large
+//!   gaps, so no code may loop over a range of them.
 
 mod calls;
 mod clock;

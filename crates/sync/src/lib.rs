@@ -4,6 +4,17 @@
 //! both sides last agreed. A pure [planner](plan) derives actions from them, and the engine carries
 //! these out through the interfaces [`Local`] and [`Remote`]. Each action checks that its file or
 //! scroll is still the one that the planner saw. See docs/decisions/047-sync.md.
+//!
+//! Invariants:
+//!
+//! - No action destroys content that the planner has not seen, and nothing outside the folder is
+//!   written (`disk/swap.rs`, `disk/dir_unix.rs`).
+//! - A held path stops no other path, and a watch never exits over a question. A mass change stays
+//!   held until it is answered or reversed (`holds.rs`, `engine/guard.rs`).
+//! - A file that is open for writing stays in place (`in_use.rs`).
+//! - No scroll makes a sync upload a git-ignored file (`protection.rs`).
+//! - A large transfer changes no scroll and no file until its last step, so notes can pass it at
+//!   any time (`engine/background.rs`).
 
 mod batches;
 mod consent;

@@ -9,6 +9,8 @@
 //! rules, so that no tenant blocks the link. Each flow has a share of the memory for pending
 //! requests. A request makes no progress while earlier replies of its flow fill their share of the
 //! outgoing queue. It is dropped when its caller cancels it, or no longer waits for it.
+//!
+//! Raft's messages are never dropped in this way.
 
 use std::future::poll_fn;
 use std::task::Poll;

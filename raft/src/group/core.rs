@@ -1,5 +1,8 @@
 //! The part of a replica that shards and the meta group share: the openraft handle, the read
 //! barrier, membership changes and status.
+//!
+//! A group's health depends on the last acknowledgement by a majority, not on the leader's view of
+//! its own role.
 
 mod disk_barrier;
 mod install;

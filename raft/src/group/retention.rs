@@ -15,6 +15,8 @@
 //! log: its stream ends, the log is purged, and the member receives a snapshot. A member that fell
 //! behind although it was connected is slow: more log would not let it catch up, so the leader
 //! keeps no more entries for it during and after its snapshots than for any other member.
+//!
+//! Erasures and low disk space override what absent members need. See decision 022.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

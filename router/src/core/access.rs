@@ -3,6 +3,9 @@
 //! All endpoints run inside [`Access::enforce`], so none checks a key again by itself. A short
 //! request costs one timer. Longer requests and streamed responses check their key whenever the
 //! directory changes, and when it is due to expire.
+//!
+//! A request sends its commands from its own task, so that its guard knows whether it may have
+//! written.
 
 use std::cell::Cell;
 use std::mem::{Discriminant, discriminant};

@@ -4,6 +4,8 @@
 //! A request first takes a share of `requests`, or is rejected at once. This limits the number of
 //! requests that wait for the other resources. It then takes memory for pages, and last for its
 //! body and for large texts. Small requests need only the first share, so they never wait.
+//!
+//! Memory is reserved before it is allocated, and large input is parsed on other threads.
 
 use std::num::NonZero;
 use std::time::{Duration, Instant};

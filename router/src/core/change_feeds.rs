@@ -8,6 +8,9 @@
 //!
 //! The watchers of a tenant take turns. So however many of them a change wakes, the other requests
 //! of the router wait for only a few.
+//!
+//! Changes leave a feed only through a filter with the watcher's scope. At `ready`, at a bookmark
+//! and after a long poll, the client's copy equals the tenant at that revision.
 
 mod change;
 mod delivery;

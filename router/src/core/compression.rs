@@ -3,6 +3,8 @@
 //!
 //! `ETag` and `X-Ranch-Hash` describe the contents, whatever their coding, because released clients
 //! accept gzip and read the revision from the tag. So ranges are never compressed.
+//!
+//! No compressed response may contain a credential, or the data of two tenants. See decision 078.
 
 use std::net::IpAddr;
 use std::ops::RangeInclusive;

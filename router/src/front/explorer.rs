@@ -1,5 +1,12 @@
 //! The web explorer: static files, embedded in the binary. They contain no data, so they need no
 //! key. The page asks for one and sends it with its requests.
+//!
+//! The files in `router/explorer/` are JavaScript modules without a build step. `main.js` chooses
+//! the view, and `tests/explorer/` has the types and tests. The page keeps these rules:
+//!
+//! - Text from the server becomes text nodes, never markup (`dom.js`).
+//! - A stored file never runs in the page's origin (`media.js`).
+//! - The key is only in session storage and in the `Authorization` header (`session.js`).
 
 pub(crate) mod markdown;
 pub(crate) mod permissions;

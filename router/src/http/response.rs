@@ -1,4 +1,7 @@
 //! Responses: a body that is complete, or one that is streamed in pieces.
+//!
+//! No cache may store a response. The connection adds `Cache-Control: no-store`, and only the
+//! explorer's files set another value.
 
 use std::pin::Pin;
 use std::task::{Context, Poll};

@@ -4,6 +4,10 @@
 //! On a slow link, a transfer has one request in flight, so other requests get their share.
 //! Dropping its future cancels it, and the next transfer of the same contents continues where it
 //! stopped.
+//!
+//! Transfers keep no state. The content's hash names an upload, and a download uses local bytes
+//! only if they match a stored part's digest. A transfer succeeds only with the hash of one
+//! version: a commit names the hash, and a download checks it at the end.
 
 mod check;
 mod download;

@@ -2,6 +2,9 @@
 //!
 //! A link changes only if it must, and keeps its style where it can. The new text is parsed again,
 //! so a name that a link cannot express is an error and never damages a note.
+//!
+//! A move edits no other vault. If it cannot keep a link intact, it names the link's file in a
+//! warning, or is refused.
 
 mod concerns;
 mod vault_paths;

@@ -2,6 +2,9 @@
 //!
 //! Only tenant data is compressed, and never together with another tenant's. Anything that is not
 //! listed here stays as it is, including the meta group's entries with their credentials.
+//!
+//! A link compresses only at its peer's request. The receiver restores the exact bytes, so logs and
+//! hashes do not depend on compression.
 
 use std::ops::Range;
 

@@ -3,6 +3,8 @@
 //! Many distributions resolve the machine's own name to loopback, so that the name does not reveal
 //! where other machines will connect. Only in that case, and only if the caller allows it, does a
 //! listener use all interfaces.
+//!
+//! Callers may allow this only for an encrypted listener.
 
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};

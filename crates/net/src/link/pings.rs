@@ -6,6 +6,8 @@
 //! | any | at each check while the peer is silent |
 //! | control | in the gaps between requests; a measuring ping joins a request |
 //! | data | to measure the round trip; rarely while it relies on the control link |
+//!
+//! Between nodes, the control link detects failures, and an idle data link relies on it.
 
 use std::time::{Duration, Instant};
 

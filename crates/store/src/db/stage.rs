@@ -3,6 +3,9 @@
 //!
 //! New parts are stored under their final keys, each with a receipt. All other changes are in
 //! [`Tables`]. The group's own rows do not change while it has a stage.
+//!
+//! Applying an entry therefore discards the stage first, and so does sending a snapshot. Staged
+//! parts are never hashed or sent.
 
 mod install;
 mod tables;

@@ -7,6 +7,9 @@
 //!
 //! After a flush has found no disk space, `RocksDB` rejects writes. It checks the disk every five
 //! seconds, and resumes when a write buffer fits. Until then, writes wait here.
+//!
+//! Every write and every ingestion goes through this module, so that the garbage collector can make
+//! all other changes wait while it rewrites rows.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;

@@ -3,6 +3,8 @@
 //!
 //! A bulk restore cancels the changes that it has undone, and is no obstacle. So an undo decides
 //! the same before and after its own steps, and can be repeated for a longer period.
+//!
+//! An undo never removes a moved scroll without restoring its source.
 
 use std::collections::BTreeMap;
 

@@ -1,5 +1,7 @@
 //! Computes the remaining lifetime of scrolls, and finds the expired scrolls that the leader should
 //! delete.
+//!
+//! Apply checks each deadline again, and reads never use a clock to hide a scroll.
 
 use std::sync::Arc;
 

@@ -6,6 +6,8 @@
 //!
 //! The totals of all tenants are known from the start, so a backup can select those that changed.
 //! A tenant of which the snapshot has half of a job is read from a later snapshot.
+//!
+//! Every change to a scroll must change these totals, or a backup would skip the tenant.
 
 mod base;
 mod scroll;

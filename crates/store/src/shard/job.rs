@@ -6,6 +6,8 @@
 //! step can fail. A job is never undone; any later leader finishes it. See docs/decisions/038.
 //!
 //! Each step ends its write batch, so the next one finds all rows of the spans in the database.
+//!
+//! The rows are consistent after each step, because background tasks read them during a job.
 
 mod batch_planner;
 mod batch_slices;

@@ -1,4 +1,6 @@
 //! The rule for one path, by which a sync, an import and an export decide which side wins.
+//!
+//! For an import or export, `.ranch-export` takes the place of the synced tree.
 
 /// What brings a file and its scroll in step. A sync carries out every step. An import or an export
 /// carries out those of its direction, and reports the others.

@@ -3,6 +3,8 @@
 //!
 //! Shards see only conditional writes. So a conflict changes nothing, and a write that arrives
 //! during the merge causes another merge.
+//!
+//! A merge runs within its tenant's share of the router.
 
 use bytes::Bytes;
 use http::header::{HeaderName, HeaderValue};

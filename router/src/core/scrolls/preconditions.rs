@@ -3,6 +3,9 @@
 //! A precondition is either evaluated or rejected. The exceptions are those that the RFC tells a
 //! server to ignore, and that protect no data: `If-Modified-Since` where there is no date to
 //! compare, and `If-Range` where there is no range.
+//!
+//! The dispatcher rejects preconditions unless the route declares that it handles them. The shard
+//! checks the revision in the same step as the write.
 
 use http::header::{
     HeaderMap, HeaderName, HeaderValue, IF_MATCH, IF_MODIFIED_SINCE, IF_NONE_MATCH,

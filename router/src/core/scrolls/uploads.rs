@@ -2,6 +2,8 @@
 //!
 //! A client never names a part by its hash. It sends bytes, or refers to a version that its key may
 //! read. An upload also reserves its whole size, so no answer tells which parts the tenant has.
+//!
+//! An upload belongs to one key and one address. See decision 008.
 
 mod begin;
 mod ranges;

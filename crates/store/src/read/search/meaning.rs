@@ -2,6 +2,8 @@
 //!
 //! Vectors follow their scrolls with a delay. So a vector counts only if its scroll exists, and
 //! either has not changed since it was embedded or still has the passage.
+//!
+//! A vector also counts only for the model that made it.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
