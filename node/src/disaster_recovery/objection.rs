@@ -2,6 +2,30 @@
 //!
 //! Survivors cannot tell a dead node from one that they cannot reach. So the node itself has the
 //! last word: if it or another lost node has served since the plan was made, the plan was wrong.
+//!
+//! # Why no live majority is discarded
+//!
+//! Let the plan be made at time P, and take effect at F. Suppose that a group acknowledges a write
+//! W after P, with the help of lost nodes.
+//!
+//! - If a survivor reaches a lost node at F, or has a report of one from between P and F, no fence
+//!   is written. No log has changed, and Raft keeps W.
+//! - Otherwise, W may be missing from the new history. But W is in the logs of a majority of the
+//!   old group, with its leader's timestamp. Each of these nodes compares the last timestamp in its
+//!   logs and rows with P before it stops. So none of them stops, even after a crash, and they
+//!   remain a majority. The survivors cannot change these logs, because the fence drops the links
+//!   in both directions.
+//! - A leader also remembers when a majority last confirmed it, and nodes ask each other. While a
+//!   peer is unreachable, they store this time every two seconds in `served.toml`. This protects a
+//!   majority that was cut off before P and has been idle since, and members that have no replica
+//!   of W.
+//! - No step deletes a lost node's data, and `ranch debug export` reads it. So even if this
+//!   argument fails, an operator can still retrieve W.
+//!
+//! Survivors and lost nodes exchange ages, so the offset between their clocks does not matter. The
+//! argument assumes that the lost nodes' clocks agree with each other, and that no clock is set
+//! back after P. A write within that error, or within one probe's delay after P, can be missed. So
+//! can a first write in the milliseconds in which a node stops.
 
 use std::sync::Arc;
 use std::time::Duration;

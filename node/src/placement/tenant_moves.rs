@@ -1,5 +1,32 @@
 //! Moves tenants to other shards. The leader of a tenant's shard carries out the move that the
 //! directory records, and the next leader finishes it or starts it again. See decision 041.
+//!
+//! # Why a move is safe
+//!
+//! A tenant's tenure is the number of the attempt that brought it to its shard or, if it has never
+//! moved, its generation. A fence stores the lowest tenure that its shard serves.
+//!
+//! - At most one shard serves the tenant. Routers learn the target's tenure only from the switch,
+//!   which follows the hold. The source opens again only if its mover gives up before it proposes
+//!   the switch, or after the meta group has recorded the rollback.
+//! - No write is lost. Apply checks the fence, so each write is either before the hold in the
+//!   source's log, or rejected. The last pass reads after the hold is applied. The target accepts
+//!   rows only in sequence and with the right running hash. So the compared hashes and the later
+//!   changes cover all rows. Nothing is deleted before the meta group has decided.
+//! - No write is applied twice. The source keeps its request ids, and a router sends a command to
+//!   the target only once the source has said that it will never apply it.
+//! - No read is stale. A read checks the fence after its read barrier, and again after it has read.
+//!   The target's first write follows the hold, so a later read on the source sees the fence. A
+//!   target replica serves stale reads only after it has applied the last rows.
+//! - Late steps do nothing. A fence stores the latest attempt that it has seen, and a rollback
+//!   records its attempt on both shards.
+//!
+//! # State that refers to a shard's clock or log
+//!
+//! - The remaining times of idempotency keys and uploads are converted to the target's age.
+//! - Upload numbers come from log indexes. The fence has an offset, so new numbers exceed old ones.
+//! - Scroll deadlines stay as they are, and the tenant's clock gets a new offset.
+//! - Counted calls move with the last rows. The source's nodes pass on those that they still count.
 
 mod copy;
 mod mover;
