@@ -44,15 +44,15 @@ fn every_long_prefix_matches_a_test() {
 #[test]
 fn every_promise_has_a_process_test_that_is_not_long() {
     let (tests, long) = (tests(), long_prefixes());
-    let table = read("docs/contributing/testing.md");
+    let table = read("chaos/README.md");
     let guarantees = read("docs/explanation/guarantees.md");
     let promises: Vec<_> =
         guarantees.lines().filter_map(|line| line.strip_prefix("### R")?.split_once(':')).collect();
     assert!(promises.len() >= 21, "{promises:?}");
     for (number, _) in promises {
         let start = format!("| R{number} | `");
-        let test = table.lines().find_map(|line| line.strip_prefix(&start)?.strip_suffix("` |"));
-        let test = test.unwrap_or_else(|| panic!("the table of promises lacks R{number}"));
+        let test = table.lines().find_map(|line| line.strip_prefix(&start)?.split_once('`'));
+        let (test, _) = test.unwrap_or_else(|| panic!("the table of promises lacks R{number}"));
         assert!(tests.contains(&format!("tests::{test}")), "R{number}: there is no test {test}");
         assert!(!long.iter().any(|prefix| test.starts_with(prefix)), "R{number}: {test} is long");
     }
