@@ -1,0 +1,31 @@
+# Runs `make test` for each push. For a release tag, the release workflow calls it.
+name: test
+
+on:
+  push:
+    branches: ["**"]
+  pull_request:
+  workflow_call:
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+env:
+  # The oldest supported Rust. A new clippy must not fail an unrelated change.
+  RUSTUP_TOOLCHAIN: "1.95.0"
+
+jobs:
+  test:
+    # A pull request from one of this repository's branches was already tested when it was pushed.
+    if: github.event_name != 'pull_request' || github.event.pull_request.head.repo.full_name != github.repository
+    runs-on: ubuntu-24.04
+    timeout-minutes: 180
+    steps:
+      - uses: actions/checkout@v6
+      - uses: actions/setup-node@v6
+        with: { node-version: 20 }
+      - uses: mamba-org/setup-micromamba@v2
+      - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal --component clippy,rustfmt
+      # Only root can mount the small disks and create the machines that some tests need.
+      - run: sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" .ci/run
