@@ -44,12 +44,12 @@ check: deps verify ## Run the quick checks: verify, and the tests that start no 
 	scripts/nextest --lib $(addprefix --test ,$(QUICK_SUITES)) $(ARGS)
 
 # These checks have no deadlines, so they run alongside the Rust tests.
-UNTIMED_CHECKS = test-examples test-reference test-site test-dependencies
-.PHONY: $(UNTIMED_CHECKS) test-untimed test-rust test-some-with-tls test-portable test-clients test-explorer
+UNTIMED_CHECKS = test-examples test-reference test-site test-dependencies test-workflows test-release-scripts
+.PHONY: $(UNTIMED_CHECKS) test-duration test-untimed test-rust test-some-with-tls test-portable test-clients test-explorer
 SIDE_BY_SIDE = $(MAKE) --no-print-directory --jobs
 
-test: deps tools verify ## Run all checks of CI: verify, all but the long tests, documentation examples, clients, explorer.
-	@scripts/deps clients proxies ssh s3 embeddings docs explorer
+test: test-duration deps tools verify ## Run all checks of CI: verify, all but the long tests, documentation examples, clients, explorer.
+	@scripts/deps clients proxies ssh s3 embeddings docs explorer workflows
 	scripts/nextest --no-run
 	$(SIDE_BY_SIDE) test-rust test-untimed
 	$(SIDE_BY_SIDE) --output-sync test-some-with-tls test-portable
@@ -59,6 +59,9 @@ test-long: deps tools ## Run the long tests, or one of them: make test-long ARGS
 	@scripts/deps clients proxies ssh s3 embeddings
 	NEXTEST_PROFILE=long scripts/nextest $(ARGS)
 	NEXTEST_PROFILE=long-tls NEXTEST_NO_TESTS=pass RANCH_TEST_TLS=1 scripts/nextest $(ARGS)
+
+test-duration:
+	@echo "make test: expect over an hour on two slow cores, or about half of that once everything is compiled"
 
 test-rust:
 	scripts/nextest $(ARGS)
@@ -87,6 +90,12 @@ test-site:
 test-dependencies:
 	scripts/deny bans licenses sources
 
+test-workflows:
+	scripts/actionlint
+
+test-release-scripts:
+	python3 -B -m unittest discover --quiet --start-directory scripts/release/tests
+
 test-portable:
 	tests/portable/run.py --server $(CARGO_TARGET_DIR)/debug/ranch --client $(CARGO_TARGET_DIR)/debug/ranch
 
@@ -110,6 +119,7 @@ test-tls: deps tools ## Run all tests with TLS between nodes and routers.
 
 verify: ## Check formatting, lints and conventions. Writes nothing to the checkout.
 	scripts/lint
+	scripts/release/version check
 	python3 scripts/test_outdated.py
 	cargo fmt --all --check
 	cargo clippy --workspace --all-targets --locked --quiet -- -D warnings
@@ -188,7 +198,7 @@ dist: ## Fill dist/ with the binaries and packages of a release: make dist ARGS=
 	@scripts/release/build $(ARGS)
 	@scripts/release/package
 
-test-dist: ## Test the files in dist/ on a bare Debian: binary, package, image; and the wheel. Needs root or sudo.
+test-dist: ## Test the files in dist/ on a bare Debian: install script, binary, package, image; and the wheel. Needs root or sudo.
 	@scripts/release/test
 	@scripts/ports/test-wheel dist/ranch-linux-$$(uname -m) dist/ranch-*manylinux*_$$(uname -m).whl
 

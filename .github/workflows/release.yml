@@ -1,5 +1,5 @@
-# Builds everything that a release consists of. The artifact `release` has all files with their checksums;
-# publishing it is up to the owner.
+# Builds and tests all release files, and publishes them if it runs for a tag. A manual run on a branch is a
+# rehearsal: it leaves the files in the artifact `release`. See docs/contributing/releases.md.
 name: release
 
 on:
@@ -15,7 +15,19 @@ env:
   RUSTUP_TOOLCHAIN: "1.95.0"
 
 jobs:
+  version:
+    runs-on: ubuntu-24.04
+    steps:
+      - uses: actions/checkout@v6
+      - if: github.ref_type == 'tag'
+        run: scripts/release/version check --tag "$GITHUB_REF_NAME"
+
+  test-source:
+    needs: version
+    uses: ./.github/workflows/test.yml
+
   dependencies:
+    needs: version
     runs-on: ubuntu-24.04
     steps:
       - uses: actions/checkout@v6
@@ -23,6 +35,7 @@ jobs:
       - run: make deny
 
   linux:
+    needs: version
     runs-on: ubuntu-24.04
     # Images contain glibc from Debian's packages, which exist for both processors.
     container: debian:bookworm
@@ -39,6 +52,7 @@ jobs:
         with: { name: linux, path: dist, if-no-files-found: error }
 
   client:
+    needs: version
     strategy:
       matrix:
         include:
@@ -80,6 +94,8 @@ jobs:
       - uses: actions/checkout@v6
       - uses: actions/download-artifact@v8
         with: { name: linux, path: dist }
+      # Artifacts lose their file modes.
+      - run: chmod +x dist/ranch-linux-*
       - run: make test-dist
 
   # The tests of `make test-windows` on real machines. The server runs in a virtual machine, whose ports
@@ -121,11 +137,45 @@ jobs:
             python tests/portable/run.py --url http://127.0.0.1:1337 --wheel dist/*.whl --real-services
 
   release:
-    needs: [dependencies, linux, client, test, test-client]
+    needs: [test-source, dependencies, linux, client, test, test-client]
     runs-on: ubuntu-24.04
     steps:
+      - uses: actions/checkout@v6
       - uses: actions/download-artifact@v8
-        with: { path: dist, merge-multiple: true }
-      - run: cd dist && rm SHA256SUMS && sha256sum -- * > ../SHA256SUMS && mv ../SHA256SUMS .
+        with: { name: linux, path: dist }
+      - uses: actions/download-artifact@v8
+        with: { pattern: "ranch-client-*", path: dist, merge-multiple: true }
+      - run: scripts/release/finish dist
       - uses: actions/upload-artifact@v7
         with: { name: release, path: dist, if-no-files-found: error }
+
+  # Only this job may write to the repository, so no build tool or dependency sees such a token.
+  publish:
+    if: github.ref_type == 'tag'
+    needs: release
+    runs-on: ubuntu-24.04
+    permissions:
+      contents: write
+    steps:
+      - uses: actions/checkout@v6
+      - uses: actions/download-artifact@v8
+        with: { name: release, path: dist }
+      - run: scripts/release/publish dist
+        env:
+          GH_TOKEN: ${{ github.token }}
+
+  # Installs the published release as a user would. The script cannot download from a private repository.
+  install:
+    if: ${{ !github.event.repository.private }}
+    needs: publish
+    strategy:
+      fail-fast: false
+      matrix:
+        runner: [ubuntu-24.04, ubuntu-24.04-arm, macos-26, macos-26-intel, windows-2025]
+    runs-on: ${{ matrix.runner }}
+    timeout-minutes: 10
+    steps:
+      - shell: bash
+        run: |
+          curl -fsSL "$GITHUB_SERVER_URL/$GITHUB_REPOSITORY/releases/download/$GITHUB_REF_NAME/install.sh" | sh
+          ~/.local/bin/ranch --version | grep -F "ranch ${GITHUB_REF_NAME#v}+"
