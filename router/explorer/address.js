@@ -13,7 +13,7 @@ export const DIMENSIONS = [
 	'scroll'
 ];
 export const ORIGIN = '1.1.1/1.1.1/1.1.1';
-const COMPONENT_MAX = 4_294_967_295;
+export const COMPONENT_MAX = 4_294_967_295;
 
 /** Makes the text after it a literal path. */
 const MARK = './';

@@ -25,10 +25,11 @@ const WHEEL_STEP = 50;
 const SLOPE = 26.57;
 
 /** @param {number} n */
-const label = n => (n > 99_999 ? `…${String(n).slice(-4)}` : String(n));
+export const label = n => (n > 99_999 ? `…${String(n).slice(-4)}` : String(n));
 
-/** @param {[number, number][]} points */
-const line = points => `M${points.map(p => p.map(n => n.toFixed(1)).join(' ')).join('L')}`;
+/** In tenths, because integers print faster. @param {[number, number][]} points */
+export const line = points =>
+	`M${points.map(([x, y]) => `${Math.round(x * 10)}e-1 ${Math.round(y * 10)}e-1`).join('L')}`;
 
 /**
  * A class for how much there is, from 1 to 5.
@@ -43,7 +44,7 @@ const shade = (n, max) => `b${1 + Math.round((4 * Math.log1p(n)) / Math.log1p(Ma
  * @param {number} current
  * @param {number} max
  */
-function axis(values, current, max) {
+export function axis(values, current, max) {
 	const all = [...new Set(values)].sort((a, b) => a - b);
 	const here = Math.max(
 		0,

@@ -231,6 +231,7 @@ const KEYS = [
 	['h  l', 'Back and on along that dimension'],
 	['k  j', 'Previous and next scroll'],
 	['g', 'Go to a coordinate or path'],
+	['v', 'Open or close the 3D view'],
 	['/', 'Open a note by its name, or search (also Ctrl+K)'],
 	['n', 'New note'],
 	['e  s', 'Edit; switch between Markdown and its source'],
@@ -256,7 +257,7 @@ export function help() {
 	});
 	const done = h('button', {class: 'primary', autofocus: true}, 'Close');
 	const text =
-		'In the cubes, the wheel or a swipe turns the floors, and a click opens a cell. In the contents, the arrow keys move and Enter opens.';
+		'In the cubes, the wheel or a swipe turns the floors, and a click opens a cell. In the contents and the 3D view, the arrow keys move and Enter opens. In 3D, Shift and the arrow keys rotate, and Esc zooms out.';
 	const dialog = h(
 		'dialog',
 		{'aria-labelledby': 'help-title', class: 'help'},

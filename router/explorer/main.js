@@ -60,7 +60,7 @@ const app = {
 	say,
 	drafts,
 	go,
-	goTo: () => dialogs.goTo(route.view === 'phext' ? route.p : '', (p, address) => go({p, address})),
+	goTo: () => dialogs.goTo(route.p, (p, address) => go({p, address})),
 	focusSearch: () => field.focus(),
 	href: (p, address, params) => format({p, address, params: {tenant: client.tenant, ...params}}),
 	names: p => {
@@ -97,6 +97,7 @@ const app = {
 		names.get(`${client.scope} ${change.p}`)?.set(change.coordinate, change.op !== 'delete');
 		app.media.changed(change.p, change.coordinate);
 		phext.changed(change);
+		space?.changed(change);
 	})
 };
 const start = new StartView(app);
@@ -104,6 +105,8 @@ const phext = new PhextView(app);
 const search = new SearchView(app);
 /** Only administrators need the console, so it is loaded on demand. @type {ClusterView | undefined} */
 let cluster;
+/** Also loaded on demand. @type {SpaceView | undefined} */
+let space;
 
 // The header.
 const live = h('span', {class: 'live', 'data-state': 'off', 'aria-hidden': 'true'});
@@ -240,21 +243,24 @@ function show() {
 	}
 	client.tenant = route.params.tenant ?? '';
 	const {view, p, params} = route;
-	const next = {start, phext, search, cluster}[view];
+	const next = {start, phext, search, cluster, space}[view];
+	if (view !== 'phext') phext.leave();
+	space?.leave();
 	if (!next) {
-		const style = h('link', {rel: 'stylesheet', href: 'console.css'});
+		const isSpace = view === 'space';
+		const style = h('link', {rel: 'stylesheet', href: isSpace ? 'space.css' : 'console.css'});
 		const styled = new Promise((onload, onerror) => Object.assign(style, {onload, onerror}));
 		document.head.append(style);
-		Promise.all([import('./cluster.js'), styled]).then(
-			([{ClusterView}]) => {
-				cluster ??= new ClusterView(app);
-				if (route.view === 'cluster') show();
+		Promise.all([isSpace ? import('./space.js') : import('./cluster.js'), styled]).then(
+			([module]) => {
+				if ('SpaceView' in module) space ??= new module.SpaceView(app);
+				else cluster ??= new module.ClusterView(app);
+				if (route.view === view) show();
 			},
-			() => say('The console could not be loaded. Reload the page.')
+			() => say(`The ${isSpace ? '3D view' : 'console'} could not be loaded. Reload the page.`)
 		);
 		return;
 	}
-	if (view !== 'phext') phext.leave();
 	const current = document.querySelector('body > main');
 	if (current !== next.element) current?.replaceWith(next.element);
 	replace(
@@ -262,11 +268,11 @@ function show() {
 		client.tenant && h('a', {href: app.href('', '')}, client.tenant),
 		p && h('a', {href: app.href(p, ''), title: p}, p)
 	);
-	const typed = {search: params.q, cluster: params.find, start: '', phext: ''}[view] ?? '';
+	const typed = (view === 'search' ? params.q : view === 'cluster' && params.find) || '';
 	if (!typed || document.activeElement !== field) field.value = typed;
 	field.placeholder = view === 'cluster' ? 'Find a tenant' : 'Open a note or search';
 	// The keys of a phext must not end up in the search field.
-	if (view === 'phext' && !wasPhext) field.blur();
+	if (view === 'space' || (view === 'phext' && !wasPhext)) field.blur();
 	document.title = [titleOf(route.address), p || (view === 'search' && params.q), 'Ranch']
 		.filter(Boolean)
 		.join(' · ');

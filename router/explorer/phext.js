@@ -80,7 +80,8 @@ export class PhextView {
 			actions,
 			this.tree.element
 		);
-		const map = h('div', {class: 'pane map'}, this.cubes.element);
+		const space = tool('cube', 'Explore in 3D', () => this.#explore(), {class: 'named'});
+		const map = h('div', {class: 'pane map'}, space, this.cubes.element);
 		this.fold = resizable(side, 'Contents', 'panel');
 		this.drawer = tool('panel', 'Contents', () => this.#list(!this.element.matches('.listed')), {
 			class: 'drawer'
@@ -184,6 +185,10 @@ export class PhextView {
 			this.#app.say(error.message);
 			if (error.isTemporary) setTimeout(() => turn === this.#turn && this.show(route), RETRY_MS);
 		}
+	}
+
+	#explore() {
+		this.#app.go({p: this.#contents?.p, address: this.#address, params: {zoom: '1'}});
 	}
 
 	/** Cancels pending navigation, which would lead back here. */
@@ -301,6 +306,7 @@ export class PhextView {
 		else if (key === 'l') moves.move(position.dimension, {direction: 1});
 		else if (key === 'j') moves.step(1);
 		else if (key === 'k') moves.step(-1);
+		else if (key === 'v') this.#explore();
 		else if (key === 'e') this.reader.edit();
 		else if (key === 's') this.reader.toggleSource();
 		else if (key === '.') this.reader.menu();

@@ -22,7 +22,7 @@ export function parse(hash) {
 	const p = decode(slash < 0 ? path : path.slice(0, slash));
 	const given = slash < 0 ? '' : decode(path.slice(slash + 1));
 	const address = numbers(given) ? given.replaceAll(';', '/') : given;
-	if (p) return {view: 'phext', p, address, params};
+	if (p) return {view: params.zoom ? 'space' : 'phext', p, address, params};
 	if ('q' in params) return {view: 'search', p, address, params};
 	return {view: params.view === 'cluster' ? 'cluster' : 'start', p, address, params};
 }

@@ -41,10 +41,9 @@ try {
     await page.getByRole('treeitem', { name: 'Old orchard' }).waitFor();
     await page.locator('.backlinks').waitFor();
   });
-  await picture('cubes', ranch.keys.demo, '#almanac', async (page) => {
-    await page.locator('.tree .title').first().waitFor();
-    await page.getByText('No note links here.').waitFor();
-  });
+  await picture('cubes', ranch.keys.demo, '#almanac/1.5.2/3.7.3/9.1.1?zoom=1', (page) =>
+    page.locator('.excerpt pre').waitFor(),
+  );
   await ranch.backUp();
   await picture('console', ranch.keys.admin, '', async () => {
     const end = Date.now() + LOAD_MS;

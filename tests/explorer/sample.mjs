@@ -45,6 +45,23 @@ Libraries are the large subjects, shelves the places, series the years.
 Open questions are in notes/todo, photographs at https://example.org/almanac.
 `;
 
+const LAMBING = {
+  '8.1.1': 'Before the lambs',
+  '8.3.2': 'Straw for the pens',
+  '9.1.1': 'The first lamb',
+  '9.1.2': 'Twins at dawn',
+  '9.1.4': 'A cold night',
+  '9.2.1': 'Who needs a bottle',
+  '9.3.3': 'Weights, week one',
+  '10.1.1': 'Out to the meadow',
+  '10.2.4': 'Counting again',
+};
+const DIARY = `Frost until seven, then sun. The ewes stay near the windbreak.
+
+Check the pens every three hours, and keep the lamp on in the small one.
+The water comes from 2.3.1/1.2.1/1.1.1.
+`;
+
 /** @returns {[string, string][]} */
 export function almanac() {
   const pick = random(11);
@@ -81,6 +98,8 @@ export function almanac() {
       if (!scrolls.has(address)) scrolls.set(address, text);
     }
   }
+  for (const [last, title] of Object.entries(LAMBING))
+    scrolls.set(`1.5.2/3.7.3/${last}`, `${title}\n\n${DIARY}`);
   scrolls.set('notes/todo', 'buy hay\nmend the gate of the long meadow, see 1.1.1/1.1.1/1.1.2\n');
   scrolls.set('notes/2026/tödo list.md', '# Spring\n\n- count the lambs\n');
   scrolls.set('README.md', 'Paths work like files. notes/todo is one of them, and/or is not.\n');

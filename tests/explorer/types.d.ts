@@ -8,6 +8,7 @@ type Editor = import('../../router/explorer/editor.js').Editor;
 type Files = import('../../router/explorer/files.js').Files;
 type Names = import('../../router/explorer/names.js').Names;
 type Secrets = import('../../router/explorer/secrets.js').Secrets;
+type SpaceView = import('../../router/explorer/space.js').SpaceView;
 type Traffic = import('../../router/explorer/charts.js').Traffic;
 
 /** What the views may use. */
@@ -35,12 +36,12 @@ interface App {
 }
 
 interface Route {
-  view: 'start' | 'phext' | 'search' | 'cluster';
+  view: 'start' | 'phext' | 'search' | 'cluster' | 'space';
   /** The phext, '' outside of one. */
   p: string;
   /** A scroll, a prefix, or '' for the first scroll. */
   address: string;
-  /** `tenant`, `at`, `find`, `heading`, and those of a search or of the console. */
+  /** `tenant`, `at`, `find`, `heading`, `zoom`, and those of a search or of the console. */
   params: Record<string, string>;
 }
 
@@ -134,6 +135,37 @@ interface Level {
   more: boolean;
   /** Ends when everything is loaded, or `GROUPS_MAX` of it. */
   all: Promise<void>;
+}
+
+/** A cell of the 3D view. `rank` orders the places in a cube. */
+type Block = Group & { place: number[]; rank: bigint };
+/** The cells of a cube in order, and what is missing from them. */
+type Surroundings = { cells: Block[]; isPartial: boolean; hasPaths: boolean };
+
+/** What the 3D view shows. */
+interface Sight extends Surroundings {
+  /** The cube, 0 to 2. */
+  depth: number;
+  /** It has no scrolls if the route names an empty place. */
+  chosen: Block;
+  /** The previous and the next cell along each dimension. */
+  neighbours: (Block | undefined)[];
+  titles: Map<string, string>;
+}
+
+/** Pixels from the middle of the 3D view. */
+type Spot = [x: number, y: number];
+/** A drawn cell. `x`, `y` and `z` count columns, rows and floors from the middle of the cube. */
+type Solid = Figures<'x' | 'y' | 'z' | 'size'> & { cell: Block; spot: Spot; node: SVGGElement };
+
+/**
+ * `unit` is a cell's width in pixels. The cube extends by `w`, `d` and `bottom` from its middle,
+ * and `sx` and `sy` are the signs of its nearest corner.
+ */
+interface Camera extends Figures<'unit' | 'w' | 'd' | 'bottom' | 'sx' | 'sy'> {
+  project(x: number, y: number, z: number, up?: number): Spot;
+  /** The edge of a floor. */
+  outline(z: number): Spot[];
 }
 
 interface Moves {

@@ -20,6 +20,7 @@ import { pieces } from '../../router/explorer/markdown.js';
 import { Names } from '../../router/explorer/names.js';
 import { cut } from '../../router/explorer/parts.js';
 import { propertyValue } from '../../router/explorer/properties.js';
+import { Region } from '../../router/explorer/region.js';
 import { format, parse } from '../../router/explorer/route.js';
 import { Secrets } from '../../router/explorer/secrets.js';
 import { sha256 } from '../../router/explorer/sha256.js';
@@ -236,6 +237,51 @@ test('a path and a title are requested again after a failure', async () => {
   await assert.rejects(load(), BUSY);
   await load();
   assert.equal(contents.titles.get(group), 'Hay');
+});
+
+test('a few requests find the neighbours in a cube of any size and shape', async () => {
+  /** @type {Record<string, (i: number, side: number) => number[]>} */
+  const shapes = {
+    block: (i, side) =>
+      [i / side / side, (i / side) % side, i % side].map((n) => 1 + Math.floor(n)),
+    row: (i) => [1, 1, i + 1],
+    sparse: (i) => [1 + i * 4000, 1 + ((i * 7919) % 1000), 4_294_967_295],
+  };
+  for (const [shape, placeOf] of Object.entries(shapes)) {
+    for (const side of [20, 47, 100]) {
+      const size = side ** 3;
+      const group = (/** @type {number} */ i) => placeOf(i, side).join('.');
+      let requests = 0;
+      /** @type {(path: string, options: any) => Promise<unknown>} */
+      const json = async (_, { params: { after, limit } }) => {
+        requests += 1;
+        let [low, high] = [0, after ? size : 0];
+        while (low < high) {
+          const middle = (low + high) >> 1;
+          if (compare(group(middle), after) > 0) high = middle;
+          else low = middle + 1;
+        }
+        const length = Math.min(limit, size - low);
+        const results = Array.from({ length }, (_, i) => ({ group: group(low + i) }));
+        return { results, next: low + length < size ? 'more' : null };
+      };
+      for (const i of [0, (size >> 1) + 123, size - 1]) {
+        requests = 0;
+        const region = new Region(/** @type {any} */ ({ json }), 'large', []);
+        const { cells } = await region.around(placeOf(i, side), new AbortController().signal);
+        const found = new Set(cells.map((cell) => cell.group));
+        const steps = shape === 'block' ? [0, 1, side, side * side] : [0, 1];
+        const near = steps.flatMap((n) => [i - n, i + n]).filter((n) => n >= 0 && n < size);
+        const what = `${shape} of ${size}, at ${i}, ${requests} requests`;
+        assert.deepEqual(
+          near.map(group).filter((one) => !found.has(one)),
+          [],
+          what,
+        );
+        assert.ok(requests <= 15, what);
+      }
+    }
+  }
 });
 
 test('links lead to the same notes as in a move', async () => {
