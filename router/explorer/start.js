@@ -1,6 +1,6 @@
 // The start page: all phexts, and what changed last.
 
-import {coordinate, encode} from './address.js';
+import {encode, numbers} from './address.js';
 import {Refusal} from './client.js';
 import {button, bytes, count, failed, h, note, plural, replace, time, update} from './dom.js';
 import {format} from './route.js';
@@ -16,7 +16,7 @@ const BURST_MS = 50;
 
 /** An address with its arms in their colours. @param {string} address */
 export function colored(address) {
-	if (!coordinate(address)) return h('bdi', {}, address);
+	if (!numbers(address)) return h('bdi', {}, address);
 	const arms = address.split('/').map((arm, i) => h('span', {class: `arm${i}`}, arm));
 	return h('code', {}, ...arms.flatMap((arm, i) => (i ? ['/', arm] : [arm])));
 }
@@ -44,10 +44,11 @@ export class StartView {
 		this.changes = h('ol', {class: 'changes'});
 		const create = button('New phext', () => app.goTo(), {class: 'primary'});
 		const head = h('header', {}, h('h1', {}, 'Phexts'), this.summary, create);
+		this.undoKey = button('Undo a key’s changes…', () => this.#undoKey(), {hidden: true});
 		const recent = h(
 			'section',
 			{'aria-labelledby': 'recent'},
-			h('h2', {id: 'recent'}, 'Recent changes'),
+			h('header', {}, h('h2', {id: 'recent'}, 'Recent changes'), this.undoKey),
 			this.changes
 		);
 		this.element = h('main', {class: 'start'}, h('section', {}, head, this.list), recent);
@@ -163,11 +164,11 @@ export class StartView {
 		update(this.list, table, this.#hasMore && button('More phexts', more));
 	}
 
-	/** Who has made a change, and the offer to undo their work. @param {Change} change */
+	/** Who has made a change. @param {Change} change */
 	#author(change) {
 		const {client} = this.#app;
 		const {key_id: id, p, revision} = change;
-		if (!id) return [];
+		if (!id) return '';
 		const key = `${client.scope} ${id}`;
 		if (!this.#authors.has(key)) {
 			this.#authors.set(key, id);
@@ -182,13 +183,11 @@ export class StartView {
 				() => this.#authors.delete(key)
 			);
 		}
-		const name = this.#authors.get(key) ?? id;
-		const undo = async () => (await import('./undo.js')).undo(this.#app, change, name);
-		const props = {'aria-label': `Undo changes by ${name}`, 'data-key': revision};
-		return [
-			h('span', {class: 'author', title: id}, 'by ', h('bdi', {}, name)),
-			this.#mayWrite && button('Undo…', undo, props)
-		];
+		return this.#authors.get(key) ?? id;
+	}
+
+	async #undoKey() {
+		(await import('./undo.js')).undoKey(this.#app);
 	}
 
 	#drawChanges() {
@@ -204,15 +203,20 @@ export class StartView {
 				' ',
 				colored(address)
 			);
+			const author = this.#author(change);
+			const undo = async () => (await import('./undo.js')).undoChange(this.#app, change);
+			const props = {'aria-label': `Undo this change to ${address}`, 'data-key': change.revision};
 			return h(
 				'li',
 				{'data-revision': change.revision},
 				link,
 				h('span', {}, what),
 				time(change.modified),
-				...this.#author(change)
+				h('span', {class: 'author', title: change.key_id}, author && 'by ', h('bdi', {}, author)),
+				this.#mayWrite && change.cause !== 'expiry' && button('Undo…', undo, props)
 			);
 		});
+		this.undoKey.hidden = !this.#mayWrite || !watch.recent.some(change => change.key_id);
 		const hint =
 			watch.state === 'off'
 				? 'This server does not report changes.'

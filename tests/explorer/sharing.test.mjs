@@ -60,7 +60,7 @@ test('recent changes name an agent, whose work is undone after a preview', { ski
   const long = 'notes/Projects/Spring on the river field/Fences that need mending.md';
   await ranch.write('undo', { [long]: 'old', 'shared.md': 'old' });
   const body = JSON.stringify({ role: 'rw', label: 'gardener' });
-  const { api_key: key } = JSON.parse(
+  const { api_key: key, key_id: id } = JSON.parse(
     await ranch.api('admin/tenants/demo/keys', { method: 'POST', body }),
   );
   const headers = { authorization: `Bearer ${key}` };
@@ -72,15 +72,81 @@ test('recent changes name an agent, whose work is undone after a preview', { ski
   const link = page.locator('.changes li', { hasText: 'by gardener' }).getByRole('link').first();
   assert.ok(await link.evaluate((it) => it.scrollWidth <= it.clientWidth), 'the name is cut off');
   assert.deepEqual(await violations(page), []);
-  await tap(page, 'Undo changes by gardener');
-  await page.getByText('To undo: 1 note').waitFor();
+  await tap(page, 'Undo a key’s changes…');
+  const keys = page.getByLabel('Key', { exact: true });
+  // The first key made the newest change. It is the owner's, which the preview has to say.
+  await keys.selectOption({ index: 1 });
+  await page.getByText('You are signed in with this key.').waitFor();
+  await page.getByText(/This deletes \d+ notes/).waitFor();
+  await keys.selectOption({ label: `gardener (${id})` });
+  await page.getByText(`Changes by gardener (${id}) to undo: 1 note`).waitFor();
   assert.match(
     await page.locator('.preview').innerText(),
     /mending.md.*shared.md\s+changed since/s,
   );
   assert.deepEqual(await violations(page), []);
-  await tap(page, 'Undo');
+  await tap(page, 'Undo all of them');
   await page.getByText('Undid the changes in 1 note').waitFor();
   assert.equal(await ranch.api(`read/${long}?p=undo`), 'old');
   assert.equal(await ranch.api('read/shared.md?p=undo'), 'mine');
+});
+
+/** @param {object} scope @returns {Promise<string>} a key that can write only there */
+async function scopedKey(scope) {
+  const body = JSON.stringify({ role: 'rw', scope: [scope] });
+  return JSON.parse(await ranch.api('admin/tenants/demo/keys', { method: 'POST', body })).api_key;
+}
+
+test('the button next to a change undoes only that change', { skip }, async () => {
+  await ranch.write('one', { edited: 'first', deleted: 'back', 'in/from': 'moved', late: 'a' });
+  await ranch.write('one', { edited: 'second', created: 'new', other: 'stays' });
+  const page = await open('', undefined, PHONE);
+  await page.locator('.changes').getByText('other').waitFor();
+  await ranch.api('delete/deleted?p=one', { method: 'DELETE' });
+  await ranch.api('move?p=one&from=in/from&to=out/to', { method: 'POST' });
+
+  // A key that sees one end of a move could only delete the note.
+  const narrow = await open('', await scopedKey({ p: 'one', in: 'out/' }), PHONE);
+  await tap(narrow, 'Undo this change to out/to');
+  await narrow.getByText('Your key cannot undo both ends of this move.').waitFor();
+
+  for (const [name, effect] of Object.entries({
+    edited: 'gets its old text',
+    created: 'is deleted',
+    deleted: 'comes back',
+    'in/from': 'comes back',
+  })) {
+    await tap(page, `Undo this change to ${name}`);
+    await page.locator('.preview li', { hasText: name }).getByText(effect).waitFor();
+    await tap(page, 'Undo');
+    await told(page, `Undid the change to ${name}.`);
+  }
+  // A change that arrives after the preview is not overwritten.
+  await tap(page, 'Undo this change to late');
+  await page.locator('.preview li').waitFor();
+  await ranch.write('one', { late: 'b' });
+  await tap(page, 'Undo');
+  await page.locator('dialog .bad').getByText('has changed again').waitFor();
+  const names = (await ranch.api('list?p=one')).trim().split('\n');
+  const texts = await Promise.all(names.map((name) => ranch.api(`read/${name}?p=one`)));
+  assert.deepEqual(Object.fromEntries(names.map((name, i) => [name, texts[i]])), {
+    deleted: 'back',
+    edited: 'first',
+    'in/from': 'moved',
+    late: 'b',
+    other: 'stays',
+  });
+});
+
+test('the 3D view pages through a real cube, within the scope of its key', { skip }, async () => {
+  const row = Array.from({ length: 1500 }, (_, i) => [`1.1.${i + 1}/1.1.1/1.1.1`, `Day ${i + 1}`]);
+  await ranch.write('space', Object.fromEntries(row.slice(0, 750)));
+  await ranch.write('space', Object.fromEntries(row.slice(750)));
+  await ranch.write('space', { '2.1.1/1.1.1/1.1.1': 'Two', '1.1.x/a.b.c/1.1.1': 'Named' });
+  const page = await open('#space/1.1.1500?zoom=1');
+  await page.getByRole('button', { name: 'Previous series 1.1.1499' }).waitFor();
+  await page.getByRole('button', { name: 'Next library 2.1.1' }).waitFor();
+  const narrow = await open('#space?zoom=1', await scopedKey({ p: 'space', in: '2.1.1' }));
+  await narrow.locator('.excerpt').getByText('Two').waitFor();
+  assert.equal(await narrow.locator('.block').count(), 1);
 });
