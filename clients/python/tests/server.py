@@ -40,7 +40,7 @@ class Received:
 DROPPED = Answer(breaks=True)
 # Waits until the client closes the connection.
 SILENT = Answer()
-HEALTHY = Answer(200, b'{"nodes": 1, "nodes_up": 1}')
+HEALTHY = Answer(200, b'{"status": "serving"}')
 
 
 def json_answer(content: Any, status: int = 200) -> Answer:
@@ -88,7 +88,7 @@ class Server:
                 received = Received(self.command, url.path, params, headers, body)
                 self.close_connection = True
                 answer = health
-                if url.path != "/health" or "authorization" in headers:
+                if url.path != "/health/serving":
                     server.received.append(received)
                     answer = server.answers.pop(0)
                 if answer is SILENT:

@@ -1,4 +1,4 @@
-"""A client with several routers leaves one that has failed (R23)."""
+"""A client with several routers leaves one that has failed (R23). See also clients/cases."""
 
 from __future__ import annotations
 
@@ -17,58 +17,36 @@ if TYPE_CHECKING:
     from pathlib import Path
 
 DONE = Answer(200, b"Updated 3 bytes", {"ETag": '"7"', "X-Ranch-Revision": "7"})
-MINORITY = json_answer({"nodes": 3, "nodes_up": 1})
+NOT_SERVING = json_answer({"status": "not serving"}, 503)
 # No test waits this long.
 NEVER_S = 3600
-
-
-def problem(status: int, kind: str, detail: str) -> Answer:
-    return json_answer({"type": f"urn:ranch:error:{kind}", "detail": detail}, status)
-
-
-@pytest.mark.parametrize(
-    ("answer", "health"),
-    [
-        (SILENT, SILENT),
-        (SILENT, MINORITY),
-        (Answer(502), MINORITY),
-        (problem(503, "unavailable", "the ranch cannot answer at the moment"), MINORITY),
-    ],
-)
-def test_a_write_moves_on_with_its_idempotency_key(answer: Answer, health: Answer) -> None:
-    with (
-        Server(answer, health=health) as bad,
-        Server(DONE, DONE) as good,
-        Ranch([bad.url, good.url], "oats", timeout=NEVER_S) as ranch,
-    ):
-        assert [ranch.write("a", "hay"), ranch.write("b", "hay")] == [7, 7]
-    [first] = bad.received
-    assert first.headers["idempotency-key"] == good.received[0].headers["idempotency-key"]
 
 
 @pytest.mark.anyio
 async def test_an_asynchronous_watch_moves_on() -> None:
     change = {"revision": 7, "op": "write", "p": "p", "coordinate": "a", "bytes": 3}
     stream = events(("change", {**change, "modified": "2026-01-02T03:04:05Z"}))
-    with Server(SILENT, health=MINORITY) as bad, Server(stream) as good:
+    with Server(SILENT, health=NOT_SERVING) as bad, Server(stream) as good:
         async with AsyncRanch(f"{bad.url}, {good.url}", "oats") as ranch:
             assert (await anext(ranch.watch(since=6))).path == "a"
     assert good.received[0].params["from"] == "6"
 
 
-def test_limits_of_the_tenant_cause_no_failover() -> None:
-    limits = [problem(429, "rate-limited", "slow"), problem(503, "overloaded", "too many")]
-    with Server(*limits, DONE) as own, Server() as other, Ranch([own.url, other.url], "k") as ranch:
-        ranch.write("a", "hay")
-    assert not other.received
+def test_an_abandoned_connection_is_reset() -> None:
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        url = f"http://127.0.0.1:{listener.getsockname()[1]}"
+        with Ranch(url, "oats", timeout=0.1, patience=0) as ranch, pytest.raises(RanchError):
+            ranch.write("a", "hay")
+        with listener.accept()[0] as connection, pytest.raises(ConnectionResetError):
+            connection.makefile("rb").read()
 
 
-def test_a_closed_port_needs_no_patience() -> None:
-    with socket.socket() as closed, Server(DONE) as good:
-        closed.bind(("127.0.0.1", 0))
-        urls = [f"http://127.0.0.1:{closed.getsockname()[1]}", good.url]
-        with Ranch(urls, "oats", patience=0) as ranch:
-            assert ranch.write("a", "hay") == 7
+def test_a_remote_router_is_reached_through_http_proxy(monkeypatch: pytest.MonkeyPatch) -> None:
+    with Server(DONE) as proxy:
+        monkeypatch.setenv("http_proxy", proxy.url)
+        monkeypatch.setenv("no_proxy", "localhost")
+        assert Ranch("http://ranch.test", "oats").write("a", "hay") == 7
+    assert proxy.received[0].headers["host"] == "ranch.test"
 
 
 def test_each_address_of_a_name_is_used(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -84,7 +62,7 @@ def test_each_address_of_a_name_is_used(tmp_path: Path, monkeypatch: pytest.Monk
     tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     tls.load_cert_chain(tmp_path / "router.crt", tmp_path / "router.key")
     with (
-        Server(SILENT, health=MINORITY, tls=tls) as bad,
+        Server(SILENT, health=NOT_SERVING, tls=tls) as bad,
         Server(DONE, tls=tls, address=("127.0.0.2", bad.port)) as good,
         Ranch(f"https://ranch.test:{bad.port}", "oats", timeout=NEVER_S) as ranch,
         Ranch(f"https://other.test:{bad.port}", "oats") as misnamed,

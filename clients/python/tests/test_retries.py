@@ -1,30 +1,19 @@
-"""What the client does when a request fails."""
+"""What the client does when a request fails. See also clients/cases."""
 
 from __future__ import annotations
 
 import json
+import socket
 import time
+from typing import Any
 
 import pytest
 from server import DROPPED, Answer, Server, json_answer
 
-from ranch_client import AsyncRanch, ChangedError, Ranch, RanchError, UnavailableError, Write
+from ranch_client import ChangedError, Ranch, RanchError, UnavailableError, Write
 
 WRITTEN = Answer(200, b"Updated 3 bytes", {"X-Ranch-Revision": "7"})
-OF_RANCH = {"Content-Type": "text/plain; charset=utf-8", "X-Request-Id": "1"}
-BUSY = Answer(503, b"no leader", {"Retry-After": "0", **OF_RANCH})
 PROBLEM = {"type": "urn:ranch:error:changed", "detail": "the scroll is at revision 9", "failed": 1}
-
-
-def test_a_write_is_repeated_with_one_key() -> None:
-    with (
-        Server(DROPPED, BUSY, Answer(502, b"<html>"), WRITTEN) as server,
-        Ranch(server.url) as ranch,
-    ):
-        assert ranch.write("notes/todo", "hay") == 7
-    keys = {request.headers["idempotency-key"] for request in server.received}
-    bodies = {request.body for request in server.received}
-    assert (len(server.received), len(keys), bodies) == (4, 1, {b"hay"})
 
 
 def test_writes_have_different_keys() -> None:
@@ -33,13 +22,6 @@ def test_writes_have_different_keys() -> None:
         ranch.write("a", "hay")
     keys = {request.headers["idempotency-key"] for request in server.received}
     assert len(keys) == 2
-
-
-@pytest.mark.anyio
-async def test_the_asynchronous_client_repeats_as_well() -> None:
-    with Server(DROPPED, BUSY, WRITTEN) as server:
-        async with AsyncRanch(server.url) as ranch:
-            assert await ranch.write("notes/todo", "hay") == 7
 
 
 def test_retry_after_is_obeyed(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -61,25 +43,6 @@ def test_a_long_wait_is_an_error_at_once() -> None:
         assert (caught.value.status, caught.value.outcome_unknown) == (429, False)
 
 
-def test_an_unknown_outcome_is_reported() -> None:
-    unknown = json_answer({"type": "urn:ranch:error:outcome-unknown", "detail": "unknown"}, 503)
-    of_proxies = [(Answer(status, b"<html>", {"Retry-After": "0"}), True) for status in (503, 524)]
-    for answer, expected in ((DROPPED, True), (unknown, True), (BUSY, False), *of_proxies):
-        with Server(answer) as server, Ranch(server.url, patience=0) as ranch:
-            with pytest.raises(UnavailableError) as caught:
-                ranch.write("a", "hay")
-            assert caught.value.outcome_unknown is expected
-
-
-def test_a_refusal_does_not_hide_an_earlier_attempt() -> None:
-    with (
-        Server(DROPPED, Answer(401, b"Unauthorized")) as server,
-        Ranch(server.url) as ranch,
-        pytest.raises(UnavailableError, match=r"401\); the change may have been made"),
-    ):
-        ranch.append("a", "hay")
-
-
 def test_a_write_is_not_repeated_after_the_machine_has_slept(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
@@ -94,15 +57,37 @@ def test_a_write_is_not_repeated_after_the_machine_has_slept(
     assert len(server.received) == 1
 
 
-def test_nobody_listens() -> None:
-    with Server() as server:
-        url = server.url
+def test_a_retry_is_not_sent_if_the_machine_sleeps_while_it_connects(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    def connect(*arguments: Any, **options: Any) -> socket.socket:
+        if server.received:
+            monkeypatch.setattr(time, "time", lambda: later)
+        return real(*arguments, **options)
+
+    later, real = time.time() + 3600, socket.create_connection
+    with Server(DROPPED) as server, Ranch(server.url) as ranch:
+        monkeypatch.setattr(socket, "create_connection", connect)
+        with pytest.raises(UnavailableError, match=r"too late .* may have been made"):
+            ranch.append("a", "hay")
+    assert len(server.received) == 1
+
+
+def test_an_operation_is_not_continued_after_the_machine_has_slept(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    counts = ("scrolls", "total", "bytes", "created", "replaced", "deleted", "skipped", "revision")
+    running = {**dict.fromkeys(counts, 0), "undo_at": 1, "changes": [], "done": False}
+    later = time.time() + 3600
     with (
-        Ranch(url, patience=0.2) as ranch,
-        pytest.raises(UnavailableError, match="no answer") as caught,
+        Server(json_answer(running)) as server,
+        Ranch(server.url) as ranch,
+        pytest.raises(UnavailableError, match="may have been made"),
     ):
-        ranch.write("a", "hay")
-    assert not caught.value.outcome_unknown
+        ranch.delete_all(
+            "a/", on_progress=lambda _: monkeypatch.setattr(time, "time", lambda: later)
+        )
+    assert len(server.received) == 1
 
 
 def test_other_refusals_are_final() -> None:

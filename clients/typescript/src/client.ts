@@ -27,7 +27,15 @@ import type {
   WatchChange,
 } from './schema.js';
 import { SMALL_BYTES, Transfer } from './transfer.js';
-import { isSuccess, PATIENCE_MS_MAX, type Request, Retry, sleep, Transport } from './transport.js';
+import {
+  isSuccess,
+  now,
+  PATIENCE_MS_MAX,
+  type Request,
+  Retry,
+  sleep,
+  Transport,
+} from './transport.js';
 import type {
   At,
   Attributes,
@@ -676,10 +684,11 @@ export class Ranch {
     tenant: string,
     options: KeyOptions & Pick<Options, 'signal'> = {},
   ): Promise<Key & { secret: string }> {
-    // The client chooses the secret, so that a retry cannot create a second key.
+    // The client chooses the secret, so that a retry cannot create a second key. That matters below
+    // cluster version 8, where admin requests ignore idempotency keys.
     const secret = `pmb-v1-${randomHex(20)}`;
     const body = keyRequest(options, secret);
-    const request = { method: 'POST', path: keysPath(tenant), body, isWrite: true };
+    const request = withIdempotencyKey({ method: 'POST', path: keysPath(tenant), body });
     const answer = await this.#transport.unless('key-taken', request, options.signal);
     if (answer) return { ...keyOf(documentOf(answer, 'api_key')), secret };
     // An attempt whose answer was lost has created the key.
@@ -714,7 +723,7 @@ export class Ranch {
     // A retry finds no key, so a list shows beforehand whether there is one.
     const keys = await this.keys(tenant, { signal });
     const path = `${keysPath(tenant)}/${encodeURIComponent(keyId)}`;
-    const request = { method: 'DELETE', path, isWrite: true };
+    const request = withIdempotencyKey({ method: 'DELETE', path });
     const answer = await this.#transport.unless('no-key', request, signal);
     if (answer) documentOf(answer, 'key_id');
     return answer !== null || keys.some((key) => key.id === keyId);
@@ -782,9 +791,11 @@ export class Ranch {
   ): Promise<Report> {
     const params = { ...more, dry_run: options.dryRun || undefined, progress: true };
     const request = withIdempotencyKey(this.#request(method, path, options, params));
-    for (let hasBegun = false; ; hasBegun = true) {
-      const reply = await this.#transport.success({ ...request, hasBegun }, options.signal);
-      const answer = documentOf(reply, 'done');
+    for (;;) {
+      const asked = now();
+      const answer = documentOf(await this.#transport.success(request, options.signal), 'done');
+      // The operation may end at any time from now on.
+      request.appliedSince = asked;
       const report = toReport(answer);
       if (answer.done) return report;
       options.onProgress?.(report);

@@ -12,6 +12,8 @@ export interface Answer {
   headers: Headers;
   text: string;
   bytes?: Uint8Array;
+  /** The number of routes, if the client has left this router. */
+  routeCount?: number;
 }
 
 /** What an answer says about an error (RFC 9457). */

@@ -3,8 +3,10 @@
 // Requests go by name through `fetch`, which programs may replace or give a proxy. Only after a
 // failure does Node.js use one of a name's addresses directly, and only one that passed a probe.
 
+import { toBase64 } from './base64.js';
 import type { Connection } from './connection.js';
 import { addressesOf, type Fetch, nodeFetch } from './node.js';
+import { isLoopback, proxyFor } from './proxy.js';
 
 /** Host names are resolved again after the first time. Checks wait at most the second for that. */
 const [LOOKUP_INTERVAL_MS, LOOKUP_WAIT_MS] = [10_000, 300];
@@ -12,10 +14,11 @@ const [LOOKUP_INTERVAL_MS, LOOKUP_WAIT_MS] = [10_000, 300];
 const CHECK_PAUSE_MS = 250;
 /** Time for a route to pass its check before the others are probed, too. */
 const HEAD_START_MS = 250;
-/** A healthy router delays a probe for this long if it waits for a silent node. */
-const NODE_TIMEOUT_MS = 1_000;
-/** The minimum and maximum time for a route to answer a probe. */
-const [GRACE_MS, PROBE_TIMEOUT_MS] = [1_500, 5_000];
+/** Minimum time for a route to pass its check after another one has passed. */
+const GRACE_MS = 1_250;
+const PROBE_TIMEOUT_MS = 5_000;
+/** Random bytes that make a probe fill a packet. Some firewalls refuse queries over 2 KiB. */
+const PADDING_BYTES = 1_425;
 /** Failures of an address at which no request can be waiting. */
 const CLOSED = /^(ECONNREFUSED|ENETUNREACH|EADDRNOTAVAIL)/;
 
@@ -26,25 +29,42 @@ export interface Route {
   readonly send: Fetch;
   /** The route to each address, if the host has several. */
   readonly addresses: Map<string, Route>;
+  /** A proxy resolves the host itself. */
+  readonly hasProxy?: boolean;
   isUsable: boolean;
   check?: { isReplaced: Promise<boolean>; endedAt: number };
+}
+
+interface Probe {
+  key: string | undefined;
+  isLarge: boolean;
+  signal: AbortSignal;
 }
 
 export class Routers {
   readonly #named: Route[];
   readonly #ca: string | undefined;
+  readonly #key: string | undefined;
+  /** A sandbox has its own loopback interface, and reaches the host's through a local proxy. */
+  readonly #outOfSandbox: Route[] = [];
   #current: Route | undefined;
   #resolvedAt = Number.NEGATIVE_INFINITY;
 
-  constructor({ urls, ca }: Connection) {
+  constructor({ urls, ca, key }: Connection) {
     this.#ca = ca;
-    this.#named = urls.map((url) => ({
-      base: new URL(`${url.replace(/\/+$/, '')}/api/v2/`),
+    this.#key = key;
+    this.#named = urls.map((url) => {
+      const base = new URL(`${url.replace(/\/+$/, '')}/api/v2/`);
+      const [route, proxy] = [{ base, addresses: new Map(), isUsable: true }, proxyFor(base)];
+      if (proxy) {
+        const tunnelled = { ...route, send: nodeFetch(ca, undefined, proxy), hasProxy: true };
+        if (!isLoopback(base)) return tunnelled;
+        if (urls.length === 1 && isLoopback(proxy)) this.#outOfSandbox.push(tunnelled);
+      }
+      if (ca && url.startsWith('https://')) return { ...route, send: nodeFetch(ca) };
       // The global function is looked up for each request, because programs may replace it.
-      send: ca && url.startsWith('https://') ? nodeFetch(ca) : (to, init) => fetch(to, init),
-      addresses: new Map(),
-      isUsable: true,
-    }));
+      return { ...route, send: (to, init) => fetch(to, init) };
+    });
   }
 
   /** The routes in the order to try them, beginning with the current one. */
@@ -54,22 +74,29 @@ export class Routers {
     return [...routes.slice(first), ...routes.slice(0, first)] as [Route, ...Route[]];
   }
 
+  /** The next route for a request that could not connect over the others. */
+  untried(tried: ReadonlyMap<Route, unknown>): Route | undefined {
+    return [...this.routes(), ...this.#outOfSandbox].find((it) => !tried.has(it));
+  }
+
   /** Moves on to the next route, unless another request has already left this one. */
   leave(failed: Route): void {
     const [first, next] = this.routes();
     if (first !== failed) return;
     this.#current = next;
     // This finds the addresses to move to next time.
-    void this.#resolve().then(() => failed.addresses.size > 0 && this.check(failed));
+    void this.#resolve().then(() => failed.addresses.size > 0 && this.check(failed, true));
   }
 
-  /** Checks a route on which a request is waiting. Returns whether a healthy one has replaced it. */
-  check(suspect: Route): Promise<boolean> {
+  /**
+   * Checks a route on which a request is waiting. Returns whether one that serves the tenant has
+   * replaced it. With `isLarge`, its probe fills a packet in both directions.
+   */
+  check(suspect: Route, isLarge: boolean): Promise<boolean> {
     if (!suspect.check || performance.now() > suspect.check.endedAt + CHECK_PAUSE_MS) {
       const probes = new AbortController();
-      const timer = setTimeout(() => probes.abort(), PROBE_TIMEOUT_MS);
-      const isReplaced = this.#replaceIfFailed(suspect, probes.signal).finally(() => {
-        clearTimeout(timer);
+      const asked = { key: this.#key, isLarge, signal: probes.signal };
+      const isReplaced = this.#replaceIfFailed(suspect, asked).finally(() => {
         probes.abort();
         suspect.check = { isReplaced, endedAt: performance.now() };
       });
@@ -78,23 +105,25 @@ export class Routers {
     return suspect.check.isReplaced;
   }
 
-  async #replaceIfFailed(suspect: Route, signal: AbortSignal): Promise<boolean> {
+  async #replaceIfFailed(suspect: Route, asked: Probe): Promise<boolean> {
     await this.#resolve();
     // A name is no way out of one of its own addresses.
     const isOwnName = (it: Route) => it.base === suspect.base && it.addresses.size > 0;
     const others = this.#all().filter((it) => it !== suspect && !isOwnName(it));
     if (!others.length) return false;
-    const [began, own] = [performance.now(), passes(suspect, signal)];
+    const [began, own] = [performance.now(), passes(suspect, asked)];
     if (await within(HEAD_START_MS, own)) return false;
     const probes = others.map(async (it) =>
-      (await probe(it, signal)) === 'healthy' ? it : Promise.reject(),
+      (await probe(it, { ...asked, isLarge: true })) === 'healthy' ? it : Promise.reject(),
     );
     const other = Promise.any(probes).catch(() => undefined);
-    const healthy = await Promise.race([other, own.then((ok) => (ok ? undefined : other))]);
-    // A slow link delays all probes, so the suspect gets twice the other's time.
-    const took = performance.now() - began;
-    const allowed = Math.max(GRACE_MS, 2 * took - NODE_TIMEOUT_MS);
-    if (!healthy || (await within(allowed - took, own))) return false;
+    const first = Promise.race([other, own.then((ok) => (ok ? undefined : other))]);
+    const healthy = await within(PROBE_TIMEOUT_MS, first);
+    if (!healthy) return false;
+    // The first probe may have failed during an election that is now over, so the suspect gets
+    // another. A slow link delays all probes, so it gets at least as long as the other took.
+    const lastChance = own.then((ok) => ok || passes(suspect, asked));
+    if (await within(Math.max(GRACE_MS, performance.now() - began), lastChance)) return false;
     this.#current = healthy;
     return true;
   }
@@ -110,8 +139,8 @@ export class Routers {
     await within(LOOKUP_WAIT_MS, Promise.allSettled(this.#named.map((it) => this.#lookUp(it))));
   }
 
-  async #lookUp({ base, addresses }: Route): Promise<void> {
-    const found = await addressesOf(base.hostname);
+  async #lookUp({ base, addresses, hasProxy }: Route): Promise<void> {
+    const found = hasProxy ? [] : await addressesOf(base.hostname);
     const several = found.length > 1 ? found : [];
     for (const known of addresses.keys()) {
       if (!several.includes(known)) addresses.delete(known);
@@ -124,19 +153,27 @@ export class Routers {
 }
 
 /** `fetch` does not say which address it uses, so a name passes only if none of them fails. */
-async function passes(route: Route, signal: AbortSignal): Promise<boolean> {
+async function passes(route: Route, asked: Probe): Promise<boolean> {
   const all = route.addresses.size ? [...route.addresses.values()] : [route];
-  const results = await Promise.all(all.map((it) => probe(it, signal)));
+  const results = await Promise.all(all.map((it) => probe(it, asked)));
   return results.includes('healthy') && !results.includes('failed');
 }
 
-/** A healthy router reaches a majority. The probe has no key, so no tenant limit applies. */
-async function probe(route: Route, signal: AbortSignal): Promise<'healthy' | 'failed' | 'closed'> {
+/** Asks a router whether it serves the key's tenant. */
+async function probe(
+  route: Route,
+  { key, isLarge, signal }: Probe,
+): Promise<'healthy' | 'failed' | 'closed'> {
+  const url = new URL('../../health/serving', route.base);
+  if (isLarge) {
+    const random = toBase64(crypto.getRandomValues(new Uint8Array(PADDING_BYTES)));
+    url.searchParams.set('padding', random.replace(/[+/]/g, 'X'));
+  }
+  const headers: Record<string, string> = key ? { Authorization: `Bearer ${key}` } : {};
   try {
-    const init = { signal, redirect: 'manual', cache: 'no-store' } as const;
-    const response = await route.send(new URL('../../health', route.base), init);
-    const health: { nodes: number; nodes_up: number } = await response.json();
-    const isHealthy = 2 * health.nodes_up > health.nodes;
+    const init = { headers, signal, redirect: 'manual', cache: 'no-store' } as const;
+    const health: { status: string } = await (await route.send(url, init)).json();
+    const isHealthy = health.status === 'serving';
     route.isUsable ||= isHealthy;
     return isHealthy ? 'healthy' : 'failed';
   } catch (error) {

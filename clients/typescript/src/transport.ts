@@ -17,8 +17,13 @@ export const PATIENCE_MS_MAX = 540_000;
 // Refusals that may pass: slow body, limits on calls, proxies without a backend, no leader.
 const TEMPORARY = new Set([408, 429, 502, 503, 504, 520, 521, 522, 523, 524]);
 const DISK_FULL = 507;
+/** Statuses with which a proxy refuses a request for its contents or its rate. */
+const ABOUT_REQUEST = new Set([400, 408, 409, 413, 414, 422, 429, 431]);
+/** The longest time that a router lets a watch stay silent. */
+const HEARTBEAT_MS = 10_000;
 // Failures before anything was sent.
-const NOT_SENT = /^(ECONNREFUSED|ENOTFOUND|EAI_AGAIN|EHOSTUNREACH|ENETUNREACH|UND_ERR_CONNECT)/;
+const NOT_SENT =
+  /^(ECONNREFUSED|ENOTFOUND|EAI_AGAIN|EHOSTUNREACH|ENETUNREACH|UND_ERR_CONNECT|ERR_PROXY)/;
 const BAD_CERTIFICATE = /CERT|SIGNATURE/;
 /** How Ranch's messages begin if a router reaches no leader. */
 const NO_LEADER = /^(the ranch cannot answer|outcome: unknown)/;
@@ -33,8 +38,8 @@ export interface Request {
   headers?: Record<string, string>;
   body?: Body;
   isWrite?: boolean;
-  /** Whether earlier requests have carried out a part of the write. */
-  hasBegun?: boolean;
+  /** The earliest time at which an earlier request may have carried out this write. */
+  appliedSince?: Moment;
   /** Whether a successful answer has `bytes` instead of `text`. */
   binary?: boolean;
 }
@@ -61,14 +66,20 @@ export class Retry {
   readonly #isWrite: boolean;
   #deadline: number | undefined;
   #pause = PAUSE_MS_MIN;
+  #moves = 0;
   #attemptBegan = now();
   /** When the first attempt began that may have been applied. */
   #unknownSince: Moment | undefined;
 
-  constructor(patienceMs: number, request: Pick<Request, 'isWrite' | 'hasBegun'> = {}) {
+  constructor(patienceMs: number, request: Pick<Request, 'isWrite' | 'appliedSince'> = {}) {
     this.#patience = patienceMs;
     this.#isWrite = request.isWrite ?? false;
-    if (request.hasBegun) this.#unknownSince = this.#attemptBegan;
+    this.#unknownSince = request.appliedSince;
+  }
+
+  /** The earliest time at which the write may have been applied. */
+  get appliedSince(): Moment | undefined {
+    return this.#isWrite ? this.#unknownSince : undefined;
   }
 
   /** Returns the milliseconds until the next attempt, or throws the error that ends the request. */
@@ -76,8 +87,12 @@ export class Retry {
     const { monotonic } = now();
     if (isOutcomeUnknown(failure)) this.#unknownSince ??= this.#attemptBegan;
     this.#deadline ??= monotonic + this.#patience;
-    const [left, requested] = [this.#deadline - monotonic, retryAfterMs(failure)];
-    if (!isTemporary(failure)) throw this.#error(failure);
+    const left = this.#deadline - monotonic;
+    // What one router or its proxy says, such as 404 or `Retry-After`, binds no other.
+    const moves = left > 0 && this.#mayMoveAfter(failure);
+    if (moves) this.#moves += 1;
+    else if (!isTemporary(failure)) throw this.#error(failure);
+    const requested = moves ? 0 : retryAfterMs(failure);
     if (left <= requested) throw this.#error(failure, ` within ${this.#patience / 1000} s`);
     const ms = requested + this.#pause * (0.5 + Math.random() / 2);
     this.#pause = Math.min(this.#pause * 2, PAUSE_MS_MAX);
@@ -91,16 +106,20 @@ export class Retry {
    */
   resume(failure: Failure): void {
     this.#attemptBegan = now();
-    if (!this.#isWrite || !this.#unknownSince) return;
-    const [began, since] = [this.#attemptBegan, this.#unknownSince];
-    const age = Math.max(began.monotonic - since.monotonic, began.wall - since.wall);
-    if (age > PATIENCE_MS_MAX) throw this.#error(failure);
+    if (isTooLate(this.appliedSince)) throw this.#error(failure);
   }
 
   /** Resets the retries, and retries without a limit from now on. */
   succeeded(): void {
     this.#deadline = Number.POSITIVE_INFINITY;
     this.#pause = PAUSE_MS_MIN;
+  }
+
+  /** Whether the client has left a router because of a response, for one that is untried. */
+  #mayMoveAfter(failure: Failure): boolean {
+    if (failure instanceof ConnectionError || this.#moves + 1 >= (failure.routeCount ?? 0))
+      return false;
+    return isTemporary(failure) || !isOutcomeUnknown(failure);
   }
 
   #error(failure: Failure, waited = ''): RanchError {
@@ -133,13 +152,20 @@ export class Retry {
 }
 
 /** A time on two clocks: the monotonic one may stop while the machine sleeps. */
-interface Moment {
+export interface Moment {
   monotonic: number;
   wall: number;
 }
 
-function now(): Moment {
+export function now(): Moment {
   return { monotonic: performance.now(), wall: Date.now() };
+}
+
+/** Whether the server may have forgotten the idempotency key of a write. */
+function isTooLate(since: Moment | undefined): boolean {
+  if (!since) return false;
+  const { monotonic, wall } = now();
+  return Math.max(monotonic - since.monotonic, wall - since.wall) > PATIENCE_MS_MAX;
 }
 
 export function isSuccess(reply: Failure): reply is Answer {
@@ -169,10 +195,9 @@ function isOutcomeUnknown(failure: Failure): boolean {
 /** Whether another router may do better. A tenant's limits apply at all of them. */
 function blamesRouter(reply: Failure): boolean {
   if (reply instanceof ConnectionError) return true;
-  const { status } = reply;
-  if (status < 300 || (status >= 400 && status < 500 && status !== 404)) return false;
-  const { kind, message } = refusal(reply);
-  return kind === 'not-ranch' || NO_LEADER.test(message);
+  if (reply.status >= 200 && reply.status < 300) return isWebPage(reply.headers);
+  const { kind, message, status } = refusal(reply);
+  return kind === 'not-ranch' ? !ABOUT_REQUEST.has(status) : NO_LEADER.test(message);
 }
 
 function retryAfterMs(failure: Failure): number {
@@ -225,7 +250,7 @@ export class Transport {
   async success(request: Request, signal: AbortSignal | undefined): Promise<Answer> {
     const retry = new Retry(this.patience, request);
     for (;;) {
-      const reply = await this.attempt(request, signal);
+      const reply = await this.attempt({ ...request, appliedSince: retry.appliedSince }, signal);
       if (isSuccess(reply)) return reply;
       await sleep(retry.pause(reply), signal);
       retry.resume(reply);
@@ -279,13 +304,18 @@ export class Transport {
 
   /** Returns an untried route if nothing was sent, or else the outcome of the attempt. */
   #next(route: Route, reply: Failure, failures: Map<Route, Failure>): Route | Failure {
-    if (blamesRouter(reply)) this.#routers.leave(route);
-    if (!(reply instanceof ConnectionError && isUnconnected(reply))) return reply;
+    const isBlamed = blamesRouter(reply);
+    if (isBlamed) this.#routers.leave(route);
+    if (!(reply instanceof ConnectionError)) {
+      return isBlamed ? { ...reply, routeCount: this.#routers.routes().length } : reply;
+    }
+    if (!isUnconnected(reply)) return reply;
     failures.set(route, reply);
-    const untried = this.#routers.routes().find((it) => !failures.has(it));
+    const untried = this.#routers.untried(failures);
     // One bad certificate must not end the wait for a router that has worked before.
     const known = [...failures].find(([it]) => this.#answered.has(it));
-    return untried ?? known?.[1] ?? reply;
+    const untrusted = [...failures.values()].find((it) => !isTemporary(it));
+    return untried ?? known?.[1] ?? untrusted ?? reply;
   }
 
   async *#streamOn(
@@ -294,7 +324,7 @@ export class Transport {
     silenceMs: number,
     signal: AbortSignal | undefined,
   ): AsyncGenerator<Uint8Array, Failure> {
-    const watchdog = new Watchdog(silenceMs, signal, true, () => this.#routers.check(route));
+    const watchdog = this.#watchdog(route, silenceMs, HEARTBEAT_MS, signal);
     try {
       const response = await this.#fetch(route, request, watchdog);
       const isStream = response.headers.get('content-type')?.startsWith('text/event-stream');
@@ -334,8 +364,12 @@ export class Transport {
   }
 
   async #exchange(route: Route, request: Request, signal?: AbortSignal): Promise<Failure> {
-    const isHeld = Boolean(request.params?.wait);
-    const watchdog = new Watchdog(this.#timeout, signal, isHeld, () => this.#routers.check(route));
+    // The process may have been suspended since it decided to retry.
+    if (isTooLate(request.appliedSince)) {
+      return new ConnectionError(new Error('it is too late to repeat the request'));
+    }
+    const holdMs = 1_000 * Number(request.params?.wait ?? 0);
+    const watchdog = this.#watchdog(route, this.#timeout, holdMs, signal);
     const sent = upload(request.body, this.#timeout, (ms) => watchdog.reset(ms));
     try {
       const response = await this.#fetch(route, request, watchdog, sent.options);
@@ -350,6 +384,10 @@ export class Transport {
     } finally {
       watchdog.stop();
     }
+  }
+
+  #watchdog(route: Route, ms: number, holdMs: number, signal: AbortSignal | undefined): Watchdog {
+    return new Watchdog(ms, signal, holdMs, (isOverdue) => this.#routers.check(route, isOverdue));
   }
 
   /** Hides the key in a refusal, because a proxy may quote it. */

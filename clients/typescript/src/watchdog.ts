@@ -9,24 +9,25 @@ export class Watchdog {
   readonly #controller = new AbortController();
   readonly #ms: number;
   readonly #user: AbortSignal | undefined;
-  readonly #isHeld: boolean;
-  readonly #isReplaced: () => Promise<boolean>;
+  readonly #holdMs: number;
+  readonly #isReplaced: (isOverdue: boolean) => Promise<boolean>;
   readonly #cancel = () => this.#controller.abort(this.#user?.reason);
   #timer: ReturnType<typeof setTimeout> | undefined;
   #suspicion: ReturnType<typeof setTimeout> | undefined;
+  #movedAt = 0;
   #isStopped = false;
 
-  /** `isReplaced` checks the router's health. With `isHeld`, the router is silent on purpose. */
+  /** `isReplaced` checks the router's health. For `holdMs`, the router may be silent on purpose. */
   constructor(
     ms: number,
     user: AbortSignal | undefined,
-    isHeld: boolean,
-    isReplaced: () => Promise<boolean>,
+    holdMs: number,
+    isReplaced: (isOverdue: boolean) => Promise<boolean>,
   ) {
     user?.throwIfAborted();
     this.#ms = ms;
     this.#user = user;
-    this.#isHeld = isHeld;
+    this.#holdMs = holdMs;
     this.#isReplaced = isReplaced;
     user?.addEventListener('abort', this.#cancel);
     this.reset();
@@ -43,13 +44,15 @@ export class Watchdog {
     const seconds = Math.round(ms / 100) / 10;
     const expire = () => this.#controller.abort(new Error(`no data for ${seconds} s`));
     this.#timer = setTimeout(expire, Math.min(ms, TIMER_MS_MAX));
-    this.#checkAfter(this.#isHeld ? SUSPICIOUS_IF_HELD_MS : SUSPICIOUS_MS);
+    this.#movedAt = performance.now();
+    this.#checkAfter(this.#holdMs ? SUSPICIOUS_IF_HELD_MS : SUSPICIOUS_MS);
   }
 
   #checkAfter(ms: number): void {
     clearTimeout(this.#suspicion);
     const timer = setTimeout(async () => {
-      const isReplaced = await this.#isReplaced();
+      // While silence is normal, large probes would only multiply a watch's idle traffic.
+      const isReplaced = await this.#isReplaced(performance.now() - this.#movedAt >= this.#holdMs);
       if (this.#suspicion !== timer || this.#isStopped || this.signal.aborted) return;
       if (isReplaced) this.#controller.abort(new Error('the router is silent or cut off'));
       else this.#checkAfter(Math.min(ms * 1.5, SUSPICIOUS_IF_HELD_MS));

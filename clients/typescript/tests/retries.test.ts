@@ -1,4 +1,4 @@
-// What the client does when a request fails.
+// What the client does when a request fails. See also clients/cases.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
@@ -6,24 +6,13 @@ import { ChangedError, Ranch, RanchError, UnavailableError } from 'ranch-client'
 import { DROPPED, json, type Reply, serve } from './server.js';
 
 const WRITTEN: Reply = { body: 'Updated 3 bytes', headers: { 'X-Ranch-Revision': '7' } };
-const OF_RANCH = { 'Content-Type': 'text/plain; charset=utf-8', 'X-Request-Id': '1' };
-const BUSY: Reply = {
-  status: 503,
-  body: 'no leader',
-  headers: { 'Retry-After': '0', ...OF_RANCH },
-};
 
-test('a write is repeated with one key', async () => {
-  const replies = [DROPPED, BUSY, { status: 502, body: '<html>' }, WRITTEN, WRITTEN];
-  const requests = await serve(replies, async (url) => {
+test('writes have different keys', async () => {
+  const [first, second] = await serve([WRITTEN, WRITTEN], async (url) => {
     const ranch = new Ranch({ url });
-    assert.equal(await ranch.write('notes/todo', 'hay'), 7);
-    await ranch.write('notes/todo', 'hay');
+    for (const path of 'aa') await ranch.write(path, 'hay');
   });
-  const keys = requests.map((request) => request.headers['idempotency-key']);
-  assert.equal(new Set(keys.slice(0, 4)).size, 1);
-  assert.notEqual(keys[4], keys[0]);
-  assert.deepEqual(new Set(requests.map((request) => request.body)), new Set(['hay']));
+  assert.notEqual(first?.headers['idempotency-key'], second?.headers['idempotency-key']);
 });
 
 test('a body is compressed only while the router offers that', async () => {
@@ -51,27 +40,13 @@ test('Retry-After is obeyed, but not for too long', async () => {
   });
 });
 
-test('an unknown outcome is reported', async () => {
-  const unknown = json({ type: 'urn:ranch:error:outcome-unknown', detail: 'unknown' }, 503);
-  let address = '';
-  await serve([DROPPED, unknown, BUSY, { status: 524, body: '<html>' }], async (url) => {
-    address = url;
-    const ranch = new Ranch({ url, patience: 0 });
-    for (const outcomeUnknown of [true, true, false, true]) {
-      await assert.rejects(ranch.write('a', 'hay'), { name: 'UnavailableError', outcomeUnknown });
-    }
+test('an operation is not continued after the machine has slept', async (context) => {
+  const requests = await serve([json({ done: false, changes: [] })], async (url, received) => {
+    const began = Date.now();
+    context.mock.method(Date, 'now', () => began + received.length * 3_600_000);
+    await assert.rejects(new Ranch({ url }).deleteAll('a/'), /too late .* may have been made/);
   });
-  const nobody = new Ranch({ url: address, patience: 100 });
-  await assert.rejects(nobody.write('a', 'hay'), {
-    message: /^no answer within 0.1 s: .*ECONNREFUSED/,
-    outcomeUnknown: false,
-  });
-});
-
-test('a refusal does not hide an earlier attempt', async () => {
-  await serve([DROPPED, { status: 401, body: 'Unauthorized' }], async (url) => {
-    await assert.rejects(new Ranch({ url }).append('a', 'hay'), /401\); the change may have been/);
-  });
+  assert.equal(requests.length, 1);
 });
 
 test('a write is not repeated after the machine has slept', async (context) => {

@@ -54,7 +54,10 @@ def add(
     expires_at: datetime | None,
     patience: float,
 ) -> Steps[Key]:
-    """Create a key. The client chooses the secret, so that a retry cannot create a second key."""
+    """Create a key. The client chooses the secret, so that a retry cannot create a second key.
+
+    That matters below cluster version 8, where admin requests ignore idempotency keys.
+    """
     secret = f"pmb-v1-{secrets.token_hex(20)}"
     body: dict[str, Any] = {"role": role, "label": label, "key": secret}
     if scope is not None:
@@ -64,7 +67,7 @@ def add(
         ]
     if expires_at is not None:
         body["expires_at"] = expires_at.astimezone(timezone.utc).isoformat()
-    request = Request("POST", _path(tenant), content=json.dumps(body).encode(), is_write=True)
+    request = Request("POST", _path(tenant), content=json.dumps(body).encode()).once()
     response = yield from unless("key-taken", request, patience)
     if response is not None:
         return _key(document(response, "api_key"))
@@ -89,7 +92,7 @@ def list_all(tenant: str, patience: float) -> Steps[list[Key]]:
 def revoke(tenant: str, key_id: str, patience: float) -> Steps[bool]:
     """Revoke a key. A retry finds no key, so a list shows beforehand whether there is one."""
     keys = yield from list_all(tenant, patience)
-    request = Request("DELETE", f"{_path(tenant)}/{quote(key_id, safe='')}", is_write=True)
+    request = Request("DELETE", f"{_path(tenant)}/{quote(key_id, safe='')}").once()
     response = yield from unless("no-key", request, patience)
     if response is None:
         return any(key.id == key_id for key in keys)

@@ -7,6 +7,8 @@ for asynchronous requests. The thread runs only while requests with a choice of 
 from __future__ import annotations
 
 import socket
+import struct
+import sys
 import threading
 import time
 from contextlib import suppress
@@ -15,15 +17,21 @@ from weakref import WeakSet
 
 import httpx
 
-from ._errors import refusal
-from ._routers import GRACE_S, Route, Routers, in_background
-from ._steps import Pieces, Reply
+from ._errors import is_web_page, refusal
+from ._routers import CONNECT_TIMEOUT_MIN_S, Route, Routers, in_background
+from ._steps import APPLIED_SINCE, ROUTE_COUNT, Pieces, Reply, is_too_late
 
 _TICK_S = 0.1
 # Silence after which a request has its router checked; the second is for watches and long polls.
 _SUSPICIOUS_S = 0.3
 _SUSPICIOUS_IF_HELD_S = 3.0
 _CONNECT_TIMEOUT_MAX_S = 10.0
+# The longest time that a router lets a watch stay silent.
+_HEARTBEAT_S = 10.0
+# SO_LINGER with a time of zero.
+_RESET_ON_CLOSE = struct.pack("HH" if sys.platform == "win32" else "ii", 1, 0)
+# Statuses with which a proxy refuses a request for its contents or its rate.
+_ABOUT_REQUEST = frozenset({400, 408, 409, 413, 414, 422, 429, 431})
 # How Ranch's messages begin if a router reaches no leader.
 _NO_LEADER = ("the ranch cannot answer", "outcome: unknown")
 
@@ -35,7 +43,9 @@ class Attempt:
         self.route = route
         self.request = request
         self.response: httpx.Response | None = None
-        self.is_held = request.url.path.endswith("/v2/watch") or "wait" in request.url.params
+        is_watch, wait = request.url.path.endswith("/v2/watch"), request.url.params.get("wait")
+        self.is_held = is_watch or wait is not None
+        self._hold_s = float(wait or (_HEARTBEAT_S if is_watch else 0))
         self.is_abandoned = False
         self._bytes = 0
         self._moved_at = self.checked_at = time.monotonic()
@@ -44,6 +54,15 @@ class Attempt:
         """Follow httpcore's steps, which is the only way to get a socket before the response."""
         if event.endswith("connect_tcp.started") and self.is_abandoned:
             raise httpx.ConnectError("the router has failed", request=self.request)
+        # The process may have been suspended since it decided to retry.
+        applied_since = self.request.extensions.get(APPLIED_SINCE)
+        if event.endswith("send_request_headers.started") and is_too_late(applied_since):
+            raise httpx.ConnectError("it is too late to repeat the request", request=self.request)
+        if event.endswith("connect_tcp.complete"):
+            # After an ordinary close, the kernel would deliver an abandoned request minutes later.
+            with suppress(OSError):
+                connection = info["return_value"].get_extra_info("socket")
+                connection.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, _RESET_ON_CLOSE)
         if event.endswith(("connect_tcp.complete", "start_tls.complete")):
             stream = info["return_value"]
             self.route.sockets[stream] = stream.get_extra_info("socket")
@@ -60,6 +79,10 @@ class Attempt:
         if self._bytes != before:
             self._moved_at = self.checked_at = time.monotonic()
         return self._bytes != before
+
+    def is_overdue(self) -> bool:
+        """Whether the silence is longer than the router may keep it on purpose."""
+        return time.monotonic() - self._moved_at >= self._hold_s
 
     def needs_check(self) -> bool:
         """Whether it is time for a check. They become rarer while a slow router passes them."""
@@ -97,9 +120,11 @@ class Monitor:
         if isinstance(reply, httpx.ConnectTimeout):
             route.connect_timeout_s = min(route.connect_timeout_s * 2, _CONNECT_TIMEOUT_MAX_S)
         elif isinstance(reply, httpx.Response):
-            route.connect_timeout_s = max(route.connect_timeout_s * 0.9, GRACE_S)
+            route.connect_timeout_s = max(route.connect_timeout_s * 0.9, CONNECT_TIMEOUT_MIN_S)
         if reply and _blames_router(reply):
             self._routers.leave(route)
+            if isinstance(reply, httpx.Response):
+                reply.extensions = {**reply.extensions, ROUTE_COUNT: len(self._routers.routes())}
 
     def _open(self) -> set[Attempt]:
         with self._mutex:
@@ -117,7 +142,9 @@ class Monitor:
 
     def _check(self, route: Route) -> None:
         before = self._open()
-        healthy = self._routers.replacement(route)
+        # While silence is normal, large probes would only multiply a watch's idle traffic.
+        is_large = any(attempt.route is route and attempt.is_overdue() for attempt in before)
+        healthy = self._routers.replacement(route, is_large=is_large)
         attempts = {attempt for attempt in self._open() if attempt.route is route}
         for attempt in attempts:
             attempt.checked_at = time.monotonic()
@@ -147,9 +174,9 @@ def _blames_router(reply: Reply) -> bool:
     """Whether another router may do better. A tenant's limits apply at all of them."""
     if not isinstance(reply, httpx.Response):
         return not isinstance(reply, httpx.PoolTimeout)
-    if not (
-        reply.is_server_error or reply.is_redirect or reply.status_code == httpx.codes.NOT_FOUND
-    ):
-        return False
+    if reply.is_success:
+        return is_web_page(reply)
     error = refusal(reply)
-    return error.kind == "not-ranch" or str(error).startswith(_NO_LEADER)
+    if error.kind == "not-ranch":
+        return reply.status_code not in _ABOUT_REQUEST
+    return str(error).startswith(_NO_LEADER)

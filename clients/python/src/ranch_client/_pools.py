@@ -63,6 +63,6 @@ class Pools(Generic[Client]):
             ),
             # A redirect would turn a POST into a GET.
             follow_redirects=False,
-            # For $HTTPS_PROXY, $HTTP_PROXY and $NO_PROXY. Only names without a proxy are resolved.
-            trust_env=not route.address,
+            proxy=route.proxy,
+            trust_env=False,
         )

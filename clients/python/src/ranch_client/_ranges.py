@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import math
 import time
+from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 from urllib.parse import quote
 
 from ._errors import document
 from ._events import parse_time
-from ._steps import Request, Steps, success, unless
+from ._steps import Request, Steps, moment, success, unless
 from ._types import Difference, Erased, Erasure, Kept, KeptChange, LinkChange, Operation, Report
 
 if TYPE_CHECKING:
@@ -24,10 +25,11 @@ _WAIT_MAX_S = 20
 def run(request: Request, patience: float, on_progress: OnProgress) -> Steps[Report]:
     """Repeat a request under one idempotency key until its operation is done."""
     request = Request(request.method, request.path, {**request.params, "progress": "true"}).once()
-    has_begun = False
     while True:
-        response = yield from success(request, patience, has_begun=has_begun)
-        answer, has_begun = document(response, "done"), True
+        asked = moment()
+        answer = document((yield from success(request, patience)), "done")
+        # The operation may end at any time from now on.
+        request = replace(request, applied_since=asked)
         if answer["done"]:
             return _report(answer)
         if on_progress:

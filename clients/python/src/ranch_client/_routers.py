@@ -2,20 +2,21 @@
 
 from __future__ import annotations
 
-import ipaddress
-import queue
+import secrets
 import socket
 import threading
 import time
-import urllib.request
+from concurrent import futures
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any
 from weakref import WeakKeyDictionary
 
 import httpx
 
+from . import _proxies
+
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Callable, Container
 
     from ._connection import Connection
 
@@ -24,11 +25,12 @@ _LOOKUP_INTERVAL_S = 10.0
 _LOOKUP_WAIT_S = 0.3
 # Time for a route to pass its check before the others are probed, too.
 _HEAD_START_S = 0.25
-# A healthy router delays a probe for this long if it waits for a silent node.
-_NODE_TIMEOUT_S = 1.0
-# The minimum and maximum time for a route to answer a probe.
-GRACE_S = 1.5
+# Minimum time for a route to pass its check after another one has passed.
+_GRACE_S = 1.25
 _PROBE_TIMEOUT_S = 5.0
+# Random bytes that make a probe fill a packet. Some firewalls refuse queries over 2 KiB.
+_PADDING_BYTES = 1425
+CONNECT_TIMEOUT_MIN_S = 1.5
 
 
 def in_background(work: Callable[..., object], *arguments: object) -> threading.Thread | None:
@@ -44,13 +46,14 @@ def in_background(work: Callable[..., object], *arguments: object) -> threading.
 class Route:
     """A URL that the user gave, or one of its host's addresses."""
 
-    def __init__(self, url: str, address: str | None = None) -> None:
+    def __init__(self, url: str, address: str | None = None, proxy: str | None = None) -> None:
         named = httpx.URL(url)
         self.address = address
+        self.proxy = proxy
         self.url = str(named.copy_with(host=address)) if address else url
         self.headers = {"Host": named.netloc.decode()} if address else {}
         self.extensions = {"sni_hostname": named.raw_host.decode()} if address else {}
-        self.connect_timeout_s = GRACE_S
+        self.connect_timeout_s = CONNECT_TIMEOUT_MIN_S
         self.has_answered = False
         # The socket of each of httpcore's streams.
         self.sockets: WeakKeyDictionary[object, Any] = WeakKeyDictionary()
@@ -61,8 +64,22 @@ class Routers:
 
     def __init__(self, connection: Connection) -> None:
         self._verify = connection.trust.context()
-        self._by_url = {url: [Route(url)] for url in connection.urls}
-        self._named = [url for url in self._by_url if not _is_address(httpx.URL(url).host)]
+        self._headers = connection.headers
+        self._by_url: dict[str, list[Route]] = {}
+        # The URLs whose hosts are resolved here, and not by a proxy.
+        self._named: list[str] = []
+        # A sandbox has its own loopback interface, and reaches the host's through a local proxy.
+        self._out_of_sandbox: list[Route] = []
+        for url in dict.fromkeys(connection.urls):
+            proxy = _proxies.for_router(url)
+            if proxy and _proxies.is_loopback(url):
+                is_only_and_encrypted = connection.urls == [url] and url.startswith("https://")
+                if is_only_and_encrypted and _proxies.is_loopback(proxy):
+                    self._out_of_sandbox = [Route(url, proxy=proxy)]
+                proxy = None
+            self._by_url[url] = [Route(url, proxy=proxy)]
+            if not proxy and not _proxies.parse_address(httpx.URL(url).host):
+                self._named.append(url)
         self._current: Route | None = None
         self._resolved_at = float("-inf")
         self._resolving = threading.Lock()
@@ -72,6 +89,10 @@ class Routers:
         routes = [route for routes in self._by_url.values() for route in routes]
         first = next((at for at, route in enumerate(routes) if route is self._current), 0)
         return routes[first:] + routes[:first]
+
+    def untried(self, tried: Container[Route]) -> Route | None:
+        """Return the next route for a request that could not connect over the others."""
+        return next((it for it in self.routes() + self._out_of_sandbox if it not in tried), None)
 
     def choose(self, route: Route) -> None:
         """Send further requests over this route."""
@@ -99,9 +120,6 @@ class Routers:
 
     def _look_up(self, url: str) -> None:
         parsed = httpx.URL(url)
-        has_proxy = urllib.request.getproxies().keys() & {parsed.scheme, "all"}
-        if has_proxy and not urllib.request.proxy_bypass(parsed.netloc.decode()):
-            return
         # During a DNS outage, the known addresses stay.
         with suppress(OSError, UnicodeError):
             found = socket.getaddrinfo(parsed.raw_host.decode(), None, type=socket.SOCK_STREAM)
@@ -113,52 +131,50 @@ class Routers:
             added = [Route(url, address) for address in addresses if address not in kept]
             self._by_url[url] = [*kept.values(), *added]
 
-    def replacement(self, suspect: Route) -> Route | None:
-        """Return a healthy route if the suspect fails a health check."""
-        results: queue.SimpleQueue[tuple[Route, bool]] = queue.SimpleQueue()
-
-        def probe(route: Route) -> None:
-            results.put((route, self._is_healthy(route)))
-
-        began = time.monotonic()
-        if own := in_background(probe, suspect):
-            own.join(_HEAD_START_S)
-        pending = {suspect} if results.empty() else set()
-        if not pending and results.get()[1]:
+    def replacement(self, suspect: Route, *, is_large: bool) -> Route | None:
+        """Return a route that serves the tenant, if the suspect does not."""
+        began, own = time.monotonic(), self._probe(suspect, is_large=is_large)
+        if _passes_by(began + _HEAD_START_S, own):
             return None
-        for other in set(self.routes()) - {suspect}:
-            pending.add(other)
-            in_background(probe, other)
-        healthy, allowed = None, _PROBE_TIMEOUT_S
-        with suppress(queue.Empty):
-            while suspect in pending or (pending and not healthy):
-                route, is_healthy = results.get(timeout=max(0, began + allowed - time.monotonic()))
-                pending.remove(route)
-                if is_healthy and route is suspect:
-                    return None
-                if is_healthy and not healthy:
-                    # A slow link delays all probes, so the suspect gets twice the other's time.
-                    healthy = route
-                    allowed = max(GRACE_S, 2 * (time.monotonic() - began) - _NODE_TIMEOUT_S)
-        return healthy
+        others = {self._probe(it, is_large=True): it for it in self.routes() if it is not suspect}
+        ended = futures.as_completed([own, *others], _PROBE_TIMEOUT_S)
+        try:
+            first = next((probe for probe in ended if probe.result()), own)
+        except futures.TimeoutError:
+            return None
+        if first is own:
+            return None
+        # The first probe may have failed during an election that is now over, so the suspect gets
+        # another. A slow link delays all probes, so it gets at least as long as the other took.
+        deadline = time.monotonic() + max(_GRACE_S, time.monotonic() - began)
+        has_passed = _passes_by(deadline, own) or (
+            own.done() and _passes_by(deadline, self._probe(suspect, is_large=is_large))
+        )
+        return None if has_passed else others[first]
 
-    def _is_healthy(self, route: Route) -> bool:
-        """Whether a router reaches a majority. The probe has no key, so no tenant limit applies."""
+    def _probe(self, route: Route, *, is_large: bool) -> futures.Future[bool]:
+        result: futures.Future[bool] = futures.Future()
+        in_background(lambda: result.set_result(self._serves(route, is_large=is_large)))
+        return result
+
+    def _serves(self, route: Route, *, is_large: bool) -> bool:
+        """Ask a router whether it serves the tenant. With `is_large`, both ways fill a packet."""
         with (
             suppress(httpx.HTTPError, ValueError, KeyError, TypeError),
             httpx.Client(
-                verify=self._verify, trust_env=not route.address, timeout=_PROBE_TIMEOUT_S
+                verify=self._verify, proxy=route.proxy, trust_env=False, timeout=_PROBE_TIMEOUT_S
             ) as http,
         ):
-            url = f"{route.url}/health"
-            health = http.get(url, headers=route.headers, extensions=route.extensions).json()
-            return bool(2 * health["nodes_up"] > health["nodes"])
+            response = http.get(
+                f"{route.url}/health/serving",
+                params={"padding": secrets.token_urlsafe(_PADDING_BYTES)} if is_large else {},
+                headers={**self._headers, **route.headers},
+                extensions=route.extensions,
+            )
+            return bool(response.json()["status"] == "serving")
         return False
 
 
-def _is_address(host: str) -> bool:
-    try:
-        ipaddress.ip_address(host)
-    except ValueError:
-        return False
-    return True
+def _passes_by(deadline: float, probe: futures.Future[bool]) -> bool:
+    futures.wait([probe], max(0, deadline - time.monotonic()))
+    return probe.done() and probe.result()

@@ -24,6 +24,15 @@ from . import _hashes
 from ._errors import RanchError, UnavailableError, is_web_page, refusal
 
 T = TypeVar("T")
+# A time on two clocks: the monotonic one stops while the machine sleeps.
+Moment = tuple[float, float]
+
+# Extensions of httpx: a request's `applied_since`, and the number of routes in a response whose
+# router the client has left.
+APPLIED_SINCE = "ranch_applied_since"
+ROUTE_COUNT = "ranch_route_count"
+# Failures before anything was sent.
+UNCONNECTED = (httpx.ConnectError, httpx.ConnectTimeout, httpx.ProxyError)
 
 _PAUSE_MIN_S = 0.1
 _PAUSE_MAX_S = 3.0
@@ -54,6 +63,8 @@ class Request:
     is_write: bool = False
     # `content` as gzip, which is then sent instead.
     packed: bytes | None = field(default=None, repr=False)
+    # The earliest time at which an earlier request may have carried out this write.
+    applied_since: Moment | None = None
 
     def once(self) -> Request:
         """Have the server carry out the request only once, however often it is sent."""
@@ -81,6 +92,7 @@ class Request:
             headers=headers,
             content=self.packed or self.content,
             timeout=timeout,
+            extensions={APPLIED_SINCE: self.applied_since},
         )
         request.stream = Pieces(self.packed or self.content or b"")
         return request
@@ -160,15 +172,21 @@ def verified(response: httpx.Response) -> Reply:
 class Retry:
     """Decides whether and when to repeat a request. An outage begins with the first failure."""
 
-    def __init__(self, patience: float, *, is_write: bool = False, has_begun: bool = False) -> None:
-        """With `has_begun`, earlier requests have carried out a part of the write."""
+    def __init__(
+        self, patience: float, *, is_write: bool = False, applied_since: Moment | None = None
+    ) -> None:
         self._patience = patience
         self._is_write = is_write
         self._deadline: float | None = None
         self._pause = _PAUSE_MIN_S
-        self._attempt_began = _now()
+        self._attempt_began = moment()
+        self._moves = 0
         # When the first attempt began that may have been applied.
-        self._unknown_since = self._attempt_began if has_begun else None
+        self._unknown_since = applied_since
+
+    def applied_since(self) -> Moment | None:
+        """Return the earliest time at which the write may have been applied."""
+        return self._unknown_since if self._is_write else None
 
     def pause(self, reply: Reply) -> float:
         """Return the seconds until the next attempt, or raise the error that ends the request."""
@@ -178,7 +196,10 @@ class Retry:
         if self._deadline is None:
             self._deadline = now + self._patience
         left, requested = self._deadline - now, _retry_after(reply)
-        if not _is_temporary(reply):
+        # What one router or its proxy says, such as 404 or `Retry-After`, binds no other.
+        if left > 0 and self._may_move_after(reply):
+            self._moves, requested = self._moves + 1, 0
+        elif not _is_temporary(reply):
             self._fail(reply)
         if left <= requested:
             self._fail(reply, f" within {self._patience:g} s")
@@ -192,16 +213,22 @@ class Retry:
         After a long upload, or after the machine has slept, the server may have forgotten the
         idempotency key by the time that the retry has arrived.
         """
-        self._attempt_began = _now()
-        if self._is_write and self._unknown_since:
-            ages = (now - then for now, then in zip(_now(), self._unknown_since, strict=True))
-            if max(ages) > PATIENCE_MAX_S:
-                self._fail(reply)
+        self._attempt_began = moment()
+        if is_too_late(self.applied_since()):
+            self._fail(reply)
 
     def succeeded(self) -> None:
         """Reset the retries, and retry without a limit from now on."""
         self._deadline = float("inf")
         self._pause = _PAUSE_MIN_S
+
+    def _may_move_after(self, reply: Reply) -> bool:
+        """Whether the client has left a router because of a response, for one that is untried."""
+        return (
+            isinstance(reply, httpx.Response)
+            and self._moves + 1 < reply.extensions.get(ROUTE_COUNT, 0)
+            and (_is_temporary(reply) or not _is_outcome_unknown(reply))
+        )
 
     def _fail(self, reply: Reply, waited: str = "") -> NoReturn:
         may_have_changed = self._is_write and self._unknown_since is not None
@@ -225,14 +252,20 @@ class Retry:
         raise error from (reply if isinstance(reply, Exception) else None)
 
 
-def _now() -> tuple[float, float]:
-    """Read two clocks: the monotonic one stops while the machine sleeps."""
+def moment() -> Moment:
+    """Return the current time."""
     return time.monotonic(), time.time()
+
+
+def is_too_late(applied_since: Moment | None) -> bool:
+    """Whether the server may have forgotten the idempotency key of a write."""
+    clocks = zip(moment(), applied_since, strict=True) if applied_since else ()
+    return any(now - then > PATIENCE_MAX_S for now, then in clocks)
 
 
 def _describe(error: httpx.RequestError) -> str:
     reason = str(error) or type(error).__name__
-    if isinstance(error, (httpx.ConnectError, httpx.ConnectTimeout)):
+    if isinstance(error, UNCONNECTED):
         return f"cannot connect to {error.request.headers['host']} ({reason})"
     if isinstance(error, (httpx.ReadTimeout, httpx.WriteTimeout)):
         return "the connection was silent for longer than `timeout`"
@@ -259,7 +292,7 @@ def _is_outcome_unknown(reply: Reply) -> bool:
     if isinstance(reply, httpx.Response):
         # A proxy may fail after it has forwarded the request.
         return reply.is_server_error and refusal(reply).kind in {"not-ranch", "outcome-unknown"}
-    if isinstance(reply, (httpx.ConnectError, httpx.ConnectTimeout, httpx.PoolTimeout)):
+    if isinstance(reply, (*UNCONNECTED, httpx.PoolTimeout)):
         return False
     # Only the end of a stream has no request.
     with suppress(RuntimeError):
@@ -278,15 +311,16 @@ def _retry_after(reply: Reply) -> float:
         return 1
 
 
-def success(request: Request, patience: float, *, has_begun: bool = False) -> Steps[httpx.Response]:
+def success(request: Request, patience: float) -> Steps[httpx.Response]:
     """Send a request until it succeeds, or raise the error that ends it."""
-    retry = Retry(patience, is_write=request.is_write, has_begun=has_begun)
+    retry = Retry(patience, is_write=request.is_write, applied_since=request.applied_since)
     while True:
         reply: Reply = yield request
         if isinstance(reply, httpx.Response) and reply.is_success and not is_web_page(reply):
             return reply
         yield Pause(retry.pause(reply))
         retry.resume(reply)
+        request = replace(request, applied_since=retry.applied_since())
 
 
 def unless(kind: str, request: Request, patience: float) -> Steps[httpx.Response | None]:

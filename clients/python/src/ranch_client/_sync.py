@@ -16,7 +16,7 @@ from ._lock import Lease
 from ._monitor import Attempt
 from ._operations import Operations, Pages
 from ._pools import Pools
-from ._steps import Pause, Reply, Request, Steps, Work, is_untrusted, verified
+from ._steps import UNCONNECTED, Pause, Reply, Request, Steps, Work, is_untrusted, verified
 from ._types import WriteFile
 
 if TYPE_CHECKING:
@@ -605,7 +605,7 @@ class Ranch:
         if pools.routers.must_resolve():
             Work(pools.routers.resolve, may_block=True).run()
         errors: dict[Route, httpx.RequestError] = {}
-        while route := next((it for it in pools.routers.routes() if it not in errors), None):
+        while route := pools.routers.untried(errors):
             http = pools.pool(route, is_queued=is_queued)
             attempt = Attempt(route, build(http))
             attempt.request.extensions.update(route.extensions, trace=attempt.trace)
@@ -614,7 +614,7 @@ class Ranch:
                 attempt.response = http.send(attempt.request, stream=True)
             except httpx.RequestError as error:
                 errors[route] = error
-                if not isinstance(error, (httpx.ConnectError, httpx.ConnectTimeout)):
+                if not isinstance(error, UNCONNECTED):
                     raise
             else:
                 route.has_answered = True
