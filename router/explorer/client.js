@@ -7,6 +7,8 @@ import {sentence} from './dom.js';
 const HEAD_MS_MAX = 30_000;
 /** Attempts of an action, about a second apart. */
 const ATTEMPTS_MAX = 30;
+/** Time for which the server surely remembers an idempotency key, in milliseconds. */
+const REPEAT_MS_MAX = 540_000;
 
 /** A token that is unique without a secure context, where crypto.randomUUID is absent. */
 export function token() {
@@ -205,6 +207,8 @@ export class Client {
 	 */
 	async request(path, options = {}) {
 		for (;;) {
+			if (Date.now() - (options.applied?.since ?? Infinity) > REPEAT_MS_MAX)
+				throw new Refusal(400, 'It is too late to retry. The change may have been made.');
 			const key = this.#key;
 			const response = await this.#send(path, options, key);
 			if (response.ok) return options.method === 'HEAD' ? response : verified(response);
@@ -227,13 +231,13 @@ export class Client {
 	 */
 	once({headers, params, ...rest}) {
 		const own = {Accept: 'application/json', 'Idempotency-Key': token(), ...headers};
-		return {...rest, headers: own, params: {tenant: this.tenant, ...params}};
+		return {applied: {}, ...rest, headers: own, params: {tenant: this.tenant, ...params}};
 	}
 
 	/**
 	 * Changes something, and repeats the request while the cluster is unavailable. An idempotency key
-	 * makes it apply once. Admin endpoints have none, so their POST is repeated only after a response
-	 * that says that it had no effect.
+	 * makes it apply once. Older clusters ignore it on admin endpoints, so their POST is repeated only
+	 * after a response that says that it had no effect.
 	 * @param {string} method
 	 * @param {string} path
 	 * @param {RequestOptions & { json?: unknown, isRepeatable?: boolean }} [options]
@@ -243,15 +247,19 @@ export class Client {
 		const request = this.once({body: JSON.stringify(json), ...options, method});
 		if (path.startsWith('admin/')) request.params = options.params;
 		const isSafe = isRepeatable || method !== 'POST' || !path.startsWith('admin/');
+		const {applied = {}} = request;
 		for (let attempt = 1; ; attempt += 1) {
+			const began = Date.now();
 			try {
 				const response = await this.request(path, request);
+				applied.since = began;
 				const revision = Number(response.headers.get('x-ranch-revision'));
 				const isJson = response.headers.get('content-type')?.includes('json');
 				return {revision, ...(isJson && (await response.json().catch(interrupted)))};
 			} catch (error) {
 				if (!(error instanceof Refusal) || !error.isTemporary) throw error;
 				const hadNoEffect = error.status === 503 && !/outcome/i.test(error.message);
+				if (!hadNoEffect) applied.since ??= began;
 				if (attempt === ATTEMPTS_MAX || error.retryAfter > 5 || !(isSafe || hadNoEffect))
 					throw error;
 				await new Promise(resolve => setTimeout(resolve, 1000 * (error.retryAfter || 1)));

@@ -58,6 +58,8 @@ interface RequestOptions {
   headers?: Record<string, string>;
   body?: string | Blob;
   signal?: AbortSignal;
+  /** The earliest time at which a request with the same idempotency key may have been applied. */
+  applied?: { since?: number };
 }
 
 // Elements and dialogs.

@@ -13,6 +13,7 @@ import {
   originalOf,
 } from '../../router/explorer/address.js';
 import { p99, Traffic } from '../../router/explorer/charts.js';
+import { Client } from '../../router/explorer/client.js';
 import { Contents } from '../../router/explorer/contents.js';
 import { changes } from '../../router/explorer/diff.js';
 import { excerpt, withoutComments } from '../../router/explorer/excerpt.js';
@@ -421,4 +422,14 @@ test('a conflict copy names its note', () => {
   assert.equal(originalOf('a/Plan (conflict 2026-01-31 1a2b3c).md'), 'a/Plan.md');
   assert.equal(originalOf('Todo (conflict 2026-01-31 1a2b3c 2)'), 'Todo');
   assert.equal(originalOf('War (conflict of 1812).md'), '');
+});
+
+test('a change is not repeated after the machine has slept', async (t) => {
+  Object.assign(globalThis, { document: { baseURI: 'http://127.0.0.1/' } });
+  t.after(() => Reflect.deleteProperty(globalThis, 'document'));
+  const { mock } = t.mock.method(globalThis, 'fetch', () => Promise.reject(new TypeError('lost')));
+  const began = Date.now();
+  t.mock.method(Date, 'now', () => began + mock.callCount() * 3_600_000);
+  await assert.rejects(new Client().act('DELETE', 'delete/a'), /may have been made/);
+  assert.equal(mock.callCount(), 1);
 });
