@@ -6,7 +6,7 @@ use bytes::Bytes;
 use http::Method;
 use serde::Serialize;
 
-use crate::percent_encode;
+use crate::{Timing, percent_encode};
 
 pub(crate) const JSON: &str = "application/json";
 
@@ -23,12 +23,14 @@ pub struct Call {
     pub what: String,
     /// Whether the request may change something. By default, all but GET do.
     pub changes: bool,
+    /// Kept by [`Attempts`](crate::Attempts).
+    pub timing: Timing,
 }
 
 impl Call {
     pub fn new(method: Method, path: String, what: String) -> Self {
-        let changes = method != Method::GET;
-        Self { method, path, headers: Vec::new(), body: Bytes::new(), what, changes }
+        let (changes, timing) = (method != Method::GET, Timing::default());
+        Self { method, path, headers: Vec::new(), body: Bytes::new(), what, changes, timing }
     }
 
     pub fn get(path: impl Into<String>, what: impl Into<String>) -> Self {
@@ -53,6 +55,11 @@ impl Call {
     /// Adds a parameter to the query if it has a value.
     pub fn with_some(self, name: &str, value: Option<impl Display>) -> Self {
         value.into_iter().fold(self, |call, value| call.with(name, value))
+    }
+
+    /// The percent-encoded tenant for which an administrator sends the request.
+    pub(crate) fn tenant(&self) -> Option<&str> {
+        self.path.split(['?', '&']).skip(1).find_map(|pair| pair.strip_prefix("tenant="))
     }
 
     pub fn with_all(self, pairs: &[(&str, &str)]) -> Self {

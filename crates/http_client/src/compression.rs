@@ -9,12 +9,12 @@ use std::time::Duration;
 use bytes::Bytes;
 use http::header::{ACCEPT_ENCODING, CONTENT_ENCODING, CONTENT_LENGTH};
 use http::{HeaderMap, Method, Request};
-use http_body_util::Full;
 use ranch_compression::{Decoder, compress, looks_compressible};
 use ranch_platform::host;
 
 use crate::Call;
 use crate::routers::Route;
+use crate::timing::Outgoing;
 
 /// The decoded length of a compressed body.
 const SIZE: &str = "x-ranch-size";
@@ -57,7 +57,7 @@ pub async fn compressed(route: &Route, call: &Call) -> Option<Call> {
     }
     if body.len() >= MEDIUM_BYTES && !route.has_answered() {
         let probe = Request::options(format!("{}/api/v2/version", route.base));
-        let probe = route.send(probe.body(Full::default()).ok()?);
+        let probe = route.send(probe.body(Outgoing::default()).ok()?);
         let response = tokio::time::timeout(PROBE_TIMEOUT, probe).await.ok()?.ok()?;
         known.record(response.headers(), 0, Duration::ZERO);
     }

@@ -3,6 +3,7 @@
 //! An attempt moves to another router by itself only if that cannot apply a change twice. All other
 //! repetitions are left to [`Attempts`](crate::Attempts), which tracks unknown outcomes.
 
+use std::future::poll_fn;
 use std::io;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -13,14 +14,16 @@ use bytes::Bytes;
 use http::header::{ACCEPT_ENCODING, AUTHORIZATION};
 use http::response::Parts;
 use http::{Request, Response, StatusCode};
-use http_body_util::{BodyExt as _, Full};
+use http_body_util::BodyExt as _;
 use hyper::body::{Frame, Incoming};
 use hyper_util::client::legacy::connect::{CaptureConnection, capture_connection};
 use ranch_compression::Decoder;
+use ranch_platform::host;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
-use crate::routers::Route;
+use crate::routers::{Probe, Route};
 use crate::silence::{Traffic, with_buffers};
+use crate::timing::Outgoing;
 use crate::{Call, ClientError, Http, compression, root_cause};
 
 /// The part of the idle timeout after which a silence is reported.
@@ -31,12 +34,16 @@ const SUSPICIOUS: Duration = Duration::from_millis(300);
 const SUSPICIOUS_IF_HELD: Duration = Duration::from_secs(3);
 /// The reason in the error of a request whose router was replaced.
 const REPLACED: &str = "the router is silent, or cut off from its cluster";
+/// The reason in the error of a retry that was not sent.
+const TOO_LATE: &str = "this process was suspended, and it is too late to repeat the request";
 
 /// A decoded response body, which [`Http::piece`] reads.
 pub struct Body {
     incoming: Incoming,
     decoder: Option<Box<Decoder>>,
     route: Arc<Route>,
+    /// See [`Call::tenant`].
+    tenant: Option<Arc<str>>,
 }
 
 impl std::fmt::Debug for Body {
@@ -147,20 +154,33 @@ impl Http {
         let (connection, started) = (capture_connection(&mut request), Instant::now());
         let is_connected = || connection.connection_metadata().is_some();
         let last_byte = || is_connected().then(|| Traffic::of(&connection, started).last);
+        // It needs no waker, because it is polled before each step towards a connection.
+        let too_late = poll_fn(|_| {
+            if call.timing.is_too_late() && !is_connected() {
+                Poll::Ready(())
+            } else {
+                Poll::Pending
+            }
+        });
         let error = tokio::select! {
             biased;
+            () = too_late => {
+                host::reached("a retry is dropped after a hang of its client");
+                route.broken(&call.what, TOO_LATE.to_owned())
+            }
             response = route.send(request) => {
                 let mut response = response.map_err(|error| route.error(&call.what, &error))?;
                 response.extensions_mut().insert(Arc::clone(route));
                 let (headers, route) = (response.headers_mut(), Arc::clone(route));
                 route.negotiation.record(headers, call.body.len(), started.elapsed());
                 let decoder = self.compresses.then(|| compression::decoder(headers)).flatten();
-                return Ok(response.map(|incoming| Body { incoming, decoder, route }));
+                let tenant = call.tenant().map(Arc::from);
+                return Ok(response.map(|incoming| Body { incoming, decoder, route, tenant }));
             }
             limit = self.silence(route, &connection, idle_timeout) => {
                 route.timed_out(&call.what, limit)
             }
-            () = self.replacement(route, last_byte) => if is_connected() {
+            () = self.replacement(route, call.tenant(), last_byte) => if is_connected() {
                 route.broken(&call.what, REPLACED.to_owned())
             } else {
                 ClientError::Unreachable { url: route.base.clone(), reason: REPLACED.to_owned() }
@@ -170,7 +190,7 @@ impl Http {
         Err(error)
     }
 
-    fn request(&self, route: &Route, call: &Call) -> Result<Request<Full<Bytes>>, ClientError> {
+    fn request(&self, route: &Route, call: &Call) -> Result<Request<Outgoing>, ClientError> {
         let url = format!("{}{}", route.base, call.path);
         let mut request = Request::builder().method(&call.method).uri(&url);
         if let Some(key) = &self.authorization {
@@ -184,7 +204,7 @@ impl Http {
         for (name, value) in &call.headers {
             request = request.header(*name, value);
         }
-        let request = request.body(Full::new(call.body.clone()));
+        let request = request.body(call.timing.body(call.body.clone()));
         request.map_err(|_| ClientError::Url { url, reason: "it is malformed" })
     }
 
@@ -214,7 +234,12 @@ impl Http {
 
     /// Returns once a route has been replaced while this request was silent. `last_byte` is `None`
     /// until the request has a connection.
-    async fn replacement(&self, route: &Arc<Route>, last_byte: impl Fn() -> Option<Instant>) {
+    async fn replacement(
+        &self,
+        route: &Arc<Route>,
+        tenant: Option<&str>,
+        last_byte: impl Fn() -> Option<Instant>,
+    ) {
         if !self.routers.may_fail_over() {
             return std::future::pending().await;
         }
@@ -224,24 +249,32 @@ impl Http {
             let last = last_byte();
             if let Some(last) = last.filter(|last| last.elapsed() < suspicious) {
                 sleep_until(last + suspicious).await;
-            } else if self.routers.check(route, last.is_some()).await && last_byte() == last {
-                return;
-            } else {
-                let silence = last.map_or(Duration::ZERO, |last| last.elapsed());
-                sleep((silence / 2).clamp(suspicious, SUSPICIOUS_IF_HELD)).await;
+                continue;
             }
+            let silence = || last.map_or(Duration::ZERO, |last| last.elapsed());
+            let probe = Probe {
+                authorization: self.authorization.clone(),
+                tenant: tenant.map(str::to_owned),
+                // While silence is normal, large probes would only multiply a watch's idle traffic.
+                is_large: silence() >= self.hold,
+            };
+            if self.routers.check(route, probe, last.is_some()).await && last_byte() == last {
+                return;
+            }
+            sleep((silence() / 2).clamp(suspicious, SUSPICIOUS_IF_HELD)).await;
         }
     }
 
     /// Reads the next piece of a streamed body; `None` at its end.
     pub async fn piece(&self, body: &mut Body, what: &str) -> Result<Option<Bytes>, ClientError> {
-        let route = &Arc::clone(&body.route);
+        let (route, tenant) = (&Arc::clone(&body.route), body.tenant.clone());
         let (limit, started) = (self.hold + self.idle_timeout, Instant::now());
+        let last_byte = move || Some(started);
         let error = loop {
             let frame = tokio::select! {
                 biased;
                 frame = timeout(limit, body.frame()) => frame,
-                () = Box::pin(self.replacement(route, move || Some(started))) => {
+                () = Box::pin(self.replacement(route, tenant.as_deref(), last_byte)) => {
                     break route.broken(what, REPLACED.to_owned());
                 }
             };

@@ -19,6 +19,7 @@ mod routers;
 mod silence;
 #[cfg(any(test, feature = "test-server"))]
 pub mod test_server;
+mod timing;
 mod trust;
 mod urls;
 
@@ -41,6 +42,7 @@ pub use outage::Outage;
 pub use proxy::{InvalidProxy, Proxy};
 pub use reconnects::{HEARTBEAT_INTERVAL, Reconnects};
 pub use retry::{Attempts, with_idempotency_key};
+pub use timing::Timing;
 pub use trust::Trust;
 pub use urls::{is_loopback_url, split_urls};
 

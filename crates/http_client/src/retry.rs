@@ -2,52 +2,34 @@
 
 use std::time::Duration;
 
-use ranch_platform::host;
 use ranch_proto::RequestId;
-use ranch_proto::limit::Limit;
-use tokio::time::Instant;
 
 use crate::error::{Effect, TRY_AGAIN};
-use crate::silence::with_buffers;
 use crate::{Call, ClientError, Http, Outage};
 
 /// Maximum wait that a rate limit may request. A longer wait means that the daily call limit is
 /// reached, which is reported to the user instead.
 const LIMITED_MAX: Duration = Duration::from_mins(10);
-/// Time for which a ranch promises to recognize a repeated change.
-const IDEMPOTENCY_WINDOW: Duration = Duration::from_mins(10);
 
 /// The attempts of one request.
 pub struct Attempts<'a> {
     http: &'a Http,
     call: Call,
     outage: Outage,
-    /// When the current attempt began.
-    began: Moment,
-    /// The earliest time at which the ranch may have applied an attempt that has failed.
-    uncertain_since: Option<Moment>,
-}
-
-/// A time on two clocks: the monotonic one stops while a laptop sleeps, and the wall clock can be
-/// set back.
-#[derive(Clone, Copy)]
-struct Moment(Instant, Duration);
-
-impl Moment {
-    fn now() -> Self {
-        Self(Instant::now(), host::unix_time())
-    }
-
-    fn elapsed(self) -> Duration {
-        self.0.elapsed().max(host::unix_time().saturating_sub(self.1))
-    }
+    /// Whether the ranch may have applied an attempt that has failed.
+    is_uncertain: bool,
+    /// Responses after which the request has moved to another route.
+    moves: usize,
 }
 
 impl<'a> Attempts<'a> {
     pub fn new(http: &'a Http, call: &Call) -> Self {
         let has_retries = http.patience.is_some();
-        let call = if has_retries { with_idempotency_key(call) } else { call.clone() };
-        Self { http, call, outage: http.outage(), began: Moment::now(), uncertain_since: None }
+        let mut call = if has_retries { with_idempotency_key(call) } else { call.clone() };
+        if has_retries && call.changes {
+            call.timing.begin_attempt();
+        }
+        Self { http, call, outage: http.outage(), is_uncertain: false, moves: 0 }
     }
 
     /// The request to send. Its `Idempotency-Key` is the same in all attempts.
@@ -58,8 +40,9 @@ impl<'a> Attempts<'a> {
     /// Waits until the request may be sent again after `error`, or returns the error to report.
     pub async fn retry(&mut self, error: ClientError) -> Result<(), ClientError> {
         let Some(patience) = self.http.patience else { return Err(error) };
-        if self.call.changes && error.may_have_applied() && self.uncertain_since.is_none() {
-            self.uncertain_since = Some(self.earliest_arrival());
+        if self.call.changes && error.may_have_applied() {
+            self.is_uncertain = true;
+            self.call.timing.record_unknown_outcome();
         }
         let has_waited = match &error {
             ClientError::RateLimited { wait, .. } if *wait > LIMITED_MAX || patience.is_zero() => {
@@ -76,38 +59,45 @@ impl<'a> Attempts<'a> {
                 self.outage = self.http.outage();
                 true
             }
-            error if error.is_transient() => self.wait(error).await,
+            // What one router or its proxy says, such as 404 or `Retry-After`, binds no other.
+            error if self.may_move_after(error) => {
+                self.moves += 1;
+                self.wait(error, Duration::ZERO).await
+            }
+            error if error.is_transient() => self.wait(error, error.requested_wait()).await,
             _ => false,
         };
-        let may_apply_twice =
-            self.uncertain_since.is_some_and(|since| since.elapsed() >= idempotency_window());
-        self.began = Moment::now();
-        if has_waited && !may_apply_twice { Ok(()) } else { Err(self.give_up(error)) }
+        if !has_waited || self.call.timing.is_too_late() {
+            return Err(self.give_up(error));
+        }
+        if self.call.changes {
+            self.call.timing.begin_attempt();
+        }
+        Ok(())
     }
 
-    /// The earliest time at which the current attempt can have arrived. Bytes were still moving
-    /// before that, or the attempt would have timed out sooner.
-    fn earliest_arrival(&self) -> Moment {
-        let Moment(instant, unix_time) = self.began;
-        let silence_max = with_buffers(self.http.idle_timeout, self.call.body.len() as u64);
-        let moving = instant.elapsed().saturating_sub(self.http.hold + silence_max);
-        Moment(instant + moving, unix_time + moving)
+    /// Whether the client has left a router because of `error`, for one that is still untried.
+    fn may_move_after(&self, error: &ClientError) -> bool {
+        error.blames_router()
+            && (error.is_transient() || !error.may_have_applied())
+            && self.moves + 1 < self.http.routers.routes().len()
     }
 
-    async fn wait(&mut self, error: &ClientError) -> bool {
+    async fn wait(&mut self, error: &ClientError, at_least: Duration) -> bool {
         if matches!(error, ClientError::Broken { .. }) {
             self.outage.count_broken_transfer();
         }
-        let cause = error.to_string();
-        self.outage.wait(cause.trim_end_matches(TRY_AGAIN), error.requested_wait()).await
+        self.outage.wait(error.to_string().trim_end_matches(TRY_AGAIN), at_least).await
     }
 
     /// Adds the time and the effect of the attempts to an error that leaves them open.
     fn give_up(&self, error: ClientError) -> ClientError {
-        let effect = match self.uncertain_since {
-            _ if !self.call.changes => Effect::Read,
-            Some(_) => Effect::Unknown,
-            None => Effect::Unchanged,
+        let effect = match (self.call.changes, self.is_uncertain) {
+            (false, _) => Effect::Read,
+            (true, true) => Effect::Unknown,
+            // An earlier request of the same operation has changed something.
+            (true, false) if self.call.timing.is_too_late() => Effect::Unknown,
+            (true, false) => Effect::Unchanged,
         };
         // A ranch repeats its first response, so its refusal holds for all attempts. But it checks
         // the key and its own health before that.
@@ -125,11 +115,6 @@ impl<'a> Attempts<'a> {
         }
         ClientError::GaveUp { last: Box::new(error), seconds, effect }
     }
-}
-
-/// [`IDEMPOTENCY_WINDOW`], unless a simulation has shortened it.
-fn idempotency_window() -> Duration {
-    IDEMPOTENCY_WINDOW.min(Duration::from_millis(Limit::IdempotencyMs.of(u64::MAX) / 2))
 }
 
 /// Adds an `Idempotency-Key` to a request that may change something.
@@ -191,18 +176,6 @@ mod tests {
             let error = ask(answers.to_vec()).await.unwrap_err().to_string();
             assert!(error.contains(expected), "{error}");
         }
-    }
-
-    #[tokio::test]
-    async fn a_change_is_not_repeated_once_the_ranch_may_have_forgotten_it() {
-        let http = client(Vec::new()).await;
-        let mut attempts = Attempts::new(&http, &change());
-        let lost = || http.broken("asking", &std::fmt::Error);
-        attempts.retry(lost()).await.unwrap();
-        // The machine sleeps during the first attempt.
-        let mut attempts = Attempts::new(&http, &change());
-        attempts.began.1 -= IDEMPOTENCY_WINDOW;
-        assert!(attempts.retry(lost()).await.is_err());
     }
 
     #[test]

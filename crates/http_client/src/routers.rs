@@ -1,9 +1,10 @@
 //! Chooses the router that gets a client's requests.
 //!
 //! Each address of each URL is a [`Route`]. Routes come only from the user's URLs, never from a
-//! response. A client keeps to one route until a request fails on it, or until it fails a health
-//! check that another route passes. Slowness alone only starts such a check.
+//! response. A client keeps to one route until a request fails on it, or until it fails a
+//! [`Probe`] that another route has passed. Slowness alone only starts such a check.
 
+mod probe;
 mod route;
 mod shared_task;
 
@@ -17,9 +18,11 @@ use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt as _, StreamExt as _};
 use http::Uri;
 use parking_lot::Mutex;
+use ranch_platform::host;
 use rustls::ClientConfig;
-use tokio::time::{Instant, sleep, sleep_until, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
+pub use probe::Probe;
 pub use route::Route;
 use shared_task::SharedTask;
 
@@ -34,16 +37,14 @@ const LOOKUP_WAIT: Duration = Duration::from_millis(300);
 const CHECK_PAUSE: Duration = Duration::from_millis(250);
 /// Time for a route to pass its check before the others are probed, too (as in RFC 8305).
 const HEAD_START: Duration = Duration::from_millis(250);
-/// Time for which a healthy router may delay a probe, because it waits for a silent node.
-const NODE_TIMEOUT: Duration = Duration::from_secs(1);
-/// Minimum time for a route to answer a probe.
-const GRACE: Duration = Duration::from_millis(1500);
+/// Minimum time for a route to pass its check after another one has passed.
+const GRACE: Duration = Duration::from_millis(1250);
 
 pub struct Routers {
     urls: Vec<Url>,
     tls: ClientConfig,
     current: Mutex<Option<Arc<Route>>>,
-    lookups: SharedTask<()>,
+    lookups: SharedTask<(), ()>,
     /// A sandbox has its own loopback interface, and reaches the host's through a local proxy. This
     /// route is tried only if nothing listens at a loopback URL.
     pub out_of_sandbox: Option<Arc<Route>>,
@@ -148,7 +149,7 @@ impl Routers {
     /// Resolves the host names if that is due. During a DNS outage, the known addresses stay.
     pub async fn resolve(self: &Arc<Self>) {
         if self.urls.iter().any(|url| url.name.is_some()) {
-            self.lookups.run(LOOKUP_INTERVAL, || Arc::clone(self).look_up_all().boxed()).await;
+            self.lookups.run((), LOOKUP_INTERVAL, || Arc::clone(self).look_up_all().boxed()).await;
         }
     }
 
@@ -167,42 +168,49 @@ impl Routers {
     }
 
     /// Checks a route on which a request is waiting. Returns whether a healthy one has replaced it.
-    pub async fn check(self: &Arc<Self>, suspect: &Arc<Route>, is_connected: bool) -> bool {
+    pub async fn check(
+        self: &Arc<Self>,
+        suspect: &Arc<Route>,
+        probe: Probe,
+        is_connected: bool,
+    ) -> bool {
         // An address that has never accepted a connection has no work to lose.
         let has_grace = is_connected || suspect.has_answered();
-        let check = || Arc::clone(self).replace_if_failed(Arc::clone(suspect), has_grace).boxed();
-        suspect.verdict.run(CHECK_PAUSE, check).await
+        let check =
+            Arc::clone(self).replace_if_failed(Arc::clone(suspect), probe.clone(), has_grace);
+        suspect.verdict.run(probe, CHECK_PAUSE, || check.boxed()).await
     }
 
-    async fn replace_if_failed(self: Arc<Self>, suspect: Arc<Route>, has_grace: bool) -> bool {
+    async fn replace_if_failed(
+        self: Arc<Self>,
+        suspect: Arc<Route>,
+        probe: Probe,
+        has_grace: bool,
+    ) -> bool {
         self.resolve().await;
         let mut others = self.routes();
         others.retain(|other| !Arc::ptr_eq(other, &suspect));
         if others.is_empty() {
             return false;
         }
-        let began = Instant::now();
+        let (began, own) = (Instant::now(), probe.passes(&suspect).boxed().shared());
         let other = async {
             sleep(if has_grace { HEAD_START } else { Duration::ZERO }).await;
-            first_healthy(others).await
+            first_healthy(others, Probe { is_large: true, ..probe.clone() }).await
         };
-        let other = other.boxed().shared();
-        let overtaken = async {
-            if other.clone().await.is_some() && has_grace {
-                // A slow link delays all probes, so the suspect gets twice the other's time.
-                let allowed = (began.elapsed() * 2).saturating_sub(NODE_TIMEOUT);
-                sleep_until(began + allowed.max(GRACE)).await;
-            }
-        };
-        let has_passed = tokio::select! {
+        let healthy = tokio::select! {
             biased;
-            is_healthy = suspect.is_healthy() => is_healthy,
-            () = overtaken => false,
+            true = own.clone() => None,
+            healthy = other => healthy,
         };
-        if has_passed {
+        let Some(healthy) = healthy else { return false };
+        // The first probe may have failed during an election that is now over, so the suspect gets
+        // another. A slow link delays all probes, so it gets at least as long as the other took.
+        let last_chance = async { own.await || probe.passes(&suspect).await };
+        if has_grace && timeout(began.elapsed().max(GRACE), last_chance).await == Ok(true) {
             return false;
         }
-        let Some(healthy) = other.await else { return false };
+        host::reached("a client leaves a router that does not serve its tenant");
         *self.current.lock() = Some(healthy);
         true
     }
@@ -221,10 +229,10 @@ impl Url {
     }
 }
 
-async fn first_healthy(routes: Vec<Arc<Route>>) -> Option<Arc<Route>> {
-    let mut probes = FuturesUnordered::new();
+async fn first_healthy(routes: Vec<Arc<Route>>, probe: Probe) -> Option<Arc<Route>> {
+    let (probe, mut probes) = (&probe, FuturesUnordered::new());
     for route in routes {
-        probes.push(async move { route.is_healthy().await.then_some(route) }.boxed());
+        probes.push(async move { probe.passes(&route).await.then_some(route) }.boxed());
     }
     loop {
         if let Some(healthy) = probes.next().await? {

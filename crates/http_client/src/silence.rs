@@ -107,6 +107,9 @@ impl Service<Uri> for Connector {
             stream.set_nodelay(true)?;
             if let Some(socket) = stream.real() {
                 ranch_net::limit_unsent_bytes(socket, ranch_net::HTTP_UNSENT_BYTES_MAX);
+                // After an ordinary close, the kernel would deliver an abandoned request minutes
+                // later. Setting this now also covers a process that is killed.
+                let _ = socket.set_zero_linger();
             }
             let traffic = Arc::new(Mutex::new(Traffic::at(Instant::now())));
             Ok(TokioIo::new(Metered { stream, traffic }))
@@ -192,6 +195,7 @@ impl AsyncWrite for Metered {
 #[cfg(test)]
 mod tests {
     use http::Method;
+    use tokio::io::{AsyncReadExt as _, Interest};
     use tokio::net::TcpListener;
 
     use super::*;
@@ -208,8 +212,16 @@ mod tests {
         assert!(matches!(sent, Err(ClientError::TimedOut { .. })));
 
         let (mut connection, _) = listener.accept().await.unwrap();
-        let received = tokio::io::copy(&mut connection, &mut tokio::io::sink()).await.unwrap();
-        assert!(received < call.body.len() as u64 / 2, "{received} bytes have arrived");
+        // Only a reset can overtake the bytes that still wait in the client's kernel.
+        let closed = async {
+            while !connection.ready(Interest::READABLE).await.unwrap().is_read_closed() {
+                tokio::time::sleep(Duration::from_millis(10)).await;
+            }
+        };
+        timeout(Duration::from_secs(30), closed).await.expect("the connection was not reset");
+        let mut received = Vec::new();
+        let _ = connection.read_to_end(&mut received).await;
+        assert!(received.len() < call.body.len() / 2, "{} bytes have arrived", received.len());
     }
 
     #[test]

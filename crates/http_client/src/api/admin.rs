@@ -1,9 +1,9 @@
 //! Requests of administrators.
 //!
-//! The endpoints that create or remove something ignore idempotency keys: after a lost response,
-//! they refuse the repeated request with 409 or 404. So the client chooses each new key itself, and
-//! finds out from the state before and after the request whether an earlier attempt has done the
-//! job.
+//! Each change has one idempotency key, which routers ignore below cluster version 8. After a lost
+//! response, the endpoints that create or remove something then refuse the repeated request with
+//! 409 or 404. So the client chooses each new key itself, and finds out from the state before and
+//! after the request whether an earlier attempt has done the job.
 
 use http::StatusCode;
 use ranch_api::admin::{Cluster, ClusterResponse, NewTenant};
@@ -127,7 +127,7 @@ pub async fn purge_tenant(http: &Http, id: &str) -> Result<Value, ClientError> {
     let named = look().await?.map(|(_, named)| named);
     let (once, mut attempts) = (http.without_retries(), Attempts::new(http, &call));
     let status = loop {
-        match once.ask_json(&call).await {
+        match once.ask_json(attempts.call()).await {
             Err(error) if error.is_not_found() && named.is_some() => break "purged",
             Err(error) => attempts.retry(error).await?,
             purged => return purged,

@@ -3,11 +3,13 @@
 use std::time::Duration;
 
 use http::Method;
+use parking_lot::Mutex;
 use ranch_api::operations::{Operation, Operations};
 use ranch_api::ranges::{Differences, RangeReport};
 
 use super::{PhextClient, resource};
-use crate::{Call, ClientError, Http, with_idempotency_key};
+use crate::timing::Moment;
+use crate::{Call, ClientError, Http, Timing, with_idempotency_key};
 
 /// Time for which a router may plan the updates of links before it responds.
 const PLANNING_TIME: Duration = Duration::from_secs(25);
@@ -30,12 +32,17 @@ pub struct RangeRequest<'a> {
 pub struct RangeCall {
     http: Http,
     call: Call,
+    /// When the last successful request began. The operation may have ended since.
+    last_asked: Mutex<Option<Moment>>,
 }
 
 impl RangeCall {
     /// Waits for the end of the operation, or for about a second.
     pub async fn report(&self) -> Result<RangeReport, ClientError> {
-        self.http.ask_json(&self.call).await
+        let (timing, now) = (Timing::applied_since(*self.last_asked.lock()), Moment::now());
+        let report = self.http.ask_json(&Call { timing, ..self.call.clone() }).await?;
+        *self.last_asked.lock() = self.call.changes.then_some(now);
+        Ok(report)
     }
 }
 
@@ -63,7 +70,7 @@ impl PhextClient {
         call.changes = !request.pairs.contains(&("dry_run", "true"));
         let plans_links = request.pairs.contains(&("update_links", "true"));
         let http = self.http.held_for(if plans_links { PLANNING_TIME } else { Duration::ZERO });
-        RangeCall { http, call }
+        RangeCall { http, call, last_asked: Mutex::default() }
     }
 
     /// The running operations of the tenant.

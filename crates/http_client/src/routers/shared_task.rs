@@ -11,35 +11,45 @@ use tokio::time::Instant;
 type Outcome<T> = Shared<BoxFuture<'static, T>>;
 
 /// The work runs in its own task, so it ends even if the request that started it is dropped.
-#[derive(Default)]
-pub struct SharedTask<T>(Arc<Mutex<Option<Run<T>>>>);
+pub struct SharedTask<K, T>(Arc<Mutex<Vec<Run<K, T>>>>);
 
-struct Run<T> {
+struct Run<K, T> {
+    subject: K,
     outcome: Outcome<T>,
     ended: Option<Instant>,
 }
 
-impl<T: Clone + Default + Send + Sync + 'static> SharedTask<T> {
-    /// Starts `work`, unless earlier work is still running or ended less than `max_age` ago.
+impl<K, T> Default for SharedTask<K, T> {
+    fn default() -> Self {
+        Self(Arc::default())
+    }
+}
+
+impl<K, T> SharedTask<K, T>
+where
+    K: Clone + Eq + Send + 'static,
+    T: Clone + Default + Send + Sync + 'static,
+{
+    /// Starts `work`, unless work on this subject is still running or ended less than `max_age` ago.
     pub fn run(
         &self,
+        subject: K,
         max_age: Duration,
         work: impl FnOnce() -> BoxFuture<'static, T>,
     ) -> Outcome<T> {
-        let mut last = self.0.lock();
-        if let Some(run) = &*last
-            && run.ended.is_none_or(|ended| ended.elapsed() < max_age)
-        {
+        let mut runs = self.0.lock();
+        runs.retain(|run| run.ended.is_none_or(|ended| ended.elapsed() < max_age));
+        if let Some(run) = runs.iter().find(|run| run.subject == subject) {
             return run.outcome.clone();
         }
-        let slot = Arc::clone(&self.0);
+        let (all, own) = (Arc::clone(&self.0), subject.clone());
         let task = tokio::spawn(work().inspect(move |_| {
-            if let Some(run) = &mut *slot.lock() {
+            if let Some(run) = all.lock().iter_mut().find(|run| run.subject == own) {
                 run.ended = Some(Instant::now());
             }
         }));
         let outcome = task.map(Result::unwrap_or_default).boxed().shared();
-        *last = Some(Run { outcome: outcome.clone(), ended: None });
+        runs.push(Run { subject, outcome: outcome.clone(), ended: None });
         outcome
     }
 }

@@ -1,4 +1,4 @@
-//! Failover between scripted routers.
+//! Failover between scripted routers. `clients/cases` has the cases that all clients share.
 
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpSocket};
@@ -7,10 +7,9 @@ use super::*;
 use crate::{Call, Http, PATIENCE};
 
 const DONE: &str = "200 OK\r\n\r\ndone";
-const MAJORITY: &str = "200 OK\r\n\r\n{\"nodes\":3,\"nodes_up\":2}";
-const MINORITY: &str = "200 OK\r\n\r\n{\"nodes\":3,\"nodes_up\":1}";
+const SERVING: &str = "200 OK\r\n\r\n{\"status\":\"serving\"}";
+const NOT_SERVING: &str = "503 No\r\n\r\n{\"status\":\"not serving\"}";
 const SILENT: &str = "";
-const STALLED: &str = "200 OK\r\ncontent-length: 4\r\n\r\ndo";
 const UNAVAILABLE: &str = "503 No\r\nretry-after: 1\r\n\r\nthe ranch cannot answer at the moment";
 /// Only detects hangs.
 const LIMIT: Duration = Duration::from_secs(30);
@@ -30,13 +29,13 @@ impl Router {
             while let Ok((mut stream, _)) = listener.accept().await {
                 let mut request = Vec::with_capacity(4096);
                 let _ = stream.read_buf(&mut request).await;
-                let text = if request.starts_with(b"GET /health ") { health } else { answer };
+                let text = if request.starts_with(b"GET /health") { health } else { answer };
                 requests.lock().push(String::from_utf8_lossy(&request).into_owned());
                 if text != SILENT {
                     let text = text.replacen("\r\n", "\r\nx-request-id: 1\r\n", 1);
                     let _ = stream.write_all(format!("HTTP/1.1 {text}").as_bytes()).await;
                 }
-                if [SILENT, STALLED].contains(&text) {
+                if text == SILENT {
                     open.push(stream);
                 }
             }
@@ -60,33 +59,33 @@ async fn write(http: &Http) -> Result<bytes::Bytes, ClientError> {
 }
 
 #[tokio::test]
-async fn a_write_leaves_a_failed_router_and_keeps_its_idempotency_key() {
-    let cases = [
-        (SILENT, SILENT),
-        (SILENT, MINORITY),
-        (STALLED, SILENT),
-        (UNAVAILABLE, MAJORITY),
-        ("502 Bad Gateway\r\n\r\n", MAJORITY),
-    ];
-    join_all(cases.map(|(answer, health)| async move {
-        let (bad, good) =
-            (Router::start(answer, health).await, Router::start(DONE, MAJORITY).await);
-        let http = client(bad.addr, good.addr).with_patience(PATIENCE);
-        for _ in 0..2 {
-            assert_eq!(write(&http).await.unwrap(), "done");
+async fn a_probe_names_the_tenant_for_which_an_administrator_acts() {
+    let (bad, good) =
+        (Router::start(SILENT, NOT_SERVING).await, Router::start(DONE, SERVING).await);
+    let call = Call::get("/read", "reading").with("p", "a&tenant=b").with("tenant", "ann");
+    timeout(LIMIT, client(bad.addr, good.addr).ask_bytes(&call)).await.unwrap().unwrap();
+    let probe = &good.received("GET /health/serving?tenant=ann&padding=")[0];
+    assert!(probe.contains("Bearer oats"), "{probe}");
+}
+
+#[tokio::test]
+async fn an_idle_watch_sends_small_probes() {
+    let (own, other) = (Router::start(SILENT, SERVING).await, Router::start(DONE, SERVING).await);
+    let http = client(own.addr, other.addr).held_for(Duration::from_hours(1));
+    tokio::spawn(async move { http.ask_bytes(&Call::get("/watch", "watching")).await });
+    let probed = async {
+        while own.received("GET /health").is_empty() {
+            sleep(CHECK_PAUSE).await;
         }
-        let repeated =
-            good.received("POST")[0].replace(&good.addr.to_string(), &bad.addr.to_string());
-        assert!(repeated.contains("idempotency-key"));
-        assert_eq!(bad.received("POST"), [repeated]);
-        assert!(good.received("GET").iter().all(|probe| !probe.contains("oats")));
-    }))
-    .await;
+    };
+    timeout(LIMIT, probed).await.unwrap();
+    assert!(!own.received("GET /health")[0].contains("padding"));
 }
 
 #[tokio::test]
 async fn without_retries_only_a_write_that_was_never_sent_moves_on() {
-    let (bad, good) = (Router::start(SILENT, MINORITY).await, Router::start(DONE, MAJORITY).await);
+    let (bad, good) =
+        (Router::start(SILENT, NOT_SERVING).await, Router::start(DONE, SERVING).await);
     assert!(write(&client(bad.addr, good.addr)).await.is_err(), "the write was sent twice");
     let closed = TcpSocket::new_v4().unwrap();
     closed.bind("127.0.0.1:0".parse().unwrap()).unwrap();
@@ -95,32 +94,9 @@ async fn without_retries_only_a_write_that_was_never_sent_moves_on() {
 }
 
 #[tokio::test]
-async fn limits_of_the_tenant_cause_no_failover() {
-    let other = Router::start(DONE, MAJORITY).await;
-    for answer in [
-        "429 Slow\r\nretry-after: 1\r\n\r\nslow down",
-        "503 Busy\r\nretry-after: 1\r\n\r\ntoo many requests are waiting",
-        "507 Full\r\n\r\nquota exceeded",
-    ] {
-        let http = client(Router::start(answer, MAJORITY).await.addr, other.addr);
-        assert!(write(&http).await.is_err() && write(&http).await.is_err(), "{answer}");
-    }
-}
-
-#[tokio::test]
-async fn a_slow_router_stays_if_it_is_healthy_or_no_other_is() {
-    for health in [MAJORITY, MINORITY] {
-        let (slow, other) =
-            (Router::start(SILENT, health).await, Router::start(DONE, health).await);
-        let routers = client(slow.addr, other.addr).routers;
-        assert!(!routers.check(&routers.routes()[0], true).await);
-    }
-}
-
-#[tokio::test]
 async fn each_address_of_a_name_is_a_route() {
     let (bad, good) =
-        (Router::start(UNAVAILABLE, MINORITY).await, Router::start(DONE, MAJORITY).await);
+        (Router::start(UNAVAILABLE, NOT_SERVING).await, Router::start(DONE, SERVING).await);
     let mut routers = Routers::parse("ranch.test", &Trust::System, |_| None).unwrap();
     // The test takes the place of DNS.
     assert_eq!(routers.urls[0].name.take(), Some(("ranch.test".to_owned(), 80)));
@@ -132,20 +108,6 @@ async fn each_address_of_a_name_is_a_route() {
     assert_eq!(bad.received("POST"), good.received("POST"));
     urls[0].set_addrs(&[bad.addr], tls);
     assert_eq!(http.routers.routes().len(), 1);
-}
-
-#[tokio::test]
-async fn remote_hosts_are_reached_through_the_proxy() {
-    let proxy = Router::start("403 Forbidden\r\n\r\n", SILENT).await;
-    let variable = |name: &str| (name == "HTTPS_PROXY").then(|| proxy.addr.to_string());
-    let local = format!("https://{}", Router::start(DONE, MAJORITY).await.addr);
-    for (list, cause) in [("https://a.test,https://b.test", "proxy"), (&local, "not trusted")] {
-        let routers = Routers::parse(list, &Trust::System, variable).unwrap();
-        let error = write(&Http::with_routers(routers, None).unwrap()).await.unwrap_err();
-        assert!(error.to_string().contains(cause), "{error}");
-    }
-    let tunnels = ["CONNECT a.test:443", "CONNECT b.test:443", "CONNECT 127"];
-    assert_eq!(tunnels.map(|start| proxy.received(start).len()), [1, 1, 0]);
 }
 
 #[tokio::test]
