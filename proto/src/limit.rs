@@ -34,6 +34,8 @@ pub enum Limit {
     RequestIdBytes,
     /// Time for which an idempotency key is remembered, in milliseconds. Clients rely on half.
     IdempotencyMs,
+    /// Size of the texts that a shard keeps for one tenant's retries, in bytes.
+    KeptReadBytes,
     /// Budget of a tenant's history, in bytes.
     HistoryBytes,
     /// Number of deletions that a tenant's change feed remembers.

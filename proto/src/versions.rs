@@ -40,6 +40,10 @@ pub const PROTOCOLS: VersionRange = VersionRange { min: 4, max: 4 };
 /// A feature that requires a minimum cluster version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Feature {
+    /// Shards keep the texts that a batch with writes has read, for its retries.
+    KeptReads,
+    /// The meta group remembers the idempotency keys of administrators' changes.
+    AdminIdempotency,
     // Every served cluster has these. They remain to replay older entries and read older data.
     /// Nodes register machine keys, and a cluster of two can shrink to one.
     MachineKeys,
@@ -112,6 +116,7 @@ impl Feature {
     #[must_use]
     pub const fn since(self) -> u32 {
         match self {
+            Self::KeptReads | Self::AdminIdempotency => 8,
             Self::MachineKeys | Self::LastMarks | Self::HistoryShares | Self::UploadEviction => 7,
             Self::ErasureAcrossMoves
             | Self::RefreshGrace

@@ -16,7 +16,7 @@ use ranch_model::op::{
 };
 use ranch_model::spec::names::Address;
 use ranch_model::spec::{Change, Tenant, expiry::Span};
-use ranch_model::{Op, Setup};
+use ranch_model::{Environment, Op, Setup};
 use ranch_proto::range::ATOMIC_SCROLLS_MAX;
 
 use crate::history::GONE;
@@ -175,7 +175,8 @@ fn predict(
     scrolls: &mut Scrolls,
     earlier: &[Scrolls],
 ) -> Result<(u16, u64), String> {
-    let (mut tenant, mut accesses) = (Tenant::new(&Setup::default(), 0), Vec::new());
+    let (mut tenant, mut accesses) =
+        (Tenant::new(&Setup::default(), &Environment::default()), Vec::new());
     if let Request::Restore { back } = request {
         let wanted = earlier.iter().rev().nth(*back).cloned().unwrap_or_default();
         accesses.extend(wanted.keys().map(|path| access(path, Verb::Delete)));

@@ -50,10 +50,12 @@ impl Cost {
             // An entry has up to 800 operations before its last command, which has up to 384. Each
             // takes eight rows. The trims of the history have the work of 8,192 rows.
             Self::RowsRead => (800 + 384) * 8 + 8_192,
-            // An entry loads 8 MiB before its last command, which reads up to 4 MiB.
-            Self::BytesRead => (8 + 4) << 20,
-            // A batch holds 4 MiB before its last entry, which has 1 MiB and what it loads.
-            Self::BytesHeld => (4 + 1 + 8 + 4) << 20,
+            // An entry loads 8 MiB before its last command, which reads up to 4 MiB. It also
+            // looks for their kept copies.
+            Self::BytesRead => (8 + 4 + 4) << 20,
+            // A batch holds 4 MiB before its last entry, which has 1 MiB and what it loads. A
+            // kept read is also in memory twice as a row.
+            Self::BytesHeld => (4 + 1 + 8 + 4 + 12) << 20,
         }
     }
 }

@@ -103,6 +103,10 @@ pub enum Kind {
     Staged = 0x34,
     /// A tenant's large commands that have begun and not ended. Rest: `tenant`.
     Job = 0x35,
+    /// The size and the clock of a tenant's [`Kind::KeptRead`] rows. Rest: `tenant 0x00`.
+    KeptReadTotals = 0x36,
+    /// A text that a retry may need. Rest: `tenant 0x00 period_ms u64 revision u64`.
+    KeptRead = 0x37,
     /// The clock of a shard, which its log entries advance. The key ends after the kind.
     Clock = 0x38,
     /// Which scrolls have [`Kind::Change`] rows. The key ends after the kind.
@@ -154,7 +158,7 @@ const REST_AT: usize = 5;
 const TEXT_END: u8 = 0x00;
 
 impl Kind {
-    const ALL: [Self; 39] = [
+    const ALL: [Self; 41] = [
         Self::Applied,
         Self::Usage,
         Self::Phext,
@@ -178,6 +182,8 @@ impl Kind {
         Self::Upload,
         Self::Staged,
         Self::Job,
+        Self::KeptReadTotals,
+        Self::KeptRead,
         Self::Clock,
         Self::ChangesState,
         Self::Fence,
@@ -228,6 +234,8 @@ impl Kind {
             | Self::Idempotent
             | Self::Upload
             | Self::Staged
+            | Self::KeptReadTotals
+            | Self::KeptRead
             | Self::Part
             | Self::PartCount
             | Self::Contents
@@ -510,6 +518,21 @@ pub fn idempotent_expiry(group: GroupId, stamp_ms: u64, tenant: &str, hash: &[u8
         key.extend_from_slice(&stamp_ms.to_be_bytes());
         ended_text(key, tenant);
         key.extend_from_slice(hash);
+    })
+}
+
+/// Key of the totals of a tenant's kept reads.
+#[must_use]
+pub fn kept_read_totals(group: GroupId, tenant: &str) -> Vec<u8> {
+    tenant_bounds(Kind::KeptReadTotals, group, tenant).0
+}
+
+/// Key of the text with this revision, which was read in the period that began at `period_ms`.
+#[must_use]
+pub fn kept_read(group: GroupId, tenant: &str, period_ms: u64, revision: u64) -> Vec<u8> {
+    built(|key| {
+        numbered(key, group, Kind::KeptRead, tenant, period_ms);
+        key.extend_from_slice(&revision.to_be_bytes());
     })
 }
 

@@ -18,8 +18,9 @@
 //! it applies these rules to the whole command, under the command's original request id. A command
 //! that would take more than a few milliseconds runs as a [`job`], with the same rules.
 //!
-//! When a command is repeated, its reads return their texts only while the scrolls have the same
-//! revisions. After that they answer `OP_ABORTED` rather than a later text.
+//! When a command is repeated, its reads return their first texts: from the scrolls while these
+//! have the same revisions, and then from [`kept_reads`]. If a text is gone, its read answers
+//! `OP_ABORTED` rather than a later text.
 //!
 //! # Kinds of rows
 //!
@@ -44,11 +45,12 @@ mod clock;
 mod conflicts;
 mod dedup;
 mod fences;
-mod idempotency_keys;
+pub(crate) mod idempotency_keys;
 mod job;
+mod kept_reads;
 mod moving;
 mod operations;
-mod outcome;
+pub(crate) mod outcome;
 mod quota;
 pub(crate) mod range;
 mod recovery;
@@ -77,6 +79,7 @@ use job::JobHandler;
 pub use job::planner::{JobAction, JobPlanner};
 use job::rows::Jobs;
 pub(crate) use job::rows::read_jobs;
+pub(crate) use kept_reads::expired_reads;
 pub(crate) use moving::digest_after;
 pub use moving::moving_error;
 pub use operations::{OperationId, ShardOperations};
@@ -436,7 +439,7 @@ impl ShardMachine {
         }
         let result = match &command.idempotency {
             Some(_) => self.run_with_key(command, time, batch)?,
-            None => first_answer(self.executor.run(command, time, batch)?),
+            None => first_answer(self.execute(command, time, batch)?),
         };
         if writes(command) {
             self.dedup.remember(id, Outcome::of(&result.results));
@@ -463,7 +466,7 @@ impl ShardMachine {
             Lookup::Expired { expires_ms } => Some(expires_ms),
             Lookup::Unknown => None,
         };
-        let results = self.executor.run(command, time, batch)?;
+        let results = self.execute(command, time, batch)?;
         if has_changed_something(command, &results) {
             if let Some(expires_ms) = expired {
                 self.idempotency_keys.delete(tenant, &key, expires_ms, batch);
@@ -472,6 +475,23 @@ impl ShardMachine {
             self.idempotency_keys.remember(tenant, generation_of(command), key, row, batch);
         }
         Ok(first_answer(results))
+    }
+
+    /// Runs a command for the first time.
+    fn execute(
+        &mut self,
+        command: &Command,
+        time: EntryTime,
+        batch: &mut ApplyBatch,
+    ) -> Result<Vec<OpResult>, StateError> {
+        if let Some(refusal) = refuse_unkept_reads(&mut self.executor, command)? {
+            return Ok(refusal.results);
+        }
+        let results = self.executor.run(command, time, batch)?;
+        if writes(command) {
+            self.executor.keep_reads(&command.tenant, &results, time, batch)?;
+        }
+        Ok(results)
     }
 
     /// Counts calls. Calls of purged tenants are dropped. Returns a result for each tenant whose
@@ -495,8 +515,8 @@ impl ShardMachine {
         Ok(moving)
     }
 
-    /// Deletes the copies and uploads of a tenant that no command has adopted in time, and frees
-    /// parts.
+    /// Deletes the copies and uploads of a tenant that no command has adopted in time, and its
+    /// expired kept reads. Also frees parts.
     fn drop_abandoned(
         &mut self,
         tenant: &str,
@@ -511,6 +531,9 @@ impl ShardMachine {
         self.executor.continue_trim(tenant, time.expiry, batch)?;
         if self.executor.format().drops_abandoned_parts() {
             self.staging.drop_abandoned(tenant, time.age_ms, batch);
+        }
+        if !self.executor.is_entry_full() && !self.executor.is_purged(tenant) {
+            self.executor.kept_reads(tenant).drop_expired(time.age_ms, batch)?;
         }
         self.drop_copies(tenant, ids, time.stamp_ms, batch)
     }
@@ -637,6 +660,17 @@ fn writes(command: &Command) -> bool {
     command.ops.iter().any(|op| !matches!(op.kind(), OpKind::Read | OpKind::Expire))
 }
 
+/// The refusal of a command that reads and writes, if its texts could not be kept for a retry.
+fn refuse_unkept_reads(
+    executor: &mut ScrollExecutor,
+    command: &Command,
+) -> Result<Option<CommandResult>, StateError> {
+    let is_refused = command.ops.iter().any(|op| op.kind() == OpKind::Read)
+        && writes(command)
+        && executor.kept_reads(&command.tenant).is_full(command.quota_bytes)?;
+    Ok(is_refused.then(|| refuse(command, OpStatus::OpKeptReadsFull)))
+}
+
 /// Decodes a staged command, and gives it the limits of the `command` that commits it.
 fn assembled(command: &Command, encoded: Bytes) -> Option<Command> {
     let mut whole = Command::decode(encoded).ok().filter(|whole| {
@@ -667,9 +701,9 @@ fn repeat_answer(
         let mut result = first.result();
         let read = op.kind == i32::from(OpKind::Read) && result.status == OK;
         if read && result.revision != 0 {
-            match executor.text_at(&command.tenant, op, result.revision)? {
-                Some((text, media_type)) => {
-                    (result.text, result.media_type) = (Some(text), media_type);
+            match executor.read_again(&command.tenant, op, result.revision)? {
+                Some(OpResult { text, media_type, attributes, .. }) => {
+                    result = OpResult { text, media_type, attributes, ..result };
                 }
                 None => result.status = OpStatus::OpAborted.into(),
             }

@@ -195,7 +195,12 @@ pub enum ApiError {
         /// Maximum bytes.
         limit: u64,
     },
-    /// A repeated batch that reads a scroll which has changed since the first response.
+    #[error(
+        "Too Many Requests: batches with writes have read more than can be kept for their retries; \
+         nothing was changed. Try again in a few minutes, or read in a separate request"
+    )]
+    KeptReadsFull,
+    /// A repeated batch whose first text is gone.
     #[error("the scroll has changed since this batch was carried out; read it on its own")]
     ChangedSince,
     /// An error in one operation of a batch.

@@ -105,7 +105,7 @@ impl<D: Driver> Session<D> {
     /// Creates the tenant with only its first key.
     pub async fn open_bare(driver: D, setup: Setup) -> Result<Self, Box<Failure>> {
         let mut session = Self {
-            tenant: Tenant::new(&setup, driver.environment().lateness_ms),
+            tenant: Tenant::new(&setup, driver.environment()),
             generator: Generator::new(&setup, driver.environment()),
             driver,
             setup,
@@ -230,7 +230,8 @@ impl<D: Driver> Session<D> {
         }
         let mut expected = self.expect(&op, time).map_err(Problem::Unknown)?;
         if op.action.is_write() && (has_faults || op.fault.is_some()) {
-            expected.success = expected.success.map(repeated);
+            let keeps_reads = self.driver.environment().keeps_reads;
+            expected.success = expected.success.map(|first| repeated(first, keeps_reads));
         }
         self.coverage.count(&op, &self.tenant, status_of(&response));
         let success = judge(&expected, &response).map_err(Problem::Wrong)?.cloned();

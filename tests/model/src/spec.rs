@@ -33,7 +33,7 @@ use std::collections::BTreeMap;
 
 use xxhash_rust::xxh3::xxh3_128;
 
-use crate::generate::setup::{Limits, Setup};
+use crate::generate::setup::{Environment, Limits, Setup};
 use crate::op::{Action, Admin, BodyHash, Content, Moment, OWNER, Op, Place, Revision, Selection};
 use crate::shape::{Certainty, Shape, fields};
 use expiry::{Deadline, Span};
@@ -84,6 +84,7 @@ pub struct Tenant {
     limits: Limits,
     /// Milliseconds by which the product's time may lag.
     lateness_ms: u64,
+    keeps_reads: bool,
 }
 
 /// The allowed responses to an operation.
@@ -137,7 +138,7 @@ struct Call<'a> {
 type Answer = Result<Shape, Stop>;
 
 impl Tenant {
-    pub fn new(setup: &Setup, lateness_ms: u64) -> Self {
+    pub fn new(setup: &Setup, environment: &Environment) -> Self {
         Self {
             changes: Vec::new(),
             places: BTreeMap::new(),
@@ -149,7 +150,8 @@ impl Tenant {
             used: 0,
             has_memory_profile: setup.has_memory_profile,
             limits: setup.limits,
-            lateness_ms,
+            lateness_ms: environment.lateness_ms,
+            keeps_reads: environment.keeps_reads,
         }
     }
 
@@ -201,6 +203,7 @@ impl Tenant {
             self.displace_uploads(peak);
         }
         match &op.action {
+            Action::Erase(_) => self.forget_reads(),
             Action::Admin(Admin::AddKey { number, grant }) => self.add_key(*number, grant),
             Action::Admin(Admin::RevokeKey(number)) => self.revoke_key(*number),
             Action::Admin(Admin::SetQuota(quota)) => self.quota = *quota,

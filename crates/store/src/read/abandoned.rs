@@ -1,5 +1,5 @@
-//! Finds the uploads and the copies of long texts whose clients have left, and the parts that are
-//! still to be freed.
+//! Finds the uploads and the copies of long texts whose clients have left, the kept reads that have
+//! expired, and the parts that are still to be freed.
 
 use std::collections::BTreeMap;
 
@@ -14,7 +14,7 @@ use crate::keys::{self, ContentsKeys, Kind};
 use crate::scrolls::contents::freeing::entry_parts_max;
 use crate::scrolls::contents::rows::{UploadRow, decode_row};
 use crate::scrolls::contents::uploads::EXPIRED_MAX;
-use crate::shard::{Clock, abandoned_uploads};
+use crate::shard::{Clock, abandoned_uploads, expired_reads};
 
 /// Time without a new copy after which a tenant's copies are dropped. A router gives up earlier.
 const IDLE_MS: u64 = 60_000;
@@ -51,7 +51,8 @@ pub(crate) fn commands(
     for (tenant, (_, copies)) in tenants.iter().filter(|(_, (is_copying, _))| !is_copying) {
         commands.extend(copies.chunks(DROPPED_MAX).map(|copies| command(tenant, copies)));
     }
-    for (tenant, count) in commands_for_parts(store, group, now_ms, is_freeing)? {
+    let for_parts = commands_for_parts(store, group, now_ms, is_freeing)?;
+    for (tenant, count) in for_parts.into_iter().chain(expired_reads(store, group, now_ms)?) {
         commands.extend((0..count).map(|_| command(&tenant, &[])));
     }
     Ok(commands)

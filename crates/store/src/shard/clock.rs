@@ -58,7 +58,7 @@ struct ClockState {
 #[derive(Clone, Copy)]
 pub(crate) struct ClockReading {
     /// The shard's age in milliseconds.
-    pub(super) age_ms: u64,
+    pub(crate) age_ms: u64,
     pub(crate) expiry: Expiry,
 }
 

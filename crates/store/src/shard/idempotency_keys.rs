@@ -34,19 +34,20 @@ const VERSION: u8 = 1;
 
 /// What is remembered under a key.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct KeyRow {
+pub(crate) struct KeyRow {
     /// Hash of the operations.
-    pub(super) content: [u8; 16],
+    pub(crate) content: [u8; 16],
     /// The shard's age after which the key has expired.
     pub(super) expires_ms: u64,
     pub(super) outcome: Outcome,
-    /// The encoded `RangeProgress` of an operation on many scrolls; empty for other commands.
-    pub(super) progress: Vec<u8>,
+    /// The encoded `RangeProgress` of a bulk operation, or the `MetaResult` in the meta group.
+    /// Empty for other commands.
+    pub(crate) progress: Vec<u8>,
 }
 
 impl KeyRow {
     /// Creates the row; `age_ms` is the shard's clock at execution.
-    pub(super) fn new(content: [u8; 16], outcome: Outcome, age_ms: u64) -> Self {
+    pub(crate) fn new(content: [u8; 16], outcome: Outcome, age_ms: u64) -> Self {
         let expires_ms = age_ms.saturating_add(Limit::IdempotencyMs.of(IDEMPOTENCY_MS));
         Self { content, expires_ms, outcome, progress: Vec::new() }
     }
@@ -59,14 +60,14 @@ pub(super) fn key_of(command: &Command) -> Option<([u8; 16], [u8; 16])> {
 }
 
 /// Result of a look-up.
-pub(super) enum Lookup {
+pub(crate) enum Lookup {
     Unknown,
     Expired { expires_ms: u64 },
     Known(KeyRow),
 }
 
 /// The idempotency keys of a shard.
-pub(super) struct IdempotencyKeys {
+pub(crate) struct IdempotencyKeys {
     store: Arc<StateStore>,
     group: GroupId,
     /// Rows of the current batch, which the database does not have yet.
@@ -76,11 +77,11 @@ pub(super) struct IdempotencyKeys {
 }
 
 impl IdempotencyKeys {
-    pub(super) fn new(store: Arc<StateStore>, group: GroupId) -> Self {
+    pub(crate) fn new(store: Arc<StateStore>, group: GroupId) -> Self {
         Self { store, group, pending: HashMap::new(), deleted_to: Vec::new() }
     }
 
-    pub(super) fn find(
+    pub(crate) fn find(
         &self,
         tenant: &str,
         key: &[u8; 16],
@@ -100,7 +101,7 @@ impl IdempotencyKeys {
         })
     }
 
-    pub(super) fn remember(
+    pub(crate) fn remember(
         &mut self,
         tenant: &str,
         generation: u64,
@@ -156,7 +157,7 @@ impl IdempotencyKeys {
 
     /// Deletes an expired key before it is remembered again. Otherwise, its old expiry row would
     /// later delete the new row.
-    pub(super) fn delete(
+    pub(crate) fn delete(
         &mut self,
         tenant: &str,
         key: &[u8; 16],
@@ -168,7 +169,7 @@ impl IdempotencyKeys {
     }
 
     /// Deletes some expired keys, if the entry begins a batch on every replica.
-    pub(super) fn begin_entry(
+    pub(crate) fn begin_entry(
         &mut self,
         index: u64,
         format: Format,

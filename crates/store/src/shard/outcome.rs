@@ -8,7 +8,7 @@ use ranch_proto::schema::OpResult;
 
 /// The answer to one operation, without its text.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct OpOutcome {
+pub(crate) struct OpOutcome {
     status: u8,
     revision: u64,
     bytes: u32,
@@ -16,7 +16,7 @@ pub(super) struct OpOutcome {
 
 /// The answers to a command's operations. Most commands have one, which then needs no allocation.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Outcome {
+pub(crate) enum Outcome {
     One(OpOutcome),
     Many(Box<[OpOutcome]>),
 }
@@ -42,7 +42,7 @@ impl OpOutcome {
 }
 
 impl Outcome {
-    pub(super) fn of(results: &[OpResult]) -> Self {
+    pub(crate) fn of(results: &[OpResult]) -> Self {
         match results {
             [only] => Self::One(OpOutcome::of(only)),
             many => Self::Many(many.iter().map(OpOutcome::of).collect()),

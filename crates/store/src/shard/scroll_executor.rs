@@ -17,6 +17,7 @@ mod new_line;
 mod operations;
 mod ranges;
 mod recording;
+mod repeated_reads;
 mod trial;
 mod uploads;
 
@@ -30,7 +31,7 @@ use ranch_proto::ids::GroupId;
 use ranch_proto::media_type::{self, ScrollType};
 use ranch_proto::parts::part_bytes_min;
 use ranch_proto::schema::{Command, Op, OpResult, OpStatus, RestoredTotals, op::Kind};
-use ranch_proto::sizes::{WHOLE_MAX, scroll_cost};
+use ranch_proto::sizes::scroll_cost;
 use ranch_proto::versions::Feature;
 
 use crate::compat::{rules, tails};
@@ -54,7 +55,7 @@ use crate::shard::tenant_totals::TenantTotals;
 use crate::shard::{EntryTime, is_storable_phext};
 
 /// Maximum bytes of texts that the read operations of one command return. Each operation returns
-/// only a text of up to [`WHOLE_MAX`] bytes. Larger texts are read outside of commands.
+/// only a text of up to `WHOLE_MAX` bytes. Larger texts are read outside of commands.
 pub const READ_BYTES_MAX: u64 = 4 << 20;
 
 /// Scrolls and totals of a shard, as the current batch has left them.
@@ -65,7 +66,7 @@ pub(crate) struct ScrollExecutor {
     pub(crate) tenants: TenantTotals,
     phexts: TotalsTable<PhextRow>,
     history: History,
-    /// The rows of parts and contents, and the markers of dropped texts.
+    /// The rows of parts, contents and kept reads, and the markers of dropped texts.
     pending: PendingRows,
     pub(super) clocks: TenantClocks,
     /// Requests that wait for changes.
@@ -253,10 +254,12 @@ impl ScrollExecutor {
     pub(super) fn is_current(&mut self, tenant: &str, generation: u64) -> Result<bool, StateError> {
         // The old rows are visible until the batch is written, so even commands of the next
         // generation are refused until then.
-        if self.purged.iter().any(|purged| purged == tenant) {
-            return Ok(false);
-        }
-        Ok(generation >= self.tenants.usage(tenant)?.generation)
+        Ok(!self.is_purged(tenant) && generation >= self.tenants.usage(tenant)?.generation)
+    }
+
+    /// Whether the current batch purges a tenant.
+    pub(super) fn is_purged(&self, tenant: &str) -> bool {
+        self.purged.iter().any(|purged| purged == tenant)
     }
 
     /// Ends a generation of a tenant, so that its later commands are refused. Returns the totals it
@@ -523,26 +526,6 @@ impl ScrollExecutor {
         self.tenants.publish(&self.waiters);
         self.phexts.end_batch();
         self.clocks.publish(&self.shard_totals.expiry);
-    }
-
-    /// Text and media type of the scroll that `op` names, if it still has this revision and is not
-    /// too large.
-    pub(super) fn text_at(
-        &mut self,
-        tenant: &str,
-        op: &Op,
-        revision: u64,
-    ) -> Result<Option<(Bytes, String)>, StateError> {
-        if self.check_op(op).is_none() {
-            return Ok(None);
-        }
-        let slot = self.locate(tenant, op, true)?.visible();
-        let same = self
-            .scrolls
-            .meta(slot)
-            .is_some_and(|scroll| scroll.revision == revision && scroll.length <= WHOLE_MAX);
-        let text = if same { self.read(slot)? } else { None };
-        Ok(text.map(|text| (text, self.scrolls.scroll_type(slot).to_wire())))
     }
 
     /// The kind of a valid operation.

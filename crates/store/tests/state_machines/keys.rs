@@ -278,6 +278,8 @@ fn everything_of_a_tenant_is_within_its_rows_and_nothing_of_another() {
             keys::job_revisions(SHARD, tenant, u64::MAX),
             keys::upload(SHARD, tenant, &[0xFF; 16]),
             keys::staged(SHARD, tenant, &[0xFF; 16], u32::MAX),
+            keys::kept_read_totals(SHARD, tenant),
+            keys::kept_read(SHARD, tenant, u64::MAX, u64::MAX),
             keys::calls(SHARD, tenant),
             keys::copy(SHARD, tenant, u64::MAX),
             keys::vector(SHARD, tenant, b"index\0", &[0xFF; 24]),

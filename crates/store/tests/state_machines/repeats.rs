@@ -37,21 +37,6 @@ fn a_retry_gets_the_first_answer_and_appends_once() {
 }
 
 #[test]
-fn a_repeated_read_returns_the_same_revision_or_is_aborted() {
-    let mut replica = Replica::new();
-    replica.op(write(A, "a"));
-    let mixed = command(vec![read(A), read(B), write(B, "b")]);
-    let first = replica.run(1, mixed.clone());
-    let again = replica.run(1, mixed.clone());
-    assert_eq!(again.results, first.results);
-    replica.op(write(A, "later"));
-    let late = replica.run(1, mixed).results;
-    assert_eq!(late[0].status(), OpStatus::OpAborted);
-    assert_eq!(late[0].text, None);
-    assert_eq!(late[1..], first.results[1..], "a read that found no scroll is repeated as it was");
-}
-
-#[test]
 fn old_request_ids_are_forgotten_but_the_latest_are_kept() {
     let mut replica = Replica::new();
     let old = command(vec![append(A, "old")]);
@@ -145,7 +130,7 @@ fn commands_are_refused_by_their_age_from_cluster_version_3_on() {
     assert_eq!(without, OpStatus::OpOk, "older routers do not set `sent_after`");
 }
 
-fn keyed(key: u8, content: u8, ops: Vec<Op>) -> Command {
+pub fn keyed(key: u8, content: u8, ops: Vec<Op>) -> Command {
     let idempotency = Idempotency { key: vec![key; 16].into(), content: vec![content; 16].into() };
     Command { idempotency: Some(idempotency), ..command(ops) }
 }
@@ -174,7 +159,7 @@ fn an_idempotency_key_applies_once() {
 }
 
 /// Ages the shard, in steps that one entry can make.
-fn age_shard(replica: &mut Replica, from_ms: u64, to_ms: u64) {
+pub fn age_shard(replica: &mut Replica, from_ms: u64, to_ms: u64) {
     for stamp_ms in (from_ms..to_ms).step_by(STEP_MAX_MS as usize).chain([to_ms]) {
         replica.apply(&[entry(stamp_ms, Vec::new())]);
     }

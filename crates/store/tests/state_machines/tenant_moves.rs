@@ -196,6 +196,40 @@ fn a_retry_that_crosses_the_switch_is_applied_once() {
     assert_eq!(moving.target.text(A).as_deref(), Some("12"));
 }
 
+/// R12: a replica of release 0.6.0 rejects all moved rows after one of an unknown kind.
+#[test]
+fn an_erasure_at_the_previous_version_sends_no_new_kind_of_row() {
+    let mut moving = Move::begin();
+    moving.pass(MovePass::Copy);
+    let generation = routed(0, Vec::new()).generation;
+    let erasure = Command { generation, ..range(range_op::Kind::EraseHistory, A, |_| ()) };
+    moving.source.apply(&[ShardEntry { version: 7, ..entry(1_000, vec![erasure]) }]);
+    moving.rows.begin(MovePass::CatchUp).unwrap();
+    let mut has_erased = false;
+    while let Some(MovePiece::Changed(moved)) = block_on(moving.rows.next()).unwrap() {
+        assert!(moved.rows.iter().all(|row| row.key[0] != Kind::KeptReadTotals as u8));
+        has_erased |= moved.erases;
+    }
+    assert!(has_erased);
+}
+
+#[test]
+fn a_retry_gets_its_reads_from_the_target() {
+    let mut moving = Move::begin();
+    moving.pass(MovePass::Copy);
+    let idempotency = Some(Idempotency { key: vec![1; 16].into(), content: vec![2; 16].into() });
+    let take = Command { idempotency, ..routed(0, vec![read(A), delete(A)]) };
+    let first = run(&mut moving.source, take.clone());
+    moving.pass(MovePass::CatchUp);
+    moving.finish();
+    let again = run(&mut moving.target, Command { arrived: Some(ATTEMPT), ..with_new_id(&take) });
+    assert_eq!(
+        (again.results[0].text.as_deref(), &again.results),
+        (Some(&b"1"[..]), &first.results)
+    );
+    assert_eq!(rows_of(&moving.source, Kind::KeptRead), 0);
+}
+
 #[test]
 fn the_source_refuses_writes_from_the_hold_on() {
     let mut moving = Move::begin();

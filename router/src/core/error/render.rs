@@ -54,6 +54,9 @@ impl ApiError {
                 let seconds = error.retry_after_s().unwrap_or(1);
                 headers.insert(RETRY_AFTER, HeaderValue::from(seconds));
             }
+            Self::KeptReadsFull => {
+                headers.insert(RETRY_AFTER, HeaderValue::from_static("60"));
+            }
             _ if status == StatusCode::SERVICE_UNAVAILABLE => {
                 headers.insert(RETRY_AFTER, HeaderValue::from_static("1"));
             }

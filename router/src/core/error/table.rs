@@ -66,6 +66,7 @@ impl ApiError {
             Self::BatchReadsTooMuch { .. } => {
                 (S::PAYLOAD_TOO_LARGE, "batch-reads-too-much", Some("ops"))
             }
+            Self::KeptReadsFull => (S::TOO_MANY_REQUESTS, "kept-reads-full", Some("ops")),
             Self::ChangedSince => (S::CONFLICT, "changed-since", Some("c")),
             Self::Op { error, .. } => error.row_in_a_batch(),
             Self::ScrollTooLarge { .. } => (S::PAYLOAD_TOO_LARGE, "scroll-too-large", Some("s")),

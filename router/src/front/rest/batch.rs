@@ -11,7 +11,10 @@ use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
 use ranch_platform::shares::Share;
 use ranch_proto::phext::PhextName;
-use ranch_proto::schema::{Command, GetScroll, Op, OpResult, OpStatus, Scroll, op::Kind};
+use ranch_proto::schema::{
+    Command, GetScroll, Idempotency, Op, OpResult, OpStatus, Scroll, op::Kind,
+};
+use ranch_proto::versions::Feature;
 use ranch_proto::{Coordinate, RequestId, media_type};
 
 use crate::core::auth::Caller;
@@ -306,25 +309,36 @@ async fn execute_writes(
     caller: &Caller,
     batch: &Batch,
 ) -> Result<Response, ApiError> {
-    let command = Command {
+    let mut idempotency = scrolls::idempotency(call, &caller.tenant, || batch.content.clone())?;
+    let keeps_reads = batch.sent().any(|op| op.kind() == Kind::Read)
+        && call.app.directory().read().allows(Feature::KeptReads);
+    if keeps_reads && idempotency.is_none() {
+        let (key, content) = (RequestId::random_bytes(), RequestId::random_bytes());
+        idempotency = Some(Idempotency { key, content });
+    }
+    let command = || Command {
         request_id: RequestId::random_bytes(),
         tenant: caller.tenant.clone(),
-        idempotency: scrolls::idempotency(call, &caller.tenant, || batch.content.clone())?,
+        idempotency: idempotency.clone(),
         independent: !batch.atomic,
         ops: batch.sent().cloned().collect(),
         ..Command::default()
     };
-    let results = split::execute(call.app, caller, command).await?;
+    let mut results = split::execute(call.app, caller, command()).await?;
+    if keeps_reads && lacks_texts(batch, &results) {
+        // A retry by request id finds no texts if the tenant has moved since, or if the command was
+        // sent in parts. A new command finds them by the idempotency key.
+        let again = Box::pin(split::execute(call.app, caller, command())).await;
+        results = again.map_err(|_| ForwardError::OutcomeUnknown)?;
+    }
     // These statuses refer to the command as a whole.
     match results.iter().flatten().next().map(OpResult::status) {
         Some(OpStatus::OpKeyReused) => return Err(ApiError::KeyReused),
         Some(OpStatus::OpTenantGone) => return Err(ApiError::Unauthorized),
+        Some(OpStatus::OpKeptReadsFull) => return Err(ApiError::KeptReadsFull),
         _ => {}
     }
-    let failed = results
-        .iter()
-        .flatten()
-        .position(|result| !matches!(result.status(), OpStatus::OpOk | OpStatus::OpAborted));
+    let failed = first_failure(&results);
     let outcomes = batch.sent().zip(results).enumerate().map(|(at, (op, result))| {
         let result = result?;
         match outcome(op, &result) {
@@ -337,6 +351,18 @@ async fn execute_writes(
     batch.respond(outcomes.collect())
 }
 
+fn first_failure(results: &[split::Outcome]) -> Option<usize> {
+    let mut statuses = results.iter().flatten().map(OpResult::status);
+    statuses.position(|status| !matches!(status, OpStatus::OpOk | OpStatus::OpAborted))
+}
+
+/// Whether these are the results of a retry, without all texts that the first attempt has read.
+fn lacks_texts(batch: &Batch, results: &[split::Outcome]) -> bool {
+    let is_rolled_back = batch.atomic && first_failure(results).is_some();
+    let mut pairs = batch.sent().zip(results.iter().flatten());
+    !is_rolled_back && pairs.any(|(op, result)| outcome(op, result) == Err(ApiError::ChangedSince))
+}
+
 /// Maps the result of an operation in a command to an error.
 fn outcome(op: &Op, result: &OpResult) -> Result<(), ApiError> {
     let reads = op.kind() == Kind::Read;
@@ -344,7 +370,7 @@ fn outcome(op: &Op, result: &OpResult) -> Result<(), ApiError> {
         OpStatus::OpTooLarge if reads => {
             Err(ApiError::BatchReadsTooMuch { limit: ranch_proto::sizes::WHOLE_MAX })
         }
-        // The response to a retry has the revisions of the first response, but not its texts.
+        // A retry whose first text has been erased, or was read before cluster version 8.
         OpStatus::OpAborted => Err(ApiError::ChangedSince),
         OpStatus::OpOk if reads && result.revision > 0 && result.text.is_none() => {
             Err(ApiError::ChangedSince)

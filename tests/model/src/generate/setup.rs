@@ -167,7 +167,7 @@ impl Limits {
 }
 
 /// What a driver can do, and how exactly its cluster keeps time.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct Environment {
     pub admin_key: String,
     /// The features from which a seed chooses.
@@ -177,6 +177,8 @@ pub struct Environment {
     /// Whether requests may fail or go unanswered. The session then repeats them, does not use MCP,
     /// and changes keys and settings only in [`Session::open`](crate::Session::open).
     pub has_faults: bool,
+    /// Whether the cluster is at version 8 or later throughout, so that retries get their reads.
+    pub keeps_reads: bool,
     /// The longest wait that the driver can afford.
     pub wait_max_ms: u64,
     /// The usual maximum time of an operation. Before an operation, the session waits for the

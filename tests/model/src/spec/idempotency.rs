@@ -15,6 +15,8 @@ pub(super) struct Remembered {
     since_ms: u64,
     /// `None` if the product may or may not remember the request.
     response: Option<Shape>,
+    /// Whether the texts that it has read are kept for certain.
+    keeps_reads: bool,
 }
 
 impl Tenant {
@@ -30,9 +32,15 @@ impl Tenant {
 
     pub(super) fn remember(&mut self, op: &Op, time: Span, response: Option<Shape>) {
         if let Some(name) = self.idempotency_name(op) {
-            let first = Remembered { action: self.meaning(op), since_ms: time.start_ms, response };
+            let (action, keeps_reads) = (self.meaning(op), self.keeps_reads);
+            let first = Remembered { action, since_ms: time.start_ms, response, keeps_reads };
             self.remembered.entry(name).or_insert(first);
         }
+    }
+
+    /// An erasure may drop all texts that were kept for retries.
+    pub(super) fn forget_reads(&mut self) {
+        self.remembered.values_mut().for_each(|first| first.keeps_reads = false);
     }
 
     /// Each key with a scope has idempotency keys of its own.
@@ -71,7 +79,7 @@ impl Call<'_> {
         (self.effect, self.is_refused) = (Effect::default(), false);
         if first.action == tenant.meaning(self.op) {
             self.refusals.clear();
-            return Ok(repeated(response));
+            return Ok(repeated(response, first.keeps_reads));
         }
         if let Action::Batch { is_atomic: false, accesses, .. } = &self.op.action
             && accesses.iter().any(|access| self.is_invalid(access))
@@ -82,16 +90,17 @@ impl Call<'_> {
     }
 }
 
-/// The response to a repeated request. Times to live are those of now. A read in a batch gets 409
-/// if its scroll has changed since.
-pub fn repeated(first: Shape) -> Shape {
+/// The response to a repeated request. Times to live are those of now. A read in a batch may get
+/// 409 if its text is not kept.
+pub fn repeated(first: Shape, keeps_reads: bool) -> Shape {
+    let repeated = |shape| repeated(shape, keeps_reads);
     match first {
         Shape::List(results) => Shape::List(results.into_iter().map(repeated).collect()),
         Shape::Fields(fields) => {
-            let is_read = fields.iter().any(|(name, _)| *name == "text");
+            let may_fail = !keeps_reads && fields.iter().any(|(name, _)| *name == "text");
             let kept = fields.into_iter().filter(|(name, _)| *name != "ttl_s");
             let same = Shape::Fields(kept.map(|(name, shape)| (name, repeated(shape))).collect());
-            if is_read { Shape::OneOf(vec![same, fields! { "status": 409_u16 }]) } else { same }
+            if may_fail { Shape::OneOf(vec![same, fields! { "status": 409_u16 }]) } else { same }
         }
         other => other,
     }

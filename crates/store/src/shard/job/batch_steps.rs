@@ -97,6 +97,7 @@ impl JobHandler<'_> {
         batch: &mut ApplyBatch,
     ) -> Applied {
         let results = self.executor.run(command, step.time, batch)?;
+        self.executor.keep_reads(&command.tenant, &results, step.time, batch)?;
         let texts = results.iter().filter_map(|result| result.text.as_ref());
         step.job.read_bytes += texts.map(|text| text.len() as u64).sum::<u64>();
         step.job.has_changed |= has_changed_something(command, &results);
