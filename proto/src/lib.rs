@@ -28,6 +28,7 @@ pub mod phext;
 pub mod range;
 pub mod refusal;
 pub mod rename;
+pub mod retry_key;
 pub mod schema;
 pub mod scope;
 pub mod scroll_counts;

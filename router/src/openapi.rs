@@ -17,8 +17,8 @@ use utoipa::openapi::{
 };
 
 use crate::core::describe::{
-    HttpMethod, OBJECT, Operation, Parameter, ParameterLocation, Reply, SCROLL, header, operation,
-    reply,
+    HttpMethod, IDEMPOTENCY_KEY, OBJECT, Operation, Parameter, ParameterLocation, Reply, SCROLL,
+    header, operation, reply,
 };
 use crate::core::error::Problem;
 use crate::core::schema::Derived;
@@ -140,10 +140,12 @@ fn operation_of(operation: &Operation) -> utoipa::openapi::path::Operation {
     let name = |character: char| if character.is_ascii_alphanumeric() { character } else { '_' };
     let id: String = operation.path.trim_matches('/').chars().map(name).collect();
     let hash = has_hash(operation).then_some(&HASH);
+    let is_admin_change = operation.path.starts_with("admin/") && verb(operation) != "GET";
+    let added = hash.into_iter().chain(is_admin_change.then_some(&IDEMPOTENCY_KEY));
     let mut built = OperationBuilder::new()
         .operation_id(Some(format!("{}_{id}", verb(operation).to_lowercase())))
         .summary(Some(operation.summary))
-        .parameters(Some(operation.parameters.iter().chain(hash).map(parameter)));
+        .parameters(Some(operation.parameters.iter().chain(added).map(parameter)));
     if let Some(body) = operation.body {
         let required = if body.required { Required::True } else { Required::False };
         let content = ContentBuilder::new().schema(Some(schema(body.schema))).build();

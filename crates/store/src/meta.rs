@@ -3,10 +3,12 @@
 //! A pure function ([`plan`]) checks each command against the directory and returns the records to
 //! put or remove. This file applies them to the rows, to the directory that this process shares,
 //! and to the feed of changes. Every command is remembered by its request id, also if it was
-//! refused, so a retry gets the first answer.
+//! refused, so a router's retry gets the first answer. A client's retry gets it by its idempotency
+//! key ([`first_results`]).
 
 mod dedup;
 mod feed;
+mod first_results;
 mod plan;
 mod preview;
 mod records;
@@ -16,6 +18,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use dedup::MetaDedup;
 pub use feed::MetaFeed;
+use first_results::FirstResults;
 use plan::{Plan, Refusal};
 pub use preview::MetaPreview;
 use prost::Message;
@@ -24,7 +27,7 @@ use ranch_proto::directory::Directory;
 use ranch_proto::ids::{GroupId, RequestId};
 use ranch_proto::schema::meta_command::Action;
 use ranch_proto::schema::{MetaCommand, MetaEntry, MetaResult, MetaStatus};
-use ranch_proto::versions::SupportedVersions;
+use ranch_proto::versions::{Feature, SupportedVersions};
 
 use crate::db::batch::ApplyBatch;
 use crate::db::machine::{ApplyResult, Machine, check_entry};
@@ -36,6 +39,7 @@ use crate::keys;
 pub(crate) struct MetaMachine {
     feed: Arc<MetaFeed>,
     dedup: MetaDedup,
+    first_results: FirstResults,
     ring: CachedRing,
 }
 
@@ -59,8 +63,9 @@ impl CachedRing {
 
 impl MetaMachine {
     /// Loads the directory from its rows, and fills the feed with it.
-    pub(crate) fn open(store: &StateStore, feed: &Arc<MetaFeed>) -> Result<Self, StateError> {
+    pub(crate) fn open(store: &Arc<StateStore>, feed: &Arc<MetaFeed>) -> Result<Self, StateError> {
         let dedup = MetaDedup::load(store)?;
+        let first_results = FirstResults::load(store)?;
         let directory = records::load(store)?;
         let (found, known) = (directory.version(), SupportedVersions::ours().opened());
         if directory.cluster.is_some() && !known.contains(found) {
@@ -68,28 +73,46 @@ impl MetaMachine {
         }
         feed.reset(directory);
         feed.notify();
-        Ok(Self { feed: Arc::clone(feed), dedup, ring: CachedRing::default() })
+        Ok(Self { feed: Arc::clone(feed), dedup, first_results, ring: CachedRing::default() })
     }
 
+    /// Applies a command, unless its request id or its idempotency key is known.
     fn apply_command(
         &mut self,
         command: MetaCommand,
         stamp_ms: u64,
         batch: &mut ApplyBatch,
-    ) -> MetaResult {
+    ) -> Result<MetaResult, StateError> {
         let Some(id) = RequestId::from_slice(&command.request_id) else {
-            return refused(Refusal::invalid("a command without a request id of 16 bytes"));
+            return Ok(refused(Refusal::invalid("a command without a request id of 16 bytes")));
         };
         if let Some(first) = self.dedup.find(&id) {
-            return first.clone();
+            return Ok(first.clone());
         }
-        let is_recovery = matches!(command.action, Some(Action::Recover(_)));
+        let result = match command.idempotency {
+            Some(request) => {
+                if let Some(first) = self.first_results.find(&request)? {
+                    first
+                } else {
+                    let result = self.run(command.action, stamp_ms, batch);
+                    self.first_results.remember(request, &result, batch)?;
+                    result
+                }
+            }
+            None => self.run(command.action, stamp_ms, batch),
+        };
+        self.dedup.remember(id, result.clone());
+        Ok(result)
+    }
+
+    fn run(&mut self, action: Option<Action>, stamp_ms: u64, batch: &mut ApplyBatch) -> MetaResult {
+        let is_recovery = matches!(action, Some(Action::Recover(_)));
         let plan = {
             let directory = self.feed.directory().read();
             let ring = self.ring.get(&directory);
-            plan::plan(&directory, ring, command.action, stamp_ms)
+            plan::plan(&directory, ring, action, stamp_ms)
         };
-        let result = match plan {
+        match plan {
             Ok(plan) => {
                 if is_recovery {
                     self.feed.skip_epochs();
@@ -97,9 +120,7 @@ impl MetaMachine {
                 self.execute(plan, batch)
             }
             Err(refusal) => refused(refusal),
-        };
-        self.dedup.remember(id, result.clone());
-        result
+        }
     }
 
     fn execute(&self, plan: Plan, batch: &mut ApplyBatch) -> MetaResult {
@@ -125,15 +146,19 @@ impl Machine for MetaMachine {
             .map_err(|source| StateError::MalformedEntry { index, source })?;
         check_entry(index, entry.version)?;
         let stamp_ms = entry.stamp_ms;
+        // A router sends an idempotency key only after it has seen this version.
+        if self.feed.directory().read().allows(Feature::AdminIdempotency) {
+            self.first_results.begin_entry(index, stamp_ms, batch)?;
+        }
         let commands = entry.commands.into_iter();
-        let results =
-            commands.map(|command| self.apply_command(command, stamp_ms, batch)).collect();
+        let results = commands.map(|command| self.apply_command(command, stamp_ms, batch));
+        let results = results.collect::<Result<_, _>>()?;
         self.dedup.end_entry(index, batch);
         Ok(ApplyResult::Meta(results))
     }
 
-    fn finish_batch(&mut self, _batch: &mut ApplyBatch) -> Result<(), StateError> {
-        Ok(())
+    fn finish_batch(&mut self, batch: &mut ApplyBatch) -> Result<(), StateError> {
+        self.first_results.finish_batch(batch)
     }
 
     fn publish(&mut self) {

@@ -71,5 +71,5 @@ impl Replicas {
 /// Wraps a command with a new request id.
 pub(crate) fn meta_command(action: Action) -> MetaCommand {
     let request_id = RequestId::random_bytes();
-    MetaCommand { request_id, action: Some(action) }
+    MetaCommand { request_id, action: Some(action), idempotency: None }
 }

@@ -56,9 +56,6 @@ use crate::http::response::{self, Response};
 /// The revision that a write produced.
 pub const REVISION: HeaderName = HeaderName::from_static("x-ranch-revision");
 const STORED_AT: HeaderName = HeaderName::from_static("x-ranch-stored-at");
-const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");
-/// Maximum length of an Idempotency-Key, in bytes.
-const IDEMPOTENCY_KEY_MAX: usize = 255;
 
 /// The address of a scroll within a tenant.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -416,7 +413,7 @@ pub fn check(result: &OpResult) -> Result<(), ApiError> {
 }
 
 pub fn has_idempotency_key(call: &Call<'_>) -> bool {
-    call.headers.contains_key(IDEMPOTENCY_KEY)
+    call.idempotency_key() != Ok(None)
 }
 
 /// The Idempotency-Key in the form that shards store: a hash of the key, and one of the request.
@@ -425,15 +422,8 @@ pub fn idempotency(
     tenant: &str,
     content: impl FnOnce() -> Bytes,
 ) -> Result<Option<Idempotency>, ApiError> {
-    let Some(key) = call.headers.get(IDEMPOTENCY_KEY) else { return Ok(None) };
-    let key = key.as_bytes();
-    if key.is_empty() || key.len() > IDEMPOTENCY_KEY_MAX {
-        return Err(ApiError::BadParameter {
-            field: "Idempotency-Key",
-            expected: "1 to 255 characters",
-        });
-    }
-    Ok(Some(Idempotency { key: hash([tenant.as_bytes(), key]), content: content() }))
+    let of = |key| Idempotency { key: hash([tenant.as_bytes(), key]), content: content() };
+    Ok(call.idempotency_key()?.map(of))
 }
 
 /// Hash of everything that an operation does.

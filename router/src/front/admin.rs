@@ -6,6 +6,7 @@
 
 pub(crate) mod admin_keys;
 pub(crate) mod backup;
+mod change;
 pub(crate) mod growth;
 pub(crate) mod health;
 pub(crate) mod lifecycle;
@@ -16,7 +17,7 @@ pub(crate) mod tenants;
 pub(crate) mod verify;
 
 use bytes::Bytes;
-use http::{Method, StatusCode};
+use http::{Method, StatusCode, Uri};
 use ranch_api::admin::{ClusterResponse, Task, TenantShard};
 
 use crate::cluster::monitor::Monitor;
@@ -147,6 +148,25 @@ impl<'a> Endpoint<'a> {
         }
     }
 
+    /// The limit of the body; `None` if the endpoint ignores it.
+    fn body_limit(self, method: &Method) -> Option<BodyLimit> {
+        match self {
+            Self::Backup(endpoint) => {
+                Some(BodyLimit::plain(endpoint.body_bytes_max().unwrap_or(BODY_MAX)))
+            }
+            Self::Restore(endpoint) => endpoint.body_limit(),
+            Self::Cluster
+            | Self::Lifecycle(_)
+            | Self::AdminKeys
+            | Self::AddTenant
+            | Self::Tenant(_)
+            | Self::Keys(_) => {
+                matches!(*method, Method::POST | Method::PATCH).then(|| BodyLimit::plain(BODY_MAX))
+            }
+            _ => None,
+        }
+    }
+
     fn accepts_stale_directory(self, method: &Method) -> bool {
         use backup::Endpoint::{Base, Bytes, Close, Piece, Tenants};
         use lifecycle::Endpoint::{RevokeCertificate, RevokeTokens};
@@ -174,41 +194,45 @@ pub async fn respond(
     call: &Call<'_>,
     monitor: &Monitor,
     endpoint: &Endpoint<'_>,
+    uri: &Uri,
     body: Incoming,
 ) -> Result<Response, ApiError> {
     if !endpoint.accepts_stale_directory(call.method) {
         call.app.catch_up().await?;
     }
-    match *endpoint {
+    let body = match endpoint.body_limit(call.method) {
+        Some(limit) => body::read(call, None, body, limit).await?.into_bytes(),
+        None => Bytes::new(),
+    };
+    let retry_key = change::retry_key(call, uri, &body)?;
+    serve(&Call { retry_key: retry_key.as_ref(), ..*call }, monitor, *endpoint, body).await
+}
+
+async fn serve(
+    call: &Call<'_>,
+    monitor: &Monitor,
+    endpoint: Endpoint<'_>,
+    body: Bytes,
+) -> Result<Response, ApiError> {
+    match endpoint {
         Endpoint::Cluster if call.method == Method::PATCH => {
-            let body = read(call, body).await?;
             Box::pin(growth::settings::change(call, &body)).await
         }
         Endpoint::Plan => Ok(Box::pin(growth::plan::respond(call)).await),
         Endpoint::MoveTenant(id) => Box::pin(growth::tenant_move::respond(call, id)).await,
         Endpoint::Cluster => cluster(call, monitor).await,
         Endpoint::Verify => verify::respond(call).await,
-        Endpoint::Lifecycle(endpoint) => {
-            let body = read(call, body).await?;
-            lifecycle::respond(call, endpoint, &body).await
-        }
+        Endpoint::Lifecycle(endpoint) => lifecycle::respond(call, endpoint, &body).await,
         Endpoint::Metrics => Ok(metrics::respond(call, monitor).await),
-        Endpoint::AdminKeys if call.method == Method::POST => {
-            let body = read(call, body).await?;
-            admin_keys::add(call, &body).await
-        }
+        Endpoint::AdminKeys if call.method == Method::POST => admin_keys::add(call, &body).await,
         Endpoint::AdminKeys => Ok(admin_keys::list(call)),
         Endpoint::AdminKey(key) => admin_keys::revoke(call, key).await,
         Endpoint::Tenants => Ok(tenants::show::list(call)),
         Endpoint::Load => tenants::load::respond(call).await,
         Endpoint::Overview => Ok(overview::respond(call, monitor).await),
         Endpoint::Usage => tenants::usage::respond(call).await,
-        Endpoint::AddTenant => {
-            let body = read(call, body).await?;
-            tenants::add::add(call, &body).await
-        }
+        Endpoint::AddTenant => tenants::add::add(call, &body).await,
         Endpoint::Tenant(id) if call.method == Method::PATCH => {
-            let body = read(call, body).await?;
             tenants::change::patch(call, id, &body).await
         }
         Endpoint::Tenant(id) if call.method != Method::DELETE => tenants::show::one(call, id),
@@ -218,23 +242,14 @@ pub async fn respond(
         Endpoint::Loss(id) => tenants::loss::clear(call, id).await,
         Endpoint::TenantStats(id) => tenants::show::stats(call, id).await,
         Endpoint::Keys(id) if call.method == Method::POST => {
-            let body = read(call, body).await?;
             tenants::keys::add(call, id, &body).await
         }
         Endpoint::Keys(id) => tenants::keys::list(call, id),
         Endpoint::Key(id, key) => tenants::keys::revoke(call, id, key).await,
         Endpoint::Archive(id) => tenants::archive::archive(call, id).await,
-        Endpoint::Backup(endpoint) => {
-            let limit = BodyLimit::plain(endpoint.body_bytes_max().unwrap_or(BODY_MAX));
-            let body = body::read(call, None, body, limit).await?.into_bytes();
-            backup::respond(call, endpoint, &body).await
-        }
+        Endpoint::Backup(endpoint) => backup::respond(call, endpoint, &body).await,
         Endpoint::Restore(endpoint) => restore::respond(call, endpoint, body).await,
     }
-}
-
-async fn read(call: &Call<'_>, body: Incoming) -> Result<Bytes, ApiError> {
-    Ok(body::read(call, None, body, BodyLimit::plain(BODY_MAX)).await?.into_bytes())
 }
 
 async fn cluster(call: &Call<'_>, monitor: &Monitor) -> Result<Response, ApiError> {

@@ -212,7 +212,10 @@ impl Server {
             }
         }
         let request_id = RequestId::random_bytes();
-        let result = app.forward.meta(MetaCommand { request_id, action: Some(action) }).await?;
+        let result = app
+            .forward
+            .meta(MetaCommand { request_id, action: Some(action), idempotency: None })
+            .await?;
         let (status, epoch) = (result.status(), result.epoch);
         match (status, result.record.and_then(|record| record.entity)) {
             (MetaStatus::MetaOk, Some(Entity::Grant(key))) => {

@@ -3,14 +3,18 @@
 //! The entries run through the plans of the state machine, on a copy of the directory. So the
 //! preview needs no list of the commands that revoke something, and a refused command ends nothing.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use prost::Message as _;
 use ranch_proto::directory::Directory;
 use ranch_proto::ids::RequestId;
-use ranch_proto::schema::{LogId, MetaEntry, MetaResult, Suspension};
+use ranch_proto::schema::{LogId, MetaEntry, MetaResult, MetaStatus, Suspension};
 
 use super::dedup::MetaDedup;
+use super::first_results::FirstResults;
 use super::{CachedRing, MetaFeed, plan};
+use crate::db::batch::ApplyBatch;
 use crate::db::store::StateStore;
 use crate::error::StateError;
 
@@ -18,6 +22,7 @@ use crate::error::StateError;
 pub struct MetaPreview {
     directory: Directory,
     dedup: MetaDedup,
+    first_results: FirstResults,
     ring: CachedRing,
 }
 
@@ -26,9 +31,10 @@ impl MetaPreview {
     ///
     /// # Errors
     /// When a row cannot be read.
-    pub fn new(store: &StateStore, feed: &MetaFeed) -> Result<Self, StateError> {
+    pub fn new(store: &Arc<StateStore>, feed: &MetaFeed) -> Result<Self, StateError> {
         let directory = feed.directory().read().clone();
-        Ok(Self { directory, dedup: MetaDedup::load(store)?, ring: CachedRing::default() })
+        let (dedup, first_results) = (MetaDedup::load(store)?, FirstResults::load(store)?);
+        Ok(Self { directory, dedup, first_results, ring: CachedRing::default() })
     }
 
     /// Runs the next entry, and returns a suspension for each credential that it ends.
@@ -38,15 +44,25 @@ impl MetaPreview {
     pub fn run(&mut self, id: LogId, payload: Bytes) -> Result<Vec<Suspension>, StateError> {
         let entry = MetaEntry::decode(payload)
             .map_err(|source| StateError::MalformedEntry { index: id.index, source })?;
-        let mut ended = Vec::new();
+        let (mut ended, mut unwritten) = (Vec::new(), ApplyBatch::default());
+        self.first_results.begin_entry(id.index, entry.stamp_ms, &mut unwritten)?;
         for command in entry.commands {
             let request_id = RequestId::from_slice(&command.request_id);
             let Some(request_id) = request_id.filter(|it| self.dedup.find(it).is_none()) else {
                 continue;
             };
             self.dedup.remember(request_id, MetaResult::default());
+            if let Some(request) = &command.idempotency
+                && self.first_results.find(request)?.is_some()
+            {
+                continue;
+            }
             let ring = self.ring.get(&self.directory);
             let plan = plan::plan(&self.directory, ring, command.action, entry.stamp_ms);
+            if let Some(request) = command.idempotency.filter(|_| plan.is_ok()) {
+                let result = MetaResult { status: MetaStatus::MetaOk.into(), ..<_>::default() };
+                self.first_results.remember(request, &result, &mut unwritten)?;
+            }
             let records = plan.unwrap_or_default().records;
             self.directory.epoch += u64::from(!records.is_empty());
             for record in records {

@@ -10,7 +10,7 @@ pub(crate) mod tenant_move;
 use http::Method;
 use ranch_api::admin::{ClusterChanges, ClusterPlan, ClusterSettings, TenantMoveResponse};
 use ranch_placement::Survey;
-use ranch_proto::schema::{MetaStatus, meta_command::Action};
+use ranch_proto::schema::MetaStatus;
 use ranch_proto::{Directory, NodeId};
 
 use crate::core::call::{Call, Methods};
@@ -19,7 +19,7 @@ use crate::core::describe::{
 };
 use crate::core::error::ApiError;
 use crate::core::forward::ForwardError;
-use crate::front::admin::tenants::change_directory;
+use crate::front::admin::change::{Change, change_directory};
 
 pub const CLUSTER_METHODS: Methods = Methods {
     read: &[Method::GET, Method::HEAD],
@@ -34,11 +34,11 @@ pub const MOVE_METHODS: Methods = Methods {
 
 async fn propose(
     call: &Call<'_>,
-    action: Action,
+    change: impl Into<Change<'_>>,
     audit_name: &'static str,
     tenant: &str,
 ) -> Result<(), ApiError> {
-    let result = change_directory(call, action, audit_name, tenant).await?;
+    let result = change_directory(call, change.into(), audit_name, tenant).await?;
     match result.status() {
         MetaStatus::MetaOk => Ok(()),
         MetaStatus::MetaExists | MetaStatus::MetaNotFound => {
@@ -46,7 +46,7 @@ async fn propose(
         }
         MetaStatus::MetaInvalid => Err(ApiError::Refused { reason: result.reason }),
         MetaStatus::MetaNotBootstrapped => Err(ForwardError::Unavailable.into()),
-        MetaStatus::MetaUnspecified => Err(ApiError::InvalidReply),
+        MetaStatus::MetaUnspecified | MetaStatus::MetaKeyReused => Err(ApiError::InvalidReply),
     }
 }
 

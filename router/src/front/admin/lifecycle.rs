@@ -22,7 +22,8 @@ use crate::core::describe::{
 use crate::core::error::ApiError;
 use crate::core::forward::ForwardError;
 use crate::core::params::path_argument;
-use crate::front::admin::tenants::{audit, change_directory, input};
+use crate::front::admin::change::{Change, change_directory};
+use crate::front::admin::tenants::{audit, input};
 use crate::http::response::{self, Response};
 
 /// Maximum wait until a draining node leads no group.
@@ -118,13 +119,12 @@ pub async fn respond(
 }
 
 async fn drain(call: &Call<'_>, id: &str, draining: bool) -> Result<Response, ApiError> {
-    let id = find_node(call, &path_argument(id)?)?.0;
     let audit_name = if draining { "drain node" } else { "undrain node" };
-    let action = Action::DrainNode(DrainNode { id, draining });
+    let action = |id| Action::DrainNode(DrainNode { id, draining });
     let node = propose_for_node(call, action, audit_name, id).await?;
     if draining {
         let led = tokio::time::timeout(DRAIN_TIMEOUT, async {
-            while leads(call, id) > 0 {
+            while leads(call, node.id) > 0 {
                 tokio::time::sleep(POLL_INTERVAL).await;
             }
         });
@@ -136,8 +136,7 @@ async fn drain(call: &Call<'_>, id: &str, draining: bool) -> Result<Response, Ap
 
 /// Starts the removal of a node. The moves continue in the background.
 async fn remove(call: &Call<'_>, id: &str) -> Result<Response, ApiError> {
-    let id = find_node(call, &path_argument(id)?)?.0;
-    let node = propose_for_node(call, Action::RemoveNode(id), "remove node", id).await?;
+    let node = propose_for_node(call, Action::RemoveNode, "remove node", id).await?;
     Ok(response::json(StatusCode::ACCEPTED, &node_response(call, node)))
 }
 
@@ -189,13 +188,16 @@ fn find_node(call: &Call<'_>, id: &str) -> Result<NodeId, ApiError> {
 /// Proposes a change of a node to the meta group, and logs who requested it.
 async fn propose_for_node(
     call: &Call<'_>,
-    action: Action,
+    action: impl FnOnce(u32) -> Action,
     audit_name: &'static str,
-    id: u32,
+    argument: &str,
 ) -> Result<NodeRecord, ApiError> {
-    let proposed = propose(call, action, audit_name, &id.to_string()).await;
+    let name = path_argument(argument)?;
+    let found = find_node(call, &name);
+    let node = found.as_ref().map_or_else(|_| name.to_string(), |id| id.0.to_string());
+    let proposed = propose(call, found.map(|id| action(id.0)), audit_name, &node).await;
     match proposed.map_err(|error| match error {
-        ApiError::NotFound => ApiError::NoNode { node: id.to_string() },
+        ApiError::NotFound => ApiError::NoNode { node },
         error => error,
     })? {
         record::Entity::Node(node) => Ok(node),
@@ -206,18 +208,20 @@ async fn propose_for_node(
 /// Proposes a command to the meta group, and logs who requested it. Returns the affected record.
 async fn propose(
     call: &Call<'_>,
-    action: Action,
+    change: impl Into<Change<'_>>,
     audit_name: &'static str,
     about: &str,
 ) -> Result<record::Entity, ApiError> {
-    let result = change_directory(call, action, audit_name, about).await?;
+    let result = change_directory(call, change.into(), audit_name, about).await?;
     match result.status() {
         MetaStatus::MetaOk => {}
         MetaStatus::MetaExists => return Err(ApiError::NotNow { reason: result.reason }),
         MetaStatus::MetaNotFound => return Err(ApiError::NotFound),
         MetaStatus::MetaInvalid => return Err(ApiError::Refused { reason: result.reason }),
         MetaStatus::MetaNotBootstrapped => return Err(ForwardError::Unavailable.into()),
-        MetaStatus::MetaUnspecified => return Err(ApiError::InvalidReply),
+        MetaStatus::MetaUnspecified | MetaStatus::MetaKeyReused => {
+            return Err(ApiError::InvalidReply);
+        }
     }
     let record: Option<Record> = result.record;
     record.and_then(|record| record.entity).ok_or(ApiError::InvalidReply)

@@ -14,10 +14,7 @@ pub(crate) mod restore;
 pub(crate) mod show;
 pub(crate) mod usage;
 
-use ranch_proto::schema::{
-    MetaCommand, MetaResult, MetaStatus, Record, TenantRecord, meta_command::Action, record,
-};
-use ranch_proto::{Directory, RequestId};
+use ranch_proto::schema::{MetaStatus, Record, TenantRecord, record};
 use serde::Serialize;
 use utoipa::ToSchema;
 
@@ -26,56 +23,34 @@ use crate::core::call::Call;
 use crate::core::error::ApiError;
 use crate::core::forward::ForwardError;
 use crate::core::tenant_records::check_zone;
-use crate::core::wait_for_directory::DIRECTORY_TIMEOUT;
-
-/// Proposes a change to the meta group, logs who requested it, and waits until this router's
-/// directory contains it, so that the client can rely on it at once.
-pub(crate) async fn change_directory(
-    call: &Call<'_>,
-    action: Action,
-    audit_name: &'static str,
-    about: &str,
-) -> Result<MetaResult, ApiError> {
-    let request_id = RequestId::random_bytes();
-    let details = Details::of(&action);
-    let result = call.app.forward.meta(MetaCommand { request_id, action: Some(action) }).await?;
-    if result.status() == MetaStatus::MetaOk {
-        audit::change(call, audit_name, about, &details);
-        let has_change = |directory: &Directory| directory.epoch >= result.epoch;
-        if !call.app.wait_for_directory(DIRECTORY_TIMEOUT, has_change).await {
-            // The change has taken effect anyway.
-            tracing::warn!("this router's directory lacks a change that was made");
-        }
-    }
-    Ok(result)
-}
+use crate::front::admin::change::{Change, change_directory};
 
 /// Changes a tenant or its keys. Returns the affected record.
 pub(crate) async fn propose(
     call: &Call<'_>,
-    action: Action,
+    change: impl Into<Change<'_>>,
     audit_name: &'static str,
     id: &str,
 ) -> Result<Record, ApiError> {
-    let result = change_directory(call, action, audit_name, id).await?;
+    let result = change_directory(call, change.into(), audit_name, id).await?;
     match result.status() {
         MetaStatus::MetaOk => result.record.ok_or(ApiError::InvalidReply),
         MetaStatus::MetaExists => Err(ApiError::Exists { reason: result.reason }),
         MetaStatus::MetaNotFound => Err(ApiError::NoTenant { tenant: id.to_owned() }),
         MetaStatus::MetaInvalid => Err(ApiError::Refused { reason: result.reason }),
         MetaStatus::MetaNotBootstrapped => Err(ForwardError::Unavailable.into()),
-        MetaStatus::MetaUnspecified => Err(ApiError::InvalidReply),
+        MetaStatus::MetaUnspecified | MetaStatus::MetaKeyReused => Err(ApiError::InvalidReply),
     }
 }
 
 /// As [`propose`], for changes of the record of a tenant.
 async fn propose_for_tenant(
     call: &Call<'_>,
-    action: Action,
+    change: impl Into<Change<'_>>,
     audit_name: &'static str,
     id: &str,
 ) -> Result<TenantRecord, ApiError> {
-    match propose(call, action, audit_name, id).await?.entity {
+    match propose(call, change, audit_name, id).await?.entity {
         Some(record::Entity::Tenant(tenant)) => Ok(tenant),
         _ => Err(ApiError::InvalidReply),
     }

@@ -2,7 +2,7 @@
 //! until a test changes that, and the others redirect to it. A [`Script`] makes single calls fail
 //! as in a real cluster.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -11,10 +11,11 @@ use parking_lot::Mutex;
 use ranch_proto::directory::SharedDirectory;
 use ranch_proto::schema::record::Entity;
 use ranch_proto::schema::{
-    Command, CommandResult, DiskStatus, GroupStatus, MembersReply, NodeStatusReply, OpResult,
-    OpStatus, ReadReply, ReadRequest, RecordCall, ReplicaHash, ReplicaProgress, Reply, Request,
-    Role, TransferLeadershipReply, VerifyResult, VerifyRowsReply, meta_command, read_reply,
-    read_request, reply, request, verify_result::Verdict,
+    Command, CommandResult, DiskStatus, GroupStatus, MembersReply, MetaCommand, MetaResult,
+    MetaStatus, NodeStatusReply, OpResult, OpStatus, ReadReply, ReadRequest, RecordCall,
+    ReplicaHash, ReplicaProgress, Reply, Request, Role, TransferLeadershipReply, VerifyResult,
+    VerifyRowsReply, meta_command, read_reply, read_request, reply, request,
+    verify_result::Verdict,
 };
 use ranch_proto::shards::LeaderTable;
 use ranch_proto::tenant_load::TenantLoad;
@@ -51,6 +52,8 @@ pub struct MemoryShards {
     pub pages_until_silence: Mutex<Option<u32>>,
     /// Commands of the meta group reach the directory only after their replies.
     pub directory_lags: Mutex<bool>,
+    /// The results of administrators' changes, with their requests, by idempotency key.
+    first_results: Mutex<HashMap<Bytes, (Bytes, MetaResult)>>,
     /// The counters of node 1. The other nodes are idle.
     pub tenant_load: TenantLoad,
     /// Unapplied entries of shard 1 on node 2.
@@ -76,6 +79,7 @@ impl MemoryShards {
             down: Mutex::default(),
             pages_until_silence: Mutex::default(),
             directory_lags: Mutex::default(),
+            first_results: Mutex::default(),
             tenant_load: TenantLoad::default(),
             disk: Mutex::default(),
             backlog: Mutex::default(),
@@ -247,28 +251,7 @@ impl MemoryShards {
                 }
                 reply::Body::Read(self.state.lock().read(read)?)
             }
-            request::Body::Meta(command) if *self.directory_lags.lock() => {
-                let mut changed = self.directory.read().clone();
-                let result = meta::apply_command(&mut changed, *command);
-                let (directory, epoch) = (Arc::clone(&self.directory), self.epoch.clone());
-                tokio::spawn(async move {
-                    tokio::time::sleep(Duration::from_millis(100)).await;
-                    *directory.write() = changed;
-                    epoch.send_replace(result.epoch);
-                });
-                reply::Body::Meta(Box::new(result))
-            }
-            request::Body::Meta(command) => {
-                let mut directory = self.directory.write();
-                if let Some(meta_command::Action::PurgeTenant(id)) = &command.action
-                    && let Some(tenant) = directory.tenants.get(id)
-                {
-                    self.state.lock().purge(id, tenant.generation);
-                }
-                let result = meta::apply_command(&mut directory, *command);
-                self.epoch.send_replace(directory.epoch);
-                reply::Body::Meta(Box::new(result))
-            }
+            request::Body::Meta(command) => reply::Body::Meta(Box::new(self.meta_once(*command))),
             request::Body::Members(_) => {
                 let epoch = self.directory.read().epoch;
                 reply::Body::Members(MembersReply { epoch, ..MembersReply::default() })
@@ -288,6 +271,49 @@ impl MemoryShards {
             request::Body::Verify(_) => reply::Body::Verify(verified()),
             other => panic!("a router does not send {other:?}"),
         })
+    }
+
+    /// Applies a command of the meta group, unless its idempotency key is known.
+    fn meta_once(&self, mut command: MetaCommand) -> MetaResult {
+        let Some(request) = command.idempotency.take() else { return self.meta(command) };
+        let refusal = |status: MetaStatus| MetaResult { status: status.into(), ..<_>::default() };
+        let mut first_results = self.first_results.lock();
+        match first_results.get(&request.key) {
+            Some((content, first)) if *content == request.content => return first.clone(),
+            Some(_) => return refusal(MetaStatus::MetaKeyReused),
+            None if command.action.is_none() => return refusal(MetaStatus::MetaInvalid),
+            None => {}
+        }
+        let result = self.meta(command);
+        if result.status() == MetaStatus::MetaOk {
+            let sealed_secret = request.sealed_secret;
+            let first = MetaResult { repeated: true, sealed_secret, ..result.clone() };
+            first_results.insert(request.key, (request.content, first));
+        }
+        result
+    }
+
+    fn meta(&self, command: MetaCommand) -> MetaResult {
+        if *self.directory_lags.lock() {
+            let mut changed = self.directory.read().clone();
+            let result = meta::apply_command(&mut changed, command);
+            let (directory, epoch) = (Arc::clone(&self.directory), self.epoch.clone());
+            tokio::spawn(async move {
+                tokio::time::sleep(Duration::from_millis(100)).await;
+                *directory.write() = changed;
+                epoch.send_replace(result.epoch);
+            });
+            return result;
+        }
+        let mut directory = self.directory.write();
+        if let Some(meta_command::Action::PurgeTenant(id)) = &command.action
+            && let Some(tenant) = directory.tenants.get(id)
+        {
+            self.state.lock().purge(id, tenant.generation);
+        }
+        let result = meta::apply_command(&mut directory, command);
+        self.epoch.send_replace(directory.epoch);
+        result
     }
 }
 

@@ -81,7 +81,10 @@ async fn stop_and_check(
         let (mut stored, mut charged) = (BTreeMap::<_, BTreeMap<_, u64>>::new(), BTreeMap::new());
         let mut failure = None;
         Dump::open(&dir, "the node", DumpFilter::default())?.rows(|row| {
-            let Some(tenant) = row["tenant"].as_str() else { return true };
+            // The meta group keeps the idempotency keys of administrators as those of a tenant.
+            let Some(tenant) = row["tenant"].as_str().filter(|_| row["shard"] != 0) else {
+                return true;
+            };
             if row["kind"] == "Usage" && row["value"] == json!({}) {
                 // Totals of zero stay after a purge, so that the shard refuses late writes.
                 return true;

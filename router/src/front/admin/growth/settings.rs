@@ -20,14 +20,22 @@ pub async fn change(call: &Call<'_>, body: &[u8]) -> Result<Response, ApiError> 
     let changes: ClusterChanges = input::json(body)?;
     check_ranges(changes)?;
     let survey = call.app.survey().await;
-    let new_shards = plan_shards(&call.app.directory().read(), &survey, changes)?;
+    let new_shards = plan_shards(&call.app.directory().read(), &survey, changes);
     let ClusterChanges { shards, replicas, balance_tenants, auto_shards } = changes;
     // Every cluster has outgrown the empty sizing, so it reviews its shards now.
     let sizing = (auto_shards == Some(true)).then(Sizing::default);
     let auto_shards = auto_shards.or(shards.and(Some(false)));
-    let change =
-        ChangeCluster { shards, new_shards, replicas, balance_tenants, auto_shards, sizing };
-    propose(call, Action::ChangeCluster(change), "change cluster", "").await?;
+    let action = new_shards.map(|new_shards| {
+        Action::ChangeCluster(ChangeCluster {
+            shards,
+            new_shards,
+            replicas,
+            balance_tenants,
+            auto_shards,
+            sizing,
+        })
+    });
+    propose(call, action, "change cluster", "").await?;
     let directory = call.app.directory().read();
     let settings = ClusterSettings {
         shards: directory.shards.len() as u32,

@@ -23,7 +23,7 @@ const PROGRESS_TIMEOUT: Duration = Duration::from_secs(1);
 pub async fn respond(call: &Call<'_>, id: &str) -> Result<Response, ApiError> {
     let tenant = call.app.tenant(id)?;
     if call.method == Method::POST {
-        start(call, &tenant).await?;
+        propose(call, start(call, &tenant).await, "move tenant", id).await?;
     } else if call.method == Method::DELETE {
         propose(call, Action::CancelTenantMove(tenant.id), "cancel move of tenant", id).await?;
     }
@@ -42,7 +42,7 @@ pub async fn respond(call: &Call<'_>, id: &str) -> Result<Response, ApiError> {
     Ok(response::json(StatusCode::OK, &TenantMoveResponse { tenant: id.to_owned(), shard, moving }))
 }
 
-async fn start(call: &Call<'_>, tenant: &TenantRecord) -> Result<(), ApiError> {
+async fn start(call: &Call<'_>, tenant: &TenantRecord) -> Result<Action, ApiError> {
     let malformed = ApiError::BadParameter { field: "shard", expected: "the number of a shard" };
     let to: u32 = call.query.get("shard").and_then(|text| text.parse().ok()).ok_or(malformed)?;
     let is_new = {
@@ -57,8 +57,7 @@ async fn start(call: &Call<'_>, tenant: &TenantRecord) -> Result<(), ApiError> {
         check_target(call, tenant, GroupId(to)).await?;
     }
     let reason = MoveReason::Manual.into();
-    let request = MoveTenant { tenant: tenant.id.clone(), to, reason };
-    propose(call, Action::MoveTenant(request), "move tenant", &tenant.id).await
+    Ok(Action::MoveTenant(MoveTenant { tenant: tenant.id.clone(), to, reason }))
 }
 
 /// Checks that a majority of the target responds, and that its nodes have space for the tenant.

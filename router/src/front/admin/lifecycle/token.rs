@@ -6,13 +6,14 @@ use ranch_api::admin::{RevokedTokens, TokenRequest, TokenResponse};
 use ranch_api::keys::Revoked;
 use ranch_platform::host;
 use ranch_proto::join_token;
-use ranch_proto::schema::{JoinToken, MetaStatus, meta_command::Action};
+use ranch_proto::schema::{JoinToken, MetaStatus, meta_command::Action, record::Entity};
 
 use super::propose;
 use crate::core::call::Call;
 use crate::core::error::ApiError;
 use crate::core::forward::ForwardError;
-use crate::front::admin::tenants::{change_directory, input};
+use crate::front::admin::change::{Change, change_directory};
+use crate::front::admin::tenants::input;
 use crate::http::date;
 use crate::http::response::{self, Response};
 
@@ -32,7 +33,7 @@ pub(super) async fn make(call: &Call<'_>, body: &Bytes) -> Result<Response, ApiE
     if !(1..=USES_MAX).contains(&request.uses) {
         return Err(ApiError::BadParameter { field: "uses", expected: "a number from 1 to 1000" });
     }
-    let (token, hash, nodes) = {
+    let (mut token, hash, nodes) = {
         let directory = call.app.directory().read();
         let cluster = directory.cluster.as_ref().ok_or(ForwardError::Unavailable)?;
         let token = join_token::generate(&cluster.cluster_id);
@@ -56,8 +57,11 @@ pub(super) async fn make(call: &Call<'_>, body: &Bytes) -> Result<Response, ApiE
         uses: request.uses,
         ..JoinToken::default()
     };
-    propose(call, Action::AddToken(record), "make a join token", "").await?;
-    let expires_at = date::rfc3339(expires_ms);
+    let change = Change::with_secret(Ok(Action::AddToken(record)), &mut token);
+    let Entity::Token(added) = propose(call, change, "make a join token", "").await? else {
+        return Err(ApiError::InvalidReply);
+    };
+    let expires_at = date::rfc3339(added.expires_ms);
     let token = token.expose().to_owned();
     let response = TokenResponse { token, expires_at, uses: request.uses, nodes };
     Ok(response::json(StatusCode::CREATED, &response))
@@ -65,7 +69,7 @@ pub(super) async fn make(call: &Call<'_>, body: &Bytes) -> Result<Response, ApiE
 
 pub(super) async fn revoke_all(call: &Call<'_>) -> Result<Response, ApiError> {
     let result =
-        change_directory(call, Action::RevokeTokens(true), "revoke join tokens", "").await?;
+        change_directory(call, Action::RevokeTokens(true).into(), "revoke join tokens", "").await?;
     if result.status() != MetaStatus::MetaOk {
         return Err(ApiError::Refused { reason: result.reason });
     }

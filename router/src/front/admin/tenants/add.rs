@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use http::StatusCode;
 use ranch_api::admin::{NewTenant, ProfileName};
+use ranch_proto::api_key::Secret;
 use ranch_proto::ids::is_tenant_id;
 use ranch_proto::schema::{PutTenant, Role, TenantRecord, meta_command::Action};
 use serde::Serialize;
@@ -13,6 +14,7 @@ use crate::core::call::Call;
 use crate::core::error::ApiError;
 use crate::core::scrolls::exclusions;
 use crate::core::tenant_records::data_dir;
+use crate::front::admin::change::Change;
 use crate::http::date;
 use crate::http::response::{self, Response};
 
@@ -28,21 +30,25 @@ pub(super) struct AddResponse<'a> {
 pub async fn add(call: &Call<'_>, body: &Bytes) -> Result<Response, ApiError> {
     let new: NewTenant = input::json(body)?;
     let id = new.tenant_id.clone();
-    let secret = keys::secret(new.key.as_deref())?;
+    let mut secret = keys::secret(new.key.as_deref())?;
+    let change = Change::with_secret(action(call, new, &secret), &mut secret);
+    let tenant = propose_for_tenant(call, change, "add tenant", &id).await?;
+    let (data_dir, status) = (data_dir(&tenant), status(&tenant));
+    let added = AddResponse { tenant_id: &id, api_key: secret.expose(), data_dir, status };
+    Ok(response::json(StatusCode::CREATED, &added))
+}
+
+fn action(call: &Call<'_>, new: NewTenant, secret: &Secret) -> Result<Action, ApiError> {
     if let Some(zone) = &new.home_zone {
         check_home_zone(call, zone)?;
     }
     let excluded = exclusions::parse("embeddings_exclude", &new.embeddings_exclude)?;
     let tenant = TenantRecord { embeddings_exclude: excluded, ..record_of(new)? };
-    if call.app.tenant(&id).is_ok() {
-        return Err(ApiError::TenantTaken { tenant: id });
+    if call.app.tenant(&tenant.id).is_ok() {
+        return Err(ApiError::TenantTaken { tenant: tenant.id });
     }
-    let key = keys::new_key(call, &id, &secret, Role::ReadWrite)?;
-    let put = PutTenant { tenant: Some(tenant), keys: vec![key], ..PutTenant::default() };
-    let tenant = propose_for_tenant(call, Action::AddTenant(put), "add tenant", &id).await?;
-    let (data_dir, status) = (data_dir(&tenant), status(&tenant));
-    let added = AddResponse { tenant_id: &id, api_key: secret.expose(), data_dir, status };
-    Ok(response::json(StatusCode::CREATED, &added))
+    let keys = vec![keys::new_key(call, &tenant.id, secret, Role::ReadWrite)?];
+    Ok(Action::AddTenant(PutTenant { tenant: Some(tenant), keys, ..PutTenant::default() }))
 }
 
 fn record_of(new: NewTenant) -> Result<TenantRecord, ApiError> {

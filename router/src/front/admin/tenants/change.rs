@@ -54,7 +54,13 @@ pub(super) struct Changes {
 
 /// Changes the given fields.
 pub async fn patch(call: &Call<'_>, id: &str, body: &Bytes) -> Result<Response, ApiError> {
-    let changes: Changes = input::json(body)?;
+    let action = action(call, id, input::json(body)?);
+    let tenant = propose_for_tenant(call, action, "change tenant", id).await?;
+    let keys = call.app.directory().read().keys_of(id).count();
+    Ok(response::json(StatusCode::OK, &show::tenant_info(&tenant, keys)))
+}
+
+fn action(call: &Call<'_>, id: &str, changes: Changes) -> Result<Action, ApiError> {
     if let PatchField::Value(zone) = &changes.home_zone {
         check_home_zone(call, zone)?;
     }
@@ -65,9 +71,7 @@ pub async fn patch(call: &Call<'_>, id: &str, body: &Bytes) -> Result<Response, 
         values.embeddings_exclude = rules;
         patch.fields.push(field.into());
     }
-    let tenant = propose_for_tenant(call, Action::PatchTenant(patch), "change tenant", id).await?;
-    let keys = call.app.directory().read().keys_of(id).count();
-    Ok(response::json(StatusCode::OK, &show::tenant_info(&tenant, keys)))
+    Ok(Action::PatchTenant(patch))
 }
 
 /// The change that adds or removes rules for scrolls that the model never gets. A patch never

@@ -15,6 +15,7 @@ use crate::core::error::ApiError;
 use crate::core::forward::ForwardError;
 use crate::core::scrolls::scope;
 use crate::core::tenant_records::key_record;
+use crate::front::admin::change::Change;
 use crate::http::date;
 use crate::http::response::{self, Response};
 
@@ -24,7 +25,6 @@ const LABEL_MAX: usize = 100;
 /// Creates a key.
 pub async fn add(call: &Call<'_>, tenant: &str, body: &Bytes) -> Result<Response, ApiError> {
     let new: NewKey = input::json(body).map_err(|error| scope::explain(body).unwrap_or(error))?;
-    call.app.tenant(tenant)?;
     let role = match new.role {
         KeyRole::Rw if new.scope.is_some() => Role::ScopedReadWrite,
         KeyRole::Ro if new.scope.is_some() => Role::ScopedReadOnly,
@@ -44,18 +44,31 @@ pub(crate) async fn create(
     role: Role,
     new: NewKey,
 ) -> Result<(Key, String), ApiError> {
-    let secret = secret(new.key.as_deref())?;
+    let mut secret = secret(new.key.as_deref())?;
+    let change = Change::with_secret(addition(call, tenant, role, new, &secret), &mut secret);
+    let audit_name = if tenant.is_empty() { "add admin key" } else { "add key" };
+    let record = propose(call, change, audit_name, tenant).await?;
+    let Some(record::Entity::Key(key)) = record.entity else { return Err(ApiError::InvalidReply) };
+    Ok((key_info(&key), secret.expose().to_owned()))
+}
+
+fn addition(
+    call: &Call<'_>,
+    tenant: &str,
+    role: Role,
+    new: NewKey,
+    secret: &Secret,
+) -> Result<Action, ApiError> {
+    if role != Role::Admin {
+        call.app.tenant(tenant)?;
+    }
     let scope = new.scope.map(|rules| scope::parse(&rules, new.role)).transpose()?;
-    let key = KeyRecord {
+    Ok(Action::AddKey(KeyRecord {
         scope: scope.unwrap_or_default(),
         label: new.label.map(label).transpose()?.unwrap_or_default(),
         expires_ms: new.expires_at.as_deref().map(expiry).transpose()?,
-        ..new_key(call, tenant, &secret, role)?
-    };
-    let audit_name = if tenant.is_empty() { "add admin key" } else { "add key" };
-    let record = propose(call, Action::AddKey(key), audit_name, tenant).await?;
-    let Some(record::Entity::Key(key)) = record.entity else { return Err(ApiError::InvalidReply) };
-    Ok((key_info(&key), secret.expose().to_owned()))
+        ..new_key(call, tenant, secret, role)?
+    }))
 }
 
 /// Lists the keys of a tenant.

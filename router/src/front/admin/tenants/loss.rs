@@ -11,10 +11,11 @@ use crate::http::response::{self, Response};
 /// Clears the mark that `recovered_ms` names, or else the one that this router knows.
 pub async fn clear(call: &Call<'_>, id: &str) -> Result<Response, ApiError> {
     let named = call.query.number("recovered_ms")?;
-    let tenant = call.app.tenant(id)?;
-    let recovered_ms = named.unwrap_or(tenant.loss.unwrap_or_default().recovered_ms);
-    let request = ClearLoss { id: id.to_owned(), generation: tenant.generation, recovered_ms };
-    let tenant = propose_for_tenant(call, Action::ClearLoss(request), "clear loss", id).await?;
+    let action = call.app.tenant(id).map(|tenant| {
+        let recovered_ms = named.unwrap_or(tenant.loss.unwrap_or_default().recovered_ms);
+        Action::ClearLoss(ClearLoss { id: tenant.id, generation: tenant.generation, recovered_ms })
+    });
+    let tenant = propose_for_tenant(call, action, "clear loss", id).await?;
     let keys = call.app.directory().read().keys_of(id).count();
     Ok(response::json(StatusCode::OK, &show::tenant_info(&tenant, keys)))
 }

@@ -26,11 +26,11 @@ use ranch_proto::{RequestId, hex};
 pub use operations::OPERATIONS;
 
 use super::{input, keys, propose, propose_for_tenant, status};
-use crate::core::body::{self, BodyLimit};
+use crate::core::body::BodyLimit;
 use crate::core::call::{Call, Methods};
 use crate::core::error::ApiError;
 use crate::core::forward::TenantLocation;
-use crate::http::body::Incoming;
+use crate::front::admin::change::Change;
 use crate::http::date;
 use crate::http::response::{self, Response};
 
@@ -89,33 +89,36 @@ impl<'a> Endpoint<'a> {
             Self::InPlace(_) => Methods::POST_AND_DELETE,
         }
     }
+
+    /// The limit of the body; `None` if the endpoint ignores it.
+    pub fn body_limit(self) -> Option<BodyLimit> {
+        match self {
+            Self::List | Self::InPlace(_) => None,
+            Self::Begin | Self::Finish(_) => {
+                Some(BodyLimit { bytes: BODY_MAX, memory: |length| 4 * length })
+            }
+            // Decoded scrolls refer to the bytes of their chunk.
+            Self::Scrolls(_) => Some(BodyLimit {
+                bytes: CHUNK_BYTES_MAX,
+                memory: |length| length + (4 * length).min(16 << 20),
+            }),
+            Self::Slices(_) => Some(BodyLimit::plain(SLICE_BYTES_MAX as u64)),
+        }
+    }
 }
 
 pub async fn respond(
     call: &Call<'_>,
     endpoint: Endpoint<'_>,
-    body: Incoming,
+    body: Bytes,
 ) -> Result<Response, ApiError> {
-    // Decoded scrolls refer to the bytes of their chunk.
-    let chunk =
-        BodyLimit { bytes: CHUNK_BYTES_MAX, memory: |length| length + (4 * length).min(16 << 20) };
-    let other = BodyLimit { bytes: BODY_MAX, memory: |length| 4 * length };
     match endpoint {
         Endpoint::List => list(call).await,
         Endpoint::InPlace(id) => in_place::record(call, id).await,
-        Endpoint::Begin => {
-            begin(call, body::read(call, None, body, other).await?.into_bytes()).await
-        }
-        Endpoint::Scrolls(id) => {
-            scrolls(call, id, body::read(call, None, body, chunk).await?.into_bytes()).await
-        }
-        Endpoint::Slices(id) => {
-            let limit = BodyLimit::plain(SLICE_BYTES_MAX as u64);
-            slices::add(call, id, body::read(call, None, body, limit).await?.into_bytes()).await
-        }
-        Endpoint::Finish(id) => {
-            finish(call, id, &body::read(call, None, body, other).await?.into_bytes()).await
-        }
+        Endpoint::Begin => begin(call, body).await,
+        Endpoint::Scrolls(id) => scrolls(call, id, body).await,
+        Endpoint::Slices(id) => slices::add(call, id, body).await,
+        Endpoint::Finish(id) => finish(call, id, &body).await,
     }
 }
 
@@ -251,7 +254,8 @@ async fn finish(call: &Call<'_>, id: &str, body: &Bytes) -> Result<Response, Api
     let tenant = call.app.tenant(id)?;
     if tenant.restored.as_ref().is_some_and(|from| from.complete) && !tenant.purging {
         // The request is repeated because the first response was lost.
-        return Ok(response::json(StatusCode::OK, &finish_response(&tenant, None)));
+        let api_key = if expected.new_key { add_key(call, id, false).await? } else { None };
+        return Ok(response::json(StatusCode::OK, &finish_response(&tenant, api_key)));
     }
     let tenant = restoring(call, id).await?;
     let totals =
@@ -262,16 +266,24 @@ async fn finish(call: &Call<'_>, id: &str, body: &Bytes) -> Result<Response, Api
     let revision = unused_revision(expected.revision, date::now_ms());
     raise_totals(call, &tenant, RestoredTotals { revision, ..totals }, clock_ms).await?;
     let has_keys = call.app.directory().read().keys_of(id).next().is_some();
-    let secret = (expected.new_key && !has_keys).then(|| keys::secret(None)).transpose()?;
-    if let Some(secret) = &secret {
-        let key = keys::new_key(call, id, secret, Role::ReadWrite)?;
-        propose(call, Action::AddKey(key), "add key", id).await?;
-    }
+    let api_key = if expected.new_key { add_key(call, id, !has_keys).await? } else { None };
     let action =
         Action::FinishRestore(FinishRestore { id: id.to_owned(), generation: tenant.generation });
+    // The idempotency key belongs to the new key. This action can be repeated without one.
+    let call = &Call { retry_key: None, ..*call };
     let tenant = propose_for_tenant(call, action, "finish to restore tenant", id).await?;
-    let api_key = secret.map(|secret| secret.expose().to_owned());
     Ok(response::json(StatusCode::OK, &finish_response(&tenant, api_key)))
+}
+
+/// The key that an earlier attempt of this request has added, or else a new one if that is needed.
+async fn add_key(call: &Call<'_>, id: &str, is_needed: bool) -> Result<Option<String>, ApiError> {
+    let mut secret = keys::secret(None)?;
+    let key = keys::new_key(call, id, &secret, Role::ReadWrite)?;
+    let action = is_needed.then_some(Action::AddKey(key)).ok_or(ApiError::NoKey);
+    match propose(call, Change::with_secret(action, &mut secret), "add key", id).await {
+        Err(ApiError::NoKey) => Ok(None),
+        added => added.map(|_| Some(secret.expose().to_owned())),
+    }
 }
 
 async fn raise_totals(

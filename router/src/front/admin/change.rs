@@ -1,0 +1,98 @@
+//! Sends an administrator's change to the meta group.
+//!
+//! With an `Idempotency-Key`, the change applies once, and each retry gets the first result. An
+//! endpoint therefore makes at most one change with that key. Its own checks may fail only because
+//! the first attempt has succeeded, so it passes their outcome on as part of the [`Change`].
+
+use http::Uri;
+use ranch_proto::api_key::Secret;
+use ranch_proto::retry_key::RetryKey;
+use ranch_proto::schema::{MetaCommand, MetaResult, MetaStatus, meta_command::Action};
+use ranch_proto::versions::Feature;
+use ranch_proto::{Directory, RequestId};
+
+use crate::core::audit::{self, Details};
+use crate::core::auth;
+use crate::core::call::Call;
+use crate::core::error::ApiError;
+use crate::core::wait_for_directory::DIRECTORY_TIMEOUT;
+
+pub struct Change<'a> {
+    /// The action, or why the cluster's present state forbids it.
+    action: Result<Action, ApiError>,
+    secret: Option<&'a mut Secret>,
+}
+
+impl<'a> Change<'a> {
+    /// A change that creates a key or token. In a retry, the first attempt's secret replaces it.
+    pub fn with_secret(action: Result<Action, ApiError>, secret: &'a mut Secret) -> Self {
+        Self { action, secret: Some(secret) }
+    }
+}
+
+impl From<Result<Action, ApiError>> for Change<'_> {
+    fn from(action: Result<Action, ApiError>) -> Self {
+        Self { action, secret: None }
+    }
+}
+
+impl From<Action> for Change<'_> {
+    fn from(action: Action) -> Self {
+        Ok(action).into()
+    }
+}
+
+/// Identifies a request across its retries, if it has an idempotency key that the cluster honours.
+pub fn retry_key(call: &Call<'_>, uri: &Uri, body: &[u8]) -> Result<Option<RetryKey>, ApiError> {
+    let directory = call.app.directory().read();
+    if call.method.is_safe() || !directory.allows(Feature::AdminIdempotency) {
+        return Ok(None);
+    }
+    let Some(idempotency_key) = call.idempotency_key()? else { return Ok(None) };
+    let mut keys = auth::presented_keys(call.headers);
+    let admin_key = keys.find(|key| directory.find_key(key).is_some());
+    let request = [call.method.as_str(), uri.path(), uri.query().unwrap_or_default()];
+    let [method, path, query] = request.map(str::as_bytes);
+    let admin_key = admin_key.ok_or(ApiError::Unauthorized)?;
+    Ok(Some(RetryKey::new(admin_key, idempotency_key, &[method, path, query, body])))
+}
+
+/// Proposes a change, logs who requested it, and waits until this router's directory contains it,
+/// so that the client can rely on it immediately.
+pub async fn change_directory(
+    call: &Call<'_>,
+    Change { action, secret }: Change<'_>,
+    audit_name: &'static str,
+    about: &str,
+) -> Result<MetaResult, ApiError> {
+    let (action, objection) = match action {
+        Ok(action) => (Some(action), None),
+        Err(error) if call.retry_key.is_some() => (None, Some(error)),
+        Err(error) => return Err(error),
+    };
+    let details = action.as_ref().map(Details::of).unwrap_or_default();
+    let idempotency = call.retry_key.map(|key| key.to_wire(secret.as_deref()));
+    let command = MetaCommand { request_id: RequestId::random_bytes(), action, idempotency };
+    let result = call.app.forward.meta(command).await?;
+    match (result.status(), objection) {
+        (MetaStatus::MetaKeyReused, _) => return Err(ApiError::KeyReused),
+        (MetaStatus::MetaOk, _) => {}
+        (_, Some(objection)) => return Err(objection),
+        (_, None) => return Ok(result),
+    }
+    if let Some(key) = call.retry_key.filter(|_| result.repeated) {
+        if let Some(secret) = secret {
+            *secret = key.open(&result.sealed_secret).ok_or(ApiError::InvalidReply)?;
+        }
+        // The first router may have stopped before it logged the change.
+        audit::change(call, &format!("{audit_name} (repeated)"), about, &Details::default());
+    } else {
+        audit::change(call, audit_name, about, &details);
+    }
+    let has_change = |directory: &Directory| directory.epoch >= result.epoch;
+    if !call.app.wait_for_directory(DIRECTORY_TIMEOUT, has_change).await {
+        // The change has taken effect anyway.
+        tracing::warn!("this router's directory lacks a change that was made");
+    }
+    Ok(result)
+}
