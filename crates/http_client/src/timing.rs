@@ -26,7 +26,8 @@ const PIECE_BYTES: usize = 64 << 10;
 pub struct Timing {
     /// The earliest time at which it may have applied an earlier attempt.
     applied_since: Option<Moment>,
-    /// When the current attempt began, or its latest piece left. It cannot have been applied sooner.
+    /// When the current attempt began, or its latest piece left. It cannot have been applied
+    /// sooner.
     last_piece: Option<Arc<Mutex<Moment>>>,
 }
 

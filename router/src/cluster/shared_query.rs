@@ -7,7 +7,6 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use ranch_api::admin::Cluster;
 use tokio::sync::Mutex;
 
 /// In the long run, queries take one part in this many of the time.
@@ -20,8 +19,7 @@ const PAUSE_MAX: Duration = Duration::from_millis(100);
 /// waited for a node, and a second one would outlast the timeouts of load balancers.
 const SLOW_QUERY: Duration = Duration::from_millis(500);
 
-#[derive(Default)]
-pub struct SharedQuery(Mutex<Option<(Timing, Arc<Cluster>)>>);
+pub struct SharedQuery<T>(Mutex<Option<(Timing, Arc<T>)>>);
 
 #[derive(Clone, Copy, Debug)]
 struct Timing {
@@ -31,24 +29,30 @@ struct Timing {
     next: Instant,
 }
 
-impl SharedQuery {
+impl<T> Default for SharedQuery<T> {
+    fn default() -> Self {
+        Self(Mutex::default())
+    }
+}
+
+impl<T> SharedQuery<T> {
     /// Returns the result of `query`, or that of a concurrent caller's query.
-    pub async fn run(&self, query: impl Future<Output = Cluster>) -> Arc<Cluster> {
+    pub async fn run(&self, query: impl Future<Output = T>) -> Arc<T> {
         let arrived = Instant::now();
         let mut last = self.0.lock().await;
-        if let Some((timing, cluster)) = &*last {
+        if let Some((timing, result)) = &*last {
             if arrived < timing.serves_before {
-                return Arc::clone(cluster);
+                return Arc::clone(result);
             }
             if timing.next > Instant::now() {
                 tokio::time::sleep_until(timing.next.into()).await;
             }
         }
         let began = Instant::now();
-        let cluster = Arc::new(query.await);
+        let result = Arc::new(query.await);
         let timing = Timing::new(last.as_ref().map(|(timing, _)| *timing), began, Instant::now());
-        *last = Some((timing, Arc::clone(&cluster)));
-        cluster
+        *last = Some((timing, Arc::clone(&result)));
+        result
     }
 }
 
@@ -69,6 +73,7 @@ mod tests {
     use std::pin::pin;
 
     use futures_util::FutureExt as _;
+    use ranch_api::admin::Cluster;
     use tokio::sync::oneshot;
 
     use super::*;

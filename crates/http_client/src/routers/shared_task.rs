@@ -30,7 +30,8 @@ where
     K: Clone + Eq + Send + 'static,
     T: Clone + Default + Send + Sync + 'static,
 {
-    /// Starts `work`, unless work on this subject is still running or ended less than `max_age` ago.
+    /// Starts `work`, unless work on this subject is still running or ended less than `max_age`
+    /// ago.
     pub fn run(
         &self,
         subject: K,

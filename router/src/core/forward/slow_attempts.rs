@@ -56,7 +56,7 @@ impl<S: Shards> Forward<S> {
             // A leader that is cut off may not know yet that it has a successor.
             let leader = || self.shards.leaders().leader(GroupId(request.group));
             while (request.relay || leader().is_none_or(|it| it == node))
-                && Box::pin(self.probe(node, request)).await
+                && Box::pin(self.probe_node(node, request)).await
             {
                 tokio::time::sleep(PROBE_INTERVAL).await;
             }
@@ -97,7 +97,7 @@ impl<S: Shards> Forward<S> {
     }
 
     /// Whether a relay still answers, or a leader still leads.
-    async fn probe(&self, node: NodeId, slow: &Request) -> bool {
+    async fn probe_node(&self, node: NodeId, slow: &Request) -> bool {
         let group = GroupId(slow.group);
         let probe = if slow.relay {
             // A read keeps waiting while the relayed reply arrives ahead of its own.

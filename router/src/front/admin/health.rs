@@ -1,17 +1,20 @@
-//! Health checks for load balancers and people. They need no key, so they reveal nothing about
-//! tenants and must be cheap.
+//! Health checks for load balancers, clients and people. They need no key and count against no
+//! limit, so they must be cheap. They reveal nothing about tenants, except to a key's owner.
 
 use std::collections::HashSet;
+use std::iter::repeat_with;
 
 use http::StatusCode;
 use ranch_api::admin::{Backlog, Check, Cluster, Severity};
+use ranch_proto::GroupId;
 use serde::Serialize;
 use utoipa::ToSchema;
 
 use crate::cluster::monitor::Monitor;
 use crate::core::app::App;
+use crate::core::auth::Identity;
 use crate::core::describe::{
-    FLAG, HttpMethod, Operation, Parameter, Reply, json, operation, query,
+    FLAG, HttpMethod, Operation, Parameter, Reply, STRING, json, operation, query,
 };
 use crate::core::error::ApiError;
 use crate::core::params::{self, Query};
@@ -19,6 +22,9 @@ use crate::core::schema;
 use crate::http::date;
 use crate::http::response::{self, Response};
 use crate::tenants_file::TenantsFile;
+
+/// Random characters that make a response fill a packet, even after compression.
+const PADDING_CHARS: usize = 2_400;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Endpoint {
@@ -28,7 +34,7 @@ pub enum Endpoint {
     Live,
     /// Whether every shard can be written to.
     Ready,
-    /// Whether any tenant can be served.
+    /// Whether the key's tenant can be served, or else any tenant.
     Serving,
 }
 
@@ -71,6 +77,15 @@ struct State {
     status: &'static str,
 }
 
+#[derive(Serialize, ToSchema)]
+struct Serving {
+    #[schema(schema_with = statuses)]
+    status: &'static str,
+    /// Present if the request has padding.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    padding: Option<String>,
+}
+
 impl Endpoint {
     pub fn find(path: &str) -> Option<Self> {
         match path {
@@ -83,13 +98,26 @@ impl Endpoint {
     }
 }
 
-/// Responds with 200, or with 503 if clients should wait.
+/// Responds with 200, or with 503 if clients should wait. `identity` is present for a request
+/// with a key.
 pub async fn respond(
     app: &App,
     monitor: &Monitor,
     endpoint: Endpoint,
+    identity: Option<Result<Identity, ApiError>>,
     query: Option<&str>,
 ) -> Result<Response, ApiError> {
+    if endpoint == Endpoint::Serving {
+        let is_serving = is_serving(app, monitor, identity, query).await && !is_starting(app);
+        let (code, status) = if is_serving {
+            (StatusCode::OK, "serving")
+        } else {
+            (StatusCode::SERVICE_UNAVAILABLE, "not serving")
+        };
+        let padding = params::is_given(query, "padding")
+            .then(|| repeat_with(fastrand::alphanumeric).take(PADDING_CHARS).collect());
+        return Ok(response::json(code, &Serving { status, padding }));
+    }
     let must_be_settled =
         params::is_given(query, "settled") && Query::parse(query)?.flag("settled")?;
     Ok(answer(app, monitor, endpoint, must_be_settled).await)
@@ -107,17 +135,8 @@ async fn answer(
     // Read before the status, which then has the errors of the file.
     let lacks_tenants = monitor.tenants_file.as_ref().is_some_and(TenantsFile::is_pending);
     let cluster = monitor.recent_cluster(app).await;
-    let is_starting = !app.directory().read().is_served()
-        || app.options.startup_file.as_ref().is_some_and(|file| file.exists());
-    if endpoint == Endpoint::Serving {
-        if is_starting || !serves_a_tenant(app, &cluster) {
-            let state = State { status: "not serving" };
-            return response::json(StatusCode::SERVICE_UNAVAILABLE, &state);
-        }
-        return response::json(StatusCode::OK, &State { status: "serving" });
-    }
     let ready = cluster.is_ready()
-        && !is_starting
+        && !is_starting(app)
         && !lacks_tenants
         && (!must_be_settled || is_settled(&cluster));
     let status = if ready { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
@@ -140,6 +159,34 @@ async fn answer(
         checks: failed_checks(&cluster),
     };
     response::json(status, &summary)
+}
+
+fn is_starting(app: &App) -> bool {
+    !app.directory().read().is_served()
+        || app.options.startup_file.as_ref().is_some_and(|file| file.exists())
+}
+
+/// Whether this router reaches the group that answers the requests of a key.
+async fn is_serving(
+    app: &App,
+    monitor: &Monitor,
+    identity: Option<Result<Identity, ApiError>>,
+    query: Option<&str>,
+) -> bool {
+    let group = match identity {
+        Some(Ok(Identity::Tenant(caller))) => caller.shard.shard,
+        Some(Ok(Identity::Admin)) => named_shard(app, query).unwrap_or(GroupId::META),
+        // This router cannot tell whether the key is valid.
+        Some(Err(ApiError::Forward(_))) => return false,
+        // Any working router can refuse a key, so its client should still leave a silent one.
+        _ => return serves_a_tenant(app, &*monitor.recent_cluster(app).await),
+    };
+    monitor.serves(app, group).await
+}
+
+/// The shard of the tenant for which an administrator acts.
+fn named_shard(app: &App, query: Option<&str>) -> Option<GroupId> {
+    Some(GroupId(app.tenant(Query::parse(query).ok()?.get("tenant")?).ok()?.shard))
 }
 
 /// Whether all nodes are up and have caught up, so that one of them may stop. A certificate that
@@ -178,6 +225,9 @@ fn statuses() -> utoipa::openapi::Object {
 const SUMMARY: &[Reply] = &[json::<Summary>(200, "Healthy."), json::<Summary>(503, "Not ready.")];
 const SETTLED: Parameter =
     query("settled", FLAG, "Also require that all nodes are up and have caught up.");
+const TENANT: Parameter = query("tenant", STRING, "With an admin key: the tenant to ask about.");
+const PADDING: Parameter =
+    query("padding", STRING, "Any text. The response is then larger than a packet, too.");
 const HEALTHY: Reply = json::<State>(200, "Healthy.");
 const NOT_READY: Reply = json::<State>(503, "Not ready.");
 
@@ -194,8 +244,8 @@ pub static OPERATIONS: &[Operation] = &[
     operation(
         HttpMethod::Get,
         "/health/serving",
-        "Whether this router can serve any tenant",
-        &[],
-        &[HEALTHY, NOT_READY],
+        "Whether this router can serve the key's tenant, or else any tenant",
+        &[TENANT, PADDING],
+        &[json::<Serving>(200, "Healthy."), json::<Serving>(503, "Not ready.")],
     ),
 ];

@@ -1,0 +1,26 @@
+//! Finds out whether this router can serve a group, with a read that counts for no tenant.
+
+use std::time::Duration;
+
+use ranch_proto::schema::request;
+use ranch_proto::{GroupId, Shards};
+
+use super::{Forward, ForwardError, RequestKind, smallest_read};
+
+/// Maximum duration of a probe. It outlasts an election, and a first attempt that needs a relay.
+const TIMEOUT: Duration = Duration::from_secs(2);
+
+impl<S: Shards> Forward<S> {
+    /// Whether a leader that a majority confirms answers this router, directly or through a relay.
+    pub async fn probe(&self, group: GroupId) -> bool {
+        let mut request = smallest_read(group);
+        match &mut request.body {
+            Some(request::Body::Read(read)) if group != GroupId::META => read.stale = false,
+            body => *body = Some(request::Body::Members(true)),
+        }
+        let limit = self.deadline.min(self.timeout(group, TIMEOUT));
+        let reply = self.send_with_retries(request, RequestKind::Read, limit).await;
+        // An overloaded leader is no better through another router.
+        matches!(reply, Ok(_) | Err(ForwardError::Overloaded))
+    }
+}
