@@ -12,9 +12,11 @@ pub(crate) mod entity_tag;
 pub(crate) mod https;
 pub(crate) mod linger;
 pub(crate) mod negotiate;
+pub(crate) mod pauses;
 pub(crate) mod range;
 pub(crate) mod request_log;
 pub(crate) mod response;
+pub(crate) mod sender;
 
 /// Maximum size of a text or parsed body that needs no share and is processed directly on an async
 /// worker, in bytes.

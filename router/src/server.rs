@@ -5,6 +5,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::OptionFuture;
 use hyper_util::server::graceful::GracefulShutdown;
 use ranch_net::link::Listener;
 use ranch_platform::host::TcpStream;
@@ -12,14 +13,16 @@ use ranch_proto::Shards;
 use ranch_proto::shards::AnyShards;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep_until};
 
 use crate::core::app::App;
-use crate::core::call_accounting;
+use crate::core::{call_accounting, confirmations};
 use crate::dispatch::Router;
 use crate::http::client_timeouts::Timeouts;
 use crate::http::connection::{Protocol, slow_head_response};
 use crate::http::connection_limit::ConnectionLimit;
 use crate::http::cors::OriginError;
+use crate::http::pauses::Pauses;
 use crate::options::Options;
 
 /// Wait after a failure to accept, which is usually due to a lack of file descriptors.
@@ -28,6 +31,12 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 /// At shutdown, responses carry `Connection: close` for this long. Then idle connections are
 /// closed.
 const CLOSE_NOTICE_TIME: Duration = Duration::from_secs(1);
+
+/// After a pause, the time that the runtime gets to see the connections that the kernel has queued.
+const BACKLOG_TIME: Duration = Duration::from_millis(50);
+
+/// The most connections that the kernel queues for a listener, by Linux's default.
+const BACKLOG_MAX: u32 = 4_096;
 
 /// Why a router cannot run.
 #[derive(Debug, thiserror::Error)]
@@ -44,6 +53,9 @@ pub enum RouterError {
         /// The address of the router.
         addr: SocketAddr,
     },
+    /// The system has no room for another thread.
+    #[error("the router cannot start a thread: {0}")]
+    Thread(#[source] std::io::Error),
 }
 
 /// Serves HTTP on `listener` until `shutdown` is ready. Then the router accepts no connections,
@@ -87,18 +99,35 @@ async fn accept_until(
     }
     let router = Arc::new(Router::new(Arc::new(shards), options)?);
     let app = Arc::clone(&router.app);
-    let protocol = Arc::new(protocol(&app));
+    let (pauses, _watching) = Pauses::watch().map_err(RouterError::Thread)?;
+    let protocol = Arc::new(protocol(&app, Arc::clone(&pauses)));
     let limit = ConnectionLimit::new(app.options.max_connections, app.budget.read_buffers.clone());
-    let drain = GracefulShutdown::new();
+    let mut drain = GracefulShutdown::new();
     let mut connections = JoinSet::new();
     let counting = tokio::spawn(call_accounting::run(Arc::clone(&app)));
+    let confirming = tokio::spawn(confirmations::run(Arc::clone(&app)));
     let (stopping, stop) = watch::channel(());
     let mut arrived = None;
+    // Connections count as older than a pause until all that the kernel had queued are accepted.
+    let (mut earlier_pauses, mut backlog, mut accepted) = (0, None, 0_u32);
     loop {
+        let backlog_seen = OptionFuture::from(backlog.map(|(_, seen)| sleep_until(seen)));
+        let may_accept = arrived.is_none() && (backlog.is_none() || accepted <= BACKLOG_MAX);
         tokio::select! {
             biased;
             () = &mut shutdown => break,
-            stream = accept(&listener), if arrived.is_none() => arrived = Some(stream),
+            () = pauses.ended() => {
+                (backlog, accepted) = (Some((pauses.count(), Instant::now() + BACKLOG_TIME)), 0);
+            }
+            stream = accept(&listener), if may_accept => {
+                (arrived, accepted) = (Some(stream), accepted.saturating_add(1));
+            }
+            Some(()) = backlog_seen, if arrived.is_none() => {
+                earlier_pauses = backlog.take().map_or(earlier_pauses, |(count, _)| count);
+                // The older connections can no longer change anything, so their clients must
+                // connect again.
+                connections.spawn(std::mem::take(&mut drain).shutdown());
+            }
             slot = limit.slot(), if arrived.is_some() => {
                 let Some(stream) = arrived.take() else { continue };
                 let (router, protocol) = (Arc::clone(&router), Arc::clone(&protocol));
@@ -111,7 +140,7 @@ async fn accept_until(
                         () = slot.evicted() => None,
                     };
                     if let Some(accepted) = begun {
-                        protocol.serve(accepted, router, slot, watcher).await;
+                        protocol.serve(accepted, router, slot, watcher, earlier_pauses).await;
                     }
                 });
             }
@@ -124,18 +153,23 @@ async fn accept_until(
     // Closing a connection without this notice could lose a request that the client has just sent.
     protocol.end();
     app.feeds.close();
-    let told = async { while connections.join_next().await.is_some() {} };
-    let _ = tokio::time::timeout(CLOSE_NOTICE_TIME, told).await;
-    if tokio::time::timeout(app.options.drain_timeout, drain.shutdown()).await.is_err() {
+    let _ = tokio::time::timeout(CLOSE_NOTICE_TIME, all_ended(&mut connections)).await;
+    let drained = futures_util::future::join(drain.shutdown(), all_ended(&mut connections));
+    if tokio::time::timeout(app.options.drain_timeout, drained).await.is_err() {
         tracing::warn!(connections = connections.len(), "aborted requests that were still running");
     }
     connections.shutdown().await;
     counting.abort();
+    confirming.abort();
     call_accounting::send_pending(&app).await;
     Ok(())
 }
 
-fn protocol(app: &App) -> Protocol {
+async fn all_ended(connections: &mut JoinSet<()>) {
+    while connections.join_next().await.is_some() {}
+}
+
+fn protocol(app: &App, pauses: Arc<Pauses>) -> Protocol {
     let timeouts = Timeouts {
         head: app.options.head_timeout,
         idle: app.options.idle_timeout,
@@ -143,7 +177,7 @@ fn protocol(app: &App) -> Protocol {
         too_slow: slow_head_response(&app.cors),
     };
     let https = app.options.https.as_ref().map(|https| Arc::clone(&https.0));
-    Protocol::new(timeouts, https, Arc::clone(&app.metrics))
+    Protocol::new(timeouts, https, Arc::clone(&app.metrics), pauses)
 }
 
 fn report(ended: &Result<(), tokio::task::JoinError>) {

@@ -10,6 +10,7 @@ mod health;
 mod kills;
 mod lost_disks;
 mod lost_majority;
+mod paused_router;
 mod returning_majority;
 
 use std::time::Duration;

@@ -14,6 +14,7 @@ mod applied;
 mod error;
 mod export;
 mod nearby;
+mod probe;
 mod relocate;
 mod retry_policy;
 mod scope;
@@ -34,6 +35,7 @@ use std::time::{Duration, Instant};
 
 use prost::Message as _;
 use ranch_net::link::clock_us;
+use ranch_platform::host;
 use ranch_platform::node_ranking::NodeRanking;
 use ranch_platform::round_trip::{is_distant, stretch};
 use ranch_platform::window::Window;
@@ -48,6 +50,7 @@ use ranch_proto::stage::COMMAND_BYTES_MAX;
 use ranch_proto::{GroupId, NodeId, ShardError, Shards};
 
 use crate::core::{call_token, tenant_loads};
+use crate::http::sender::{self, Patience};
 use crate::metrics::Metrics;
 use applied::AppliedIndexes;
 use retry_policy::{Next, RetryPolicy, Target};
@@ -387,6 +390,13 @@ impl<S: Shards> Forward<S> {
             if now >= deadline {
                 return Err(policy.timeout_error());
             }
+            if changes_something(request) && sender::patience() != Patience::Waits {
+                if Box::pin(sender::probed()).await == Patience::MayHaveLeft {
+                    host::reached("a change is refused because its sender may have left");
+                    return Err(not_before_expiry(policy.timeout_error(), deadline).await);
+                }
+                continue;
+            }
             let asked = self.choose(group, kind, &mut policy);
             request.relay = asked.is_some_and(|target| target.relay);
             let asked = asked.map(|target| target.node);
@@ -606,6 +616,12 @@ impl<S: Shards> Forward<S> {
 
 fn request(group: GroupId, body: request::Body) -> Request {
     Request { group: group.0, body: Some(body), ..Request::default() }
+}
+
+fn changes_something(request: &Request) -> bool {
+    use request::Body::{Command, Meta, Recover, TransferLeadership};
+
+    matches!(request.body, Some(Command(_) | Meta(_) | Recover(_) | TransferLeadership(_)))
 }
 
 /// A read that any replica answers without work.

@@ -19,7 +19,7 @@ use ranch_net::tls::Stream;
 use tokio::time::{Instant, Sleep};
 
 use crate::http::connection_limit::Slot;
-use crate::http::departure::Departure;
+use crate::http::departure::{Departure, Presence};
 use crate::http::linger::Linger;
 
 /// hyper's read buffer counts against the budget when it has more free bytes than this.
@@ -38,6 +38,10 @@ pub struct Activity {
     outlasts_client: AtomicBool,
     /// The read buffer has grown, and the budget has no room for it.
     oversized: AtomicBool,
+    /// The client has closed at least its sending side.
+    closed: AtomicBool,
+    /// A probe has shown that the client still receives.
+    half_closed: AtomicBool,
 }
 
 /// A guard that marks a request as running until it is dropped.
@@ -65,6 +69,24 @@ impl Activity {
             && !self.multiplexed.load(Ordering::Relaxed)
             && !self.outlasts_client.load(Ordering::Relaxed);
         is_cancellable.then(|| self.begun.load(Ordering::Relaxed))
+    }
+
+    pub fn is_multiplexed(&self) -> bool {
+        self.multiplexed.load(Ordering::Relaxed)
+    }
+
+    pub fn presence(&self) -> Presence {
+        match () {
+            () if !self.closed.load(Ordering::Relaxed) => Presence::Open,
+            () if self.half_closed.load(Ordering::Relaxed) => Presence::HalfClosed,
+            () => Presence::Closed,
+        }
+    }
+
+    /// Records a presence. It never returns to an earlier one.
+    pub fn note(&self, presence: Presence) {
+        self.closed.fetch_or(presence != Presence::Open, Ordering::Relaxed);
+        self.half_closed.fetch_or(presence == Presence::HalfClosed, Ordering::Relaxed);
     }
 
     /// Exempts the running request from the checks of [`Departure`].
@@ -180,6 +202,12 @@ impl DeadlineStream {
 
     /// Records that bytes arrived.
     fn received(&mut self) {
+        // After a delay, the end of the stream arrives together with the request.
+        if self.activity.presence() == Presence::Open
+            && self.io.inner_mut().tcp().is_read_closed().unwrap_or(true)
+        {
+            self.activity.note(Presence::Closed);
+        }
         if self.activity.running.load(Ordering::Relaxed) == 0 && !self.head_begun {
             self.head_begun = true;
             if self.seen > 0 {

@@ -24,7 +24,9 @@ use crate::http::client_timeouts::{Activity, DeadlineStream, Timeouts};
 use crate::http::connection_limit::Slot;
 use crate::http::cors::Cors;
 use crate::http::https::HttpsFiles;
+use crate::http::pauses::Pauses;
 use crate::http::response::{self, Response};
+use crate::http::sender::Sender;
 use crate::metrics::Metrics;
 
 /// Maximum bytes of a request's head, and of a body read at once.
@@ -65,6 +67,7 @@ pub struct Protocol {
     timeouts: Timeouts,
     https: Option<Arc<HttpsFiles>>,
     metrics: Arc<Metrics>,
+    pauses: Arc<Pauses>,
     /// Connections close after their next response.
     ending: Arc<AtomicBool>,
 }
@@ -77,7 +80,12 @@ pub struct AcceptedConnection {
 }
 
 impl Protocol {
-    pub fn new(timeouts: Timeouts, https: Option<Arc<HttpsFiles>>, metrics: Arc<Metrics>) -> Self {
+    pub fn new(
+        timeouts: Timeouts,
+        https: Option<Arc<HttpsFiles>>,
+        metrics: Arc<Metrics>,
+        pauses: Arc<Pauses>,
+    ) -> Self {
         let mut builder = Builder::new(TokioExecutor::new());
         builder
             .http1()
@@ -96,7 +104,7 @@ impl Protocol {
             .max_header_list_size(BUFFER_MAX as u32)
             .initial_stream_window_size(STREAM_WINDOW)
             .initial_connection_window_size(CONNECTION_WINDOW);
-        Self { builder, timeouts, https, metrics, ending: Arc::default() }
+        Self { builder, timeouts, https, metrics, pauses, ending: Arc::default() }
     }
 
     /// From now on, each connection closes after its next response.
@@ -127,12 +135,14 @@ impl Protocol {
     }
 
     /// Serves a connection until it ends, or until `drain` closes it after its running requests.
+    /// The client has connected after `earlier_pauses` pauses of this router.
     pub async fn serve(
         &self,
         accepted: AcceptedConnection,
         handler: Arc<impl Handler>,
         slot: Arc<Slot>,
         drain: Watcher,
+        earlier_pauses: u64,
     ) {
         let activity = Arc::new(Activity::default());
         let number = slot.number;
@@ -141,14 +151,19 @@ impl Protocol {
         let address = stream.tcp().peer_addr().ok().map(|peer| peer.ip().to_canonical());
         let is_local = address.is_some_and(|address| address.is_loopback());
         let peer = Peer { connection: number, address, is_local };
-        let (requests, slot_of_requests) = (Arc::clone(&activity), Arc::clone(&slot));
-        let ending = Arc::clone(&self.ending);
+        let pauses = Arc::clone(&self.pauses);
+        let sender = Arc::new(Sender { activity: Arc::clone(&activity), pauses, earlier_pauses });
+        let (slot_of_requests, ending) = (Arc::clone(&slot), Arc::clone(&self.ending));
         let service = service_fn(move |request: Request<hyper::body::Incoming>| {
             let multiplexed = request.version() == Version::HTTP_2;
-            let in_flight = requests.begin(multiplexed);
-            let (handler, activity) = (Arc::clone(&handler), Arc::clone(&requests));
+            let in_flight = sender.activity.begin(multiplexed);
+            let (handler, activity) = (Arc::clone(&handler), Arc::clone(&sender.activity));
             let (slot, ending) = (Arc::clone(&slot_of_requests), Arc::clone(&ending));
-            async move {
+            Arc::clone(&sender).serve(async move {
+                if multiplexed {
+                    // Lets hyper drop a request whose reset has arrived together with it.
+                    tokio::task::yield_now().await;
+                }
                 // A client that sends `Expect` sends its body only if it is told to.
                 let may_read_rest = !multiplexed && !request.headers().contains_key(EXPECT);
                 let (head, body) = request.into_parts();
@@ -166,7 +181,7 @@ impl Protocol {
                 }
                 response::begin(&mut response, in_flight);
                 Ok::<_, Infallible>(response)
-            }
+            })
         });
         let guarded =
             DeadlineStream::new(stream, since, activity, Arc::clone(&slot), self.timeouts.clone());

@@ -4,7 +4,8 @@
 //! response. The difference shows when the router sends something: only a client that has left
 //! resets the connection. So the router sends the next byte of the status line ahead of time, or a
 //! comment in an event stream. Other responses need no probe once they have begun, because they
-//! send data anyway.
+//! send data anyway. A request on a closed connection [changes nothing](super::sender) until the
+//! client has accepted a probe.
 
 use std::io;
 use std::pin::Pin;
@@ -24,20 +25,29 @@ const PROBE_INTERVAL: Duration = Duration::from_secs(5);
 /// The beginning of every response.
 const STATUS_LINE_START: &[u8] = b"HTTP/1.";
 
+/// What the socket shows about the client.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Presence {
+    Open,
+    /// It has left, or has only closed its sending side.
+    Closed,
+    /// It has not reset the connection after a probe.
+    HalfClosed,
+}
+
 pub struct Departure {
     timer: Pin<Box<Sleep>>,
     /// The number of the request that ran at the last check.
     request: u64,
-    next_probe: Instant,
+    last_probe: Option<Instant>,
     /// Bytes of the next response that have been sent as probes.
     sent_ahead: usize,
 }
 
 impl Departure {
     pub fn new() -> Self {
-        let now = Instant::now();
-        let timer = Box::pin(tokio::time::sleep_until(now));
-        Self { timer, request: 0, next_probe: now, sent_ahead: 0 }
+        let timer = Box::pin(tokio::time::sleep(Duration::ZERO));
+        Self { timer, request: 0, last_probe: None, sent_ahead: 0 }
     }
 
     /// Called before a write of `length` bytes. Returns how many of them have been sent already.
@@ -60,7 +70,8 @@ impl Departure {
     ) -> io::Result<()> {
         let Some(request) = activity.cancellable_request() else { return Ok(()) };
         while self.timer.as_mut().poll(cx).is_ready() {
-            if std::mem::replace(&mut self.request, request) == request {
+            let is_old = std::mem::replace(&mut self.request, request) == request;
+            if is_old || activity.presence() == Presence::Closed {
                 // While nothing has arrived, the socket itself wakes the task, so no timer is
                 // needed.
                 let Poll::Ready(peeked) = stream.tcp().poll_peek(cx) else {
@@ -83,11 +94,13 @@ impl Departure {
         if !stream.tcp().is_read_closed()? {
             return Ok(());
         }
-        let now = Instant::now();
-        if now < self.next_probe {
+        // A reset would have arrived since the last check.
+        let has_accepted = self.last_probe.is_some();
+        activity.note(if has_accepted { Presence::HalfClosed } else { Presence::Closed });
+        if self.last_probe.is_some_and(|probed| probed.elapsed() < PROBE_INTERVAL) {
             return Ok(());
         }
-        self.next_probe = now + PROBE_INTERVAL;
+        self.last_probe = Some(Instant::now());
         if activity.has_responded() {
             activity.request_probe();
             cx.waker().wake_by_ref();
