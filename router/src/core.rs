@@ -20,6 +20,7 @@ pub(crate) mod call_accounting;
 pub(crate) mod call_token;
 pub(crate) mod checksum_cache;
 pub(crate) mod compression;
+pub(crate) mod confirmations;
 pub(crate) mod cutting;
 pub(crate) mod describe;
 pub(crate) mod known_length;

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Instant;
 
+use futures_util::future::OptionFuture;
 use http::header::{
     ACCEPT_ENCODING, CONNECTION, CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_RANGE, HeaderValue,
     ORIGIN,
@@ -18,7 +19,7 @@ use ranch_proto::shards::AnyShards;
 
 use crate::cluster::monitor::Monitor;
 use crate::core::access::Access;
-use crate::core::admission::Admission;
+use crate::core::admission::{self, Admission};
 use crate::core::app::App;
 use crate::core::auth::{self, Caller, Identity};
 use crate::core::call::{Call, DataAccess};
@@ -29,7 +30,8 @@ use crate::core::params::Query;
 use crate::core::scrolls::preconditions;
 use crate::core::wait_for_directory::DIRECTORY_TIMEOUT;
 use crate::core::{
-    audit, body_hash, call_accounting, compression, known_length, open_tenant, tokens,
+    audit, body_hash, call_accounting, compression, confirmations, known_length, open_tenant,
+    tokens,
 };
 use crate::front::admin::{health, reload};
 use crate::front::explorer::{markdown, permissions};
@@ -158,7 +160,7 @@ async fn serve_oauth(
 ) -> Result<Response, ApiError> {
     admission.admit_for_oauth(app, parts, &body)?;
     let (method, headers, query) = (&parts.method, &parts.headers, &Query::parse(None)?);
-    let call = Call { app, connection, address, method, headers, query };
+    let call = Call { app, connection, address, method, headers, query, retry_key: None };
     server.respond(&call, endpoint, parts.uri.query().unwrap_or_default(), body).await
 }
 
@@ -181,7 +183,11 @@ async fn route(
         if *endpoint != health::Endpoint::Live || parts.version == Version::HTTP_2 {
             admission.admit(app, None, parts, &body)?;
         }
-        return Box::pin(health::respond(app, monitor, *endpoint, parts.uri.query())).await;
+        let has_key = *endpoint == health::Endpoint::Serving && auth::has_key(&parts.headers);
+        let identity =
+            OptionFuture::from(has_key.then(|| identify_caller(app, target, parts, &body)));
+        let (identity, query) = (Box::pin(identity).await, parts.uri.query());
+        return Box::pin(health::respond(app, monitor, *endpoint, identity, query)).await;
     }
     if let Route::Explorer(file) = target
         && let Some(mut response) = explorer::respond(file, parts)
@@ -196,7 +202,7 @@ async fn route(
     if *target == Route::WellKnown {
         return Err(ApiError::NotFound);
     }
-    let identity = match identify_caller(app, target, &parts.headers).await {
+    let identity = match identify_caller(app, target, parts, &body).await {
         Err(ApiError::Unauthorized) => open_tenant::identify(app, peer, parts)?,
         identified => identified?,
     };
@@ -248,28 +254,52 @@ async fn route(
     }
 }
 
-/// Identifies the owner of the key. A router that has just started waits for the directory, and in
-/// an old cluster for its version to rise.
+/// Identifies the owner of the key. An outdated directory refuses no key that a newer one may
+/// accept.
 async fn identify_caller(
+    app: &App,
+    target: &Route<'_>,
+    parts: &Parts,
+    body: &Incoming,
+) -> Result<Identity, ApiError> {
+    let headers = &parts.headers;
+    let is_unknown = {
+        let directory = app.directory().read();
+        if *target != Route::Mcp
+            && !directory.awaits_upgrade()
+            && let Ok(identity) = auth::identify(&directory, headers)
+        {
+            return Ok(identity);
+        }
+        auth::has_unknown_key(&directory, headers)
+    };
+    // A revocation or an expiry is final, but a key may have been added, and a tenant enabled.
+    match Box::pin(identify_when_ready(app, target, headers)).await {
+        Err(ApiError::Unauthorized) if is_unknown && tokens::presented(headers).is_none() => {}
+        Err(ApiError::TenantDisabled) => {}
+        identified => return identified,
+    }
+    let _memory = admission::while_doubted(app, parts, body)?;
+    Box::pin(confirmations::confirm(app)).await?;
+    Box::pin(identify_when_ready(app, target, headers)).await
+}
+
+/// A router that has just started waits for the directory, and in an old cluster for its version to
+/// rise.
+async fn identify_when_ready(
     app: &App,
     target: &Route<'_>,
     headers: &HeaderMap,
 ) -> Result<Identity, ApiError> {
     // Access tokens have only this audience.
     if *target == Route::Mcp
-        && let Some(identity) = Box::pin(tokens::identify(app, headers)).await?
+        && let Some(identity) = tokens::identify(app, headers).await?
     {
         return Ok(identity);
     }
     let must_wait = |directory: &Directory| directory.awaits_upgrade() && target.needs_upgrade();
     let is_ready =
         |directory: &Directory| auth::can_identify(directory, headers) && !must_wait(directory);
-    {
-        let directory = app.directory().read();
-        if is_ready(&directory) {
-            return auth::identify(&directory, headers);
-        }
-    }
     let longest = DIRECTORY_TIMEOUT.min(app.options.request_deadline);
     app.wait_for_directory(longest, is_ready).await;
     let directory = app.directory().read();
@@ -308,7 +338,7 @@ async fn serve(
         preconditions::reject(headers, usage == DataAccess::Read && method.is_safe())?;
     }
     let Peer { connection, address, .. } = peer;
-    let call = Call { app, connection, address, method, headers, query: &query };
+    let call = Call { app, connection, address, method, headers, query: &query, retry_key: None };
     // An uncounted caller is an administrator who acts for a tenant.
     if let Some(caller) = caller.filter(|caller| !caller.counted) {
         audit::act_for_tenant(&call, &caller.tenant, paths::verb(parts.uri.path()));
@@ -344,7 +374,7 @@ async fn serve(
         (Route::Markdown, Some(caller)) => Box::pin(markdown::respond(&call, caller, body)).await,
         (Route::Mcp, Some(caller)) => Box::pin(mcp::respond(&call, caller, sessions, body)).await,
         (Route::Admin(endpoint), _) => {
-            Box::pin(admin::respond(&call, monitor, endpoint, body)).await
+            Box::pin(admin::respond(&call, monitor, endpoint, &parts.uri, body)).await
         }
         (Route::OpenApi, _) => Ok(openapi::respond()),
         _ => Err(ApiError::NotFound),

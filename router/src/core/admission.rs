@@ -24,6 +24,8 @@ const HEAD_COPIES: u64 = 3;
 const NO_TENANT: &str = "";
 /// An id that no tenant has. All requests for OAuth are charged to it.
 const OAUTH: &str = "/oauth";
+/// An id that no tenant has. Requests are charged to it while their key is in doubt.
+const DOUBTED: &str = "/doubted";
 
 /// The resources that a request holds until its response has been sent.
 pub struct Admission<'a> {
@@ -120,6 +122,13 @@ impl<'a> Admission<'a> {
         }
         response.body_mut().admission = share;
     }
+}
+
+/// The memory of a request while it waits for the verdict on its key.
+pub fn while_doubted(app: &App, head: &Parts, body: &Incoming) -> Result<Share, ForwardError> {
+    let read_ahead = read_ahead_bytes(body, head.version == Version::HTTP_2);
+    let bytes = REQUEST_BYTES + head_bytes(head) + read_ahead;
+    app.budget.requests.try_take(Owner::tenant(DOUBTED), bytes).ok_or(ForwardError::Overloaded)
 }
 
 fn head_bytes(head: &Parts) -> u64 {

@@ -14,6 +14,7 @@ use ranch_proto::{Directory, NodeId, ShardError, Shards};
 use crate::core::budget::Budget;
 use crate::core::change_feeds::ChangeFeeds;
 use crate::core::checksum_cache::ChecksumCache;
+use crate::core::confirmations::Confirmations;
 use crate::core::error::ApiError;
 use crate::core::forward::{Forward, ForwardError};
 use crate::core::pending_calls::PendingCalls;
@@ -49,6 +50,7 @@ pub struct App {
     pub upload_writers: UploadWriters,
     /// The id of a running comparison that was polled without it, and the last reply's time.
     pub unnamed_comparison: Mutex<Option<(u64, Instant)>>,
+    pub(super) confirmations: Confirmations,
 }
 
 impl App {
@@ -69,6 +71,7 @@ impl App {
             upload_digests: UploadDigests::default(),
             upload_writers: UploadWriters::default(),
             unnamed_comparison: Mutex::default(),
+            confirmations: Confirmations::default(),
             shards,
             options,
         })

@@ -102,6 +102,12 @@ pub fn can_identify(directory: &Directory, headers: &HeaderMap) -> bool {
             || presented_keys(headers).any(is_known))
 }
 
+/// Whether a request has a key that this directory does not know, not even as revoked.
+pub fn has_unknown_key(directory: &Directory, headers: &HeaderMap) -> bool {
+    let is_known = |key| directory.hash_key(key).is_some_and(|hash| directory.has_key(&hash));
+    !presented_keys(headers).all(is_known)
+}
+
 /// The identity of a request without a key: the open tenant.
 ///
 /// # Errors

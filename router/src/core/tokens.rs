@@ -180,11 +180,15 @@ impl Seal<'_> {
 /// Identifies the owner of the access token in a request. `None` if OAuth is off, or if the request
 /// has no token of this issuer. Only the route of [`Issuer::resource`] may call this.
 pub async fn identify(app: &App, headers: &HeaderMap) -> Result<Option<Identity>, ApiError> {
-    let text = auth::bearer(headers).filter(|text| text.starts_with(Purpose::Access.prefix()));
-    let (Some(issuer), Some(text)) = (&app.issuer, text) else { return Ok(None) };
+    let (Some(issuer), Some(text)) = (&app.issuer, presented(headers)) else { return Ok(None) };
     let Some(token) = issuer.seal(app).await?.open::<Token>(Purpose::Access, text) else {
         return Ok(None);
     };
     token.wait_until_known(app).await?;
     Ok(Some(issuer.identify(&app.directory().read(), text)?.0))
+}
+
+/// The access token in a request, valid or not.
+pub fn presented(headers: &HeaderMap) -> Option<&str> {
+    auth::bearer(headers).filter(|text| text.starts_with(Purpose::Access.prefix()))
 }

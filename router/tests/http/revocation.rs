@@ -14,7 +14,7 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 use crate::support::client::read_to_end;
-use crate::support::{ADMIN, ANN, Client, Fault, Router, WILL};
+use crate::support::{ADMIN, ANN, Client, Fault, GONE, Router, WILL};
 
 /// Shorter than every timeout and interval that would end these requests for another reason.
 const SOON: Duration = Duration::from_secs(8);
@@ -202,4 +202,18 @@ async fn an_outdated_directory_does_not_decide_about_keys() {
             assert_eq!(status("", path).await, for_health, "{freshness:?} {path}");
         }
     }
+}
+
+/// R23: the client must try another router, instead of giving up.
+#[tokio::test]
+async fn a_router_that_is_cut_off_refuses_only_revoked_keys() {
+    let request_deadline = Duration::from_millis(500);
+    let router = Router::with(Options { request_deadline, ..Router::options() }).await;
+    revoke_key_of_will(&router).await;
+    router.shards.down.lock().extend(1..=3);
+    let status = async |key| router.client(key).get("/api/v2/identity").await.status.as_u16();
+    let statuses = futures_util::future::join_all([ANN, WILL, "", "new", GONE].map(status)).await;
+    assert_eq!(statuses, [200, 401, 401, 503, 503]);
+    router.shards.down.lock().clear();
+    assert_eq!([status("new").await, status(GONE).await], [401, 403]);
 }

@@ -13,7 +13,6 @@ use http::{HeaderMap, Method, StatusCode};
 use ranch_config::redirect_uri::RedirectUri;
 use ranch_http_client::percent_encode;
 use ranch_proto::api_key::{self, KeyHash};
-use ranch_proto::directory::Freshness;
 use ranch_proto::grant::{self, GrantError};
 use ranch_proto::schema::{AddGrant, KeyRecord, Role, meta_command::Action};
 
@@ -24,6 +23,7 @@ use super::params::Params;
 use super::{READ, Server, WRITE, sha256};
 use crate::core::audit;
 use crate::core::call::Call;
+use crate::core::confirmations;
 use crate::core::error::ApiError;
 use crate::core::forward::ForwardError;
 use crate::core::tenant_records::key_record;
@@ -155,6 +155,9 @@ async fn add_grant(
     answer: &Answer<'_>,
 ) -> Result<String, OauthError> {
     let seal = server.issuer.seal(call.app).await?;
+    if call.app.directory().read().find_key(key).is_none() {
+        confirmations::confirm(call.app).await?;
+    }
     let (parent, id) = find_parent(call, key)?;
     let KeyRecord { hash: id, key_id, .. } = key_record(id, &parent.tenant, Role::Unspecified);
     let purpose = Purpose::Code {
@@ -190,11 +193,7 @@ fn find_parent(call: &Call<'_>, key: &str) -> Result<(KeyRecord, KeyHash), Oauth
     let random = api_key::generate().map_err(|_| ApiError::NoRandomness)?;
     let directory = call.app.directory().read();
     let id = directory.hash_key(random.expose()).ok_or(ForwardError::Unavailable)?;
-    match directory.find_key(key) {
-        Some(parent) => Ok((parent.clone(), id)),
-        None if directory.freshness == Freshness::Current => Err(GrantError::InvalidKey.into()),
-        None => Err(ForwardError::Unavailable.into()),
-    }
+    Ok((directory.find_key(key).ok_or(GrantError::InvalidKey)?.clone(), id))
 }
 
 /// After the status 303, a browser does not send the form with the key again.
