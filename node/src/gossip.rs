@@ -3,6 +3,7 @@
 
 pub(crate) mod disk_admission;
 pub(crate) mod exchange;
+pub(crate) mod lagging_nodes;
 pub(crate) mod leader_tracker;
 pub(crate) mod link_health;
 pub(crate) mod log_positions;

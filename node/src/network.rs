@@ -27,7 +27,7 @@ use parking_lot::Mutex;
 use ranch_net::link::{Lane, Link, Links};
 use ranch_platform::round_trip::is_distant;
 use ranch_proto::schema::{self as wire, Reply, Request, append_reply, reply, request};
-use ranch_proto::{GroupId, ReplicaId, ShardError};
+use ranch_proto::{GroupId, NodeId, ReplicaId, ShardError};
 use ranch_raft::convert::{
     entry_to_wire, log_id_from_wire, log_id_to_wire, vote_from_wire, vote_to_wire,
 };
@@ -36,6 +36,7 @@ use ranch_raft::types::{LogId, TypeConfig, Vote};
 use ranch_store::SnapshotHandle;
 
 use crate::gossip::disk_admission::DiskAdmission;
+use crate::gossip::lagging_nodes::LaggingNodes;
 use crate::network::followers::FollowerState;
 use crate::network::voter_logs::VoterLogs;
 use crate::replication::snapshot::{SendError, SnapshotSender};
@@ -75,6 +76,7 @@ pub(crate) struct Network {
     links: Arc<Links>,
     snapshots: Arc<SnapshotSender>,
     admission: Arc<DiskAdmission>,
+    lagging: Arc<LaggingNodes>,
     group: GroupId,
     from: ReplicaId,
     followers: Arc<FollowerState>,
@@ -88,12 +90,13 @@ impl Network {
         links: Arc<Links>,
         snapshots: Arc<SnapshotSender>,
         admission: Arc<DiskAdmission>,
+        lagging: Arc<LaggingNodes>,
         group: GroupId,
         from: ReplicaId,
     ) -> Self {
         let retention = snapshots.retention(group);
         let (followers, voter_logs) = (Arc::default(), Arc::default());
-        Self { links, snapshots, admission, group, from, followers, voter_logs, retention }
+        Self { links, snapshots, admission, lagging, group, from, followers, voter_logs, retention }
     }
 
     fn request(&self, target: ReplicaId, body: request::Body) -> Request {
@@ -238,12 +241,9 @@ impl RaftNetworkV2<TypeConfig> for Peer {
             } else {
                 commit_delay::coalesce(input.map(commit_delay::throttle())).right_stream()
             };
-            let round_trip =
-                peer.network.links.round_trip(peer.target.node()).max(link.round_trip());
             let timeout = match peer.appends {
                 // A heartbeat that waits for a slow disk must not delay the next one.
                 Lane::Control => peer.network.links.timeout(peer.target.node(), option.hard_ttl()),
-                Lane::Data if round_trip.is_some_and(is_distant) => DISTANT_APPEND_TIMEOUT,
                 Lane::Data => APPEND_TIMEOUT,
             };
             // `send_append` queues the request before it returns, which keeps openraft's order.
@@ -355,6 +355,7 @@ impl Peer {
         let (followers, target) = (Arc::clone(&self.network.followers), self.target);
         let accepted = Arc::clone(&self.accepted);
         let voter_logs = Arc::clone(&self.network.voter_logs);
+        let (links, lane) = (Arc::clone(&self.network.links), self.appends);
         async move {
             let mut sent = sent.map_err(|error| rpc_error(&error))?;
             let reply = loop {
@@ -362,7 +363,8 @@ impl Peer {
                     break reply;
                 }
                 // On a slow link, this append may still wait behind earlier ones.
-                if accepted.lock().elapsed() >= timeout {
+                let waited = accepted.lock().elapsed();
+                if waited >= timeout && !may_be_on_its_way(&links, target.node(), lane, waited) {
                     return Err(network("an append was not answered in time"));
                 }
             };
@@ -385,6 +387,16 @@ impl Peer {
             Ok(result)
         }
     }
+}
+
+/// Whether an append may still be crossing a slow link, after `waited` without any accepted one.
+/// Its copy would queue behind it and time out too, so the replica would never count as caught up.
+/// If the link stops carrying bytes, it breaks, which ends the append.
+fn may_be_on_its_way(links: &Links, node: NodeId, lane: Lane, waited: Duration) -> bool {
+    let round_trip = || links.round_trip(node).max(links.get(node, lane)?.round_trip());
+    lane == Lane::Data
+        && (links.is_stalled(node)
+            || (waited < DISTANT_APPEND_TIMEOUT && round_trip().is_some_and(is_distant)))
 }
 
 fn append_to_wire(rpc: &AppendEntriesRequest<TypeConfig>) -> wire::AppendRequest {

@@ -16,7 +16,7 @@ use ranch_proto::directory::{Freshness, SharedDirectory};
 use ranch_proto::shards::AnyShards;
 use ranch_proto::tenant_load::TenantLoad;
 use ranch_proto::{GroupId, NodeId, ReplicaId};
-use ranch_raft::group::{self, Timers};
+use ranch_raft::group::{self, Timers, Urgency};
 use ranch_raft::{Admission, GroupCore};
 use ranch_store::MetaFeed;
 use tokio::sync::{mpsc, oneshot};
@@ -203,7 +203,7 @@ impl Node {
 async fn transfer_leaderships(replicas: &Replicas) {
     let rounds = async {
         for _ in 0..2 {
-            transfer_all(replicas, Successors::Any).await;
+            transfer_all(replicas, Successors::Any, Urgency::Immediate).await;
         }
     };
     if tokio::time::timeout(STOP_TIMEOUT, rounds).await.is_err() {

@@ -34,6 +34,7 @@ use ranch_proto::directory::Directory;
 use ranch_proto::schema::meta_command::Action;
 use ranch_proto::{GroupId, NodeId, ReplicaId};
 use ranch_raft::GroupCore;
+use ranch_raft::group::Urgency;
 use tokio::sync::watch;
 use tokio::time::Interval;
 
@@ -129,7 +130,7 @@ impl Placement {
         }
         purge_tenants::purge_all(&self.handler).await;
         if self.directory(|directory| directory.is_draining(self.own_replica.node())) {
-            transfer_all(self.replicas(), Successors::NotDraining).await;
+            transfer_all(self.replicas(), Successors::NotDraining, Urgency::Planned).await;
         } else {
             self.balance.turn(&self.handler.replicas).await;
         }

@@ -26,6 +26,7 @@ use crate::disaster_recovery::prepared;
 use crate::disaster_recovery::witness::Witness;
 use crate::error::NodeError;
 use crate::gossip::disk_admission::DiskAdmission;
+use crate::gossip::lagging_nodes::LaggingNodes;
 use crate::gossip::leader_tracker::LeaderTracker;
 use crate::gossip::link_health::LinkHealth;
 use crate::gossip::log_positions::LogPositions;
@@ -81,6 +82,7 @@ pub(crate) struct Replicas {
     pub(crate) admission: Arc<DiskAdmission>,
     pub(crate) log_positions: LogPositions,
     pub(crate) link_health: LinkHealth,
+    pub(crate) lagging_nodes: Arc<LaggingNodes>,
     pub(crate) fence: Fence,
     pub(crate) witness: Witness,
     /// The names and addresses that the other nodes use.
@@ -115,6 +117,7 @@ impl Replicas {
             log_positions,
             fence,
             link_health: LinkHealth::default(),
+            lagging_nodes: Arc::default(),
             claims: Claims::default(),
             routers: Routers::default(),
             version_hold: VersionHold::default(),
@@ -284,7 +287,8 @@ impl Replicas {
     fn network(&self, group: GroupId, from: ReplicaId) -> Network {
         let links = Arc::clone(&self.context.links);
         let snapshots = Arc::clone(&self.context.snapshots);
-        Network::new(links, snapshots, Arc::clone(&self.admission), group, from)
+        let (admission, lagging) = (Arc::clone(&self.admission), Arc::clone(&self.lagging_nodes));
+        Network::new(links, snapshots, admission, lagging, group, from)
     }
 
     /// Tracks a replica's leader, and stops the node if the replica stops unexpectedly.

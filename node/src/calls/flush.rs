@@ -10,6 +10,7 @@ use ranch_proto::schema::{Command, PendingCalls, Request, TenantCalls, Usage, re
 use ranch_proto::{GroupId, NodeId, ShardError};
 
 use super::{CallCounters, ShardCounters, now_ms};
+use crate::gossip::shortages;
 use crate::replicas::Replicas;
 
 /// Time between two flushes.
@@ -32,7 +33,7 @@ pub(crate) async fn flush(replicas: &Replicas, counters: &CallCounters) {
 /// Writes the call counts of one shard, and forwards the counts of tenants that have moved away.
 pub(crate) async fn flush_shard(replicas: &Replicas, group: GroupId, all: &CallCounters) {
     let counters = &*all.shard(group);
-    if replicas.admission.admit(group, || false).is_err() {
+    if shortages::admit(replicas, group, || false).is_err() {
         // The counts stay in memory until the disks have space.
         return;
     }

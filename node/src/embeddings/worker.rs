@@ -20,6 +20,7 @@ use tokio::time::{Interval, timeout};
 
 use super::endpoint::EmbeddingError;
 use super::passages::Batch;
+use crate::gossip::shortages;
 use crate::replication::freshness;
 use crate::server::request_handler::RequestHandler;
 use crate::server::tenant_admission::{TenantRef, admit};
@@ -289,7 +290,7 @@ impl Job {
             return Ok(false);
         }
         // The model must not work for vectors that no disk has room for.
-        handler.replicas.admission.admit(self.group(), || false)?;
+        shortages::admit(&handler.replicas, self.group(), || false)?;
         let (model, passages_max) = (endpoint.model, self.passages_max);
         let inputs_max = endpoint.config.batch_size as usize;
         let options = VectorOptions { model, inputs_max, passages_max };
@@ -353,7 +354,7 @@ impl Job {
     ) -> Result<(), ShardError> {
         let (replicas, group) = (&handler.replicas, self.group());
         let frees_space = vectors.scrolls.iter().all(|scroll| scroll.added.is_empty());
-        replicas.admission.admit(group, || frees_space)?;
+        shortages::admit(replicas, group, || frees_space)?;
         let tenant =
             TenantRef { generation: self.generation, ..TenantRef::current(group, &self.tenant) };
         let admission = admit(&replicas.context.feed.directory().read(), tenant)?;

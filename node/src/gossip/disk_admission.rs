@@ -3,7 +3,7 @@
 //! majority cannot store, and a leader whose own disk is full transfers its leadership
 //! (`shortages.rs`).
 //!
-//! While no disk is full, admission costs one relaxed atomic load.
+//! While no disk is full, admission costs two relaxed atomic loads.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
@@ -39,8 +39,8 @@ pub(crate) struct DiskAdmission {
     /// Whether any disk is full, this node's or another's.
     any_full: AtomicBool,
     full: RwLock<BTreeSet<NodeId>>,
-    /// The groups that this node leads and whose writes are affected by a full disk.
-    shortages: RwLock<HashMap<GroupId, Shortage>>,
+    /// While any disk is full: the groups that this node leads, and how they are affected.
+    shortages: RwLock<HashMap<GroupId, Option<Shortage>>>,
 }
 
 /// How full disks affect the writes of a group.
@@ -69,17 +69,22 @@ impl DiskAdmission {
         &self.disk
     }
 
-    /// Checks that a group that this node leads may accept a write. Writes that free space may use
-    /// the reserve.
-    pub(crate) fn admit(
+    /// Whether a disk is full, and [`Self::update_shortages`] has not examined this group.
+    pub(super) fn is_unexamined(&self, group: GroupId) -> bool {
+        self.any_full.load(Relaxed) && !self.shortages.read().contains_key(&group)
+    }
+
+    fn shortage_of(&self, group: GroupId) -> Option<Shortage> {
+        self.any_full.load(Relaxed).then(|| *self.shortages.read().get(&group)?)?
+    }
+
+    /// See [`super::shortages::admit`].
+    pub(super) fn admit(
         &self,
         group: GroupId,
         frees_space: impl FnOnce() -> bool,
     ) -> Result<(), ShardError> {
-        if !self.any_full.load(Relaxed) {
-            return Ok(());
-        }
-        let Some(shortage) = self.shortages.read().get(&group).copied() else { return Ok(()) };
+        let Some(shortage) = self.shortage_of(group) else { return Ok(()) };
         if frees_space() && self.has_reserve() {
             return Ok(());
         }
@@ -127,8 +132,7 @@ impl DiskAdmission {
 
     /// Whether a group that this node leads needs replicas with full disks to reach a majority.
     pub(crate) fn needs_full_replicas(&self, group: GroupId) -> bool {
-        self.any_full.load(Relaxed)
-            && self.shortages.read().get(&group).is_some_and(|shortage| shortage.lacks_majority)
+        self.shortage_of(group).is_some_and(|shortage| shortage.lacks_majority)
     }
 
     /// Whether a node's disk is full, as far as known here.
@@ -168,17 +172,18 @@ impl DiskAdmission {
         led_groups: impl FnOnce() -> Vec<(GroupId, Vec<NodeId>)>,
         is_connected: impl Fn(NodeId) -> bool,
     ) {
-        if !self.any_full.load(Relaxed) && self.shortages.read().is_empty() {
+        if !self.any_full.load(Relaxed) {
+            self.shortages.write().clear();
             return;
         }
         let full = self.full.read().clone();
         let led_groups = led_groups();
         let mut shortages = self.shortages.write();
         let now = Instant::now();
-        let found = led_groups.into_iter().filter_map(|(group, voters)| {
-            let (node, lacks_majority) = shortage(&voters, self.node, &full, &is_connected)?;
-            let since = shortages.get(&group).map_or(now, |before| before.since);
-            Some((group, Shortage { node, lacks_majority, since }))
+        let found = led_groups.into_iter().map(|(group, voters)| {
+            let since = shortages.get(&group).copied().flatten().map_or(now, |it| it.since);
+            let found = shortage(&voters, self.node, &full, &is_connected);
+            (group, found.map(|(node, lacks_majority)| Shortage { node, lacks_majority, since }))
         });
         let found = found.collect();
         *shortages = found;
@@ -187,7 +192,7 @@ impl DiskAdmission {
     /// The groups that this node leads and that would have no shortage with another leader.
     pub(crate) fn groups_to_transfer(&self) -> Vec<GroupId> {
         let shortages = self.shortages.read();
-        let movable = shortages.iter().filter(|(_, shortage)| !shortage.lacks_majority);
+        let movable = shortages.iter().filter(|(_, it)| it.is_some_and(|it| !it.lacks_majority));
         movable.map(|(group, _)| *group).collect()
     }
 

@@ -63,6 +63,7 @@ fn own_gossip(replicas: &Replicas) -> Gossip {
         steady_time_ms: replicas.wall_clocks.steady_ms(Reading::now(context)),
         stalled_links: stalled_links(&context.links),
         unfit_to_lead: replicas.link_health.is_unfit(Instant::now()),
+        lagging_nodes: replicas.lagging_nodes.reported_by(context.node),
     }
 }
 
@@ -88,6 +89,7 @@ fn merge(replicas: &Replicas, received: &Gossip) -> u64 {
     }
     replicas.wall_clocks.merge(node, received.steady_time_ms);
     replicas.link_health.merge(replicas.context.node, received);
+    replicas.lagging_nodes.set(node, received.lagging_nodes.clone());
     replicas.routers.merge(received);
     replicas.version_hold.merge(received.held_version);
     replicas.witness.note_node(received.node);

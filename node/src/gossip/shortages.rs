@@ -6,13 +6,14 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use ranch_platform::round_trip::stretch;
-use ranch_proto::{NodeId, ReplicaId};
+use ranch_proto::{GroupId, ReplicaId, ShardError};
 use ranch_raft::GroupCore;
+use ranch_raft::group::Urgency;
 use tokio::time::Interval;
 
 use crate::gossip::disk_admission::TRANSFER_MAX;
 use crate::replicas::Replicas;
-use crate::replication::transfer_leadership::transfer_to_first;
+use crate::replication::transfer_leadership::{Successors, successors, transfer_to_first};
 use crate::tasks::{Outcome, Task};
 
 /// Time between two checks. A disk that fills up starts one at once.
@@ -41,6 +42,21 @@ impl Task for Shortages {
     }
 }
 
+/// Checks that a group that this node leads may accept a write. Writes that free space may use the
+/// reserve.
+pub(crate) fn admit(
+    replicas: &Replicas,
+    group: GroupId,
+    frees_space: impl FnOnce() -> bool,
+) -> Result<(), ShardError> {
+    // A new leader must not accept writes until the next periodic check.
+    let is_leader = || replicas.core(group).is_some_and(|core| core.is_leader());
+    if replicas.admission.is_unexamined(group) && is_leader() {
+        update(replicas);
+    }
+    replicas.admission.admit(group, frees_space)
+}
+
 /// Determines which of the groups that this node leads lack disk space now.
 pub(crate) fn update(replicas: &Replicas) {
     let led_groups = || {
@@ -51,16 +67,14 @@ pub(crate) fn update(replicas: &Replicas) {
 }
 
 async fn transfer_leaderships(replicas: &Replicas) {
-    let can_lead =
-        |node: NodeId| node != replicas.context.node && !replicas.admission.is_full(node);
     let groups = replicas.admission.groups_to_transfer().into_iter();
     let cores = groups.filter_map(|group| replicas.core(group));
     let transfers = cores.map(|core| async move {
         let group = core.group();
-        let mut candidates: Vec<_> = voters(&core).filter(|voter| can_lead(voter.node())).collect();
-        candidates.sort_by_key(|voter| replicas.link_health.is_avoided(voter.node()));
+        let mut candidates = successors(replicas, group, Successors::Any);
+        candidates.retain(|voter| !replicas.admission.is_full(voter.node()));
         let limit = stretch(TRANSFER_MAX, core.majority_round_trip_max());
-        let transfer = transfer_to_first(replicas, group, candidates);
+        let transfer = transfer_to_first(replicas, group, candidates, Urgency::Immediate);
         // A transfer that takes longer is tried again in the next round.
         if let Ok(Ok(to)) = tokio::time::timeout(limit, transfer).await {
             tracing::info!(%group, %to, "transferred leadership, because the disk here is full");

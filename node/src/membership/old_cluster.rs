@@ -9,6 +9,7 @@ use std::time::Duration;
 use ranch_proto::NodeId;
 use ranch_proto::schema::{MetaStatus, NodeRecord, RaiseVersion, meta_command::Action};
 use ranch_proto::versions::SERVED_MIN;
+use ranch_raft::group::Urgency;
 
 use super::upgrade;
 use crate::replicas::Replicas;
@@ -34,7 +35,7 @@ pub(crate) async fn raise(replicas: Arc<Replicas>) -> Outcome {
         (directory.version(), absent.collect::<Vec<_>>().join(", "))
     };
     // Nodes of the previous release still serve this version.
-    transfer_all(&replicas, Successors::Serving(version)).await;
+    transfer_all(&replicas, Successors::Serving(version), Urgency::Immediate).await;
     let waiting = |reason: String| {
         TaskError::Failed(format!(
             "the cluster is at version {version}, and this node serves clients from version \

@@ -103,6 +103,11 @@ impl Members for Network {
         self.followers.apply_lagging.lock().contains(&replica)
     }
 
+    fn is_node_lagging(&self, replica: ReplicaId) -> bool {
+        let is_reachable = |node| node == self.from.node() || self.links.is_connected(node);
+        self.lagging.contains(replica.node(), is_reachable)
+    }
+
     fn announced_commit(&self) -> u64 {
         self.followers.announced_commit.load(Ordering::Acquire)
     }

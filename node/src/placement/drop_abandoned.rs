@@ -8,6 +8,7 @@ use ranch_store::ShardReader;
 
 use super::expire_history::propose_due;
 use crate::calls::now_ms;
+use crate::gossip::shortages;
 use crate::replicas::Replicas;
 use crate::tasks::{Outcome, TaskError};
 
@@ -20,7 +21,7 @@ pub(crate) async fn run(replicas: Arc<Replicas>) -> Outcome {
         let (group, now_ms) = (shard.core().group(), now_ms());
         let find = move |reader: &ShardReader| reader.cleanup_commands(now_ms);
         if shard.core().is_leader()
-            && replicas.admission.admit(group, || true).is_ok()
+            && shortages::admit(&replicas, group, || true).is_ok()
             && let Err(error) = propose_due(&shard, find).await
         {
             outcome = Err(TaskError::Deferred(format!("shard {group}: {error}")));

@@ -13,6 +13,7 @@ use ranch_proto::{Directory, GroupId, ReplicaId, ShardError};
 use ranch_raft::ShardGroup;
 use ranch_store::{LeaderTime, ReadError, ShardReader};
 
+use crate::gossip::shortages;
 use crate::gossip::wall_clocks::Reading;
 use crate::replicas::Replicas;
 use crate::tasks::{Outcome, Task, TaskError};
@@ -94,7 +95,7 @@ impl Task for ExpireHistory {
                     && (last.is_confirmed || !time.is_confirmed)
             };
             if checked.get(&group).is_some_and(is_recent)
-                || replicas.admission.admit(group, || false).is_err()
+                || shortages::admit(replicas, group, || false).is_err()
             {
                 continue;
             }

@@ -16,6 +16,7 @@ use ranch_raft::ShardGroup;
 use ranch_store::{DueTenant, is_postponed};
 use tokio::task::{AbortHandle, JoinSet};
 
+use crate::gossip::shortages;
 use crate::server::request_handler::RequestHandler;
 use crate::tasks::{Outcome, Task, TaskError};
 
@@ -61,7 +62,7 @@ async fn expire_shard(handler: Arc<RequestHandler>, shard: ShardGroup) -> Outcom
     let (group, expiry) = (shard.core().group(), shard.reader().expiry());
     let deferred = |error| TaskError::Deferred(format!("shard {group}: {error}"));
     let mut outcome = Ok(());
-    if expiry.needs_entry() && handler.replicas.admission.admit(group, || false).is_ok() {
+    if expiry.needs_entry() && shortages::admit(&handler.replicas, group, || false).is_ok() {
         // Without a tenant, this command only advances the clocks of the shard.
         let command = Command { expire_history: true, ..Command::default() };
         outcome = shard.propose(command, 1, None).await.map(drop);

@@ -1,6 +1,7 @@
 //! Transfers leaderships to the preferred replicas. Each shard's record lists its replicas in order
 //! of preference, which follows its clients and the balance of the nodes. A leader transfers its
-//! leadership to the first replica in the list that has good links and all entries.
+//! leadership to the first replica in the list that has good links, as soon as that replica is
+//! ready.
 
 use std::collections::{HashMap, HashSet};
 use std::time::{Duration, Instant};
@@ -8,6 +9,7 @@ use std::time::{Duration, Instant};
 use ranch_proto::schema::tenant_move::Phase;
 use ranch_proto::{GroupId, ReplicaId};
 use ranch_raft::GroupCore;
+use ranch_raft::group::Urgency;
 
 use crate::replicas::Replicas;
 use crate::replication::transfer_leadership::transfer_to_first;
@@ -15,27 +17,33 @@ use crate::replication::transfer_leadership::transfer_to_first;
 /// Minimum time for which a node leads a shard before it transfers the leadership, so that an
 /// unstable node does not cause constant transfers.
 const LEADING_MIN: Duration = Duration::from_secs(3);
+/// Time after which a turn tries no further shard, so that the placement loop can continue.
+const TURN_MAX: Duration = Duration::from_millis(100);
 
 /// Since when this node has led which shards.
 #[derive(Default)]
 pub(super) struct LeaderBalance {
     leading_since: HashMap<GroupId, Instant>,
+    /// The next turn begins after this shard.
+    last_tried: Option<GroupId>,
 }
 
 impl LeaderBalance {
     /// Transfers at most one leadership.
     pub(super) async fn turn(&mut self, replicas: &Replicas) {
-        let led = replicas.led_cores();
+        let (mut led, began) = (replicas.led_cores(), Instant::now());
+        led.sort_by_key(|core| (Some(core.group()) <= self.last_tried, core.group()));
         let groups: HashSet<_> = led.iter().map(GroupCore::group).collect();
         self.leading_since.retain(|group, _| groups.contains(group));
         for core in led {
             let group = core.group();
             let since = *self.leading_since.entry(group).or_insert_with(Instant::now);
-            if since.elapsed() < LEADING_MIN {
+            if since.elapsed() < LEADING_MIN || began.elapsed() >= TURN_MAX {
                 continue;
             }
             let Some(to) = preferred_leader(replicas, group, core.replica()) else { continue };
-            match transfer_to_first(replicas, group, vec![to]).await {
+            self.last_tried = Some(group);
+            match transfer_to_first(replicas, group, vec![to], Urgency::Optional).await {
                 Ok(to) => {
                     tracing::info!(%group, %to, "transferred leadership to the preferred replica");
                     self.leading_since.remove(&group);

@@ -8,14 +8,14 @@ use futures_util::future::join_all;
 use ranch_proto::schema::{EndMove, ShardRecord, meta_command::Action};
 use ranch_proto::{GroupId, NodeId, ReplicaId};
 use ranch_raft::GroupCore;
-use ranch_raft::group::GroupError;
+use ranch_raft::group::{GroupError, Urgency};
 
 use super::Placement;
 use super::membership_plan::{
     Member, MembershipChange, TargetMembership, committed_voters, next_change,
 };
 use super::shard_moves::empty_nodes;
-use crate::replication::transfer_leadership::transfer_to_first;
+use crate::replication::transfer_leadership::{Successors, successors, transfer_to_first};
 
 /// Maximum time for one change. The next iteration continues one that takes longer.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -33,8 +33,8 @@ impl Placement {
         let group = core.group();
         let record = self.directory(|directory| directory.shards.get(&group).cloned());
         let Some(target) = self.target_membership(&core, record.as_ref()) else { return };
-        let is_connected = |replica| self.is_reachable(ReplicaId(replica).node());
-        let Some(change) = next_change(&core.metrics(), &target, is_connected) else {
+        let ready = ready_voters(&core, &target).await;
+        let Some(change) = next_change(&core.metrics(), &target, ready) else {
             if let Some(record) = record.filter(|record| record.move_ms != 0) {
                 self.end_move(&core, &target, &record).await;
             }
@@ -105,17 +105,16 @@ impl Placement {
             // An unfinished change must be completed first, by any leader.
             return core.set_voters(voters, false).await;
         }
-        let current = core.status().voters;
-        let remaining: Vec<_> = current.into_iter().filter(|id| voters.contains(id)).collect();
-        if remaining.is_empty() {
+        if !core.status().voters.iter().any(|id| voters.contains(id)) {
             let mut both = voters;
             both.insert(core.replica().0);
             return core.set_voters(both, false).await;
         }
-        let candidates = remaining.into_iter().map(ReplicaId).collect();
-        let transferred = transfer_to_first(self.replicas(), core.group(), candidates).await;
-        if let Err(error) = transferred {
-            tracing::debug!(group = %core.group(), ?error, "cannot transfer leadership yet");
+        let (replicas, group) = (self.replicas(), core.group());
+        let mut candidates = successors(replicas, group, Successors::Any);
+        candidates.retain(|candidate| voters.contains(&candidate.0));
+        if let Err(error) = transfer_to_first(replicas, group, candidates, Urgency::Planned).await {
+            tracing::debug!(%group, ?error, "cannot transfer leadership yet");
         }
         Ok(())
     }
@@ -132,4 +131,17 @@ impl Placement {
         let end = EndMove { shard, adding, removing, aborted: false };
         self.propose(Action::EndMove(end)).await;
     }
+}
+
+/// The target's voters that are ready to vote. Empty if the voters need no change.
+async fn ready_voters(core: &GroupCore, target: &TargetMembership) -> BTreeSet<u64> {
+    let members = core.metrics().membership_config;
+    let is_member = |id: &u64| members.membership().get_node(id).is_some();
+    if members.membership().voter_ids().collect::<BTreeSet<_>>() == target.voters
+        || !target.voters.iter().all(is_member)
+    {
+        return BTreeSet::new();
+    }
+    let check = |id| async move { core.is_ready_to_vote(ReplicaId(id)).await.then_some(id) };
+    join_all(target.voters.iter().copied().map(check)).await.into_iter().flatten().collect()
 }

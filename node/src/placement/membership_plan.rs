@@ -1,7 +1,8 @@
 //! Decides the next change of a group's members: a pure comparison of the current membership with
 //! the target.
 //!
-//! No change of voters begins without a connected majority of the new voters.
+//! No change of voters begins until a majority of the new voters is ready, and every learner that
+//! it promotes. Otherwise writes would wait for them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -9,9 +10,6 @@ use std::fmt;
 use openraft::RaftMetrics;
 use ranch_proto::schema::ShardRecord;
 use ranch_raft::TypeConfig;
-
-/// Maximum entries by which a learner may lag and count as caught up.
-const LAG_MAX: u64 = 128;
 
 /// The members a group should have, as replica ids.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -111,8 +109,6 @@ struct CurrentMembership {
     voter_sets: Vec<BTreeSet<u64>>,
     learners: BTreeSet<u64>,
     caught_up: BTreeSet<u64>,
-    /// The voters of the target to which the leader has no connection.
-    disconnected: BTreeSet<u64>,
 }
 
 /// The voters of a group. `None` during a joint configuration, or until the members are applied.
@@ -124,24 +120,19 @@ pub(super) fn committed_voters(metrics: &RaftMetrics<TypeConfig>) -> Option<BTre
 }
 
 /// The next change towards `target`. `None` if there is none, or if the new voters must connect or
-/// catch up first.
+/// catch up first. `caught_up` has those that are ready to vote.
 pub(super) fn next_change(
     metrics: &RaftMetrics<TypeConfig>,
     target: &TargetMembership,
-    is_connected: impl Fn(u64) -> bool,
+    caught_up: BTreeSet<u64>,
 ) -> Option<MembershipChange> {
     let membership = metrics.membership_config.membership();
     // A leader that has removed itself still leads briefly, but openraft allows it no changes.
     membership.get_node(&metrics.id)?;
-    let enough = metrics.last_log_index.unwrap_or(0).saturating_sub(LAG_MAX);
-    let progress = metrics.replication.iter().flatten();
-    let caught_up =
-        progress.filter(|(_, matched)| matched.as_ref().is_some_and(|id| id.index >= enough));
     let current = CurrentMembership {
         voter_sets: membership.get_joint_config().clone(),
         learners: membership.non_write_voter_ids().collect(),
-        caught_up: caught_up.map(|(replica, _)| *replica).collect(),
-        disconnected: target.voters.iter().copied().filter(|id| !is_connected(*id)).collect(),
+        caught_up,
     };
     change_from(&current, target)
 }
@@ -158,7 +149,8 @@ fn change_from(current: &CurrentMembership, target: &TargetMembership) -> Option
         return Some(MembershipChange::AddLearner(*replica));
     }
     // A joint configuration commits nothing without a majority of the new voters.
-    let has_majority = current.disconnected.len() * 2 < target.voters.len();
+    let has_majority =
+        target.voters.intersection(&current.caught_up).count() * 2 > target.voters.len();
     if voters != target.voters && has_majority && can_promote_learners(current, &voters, target) {
         return Some(MembershipChange::SetVoters(target.voters.clone()));
     }
@@ -191,7 +183,6 @@ mod tests {
             voter_sets: voter_sets.iter().map(|ids| set(ids)).collect(),
             learners: set(learners),
             caught_up: set(caught_up),
-            disconnected: BTreeSet::new(),
         }
     }
 
@@ -220,7 +211,7 @@ mod tests {
             let members = Membership::new_with_defaults(vec![set(&[1, 2, 3])], []);
             let mut metrics = RaftMetrics::<TypeConfig>::new_initial(leader);
             metrics.membership_config = StoredMembership::new(None, members).into();
-            next_change(&metrics, &target(&[1, 2, 4], &[]), |_| true)
+            next_change(&metrics, &target(&[1, 2, 4], &[]), BTreeSet::new())
         };
         assert_eq!([1, 4].map(change), [Some(MembershipChange::AddLearner(4)), None]);
     }
@@ -277,10 +268,10 @@ mod tests {
     }
 
     #[test]
-    fn the_voters_stay_until_a_majority_of_the_new_ones_is_connected() {
+    fn the_voters_stay_until_a_majority_of_the_new_ones_is_ready() {
         let (mut found, target) = (current(&[&[1, 2, 3]], &[], &[1, 2, 3]), target(&[1, 2], &[3]));
         assert_eq!(change_from(&found, &target), Some(MembershipChange::SetVoters(set(&[1, 2]))));
-        found.disconnected = set(&[2]);
+        found.caught_up = set(&[1, 3]);
         assert_eq!(change_from(&found, &target), None);
     }
 

@@ -10,6 +10,7 @@ use std::time::Duration;
 use ranch_proto::GroupId;
 use ranch_proto::ShardError;
 
+use crate::gossip::shortages;
 use crate::replicas::Replicas;
 use crate::tasks::{Outcome, Task, TaskError};
 
@@ -45,7 +46,7 @@ impl Task for PrepareChanges {
 async fn prepare(replicas: &Replicas, group: GroupId) -> Result<(), ShardError> {
     loop {
         let shard = replicas.shard(group).ok_or(ShardError::NoReplica)?;
-        replicas.admission.admit(group, || false)?;
+        shortages::admit(replicas, group, || false)?;
         if !shard.prepare_changes().await? {
             return Ok(());
         }

@@ -52,6 +52,7 @@ use self::mover::Mover;
 use self::pause::Clients;
 use self::throttle::Throttles;
 use crate::disaster_recovery::reconcile::is_recovering;
+use crate::gossip::shortages;
 use crate::replicas::Replicas;
 use crate::server::request_handler::RequestHandler;
 use crate::tasks::{Outcome, Task};
@@ -194,7 +195,7 @@ pub(crate) async fn propose_step(
     let step = step.ok_or_else(|| ShardError::invalid("a move without a step"))?;
     let frees_space =
         matches!(step, Step::Release(_) | Step::Resume(_) | Step::Discard(_) | Step::Reopen(_));
-    handler.replicas.admission.admit(group, || frees_space)?;
+    shortages::admit(&handler.replicas, group, || frees_space)?;
     let mut result = shard.propose(command, 1, None).await?;
     result.has_clients = handler.tenant_moves.clients.are_active(Instant::now());
     Ok(reply::Body::Command(result))

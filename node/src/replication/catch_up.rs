@@ -4,7 +4,7 @@
 //! "Behind" is measured in time. A count of entries would miss a quiet shard's replica, which can
 //! lack days of writes in a few hundred entries.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -61,7 +61,8 @@ impl CatchUps {
     }
 }
 
-/// Samples all members that lack entries, and forgets the others.
+/// Samples all members that lack entries, and forgets the others. A node counts as lagging if it
+/// lacks an entry of the previous sample.
 pub(crate) async fn track(handler: Arc<RequestHandler>) -> Outcome {
     let replicas = &*handler.replicas;
     let mut led = Vec::new();
@@ -72,16 +73,21 @@ pub(crate) async fn track(handler: Arc<RequestHandler>) -> Outcome {
     let is_sending = led.iter().flat_map(|it| &it.sending).any(|it| it.missing_bytes == 0);
     let mut histories = handler.catch_ups.0.lock();
     let mut earlier = std::mem::take(&mut *histories);
+    let mut lagging = BTreeSet::new();
     for leader in &led {
         let others = leader.progress.iter().filter(|member| member.replica != leader.replica);
         for member in others.filter(|member| member.matched < leader.last_index) {
             let key = (leader.group, member.replica);
             let mut history = earlier.remove(&key).unwrap_or_default();
+            if history.samples.back().is_some_and(|previous| member.matched < previous.last) {
+                lagging.insert(ReplicaId(member.replica).node().0);
+            }
             history.add(sample(replicas, leader, member, is_sending));
             relieve_full_disk(replicas, leader, member, &mut history);
             histories.insert(key, history);
         }
     }
+    replicas.lagging_nodes.set(replicas.context.node, lagging.into_iter().collect());
     Ok(())
 }
 

@@ -13,7 +13,7 @@ use ranch_proto::schema::{FindFastLinks, Request, TransferRequest, reply, reques
 use ranch_proto::{NodeId, ReplicaId};
 use ranch_raft::GroupCore;
 use ranch_raft::convert::vote_to_wire;
-use ranch_raft::group::TransferError;
+use ranch_raft::group::{TransferError, Urgency};
 
 use super::link_probes::{REPLY_TIMEOUT, ROUND};
 use super::transfer_leadership::{Successors, successors, transfer_to_first};
@@ -113,7 +113,7 @@ async fn hand_over(replicas: &Replicas, core: &GroupCore, offers: &Offers) {
     let candidates = successors(replicas, group, Successors::Any).into_iter().filter(can_lead);
     let Some(to) = candidates.rev().max_by_key(matched) else { return };
     tracing::warn!(%group, %to, "stepping down, because large messages do not reach a majority");
-    let transferred = transfer_to_first(replicas, group, vec![to]).await;
+    let transferred = transfer_to_first(replicas, group, vec![to], Urgency::Immediate).await;
     if let Err(Some(TransferError::Lagging { .. } | TransferError::Busy { .. })) = transferred {
         // The last entries may never arrive, so the successor stands for election without them.
         // As in any election, it wins only if it has all committed entries.

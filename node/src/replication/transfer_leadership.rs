@@ -5,7 +5,7 @@ use futures_util::{StreamExt as _, stream};
 use ranch_proto::schema::{TransferLeadership, TransferLeadershipReply};
 use ranch_proto::{GroupId, NodeId, ReplicaId, ShardError};
 use ranch_raft::GroupCore;
-use ranch_raft::group::TransferError;
+use ranch_raft::group::{TransferError, Urgency};
 
 use crate::membership::upgrade::connected_peer;
 use crate::replicas::Replicas;
@@ -55,7 +55,7 @@ pub(crate) async fn handle(
             voters.filter(|voter| voter.node() == to).collect()
         }
     };
-    match transfer_to_first(replicas, group, candidates).await {
+    match transfer_to_first(replicas, group, candidates, Urgency::Planned).await {
         Ok(to) => Ok(transferred(to.node())),
         Err(None) => Ok(refused(match to {
             Some(to) => format!("node {to} does not vote in group {group}"),
@@ -67,12 +67,12 @@ pub(crate) async fn handle(
 }
 
 /// Transfers every leadership of this node that another node can take over.
-pub(crate) async fn transfer_all(replicas: &Replicas, to: Successors) {
+pub(crate) async fn transfer_all(replicas: &Replicas, to: Successors, urgency: Urgency) {
     let led = replicas.cores().into_iter().filter(GroupCore::is_leader);
     let transfers = led.map(|core| async move {
         let group = core.group();
         let candidates = successors(replicas, group, to);
-        match transfer_to_first(replicas, group, candidates).await {
+        match transfer_to_first(replicas, group, candidates, urgency).await {
             Ok(to) => tracing::info!(%group, %to, "transferred leadership"),
             Err(None) => tracing::debug!(%group, "no other node can take over leadership"),
             Err(Some(error)) => tracing::info!("{error}"),
@@ -87,15 +87,16 @@ pub(crate) async fn transfer_to_first(
     replicas: &Replicas,
     group: GroupId,
     candidates: Vec<ReplicaId>,
+    urgency: Urgency,
 ) -> Result<ReplicaId, Option<TransferError>> {
     let mut last = None;
     for to in candidates {
         let transferred = if group == GroupId::META {
             let Some(meta) = replicas.meta() else { break };
-            meta.transfer_leadership(to).await
+            meta.transfer_leadership(to, urgency).await
         } else {
             let Some(shard) = replicas.shard(group) else { break };
-            shard.transfer_leadership(to).await
+            shard.transfer_leadership(to, urgency).await
         };
         match transferred {
             Ok(()) => return Ok(to),
@@ -108,7 +109,8 @@ pub(crate) async fn transfer_to_first(
 }
 
 /// The connected voters that could lead a group instead of this node, the best first: in the order
-/// of the shard's record, except that nodes that are being drained or have bad links are last.
+/// of the shard's record, except that nodes are last if they have bad links, are being drained, or
+/// are catching up.
 pub(crate) fn successors(replicas: &Replicas, group: GroupId, which: Successors) -> Vec<ReplicaId> {
     let Some(core) = replicas.core(group) else { return Vec::new() };
     let voters = core.status().voters.into_iter().map(ReplicaId);
@@ -117,7 +119,13 @@ pub(crate) fn successors(replicas: &Replicas, group: GroupId, which: Successors)
         let shard = directory.shards.get(&group);
         let position = shard.and_then(|s| s.replicas.iter().position(|id| *id == voter.0));
         let is_avoided = replicas.link_health.is_avoided(voter.node());
-        (is_avoided, directory.is_draining(voter.node()), position.unwrap_or(usize::MAX))
+        let is_lagging = core.members().is_node_lagging(*voter);
+        (
+            is_avoided,
+            directory.is_draining(voter.node()),
+            is_lagging,
+            position.unwrap_or(usize::MAX),
+        )
     };
     let is_other = |node: NodeId| node != replicas.context.node && replicas.is_connected(node);
     let may_lead = |node: NodeId| match which {

@@ -28,6 +28,7 @@ use crate::disaster_recovery::{coordinator, reconcile, survey};
 use crate::embeddings::Embeddings;
 use crate::gossip::disk_admission::{frees_space, is_admitted_when_full};
 use crate::gossip::exchange;
+use crate::gossip::shortages;
 use crate::membership::{join_server, upgrade};
 use crate::placement::shard_moves::why_not_remove;
 use crate::placement::tenant_moves::{self, MoveReports};
@@ -402,7 +403,7 @@ impl RequestHandler {
         if !delay.is_zero() {
             Box::pin(tokio::time::sleep(delay)).await;
         }
-        self.replicas.admission.admit(group, || frees_space(&command))?;
+        shortages::admit(&self.replicas, group, || frees_space(&command))?;
         command.drop_history = self.replicas.admission.must_free_space(group, &command);
         let generation = command.generation.get_or_insert_default();
         let tenant = TenantRef {
@@ -595,7 +596,7 @@ impl RequestHandler {
         reconcile::check_epoch_may_rise(replicas)?;
         dead_shards::add_to(&mut command, replicas);
         let is_admitted = || is_admitted_when_full(command.action.as_ref());
-        replicas.admission.admit(GroupId::META, is_admitted)?;
+        shortages::admit(replicas, GroupId::META, is_admitted)?;
         meta.propose_with_deadline(command, expires).await.map(Box::new).map(reply::Body::Meta)
     }
 

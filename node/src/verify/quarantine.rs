@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use ranch_proto::schema::{Request, reply, request};
 use ranch_proto::{GroupId, ShardError};
+use ranch_raft::group::Urgency;
 use tokio::time::Interval;
 
 use super::Verifier;
@@ -67,7 +68,8 @@ async fn transfer_leaderships(replicas: &Replicas, groups: &[GroupId]) {
     for &group in groups {
         if replicas.core(group).is_some_and(|core| core.is_leader()) {
             let candidates = successors(replicas, group, Successors::Any);
-            if let Err(Some(error)) = transfer_to_first(replicas, group, candidates).await {
+            let transfer = transfer_to_first(replicas, group, candidates, Urgency::Immediate);
+            if let Err(Some(error)) = transfer.await {
                 tracing::info!("{error}");
             }
         }

@@ -33,8 +33,9 @@ use super::heartbeats::SLEEP_LEASES;
 use super::members::Members;
 use super::options::GroupOptions;
 use super::pending_proposals::{PendingProposals, tenant_hash};
+use super::readiness::FailedTransfers;
 use super::retention::{Retention, RetentionLimits, first_index, replicated_to_all};
-use crate::log::{GroupLog, LatestVote};
+use crate::log::{GroupLog, GroupLogReader, LatestVote};
 use crate::state_adapter::StateAdapter;
 use crate::types::TypeConfig;
 
@@ -81,6 +82,8 @@ pub struct Parts {
     election_timer: ElectionTimer,
     distances: Distances,
     apply_lag: Mutex<ApplyLag>,
+    failed_transfers: FailedTransfers,
+    log: GroupLogReader,
     progress: Arc<Progress>,
     members: Arc<dyn Members>,
     /// Closed while a snapshot is installed.
@@ -107,7 +110,8 @@ impl GroupCore {
         let latest_vote = log.latest_vote();
         let followers = network.clone();
         let progress = Arc::clone(machine.progress());
-        let state = StateAdapter { machine, log: log.get_log_reader().await };
+        let reader = log.get_log_reader().await;
+        let state = StateAdapter { machine, log: reader.clone() };
         let built = Raft::build(replica.0, config, network, log, state).await;
         let raft = built.map_err(|fatal| GroupError::Fatal { group, detail: fatal.to_string() })?;
         let pending = Arc::<PendingProposals>::default();
@@ -125,6 +129,8 @@ impl GroupCore {
             election_timer: ElectionTimer::default(),
             distances: Distances::default(),
             apply_lag: Mutex::default(),
+            failed_transfers: FailedTransfers::default(),
+            log: reader,
             progress,
             members,
             append_gate: tokio::sync::RwLock::default(),
@@ -239,8 +245,17 @@ impl GroupCore {
     }
 
     /// The other replicas of the group.
-    pub(super) fn members(&self) -> &dyn Members {
+    #[must_use]
+    pub fn members(&self) -> &dyn Members {
         &*self.members
+    }
+
+    pub(super) fn failed_transfers(&self) -> &FailedTransfers {
+        &self.failed_transfers
+    }
+
+    pub(super) fn log(&self) -> &GroupLogReader {
+        &self.log
     }
 
     /// The latest vote of this replica.

@@ -99,6 +99,11 @@ impl Backlogs {
         follower.backlog = follower.backlog.saturating_sub(progress / CATCH_UP_FACTOR).min(left);
     }
 
+    /// The applied index of a follower, unless its last report arrived before `since`.
+    pub(super) fn applied_since(&self, id: ReplicaId, since: Instant) -> Option<u64> {
+        self.0.lock().followers.get(&id).filter(|it| it.reported > Some(since))?.applied
+    }
+
     /// Whether a follower must get no further entries for now, because it has many to apply and a
     /// majority makes progress without it.
     pub fn is_full(&self, id: ReplicaId, now: Instant) -> bool {

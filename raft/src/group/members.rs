@@ -22,6 +22,9 @@ pub trait Members: Send + Sync + 'static {
     /// Whether the last response of a replica said that it applies entries late.
     fn is_apply_lagging(&self, replica: ReplicaId) -> bool;
 
+    /// Whether a replica's node is catching up in any group, according to that group's leader.
+    fn is_node_lagging(&self, replica: ReplicaId) -> bool;
+
     /// The highest index that has been announced to any other replica as committed.
     fn announced_commit(&self) -> u64;
 

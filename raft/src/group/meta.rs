@@ -15,6 +15,7 @@ use super::core::{GroupCore, GroupError};
 use super::members::Members;
 use super::options::GroupOptions;
 use super::proposer::{EntryCodec, Proposer};
+use super::readiness::Urgency;
 use super::transfer_leadership::{TransferError, transfer_leadership};
 use crate::admission::work;
 use crate::log::GroupLog;
@@ -126,7 +127,11 @@ impl MetaGroup {
     }
 
     /// As [`super::ShardGroup::transfer_leadership`].
-    pub async fn transfer_leadership(&self, to: ReplicaId) -> Result<(), TransferError> {
-        transfer_leadership(&self.core, self.proposer.pause(), to).await
+    pub async fn transfer_leadership(
+        &self,
+        to: ReplicaId,
+        urgency: Urgency,
+    ) -> Result<(), TransferError> {
+        transfer_leadership(&self.core, self.proposer.pause(), async {}, to, urgency).await
     }
 }

@@ -27,6 +27,7 @@ use super::members::Members;
 use super::operation_queue::{OperationQueue, Place};
 use super::options::GroupOptions;
 use super::proposer::{EntryCodec, Proposer};
+use super::readiness::Urgency;
 use super::reads::Reads;
 use super::transfer_leadership::{TransferError, transfer_leadership};
 use crate::admission::{Flow, work};
@@ -356,14 +357,18 @@ impl ShardGroup {
         self.0.jobs.delay(tenant).await
     }
 
-    /// Transfers leadership to the replica `to` when it has all entries, and returns when it leads.
+    /// Transfers leadership to the replica `to` if that is ready, and returns when it leads.
     /// Commands that arrive during the transfer wait, or fail with [`ShardError::NotLeader`].
     ///
     /// # Errors
     /// When `to` cannot lead or did not take over. A retry may succeed.
-    pub async fn transfer_leadership(&self, to: ReplicaId) -> Result<(), TransferError> {
-        let _no_jobs = self.0.jobs.pause().await;
-        transfer_leadership(&self.0.core, self.0.proposer.pause(), to).await
+    pub async fn transfer_leadership(
+        &self,
+        to: ReplicaId,
+        urgency: Urgency,
+    ) -> Result<(), TransferError> {
+        let (proposals, pause_jobs) = (self.0.proposer.pause(), self.0.jobs.pause());
+        transfer_leadership(&self.0.core, proposals, pause_jobs, to, urgency).await
     }
 
     /// Reads scrolls of a tenant with this `weight`. Waits for the read barrier first, unless the

@@ -2,11 +2,12 @@
 //!
 //! Once openraft has begun a transfer, it rejects all writes and does not resume, even if the
 //! target lacks entries and never takes over. Therefore proposals are paused first, and openraft is
-//! asked only after the target has all entries. If the target still does not take over, the
+//! asked only after the target has all entries. The pause begins only after the target has shown
+//! that it will be short ([`super::readiness`]). If the target still does not take over, the
 //! followers elect a leader, because openraft also stops sending heartbeats. The timeouts are those
 //! for a LAN, and follow the distance of the target.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use openraft::ServerState;
 use ranch_platform::round_trip::stretch;
@@ -14,16 +15,16 @@ use ranch_proto::{GroupId, ReplicaId};
 
 use super::core::GroupCore;
 use super::proposal_pause::ProposalPause;
+use super::readiness::{RECEIVE_TIME_MAX, Urgency, matched};
 
-/// Maximum time for the target to receive all entries, while proposals are paused.
-const CATCH_UP_TIMEOUT: Duration = Duration::from_millis(50);
+/// Maximum time for the target to receive all entries while proposals are paused, plus two round
+/// trips.
+const CATCH_UP_TIMEOUT: Duration = RECEIVE_TIME_MAX.saturating_mul(2);
 /// Maximum time that proposals stay paused after the transfer has begun. An election takes less.
 const PAUSE_AFTER_TRANSFER_MAX: Duration = Duration::from_millis(100);
 /// Maximum additional time until there is another leader. If the target does not take over, this
 /// takes an election.
 const NEXT_LEADER_TIMEOUT: Duration = Duration::from_secs(2);
-/// Maximum number of entries that the target may lack when a transfer begins.
-const LAG_MAX: u64 = 512;
 
 /// Why leadership was not transferred.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -37,7 +38,7 @@ pub enum TransferError {
     /// A membership change or another transfer is in progress.
     #[error("the members or the leader of group {group} are changing; try again in a moment")]
     Busy { group: GroupId },
-    /// The target lacks too many entries.
+    /// The target would take too long to receive or apply its entries.
     #[error(
         "node {} is {entries} entries behind in group {group}; try again when it has caught up",
         to.node()
@@ -48,40 +49,59 @@ pub enum TransferError {
         /// Number of entries that it lacks.
         entries: u64,
     },
+    /// The target's node is catching up, possibly in another group.
+    #[error("node {} is catching up; try again when it has finished", to.node())]
+    NodeLagging { to: ReplicaId },
+    /// The target answers no heartbeats.
+    #[error("node {} does not answer the leader of group {group}", to.node())]
+    Silent { group: GroupId, to: ReplicaId },
+    /// A transfer to the target has failed recently.
+    #[error("node {} has just failed to take over group {group}; try again in a moment", to.node())]
+    BackingOff { group: GroupId, to: ReplicaId },
     /// The target did not become the leader.
     #[error("node {} did not take over group {group} in time", to.node())]
     TimedOut { group: GroupId, to: ReplicaId },
 }
 
 /// Transfers leadership to `to`, and returns when this replica knows that `to` leads.
-pub(super) async fn transfer_leadership(
+/// `pause_jobs` runs only if `to` is ready, and its result is kept until the end.
+pub(super) async fn transfer_leadership<Guard>(
+    core: &GroupCore,
+    proposals: &ProposalPause,
+    pause_jobs: impl Future<Output = Guard>,
+    to: ReplicaId,
+    urgency: Urgency,
+) -> Result<(), TransferError> {
+    check_target(core, to)?;
+    let is_ready = core.check_successor(to, urgency).await;
+    // If another replica leads by now, that is the better answer.
+    check_target(core, to).and(is_ready)?;
+    core.failed_transfers().record(to, Instant::now());
+    let _no_jobs = pause_jobs.await;
+    pause_and_transfer(core, proposals, to).await?;
+    core.failed_transfers().forget(to);
+    Ok(())
+}
+
+async fn pause_and_transfer(
     core: &GroupCore,
     proposals: &ProposalPause,
     to: ReplicaId,
 ) -> Result<(), TransferError> {
     let group = core.group();
-    check_target(core, to)?;
-    let entries = lag(core, to);
-    if entries > LAG_MAX {
-        return Err(TransferError::Lagging { group, to, entries });
-    }
-    if core.members().is_apply_lagging(to) && !core.is_apply_lagging() {
-        return Err(TransferError::Lagging { group, to, entries: entries.max(1) });
-    }
-    core.wake().await;
     let pause = proposals.begin().ok_or(TransferError::Busy { group })?;
-    let to_target = core.members().round_trip_max(to).unwrap_or_default();
-    let round_trip = to_target.max(core.majority_round_trip_max());
-    let caught_up = tokio::time::timeout(stretch(CATCH_UP_TIMEOUT, round_trip), async {
+    let caught_up = tokio::time::timeout(CATCH_UP_TIMEOUT + 2 * core.round_trip_with(to), async {
         pause.drained().await;
         has_all_entries(core, to).await
     });
     if !caught_up.await.unwrap_or(false) {
-        return Err(TransferError::Lagging { group, to, entries: lag(core, to).max(1) });
+        return Err(core.lagging(to));
     }
     check_target(core, to)?;
     let timed_out = TransferError::TimedOut { group, to };
     core.raft().trigger().transfer_leader(to.0).await.map_err(|_| timed_out.clone())?;
+    let to_target = core.members().round_trip_max(to).unwrap_or_default();
+    let round_trip = to_target.max(core.majority_round_trip_max());
     let mut leader = next_leader(core, stretch(PAUSE_AFTER_TRANSFER_MAX, round_trip)).await;
     drop(pause);
     if leader.is_none() {
@@ -95,10 +115,8 @@ async fn has_all_entries(core: &GroupCore, to: ReplicaId) -> bool {
     let wait = core.raft().wait(None);
     let caught_up = wait.metrics(
         |now| {
-            let matched = now.replication.as_ref().and_then(|all| all.get(&to.0));
-            let matched = matched.copied().flatten().map(|id| id.index);
             let applied = now.last_applied.as_ref().map(|id| id.index);
-            matched >= now.last_log_index && applied == now.last_log_index
+            matched(now, to) >= now.last_log_index && applied == now.last_log_index
         },
         "the next leader to have all entries",
     );
@@ -130,12 +148,4 @@ fn check_target(core: &GroupCore, to: ReplicaId) -> Result<(), TransferError> {
         return Ok(());
     }
     Err(TransferError::NotVoter { group, to })
-}
-
-/// Number of entries that `to` lacks, as far as this leader knows.
-fn lag(core: &GroupCore, to: ReplicaId) -> u64 {
-    let metrics = core.metrics();
-    let matched = metrics.replication.as_ref().and_then(|all| all.get(&to.0)).copied();
-    let matched = matched.flatten().map_or(0, |id| id.index);
-    metrics.last_log_index.unwrap_or(0).saturating_sub(matched)
 }

@@ -31,6 +31,11 @@ impl GroupLogReader {
         Self { shared, state }
     }
 
+    /// Approximate size of the entries after `index`.
+    pub(crate) fn bytes_after(&self, index: u64) -> u64 {
+        self.state.tail.lock().bytes_after(index)
+    }
+
     /// Reads the existing entries in `range` in parts of limited size, because together they may
     /// not fit in memory.
     pub async fn read_in_parts(

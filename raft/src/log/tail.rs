@@ -14,6 +14,9 @@ use super::record::RecordHash;
 use super::size_index::LogSizeIndex;
 use crate::types::{Entry, LogId, Vote};
 
+/// Maximum number of cached entries whose sizes are added up for one call.
+const SUMMED_MAX: u64 = 1_024;
+
 /// An entry in memory.
 #[derive(Debug)]
 pub(super) struct CachedEntry {
@@ -130,9 +133,14 @@ impl Tail {
         self.cached_bytes
     }
 
-    /// See [`LogSizeIndex::bytes_after`].
+    /// Size of the entries after `index`. It is exact for the newest entries, and otherwise as in
+    /// [`LogSizeIndex::bytes_after`].
     pub(super) fn bytes_after(&self, index: u64) -> u64 {
-        self.sizes.bytes_after(index)
+        let count = self.end.saturating_sub(index + 1);
+        if count > SUMMED_MAX.min(self.cache.len() as u64) {
+            return self.sizes.bytes_after(index);
+        }
+        self.cache.iter().rev().take(count as usize).map(|cached| cached.bytes as u64).sum()
     }
 
     /// See [`LogSizeIndex::purge_index_for_size`].

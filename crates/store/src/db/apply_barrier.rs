@@ -12,8 +12,9 @@ use parking_lot::Mutex;
 use ranch_platform::host;
 use tokio::sync::oneshot;
 
-/// Maximum time that a state machine pauses for a thread. Opening a snapshot takes far less.
-const PAUSE_MAX: Duration = Duration::from_secs(2);
+/// Maximum time that a state machine pauses for a thread. Opening a snapshot takes far less, but
+/// the thread has a low priority. If it is late, it finds that its index has passed.
+const PAUSE_MAX: Duration = Duration::from_millis(250);
 /// The value of the lowest barrier if none is registered.
 const NO_BARRIER: u64 = u64::MAX;
 

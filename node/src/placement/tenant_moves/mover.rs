@@ -27,6 +27,9 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 const RETRY_INTERVAL: Duration = Duration::from_millis(20);
 /// Pause before the next attempt, multiplied by the number of earlier failures after the first.
 const FAILURE_PAUSE: Duration = Duration::from_millis(500);
+/// Additional pauses after an attempt that has held the tenant in vain. They last twice as long as
+/// the hold.
+const PAUSES_AFTER_HOLD: u32 = 12;
 /// Number of failures after which the pause stops growing.
 const FAILURES_COUNTED_MAX: u32 = 60;
 
@@ -129,8 +132,11 @@ impl Mover {
 
     /// Claims an attempt, and takes it to the switch or to its failure.
     async fn attempt(&mut self) -> Result<Option<TenantMove>, MoveError> {
-        let failures = self.record.failures.min(FAILURES_COUNTED_MAX);
-        for _ in 1..failures {
+        let mut pauses = self.record.failures.min(FAILURES_COUNTED_MAX).saturating_sub(1);
+        if self.record.error == MoveError::HoldTimeout.to_string() {
+            pauses += PAUSES_AFTER_HOLD;
+        }
+        for _ in 0..pauses {
             tokio::time::sleep(FAILURE_PAUSE).await;
             if is_recovering(&self.handler.replicas) {
                 return Ok(None);

@@ -42,6 +42,16 @@ fn limited_reads_return_at_least_one_entry() {
 }
 
 #[test]
+fn the_size_of_cached_entries_is_exact() {
+    let mut tail = Tail::default();
+    append(&mut tail, 1, 0..3);
+    append(&mut tail, 1, 3..6);
+    tail.evict(usize::MAX, 1);
+    assert_eq!([5, 4, 2].map(|index| tail.bytes_after(index)), [0, 100, 300]);
+    assert_eq!(tail.bytes_after(1), 600, "an estimate includes earlier entries");
+}
+
+#[test]
 fn evicts_only_durable_entries() {
     let mut tail = Tail::default();
     append(&mut tail, 1, 0..3);
