@@ -38,7 +38,7 @@ use crate::front::explorer::{markdown, permissions};
 use crate::front::rest::{batch, identity, operations, phexts, ranges, search, usage, watch};
 use crate::front::sq::whole;
 use crate::front::{admin, explorer, mcp, oauth, rest, sq};
-use crate::http::body::Incoming;
+use crate::http::body::{Incoming, has_transfer_coding};
 use crate::http::connection::{Handler, Peer};
 use crate::http::connection_limit::Slot;
 use crate::http::request_log::{self, REQUEST_ID, RequestLine};
@@ -98,6 +98,8 @@ async fn respond(router: &Router, peer: Peer, slot: &Slot, request: Request<Inco
     let of_oauth = oauth.and_then(|server| server.endpoint(parts.uri.path()));
     let outcome = if parts.method == Method::OPTIONS {
         Ok(cors::preflight())
+    } else if has_transfer_coding(&parts.headers) {
+        Err(ApiError::TransferCoding)
     } else if let Some((server, endpoint)) = oauth.zip(of_oauth) {
         Box::pin(serve_oauth(app, server, endpoint, peer, &parts, body, &mut admission)).await
     } else {

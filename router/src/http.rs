@@ -12,6 +12,7 @@ pub(crate) mod entity_tag;
 pub(crate) mod https;
 pub(crate) mod linger;
 pub(crate) mod negotiate;
+pub(crate) mod oversized_head;
 pub(crate) mod pauses;
 pub(crate) mod range;
 pub(crate) mod request_log;

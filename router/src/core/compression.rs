@@ -48,7 +48,9 @@ pub fn negotiate(request: &Parts, response: &mut Response) -> bool {
     let varies = response.status() == StatusCode::OK
         && length_of(response).is_none_or(|length| length >= *sizes.start())
         && response.headers().get(CONTENT_TYPE).is_none_or(|found| *found != EVENTS);
-    if varies || response.status() == StatusCode::NOT_MODIFIED {
+    // These must have the header if the 200 has it (RFC 9110, sections 15.3.7 and 15.4.5).
+    if varies || matches!(response.status(), StatusCode::PARTIAL_CONTENT | StatusCode::NOT_MODIFIED)
+    {
         response.headers_mut().append(VARY, HeaderValue::from_static("Accept-Encoding"));
     }
     varies

@@ -81,6 +81,11 @@ pub enum ApiError {
     /// A body in a coding other than gzip.
     #[error("Content-Encoding is not supported; send the body without it. Nothing was changed")]
     EncodedBody,
+    /// A body in a transfer coding other than `chunked`.
+    #[error(
+        "Transfer-Encoding must be chunked; use Content-Encoding for gzip. Nothing was changed"
+    )]
+    TransferCoding,
     /// A search demands a minimum similarity, but its query has no vector.
     #[error("the similarity is unknown ({reason}); try again, or search without min_similarity")]
     NoSimilarity {

@@ -7,6 +7,8 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::Bytes;
+use http::HeaderMap;
+use http::header::TRANSFER_ENCODING;
 use http_body::{Body, Frame, SizeHint};
 use http_body_util::BodyExt;
 use parking_lot::Mutex;
@@ -17,6 +19,15 @@ use crate::http::client_timeouts::Activity;
 const REST_MAX: u64 = 64 << 10;
 /// Maximum wait for these bytes. Clients have usually sent them by the time they get a response.
 const DISCARD_TIMEOUT: Duration = Duration::from_millis(250);
+
+/// Whether the frames of a request's body still have a transfer coding. hyper requires that the
+/// last coding is `chunked`, and removes only that one.
+pub fn has_transfer_coding(headers: &HeaderMap) -> bool {
+    let lines = headers.get_all(TRANSFER_ENCODING).into_iter();
+    let codings = lines.flat_map(|line| line.as_bytes().split(|byte| *byte == b','));
+    let changes_bytes = |it: &&[u8]| !it.is_empty() && !it.eq_ignore_ascii_case(b"identity");
+    codings.map(<[u8]>::trim_ascii).filter(changes_bytes).count() > 1
+}
 
 /// A request body. If it is dropped before its end, its [`Rest`] receives the unread remainder.
 pub struct Incoming {

@@ -21,6 +21,7 @@ use tokio::time::{Instant, Sleep};
 use crate::http::connection_limit::Slot;
 use crate::http::departure::{Departure, Presence};
 use crate::http::linger::Linger;
+use crate::http::oversized_head;
 
 /// hyper's read buffer counts against the budget when it has more free bytes than this.
 const SMALL_BUFFER_BYTES: usize = 32 << 10;
@@ -196,8 +197,27 @@ impl DeadlineStream {
         }
         let is_counted = self.slot.count_read_buffer();
         activity.oversized.store(!is_counted, Ordering::Relaxed);
-        let is_in_head = self.head_begun && activity.begun.load(Ordering::Relaxed) == self.seen;
-        if is_in_head && !is_counted { Err(io::ErrorKind::OutOfMemory.into()) } else { Ok(()) }
+        if self.is_in_head() && !is_counted {
+            Err(io::ErrorKind::OutOfMemory.into())
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Whether bytes of a head have arrived that have not become a request.
+    fn is_in_head(&self) -> bool {
+        self.head_begun && self.activity.begun.load(Ordering::Relaxed) == self.seen
+    }
+
+    /// Writes an explanation instead of hyper's refusal of a head. It fits into any socket buffer.
+    fn write_refusal(
+        &mut self,
+        cx: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Option<Poll<io::Result<usize>>> {
+        let response = oversized_head::explain(self.is_in_head().then_some(bytes)?)?;
+        let outcome = Pin::new(&mut self.io).poll_write(cx, response.as_bytes());
+        Some(self.watched(outcome.map_ok(|_| bytes.len()), cx))
     }
 
     /// Records that bytes arrived.
@@ -219,8 +239,7 @@ impl DeadlineStream {
     /// Whether the client may have sent bytes that nobody has read: the rest of a body, or a head
     /// that never became a request.
     fn has_unread(&self) -> bool {
-        let is_head = self.head_begun && self.activity.begun.load(Ordering::Relaxed) == self.seen;
-        is_head || self.activity.unread.load(Ordering::Relaxed)
+        self.is_in_head() || self.activity.unread.load(Ordering::Relaxed)
     }
 
     /// Whether the client has been quiet for too long. If not, the timer wakes the task in time.
@@ -314,6 +333,9 @@ impl Write for DeadlineStream {
         if let sent @ 1.. = self.departure.before_write(bytes.len()) {
             return Poll::Ready(Ok(sent));
         }
+        if let Some(outcome) = self.write_refusal(cx, bytes) {
+            return outcome;
+        }
         let outcome = Pin::new(&mut self.io).poll_write(cx, bytes);
         self.watched(outcome, cx)
     }
@@ -326,6 +348,11 @@ impl Write for DeadlineStream {
         let length = slices.iter().map(|slice| slice.len()).sum();
         if let sent @ 1.. = self.departure.before_write(length) {
             return Poll::Ready(Ok(sent));
+        }
+        if let [only] = slices
+            && let Some(outcome) = self.write_refusal(cx, only)
+        {
+            return outcome;
         }
         let outcome = Pin::new(&mut self.io).poll_write_vectored(cx, slices);
         self.watched(outcome, cx)

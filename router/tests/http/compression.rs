@@ -78,7 +78,10 @@ async fn ranges_events_media_and_credentials_stay_uncompressed() {
     let rest = will.with("range", "bytes=9-").with("if-range", head.header("etag")).get(NOTE).await;
     assert_eq!(rest.body, prose(50_000)[9..]);
     let known = will.with("if-none-match", head.header("etag")).get(NOTE).await;
-    assert_eq!((known.status.as_u16(), known.header("vary")), (304, "Accept-Encoding"));
+    let short = will.with("range", "bytes=0-3").get(NOTE).await;
+    for (reply, status) in [(&head, 200), (&rest, 206), (&short, 206), (&known, 304)] {
+        assert_eq!((reply.status.as_u16(), reply.header("vary")), (status, "Accept-Encoding"));
+    }
     let mut events = EventStream::open(&will, Method::GET, "/api/v2/watch", String::new()).await;
     assert!(events.next(crate::support::LIMIT).await.is_some());
 

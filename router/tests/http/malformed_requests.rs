@@ -116,7 +116,52 @@ async fn a_client_that_sends_a_huge_head_gets_its_431() {
         stream.write_all(line.as_bytes()).await.unwrap();
     }
     let answer = read_to_end(&mut stream).await;
-    assert!(answer.starts_with("HTTP/1.1 431"), "{answer}");
+    assert!(answer.starts_with("HTTP/1.1 431") && answer.ends_with("100 headers"), "{answer}");
+}
+
+#[tokio::test]
+async fn a_url_is_accepted_up_to_its_limit_and_then_explained() {
+    let router = Router::start().await;
+    let ask = async |bytes| {
+        let url = format!("{:x<bytes$}", "/api/v2/update?s=");
+        let head = request_head().replace("/api/v2/update", &url);
+        raw(router.addr, format!("{head}Connection: close\r\n\r\n").as_bytes()).await
+    };
+    let answer = ask(65_534).await;
+    assert!(answer.ends_with("Updated 65517 bytes"), "{answer}");
+    let answer = ask(65_535).await;
+    assert!(answer.starts_with("HTTP/1.1 414") && answer.contains("65,534 bytes"), "{answer}");
+    assert!(answer.contains("cache-control: no-store"), "{answer}");
+}
+
+#[tokio::test]
+async fn no_transfer_coding_is_stored() {
+    let (router, client) = Router::with_client(WILL).await;
+    let send = async |codings: &str| {
+        let codings = codings.replace('\n', "\r\nTransfer-Encoding: ");
+        let rest = "Connection: close\r\n\r\n3\r\nhay\r\n0\r\n\r\n";
+        let request = format!("{}Transfer-Encoding: {codings}\r\n{rest}", request_head());
+        raw(router.addr, request.as_bytes()).await
+    };
+    for codings in [
+        "gzip, chunked",
+        "X-GZIP ,\tChunked",
+        "deflate;level=1,chunked",
+        "gzip\nchunked",
+        "gzip,\nidentity\nchunked",
+        "chunked, chunked",
+        "chunked\nchunked",
+        "chunked\ngzip",
+    ] {
+        let answer = send(codings).await;
+        assert!(answer.starts_with("HTTP/1.1 400"), "{codings}: {answer}");
+        assert_eq!(router.shards.state.lock().applied, 0, "{codings}");
+    }
+    for codings in ["CHUNKED", ", chunked", "identity, chunked"] {
+        let answer = send(codings).await;
+        assert!(answer.ends_with("Updated 3 bytes"), "{codings}: {answer}");
+    }
+    client.get("/api/v2/select").await.is(200, "hay");
 }
 
 #[tokio::test]

@@ -40,6 +40,10 @@ impl ApiError {
             Self::EncodedBody => {
                 (S::UNSUPPORTED_MEDIA_TYPE, "content-encoding", Some("Content-Encoding"))
             }
+            // As hyper does for other lists. A 501 would count as a fault of the cluster.
+            Self::TransferCoding => {
+                (S::BAD_REQUEST, "transfer-encoding", Some("Transfer-Encoding"))
+            }
             Self::BadSearch { field, .. } => (S::BAD_REQUEST, "search", Some(field)),
             Self::BadScope { .. } => (S::BAD_REQUEST, "scope", Some("scope")),
             Self::BadQuery { .. } => (S::BAD_REQUEST, "query", None),
