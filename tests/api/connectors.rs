@@ -17,7 +17,9 @@ use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpListener;
 use tokio_rustls::TlsAcceptor;
 
-use crate::support::{BINARY, LIMIT, cli, document, start_and_wait, stdout};
+use crate::support::{
+    BINARY, LIMIT, cli, document, start_and_wait, stdout, wait_until_applied, wait_until_formed,
+};
 
 const GUIDE: &str = include_str!("../../docs/how-to/connectors.md");
 const CALLBACK: &str = "http://127.0.0.1/callback";
@@ -38,7 +40,9 @@ async fn launch(nodes: u32, variables: &[(&str, &str)]) -> (Ranch, String) {
         }
     }
     start_and_wait(&mut ranch).await;
+    wait_until_formed(&ranch, nodes).await;
     let key = ranch.add_tenant("will").await.unwrap();
+    wait_until_applied(&ranch, 0).await;
     (ranch, key)
 }
 
@@ -112,7 +116,6 @@ async fn a_grant_survives_a_crash_but_ends_with_its_key_and_is_not_restored() {
     let token = refresh_everywhere(&ranch, first["refresh_token"].as_str().unwrap()).await;
     let last = ranch.node_config(3).unwrap().listen.unwrap();
     assert_eq!(ping(&mut Client::new(last, Some(&token))).await, 200);
-    ranch.wait_cluster("all voters", START_LIMIT, |it| it.has_meta_voters(3)).await.unwrap();
     ranch.kill_all_nodes().unwrap();
     for id in 1..=3 {
         ranch.node(id).unwrap().start().unwrap();

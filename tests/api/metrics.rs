@@ -8,7 +8,7 @@ use ranch_chaos::ranch::ADMIN_KEY;
 use ranch_chaos::wait::until;
 use ranch_chaos::{Client, Layout, Ranch};
 
-use crate::support::{LIMIT, launch};
+use crate::support::{LIMIT, launch, wait_until_balanced};
 
 /// Lines of a router's metrics.
 async fn metrics(router: SocketAddr) -> Vec<String> {
@@ -32,6 +32,8 @@ fn warnings(ranch: &mut Ranch) -> usize {
 async fn tenants_and_nodes_are_the_same_from_every_router() {
     let layout = Layout { embedded: true, ..Layout::default() };
     let (mut ranch, key) = launch(&layout, "will").await;
+    // During a transfer, a group can appear to have no leader, or two.
+    wait_until_balanced(&ranch).await;
     let embedded = ranch.node_config(1).unwrap().listen.unwrap();
     let routers = [ranch.addr(), embedded];
     for router in routers {
@@ -86,6 +88,8 @@ async fn tenants_and_nodes_are_the_same_from_every_router() {
 #[tokio::test]
 async fn a_tenant_near_its_quota_is_reported_once() {
     let (mut ranch, _) = launch(&Layout::default(), "first").await;
+    // The next leader would warn again.
+    wait_until_balanced(&ranch).await;
     let key = ranch.add_tenant_with("near", 0.01, None).await.unwrap();
     let mut client = ranch.client(Some(&key));
     let at = "1.1.1/1.1.1/1.1.1";

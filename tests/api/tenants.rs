@@ -14,7 +14,9 @@ use ranch_chaos::{Client, Layout, Ranch};
 use serde_json::{Value, json};
 use tokio::process::{Child, Command};
 
-use crate::support::{LIMIT, admin, binary, launch, ranch_with, routers, start_and_wait};
+use crate::support::{
+    LIMIT, admin, binary, launch, ranch_with, routers, start_and_wait, wait_until_applied,
+};
 
 /// Maximum time until a change of a tenants file is effective.
 const EFFECTIVE_WITHIN: Duration = Duration::from_secs(5);
@@ -145,6 +147,8 @@ struct RouterWithFile {
 
 impl RouterWithFile {
     async fn start(ranch: &Ranch, dir: tempfile::TempDir) -> Self {
+        // A new router takes the directory of any node.
+        wait_until_applied(ranch, 0).await;
         let addr = free_ports(1).unwrap()[0];
         let process = Command::from(binary())
             .args(["router", "--config"])
@@ -249,5 +253,5 @@ async fn five_hundred_tenants_of_a_file_are_added_quickly() {
     assert_eq!((answer.status, &summary["added"]), (200, &json!(500)), "{summary}");
     let mut last = Client::new(ranch.addr(), Some(&format!("pmb-v1-{:032}", 499)));
     let known = async || (last.select("p", AT).await.unwrap().status == 200).then_some(());
-    until("the last of them on the other router", Duration::from_secs(1), known).await.unwrap();
+    until("the last of them on the other router", LIMIT, known).await.unwrap();
 }

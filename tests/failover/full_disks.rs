@@ -17,7 +17,7 @@ use tempfile::TempDir;
 
 use crate::failover::{LIMIT, TENANT, judge, leader_and_follower, load};
 use crate::support::programs::skip;
-use crate::support::{BINARY, start_and_wait};
+use crate::support::{BINARY, start_and_wait, wait_until_formed};
 
 /// Size of a node's disk, a tenth of which is reserved.
 const DISK_MIB: u64 = 1_024;
@@ -114,6 +114,7 @@ async fn ranch_on_disks(mib: u64) -> Option<(Ranch, String, Vec<Disk>, TempDir)>
         symlink(disk.mount.join("data"), &ranch.node_config(id).unwrap().data_dir).unwrap();
     }
     start_and_wait(&mut ranch).await;
+    wait_until_formed(&ranch, layout.nodes).await;
     let key = ranch.add_tenant(TENANT).await.unwrap();
     Some((ranch, key, disks, place))
 }
@@ -162,23 +163,25 @@ async fn fill_and_free_all_disks(check_time: fn(Duration, Duration)) {
     check_time(filled.elapsed(), REFUSED_WITHIN);
     assert!(refused.text().contains("the disk of node"), "{}", refused.text());
     assert!(!refused.header("retry-after").is_empty());
+    // Each node notices its full disk at another moment, and the last one may still take over.
+    let all_know = |cluster: &Cluster| {
+        let is_full = |it: &&String| it.starts_with("the disk of") && it.contains("is full");
+        cluster.problems.iter().filter(is_full).count() == disks.len()
+    };
+    let reported = until("all nodes to report a full disk", LIMIT, async || {
+        ranch.start_all().unwrap();
+        ranch.cluster().await.ok().filter(all_know)
+    });
+    reported.await.unwrap();
     let asked = Instant::now();
     assert_eq!(client.write("p", AT, "more").await.unwrap().status, 507);
     check_time(asked.elapsed(), Duration::from_secs(1));
     assert_eq!(client_ro.read("p", "1.1.1/1.1.1/1.1.7").await.unwrap().text().len(), 10_000);
-    // Another node may lead the meta group and notice its full disk a moment later. It may have
-    // added a tenant before, so each attempt uses another id.
-    let mut attempts = 0..;
-    let refused = until("tenants to be refused", LIMIT, async || {
-        let error = ranch.add_tenant(&format!("late{}", attempts.next()?)).await.err()?;
-        error.to_string().contains("507").then_some(())
-    });
-    refused.await.unwrap();
+    let refused = ranch.add_tenant("late").await.unwrap_err().to_string();
+    assert!(refused.contains("507"), "{refused}");
     let gone = client.delete("p", "1.1.1/1.1.1/1.1.9").await.unwrap();
     assert_eq!(gone.status, 200, "a full disk does not prevent deletes: {}", gone.text());
     assert_eq!(client_ro.read("p", "1.1.1/1.1.1/1.1.9").await.unwrap().status, 404);
-    let message = ranch.cluster().await.unwrap().problems.join("\n");
-    assert!(message.contains("is full"), "{message}");
     disks.iter().for_each(Disk::free);
     let freed = Instant::now();
     let accepted = until("writes to succeed", LIMIT, async || {
@@ -187,7 +190,9 @@ async fn fill_and_free_all_disks(check_time: fn(Duration, Duration)) {
     });
     accepted.await.unwrap();
     check_time(freed.elapsed(), WRITABLE_WITHIN);
-    ranch.add_tenant("another").await.unwrap();
+    // The meta group's leader may still count the disks as full.
+    let added = async || ranch.add_tenant("another").await.ok();
+    until("tenants to be accepted", LIMIT, added).await.unwrap();
     wait_until_healthy(&mut ranch).await;
 }
 
@@ -223,6 +228,9 @@ async fn nodes_outlast_disks_without_a_free_byte() {
             (client.write("p", AT, "more").await.ok()?.status == 200).then_some(())
         });
         accepted.await.unwrap();
+        // Otherwise a node that is still full could refuse the first write of the next round.
+        let all_free = |it: &Cluster| !it.problems.iter().any(|it| it.contains("is full"));
+        ranch.wait_cluster("all nodes to have space", LIMIT, all_free).await.unwrap();
     }
     assert!(ranch.node_ids().into_iter().all(|id| ranch.node(id).unwrap().is_running()));
     wait_until_healthy(&mut ranch).await;

@@ -40,8 +40,10 @@ async fn a_leader_without_a_majority_is_not_ready() {
         };
         until("a node to be drained", LIMIT, drained).await.unwrap();
     }
-    let all_led = |cluster: &Cluster| cluster.shards.iter().all(|shard| shard.leader == Some(1));
-    ranch.wait_cluster("node 1 to lead all shards", LIMIT, all_led).await.unwrap();
+    let all_led = |cluster: &Cluster| {
+        cluster.shards.iter().chain(&cluster.meta).all(|group| group.leader == Some(1))
+    };
+    ranch.wait_cluster("node 1 to lead all groups", LIMIT, all_led).await.unwrap();
 
     // Heartbeats are sufficient; there are no writes.
     let begin = Instant::now();
@@ -58,8 +60,8 @@ async fn a_leader_without_a_majority_is_not_ready() {
     until("the router to report that it is not ready", Duration::from_secs(10), not_ready)
         .await
         .expect("within seconds");
-    let cluster = ranch.cluster().await.unwrap();
-    assert!(cluster.shards.iter().all(|shard| shard.leader.is_none()), "{cluster:?}");
+    let none_led = |it: &Cluster| it.shards.iter().chain(&it.meta).all(|it| it.leader.is_none());
+    let cluster = ranch.wait_cluster("no group to have a leader", LIMIT, none_led).await.unwrap();
     let reports = |problem: &String| problem.contains("cannot reach a majority of its replicas");
     assert!(cluster.problems.iter().any(reports), "{:?}", cluster.problems);
     assert_eq!(metrics(&ranch).await, ("ranch_ready 0".to_owned(), 0));

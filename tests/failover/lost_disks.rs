@@ -31,9 +31,10 @@ async fn a_node_with_a_lost_disk_gets_its_data_again() {
         wait_until_healthy(&ranch).await;
         let new_replica = format!("{lost}.2");
         let votes = |shard: &Shard| shard.voters.contains(&new_replica) && shard.voters.len() == 3;
-        let on_all_shards = |cluster: &Cluster| cluster.shards.iter().all(votes);
+        // The meta group must also survive the next loss.
+        let in_all_groups = |it: &Cluster| it.shards.iter().chain(&it.meta).all(votes);
         let waited =
-            ranch.wait_cluster("the new replicas to become voters", LIMIT, on_all_shards).await;
+            ranch.wait_cluster("the new replicas to become voters", LIMIT, in_all_groups).await;
         waited.expect("the node votes under its next incarnation");
         let log = ranch.node(lost).unwrap().log();
         assert!(log.contains("installing a snapshot"), "node {lost} was filled from the log");

@@ -11,7 +11,7 @@ use ranch_chaos::{Layout, Ranch, Response};
 use serde_json::Value;
 
 use crate::lifecycle::{LIMIT, TENANT};
-use crate::support::BINARY;
+use crate::support::{BINARY, wait_until_formed};
 
 /// A ranch with more machines in its layout than it uses.
 pub struct GrowingRanch {
@@ -45,6 +45,7 @@ impl GrowingRanch {
         }
         self.ranch.router().start().unwrap();
         self.ranch.wait_ready().await.expect("a ranch starts");
+        wait_until_formed(&self.ranch, nodes).await;
         self.ranch.add_tenant(TENANT).await.expect("a tenant can be added")
     }
 
@@ -112,7 +113,8 @@ impl GrowingRanch {
         }
     }
 
-    /// Waits until every shard has `count` voters on `nodes` and no replica moves.
+    /// Waits until every shard has `count` voters on `nodes`, the meta group has its voters, and no
+    /// replica moves.
     pub async fn wait_until_settled(&self, nodes: &[u32], count: usize) -> Value {
         self.wait(&format!("{count} replicas on {nodes:?}"), |status| {
             is_settled(status, nodes, count)
@@ -131,7 +133,9 @@ fn is_settled(status: &Value, nodes: &[u32], count: usize) -> bool {
     };
     let loads = loads(status);
     let is_balanced = loads.values().max() <= loads.values().min().map(|load| load + 1).as_ref();
+    let meta_voters = status["meta"]["voters"].as_array().map(Vec::len);
     ids == nodes
+        && meta_voters == Some(nodes.len().min(5))
         && is_balanced
         && status["moves"].is_null()
         && shards(status).iter().all(is_complete)

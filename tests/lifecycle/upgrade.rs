@@ -19,6 +19,14 @@ use crate::lifecycle::LIMIT;
 use crate::support::up::{ready, up};
 use crate::support::{BINARY, LOAD_RATE_PER_S, p999, refusal, stdout};
 
+/// Waits until all nodes take part. A ranch is ready as soon as a majority does.
+async fn wait_until_settled(router: std::net::SocketAddr) {
+    let mut client = Client::new(router, None);
+    let is_settled =
+        async || (client.get("/health/ready?settled=true").await.ok()?.status == 200).then_some(());
+    until("the ranch to settle", LIMIT, is_settled).await.unwrap();
+}
+
 /// A running `ranch up` with its directory.
 struct RunningUp {
     deployment: Deployment,
@@ -31,6 +39,7 @@ impl RunningUp {
         let mut up = up(&deployment, &[]);
         up.start().unwrap();
         ready(&mut up, 1).await;
+        wait_until_settled(deployment.router).await;
         Self { deployment, up }
     }
 
@@ -226,12 +235,7 @@ impl Services {
             let status = tokio::process::Command::new("sh").args(["-c", &restart]).status();
             assert!(status.await.unwrap().success());
         }
-        let mut client = Client::new(services.deployment.router, None);
-        let ready = async || {
-            let answer = client.get("/health/ready").await.ok()?;
-            (answer.status == 200).then_some(())
-        };
-        until("the ranch to be ready", LIMIT, ready).await.unwrap();
+        wait_until_settled(services.deployment.router).await;
         services
     }
 

@@ -231,11 +231,10 @@ async fn an_upgrade_is_not_finished_while_a_machine_cannot_follow() {
         node.set_env(VERSIONS, (id == 3).then_some(OLD));
     }
     let key = growing.start(NODES).await;
-    let before = growing.status().await.unwrap();
+    let note = format!("until node3 supports {}", FORMATS.max);
+    let before = growing.wait(&note, |status| status["notes"].to_string().contains(&note)).await;
     let versions = (&before["cluster_version"], &before["next_version"]);
     assert_eq!(versions, (&OLD_FORMAT.into(), &Value::Null));
-    let note = format!("until node3 supports {}", FORMATS.max);
-    assert!(before["notes"].to_string().contains(&note), "{before:#}");
     growing.ranch.node(3).unwrap().stop(LIMIT).await.unwrap();
     growing.ranch.node(3).unwrap().set_env(VERSIONS, None);
     growing.ranch.node(3).unwrap().start().unwrap();

@@ -57,6 +57,7 @@ pub async fn small_ranch(tenant: &str) -> (Ranch, String) {
 /// Starts a ranch of `layout` with one tenant. Returns it and the tenant's key.
 pub async fn launch(layout: &Layout, tenant: &str) -> (Ranch, String) {
     let ranch = Ranch::launch(BINARY, layout).await.expect("a ranch starts");
+    wait_until_formed(&ranch, layout.nodes).await;
     let key = ranch.add_tenant(tenant).await.expect("a tenant can be added");
     if layout.embedded {
         wait_until_applied(&ranch, 0).await;
@@ -67,7 +68,20 @@ pub async fn launch(layout: &Layout, tenant: &str) -> (Ranch, String) {
 /// Starts a ranch without tenants.
 pub async fn empty(nodes: u32, shards: u32) -> Ranch {
     let layout = Layout { nodes, shards, replicas: nodes.min(3), ..Layout::default() };
-    Ranch::launch(BINARY, &layout).await.expect("a ranch starts")
+    let ranch = Ranch::launch(BINARY, &layout).await.expect("a ranch starts");
+    wait_until_formed(&ranch, nodes).await;
+    ranch
+}
+
+/// Waits until all nodes of a new ranch take part in all their groups. A ranch is ready as soon as
+/// a majority does.
+pub async fn wait_until_formed(ranch: &Ranch, nodes: u32) {
+    let is_formed = |cluster: &Cluster| {
+        cluster.is_healthy()
+            && cluster.has_meta_voters(nodes as usize)
+            && cluster.nodes.iter().all(|node| node.state == "up")
+    };
+    ranch.wait_cluster("all nodes to take part", START_LIMIT, is_formed).await.unwrap();
 }
 
 /// Starts all stopped processes and waits until every shard has a leader.
