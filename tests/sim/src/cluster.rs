@@ -23,6 +23,7 @@ use ranch_proto::schema::Request;
 use crate::counters::Counter;
 use crate::servers;
 use crate::world::World;
+use crate::world::distance::Line;
 pub use crate::world::distance::Path;
 use crate::world::process::Ending;
 
@@ -48,8 +49,10 @@ pub enum Host {
     Node(u32),
     /// The machine of a stand-alone router.
     Router(u32),
-    /// The machine of all clients, and of the run itself.
+    /// The machine of the run itself and of most clients. It never hangs.
     Clients,
+    /// A machine for clients that may hang; see [`Cluster::start_laptop`].
+    Laptop,
 }
 
 impl Host {
@@ -63,6 +66,7 @@ impl Host {
             Self::Node(number) => [127, 0, 1, number as u8].into(),
             Self::Router(number) => [127, 0, 2, number as u8].into(),
             Self::Clients => [127, 0, 3, 1].into(),
+            Self::Laptop => [127, 0, 3, 2].into(),
         }
     }
 
@@ -89,6 +93,7 @@ impl Display for Host {
             Self::Node(number) => write!(f, "node{number}"),
             Self::Router(number) => write!(f, "router{number}"),
             Self::Clients => f.write_str("clients"),
+            Self::Laptop => f.write_str("laptop"),
         }
     }
 }
@@ -119,7 +124,7 @@ pub fn base_config() -> Config {
     config
 }
 
-/// Controls the simulation. Only tasks of the clients may use it.
+/// Controls the simulation. Only tasks of the clients may change it.
 #[derive(Clone)]
 pub struct Cluster {
     world: &'static World,
@@ -140,12 +145,17 @@ impl Cluster {
             Ok(process) => process.spawn_task(async move {
                 let result = match host {
                     Host::Node(id) => servers::node(process, id, &config).await,
-                    Host::Router(_) | Host::Clients => servers::router(process, &config).await,
+                    _ => servers::router(process, &config).await,
                 };
                 process.exit(result.map_err(|error| error.to_string()));
             }),
             Err(error) => self.world.exits.lock().push((host, error.to_string())),
         }
+    }
+
+    /// Starts a process without tasks on [`Host::Laptop`]. [`Cluster::run_on`] adds them.
+    pub fn start_laptop(&self) -> io::Result<()> {
+        self.world.start(Host::Laptop).map(drop)
     }
 
     /// The options with which the next process opens the data of a stopped node.
@@ -272,6 +282,13 @@ impl Cluster {
     pub fn delay(&self, from: Host, to: Host, time: Duration) {
         self.trace(format_args!("delay {from} > {to} by {time:?}"));
         self.world.network.lock().delay(from, to, time.as_millis() as u64);
+    }
+
+    /// Limits the rate at which a machine receives until [`Cluster::heal`]. A large transfer fills
+    /// the `queue` of that line, and so delays all other packets.
+    pub fn throttle(&self, to: Host, bytes_per_s: u64, queue: Duration) {
+        self.trace(format_args!("throttle {to}: {bytes_per_s} bytes per second, {queue:?}"));
+        self.world.network.lock().throttles.insert(to, Line::new(bytes_per_s, queue));
     }
 
     /// Makes one machine distant from another, in one direction. [`Cluster::heal`] keeps this.

@@ -2,6 +2,7 @@
 
 mod admin;
 mod audit;
+mod commits;
 mod failure;
 mod fault;
 mod files;
@@ -16,6 +17,7 @@ mod rare_paths;
 mod recovery;
 mod sites;
 mod team;
+mod users;
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
@@ -85,7 +87,7 @@ async fn run_plan(
     let elections = machines.cluster.elections();
     let model = ModelClient::open(plan).await?;
     let mut operator = Operator::start(plan, machines, counts, rng.fork()).await?;
-    let (load, has_faults) = (Load::start(plan, rng).await?, Cell::new(true));
+    let (load, has_faults) = (Load::start(&machines.cluster, plan, rng).await?, Cell::new(true));
     let episodes = async {
         if plan.sites.is_some() {
             tokio::time::sleep(BEFORE_FAULTS).await;
@@ -129,7 +131,11 @@ async fn run_episodes(
     let mut outages = Vec::new();
     for (index, episode) in plan.episodes.iter().enumerate() {
         let (began, before) = (load.elapsed(), machines.cluster.log_counts());
-        Nemesis::new(plan, index, machines, counts).run(episode, rng).await?;
+        let faults = Nemesis::new(plan, index, machines, load, counts).run(episode, rng);
+        match load.commits() {
+            Some(commits) => commits.expect_during(commits::FAILOVER_MAX, faults).await??,
+            None => faults.await?,
+        }
         machines.cluster.trace("all faults have ended");
         recovery::wait_until_healthy(machines, Some(load)).await?;
         let delay = expiry_delay(&before, &machines.cluster.log_counts());

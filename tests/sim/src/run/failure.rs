@@ -28,6 +28,8 @@ pub enum Failure {
     NeedlessElection { shard: u32 },
     #[error("R6: a replica stood for election, although there was no fault")]
     ElectionWithoutFault,
+    #[error("R6: a shard with a well-connected majority committed nothing for {pause:?}")]
+    NoCommit { pause: Duration },
     #[error("R10: not recovered after {timeout:?} without faults: {state}")]
     NotRecovered { timeout: Duration, state: String },
     #[error("R10: {host} ended by itself: {error}")]
@@ -46,6 +48,8 @@ pub enum Failure {
     Operation { operation: Operation, source: Box<Failure> },
     #[error("Ranch disagrees with the model: {}; the trace has the requests", .0.problem)]
     Model(#[from] Box<ranch_model::Failure>),
+    #[error(transparent)]
+    Client(#[from] ranch_http_client::ClientError),
     #[error(transparent)]
     Backup(#[from] ranch_backup::BackupError),
     #[error(transparent)]

@@ -76,6 +76,21 @@ faults! {
     Absence = 0,
     /// Large packets from or to a node are dropped.
     BlackHole = 0,
+    /// A router of the users is suspended, while its kernel accepts connections and bytes. Only
+    /// runs with users have this fault and the following ones.
+    RouterHang = 0,
+    /// The users' process is suspended, with calls whose responses were lost.
+    ClientHang = 0,
+    /// The users lose responses together with their connections.
+    LostResponses = 0,
+    /// The users' requests reach a router after they have left it.
+    LateCalls = 0,
+    /// Large packets between the users and one router are dropped.
+    ClientBlackHole = 0,
+    /// The servers split into two sides, and the users reach both.
+    Split = 0,
+    /// A node is off during large writes, and returns behind a slow link.
+    SlowReturn = 0,
 }
 
 impl Fault {

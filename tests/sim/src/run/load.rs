@@ -17,6 +17,7 @@ use tokio::task::JoinHandle;
 use tokio::time::sleep;
 
 use super::admin;
+use super::commits::Commits;
 use super::failure::Failure;
 use super::fault::Fault;
 use super::files::{self, FileClients};
@@ -24,6 +25,7 @@ use super::plan::{AMPLE_QUOTA_KB, Files, Plan, pick};
 use super::rare_paths::{self, Counts};
 use super::sites::Sites;
 use super::team::Team;
+use super::users::{self, Users};
 use crate::cluster::{ADMIN_KEY, Cluster};
 
 /// Number of clients that share scrolls. The search for an order takes at most five.
@@ -46,11 +48,13 @@ pub struct Load {
     team: Option<Team>,
     file_clients: Option<FileClients>,
     probes: Option<Probes>,
+    users: Option<Users>,
+    commits: Option<Commits>,
 }
 
 impl Load {
     /// Adds the tenants, and starts their clients.
-    pub async fn start(plan: &Plan, rng: &mut Rng) -> Result<Self, Failure> {
+    pub async fn start(cluster: &Cluster, plan: &Plan, rng: &mut Rng) -> Result<Self, Failure> {
         let routers: Vec<_> = plan.load.routers.iter().map(|host| host.http_addr()).collect();
         let (load, seed) = (&plan.load, rng.u64(..));
         let mut tenants = Vec::new();
@@ -63,6 +67,8 @@ impl Load {
         let folders_key = key_if_used("folders", load.folder_clients > 0).await?;
         let files_key = key_if_used(files::TENANT, load.files != Files::None).await?;
         let probes_key = key_if_used(probes::TENANT, !load.probed_routers.is_empty()).await?;
+        let users_key = key_if_used(users::TENANT, plan.users.is_some()).await?;
+        let managed_key = key_if_used(users::MANAGED_TENANT, plan.users.is_some()).await?;
         let mut scoped_key = None;
         if load.has_scoped_watcher {
             scoped_key = Some(admin::add_scoped_key(&tenants[0].0, "unused").await?);
@@ -103,7 +109,33 @@ impl Load {
         let file_clients = files_key.map(|key| FileClients::start(plan, &key, rng));
         let addresses: Vec<_> = load.probed_routers.iter().map(|host| host.http_addr()).collect();
         let probes = probes_key.map(|key| Probes::start(&addresses, &key, seed));
-        Ok(Self { workload, scoped_watcher, lockers, folder_clients, team, file_clients, probes })
+        let (mut users, mut commits) = (None, None);
+        if let (Some(of_users), Some(key), Some(managed)) = (&plan.users, &users_key, &managed_key)
+        {
+            let deadline = plan.request_deadline();
+            users = Some(Users::start(cluster, of_users, deadline, [key, managed], rng)?);
+            commits = of_users.has_lone_faults.then(|| Commits::start(&of_users.routers, key));
+        }
+        Ok(Self {
+            workload,
+            scoped_watcher,
+            lockers,
+            folder_clients,
+            team,
+            file_clients,
+            probes,
+            users,
+            commits,
+        })
+    }
+
+    pub fn users(&self) -> Option<&Users> {
+        self.users.as_ref()
+    }
+
+    /// Present if the users' shard must commit during all faults.
+    pub fn commits(&self) -> Option<&Commits> {
+        self.commits.as_ref()
     }
 
     /// The time on the clock of the history.
@@ -166,6 +198,9 @@ impl Load {
         }
         if let Some(clients) = self.file_clients {
             violations.extend(clients.finish(counts).await.err().map(|it| it.to_string()));
+        }
+        if let Some(users) = self.users {
+            violations.extend(users.finish().await.iter().map(ToString::to_string));
         }
         violations.truncate(SHOWN_MAX);
         if violations.is_empty() { Ok(()) } else { Err(Failure::Violations { violations }) }

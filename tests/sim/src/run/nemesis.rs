@@ -1,8 +1,10 @@
 //! Injects the faults of one episode. They overlap freely, also on a majority of the nodes, and
 //! each ends by itself. Only one node may lose its data in an episode.
 
+mod laptop;
 mod links;
 mod members;
+mod minorities;
 mod processes;
 
 use std::sync::atomic::AtomicBool;
@@ -15,6 +17,7 @@ use tokio::time::{sleep, timeout};
 use super::admin;
 use super::failure::Failure;
 use super::fault::Fault;
+use super::load::Load;
 use super::machines::Machines;
 use super::plan::{Plan, PlannedFault, chance, milliseconds, pick};
 use super::rare_paths::Counts;
@@ -37,6 +40,7 @@ pub struct Nemesis<'a> {
     plan: &'a Plan,
     machines: &'a Machines,
     cluster: &'a Cluster,
+    load: &'a Load,
     counts: &'a Counts,
     links: Links<'a>,
     /// The members at the beginning of the episode.
@@ -57,7 +61,13 @@ struct Injection {
 
 impl<'a> Nemesis<'a> {
     /// The cluster must be healthy.
-    pub fn new(plan: &'a Plan, episode: usize, machines: &'a Machines, counts: &'a Counts) -> Self {
+    pub fn new(
+        plan: &'a Plan,
+        episode: usize,
+        machines: &'a Machines,
+        load: &'a Load,
+        counts: &'a Counts,
+    ) -> Self {
         let (cluster, is_redundant) =
             (&machines.cluster, machines.nodes().len() >= REDUNDANT_NODES);
         let mut so_far = plan.episodes[..=episode].iter().flatten();
@@ -65,6 +75,7 @@ impl<'a> Nemesis<'a> {
             plan,
             machines,
             cluster,
+            load,
             counts,
             links: Links::new(cluster),
             initial_ids: machines.member_ids(),
@@ -130,6 +141,13 @@ impl<'a> Nemesis<'a> {
             Fault::StalledConnections => self.stall_connections(injection).await,
             Fault::Backlogs => self.build_backlogs(injection).await,
             Fault::BlackHole => self.drop_large_packets(injection).await,
+            Fault::RouterHang => return Ok(self.hang_router(injection).await),
+            Fault::ClientHang => return Ok(self.hang_users(injection).await),
+            Fault::LostResponses => self.lose_responses(injection).await,
+            Fault::LateCalls => self.delay_calls(injection).await,
+            Fault::ClientBlackHole => self.drop_large_calls(injection).await,
+            Fault::Split => return Ok(self.split(injection).await),
+            Fault::SlowReturn => return self.return_slowly(injection).await,
             Fault::Resets => self.disturb_links(injection, Cluster::reset_connections).await,
             // Only an attacker on a link without TLS can repeat a write that a full disk has
             // rejected: routers never do, and TCP delivers no bytes to another connection.

@@ -3,6 +3,8 @@
 //! Each run has only some of the tiny limits and some kinds of faults and requests. If all were in
 //! every run, the disruptive ones would hide the paths that need a working cluster.
 
+mod users;
+
 use std::iter::repeat_n;
 use std::ops::RangeInclusive;
 use std::time::Duration;
@@ -19,6 +21,7 @@ use super::operator::ERASE_WITHIN_S;
 use super::pairs;
 use super::sites::Sites;
 use crate::cluster::{ADMIN_KEY, Host, base_config, node_config};
+pub use users::UserPlan;
 
 /// Minimum size of a piece of a move or snapshot in runs with large tenants, in bytes.
 const FOLDER_TRANSFER_BYTES_MIN: u64 = 8_000;
@@ -50,6 +53,10 @@ const LONG_PERCENT: u32 = 1;
 const CONCENTRATED_PERCENT: u32 = 25;
 /// Percentage of the runs that concentrate on deposed leaders.
 const DEPOSED_PERCENT: u32 = 10;
+/// Percentage of the others that give users of the real client one fault at a time.
+const LONE_FAULTS_PERCENT: u32 = 18;
+/// Percentage of the suitable runs that have such users among their other clients.
+const USERS_PERCENT: u32 = 30;
 /// Percentage of the remaining ones that have probes and backlogs among their other faults.
 const PROBED_PERCENT: u32 = 10;
 /// Percentage of them that have an MTU black hole.
@@ -88,6 +95,7 @@ pub struct Plan {
     /// The tenant whose operations the model generates and checks.
     pub model: Option<Setup>,
     pub has_operator: bool,
+    pub users: Option<UserPlan>,
     /// The cluster must recover after each episode.
     pub episodes: Vec<Vec<PlannedFault>>,
 }
@@ -140,6 +148,10 @@ impl Plan {
         if chance(&mut own_rng, DEPOSED_PERCENT) {
             return Self::for_deposed_leaders(&mut own_rng);
         }
+        let mut users_rng = Rng::with_seed(rng.get_seed().rotate_left(32) ^ 2);
+        if chance(&mut users_rng, LONE_FAULTS_PERCENT) {
+            return Self::for_lone_faults(&mut users_rng);
+        }
         let mut plan = Self::with_any_faults(rng);
         if chance(&mut own_rng, PROBED_PERCENT) && plan.load.rate_per_s >= RATE_PER_S_MIN {
             // An abandoned write of a probe could change a tenant that the operator has adopted.
@@ -154,6 +166,14 @@ impl Plan {
             let after = milliseconds(&mut own_rng, 500..=3_000);
             let duration = milliseconds(&mut own_rng, 2_000..=6_000);
             plan.episodes[0].push(PlannedFault { fault: Fault::BlackHole, after, duration });
+        }
+        // The previous version repeats neither reads nor admin changes, and the operator cannot
+        // adopt a disabled tenant.
+        let long = Duration::from_millis(*LONG_FAULT_MS.start());
+        let is_long = plan.episodes[0].iter().any(|planned| planned.duration >= long);
+        let may_have_users = !(plan.is_upgraded || plan.has_operator || is_long);
+        if may_have_users && chance(&mut users_rng, USERS_PERCENT) {
+            plan.add_users(&mut users_rng);
         }
         plan
     }
@@ -186,6 +206,7 @@ impl Plan {
             load,
             model: None,
             has_operator: false,
+            users: None,
             episodes: vec![vec![backlogs]],
         }
     }
@@ -228,6 +249,7 @@ impl Plan {
             load,
             model: None,
             has_operator: false,
+            users: None,
             episodes,
         };
         let is_concentrated = !is_upgraded && !is_long && chance(rng, CONCENTRATED_PERCENT);
@@ -298,6 +320,7 @@ impl Plan {
             features,
             lowers_limits: true,
             has_faults: true,
+            keeps_reads: !self.is_upgraded,
             wait_max_ms: 3_000,
             margin_ms: self.config.limits.request_deadline_ms + 200,
             lateness_ms: EXPIRY_DELAY_MS_MAX,
@@ -593,7 +616,7 @@ mod tests {
         }
         assert!(faults().any(|planned| planned.duration > Duration::from_mins(2)));
         let distant = plans.iter().filter_map(|plan| plan.sites.as_ref());
-        assert!((500..1_000).contains(&distant.clone().count()));
+        assert!((400..1_000).contains(&distant.clone().count()));
         let is_far = |sites: &&Sites| sites.round_trip_max() > Duration::from_millis(100);
         assert!(distant.filter(is_far).count() > 20);
         for (limit, range) in TINY_LIMITS {

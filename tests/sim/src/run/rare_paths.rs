@@ -10,11 +10,11 @@ use ranch_chaos::history::{Action, GONE, Operation, Outcome};
 use ranch_chaos::locks::check::LockHistory;
 use ranch_model::Feature;
 
-use super::{files, model, pairs, team};
+use super::{files, model, pairs, team, users};
 
-/// Paths in the servers: parts of their log messages, or the names that they pass to
+/// Paths in the servers and the real client: parts of log messages, or the names that they pass to
 /// [`ranch_platform::host::reached`].
-const IN_SERVERS: [&str; 45] = [
+const IN_SERVERS: [&str; 50] = [
     "a known request id gets its first result",
     "a command is older than the window of request ids",
     "a command is postponed to a later entry",
@@ -60,12 +60,19 @@ const IN_SERVERS: [&str; 45] = [
     "an attempt to move the tenant ends",
     "free disk space is below the reserve",
     "the bytes of deleted data are erased",
+    "a retry gets a text that has changed since",
+    "a router notices its own pause",
+    "a change is refused because its sender may have left",
+    "a client leaves a router that does not serve its tenant",
+    "a retry is dropped after a hang of its client",
 ];
 
 pub const CLOCK_UNKNOWN: &str = "a leader has no reading of the previous clock";
 pub const VERSION_RAISED: &str = "the cluster version rises";
 pub const DISTANT: &str = "distant sites serve without an election";
 pub const PROBED: &str = "probes read right after writes";
+pub const FORMER_LEADER_RETURNS: &str = "a former leader catches up behind a slow link";
+pub const SHARD_ON_SMALLER_SIDE: &str = "the smaller side of a split has the majority of a shard";
 const UNKNOWN_APPLIED: &str = "a write of unknown outcome is applied";
 const UNKNOWN_UNSEEN: &str = "a write of unknown outcome is never seen";
 const KEY_REPEATED: &str = "an idempotency key gets its first result";
@@ -77,11 +84,13 @@ const LOCK_EXPIRED: &str = "a holder loses its lock";
 const FENCED_OFF: &str = "a write with an expired lock is rejected";
 const FOLDER_RESTORED: &str = "a folder is restored";
 /// Paths that the responses to clients show.
-const IN_CLIENTS: [&str; 14] = [
+const IN_CLIENTS: [&str; 16] = [
     model::OPERATIONS,
     VERSION_RAISED,
     DISTANT,
     PROBED,
+    FORMER_LEADER_RETURNS,
+    SHARD_ON_SMALLER_SIDE,
     UNKNOWN_APPLIED,
     UNKNOWN_UNSEEN,
     KEY_REPEATED,
@@ -119,7 +128,7 @@ impl Counts {
     }
 
     pub fn add_logged(&self, logged: &BTreeMap<String, u64>) {
-        for name in IN_SERVERS {
+        for name in IN_SERVERS.into_iter().chain(users::RARE_PATHS) {
             let matching = logged.iter().filter(|(message, _)| message.contains(name));
             self.add(name, matching.map(|(_, count)| count).sum());
         }
@@ -173,7 +182,8 @@ impl Counts {
 #[must_use]
 pub fn never_reached(total: &BTreeMap<String, u64>) -> Vec<String> {
     let in_clients = IN_CLIENTS.into_iter().chain(files::RARE_PATHS).chain(team::RARE_PATHS);
-    let paths = IN_SERVERS.into_iter().chain(in_clients).map(str::to_owned);
+    let paths =
+        IN_SERVERS.into_iter().chain(users::RARE_PATHS).chain(in_clients).map(str::to_owned);
     pairs::events()
         .chain(paths)
         .filter(|name| total.get(name).is_none_or(|count| *count == 0))

@@ -60,6 +60,6 @@ impl Sites {
 fn site_of(host: Host) -> u32 {
     match host {
         Host::Node(number) | Host::Router(number) => number % SITES,
-        Host::Clients => SITES,
+        Host::Clients | Host::Laptop => SITES,
     }
 }

@@ -7,11 +7,12 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::SocketAddr;
 use std::ops::{Range, RangeInclusive};
 use std::task::Waker;
+use std::time::Duration;
 
 use bytes::Bytes;
 use ranch_proto::schema::Request;
 
-use super::distance::Distances;
+use super::distance::{Distances, Line};
 use crate::cluster::Host;
 use crate::trace::Trace;
 
@@ -56,6 +57,8 @@ pub(crate) struct Network {
     /// The ends that wait for a packet which a black hole has dropped.
     blocked: BTreeSet<EndId>,
     delays_ms: BTreeMap<(Host, Host), u64>,
+    /// The slow lines through which machines receive.
+    pub(crate) throttles: BTreeMap<Host, Line>,
     /// Until when new connections are held back.
     connects_held_until_ms: BTreeMap<(Host, Host), u64>,
     powered_off: BTreeSet<Host>,
@@ -222,23 +225,27 @@ impl Network {
         if unread_bytes >= if is_distant { DISTANT_WINDOW_BYTES } else { WINDOW_BYTES } {
             return 0;
         }
-        self.distances.room(route, unread_bytes).unwrap_or(PACKET_BYTES_MAX)
+        let throttled =
+            self.throttles.get(&route.1).map(|it| it.room(Duration::ZERO, unread_bytes));
+        throttled.or_else(|| self.distances.room(route, unread_bytes)).unwrap_or(PACKET_BYTES_MAX)
     }
 
     pub(super) fn send(&mut self, from: EndId, kind: Kind) {
         let route = self.route(from);
         let bytes = if let Kind::Data(bytes) = &kind { bytes.len() } else { 0 };
-        let base_ms =
-            match self.distances.send(route, self.now_ms, bytes, self.ends[from].unread_bytes) {
-                Some(ms) => ms,
-                None if self.has_fixed_latency => *LATENCY_MS.start(),
-                None => fastrand::u64(LATENCY_MS),
-            };
-        let latency_ms = base_ms + self.delays_ms.get(&route).unwrap_or(&0);
+        let (now_ms, unread_bytes) = (self.now_ms, self.ends[from].unread_bytes);
+        let base_ms = match self.distances.send(route, now_ms, bytes, unread_bytes) {
+            Some(ms) => ms,
+            None if self.has_fixed_latency => *LATENCY_MS.start(),
+            None => fastrand::u64(LATENCY_MS),
+        };
+        let throttle = self.throttles.get_mut(&route.1);
+        let queued_ms = throttle.map_or(0, |line| line.send(now_ms, bytes, unread_bytes));
+        let latency_ms = base_ms + queued_ms + self.delays_ms.get(&route).unwrap_or(&0);
         let end = &mut self.ends[from];
         if let Kind::Data(bytes) = &kind
             && from.is_multiple_of(2)
-            && end.host != Host::Clients
+            && !matches!(end.host, Host::Clients | Host::Laptop)
             && end.recorded.len() < RECORDED_BYTES_MAX
         {
             end.recorded.extend_from_slice(bytes);
@@ -297,6 +304,7 @@ impl Network {
         self.black_holes.clear();
         self.blocked.clear();
         self.delays_ms.clear();
+        self.throttles.clear();
         self.request_filter = None;
         self.in_flight.append(&mut self.held);
     }

@@ -16,7 +16,7 @@ use crate::run::failure::Failure;
 use crate::run::plan::{chance, milliseconds, pick};
 
 /// Number of times that a fault resets or duplicates connections.
-const DISTURBANCES: u32 = 4;
+pub(super) const DISTURBANCES: u32 = 4;
 /// Time by which a cut outlasts the deadline of the requests that it holds.
 const DEADLINE_MARGIN: Duration = Duration::from_millis(600);
 /// Time for which replies are lost. It ends before a router would give the link up.
@@ -36,10 +36,15 @@ type Link = (Host, Host);
 /// The links of one fault, and what happens to their packets.
 type LinkFault = (Vec<Link>, Effect);
 
-enum Effect {
+pub(super) enum Effect {
     Cut,
     Delay(Duration),
     DropLarge,
+    /// The links to one machine share a slow line.
+    Throttle {
+        bytes_per_s: u64,
+        queue: Duration,
+    },
 }
 
 /// The cuts and delays in effect, so that one fault can end while others continue.
@@ -54,11 +59,11 @@ impl<'a> Links<'a> {
         Self { cluster, begun: AtomicU64::new(0), active: Mutex::default() }
     }
 
-    async fn cut(&self, links: Vec<Link>, duration: Duration) {
+    pub(super) async fn cut(&self, links: Vec<Link>, duration: Duration) {
         self.hold((links, Effect::Cut), duration).await;
     }
 
-    async fn hold(&self, fault: LinkFault, duration: Duration) {
+    pub(super) async fn hold(&self, fault: LinkFault, duration: Duration) {
         let number = self.begun.fetch_add(1, Relaxed);
         self.apply(&fault);
         self.active.lock().insert(number, fault);
@@ -77,6 +82,9 @@ impl<'a> Links<'a> {
                 Effect::Delay(delay) => self.cluster.delay(from, to, *delay),
                 Effect::Cut => self.cluster.cut(from, to),
                 Effect::DropLarge => self.cluster.drop_large_packets(from, to),
+                Effect::Throttle { bytes_per_s, queue } => {
+                    self.cluster.throttle(to, *bytes_per_s, *queue);
+                }
             }
         }
     }
@@ -239,11 +247,11 @@ impl Nemesis<'_> {
     }
 }
 
-fn from_to(senders: &[Host], receivers: &[Host]) -> Vec<Link> {
+pub(super) fn from_to(senders: &[Host], receivers: &[Host]) -> Vec<Link> {
     let pairs = senders.iter().flat_map(|from| receivers.iter().map(move |to| (*from, *to)));
     pairs.filter(|(from, to)| from != to).collect()
 }
 
-fn between(one_side: &[Host], other_side: &[Host]) -> Vec<Link> {
+pub(super) fn between(one_side: &[Host], other_side: &[Host]) -> Vec<Link> {
     [from_to(one_side, other_side), from_to(other_side, one_side)].concat()
 }
