@@ -1,34 +1,23 @@
-//! Compressed chunks: they begin with cluster version 7, and share a repository with plain ones.
+//! Compressed chunks share a repository with the plain ones of release 0.5.0.
 
-use ranch_chaos::nemesis::is_healthy;
 use ranch_chaos::{Layout, Ranch};
 
-use crate::backup::{back_up, backups, chunk_files, empty, fill, out, path, tenant_data};
-use crate::lifecycle::versions::{OLD, VERSIONS};
-use crate::support::{BINARY, LIMIT, start_and_wait};
+use crate::backup::{back_up, chunk_files, empty, fill, out, path, tenant_data};
+use crate::lifecycle::released;
+use crate::support::{BINARY, start_and_wait};
 
 #[tokio::test]
-async fn only_new_chunks_are_compressed_and_only_after_the_upgrade() {
-    let layout =
-        Layout { nodes: 1, replicas: 1, shards: 1, hold_version: true, ..Layout::default() };
-    let mut ranch = Ranch::prepare(BINARY, &layout).unwrap();
-    let (id, dir) = (ranch.node_ids()[0], backups(&ranch));
-    ranch.node(id).unwrap().set_env(VERSIONS, Some(OLD));
+async fn only_new_chunks_are_compressed() {
+    let mut ranch = Ranch::prepare(BINARY, &Layout::default()).unwrap();
+    let dir = released::unpack_nodes_and_backup("0.5.0", &ranch);
     start_and_wait(&mut ranch).await;
+    // The release has not finished this tenant's move, nor backed it up.
+    out(&ranch, &["tenant", "purge", "unfinished", "--yes"]).await;
     let stored = || chunk_files(&dir).iter().map(|it| it.metadata().unwrap().len()).sum::<u64>();
-    fill(&ranch, &ranch.add_tenant("old").await.unwrap(), 0..100, 5_000).await;
-    let plain = back_up(&ranch, &dir).await["new_bytes"].as_u64().unwrap();
-    assert_eq!(stored(), plain, "the previous release cannot read the backup");
-
-    let node = ranch.node(id).unwrap();
-    node.stop(LIMIT).await.unwrap();
-    node.set_env(VERSIONS, None);
-    node.start().unwrap();
-    ranch.wait_cluster("the upgraded node", LIMIT, is_healthy).await.unwrap();
-    ranch.finish_upgrade().await.unwrap();
-    fill(&ranch, &ranch.add_tenant("new").await.unwrap(), 100..200, 5_000).await;
+    let plain = stored();
+    fill(&ranch, &ranch.add_tenant("new").await.unwrap(), 0..100, 5_000).await;
     back_up(&ranch, &dir).await;
-    assert!((plain..plain + plain / 10).contains(&stored()), "{} after {plain}", stored());
+    assert!((plain..plain + 50_000).contains(&stored()), "{} after {plain}", stored());
 
     let old = chunk_files(&dir).into_iter().max_by_key(|it| it.metadata().unwrap().len());
     std::fs::remove_file(old.unwrap()).unwrap();
@@ -42,8 +31,8 @@ async fn only_new_chunks_are_compressed_and_only_after_the_upgrade() {
     out(&ranch, &["verify", path(&dir)]).await;
     let other = empty(1, 1).await;
     out(&other, &["restore", path(&dir)]).await;
-    for id in ["old", "new"] {
-        let expected = tenant_data(&ranch, id, &["barn"]).await;
-        assert_eq!(tenant_data(&other, id, &["barn"]).await, expected, "{id}");
+    for id in ["farm", "new"] {
+        let expected = tenant_data(&ranch, id, &["barn", "media"]).await;
+        assert_eq!(tenant_data(&other, id, &["barn", "media"]).await, expected, "{id}");
     }
 }

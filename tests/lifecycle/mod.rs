@@ -15,7 +15,7 @@ mod model;
 mod new_addresses;
 mod refusals;
 mod refused_certificates;
-mod released;
+pub(crate) mod released;
 mod tenant_moves;
 mod tls;
 mod upgrade;

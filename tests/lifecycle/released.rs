@@ -1,11 +1,14 @@
 //! Released versions: this version opens all their data (R12), and keeps their interfaces (R13).
 //! Each release has a directory below `released/`, which `released/add` creates.
 
+mod authors;
 mod contexts;
 mod features;
 mod interface;
+mod machine;
 mod old_clusters;
 mod parts;
+mod snapshot;
 mod unfinished;
 mod vault;
 
@@ -48,6 +51,7 @@ const CONTENTS: &str = "contents.json";
 const NODES: &str = "nodes.tar.gz";
 const BACKUP: &str = "backup.tar.gz";
 const FOLDER: &str = "folder.tar.gz";
+const NODE_DIRS: [&str; 3] = ["node1", "node2", "node3"];
 /// Files that are left out: the reserve is created at the start, and logs contain paths.
 const LEFT_OUT: [&str; 3] = ["--exclude=reserve", "--exclude=LOG", "--exclude=LOG.old*"];
 
@@ -66,6 +70,12 @@ struct Contents {
     parts: Option<parts::Parts>,
     /// Absent before release 0.5.0.
     unfinished: Option<unfinished::Unfinished>,
+    /// Absent before release 0.6.0.
+    authors: Option<authors::Authors>,
+    /// Absent before release 0.6.0.
+    snapshot: Option<snapshot::Snapshot>,
+    /// Absent before release 0.6.0.
+    machine: Option<machine::Machine>,
 }
 
 #[derive(Debug, Deserialize, Serialize)]
@@ -217,6 +227,11 @@ fn tar(args: &[&str], dir: &Path, names: &[&str]) {
     assert!(done.success(), "tar {args:?}");
 }
 
+fn pack(archive: &Path, dir: &Path, names: &[&str]) {
+    let args = ["-c", "-I", "gzip -9n", "--sparse", "--owner=0", "--group=0", "-f", path(archive)];
+    tar(&[&args[..], &LEFT_OUT].concat(), dir, names);
+}
+
 /// Creates the data of a release with its binary.
 #[tokio::test]
 #[ignore = "makes data that is committed; run by tests/lifecycle/released/add"]
@@ -237,6 +252,7 @@ async fn add() {
         if id == "farm" {
             contents.features = Some(features::add(&ranch, &tenant, &contents.scrolls).await);
             contents.parts = Some(parts::add(&ranch, &tenant).await);
+            contents.authors = Some(authors::add(&ranch, &tenant).await);
             contexts::add(&ranch, &tenant).await;
             contents.vault = Some(vault::add(&ranch, &tenant).await);
         }
@@ -246,6 +262,9 @@ async fn add() {
         (tenant.record, tenant.usage) = (record(&ranch, id).await, usage(&ranch, id).await);
         contents.tenants.push(tenant);
     }
+    // These leave a setting in the metadata, and checkpoints on the nodes.
+    stdout(&cli(&ranch, "", ["cluster", "set", "--auto-shards", "off"]).await);
+    stdout(&cli(&ranch, "", ["verify-state"]).await);
     let backup = ranch.dir().join("backup");
     let mut command = tokio::process::Command::new(ranch.binary());
     command.args(["backup", path(&backup), "--url", &ranch.url(), "--admin-key", ADMIN_KEY]);
@@ -255,14 +274,11 @@ async fn add() {
     contents.unfinished = Some(unfinished::add(&mut ranch).await);
     assert!(ranch.node(1).unwrap().stop(LIMIT).await.unwrap().success());
     fs::create_dir_all(&into).unwrap();
-    let pack = |name: &str, dirs: &[&str]| {
-        let file = into.join(name);
-        let args = ["-c", "-I", "gzip -9n", "--sparse", "--owner=0", "--group=0", "-f"];
-        tar(&[&args[..], &[path(&file)], &LEFT_OUT].concat(), ranch.dir(), dirs);
-    };
-    pack(NODES, &["node1", "node2", "node3"]);
-    pack(BACKUP, &["backup"]);
-    pack(FOLDER, &[vault::NAME]);
+    pack(&into.join(NODES), ranch.dir(), &NODE_DIRS);
+    pack(&into.join(BACKUP), ranch.dir(), &["backup"]);
+    pack(&into.join(FOLDER), ranch.dir(), &[vault::NAME]);
+    contents.snapshot = Some(snapshot::add(&binary, &into).await);
+    contents.machine = Some(machine::add(&binary, &into).await);
     fs::write(into.join(contexts::FILE), fs::read(contexts::file(&ranch)).unwrap()).unwrap();
     let text = serde_json::to_string_pretty(&contents).unwrap() + "\n";
     fs::write(into.join(CONTENTS), text).unwrap();
@@ -290,6 +306,14 @@ fn release_named(name: &str) -> (PathBuf, Contents) {
 
 fn unpack(release: &Path, name: &str, into: &Path) {
     tar(&["-x", "-z", "-f", path(&release.join(name))], into, &[]);
+}
+
+/// Gives a cluster the nodes of a release, and returns the directory with its backup.
+pub fn unpack_nodes_and_backup(name: &str, ranch: &Ranch) -> PathBuf {
+    let (release, _) = release_named(name);
+    unpack(&release, NODES, ranch.dir());
+    unpack(&release, BACKUP, ranch.dir());
+    ranch.dir().join("backup")
 }
 
 /// Asserts that all data is unchanged.
@@ -390,6 +414,9 @@ async fn the_data_and_the_backup_of_every_release_are_opened() {
             }
             vault.assert_sync_continues(&growing.ranch).await;
         }
+        if let Some(authors) = &contents.authors {
+            authors.assert_undo_continues(&growing.ranch).await;
+        }
         drop(growing);
 
         let other = Ranch::launch(BINARY, &layout()).await.unwrap();
@@ -405,6 +432,12 @@ async fn the_data_and_the_backup_of_every_release_are_opened() {
 enum Release {
     Binary(PathBuf),
     Imitated(&'static str),
+}
+
+/// The previous release's binary if there is one, or else its imitation.
+fn previous_release() -> Release {
+    let binary = std::env::var_os(RELEASED_BINARY);
+    binary.map_or(Release::Imitated(OLD), |path| Release::Binary(path.into()))
 }
 
 /// Makes a process run a release from its next start on, or this binary.
@@ -479,8 +512,7 @@ async fn start_router(ranch: &Ranch, release: &Release) -> (Process, SocketAddr)
 #[tokio::test]
 async fn the_newest_release_is_upgraded_and_rolled_back() {
     let (data, contents) = releases().into_iter().max_by_key(|(dir, _)| dir.clone()).unwrap();
-    let binary = std::env::var_os(RELEASED_BINARY);
-    let release = binary.map_or(Release::Imitated(OLD), |path| Release::Binary(path.into()));
+    let release = previous_release();
     let mut growing = start_nodes(&data, &release);
     growing.ranch.router().start().unwrap();
     growing.ranch.wait_ready().await.unwrap();

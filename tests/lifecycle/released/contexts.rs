@@ -16,6 +16,8 @@ use crate::support::stdout;
 
 /// The file name in both the release directory and the contexts directory.
 pub const FILE: &str = "contexts.json";
+/// A context whose first router is down. Releases before 0.6.0 have none.
+const SEVERAL: &str = "several";
 
 pub fn file(ranch: &Ranch) -> PathBuf {
     directory(ranch).join(FILE)
@@ -39,7 +41,8 @@ pub async fn run(ranch: &Ranch, args: &[&str]) -> String {
     stdout(&command(ranch, args).output().await.unwrap())
 }
 
-/// Logs in with the binary of a release: with a private CA, as an administrator, and as a tenant.
+/// Logs in with the binary of a release: with a private CA, as an administrator, as a tenant, and
+/// with several routers.
 pub async fn add(ranch: &Ranch, tenant: &Tenant) {
     let (certs, config) = (ranch.dir().join("https"), path(ranch.config()));
     run(ranch, &["certs", "init", "--dir", path(&certs), "--config", config]).await;
@@ -56,6 +59,10 @@ pub async fn add(ranch: &Ranch, tenant: &Tenant) {
     run(ranch, &[&["login", &https, "--key", &tenant.reader][..], &options].concat()).await;
     run(ranch, &["login", &url, "--key", ADMIN_KEY, "--name", "admin"]).await;
     run(ranch, &["login", &url, "--key", &tenant.key]).await;
+    let current = parse(&fs::read_to_string(file(ranch)).unwrap())["current"].take();
+    let routers = format!("http://{},{url}", free_ports(1).unwrap()[0]);
+    run(ranch, &["login", &routers, "--key", &tenant.reader, "--name", SEVERAL]).await;
+    run(ranch, &["context", "use", current.as_str().unwrap()]).await;
 }
 
 fn parse(text: &str) -> Value {
@@ -78,6 +85,11 @@ pub async fn assert_usable(release: &Path, ranch: &Ranch) {
     let expected = json!({"tenant_id": "farm", "context": current});
     assert_eq!(members(&whoami, &["tenant_id", "context"]), expected);
     assert!(run(ranch, &["tenant", "list", "--context", "admin"]).await.contains("farm"));
+    if let Some(several) = released["contexts"].get(SEVERAL) {
+        assert_eq!(several["other_urls"], json!([url]));
+        let read = ["read", "issue/7", "--phext", "notes", "--context", SEVERAL];
+        assert_eq!(run(ranch, &read).await.trim(), "the gate is open");
+    }
 
     run(ranch, &["context", "use", "admin"]).await;
     let changed = parse(&fs::read_to_string(file(ranch)).unwrap());

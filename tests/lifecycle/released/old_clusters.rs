@@ -2,11 +2,13 @@
 
 use std::path::PathBuf;
 
+use http::Method;
 use ranch_chaos::wait::until;
 use ranch_chaos::{Layout, Ranch};
 use ranch_proto::versions::SERVED_MIN;
-use serde_json::Value;
+use serde_json::{Value, json};
 
+use super::snapshot::PURGED;
 use super::{
     Contents, NODES, RELEASED_BINARY, Release, assert_unchanged, install, layout, release_named,
     roll, unpack,
@@ -19,7 +21,7 @@ use crate::support::{cli, stdout};
 const NEW_ADMIN_KEY: &str = "pmb-v1-0123456789abcdef0123456789abcdef";
 
 /// A release that runs together with no node of this one.
-const TOO_OLD: Release = Release::Imitated("1-5/1-4");
+const TOO_OLD: Release = Release::Imitated("5-6/4-4");
 
 /// The stopped nodes of a release, with `hold_version`.
 fn prepare(release: &str) -> (GrowingRanch, Contents) {
@@ -59,7 +61,7 @@ async fn assert_served(growing: &GrowingRanch, contents: &Contents) {
 /// R12.
 #[tokio::test]
 async fn an_old_cluster_is_served_once_its_last_node_is_upgraded() {
-    let (mut growing, contents) = prepare("0.4.0");
+    let (mut growing, contents) = prepare("0.5.0");
     for (id, release) in [(1, None), (2, None), (3, Some(&TOO_OLD))] {
         start(&mut growing.ranch, id, release);
     }
@@ -88,7 +90,7 @@ async fn an_old_cluster_is_served_without_a_node_that_is_lost() {
     };
     // The survivors refuse a survey during their first election timeout.
     let plan = until("the recovery", LIMIT, recover).await.unwrap();
-    assert!(plan.contains("The cluster version becomes 6."), "{plan}");
+    assert!(plan.contains(&format!("The cluster version becomes {SERVED_MIN}.")), "{plan}");
     assert!(!plan.contains("may have lost writes"), "{plan}");
     assert_served(&growing, &contents).await;
     let mut client = growing.ranch.client(Some(&contents.tenants[0].key)).with_limit(LIMIT);
@@ -102,7 +104,7 @@ async fn an_old_cluster_is_recovered_from_one_node() {
     let config = growing.ranch.config().to_str().unwrap().to_owned();
     let recover = ["recover", "--name", "2", "--yes", "--config", &config];
     let plan = stdout(&cli(&growing.ranch, "", recover).await);
-    assert!(plan.contains("The cluster version becomes 6."), "{plan}");
+    assert!(plan.contains(&format!("The cluster version becomes {SERVED_MIN}.")), "{plan}");
     start(&mut growing.ranch, 2, None);
     growing.ranch.router().start().unwrap();
     assert_served(&growing, &contents).await;
@@ -114,7 +116,7 @@ async fn an_old_cluster_is_recovered_from_one_node() {
 async fn the_previous_release_is_upgraded_from_a_version_that_it_held_back() {
     let binary = std::env::var_os(RELEASED_BINARY).expect("the binary of the release");
     let release = Release::Binary(PathBuf::from(binary));
-    let (mut growing, contents) = prepare("0.4.0");
+    let (mut growing, contents) = prepare("0.5.0");
     for id in 1..=3 {
         start(&mut growing.ranch, id, Some(&release));
     }
@@ -137,7 +139,7 @@ async fn the_previous_release_is_upgraded_from_a_version_that_it_held_back() {
 async fn the_previous_release_serves_its_version_while_a_node_is_missing() {
     let binary = std::env::var_os(RELEASED_BINARY).expect("the binary of the release");
     let release = Release::Binary(PathBuf::from(binary));
-    let (mut growing, contents) = prepare("0.4.0");
+    let (mut growing, contents) = prepare("0.5.0");
     start(&mut growing.ranch, 1, None);
     start(&mut growing.ranch, 2, Some(&release));
     install(growing.ranch.router(), Some(&release));
@@ -158,4 +160,40 @@ async fn the_previous_release_serves_its_version_while_a_node_is_missing() {
     assert_served(&growing, &contents).await;
     judge(&growing.ranch, running).await;
     stdout(&cli(&growing.ranch, "", ["verify-state"]).await);
+}
+
+/// R12: a node cannot announce its binary before it has the metadata, and the version cannot rise
+/// before that.
+#[tokio::test]
+#[ignore = "needs the binary of a release; run by tests/lifecycle/released/upgrade"]
+async fn the_previous_release_leaves_a_node_that_needs_a_snapshot_to_rise() {
+    let binary = std::env::var_os(RELEASED_BINARY).expect("the binary of the release");
+    let release = Release::Binary(PathBuf::from(binary));
+    let (mut growing, contents) = prepare("0.5.0");
+    for id in [1, 2] {
+        start(&mut growing.ranch, id, Some(&release));
+    }
+    install(growing.ranch.router(), Some(&release));
+    growing.ranch.router().start().unwrap();
+    growing.ranch.wait_ready().await.unwrap();
+    // Enough entries for the meta group to purge its log.
+    for weight in (0..600).map(|number| number % 2 + 1) {
+        let change = json!({"weight": weight});
+        let changed = support::admin(&growing.ranch, Method::PATCH, "tenants/small", change).await;
+        assert_eq!(changed.0, 200, "{}", changed.1);
+    }
+    // Nothing reports a purge.
+    tokio::time::sleep(PURGED).await;
+    growing.ranch.router().stop(LIMIT).await.unwrap();
+    for id in [1, 2] {
+        growing.ranch.node(id).unwrap().stop(LIMIT).await.unwrap();
+    }
+    for id in 1..=3 {
+        start(&mut growing.ranch, id, None);
+    }
+    install(growing.ranch.router(), None);
+    growing.ranch.router().start().unwrap();
+    assert_served(&growing, &contents).await;
+    let log = growing.ranch.node(3).unwrap().log();
+    assert!(log.contains("installing a snapshot group=0 "), "{log}");
 }
