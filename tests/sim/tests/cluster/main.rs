@@ -21,6 +21,7 @@ mod leaders;
 mod limits;
 mod members;
 mod near_leaders;
+mod optional_work;
 mod partitions;
 mod ranch;
 mod reads;
