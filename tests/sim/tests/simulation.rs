@@ -6,14 +6,21 @@
 use std::process::Command;
 
 /// Events that `make test` checks under load only in the simulation.
-const RELIED_ON: [&str; 6] = [
+const RELIED_ON: [&str; 10] = [
     "fault: PowerCutOfAll",
     "fault: LostDisk",
     "operation: Recovery",
     "a write exceeds the quota",
     "a holder loses its lock",
     "a command is sent in parts",
+    "fault: RouterHang",
+    "fault: ClientHang",
+    "a former leader catches up behind a slow link",
+    "the smaller side of a split has the majority of a shard",
 ];
+/// The first seed and the number of seeds of each range.
+const FIXED_SEEDS: [(&str, &str); 5] =
+    [("8", "14"), ("25", "3"), ("42", "1"), ("55", "1"), ("163", "1")];
 
 /// Runs the command, which must succeed, and returns its output.
 fn simulate(args: &[&str]) -> String {
@@ -31,8 +38,11 @@ fn trace(seed: &str) -> String {
 
 #[test]
 fn fixed_seeds_pass() {
-    let output = simulate(&["--seed", "8", "--seeds", "20"]);
-    assert!(output.ends_with("seeds: 20, failed: 0\n"), "{output}");
+    let mut output = String::new();
+    for (first, count) in FIXED_SEEDS {
+        output += &simulate(&["--seed", first, "--seeds", count]);
+        assert!(output.ends_with(&format!("seeds: {count}, failed: 0\n")), "{output}");
+    }
     for event in RELIED_ON {
         assert!(output.contains(&format!("  {event}\n")), "choose seeds with {event:?}:\n{output}");
     }

@@ -18,7 +18,7 @@ use crate::run::{admin, users};
 /// Rates of a slow link, in bytes per second: 1 to 2 Mbit/s.
 const SLOW_BYTES_PER_S: RangeInclusive<u64> = 125_000..=250_000;
 /// Time that packets wait in the queue of a busy slow link.
-const SLOW_QUEUE_MS: RangeInclusive<u64> = 125..=500;
+const SLOW_QUEUE_MS: RangeInclusive<u64> = 250..=450;
 /// Sizes of the files in a backlog, in bytes.
 const BACKLOG_FILE_BYTES: [u64; 3] = [32 << 10, 128 << 10, 400 << 10];
 /// Time in which the other nodes replace a leader that has lost power.
