@@ -295,7 +295,10 @@ pub fn request(group: GroupId, body: Body) -> Request {
 
 pub fn meta_request(action: meta_command::Action) -> Request {
     let (request_id, action) = (RequestId::random().0.to_vec().into(), Some(action));
-    request(GroupId::META, Body::Meta(Box::new(MetaCommand { request_id, action })))
+    request(
+        GroupId::META,
+        Body::Meta(Box::new(MetaCommand { request_id, action, idempotency: None })),
+    )
 }
 
 pub fn others_than(node: NodeId) -> Vec<NodeId> {
