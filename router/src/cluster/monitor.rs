@@ -45,6 +45,12 @@ impl Monitor {
     /// Whether this router can serve a group's requests. Concurrent callers share one probe.
     pub async fn serves(&self, app: &App, group: GroupId) -> bool {
         let shared = Arc::clone(self.probes.lock().entry(group).or_default());
-        *shared.run(app.forward.probe(group)).await
+        let probe = async {
+            if group == GroupId::META {
+                return app.probe_directory().await;
+            }
+            app.forward.probe(group).await
+        };
+        *shared.run(probe).await
     }
 }

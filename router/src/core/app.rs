@@ -9,7 +9,7 @@ use ranch_platform::round_trip::stretch;
 use ranch_proto::directory::SharedDirectory;
 use ranch_proto::schema::{NodeStatusReply, TenantRecord};
 use ranch_proto::shards::{AnyShards, LeaderTable};
-use ranch_proto::{Directory, NodeId, ShardError, Shards};
+use ranch_proto::{Directory, GroupId, NodeId, ShardError, Shards};
 
 use crate::core::budget::Budget;
 use crate::core::change_feeds::ChangeFeeds;
@@ -85,6 +85,14 @@ impl App {
     /// Waits until the directory has every change that was acknowledged before this call.
     pub async fn catch_up(&self) -> Result<(), ForwardError> {
         catch_up(&*self.shards, &self.forward).await
+    }
+
+    /// Whether the directory catches up promptly, as an administrator's request needs. On a slow
+    /// link, it can lag although the meta group answers.
+    pub async fn probe_directory(&self) -> bool {
+        let limit = self.forward.timeout(GroupId::META, DIRECTORY_TIMEOUT);
+        let caught_up = tokio::time::timeout(limit, self.catch_up()).await;
+        matches!(caught_up, Ok(Ok(()) | Err(ForwardError::Overloaded)))
     }
 
     /// Looks up the tenant of an administrator's request to a shard, which checks the result again.

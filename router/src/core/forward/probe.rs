@@ -1,4 +1,4 @@
-//! Finds out whether this router can serve a group, with a read that counts for no tenant.
+//! Finds out whether this router can serve a shard, with a read that counts for no tenant.
 
 use std::time::Duration;
 
@@ -14,9 +14,8 @@ impl<S: Shards> Forward<S> {
     /// Whether a leader that a majority confirms answers this router, directly or through a relay.
     pub async fn probe(&self, group: GroupId) -> bool {
         let mut request = smallest_read(group);
-        match &mut request.body {
-            Some(request::Body::Read(read)) if group != GroupId::META => read.stale = false,
-            body => *body = Some(request::Body::Members(true)),
+        if let Some(request::Body::Read(read)) = &mut request.body {
+            read.stale = false;
         }
         let limit = self.deadline.min(self.timeout(group, TIMEOUT));
         let reply = self.send_with_retries(request, RequestKind::Read, limit).await;
