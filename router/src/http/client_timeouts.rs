@@ -222,9 +222,12 @@ impl DeadlineStream {
 
     /// Records that bytes arrived.
     fn received(&mut self) {
-        // After a delay, the end of the stream arrives together with the request.
+        // After a delay, the end of the stream arrives together with the request. Tokio reads from
+        // a new connection before it has any event for it, so only the kernel knows then.
+        let is_new = self.activity.begun.load(Ordering::Relaxed) <= 1;
+        let tcp = self.io.inner_mut().tcp();
         if self.activity.presence() == Presence::Open
-            && self.io.inner_mut().tcp().is_read_closed().unwrap_or(true)
+            && (tcp.is_read_closed().unwrap_or(true) || (is_new && tcp.is_at_end()))
         {
             self.activity.note(Presence::Closed);
         }

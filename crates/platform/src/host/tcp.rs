@@ -130,6 +130,17 @@ impl TcpStream {
         }
         stream.take_error()?.map_or(Ok(true), Err)
     }
+
+    /// Asks the kernel whether all bytes have been read from a connection that the other end has
+    /// closed. Unlike [`TcpStream::is_read_closed`], this needs no event from the runtime.
+    #[cfg(target_os = "linux")]
+    pub fn is_at_end(&self) -> bool {
+        use rustix::net::{RecvFlags, recv};
+
+        let peeked =
+            self.real().map(|it| recv(it, &mut [0], RecvFlags::PEEK | RecvFlags::DONTWAIT));
+        matches!(peeked, Some(Ok((_, 0)) | Err(rustix::io::Errno::CONNRESET)))
+    }
 }
 
 impl TcpListener {
