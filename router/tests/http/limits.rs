@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use ranch_proto::Shards as _;
 use ranch_proto::schema::{Record, TenantRecord, record::Entity};
+use ranch_proto::{GroupId, NodeId, Shards as _};
 
 use crate::support::{ADMIN, Fault, LIMIT, READER, Router, WILL};
 
@@ -64,6 +64,8 @@ async fn calls_without_a_leader_are_counted_within_seconds() {
 #[tokio::test]
 async fn calls_of_administrators_and_refused_calls_are_not_counted() {
     let mut router = Router::start().await;
+    // The last counts get one attempt. A real router learns the leaders with its directory.
+    router.shards.leaders().learn(GroupId(1), 1, Some(NodeId(1)));
     assert_eq!(router.client("wrong").get("/api/v2/load").await.status.as_u16(), 401);
     router.client(ADMIN).get("/api/v2/load?tenant=will").await.is(200, "Loaded index.phext");
     assert_eq!(router.client(WILL).get("/api/v2/nothing").await.status.as_u16(), 404);

@@ -352,7 +352,7 @@ async fn a_late_response_does_not_leave_a_client_with_a_used_token() {
 }
 
 #[tokio::test]
-async fn refused_requests_and_registrations_cost_the_meta_group_nothing() {
+async fn refused_requests_and_registrations_send_the_meta_group_no_command() {
     let router = start().await;
     let mut tokens = sign_in(&router, &[]).await;
     for _ in 1..RENEWAL_BURST {
@@ -378,7 +378,9 @@ async fn refused_requests_and_registrations_cost_the_meta_group_nothing() {
     }
     assert_eq!(router.client("").post("/oauth/register", " ".repeat(9_000)).await.status, 413);
     assert_eq!(router.client("").get(&page(&[("state", &"a".repeat(9_000))])).await.status, 400);
-    assert_eq!(router.shards.take_calls(), []);
+    let calls = router.shards.take_calls();
+    assert!(calls.iter().all(|call| call.request_id.is_empty()), "{calls:?}");
+    assert_eq!(calls.len(), 1, "only the unknown key needs a current directory");
     assert_eq!(status_with(&router, &tokens).await, 200);
 }
 

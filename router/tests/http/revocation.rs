@@ -210,10 +210,10 @@ async fn a_router_that_is_cut_off_refuses_only_revoked_keys() {
     let request_deadline = Duration::from_millis(500);
     let router = Router::with(Options { request_deadline, ..Router::options() }).await;
     revoke_key_of_will(&router).await;
-    router.shards.down.lock().extend(1..=3);
+    router.shards.keep_failing(Fault::Unavailable);
     let status = async |key| router.client(key).get("/api/v2/identity").await.status.as_u16();
     let statuses = futures_util::future::join_all([ANN, WILL, "", "new", GONE].map(status)).await;
     assert_eq!(statuses, [200, 401, 401, 503, 503]);
-    router.shards.down.lock().clear();
+    router.shards.keep_failing(Fault::None);
     assert_eq!([status("new").await, status(GONE).await], [401, 403]);
 }

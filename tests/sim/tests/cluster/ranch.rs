@@ -269,7 +269,9 @@ impl Ranch {
     /// Waits until the running nodes agree on the term, leader and voters of every group, and have
     /// applied all entries.
     pub async fn wait_until_converged(&self) {
-        let directory = self.directory(self.running()[0]);
+        // A node that has just started may still be replaying its directory.
+        let directories = self.running().into_iter().map(|node| self.directory(node));
+        let directory = directories.max_by_key(|directory| directory.epoch).unwrap();
         let has_spare_nodes = self.config.nodes.len() > self.config.cluster.replicas as usize;
         for group in (0..=directory.shards.len() as u32).map(GroupId) {
             let mut nodes = self.running();
