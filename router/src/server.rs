@@ -99,7 +99,7 @@ async fn accept_until(
     }
     let router = Arc::new(Router::new(Arc::new(shards), options)?);
     let app = Arc::clone(&router.app);
-    let (pauses, _watching) = Pauses::watch().map_err(RouterError::Thread)?;
+    let pauses = Pauses::watch().map_err(RouterError::Thread)?;
     let protocol = Arc::new(protocol(&app, Arc::clone(&pauses)));
     let limit = ConnectionLimit::new(app.options.max_connections, app.budget.read_buffers.clone());
     let mut drain = GracefulShutdown::new();

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use ranch_platform::boot_clock::BootClocks;
 use ranch_platform::host;
-use tokio::sync::{Notify, oneshot};
+use tokio::sync::Notify;
 
 /// Interval at which the thread reads the clock.
 const TICK: Duration = Duration::from_millis(250);
@@ -34,16 +34,16 @@ impl Pauses {
         Self { clock, last_tick_ms, count: AtomicU64::new(0), ended: Notify::new() }
     }
 
-    /// Starts the thread, which runs until the second result is dropped.
-    pub fn watch() -> io::Result<(Arc<Self>, oneshot::Sender<()>)> {
+    /// Starts the thread, which runs until the result is dropped.
+    pub fn watch() -> io::Result<Arc<Self>> {
         let pauses = Arc::new(Self::new(BootClocks::of_this_machine()));
-        let ((running, mut stopped), shared) = (oneshot::channel(), Arc::clone(&pauses));
+        let shared = Arc::downgrade(&pauses);
         host::spawn_thread("pauses".to_owned(), move || {
-            while host::block_on_for(TICK, &mut stopped).is_none() {
-                shared.tick();
+            while shared.upgrade().map(|pauses| pauses.tick()).is_some() {
+                host::sleep(TICK);
             }
         })?;
-        Ok((pauses, running))
+        Ok(pauses)
     }
 
     fn tick(&self) {

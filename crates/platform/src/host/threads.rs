@@ -72,10 +72,12 @@ pub fn spawn_blocking<T: Send + 'static>(
 }
 
 /// Blocks this thread for at most `time`.
+#[expect(clippy::disallowed_methods, reason = "the replacement for threads outside of a runtime")]
 pub fn sleep(time: Duration) {
     match simulator() {
         Some(simulator) => _ = simulator.park(Some(time)),
-        None => thread::park_timeout(time),
+        // A relative sleep also ends if libfaketime shifts the monotonic clock.
+        None => thread::sleep(time),
     }
 }
 
