@@ -168,7 +168,7 @@ fn the_leadership_returns_to_a_distant_site_under_load() {
                 () = large_writes => {}
             }
         };
-        longest_write(ranch, &tenant, returned).await;
+        Box::pin(longest_write(ranch, &tenant, returned)).await;
     });
 }
 
