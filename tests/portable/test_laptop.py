@@ -15,9 +15,9 @@ COMMANDS_MAX = 4
 
 
 def commands_of_readme() -> list[list[str]]:
-    """The commands in the block that begins with pipx."""
+    """The commands in the block that begins with the install script."""
     blocks = README.read_text("utf-8").split("```")
-    [block] = (it for it in blocks if it.startswith("bash\npipx "))
+    [block] = (it for it in blocks if it.startswith("bash\ncurl -fsSL "))
     return [shlex.split(line, comments=True) for line in block.splitlines()[1:]]
 
 
@@ -30,7 +30,8 @@ class Laptop(ServiceCase):
         self.assertLessEqual(len(commands), COMMANDS_MAX)
         for command in commands:
             match command:
-                case ["pipx", "install", wheel] if wheel.endswith(".whl"):
+                case ["curl", _, url, "|", "sh", *_, "--client"] if url.endswith("/install.sh"):
+                    # The script has its own tests, in scripts/release.
                     ranch = self.install_client()
                 case ["ranch", "login", "https://ranch.example.org"]:
                     self.execute([*ranch, "login", self.target.url], f"{self.key}\n".encode())
