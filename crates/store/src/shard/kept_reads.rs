@@ -33,8 +33,8 @@ const BYTES_MAX: u64 = 4 << 30;
 const ROW_BYTES: u64 = 128;
 /// Number of periods in the lifetime of an idempotency key.
 const KEY_PERIODS: u64 = 4;
-/// Number of periods for which a text is kept: its own, those of the key, and one for a job, whose
-/// key is stored only at its end.
+/// Number of periods for which a text is kept. One extra period covers a read late in its period,
+/// and another covers a job, which stores its key only when it ends.
 const KEPT_PERIODS: u64 = KEY_PERIODS + 2;
 /// Counted bytes after which a command drops no further texts. This allows 4,096 rows.
 const DROPPED_BYTES: u64 = 512 << 10;

@@ -81,7 +81,7 @@ async fn stop_and_check(
         let (mut stored, mut charged) = (BTreeMap::<_, BTreeMap<_, u64>>::new(), BTreeMap::new());
         let mut failure = None;
         Dump::open(&dir, "the node", DumpFilter::default())?.rows(|row| {
-            // The meta group keeps the idempotency keys of administrators as those of a tenant.
+            // The meta group stores administrators' idempotency keys under a placeholder tenant.
             let Some(tenant) = row["tenant"].as_str().filter(|_| row["shard"] != 0) else {
                 return true;
             };

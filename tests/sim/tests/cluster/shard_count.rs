@@ -72,7 +72,7 @@ fn a_fourth_node_adds_shards_if_their_number_is_open_and_all_nodes_are_up() {
 #[test]
 fn a_cluster_that_has_not_grown_adds_no_shards() {
     simulate_with(four_nodes, async |ranch| {
-        // A cluster that has shrunk records its size anew, as an upgraded one does.
+        // Pretends that the cluster has shrunk from five nodes, so that it records its size again.
         let sizing = Some(Sizing { nodes: 5, ..Sizing::default() });
         let change = ChangeCluster { sizing, ..ChangeCluster::default() };
         ranch.propose(Action::ChangeCluster(change)).await;
