@@ -2,6 +2,7 @@
 //! calls the handler, and adds the headers that all responses have, errors included.
 
 use std::collections::BTreeSet;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -102,7 +103,7 @@ async fn respond(router: &Router, peer: Peer, slot: &Slot, request: Request<Inco
     let mut caller = None;
     let mut admission = RequestCharge::new(slot);
     let (outcome, key_id) = {
-        let served = std::pin::pin!(async {
+        let served = pin!(async {
             if parts.method == Method::OPTIONS {
                 Ok(cors::preflight())
             } else if has_transfer_coding(&parts.headers) {
@@ -115,7 +116,8 @@ async fn respond(router: &Router, peer: Peer, slot: &Slot, request: Request<Inco
             {
                 Ok(file)
             } else {
-                authorize(router, peer, &parts, body, &target, &mut caller, &mut admission).await
+                let (caller, admission) = (&mut caller, &mut admission);
+                pin!(authorize(router, peer, &parts, body, &target, caller, admission)).await
             }
         });
         trace::follow(id.clone(), started, served).await
@@ -242,9 +244,9 @@ async fn authorize(
         (_, Identity::Tenant(_)) => return Err(ApiError::AdminKeyNeeded),
     };
     // Pinned here, so that the enclosing futures each hold a reference instead of a copy.
-    let served = std::pin::pin!(serve(router, peer, parts, body, target, seen.as_ref(), query));
+    let served = pin!(serve(router, peer, parts, body, target, seen.as_ref(), query));
     let access = Access { app, headers: &parts.headers, kind, caller: seen.as_ref() };
-    let served = std::pin::pin!(access.enforce(served));
+    let served = pin!(access.enforce(served));
     match &*seen {
         Some(caller) => {
             let method = route.call_method(&parts.method);
@@ -382,6 +384,7 @@ async fn serve(
         audit::act_for_tenant(&call, &caller.tenant, paths::verb(parts.uri.path()));
     }
     // Rare or large futures are boxed, so that the future of a plain read or write stays small.
+    // That one is pinned at each level, because a bare `.await` would copy its kilobytes again.
     let owner = || caller.map_or(Owner::Admin, Caller::owner);
     let pages = match route.memory.bytes(&query) {
         0 => None,
@@ -390,7 +393,7 @@ async fn serve(
     let (call, arguments) = (&call, target.arguments);
     let mut response = match (endpoint.handler, caller) {
         (Handler::Inline(inline), Some(caller)) => {
-            inline.run(handler::Tenant { call, caller, arguments, body, sessions }).await
+            pin!(inline.run(handler::Tenant { call, caller, arguments, body, sessions })).await
         }
         (Handler::Tenant(run), Some(caller)) => {
             run(handler::Tenant { call, caller, arguments, body, sessions }).await

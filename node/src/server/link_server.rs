@@ -1,5 +1,6 @@
 //! The receiving end of a link: one task for each link reads frames and runs their requests.
 
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -37,8 +38,8 @@ pub(super) async fn serve(
     budget: Arc<LinkBudget>,
 ) {
     let mut requests = LinkRequests::new(out.clone(), &budget);
-    let mut removed = std::pin::pin!(grace_of_removed_node(&handler.cluster.feed, peer.role));
-    let mut closing = std::pin::pin!(closing(&handler));
+    let mut removed = pin!(grace_of_removed_node(&handler.cluster.feed, peer.role));
+    let mut closing = pin!(closing(&handler));
     let mut noted = Instant::now();
     while !out.is_closed() {
         let may_read = requests.accepts_more();
@@ -135,7 +136,7 @@ async fn grace_of_removed_node(feed: &MetaFeed, caller: CallerRole) {
 async fn answer(handler: Arc<RequestHandler>, peer: Peer, request: Box<Request>) -> Reply {
     let is_member = check_member(&handler.cluster.feed, peer, &request);
     match peer.role.authorize(&request).and(is_member) {
-        Ok(()) => handler.handle(request).await,
+        Ok(()) => pin!(handler.handle(request)).await,
         Err(error) => {
             tracing::debug!("refused a request: {error}");
             Reply { body: Some(handler.refuse(error)) }

@@ -3,6 +3,7 @@
 //! Received fields are never trusted: a message that lacks a field, or is for another replica or
 //! for a tenant of another shard, is refused without any effect.
 
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -20,7 +21,7 @@ use ranch_proto::timeline::{self, Phase};
 use ranch_proto::{GroupId, LeaderDecisions, NodeId, ReplicaId, ShardError};
 use ranch_raft::ShardGroup;
 use tokio::sync::watch;
-use tracing::{Instrument as _, Span};
+use tracing::Instrument as _;
 
 use super::request_trace::RequestTrace;
 use super::status::StatusReporter;
@@ -100,16 +101,19 @@ impl RequestHandler {
     /// The request is boxed, because each of the nested futures would hold two copies of it.
     pub(super) async fn handle(&self, request: Box<Request>) -> Reply {
         let trace = RequestTrace::begin(&request);
-        let span = trace.as_ref().map_or_else(Span::none, RequestTrace::span_for_debugging);
-        let answer = std::pin::pin!(async {
+        let answer = pin!(async {
             if request.relay {
                 Box::pin(self.answer_or_forward(request)).await
             } else {
-                self.answer(request).await
+                pin!(self.answer(request)).await
             }
         });
         let shared = trace.as_ref().map(|trace| trace.timeline.clone());
-        let answer = timeline::scope(shared, answer).instrument(span).await;
+        let answer = timeline::scope(shared, answer);
+        let answer = match trace.as_ref().and_then(RequestTrace::span_for_debugging) {
+            Some(span) => answer.instrument(span).await,
+            None => answer.await,
+        };
         if let Some(trace) = trace {
             trace.finish(answer.as_ref().err());
         }
@@ -244,10 +248,10 @@ impl RequestHandler {
             }
             request::Body::Command(mut command) => {
                 command.arrived = request.arrived;
-                self.command(group, command, call, expires).await
+                pin!(self.command(group, command, call, expires)).await
             }
             request::Body::Read(read) => {
-                self.read(group, (request.generation, request.arrived), &read, call).await
+                pin!(self.read(group, (request.generation, request.arrived), &read, call)).await
             }
             request::Body::MoveStep(command) => {
                 let (moves, shard) = (&self.tenant_moves, self.healthy_shard(group)?);
@@ -413,7 +417,7 @@ impl RequestHandler {
         let result = if matches!(&read.kind, Some(read_request::Kind::Search(it)) if it.meaning) {
             Box::pin(self.embeddings.search(&self.cluster.feed, &shard, read.clone(), weight)).await
         } else {
-            shard.read(read, weight).await
+            pin!(shard.read(read, weight)).await
         };
         let result = result.map(reply::Body::Read);
         self.count_rejection(id, &result);

@@ -40,8 +40,8 @@ impl RequestTrace {
     }
 
     /// A span costs about as much as a line, so only the level `debug` has one for every request.
-    pub(super) fn span_for_debugging(&self) -> Span {
-        if tracing::enabled!(Level::DEBUG) { self.span() } else { Span::none() }
+    pub(super) fn span_for_debugging(&self) -> Option<Span> {
+        tracing::enabled!(Level::DEBUG).then(|| self.span())
     }
 
     fn span(&self) -> Span {

@@ -31,6 +31,7 @@ pub use scope::{Permissions, RequestKey};
 pub use uploads::UploadId;
 pub(crate) use uploads::text_of_upload;
 
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 use std::time::{Duration, Instant};
@@ -192,7 +193,7 @@ impl<S: Shards> Forward<S> {
             let send = |read| self.send_read(location, read, kind);
             return Box::pin(self.read_in_scope(location, read, send)).await;
         }
-        self.send_read(location, read, kind).await
+        pin!(self.send_read(location, read, kind)).await
     }
 
     async fn send_read(
@@ -204,7 +205,7 @@ impl<S: Shards> Forward<S> {
         if read.stale {
             Box::pin(self.check_limits(location.shard, &read.tenant)).await?;
         }
-        match self.send(location, request::Body::Read(read), kind, self.deadline).await? {
+        match pin!(self.send(location, request::Body::Read(read), kind, self.deadline)).await? {
             reply::Body::Read(reply) => Ok(reply),
             _ => Err(invalid_reply(location.shard)),
         }

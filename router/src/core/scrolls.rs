@@ -27,6 +27,7 @@ pub(crate) mod uploads;
 pub(crate) mod usage;
 pub(crate) mod watcher;
 
+use std::pin::pin;
 use std::time::Instant;
 
 use bytes::Bytes;
@@ -143,7 +144,7 @@ pub async fn read(
     let get = GetScroll { phext: address.phext, coordinate };
     let (tenant, kind) = (caller.tenant.clone(), Some(read_request::Kind::Get(get)));
     let request = ReadRequest { tenant, stale, kind, files: true, ..ReadRequest::default() };
-    let reply = call.app.forward.read(caller.shard, request).await?;
+    let reply = pin!(call.app.forward.read(caller.shard, request)).await?;
     let applied = stale.then_some(reply.applied);
     match reply.kind {
         Some(read_reply::Kind::Get(get)) if get.scroll.iter().any(Scroll::is_file) => {

@@ -17,6 +17,8 @@ pub(crate) mod uploads;
 pub(crate) mod usage;
 pub(crate) mod watch;
 
+use std::pin::pin;
+
 use http::StatusCode;
 use http::header::{ETAG, HeaderValue, LAST_MODIFIED};
 use ranch_api::ranges::RangeReport;
@@ -96,7 +98,7 @@ pub async fn read(call: &Call<'_>, caller: &Caller, argument: &str) -> Result<Re
     if call.query.get("at").is_some() {
         return Box::pin(history::read(call, caller, address)).await;
     }
-    let found = scrolls::read(call, caller, address.clone()).await?;
+    let found = pin!(scrolls::read(call, caller, address.clone())).await?;
     let applied = found.applied;
     let none = || ApiError::NoScroll { coordinate: address.coordinate.to_string(), applied };
     let scroll = found.scroll.ok_or_else(none)?;

@@ -3,6 +3,7 @@
 
 use std::convert::Infallible;
 use std::net::IpAddr;
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
@@ -169,7 +170,7 @@ impl Protocol {
                 let (head, body) = request.into_parts();
                 let (body, rest) = Incoming::new(body, Arc::clone(&activity));
                 let request = Request::from_parts(head, body);
-                let mut response = handler.respond(peer, &slot, request).await;
+                let mut response = pin!(handler.respond(peer, &slot, request)).await;
                 let is_read = rest.discard(may_read_rest).await;
                 if !is_read {
                     activity.leave_unread();

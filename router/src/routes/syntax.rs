@@ -44,7 +44,7 @@ macro_rules! routes {
                 match self {
                     $($($($(Self::$inline => {
                         let handler::$kind $inputs = inputs;
-                        $handler.await
+                        std::pin::pin!($handler).await
                     })?)*)+)+
                 }
             }

@@ -2,6 +2,7 @@
 //! failed. The functions do nothing outside a request, as in a background task.
 
 use std::cell::RefCell;
+use std::pin::pin;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -62,12 +63,14 @@ pub async fn follow<T>(
         outcome: "the client stopped waiting",
         has_failed: false,
     };
-    let finished = async {
-        let outcome = served.await;
-        let key_id = with(|trace| trace.finish(outcome.as_ref().err()));
-        (outcome, key_id.unwrap_or_default())
+    let mut scoped = pin!(TRACE.scope(RefCell::new(trace), served));
+    let outcome = if span.is_disabled() {
+        scoped.as_mut().await
+    } else {
+        scoped.as_mut().instrument(span).await
     };
-    TRACE.scope(RefCell::new(trace), finished.instrument(span)).await
+    let key_id = scoped.take_value().map(|it| it.into_inner().finish(outcome.as_ref().err()));
+    (outcome, key_id.unwrap_or_default())
 }
 
 /// Records who has sent the request. `tenant` is empty for the cluster's own routes.
