@@ -215,7 +215,8 @@ impl Drill {
         };
         let text = format!("{}the drill {result}", summary::text(&outcome, &self.nodes, ended_us));
         output::line(&format!("\n{text}"))?;
-        report::save_as(&self.args.report, "ranch-chaos drill", &format!("{text}\n"), &outcome)?;
+        let verdict = format!("{text}\n");
+        report::save_as(&self.args.report, "ranch-chaos drill", &verdict, &outcome, &self.nodes)?;
         output::line(&format!("history and latency.svg are in {}", self.args.report.display()))?;
         Ok(completed.is_ok() && outcome.is_good())
     }

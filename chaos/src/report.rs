@@ -3,6 +3,8 @@
 use std::fmt::Write as _;
 use std::path::Path;
 
+use ranch_api::admin::Node;
+
 use crate::error::HarnessError;
 use crate::history;
 use crate::plot;
@@ -78,22 +80,23 @@ pub fn command(plan: &Plan) -> String {
 /// # Errors
 /// When a file cannot be written.
 pub fn save(dir: &Path, plan: &Plan, outcome: &Outcome) -> Result<(), HarnessError> {
-    save_as(dir, &command(plan), &text(plan, outcome), outcome)
+    save_as(dir, &command(plan), &text(plan, outcome), outcome, &[])
 }
 
-/// Like [`save`], with the given chart title and verdict.
+/// Like [`save`], with the given chart title, verdict and node names.
 pub(crate) fn save_as(
     dir: &Path,
     title: &str,
     verdict: &str,
     outcome: &Outcome,
+    nodes: &[Node],
 ) -> Result<(), HarnessError> {
     let doing = || format!("writing to {}", dir.display());
     std::fs::create_dir_all(dir).map_err(HarnessError::io(doing()))?;
     history::save(&dir.join("history.jsonl"), &outcome.history)?;
     let faults = serde_json::to_vec_pretty(&outcome.faults)
         .map_err(|error| HarnessError::io(doing())(error.into()))?;
-    let picture = plot::svg(title, &outcome.history, &outcome.faults);
+    let picture = plot::svg(title, &outcome.history, &outcome.faults, nodes);
     for (name, bytes) in [
         ("faults.json", faults),
         ("latency.svg", picture.into_bytes()),

@@ -14,7 +14,7 @@ pub fn passes(machines: &Machines, nodes: &[&str]) {
         assert!(nodes.iter().all(|node| rows.iter().any(|row| row.starts_with(&[fault, node]))));
     }
     assert!(report.contains("no read is stale: kept") && report.contains("the drill passed"));
-    output_of(machines, "desk", "grep -q Partition /tmp/report/latency.svg");
+    output_of(machines, "desk", "grep -q 'Partition ranch1' /tmp/report/latency.svg");
     assert!(!output_of(machines, "desk", "ranch tenant list").contains("drill"));
     assert_eq!(output_of(machines, nodes[0], "nft list ruleset"), "");
 }
