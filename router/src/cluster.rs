@@ -103,6 +103,7 @@ fn summarize(directory: &Directory, replies: &StatusReplies, distrust: &Distrust
     backup::check(directory, now_ms, &mut cluster);
     scopes::check(directory, now_ms, &mut cluster);
     timeouts::check(&mut cluster);
+    maintenance::check(&mut cluster);
     versions::describe(directory, &mut cluster);
     cluster.notes.extend(shard_count::note(directory, replies, now_ms));
     cluster.notes.extend(settings::notes(directory, &cluster.nodes));
@@ -363,6 +364,7 @@ pub mod backup;
 mod catch_up;
 mod home_zones;
 mod links;
+mod maintenance;
 mod majority;
 pub mod monitor;
 mod moves;

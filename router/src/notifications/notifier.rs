@@ -25,6 +25,9 @@ const PAUSE_MAX: Duration = Duration::from_mins(5);
 const RELAPSE_HOLDS: u64 = 64;
 /// Hold times after which every router reports a lost majority.
 const FALLBACK_HOLDS: u32 = 3;
+/// The checks that fail during normal maintenance, and their minimum hold time before an alarm.
+const MAINTENANCE: [&str; 2] = [Check::NODE_DRAINED.code, Check::UPGRADE_UNFINISHED.code];
+const MAINTENANCE_HOLD: Duration = Duration::from_hours(1);
 /// Maximum doublings of the time before an all-clear.
 const RELAPSES_MAX: u32 = 5;
 /// Open alarms at which problems with a subject wait for their turn. It bounds the ledger's size.
@@ -221,6 +224,8 @@ impl Notifier {
                 (Some(false), false) => watch.evidence.saturating_sub(view.elapsed),
                 _ => watch.evidence,
             };
+            let is_maintenance = MAINTENANCE.contains(&key.code());
+            let hold = if is_maintenance { hold.max(MAINTENANCE_HOLD) } else { hold };
             if open.is_none() && text.is_some() && watch.evidence >= hold {
                 (watch.due, watch.is_doubtful) = (text.cloned(), !view.has_majority);
             } else if watch.is_doubtful && view.has_majority && text.is_none() {

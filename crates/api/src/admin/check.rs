@@ -167,6 +167,15 @@ checks! {
         "start all nodes with this version; the cluster then raises its version. If a node is lost \
          for good, run `ranch recover --lost NAME`; see docs/how-to/upgrades.md",
     );
+    UPGRADE_UNFINISHED = warning(
+        "upgrade_unfinished",
+        "if no upgrade is running, repeat `ranch upgrade --binary FILE` with the version that \
+         you want",
+    );
+    NODE_DRAINED = warning(
+        "node_drained",
+        "when its maintenance is over, run `ranch node undrain NAME`",
+    );
     TENANTS_FILE = warning("tenants_file", "correct the file; the router then reads it again");
     NOTIFICATION_FAILED = problem(
         "notification_failed",

@@ -60,6 +60,19 @@ fn missing_replicas_are_a_problem_unless_the_cluster_has_never_had_the_nodes() {
 }
 
 #[test]
+fn a_drain_and_mixed_versions_are_warnings_that_block_no_upgrade() {
+    let mut directory = directory_of(&[""; 3], 3, 3);
+    directory.nodes.get_mut(&NodeId(2)).unwrap().draining = true;
+    assert_eq!(verdict(&directory), "ok node_drained");
+    let mut replies = replies_of(&directory);
+    replies.get_mut(&NodeId(3)).unwrap().as_mut().unwrap().version = "9+abc".into();
+    let cluster = summarize(&directory, &replies);
+    assert_eq!(codes(&cluster), ["node_drained", "upgrade_unfinished"]);
+    assert!(cluster.checks[1].message.ends_with("on node1, node2; 9+abc on node3"));
+    assert_eq!(cluster.upgrade_blocker(), None);
+}
+
+#[test]
 fn a_shared_zone_is_a_warning_if_its_failure_stops_a_shard() {
     assert_eq!(verdict(&directory_of(&["a", "b", "c"], 3, 3)), "ok");
     assert_eq!(verdict(&directory_of(&["a", "b", "a"], 3, 3)), "ok shared_zone");

@@ -279,3 +279,14 @@ fn many_problems_share_a_message_and_cannot_crowd_out_the_cluster() {
     let sizes: Vec<_> = world.received.iter().map(|it| it.problems.len()).collect();
     assert_eq!(sizes, [ALARMS_MAX, 1]);
 }
+
+#[test]
+fn maintenance_is_reported_only_if_it_is_left_unfinished() {
+    for key in ["node_drained", "upgrade_unfinished"].map(key) {
+        let mut world = World::new(1);
+        world.set(&key, true, 3_500);
+        assert_eq!(world.events(&key), []);
+        world.run(200);
+        assert_eq!(world.events(&key), [Event::Alarm]);
+    }
+}
