@@ -69,7 +69,7 @@ pub struct UpgradeArgs {
     /// {} stands for the node's name.
     #[arg(long, value_name = "COMMAND", requires = "binary")]
     restart: Option<String>,
-    /// Seconds to wait for a restarted node to become healthy.
+    /// Seconds to wait for a restarted node to become healthy, or for a busy package manager.
     #[arg(long, default_value_t = 300, value_name = "SECONDS")]
     #[arg(value_parser = time::seconds(0..=u64::MAX))]
     wait_s: u64,
@@ -123,6 +123,13 @@ pub enum UpgradeError {
     NotRolledBack { reason: String },
     #[error("the cluster version has risen, so the previous binary would not start")]
     VersionHasRisen,
+    #[error(
+        "{reason}. If that machine has begun its upgrade, it finishes or rolls back by itself. Run \
+         this command again to continue"
+    )]
+    Unwatched { reason: String },
+    #[error("the upgrade on {name} makes no progress: see `journalctl -u ranch-upgrade` there")]
+    JobHangs { name: String },
 }
 
 impl CommandError for UpgradeError {}
@@ -132,21 +139,36 @@ pub async fn run(args: UpgradeArgs) -> Result<(), CliError> {
     let (http, local) = args.admin.http()?;
     let Some(path) = &args.binary else { return finish(&http).await };
     let binary = Binary::inspect(path).await?;
-    let status = ClusterStatus::ask(&http).await?;
+    // A single server has no status while its job is pending.
+    if remote::has_local_job() && !args.dry_run {
+        let here = Node { name: "this machine".to_owned(), ..Node::default() };
+        Remote::new(Ssh::local(), &binary, args.wait_s).settle(&here).await?;
+    }
+    let mut status = ClusterStatus::ask(&http).await?;
     binary.check(&status)?;
+    let id_of = |name: &String| {
+        let id = status.node(name).map(|node| node.id);
+        id.ok_or_else(|| RestartError::UnknownNode { name: name.clone() })
+    };
+    let skipped = args.skip.iter().map(id_of).collect::<Result<Vec<_>, _>>()?;
+    let machine =
+        |host: &String| Node { name: host.clone(), addr: format!("{host}:"), ..Node::default() };
+    let routers: Vec<_> = args.routers.iter().map(machine).collect();
+    if let Some(ssh) = args.ssh.as_ref().filter(|_| !args.dry_run) {
+        let remote = Remote::new(ssh.clone(), &binary, args.wait_s);
+        for machine in status.nodes.iter().filter(|it| !skipped.contains(&it.id)).chain(&routers) {
+            remote.settle(machine).await?;
+        }
+        // Those jobs may have let the cluster version rise.
+        status = ClusterStatus::ask(&http).await?;
+        binary.check(&status)?;
+    }
     let mut method = Method::choose(&args, &local, &status, &binary).await?;
     let names = match &mut method {
         Method::Restart(restarter) => restarter.names().await?,
         Method::Distribute(_) => None,
     };
     let ours = |node: &Node| names.as_ref().is_none_or(|names| names.contains(&node.name));
-    let id_of = |name: &String| {
-        status
-            .node(name)
-            .map(|node| node.id)
-            .ok_or_else(|| RestartError::UnknownNode { name: name.clone() })
-    };
-    let skipped = args.skip.iter().map(id_of).collect::<Result<Vec<_>, _>>()?;
     let rolling = Rolling {
         http: &http,
         wait_s: args.wait_s,
@@ -162,16 +184,10 @@ pub async fn run(args: UpgradeArgs) -> Result<(), CliError> {
     }
     let cluster_version = status.cluster_version;
     let holds = args.hold && binary.versions.formats.max > cluster_version;
-    let rollout = Rollout { rolling, binary: &binary, nodes: &nodes };
+    let rollout = Rollout { rolling, binary: &binary, nodes: &nodes, cluster_version };
     match method {
         Method::Distribute(ssh) => {
-            let machine = |host: &String| Node {
-                name: host.clone(),
-                addr: format!("{host}:"),
-                ..Node::default()
-            };
-            let routers: Vec<_> = args.routers.iter().map(machine).collect();
-            let remote = Remote { ssh, binary: &binary, cluster_version };
+            let remote = Remote::new(ssh, &binary, args.wait_s);
             Box::pin(rollout.distribute(&remote, &routers, holds)).await?;
         }
         Method::Restart(mut restarter) => {

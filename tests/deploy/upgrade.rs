@@ -13,7 +13,33 @@ const UPGRADE: &str = "ranch upgrade --ssh 'ssh root@{}' --binary";
 const MAKE_BINARIES: &str = r#"
 cp ~/ranch-binary /tmp/new; echo new >> /tmp/new
 printf '#!/bin/sh\n[ $1 = versions ] && cat <<END\n%s\nEND\n' "$(ranch versions)" > /tmp/broken
-chmod +x /tmp/broken"#;
+chmod +x /tmp/broken
+cp -a /tmp/package /tmp/broken-package; cp /tmp/broken /tmp/broken-package/usr/local/bin/ranch
+sed -i 's/^Version: 1/Version: 2/' /tmp/broken-package/DEBIAN/control
+dpkg-deb -Znone --build /tmp/broken-package /tmp/broken.deb"#;
+
+/// Kills the command and its ssh once the broken package is installed.
+const ABANDON: &str = r"
+setsid ranch upgrade --ssh 'ssh root@{}' --binary /tmp/broken.deb --skip ranch2,ranch3 > /tmp/log &
+until grep -qs 'restarting its' /tmp/log; do kill -0 $!; sleep 0.1; done
+kill -KILL -- -$!
+ssh root@ranch1 'while [ -e /var/cache/ranch-upgrade/job ]; do sleep 0.2; done; dpkg-query -W ranch'
+";
+
+/// Holds dpkg's lock on ranch2 until the upgrade waits for it. The connection that starts the job
+/// on ranch1 is lost before its result arrives.
+const OBSTRUCT: &str = r#"
+cat > /tmp/lossy-ssh <<'END'
+ssh "$@" || exit
+[ -e /tmp/lost ] || ! grep -q restarting /tmp/obstructed || { touch /tmp/lost; exit 255; }
+END
+python3 -c 'import fcntl, time
+lock = open("/run/machines/ranch2/var/lib/dpkg/lock-frontend", "w")
+fcntl.lockf(lock, fcntl.LOCK_EX)
+while "package manager" not in open("/tmp/obstructed").read(): time.sleep(0.2)
+' >> /tmp/obstructed 2>&1 &
+ranch upgrade --ssh 'sh /tmp/lossy-ssh root@{}' --binary /tmp/ranch.deb 2>&1 | tee /tmp/obstructed
+"#;
 
 pub fn goes_forward_and_back(machines: &Machines) {
     output_of(machines, "desk", MAKE_BINARIES);
@@ -37,12 +63,16 @@ pub fn goes_forward_and_back(machines: &Machines) {
     let broken = format!("{UPGRADE} /tmp/broken --wait-s 20");
     assert_fails(machines, "desk", &broken, "runs its previous binary again. 0 of 3");
     all_run(machines, "/tmp/new");
-    assert_eq!(
-        json(machines, "desk", "ranch status --json || true")["nodes"][0]["duty"],
-        "serving"
-    );
 
-    output_of(machines, "desk", &format!("{UPGRADE} /tmp/ranch.deb"));
+    // R24: neither rollback nor upgrade depends on the command's connection.
+    assert_eq!(output_of(machines, "desk", ABANDON), "ranch\t1\n", "the broken package stays");
+    all_run(machines, "/tmp/new");
+    let status = json(machines, "desk", "ranch status --json || true");
+    assert_eq!(status["nodes"][0]["duty"], "serving", "the node stays drained");
+    let printed = output_of(machines, "desk", OBSTRUCT);
+    for line in ["retrying for", "ranch2: waiting for the package manager"] {
+        assert!(printed.contains(line), "{printed}");
+    }
     all_run(machines, "~/ranch-binary");
 }
 

@@ -243,6 +243,7 @@ impl Services {
         let mut command = tokio::process::Command::new(BINARY);
         command.args(args).args(["--data-dir", "none"]).kill_on_drop(true);
         command.env("RANCH_URL", format!("http://{}", self.deployment.router));
+        command.env("RANCH_CONFIG_DIR", self.deployment.dir.path().join("config"));
         command.env("RANCH_ADMIN_KEY", ADMIN_KEY).output().await.unwrap()
     }
 
@@ -327,7 +328,13 @@ async fn a_rolling_restart_stops_at_the_first_problem_and_continues_there() {
     assert_eq!(report, json!({"nodes": ["node2", "node1", "node3"]}));
     let after = services.of_nodes("boot_id").await;
     assert!(after.iter().all(|id| id.is_string() && !before.contains(id)), "{after:?}");
-    assert_eq!(services.of_nodes("duty").await, ["serving"; 3]);
+
+    // R24: the command is killed before it can undrain its node.
+    let killed = restart(&["node1"], &format!("{working}; kill -9 $PPID")).await;
+    assert_eq!(killed.status.code(), None);
+    until("node1 to be back", LIMIT, is_up).await.unwrap();
+    stdout(&restart(&["node1"], &working).await);
+    assert_eq!(services.of_nodes("duty").await, ["serving"; 3], "a node stays drained");
 
     stdout(&services.cli(&["node", "drain", "node3"]).await);
     let printed = stdout(&restart(&["node3"], &working).await);

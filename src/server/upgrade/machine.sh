@@ -1,25 +1,46 @@
 #!/bin/sh
-# The steps of an upgrade on one machine. $STEP names the function to run, and $STAGE is the
-# directory with the uploaded file and the previous binary.
+# The steps that `ranch upgrade` runs on a machine. $STEP names the function. Every step can be
+# repeated or cut off, because only the job in job.sh changes what the machine runs.
+#
+#   $STAGE/job    exists while a job is pending, and runs it
+#   $STAGE/lock   is held while that job runs
+#   $STAGE/drain  says that the node's drain is an upgrade's, not the operator's
+#   $RUN          has one command's files. A later command deletes it, so late steps fail.
 
 main_pid() { systemctl show --property=MainPID --value "$1"; }
+
+has_systemd() { [ -d /run/systemd/system ]; }
+
+# Keeps jobs and other commands out until this step ends.
+lock() {
+    exec 9>>"$STAGE/lock"
+    flock -w 10 9 && [ ! -e "$STAGE/job" ] ||
+        fail "another upgrade is running here: run this command again to wait for it"
+}
 
 prepare() {
     [ -z "$NODE_PID" ] || [ "$NODE_PID" = "$(main_pid ranch-node)" ] ||
         fail "the node does not run as the service ranch-node: use --restart instead"
+    for tool in awk cmp flock; do
+        command -v $tool >/dev/null || fail "$tool is missing: install it"
+    done
     install -d -m 700 "$STAGE"
+    lock
+    rm -rf "$STAGE"/run-* "$STAGE/log"
+    mkdir "$RUN"
 }
 
-# Proves that the new binary runs here.
+# Proves that the new binary runs here, and saves what a rollback needs.
 inspect() {
-    [ "$(wc -c <"$STAGE/upload")" = "$UPLOAD_BYTES" ] || fail "the upload is incomplete"
+    lock
+    [ "$(wc -c <upload)" = "$UPLOAD_BYTES" ] || fail "the upload is incomplete"
     if [ -n "$IN_PACKAGE" ]; then
-        dpkg-deb --fsys-tarfile "$STAGE/upload" | tar -xO "./$IN_PACKAGE" >"$STAGE/new"
+        dpkg-deb --fsys-tarfile upload | tar -xO "./$IN_PACKAGE" >new
     else
-        mv "$STAGE/upload" "$STAGE/new"
+        [ -e new ] || ln upload new
     fi
-    chmod 755 "$STAGE/new"
-    "$STAGE/new" versions
+    chmod 755 new
+    ./new versions
 
     # The file on disk may already be newer than the running process.
     pid=${NODE_PID:-$(main_pid ranch-router)}
@@ -28,47 +49,116 @@ inspect() {
         running=/proc/$pid/exe
     fi
     program=$(command -v "${program:-ranch}") || fail "cannot find the installed ranch"
-    cp "${running:-$program}" "$STAGE/previous"
-    readlink -f "$program" >"$STAGE/path"
+    cp "${running:-$program}" previous
+    program=$(readlink -f "$program")
+    if [ -n "$IN_PACKAGE" ] && dpkg-query -s ranch 2>&1 | grep -q '^Status:.* installed'; then
+        repack
+    fi
+    if systemctl is-active ranch-router >/dev/null; then echo ranch-router; fi >router-unit
+    echo "$NODE_UNIT" >node-unit
+    printf '%s' "$JOB" >job.sh
+    echo "$program" >program
+    echo "$NODE_NAME" >name
+    sync ./* . "$STAGE" "$STAGE/.."
+}
+
+# Rebuilds the installed package, of which dpkg keeps no copy.
+repack() {
+    umask 022
+    rm -rf package
+    mkdir -p package/DEBIAN
+    dpkg-query -s ranch >installed
+    grep -Ev '^(Status|Config-Version):' installed >package/DEBIAN/control
+    for file in $(dpkg-query --control-path ranch); do cp "$file" "package/DEBIAN/${file##*.}"; done
+    # Minimal systems do not install manual pages.
+    dpkg-query -L ranch | sed -n 's|^/||p' |
+        tar -cC / --no-recursion --dereference --ignore-failed-read -T - | tar -xC package
+    [ ! -e "package$program" ] || cp previous "package$program"
+    dpkg-deb -Znone --build package previous.deb
+    rm -r package
 }
 
 # The node keeps its database directory open, wherever that is configured.
 hold() {
     database=$(find "/proc/$NODE_PID/fd" -lname '*/state/db' -print -quit 2>/dev/null) || true
     [ -n "$database" ] || fail "cannot find the node's data directory"
-    echo "$CLUSTER_VERSION" >"$STAGE/hold"
-    install -m 644 "$STAGE/hold" "$database/../../$HOLD_FILE"
+    echo "$CLUSTER_VERSION" >hold
+    install -m 644 hold "$database/../../$HOLD_FILE"
     sync "$database/../../$HOLD_FILE" "$database/../.."
 }
 
-replace_binary() {
-    path=$(cat "$STAGE/path")
-    install -m 755 "$1" "$path.new"
-    sync "$path.new"
-    mv "$path.new" "$path"
+claim_drain() {
+    case $DUTY in draining | leaving) ;; *) touch "$STAGE/drain" && sync "$STAGE" ;; esac
+    [ ! -e "$STAGE/drain" ] || echo claimed
 }
 
-install_new() {
-    if [ -n "$IN_PACKAGE" ]; then dpkg --install "$STAGE/upload"; else replace_binary "$STAGE/new"; fi
+release_drain() { rm -f "$STAGE/drain" && sync "$STAGE"; }
+
+# Starts the job that runs the function $1 of job.sh, unless it has been started before.
+submit() {
+    if grep -qs "$RUN" "$STAGE/job" || [ -e "$1.outcome" ]; then return; fi
+    lock
+    if has_systemd; then
+        cat >"$UNIT_FILE" <<END
+# Written by ranch upgrade. It continues after a boot, and deletes itself in the end.
+[Unit]
+Description=Ranch upgrade
+After=ranch-node.service ranch-router.service
+ConditionPathExists=$STAGE/job
+RequiresMountsFor=$STAGE
+
+[Service]
+ExecStart=$(command -v flock) -o $STAGE/lock sh $STAGE/job
+SyslogIdentifier=ranch-upgrade
+Restart=on-abnormal
+
+[Install]
+WantedBy=multi-user.target
+END
+        systemctl enable ranch-upgrade
+        sync -f "$UNIT_FILE"
+    fi
+    echo "cd $RUN && TASK=$1 WAIT_S=$WAIT_S UNIT_FILE=$UNIT_FILE exec sh job.sh" >job
+    sync job
+    mv job "$STAGE/job"
+    sync "$STAGE"
+    exec 9>&-
+    launch
 }
 
-install_previous() { replace_binary "$STAGE/previous"; }
+launch() {
+    if has_systemd && systemctl start --no-block ranch-upgrade; then return; fi
+    setsid --fork flock -o "$STAGE/lock" sh "$STAGE/job" >>"$STAGE/log" 2>&1
+}
 
-restart_node() { systemctl restart ranch-node; }
-
-has_router() { if systemctl is-active ranch-router >/dev/null; then echo yes; fi; }
-
-# Waits until the new process has survived a second, listens, and has a connection.
-restart_router() {
-    systemctl restart ranch-router
-    for _ in $(seq 30); do
-        pid=$(main_pid ranch-router)
-        sleep 1
-        if ss -Hltnp | grep -q "pid=$pid," && ss -Htnp | grep -q "pid=$pid,"; then return; fi
+# Waits up to 20 s for the job, and resumes it if it was killed. Prints its progress as soon as
+# that differs from $SEEN, or else the file $1 once no job is left.
+follow() {
+    for _ in $(seq 40); do
+        if [ ! -e "$STAGE/lock" ] || flock -n "$STAGE/lock" true; then
+            if [ ! -e "$STAGE/job" ]; then cat "$1"; return; fi
+            launch
+        fi
+        sleep 0.5
+        progress=$(cat "$STAGE"/run-*/progress 2>/dev/null) || true
+        [ "${progress:=$SEEN}" = "$SEEN" ] || break
     done
-    fail "the router did not come back: see journalctl -u ranch-router"
+    echo "running: $progress"
 }
 
-clean_up() { rm -f "$STAGE/upload" "$STAGE/new" "$STAGE/hold"; }
+settle() { follow /dev/null; }
 
+upgrade() { submit upgrade; follow upgrade.outcome; }
+
+undo() { submit undo; follow undo.outcome; }
+
+clean_up() {
+    [ ! -e "$RUN/previous" ] || mv "$RUN/previous" "$STAGE/previous"
+    rm -rf "$RUN"
+}
+
+case $STEP in
+    settle | prepare | clean_up) ;;
+    *) cd "$RUN" 2>/dev/null || fail "another upgrade has taken over this machine" ;;
+esac
 "$STEP"

@@ -1,90 +1,171 @@
-//! Upgrades machines whose node and router are systemd services, by running `machine.sh` on them.
+//! Upgrades machines whose node and router are systemd services.
+//!
+//! The steps in `machine.sh` prepare a job on the machine, and then only watch it. The job
+//! (`job.sh`) finishes or undoes the upgrade there, whatever happens to this process.
 
-use std::time::Duration;
+use std::path::Path;
+use std::time::{Duration, Instant};
 
 use ranch_cli::error::CliError;
 use ranch_cli::output;
-use ranch_cli::restart::RestartError;
 use ranch_cli::restart::status::Node;
-use ranch_cli::ssh::{Ssh, SshError};
+use ranch_cli::ssh::{Ssh, SshError, with_retries};
 use ranch_node::HOLD_FILE;
 
+use super::UpgradeError;
 use super::binary::Binary;
 
-/// Where each machine keeps the upload, and the binary that it ran before.
+/// Where each machine keeps the upload, the job, and the binary that it ran before.
 const STAGE: &str = "/var/cache/ranch-upgrade";
+/// The unit that runs the job. It exists only while a job is pending.
+const UNIT_FILE: &str = "/etc/systemd/system/ranch-upgrade.service";
 /// Maximum time for one step, except the upload.
 const STEP_TIMEOUT: Duration = Duration::from_mins(5);
+/// Maximum time for a step that watches a job, and so reports every 20 s.
+const FOLLOW_TIMEOUT: Duration = Duration::from_mins(1);
 
 pub struct Remote<'a> {
-    pub ssh: Ssh,
-    pub binary: &'a Binary,
-    /// The cluster version before the upgrade.
-    pub cluster_version: u32,
+    ssh: Ssh,
+    binary: &'a Binary,
+    /// Seconds for which a job waits for a service or the package manager.
+    wait_s: u64,
+    /// This command's directory on each machine.
+    run_dir: String,
 }
 
-/// A machine to which the new binary has been copied.
-pub struct Staged<'a> {
-    remote: &'a Remote<'a>,
-    /// Has no process id, which would be outdated after a restart.
-    machine: Node,
-    has_router: bool,
+/// How a job has ended.
+pub enum Outcome {
+    Upgraded,
+    /// The machine runs its previous binary.
+    Undone {
+        reason: String,
+    },
+    /// The rollback has failed.
+    Stuck {
+        reason: String,
+    },
 }
 
-impl Remote<'_> {
+pub fn has_local_job() -> bool {
+    Path::new(STAGE).join("job").exists()
+}
+
+impl<'a> Remote<'a> {
+    pub fn new(ssh: Ssh, binary: &'a Binary, wait_s: u64) -> Self {
+        let run_dir = format!("{STAGE}/run-{:016x}", fastrand::u64(..));
+        // Larger numbers would overflow in the shell.
+        Self { ssh, binary, wait_s: wait_s.min(u32::MAX.into()), run_dir }
+    }
+
+    /// Waits for the job that an interrupted command has left on a machine, if any.
+    pub async fn settle(&self, machine: &Node) -> Result<(), CliError> {
+        self.follow(machine, "settle", " (from an earlier upgrade)").await.map(drop)
+    }
+
     /// Copies the binary or package to a machine, without changing what it runs.
-    pub async fn stage(&self, machine: &Node) -> Result<Staged<'_>, CliError> {
+    pub async fn stage(&self, machine: &Node, has_node: bool) -> Result<(), CliError> {
         output::line(&format!("{}: copying {}", machine.name, self.binary.path.display()))?;
-        self.step(machine, "prepare").await?;
-        self.ssh.upload(machine, &self.binary.path, &format!("{STAGE}/upload")).await?;
-        self.step(machine, "inspect").await?;
-        let has_router = self.step(machine, "has_router").await?.ends_with("yes");
-        Ok(Staged { remote: self, machine: Node { pid: None, ..machine.clone() }, has_router })
-    }
-
-    pub async fn hold_version(&self, node: &Node) -> Result<(), SshError> {
-        self.step(node, "hold").await.map(drop)
-    }
-
-    async fn step(&self, machine: &Node, step: &str) -> Result<String, SshError> {
+        self.step(machine, "prepare", &[], STEP_TIMEOUT).await?;
+        let upload = format!("{}/upload", self.run_dir);
+        with_retries(|| self.ssh.upload(machine, &self.binary.path, &upload)).await?;
         let variables = [
+            ("UPLOAD_BYTES", &*self.binary.bytes.to_string()),
+            ("IN_PACKAGE", self.binary.in_package.unwrap_or_default()),
+            ("NODE_UNIT", if has_node { "ranch-node" } else { "" }),
+            ("JOB", include_str!("job.sh")),
+        ];
+        self.step(machine, "inspect", &variables, STEP_TIMEOUT).await?;
+        Ok(())
+    }
+
+    pub async fn hold_version(&self, node: &Node, version: u32) -> Result<(), SshError> {
+        let variables = [("CLUSTER_VERSION", &*version.to_string()), ("HOLD_FILE", HOLD_FILE)];
+        self.step(node, "hold", &variables, STEP_TIMEOUT).await.map(drop)
+    }
+
+    /// Notes the coming drain on the node's machine, and returns whether the upgrade must end it.
+    pub async fn claim_drain(&self, node: &Node) -> Result<bool, SshError> {
+        let variables = [("DUTY", node.duty.as_str())];
+        let printed =
+            self.step(&without_pid(node), "claim_drain", &variables, STEP_TIMEOUT).await?;
+        Ok(printed.ends_with("claimed"))
+    }
+
+    pub async fn release_drain(&self, node: &Node) -> Result<(), SshError> {
+        self.step(&without_pid(node), "release_drain", &[], STEP_TIMEOUT).await.map(drop)
+    }
+
+    pub async fn upgrade(&self, machine: &Node) -> Result<Outcome, CliError> {
+        self.run_job(machine, "upgrade").await
+    }
+
+    /// Rolls back a machine that has considered its upgrade a success.
+    pub async fn undo(&self, machine: &Node) -> Result<Outcome, CliError> {
+        self.run_job(machine, "undo").await
+    }
+
+    /// Deletes the upload. If that fails, the next upgrade deletes it.
+    pub async fn clean_up(&self, machine: &Node) {
+        if let Err(error) = self.step(&without_pid(machine), "clean_up", &[], STEP_TIMEOUT).await {
+            output::notice(&error.to_string());
+        }
+    }
+
+    async fn run_job(&self, machine: &Node, task: &str) -> Result<Outcome, CliError> {
+        let printed = self.follow(machine, task, "").await;
+        let printed =
+            printed.map_err(|error| UpgradeError::Unwatched { reason: error.to_string() })?;
+        if printed == "upgraded: ranch-router" {
+            output::line(&format!("{}: restarted its router", machine.name))?;
+        }
+        let (word, reason) = printed.split_once(':').unwrap_or(("", &printed));
+        let reason = reason.trim().to_owned();
+        Ok(match word {
+            "upgraded" => Outcome::Upgraded,
+            "undone" => Outcome::Undone { reason },
+            _ => Outcome::Stuck { reason },
+        })
+    }
+
+    /// Repeats a step and prints the job's progress, until the job has ended.
+    async fn follow(&self, machine: &Node, step: &str, suffix: &str) -> Result<String, CliError> {
+        let (machine, mut seen) = (without_pid(machine), String::new());
+        let mut since = Instant::now();
+        // Each stage of a job waits at most four times.
+        while since.elapsed() < STEP_TIMEOUT + 4 * Duration::from_secs(self.wait_s) {
+            let printed = self.step(&machine, step, &[("SEEN", &seen)], FOLLOW_TIMEOUT).await?;
+            // A login script may print something first.
+            let last = printed.lines().last().unwrap_or_default();
+            let Some(progress) = last.strip_prefix("running:") else { return Ok(last.to_owned()) };
+            if progress.trim() != seen {
+                progress.trim().clone_into(&mut seen);
+                output::line(&format!("{}: {seen}{suffix}", machine.name))?;
+                since = Instant::now();
+            }
+        }
+        Err(UpgradeError::JobHangs { name: machine.name }.into())
+    }
+
+    async fn step(
+        &self,
+        machine: &Node,
+        step: &str,
+        variables: &[(&str, &str)],
+        limit: Duration,
+    ) -> Result<String, SshError> {
+        let common = [
             ("STEP", step),
             ("STAGE", STAGE),
-            ("UPLOAD_BYTES", &self.binary.bytes.to_string()),
-            ("IN_PACKAGE", self.binary.in_package.unwrap_or_default()),
-            ("CLUSTER_VERSION", &self.cluster_version.to_string()),
-            ("HOLD_FILE", HOLD_FILE),
+            ("RUN", &self.run_dir),
+            ("UNIT_FILE", UNIT_FILE),
+            ("WAIT_S", &self.wait_s.to_string()),
         ];
-        self.ssh.run(machine, include_str!("machine.sh"), &variables, STEP_TIMEOUT).await
+        let variables = [variables, &common].concat();
+        with_retries(|| self.ssh.run(machine, include_str!("machine.sh"), &variables, limit)).await
     }
 }
 
-impl Staged<'_> {
-    pub async fn install_new(&self) -> Result<(), RestartError> {
-        self.step("install_new").await
-    }
-
-    pub async fn install_previous(&self) -> Result<(), RestartError> {
-        self.step("install_previous").await
-    }
-
-    pub async fn restart_node(&self) -> Result<(), RestartError> {
-        self.step("restart_node").await
-    }
-
-    /// Restarts the router if the machine ran one, and deletes the upload.
-    pub async fn restart_router(&self) -> Result<(), CliError> {
-        if self.has_router {
-            self.step("restart_router").await?;
-            output::line(&format!("{}: restarted its router", self.machine.name))?;
-        }
-        Ok(self.step("clean_up").await?)
-    }
-
-    async fn step(&self, step: &str) -> Result<(), RestartError> {
-        let name = self.machine.name.clone();
-        let done = self.remote.step(&self.machine, step).await;
-        done.map(drop)
-            .map_err(|error| RestartError::NotRestarted { name, reason: error.to_string() })
-    }
+/// A job restarts the node, so its process id no longer identifies the machine.
+fn without_pid(machine: &Node) -> Node {
+    Node { pid: None, ..machine.clone() }
 }

@@ -1,18 +1,15 @@
 //! Carries out a planned upgrade, one machine at a time.
 
-use std::cell::Cell;
-
-use futures_util::future::LocalBoxFuture;
 use ranch_cli::error::CliError;
 use ranch_cli::output;
+use ranch_cli::restart::Rolling;
 use ranch_cli::restart::status::{ClusterStatus, Node};
-use ranch_cli::restart::{RestartError, Rolling};
 use ranch_platform::plural::counted;
 use ranch_proto::versions::VersionRange;
 
 use super::UpgradeError;
 use super::binary::Binary;
-use super::remote::{Remote, Staged};
+use super::remote::{Outcome, Remote};
 use super::restarter::Restarter;
 
 pub struct Rollout<'a> {
@@ -20,6 +17,8 @@ pub struct Rollout<'a> {
     pub binary: &'a Binary,
     /// In the order of their restarts.
     pub nodes: &'a [Node],
+    /// The cluster version before the upgrade.
+    pub cluster_version: u32,
 }
 
 impl Rollout<'_> {
@@ -32,8 +31,9 @@ impl Rollout<'_> {
                  go back, run this command with the old binary",
                 counted(self.nodes.len(), "node")
             );
-            self.restart(done, Box::pin(restarter.restart(name, self.binary)), &consequence)
-                .await?;
+            let restart = Box::pin(restarter.restart(name, self.binary));
+            let back = self.rolling.restart(&self.nodes[done], restart, &consequence).await?;
+            self.report(done, &self.check_build(done, back)?)?;
         }
         Ok(())
     }
@@ -45,85 +45,90 @@ impl Rollout<'_> {
         routers: &[Node],
         holds: bool,
     ) -> Result<(), CliError> {
-        let mut staged = Vec::new();
-        for machine in self.nodes.iter().chain(routers) {
-            staged.push(remote.stage(machine).await?);
+        let machines = || self.nodes.iter().chain(routers).enumerate();
+        for (index, machine) in machines() {
+            remote.stage(machine, index < self.nodes.len()).await?;
         }
         for node in self.nodes.iter().filter(|node| holds && node.pid.is_some()) {
-            remote.hold_version(node).await?;
+            remote.hold_version(node, self.cluster_version).await?;
         }
         // Copying can take long enough for something to fail meanwhile.
-        self.rolling.plan(&|node| self.nodes.iter().any(|it| it.id == node.id)).await?;
-        for (index, machine) in staged.iter().enumerate() {
-            let is_changed = Cell::new(false);
-            let Err(error) = self.upgrade(index, machine, &is_changed).await else { continue };
-            if !is_changed.get() {
-                return Err(error);
+        self.rolling.plan(&|node| self.nodes.first().is_some_and(|it| it.id == node.id)).await?;
+        output::advice("if this command ends early, the current machine finishes or rolls back");
+        for (done, machine) in machines() {
+            let outcome = if done < self.nodes.len() {
+                self.upgrade_drained(done, remote).await?
+            } else {
+                remote.upgrade(machine).await?
+            };
+            match outcome {
+                Outcome::Upgraded => remote.clean_up(machine).await,
+                Outcome::Undone { reason } => {
+                    if !reason.is_empty() {
+                        output::notice(&format!("{}: {reason}", machine.name));
+                    }
+                    for (_, machine) in machines().skip(done) {
+                        remote.clean_up(machine).await;
+                    }
+                    let all = self.nodes.len() + routers.len();
+                    return Err(UpgradeError::RolledBack { done, all }.into());
+                }
+                Outcome::Stuck { reason } => {
+                    return Err(UpgradeError::NotRolledBack { reason }.into());
+                }
             }
-            output::notice(&error.to_string());
-            return Err(match self.roll_back(self.nodes.get(index), machine, remote).await {
-                Ok(()) => UpgradeError::RolledBack { done: index, all: staged.len() },
-                Err(error) => UpgradeError::NotRolledBack { reason: error.to_string() },
-            }
-            .into());
         }
         Ok(())
     }
 
-    async fn upgrade(
-        &self,
-        index: usize,
-        machine: &Staged<'_>,
-        is_changed: &Cell<bool>,
-    ) -> Result<(), CliError> {
-        let install = async {
-            is_changed.set(true);
-            machine.install_new().await
+    /// Drains a node for its upgrade. It stays drained if its state is unknown or bad.
+    async fn upgrade_drained(&self, done: usize, remote: &Remote<'_>) -> Result<Outcome, CliError> {
+        if self.rolling.is_single {
+            return self.upgrade(done, remote).await;
+        }
+        let node = &self.nodes[done];
+        let is_own_drain = remote.claim_drain(node).await?;
+        let outcome = match self.rolling.drain(node).await {
+            Ok(()) => Ok(self.upgrade(done, remote).await?),
+            Err(error) => Err(error),
         };
-        if index < self.nodes.len() {
-            let restart = Box::pin(async {
-                install.await?;
-                machine.restart_node().await
-            });
-            self.restart(index, restart, "it gets its previous binary back").await?;
-        } else {
-            install.await?;
+        if !matches!(outcome, Ok(Outcome::Stuck { .. })) {
+            self.rolling.undrain(node, is_own_drain).await?;
+            remote.release_drain(node).await?;
         }
-        machine.restart_router().await
+        outcome
     }
 
-    async fn roll_back(
-        &self,
-        node: Option<&Node>,
-        machine: &Staged<'_>,
-        remote: &Remote<'_>,
-    ) -> Result<(), CliError> {
+    /// Lets a machine upgrade itself, and rolls it back if the cluster does not become healthy.
+    async fn upgrade(&self, done: usize, remote: &Remote<'_>) -> Result<Outcome, CliError> {
+        let machine = &self.nodes[done];
+        output::line(&format!("{}: restarting", machine.name))?;
+        let outcome = remote.upgrade(machine).await?;
+        if !matches!(outcome, Outcome::Upgraded) {
+            return Ok(outcome);
+        }
+        let back = self.rolling.await_return(machine, "it gets its previous binary back").await;
+        match back.and_then(|back| self.check_build(done, back)) {
+            Ok(back) => return self.report(done, &back).map(|()| outcome),
+            Err(error) => output::notice(&error.to_string()),
+        }
         let status = ClusterStatus::ask(&self.rolling.http.without_retries()).await;
-        if status.is_ok_and(|status| status.cluster_version > remote.cluster_version) {
-            return Err(UpgradeError::VersionHasRisen.into());
+        if status.is_ok_and(|status| status.cluster_version > self.cluster_version) {
+            return Ok(Outcome::Stuck { reason: UpgradeError::VersionHasRisen.to_string() });
         }
-        machine.install_previous().await?;
-        let Some(node) = node else { return machine.restart_router().await };
-        machine.restart_node().await?;
-        machine.restart_router().await?;
-        self.rolling.resume(node, "see its log").await.map(drop)
+        remote.undo(machine).await
     }
 
-    /// Restarts the node that follows `done` others, and checks that it runs the new build.
-    async fn restart(
-        &self,
-        done: usize,
-        restart: LocalBoxFuture<'_, Result<(), RestartError>>,
-        consequence: &str,
-    ) -> Result<(), CliError> {
-        let back = self.rolling.restart(&self.nodes[done], restart, consequence).await?;
+    fn report(&self, done: usize, node: &Node) -> Result<(), CliError> {
+        let (name, build, all) = (&node.name, node.build(), self.nodes.len());
+        output::line(&format!("{name}: runs version {build} ({} of {all})", done + 1))
+    }
+
+    /// Checks that the restarted node that follows `done` others runs the new build.
+    fn check_build(&self, done: usize, back: Node) -> Result<Node, CliError> {
         let (name, new, all) = (back.name.clone(), &self.binary.versions, self.nodes.len());
         if new.runs_on(&back) {
-            return output::line(&format!(
-                "{name}: runs version {} ({} of {all})",
-                back.build(),
-                done + 1
-            ));
+            return Ok(back);
         }
         let describe = |build, formats| {
             format!("version {build} (cluster versions {})", VersionRange::from(formats))

@@ -70,6 +70,7 @@ pub async fn run(action: NodeAction) -> Result<(), CliError> {
         NodeAction::Undrain(args) => {
             let (answer, node) =
                 post_action(&args, "undrain", "letting node {} lead again").await?;
+            restart::drain_note::remove(node.id);
             output::report(&answer, &format!("{} may lead again", node.name))
         }
     }
@@ -77,6 +78,7 @@ pub async fn run(action: NodeAction) -> Result<(), CliError> {
 
 async fn drain(args: NamedArgs) -> Result<(), CliError> {
     let (answer, node) = post_action(&args, "drain", "draining node {}").await?;
+    restart::drain_note::remove(node.id);
     if output::is_json() {
         output::json(&answer)?;
     }

@@ -1,6 +1,7 @@
 //! `ranch node restart` restarts nodes one after the other, and stops at the first problem.
 //! `ranch upgrade` restarts them in the same way.
 
+pub(crate) mod drain_note;
 pub mod status;
 
 use std::process::Stdio;
@@ -8,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use clap::Args;
 use futures_util::future::LocalBoxFuture;
-use ranch_api::admin::NodeResponse;
+use ranch_api::admin::{Check, NodeResponse};
 use ranch_http_client::Http;
 use ranch_http_client::api::admin::node_action;
 use ranch_platform::plural::counted;
@@ -102,58 +103,97 @@ pub struct Rolling<'a> {
 impl Rolling<'_> {
     /// The selected nodes in the order of their restarts, once the cluster allows that they stop.
     pub async fn plan(&self, is_selected: &dyn Fn(&Node) -> bool) -> Result<Vec<Node>, CliError> {
-        let began = Instant::now();
+        let (began, mut limit) = (Instant::now(), PROBLEM_TIMEOUT);
         loop {
             let status = ClusterStatus::ask(self.http).await?;
             let expected = || status.nodes.iter().filter(|node| !self.skipped.contains(&node.id));
             let mut nodes: Vec<_> = expected().filter(|it| is_selected(it)).cloned().collect();
-            nodes.sort_by_key(|node| node.state != "down");
+            // The node at which an earlier command has stopped comes first.
+            nodes.sort_by_key(|it| (it.state != "down", it.state == "up", it.duty != "draining"));
             let count = |state| expected().filter(|node| node.state == state).count();
             // One node may be down if it comes first: a restart continues, and an upgrade is
             // undone, at the node that did not come back.
             let repairs = count("down") == 1
                 && count("unknown") == 0
                 && nodes.first().is_some_and(|first| first.state == "down");
-            let trouble = blocking_reason_without(&status, self.skipped).filter(|_| !repairs);
-            let Some(trouble) = trouble else { return Ok(nodes) };
-            if began.elapsed() >= PROBLEM_TIMEOUT {
+            // A node that is starting does not vote, so no other one may stop.
+            let is_first = |node: &Node| nodes.first().is_some_and(|first| first.id == node.id);
+            let starting = expected().find(|node| node.state == "starting" && !is_first(node));
+            let trouble = blocking_reason_without(&status, self.skipped)
+                .or_else(|| starting.map(|node| format!("{} is starting", node.name)));
+            let Some(trouble) = trouble.filter(|_| !repairs) else { return Ok(nodes) };
+            // An interrupted command's last node may still be on its way back.
+            let is_behind = status.checks.iter().any(|it| it.code == Check::REPLICA_BEHIND.code);
+            let is_returning = count("down") == 0 && (count("starting") > 0 || is_behind);
+            if is_returning && limit == PROBLEM_TIMEOUT {
+                output::notice(&format!("waiting, because {trouble}"));
+                limit = limit.saturating_add(Duration::from_secs(self.wait_s.max(1)));
+            }
+            if began.elapsed() >= limit {
                 return Err(RestartError::UnhealthyRanch { trouble }.into());
             }
             tokio::time::sleep(CHECK_INTERVAL).await;
         }
     }
 
-    /// Drains a node, awaits `restart`, and continues with [`Self::resume`].
+    /// Drains a node, awaits `restart`, undrains the node once the cluster is healthy, and returns
+    /// its new status.
     pub async fn restart(
         &self,
         node: &Node,
         restart: LocalBoxFuture<'_, Result<(), RestartError>>,
         consequence: &str,
     ) -> Result<Node, CliError> {
-        let name = &node.name;
-        if !self.is_single {
-            output::line(&format!("{name}: transferring its leaderships"))?;
-        }
-        let restarted = match self.act(name, "drain").await? {
-            0 => {
-                output::line(&format!("{name}: restarting"))?;
-                restart.await.map_err(CliError::from)
-            }
-            leads => Err(CliError::StillLeads { name: name.clone(), leads }),
+        let is_own_drain = drain_note::claim(node);
+        let restarted = async {
+            self.drain(node).await?;
+            output::line(&format!("{}: restarting", node.name))?;
+            restart.await.map_err(CliError::from)
         };
-        if let Err(error) = restarted {
-            if !matches!(node.duty.as_str(), "draining" | "leaving") {
-                // The node runs as before, or `ranch status` shows the problem.
-                let _ = self.act(name, "undrain").await;
+        if let Err(error) = restarted.await {
+            // The node runs as before, or `ranch status` shows the problem.
+            if node.duty != "draining" {
+                let _ = self.undrain(node, is_own_drain).await;
             }
             return Err(error);
         }
-        self.resume(node, consequence).await
+        let back = self.await_return(node, consequence).await?;
+        self.undrain(node, is_own_drain).await?;
+        Ok(back)
     }
 
-    /// Undrains a restarted node once the cluster is healthy, and returns its new status.
+    pub async fn drain(&self, Node { name, .. }: &Node) -> Result<(), CliError> {
+        if self.is_single {
+            return Ok(());
+        }
+        output::line(&format!("{name}: transferring its leaderships"))?;
+        match self.act(name, "drain").await? {
+            0 => Ok(()),
+            leads => Err(CliError::StillLeads { name: name.clone(), leads }),
+        }
+    }
+
+    /// Ends a drain, unless it is the operator's. Undraining would also cancel a removal.
+    pub async fn undrain(&self, node: &Node, is_own_drain: bool) -> Result<(), CliError> {
+        let (name, status) = (&node.name, ClusterStatus::ask(self.http).await?);
+        if status.node(name).is_some_and(|now| stays_drained(now, is_own_drain)) {
+            output::line(&format!("{name}: stays drained, as it was before"))?;
+        } else if !self.is_single {
+            self.act(name, "undrain").await?;
+        }
+        drain_note::remove(node.id);
+        Ok(())
+    }
+
+    /// Drains or undrains a node, and returns how many leaderships are left to transfer.
+    async fn act(&self, name: &str, action: &str) -> Result<u64, CliError> {
+        let call = node_action(name, action, format!("{action}ing node {name}"));
+        Ok(self.http.ask_json::<NodeResponse>(&call).await?.leads)
+    }
+
+    /// Waits until a restarted node and the cluster are healthy, and returns its new status.
     /// `consequence` ends the error about a node that takes too long.
-    pub async fn resume(&self, node: &Node, consequence: &str) -> Result<Node, CliError> {
+    pub async fn await_return(&self, node: &Node, consequence: &str) -> Result<Node, CliError> {
         let name = &node.name;
         let spinner = output::spinner(format!("waiting for {name} to become healthy"));
         let back = self.wait_until_healthy(node).await;
@@ -164,21 +204,7 @@ impl Rolling<'_> {
             last,
             consequence: consequence.to_owned(),
         })?;
-        if stays_drained(node) {
-            output::line(&format!("{name}: stays drained, as it was before"))?;
-        } else {
-            self.act(name, "undrain").await?;
-        }
         Ok(back)
-    }
-
-    /// Drains or undrains a node, and returns how many leaderships are left to transfer.
-    async fn act(&self, name: &str, action: &str) -> Result<u64, CliError> {
-        if self.is_single {
-            return Ok(0);
-        }
-        let call = node_action(name, action, format!("{action}ing node {name}"));
-        Ok(self.http.ask_json::<NodeResponse>(&call).await?.leads)
     }
 
     /// Waits until the node runs as a new process and the ranch is healthy. The error is the last
@@ -208,10 +234,8 @@ impl Rolling<'_> {
     }
 }
 
-/// Whether the operator has drained a node. Undraining one that leaves would cancel its removal. A
-/// node that is drained and down is the one at which an earlier run has stopped.
-fn stays_drained(before: &Node) -> bool {
-    before.duty == "leaving" || (before.duty == "draining" && before.state != "down")
+fn stays_drained(node: &Node, is_own_drain: bool) -> bool {
+    node.duty == "leaving" || (node.duty == "draining" && !is_own_drain)
 }
 
 /// Runs the operator's shell command for a node.
@@ -248,10 +272,7 @@ mod tests {
 
     #[test]
     fn a_restart_cancels_no_removal() {
-        for state in ["up", "down"] {
-            let (duty, state) = ("leaving".to_owned(), state.to_owned());
-            assert!(stays_drained(&Node { duty, state, ..Node::default() }));
-        }
+        assert!(stays_drained(&Node { duty: "leaving".to_owned(), ..Node::default() }, true));
     }
 
     #[test]

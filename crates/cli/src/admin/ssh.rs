@@ -9,7 +9,7 @@ use std::io::{self, Seek, Write};
 use std::path::Path;
 use std::process::Stdio;
 use std::str::FromStr;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use ranch_api::admin::Node;
 
@@ -18,6 +18,13 @@ use crate::output;
 
 /// A script's last line of output. Without it, `ssh -n` would seem to succeed.
 const END_MARK: &str = "ranch: script complete";
+
+/// Time after the first failure for which a lost connection is retried, and the pause in between.
+const RETRY_TIME: Duration = Duration::from_mins(1);
+const RETRY_PAUSE: Duration = Duration::from_secs(2);
+/// Messages of ssh that no retry changes. Repeated logins could also get the operator banned.
+const REFUSALS: [&str; 3] =
+    ["Permission denied", "Host key verification failed", "Too many authentication failures"];
 
 /// Stops a script unless the node's process runs on this machine. A typo in the ssh command could
 /// otherwise take down the wrong node, or a node of another cluster.
@@ -34,9 +41,34 @@ pub struct SshError {
     node: String,
     command: String,
     reason: String,
+    /// Whether the connection has failed, rather than the script.
+    is_transient: bool,
 }
 
 impl CommandError for SshError {}
+
+/// Repeats a call while the machine cannot be reached. The call must be safe to repeat, because a
+/// failed attempt may have run, or may still be running.
+pub async fn with_retries<T, F>(call: impl Fn() -> F) -> Result<T, SshError>
+where
+    F: Future<Output = Result<T, SshError>>,
+{
+    let mut first_failure = None;
+    loop {
+        let error = match call().await {
+            Err(error) if error.is_transient => error,
+            result => return result,
+        };
+        let since = first_failure.get_or_insert_with(|| {
+            output::notice(&format!("{error}; retrying for {} s", RETRY_TIME.as_secs()));
+            Instant::now()
+        });
+        if since.elapsed() >= RETRY_TIME {
+            return Err(error);
+        }
+        tokio::time::sleep(RETRY_PAUSE).await;
+    }
+}
 
 /// A shell command in which `{}` stands for a node's name, and `{host}` for its host.
 #[derive(Clone, Debug)]
@@ -88,7 +120,10 @@ impl Ssh {
         limit: Duration,
     ) -> Result<String, SshError> {
         let running = self.execute(node, "sh -s", script_file(script, variables));
-        let timed_out = |_| self.error(node, format!("no result after {} s", limit.as_secs()));
+        let timed_out = |_| SshError {
+            is_transient: true,
+            ..self.error(node, format!("no result after {} s", limit.as_secs()))
+        };
         let printed = tokio::time::timeout(limit, running).await.map_err(timed_out)??;
         match printed.rsplit_once(END_MARK) {
             Some((printed, _)) => Ok(printed.trim().to_owned()),
@@ -117,11 +152,20 @@ impl Ssh {
             return Ok(String::from_utf8_lossy(&ended.stdout).into_owned());
         }
         let message = String::from_utf8_lossy(&ended.stderr);
-        Err(self.error(node, format!("{} ({})", output::escaped(message.trim()), ended.status)))
+        // ssh exits with 255 for its own errors, and a shell with 128 plus the signal's number.
+        let is_transient = matches!(ended.status.code(), None | Some(129 | 137 | 141 | 143 | 255))
+            && !REFUSALS.iter().any(|refusal| message.contains(refusal));
+        let reason = format!("{} ({})", output::escaped(message.trim()), ended.status);
+        Err(SshError { is_transient, ..self.error(node, reason) })
     }
 
     fn error(&self, node: &Node, reason: String) -> SshError {
-        SshError { node: node.name.clone(), command: self.command(node), reason }
+        SshError {
+            node: node.name.clone(),
+            command: self.command(node),
+            reason,
+            is_transient: false,
+        }
     }
 }
 
@@ -160,6 +204,19 @@ mod tests {
         let script = r#"cat; echo "$NAME|$HOST|$VALUE""#;
         let printed = run("env NAME={} HOST={host}", script, "it's\n$(false)").await.unwrap();
         assert_eq!(printed, "a; false {host}|::1|it's\n$(false)");
+    }
+
+    #[tokio::test]
+    async fn only_a_lost_connection_is_worth_a_retry() {
+        for (script, is_transient) in [
+            ("exit 255", true),
+            ("kill -9 $$", true),
+            ("echo 'Permission denied (publickey).' >&2; exit 255", false),
+            ("fail no hay", false),
+        ] {
+            let error = run("env A={}", script, "").await.unwrap_err();
+            assert_eq!(error.is_transient, is_transient, "{error}");
+        }
     }
 
     #[tokio::test]

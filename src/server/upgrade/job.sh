@@ -1,0 +1,172 @@
+#!/bin/sh
+# Upgrades this machine, or returns it to its previous binary, without the operator's command.
+#
+# It runs in the directory that machine.sh has prepared, and starts over after a power cut. It is a
+# script, because the new binary may be broken and the previous one may be any release. It does not
+# exit on errors, so that it also rolls back if it cannot write its own files.
+
+# Seconds for which a new process must listen.
+STABLE_S=2
+# Seconds without a lasting process after which a service counts as broken.
+CRASHING_S=8
+# Minimum seconds for each wait during a rollback.
+UNDO_WAIT_S=60
+
+export LC_ALL=C
+program=$(cat program)
+# Each is empty unless the upgrade includes that service.
+node=$(cat node-unit)
+router=$(cat router-unit)
+
+say() { echo "$*" | tee progress; }
+
+# The time of day may jump, especially after a boot.
+now() { cut -d . -f 1 /proc/uptime; }
+
+main_pid() { systemctl show --property=MainPID --value "$1"; }
+
+listens() { ss -Hltnp | grep -q "pid=$(main_pid "$1"),"; }
+
+runs() { cmp -s "$2" "/proc/$(main_pid "$1")/exe" && listens "$1"; }
+
+ranch() { env -i timeout 20 ./previous "$@" 2>/dev/null; }
+
+# Whether the node's state and duty begin with $1.
+status_shows() {
+    ranch status | awk -v name="$(cat name)" '$2 == name { print $5, $6 }' | grep -q "^$1"
+}
+
+# The status needs a router and an admin key here, so it counts only if it has worked before.
+is_serving() {
+    if [ -e has-status ]; then
+        status_shows up
+    else
+        [ "$1" = ranch-node ] || ss -Htnp | grep -q "pid=$(main_pid "$1"),"
+    fi
+}
+
+# The functions below set $error if they fail.
+
+# Waits until the service $1 keeps listening, and passes the check $2.
+await() {
+    deadline=$(($(now) + WAIT_S)) stable=0 crashing=0
+    while :; do
+        pid=$(main_pid "$1")
+        sleep 1
+        if [ "$pid" = 0 ] || [ "$pid" != "$(main_pid "$1")" ]; then
+            stable=0 crashing=$((crashing + 1))
+        elif listens "$1"; then
+            stable=$((stable + 1))
+            if [ $stable -ge $STABLE_S ] && "$2" "$1"; then return 0; fi
+        fi
+        error="$1 keeps exiting: see journalctl -u $1"
+        [ $crashing -lt $CRASHING_S ] || return 1
+        error="$1 did not become healthy within $WAIT_S s: see journalctl -u $1"
+        [ "$(now)" -le $deadline ] || return 1
+    done
+}
+
+replace_binary() {
+    error=$({
+        install -m 755 "$1" "$program.new" && sync "$program.new" &&
+            mv "$program.new" "$program" && sync "${program%/*}"
+    } 2>&1) && return
+    rm -f "$program.new"
+    return 1
+}
+
+# Installs the package $1, and waits up to $2 seconds for dpkg's lock.
+install_package() {
+    deadline=$(($(now) + $2))
+    until error=$(dpkg --install "$1" 2>&1); do
+        case $error in *"locked by another process"*) ;; *) return 1 ;; esac
+        error="the package manager is still busy after $2 s"
+        [ "$(now)" -lt $deadline ] || return 1
+        say "waiting for the package manager"
+        sleep 2
+    done
+    # dpkg may not have made its last renames durable.
+    sync -f "$program"
+}
+
+install_new() {
+    if cmp -s upload new; then replace_binary new; else install_package upload "$WAIT_S"; fi
+}
+
+go_forward() {
+    if status_shows up; then touch has-status; fi
+    install_new || return
+    # The router goes first, unless it lacks its node: the last new node lets the cluster version
+    # rise, and a broken router could then no longer be rolled back.
+    if listens ranch-node; then units="$router $node"; else units="$node $router"; fi
+    for unit in $units; do
+        say "restarting its ${unit#ranch-}"
+        systemctl restart "$unit"
+        await "$unit" is_serving || return
+    done
+}
+
+go_back() {
+    say "returning to its previous binary"
+    is_package_due=
+    if [ -e previous.deb ]; then
+        # The services must not stay down because the package manager is busy.
+        { dpkg-query -s ranch | cmp -s - installed && cmp -s previous "$program"; } ||
+            install_package previous.deb 0 || is_package_due=yes
+    fi
+    cmp -s previous "$program" || replace_binary previous || return
+    for unit in $node $router; do runs "$unit" previous || systemctl restart "$unit"; done
+    is_back=yes
+    for unit in $node $router; do await "$unit" is_serving || { is_back=; break; }; done
+    [ -z "$is_package_due" ] || install_package previous.deb "$WAIT_S" || return
+    [ -n "$is_back" ]
+}
+
+undo() {
+    [ "$WAIT_S" -ge $UNDO_WAIT_S ] || WAIT_S=$UNDO_WAIT_S
+    outcome="undone: $reason"
+    go_back && return
+    outcome="stuck: ${reason:+$reason; then }$error"
+    if [ -z "$node" ] || await "$node" true; then return; fi
+    # The cluster version may have risen while the new binary ran. Only that binary starts then.
+    say "its previous binary does not start; trying the new one again"
+    if install_new && systemctl restart "$node" && await "$node" true; then
+        outcome="$outcome. Only the new binary starts, so it stays"
+    elif go_back; then
+        outcome="undone: $reason"
+    fi
+}
+
+upgrade() {
+    if [ -z "$reason" ]; then
+        outcome="upgraded: $router"
+        go_forward && return
+        reason=$error
+        echo "$reason" >reason && sync reason .
+    fi
+    undo
+}
+
+# Ends the upgrade's drain once the replicas have caught up. If that takes long, or this machine
+# has no admin key, the command does it. A node that leaves is not shown as draining.
+undrain() {
+    for _ in $(seq 30); do
+        [ -e ../drain ] && status_shows "up, draining" || return
+        if ! ranch status --json | grep -q '"code": *"replica_'; then
+            ranch node undrain "$(cat name)" && rm ../drain && return
+        fi
+        sleep 1
+    done
+}
+
+reason=$(cat reason 2>/dev/null)
+"$TASK"
+case $outcome in upgraded:* | undone:*) undrain ;; esac
+echo "$outcome" | paste -sd " " | tee "$TASK.outcome"
+sync "$TASK.outcome" .
+rm -f ../job progress
+sync ..
+if [ -e "$UNIT_FILE" ]; then
+    systemctl disable --no-reload ranch-upgrade
+    rm "$UNIT_FILE"
+fi
