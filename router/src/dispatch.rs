@@ -205,7 +205,7 @@ async fn serve_without_key(
             let has_key = route.audience == Audience::OptionalKey && auth::has_key(headers);
             let identity = has_key.then(|| identify_caller(app, route, parts, &body));
             let identity = OptionFuture::from(identity).await;
-            run(handler::Plain { app, monitor, query: parts.uri.query(), identity }).await
+            run(handler::Plain { app, monitor, headers, query: parts.uri.query(), identity }).await
         }
         _ => Err(ApiError::NotFound),
     }
@@ -288,8 +288,8 @@ async fn serve_locally(
         return Err(ApiError::AdminKeyNeeded);
     }
     let Handler::Plain(run) = endpoint.handler else { return Err(ApiError::NotFound) };
-    let Router { app, monitor, .. } = router;
-    run(handler::Plain { app, monitor, query: parts.uri.query(), identity: None }).await
+    let (Router { app, monitor, .. }, headers) = (router, &parts.headers);
+    run(handler::Plain { app, monitor, headers, query: parts.uri.query(), identity: None }).await
 }
 
 /// Identifies the owner of the key. An outdated directory refuses no key that a newer one may
@@ -403,7 +403,8 @@ async fn serve(
             Box::pin(serve_admin(admin, call, &parts.uri, arguments, body, monitor)).await
         }
         (Handler::Plain(run), None) => {
-            run(handler::Plain { app, monitor, query: parts.uri.query(), identity: None }).await
+            run(handler::Plain { app, monitor, headers, query: parts.uri.query(), identity: None })
+                .await
         }
         _ => Err(ApiError::NotFound),
     }?;

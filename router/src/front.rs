@@ -2,6 +2,7 @@
 
 pub(crate) mod admin;
 pub(crate) mod explorer;
+pub(crate) mod logins;
 pub(crate) mod mcp;
 pub(crate) mod oauth;
 pub(crate) mod rest;

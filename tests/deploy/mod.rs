@@ -66,13 +66,14 @@ fn the_documented_steps_recover_from_each_disaster() {
 fn one_server_gets_a_laptop_and_a_backup_and_grows() {
     with_machines(|machines| {
         output_of(machines, "desk", DISTRIBUTE_PACKAGE);
-        follow(machines, "docs/how-to/single-server.md", 8);
+        follow(machines, "docs/how-to/single-server.md", 7);
         let added = output_of(machines, "ranch1", "ranch tenant key add will 2>&1");
         assert!(added.contains("https://10.77.0.13:1337' --ca-id "), "{added}");
         let status = json(machines, "ranch2", "ranch status --json");
         let mut shards = status["shards"].as_array().unwrap().iter();
         assert!(shards.all(|it| it["replicas"].as_array().unwrap().len() == 3), "{status:#}");
-        // The laptop no longer needs the first machine.
+        // After any command, the laptop no longer needs the first machine.
+        output_of(machines, "desk", "ranch whoami");
         output_of(
             machines,
             "ranch1",

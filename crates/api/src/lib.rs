@@ -12,6 +12,7 @@ pub mod history;
 pub mod identity;
 pub mod keys;
 pub mod list;
+pub mod logins;
 pub mod meaning;
 pub mod operations;
 pub mod phext;

@@ -10,5 +10,6 @@ pub mod key_file;
 pub mod local;
 pub mod login;
 pub mod options;
+pub mod pinned;
 pub mod secrets;
 pub mod whoami;

@@ -63,6 +63,11 @@ pub async fn identity(http: &Http) -> Result<TenantIdentity, ClientError> {
     http.ask_json(&Call::get("/api/v2/identity", "checking the key")).await
 }
 
+/// The request for a [`RouterList`](ranch_api::logins::RouterList). A current one needs a majority.
+pub fn list_routers(is_current: bool) -> Call {
+    Call::get("/api/v2/routers", "listing the routers").with("current", is_current)
+}
+
 /// Path of an endpoint that takes a coordinate or a pattern, which may contain any character.
 fn resource(endpoint: &str, at: &(impl ToString + ?Sized)) -> String {
     let words = at.to_string();

@@ -87,15 +87,15 @@ impl Http {
         call: &Call,
         idle_timeout: Duration,
     ) -> Result<Response<Body>, ClientError> {
-        self.routers.resolve().await;
-        let mut route = self.routers.routes().swap_remove(0);
+        self.routers().resolve().await;
+        let mut route = self.routers().routes().swap_remove(0);
         let (mut tried, mut untrusted) = (Vec::new(), None);
         let error = loop {
             let error = match self.exchange_on(&route, call, idle_timeout).await {
                 Ok(response) => return Ok(response),
                 Err(error) => error,
             };
-            self.routers.leave(&route);
+            self.routers().leave(&route);
             match &error {
                 ClientError::Untrusted { .. } => untrusted = Some(error.clone()),
                 ClientError::Unreachable { .. } => {}
@@ -103,7 +103,7 @@ impl Http {
                 _ => return Err(error),
             }
             tried.push((route, error.clone()));
-            let mut untried = self.routers.routes();
+            let mut untried = self.routers().routes();
             untried.retain(|it| !tried.iter().any(|(route, _)| Arc::ptr_eq(route, it)));
             let Some(next) = untried.into_iter().next() else { break error };
             route = next;
@@ -112,7 +112,7 @@ impl Http {
         tried.retain(|(route, error)| route.has_answered() && error.is_transient());
         let error = tried.pop().map(|(_, error)| error).or(untrusted).unwrap_or(error);
         if let (ClientError::Unreachable { .. }, Some(route)) =
-            (&error, &self.routers.out_of_sandbox)
+            (&error, &self.routers().out_of_sandbox)
         {
             match self.exchange_on(route, call, idle_timeout).await {
                 Err(ClientError::Unreachable { .. } | ClientError::Untrusted { .. }) => {}
@@ -130,6 +130,7 @@ impl Http {
         call: &Call,
         idle_timeout: Duration,
     ) -> Result<Response<Body>, ClientError> {
+        self.admit(route, idle_timeout).await?;
         if self.compresses
             && let Some(packed) = compression::compressed(route, call).await
         {
@@ -144,7 +145,7 @@ impl Http {
         self.send_on(route, call, idle_timeout).await
     }
 
-    async fn send_on(
+    pub(crate) async fn send_on(
         &self,
         route: &Arc<Route>,
         call: &Call,
@@ -240,7 +241,7 @@ impl Http {
         tenant: Option<&str>,
         last_byte: impl Fn() -> Option<Instant>,
     ) {
-        if !self.routers.may_fail_over() {
+        if self.follower.is_none() && !self.routers.may_fail_over() {
             return std::future::pending().await;
         }
         let suspicious = if self.hold.is_zero() { SUSPICIOUS } else { SUSPICIOUS_IF_HELD };
@@ -251,6 +252,9 @@ impl Http {
                 sleep_until(last + suspicious).await;
                 continue;
             }
+            if self.has_dropped(route) {
+                return;
+            }
             let silence = || last.map_or(Duration::ZERO, |last| last.elapsed());
             let probe = Probe {
                 authorization: self.authorization.clone(),
@@ -258,7 +262,7 @@ impl Http {
                 // While silence is normal, large probes would only multiply a watch's idle traffic.
                 is_large: silence() >= self.hold,
             };
-            if self.routers.check(route, probe, last.is_some()).await && last_byte() == last {
+            if self.routers().check(route, probe, last.is_some()).await && last_byte() == last {
                 return;
             }
             sleep((silence() / 2).clamp(suspicious, SUSPICIOUS_IF_HELD)).await;
@@ -269,8 +273,8 @@ impl Http {
     /// whether it did.
     pub async fn leave_cut_off_router(&self) -> bool {
         let probe = Probe { authorization: self.authorization.clone(), ..Probe::default() };
-        self.routers.may_fail_over()
-            && self.routers.check(&self.routers.routes()[0], probe, true).await
+        self.routers().may_fail_over()
+            && self.routers().check(&self.routers().routes()[0], probe, true).await
     }
 
     /// Reads the next piece of a streamed body; `None` at its end.
@@ -298,7 +302,7 @@ impl Http {
                 Err(_) => break route.timed_out(what, limit),
             }
         };
-        self.routers.leave(route);
+        self.routers().leave(route);
         Err(error)
     }
 
@@ -307,7 +311,7 @@ impl Http {
     pub fn fail_over(&self, head: &Parts, error: &ClientError) -> bool {
         let blamed = head.extensions.get::<Arc<Route>>().filter(|_| error.blames_router());
         let Some(route) = blamed else { return false };
-        self.routers.leave(route);
-        self.routers.routes().len() > 1
+        self.routers().leave(route);
+        self.routers().routes().len() > 1
     }
 }

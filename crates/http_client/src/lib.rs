@@ -10,6 +10,7 @@ mod call;
 mod compression;
 mod error;
 mod exchange;
+mod follower;
 mod origin;
 mod outage;
 mod proxy;
@@ -38,6 +39,7 @@ pub use backoff::Backoff;
 pub use call::Call;
 pub use error::{ClientError, Effect};
 pub use exchange::Body;
+pub use follower::{Endpoints, Login};
 pub use outage::Outage;
 pub use proxy::{InvalidProxy, Proxy};
 pub use reconnects::{HEARTBEAT_INTERVAL, Reconnects};
@@ -46,6 +48,7 @@ pub use timing::Timing;
 pub use trust::Trust;
 pub use urls::{is_loopback_url, split_urls};
 
+use follower::Follower;
 use outage::Notices;
 use routers::{Route, Routers};
 
@@ -64,7 +67,9 @@ const PLAIN: AsciiSet = NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').
 /// An HTTP client. Its clones share their connections and their choice of router.
 #[derive(Clone)]
 pub struct Http {
+    /// Unused with a `follower`, whose routers can change.
     routers: Arc<Routers>,
+    follower: Option<Arc<Follower>>,
     base: String,
     authorization: Option<HeaderValue>,
     /// `None` for a client that sends each request once.
@@ -85,7 +90,6 @@ impl Http {
         trust: &Trust,
         key: Option<&Secret>,
     ) -> Result<Self, ClientError> {
-        let variable = |name: &str| std::env::var(name).ok().filter(|value| !value.is_empty());
         let http = Self::with_routers(Routers::parse(urls, trust, variable)?, key)?;
         Ok(Self { compresses: true, ..http })
     }
@@ -110,6 +114,7 @@ impl Http {
         Ok(Self {
             base: routers.list(),
             routers: Arc::new(routers),
+            follower: None,
             authorization: key.map(authorization).transpose()?,
             patience: None,
             idle_timeout: IDLE_TIMEOUT,
@@ -348,6 +353,10 @@ impl Http {
             reason: root_cause(error),
         }
     }
+}
+
+fn variable(name: &str) -> Option<String> {
+    std::env::var(name).ok().filter(|value| !value.is_empty())
 }
 
 /// Creates the header that presents a key.

@@ -80,7 +80,7 @@ impl<'a> Attempts<'a> {
     fn may_move_after(&self, error: &ClientError) -> bool {
         error.blames_router()
             && (error.is_transient() || !error.may_have_applied())
-            && self.moves + 1 < self.http.routers.routes().len()
+            && self.moves + 1 < self.http.routers().routes().len()
     }
 
     async fn wait(&mut self, error: &ClientError, at_least: Duration) -> bool {

@@ -1,7 +1,7 @@
 //! Chooses the router that gets a client's requests.
 //!
-//! Each address of each URL is a [`Route`]. Routes come only from the user's URLs, never from a
-//! response. A client keeps to one route until a request fails on it, or until it fails a
+//! Each address of each URL is a [`Route`]. Only a [`Login`](crate::Login) can change the
+//! URLs. A client keeps to one route until a request fails on it, or until it fails a
 //! [`Probe`] that another route has passed. Slowness alone only starts such a check.
 
 mod probe;
@@ -106,6 +106,23 @@ impl Routers {
     fn add(&mut self, base: &str, name: Option<(String, u16)>, proxy: Option<&Proxy>) {
         let unresolved = Route::new(base, &self.tls, None, proxy);
         self.urls.push(Url { unresolved, name, resolved: Mutex::default() });
+    }
+
+    /// Takes over the connections to the URLs that remain, and the choice among them.
+    pub fn keep_routes_of(&mut self, old: &Self) {
+        for url in &mut self.urls {
+            let same = old.urls.iter().find(|old| old.unresolved.base == url.unresolved.base);
+            if let Some(same) = same {
+                url.unresolved = Arc::clone(&same.unresolved);
+                url.resolved.get_mut().clone_from(&same.resolved.lock());
+            }
+        }
+        self.current.get_mut().clone_from(&old.current.lock());
+    }
+
+    pub fn contains(&self, route: &Arc<Route>) -> bool {
+        let unresolved = self.urls.iter().map(|url| &url.unresolved).chain(&self.out_of_sandbox);
+        unresolved.chain(&self.routes()).any(|own| Arc::ptr_eq(own, route))
     }
 
     /// The URLs, separated by commas.

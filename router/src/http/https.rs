@@ -6,7 +6,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ranch_net::tls::{
-    Expiry, HasExpiry, Reloadable, Stream, TlsError, certificates, private_key, provider,
+    Certificate, Expiry, HasExpiry, Reloadable, Stream, TlsError, certificates, private_key,
+    provider,
 };
 use ranch_platform::host::TcpStream;
 use tokio::io::AsyncWriteExt as _;
@@ -33,6 +34,8 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 pub struct Https {
     config: Arc<ServerConfig>,
     expiries: [Expiry; 1],
+    /// What the router presents, beginning with its own certificate.
+    pub(crate) chain: Vec<Certificate>,
 }
 
 /// The certificate of a router, reloaded when its files change.
@@ -58,7 +61,7 @@ impl Https {
         let provider = provider();
         let unusable =
             |error: &Error| TlsError::Unusable { path: key.to_owned(), detail: error.to_string() };
-        let ders = chain.into_iter().map(|certificate| certificate.der).collect();
+        let ders = chain.iter().map(|certificate| certificate.der.clone()).collect();
         let own =
             CertifiedKey::from_der(ders, private, &provider).map_err(|error| match error {
                 Error::InconsistentKeys(InconsistentKeys::KeyMismatch) => {
@@ -73,7 +76,7 @@ impl Https {
             .with_cert_resolver(Arc::new(SingleCertAndKey::from(own)));
         config.alpn_protocols = ALPN.map(<[u8]>::to_vec).to_vec();
         let expiries = [Expiry { of: "https", not_after_s }];
-        Ok(Self { config: Arc::new(config), expiries })
+        Ok(Self { config: Arc::new(config), expiries, chain })
     }
 
     /// Does the TLS handshake with a client.

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
+use http::HeaderMap;
 
 use super::index::Arguments;
 use super::table::Inline;
@@ -84,6 +85,7 @@ pub struct Oauth<'a> {
 pub struct Plain<'a> {
     pub app: &'a App,
     pub monitor: &'a Monitor,
+    pub headers: &'a HeaderMap,
     /// Not decoded, so that a malformed query does not fail a health check that ignores it.
     pub query: Option<&'a str>,
     /// Present if the audience is `OptionalKey`, and the request has a key.

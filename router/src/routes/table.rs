@@ -52,12 +52,12 @@ use crate::front::admin::{
     self, admin_keys, health, metrics, notifications, overview, reload, secrets, verify,
 };
 use crate::front::explorer::{markdown, permissions};
-use crate::front::mcp;
 use crate::front::rest::{
     self, address, batch, diff, files, history, identity, list, operations, parts, phexts, ranges,
     search, touch, uploads, usage, watch,
 };
 use crate::front::sq::{self, coordinate_for_text, whole};
+use crate::front::{logins, mcp};
 use crate::metrics::RouteLabel::{self, Admin, Call, Files, Health, Metrics, Parts, Uploads};
 use crate::openapi;
 
@@ -348,7 +348,7 @@ syntax::routes! {
 
     // The router itself.
     ["/"] { dialect: Json, preconditions: Rejected, memory: Zero }
-    inputs Plain { app, monitor, query, identity }
+    inputs Plain { app, monitor, headers, query, identity }
     path                  [audience,    label,  upgrade, compression]
     "health"              [Everyone,    Health, Serves,  Never]
         GET|HEAD Reads  health::SUMMARY => health::summary(app, monitor, query);
@@ -360,6 +360,8 @@ syntax::routes! {
         GET|HEAD Reads  health::SERVING => health::serving(app, monitor, identity, query).map(Ok);
     "api/v2/openapi.json" [AnyKey,      OTHER,  Serves,  Gzip]
         GET|HEAD Reads  openapi::SHOW   => ok(openapi::respond(ROUTES));
+    "api/v2/routers"      [AnyKey,      OTHER,  Serves,  Never]
+        GET|HEAD Reads  logins::ROUTERS => logins::routers(app, headers, query);
     "api/v2/reload"       [Local,       OTHER,  Waits,   Never]
         POST     Writes reload::RELOAD  => reload::respond(monitor);
 

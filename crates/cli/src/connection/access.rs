@@ -90,7 +90,7 @@ impl Access {
     }
 
     /// Adds a context's key, and drops the addresses for which it was not stored.
-    fn with_context(self, name: &str, context: &Context) -> Self {
+    fn with_context(self, name: &str, context: &Context, given: &UrlArgs) -> Self {
         let (own, new): (Vec<_>, Vec<_>) =
             split_urls(self.router.url()).into_iter().partition(|url| context.urls.contains(url));
         if !new.is_empty() {
@@ -100,7 +100,7 @@ impl Access {
                  {known},{new} --name {name}`"
             ));
         }
-        let router = self.router.with_url(&own.join(","));
+        let router = self.router.with_url(&own.join(",")).trusting(name, context, given.is_given());
         Self { router, key: Some(context.key()), context: Some(name.to_owned()), ..self }
     }
 }
@@ -131,7 +131,7 @@ impl Request<'_> {
                 && Role::of_key(context.is_admin) == self.role
         };
         if let Some((name, context)) = current.filter(fits).filter(|_| !self.local.is_given()) {
-            return Ok(access.with_context(name, context));
+            return Ok(access.with_context(name, context, self.args));
         }
         let may_use_file = self.may_send_local_key(&local, access.router.url());
         let local_key = if may_use_file { key_file::read(&key_file) } else { Ok(None) };
@@ -139,9 +139,13 @@ impl Request<'_> {
             return Ok(Access { key: Some(key), key_file: Some(key_file), ..access });
         }
         // Among several contexts, only the user can choose.
-        let fitting: Vec<_> = contexts.by_name.iter().filter(fits).collect();
+        let mut fitting: Vec<_> = contexts.by_name.iter().filter(fits).collect();
+        if let (2.., Trust::Pem { text, .. }) = (fitting.len(), access.router.trust()) {
+            // Another pin belongs to an earlier cluster at this address.
+            fitting.retain(|(_, it)| !it.is_pinned() || it.ca.as_ref() == Some(&text));
+        }
         match (&fitting[..], self.role) {
-            ([(name, context)], _) => Ok(access.with_context(name, context)),
+            ([(name, context)], _) => Ok(access.with_context(name, context, self.args)),
             (_, Role::Tenant) => Ok(access),
             (_, Role::Admin) => {
                 Err(local_key.err().unwrap_or(CliError::NoAdminKey { looked_at: local.root }))
@@ -165,16 +169,16 @@ impl Request<'_> {
             let needed = if context.is_admin { "the key of a tenant" } else { "an admin key" };
             return Err(AccessError::OtherRole { name, needed, url }.into());
         }
-        Ok(access.with_context(&name, context))
+        Ok(access.with_context(&name, context, self.args))
     }
 
     /// Access to a router with the given key. A context for its address supplies the CA.
     fn at(self, router: UrlArgs, contexts: &Contexts) -> Access {
         let found = contexts.at(router.url(), router.context_name()).into_iter().next();
-        let stored = found.and_then(|(name, context)| {
-            Some(Trust::Pem { name: format!("the context {name}"), text: context.ca.clone()? })
-        });
-        let router = router.or_trust(stored);
+        let router = match found {
+            Some((name, context)) => router.trusting(name, context, self.args.is_given()),
+            None => router,
+        };
         Access { router, key: self.key.cloned(), context: None, key_file: None }
     }
 

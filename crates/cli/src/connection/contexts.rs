@@ -18,7 +18,7 @@ use ranch_proto::api_key::Secret;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
-use super::address::Addresses;
+use super::address::{Address, Addresses};
 use super::options::parse_secret;
 use crate::error::{CliError, CommandError};
 use crate::process::platform;
@@ -46,7 +46,7 @@ pub struct Contexts {
     unknown: Map<String, Value>,
 }
 
-#[derive(Deserialize, Serialize)]
+#[derive(Clone, Deserialize, PartialEq, Serialize)]
 pub struct Context {
     #[serde(flatten)]
     pub urls: Addresses,
@@ -59,6 +59,12 @@ pub struct Context {
     /// CA certificates in PEM form. Without them, the CAs of the system apply.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ca: Option<String>,
+    /// The addresses that the cluster has last listed, and may therefore withdraw.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub listed_urls: Vec<Address>,
+    /// Verifies that a cluster with another CA already has the key.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub proof_secret: Option<String>,
     #[serde(flatten)]
     unknown: Map<String, Value>,
 }
@@ -120,7 +126,16 @@ impl Context {
     /// Without a tenant, `key` is an admin key.
     pub fn new(urls: Addresses, tenant: Option<String>, key: &Secret, ca: Option<String>) -> Self {
         let (is_admin, key) = (tenant.is_none(), key.expose().to_owned());
-        Self { urls, tenant, is_admin, key, ca, unknown: Map::new() }
+        Self {
+            urls,
+            tenant,
+            is_admin,
+            key,
+            ca,
+            listed_urls: Vec::new(),
+            proof_secret: None,
+            unknown: Map::new(),
+        }
     }
 
     pub fn key(&self) -> Secret {

@@ -14,7 +14,7 @@ use clap::Args;
 use futures_util::future::join_all;
 use http::StatusCode;
 use ranch_api::identity::TenantIdentity;
-use ranch_http_client::{ClientError, Http, Trust, is_loopback_url};
+use ranch_http_client::{ClientError, Http, Trust, api, is_loopback_url};
 use ranch_net::tls::{Certificate, CertificateId, certificates};
 use ranch_platform::text_file;
 use ranch_proto::api_key::Secret;
@@ -33,7 +33,7 @@ const CHECK_TIMEOUT: Duration = Duration::from_secs(5);
 /// Bytes of a certificate in one line of a PEM text.
 const PEM_LINE_BYTES: usize = 48;
 /// Precedes a stored CA that the routers present, so that others can log in by its id too.
-const PINNED_MARK: &str = "Pinned with --ca-id\n";
+pub const PINNED_MARK: &str = "Pinned with --ca-id\n";
 
 /// Arguments of `ranch login`.
 #[derive(Debug, Args)]
@@ -123,7 +123,9 @@ pub async fn run(args: LoginArgs) -> Result<(), CliError> {
         },
     };
     let identity = tenant_of_key(&http.with_key(&key)?).await.map_err(explain)?;
-    let context = Context::new(urls, identity.as_ref().map(|it| it.tenant_id.clone()), &key, ca);
+    let mut context =
+        Context::new(urls, identity.as_ref().map(|it| it.tenant_id.clone()), &key, ca);
+    catch_up(&mut context).await;
     if !context.urls.others.is_empty() {
         check_each_address(&context, identity.as_ref()).await?;
     }
@@ -138,6 +140,22 @@ fn trust(ca: Option<&str>) -> Trust {
 async fn identify(context: &Context, urls: &str) -> Result<Option<TenantIdentity>, ClientError> {
     let http = Http::for_routers(urls, &trust(context.ca.as_deref()), Some(&context.key()))?;
     tenant_of_key(&http.with_idle_timeout(CHECK_TIMEOUT)).await
+}
+
+/// Updates a pinned context, because its login command may be old. After a failure, the next
+/// command does that.
+async fn catch_up(context: &mut Context) {
+    if !context.is_pinned() {
+        return;
+    }
+    let (key, trust) = (context.key(), trust(context.ca.as_deref()));
+    for url in context.urls.clone().iter().map(Address::as_str) {
+        let Ok(http) = Http::for_routers(url, &trust, Some(&key)) else { continue };
+        let http = http.with_idle_timeout(CHECK_TIMEOUT);
+        if let Ok(list) = http.ask_json(&api::list_routers(true)).await {
+            return context.learn(&list, url, Some(&key));
+        }
+    }
 }
 
 fn is_rejection(error: &ClientError) -> bool {
@@ -215,7 +233,7 @@ async fn fetch_ca(urls: &str, id: CertificateId, patience: Duration) -> Result<S
     }
 }
 
-fn to_pem(certificates: &[Certificate]) -> String {
+pub fn to_pem(certificates: &[Certificate]) -> String {
     let mut lines = Vec::new();
     for certificate in certificates {
         lines.push("-----BEGIN CERTIFICATE-----".to_owned());

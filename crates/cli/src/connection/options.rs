@@ -9,7 +9,9 @@ use ranch_http_client::{ClientError, Http, IDLE_TIMEOUT, PATIENCE, Trust};
 use ranch_proto::api_key::Secret;
 
 use super::access::{Access, Request, Role};
+use super::contexts::Context;
 use super::local::{LocalConfig, is_url_of_this_machine};
+use super::pinned::Pinned;
 use crate::error::CliError;
 use crate::{output, time};
 
@@ -38,6 +40,9 @@ pub struct UrlArgs {
     /// How to verify the router without `--ca`, if not by the CAs of this system.
     #[arg(skip)]
     stored_trust: Option<Trust>,
+    /// The context that has supplied `stored_trust`, if it follows its cluster.
+    #[arg(skip)]
+    pinned: Option<Box<Pinned>>,
     #[command(flatten)]
     pub deadlines: DeadlineArgs,
 }
@@ -115,6 +120,19 @@ impl UrlArgs {
         Self { stored_trust: self.stored_trust.or(trust), ..self }
     }
 
+    /// Returns these arguments with a context's CA. A pin never applies to another context's key.
+    pub(crate) fn trusting(self, name: &str, context: &Context, is_url_given: bool) -> Self {
+        let trust = |text| Trust::Pem { name: format!("the context {name}"), text };
+        let stored_trust = context.ca.clone().map(trust);
+        let is_decided = self.ca.is_some() || matches!(self.stored_trust, Some(Trust::Pinned(_)));
+        if is_decided || (self.pinned.is_none() && !context.is_pinned()) {
+            return self.or_trust(stored_trust);
+        }
+        let given_urls = is_url_given.then(|| self.url().to_owned());
+        let pinned = Pinned { name: name.to_owned(), context: context.clone(), given_urls };
+        Self { stored_trust, pinned: context.is_pinned().then(|| Box::new(pinned)), ..self }
+    }
+
     /// Creates a client for the scrolls of a tenant.
     pub(crate) fn tenant_http(
         &self,
@@ -126,10 +144,14 @@ impl UrlArgs {
 
     /// Creates a client that presents a key, and that waits for the end of an outage.
     pub fn http(&self, key: Option<&Secret>) -> Result<Http, ClientError> {
-        Ok(Http::for_routers(self.url(), &self.trust(), key)?
+        let http = Http::for_routers(self.url(), &self.trust(), key)?
             .with_patience(self.deadlines.patience())
             .with_idle_timeout(self.deadlines.idle_timeout())
-            .with_notices(output::notice))
+            .with_notices(output::notice);
+        match &self.pinned {
+            Some(pinned) => http.following(pinned.login(key)),
+            None => Ok(http),
+        }
     }
 }
 

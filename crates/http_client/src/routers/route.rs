@@ -28,6 +28,8 @@ pub struct Route {
     /// Whether this route has failed a probe that another one passes.
     pub(super) verdict: SharedTask<Probe, bool>,
     pub(crate) negotiation: Negotiation,
+    /// Whether a login has recently asked this router for news.
+    pub(crate) was_asked: AtomicBool,
     has_answered: AtomicBool,
     pool: Pool,
 }
@@ -56,8 +58,9 @@ impl Route {
             None => Pool::Direct(Box::new(client.build(https.wrap_connector(connector)))),
         };
         let (verdict, has_answered) = (SharedTask::default(), AtomicBool::new(false));
-        let negotiation = Negotiation::default();
-        Arc::new(Self { base: base.to_owned(), addr, verdict, negotiation, has_answered, pool })
+        let (base, negotiation) = (base.to_owned(), Negotiation::default());
+        let was_asked = AtomicBool::new(false);
+        Arc::new(Self { base, addr, verdict, negotiation, was_asked, has_answered, pool })
     }
 
     pub async fn send(&self, request: Request<Outgoing>) -> Result<Response<Incoming>, Error> {

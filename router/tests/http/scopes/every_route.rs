@@ -53,6 +53,7 @@ const fn both(request: &str) -> [&str; 2] {
 /// Requests, each with its status and a part of its response.
 const REQUESTS: &[(&str, u16, &str)] = &[
     ("GET version", 200, "."),
+    ("GET routers?current=true", 200, "\"members\":[]"),
     ("GET openapi.json", 200, "openapi"),
     ("POST markdown # a", 200, "a"),
     ("GET permissions?c=agents/bob/plan", 200, "false"),

@@ -1,0 +1,56 @@
+//! Tells logins about the cluster's routers and its CA.
+
+use base64::prelude::{BASE64_STANDARD, Engine as _};
+use http::{HeaderMap, StatusCode};
+use ranch_api::logins::{self, ListedMachine, RouterList};
+use ranch_net::tls::Certificate;
+use ranch_proto::hex;
+
+use crate::core::app::App;
+use crate::core::auth::{self, confirmations};
+use crate::core::describe::{Description, FLAG, json, query};
+use crate::core::error::ApiError;
+use crate::core::request::params::Query;
+use crate::http::response::{self, Response};
+
+pub async fn routers(
+    app: &App,
+    headers: &HeaderMap,
+    query: Option<&str>,
+) -> Result<Response, ApiError> {
+    if Query::parse(query)?.flag("current")? {
+        confirmations::confirm(app).await?;
+    }
+    let (directory, mut list) = (app.directory().read(), RouterList::default());
+    for node in directory.nodes.values() {
+        let key = hex::decode(&node.machine_key).unwrap_or_default();
+        let has_left = node.leaving || directory.revoked_certificates.contains_key(&key);
+        let machines = if has_left { &mut list.former_members } else { &mut list.members };
+        machines.push(ListedMachine { name: node.name.clone(), url: node.router_url.clone() });
+    }
+    let removed = directory.removed_nodes.values().map(|node| node.name.clone());
+    list.former_members.extend(removed.map(|name| ListedMachine { name, url: String::new() }));
+    // Only a router that presents a CA has pinned logins. Others keep the machines' names private.
+    let Some((leaf, ca)) = presented(app) else {
+        return Ok(response::json(StatusCode::OK, &RouterList::default()));
+    };
+    (list.ca, list.certificate_names) = (BASE64_STANDARD.encode(&ca.der), leaf.names);
+    if let Some(key) = auth::find_key(&directory, headers) {
+        list.proof_secret = logins::proof_secret(&key.hash);
+    }
+    Ok(response::json(StatusCode::OK, &list))
+}
+
+/// This router's certificate and its CA, if the cluster has issued them.
+fn presented(app: &App) -> Option<(Certificate, Certificate)> {
+    match &app.options.https.as_ref()?.0.current().chain[..] {
+        [leaf, .., ca] if leaf.identity.is_some() => Some((leaf.clone(), ca.clone())),
+        _ => None,
+    }
+}
+
+pub const ROUTERS: Description = Description::new(
+    "List the routers and their CA",
+    &[query("current", FLAG, "Include every acknowledged change, or fail with 503.")],
+    &[json::<RouterList>(200, "Empty unless the router presents the cluster's own CA.")],
+);
