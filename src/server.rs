@@ -13,6 +13,7 @@ mod process;
 mod router;
 mod setup;
 mod socket_passing;
+mod standing;
 mod system_limits;
 mod tls;
 mod up;
@@ -42,6 +43,8 @@ pub enum OperatorCommand {
     Up(up::UpArgs),
     /// Start a new cluster on this machine, as a service with TLS.
     Init(setup::InitArgs),
+    /// Delete this machine's data and keys, so that it can join again.
+    Reset(setup::reset::ResetArgs),
     /// Run one node, or manage the nodes of a running ranch.
     Node(NodeArgs),
     /// Run a router: the HTTP server, without a node.
@@ -93,6 +96,7 @@ impl OperatorCommand {
         let result = match self {
             Self::Up(args) => serve(Box::pin(up::run(args)), CLOSE_TIMEOUT),
             Self::Init(args) => runtime::run(Box::pin(setup::init(args))),
+            Self::Reset(args) => runtime::run(Box::pin(setup::reset::run(args))),
             Self::Node(args) => match args.action {
                 None => serve(Box::pin(node::run(args)), CLOSE_TIMEOUT),
                 Some(Action::Join(args)) => serve(Box::pin(join::join(args)), CLOSE_TIMEOUT),

@@ -188,7 +188,8 @@ pub enum NodeError {
     /// The node was removed from the ranch.
     #[error(
         "node {id} has left this ranch and its data has been moved: delete its data directory; to \
-         use the machine again, give it a new id"
+         use the machine again, give it a new id. In a cluster from `ranch init`, run \
+         `ranch reset` instead"
     )]
     Removed {
         /// The node.
@@ -198,7 +199,7 @@ pub enum NodeError {
     #[error(
         "node {id} was declared lost by `ranch recover`, and the ranch continues without it. Its \
          data in {dir} is kept, and `ranch debug export` reads texts from it. To use the machine \
-         again, give it a new id and an empty data directory"
+         again, give it a new id and an empty data directory, or run `ranch reset`"
     )]
     Lost { id: NodeId, dir: PathBuf },
     #[error(

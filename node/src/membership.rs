@@ -12,5 +12,6 @@ pub(crate) mod member_list;
 pub(crate) mod old_cluster;
 pub(crate) mod removed_node;
 pub(crate) mod routers;
+mod shared_settings;
 pub(crate) mod upgrade;
 pub(crate) mod version_hold;

@@ -1,5 +1,6 @@
 //! The options of a node.
 
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use ranch_config::memory::NodeMemory;
@@ -13,6 +14,8 @@ use ranch_proto::api_key::Secret;
 pub struct NodeOptions {
     /// The whole `ranch.toml`.
     pub config: Arc<Config>,
+    /// Its file, from which joining machines get the current settings.
+    pub config_file: Option<PathBuf>,
     /// This node's entry in the configuration.
     pub node: NodeConfig,
     /// Key for the admin API. The node adds it to the directory, unless it is revoked. The node

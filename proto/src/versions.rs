@@ -44,6 +44,8 @@ pub enum Feature {
     KeptReads,
     /// Tenants create and revoke keys.
     ChildKeys,
+    /// A joining machine may have a leaving node's address.
+    ReusedAddresses,
     /// The meta group remembers the idempotency keys of administrators' changes.
     AdminIdempotency,
     /// The meta group stores secret settings.
@@ -132,6 +134,7 @@ impl Feature {
         match self {
             Self::KeptReads
             | Self::ChildKeys
+            | Self::ReusedAddresses
             | Self::AdminIdempotency
             | Self::SecretSettings
             | Self::MoveSources

@@ -11,8 +11,8 @@ const GROUPS: [(&str, &str); 4] = [
     ("Commands for tenants and backups", "usage tenant admin-key backup verify restore"),
     (
         "Commands for operators",
-        "up init node router upgrade status notify cluster certs verify-state doctor recover debug \
-         bench",
+        "up init reset node router upgrade status notify cluster certs verify-state doctor recover \
+         debug bench",
     ),
 ];
 /// Maximum width of the help, in columns.

@@ -12,6 +12,7 @@ mod data_dir;
 mod embeddings;
 mod finding;
 mod fsync;
+mod https;
 mod keys;
 mod limits;
 mod memory;
@@ -115,7 +116,10 @@ async fn examine(args: &DoctorArgs) -> Vec<Finding> {
     for node in &mine {
         findings.extend(of_node(&local, node, &peers, &mut disks).await);
     }
-    findings.extend(addresses::check_removal(&mine, peers.reports_removal()));
+    findings.extend(addresses::check_removal(
+        &mine,
+        peers.reports_removal() || local.config.is_removed(),
+    ));
     for (node, probed) in peers.others(&mine) {
         findings.push(peers::judge(node, &local.config, probed));
     }
@@ -126,6 +130,7 @@ async fn examine(args: &DoctorArgs) -> Vec<Finding> {
     let temporary = std::env::temp_dir();
     findings.push(temp_dir::judge(&temporary, &temp_dir::inspect(&temporary)));
     findings.extend(certificates::judge(&local.config, mine.first()));
+    findings.extend(https::check(&local.config));
     findings.extend(addresses::check_routers(&local.config, &mine).await);
     if !mine.is_empty() {
         findings.extend(embeddings::check(&local.config.embeddings).await);

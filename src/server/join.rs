@@ -26,7 +26,8 @@ use super::{node, tls};
 /// Arguments of `ranch node join`.
 #[derive(Debug, Args)]
 #[command(after_help = "In a cluster that `ranch init` has started, run this as root. It creates
-the machine's key and ranch.toml, and starts the services:
+the machine's key and ranch.toml, and starts the services. It copies the --san names and the
+cluster-wide settings, such as [oauth], [limits], [placement] and [embeddings]:
   RANCH_JOIN_TOKEN=ranch-join-… ranch node join 10.0.0.1:7100
 
 In other clusters, the command runs only a node, in the foreground:
@@ -46,7 +47,7 @@ pub struct JoinArgs {
     /// Token printed by `ranch node token` [default: read from standard input].
     #[arg(long, env = "RANCH_JOIN_TOKEN", hide_env_values = true, value_parser = parse_secret)]
     token: Option<Secret>,
-    /// Take the place of the dead node with this name, for example after losing its disk.
+    /// Take the place of the dead node with this name or address.
     #[arg(long)]
     replace: bool,
     /// Directory with ca.crt, NAME.crt and NAME.key, for a ranch that uses TLS. The certificate

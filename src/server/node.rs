@@ -12,14 +12,15 @@ use ranch_cli::{NodeAction, build, platform};
 use ranch_config::open_files::Role;
 use ranch_config::{Config, NodeConfig};
 use ranch_net::tls::Security;
-use ranch_node::{Node, NodeOptions};
+use ranch_node::{Node, NodeError, NodeOptions};
+use ranch_proto::NodeId;
 use ranch_proto::api_key::Secret;
 use ranch_server_runtime::logging;
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 
 use super::process::{self, ServerError, host_name};
-use super::{join, new_keys, router, system_limits, tls};
+use super::{join, new_keys, router, standing, system_limits, tls};
 
 /// Arguments of `ranch node`.
 #[derive(Debug, Args)]
@@ -70,6 +71,9 @@ pub async fn serve(
 ) -> Result<(), CliError> {
     let mut node = select(&mut local, name)?;
     node.zone = zone.filter(|zone| !zone.is_empty()).unwrap_or(node.zone);
+    if local.config.is_removed() {
+        return Err(ServerError::from(NodeError::Removed { id: NodeId(node.id) }).into());
+    }
     let _log = logging::start(&local.config.log);
     let stop = StopSignals::new().map_err(|source| CliError::Signals { source })?;
     for dir in [&local.root, &node.data_dir] {
@@ -79,13 +83,15 @@ pub async fn serve(
         Some(key) => key,
         None => new_keys::read_or_create(&local.root.join(ADMIN_KEY_FILE))?,
     };
-    run_until(local.config, node, admin_key, None, stop.next_or_parent_exit(follow_parent)).await
+    let stopping = stop.next_or_parent_exit(follow_parent);
+    run_until(local.config, local.config_file, node, admin_key, None, stopping).await
 }
 
 /// Runs a node until `stopping` or a failure. Its embedded router is not ready while `startup_file`
 /// exists.
 pub async fn run_until(
     config: Config,
+    config_file: Option<PathBuf>,
     node: NodeConfig,
     admin_key: Secret,
     startup_file: Option<PathBuf>,
@@ -97,6 +103,7 @@ pub async fn run_until(
     tls::warn_if_unencrypted(&config);
     let options = NodeOptions {
         config: Arc::clone(&config),
+        config_file,
         node: node.clone(),
         admin_key: Some(admin_key),
         version: build::name().to_owned(),
@@ -117,6 +124,9 @@ pub async fn run_until(
     };
     embedded.stop().await;
     if let Err(error) = end {
+        if matches!(error, ServerError::Node(NodeError::Removed { .. })) {
+            standing::remember_removal(&config);
+        }
         running.abandon().await;
         return Err(error.into());
     }

@@ -24,6 +24,7 @@ async fn prepare(args: &RecoverArgs, name: &str) -> Result<(), CliError> {
     let mut local = LocalConfig::load(&args.admin.local)?;
     let node = node::select(&mut local, Some(name.to_owned()))?;
     let options = NodeOptions {
+        config_file: None,
         security: tls::load(&local.config, Some(&node))?,
         config: Arc::new(local.config),
         node,

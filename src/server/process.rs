@@ -28,6 +28,8 @@ pub enum ServerError {
         "no [[node]] is named {name}: choose one of {known} with --name, or add it to ranch.toml"
     )]
     UnknownNode { name: String, known: String },
+    #[error("this machine has left its cluster: to use it again, first run `ranch reset`")]
+    Removed,
     #[error("cannot generate a key: {reason}")]
     NoRandomness { reason: String },
     #[error(transparent)]
@@ -42,7 +44,7 @@ impl CommandError for ServerError {
     /// A service manager must not restart a process that would fail in the same way.
     fn exit_status(&self) -> u8 {
         match self {
-            Self::Tenants { .. } | Self::UnknownNode { .. } => NO_RESTART,
+            Self::Tenants { .. } | Self::UnknownNode { .. } | Self::Removed => NO_RESTART,
             Self::Node(
                 ranch_node::NodeError::Removed { .. } | ranch_node::NodeError::Lost { .. },
             ) => NODE_REMOVED,

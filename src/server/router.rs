@@ -3,6 +3,7 @@
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
 use clap::Args;
@@ -26,7 +27,7 @@ use tokio::net::TcpListener;
 
 use super::process::{self, ServerError, host_name};
 use super::tls::{self, RouterTls};
-use super::{socket_passing, system_limits};
+use super::{socket_passing, standing, system_limits};
 
 /// Interval at which the known leaders are checked.
 const LEADER_CHECK_INTERVAL: Duration = Duration::from_millis(20);
@@ -61,6 +62,9 @@ pub struct RouterArgs {
 /// Runs a router until it is asked to stop.
 pub async fn run(args: RouterArgs) -> Result<(), CliError> {
     let LocalConfig { mut config, root, .. } = LocalConfig::load(&args.local)?;
+    if config.is_removed() {
+        return Err(ServerError::Removed.into());
+    }
     let key = if args.listen.is_some() { "--listen" } else { "[router] listen" };
     apply_flags(&mut config, args.listen, args.tenants, args.open_tenant)?;
     let _log = logging::start(&config.log);
@@ -82,8 +86,15 @@ pub async fn run(args: RouterArgs) -> Result<(), CliError> {
     // Routers can share a data directory, but not a port.
     let port = listener.local_addr().map_or(0, |addr| addr.port());
     let identity = identity(links.boot, root.join(format!("notifications-{port}.json")));
-    let shards = RemoteShards::start(&addresses(&config), links).into_any();
-    let stopped = stop.next_or_parent_exit(args.follow_parent);
+    let shards = RemoteShards::start(&addresses(&config), links);
+    let (links, shards) = (shards.links(), shards.into_any());
+    let is_excluded = AtomicBool::new(false);
+    let stopped = async {
+        tokio::select! {
+            () = stop.next_or_parent_exit(args.follow_parent) => {}
+            () = standing::until_excluded(&config, &links) => is_excluded.store(true, Relaxed),
+        }
+    };
     let mut stopped = std::pin::pin!(stopped);
     if args.relieve {
         tokio::select! {
@@ -98,7 +109,7 @@ pub async fn run(args: RouterArgs) -> Result<(), CliError> {
     let place = Place { role: Role::Router, identity, startup_file };
     serve(listener, shards, &config, place, router_tls, stopped).await?;
     tracing::info!("the router has stopped");
-    Ok(())
+    if is_excluded.load(Relaxed) { Err(ServerError::Removed.into()) } else { Ok(()) }
 }
 
 /// Waits until the directory and the leader of every shard are known.
@@ -192,7 +203,7 @@ fn addresses(config: &Config) -> Vec<(NodeId, String)> {
     config.nodes.iter().map(|node| (NodeId(node.id), node.addr.clone())).collect()
 }
 
-fn link_options(security: Security) -> LinkOptions {
+pub fn link_options(security: Security) -> LinkOptions {
     LinkOptions {
         node: 0,
         version: build::name().to_owned(),

@@ -5,9 +5,10 @@
 //! `ranch.toml` that someone else has written.
 
 mod machine;
+pub mod reset;
 mod services;
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use clap::Args;
 use ranch_api::admin::TokenRequest;
@@ -15,16 +16,18 @@ use ranch_cli::error::{CliError, CommandError};
 use ranch_cli::options::LocalArgs;
 use ranch_cli::{build, invitation, join_tokens, output};
 use ranch_config::members::{Member, Members};
-use ranch_config::{ClusterConfig, Config};
+use ranch_config::{ClusterConfig, Config, SharedSettings};
 use ranch_http_client::Http;
 use ranch_net::tls::Security;
 use ranch_node::{Joiner, NodeError};
+use ranch_platform::atomic_file;
 use ranch_proto::api_key::Secret;
 use ranch_proto::join_token;
 
 use super::certs::machine as keys;
 use super::doctor;
 use super::process::ServerError;
+use super::standing::{self, Standing};
 use machine::Machine;
 
 /// The token that `ranch init` prints admits two more machines within an hour.
@@ -87,6 +90,19 @@ pub enum SetupError {
         path.display()
     )]
     Occupied { path: PathBuf },
+    #[error(
+        "this machine belongs to another set-up, so nothing was changed: first run `ranch reset`"
+    )]
+    OtherCluster,
+    #[error(
+        "this machine is a clone of {name}, which runs at {original}: first run `ranch reset` here"
+    )]
+    Cloned { name: String, original: String },
+    #[error(
+        "this machine has already joined as {name}. If it is a clone, first run `ranch reset` \
+         here; otherwise pass --name {name}"
+    )]
+    OtherName { name: String },
     #[error("{} has another value for {flag}: edit it, or omit the flag", path.display())]
     Differs { path: PathBuf, flag: &'static str },
     #[error("cannot tell how other machines reach this one: pass --addr HOST:PORT")]
@@ -103,7 +119,7 @@ pub enum SetupError {
     Tool { command: String, reason: String },
     #[error(
         "the services are not ready ({reason}): see `journalctl -u ranch-node -u ranch-router`, \
-         and repeat this command"
+         and repeat this command. If the cluster no longer lists this machine, run `ranch reset`"
     )]
     NotReady { reason: String },
 }
@@ -112,12 +128,13 @@ impl CommandError for SetupError {}
 
 /// Starts a new cluster on this machine.
 pub async fn init(args: InitArgs) -> Result<(), CliError> {
+    check_standing(&args.machine, &[]).await?;
     let mut machine = Machine::plan(&args.machine, None)?;
     if !machine.is_configured {
         machine.local.config.cluster.name.clone_from(&args.cluster);
         machine.local.config.validate()?;
         if ranch_node::has_identity(&machine.node().data_dir) {
-            return Err(SetupError::Occupied { path: machine.node().data_dir.clone() }.into());
+            return Err(SetupError::OtherCluster.into());
         }
         let dir = machine.identity_dir();
         prepare(&machine, &args.machine).await?;
@@ -151,13 +168,18 @@ pub async fn join(
     args: &MachineArgs,
 ) -> Result<(), CliError> {
     let at: Vec<_> = at.split(',').map(machine::with_default_port).collect();
+    check_standing(args, &at).await?;
     let mut machine = Machine::plan(args, Some(&at))?;
     let dir = machine.identity_dir();
     if machine.is_configured {
         let members = Members::read(&dir);
         let is_known = |key| members.all.iter().any(|member| member.key == key);
         if !join_token::pinned_keys(token.expose()).any(is_known) {
-            return Err(SetupError::Occupied { path: machine.config_file }.into());
+            return Err(SetupError::OtherCluster.into());
+        }
+        // While the original is off, only the host name reveals a clone.
+        if args.name.is_none() && machine.node().name != machine::default_name() {
+            return Err(SetupError::OtherName { name: machine.node().name.clone() }.into());
         }
     } else {
         prepare(&machine, args).await?;
@@ -180,6 +202,9 @@ pub async fn join(
                 keys::store_https_ca(&dir, &reply.https_ca, &reply.https_ca_key)?;
             }
             machine.adopt(&admission.config, !reply.https_ca.is_empty());
+            let shared = SharedSettings::parse(&reply.shared_settings)?;
+            machine.adopt_shared(&shared)?;
+            keys::renew_https(&machine.local.config, &shared.sans)?;
             machine.store(&reply.members)?;
             admission.complete().map_err(ServerError::from)?;
         }
@@ -189,6 +214,25 @@ pub async fn join(
     start(&machine, args).await.map(drop)
 }
 
+/// Refuses a machine whose earlier set-up can never serve again.
+async fn check_standing(args: &MachineArgs, peers: &[String]) -> Result<(), CliError> {
+    let file = args.local.config.as_deref().unwrap_or(Path::new(machine::CONFIG_FILE));
+    // `Machine::plan` handles a missing or unsuitable file.
+    let Ok(config) = Config::load(Some(file)) else { return Ok(()) };
+    let Some(node) = config.own_node() else { return Ok(()) };
+    match standing::ask(&config, node, peers).await {
+        Standing::Member | Standing::Alone | Standing::Unknown => Ok(()),
+        Standing::Removed => {
+            standing::remember_removal(&config);
+            Err(ServerError::Removed.into())
+        }
+        Standing::Revoked | Standing::Lost => Err(ServerError::Removed.into()),
+        Standing::Cloned { original } => {
+            Err(SetupError::Cloned { name: node.name.clone(), original }.into())
+        }
+    }
+}
+
 /// Checks the machine before the cluster comes to depend on it, and creates its key.
 async fn prepare(machine: &Machine, args: &MachineArgs) -> Result<(), CliError> {
     if !args.no_start {
@@ -196,7 +240,10 @@ async fn prepare(machine: &Machine, args: &MachineArgs) -> Result<(), CliError> 
     }
     doctor::check_new_machine(&machine.local, machine.node()).await?;
     machine.create_directories()?;
-    keys::create(&machine.identity_dir())
+    keys::create(&machine.identity_dir())?;
+    // A power cut must not lose the directory with a key that the cluster has registered.
+    let root = &machine.local.root;
+    atomic_file::sync_dir(root).map_err(CliError::file("write", root))
 }
 
 /// Starts the services, and returns an admin client once they work. `None` with `--no-start`.

@@ -8,7 +8,7 @@ use super::{
 };
 
 /// Creates a token, and returns the command that joins through `member`.
-fn join_command(machines: &Machines, member: &str) -> String {
+pub fn join_command(machines: &Machines, member: &str) -> String {
     let token = output_of(machines, member, "ranch node token");
     format!("echo {} | ranch node join {member}", token.trim())
 }
@@ -24,9 +24,7 @@ pub fn replace_the_first_machine(machines: &Machines) {
     // Neither its admin key, its running router nor its node has access any more.
     let with_old_key = format!("ranch tenant list --admin-key {admin_key}");
     assert_fails(machines, "ranch2", &with_old_key, "401");
-    let valid_key = output_of(machines, "ranch2", "cat /var/lib/ranch/admin.key");
-    let at_old_router = format!("ranch tenant add intruder --patience-s 0 --admin-key {valid_key}");
-    assert_fails(machines, "ranch1", &at_old_router, "503");
+    assert_eq!(output_of(machines, "ranch1", "systemctl --exit-status ranch-router"), "78\n");
     let restart = "systemctl start ranch-node; systemctl --exit-status ranch-node";
     assert_eq!(output_of(machines, "ranch1", restart), "79\n");
     assert_fails(machines, "ranch1", USE_HTTPS_CA_FOR_LINKS, "PROBLEM  peer");

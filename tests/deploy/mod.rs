@@ -7,6 +7,7 @@
 mod drill;
 mod identity;
 mod machines;
+mod reset;
 mod upgrade;
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -29,7 +29,7 @@ const FURTHER_ROWS: &[Row] = &[
 const NOT_RUN: &[(&[&str], &str)] = &[
     (&["up", "init", "router", "node join", "completions"], "they report nothing"),
     (&["debug log", "debug rows", "debug export"], "they print only JSON"),
-    (&["node remove", "node restart"], "they would disturb the cluster of the other rows"),
+    (&["node remove", "node restart", "reset"], "they would disturb the cluster of the other rows"),
 ];
 /// The output of these commands belongs to another program.
 const RELAYS: [&str; 2] = ["mcp", "lock"];

@@ -104,7 +104,7 @@ async fn a_node_that_leaves_during_an_outage_counts_as_removed() {
     };
     let (output, ()) = tokio::join!(remove.output(), end_outage);
     assert!(stdout(&output.unwrap()).contains("node4 has left"));
-    assert!(refusal(&as_admin(&ranch, ["node", "remove", "node4"]).await).contains("no node"));
+    assert!(refusal(&as_admin(&ranch, ["node", "drain", "node4"]).await).contains("no node"));
 }
 
 #[tokio::test]

@@ -15,6 +15,7 @@ pub mod memory;
 pub mod open_files;
 pub mod redirect_uri;
 mod sections;
+mod shared;
 mod unknown;
 mod validate;
 pub mod web_url;
@@ -30,6 +31,7 @@ pub use sections::{
     OauthConfig, PlacementConfig, ReadMode, RouterConfig, StorageConfig, TlsConfig,
 };
 use serde::{Deserialize, Serialize};
+pub use shared::SharedSettings;
 pub use validate::{EMBEDDING_BATCH_MAX, REPLICAS_MAX, SHARDS_MAX};
 
 /// The whole of `ranch.toml`.

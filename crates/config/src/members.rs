@@ -12,6 +12,8 @@ use crate::{Config, NodeConfig, host_and_port, is_loopback};
 pub const MEMBERS_FILE: &str = "members.toml";
 /// The HTTPS certificate in `identity_dir` that the router renews by itself.
 pub const HTTPS_CERT_FILE: &str = "https.crt";
+/// Marks the `identity_dir` of a machine that has left its cluster. The backup units name it too.
+pub const REMOVED_FILE: &str = "removed.txt";
 const HEADER: &str = "# The cluster's machines. The node rewrites this file; do not edit it.\n\n";
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
@@ -98,6 +100,13 @@ impl Config {
     #[must_use]
     pub fn encrypts_links(&self) -> bool {
         self.tls.dir.is_some() || self.tls.identity_dir.is_some()
+    }
+
+    /// Whether this machine knows that it has left its cluster, and has no other certificates.
+    #[must_use]
+    pub fn is_removed(&self) -> bool {
+        self.tls.dir.is_none()
+            && self.tls.identity_dir.as_ref().is_some_and(|dir| dir.join(REMOVED_FILE).exists())
     }
 
     /// The only node in a file that `ranch init` or a join has written. It runs on this machine,

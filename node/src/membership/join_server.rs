@@ -8,7 +8,6 @@ use ranch_config::Config;
 use ranch_config::members::{Member, Members};
 use ranch_net::link::Enrolment;
 use ranch_net::tls::{CA_STEM, CertFiles};
-use ranch_proto::ShardError;
 use ranch_proto::api_key::KeyHash;
 use ranch_proto::directory::Directory;
 use ranch_proto::join_token;
@@ -16,11 +15,14 @@ use ranch_proto::schema::{
     JoinNode, JoinReply, JoinRequest, MetaStatus, NodeRecord, RanchSettings, meta_command::Action,
     record,
 };
-use ranch_proto::versions::SupportedVersions;
+use ranch_proto::versions::{Feature, SupportedVersions};
+use ranch_proto::{NodeId, ShardError};
 use tonic::Status;
 
 use crate::calls::now_ms;
 use crate::cluster::Cluster;
+use crate::membership::shared_settings;
+use crate::options::NodeOptions;
 use crate::replicas::proposals::MetaProposer;
 use crate::replication::freshness::MetaFreshness;
 use crate::server::caller_role::CallerRole;
@@ -56,8 +58,7 @@ pub(crate) struct JoinServer {
     cluster: Arc<Cluster>,
     proposer: Arc<MetaProposer>,
     freshness: Arc<MetaFreshness>,
-    /// Settings that a machine receives when it joins.
-    settings: RanchSettings,
+    options: NodeOptions,
 }
 
 impl JoinServer {
@@ -65,9 +66,9 @@ impl JoinServer {
         cluster: Arc<Cluster>,
         proposer: Arc<MetaProposer>,
         freshness: Arc<MetaFreshness>,
-        config: &Config,
+        options: &NodeOptions,
     ) -> Self {
-        Self { cluster, proposer, freshness, settings: settings_of(config) }
+        Self { cluster, proposer, freshness, options: options.clone() }
     }
 
     async fn admit_key(&self, request: JoinRequest) -> Option<JoinReply> {
@@ -77,9 +78,16 @@ impl JoinServer {
         // This node may not have applied a new token yet.
         self.freshness.catch_up().await.ok()?;
         let checked = check_enrolment(&self.cluster.directory(), node, &request.token);
-        if let Err(reason) = checked {
+        if let Err(reason) = self.check_key(node).and(checked) {
             return refusal(reason);
         }
+        let shared = match shared_settings::read(&self.options) {
+            Ok(shared) => shared,
+            Err(error) => {
+                let name = &self.options.node.name;
+                return refusal(format!("first correct the settings on {name}: {error}"));
+            }
+        };
         if let Err(error) = Enrolment::call_back(&node.addr).await {
             return refusal(format!(
                 "it cannot connect to {} ({error}): open that port in this machine's firewall, or \
@@ -92,6 +100,7 @@ impl JoinServer {
             let mut members = Members::of(&self.cluster.directory());
             members.merge([Member::from(admitted)]);
             reply.members = members.to_toml();
+            reply.shared_settings = shared.to_toml();
             let read = |path| std::fs::read_to_string(path).ok();
             let ca = read(certs.cert(CA_STEM)).zip(read(certs.key(CA_STEM)));
             (reply.https_ca, reply.https_ca_key) = ca.unwrap_or_default();
@@ -128,7 +137,7 @@ impl JoinServer {
                     peers: others.cloned().collect(),
                     node: Some(node),
                     cluster_id,
-                    settings: Some(RanchSettings { shards, ..self.settings.clone() }),
+                    settings: Some(RanchSettings { shards, ..settings_of(&self.options.config) }),
                     ..JoinReply::default()
                 })
             }
@@ -172,30 +181,60 @@ impl JoinServer {
         Ok((cluster_id, Action::Join(JoinNode { node: Some(node), token, replaces })))
     }
 
-    /// The node whose name a machine with a new key takes over, or 0.
+    fn is_running(&self, node: NodeId) -> bool {
+        node == self.cluster.node || self.cluster.is_connected(node)
+    }
+
+    /// A known key may only repeat its own join, and only until its node runs. Otherwise, a clone
+    /// could take over the original's record.
+    fn check_key(&self, new: &NodeRecord) -> Result<(), String> {
+        let directory = self.cluster.directory();
+        let Some(id) = directory.owner_of_machine_key(&new.machine_key) else { return Ok(()) };
+        let known = directory.nodes.get(&id).filter(|known| !known.leaving);
+        if known.is_some_and(|known| known.boot_nonce == new.boot_nonce) && !self.is_running(id) {
+            return Ok(());
+        }
+        Err(format!(
+            "this machine has the key of node {id}: to join as a new node, first run `ranch reset`"
+        ))
+    }
+
+    /// The node whose name or address a machine with a new key takes over, or 0.
     fn replaced_node(
         &self,
         directory: &Directory,
         new: &NodeRecord,
         may_replace: bool,
     ) -> Result<u32, String> {
-        let is_other =
-            |it: &NodeRecord| !new.machine_key.is_empty() && it.machine_key != new.machine_key;
-        let Some((id, old)) =
-            directory.nodes.iter().find(|(_, it)| it.name == new.name && is_other(it))
-        else {
+        let key = &new.machine_key;
+        if key.is_empty() || directory.owner_of_machine_key(key).is_some() {
             return Ok(0);
+        }
+        let yields = |it: &NodeRecord| it.leaving && directory.allows(Feature::ReusedAddresses);
+        let by_name = directory.nodes.values().find(|it| it.name == new.name);
+        let by_addr = directory.nodes.values().find(|it| it.addr == new.addr && !yields(it));
+        let (old, taken, flag) = match (by_name, by_addr) {
+            (None, None) => return Ok(0),
+            (Some(one), Some(other)) if one.id != other.id => {
+                return Err(format!(
+                    "node {} has the name {}, and node {} has the address {}: a machine replaces \
+                     only one node, so choose another --name or --addr",
+                    one.id, one.name, other.id, other.addr
+                ));
+            }
+            (Some(old), _) => (old, format!("has the name {}", old.name), "--name"),
+            (None, Some(old)) => {
+                (old, format!("({}) has the address {}", old.name, old.addr), "--addr")
+            }
         };
-        let name = &old.name;
-        if *id == self.cluster.node || self.cluster.is_connected(*id) {
-            return Err(format!(
-                "node {id} has the name {name}, and is running: choose another --name"
-            ));
+        let id = NodeId(old.id);
+        if self.is_running(id) {
+            return Err(format!("node {id} {taken}, and is running: choose another {flag}"));
         }
         if !may_replace {
             return Err(format!(
-                "node {id} has the name {name}: choose another --name, or pass --replace if that \
-             node is gone for good"
+                "node {id} {taken}: choose another {flag}, or pass --replace if that node is gone \
+                 for good"
             ));
         }
         Ok(old.id)

@@ -39,9 +39,14 @@ const PROBE_TIMEOUT: Duration = Duration::from_millis(700);
 /// if it cannot reach any survivor.
 const LOST_MARKER: &str = "lost.txt";
 
+#[must_use]
+pub fn is_marked_lost(data_dir: &Path) -> bool {
+    data_dir.join(LOST_MARKER).exists()
+}
+
 /// Fails if the node with this data directory has learned that a recovery declared it lost.
 pub(crate) fn check_marker(node: NodeId, dir: &Path) -> Result<(), NodeError> {
-    if dir.join(LOST_MARKER).exists() { Err(lost_error(node, dir)) } else { Ok(()) }
+    if is_marked_lost(dir) { Err(lost_error(node, dir)) } else { Ok(()) }
 }
 
 pub(crate) fn lost_error(id: NodeId, dir: &Path) -> NodeError {

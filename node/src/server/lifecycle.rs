@@ -62,8 +62,7 @@ impl Server {
             reports.admission.clone(),
             client.clone(),
         ));
-        let joins =
-            JoinServer::new(cluster.clone(), proposer.clone(), freshness.clone(), &options.config);
+        let joins = JoinServer::new(cluster.clone(), proposer.clone(), freshness.clone(), options);
         let service = Arc::new(Service {
             handler: requests.clone(),
             cluster: cluster.clone(),

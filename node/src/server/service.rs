@@ -158,6 +158,12 @@ impl Service {
         self.cluster.directory().removed_nodes.contains_key(&node)
     }
 
+    fn is_removed_machine(&self, caller: &Caller, node: NodeId) -> bool {
+        let key = caller.certificate.map(|id| id.to_string()).unwrap_or_default();
+        let owner = self.cluster.directory().owner_of_machine_key(&key);
+        owner == Some(node) && self.was_removed_from_cluster(node) && !self.fence.contains(node)
+    }
+
     /// Refuses a node that a recovery has declared lost, with or without TLS.
     fn check_not_lost(&self, node: NodeId) -> Result<(), Status> {
         if self.fence.contains(node) {
@@ -331,9 +337,15 @@ impl Ranch for Service {
 
     async fn probe(&self, request: Request<ProbeRequest>) -> Result<Response<ProbeReply>, Status> {
         let caller = caller(&request);
-        let role = self.role(&caller)?;
         let request = request.into_inner();
         let node = NodeId(request.node);
+        let role = match self.role(&caller) {
+            // A replaced machine's key is revoked, but the machine must still learn of its removal.
+            Err(_) if self.is_removed_machine(&caller, node) => {
+                return Ok(Response::new(self.removed_reply(false)));
+            }
+            role => role?,
+        };
         role.authorize_id(node.0).map_err(|why| Self::refuse(&caller, why))?;
         let (removed, cluster_version) = {
             let directory = self.cluster.directory();

@@ -19,8 +19,10 @@ use super::CertsError;
 use super::files::{self, CERT_MODE, KEY_MODE};
 use super::subject::Subject;
 
-/// New certificates are backdated by this much, for machines whose clock is behind.
-const BEFORE: Duration = Duration::hours(1);
+/// Minimum time by which a new certificate is backdated, because this machine's clock may be fast.
+const BEFORE: Duration = Duration::days(1);
+/// Certificates are backdated further, up to this total validity. Apple's systems allow 825 days.
+const VALIDITY_MAX: Duration = Duration::days(824);
 /// Maximum characters of the ranch's name in the name of its CA.
 const NAME_MAX: usize = 40;
 
@@ -212,7 +214,8 @@ fn new_ca(cluster: &str, days: u32) -> Result<(CertificateParams, KeyPair, Strin
     let now = OffsetDateTime::now_utc();
     let name = format!("Ranch CA of {cluster}, {} {:08x}", now.date(), fastrand::u32(..));
     let mut params = ca_params(&name);
-    params.not_before = now - BEFORE;
+    // Clients keep the CA, so its start must not depend on a clock that may be wrong.
+    params.not_before = OffsetDateTime::UNIX_EPOCH;
     params.not_after = now + Duration::days(days.into());
     let failed = |error: rcgen::Error| creation_error("a CA", &error);
     let key = KeyPair::generate().map_err(failed)?;
@@ -251,8 +254,9 @@ fn leaf_params(
         params.subject_alt_names.push(host_name(&host)?);
     }
     let now = OffsetDateTime::now_utc();
-    params.not_before = now - BEFORE;
     params.not_after = now + Duration::days(options.days.into());
+    let start = (now - BEFORE).min(params.not_after - VALIDITY_MAX);
+    params.not_before = start.max(OffsetDateTime::UNIX_EPOCH);
     params.use_authority_key_identifier_extension = true;
     params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
     params.extended_key_usages =

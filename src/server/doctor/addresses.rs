@@ -84,7 +84,7 @@ pub fn check_removal(mine: &[NodeConfig], gone: bool) -> Option<Finding> {
     let node = mine.first().filter(|_| gone)?;
     let says = format!("node {} ({}) was removed from this ranch", node.id, node.name);
     let remedy = "delete its data directory; to use the machine again, give it an id that no node \
-                  has had";
+                  has had. In a cluster from `ranch init`, run `ranch reset` instead";
     Some(Finding::problem("node", says, remedy))
 }
 

@@ -10,20 +10,22 @@ use ranch_cli::error::CliError;
 use ranch_cli::local::{LocalConfig, is_this_machine};
 use ranch_cli::options::LocalArgs;
 use ranch_cli::platform;
-use ranch_config::members::{HTTPS_CERT_FILE, MEMBERS_FILE, Members};
-use ranch_config::{ClusterConfig, Config, NodeConfig, RouterConfig, host_and_port};
+use ranch_config::members::{HTTPS_CERT_FILE, MEMBERS_FILE, Members, REMOVED_FILE};
+use ranch_config::{
+    ClusterConfig, Config, NodeConfig, RouterConfig, SharedSettings, host_and_port,
+};
 use ranch_node::JoinedConfig;
 use ranch_platform::atomic_file;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::{MachineArgs, SetupError, services};
 use crate::server::certs::machine::HTTPS_KEY_FILE;
-use crate::server::process::host_name;
+use crate::server::process::{ServerError, host_name};
 
 /// The locations that the systemd units use.
 pub const CONFIG_FILE: &str = "/etc/ranch/ranch.toml";
 pub const DATA_ROOT: &str = "/var/lib/ranch";
-const IDENTITY_DIR: &str = "identity";
+pub const IDENTITY_DIR: &str = "identity";
 const NODE_PORT: u16 = 7100;
 
 pub struct Machine {
@@ -50,13 +52,19 @@ impl Machine {
         if !args.no_start && !rustix::process::geteuid().is_root() {
             return Err(SetupError::NotRoot.into());
         }
+        if root.join(IDENTITY_DIR).join(REMOVED_FILE).exists() {
+            return Err(ServerError::Removed.into());
+        }
         if config_file.exists() {
             return Self::resume(args, config_file);
         }
         let mut dirs = fs::read_dir(&root).into_iter().flatten().flatten().map(|it| it.path());
         let is_member = peers.is_none() && Members::read(&root.join(IDENTITY_DIR)).all.len() > 1;
-        if is_member || dirs.any(|dir| dir.join("state").exists() || dir.join("log").exists()) {
-            return Err(SetupError::Occupied { path: root }.into());
+        if let Some(path) = dirs.find(|dir| has_data(dir)) {
+            return Err(SetupError::Occupied { path }.into());
+        }
+        if is_member {
+            return Err(SetupError::OtherCluster.into());
         }
         let config = new_config(args, &root, peers)?;
         let local = LocalConfig { config, config_file: None, root, is_of_parent: false };
@@ -116,6 +124,17 @@ impl Machine {
         }
     }
 
+    pub fn adopt_shared(&mut self, shared: &SharedSettings) -> Result<(), CliError> {
+        self.local.config = shared.applied_to(&self.local.config)?;
+        if let Some(key) = &shared.embeddings_key {
+            let path = self.identity_dir().join("embeddings.key");
+            atomic_file::write(&path, key.as_bytes(), atomic_file::PRIVATE)
+                .map_err(CliError::file("write", &path))?;
+            self.local.config.embeddings.key_file = Some(path);
+        }
+        Ok(())
+    }
+
     /// Writes the member list, and then `ranch.toml` unless it exists.
     pub fn store(&self, members: &str) -> Result<(), CliError> {
         let path = self.identity_dir().join(MEMBERS_FILE);
@@ -152,13 +171,21 @@ impl Machine {
     }
 }
 
+/// Whether a node has run in this directory.
+pub fn has_data(dir: &Path) -> bool {
+    dir.join("state").exists() || dir.join("log").exists()
+}
+
+pub fn default_name() -> String {
+    host_name().split('.').next().unwrap_or_default().to_owned()
+}
+
 fn new_config(
     args: &MachineArgs,
     root: &Path,
     peers: Option<&[String]>,
 ) -> Result<Config, CliError> {
-    let short_name = || host_name().split('.').next().unwrap_or_default().to_owned();
-    let name = args.name.clone().unwrap_or_else(short_name);
+    let name = args.name.clone().unwrap_or_else(default_name);
     if name == IDENTITY_DIR {
         return Err(SetupError::ReservedName { name }.into());
     }
@@ -210,22 +237,36 @@ fn ip_towards(peers: &[String]) -> Option<IpAddr> {
     })
 }
 
-/// The settings that differ from their defaults. JSON's strings and numbers are valid TOML.
+/// The settings that differ from their defaults.
 fn to_toml(config: &Config) -> String {
     let mut text = "# This machine's settings; `man ranch.toml` lists all of them.\n".to_owned();
     let unnamed = ClusterConfig { name: String::new(), ..ClusterConfig::default() };
     for (header, values, defaults) in [
         ("[cluster]", json!(config.cluster), json!(unnamed)),
         ("[router]", json!(config.router), json!(RouterConfig::default())),
+        ("[storage]", json!(config.storage), json!(Config::default().storage)),
+        ("[placement]", json!(config.placement), json!(Config::default().placement)),
+        ("[oauth]", json!(config.oauth), json!(Config::default().oauth)),
+        ("[limits]", json!(config.limits), json!(Config::default().limits)),
+        ("[embeddings]", json!(config.embeddings), json!(Config::default().embeddings)),
         ("[tls]", json!(config.tls), json!(Config::default().tls)),
         ("[[node]]", json!(config.nodes[0]), json!({"zone": ""})),
     ] {
-        let _ = writeln!(text, "\n{header}");
+        if values != defaults {
+            let _ = writeln!(text, "\n{header}");
+        }
         for (key, value) in values.as_object().into_iter().flatten() {
             if *value != defaults[key] {
-                let _ = writeln!(text, "{key} = {value}");
+                let _ = writeln!(text, "{key} = {}", inline(value));
             }
         }
     }
     text
+}
+
+/// JSON's strings, numbers and arrays are valid TOML, but its objects are not.
+fn inline(value: &Value) -> String {
+    let Some(table) = value.as_object() else { return value.to_string() };
+    let pairs: Vec<_> = table.iter().map(|(key, it)| format!("{} = {it}", json!(key))).collect();
+    format!("{{ {} }}", pairs.join(", "))
 }

@@ -11,6 +11,7 @@ use ranch_cli::options::UrlArgs;
 use ranch_cli::output;
 use ranch_http_client::Http;
 use ranch_http_client::api::admin;
+use ranch_platform::atomic_file;
 
 use super::SetupError;
 use super::machine::{DATA_ROOT, Machine};
@@ -27,8 +28,24 @@ pub fn prepare() -> Result<(), SetupError> {
     run("systemctl cat ranch-node ranch-router").map(drop)
 }
 
+/// Stops the services for good, if systemd has them. The backup timer stops with the router.
+pub fn disable() -> Result<(), SetupError> {
+    if run("systemctl cat ranch-node ranch-router").is_ok() {
+        run("systemctl disable --now ranch-router ranch-node")?;
+        sync_enabled_units();
+    }
+    Ok(())
+}
+
+/// Keeps a power cut from undoing `systemctl enable` or `systemctl disable`.
+fn sync_enabled_units() {
+    // The directory is missing if no unit is enabled.
+    let _ = atomic_file::sync_dir(Path::new("/etc/systemd/system/multi-user.target.wants"));
+}
+
 pub async fn start(machine: &Machine) -> Result<Http, CliError> {
     run("systemctl enable --now ranch-node ranch-router")?;
+    sync_enabled_units();
     let (began, spinner) = (Instant::now(), output::spinner("starting".to_owned()));
     let ready = loop {
         match connect(machine).await {

@@ -38,7 +38,7 @@ pub async fn run(
     let (stop, stopped) = oneshot::channel::<()>();
     let startup_file = Some(plan.root().join(NEW_DEMO_KEY_FILE));
     let stopped = async { drop(stopped.await) };
-    let mut node = pin!(node::run_until(config, node, admin_key, startup_file, stopped));
+    let mut node = pin!(node::run_until(config, None, node, admin_key, startup_file, stopped));
     let result = tokio::select! {
         failed = &mut node => return failed,
         failed = attend(plan, http, &log) => failed,

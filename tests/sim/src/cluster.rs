@@ -165,6 +165,7 @@ impl Cluster {
         let own = own.ok_or_else(|| io::Error::other("the configuration lacks this node"))?;
         own.data_dir = self.world.machine(id.into()).next_data_dir()?;
         Ok(NodeOptions {
+            config_file: None,
             node: own.clone(),
             config: Arc::new(config),
             admin_key: Some(Secret::new(ADMIN_KEY)),

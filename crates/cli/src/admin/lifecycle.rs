@@ -1,7 +1,10 @@
 //! `ranch node drain`, `undrain`, `restart`, `remove` and `token` manage a running ranch's nodes.
 
+use std::time::Duration;
+
 use clap::{Args, Subcommand};
 use ranch_api::admin::{Cluster, ClusterResponse, Node, NodeResponse};
+use ranch_http_client::Http;
 use ranch_http_client::api::admin;
 use serde::Deserialize as _;
 use serde_json::{Value, json};
@@ -14,6 +17,10 @@ use crate::output;
 use token::TokenArgs;
 
 pub mod token;
+
+/// Maximum time between losing access to the local router and finding the removal marker.
+const MARKER_TIMEOUT: Duration = Duration::from_secs(15);
+const MARKER_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Subcommands of `ranch node`.
 #[derive(Debug, Subcommand)]
@@ -104,7 +111,43 @@ async fn post_action(
 
 async fn remove(args: RemoveArgs) -> Result<(), CliError> {
     let RemoveArgs { wait, named } = args;
-    let (http, _) = named.admin.http()?;
+    let (http, local) = named.admin.http()?;
+    let own = local.config.own_node().filter(|own| {
+        http.base() == local.configured_url() && local.config.node(&named.name) == Some(own)
+    });
+    // A machine that removes itself loses its router and admin key before it can read the result.
+    let has_left = async {
+        let own = own?;
+        while !local.config.is_removed() {
+            tokio::time::sleep(MARKER_INTERVAL).await;
+        }
+        let (id, name) = (own.id, own.name.clone());
+        Some(NodeResponse { id, name, draining: true, leaving: true, leads: 0 })
+    };
+    let (answer, node) = tokio::select! {
+        biased;
+        Some(node) = has_left => (json!(node), node),
+        removed = request_removal(&http, &named, wait, own.is_some()) => removed?,
+    };
+    let (state, advice) = if wait {
+        (
+            "has left the ranch",
+            "its process stops by itself, and its data may be deleted (`ranch reset`)",
+        )
+    } else {
+        ("is leaving", "`ranch status` shows the progress")
+    };
+    output::report(&answer, &format!("{} {state}", node.name))?;
+    output::advice(advice);
+    Ok(())
+}
+
+async fn request_removal(
+    http: &Http,
+    named: &NamedArgs,
+    wait: bool,
+    is_own: bool,
+) -> Result<(Value, NodeResponse), CliError> {
     let call = admin::node_action(&named.name, "remove", format!("removing node {}", named.name));
     let removed = |cluster: &Value| {
         let ClusterResponse { cluster, .. } = ClusterResponse::deserialize(cluster).ok()?;
@@ -112,18 +155,15 @@ async fn remove(args: RemoveArgs) -> Result<(), CliError> {
         let Node { id, name, .. } = cluster.nodes.into_iter().find(is_named)?;
         Some(json!(NodeResponse { id, name, draining: true, leaving: true, leads: 0 }))
     };
-    let answer = admin::remove(&http, call.clone(), admin::BRIEF_CLUSTER, removed).await?;
+    let answer = admin::remove(http, call.clone(), admin::BRIEF_CLUSTER, removed).await?;
     let node: NodeResponse = http.parse_json(&call.what, answer.clone())?;
     if wait {
-        let is_removed = |cluster: &Cluster| cluster.nodes.iter().all(|it| it.name != node.name);
-        wait_for_moves(&http, is_removed).await?;
+        let is_removed = |cluster: &Cluster| cluster.nodes.iter().all(|it| it.id != node.id);
+        let waited = wait_for_moves(http, is_removed).await;
+        if waited.is_err() && is_own {
+            tokio::time::sleep(MARKER_TIMEOUT).await;
+        }
+        waited?;
     }
-    let (state, advice) = if wait {
-        ("has left the ranch", "its process stops by itself, and its data may be deleted")
-    } else {
-        ("is leaving", "`ranch status` shows the progress")
-    };
-    output::report(&answer, &format!("{} {state}", node.name))?;
-    output::advice(advice);
-    Ok(())
+    Ok((answer, node))
 }

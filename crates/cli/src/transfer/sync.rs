@@ -13,7 +13,6 @@ mod watch;
 mod why;
 
 use std::cell::RefCell;
-use std::io::{self, IsTerminal as _};
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
@@ -26,6 +25,7 @@ use ranch_sync::{Asked, Deletions, Disk, FolderKind, Side, State, SyncError, nam
 use crate::connection::options::{ClientArgs, local_path};
 use crate::error::{CliError, CommandError, FAILURE, NO_RESTART};
 use crate::output;
+use crate::prompt::confirm;
 use crate::scrolls::windows_paths;
 use printer::Printer;
 use service::ServiceError;
@@ -315,16 +315,4 @@ fn question_about(error: &SyncError) -> Option<String> {
         _ => return None,
     };
     Some(output::escaped(&question).into_owned())
-}
-
-/// Asks a question if a person can answer it. The default is no.
-async fn confirm(question: &str) -> bool {
-    if !io::stdin().is_terminal() || !io::stderr().is_terminal() {
-        return false;
-    }
-    output::notice(&format!("{question} [y/N]"));
-    // Another thread waits for the answer, so that a signal still ends the command.
-    let line = tokio::task::spawn_blocking(|| io::stdin().lines().next()).await;
-    let Ok(Some(Ok(answer))) = line else { return false };
-    matches!(answer.trim().to_lowercase().as_str(), "y" | "yes")
 }

@@ -44,6 +44,11 @@ impl RemoteShards {
         Self { links, reads, directory, leaders, epochs, nearest, follower }
     }
 
+    #[must_use]
+    pub fn links(&self) -> Arc<Links> {
+        Arc::clone(&self.links)
+    }
+
     /// Erases the type, so that the request path is compiled in this crate, not in the caller's.
     #[inline(never)]
     pub fn into_any(self) -> AnyShards {

@@ -247,6 +247,26 @@ fn a_machine_key_belongs_to_one_node_forever() {
     assert!(meta.refused(with_key(8, "a")).1.contains("has the key of node 5"));
 }
 
+#[test]
+fn a_new_machine_may_have_the_address_of_a_leaving_node() {
+    let newest = |node| NodeRecord { format_max: 8, ..current(node) };
+    let join_at = |id| {
+        let (addr, machine_key) = (node(id, 0).addr, "a".into());
+        let node = Some(NodeRecord { id: 0, addr, machine_key, ..newest(node(7, 7)) });
+        Action::Join(JoinNode { node, token: vec![9; 32].into(), replaces: 0 })
+    };
+    let mut meta = at_version(7);
+    meta.run(Action::AddToken(join_token(9, u64::MAX)));
+    meta.run(Action::RemoveNode(4));
+    assert!(meta.refused(join_at(4)).1.contains("node 4 has it"), "as in the previous release");
+    for id in 1..=4 {
+        meta.run(join(newest(node(u32::from(id), id))));
+    }
+    meta.run(Action::RaiseVersion(RaiseVersion { to: 8 }));
+    assert!(meta.refused(join_at(3)).1.contains("node 3 has it"));
+    assert_eq!(node_record_of(&meta.run(join_at(4))).id, 5);
+}
+
 /// A cluster of four nodes at version `at`, all of which support the latest version.
 fn at_version(at: u32) -> Meta {
     let mut meta = four_nodes();

@@ -61,10 +61,29 @@ pub async fn drain(call: &Call<'_>, id: &str, draining: bool) -> Result<Response
     Ok(response::json(StatusCode::OK, &node_response(call, node)))
 }
 
-/// Starts the removal of a node. The moves continue in the background.
+/// Starts the removal of a node. The moves continue in the background. A repetition succeeds even
+/// if the node has left meanwhile.
 pub async fn remove(call: &Call<'_>, id: &str) -> Result<Response, ApiError> {
-    let node = propose_for_node(call, Action::RemoveNode, "remove node", id).await?;
+    let node = match propose_for_node(call, Action::RemoveNode, "remove node", id).await {
+        Err(ApiError::NoNode { node }) => {
+            find_removed(call, &node).ok_or(ApiError::NoNode { node })?
+        }
+        proposed => proposed?,
+    };
     Ok(response::json(StatusCode::ACCEPTED, &node_response(call, node)))
+}
+
+fn find_removed(call: &Call<'_>, id: &str) -> Option<NodeRecord> {
+    let directory = call.app.directory().read();
+    let removed = directory.removed_nodes.values();
+    let node =
+        removed.filter(|it| it.name == id || it.id.to_string() == id).max_by_key(|it| it.id)?;
+    Some(NodeRecord {
+        id: node.id,
+        name: node.name.clone(),
+        leaving: true,
+        ..NodeRecord::default()
+    })
 }
 
 fn node_response(call: &Call<'_>, node: NodeRecord) -> NodeResponse {

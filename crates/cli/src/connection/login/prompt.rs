@@ -1,6 +1,8 @@
-//! Reads a key from standard input.
+//! Reads a key or a confirmation from standard input.
 
-use std::io::{self, BufRead as _, Read as _};
+use std::io::{self, BufRead as _, IsTerminal as _, Read as _};
+
+use crate::output;
 
 /// Maximum bytes of a line. Keys are much shorter.
 const LINE_BYTES_MAX: u64 = 4096;
@@ -10,6 +12,18 @@ pub fn first_line() -> io::Result<Vec<u8>> {
     let mut line = Vec::new();
     io::stdin().lock().take(LINE_BYTES_MAX).read_until(b'\n', &mut line)?;
     Ok(line)
+}
+
+/// Asks a question if a person can answer it. The default is no.
+pub async fn confirm(question: &str) -> bool {
+    if !io::stdin().is_terminal() || !io::stderr().is_terminal() {
+        return false;
+    }
+    output::notice(&format!("{question} [y/N]"));
+    // Another thread waits for the answer, so that a signal still ends the command.
+    let line = tokio::task::spawn_blocking(|| io::stdin().lines().next()).await;
+    let Ok(Some(Ok(answer))) = line else { return false };
+    matches!(answer.trim().to_lowercase().as_str(), "y" | "yes")
 }
 
 /// Asks on the terminal for a line, and does not show what the user types.

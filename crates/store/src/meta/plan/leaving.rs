@@ -35,14 +35,15 @@ pub(super) fn remove(directory: &Directory, id: u32) -> Result<Plan, Refusal> {
     if stay < needed {
         return Err(Refusal::exists(format!(
             "without node {id} ({}) there would be {stay} nodes for {needed} copies of each \
-             shard: add a machine first, then remove this one",
+             shard: add a machine first, then remove this one. A replacement at the same address \
+             must use another port, or join with --replace",
             node.name
         )));
     }
     Ok(update(node, NodeRecord { leaving: true, ..node.clone() }))
 }
 
-/// Begins to remove a dead node whose name another machine takes. Its access ends immediately,
+/// Begins to remove a dead node whose place another machine takes. Its access ends immediately,
 /// because moving its shards can take hours.
 pub(super) fn replace(directory: &Directory, old: &NodeRecord, stamp_ms: u64) -> Vec<Record> {
     let name = format!("{}-old{}", old.name, old.id);

@@ -152,7 +152,10 @@ pub(super) fn join(directory: &Directory, join: JoinNode, stamp_ms: u64) -> Resu
         .nodes
         .get(&NodeId(join.replaces))
         .filter(|_| used.is_some() && !requested.machine_key.is_empty());
-    check_node(&requested, others.filter(|other| Some(*other) != replaced))?;
+    // A removal may be waiting for this very machine. Their keys tell the two nodes apart.
+    let may_reuse = directory.allows(Feature::ReusedAddresses) && !requested.machine_key.is_empty();
+    let yields = |other: &NodeRecord| may_reuse && other.leaving && other.name != requested.name;
+    check_node(&requested, others.filter(|other| Some(*other) != replaced && !yields(other)))?;
     let Some(known) = known else {
         let answer = put(Entity::Node(NodeRecord { incarnation: 1, ..requested }));
         let token = used.map(Entity::Token).map(put);
