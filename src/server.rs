@@ -1,6 +1,7 @@
 //! The operator commands of the server build: those that run on a node's or router's machine, and
 //! those that it shares with the client.
 
+mod addresses;
 mod certs;
 mod copies;
 mod debug;
@@ -100,6 +101,7 @@ impl OperatorCommand {
             Self::Node(args) => match args.action {
                 None => serve(Box::pin(node::run(args)), CLOSE_TIMEOUT),
                 Some(Action::Join(args)) => serve(Box::pin(join::join(args)), CLOSE_TIMEOUT),
+                Some(Action::Reconnect(args)) => runtime::run(Box::pin(addresses::reconnect(args))),
                 Some(Action::Manage(action)) => Shared::Node(action).run(),
             },
             Self::Router(args) => serve(Box::pin(router::run(args)), Duration::ZERO),

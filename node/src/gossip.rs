@@ -31,7 +31,7 @@ pub(crate) struct PeerReports {
     pub(crate) claims: Arc<Claims>,
     pub(crate) lagging_nodes: Arc<LaggingNodes>,
     pub(crate) link_health: Arc<LinkHealth>,
-    pub(crate) log_positions: LogPositions,
+    pub(crate) log_positions: Arc<LogPositions>,
     pub(crate) routers: Arc<Routers>,
     pub(crate) version_hold: Arc<VersionHold>,
     pub(crate) wall_clocks: Arc<WallClocks>,

@@ -38,6 +38,7 @@ use crate::gossip::leader_tracker::LeaderTracker;
 use crate::gossip::log_positions::LogPositions;
 use crate::gossip::shortages::Shortages;
 use crate::gossip::wall_clocks::{Reading, WallClocks};
+use crate::membership::locator::Locator;
 use crate::membership::removed_node::RemovalWatch;
 use crate::membership::version_hold::VersionHold;
 use crate::options::{NodeOptions, mib};
@@ -72,6 +73,7 @@ pub(crate) struct Handles {
     pub(crate) gossiper: Arc<Gossiper>,
     pub(crate) reports: Arc<PeerReports>,
     pub(crate) shortages: Arc<Shortages>,
+    pub(crate) locator: Arc<Locator>,
     pub(crate) removal: Arc<RemovalWatch>,
 
     // Disaster recovery.
@@ -140,6 +142,7 @@ impl Handles {
             Arc::new(SnapshotSender::new(links.clone(), store.clone(), snapshot_bytes_per_s));
         let reports = Arc::new(peer_reports(node, &storage, &identity.cluster_id, witness.clone()));
         let shortages = Arc::new(Shortages::new(reports.admission.clone(), groups.clone(), links));
+        let locator = Locator::new(options, cluster.clone(), reports.log_positions.clone());
         let gossiper = Gossiper::new(
             options.node.clone(),
             cluster.clone(),
@@ -176,9 +179,9 @@ impl Handles {
         let proposer = MetaProposer::new(cluster.clone(), groups.clone(), gate.clone());
         let leaderships =
             Leaderships::new(cluster.clone(), groups.clone(), reports.link_health.clone());
-        let backups = BackupReader::new(groups.clone(), store);
 
         Ok(Self {
+            backups: Arc::new(BackupReader::new(groups.clone(), store)),
             cluster,
             groups,
             storage,
@@ -191,6 +194,7 @@ impl Handles {
             gossiper: Arc::new(gossiper),
             reports,
             shortages,
+            locator: Arc::new(locator),
             removal: Arc::new(removal),
             recovery,
             gate,
@@ -202,7 +206,6 @@ impl Handles {
             tenant_load,
             tenant_moves: Arc::default(),
             embeddings: Arc::new(embeddings),
-            backups: Arc::new(backups),
             tasks: Arc::default(),
             faults,
         })
@@ -234,7 +237,7 @@ fn peer_reports(
         claims: Arc::default(),
         lagging_nodes: Arc::default(),
         link_health: Arc::default(),
-        log_positions: LogPositions::open(dir, cluster_id),
+        log_positions: Arc::new(LogPositions::open(dir, cluster_id)),
         routers: Arc::default(),
         version_hold: Arc::new(version_hold),
         wall_clocks: Arc::new(WallClocks::new(node, Reading::now(store))),

@@ -19,7 +19,7 @@ use crate::gossip::exchange;
 use crate::handles::Handles;
 use crate::membership::announce::announce;
 use crate::membership::bootstrap::{Bootstrapper, StartMode};
-use crate::membership::{host_names, old_cluster, removed_node};
+use crate::membership::{host_names, old_cluster, relocation, removed_node};
 use crate::options::{NodeOptions, mib};
 use crate::placement::addresses;
 use crate::replication::suspensions::AskPeers;
@@ -174,11 +174,13 @@ pub(crate) fn links(options: &NodeOptions) -> Arc<Links> {
         version: options.version.clone(),
         boot: fastrand::u64(1..),
         cluster_id: Arc::default(),
+        generations: Arc::default(),
         security: options.security.clone(),
     });
     for other in options.config.nodes.iter().filter(|other| other.id != options.node.id) {
         links.add_peer(NodeId(other.id), &other.addr);
     }
+    links.learn_moves(&options.config.address_book());
     Arc::new(links)
 }
 
@@ -203,6 +205,8 @@ impl BackgroundTasks {
             data_loss: recovery::data_loss(&self.options.node.data_dir),
         };
         let mut identity = self.identity.read().clone();
+        let log_end = handles.storage.log.durable_sequence();
+        relocation::settle(&handles.locator, &self.options, identity.incarnation, log_end).await?;
         let mode = bootstrapper.join_or_bootstrap(&mut identity).await?;
         self.save_identity(&identity)?;
         let own_replica = ReplicaId::new(NodeId(identity.node), identity.incarnation);

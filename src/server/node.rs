@@ -20,7 +20,7 @@ use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 
 use super::process::{self, ServerError, host_name};
-use super::{join, new_keys, router, standing, system_limits, tls};
+use super::{addresses, join, new_keys, router, standing, system_limits, tls};
 
 /// Arguments of `ranch node`.
 #[derive(Debug, Args)]
@@ -53,6 +53,8 @@ pub enum Action {
     Manage(NodeAction),
     /// Add this machine to a cluster, with a token.
     Join(join::JoinArgs),
+    /// Reconnect the machines after all their addresses have changed.
+    Reconnect(addresses::ReconnectArgs),
 }
 
 /// Runs a node until it is asked to stop or fails.

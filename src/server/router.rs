@@ -88,6 +88,7 @@ pub async fn run(args: RouterArgs) -> Result<(), CliError> {
     let identity = identity(links.boot, root.join(format!("notifications-{port}.json")));
     let shards = RemoteShards::start(&addresses(&config), links);
     let (links, shards) = (shards.links(), shards.into_any());
+    tokio::spawn(super::addresses::follow(config.clone(), Arc::downgrade(&links)));
     let is_excluded = AtomicBool::new(false);
     let stopped = async {
         tokio::select! {
@@ -210,6 +211,7 @@ pub fn link_options(security: Security) -> LinkOptions {
         // Older routers come first, so that one that keeps crashing is not left to send alarms.
         boot: (host::unix_time().as_secs() << 32) | u64::from(fastrand::u32(1..)),
         cluster_id: Arc::default(),
+        generations: Arc::default(),
         security,
     }
 }

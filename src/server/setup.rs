@@ -29,6 +29,7 @@ use super::doctor;
 use super::process::ServerError;
 use super::standing::{self, Standing};
 use machine::Machine;
+pub use machine::with_default_port;
 
 /// The token that `ranch init` prints admits two more machines within an hour.
 const FIRST_TOKEN: TokenRequest = TokenRequest { lifetime_s: 3_600, uses: 2 };
@@ -40,7 +41,7 @@ pub struct MachineArgs {
     #[arg(long)]
     pub name: Option<String>,
     /// Address at which the other machines reach the new node [default: this machine's IP address,
-    /// port 7100].
+    /// even after it changes, and port 7100].
     #[arg(long, value_name = "HOST:PORT")]
     pub addr: Option<String>,
     /// Address on which the new node listens [default: same as --addr].
@@ -107,6 +108,8 @@ pub enum SetupError {
     Differs { path: PathBuf, flag: &'static str },
     #[error("cannot tell how other machines reach this one: pass --addr HOST:PORT")]
     NoAddress,
+    #[error("{advice}")]
+    IdleCopy { advice: String },
     #[error("a node cannot be named {name}: choose another name with --name")]
     ReservedName { name: String },
     #[error("{flags} cannot be used with this token; `ranch node join --help` explains both kinds")]
@@ -241,6 +244,7 @@ async fn prepare(machine: &Machine, args: &MachineArgs) -> Result<(), CliError> 
     doctor::check_new_machine(&machine.local, machine.node()).await?;
     machine.create_directories()?;
     keys::create(&machine.identity_dir())?;
+    machine.record_guess(args)?;
     // A power cut must not lose the directory with a key that the cluster has registered.
     let root = &machine.local.root;
     atomic_file::sync_dir(root).map_err(CliError::file("write", root))
@@ -251,6 +255,7 @@ async fn start(machine: &Machine, args: &MachineArgs) -> Result<Option<Http>, Cl
     let (config, node) = (&machine.local.config, machine.node());
     let host = ranch_config::host_and_port(&node.addr).map(|(host, _)| host.to_owned());
     let names = [keys::own_names(config), args.sans.clone(), Vec::from_iter(host)].concat();
+    machine.record_guess(args)?;
     keys::renew_https(config, &names)?;
     machine.hand_over_files()?;
     let http = if args.no_start { None } else { Some(services::start(machine).await?) };

@@ -4,6 +4,7 @@
 //!
 //! The machines are namespaces, which only root can create as needed here.
 
+mod addresses;
 mod drill;
 mod identity;
 mod machines;

@@ -35,6 +35,7 @@ pub fn links(claimed: u32, security: Security, addr: SocketAddr) -> Links {
         version: "test".to_owned(),
         boot: 1,
         cluster_id: Arc::default(),
+        generations: Arc::default(),
         security,
     });
     links.add_peer(NodeId(1), &addr.to_string());

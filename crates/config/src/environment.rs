@@ -34,9 +34,11 @@ impl Config {
             tls,
             log,
             nodes,
+            own_address,
         } = self;
         let overrides = Overrides { lookup };
         Ok(Self {
+            own_address,
             cluster: overrides.apply("CLUSTER", ClusterConfig::KEYS, cluster)?,
             storage: overrides.apply("STORAGE", StorageConfig::KEYS, storage)?,
             placement: overrides.apply("PLACEMENT", PlacementConfig::KEYS, placement)?,

@@ -8,11 +8,14 @@
 //! There is no global configuration. The command that starts a component passes it the sections
 //! that it needs.
 
+pub mod address_book;
 mod environment;
 mod error;
 pub mod members;
 pub mod memory;
+pub mod networks;
 pub mod open_files;
+pub mod own_address;
 pub mod redirect_uri;
 mod sections;
 mod shared;
@@ -59,6 +62,9 @@ pub struct Config {
     /// `[[node]]`: the nodes of the ranch. Defaults to three nodes on this machine.
     #[serde(rename = "node")]
     pub nodes: Vec<NodeConfig>,
+    /// Set if the loaded file describes only this machine, whose node is then the first.
+    #[serde(skip)]
+    pub own_address: Option<own_address::OwnAddress>,
 }
 
 /// File name without extension of the trusted CA certificates, and of the key that signs new ones.
@@ -95,6 +101,7 @@ impl Default for Config {
             tls: TlsConfig::default(),
             log: LogConfig::default(),
             nodes: (1..=3).map(NodeConfig::local).collect(),
+            own_address: None,
         }
     }
 }
@@ -107,12 +114,14 @@ impl Config {
     /// If the file or a variable cannot be read or parsed, or if a value breaks a rule of
     /// [`Config::validate`].
     pub fn load(path: Option<&Path>) -> Result<Self, ConfigError> {
+        let mut is_generated = false;
         let config = match path {
             None => Self::default(),
             Some(path) => {
                 let read = |source| ConfigError::Read { path: path.to_owned(), source };
                 let text = std::fs::read(path).map_err(read)?;
                 let text = text_file::decode(&text).map_err(std::io::Error::other).map_err(read)?;
+                is_generated = text.starts_with(own_address::GENERATED);
                 Self::parse_unchecked(&text).map_err(|error| {
                     if error::looks_like_json(&text) {
                         return ConfigError::Json { path: path.to_owned() };
@@ -121,8 +130,9 @@ impl Config {
                 })?
             }
         };
-        let config = config.with_environment(&|variable| std::env::var(variable).ok())?;
+        let mut config = config.with_environment(&|variable| std::env::var(variable).ok())?;
         config.validate()?;
+        config.follow_own_address(is_generated);
         Ok(config)
     }
 

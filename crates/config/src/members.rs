@@ -119,8 +119,10 @@ impl Config {
     /// Appends the members that `ranch.toml` does not list to the nodes.
     pub fn add_members(&mut self) {
         let Some(dir) = &self.tls.identity_dir else { return };
+        let book = self.address_book();
         for Member { id, name, addr, .. } in Members::read(dir).current().cloned() {
             if self.nodes.iter().all(|node| node.id != id) {
+                let addr = book.get(id).map_or(addr, |moved| moved.addr.clone());
                 let (data_dir, zone) = (PathBuf::from("elsewhere").join(&name), String::new());
                 self.nodes.push(NodeConfig {
                     id,

@@ -32,6 +32,7 @@ pub mod host_names;
 mod join_call;
 mod links;
 mod listener;
+mod locate_call;
 mod nearest_node;
 mod pace;
 mod peer_liveness;
@@ -42,6 +43,7 @@ mod remote_shards;
 mod round_trips;
 mod task;
 
+use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
@@ -63,6 +65,7 @@ pub use framed::{Inbound, start_framed};
 pub use join_call::{JoinCallError, ask_to_join};
 pub use links::{Lane, Links};
 pub use listener::{Listener, loopback_placeholder};
+pub use locate_call::{Located, locate};
 pub use pace::Pace;
 pub use peer_liveness::PeerInfo;
 pub use presence::Presence;
@@ -111,6 +114,8 @@ pub struct LinkOptions {
     pub boot: u64,
     /// Empty until the process knows the id of its cluster.
     pub cluster_id: Arc<RwLock<bytes::Bytes>>,
+    /// The newest known generation of each node that has moved; see [`Links::learn_moves`].
+    pub generations: Arc<RwLock<BTreeMap<u32, u64>>>,
     /// Whether and how connections use TLS.
     pub security: Security,
 }
@@ -127,7 +132,18 @@ impl LinkOptions {
             version: self.version.clone(),
             boot: self.boot,
             versions: Some(supported.to_wire()),
+            generation: Some(self.generation(self.node)),
         }
+    }
+
+    fn generation(&self, node: u32) -> u64 {
+        self.generations.read().get(&node).copied().unwrap_or(0)
+    }
+
+    /// Whether the hello is from a machine that its node has left, which may be a running copy.
+    #[must_use]
+    pub fn is_superseded(&self, hello: &Hello) -> bool {
+        hello.generation.is_some_and(|theirs| theirs < self.generation(hello.node))
     }
 
     /// The request for the changes of the directory after `epoch`.

@@ -67,6 +67,15 @@ impl LogPositions {
         before
     }
 
+    /// What [`Self::merge`] would return for this incarnation.
+    pub(crate) fn known(&self, node: NodeId, incarnation: u32) -> u64 {
+        match self.state.lock().ends.get(&node) {
+            Some(&(known, end)) if known == incarnation => end,
+            Some(&(known, _)) if known > incarnation && incarnation != 0 => u64::MAX,
+            _ => 0,
+        }
+    }
+
     /// Writes the file if anything has changed. Blocks on the disk.
     pub(crate) fn save(&self, cluster_id: &[u8]) -> io::Result<()> {
         let text = {

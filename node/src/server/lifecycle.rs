@@ -74,6 +74,7 @@ impl Server {
             recovery: handles.recovery.clone(),
             fence: handles.fence.clone(),
             witness: handles.witness.clone(),
+            locator: handles.locator.clone(),
             joins: Arc::new(joins),
             identity,
             cluster_name: options.config.cluster.name.clone(),

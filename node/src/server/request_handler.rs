@@ -534,7 +534,7 @@ impl RequestHandler {
     }
 
     /// Refuses a machine that joins with the id of another node that is connected. A node that lost
-    /// its data returns at its own address.
+    /// its data returns at its own address, or at one that the members have agreed to.
     fn check_id_is_free(&self, join: &JoinNode) -> Result<(), ShardError> {
         let Some(node) = &join.node else { return Ok(()) };
         let id = NodeId(node.id);
@@ -542,7 +542,10 @@ impl RequestHandler {
         let Some(known) = known.filter(|known| known.boot_nonce != node.boot_nonce) else {
             return Ok(());
         };
-        if known.addr != node.addr && self.cluster.is_connected(id) {
+        let links = &self.cluster.links;
+        let has_moved = links.options().generations.read().contains_key(&node.id);
+        let is_caller = has_moved && links.peers().contains(&(id, node.addr.clone()));
+        if known.addr != node.addr && self.cluster.is_connected(id) && !is_caller {
             return Err(ShardError::invalid(format!(
                 "the id {id} is taken by node {}, which runs at {}: give the new machine an id of \
                  its own",

@@ -13,8 +13,9 @@ use ranch_net::link::{
 use ranch_net::service::ranch_server::Ranch;
 use ranch_platform::host;
 use ranch_proto::schema::{
-    Hello, JoinReply, JoinRequest, NodeStatusReply, NodeStatusRequest, Padding, ProbeReply,
-    ProbeRequest, RouterStatus, SnapshotPart, SnapshotRequest, WatchEvent, WatchRequest, frame,
+    Hello, JoinReply, JoinRequest, LocateReply, LocateRequest, NodeStatusReply, NodeStatusRequest,
+    Padding, ProbeReply, ProbeRequest, RouterStatus, SnapshotPart, SnapshotRequest, WatchEvent,
+    WatchRequest, frame,
 };
 use ranch_proto::versions::SupportedVersions;
 use ranch_proto::{GroupId, NodeId, ReplicaId};
@@ -30,6 +31,7 @@ use crate::disaster_recovery::fence::Fence;
 use crate::disaster_recovery::witness::Witness;
 use crate::disaster_recovery::{Recovery, objection};
 use crate::membership::join_server::JoinServer;
+use crate::membership::locator::Locator;
 use crate::membership::routers::{Registration, Routers};
 use crate::replicas::groups::Groups;
 use crate::replication::freshness::MetaFreshness;
@@ -58,6 +60,7 @@ pub(super) struct Service {
     pub(super) recovery: Arc<Recovery>,
     pub(super) fence: Arc<Fence>,
     pub(super) witness: Arc<Witness>,
+    pub(super) locator: Arc<Locator>,
     pub(super) joins: Arc<JoinServer>,
     pub(super) identity: Arc<RwLock<Identity>>,
     pub(super) cluster_name: String,
@@ -250,6 +253,12 @@ impl Service {
             )));
         }
         self.check_cluster(&hello.cluster_id)?;
+        if self.locator.is_waiting() {
+            return Err(Status::unavailable("this node has not confirmed its address"));
+        }
+        if self.cluster.links.options().is_superseded(&hello) {
+            return Err(Status::failed_precondition("your node has moved to another machine"));
+        }
         Ok(hello)
     }
 }
@@ -333,6 +342,22 @@ impl Ranch for Service {
         let id = request.node.as_ref().map_or(0, |node| node.id);
         role.authorize_id(id).map_err(|why| Self::refuse(&caller, why))?;
         self.joins.admit(role, request).await.map(Response::new)
+    }
+
+    async fn locate(
+        &self,
+        request: Request<LocateRequest>,
+    ) -> Result<Response<LocateReply>, Status> {
+        let CallerRole::Node(node) = self.admit(&caller(&request))? else {
+            return Err(Status::permission_denied("only nodes with TLS exchange addresses"));
+        };
+        self.check_not_lost(node)?;
+        // A waiting node has not loaded the cluster metadata.
+        if self.locator.members().all.iter().any(|it| it.id == node.0 && it.removed) {
+            return Err(Status::permission_denied(format!("node {node} was removed")));
+        }
+        let reply = self.locator.answer(node, request.into_inner());
+        reply.map(Response::new).map_err(|error| Status::unavailable(error.to_string()))
     }
 
     async fn probe(&self, request: Request<ProbeRequest>) -> Result<Response<ProbeReply>, Status> {

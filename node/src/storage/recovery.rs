@@ -109,6 +109,8 @@ impl DataRecovery<'_> {
         };
         let answer = tokio::time::timeout(REPLY_TIMEOUT, probe).await.ok().flatten();
         self.links.remove_peer(self.node);
+        // An idle copy answers too, but has not loaded the cluster metadata.
+        let answer = answer.filter(|it| it.get_ref().cluster_version != 0);
         (answer?.get_ref().node == self.node.0).then(|| {
             format!(
                 "the id {} is taken by node {}, which runs at {}, and the data here is a copy of \

@@ -31,6 +31,7 @@ use crate::membership::host_names::{self, SaveAddresses};
 use crate::membership::joined_config::{self, JOINED_FILE, KeepUpdated};
 use crate::membership::member_list::{self, UpdateMembers};
 use crate::membership::old_cluster::{self, RaiseOldVersion};
+use crate::membership::relocation::{self, FollowAddresses};
 use crate::options::{NodeOptions, mib};
 use crate::periodic_tasks::{self, FlushState, Heartbeats, WatchDatabases};
 use crate::placement::growth::{self, Growth};
@@ -188,6 +189,10 @@ fn spawn_membership(
             dir,
         };
         tasks.spawn("update-members", member_list::INTERVAL, task);
+
+        let own = options.config.own_address.clone();
+        let task = FollowAddresses { locator: handles.locator.clone(), own, missed_a_peer: true };
+        tasks.spawn("follow-addresses", relocation::INTERVAL, task);
     }
 
     let path = options.node.data_dir.join(JOINED_FILE);

@@ -75,7 +75,8 @@ pub fn renew_https(config: &Config, more_names: &[String]) -> Result<(), CliErro
         if is_usable && authority.has_issued(old) && sans.iter().all(|it| old.names.contains(it)) {
             return Ok(());
         }
-        sans.extend(old.names.iter().cloned());
+        let has_left = |host: &str| config.own_address.as_ref().is_some_and(|it| it.has_left(host));
+        sans.extend(old.names.iter().filter(|host| !has_left(host)).cloned());
     }
     create_key(&dir.join(HTTPS_KEY_FILE))?;
     let key = read_key(&dir.join(HTTPS_KEY_FILE)).map_err(CertsError::from)?;

@@ -22,6 +22,9 @@ pub async fn check_node(
     config: &Config,
     probed: Option<&ProbeResult>,
 ) -> Finding {
+    if let Some((says, remedy)) = config.address_book().waiting.split_once(": ") {
+        return Finding::problem("address", says.to_owned(), remedy.to_owned());
+    }
     for peer in &config.nodes {
         if let Err(error) =
             ranch_node::check_reachable(node, config.encrypts_links(), &peer.addr).await

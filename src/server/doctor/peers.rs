@@ -104,6 +104,7 @@ impl Peers {
             version: build::name().to_owned(),
             boot: fastrand::u64(1..),
             cluster_id: Arc::default(),
+            generations: Arc::default(),
             security,
         });
         for node in &config.nodes {
@@ -165,6 +166,14 @@ pub fn judge(node: &NodeConfig, config: &Config, probed: &ProbeResult) -> Findin
     let NodeConfig { name, addr, .. } = node;
     let answer = match probed {
         ProbeResult::Node(answer) => answer,
+        ProbeResult::Unreachable(reason) | ProbeResult::OtherProcess(reason)
+            if config.own_address.is_some() =>
+        {
+            let says = format!("{name}: cannot reach it at {addr} ({reason})");
+            let remedy = "start that machine, or repair the network or firewalls. If it has a new \
+                          address, run `ranch node reconnect HOST`";
+            return Finding::problem(CHECK, says, remedy);
+        }
         ProbeResult::Refused => {
             let says = format!("{name}: its machine is up, but no node is running at {addr}");
             let remedy = "start it on that machine: `systemctl start ranch-node`";

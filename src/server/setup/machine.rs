@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 use std::fs;
-use std::net::{IpAddr, SocketAddr, ToSocketAddrs, UdpSocket};
+use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
 use std::os::unix::fs::{MetadataExt, PermissionsExt, lchown};
 use std::path::{Path, PathBuf};
 
@@ -11,6 +11,8 @@ use ranch_cli::local::{LocalConfig, is_this_machine};
 use ranch_cli::options::LocalArgs;
 use ranch_cli::platform;
 use ranch_config::members::{HTTPS_CERT_FILE, MEMBERS_FILE, Members, REMOVED_FILE};
+use ranch_config::networks::source_towards;
+use ranch_config::own_address::{GUESS_FILE, NODE_PORT};
 use ranch_config::{
     ClusterConfig, Config, NodeConfig, RouterConfig, SharedSettings, host_and_port,
 };
@@ -26,7 +28,6 @@ use crate::server::process::{ServerError, host_name};
 pub const CONFIG_FILE: &str = "/etc/ranch/ranch.toml";
 pub const DATA_ROOT: &str = "/var/lib/ranch";
 pub const IDENTITY_DIR: &str = "identity";
-const NODE_PORT: u16 = 7100;
 
 pub struct Machine {
     /// Lists only this machine's node.
@@ -76,9 +77,10 @@ impl Machine {
         let Some(node) = local.config.own_node() else {
             return Err(SetupError::Occupied { path }.into());
         };
+        let configured = local.config.own_address.as_ref().map_or(&node.addr, |it| &it.configured);
         for (flag, given, stored) in [
             ("--name", args.name.clone(), &*node.name),
-            ("--addr", args.addr.as_deref().map(with_default_port), &node.addr),
+            ("--addr", args.addr.as_deref().map(with_default_port), configured),
             ("--bind", args.bind.clone(), node.bind_addr()),
             ("--listen", args.listen.clone(), &local.config.router.listen),
             ("--zone", Some(args.zone.clone()).filter(|zone| !zone.is_empty()), &node.zone),
@@ -104,6 +106,18 @@ impl Machine {
         }
         let dir = atomic_file::parent(&self.config_file);
         fs::create_dir_all(dir).map_err(CliError::file("create", dir))
+    }
+
+    /// Records whether the address may change. Repeating the set-up with `--addr` pins it.
+    pub fn record_guess(&self, args: &MachineArgs) -> Result<(), CliError> {
+        let guess = match args.addr {
+            Some(_) => "",
+            None if self.is_configured => return Ok(()),
+            None => &self.node().addr,
+        };
+        let path = self.identity_dir().join(GUESS_FILE);
+        atomic_file::write(&path, guess.as_bytes(), atomic_file::SHARED)
+            .map_err(CliError::file("write", &path))
     }
 
     /// Takes the node id and the shared settings from the cluster. Without an HTTPS CA, the router
@@ -228,13 +242,8 @@ fn own_ip() -> Option<IpAddr> {
     named.find(is_usable).map(|addr| addr.ip()).or_else(first)
 }
 
-/// The source address of the route to a peer. Connecting a UDP socket sends nothing.
 fn ip_towards(peers: &[String]) -> Option<IpAddr> {
-    peers.iter().filter_map(|peer| peer.to_socket_addrs().ok()).flatten().find_map(|peer| {
-        let socket = UdpSocket::bind(if peer.is_ipv4() { "0.0.0.0:0" } else { "[::]:0" }).ok()?;
-        socket.connect(peer).ok()?;
-        Some(socket.local_addr().ok()?.ip())
-    })
+    peers.iter().filter_map(|peer| peer.to_socket_addrs().ok()).flatten().find_map(source_towards)
 }
 
 /// The settings that differ from their defaults.

@@ -48,6 +48,11 @@ pub async fn start(machine: &Machine) -> Result<Http, CliError> {
     sync_enabled_units();
     let (began, spinner) = (Instant::now(), output::spinner("starting".to_owned()));
     let ready = loop {
+        let book = machine.local.config.address_book();
+        if book.is_copy && !book.waiting.is_empty() {
+            spinner.finish_and_clear();
+            return Err(SetupError::IdleCopy { advice: book.waiting }.into());
+        }
         match connect(machine).await {
             Err(_) if began.elapsed() < START_TIMEOUT => tokio::time::sleep(CHECK_INTERVAL).await,
             ready => break ready,
@@ -58,6 +63,11 @@ pub async fn start(machine: &Machine) -> Result<Http, CliError> {
 }
 
 async fn connect(machine: &Machine) -> Result<Http, Box<dyn std::error::Error>> {
+    // A copy's router would report the original as up.
+    let waiting = machine.local.config.address_book().waiting;
+    if !waiting.is_empty() || machine.local.config.has_unconfirmed_address() {
+        return Err(format!("the node's address is unconfirmed. {waiting}").trim().into());
+    }
     let key = key_file::read(&Path::new(DATA_ROOT).join(ADMIN_KEY_FILE))?;
     let key = key.ok_or("the node has not started")?;
     let http = UrlArgs::default().or_local(&machine.local).http(Some(&key))?;

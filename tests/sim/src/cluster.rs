@@ -110,7 +110,14 @@ pub fn node_config(id: u32, with_router: bool) -> NodeConfig {
 /// The identity of a new router on its links.
 pub fn router_link_options() -> LinkOptions {
     let (version, boot) = (VERSION.to_owned(), fastrand::u64(1..));
-    LinkOptions { node: 0, version, boot, cluster_id: Arc::default(), security: Security::Plain }
+    LinkOptions {
+        node: 0,
+        version,
+        boot,
+        cluster_id: Arc::default(),
+        generations: Arc::default(),
+        security: Security::Plain,
+    }
 }
 
 /// A configuration without nodes, in which nothing depends on the real machine.

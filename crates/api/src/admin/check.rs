@@ -71,7 +71,8 @@ checks! {
     NODE_DOWN = blocking(
         "node_down",
         "start the node or repair its network; `ranch doctor` on its machine finds the cause. If \
-         the machine is lost, add another and run `ranch node remove NAME`",
+         all addresses have changed, run `ranch node reconnect HOST`. If the machine is lost, add \
+         another and run `ranch node remove NAME`",
     );
     NODE_CONFLICT = blocking(
         "node_conflict",

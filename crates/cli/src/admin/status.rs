@@ -57,6 +57,11 @@ pub async fn run(args: StatusArgs) -> Result<(), CliError> {
         return Ok(());
     }
     let (http, local) = args.admin.http()?;
+    // The router may reach no node that could report this.
+    let waiting = local.config.address_book().waiting;
+    if !waiting.is_empty() {
+        output::notice(&waiting);
+    }
     // The JSON output has always listed the tenants.
     let path = if output::is_json() { CLUSTER } else { BRIEF_CLUSTER };
     let call = Call::get(path, "asking for the state of the ranch");

@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
 use parking_lot::RwLock;
+use ranch_config::address_book::AddressBook;
 use ranch_platform::round_trip::stretch;
 use ranch_proto::ids::NodeId;
 use ranch_proto::refusal::ShardError;
@@ -83,6 +84,14 @@ impl Links {
     pub fn learn_address(&self, node: NodeId, addr: &str) {
         if let Some(peer) = self.peers.read().get(&node) {
             peer.addresses.add(addr);
+        }
+    }
+
+    /// Learns where peers have moved to. New links with their earlier machines then fail.
+    pub fn learn_moves(&self, book: &AddressBook) {
+        for entry in &book.entries {
+            self.options.generations.write().insert(entry.id, entry.generation);
+            self.learn_address(NodeId(entry.id), &entry.addr);
         }
     }
 

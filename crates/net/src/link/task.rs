@@ -90,6 +90,8 @@ pub(super) enum LinkError {
     Incompatible(#[from] Incompatible),
     #[error("node {found} answers at this address")]
     UnexpectedNode { found: NodeId },
+    #[error("a copy of the node answers at this address")]
+    Superseded,
 }
 
 impl LinkError {
@@ -224,6 +226,9 @@ impl LinkTask {
         };
         if hello.node != self.node.0 {
             return Err(LinkError::UnexpectedNode { found: NodeId(hello.node) });
+        }
+        if self.options.is_superseded(&hello) {
+            return Err(LinkError::Superseded);
         }
         self.state.liveness.record_hello(&hello)?;
         self.state.liveness.record_message();

@@ -1,0 +1,158 @@
+//! The current address of a machine that `ranch init` or a join has set up.
+//!
+//! The services cannot write `ranch.toml`, so it keeps the first address. Only a guessed address is
+//! replaced, only once the machine has lost it, and never by one from an unrelated interface.
+
+use std::io::ErrorKind;
+use std::net::{IpAddr, SocketAddr, UdpSocket};
+use std::path::PathBuf;
+
+use crate::address_book::AddressBook;
+use crate::networks::{Network, source_towards};
+use crate::{Config, host_and_port};
+
+/// The file in `identity_dir` with the address that the set-up guessed. It is empty if the operator
+/// gave one, and 0.6.0 did not write it.
+pub const GUESS_FILE: &str = "guessed-address";
+/// How a generated `ranch.toml` begins.
+pub(crate) const GENERATED: &str = "# This machine's settings;";
+pub const NODE_PORT: u16 = 7100;
+/// Shortest prefix that is taken for a LAN's, in bits. VPNs often route all of 10.0.0.0/8.
+const LAN_PREFIX_LEN_MIN: u32 = 16;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct OwnAddress {
+    /// `[tls] identity_dir`.
+    pub dir: PathBuf,
+    /// The address in `ranch.toml`.
+    pub configured: String,
+    node: u32,
+    has_bind: bool,
+    is_generated: bool,
+}
+
+impl OwnAddress {
+    pub fn is_guessed(&self) -> bool {
+        let Ok(addr) = self.configured.parse::<SocketAddr>() else { return false };
+        match std::fs::read_to_string(self.dir.join(GUESS_FILE)) {
+            _ if self.has_bind => false,
+            Ok(guess) => guess == self.configured,
+            Err(error) if error.kind() == ErrorKind::NotFound && self.is_generated => {
+                looks_guessed(addr, is_lost(addr.ip()), &Network::all())
+            }
+            Err(_) => false,
+        }
+    }
+
+    /// The address at which the other members expect the node.
+    pub fn last<'a>(&'a self, book: &'a AddressBook) -> &'a str {
+        book.get(self.node).map_or(&self.configured, |entry| &entry.addr)
+    }
+
+    /// The address to listen on. Without a network, it is the last one.
+    pub fn current(&self) -> String {
+        let book = AddressBook::read(&self.dir);
+        let last = self.last(&book).parse::<SocketAddr>().ok().filter(|_| self.is_guessed());
+        let Some(last) = last else { return self.configured.clone() };
+        if !is_lost(last.ip()) {
+            return last.to_string();
+        }
+        let new = match last.ip() {
+            ip @ IpAddr::V4(_) => successor(ip, &book, &Network::all()),
+            IpAddr::V6(_) => source_towards(last).filter(|ip| {
+                matches!(ip, IpAddr::V6(ip) if !ip.is_unicast_link_local() && !ip.is_loopback())
+            }),
+        };
+        SocketAddr::new(new.unwrap_or(last.ip()), last.port()).to_string()
+    }
+
+    /// Whether `host` is a guessed address that the machine has left.
+    pub fn has_left(&self, host: &str) -> bool {
+        let book = AddressBook::read(&self.dir);
+        let has_host = |addr: &str| host_and_port(addr).is_some_and(|(it, _)| it == host);
+        [self.last(&book), book.former_addr.as_str()].into_iter().any(has_host)
+            && self.is_guessed()
+            && !has_host(&self.current())
+    }
+}
+
+impl Config {
+    /// Gives this machine's node its current address.
+    pub(crate) fn follow_own_address(&mut self, is_generated: bool) {
+        let (Some(node), Some(dir)) = (self.own_node(), &self.tls.identity_dir) else { return };
+        let own = OwnAddress {
+            dir: dir.clone(),
+            configured: node.addr.clone(),
+            node: node.id,
+            has_bind: node.bind.is_some(),
+            is_generated,
+        };
+        self.nodes[0].addr = own.current();
+        self.own_address = Some(own);
+    }
+
+    pub fn address_book(&self) -> AddressBook {
+        self.tls.identity_dir.as_deref().map(AddressBook::read).unwrap_or_default()
+    }
+
+    /// Whether this machine is a copy, or has a new address that the members have not accepted.
+    pub fn has_unconfirmed_address(&self) -> bool {
+        let book = self.address_book();
+        let has_moved = |own: &OwnAddress| own.last(&book) != self.nodes[0].addr;
+        book.is_copy || book.is_moving || self.own_address.as_ref().is_some_and(has_moved)
+    }
+}
+
+fn is_lost(ip: IpAddr) -> bool {
+    UdpSocket::bind((ip, 0)).is_err_and(|error| error.kind() == ErrorKind::AddrNotAvailable)
+}
+
+/// Whether an address from 0.6.0 is the obvious one. Any other was chosen for a reason.
+fn looks_guessed(addr: SocketAddr, is_lost: bool, networks: &[Network]) -> bool {
+    let fits = |it: &Network| if is_lost { it.contains(addr.ip()) } else { addr.ip() == it.ip };
+    addr.port() == NODE_PORT && networks.iter().any(|it| it.is_main && fits(it))
+}
+
+/// The address in the lost one's subnet, or else on its interface.
+fn successor(lost: IpAddr, book: &AddressBook, networks: &[Network]) -> Option<IpAddr> {
+    let fits = |len: u32| book.prefix_len.map_or(len >= LAN_PREFIX_LEN_MIN, |known| known == len);
+    let in_subnet = networks.iter().find(|it| it.contains(lost) && fits(it.prefix_len));
+    let on_interface = || networks.iter().find(|it| it.interface == book.interface);
+    Some(in_subnet.or_else(on_interface)?.ip.into())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn network(interface: &str, ip: [u8; 4], prefix_len: u32) -> Network {
+        let is_main = interface == "eth0";
+        Network { interface: interface.to_owned(), prefix_len, ip: ip.into(), is_main }
+    }
+
+    #[test]
+    fn an_address_moves_only_within_its_subnet_or_interface() {
+        let book = AddressBook {
+            interface: "eth0".into(),
+            prefix_len: Some(24),
+            ..AddressBook::default()
+        };
+        let after = |networks: &[Network]| successor([10, 0, 0, 5].into(), &book, networks);
+        let mut up =
+            vec![network("docker0", [172, 17, 0, 1], 16), network("wg0", [10, 9, 0, 1], 8)];
+        assert_eq!(after(&up), None);
+        up.push(network("eth0", [192, 168, 1, 7], 24));
+        assert_eq!(after(&up), Some([192, 168, 1, 7].into()));
+        up.push(network("wlan0", [10, 0, 0, 6], 24));
+        assert_eq!(after(&up), Some([10, 0, 0, 6].into()));
+    }
+
+    #[test]
+    fn only_the_obvious_address_of_an_earlier_release_counts_as_guessed() {
+        let up = [network("eth0", [10, 0, 0, 5], 24), network("wg0", [10, 9, 0, 1], 24)];
+        let guessed = |addr: &str, is_lost| looks_guessed(addr.parse().unwrap(), is_lost, &up);
+        assert!(guessed("10.0.0.5:7100", false) && guessed("10.0.0.4:7100", true));
+        assert!(!guessed("10.0.0.5:7101", false) && !guessed("10.0.0.4:7100", false));
+        assert!(!guessed("10.9.0.1:7100", false) && !guessed("10.8.0.1:7100", true));
+    }
+}

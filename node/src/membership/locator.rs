@@ -1,0 +1,160 @@
+//! Finds the members whose addresses have changed, by exchanging address books with whoever answers
+//! at a known address. It needs neither links nor a majority, so nodes that wait take part.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
+use std::time::{Duration, Instant};
+
+use futures_util::future::join_all;
+use parking_lot::Mutex;
+use ranch_config::address_book::{ADDRESSES_FILE, AddressBook, Entry};
+use ranch_config::members::Members;
+use ranch_config::networks;
+use ranch_net::link::{Located, locate};
+use ranch_proto::NodeId;
+use ranch_proto::schema::{LocateReply, LocateRequest, MovedNode};
+
+use crate::cluster::Cluster;
+use crate::error::NodeError;
+use crate::gossip::log_positions::LogPositions;
+use crate::options::NodeOptions;
+use crate::storage::identity::replace_file;
+
+/// Time for which an address that a caller has named is tried and passed on.
+const HINT_LIFETIME: Duration = Duration::from_secs(30);
+/// Maximum number of such addresses.
+const HINTS_MAX: usize = 256;
+
+/// The handle for this node's address book. It is idle without `[tls] identity_dir`.
+pub(crate) struct Locator {
+    pub(super) cluster: Arc<Cluster>,
+    log_positions: Arc<LogPositions>,
+    dir: Option<PathBuf>,
+    pub(super) addr: String,
+    book: Mutex<AddressBook>,
+    /// Links never use these, because a copy may be there.
+    hints: Mutex<BTreeMap<String, Instant>>,
+    pub(super) is_waiting: AtomicBool,
+    /// Set when the operator declares that this machine is no copy.
+    pub(super) is_forced: AtomicBool,
+}
+
+impl Locator {
+    pub(crate) fn new(
+        options: &NodeOptions,
+        cluster: Arc<Cluster>,
+        log_positions: Arc<LogPositions>,
+    ) -> Self {
+        let (config, book) = (&options.config, options.config.address_book());
+        let has_new_hardware = !book.hardware.is_empty() && book.hardware != networks::hardware();
+        Self {
+            cluster,
+            log_positions,
+            dir: config.tls.identity_dir.clone(),
+            addr: options.node.addr.clone(),
+            book: Mutex::new(book),
+            hints: Mutex::default(),
+            is_waiting: AtomicBool::new(has_new_hardware || config.has_unconfirmed_address()),
+            is_forced: AtomicBool::new(false),
+        }
+    }
+
+    /// Whether this node may be a copy, and so must not accept links.
+    pub(crate) fn is_waiting(&self) -> bool {
+        self.is_waiting.load(SeqCst)
+    }
+
+    pub(super) fn book(&self) -> AddressBook {
+        self.book.lock().clone()
+    }
+
+    pub(crate) fn members(&self) -> Members {
+        self.dir.as_deref().map(Members::read).unwrap_or_default()
+    }
+
+    /// Changes the book on disk, and then for the links. Blocks only if something changes.
+    pub(super) fn update(&self, change: impl FnOnce(&mut AddressBook)) -> Result<(), NodeError> {
+        let mut book = self.book.lock();
+        let mut changed = book.clone();
+        change(&mut changed);
+        if let Some(dir) = self.dir.as_ref().filter(|_| changed != *book) {
+            replace_file(&dir.join(ADDRESSES_FILE), changed.to_toml().as_bytes())?;
+            *book = changed;
+        }
+        self.cluster.links.learn_moves(&book);
+        Ok(())
+    }
+
+    fn merge(&self, moved: &[MovedNode]) -> Result<(), NodeError> {
+        self.update(|book| {
+            for MovedNode { id, generation, addr } in moved.iter().cloned() {
+                let is_newer = book.merge(Entry { id, generation, addr });
+                book.is_copy |= is_newer && id == self.cluster.node.0;
+            }
+        })
+    }
+
+    fn moved(&self) -> Vec<MovedNode> {
+        let moved = self.book().entries.into_iter().filter(|entry| entry.generation > 0);
+        moved.map(|Entry { id, generation, addr }| MovedNode { id, generation, addr }).collect()
+    }
+
+    fn hints(&self) -> Vec<String> {
+        let mut hints = self.hints.lock();
+        hints.retain(|_, named| named.elapsed() < HINT_LIFETIME);
+        hints.keys().cloned().collect()
+    }
+
+    pub(crate) fn answer(
+        &self,
+        caller: NodeId,
+        request: LocateRequest,
+    ) -> Result<LocateReply, NodeError> {
+        if caller == self.cluster.node {
+            // Only the other members decide between a node and its copy.
+            self.is_forced.fetch_or(request.force, SeqCst);
+        } else {
+            self.merge(&request.moved)?;
+        }
+        let hints = self.hints();
+        let named = request.hints.into_iter().take(HINTS_MAX.saturating_sub(hints.len()));
+        self.hints.lock().extend(named.map(|addr| (addr, Instant::now())));
+        Ok(LocateReply {
+            moved: self.moved(),
+            hints,
+            is_waiting: self.is_waiting(),
+            is_copy: self.book().is_copy,
+            hears_caller: self.cluster.is_connected(caller),
+            known_log_end: self.log_positions.known(caller, request.incarnation),
+        })
+    }
+
+    /// Exchanges books at all known addresses, and at those that the answers name.
+    pub(super) async fn ask_all(&self, incarnation: u32) -> Result<Vec<Located>, NodeError> {
+        let (book, options) = (self.book(), self.cluster.links.options());
+        let mut addrs = self.hints();
+        for member in self.members().current() {
+            addrs.push(member.addr.clone());
+            addrs.extend(book.get(member.id).map(|entry| entry.addr.clone()));
+        }
+        let hints = vec![self.addr.clone()];
+        let request = LocateRequest { moved: self.moved(), hints, incarnation, force: false };
+        let (mut asked, mut answers) = (BTreeSet::from([self.addr.clone()]), Vec::new());
+        for _ in 0..2 {
+            addrs.retain(|addr| asked.insert(addr.clone()));
+            let ask = |addr| locate(addr, &options.security, options.node, request.clone());
+            let calls: Vec<_> = std::mem::take(&mut addrs).into_iter().map(ask).collect();
+            for answer in join_all(calls).await.into_iter().flatten() {
+                if answer.probe.node != options.node {
+                    self.merge(&answer.reply.moved)?;
+                }
+                addrs.extend(answer.reply.hints.iter().cloned());
+                answers.push(answer);
+            }
+        }
+        answers.retain(|answer| !answer.reply.is_copy);
+        Ok(answers)
+    }
+}
