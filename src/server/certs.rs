@@ -6,7 +6,9 @@
 
 mod authority;
 mod files;
+pub mod https_ca;
 pub mod machine;
+mod replace_ca;
 mod revoke;
 mod show;
 mod subject;
@@ -39,6 +41,8 @@ pub enum CertsCommand {
     Issue(IssueArgs),
     /// Renew certificates, or replace the CA in three steps.
     Rotate(RotateArgs),
+    /// Replace the HTTPS CA of a cluster from `ranch init`, without locking clients out.
+    ReplaceCa(replace_ca::ReplaceCaArgs),
     /// Revoke a certificate in the running ranch, and end its connections.
     Revoke(revoke::RevokeArgs),
     /// List certificates with their ids, owners and expiry dates.
@@ -214,6 +218,7 @@ pub async fn run(command: &CertsCommand) -> Result<(), CliError> {
         CertsCommand::Init(args) => init(args),
         CertsCommand::Issue(args) => issue(args),
         CertsCommand::Rotate(args) => rotate(args),
+        CertsCommand::ReplaceCa(args) => Box::pin(replace_ca::run(args)).await,
         CertsCommand::Revoke(args) => revoke::run(args).await,
         CertsCommand::Show(location) => {
             let (config, certs) = location.open()?;

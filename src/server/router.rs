@@ -25,6 +25,7 @@ use ranch_router::{Options, RouterIdentity};
 use ranch_server_runtime::logging;
 use tokio::net::TcpListener;
 
+use super::certs::https_ca;
 use super::process::{self, ServerError, host_name};
 use super::tls::{self, RouterTls};
 use super::{socket_passing, standing, system_limits};
@@ -168,6 +169,7 @@ pub async fn serve(
         max_connections: FileBudget::of_this_process(config, role).connections as u32,
         ..Options::from_config(&config.router, &config.limits)
     };
+    tokio::spawn(https_ca::follow(config.clone(), Arc::clone(shards.directory())));
     Ok(ranch_router::serve_any(listener, shards, options, std::pin::pin!(stopped)).await?)
 }
 

@@ -7,6 +7,7 @@
 mod addresses;
 mod drill;
 mod identity;
+mod logins;
 mod machines;
 mod reset;
 mod upgrade;

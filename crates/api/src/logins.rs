@@ -33,7 +33,9 @@ pub struct ListedMachine {
 /// The response of `key-proof`.
 #[derive(Clone, Debug, Deserialize, Serialize, ToSchema)]
 pub struct KeyProof {
-    /// Empty if the cluster does not have the key, or if the router presents no CA.
+    /// The id of the CA that this router presents; empty if there is none.
+    pub ca_id: String,
+    /// Empty unless the cluster has the tenant and the key.
     pub proof: String,
 }
 

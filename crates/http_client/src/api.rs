@@ -68,6 +68,13 @@ pub fn list_routers(is_current: bool) -> Call {
     Call::get("/api/v2/routers", "listing the routers").with("current", is_current)
 }
 
+/// The request for a [`KeyProof`](ranch_api::logins::KeyProof). It needs no key.
+pub fn prove_key(tenant: &str, hint: &str) -> Call {
+    Call::get("/api/v2/key-proof", "identifying the ranch")
+        .with("tenant", tenant)
+        .with("hint", hint)
+}
+
 /// Path of an endpoint that takes a coordinate or a pattern, which may contain any character.
 fn resource(endpoint: &str, at: &(impl ToString + ?Sized)) -> String {
     let words = at.to_string();

@@ -108,8 +108,10 @@ impl Http {
             let Some(next) = untried.into_iter().next() else { break error };
             route = next;
         };
-        // One bad certificate must not end the wait for a router that has worked before.
-        tried.retain(|(route, error)| route.has_answered() && error.is_transient());
+        // One bad certificate must not end the wait for a router that has worked before, as
+        // those of a login have.
+        let has_worked = |route: &Route| route.has_answered() || self.follower.is_some();
+        tried.retain(|(route, error)| has_worked(route) && error.is_transient());
         let error = tried.pop().map(|(_, error)| error).or(untrusted).unwrap_or(error);
         if let (ClientError::Unreachable { .. }, Some(route)) =
             (&error, &self.routers().out_of_sandbox)

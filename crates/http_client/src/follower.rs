@@ -22,6 +22,8 @@ use crate::{ClientError, Http, Trust, api, variable};
 const RELOAD_INTERVAL: Duration = Duration::from_secs(1);
 /// Time between two requests for news.
 const ASK_INTERVAL: Duration = Duration::from_secs(10);
+const ADVICE: &str =
+    "if the cluster has moved or was restored, run the login command that `ranch init` prints";
 
 /// Where a login's key may go.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -121,8 +123,10 @@ impl Http {
                     unreachable(format!("no answer within {seconds} s"))
                 }
                 ClientError::Untrusted { url, reason } => {
-                    let advice = "After a restore, run the login command that `ranch init` prints";
-                    ClientError::Untrusted { url, reason: format!("{reason}. {advice}") }
+                    ClientError::Untrusted { url, reason: format!("{reason}; {ADVICE}") }
+                }
+                ClientError::Unreachable { reason, .. } => {
+                    unreachable(format!("{reason}; {ADVICE}"))
                 }
                 error => error,
             })?;

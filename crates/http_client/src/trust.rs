@@ -126,7 +126,7 @@ impl ServerCertVerifier for PinnedKey {
         let parse = |der: &CertificateDer<'_>| Certificate::parse(der.clone().into_owned()).ok();
         match &self.trust {
             Trust::CaId { id, found } => {
-                let ca = more.iter().filter_map(parse).find(|ca| ca.id == *id);
+                let ca = more.iter().filter_map(parse).rfind(|ca| ca.id == *id);
                 let ca = ca.ok_or_else(|| {
                     failed(&"its CA has another id: check the address and --ca-id")
                 })?;

@@ -59,6 +59,8 @@ pub struct Options {
     pub dry_run: bool,
     /// Accept a tenant or location that the state does not describe. Applies to the next run.
     pub reconnect: bool,
+    /// A restored instance of the tenant that the user has accepted, so it needs no `reconnect`.
+    pub restored_instance: Option<String>,
     /// Applies to the next run.
     pub deletions: Deletions,
     /// The question that `deletions` answers. Without one, it applies to all changes.

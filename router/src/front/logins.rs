@@ -1,14 +1,14 @@
-//! Tells logins about the cluster's routers and its CA.
+//! Tells logins about the cluster's routers and its CA, and proves that it has their keys.
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use http::{HeaderMap, StatusCode};
-use ranch_api::logins::{self, ListedMachine, RouterList};
+use ranch_api::logins::{self, KeyProof, ListedMachine, RouterList};
 use ranch_net::tls::Certificate;
 use ranch_proto::hex;
 
 use crate::core::app::App;
 use crate::core::auth::{self, confirmations};
-use crate::core::describe::{Description, FLAG, json, query};
+use crate::core::describe::{Description, FLAG, STRING, json, query};
 use crate::core::error::ApiError;
 use crate::core::request::params::Query;
 use crate::http::response::{self, Response};
@@ -41,6 +41,22 @@ pub async fn routers(
     Ok(response::json(StatusCode::OK, &list))
 }
 
+pub async fn prove_key(app: &App, query: Option<&str>) -> Result<Response, ApiError> {
+    let query = Query::parse(query)?;
+    let ca_id = presented(app).map(|(_, ca)| ca.id.to_string()).unwrap_or_default();
+    let mut proof = String::new();
+    if let Some(hint) = query.get("hint").filter(|hint| !hint.is_empty() && !ca_id.is_empty()) {
+        confirmations::confirm(app).await?;
+        let directory = app.directory().read();
+        let keys = directory.keys_of(query.get("tenant").unwrap_or_default());
+        let mut secrets = keys.map(|key| logins::proof_secret(&key.hash));
+        if let Some(secret) = secrets.find(|secret| logins::hint(secret) == hint) {
+            proof = logins::proof(&secret, &ca_id);
+        }
+    }
+    Ok(response::json(StatusCode::OK, &KeyProof { ca_id, proof }))
+}
+
 /// This router's certificate and its CA, if the cluster has issued them.
 fn presented(app: &App) -> Option<(Certificate, Certificate)> {
     match &app.options.https.as_ref()?.0.current().chain[..] {
@@ -53,4 +69,13 @@ pub const ROUTERS: Description = Description::new(
     "List the routers and their CA",
     &[query("current", FLAG, "Include every acknowledged change, or fail with 503.")],
     &[json::<RouterList>(200, "Empty unless the router presents the cluster's own CA.")],
+);
+
+pub const PROVE_KEY: Description = Description::new(
+    "Prove to a login that the cluster has its key",
+    &[
+        query("tenant", STRING, "The key's tenant; absent for an admin key."),
+        query("hint", STRING, "Derived from the key's `proof_secret`."),
+    ],
+    &[json::<KeyProof>(200, "The proof, which holds only for this CA.")],
 );

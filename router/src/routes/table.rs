@@ -362,6 +362,8 @@ syntax::routes! {
         GET|HEAD Reads  openapi::SHOW   => ok(openapi::respond(ROUTES));
     "api/v2/routers"      [AnyKey,      OTHER,  Serves,  Never]
         GET|HEAD Reads  logins::ROUTERS => logins::routers(app, headers, query);
+    "api/v2/key-proof"    [Everyone,    OTHER,  Serves,  Never]
+        GET|HEAD Reads  logins::PROVE_KEY => logins::prove_key(app, query);
     "api/v2/reload"       [Local,       OTHER,  Waits,   Never]
         POST     Writes reload::RELOAD  => reload::respond(monitor);
 

@@ -95,10 +95,6 @@ impl<'a> Authority<'a> {
         Ok(signed.map_err(|error| creation_error(&what, &error))?.pem())
     }
 
-    pub fn has_issued(&self, certificate: &Certificate) -> bool {
-        self.trusted.first().is_some_and(|ca| ca.subject == certificate.issuer)
-    }
-
     /// Verifies a new certificate in the same way as the process that will use it.
     fn verify(
         &self,
@@ -223,7 +219,7 @@ fn new_ca(cluster: &str, days: u32) -> Result<(CertificateParams, KeyPair, Strin
     Ok((params, key, pem))
 }
 
-fn ca_params(name: &str) -> CertificateParams {
+pub fn ca_params(name: &str) -> CertificateParams {
     let mut params = CertificateParams::default();
     params.distinguished_name.remove(DnType::CommonName);
     params.distinguished_name.push(DnType::CommonName, name);

@@ -16,13 +16,14 @@ use rcgen::{CertificateParams, KeyPair, SanType};
 
 use super::authority::{self, Authority, CertOptions};
 use super::files::{self, CERT_MODE, KEY_MODE};
+use super::https_ca::HttpsCa;
 use super::subject::Subject;
 use super::{CertsError, DAYS};
 use crate::server::process::host_name;
 
 pub const MACHINE_KEY_FILE: &str = "machine.key";
 pub const HTTPS_KEY_FILE: &str = "https.key";
-/// Lifetime of the HTTPS CA, in days. Replacing it makes every client log in again.
+/// Lifetime of the HTTPS CA, in days.
 const CA_DAYS: u32 = 36_500;
 /// Remaining validity at which the HTTPS certificate is renewed.
 const RENEW_BEFORE: Duration = Duration::from_hours(180 * 24);
@@ -66,13 +67,18 @@ pub fn store_https_ca(dir: &Path, cert: &str, key: &str) -> Result<(), CliError>
 pub fn renew_https(config: &Config, more_names: &[String]) -> Result<(), CliError> {
     let Some(dir) = config.automatic_https_dir() else { return Ok(()) };
     let (certs, path) = (CertFiles::new(dir), dir.join(HTTPS_CERT_FILE));
+    // Read before the key, so that a concurrent replacement leaves an outdated chain at worst.
+    let chain = HttpsCa::read(dir)?.chain();
+    let has_chain = fs::read_to_string(&path).is_ok_and(|text| {
+        text.split_once("-----END CERTIFICATE-----\n").is_some_and(|(_, rest)| rest == chain)
+    });
     let authority = Authority::open(&certs)?;
     let mut sans = more_names.to_vec();
     if let Some(old) = authority::read(&path).unwrap_or_default().first() {
         let (now, renew_before) = (now_s(), RENEW_BEFORE.as_secs());
         let is_fresh = old.not_before_s <= now && now + renew_before < old.not_after_s;
         let is_usable = is_fresh && dir.join(HTTPS_KEY_FILE).exists();
-        if is_usable && authority.has_issued(old) && sans.iter().all(|it| old.names.contains(it)) {
+        if is_usable && has_chain && sans.iter().all(|it| old.names.contains(it)) {
             return Ok(());
         }
         let has_left = |host: &str| config.own_address.as_ref().is_some_and(|it| it.has_left(host));
@@ -81,9 +87,7 @@ pub fn renew_https(config: &Config, more_names: &[String]) -> Result<(), CliErro
     create_key(&dir.join(HTTPS_KEY_FILE))?;
     let key = read_key(&dir.join(HTTPS_KEY_FILE)).map_err(CertsError::from)?;
     let cert = authority.sign(config, &Subject::Router, &CertOptions { days: DAYS, sans }, &key)?;
-    // `ranch login --ca-id` takes the CA from the chain.
-    let ca = fs::read_to_string(certs.cert(CA_STEM)).map_err(CliError::file("read", dir))?;
-    files::write(&path, &(cert + &ca), CERT_MODE)
+    files::write(&path, &(cert + &chain), CERT_MODE)
 }
 
 /// This machine's host name, and the hosts in its nodes' addresses.

@@ -65,6 +65,9 @@ pub struct Context {
     /// Verifies that a cluster with another CA already has the key.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub proof_secret: Option<String>,
+    /// The restored tenant to which the user has moved this context. Synced folders follow it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub restored_instance: Option<String>,
     #[serde(flatten)]
     unknown: Map<String, Value>,
 }
@@ -134,6 +137,7 @@ impl Context {
             ca,
             listed_urls: Vec::new(),
             proof_secret: None,
+            restored_instance: None,
             unknown: Map::new(),
         }
     }

@@ -2,6 +2,7 @@
 
 pub mod invitation;
 pub mod prompt;
+mod returning;
 mod store;
 
 use std::io::{self, IsTerminal as _};
@@ -22,6 +23,7 @@ use ranch_proto::api_key::Secret;
 use super::address::{Address, Addresses};
 use super::contexts::{self, Context, ContextError, Contexts};
 use super::options::{DeadlineArgs, parse_secret};
+use super::pinned::ca_id;
 use super::whoami::tenant_of_key;
 use crate::error::{CliError, CommandError};
 use crate::output;
@@ -45,7 +47,8 @@ pub const PINNED_MARK: &str = "Pinned with --ca-id\n";
 
 The command asks for a tenant's key or an admin key, or reads it from standard input. The new
 context becomes the current one. `ranch context list` shows all of them. To add routers to a
-context, log in with the longer list, and press Enter to keep the stored key.")]
+context, log in with the longer list, and press Enter to keep the stored key. With --ca-id, a
+context learns new routers by itself, and Enter also keeps the key after a restore.")]
 #[command(mut_arg("patience_s", |it| it.help("Seconds to retry during an outage [default: 10]")))]
 pub struct LoginArgs {
     /// Router address, or several separated by commas. The default scheme is https://, or http://
@@ -89,6 +92,11 @@ enum LoginError {
     Unreachable { url: String, reason: String },
     #[error("{url} belongs to another ranch than the other addresses, so nothing was stored")]
     OtherRanch { url: Address },
+    #[error(
+        "no stored key applies to this ranch, so nothing was stored: enter a key. If this ranch \
+         replaces that of the context {name}, add --name {name} to send it that context's key"
+    )]
+    NotRecognized { name: String },
 }
 
 impl CommandError for LoginError {}
@@ -115,13 +123,36 @@ pub async fn run(args: LoginArgs) -> Result<(), CliError> {
     if urls.iter().any(|url| !is_https(url) && !is_loopback_url(url.as_str())) {
         output::notice("warning: with http://, others on the network can read the key and data");
     }
+    // A shared address does not show that a pinned CA and another one belong to the same ranch.
+    let edited = edited.filter(|(_, old)| {
+        !(old.is_pinned() || args.ca_id.is_some())
+            || ca_id(old.ca.as_deref()) == ca_id(ca.as_deref())
+    });
+    let pin = ca.as_deref().filter(|_| args.ca_id.is_some() && urls.iter().all(is_https));
+    // The likeliest context to have been restored. Backups contain no admin keys.
+    let stored = contexts.by_name.iter().filter(|_| pin.is_some()).min_by_key(|(name, it)| {
+        (!it.is_pinned(), it.is_admin, Some(*name) != contexts.current.as_ref())
+    });
+    let kept = stored.map(|_| "this ranch's stored key".to_owned());
+    let kept = kept.or_else(|| edited.map(|(name, _)| format!("the key of {name}")));
     let key = match args.key {
-        Some(key) => key,
+        Some(key) => Some(key),
         None => match key_in_variable(&urls)? {
-            Some(key) => key,
-            None => ask_for_key(&http, edited).await?,
+            Some(key) => Some(key),
+            None => ask_for_key(&http, kept).await?,
         },
     };
+    if let Some(ca) = pin {
+        let command =
+            returning::Command { urls: &urls, ca, name: args.name.as_deref(), http: &http };
+        if command.apply(&contexts, key.as_ref()).await? {
+            return Ok(());
+        }
+    }
+    let key = key.or_else(|| Some(edited?.1.key())).ok_or_else(|| match stored {
+        Some((name, _)) if args.name.is_none() => LoginError::NotRecognized { name: name.clone() },
+        _ => LoginError::Key { reason: "the key is empty".to_owned() },
+    })?;
     let identity = tenant_of_key(&http.with_key(&key)?).await.map_err(explain)?;
     let mut context =
         Context::new(urls, identity.as_ref().map(|it| it.tenant_id.clone()), &key, ca);
@@ -257,16 +288,15 @@ fn key_in_variable(urls: &Addresses) -> Result<Option<Secret>, LoginError> {
     parse_secret(&key).map(Some).map_err(invalid)
 }
 
-/// An empty answer keeps the key of the `edited` context.
-async fn ask_for_key(http: &Http, edited: Option<(&String, &Context)>) -> Result<Secret, CliError> {
+/// Returns `None` for an empty answer, which keeps the key that `kept` describes.
+async fn ask_for_key(http: &Http, kept: Option<String>) -> Result<Option<Secret>, CliError> {
     let bytes = if io::stdin().is_terminal() {
         // The user learns of a wrong address or CA before looking for the key.
         match tenant_of_key(http).await {
             Ok(_) | Err(ClientError::NoKey | ClientError::Refused { .. }) => {}
             Err(error) => return Err(explain(error)),
         }
-        let default = edited.map(|(name, _)| format!(" [Enter keeps the key of {name}]"));
-        let default = default.unwrap_or_default();
+        let default = kept.map(|key| format!(" [Enter keeps {key}]")).unwrap_or_default();
         prompt::hidden_line(&format!("Key for {}{default}: ", http.base())).await
     } else {
         prompt::first_line()
@@ -276,11 +306,11 @@ async fn ask_for_key(http: &Http, edited: Option<(&String, &Context)>) -> Result
     let bytes: Vec<u8> = bytes.into_iter().filter(|byte| *byte != 0).collect();
     let marks: [&[u8]; 3] = [text_file::UTF8_MARK, b"\xff\xfe", b"\xfe\xff"];
     let text = marks.into_iter().find_map(|mark| bytes.strip_prefix(mark)).unwrap_or(&bytes);
-    if let Some((_, context)) = edited.filter(|_| text.trim_ascii().is_empty()) {
-        return Ok(context.key());
+    if text.trim_ascii().is_empty() {
+        return Ok(None);
     }
     let key = parse_secret(&String::from_utf8_lossy(text));
-    Ok(key.map_err(|reason| LoginError::Key { reason: reason.to_owned() })?)
+    Ok(key.map(Some).map_err(|reason| LoginError::Key { reason: reason.to_owned() })?)
 }
 
 #[cfg(test)]

@@ -43,8 +43,12 @@ impl Pinned {
 }
 
 /// The first certificate in a PEM text.
-pub fn first_ca(pem: &str) -> Option<Certificate> {
+fn first_ca(pem: &str) -> Option<Certificate> {
     certificates(Path::new(CA_STEM), pem.as_bytes()).ok()?.into_iter().next()
+}
+
+pub fn ca_id(pem: Option<&str>) -> Option<String> {
+    Some(first_ca(pem?)?.id.to_string())
 }
 
 impl Context {

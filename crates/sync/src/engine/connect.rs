@@ -16,7 +16,12 @@ impl<L: Local, R: Remote> Engine<L, R> {
     pub(super) async fn connect(&mut self) -> Result<(), SyncError> {
         self.identity = self.remote.identity().await?;
         let is_guess = self.options.is_prefix_guessed && self.state.head.location.is_none();
+        // The consent covers the move to this instance, but no later loss within it.
+        let (known, instance) = (self.state.head.identity.as_ref(), &self.identity.instance);
+        let is_accepted = self.options.restored_instance.as_ref() == Some(instance)
+            && known.is_some_and(|known| known.instance != *instance);
         match self.resume().await {
+            Err(SyncError::Restored) if is_accepted => self.reconnect(true).await?,
             Err(error) if self.options.reconnect && error.needs_decision() => {
                 self.reconnect(matches!(error, SyncError::Restored)).await?;
             }

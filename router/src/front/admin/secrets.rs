@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use http::StatusCode;
 use ranch_api::admin::{SecretChange, SecretRevision, SecretValue};
+use ranch_api::logins::HTTPS_CA_SETTING;
 use ranch_proto::schema::{SetSecret, meta_command::Action, record::Entity};
 use ranch_proto::secret_setting::is_valid_name;
 use ranch_proto::versions::Feature;
@@ -21,7 +22,12 @@ pub async fn show(call: &Call<'_>, name: &str) -> Result<Response, ApiError> {
     }
     let setting = call.app.directory().read().secrets.get(name).cloned().unwrap_or_default();
     audit(call, "read secret setting", name);
-    let value = String::from_utf8_lossy(&setting.value).into_owned();
+    let mut value = String::from_utf8_lossy(&setting.value).into_owned();
+    if name == HTTPS_CA_SETTING && !value.is_empty() {
+        // Its private key would outlast the revocation of the admin key that has read it.
+        let ca: serde_json::Value = serde_json::from_str(&value).unwrap_or_default();
+        value = serde_json::json!({"cert": ca["cert"], "links": ca["links"]}).to_string();
+    }
     Ok(response::json(StatusCode::OK, &SecretValue { value, revision: setting.revision }))
 }
 

@@ -54,6 +54,7 @@ const fn both(request: &str) -> [&str; 2] {
 const REQUESTS: &[(&str, u16, &str)] = &[
     ("GET version", 200, "."),
     ("GET routers?current=true", 200, "\"members\":[]"),
+    ("GET key-proof?tenant=will&hint=0", 200, "\"proof\":\"\""),
     ("GET openapi.json", 200, "openapi"),
     ("POST markdown # a", 200, "a"),
     ("GET permissions?c=agents/bob/plan", 200, "false"),

@@ -11,6 +11,7 @@ use serde_json::json;
 
 use super::repository::{CONSOLE, RepositoryArgs, location};
 use crate::admin::tenant::parse_tenant_id;
+use crate::connection::login::invitation;
 use crate::connection::options::AdminArgs;
 use crate::error::CliError;
 use crate::output;
@@ -131,6 +132,11 @@ pub async fn restore(args: RestoreArgs) -> Result<(), CliError> {
     ))?;
     output::notice("the tenants' keys work as before; the admin key of this ranch has not changed");
     output::notice(REVOCATIONS);
+    if let Some(command) = invitation::pinned(&args.admin) {
+        output::notice(&format!(
+            "run this on each laptop, where Enter keeps the key:\n  {command}"
+        ));
+    }
     report_damaged(&done)
 }
 

@@ -23,6 +23,8 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(20);
 pub struct Lease {
     pub context: String,
     key: Option<Secret>,
+    /// As in the context when the sync began.
+    restored_instance: Option<String>,
     _record: Option<File>,
 }
 
@@ -37,11 +39,16 @@ impl Lease {
             // On Windows, others can read the file only if the lock is shared.
             File::open(path).ok().filter(|file| file.try_lock_shared().is_ok())
         });
-        Self { context, key, _record: record }
+        Self { restored_instance: restored_instance(&context), context, key, _record: record }
+    }
+
+    /// Whether the context has since moved to a restored tenant.
+    pub fn has_moved(&self) -> bool {
+        restored_instance(&self.context) != self.restored_instance
     }
 
     /// Waits until the context is removed, and returns true. With `follows_key`, this also returns
-    /// false once the context has another key.
+    /// false once the context has another key, or has moved.
     pub async fn ended(&self, follows_key: bool) -> bool {
         loop {
             sleep(POLL_INTERVAL).await;
@@ -50,10 +57,17 @@ impl Lease {
             match contexts.by_name.get(&self.context) {
                 None => return true,
                 Some(context) if follows_key && Some(context.key()) != self.key => return false,
+                Some(it) if follows_key && it.restored_instance != self.restored_instance => {
+                    return false;
+                }
                 Some(_) => {}
             }
         }
     }
+}
+
+pub fn restored_instance(context: &str) -> Option<String> {
+    Contexts::load().ok()?.by_name.remove(context)?.restored_instance
 }
 
 /// A sync that was running when its record was read.

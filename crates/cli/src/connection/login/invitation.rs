@@ -23,14 +23,7 @@ pub fn print(admin: &AdminArgs, role: Role) {
     let Ok(url) = Addresses::parse(access.router.url(), Address::parse) else { return };
     let is_own_router = url.others.is_empty() && url.first.is(&local.router_url());
     let is_public = local.config.oauth.url.is_some() && role == Role::Tenant;
-    let pinned = match access.router.trust() {
-        _ if is_own_router => for_all_routers(&local.config).filter(|_| !is_public),
-        Trust::Pem { text, .. } if text.starts_with(PINNED_MARK) => {
-            with_ca_id(&url.to_string(), text.as_bytes())
-        }
-        _ => None,
-    };
-    if let Some(command) = pinned {
+    if let Some(command) = pinned(admin).filter(|_| !(is_own_router && is_public)) {
         return output::notice(&format!("its owner logs in with the key:\n  {command}"));
     }
     let (url, needs_ca) = match &local.config.oauth.url {
@@ -42,6 +35,21 @@ pub fn print(admin: &AdminArgs, role: Role) {
     let url = output::quoted_if_needed(&url);
     let (note, ca) = if needs_ca { (" and a copy of ca.crt", " --ca ca.crt") } else { ("", "") };
     output::notice(&format!("its owner logs in with the key{note}:\n  ranch login {url}{ca}"));
+}
+
+/// The command with `--ca-id` for an administrator's cluster, if it has one.
+pub fn pinned(admin: &AdminArgs) -> Option<String> {
+    let (access, local) = admin.access().ok()?;
+    let url = Addresses::parse(access.router.url(), Address::parse).ok()?;
+    match access.router.trust() {
+        _ if url.others.is_empty() && url.first.is(&local.router_url()) => {
+            for_all_routers(&local.config)
+        }
+        Trust::Pem { text, .. } if text.starts_with(PINNED_MARK) => {
+            with_ca_id(&url.to_string(), text.as_bytes())
+        }
+        _ => None,
+    }
 }
 
 /// The command for a cluster whose routers issue their own certificates.

@@ -21,8 +21,7 @@ pub async fn store(chosen_name: Option<String>, context: Context) -> Result<(), 
         Some(old) if old.key() != context.key() => rejected_key(old).await,
         _ => None,
     };
-    let (url, tenant, is_admin) =
-        (context.urls.to_string(), context.tenant.clone(), context.is_admin);
+    let stored = context.clone();
     let mut notice = None;
     let replaced = Contexts::change(|contexts| {
         // Another login may have changed the file since the check.
@@ -45,17 +44,21 @@ pub async fn store(chosen_name: Option<String>, context: Context) -> Result<(), 
         Ok(true)
     })
     .await?;
-    let owner = tenant.as_ref().map_or("administrator".to_owned(), |id| format!("tenant {id}"));
-    let verb = if replaced { "replaced" } else { "stored" };
-    output::summary(
-        &json!({"context": name, "url": url, "tenant_id": tenant, "admin": is_admin}),
-        &format!("logged in to {url} as {owner}; {verb} the context {name}"),
-    )?;
+    report(&name, &stored, if replaced { "replaced" } else { "stored" })?;
     if let Some(notice) = notice {
         output::notice(&notice);
     }
-    access::warn_if_overridden(&name, is_admin);
+    access::warn_if_overridden(&name, stored.is_admin);
     Ok(())
+}
+
+pub fn report(name: &str, context: &Context, verb: &str) -> Result<(), CliError> {
+    let (url, Context { tenant, is_admin, .. }) = (context.urls.to_string(), context);
+    let owner = tenant.as_ref().map_or("administrator".to_owned(), |id| format!("tenant {id}"));
+    output::summary(
+        &json!({"context": name, "url": url, "tenant_id": tenant, "admin": is_admin}),
+        &format!("logged in to {url} as {owner}; {verb} the context {name}"),
+    )
 }
 
 async fn rejected_key(context: &Context) -> Option<Secret> {

@@ -12,7 +12,7 @@ use ranch_sync::{Deletions, Disk, Engine, Event, HttpRemote, Location, Options, 
 use super::printer::Printer;
 use super::{SyncArgs, SyncCommandError, asked, is_synced_folder, origin, turns};
 use crate::connection::access::Access;
-use crate::connection::contexts::syncs::Lease;
+use crate::connection::contexts::syncs::{Lease, restored_instance};
 use crate::connection::options::LocalArgs;
 use crate::connection::secrets;
 use crate::error::CliError;
@@ -89,11 +89,20 @@ impl Session {
         let SyncArgs { dry_run, reconnect, .. } = *args;
         let is_prefix_guessed = args.prefix.is_none();
         let asked = asked::read(&folder);
-        let options =
-            Options { location, is_prefix_guessed, dry_run, reconnect, deletions, asked, secrets };
-        let engine = Engine::new(disk, remote.clone(), state, options, report)?;
         let context = access.context.clone().filter(|_| !dry_run);
         let lease = context.map(|name| Lease::new(name, access.key.clone(), &folder));
+        let restored_instance = access.context.as_deref().and_then(restored_instance);
+        let options = Options {
+            location,
+            is_prefix_guessed,
+            dry_run,
+            reconnect,
+            restored_instance,
+            deletions,
+            asked,
+            secrets,
+        };
+        let engine = Engine::new(disk, remote.clone(), state, options, report)?;
         Ok(Self { engine, remote, folder, access, http, lease })
     }
 

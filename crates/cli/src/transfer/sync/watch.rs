@@ -105,7 +105,11 @@ impl Watch {
         };
         let watching = ranch_sync::watch(&mut engine, &folder, &remote, &mut report);
         tokio::select! {
-            error = watching => Err(error.into()),
+            error = watching => match &lease {
+                // The client has followed the new login before the lease has noticed it.
+                Some(lease) if lease.has_moved() => Ok(()),
+                _ => Err(error.into()),
+            },
             result = logged_out(lease.as_ref(), true) => result,
         }
     }

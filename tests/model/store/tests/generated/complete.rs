@@ -21,6 +21,7 @@ const ROUTES_NOT_GENERATED: &[(&str, &[&str])] = &[
             "GET permissions",
             "GET identity",
             "GET routers",
+            "GET key-proof",
         ],
     ),
     (
