@@ -1,10 +1,8 @@
 //! Machine keys: joining, leaving, and years without upkeep.
 
-use ranch_chaos::fault::clock;
-
 use super::{
     DISTRIBUTE_PACKAGE, Machines, WAIT_UNTIL_HEALTHY, after_deployment, after_init, assert_fails,
-    follow, json, output_of, with_a_client, with_machines,
+    follow, json, output_of, use_fake_clock, with_a_client, with_machines,
 };
 
 /// Creates a token, and returns the command that joins through `member`.
@@ -124,7 +122,6 @@ fn a_cluster_with_a_ca_switches_to_machine_keys() {
 fn two_years_pass_and_a_machine_returns_after_thirteen_months() {
     after_init(|machines| {
         let run = |machine, command: &str| output_of(machines, machine, command);
-        let library = clock::library().expect("`scripts/deps chaos` installs it").display();
         let set_clocks = |days: u32| {
             for machine in super::machines::NAMES {
                 run(machine, &format!("echo +{days}d > /etc/faketimerc"));
@@ -133,14 +130,8 @@ fn two_years_pass_and_a_machine_returns_after_thirteen_months() {
         run("ranch4", "dpkg -i ~/ranch_*.deb");
         run("ranch3", "systemctl stop ranch-node ranch-router");
         set_clocks(396);
-        let use_clock = format!(
-            r#"mkdir -p /etc/ranch; printf '%s\n' LD_PRELOAD={library} \
-              FAKETIME_DONT_FAKE_MONOTONIC=1 FAKETIME_CACHE_DURATION=1 > /etc/ranch/ranch.env
-            echo 'exec env $(cat /etc/ranch/ranch.env) /usr/local/bin/ranch "$@"' |
-              install /dev/stdin /stand-ins/ranch"#
-        );
         for machine in super::machines::NAMES {
-            run(machine, &use_clock);
+            use_fake_clock(machines, machine);
         }
         for machine in ["ranch1", "ranch2"] {
             run(machine, "systemctl restart ranch-node ranch-router");

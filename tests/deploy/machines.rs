@@ -11,6 +11,7 @@ use std::process::{Command, Output, Stdio};
 use ranch_chaos::tool;
 use ranch_chaos::world::disk::Disk;
 use ranch_chaos::world::network::{Network, node_ip, node_name};
+use rustix::process::{Pid, Signal, kill_process};
 
 /// Names in the order of addresses.
 pub const NAMES: [&str; 5] = ["ranch1", "ranch2", "ranch3", "ranch4", "desk"];
@@ -18,6 +19,8 @@ pub const NAMES: [&str; 5] = ["ranch1", "ranch2", "ranch3", "ranch4", "desk"];
 const DISK_MIB: u64 = 8 << 10;
 /// Time limit for one block of the document, in seconds.
 const BLOCK_LIMIT: &str = "600";
+/// Directories that come from this machine.
+const SHARED: [&str; 8] = ["usr", "proc", "dev", "sys", "bin", "sbin", "lib", "lib64"];
 /// Files of `/etc` that programs need to find libraries, users and hosts.
 const ETC: [&str; 9] = [
     "passwd",
@@ -70,9 +73,7 @@ impl Machines {
         fs::write(&uts, "").unwrap();
         let naming = format!("echo {name} > /proc/sys/kernel/hostname");
         run("unshare", &[&format!("--uts={uts}"), "sh", "-c", &naming]);
-        let at = format!("/run/machines/{name}");
-        fs::create_dir(&at).unwrap();
-        run("mount", &["--rbind", &text(&root), &at]);
+        mount_root(&root, name);
         self.roots.push(root);
     }
 
@@ -112,6 +113,25 @@ impl Machines {
             .unwrap()
     }
 
+    /// Unplugs a server. Its peers get no notice, and a separate disk loses what was not synced.
+    /// [`Self::run`] can still read and change its files.
+    pub fn power_off(&self, machine: &str) {
+        let index = NAMES.iter().position(|name| *name == machine).unwrap();
+        let disk = self.disks.get(index);
+        signal_all(machine, Signal::STOP);
+        run("ip", &["-netns", machine, "link", "set", "eth0", "down"]);
+        if let Some(disk) = disk {
+            run("xfs_io", &["-x", "-c", "shutdown", &text(&disk.mount)]);
+        }
+        while signal_all(machine, Signal::KILL) {}
+        if let Some(disk) = disk {
+            unmount_everywhere(disk);
+            disk.mount().unwrap();
+            mount_root(&self.roots[index], machine);
+        }
+        assert!(self.run(machine, "rm -rf /run/units").status.success());
+    }
+
     /// Logs of the processes of all machines.
     pub fn logs(&self) -> String {
         let mut text = String::new();
@@ -132,25 +152,16 @@ impl Machines {
 
 /// Creates a root directory.
 fn create_root(root: &Path) {
-    for dir in ["dev", "etc", "proc", "root", "run", "sys", "tmp", "usr", "var/lib", "var/log"] {
+    for dir in ["etc", "root", "run", "tmp", "usr-local", "var/lib", "var/log"] {
         fs::create_dir_all(root.join(dir)).unwrap();
     }
     fs::set_permissions(root, fs::Permissions::from_mode(0o755)).unwrap();
     fs::set_permissions(root.join("tmp"), fs::Permissions::from_mode(0o1777)).unwrap();
-    for dir in ["usr", "proc", "dev", "sys"] {
-        run("mount", &["--rbind", &format!("/{dir}"), &text(&root.join(dir))]);
-    }
-    let local = root.join("usr-local");
-    fs::create_dir(&local).unwrap();
-    run("mount", &["--bind", &text(&local), &text(&root.join("usr/local"))]);
-    for dir in ["bin", "sbin", "lib", "lib64"].map(Path::new) {
+    for dir in SHARED {
         let host = Path::new("/").join(dir);
         match fs::read_link(&host) {
             Ok(target) => symlink(target, root.join(dir)).unwrap(),
-            Err(_) if host.is_dir() => {
-                fs::create_dir(root.join(dir)).unwrap();
-                run("mount", &["--rbind", &text(&host), &text(&root.join(dir))]);
-            }
+            Err(_) if host.is_dir() => fs::create_dir(root.join(dir)).unwrap(),
             Err(_) => {}
         }
     }
@@ -165,6 +176,38 @@ fn create_root(root: &Path) {
     fs::write(root.join("etc/hosts"), hosts).unwrap();
     let stand_ins = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/deploy/stand-ins");
     run("cp", &["-a", &text(&stand_ins), &text(&root.join("stand-ins"))]);
+}
+
+/// Mounts the shared directories in a root directory, and that where the ssh stand-in expects it.
+fn mount_root(root: &Path, name: &str) {
+    for dir in SHARED {
+        let inside = root.join(dir);
+        if inside.symlink_metadata().is_ok_and(|it| it.is_dir()) {
+            run("mount", &["--rbind", &format!("/{dir}"), &text(&inside)]);
+        }
+    }
+    run("mount", &["--bind", &text(&root.join("usr-local")), &text(&root.join("usr/local"))]);
+    let at = format!("/run/machines/{name}");
+    fs::create_dir_all(&at).unwrap();
+    run("mount", &["--rbind", &text(root), &at]);
+}
+
+/// Sends a signal to all of a machine's processes. Returns whether there were any.
+fn signal_all(machine: &str, signal: Signal) -> bool {
+    let pids = tool::run("ip", &["netns", "pids", machine]).unwrap();
+    for pid in pids.lines().filter_map(|pid| Pid::from_raw(pid.parse().unwrap())) {
+        // The process may have ended.
+        let _ = kill_process(pid, signal);
+    }
+    !pids.is_empty()
+}
+
+/// Unmounts a disk and all its bind mounts, and waits until the kernel has released it.
+fn unmount_everywhere(disk: &Disk) {
+    let script = r#"device=$(findmnt -no SOURCE --mountpoint "$0")
+      findmnt -rno TARGET --source "$device" | grep -v usr/local$ | xargs umount --lazy -c
+      while losetup --associated "$1" | grep -q .; do sleep 0.05; done"#;
+    run("timeout", &[BLOCK_LIMIT, "sh", "-ec", script, &text(&disk.mount), &text(&disk.image)]);
 }
 
 fn run(program: &str, args: &[&str]) {

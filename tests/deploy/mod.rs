@@ -6,6 +6,7 @@
 
 mod addresses;
 mod drill;
+mod household;
 mod identity;
 mod logins;
 mod machines;
@@ -19,6 +20,7 @@ use std::process::{Command, Output};
 use std::time::Instant;
 
 use machines::Machines;
+use ranch_chaos::fault::clock;
 use serde_json::Value;
 
 use crate::support::{document, programs, this_test_args};
@@ -105,11 +107,14 @@ const START_SSHD: &str = r#"
 ssh-keygen -q -t ed25519 -N '' -f /tmp/key
 install -D -m 600 /tmp/key ~/.ssh/id_ed25519
 printf '%s\n' 'StrictHostKeyChecking accept-new' 'BatchMode yes' 'LogLevel ERROR' > ~/.ssh/config
+# These take a fraction of the defaults' CPU time.
+printf '%s\n' 'KexAlgorithms ecdh-sha2-nistp256' 'Ciphers aes128-gcm@openssh.com' >> ~/.ssh/config
 for machine in ranch1 ranch2 ranch3 ranch4; do
   ssh root@$machine 'mkdir -p ~/.ssh /run/sshd; cat > ~/.ssh/authorized_keys
     sed -i "s/^root:[^:]*/root:*/" /etc/shadow
     ssh-keygen -q -t ed25519 -N "" -f /etc/host_key
-    /usr/sbin/sshd -f /dev/null -h /etc/host_key -o "SetEnv PATH=$PATH"
+    printf "%s\n" "HostKey /etc/host_key" "SetEnv PATH=$PATH" > /etc/sshd_config
+    /usr/sbin/sshd -f /etc/sshd_config
     until ss -Hltn | grep -q :22; do sleep 0.1; done' < /tmp/key.pub
 done
 rm /stand-ins/ssh"#;
@@ -133,13 +138,20 @@ fn with_a_client(machines: &Machines, machine: &str, change: impl FnOnce()) {
 
 /// Deploys a cluster with `ranch init` and a real sshd, and calls `test`.
 fn after_init(test: fn(&Machines)) {
+    with_sshd(|machines| {
+        follow(machines, "docs/how-to/deploy.md", 6);
+        test(machines);
+    });
+}
+
+/// Calls `test` with servers that run a real sshd, and have a copy of the package.
+fn with_sshd(test: impl Fn(&Machines)) {
     if !Path::new("/usr/sbin/sshd").exists() {
         return programs::skip("sshd is missing; `scripts/deps ssh` installs it");
     }
     with_machines(|machines| {
         output_of(machines, "desk", START_SSHD);
         output_of(machines, "desk", DISTRIBUTE_PACKAGE);
-        follow(machines, "docs/how-to/deploy.md", 6);
         test(machines);
     });
 }
@@ -199,6 +211,18 @@ fn paste(script: &str, printed: &str) -> String {
         let command = printed.lines().map(str::trim).rfind(|line| line.starts_with(start));
         script.replace(&format!("{start}…"), command.unwrap_or("false"))
     })
+}
+
+/// Makes `ranch` and its services use the clock offset in `/etc/faketimerc` when they next start.
+fn use_fake_clock(machines: &Machines, machine: &str) {
+    let library = clock::library().expect("`scripts/deps chaos` installs it").display();
+    let script = format!(
+        r#"mkdir -p /etc/ranch; printf '%s\n' LD_PRELOAD={library} \
+          FAKETIME_DONT_FAKE_MONOTONIC=1 FAKETIME_CACHE_DURATION=1 > /etc/ranch/ranch.env
+        echo 'exec env $(cat /etc/ranch/ranch.env) /usr/local/bin/ranch "$@"' |
+          install /dev/stdin /stand-ins/ranch"#
+    );
+    output_of(machines, machine, &script);
 }
 
 /// Runs a command that must fail, and checks its output.

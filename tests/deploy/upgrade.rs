@@ -7,10 +7,10 @@ use super::{
     with_machines,
 };
 
-const UPGRADE: &str = "ranch upgrade --ssh 'ssh root@{}' --binary";
+pub const UPGRADE: &str = "ranch upgrade --ssh 'ssh root@{}' --binary";
 
 /// A binary that differs only in its bytes, and one that reports its versions but cannot serve.
-const MAKE_BINARIES: &str = r#"
+pub const MAKE_BINARIES: &str = r#"
 cp ~/ranch-binary /tmp/new; echo new >> /tmp/new
 printf '#!/bin/sh\n[ $1 = versions ] && cat <<END\n%s\nEND\n' "$(ranch versions)" > /tmp/broken
 chmod +x /tmp/broken
