@@ -3,7 +3,7 @@
 use http::Method;
 use ranch_chaos::ranch::ADMIN_KEY;
 use ranch_chaos::workload::Mix;
-use ranch_chaos::{Cluster, Layout, Ranch, Workload};
+use ranch_chaos::{Client, Cluster, Layout, Ranch, Workload};
 use ranch_placement::ShardRing;
 use ranch_proto::GroupId;
 
@@ -39,6 +39,14 @@ async fn move_on(ranch: &Ranch, tenant: &str) -> u32 {
     to
 }
 
+/// Reads and deletes a job, always with the same idempotency key.
+async fn take_job(client: &mut Client) -> serde_json::Value {
+    let batch = r#"{"ops": [{"op": "read", "c": "next"}, {"op": "delete", "c": "next"}]}"#;
+    let headers = [("idempotency-key", "take")];
+    let response = client.send(Method::POST, "/api/v2/batch?p=jobs", &headers, batch).await;
+    serde_json::from_str(&response.unwrap().text()).unwrap()
+}
+
 /// R1, R2, R3, R7, with watches, searches, reads of the past, idempotency keys and large uploads.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_tenant_moves_through_all_shards_and_back_without_a_failed_request() {
@@ -53,6 +61,9 @@ async fn a_tenant_moves_through_all_shards_and_back_without_a_failed_request() {
     let running = start_workload(workload).await;
     let other = ranch.add_tenant("uploads").await.unwrap();
     let mut client = ranch.client(Some(&other)).with_limit(LIMIT);
+    assert!(client.write("jobs", "next", "feed the horses").await.unwrap().status < 300);
+    let taken = take_job(&mut client).await;
+    assert_eq!(taken["results"][0]["text"], "feed the horses");
     for round in 0..5 {
         let text = format!("{round} ").repeat(1 << 20);
         let upload = client.write("large", AT, text.clone());
@@ -60,6 +71,7 @@ async fn a_tenant_moves_through_all_shards_and_back_without_a_failed_request() {
             tokio::join!(move_on(&ranch, TENANT), move_on(&ranch, "uploads"), upload);
         assert!(written.unwrap().status < 300);
         assert!(client.read("large", AT).await.unwrap().text() == text);
+        assert_eq!(take_job(&mut client).await, taken, "a retry gets what the batch has read");
         running.progress(20, LIMIT).await.expect("requests succeed");
     }
     assert_eq!(running.failed(), 0, "no request failed");
