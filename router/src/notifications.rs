@@ -21,6 +21,7 @@ use tokio::time::Instant;
 use self::ledger::{Key, Ledger};
 use self::notifier::{Message, Notifier, View};
 use self::settings::Settings;
+use self::webhook::WebhookError;
 use crate::cluster::monitor::Monitor;
 use crate::cluster::node_subject;
 use crate::core::app::App;
@@ -71,8 +72,19 @@ fn settings_revision(directory: &Directory) -> u64 {
     directory.notification_settings().map_or(0, |it| it.revision)
 }
 
+/// The stored ledger, plus the messages that this router has sent without a majority.
+pub fn known_ledger(app: &App, settings: &Settings) -> Ledger {
+    let unsaved = ledger_in_file(app, settings);
+    stored_ledger(app, settings).0.merged(&unsaved)
+}
+
+fn ledger_in_file(app: &App, settings: &Settings) -> Ledger {
+    let json = app.options.identity.file.as_ref().and_then(|path| std::fs::read(path).ok());
+    Ledger::parse(&json.unwrap_or_default(), settings.destination)
+}
+
 /// The stored ledger and its revision.
-pub fn stored_ledger(app: &App, settings: &Settings) -> (Ledger, u64) {
+fn stored_ledger(app: &App, settings: &Settings) -> (Ledger, u64) {
     let stored = app.directory().read().secrets.get(LEDGER).cloned().unwrap_or_default();
     (Ledger::parse(&stored.value, settings.destination), stored.revision)
 }
@@ -92,10 +104,8 @@ struct Sender<'a> {
 
 impl<'a> Sender<'a> {
     fn new(app: &'a App, monitor: &'a Monitor, settings: Settings, revision: u64) -> Self {
-        let identity = &app.options.identity;
-        let json = identity.file.as_ref().and_then(|path| std::fs::read(path).ok());
-        let in_file = Ledger::parse(&json.unwrap_or_default(), settings.destination);
-        let notifier = Notifier::new(identity.id, settings.hold, in_file.clone());
+        let in_file = ledger_in_file(app, &settings);
+        let notifier = Notifier::new(app.options.identity.id, settings.hold, in_file.clone());
         let (last_view, next_heartbeat) = (Instant::now(), Instant::now());
         Self { app, monitor, settings, revision, notifier, in_file, last_view, next_heartbeat }
     }
@@ -159,7 +169,9 @@ impl<'a> Sender<'a> {
                 return;
             }
         }
-        let failure = self.settings.send(self.app, message).await.err().map(|error| {
+        let error = self.settings.send(self.app, message).await.err();
+        let retry_after_ms = error.as_ref().map_or(0, WebhookError::retry_after_ms);
+        let failure = error.map(|error| {
             format!("{} cannot notify: the webhook {error}", self.app.options.identity.name)
         });
         if let Some(failure) = &failure {
@@ -168,7 +180,7 @@ impl<'a> Sender<'a> {
             let (event, problems) = (message.event, message.problems.len());
             tracing::info!(?event, problems, "sent a notification");
         }
-        self.notifier.record(message, failure, stored, date::now_ms());
+        self.notifier.record(message, failure, retry_after_ms, stored, date::now_ms());
         self.write_file().await;
     }
 

@@ -13,7 +13,7 @@ use tokio::net::{TcpListener, TcpStream};
 
 use crate::failover::lost_majority::run;
 use crate::failover::{LIMIT, TENANT, wait_until_healthy};
-use crate::support::{admin, as_admin, launch, refusal, small_ranch, stdout};
+use crate::support::{admin, as_admin, launch, refusal, routers, small_ranch, stdout};
 
 /// The part of each URL that must not appear anywhere.
 const SECRET: &str = "s3cr3t-topic";
@@ -143,6 +143,12 @@ async fn a_survivor_reports_a_lost_majority_once_even_if_it_restarts() {
     ranch.node(1).unwrap().start().unwrap();
     hook.expect("node_down", "node 2", &["alarm"]).await;
     hook.expect("majority_lost", "", &["alarm"]).await;
+    let survivor = format!("http://{}", routers(&ranch)[0]);
+    let is_listed = async || {
+        let listed = stdout(&as_admin(&ranch, ["notify", "--url", &survivor]).await);
+        listed.contains("alarm: node 2").then_some(())
+    };
+    until("the survivor's list of alarms", LIMIT, is_listed).await.unwrap();
     ranch.node(1).unwrap().stop(LIMIT).await.unwrap();
     ranch.start_all().unwrap();
     hook.expect("majority_lost", "", &["alarm", "all_clear"]).await;

@@ -70,6 +70,8 @@ pub struct Attempt {
     pub at_ms: u64,
     pub router: u64,
     pub failure: Option<String>,
+    /// The pause that the webhook has requested. It applies to every router.
+    pub retry_after_ms: u64,
 }
 
 impl Ledger {
@@ -108,6 +110,12 @@ impl Ledger {
     /// The open alarms with their texts.
     pub fn alarms(&self) -> impl Iterator<Item = (&Key, &String)> {
         self.entries.iter().filter_map(|(key, entry)| Some((key, entry.alarm.as_ref()?)))
+    }
+
+    /// Whether the webhook's `Retry-After` still applies. Times are compared by their distance, so
+    /// a wrong clock at most doubles the pause.
+    pub fn is_paused(&self, now_ms: u64) -> bool {
+        self.attempt.as_ref().is_some_and(|it| now_ms.abs_diff(it.at_ms) < it.retry_after_ms)
     }
 
     /// Why the last attempt has failed.

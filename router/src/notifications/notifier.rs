@@ -120,7 +120,8 @@ impl Notifier {
         if view.has_majority && !is_claimed {
             self.adopt(view, &ledger);
         }
-        let message = self.due(view, &ledger).filter(|_| self.pause_left.is_zero());
+        let may_send = self.pause_left.is_zero() && !ledger.is_paused(view.now_ms);
+        let message = self.due(view, &ledger).filter(|_| may_send);
         if view.has_majority {
             return message.filter(|_| !is_claimed);
         }
@@ -142,13 +143,14 @@ impl Notifier {
         &mut self,
         message: &Message,
         failure: Option<String>,
+        retry_after_ms: u64,
         stored: &Ledger,
         now_ms: u64,
     ) {
         let ledger = stored.clone().merged(&self.unsaved);
         let has_failed = failure.is_some();
         let at_ms = now_ms.max(ledger.attempt.as_ref().map_or(0, |it| it.at_ms + 1));
-        self.unsaved.attempt = Some(Attempt { at_ms, router: self.id, failure });
+        self.unsaved.attempt = Some(Attempt { at_ms, router: self.id, failure, retry_after_ms });
         let longer = (self.pause * 2).min(self.hold).clamp(PAUSE_MIN, PAUSE_MAX);
         self.pause = if has_failed { longer } else { Duration::ZERO };
         self.pause_left = self.pause;

@@ -7,15 +7,20 @@ use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use http::header::RETRY_AFTER;
 use http::{Method, StatusCode, Uri};
 use percent_encoding::percent_decode_str;
 use ranch_api::admin::WebhookFormat;
 use ranch_http_client::{Call, ClientError, Http, Proxy, Trust};
 
+use crate::http::date;
+
 /// Maximum time until a response begins.
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum length of a URL, in bytes.
 const URL_BYTES_MAX: usize = 2_048;
+/// Maximum pause that a webhook can request, in milliseconds.
+const RETRY_AFTER_MS_MAX: u64 = 3_600_000;
 
 /// Why a request has failed. Each text continues a sentence about the server.
 #[derive(Debug, thiserror::Error)]
@@ -31,7 +36,14 @@ pub enum WebhookError {
     #[error("answers with a redirect (status {}); use its final URL", .status.as_u16())]
     Redirect { status: StatusCode },
     #[error("answers with status {}", .status.as_u16())]
-    Refused { status: StatusCode },
+    Refused { status: StatusCode, retry_after_ms: u64 },
+}
+
+impl WebhookError {
+    /// The pause that the server has requested, or 0.
+    pub fn retry_after_ms(&self) -> u64 {
+        if let Self::Refused { retry_after_ms, .. } = self { *retry_after_ms } else { 0 }
+    }
 }
 
 impl From<ClientError> for WebhookError {
@@ -103,10 +115,13 @@ impl Webhook {
     pub async fn send(&self, call: &Call) -> Result<(), WebhookError> {
         let http = self.client()?;
         let response = tokio::time::timeout(TIMEOUT, http.send(call)).await;
-        match response.map_err(|_| WebhookError::TimedOut)??.status() {
+        let response = response.map_err(|_| WebhookError::TimedOut)??;
+        let header = response.headers().get(RETRY_AFTER).and_then(|it| it.to_str().ok());
+        let retry_after_ms = header.map_or(0, |text| parse_retry_after(text, date::now_ms()));
+        match response.status() {
             status if status.is_success() => Ok(()),
             status if status.is_redirection() => Err(WebhookError::Redirect { status }),
-            status => Err(WebhookError::Refused { status }),
+            status => Err(WebhookError::Refused { status, retry_after_ms }),
         }
     }
 
@@ -125,9 +140,31 @@ impl Webhook {
     }
 }
 
+/// Converts seconds or a date to a pause in milliseconds, and any other text to 0.
+fn parse_retry_after(text: &str, now_ms: u64) -> u64 {
+    let pause_ms = match text.parse::<u64>() {
+        Ok(seconds) => seconds.saturating_mul(1_000),
+        Err(_) => date::parse_http(text).unwrap_or(0).saturating_sub(now_ms),
+    };
+    pause_ms.min(RETRY_AFTER_MS_MAX)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn retry_after_is_seconds_or_a_date_and_has_a_limit() {
+        for (text, pause_ms) in [
+            ("30", 30_000),
+            ("Thu, 01 Jan 1970 00:01:00 GMT", 50_000),
+            ("Thu, 01 Jan 1970 00:00:01 GMT", 0),
+            ("18446744073709551615", RETRY_AFTER_MS_MAX),
+            ("-1", 0),
+        ] {
+            assert_eq!(parse_retry_after(text, 10_000), pause_ms, "{text}");
+        }
+    }
 
     #[test]
     fn urls_are_checked_and_suggest_a_format() {

@@ -12,13 +12,13 @@ use crate::core::error::ApiError;
 use crate::core::request::call::Call;
 use crate::front::admin::tenants::audit;
 use crate::http::response::{self, Response};
+use crate::notifications::known_ledger;
 use crate::notifications::notifier::Message;
 use crate::notifications::settings::Settings;
-use crate::notifications::stored_ledger;
 
 pub fn show(call: &Call<'_>) -> Response {
     let status = stored(call).map(|settings| {
-        let (ledger, _) = stored_ledger(call.app, &settings);
+        let ledger = known_ledger(call.app, &settings);
         NotificationStatus {
             format: Some(settings.format),
             hold_s: settings.hold.as_secs(),

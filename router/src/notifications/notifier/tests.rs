@@ -23,6 +23,7 @@ struct World {
     has_majority: bool,
     problems: BTreeSet<Key>,
     attempts: usize,
+    retry_after_ms: u64,
     received: Vec<Message>,
     rng: fastrand::Rng,
 }
@@ -48,6 +49,7 @@ impl World {
             has_majority: true,
             problems: BTreeSet::new(),
             attempts: 0,
+            retry_after_ms: 0,
             received: Vec::new(),
             rng: fastrand::Rng::with_seed(seed),
         }
@@ -92,7 +94,7 @@ impl World {
         let router = &mut self.routers[index];
         if let Some(message) = router.sending.take() {
             let failure = (!router.reaches_webhook).then(|| "down".to_owned());
-            router.notifier.record(&message, failure, stored, now_ms);
+            router.notifier.record(&message, failure, self.retry_after_ms, stored, now_ms);
             self.attempts += 1;
             self.received.extend(router.reaches_webhook.then_some(message));
         } else {
@@ -289,4 +291,19 @@ fn maintenance_is_reported_only_if_it_is_left_unfinished() {
         world.run(200);
         assert_eq!(world.events(&key), [Event::Alarm]);
     }
+}
+
+#[test]
+fn every_router_obeys_retry_after_even_after_a_restart() {
+    let mut world = World::new(0);
+    (0..3).for_each(|index| world.routers[index].reaches_webhook = false);
+    world.retry_after_ms = 100_000;
+    world.set(&key("a"), true, 50);
+    world.restart(0);
+    (0..3).for_each(|index| world.routers[index].reaches_webhook = true);
+    world.retry_after_ms = 0;
+    world.run(50);
+    assert_eq!(world.attempts, 1);
+    world.run(2 * HOLD_S);
+    assert_eq!(world.events(&key("a")), [Event::Alarm]);
 }
