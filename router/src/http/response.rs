@@ -102,6 +102,13 @@ impl ResponseBody {
         }
     }
 
+    /// Wraps the pieces of a streamed body.
+    pub(crate) fn wrap_pieces(&mut self, wrap: impl FnOnce(Pieces) -> Pieces) {
+        if let Content::Pieces(pieces) = &mut self.content {
+            *pieces = wrap(std::mem::replace(pieces, Box::pin(stream::empty())));
+        }
+    }
+
     /// The bytes, when they are known before sending.
     pub fn whole(&self) -> Option<&Bytes> {
         match &self.content {

@@ -6,13 +6,16 @@ use std::pin::pin;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use futures_util::stream::{self, StreamExt as _};
 use http::StatusCode;
+use http::header::CONTENT_TYPE;
 use ranch_proto::schema::Request;
 use ranch_proto::timeline::{Phase, Timeline};
 use ranch_proto::{NodeId, ShardError};
 use tracing::{Instrument as _, Level, Span, field};
 
 use crate::core::error::ApiError;
+use crate::http::response::{EVENTS, Pieces, Response};
 
 /// Wait for the cluster from which a request is logged.
 const SLOW: Duration = Duration::from_secs(1);
@@ -43,34 +46,49 @@ struct RequestTrace {
 
 /// Runs a request that begins with its admission. Also returns the id of its key, which is empty if
 /// there is no valid key.
-pub async fn follow<T>(
+pub async fn follow(
     id: Bytes,
     started: Instant,
-    served: impl Future<Output = Result<T, ApiError>>,
-) -> (Result<T, ApiError>, Bytes) {
+    served: impl Future<Output = Result<Response, ApiError>>,
+) -> (Result<Response, ApiError>, Bytes) {
     let span = if tracing::enabled!(Level::DEBUG) { span_of(&id) } else { Span::none() };
-    let trace = RequestTrace {
-        id,
-        tenant: String::new(),
-        key_id: Bytes::new(),
-        span: span.clone(),
-        timeline: Timeline::new(started),
-        admissions: 1,
-        forwards: 0,
-        retries: 0,
-        node: None,
-        last_error: None,
-        outcome: "the client stopped waiting",
-        has_failed: false,
-    };
+    let trace = RequestTrace::new(id, span.clone(), started);
     let mut scoped = pin!(TRACE.scope(RefCell::new(trace), served));
-    let outcome = if span.is_disabled() {
+    let mut outcome = if span.is_disabled() {
         scoped.as_mut().await
     } else {
         scoped.as_mut().instrument(span).await
     };
-    let key_id = scoped.take_value().map(|it| it.into_inner().finish(outcome.as_ref().err()));
+    let key_id = scoped.take_value().map(|trace| {
+        let mut trace = trace.into_inner();
+        // An event stream stays open for hours, and its waits would add up.
+        if let Ok(response) = &mut outcome
+            && response.body().whole().is_none()
+            && response.headers().get(CONTENT_TYPE).is_none_or(|name| *name != EVENTS)
+        {
+            response.body_mut().wrap_pieces(|pages| follow_pages(&trace, pages));
+        }
+        trace.finish(outcome.as_ref().err())
+    });
     (outcome, key_id.unwrap_or_default())
+}
+
+/// Gives each page its own timeline, so that length alone does not make a response slow.
+fn follow_pages(request: &RequestTrace, pages: Pieces) -> Pieces {
+    let (id, tenant, key_id) = (request.id.clone(), request.tenant.clone(), request.key_id.clone());
+    let followed = stream::unfold(pages, move |mut pages| {
+        let mut trace = RequestTrace::new(id.clone(), Span::none(), Instant::now());
+        (trace.tenant, trace.key_id) = (tenant.clone(), key_id.clone());
+        trace.count(Phase::Admission, -1);
+        TRACE.scope(RefCell::new(trace), async move {
+            let page = pages.next().await;
+            let has_failed = matches!(page, Some(Err(_)));
+            let outcome = if has_failed { "the response was cut short" } else { "sent a page" };
+            with(|trace| (trace.outcome, trace.has_failed) = (outcome, has_failed));
+            page.map(|page| (page, pages))
+        })
+    });
+    Box::pin(followed.fuse())
 }
 
 /// Records who has sent the request. `tenant` is empty for the cluster's own routes.
@@ -137,6 +155,23 @@ fn span_of(id: &[u8]) -> Span {
 }
 
 impl RequestTrace {
+    fn new(id: Bytes, span: Span, started: Instant) -> Self {
+        Self {
+            id,
+            tenant: String::new(),
+            key_id: Bytes::new(),
+            span,
+            timeline: Timeline::new(started),
+            admissions: 1,
+            forwards: 0,
+            retries: 0,
+            node: None,
+            last_error: None,
+            outcome: "the client stopped waiting",
+            has_failed: false,
+        }
+    }
+
     fn count(&mut self, phase: Phase, change: i32) {
         let waits =
             if phase == Phase::Admission { &mut self.admissions } else { &mut self.forwards };
@@ -184,5 +219,26 @@ impl Drop for RequestTrace {
         } else {
             tracing::debug!(phases, retries, node, cause, outcome, "handled request");
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn streamed_pages_carry_the_ids_of_their_request() {
+        let pages: Pieces = Box::pin(stream::iter(0..2).map(|_| {
+            let mut request = Request::default();
+            label(&mut request);
+            Ok(Bytes::from([request.http_id, request.key_id].concat()))
+        }));
+        let served = async {
+            identify("will", Bytes::from_static(b"key"));
+            Ok(Response::new(pages.into()))
+        };
+        let (response, _) = follow(Bytes::from_static(b"id "), Instant::now(), served).await;
+        let Ok(pages) = response.unwrap().into_body().into_pieces() else { panic!("not streamed") };
+        assert_eq!(pages.map(Result::unwrap).collect::<Vec<_>>().await, ["id key"; 2]);
     }
 }
