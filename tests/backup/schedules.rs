@@ -176,3 +176,20 @@ async fn a_timer_reports_a_missing_key_file_and_a_damaged_manifest() {
     let (_, findings) = health(&ranch).await;
     assert!(matches!(&findings[..], [one] if one.starts_with("backup_damaged")), "{findings:?}");
 }
+
+#[tokio::test]
+async fn all_spellings_of_a_directory_are_one_repository() {
+    let (ranch, _) = small_ranch("will").await;
+    let root = ranch.dir().canonicalize().unwrap();
+    let (dir, link) = (root.join("repository"), root.join("link"));
+    fs::create_dir(root.join("other")).unwrap();
+    std::os::unix::fs::symlink(&dir, &link).unwrap();
+    for spelling in [&root.join("other/../repository/"), &link, &dir] {
+        out(&ranch, &["backup", path(spelling), EVERY[0], EVERY[1]]).await;
+    }
+    out(&ranch, &["backup", path(&link)]).await;
+    let (repositories, _) = health(&ranch).await;
+    assert!(repositories[0]["name"] == path(&dir) && repositories[1].is_null(), "{repositories}");
+    out(&ranch, &["backup", "--forget", path(&link)]).await;
+    assert_eq!(health(&ranch).await.0, Value::Null);
+}

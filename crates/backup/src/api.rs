@@ -21,6 +21,7 @@ use ranch_proto::hex;
 use ranch_proto::schema::{ExportBase, RestoreTenant};
 
 use crate::console::Console;
+use crate::names;
 use crate::source::parse_time;
 
 /// Client with an admin key.
@@ -272,6 +273,9 @@ impl Api {
         let call = call(Method::POST, "backup/result", "reporting the result of the backup");
         let http = if result.failure.is_some() { &self.once } else { &self.http };
         if let Some((name, trigger)) = self.subject.clone() {
+            let known = self.once.ask_json::<LastBackup>(&repositories_call()).await;
+            let name =
+                names::among(&known.map(|it| it.repositories).unwrap_or_default(), name).await;
             let named = BackupResult { repository: Some(name), trigger, ..result.clone() };
             // Routers up to version 0.6.0 reject these members.
             if if_supported(http.ask_bytes(&call.clone().with_json(&named)).await)?.is_some() {
@@ -283,7 +287,7 @@ impl Api {
 
     /// The repositories that the ranch knows; `None` if the router is too old for that.
     pub(crate) async fn repositories(&self) -> Result<Option<Vec<BackupRepository>>, ClientError> {
-        let call = call(Method::GET, "backup/result", "listing the backup repositories");
+        let call = repositories_call();
         Ok(if_supported(self.http.ask_json::<LastBackup>(&call).await)?.map(|it| it.repositories))
     }
 
@@ -422,6 +426,10 @@ fn piece_call(export: &ShardExport, number: u64) -> Call {
 fn listing_call(export: &ShardExport, offset: usize) -> Call {
     let what = format!("listing the tenants of shard {}", export.shard);
     call(Method::GET, &format!("backup/copies/{}/tenants?offset={offset}", export.name), &what)
+}
+
+fn repositories_call() -> Call {
+    call(Method::GET, "backup/result", "listing the backup repositories")
 }
 
 fn put_call(tenant: &str) -> Call {

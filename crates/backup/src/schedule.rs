@@ -23,6 +23,7 @@ use serde::{Deserialize, Serialize};
 use crate::api::Api;
 use crate::encryption::EncryptionKey;
 use crate::error::BackupError;
+use crate::names;
 use crate::operations::back_up;
 use crate::repository::{Repository, RepositoryOptions};
 use crate::retention::Retention;
@@ -52,11 +53,15 @@ fn secret_name(repository: &str) -> String {
     format!("backup-{}", hex::encode(&digest(repository.as_bytes())[..16]))
 }
 
-/// The retention of a repository's schedule, if it has one.
-pub async fn scheduled_retention(api: &Api, name: &str) -> Result<Option<Retention>, BackupError> {
-    api.repositories().await?.ok_or(BackupError::NoSchedules)?;
-    let settings = serde_json::from_str::<Settings>(&api.secret(&secret_name(name)).await?);
-    Ok(settings.ok().map(|settings| settings.retention))
+/// A repository's name in the ranch, and its schedule's retention if it has a schedule.
+pub async fn current_schedule(
+    api: &Api,
+    location: &Location,
+) -> Result<(String, Option<Retention>), BackupError> {
+    let known = api.repositories().await?.ok_or(BackupError::NoSchedules)?;
+    let name = names::among(&known, location.name()).await;
+    let settings = serde_json::from_str::<Settings>(&api.secret(&secret_name(&name)).await?);
+    Ok((name, settings.ok().map(|settings| settings.retention)))
 }
 
 /// Checks or creates the repository, and then sets or replaces its schedule.
@@ -67,7 +72,7 @@ pub async fn schedule(
     every_s: u64,
 ) -> Result<(), BackupError> {
     let BackupOptions { repository, retention, rate_mb_s } = options;
-    api.repositories().await?.ok_or(BackupError::NoSchedules)?;
+    let known = api.repositories().await?.ok_or(BackupError::NoSchedules)?;
     let s3 = match &repository.location {
         Location::S3(s3) => Some(Bucket { url: s3.to_string(), access: s3.own_access()? }),
         Location::Directory(_) => None,
@@ -81,7 +86,7 @@ pub async fn schedule(
     let encryption_key = repository.key.as_deref().map(EncryptionKey::expose);
     let settings = Settings { s3, encryption_key, retention: *retention, rate_mb_s: *rate_mb_s };
     let settings = serde_json::to_string(&settings).map_err(|_| BackupError::ScheduleSettings)?;
-    let name = repository.location.name();
+    let name = names::among(&known, repository.location.name()).await;
     api.set_secret(&secret_name(&name), settings).await?;
     Ok(api.set_schedule(&name, machine, every_s).await?)
 }
@@ -89,8 +94,8 @@ pub async fn schedule(
 /// Removes a repository's schedule, settings and health. Its backups stay.
 pub async fn forget(api: &Api, name: &str) -> Result<(), BackupError> {
     let all = api.repositories().await?.ok_or(BackupError::NoSchedules)?;
+    let as_path = names::among(&all, names::of_directory(Path::new(name))).await;
     let all: Vec<_> = all.into_iter().map(|it| it.name).collect();
-    let as_path = Location::Directory(name.into()).name();
     let exact = all.iter().find(|known| *known == name || **known == as_path);
     // A bucket's name ends with its server, which is needed only to tell namesakes apart.
     let start = format!("{}@", name.trim_end_matches('/'));

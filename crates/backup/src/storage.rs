@@ -40,10 +40,7 @@ impl Location {
     /// The name under which the ranch records the repository's schedule and health.
     pub fn name(&self) -> String {
         match self {
-            Self::Directory(path) => {
-                let absolute = std::path::absolute(path).unwrap_or_else(|_| path.clone());
-                absolute.components().collect::<PathBuf>().display().to_string()
-            }
+            Self::Directory(path) => crate::names::of_directory(path),
             Self::S3(location) => location.name(),
         }
     }

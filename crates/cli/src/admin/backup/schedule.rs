@@ -20,10 +20,11 @@ pub async fn set(
     mut options: BackupOptions,
     every_s: u64,
 ) -> Result<(), CliError> {
-    let (api, name) = (args.api()?, options.repository.location.name());
+    let api = args.api()?;
+    let (name, current) =
+        ranch_backup::current_schedule(&api, &options.repository.location).await?;
     if options.retention == Retention::default() && !args.keep_all {
         // Keep the current retention, so that changing the credentials prunes no further backups.
-        let current = ranch_backup::scheduled_retention(&api, &name).await?;
         options.retention = current.unwrap_or(Retention::SCHEDULED);
     }
     if let Location::Directory(dir) = &options.repository.location {
