@@ -34,6 +34,7 @@ async fn a_tenant_is_restored_under_a_new_id_or_its_own() {
     assert_eq!(read.text(), "changed later", "the existing tenant is unchanged");
     let again = run(&ranch, &["restore", path(&dir), "--tenant", "will", "--as", "old"]).await;
     assert!(refusal(&again).contains("tenant old already exists"));
+    assert!(refusal(&again).contains("an earlier restore of tenant old has finished"));
 
     // Under its own id, its old keys are available again.
     out(&ranch, &["tenant", "purge", "will", "--yes"]).await;

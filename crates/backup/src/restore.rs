@@ -13,7 +13,7 @@ use std::collections::HashSet;
 use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use indicatif::ProgressBar;
-use ranch_api::admin::{BeginRestoreResponse, ExistingTenants, ExpectedTotals};
+use ranch_api::admin::{BeginRestoreResponse, ExistingTenant, ExistingTenants, ExpectedTotals};
 use ranch_proto::backup::{self, Digest};
 use ranch_proto::hex;
 use ranch_proto::schema::{BackupScroll, RestoreTenant, RestoredFrom, TenantRecord};
@@ -151,6 +151,11 @@ async fn restore_from(
     Ok(RestoreSummary { damaged: source.damaged, from_before_loss, ..done })
 }
 
+/// Whether a restore has created and completed this tenant.
+fn is_restored(tenant: &ExistingTenant) -> bool {
+    tenant.whole && tenant.backup.is_some()
+}
+
 /// Restores the verified tenants of one backup.
 struct Restore<'a> {
     api: &'a Api,
@@ -171,6 +176,10 @@ impl Restore<'_> {
         let there = self.api.tenants().await?;
         let others = self.other_tenants(&there);
         if !others.is_empty() {
+            let is_unused = |it: &ExistingTenant| it.tenant_id == DEMO && there.untouched_demo;
+            if there.tenants.iter().all(|it| is_restored(it) || is_unused(it)) {
+                self.api.console.notice("an earlier restore of the existing tenants has finished");
+            }
             let more = if others.len() > NAMED { " …" } else { "" };
             let tenants = others[..others.len().min(NAMED)].join(", ") + more;
             return Err(BackupError::NotEmpty { tenants });
@@ -225,6 +234,13 @@ impl Restore<'_> {
         let is_usable = |id: &Digest| {
             known.is_none_or(|known| !known.whole && known.backup == Some(hex::encode(id)))
         };
+        if known.is_some_and(is_restored) {
+            // This is still a refusal, because clients may have changed the tenant since.
+            self.api.console.notice(&format!(
+                "an earlier restore of tenant {name} has finished; if you need a key, run \
+                 `ranch tenant key add {name}`"
+            ));
+        }
         let source_id = self.source_ids(tenant, name).into_iter().find(is_usable);
         let source_id =
             source_id.ok_or_else(|| BackupError::TenantExists { tenant: name.to_owned() })?;
