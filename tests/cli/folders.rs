@@ -66,6 +66,22 @@ async fn a_mistake_with_a_folder_is_found_and_undone() {
 }
 
 #[tokio::test]
+async fn a_diff_beyond_the_history_points_to_the_revert_that_still_works() {
+    let (ranch, key) = small_ranch("will").await;
+    let run = async |line: &str| cli(&ranch, &key, line.split(' ')).await;
+    for line in ["tenant set will --quota-mb 1", "write notes/todo hay", "delete -r notes/"] {
+        stdout(&run(line).await);
+    }
+    let mut client = ranch.client(Some(&key));
+    for round in 0..100 {
+        let draft = format!("{round:03}").repeat(10_000);
+        assert_eq!(client.write("index", "draft", draft).await.unwrap().status, 200);
+    }
+    assert!(refusal(&run("diff notes/ --at 1").await).contains("--dry-run"));
+    assert!(stdout(&run("revert -r notes/ --at 1 --dry-run").await).contains("1 brought back"));
+}
+
+#[tokio::test]
 async fn the_printed_undo_spares_the_writes_of_others() {
     let shell = Shell::start().await;
     shell.out("ranch write notes/todo hay").await;

@@ -4,6 +4,7 @@
 mod patch;
 
 use clap::Args;
+use http::StatusCode;
 use ranch_api::ranges::{Differences, ScrollDifference};
 use ranch_http_client::api::PhextClient;
 use ranch_proto::{Coordinate, Pattern};
@@ -56,7 +57,14 @@ pub async fn run(args: DiffArgs) -> Result<(), CliError> {
         pairs.extend(until.as_deref().map(|until| ("until", until)));
         pairs.extend(after.as_deref().map(|after| ("after", after)));
         pairs.extend(args.by.as_deref().map(|by| ("by", by)));
-        let page = client.diff(&pattern, &pairs).await?;
+        let page = client.diff(&pattern, &pairs).await.inspect_err(|error| {
+            // Protected deletions outlive the complete history that a comparison needs.
+            if error.status() == Some(StatusCode::GONE) {
+                output::notice(
+                    "`ranch revert` may still bring back deleted scrolls; try it with --dry-run",
+                );
+            }
+        })?;
         (all.at, all.until) = (page.at, page.until);
         for scroll in page.results {
             if output::is_json() {
