@@ -193,3 +193,17 @@ async fn all_spellings_of_a_directory_are_one_repository() {
     out(&ranch, &["backup", "--forget", path(&link)]).await;
     assert_eq!(health(&ranch).await.0, Value::Null);
 }
+
+#[tokio::test]
+async fn a_refused_schedule_leaves_no_secret() {
+    let (ranch, _) = small_ranch("will").await;
+    let dir = backups(&ranch);
+    let digest = ranch_proto::backup::digest(path(&dir).as_bytes());
+    let secret = format!("secrets/backup-{}", ranch_proto::hex::encode(&digest[..16]));
+    // An empty name is refused, which must not harm an existing schedule.
+    for (machine, is_stored) in [("", false), ("one", true), ("", true)] {
+        run(&ranch, &["backup", path(&dir), "--every", "1h", "--machine", machine]).await;
+        let (_, setting) = admin(&ranch, Method::GET, &secret, Value::Null).await;
+        assert_eq!(setting["value"] != "", is_stored, "{setting}");
+    }
+}

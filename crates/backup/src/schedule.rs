@@ -88,7 +88,12 @@ pub async fn schedule(
     let settings = serde_json::to_string(&settings).map_err(|_| BackupError::ScheduleSettings)?;
     let name = names::among(&known, repository.location.name()).await;
     api.set_secret(&secret_name(&name), settings).await?;
-    Ok(api.set_schedule(&name, machine, every_s).await?)
+    let scheduled = api.set_schedule(&name, machine, every_s).await;
+    if scheduled.is_err() && !known.iter().any(|it| it.name == name && it.every_s.is_some()) {
+        // No command would list or remove these credentials. The first error matters more.
+        let _ = api.set_secret(&secret_name(&name), String::new()).await;
+    }
+    Ok(scheduled?)
 }
 
 /// Removes a repository's schedule, settings and health. Its backups stay.

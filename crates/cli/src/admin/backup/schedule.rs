@@ -40,6 +40,7 @@ pub async fn set(
         ));
     }
     ranch_backup::schedule(&api, &options, &machine(args), every_s).await?;
+    output::advice("without Ranch's systemd units, run `ranch backup --due` every minute");
     let text = format!(
         "scheduled backups to {name}; the first begins within a minute, and `ranch status` shows \
          the results"
