@@ -95,10 +95,8 @@ pub enum SetupError {
         "this machine belongs to another set-up, so nothing was changed: first run `ranch reset`"
     )]
     OtherCluster,
-    #[error(
-        "this machine is a clone of {name}, which runs at {original}: first run `ranch reset` here"
-    )]
-    Cloned { name: String, original: String },
+    #[error("this machine is a clone of {name}: first run `ranch reset` here")]
+    Cloned { name: String },
     #[error(
         "this machine has already joined as {name}. If it is a clone, first run `ranch reset` \
          here; otherwise pass --name {name}"
@@ -230,9 +228,7 @@ async fn check_standing(args: &MachineArgs, peers: &[String]) -> Result<(), CliE
             Err(ServerError::Removed.into())
         }
         Standing::Revoked | Standing::Lost => Err(ServerError::Removed.into()),
-        Standing::Cloned { original } => {
-            Err(SetupError::Cloned { name: node.name.clone(), original }.into())
-        }
+        Standing::Cloned => Err(SetupError::Cloned { name: node.name.clone() }.into()),
     }
 }
 

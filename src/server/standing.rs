@@ -11,7 +11,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use ranch_cli::error::CliError;
 use ranch_cli::local::is_this_machine;
-use ranch_config::members::{Members, REMOVED_FILE};
+use ranch_config::members::{Member, Members, REMOVED_FILE};
 use ranch_config::{Config, NodeConfig};
 use ranch_net::link::{Lane, Links};
 use ranch_platform::atomic_file;
@@ -41,9 +41,7 @@ pub enum Standing {
     /// `ranch recover` has declared it lost.
     Lost,
     /// Another machine with the same key runs its node.
-    Cloned {
-        original: String,
-    },
+    Cloned,
 }
 
 /// Asks the other members, at their known addresses and at `more_addrs`.
@@ -53,6 +51,9 @@ pub async fn ask(config: &Config, node: &NodeConfig, more_addrs: &[String]) -> S
     }
     if ranch_node::is_marked_lost(&node.data_dir) {
         return Standing::Lost;
+    }
+    if config.address_book().is_copy {
+        return Standing::Cloned;
     }
     let members = members(config);
     let others = members.current().filter(|it| it.id != node.id);
@@ -72,7 +73,7 @@ pub async fn ask(config: &Config, node: &NodeConfig, more_addrs: &[String]) -> S
     if let Some(own) = list.as_ref().unwrap_or(&members).current().find(|it| it.id == node.id)
         && is_run_elsewhere(config, node, &own.addr).await
     {
-        return Standing::Cloned { original: own.addr.clone() };
+        return Standing::Cloned;
     }
     match list {
         Some(_) => Standing::Member,
@@ -81,15 +82,28 @@ pub async fn ask(config: &Config, node: &NodeConfig, more_addrs: &[String]) -> S
     }
 }
 
+/// Lists a member twice if the address book, which needs no majority, has another address.
 fn members(config: &Config) -> Members {
-    config.tls.identity_dir.as_deref().map(Members::read).unwrap_or_default()
+    let mut members = config.tls.identity_dir.as_deref().map(Members::read).unwrap_or_default();
+    let book = config.address_book();
+    let moved = members
+        .current()
+        .filter_map(|it| Some(Member { addr: book.get(it.id)?.addr.clone(), ..it.clone() }));
+    let moved: Vec<_> = moved.filter(|it| !members.all.contains(it)).collect();
+    members.all.extend(moved);
+    members
 }
 
+/// Recognizes a clone whose node has reached no verdict, for example because it cannot start.
 async fn is_run_elsewhere(config: &Config, node: &NodeConfig, addr: &str) -> bool {
     // Behind NAT, a foreign address can lead back to this machine.
     let may_lead_here =
         || is_this_machine(addr) || node.bind.is_some() && is_running(&node.data_dir);
-    !may_lead_here() && probe(config, node, node.id, addr).await.is_ok() && !may_lead_here()
+    // An idle copy answers too, but knows no leader.
+    let serves = |reply: ProbeReply| reply.meta_leader != 0;
+    !may_lead_here()
+        && probe(config, node, node.id, addr).await.is_ok_and(serves)
+        && !may_lead_here()
 }
 
 /// Whether a node holds the lock of its Raft log. Must not be called in that node's process.

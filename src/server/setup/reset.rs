@@ -52,8 +52,8 @@ enum ResetError {
     OtherLayout { path: PathBuf },
     #[error(
         "the cluster still needs this machine's data: first run `ranch node remove {node} --wait` \
-         on a member. If this is a clone, start the original instead. To give up the whole \
-         cluster, pass --force"
+         on a member. But if this is a clone, start the original; and after an interrupted join, \
+         repeat that. To give up the whole cluster, pass --force"
     )]
     Needed { node: String },
     #[error("this machine has the only copy of its cluster's data: to delete it, pass --force")]
@@ -158,7 +158,7 @@ impl Installation {
         let config = self.config.as_ref().ok_or(ResetError::Unknown)?;
         let node = &config.nodes[0];
         match standing::ask(config, node, &[]).await {
-            Standing::Removed | Standing::Cloned { .. } => Ok(()),
+            Standing::Removed | Standing::Cloned => Ok(()),
             Standing::Member => Err(ResetError::Needed { node: node.name.clone() }),
             // Its replacement may have taken its name.
             Standing::Revoked => Err(ResetError::Needed { node: node.id.to_string() }),
