@@ -7,7 +7,7 @@
 use parking_lot::Mutex;
 
 /// Maximum addresses per peer. A further address replaces the oldest.
-const KNOWN_MAX: usize = 4;
+pub(super) const KNOWN_MAX: usize = 4;
 
 /// The addresses of one peer. Its links share them.
 #[derive(Debug)]

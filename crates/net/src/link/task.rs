@@ -14,7 +14,7 @@ use tokio_stream::StreamExt as _;
 use tonic::transport::Channel;
 
 use super::active_connection::ActiveConnection;
-use super::addresses::Addresses;
+use super::addresses::{Addresses, KNOWN_MAX};
 use super::dial::{Dialer, PeerChannel, warn_refused};
 use super::framed::{Inbound, start_framed};
 use super::host_names::RESOLVER;
@@ -108,7 +108,7 @@ impl LinkError {
 impl LinkTask {
     /// Runs until the task is aborted.
     pub(super) async fn run(self) {
-        let mut last_logged = String::new();
+        let mut logged: Vec<String> = Vec::new();
         let mut answered_at = String::new();
         loop {
             let addr = self.addresses.current();
@@ -116,6 +116,7 @@ impl LinkTask {
             let error = match self.connect(&addr).await {
                 Ok(connection) => {
                     answered_at.clone_from(&addr);
+                    logged.truncate(1);
                     let connected = Instant::now();
                     let error = self.serve(&addr, connection).await;
                     if connected.elapsed() >= STABLE_AFTER {
@@ -138,11 +139,12 @@ impl LinkTask {
                 }
             };
             self.state.disconnect(&error.to_string());
-            // Repeated failures of one kind are logged once.
+            // Repeated failures of one kind are logged once, even if several addresses take turns.
             let message = format!("{addr}: {error}");
-            if message != last_logged {
+            if !logged.contains(&message) {
                 tracing::info!(node = %self.node, peer = %addr, "link down: {error}");
-                last_logged = message;
+                logged.insert(0, message);
+                logged.truncate(KNOWN_MAX);
             }
             tokio::time::sleep(delay.mul_f64(1.0 + fastrand::f64() / 2.0)).await;
         }
