@@ -1,5 +1,6 @@
 //! The command with which the owner of a new key logs in. It never contains the key.
 
+use std::collections::HashSet;
 use std::fs;
 use std::net::IpAddr;
 use std::path::Path;
@@ -57,7 +58,10 @@ pub fn for_all_routers(config: &Config) -> Option<String> {
     let dir = config.automatic_https_dir()?;
     let members = Members::read(dir);
     let urls = members.current().map(|member| member.router_url.as_str());
-    let urls = urls.filter(|url| !url.is_empty()).collect::<Vec<_>>().join(",");
+    // A replacement may have the address of a node that is still leaving.
+    let mut seen = HashSet::new();
+    let urls =
+        urls.filter(|url| !url.is_empty() && seen.insert(*url)).collect::<Vec<_>>().join(",");
     with_ca_id(&urls, &fs::read(CertFiles::new(dir).cert(CA_STEM)).ok()?)
         .filter(|_| !urls.is_empty())
 }
