@@ -34,6 +34,7 @@ its address.")]
 pub struct ReconnectArgs {
     /// Current addresses of the other machines, with port 7100 by default.
     #[arg(value_name = "HOST", value_delimiter = ',', required_unless_present = "force")]
+    #[arg(value_parser = parse_host)]
     hosts: Vec<String>,
     /// Start this node without the members that do not answer. Writes can be lost if a copy of this
     /// machine's disk runs elsewhere.
@@ -51,9 +52,20 @@ enum ReconnectError {
     Unanswered { addr: String },
     #[error("the node at {addr} still does not serve: `ranch doctor` on its machine says why")]
     Waiting { addr: String },
+    #[error(
+        "still no answer from {names}: start each machine, or repeat this command with its current \
+         address"
+    )]
+    Missing { names: String },
 }
 
 impl CommandError for ReconnectError {}
+
+fn parse_host(host: &str) -> Result<String, &'static str> {
+    let addr = with_default_port(host);
+    let is_valid = !host.contains('/') && host_and_port(&addr).is_some();
+    is_valid.then_some(addr).ok_or("name a node as HOST or HOST:PORT, not by its router's URL")
+}
 
 /// Tells this machine's node and the named ones of each other, and waits until they serve.
 pub async fn reconnect(args: ReconnectArgs) -> Result<(), CliError> {
@@ -61,8 +73,9 @@ pub async fn reconnect(args: ReconnectArgs) -> Result<(), CliError> {
     let dir = local.config.tls.identity_dir.clone().ok_or(ReconnectError::NoMachineKey)?;
     let own = node::select(&mut local, None)?;
     let security = tls::load(&local.config, Some(&own))?;
-    let hosts = args.hosts.iter().map(|host| with_default_port(host));
-    let addrs: Vec<_> = hosts.chain([own.addr.clone()]).collect();
+    let addrs: Vec<_> = args.hosts.iter().chain([&own.addr]).cloned().collect();
+    let (list, seconds) = (addrs.join(", "), RECONNECT_TIMEOUT.as_secs());
+    output::notice(&format!("waiting up to {seconds} s for the nodes at {list}"));
     let ask = |addr: &String| {
         let force = args.force && *addr == own.addr;
         let request = LocateRequest { hints: addrs.clone(), force, ..LocateRequest::default() };
@@ -81,8 +94,18 @@ pub async fn reconnect(args: ReconnectArgs) -> Result<(), CliError> {
             Some(_) => tokio::time::sleep(INTERVAL).await,
         }
     }
-    output::line(&format!("reconnected: {}", addrs.join(", ")))?;
-    print_login(&local.config, &dir).await
+    output::line(&format!("reconnected: {list}"))?;
+    print_login(&local.config, &dir).await?;
+    if args.force {
+        return Ok(());
+    }
+    let (members, book) = (Members::read(&dir), local.config.address_book());
+    let known = members.current().map(|it| book.get(it.id).map_or(&it.addr, |moved| &moved.addr));
+    let answers = join_all(known.chain(&addrs).map(ask)).await;
+    let has_answered = |id| answers.iter().flatten().any(|answer| answer.probe.node == id);
+    let missing = members.current().filter(|member| !has_answered(member.id));
+    let names = missing.map(|member| member.name.as_str()).collect::<Vec<_>>().join(", ");
+    if names.is_empty() { Ok(()) } else { Err(ReconnectError::Missing { names }.into()) }
 }
 
 /// Prints the login command once the member list has the new URLs, which takes a majority.

@@ -70,7 +70,8 @@ pub async fn join(args: JoinArgs) -> Result<(), CliError> {
     if join_token::pinned_keys(token.expose()).next().is_some() && tls_dir.is_none() {
         return setup::join(&at, token, replace, &args).await;
     }
-    if args.addr.is_none() && join_token::check(token.expose(), &[]) == Err(TokenError::Malformed) {
+    let lacks_port = args.addr.as_deref().and_then(ranch_config::host_and_port).is_none();
+    if lacks_port && join_token::check(token.expose(), &[]) == Err(TokenError::Malformed) {
         return Err(SetupError::NoToken { reason: TokenError::Malformed.to_string() }.into());
     }
     if replace || args.listen.is_some() || !args.sans.is_empty() {

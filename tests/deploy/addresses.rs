@@ -64,6 +64,8 @@ fn machines_follow_their_addresses_and_clones_stay_idle() {
         for (machine, _) in all {
             wait_for(machines, machine, "timeout 2 ranch status", "its address has changed");
         }
+        assert_fails(machines, "ranch2", "ranch node reconnect https://10.77.1.1:1337", "URL");
+        assert_fails(machines, "ranch2", "ranch node reconnect 10.77.1.1", "no answer from ranch3");
         run("ranch2", "ranch node reconnect 10.77.1.1 10.77.1.3");
         for (machine, ip) in all {
             serves_at(machines, machine, ip);
