@@ -1,5 +1,7 @@
-//! Changed addresses outside of the node: `ranch node reconnect`, and a router that follows them.
+//! Changed addresses outside of the node: `ranch node reconnect`, and the servers that watch them.
 
+use std::io::ErrorKind;
+use std::net::{SocketAddr, UdpSocket};
 use std::path::Path;
 use std::sync::Weak;
 use std::time::{Duration, Instant};
@@ -21,6 +23,8 @@ use super::{node, tls};
 
 /// Time between two checks.
 const INTERVAL: Duration = Duration::from_secs(1);
+/// Number of consecutive checks after which an address counts as lost. A lease renewal is shorter.
+const LOST_CHECKS: u32 = 4;
 /// Maximum wait until the nodes have found each other.
 const RECONNECT_TIMEOUT: Duration = Duration::from_secs(40);
 
@@ -120,6 +124,21 @@ async fn print_login(config: &Config, dir: &Path) -> Result<(), CliError> {
     }
     let Some(command) = invitation::for_all_routers(config) else { return Ok(()) };
     output::line(&format!("\nOn laptops that know none of these addresses, run:\n  {command}"))
+}
+
+/// Returns when this machine has lost the IP address that its node listens on. The node must then
+/// stop: it could still call its peers and win elections, but no router would reach it.
+pub async fn until_lost(listening: &str) {
+    // The listener itself follows a host name.
+    let Ok(mut addr) = listening.parse::<SocketAddr>() else { return std::future::pending().await };
+    addr.set_port(0);
+    let mut misses = 0;
+    while misses < LOST_CHECKS {
+        tokio::time::sleep(INTERVAL).await;
+        let is_lost =
+            UdpSocket::bind(addr).is_err_and(|it| it.kind() == ErrorKind::AddrNotAvailable);
+        misses = if is_lost { misses + 1 } else { 0 };
+    }
 }
 
 /// Gives a router's links the addresses that its machine's node has found, and keeps the machine's

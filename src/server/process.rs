@@ -30,6 +30,8 @@ pub enum ServerError {
     UnknownNode { name: String, known: String },
     #[error("this machine has left its cluster: to use it again, first run `ranch reset`")]
     Removed,
+    #[error("this machine has lost the address {addr}: bring it back, or correct ranch.toml")]
+    AddressLost { addr: String },
     #[error("cannot generate a key: {reason}")]
     NoRandomness { reason: String },
     #[error(transparent)]

@@ -36,8 +36,10 @@ fn machines_follow_their_addresses_and_clones_stay_idle() {
         for machine in ["ranch1", "ranch2", "ranch3", "ranch4"] {
             run(machine, "dpkg -i ~/ranch_*.deb");
         }
-        run("ranch4", "ranch init --no-start --addr 10.77.0.14");
+        run("ranch4", "ranch init --addr 10.77.0.14");
         set_address(machines, "ranch4", "10.77.0.24");
+        assert_eq!(run("ranch4", "systemctl --exit-status ranch-node"), "1\n");
+        run("ranch4", STOP);
         assert_fails(machines, "ranch4", "timeout 30 ranch node", "cannot listen on 10.77.0.14");
         set_address(machines, "ranch4", "10.77.1.4");
 
