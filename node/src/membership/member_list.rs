@@ -7,8 +7,8 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use ranch_config::members::{MEMBERS_FILE, Members};
 use ranch_platform::host;
-use ranch_proto::NodeId;
 use ranch_proto::schema::ProbeRequest;
+use ranch_proto::{NodeId, hex};
 use tokio::time::Interval;
 
 use super::removed_node::send_probe;
@@ -47,8 +47,17 @@ impl UpdateMembers {
         members
     }
 
+    /// Omits revoked machines' routers, because printed login commands list the others.
     fn recorded(&self) -> Members {
-        Members::of(&self.cluster.directory())
+        let directory = self.cluster.directory();
+        let mut members = Members::of(&directory);
+        for member in &mut members.all {
+            let key = hex::decode(&member.key).unwrap_or_default();
+            if directory.revoked_certificates.contains_key(&key) {
+                member.router_url.clear();
+            }
+        }
+        members
     }
 }
 

@@ -4,7 +4,6 @@ use base64::prelude::{BASE64_STANDARD, Engine as _};
 use http::{HeaderMap, StatusCode};
 use ranch_api::logins::{self, KeyProof, ListedMachine, RouterList};
 use ranch_net::tls::Certificate;
-use ranch_proto::hex;
 
 use crate::core::app::App;
 use crate::core::auth::{self, confirmations};
@@ -23,8 +22,7 @@ pub async fn routers(
     }
     let (directory, mut list) = (app.directory().read(), RouterList::default());
     for node in directory.nodes.values() {
-        let key = hex::decode(&node.machine_key).unwrap_or_default();
-        let has_left = node.leaving || directory.revoked_certificates.contains_key(&key);
+        let has_left = node.leaving || auth::is_revoked_machine(&directory, node);
         let machines = if has_left { &mut list.former_members } else { &mut list.members };
         machines.push(ListedMachine { name: node.name.clone(), url: node.router_url.clone() });
     }

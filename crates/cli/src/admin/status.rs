@@ -62,6 +62,9 @@ pub async fn run(args: StatusArgs) -> Result<(), CliError> {
     if !waiting.is_empty() {
         output::notice(&waiting);
     }
+    if local.config.is_removed() {
+        output::notice("this machine has left its cluster: `ranch reset` lets it join again");
+    }
     // The JSON output has always listed the tenants.
     let path = if output::is_json() { CLUSTER } else { BRIEF_CLUSTER };
     let call = Call::get(path, "asking for the state of the ranch");
