@@ -26,6 +26,7 @@ use openraft::raft::{
 use parking_lot::Mutex;
 use ranch_net::link::{Lane, Link, Links};
 use ranch_platform::round_trip::is_distant;
+use ranch_proto::directory::SharedDirectory;
 use ranch_proto::schema::{self as wire, Reply, Request, append_reply, reply, request};
 use ranch_proto::{GroupId, NodeId, ReplicaId, ShardError};
 use ranch_raft::convert::{
@@ -35,6 +36,7 @@ use ranch_raft::group::Retention;
 use ranch_raft::types::{LogId, TypeConfig, Vote};
 use ranch_store::SnapshotHandle;
 
+use crate::cluster::{Cluster, is_revoked};
 use crate::gossip::disk_admission::DiskAdmission;
 use crate::gossip::lagging_nodes::LaggingNodes;
 use crate::network::followers::FollowerState;
@@ -74,6 +76,7 @@ const FIRST_REFUSED_RETRY: Duration = Duration::from_millis(200);
 #[derive(Clone)]
 pub(crate) struct Network {
     links: Arc<Links>,
+    directory: SharedDirectory,
     snapshots: Arc<SnapshotSender>,
     admission: Arc<DiskAdmission>,
     lagging: Arc<LaggingNodes>,
@@ -87,7 +90,7 @@ pub(crate) struct Network {
 impl Network {
     /// Sends the messages of the replica `from` of a group.
     pub(crate) fn new(
-        links: Arc<Links>,
+        cluster: &Cluster,
         snapshots: Arc<SnapshotSender>,
         admission: Arc<DiskAdmission>,
         lagging: Arc<LaggingNodes>,
@@ -96,7 +99,19 @@ impl Network {
     ) -> Self {
         let retention = snapshots.retention(group);
         let (followers, voter_logs) = (Arc::default(), Arc::default());
-        Self { links, snapshots, admission, lagging, group, from, followers, voter_logs, retention }
+        let (links, directory) = (Arc::clone(&cluster.links), Arc::clone(cluster.feed.directory()));
+        Self {
+            links,
+            directory,
+            snapshots,
+            admission,
+            lagging,
+            group,
+            from,
+            followers,
+            voter_logs,
+            retention,
+        }
     }
 
     fn request(&self, target: ReplicaId, body: request::Body) -> Request {
@@ -149,7 +164,21 @@ impl Peer {
         })
     }
 
+    /// Whether the target is a revoked machine, which must not learn the meta group's new secrets.
+    /// A cluster of two cannot do without its vote.
+    fn is_shut_out(&self) -> bool {
+        if self.network.group != GroupId::META {
+            return false;
+        }
+        let directory = self.network.directory.read();
+        let node = directory.nodes.get(&self.target.node());
+        directory.nodes.len() > 2 && node.is_some_and(|it| is_revoked(&directory, &it.machine_key))
+    }
+
     fn link(&self, lane: Lane) -> Result<Arc<Link>, RPCError<TypeConfig>> {
+        if self.is_shut_out() {
+            return Err(unreachable(&"the node's machine key is revoked"));
+        }
         let link = self.network.links.get(self.target.node(), lane);
         link.ok_or_else(|| unreachable(&"the node's address is not known"))
     }

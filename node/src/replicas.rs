@@ -150,11 +150,10 @@ impl Replicas {
     }
 
     fn network(&self, group: GroupId, from: ReplicaId) -> Network {
-        let links = Arc::clone(&self.cluster.links);
         let snapshots = Arc::clone(&self.options.snapshots);
         let (admission, lagging) =
             (Arc::clone(&self.options.disk_admission), Arc::clone(&self.options.lagging_nodes));
-        Network::new(links, snapshots, admission, lagging, group, from)
+        Network::new(&self.cluster, snapshots, admission, lagging, group, from)
     }
 
     /// Tracks a replica's leader, and stops the node if the replica stops unexpectedly.

@@ -73,17 +73,7 @@ fn machines_follow_their_addresses_and_clones_stay_idle() {
             serves_at(machines, machine, ip);
         }
         only_force_lets_a_clone_take_over(machines);
-        no_command_names_a_revoked_machine(machines);
     });
-}
-
-fn no_command_names_a_revoked_machine(machines: &Machines) {
-    let typo = format!("ranch certs revoke {}", "0".repeat(32));
-    assert_fails(machines, "ranch1", &typo, "nothing was revoked");
-    assert!(output_of(machines, "ranch1", "ranch certs revoke ranch2 2>&1").contains("admin key"));
-    wait_for(machines, "ranch1", "cat /var/lib/ranch/identity/members.toml", "router_url = \"\"");
-    let printed = output_of(machines, "ranch1", "ranch node token 2>&1; ranch tenant add x 2>&1");
-    assert!(printed.contains("10.77.1.1:") && !printed.contains("10.77.1.2:"), "{printed}");
 }
 
 fn only_force_lets_a_clone_take_over(machines: &Machines) {

@@ -108,6 +108,29 @@ fn mistakes_change_nothing_and_two_machines_shrink_to_one() {
 }
 
 #[test]
+fn a_stolen_machine_gets_no_token_key_or_new_ca() {
+    after_init(|machines| {
+        let run = |machine, command: &str| output_of(machines, machine, command);
+        let fails = |command: &str, says| assert_fails(machines, "ranch1", command, says);
+        fails(&format!("ranch certs revoke {}", "0".repeat(32)), "nothing was revoked");
+        assert!(run("ranch1", "ranch certs revoke ranch2 2>&1").contains("admin key"));
+        run("ranch1", "while grep -q 12:1337 /var/lib/ranch/*/members.toml; do sleep 0.2; done");
+        let printed = run("ranch1", "ranch node token 2>&1; ranch tenant add x 2>&1");
+        assert!(printed.contains("10.77.0.13:") && !printed.contains("10.77.0.12:"), "{printed}");
+
+        fails("ranch certs replace-ca", "still connected");
+        run("ranch2", "systemctl stop ranch-node");
+        run("ranch1", "ranch certs replace-ca");
+        let key = run("ranch1", "grep -v -e ----- /var/lib/ranch/identity/ca.key | tail -n 1");
+        let search = format!("grep -rlaF -e {} /var/lib/ranch/$HOSTNAME || true", key.trim());
+        // Nothing shows when a node has stopped trying to catch up.
+        run("ranch2", "systemctl start ranch-node; sleep 20");
+        assert_eq!(run("ranch2", &search), "");
+        assert_ne!(run("ranch3", &search), "");
+    });
+}
+
+#[test]
 fn a_cluster_with_a_ca_switches_to_machine_keys() {
     after_deployment(|machines| {
         output_of(machines, "ranch2", "jq -r .api_key ~/will.json | ranch login 127.0.0.1:1337");

@@ -7,12 +7,12 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use ranch_config::members::{MEMBERS_FILE, Members};
 use ranch_platform::host;
+use ranch_proto::NodeId;
 use ranch_proto::schema::ProbeRequest;
-use ranch_proto::{NodeId, hex};
 use tokio::time::Interval;
 
 use super::removed_node::send_probe;
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, is_revoked};
 use crate::replication::freshness::MetaFreshness;
 use crate::storage::identity::replace_file;
 use crate::tasks::{Outcome, Task, TaskError};
@@ -51,11 +51,8 @@ impl UpdateMembers {
     fn recorded(&self) -> Members {
         let directory = self.cluster.directory();
         let mut members = Members::of(&directory);
-        for member in &mut members.all {
-            let key = hex::decode(&member.key).unwrap_or_default();
-            if directory.revoked_certificates.contains_key(&key) {
-                member.router_url.clear();
-            }
+        for member in members.all.iter_mut().filter(|it| is_revoked(&directory, &it.key)) {
+            member.router_url.clear();
         }
         members
     }

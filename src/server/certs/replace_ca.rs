@@ -46,9 +46,14 @@ enum ReplaceError {
     NoCa,
     #[error(
         "{name} is still leaving, and would get the new key: wait with `ranch node remove {name} \
-         --wait`, or lock it out with `ranch certs revoke {key}`"
+         --wait`, or lock it out with `ranch certs revoke {name}`"
     )]
-    Leaving { name: String, key: String },
+    Leaving { name: String },
+    #[error(
+        "{name} is revoked but still connected, and could get the new key: switch it off, block it \
+         in your firewall, or remove it"
+    )]
+    StillConnected { name: String },
     #[error("{name} has a newer CA than this machine: run this command there")]
     Newer { name: String },
     #[error(
@@ -75,8 +80,7 @@ pub async fn run(args: &ReplaceCaArgs) -> Result<(), CliError> {
             Err(_) => {
                 output::notice(&format!(
                     "{name} is not serving, and gets the new key when it returns. If it was \
-                     stolen, run `ranch certs revoke {}`, and repeat this command",
-                    machine_key(dir, &name)
+                     stolen, run `ranch certs revoke {name}`, and repeat this command"
                 ));
                 absent.push(name);
             }
@@ -109,20 +113,19 @@ async fn recipients(http: &Http, dir: &Path) -> Result<Vec<ListedMachine>, CliEr
     }
     let cluster = admin::current_cluster(http, "listing the machines").await?;
     let members = Members::read(dir);
-    for node in cluster.nodes.iter().filter(|node| node.duty == "leaving") {
+    for node in &cluster.nodes {
         let member = members.current().find(|member| member.id == node.id);
-        if let Some(member) = member.filter(|it| !cluster.revoked_certificates.contains(&it.key)) {
-            let (name, key) = (member.name.clone(), member.key.clone());
-            return Err(ReplaceError::Leaving { name, key }.into());
+        let is_revoked = member.is_some_and(|it| cluster.revoked_certificates.contains(&it.key));
+        let name = node.name.clone();
+        if is_revoked && node.state != "down" {
+            return Err(ReplaceError::StillConnected { name }.into());
+        }
+        if !is_revoked && node.duty == "leaving" {
+            return Err(ReplaceError::Leaving { name }.into());
         }
     }
     list.members.retain(|member| !member.url.is_empty());
     Ok(list.members)
-}
-
-fn machine_key(dir: &Path, name: &str) -> String {
-    let members = Members::read(dir);
-    members.current().filter(|it| it.name == name).last().map_or("KEY", |it| &it.key).to_owned()
 }
 
 /// This machine's CA once it is up to date, and the setting's revision.
