@@ -33,7 +33,7 @@ fn a_removed_machine_stops_and_joins_again_after_a_reset() {
         let join = join_command(machines, "ranch1");
         fails("ranch2", &join, "pass --replace");
         run("ranch2", &format!("{join} --replace; {join} --replace"));
-        run("ranch1", "ranch node remove 2 --wait");
+        run("ranch1", "timeout 120 ranch node remove 2 --wait");
         let config = run("ranch2", "cat /etc/ranch/ranch.toml");
         assert!(config.contains("= 777") && config.contains("my.app"), "{config}");
         assert!(!config.contains("memory_mb"), "{config}");

@@ -121,7 +121,14 @@ fn plan(directory: &Directory, replicas: usize) -> Vec<ShardGoal> {
     let replicas = if is_shrinking_to_one { 1 } else { replicas };
     let (shards, loads) = (goals(directory), directory.loads.clone().unwrap_or_default());
     let planned = replan(&available_nodes(directory), &shards, replicas.max(1), &loads);
-    let planned = planned.into_iter().zip(&shards);
+    let planned = planned.into_iter().zip(&shards).map(|(mut nodes, shard)| {
+        // With too few nodes, the plan keeps unavailable ones. But the meta group rejects a goal
+        // with a leaving node that never got its replica.
+        let current = directory.shards.get(&shard.0).map(ShardRecord::nodes).unwrap_or_default();
+        let is_leaving = |id: &NodeId| directory.nodes.get(id).is_some_and(|node| node.leaving);
+        nodes.retain(|id| current.contains(id) || !is_leaving(id));
+        (nodes, shard)
+    });
     let changed = planned.filter(|(nodes, (_, before))| nodes != before && !nodes.is_empty());
     let goal = |(nodes, (id, _)): (Vec<NodeId>, &ShardPlacement)| {
         let nodes = nodes.into_iter().map(|node| node.0).collect();
