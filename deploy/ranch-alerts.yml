@@ -37,7 +37,7 @@ groups:
         labels: { severity: page, code: node_down }
         annotations:
           summary: "Node {{ $labels.node }} does not answer: another failure may interrupt service"
-          remedy: "start the node or repair its network; `ranch doctor` on its machine finds the cause. If the machine is lost, add another and run `ranch node remove NAME`"
+          remedy: "start the node or repair its network; `ranch doctor` on its machine finds the cause. If all addresses have changed, run `ranch node reconnect HOST`. If the machine is lost, add another and run `ranch node remove NAME`"
           panel: "{{ $externalLabels.grafana }}/d/ranch/ranch?viewPanel=2"
 
       - alert: RanchNotReady
