@@ -196,7 +196,7 @@ pub const OMITTED: &[(&[&str], &str)] = &[
     (&["context list", "context use", "context remove", "logout"], "they use no network"),
     (&["certs init", "certs issue", "certs rotate", "certs show"], "they use no network"),
     (&["up", "init", "router", "node join"], "they are servers, whose links the scenarios test"),
-    (&["reset"], "it uses no router"),
+    (&["reset", "node reconnect"], "they use no router"),
     (&["certs replace-ca"], "it needs a machine from `ranch init`, as in `tests/deploy`"),
     (&["doctor", "bench"], "they report failures as their result, so they must not hide them"),
     (&["node restart"], "each cell would need a cluster; it sends the requests of `node drain`"),

@@ -28,7 +28,7 @@ const FURTHER_ROWS: &[Row] = &[
 /// The commands that have no row, with the reason.
 const NOT_RUN: &[(&[&str], &str)] = &[
     (&["up", "init", "router", "node join", "completions"], "they report nothing"),
-    (&["certs replace-ca"], "it needs a machine from `ranch init`, as in `tests/deploy`"),
+    (&["certs replace-ca", "node reconnect"], "they need a machine from `ranch init`"),
     (&["debug log", "debug rows", "debug export"], "they print only JSON"),
     (&["node remove", "node restart", "reset"], "they would disturb the cluster of the other rows"),
 ];
