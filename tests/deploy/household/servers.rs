@@ -12,7 +12,7 @@ use crate::deploy::{output_of, use_fake_clock};
 
 pub const SERVERS: &[&str] = NAMES.split_at(4).0;
 /// Everything that a server's disk has in addition to the package.
-const STATE: &str = "var/lib/ranch etc/ranch/ranch.toml etc/enabled-units";
+const STATE: &str = "var/lib/ranch etc/ranch/ranch.toml etc/systemd";
 /// Maximum wait for a condition. It only detects hangs.
 const LIMIT: Duration = Duration::from_mins(3);
 
