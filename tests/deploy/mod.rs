@@ -140,6 +140,8 @@ fn with_a_client(machines: &Machines, machine: &str, change: impl FnOnce()) {
 fn after_init(test: fn(&Machines)) {
     with_sshd(|machines| {
         follow(machines, "docs/how-to/deploy.md", 6);
+        // No timer runs here, so the status would soon report the guide's schedule as stalled.
+        output_of(machines, "ranch1", "ranch backup --forget /mnt/backups");
         test(machines);
     });
 }
