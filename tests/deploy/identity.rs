@@ -41,7 +41,8 @@ pub fn replace_a_disk(machines: &Machines) {
             .is_string()
     );
     output_of(machines, "ranch3", WAIT_UNTIL_HEALTHY);
-    let nodes = r#"ranch status --json | jq -j '.nodes[] | "\(.id) \(.name), "'"#;
+    // Leaderships may still be moving to the new node.
+    let nodes = r#"(ranch status --json || true) | jq -j '.nodes[] | "\(.id) \(.name), "'"#;
     assert_eq!(output_of(machines, "ranch3", nodes), "2 ranch2, 4 ranch4, 5 ranch3, ");
 }
 
