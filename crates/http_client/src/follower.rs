@@ -1,4 +1,4 @@
-//! Keeps a client's routers and CA in step with a stored [`Login`], and that login with its
+//! Keeps a client's routers and CA in sync with a stored [`Login`], and that login with its
 //! cluster.
 //!
 //! A client asks a router for news before its first request there, and then periodically. Addresses

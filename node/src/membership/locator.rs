@@ -1,4 +1,4 @@
-//! Finds the members whose addresses have changed, by exchanging address books with whoever answers
+//! Finds the members whose addresses have changed, by exchanging address books with any member
 //! at a known address. It needs neither links nor a majority, so nodes that wait take part.
 
 use std::collections::{BTreeMap, BTreeSet};
