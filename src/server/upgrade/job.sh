@@ -18,7 +18,8 @@ program=$(cat program)
 node=$(cat node-unit)
 router=$(cat router-unit)
 
-say() { echo "$*" | tee progress; }
+# The command reads the file at any moment, and must never get parts of two lines.
+say() { echo "$*" | tee progress.new && mv progress.new progress; }
 
 # The time of day may jump, especially after a boot.
 now() { cut -d . -f 1 /proc/uptime; }
