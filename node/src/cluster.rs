@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use parking_lot::RwLockReadGuard;
 use ranch_net::link::Links;
-use ranch_proto::{Directory, NodeId, hex};
+use ranch_proto::{Directory, NodeId};
 use ranch_store::MetaFeed;
 
 use crate::gossip::leader_tracker::LeaderTracker;
@@ -44,8 +44,4 @@ impl Cluster {
     pub(crate) fn binary_version(&self) -> &str {
         &self.links.options().version
     }
-}
-
-pub(crate) fn is_revoked(directory: &Directory, machine_key: &str) -> bool {
-    directory.revoked_certificates.contains_key(&hex::decode(machine_key).unwrap_or_default())
 }

@@ -36,7 +36,7 @@ use ranch_raft::group::Retention;
 use ranch_raft::types::{LogId, TypeConfig, Vote};
 use ranch_store::SnapshotHandle;
 
-use crate::cluster::{Cluster, is_revoked};
+use crate::cluster::Cluster;
 use crate::gossip::disk_admission::DiskAdmission;
 use crate::gossip::lagging_nodes::LaggingNodes;
 use crate::network::followers::FollowerState;
@@ -172,7 +172,8 @@ impl Peer {
         }
         let directory = self.network.directory.read();
         let node = directory.nodes.get(&self.target.node());
-        directory.nodes.len() > 2 && node.is_some_and(|it| is_revoked(&directory, &it.machine_key))
+        directory.nodes.len() > 2
+            && node.is_some_and(|it| directory.is_revoked_machine(&it.machine_key))
     }
 
     fn link(&self, lane: Lane) -> Result<Arc<Link>, RPCError<TypeConfig>> {

@@ -17,6 +17,7 @@ pub use self::layout::{SIZE_UNIT_BYTES, WORK_UNIT_US, available_nodes};
 pub use self::receiver::{Update, WatchReceiver};
 pub use self::tenants::{TenantKind, Tenants};
 use crate::api_key::KeyHash;
+use crate::hex;
 use crate::ids::{GroupId, NodeId, ReplicaId};
 use crate::schema::{
     BackupRecord, ClusterRecord, FileEntry, JoinToken, KeyRecord, Loads, NodeRecord,
@@ -260,6 +261,12 @@ impl Directory {
         present.chain(removed).find(|(_, own)| !key.is_empty() && *own == key).map(|(id, _)| id)
     }
 
+    /// Whether this machine key is revoked. No key or token may then go to its machine.
+    #[must_use]
+    pub fn is_revoked_machine(&self, key: &str) -> bool {
+        hex::decode(key).is_some_and(|id| self.revoked_certificates.contains_key(&id))
+    }
+
     /// Whether a node must not lead groups.
     #[must_use]
     pub fn is_draining(&self, node: NodeId) -> bool {
@@ -319,6 +326,16 @@ mod tests {
 
     fn put_record(entity: Entity) -> Record {
         Record { entity: Some(entity), removed: false }
+    }
+
+    #[test]
+    fn a_machine_is_revoked_by_its_key() {
+        let mut directory = Directory::default();
+        directory.revoked_certificates.insert(vec![0xab], Revocation::default());
+        assert!(directory.is_revoked_machine("ab"));
+        for key in ["cd", "", "not hex"] {
+            assert!(!directory.is_revoked_machine(key), "{key}");
+        }
     }
 
     #[test]

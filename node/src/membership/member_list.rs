@@ -12,7 +12,7 @@ use ranch_proto::schema::ProbeRequest;
 use tokio::time::Interval;
 
 use super::removed_node::send_probe;
-use crate::cluster::{Cluster, is_revoked};
+use crate::cluster::Cluster;
 use crate::replication::freshness::MetaFreshness;
 use crate::storage::identity::replace_file;
 use crate::tasks::{Outcome, Task, TaskError};
@@ -51,7 +51,7 @@ impl UpdateMembers {
     fn recorded(&self) -> Members {
         let directory = self.cluster.directory();
         let mut members = Members::of(&directory);
-        for member in members.all.iter_mut().filter(|it| is_revoked(&directory, &it.key)) {
+        for member in members.all.iter_mut().filter(|it| directory.is_revoked_machine(&it.key)) {
             member.router_url.clear();
         }
         members

@@ -10,9 +10,9 @@ pub(crate) mod tokens;
 use http::HeaderMap;
 use http::header::{AUTHORIZATION, HeaderName};
 use ranch_platform::shares::Owner;
+use ranch_proto::Directory;
 use ranch_proto::directory::Freshness;
-use ranch_proto::schema::{KeyRecord, NodeRecord, Profile, Role, TenantRecord};
-use ranch_proto::{Directory, hex};
+use ranch_proto::schema::{KeyRecord, Profile, Role, TenantRecord};
 
 use crate::core::error::ApiError;
 use crate::core::forward::{ForwardError, RequestKey, TenantLocation};
@@ -131,11 +131,6 @@ pub fn has_key(headers: &HeaderMap) -> bool {
 /// The record of the key in a request. It is not revoked, but may have expired.
 pub fn find_key<'a>(directory: &'a Directory, headers: &HeaderMap) -> Option<&'a KeyRecord> {
     presented_keys(headers).find_map(|key| directory.find_key(key))
-}
-
-/// Whether a node's machine key is revoked. No key or token may then go to that machine.
-pub fn is_revoked_machine(directory: &Directory, node: &NodeRecord) -> bool {
-    directory.revoked_certificates.contains_key(&hex::decode(&node.machine_key).unwrap_or_default())
 }
 
 /// The id of the admin key in a request, for the audit log. The request may have just revoked it.

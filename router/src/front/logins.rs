@@ -22,7 +22,7 @@ pub async fn routers(
     }
     let (directory, mut list) = (app.directory().read(), RouterList::default());
     for node in directory.nodes.values() {
-        let has_left = node.leaving || auth::is_revoked_machine(&directory, node);
+        let has_left = node.leaving || directory.is_revoked_machine(&node.machine_key);
         let machines = if has_left { &mut list.former_members } else { &mut list.members };
         machines.push(ListedMachine { name: node.name.clone(), url: node.router_url.clone() });
     }

@@ -9,7 +9,6 @@ use ranch_proto::join_token;
 use ranch_proto::schema::{JoinToken, MetaStatus, meta_command::Action, record::Entity};
 
 use super::propose;
-use crate::core::auth::is_revoked_machine;
 use crate::core::describe::{Description, json};
 use crate::core::error::ApiError;
 use crate::core::forward::ForwardError;
@@ -42,7 +41,7 @@ pub async fn make(call: &Call<'_>, body: &Bytes) -> Result<Response, ApiError> {
         let mut token = token.map_err(|_| ApiError::NoRandomness)?;
         let mut nodes: Vec<_> = directory.nodes.values().collect();
         if nodes.iter().all(|node| !node.machine_key.is_empty()) {
-            nodes.retain(|node| !is_revoked_machine(&directory, node));
+            nodes.retain(|node| !directory.is_revoked_machine(&node.machine_key));
             nodes.sort_by_key(|node| node.leaving || node.lost);
             nodes.truncate(PINNED_NODES_MAX);
             let keys: Vec<_> = nodes.iter().map(|node| node.machine_key.as_str()).collect();
