@@ -98,6 +98,7 @@ fn summarize(directory: &Directory, replies: &StatusReplies, distrust: &Distrust
     links::check(directory, replies, &mut cluster);
     majority::check(directory, replies, now_ms, &mut cluster);
     redundancy::check(directory, replies, &mut cluster);
+    routers::check(directory, replies, &mut cluster);
     home_zones::check(directory, &mut cluster);
     recovery::check(directory, replies, &mut cluster);
     backup::check(directory, now_ms, &mut cluster);
@@ -370,6 +371,7 @@ pub mod monitor;
 mod moves;
 mod recovery;
 mod redundancy;
+mod routers;
 mod scopes;
 mod settings;
 mod shard_count;

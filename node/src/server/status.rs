@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Instant;
 
 use ranch_net::link::Lane;
 use ranch_proto::schema::{GroupStatus, NodeStatusReply, PeerRoundTrip};
@@ -78,6 +79,7 @@ impl StatusReporter {
         bad_links.retain(|link| self.cluster.is_connected(NodeId(link.node)));
         let can_notify =
             self.has_router && self.cluster.directory().notification_settings().is_some();
+        let absent_routers = self.absent_routers();
         NodeStatusReply {
             node: self.cluster.node.0,
             // The size of this reply must not differ between two runs of a simulated seed.
@@ -106,6 +108,7 @@ impl StatusReporter {
             round_trips,
             bad_links,
             can_notify,
+            absent_routers,
         }
     }
 
@@ -114,6 +117,16 @@ impl StatusReporter {
         let mut status = self.full();
         status.settings.retain(|name, _| name.starts_with("[cluster]"));
         NodeStatusReply { metrics: Vec::new(), tasks: Vec::new(), ..status }
+    }
+
+    /// The nodes that announce a router which has not followed this node recently.
+    fn absent_routers(&self) -> Vec<u32> {
+        let (directory, now) = (self.cluster.directory(), Instant::now());
+        let embedded = self.has_router.then_some(self.cluster.node.0);
+        let nodes = directory.nodes.values();
+        let expected = nodes.filter(|it| !it.router_url.is_empty() && Some(it.id) != embedded);
+        let absent = expected.filter(|it| self.reports.routers.is_absent(&it.machine_key, now));
+        absent.map(|it| it.id).collect()
     }
 
     /// The round trips to the connected nodes. Those of a broken link would be outdated.

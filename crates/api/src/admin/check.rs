@@ -74,6 +74,11 @@ checks! {
          all addresses have changed, run `ranch node reconnect HOST`. If the machine is lost, add \
          another and run `ranch node remove NAME`",
     );
+    ROUTER_DOWN = problem(
+        "router_down",
+        "run `systemctl restart ranch-router` on that machine; `journalctl -u ranch-router` shows \
+         the cause",
+    );
     NODE_CONFLICT = blocking(
         "node_conflict",
         "give each node its own name and address in ranch.toml, and restart those that you change",

@@ -73,6 +73,31 @@ fn a_drain_and_mixed_versions_are_warnings_that_block_no_upgrade() {
 }
 
 #[test]
+fn a_router_is_down_if_no_node_can_have_it() {
+    let mut directory = directory_of(&[""; 3], 3, 3);
+    let is_down = |directory: &Directory, replies: &StatusReplies| {
+        summarize(directory, replies).checks.iter().any(|it| it.code == Check::ROUTER_DOWN.code)
+    };
+    let mut replies = replies_of(&directory);
+    for node in 1..=3 {
+        assert!(!is_down(&directory, &replies));
+        replies.get_mut(&NodeId(node)).unwrap().as_mut().unwrap().absent_routers = vec![2];
+    }
+    let cluster = summarize(&directory, &replies);
+    assert_eq!(codes(&cluster), ["router_down"]);
+    assert_eq!((cluster.status(), cluster.upgrade_blocker()), ("degraded", None));
+
+    for (node, ms, expected) in [(3, 2_000, false), (3, 60_000, true), (2, 60_000, false)] {
+        let mut replies = replies.clone();
+        replies.insert(NodeId(node), None);
+        replies.get_mut(&NodeId(1)).unwrap().as_mut().unwrap().silence_ms.insert(node, ms);
+        assert_eq!(is_down(&directory, &replies), expected, "node {node} is silent for {ms} ms");
+    }
+    directory.nodes.get_mut(&NodeId(2)).unwrap().draining = true;
+    assert!(!is_down(&directory, &replies));
+}
+
+#[test]
 fn a_shared_zone_is_a_warning_if_its_failure_stops_a_shard() {
     assert_eq!(verdict(&directory_of(&["a", "b", "c"], 3, 3)), "ok");
     assert_eq!(verdict(&directory_of(&["a", "b", "a"], 3, 3)), "ok shared_zone");
