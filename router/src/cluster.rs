@@ -363,6 +363,7 @@ fn lag_of(leader: &GroupStatus, adding: u64) -> Option<u64> {
 mod backlog;
 pub mod backup;
 mod catch_up;
+pub mod handover;
 mod home_zones;
 mod links;
 mod maintenance;

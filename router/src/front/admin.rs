@@ -18,7 +18,7 @@ use http::StatusCode;
 use ranch_api::admin::{ClusterResponse, Task};
 
 use crate::cluster::monitor::Monitor;
-use crate::cluster::node_statuses;
+use crate::cluster::{handover, node_statuses};
 use crate::core::describe::{self, Description, json};
 use crate::core::error::ApiError;
 use crate::core::request::call::Call;
@@ -34,7 +34,7 @@ pub async fn status(call: &Call<'_>, monitor: &Monitor) -> Result<Response, ApiE
             tasks.extend(status.tasks.into_iter().map(|task| Task::new(status.node, task)));
         }
     }
-    let cluster = monitor.cluster(call.app).await;
+    let cluster = handover::wait_out(|| monitor.cluster(call.app)).await;
     let (tenants, tenant_counts) = tenants::list::places(call)?;
     let status = cluster.status().to_owned();
     let response = ClusterResponse { status, cluster, tenants, tenant_counts, tasks };

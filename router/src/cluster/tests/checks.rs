@@ -97,6 +97,19 @@ fn a_router_is_down_if_no_node_can_have_it() {
     assert!(!is_down(&directory, &replies));
 }
 
+#[tokio::test]
+async fn a_missing_leader_is_reported_only_if_it_lasts() {
+    let directory = directory_of(&[""; 3], 3, 3);
+    let settled = replies_of(&directory);
+    let mut changing = settled.clone();
+    changing.get_mut(&NodeId(1)).unwrap().as_mut().unwrap().groups[1].state = "candidate".into();
+    for (queries, expected) in [(1, "ok"), (99, "down")] {
+        let mut first = std::iter::repeat_n(&changing, queries);
+        let query = || std::future::ready(summarize(&directory, first.next().unwrap_or(&settled)));
+        assert_eq!(handover::wait_out(query).await.status(), expected);
+    }
+}
+
 #[test]
 fn a_shared_zone_is_a_warning_if_its_failure_stops_a_shard() {
     assert_eq!(verdict(&directory_of(&["a", "b", "c"], 3, 3)), "ok");
