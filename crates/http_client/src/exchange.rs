@@ -108,8 +108,8 @@ impl Http {
             let Some(next) = untried.into_iter().next() else { break error };
             route = next;
         };
-        // One bad certificate must not end the wait for a router that has worked before, as
-        // those of a login have.
+        // One bad certificate must not end the wait for a router that has worked before.
+        // A login's routers count as having worked.
         let has_worked = |route: &Route| route.has_answered() || self.follower.is_some();
         tried.retain(|(route, error)| has_worked(route) && error.is_transient());
         let error = tried.pop().map(|(_, error)| error).or(untrusted).unwrap_or(error);

@@ -93,8 +93,8 @@ enum LoginError {
     #[error("{url} belongs to another ranch than the other addresses, so nothing was stored")]
     OtherRanch { url: Address },
     #[error(
-        "no stored key applies to this ranch, so nothing was stored: enter a key. If this ranch \
-         replaces that of the context {name}, add --name {name} to send it that context's key"
+        "no stored key applies to this ranch, so nothing was stored: enter a key. If you are \
+         moving the context {name} to this ranch, add --name {name} to send that context's key"
     )]
     NotRecognized { name: String },
 }
