@@ -32,7 +32,7 @@ from typing import Any
 
 from .support.bench import TENANTS, add_load_arguments
 from .support.cluster import BINARY
-from .support.common import add_baseline, add_count, alternate, positive, row, spread, table
+from .support.common import add_baseline, add_count, alternate, positive, ratios, row, spread, table
 from .support.h2load import h2load_on_etcd, h2load_on_ranch
 from .support.postgres import run_on_postgres
 from .support.systems import Load, Result, run_on_etcd, run_on_nats, run_on_ranch
@@ -51,7 +51,8 @@ def choose_systems(options: Namespace) -> dict[str, System]:
     systems: dict[str, System] = {
         name: partial(on_ranch, binary) for name, binary in binaries.items() if binary
     }
-    systems["etcd"] = h2load_on_etcd if options.h2load else run_on_etcd
+    if not options.no_etcd:
+        systems["etcd"] = h2load_on_etcd if options.h2load else run_on_etcd
     if not (options.h2load or options.round_trip_ms or options.uplink_mbit or options.no_nats):
         systems["NATS"] = run_on_nats
     if options.postgres:
@@ -68,8 +69,7 @@ def describe(load: Load, options: Namespace) -> dict[str, object]:
 def rates_and_ratios(results: Results) -> list[str]:
     """Make the figures of a row in the first table."""
     ours, *others = rates = [[result.rate for result in each] for each in results.values()]
-    ratios = ([a / b for a, b in zip(ours, theirs, strict=True)] for theirs in others)
-    return [*(spread(each, decimals=0) for each in rates), *map(spread, ratios)]
+    return [*(spread(each, decimals=0) for each in rates), *(ratios(ours, it) for it in others)]
 
 
 def costs(load: Load, rounds: list[Result]) -> dict[str, object]:
@@ -112,6 +112,7 @@ def add_arguments(parser: ArgumentParser) -> None:
     parser.add_argument("--round-trip-ms", type=positive, default=0, help="delay between the nodes")
     parser.add_argument("--placement", choices=["router", "spread", "sites", "homes"])
     parser.add_argument("--h2load", action="store_true", help="make the load with h2load")
+    parser.add_argument("--no-etcd", action="store_true", help="leave etcd out")
     parser.add_argument("--no-nats", action="store_true", help="leave NATS out")
     parser.add_argument("--postgres", action="store_true", help="add PostgreSQL")
     parser.add_argument("--costs", action="store_true", help="also print latencies and CPU times")
@@ -138,8 +139,8 @@ def main(**given: Any) -> None:
         for mode, clients, tenants, values in cases
     ]
     systems, measured = choose_systems(options), {}
-    ratios = (f"Ranch / {name}" for name in list(systems)[1:])
-    table("per second", *describe(loads[0], options), *systems, *ratios)
+    headings = (f"Ranch / {name}" for name in list(systems)[1:])
+    table("per second", *describe(loads[0], options), *systems, *headings)
     for load in loads:
         measured[load] = alternate(systems, load, options.rounds)
         row(f"{load.mode}s", *describe(load, options).values(), *rates_and_ratios(measured[load]))

@@ -8,8 +8,10 @@ router and nodes take for a request. Fails if a router responds with an error, o
 ends early.
 
 Those pauses would hide compactions. With --sustained, each cluster therefore runs alone and without
-a pause, and the binaries alternate. The routers are embedded, and each tenant has 5,000 scrolls of
-prose, which needs the Debian package linux-doc. Give it at least `--seconds 30`.
+a pause, and the binaries alternate. Each tenant then has 5,000 scrolls of prose, which needs the
+Debian package linux-doc. Give it at least `--seconds 30`.
+
+All clusters run under `ranch up`, with its stand-alone router.
 """
 
 import signal
@@ -100,7 +102,7 @@ def alone(baseline: str, cases: list[Case], rounds: int, seconds: int) -> dict[C
     systems = {"new": partial(run_on_ranch, BINARY), "old": partial(run_on_ranch, baseline)}
     ratios = {}
     for mode, count in cases:
-        load = Load(mode, count, min(count, TENANTS), SUSTAINED_KEYS, seconds, "spread", "prose")
+        load = Load(mode, count, min(count, TENANTS), SUSTAINED_KEYS, seconds, "router", "prose")
         ratios[mode, count] = [
             Result(new.rate / old.rate, new.processor_us[0] / old.processor_us[0])
             for new, old in zip(*alternate(systems, load, rounds).values(), strict=True)

@@ -26,11 +26,15 @@ def workload(mode: str, clients: int, keys: int, tenants: int = TENANTS) -> str:
     return f"{words} --keep-tenants"
 
 
+def metrics(ranch: Ranch) -> str:
+    """Read the metrics of a router and of all nodes."""
+    return Tenant(ranch.port, ranch.admin_key).send("metrics").decode()
+
+
 def answered(ranch: Ranch, mode: str) -> int:
     """Count the responses to reads or writes so far."""
-    metrics = Tenant(ranch.port, ranch.admin_key).send("metrics").decode()
     series = rf'ranch_http_request_seconds_count{{endpoint="{mode}",status="(\w+)"}} (\d+)'
-    counts = dict(re.findall(series, metrics))
+    counts = dict(re.findall(series, metrics(ranch)))
     if set(counts) - {"2xx"}:
         raise RuntimeError(counts)
     return int(counts.get("2xx", 0))

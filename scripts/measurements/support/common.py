@@ -9,6 +9,7 @@ from typing import TypeVar
 
 Case = TypeVar("Case")
 Figure = TypeVar("Figure")
+Name = TypeVar("Name")
 
 
 def positive(text: str) -> int:
@@ -55,10 +56,10 @@ def percentile(values: Sequence[float], percent: int) -> float:
 
 
 def alternate(
-    systems: Mapping[str, Callable[[Case], Figure]], case: Case, rounds: int
-) -> dict[str, list[Figure]]:
+    systems: Mapping[Name, Callable[[Case], Figure]], case: Case, rounds: int
+) -> dict[Name, list[Figure]]:
     """Let the systems take turns with one case, reversing their order after each round."""
-    results: dict[str, list[Figure]] = {name: [] for name in systems}
+    results: dict[Name, list[Figure]] = {name: [] for name in systems}
     for number in range(rounds):
         for name in list(systems)[:: -1 if number % 2 else 1]:
             # What the previous cluster has written or deleted would delay the fsyncs of this one.
@@ -71,6 +72,11 @@ def spread(values: Sequence[float], decimals: int = 2) -> str:
     """Format the median and the range, given one value per round."""
     middle, low, high = (f"{it:,.{decimals}f}" for it in (median(values), min(values), max(values)))
     return f"{middle} ({low} to {high})" if len(values) > 1 else f"{middle} (one round)"
+
+
+def ratios(ours: Sequence[float], theirs: Sequence[float]) -> str:
+    """Format the ratios within each round."""
+    return spread([a / b for a, b in zip(ours, theirs, strict=True)])
 
 
 def table(*headings: object) -> None:

@@ -81,11 +81,11 @@ def _timeouts(round_trip_ms: int) -> list[str]:
 
 
 class Etcd:
-    """Three running members."""
+    """A running member at each site."""
 
     def __init__(self, network: Network) -> None:
         self._network = network
-        for site in range(SITES):
+        for site in range(self._network.sites):
             self.start(site)
         self.leader()
 
@@ -115,7 +115,9 @@ class Etcd:
         """Wait until all members respond, and return the leader's site."""
         for _ in range(300):
             with suppress(OSError, ValueError):
-                statuses = [self.call(site, "maintenance/status", {}) for site in range(SITES)]
+                statuses = [
+                    self.call(site, "maintenance/status", {}) for site in range(self._network.sites)
+                ]
                 return [it.get("leader") == it["header"]["member_id"] for it in statuses].index(
                     True
                 )

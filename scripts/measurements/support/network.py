@@ -1,6 +1,7 @@
-"""The network between three nodes of any system, and their processes. Clients bypass it."""
+"""The network between the nodes of any system, and their processes. Clients bypass it."""
 
 import subprocess
+from collections.abc import Sequence
 from contextlib import ExitStack
 from tempfile import TemporaryDirectory, TemporaryFile
 from typing import NamedTuple
@@ -8,6 +9,7 @@ from typing import NamedTuple
 from . import uplinks
 from .client import LOOPBACK
 from .cluster import CHAOS, Servers, free_ports
+from .cpu_limit import CpuLimit
 
 SITES = 3
 
@@ -29,13 +31,24 @@ class Place(NamedTuple):
 
 
 class Network:
-    """Three places for nodes, and a folder for their data. Everything ends with `stack`."""
+    """Places for nodes, and a folder for their data. Everything ends with `stack`.
 
-    def __init__(self, stack: ExitStack, round_trip_ms: int = 0, uplink_mbit: int = 0) -> None:
+    There are three places, or one for each CPU limit.
+    """
+
+    def __init__(
+        self,
+        stack: ExitStack,
+        round_trip_ms: int = 0,
+        uplink_mbit: int = 0,
+        limits: Sequence[CpuLimit] = (),
+    ) -> None:
         self._stack, self.round_trip_ms = stack, round_trip_ms
+        self.limits, self.sites = limits, len(limits) or SITES
         self._relay_pids: list[int] = []
         self.folder = stack.enter_context(TemporaryDirectory())
         self.nodes: dict[int, subprocess.Popen[bytes]] = {}
+        self.routers: dict[int, subprocess.Popen[bytes]] = {}
         self.places = self._on_machines(uplink_mbit) if uplink_mbit else self._on_loopback()
 
     @classmethod
@@ -50,7 +63,7 @@ class Network:
         return network
 
     def _on_machines(self, uplink_mbit: int) -> list[Place]:
-        machines = [uplinks.add_machine(self._stack, site, uplink_mbit) for site in range(SITES)]
+        machines = [uplinks.add_machine(self._stack, it, uplink_mbit) for it in range(self.sites)]
         self._relay_pids.append(uplinks.connect(self._stack, machines, self.round_trip_ms))
         return [
             Place(it.local_ip, 1337, f"{it.uplink_ip}:7100", f"{it.uplink_ip}:7100", it.enter)
@@ -58,24 +71,39 @@ class Network:
         ]
 
     def _on_loopback(self) -> list[Place]:
-        ports = free_ports(2 * SITES)
-        addrs = binds = [f"{LOOPBACK}:{port}" for port in ports[SITES:]]
+        ports = free_ports(2 * self.sites)
+        addrs = binds = [f"{LOOPBACK}:{port}" for port in ports[1::2]]
         if self.round_trip_ms:
             command = [CHAOS, "delay", f"--round-trip-ms={self.round_trip_ms}", *binds]
             relay = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE)
             self._relay_pids.append(self._stack.enter_context(relay).pid)
             addrs = [relay.stdout.readline().decode().strip() for _ in binds if relay.stdout]
-        return [Place(LOOPBACK, *each) for each in zip(ports[:SITES], addrs, binds, strict=True)]
+        return [Place(LOOPBACK, *each) for each in zip(ports[::2], addrs, binds, strict=True)]
+
+    def _spawn(
+        self, site: int, command: list[str], variables: dict[str, str] | None, *, is_limited: bool
+    ) -> subprocess.Popen[bytes]:
+        limit = self.limits[site].entering() if self.limits and is_limited else []
+        command = [*limit, *self.places[site].enter.split(), *command]
+        with TemporaryFile() as log:
+            child = subprocess.Popen(
+                command, cwd=self.folder, env=variables, stdout=log, stderr=log
+            )
+        self._stack.callback(self._stack.enter_context(child).kill)
+        return child
 
     def start(self, site: int, command: list[str], variables: dict[str, str] | None = None) -> None:
         """Start a site's node. It logs to a file, as it would in production."""
-        command = [*self.places[site].enter.split(), *command]
-        with TemporaryFile() as log:
-            node = subprocess.Popen(command, cwd=self.folder, env=variables, stdout=log, stderr=log)
-        self._stack.callback(self._stack.enter_context(node).kill)
-        self.nodes[site] = node
+        self.nodes[site] = self._spawn(site, command, variables, is_limited=True)
+
+    def start_router(
+        self, site: int, command: list[str], variables: dict[str, str], *, is_limited: bool
+    ) -> None:
+        """Start a site's stand-alone router."""
+        self.routers[site] = self._spawn(site, command, variables, is_limited=is_limited)
 
     def servers(self, first: int = 0) -> Servers:
         """Describe the running nodes, starting with the address of the site `first`."""
         urls = ",".join(place.url for place in self.places[first:] + self.places[:first])
-        return Servers(urls, [node.pid for node in self.nodes.values()], self._relay_pids)
+        pids = [it.pid for it in (*self.nodes.values(), *self.routers.values())]
+        return Servers(urls, pids, self._relay_pids)

@@ -1,12 +1,18 @@
-"""A ranch at three sites, each with a node and its embedded router."""
+"""A ranch at several sites, each with a node and a router."""
 
 import secrets
 from collections import Counter
+from functools import partial
 from pathlib import Path
 
 from .cluster import Ranch, absolute, node_section
 from .common import wait_until
-from .network import SITES, Network
+from .network import Network
+
+REPLICAS = 3
+ROUTERS = ["stand-alone", "embedded", "unlimited"]
+# As in deploy/ranch-node.service.
+MALLOC_TUNING = "glibc.malloc.mmap_threshold=1048576:glibc.malloc.trim_threshold=4194304"
 
 
 def zone(site: int) -> str:
@@ -17,18 +23,24 @@ def zone(site: int) -> str:
 class Sites:
     """A running ranch with the default settings, and without TLS."""
 
-    def __init__(self, binary: str, network: Network) -> None:
+    def __init__(self, binary: str, network: Network, routers: str = "embedded") -> None:
         self._binary, self._network = absolute(binary), network
         self._admin_key = secrets.token_hex(16)
         config = "[tls]\nallow_plaintext = true\n"
         for site, place in enumerate(network.places):
             config += f"{node_section(site + 1, place.addr)}zone = '{zone(site)}'\n"
-            config += f"bind = '{place.bind}'\nlisten = '{place.host}:{place.port}'\n"
+            config += f"bind = '{place.bind}'\n"
+            config += f"listen = '{place.host}:{place.port}'\n" if routers == "embedded" else ""
         Path(network.folder, "ranch.toml").write_text(config)
-        for site in range(SITES):
+        variables = {"RANCH_ADMIN_KEY": self._admin_key}
+        for site in range(network.sites):
             command = [self._binary, "node", "--config=ranch.toml", f"--name=node{site + 1}"]
-            network.start(site, command, {"RANCH_ADMIN_KEY": self._admin_key})
-        wait_until(self.is_balanced, limit_s=60)
+            network.start(site, command, variables | {"GLIBC_TUNABLES": MALLOC_TUNING})
+        for site, place in enumerate([] if routers == "embedded" else network.places):
+            command = [self._binary, "router", f"--listen={place.host}:{place.port}"]
+            network.start_router(site, command, variables, is_limited=routers != "unlimited")
+        for site in range(network.sites):
+            wait_until(partial(self._is_balanced, site), limit_s=60)
 
     def at(self, site: int) -> Ranch:
         """Return the ranch as the clients at a site reach it."""
@@ -46,12 +58,12 @@ class Sites:
             if tenant["id"] not in moving and (node := nodes[tenant["shard"]])
         }
 
-    def is_balanced(self) -> bool:
+    def _is_balanced(self, router: int) -> bool:
         """Tell whether all shards are complete, and the sites lead equally many."""
         try:
-            shards = self.at(0).admin("cluster")["shards"]
+            shards = self.at(router).admin("cluster")["shards"]
         except (OSError, RuntimeError):
             return False
-        led = Counter(shard["leader"] for shard in shards if len(shard["voters"]) == SITES)
-        counts = [led[site + 1] for site in range(SITES)]
+        led = Counter(shard["leader"] for shard in shards if len(shard["voters"]) == REPLICAS)
+        counts = [led[site + 1] for site in range(self._network.sites)]
         return 0 < sum(counts) == len(shards) and max(counts) - min(counts) <= 1

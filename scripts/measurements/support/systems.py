@@ -6,7 +6,7 @@ import os
 import subprocess
 import time
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import ExitStack
+from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
 from itertools import islice
 from tempfile import NamedTemporaryFile
@@ -58,14 +58,11 @@ class Result(NamedTuple):
     local_tenants: int | None = None
 
 
-def _run(
-    load: Load,
-    target: str,
-    servers: Servers,
-    environment: dict[str, str],
-    is_settled: Callable[[], bool] | None = None,
-) -> Result:
-    """Apply the load, and measure it after a warm-up, or once it has settled."""
+@contextmanager
+def generate(
+    load: Load, target: str, environment: dict[str, str]
+) -> Iterator[tuple[subprocess.Popen[bytes], Iterator[tuple[int, float]]]]:
+    """Run `ranch bench`. Yield its process, and its report of each second."""
     words = f"bench --json {target} {workload(load.mode, load.clients, load.keys, load.tenants)}"
     words += f" --warmup-seconds 0 --interval 1 --seconds {2 * FOLLOW_S + load.seconds}"
     words += f" --size {load.size}{' --pin-tenants' if load.is_pinned else ''}"
@@ -75,21 +72,35 @@ def _run(
         os.fsync(values)
         command = [absolute(BINARY), *words.split(), "--values", values.name]
         bench = subprocess.Popen(command, cwd="/", env=environment, stdout=subprocess.PIPE)
-        stack.enter_context(bench)
-        try:
-            seconds = map(_parse_second, bench.stdout or [])
-            warm_up = list(islice(seconds, UPLINK_WARM_UP_S if load.uplink_mbit else 1))
-            if warm_up and is_settled:
-                _skip_until(is_settled, seconds)
-            groups = servers.pids, servers.relay_pids, [bench.pid]
-            before = [processor_seconds(pids) for pids in groups]
-            measured = list(islice(seconds, load.seconds))
-            used = [processor_seconds(pids) - at for pids, at in zip(groups, before, strict=True)]
-        finally:
-            bench.kill()
+        stack.callback(stack.enter_context(bench).kill)
+
+        def seconds() -> Iterator[tuple[int, float]]:
+            yield from map(_parse_second, bench.stdout or [])
+            raise RuntimeError(f"`ranch {words}` has ended early")
+
+        yield bench, seconds()
+
+
+def _run(
+    load: Load,
+    target: str,
+    servers: Servers,
+    environment: dict[str, str],
+    is_settled: Callable[[], bool] | None = None,
+) -> Result:
+    """Apply the load, and measure it after a warm-up, or once it has settled."""
+    with generate(load, target, environment) as (bench, seconds):
+        for _ in range(UPLINK_WARM_UP_S if load.uplink_mbit else 1):
+            next(seconds)
+        if is_settled:
+            _skip_until(is_settled, seconds)
+        groups = servers.pids, servers.relay_pids, [bench.pid]
+        before = [processor_seconds(pids) for pids in groups]
+        measured = list(islice(seconds, load.seconds))
+        used = [processor_seconds(pids) - at for pids, at in zip(groups, before, strict=True)]
     requests, total_ms = sum(count for count, _ in measured), sum(ms for _, ms in measured)
-    if len(measured) < load.seconds or not requests:
-        raise RuntimeError(f"`ranch {words}` has ended early, or has got no response")
+    if not requests:
+        raise RuntimeError("`ranch bench` has got no response")
     processor_us = [each * 1e6 / requests for each in used]
     return Result(requests / load.seconds, total_ms / requests, processor_us)
 

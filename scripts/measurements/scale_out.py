@@ -1,0 +1,160 @@
+"""Compare clusters of several sizes with etcd, with the same CPU limit for each machine.
+
+A machine is a control group with one etcd member, or with a Ranch node and its stand-alone router,
+as after `ranch init`. Neither uses TLS. Clients are spread evenly over the machines, and are not
+limited. Ranch keeps three replicas of each shard, whereas every etcd member stores everything.
+
+During the start and the warm-up, the limit is rounded up to whole cores, so that Ranch chooses the
+same numbers of threads and shards as under the real limit. etcd gets that number as GOMAXPROCS.
+Each cluster is new, runs alone, and serves all modes. Ratios are taken within a round.
+
+If even the busiest machine uses much less than its limit, the bottleneck is elsewhere, such as this
+computer's cores. Needs root, or a delegated control group in MEASURE_CGROUP, and also etcd and the
+Debian package linux-doc.
+"""
+
+import math
+import os
+import re
+import signal
+import sys
+import time
+from argparse import ArgumentParser, Namespace
+from collections.abc import Sequence
+from contextlib import ExitStack
+from functools import partial
+from itertools import islice, product
+from statistics import fmean, median
+from typing import Any, NamedTuple
+
+from .support.bench import answered, metrics
+from .support.cluster import BINARY, Ranch, processor_seconds
+from .support.common import add_baseline, add_count, alternate, positive, ratios, row, spread, table
+from .support.cpu_limit import CpuLimit
+from .support.etcd import Etcd
+from .support.network import SITES, Network
+from .support.sites import ROUTERS, Sites
+from .support.systems import Load, generate
+from .support.values import KINDS
+
+# The kernel's bounds for a limit.
+QUOTA_MS_MIN, PERIOD_MS_MAX = 1, 1000
+
+
+class Result(NamedTuple):
+    """The figures of one mode. `shares` has the part of its limit that each machine has used."""
+
+    rate: float
+    shares: list[float]
+    writes_per_entry: float
+
+
+def count_writes(routers: Sequence[Ranch]) -> tuple[int, int]:
+    """Count the answered writes, and the entries in the logs of all shards."""
+    if not routers:
+        return 0, 0
+    series = r'ranch_raft_last_index{[^}]*group="([1-9]\d*)"[^}]*} (\d+)'
+    last = dict(sorted((group, int(at)) for group, at in re.findall(series, metrics(routers[0]))))
+    return sum(answered(router, "(?:write|files)") for router in routers), sum(last.values())
+
+
+def measure(load: Load, network: Network, cluster: Sites | Etcd, cores: float) -> Result:
+    """Warm a cluster up, and then measure it within the limits."""
+    routers, variables = [], {}
+    target = f"--target etcd --etcd-url {network.servers().urls}"
+    if isinstance(cluster, Sites):
+        target, variables = f"--ranch-url {network.servers().urls}", cluster.at(0).environment()
+        routers = [cluster.at(site) for site in network.nodes if load.mode == "write"]
+    with generate(load, target, variables) as (bench, seconds):
+        next(seconds)
+        # The pause keeps faster writes out of the count, and the counting out of the limit.
+        paused = time.monotonic()
+        bench.send_signal(signal.SIGSTOP)
+        counted = count_writes(routers)
+        for limit in network.limits:
+            limit.set(cores)
+        bench.send_signal(signal.SIGCONT)
+        # Queues get at least half a second to fill.
+        for _ in range(math.ceil(time.monotonic() - paused + 0.5)):
+            next(seconds)
+        machines = [limit.pids() for limit in network.limits]
+        before = list(map(processor_seconds, machines))
+        requests = sum(count for count, _ in islice(seconds, load.seconds))
+        used = [processor_seconds(pids) - at for pids, at in zip(machines, before, strict=True)]
+    for limit in network.limits:
+        limit.set(math.ceil(cores))
+    if not requests:
+        sys.exit("no request was answered: raise --cores or --seconds")
+    writes, entries = (now - at for now, at in zip(count_writes(routers), counted, strict=True))
+    shares = [each / load.seconds / cores for each in used]
+    return Result(requests / load.seconds, shares, writes / max(entries, 1))
+
+
+def run(binary: str | None, nodes: int, options: Namespace) -> dict[str, Result]:
+    """Measure each mode on a new cluster of Ranch, or of etcd if there is no binary."""
+    shape = options.clients, options.tenants, options.keys, options.seconds
+    loads = [Load(mode, *shape, "spread", options.values, options.size) for mode in options.modes]
+    with ExitStack() as stack:
+        limits = [CpuLimit(stack, options.period_ms) for _ in range(nodes)]
+        for limit in limits:
+            limit.set(math.ceil(options.cores))
+        network = Network(stack, limits=limits)
+        cluster = Sites(binary, network, options.routers) if binary else Etcd(network)
+        return {load.mode: measure(load, network, cluster, options.cores) for load in loads}
+
+
+def details(rounds: list[Result], cores: float) -> list[str]:
+    """Make the cells that explain a rate."""
+    used = (f"{median(pick(it.shares) for it in rounds) * 100:.0f}" for pick in (fmean, max))
+    cost_us = median(sum(it.shares) * cores * 1e6 / it.rate for it in rounds)
+    batch = median(it.writes_per_entry for it in rounds)
+    return [*used, f"{cost_us:,.0f}", f"{batch:.1f}" if batch else ""]
+
+
+def add_arguments(parser: ArgumentParser) -> None:
+    """Add the options."""
+    add_baseline(parser)
+    parser.add_argument("--no-etcd", action="store_true", help="leave etcd out")
+    parser.add_argument("--nodes", type=positive, nargs="+", default=[3, 6, 9])
+    parser.add_argument("--modes", choices=["write", "read"], nargs="+", default=["write", "read"])
+    parser.add_argument("--cores", type=float, default=0.16, help="limit of each machine (0.16)")
+    add_count(parser, "--period-ms", 100, "period in which the kernel enforces the limit")
+    meaning = "`unlimited` ones are stand-alone, and outside the limit (stand-alone)"
+    parser.add_argument("--routers", choices=ROUTERS, default="stand-alone", help=meaning)
+    add_count(parser, "--rounds", 5, "repetitions")
+    add_count(parser, "--seconds", 4, "time of each mode on a cluster")
+    add_count(parser, "--tenants", 90, "tenants")
+    add_count(parser, "--clients", 180, "clients of all tenants")
+    add_count(parser, "--keys", 20, "scrolls of each tenant")
+    add_count(parser, "--size", 1024, "bytes of each value")
+    parser.add_argument("--values", choices=KINDS, default="prose")
+
+
+def main(**given: Any) -> None:
+    """Print the rates, and then how they grow and what limits them."""
+    options = Namespace(**given)
+    sizes = sorted(set(options.nodes))
+    if sizes[0] < SITES:
+        sys.exit(f"--nodes must be at least {SITES}")
+    if options.cores * options.period_ms < QUOTA_MS_MIN or options.period_ms > PERIOD_MS_MAX:
+        sys.exit("--cores must allow at least 1 ms in each period, and a period is at most 1 s")
+    os.environ["GOMAXPROCS"] = str(math.ceil(options.cores))
+    binaries: dict[str, str | None] = {"Ranch": BINARY}
+    binaries |= {"baseline": options.baseline} if options.baseline else {}
+    binaries |= {} if options.no_etcd else {"etcd": None}
+    runs = {(name, size): partial(run, binaries[name], size) for size in sizes for name in binaries}
+    results = alternate(runs, options, options.rounds)
+
+    def rates(mode: str, name: str, size: int) -> list[float]:
+        return [each[mode].rate for each in results[name, size]]
+
+    table("per second", "nodes", *binaries, *(f"Ranch / {name}" for name in list(binaries)[1:]))
+    for mode, size in product(options.modes, sizes):
+        ours, *others = each = [rates(mode, name, size) for name in binaries]
+        row(f"{mode}s", size, *(spread(it, 0) for it in each), *(ratios(ours, it) for it in others))
+    headings = "% of the limit, mean", "busiest", "CPU µs per request", "writes per log entry"
+    table("requests", "system", "nodes", f"rate / that of {sizes[0]} nodes", *headings)
+    for mode, name, size in product(options.modes, binaries, sizes):
+        growth = ratios(rates(mode, name, size), rates(mode, name, sizes[0]))
+        cells = details([it[mode] for it in results[name, size]], options.cores)
+        row(f"{mode}s", name, size, growth if size > sizes[0] else "", *cells)
