@@ -4,22 +4,23 @@ Each system has three nodes on this machine. Each run gets a new cluster, which 
 systems take turns. Cells have the median and range of all rounds, and ratios are taken within each
 round. Ranch logs its requests, as it does by default. Fails if a request fails.
 
-With --round-trip-ms, all traffic between the nodes passes the relay of `ranch-chaos`, which must be
-next to the binary or in RANCH_CHAOS. With --uplink-mbit, each node has a network namespace instead,
-and `tc tbf` limits what it sends to its peers. Clients bypass both. etcd gets the timeouts that its
-tuning guide recommends, Ranch keeps its defaults, and the other systems do not take part.
+With --round-trip-ms or --uplink-mbit, each node has a network namespace. A relay delays the packets
+between them, and `tc tbf` limits what a node sends to its peers. Clients bypass both. etcd gets the
+timeouts that its tuning guide recommends, Ranch keeps its defaults, and no other system takes part.
 
 --placement says where the clients connect:
-  router  Ranch's stand-alone router, and all nodes of the others (default without a delay)
-  spread  all nodes, in equal shares for each tenant; Ranch's routers are embedded (default with it)
+  router  the router of `ranch up`, and all nodes of the others (default without a delay)
+  spread  all nodes, in equal shares for each tenant (default with a delay)
   sites   one node for each tenant. The measurement begins when each tenant's leader has followed
           its clients, or else after 100 seconds
   homes   the same, and each tenant has the zone of its node as its home zone
+In the last three, each Ranch node has its own stand-alone router, as after `ranch init`.
 
 The load comes from `ranch bench`, or from pgbench for PostgreSQL. With --h2load, it comes from that
 independent generator, which always sends the same 1 KiB for eight tenants, and cannot use NATS.
 
-Needs the Debian packages etcd-server, nats-server, postgresql, nghttp2-client and linux-doc.
+NATS runs with `sync_interval: always`, and also with its default, which does not wait for an fsync.
+Needs etcd 3.5, NATS 2.10, and the Debian packages postgresql, nghttp2-client and linux-doc.
 """
 
 import sys
@@ -54,7 +55,8 @@ def choose_systems(options: Namespace) -> dict[str, System]:
     if not options.no_etcd:
         systems["etcd"] = h2load_on_etcd if options.h2load else run_on_etcd
     if not (options.h2load or options.round_trip_ms or options.uplink_mbit or options.no_nats):
-        systems["NATS"] = run_on_nats
+        systems["NATS"] = partial(run_on_nats, syncs=True)
+        systems["NATS without fsync"] = partial(run_on_nats, syncs=False)
     if options.postgres:
         systems["PostgreSQL"] = run_on_postgres
     return systems
@@ -111,6 +113,7 @@ def add_arguments(parser: ArgumentParser) -> None:
     parser.add_argument("--uplink-mbit", type=positive, default=0, help="Mbit/s from each node")
     parser.add_argument("--round-trip-ms", type=positive, default=0, help="delay between the nodes")
     parser.add_argument("--placement", choices=["router", "spread", "sites", "homes"])
+    parser.add_argument("--routers", choices=["stand-alone", "embedded"], default="stand-alone")
     parser.add_argument("--h2load", action="store_true", help="make the load with h2load")
     parser.add_argument("--no-etcd", action="store_true", help="leave etcd out")
     parser.add_argument("--no-nats", action="store_true", help="leave NATS out")
@@ -123,16 +126,17 @@ def main(**given: Any) -> None:
     options = Namespace(**given)
     is_distant = options.round_trip_ms or options.uplink_mbit
     placement = options.placement or ("spread" if is_distant else "router")
-    if is_distant and placement == "router":
-        sys.exit("a stand-alone router has no site: choose another --placement")
+    if (is_distant or options.routers == "embedded") and placement == "router":
+        sys.exit("`ranch up` has one stand-alone router and no sites: choose another --placement")
     if is_distant and options.postgres:
         sys.exit("PostgreSQL runs only on loopback: omit --round-trip-ms and --uplink-mbit")
     shape = placement, options.size, options.values, options.tenants, options.costs
     if options.h2load and shape != ("router", 1024, ["prose"], [TENANTS], False):
         sys.exit("h2load has fixed values, tenants and placement, and reports no --costs")
-    if options.uplink_mbit:
+    if is_distant:
         isolate()
-    fixed = {it: given[it] for it in ("keys", "seconds", "size", "round_trip_ms", "uplink_mbit")}
+    names = "keys", "seconds", "size", "round_trip_ms", "uplink_mbit", "routers"
+    fixed = {it: given[it] for it in names}
     cases = product(options.modes, options.clients, options.tenants, options.values)
     loads = [
         Load(mode, clients, min(clients, tenants), placement=placement, values=values, **fixed)

@@ -3,7 +3,7 @@
 The clients are `ranch write` and `etcdctl put`. Each knows all three addresses, and the leader's
 comes first. The command starts right after the fault, and is repeated until it succeeds. A killed
 leader refuses connections, whereas a frozen one is silent. Each run has a new cluster on loopback
-with default timeouts. Needs the Debian packages etcd-server and etcd-client.
+with default timeouts. A Ranch node's stand-alone router fails with it. Needs etcd 3.5 and etcdctl.
 """
 
 import signal
@@ -59,6 +59,8 @@ def outage_s(start: Callable[[Network], Writer], fault: signal.Signals) -> float
 
         wait_until(write, limit_s=10)
         network.nodes[leader].send_signal(fault)
+        if router := network.routers.get(leader):
+            router.send_signal(fault)
         return wait_until(write, pause_s=0, limit_s=60)
 
 

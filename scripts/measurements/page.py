@@ -1,9 +1,12 @@
 """Regenerate the tables of docs/reference/performance.md.
 
 Runs each block of the page that has a command of this program, and replaces the tables after the
-block with the output. If a command fails, its tables stay, and the other commands still run.
-A selection is the beginning of commands, in whole words: `compare`, or `"compare --h2load"`.
-Omit a leading `repeat`. Commands that need COLLECTIONS run only if it is set, or if selected.
+block with the output. It saves the page after each command. If a command fails, its tables stay,
+and the other commands still run.
+
+A selection is a heading, such as `"Distant machines"`, or the beginning of commands in whole words,
+such as `"compare --h2load"`. Omit a leading `repeat`. Commands that need COLLECTIONS run only if it
+is set, or if selected.
 """
 
 import os
@@ -25,7 +28,7 @@ BLOCK = re.compile(
 
 def add_arguments(parser: ArgumentParser) -> None:
     """Add the options."""
-    parser.add_argument("selections", metavar="SELECTION", nargs="*", help="only these commands")
+    parser.add_argument("selections", metavar="SELECTION", nargs="*", help="only these parts")
 
 
 def regenerate(command: str) -> bool:
@@ -46,9 +49,11 @@ def regenerate(command: str) -> bool:
 
 
 def selects(selection: str, block: re.Match[str]) -> bool:
-    """Tell whether the command of a block begins with the words of a selection."""
+    """Tell whether a selection is a block's section or subsection, or begins its command."""
+    section = block.string[: block.start()].rpartition("\n## ")[2]
+    headings = (it.partition("\n")[0] for it in (section, section.rpartition("\n### ")[2]))
     words = selection.split()
-    return block["words"].split()[: len(words)] == words
+    return selection in headings or block["words"].split()[: len(words)] == words
 
 
 def main(selections: list[str]) -> None:

@@ -72,7 +72,7 @@ def start(binary: str, round_trip_ms: int) -> Iterator[tuple[Callable[[], Ranch]
             yield stand_alone, ranch.add_tenant(TENANT).key
         return
     with ExitStack() as stack:
-        sites = Sites(binary, Network(stack, round_trip_ms))
+        sites = Sites(binary, Network(stack, round_trip_ms), "embedded")
 
         def follower() -> Ranch:
             time.sleep(CATCH_UP_S)

@@ -4,6 +4,7 @@ import json
 import os
 import random
 import shutil
+import signal
 import socket
 import subprocess
 import sys
@@ -197,5 +198,7 @@ def run_ranch(binary: str, config: str, port: int) -> Iterator[Ranch]:
                 admin_key = Path(data, "admin.key").read_text().strip()
                 yield Ranch(port, admin_key, binary, data, up.pid)
             finally:
+                # The second signal skips the orderly stop, because the data is discarded.
                 up.terminate()
+                up.send_signal(signal.SIGINT)
                 up.communicate()

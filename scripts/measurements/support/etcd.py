@@ -14,6 +14,7 @@ from typing import Any
 
 from .client import connect
 from .network import SITES, Network
+from .peers import check_version
 
 DATA, HEADERS, SETTINGS, WINDOW_UPDATE = 0, 1, 4, 8
 END_STREAM, ACK, END_HEADERS = 1, 1, 4
@@ -84,6 +85,7 @@ class Etcd:
     """A running member at each site."""
 
     def __init__(self, network: Network) -> None:
+        check_version("etcd")
         self._network = network
         for site in range(self._network.sites):
             self.start(site)

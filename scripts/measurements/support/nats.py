@@ -5,10 +5,12 @@ import subprocess
 from collections.abc import Iterator
 from contextlib import ExitStack, closing, contextmanager
 from http.client import HTTPConnection
+from pathlib import Path
 from tempfile import TemporaryDirectory
 
 from .cluster import Servers, free_ports, urls
 from .common import wait_until
+from .peers import check_version
 
 ELECTION_TIMEOUT_S = 60
 
@@ -25,16 +27,19 @@ def _leads_all(monitor: int) -> bool:
 
 
 @contextmanager
-def start_nats() -> Iterator[Servers]:
-    """Run three servers with JetStream."""
+def start_nats(*, syncs: bool) -> Iterator[Servers]:
+    """Run three servers with JetStream, with or without an fsync for each write."""
+    check_version("nats-server")
     free, pids = free_ports(9), []
     ports, monitors = free[:6], free[6:]
     with TemporaryDirectory() as data, ExitStack() as stack:
+        Path(data, "sync.conf").write_text("jetstream { sync_interval: always }\n")
         for number, (client, peer) in enumerate(zip(ports[:3], ports[3:], strict=True)):
             options = f"--name n{number} --jetstream --store_dir n{number} --log n{number}.log"
             options += f" --addr 127.0.0.1 --port {client} --cluster_name measure"
             options += f" --cluster {urls('nats', [peer])} --routes {urls('nats', ports[3:])}"
             options += f" --http_port {monitors[number]}"
+            options += " --config sync.conf" if syncs else ""
             server = subprocess.Popen(["nats-server", *options.split()], cwd=data)
             stack.callback(stack.enter_context(server).kill)
             pids.append(server.pid)

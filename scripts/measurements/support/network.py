@@ -33,7 +33,9 @@ class Place(NamedTuple):
 class Network:
     """Places for nodes, and a folder for their data. Everything ends with `stack`.
 
-    There are three places, or one for each CPU limit.
+    There are three places, or one for each CPU limit. After `uplinks.isolate`, a delay applies
+    between namespaces. Otherwise it comes from a TCP relay in front of each node, which would also
+    delay the node's own stand-alone router.
     """
 
     def __init__(
@@ -49,7 +51,8 @@ class Network:
         self.folder = stack.enter_context(TemporaryDirectory())
         self.nodes: dict[int, subprocess.Popen[bytes]] = {}
         self.routers: dict[int, subprocess.Popen[bytes]] = {}
-        self.places = self._on_machines(uplink_mbit) if uplink_mbit else self._on_loopback()
+        has_uplinks = uplink_mbit or (round_trip_ms and uplinks.is_isolated())
+        self.places = self._on_machines(uplink_mbit) if has_uplinks else self._on_loopback()
 
     @classmethod
     def local(cls, stack: ExitStack) -> "Network":

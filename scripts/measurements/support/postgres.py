@@ -16,6 +16,7 @@ from tempfile import TemporaryDirectory, gettempdir
 
 from .cluster import free_ports
 from .common import wait_until
+from .peers import check_version
 from .systems import Load, Result
 from .values import content
 
@@ -33,10 +34,10 @@ synchronous_commit = on
 synchronous_standby_names = 'ANY 1 (*)'
 """
 SCHEMA = """
-CREATE TABLE notes (key int PRIMARY KEY, revision bigint, body bytea) WITH (fillfactor = 70);
-CREATE TABLE history (key int, revision bigint, body bytea, PRIMARY KEY (key, revision));
-CREATE UNLOGGED TABLE corpus (id serial PRIMARY KEY, body bytea);
-COPY corpus (body) FROM STDIN;
+CREATE TABLE notes (key int PRIMARY KEY, revision bigint, body {kind}) WITH (fillfactor = 70);
+CREATE TABLE history (key int, revision bigint, body {kind}, PRIMARY KEY (key, revision));
+CREATE UNLOGGED TABLE corpus (id serial PRIMARY KEY, body {kind});
+COPY corpus (body) FROM STDIN (FORMAT csv);
 {rows}\\.
 ANALYZE corpus;
 """
@@ -73,6 +74,7 @@ class Postgres:
             shutil.chown(self._folder, USER)
         primary, *standbys = free_ports(3)
         path = ":".join([*map(str, Path("/usr/lib/postgresql").glob("*/bin")), os.environ["PATH"]])
+        check_version("postgres", path)
         self._variables = {"PATH": path, "PGHOST": "127.0.0.1", "PGPORT": str(primary)}
         self._variables["PGDATABASE"] = "postgres"
         self.run(f"initdb --no-sync --auth=trust {primary}")
@@ -80,6 +82,10 @@ class Postgres:
         Path(self._folder, str(primary), "postgresql.auto.conf").write_text(settings)
         self._start(primary)
         wait_until(lambda: not subprocess.call(["pg_isready", "-q"], env=self._variables), 0.1, 60)
+        # Copying and deleting their files can take longer than a run.
+        for name in ("template0", "template1"):
+            drop = f"ALTER DATABASE {name} IS_TEMPLATE false; DROP DATABASE {name};"
+            self.sql(f"SET synchronous_commit = off; {drop}")
         for port in standbys:
             self.run(f"pg_basebackup --no-sync --checkpoint=fast --write-recovery-conf -D {port}")
             self._start(port)
@@ -118,11 +124,13 @@ def run_on_postgres(load: Load) -> Result:
     """Measure the rate of PostgreSQL, after a second of warm-up."""
     data, is_text = content(load.values), load.values == "prose"
     values = [data[end - load.size : end] for end in range(load.size, len(data), load.size)]
-    schema = SCHEMA.format(rows="".join(f"\\\\x{value.hex()}\n" for value in values))
-    if is_text:
-        # pgbench would receive a bytea in hexadecimal, at twice the size.
-        for name in ("notes", "history", "corpus"):
-            schema += f"ALTER TABLE {name} ALTER body TYPE text USING convert_from(body, 'UTF8');\n"
+    if load.mode == "read":
+        del values[load.tenants * load.keys :]
+    # pgbench would receive prose from a bytea in hexadecimal, at twice the size.
+    rows = (it.decode().replace('"', '""') if is_text else f"\\x{it.hex()}" for it in values)
+    schema = SCHEMA.format(
+        kind="text" if is_text else "bytea", rows="".join(f'"{it}"\n' for it in rows)
+    )
     counts = {"keys": load.tenants * load.keys, "values": len(values)}
     script = SCRIPTS[load.mode].format(**counts)
     pgbench = f"pgbench --no-vacuum --protocol=prepared --file=- --client={load.clients}"

@@ -23,7 +23,7 @@ def zone(site: int) -> str:
 class Sites:
     """A running ranch with the default settings, and without TLS."""
 
-    def __init__(self, binary: str, network: Network, routers: str = "embedded") -> None:
+    def __init__(self, binary: str, network: Network, routers: str = "stand-alone") -> None:
         self._binary, self._network = absolute(binary), network
         self._admin_key = secrets.token_hex(16)
         config = "[tls]\nallow_plaintext = true\n"

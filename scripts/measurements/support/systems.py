@@ -9,7 +9,6 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
 from itertools import islice
-from tempfile import NamedTemporaryFile
 from typing import NamedTuple
 
 from .bench import workload
@@ -40,6 +39,7 @@ class Load:
     size: int = 1024
     round_trip_ms: int = 0
     uplink_mbit: int = 0
+    routers: str = "stand-alone"
 
     @property
     def is_pinned(self) -> bool:
@@ -67,11 +67,12 @@ def generate(
     words += f" --warmup-seconds 0 --interval 1 --seconds {2 * FOLLOW_S + load.seconds}"
     words += f" --size {load.size}{' --pin-tenants' if load.is_pinned else ''}"
     with ExitStack() as stack:
-        values = stack.enter_context(NamedTemporaryFile(buffering=0))
+        values = stack.enter_context(os.fdopen(os.memfd_create("values"), "wb", buffering=0))
         values.write(content(load.values))
-        os.fsync(values)
-        command = [absolute(BINARY), *words.split(), "--values", values.name]
-        bench = subprocess.Popen(command, cwd="/", env=environment, stdout=subprocess.PIPE)
+        command = [absolute(BINARY), *words.split(), "--values", "/dev/stdin"]
+        bench = subprocess.Popen(
+            command, cwd="/", env=environment, stdin=values, stdout=subprocess.PIPE
+        )
         stack.callback(stack.enter_context(bench).kill)
 
         def seconds() -> Iterator[tuple[int, float]]:
@@ -157,7 +158,7 @@ def run_on_ranch(binary: str, load: Load) -> Result:
             return _run(load, "", Servers("", ranch.pids(), []), ranch.environment())
     with ExitStack() as stack:
         network = Network(stack, load.round_trip_ms, load.uplink_mbit)
-        sites = Sites(binary, network)
+        sites = Sites(binary, network, load.routers)
         servers = network.servers()
         target, environment = f"--ranch-url {servers.urls}", sites.at(0).environment()
         if not load.is_pinned:
@@ -177,7 +178,7 @@ def run_on_etcd(load: Load) -> Result:
     return result._replace(local_tenants=at_first_site if load.is_pinned else None)
 
 
-def run_on_nats(load: Load) -> Result:
+def run_on_nats(load: Load, *, syncs: bool) -> Result:
     """Measure NATS, without a delay."""
-    with start_nats() as nats:
+    with start_nats(syncs=syncs) as nats:
         return _run(load, f"--target nats --nats-url {nats.urls}", nats, {})

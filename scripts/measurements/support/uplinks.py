@@ -22,6 +22,8 @@ TUNSETIFF, IFF_TUN, IFF_NO_PI = 0x400454CA, 0x1, 0x1000
 # The destination address in an IPv4 header.
 DESTINATION = slice(16, 20)
 MTU = 1500
+# Without a rate limit, large packets save the relay's CPU time, as segmentation offload would.
+MTU_MAX = 65_000
 
 
 class Machine(NamedTuple):
@@ -33,9 +35,14 @@ class Machine(NamedTuple):
     tun: int
 
 
+def is_isolated() -> bool:
+    """Tell whether this program has its own network namespace."""
+    return "MEASURE_ISOLATED" in os.environ
+
+
 def isolate() -> None:
     """Restart this program in its own network namespace, which needs no privileges."""
-    if "MEASURE_ISOLATED" not in os.environ:
+    if not is_isolated():
         os.environ.update(MEASURE_ISOLATED="1", PATH=f"{os.environ['PATH']}:/usr/sbin")
         os.execvp("unshare", ["unshare", "-rn", sys.executable, *sys.argv])  # noqa: S606
 
@@ -78,7 +85,7 @@ def entering(pid: int) -> str:
 
 
 def add_machine(stack: ExitStack, number: int, uplink_mbit: int) -> Machine:
-    """Add a machine whose uplink queues packets for up to 100 ms, and drops further ones."""
+    """Add a machine. An uplink with a limit queues packets for 100 ms, and drops further ones."""
     local_ip, pid = add_local_machine(stack, number)
     tun = os.open("/dev/net/tun", os.O_RDWR)
     stack.callback(os.close, tun)
@@ -88,9 +95,11 @@ def add_machine(stack: ExitStack, number: int, uplink_mbit: int) -> Machine:
     script = f"""
         ip link set uplink netns {pid}
         {enter} ip addr add {machine.uplink_ip}/24 dev uplink
-        {enter} ip link set uplink mtu {MTU} gso_max_segs 1 up
-        {enter} tc qdisc add dev uplink root tbf rate {uplink_mbit}mbit burst 16kb latency 100ms
+        {enter} ip link set uplink mtu {MTU if uplink_mbit else MTU_MAX} gso_max_segs 1 up
     """
+    if uplink_mbit:
+        limit = f"rate {uplink_mbit}mbit burst 16kb latency 100ms"
+        script += f"{enter} tc qdisc add dev uplink root tbf {limit}"
     subprocess.run(["sh", "-ec", script], check=True)
     return machine
 
@@ -101,7 +110,7 @@ def _forward(tuns: dict[bytes, int], delay_s: float) -> None:
     while os.getppid() == parent:
         wait_s = max(0, in_transit[0][0] - time.monotonic()) if in_transit else 1
         for tun in select.select(tuns.values(), [], [], wait_s)[0]:
-            in_transit.append((time.monotonic() + delay_s, os.read(tun, MTU)))
+            in_transit.append((time.monotonic() + delay_s, os.read(tun, MTU_MAX)))
         while in_transit and in_transit[0][0] <= time.monotonic():
             _, packet = in_transit.popleft()
             if packet[DESTINATION] in tuns:
