@@ -423,7 +423,7 @@ impl Peer {
 /// Its copy would queue behind it and time out too, so the replica would never count as caught up.
 /// If the link stops carrying bytes, it breaks, which ends the append.
 fn may_be_on_its_way(links: &Links, node: NodeId, lane: Lane, waited: Duration) -> bool {
-    let round_trip = || links.round_trip(node).max(links.get(node, lane)?.round_trip());
+    let round_trip = || links.response_time(node).max(links.get(node, lane)?.response_time());
     lane == Lane::Data
         && (links.is_stalled(node)
             || (waited < DISTANT_APPEND_TIMEOUT && round_trip().is_some_and(is_distant)))

@@ -17,6 +17,7 @@
 
 mod active_connection;
 mod addresses;
+mod allowance;
 mod clock;
 mod compression;
 mod confirmed_reads;
@@ -30,6 +31,7 @@ mod frame_queue;
 mod framed;
 pub mod host_names;
 mod join_call;
+mod lag;
 mod links;
 mod listener;
 mod locate_call;
@@ -63,6 +65,7 @@ pub use frame_queue::{
 };
 pub use framed::{Inbound, start_framed};
 pub use join_call::{JoinCallError, ask_to_join};
+pub use lag::LagProbe;
 pub use links::{Lane, Links};
 pub use listener::{Listener, loopback_placeholder};
 pub use locate_call::{Located, locate};
@@ -268,10 +271,16 @@ impl Link {
         self.state.liveness.silence()
     }
 
-    /// The round-trip time of the path to the peer: the shortest of the last seconds. `None` until
-    /// the peer has answered. The value stays while the link is down.
+    /// The round-trip time of the path to the peer, without queues and waits for a CPU. `None`
+    /// until the peer has answered. The value stays while the link is down.
     #[must_use]
     pub fn round_trip(&self) -> Option<Duration> {
+        self.state.round_trips.path()
+    }
+
+    /// As [`Link::round_trip`], but with the waits for a CPU that delay every message.
+    #[must_use]
+    pub fn response_time(&self) -> Option<Duration> {
         self.state.round_trips.shortest()
     }
 

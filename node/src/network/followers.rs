@@ -95,6 +95,10 @@ impl Members for Network {
         self.links.round_trip(replica.node())
     }
 
+    fn response_time(&self, replica: ReplicaId) -> Option<Duration> {
+        self.links.response_time(replica.node())
+    }
+
     fn round_trip_max(&self, replica: ReplicaId) -> Option<Duration> {
         self.links.round_trip_max(replica.node())
     }

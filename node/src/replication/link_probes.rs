@@ -129,7 +129,7 @@ async fn probe(links: &Links, health: &LinkHealth, node: NodeId) {
 async fn round(links: &Links, node: NodeId) {
     let Some(link) = links.get(node, Lane::Control) else { return };
     let ping = Request { body: Some(request::Body::Ping(true)), ..Request::default() };
-    let deadline = Instant::now() + ROUND_MAX.max(link.round_trip().unwrap_or_default());
+    let deadline = Instant::now() + ROUND_MAX.max(link.response_time().unwrap_or_default());
     // The link itself detects a peer that no longer answers.
     let _ = tokio::join!(link.call(ping, deadline), sleep(ROUND));
 }
@@ -139,7 +139,8 @@ pub(crate) async fn find_fast_links(links: &Links, request: &FindFastLinks) -> F
     let mut peers = connected_peers(links);
     peers.retain(|node| request.nodes.contains(&node.0));
     let probes = peers.into_iter().map(|node| async move {
-        let limit = Duration::from_millis(request.within_ms.into()) + 2 * links.round_trip(node)?;
+        let limit =
+            Duration::from_millis(request.within_ms.into()) + 2 * links.response_time(node)?;
         let took =
             timeout(links.timeout(node, REPLY_TIMEOUT), links.echo(node)).await.ok()?.ok()?;
         (took <= limit).then_some(node.0)

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures_util::StreamExt as _;
-use ranch_net::link::{Envelope, Flow, FrameSender, Inbound};
+use ranch_net::link::{Envelope, Flow, FrameSender, Inbound, LagProbe, Outgoing};
 use ranch_proto::schema::{Frame, Reply, Request, frame, reply, request};
 use ranch_proto::{GroupId, ReplicaId};
 use ranch_store::MetaFeed;
@@ -40,7 +40,8 @@ pub(super) async fn serve(
     let mut requests = LinkRequests::new(out.clone(), &budget);
     let mut removed = pin!(grace_of_removed_node(&handler.cluster.feed, peer.role));
     let mut closing = pin!(closing(&handler));
-    let mut noted = Instant::now();
+    let (mut noted, mut probe) = (Instant::now(), LagProbe::start());
+    let mut unreported_lag = None;
     while !out.is_closed() {
         let may_read = requests.accepts_more();
         tokio::select! {
@@ -62,9 +63,14 @@ pub(super) async fn serve(
                 if receive(&handler, peer, envelope, &mut requests, &out).await.is_err() {
                     return;
                 }
+                // Never sent unasked: the caller would take it as proof that its messages arrive.
+                if let Some(lag) = unreported_lag.take() {
+                    report_lag(&out, lag);
+                }
                 // Only the caller knows the distance, so its wish applies to both directions.
                 out.negotiate_compression(out.compresses(), now);
             }
+            lag = probe.late() => unreported_lag = unreported_lag.max(Some(lag)),
             () = &mut removed => return,
             () = &mut closing => break,
         }
@@ -111,6 +117,13 @@ async fn receive(
         }
     }
     Ok(())
+}
+
+/// Keeps the caller from blaming the network for a wait.
+fn report_lag(out: &FrameSender, lag: Duration) {
+    if out.has_room(Flow::LINK) {
+        out.push(Outgoing::small(Flow::LINK, 0, frame::Body::LagUs(lag.as_micros() as u64)));
+    }
 }
 
 /// Completes when the node stops.

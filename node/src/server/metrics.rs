@@ -92,7 +92,7 @@ pub(super) fn node_metrics(node: &StatusReporter) -> Vec<MetricFamily> {
 }
 
 pub(crate) fn round_trip_metrics(round_trips: &[PeerRoundTrip]) -> [MetricFamily; 2] {
-    let help = "The shortest round trip to a connected node in the last ten seconds.";
+    let help = "The shortest recent round trip to a connected node, without waits for a CPU.";
     let mut min = MetricFamily::gauge("ranch_peer_round_trip_seconds", help);
     let help = "The second longest round trip to a connected node in the last ten seconds.";
     let mut high = MetricFamily::gauge("ranch_peer_round_trip_high_seconds", help);

@@ -16,6 +16,9 @@ pub trait Members: Send + Sync + 'static {
     /// as for this replica.
     fn round_trip(&self, replica: ReplicaId) -> Option<Duration>;
 
+    /// As [`Members::round_trip`], but with the waits for a CPU that delay every message.
+    fn response_time(&self, replica: ReplicaId) -> Option<Duration>;
+
     /// As [`Members::round_trip`], but a long one of the last seconds, for timeouts.
     fn round_trip_max(&self, replica: ReplicaId) -> Option<Duration>;
 

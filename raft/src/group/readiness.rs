@@ -174,7 +174,7 @@ impl GroupCore {
     /// The round trip to a member, or to a majority if that is longer. It excludes queues, or a
     /// congested link would extend the limits that must detect it.
     pub(super) fn round_trip_with(&self, member: ReplicaId) -> Duration {
-        self.members().round_trip(member).unwrap_or_default().max(self.majority_round_trip())
+        self.members().response_time(member).unwrap_or_default().max(self.majority_round_trip())
     }
 
     pub(super) fn lagging(&self, to: ReplicaId) -> TransferError {

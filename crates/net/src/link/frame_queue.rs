@@ -147,6 +147,7 @@ struct State {
     /// starts from this value.
     sent: u64,
     added: u64,
+    sent_bytes: usize,
     tenants: FlowShares,
     internal_frames: usize,
     is_closed: bool,
@@ -160,6 +161,7 @@ impl Default for State {
             turns: FxHashMap::default(),
             sent: 0,
             added: 0,
+            sent_bytes: 0,
             tenants: FlowShares::new(TENANT_BYTES_MAX, TENANT_SHARE_DIVISOR),
             internal_frames: 0,
             is_closed: false,
@@ -209,6 +211,7 @@ impl State {
             self.sent = turn.0;
             message.extend(self.remove(turn));
         }
+        self.sent_bytes += bytes;
         message
     }
 }
@@ -271,6 +274,11 @@ impl FrameSender {
         }
     }
 
+    /// The size of the frames that were sent since the last call.
+    pub(super) fn take_sent_bytes(&self) -> usize {
+        std::mem::take(&mut self.queue().state.lock().sent_bytes)
+    }
+
     /// Whether the peer has asked for compression.
     #[must_use]
     pub fn compresses(&self) -> bool {
@@ -280,6 +288,11 @@ impl FrameSender {
     /// Follows the peer's request to start or stop compressing.
     pub fn set_compresses(&self, compresses: bool) {
         self.queue().compresses.store(compresses, Relaxed);
+    }
+
+    /// Counts the link as slow for a while, however its messages arrive.
+    pub(super) fn mark_slow(&self, now: Instant) {
+        self.queue().pace.lock().mark_slow(now);
     }
 
     /// Asks the peer to compress while `is_wanted` holds or its messages arrive slowly.

@@ -42,7 +42,7 @@ const MORE: u8 = 1;
 /// sees progress even if the CPU is slow.
 const PIECE_BYTES: usize = 64 << 10;
 /// A link compresses for at most half of its time, after a burst of this length. So the CPU does
-/// not limit a link that is distant but fast.
+/// not limit a link that is full but fast.
 const BURST_MAX: Duration = Duration::from_millis(500);
 /// Size of the length before each message.
 const LENGTH_BYTES: usize = 4;

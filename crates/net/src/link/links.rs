@@ -164,6 +164,12 @@ impl Links {
         self.peers.read().get(&node)?.measure(Link::round_trip)
     }
 
+    /// [`Link::response_time`] of a peer. Starts no link.
+    #[must_use]
+    pub fn response_time(&self, node: NodeId) -> Option<Duration> {
+        self.peers.read().get(&node)?.measure(Link::response_time)
+    }
+
     /// [`Link::round_trip_max`] to a peer. Starts no link.
     #[must_use]
     pub fn round_trip_max(&self, node: NodeId) -> Option<Duration> {

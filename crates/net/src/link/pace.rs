@@ -40,8 +40,12 @@ impl Pace {
         }
         self.debt = self.debt.saturating_sub(Duration::from_nanos(bytes as u64 * BYTE_NS));
         if self.debt >= DEBT_MAX {
-            (self.debt, self.slow_until) = (Duration::ZERO, Some(now + HOLD));
+            self.mark_slow(now);
         }
+    }
+
+    pub(super) fn mark_slow(&mut self, now: Instant) {
+        (self.debt, self.slow_until) = (Duration::ZERO, Some(now + HOLD));
     }
 
     #[must_use]

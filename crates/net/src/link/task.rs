@@ -15,12 +15,14 @@ use tonic::transport::Channel;
 
 use super::active_connection::ActiveConnection;
 use super::addresses::{Addresses, KNOWN_MAX};
+use super::allowance::Allowance;
 use super::dial::{Dialer, PeerChannel, warn_refused};
 use super::framed::{Inbound, start_framed};
 use super::host_names::RESOLVER;
 use super::pings::{GAP_MAX, MEASURING_ID, Pings};
+use super::round_trips::{End, RoundTrips};
 use super::{
-    ControlState, Flow, FrameReceiver, FrameSender, Lane, LinkOptions, LinkState,
+    ControlState, Flow, FrameReceiver, FrameSender, LagProbe, Lane, LinkOptions, LinkState,
     MESSAGE_BYTES_MAX, Outgoing, frame_queue,
 };
 use crate::service::ranch_client::RanchClient;
@@ -31,8 +33,6 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 const DEAD_AFTER: Duration = Duration::from_millis(500);
 /// The same for a data link that may only be congested.
 const CONGESTED_MAX: Duration = Duration::from_secs(2);
-/// Shortest recent round trip that busy CPUs cannot explain.
-const QUEUED_MIN: Duration = Duration::from_millis(50);
 /// Timeout for opening the stream on a new connection, and for the peer's hello.
 const OPEN_TIMEOUT: Duration = Duration::from_millis(500);
 /// Delay between attempts to connect. Up to half of this value is added as jitter.
@@ -169,6 +169,7 @@ impl LinkTask {
         let sent = Instant::now();
         let connection = self.receive_hello(queue, start_framed(connection, frames)).await?;
         self.state.round_trips.record(sent, Instant::now());
+        self.state.round_trips.reset_path();
         Ok(connection)
     }
 
@@ -182,7 +183,7 @@ impl LinkTask {
             warn_refused(self.node, &status);
             channel.explain(status)
         })?;
-        if self.state.round_trips.shortest().is_none() {
+        if self.state.round_trips.path().is_none() {
             // A first estimate, for those who wait until this link connects.
             self.state.round_trips.record(sent, Instant::now());
         }
@@ -199,11 +200,19 @@ impl LinkTask {
         stretch(on_lan, self.state.round_trips.long().max(of_control).unwrap_or_default())
     }
 
-    /// Whether the peer is distant, or behind a queue that never drains. A proxy can delay whole
-    /// messages in this way, which [`Pace`](super::Pace) does not notice.
-    fn is_distant(&self) -> bool {
-        let path = self.control.get().unwrap_or(&self.state).round_trips.shortest();
-        path.is_some_and(is_distant) || self.state.round_trips.shortest() >= Some(QUEUED_MIN)
+    /// The round trips of the link that carries no large messages, if there is one.
+    fn unloaded(&self) -> &RoundTrips {
+        &self.control.get().unwrap_or(&self.state).round_trips
+    }
+
+    /// Covers what [`Pace`](super::Pace) misses: a faster link that is full, a proxy that queues
+    /// whole messages, and the start of a transfer.
+    fn negotiate_compression(&self, queue: &FrameSender, allowance: &Allowance) {
+        let (path, now) = (self.unloaded().path(), Instant::now());
+        if path.is_some_and(|path| self.state.round_trips.are_queued(path)) {
+            queue.mark_slow(now);
+        }
+        queue.negotiate_compression(path.is_some_and(is_distant) && allowance.remains(), now);
     }
 
     fn queue_with_hello(&self) -> (FrameSender, FrameReceiver) {
@@ -235,7 +244,7 @@ impl LinkTask {
         self.state.liveness.record_hello(&hello)?;
         self.state.liveness.record_message();
         let active = ActiveConnection::new(queue, self.node, self.lane);
-        deliver(&active, frames)?;
+        deliver(&active, &self.state.round_trips, frames)?;
         Ok(NewConnection { active, inbound })
     }
 
@@ -245,22 +254,25 @@ impl LinkTask {
         let mut alive_at = Instant::now();
         let mut gap = std::pin::pin!(tokio::time::sleep(GAP_MAX));
         let mut tick = ranch_platform::ticker(CHECK_INTERVAL);
+        let (trips, mut probe) = (&self.state.round_trips, LagProbe::start());
+        let (mut allowance, mut received) = (Allowance::default(), 0);
         loop {
             tokio::select! {
                 biased;
                 message = inbound.next() => match message {
                     Some(Ok(envelope)) => {
+                        received += envelope.0.len();
                         if envelope.0.is_empty() {
                             self.state.liveness.record_progress();
                         }
-                        let is_measured = match deliver(active, envelope.frames()) {
+                        let is_measured = match deliver(active, trips, envelope.frames()) {
                             Ok(is_measured) => is_measured,
                             Err(error) => return error,
                         };
                         if is_measured
                             && let Some(sent) = active.pings.lock().measuring_since.take()
                         {
-                            self.state.round_trips.record(sent, Instant::now());
+                            trips.record(sent, Instant::now());
                         }
                         self.state.liveness.record_message();
                     }
@@ -271,11 +283,14 @@ impl LinkTask {
                     active.ping_if(Pings::fill_gap);
                     gap.as_mut().reset(active.pings.lock().gap_end().into());
                 }
+                lag = probe.late() => trips.record_lag(End::Local, lag, Instant::now()),
                 _ = tick.tick() => {
                     if let Err(error) = self.check_silence(active, &mut alive_at) {
                         return error;
                     }
-                    active.queue.negotiate_compression(self.is_distant(), Instant::now());
+                    let bytes = active.queue.take_sent_bytes() + std::mem::take(&mut received);
+                    allowance.spend(bytes, CHECK_INTERVAL);
+                    self.negotiate_compression(&active.queue, &allowance);
                 }
             }
         }
@@ -285,8 +300,10 @@ impl LinkTask {
     /// Reconnecting would only send the same data again.
     fn may_be_congested(&self, active: &ActiveConnection) -> bool {
         let works = |link: &Arc<LinkState>| link.liveness.silence() < self.timeout(DEAD_AFTER);
-        // The peer asks for compression exactly if the link is distant or slow.
-        active.queue.compresses()
+        // The peer asks for compression if the link is slow.
+        (active.queue.compresses()
+            || self.unloaded().seem_distant()
+            || self.state.round_trips.seem_distant())
             && self.state.liveness.silence() < CONGESTED_MAX
             && self.control.get().is_some_and(works)
     }
@@ -319,6 +336,7 @@ impl LinkTask {
 /// Returns whether one of the frames answers a measuring ping.
 fn deliver(
     active: &ActiveConnection,
+    trips: &RoundTrips,
     frames: impl Iterator<Item = Result<Frame, prost::DecodeError>>,
 ) -> Result<bool, LinkError> {
     let mut is_measured = false;
@@ -329,6 +347,9 @@ fn deliver(
             Some(frame::Body::Reply(reply)) => active.pending.complete(id, reply),
             Some(frame::Body::ClockUs(peer_us)) => active.clock.record(peer_us, Instant::now()),
             Some(frame::Body::Compress(compresses)) => active.queue.set_compresses(compresses),
+            Some(frame::Body::LagUs(us)) => {
+                trips.record_lag(End::Peer, Duration::from_micros(us), Instant::now());
+            }
             _ => {}
         }
     }

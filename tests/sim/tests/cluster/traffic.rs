@@ -83,6 +83,22 @@ fn a_busy_lan_compresses_nothing() {
 }
 
 #[test]
+fn a_fast_distant_link_compresses_only_the_start_of_a_burst() {
+    simulate_sites(DISTANT, async |ranch| {
+        let (tenant, leader) = ranch.first_tenant().await;
+        let key = ranch.add_key(&tenant.id).await;
+        let compresses = async || {
+            let before = ranch.logged("a message is compressed");
+            write_notes(leader, &key, 32).await;
+            ranch.logged("a message is compressed") > before
+        };
+        assert_eq!([compresses().await, compresses().await], [true, false]);
+        ranch.cluster.set_uplink(leader.into(), UPLINK_BYTES_PER_S);
+        assert!(compresses().await, "the link has become slow");
+    });
+}
+
+#[test]
 fn forwarded_writes_and_relayed_reads_are_compressed() {
     simulate_sites(DISTANT, async |ranch| {
         let (tenant, leader) = ranch.first_tenant().await;
