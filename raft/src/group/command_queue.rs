@@ -8,13 +8,15 @@
 //!
 //! An entry costs as much as several small commands. So while a group is busy, small commands are
 //! held until its entries in flight are applied, and then share one entry. After a slow entry, they
-//! also wait briefly for the next commands of its clients. With a distant majority, they are held
-//! until the next tick instead, and the limits grow by what travels: see [`Pipeline`].
+//! also wait briefly for the next commands of its clients. Both waits grow under [`CpuPressure`].
+//! With a distant majority, commands are held until the next tick instead, and the limits grow by
+//! what travels: see [`Pipeline`].
 
 use std::time::{Duration, Instant};
 
 use ranch_proto::limit::Limit;
 
+use super::cpu_pressure::CpuPressure;
 use super::flow_control::{BULK_BACKLOG_MAX, SMALL_BACKLOG_MAX};
 use super::pipeline::{Pipeline, REPORT_ROUND_TRIPS};
 use crate::admission::{FairQueue, Flow, work};
@@ -24,6 +26,8 @@ use crate::admission::{FairQueue, Flow, work};
 const IN_FLIGHT_MAX: usize = 4;
 /// Small commands in flight from which further ones are held. Fewer clients never wait.
 const BUSY_COMMANDS: usize = 3;
+/// Small commands, waiting or in flight, from which a lack of CPU time extends their waits.
+const CROWD_MIN: u64 = 8;
 /// Number of held commands that are worth an entry of their own.
 const HELD_COMMANDS_MAX: u64 = 64;
 /// Maximum time after an entry for which small commands are held. Slower entries overlap.
@@ -99,6 +103,7 @@ pub(super) struct CommandQueue<T> {
     /// Number of small commands that the next entry waits for, see [`Self::await_clients`].
     expected_commands: u64,
     pub(super) pipeline: Pipeline,
+    cpu: CpuPressure,
     /// Whether no command may follow this one in its entry.
     ends_entry: fn(&T) -> bool,
 }
@@ -120,6 +125,7 @@ impl<T> CommandQueue<T> {
             hold_end: None,
             expected_commands: 0,
             pipeline,
+            cpu: CpuPressure::default(),
             ends_entry,
         }
     }
@@ -161,6 +167,19 @@ impl<T> CommandQueue<T> {
 
     pub(super) fn end_hold(&mut self) {
         self.hold_end = None;
+    }
+
+    /// The time at which the caller must call [`Self::end_probe`].
+    pub(super) const fn probe_due(&self) -> Option<Instant> {
+        self.cpu.probe_due
+    }
+
+    /// Measures without a gap while a crowd is writing, or a pause could fall between two probes.
+    pub(super) fn end_probe(&mut self, now: Instant) {
+        self.cpu.end_probe(now);
+        if self.is_crowded(0) && !self.pipeline.is_distant() {
+            self.cpu.start_probe(now);
+        }
     }
 
     /// The class of the next entry; `None` if no command may be proposed now.
@@ -217,7 +236,7 @@ impl<T> CommandQueue<T> {
             self.hold_end = Some(if self.pipeline.is_distant() {
                 self.pipeline.next_tick(now)
             } else {
-                now + HOLD_TIME_MAX
+                now + HOLD_TIME_MAX.max(self.patience(0, now) * 2)
             });
             if self.has_bulk() {
                 self.small_allowance = self.small_allowance.saturating_sub(work);
@@ -234,16 +253,38 @@ impl<T> CommandQueue<T> {
         queue.work_in_flight -= cost.work;
     }
 
-    /// Holds small commands until three quarters of the clients of a completed entry have written
-    /// again. Otherwise busy clients form two groups that take turns, with entries half as large.
+    /// Holds small commands until most clients of a completed entry have written again. Otherwise
+    /// busy clients form two groups that take turns, with entries half as large.
     pub(super) fn await_clients(&mut self, entry: EntryCost, now: Instant) {
-        let took = now.saturating_duration_since(entry.proposed);
-        let was_busy = entry.class == Class::Small && entry.commands >= BUSY_COMMANDS;
-        let is_last = self.small.entries_in_flight == 0;
-        if was_busy && is_last && took >= SLOW_ENTRY_MIN && !self.pipeline.is_distant() {
-            self.expected_commands = self.small.waiting.size() + entry.commands as u64 * 3 / 4;
-            self.hold_end = Some(now + took.min(CLIENT_WAIT_MAX));
+        let is_last = entry.class == Class::Small && self.small.entries_in_flight == 0;
+        if !is_last || self.pipeline.is_distant() {
+            return;
         }
+        let (took, clients) = (now - entry.proposed, entry.commands as u64);
+        let (brief, patience) = (took.min(CLIENT_WAIT_MAX), self.patience(clients, now));
+        let awaited = if !patience.is_zero() {
+            clients - clients / 8
+        } else if entry.commands >= BUSY_COMMANDS && took >= SLOW_ENTRY_MIN {
+            clients * 3 / 4
+        } else {
+            return;
+        };
+        self.expected_commands = self.small.waiting.size() + awaited;
+        self.hold_end = Some(now + brief.max(patience));
+    }
+
+    /// Whether the small commands, with those just `answered`, come from many clients.
+    fn is_crowded(&self, answered: u64) -> bool {
+        answered + self.small.waiting.size() + self.small.commands_in_flight as u64 >= CROWD_MIN
+    }
+
+    /// How long small commands may wait for lack of CPU time. A crowd starts measuring this.
+    fn patience(&mut self, answered: u64, now: Instant) -> Duration {
+        if !self.is_crowded(answered) {
+            return Duration::ZERO;
+        }
+        self.cpu.start_probe(now);
+        self.cpu.patience(now)
     }
 
     /// Removes the oldest commands of each tenant as long as `has_expired` is true for them.
@@ -377,6 +418,25 @@ mod tests {
         assert_eq!(entries(&mut queue, Pressure::default()), [[0, 1]], "no client has returned");
         queue.push(Flow::new("t", 1), SMALL, 2).unwrap();
         assert_eq!(entries(&mut queue, Pressure::default()), [[2]], "none is expected any more");
+    }
+
+    #[test]
+    fn only_a_crowd_waits_longer_and_only_while_the_cpu_is_scarce() {
+        let ms = Duration::from_millis;
+        for (clients, lag_ms, age_ms, expected) in
+            [(8, 30, 0, 60), (8, 900, 0, 120), (4, 30, 0, 0), (8, 2, 0, 0), (8, 30, 500, 0)]
+        {
+            let mut queue = queue_of(&vec![SMALL; clients]);
+            let (_, cost) = queue.take_entry(Class::Small);
+            queue.cpu.start_probe(cost.proposed);
+            let fired = queue.probe_due().unwrap() + ms(lag_ms);
+            queue.end_probe(fired);
+            let now = fired + ms(age_ms);
+            queue.complete(cost);
+            queue.await_clients(EntryCost { proposed: now, ..cost }, now);
+            queue.push(Flow::new("t", 1), SMALL, 0).unwrap();
+            assert_eq!(queue.held_until().unwrap_or(now) - now, ms(expected), "{clients} {lag_ms}");
+        }
     }
 
     #[test]

@@ -318,6 +318,9 @@ impl<C: EntryCodec> Batcher<C> {
             let held_until = self.waiting.held_until();
             tokio::select! {
                 biased;
+                () = sleep_until(self.waiting.probe_due()) => {
+                    self.waiting.end_probe(Instant::now());
+                }
                 Some((result, replies, cost)) = self.in_flight.next() => {
                     self.waiting.complete(cost);
                     if let Ok(response) = &result {

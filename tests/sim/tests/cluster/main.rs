@@ -11,6 +11,7 @@ mod admission;
 mod bad_links;
 mod catch_up;
 mod costs;
+mod cpu_limits;
 mod distant_routers;
 mod distant_writes;
 mod erasure;
