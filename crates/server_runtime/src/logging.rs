@@ -4,6 +4,7 @@
 //! lines are written synchronously, so that the last ones are there if the process aborts.
 
 mod repeats;
+mod request_lines;
 
 use std::fs::File;
 use std::io::{self, BufWriter, Write, stderr};
@@ -19,6 +20,7 @@ use tracing_subscriber::layer::SubscriberExt as _;
 use tracing_subscriber::util::SubscriberInitExt as _;
 
 use repeats::RepeatLimit;
+use request_lines::RequestLines;
 
 /// Maximum request log lines in the queue. Requests wait when it is full.
 const LINES: usize = 8_192;
@@ -81,7 +83,9 @@ pub fn start_in(config: &LogConfig, file: Option<File>) -> LogGuard {
     tokio::spawn(repeats.clone().run());
     // This fails only if logging has started before.
     let _ = match config.format {
-        LogFormat::Text => builder.finish().with(repeats.clone()).try_init(),
+        LogFormat::Text => {
+            builder.event_format(RequestLines::default()).finish().with(repeats.clone()).try_init()
+        }
         LogFormat::Json => {
             builder.json().flatten_event(true).finish().with(repeats.clone()).try_init()
         }
