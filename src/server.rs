@@ -35,6 +35,9 @@ use node::{Action, NodeArgs};
 /// Maximum time for a node's databases to close. They must close before the process exits, or their
 /// threads abort it. Deleting large files takes a long time.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(20);
+/// Tasks that a busy router runs before its links send what has queued, instead of tokio's 61. This
+/// makes fewer messages. A node's tasks can take milliseconds, so nodes keep the default.
+const ROUTER_POLLS: u32 = 255;
 /// Maximum wait for a node's own threads. A slower one is stuck, and must not delay a restart.
 const THREADS_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -95,16 +98,20 @@ impl OperatorCommand {
     #[inline(never)]
     pub fn run(self) -> Result<(), CliError> {
         let result = match self {
-            Self::Up(args) => serve(Box::pin(up::run(args)), CLOSE_TIMEOUT),
+            Self::Up(args) => serve(Box::pin(up::run(args))),
             Self::Init(args) => runtime::run(Box::pin(setup::init(args))),
             Self::Reset(args) => runtime::run(Box::pin(setup::reset::run(args))),
             Self::Node(args) => match args.action {
-                None => serve(Box::pin(node::run(args)), CLOSE_TIMEOUT),
-                Some(Action::Join(args)) => serve(Box::pin(join::join(args)), CLOSE_TIMEOUT),
+                None => serve(Box::pin(node::run(args))),
+                Some(Action::Join(args)) => serve(Box::pin(join::join(args))),
                 Some(Action::Reconnect(args)) => runtime::run(Box::pin(addresses::reconnect(args))),
                 Some(Action::Manage(action)) => Shared::Node(action).run(),
             },
-            Self::Router(args) => serve(Box::pin(router::run(args)), Duration::ZERO),
+            Self::Router(args) => {
+                let mut builder = on_every_core();
+                builder.event_interval(ROUTER_POLLS);
+                runtime::run_on(&mut builder, Box::pin(router::run(args)), Duration::ZERO)
+            }
             Self::Upgrade(args) => runtime::run(Box::pin(upgrade::run(args))),
             Self::Versions => upgrade::print_versions(),
             Self::Status(args) => Shared::Status(args).run(),
@@ -126,11 +133,15 @@ impl OperatorCommand {
     }
 }
 
-/// Runs a node or router on every core.
-fn serve(server: CommandFuture, shutdown_timeout: Duration) -> Result<(), CliError> {
+/// Runs a command that may start a node.
+fn serve(server: CommandFuture) -> Result<(), CliError> {
+    runtime::run_on(&mut on_every_core(), server, CLOSE_TIMEOUT)
+}
+
+fn on_every_core() -> tokio::runtime::Builder {
     let mut builder = tokio::runtime::Builder::new_multi_thread();
     system_limits::prepare(&mut builder);
-    runtime::run_on(&mut builder, server, shutdown_timeout)
+    builder
 }
 
 #[cfg(test)]
