@@ -119,6 +119,7 @@ test-tls: deps tools ## Run all tests with TLS between nodes and routers.
 
 verify: ## Check formatting, lints and conventions. Writes nothing to the checkout.
 	scripts/lint
+	scripts/measure page --figures check
 	scripts/release/version check
 	python3 scripts/test_outdated.py
 	cargo fmt --all --check

@@ -424,21 +424,6 @@ fn every_page_is_in_the_table_of_contents() {
     assert_none(&faults);
 }
 
-/// `scripts/measure page` regenerates only the performance page, not the README's copies.
-#[test]
-fn the_readme_has_the_measured_ratios() {
-    let read = |path| std::fs::read_to_string(root().join(path)).unwrap();
-    let (readme, page) = (read("README.md"), read("docs/reference/performance.md"));
-    let (_, table) = readme.split_once("| Ranch / etcd |\n").expect("the README has the table");
-    let rows = table.lines().skip(1).take_while(|line| line.starts_with('|'));
-    let ratios: Vec<_> = rows.filter_map(|row| row.rsplit('|').nth(1)).collect();
-    assert!(!ratios.is_empty());
-    let stale = ratios.iter().filter(|ratio| !page.contains(&format!("|{ratio}|")));
-    let faults: Vec<_> =
-        stale.map(|ratio| format!("README.md: the performance page has no{ratio}")).collect();
-    assert_none(&faults);
-}
-
 fn is_markdown(path: &str) -> bool {
     path.strip_suffix(".md").is_some()
 }
