@@ -8,6 +8,9 @@ During the start and the warm-up, the limit is rounded up to whole cores, so tha
 same numbers of threads and shards as under the real limit. etcd gets that number as GOMAXPROCS.
 Each cluster is new, runs alone, and serves all modes. Ratios are taken within a round.
 
+Nodes flush every ten seconds, so shorter writes would include a flush only by chance. Links
+remember round trips just as long, so pass `--settle-seconds 10` to compare a change to them.
+
 If even the busiest machine uses much less than its limit, the bottleneck is elsewhere, such as this
 computer's cores. Needs root, or a delegated control group in MEASURE_CGROUP, and also etcd and the
 Debian package linux-doc.
@@ -58,9 +61,9 @@ def count_writes(routers: Sequence[Ranch]) -> tuple[int, int]:
     return sum(answered(router, "(?:write|files)") for router in routers), sum(last.values())
 
 
-def measure(load: Load, network: Network, cluster: Sites | Etcd, cores: float) -> Result:
+def measure(load: Load, network: Network, cluster: Sites | Etcd, options: Namespace) -> Result:
     """Warm a cluster up, and then measure it within the limits."""
-    routers, variables = [], {}
+    routers, variables, cores = [], {}, options.cores
     target = f"--target etcd --etcd-url {network.servers().urls}"
     if isinstance(cluster, Sites):
         target, variables = f"--ranch-url {network.servers().urls}", cluster.at(0).environment()
@@ -75,7 +78,7 @@ def measure(load: Load, network: Network, cluster: Sites | Etcd, cores: float) -
             limit.set(cores)
         bench.send_signal(signal.SIGCONT)
         # Queues get at least half a second to fill.
-        for _ in range(math.ceil(time.monotonic() - paused + 0.5)):
+        for _ in range(math.ceil(time.monotonic() - paused + 0.5) + options.settle_seconds):
             next(seconds)
         machines = [limit.pids() for limit in network.limits]
         before = list(map(processor_seconds, machines))
@@ -92,15 +95,17 @@ def measure(load: Load, network: Network, cluster: Sites | Etcd, cores: float) -
 
 def run(binary: str | None, nodes: int, options: Namespace) -> dict[str, Result]:
     """Measure each mode on a new cluster of Ranch, or of etcd if there is no binary."""
-    shape = options.clients, options.tenants, options.keys, options.seconds
-    loads = [Load(mode, *shape, "spread", options.values, options.size) for mode in options.modes]
+    shape = options.clients, options.tenants, options.keys
+    seconds = {"write": options.seconds, "read": options.read_seconds}
+    values = options.values, options.size
+    loads = [Load(mode, *shape, seconds[mode], "spread", *values) for mode in options.modes]
     with ExitStack() as stack:
         limits = [CpuLimit(stack, options.period_ms) for _ in range(nodes)]
         for limit in limits:
             limit.set(math.ceil(options.cores))
         network = Network(stack, limits=limits)
         cluster = Sites(binary, network, options.routers) if binary else Etcd(network)
-        return {load.mode: measure(load, network, cluster, options.cores) for load in loads}
+        return {load.mode: measure(load, network, cluster, options) for load in loads}
 
 
 def details(rounds: list[Result], cores: float) -> list[str]:
@@ -122,7 +127,9 @@ def add_arguments(parser: ArgumentParser) -> None:
     meaning = "`unlimited` ones are stand-alone, and outside the limit (stand-alone)"
     parser.add_argument("--routers", choices=ROUTERS, default="stand-alone", help=meaning)
     add_count(parser, "--rounds", 5, "repetitions")
-    add_count(parser, "--seconds", 4, "time of each mode on a cluster")
+    add_count(parser, "--seconds", 10, "time of the writes on a cluster")
+    add_count(parser, "--read-seconds", 3, "time of the reads")
+    add_count(parser, "--settle-seconds", 0, "further time under the limit before measuring")
     add_count(parser, "--tenants", 90, "tenants")
     add_count(parser, "--clients", 180, "clients of all tenants")
     add_count(parser, "--keys", 20, "scrolls of each tenant")
