@@ -35,6 +35,8 @@ const LONE: [Fault; 12] = [
 ];
 /// A lone fault lasts longer than a call may take.
 const LONE_MS: RangeInclusive<u64> = 7_000..=9_000;
+/// Timeouts grow only after ten seconds without a fast ping, so a slow link must last longer.
+const SLOW_RETURN_MS: RangeInclusive<u64> = 18_000..=24_000;
 /// Percentage of the runs with lone faults in which processes hang for longer than the shards
 /// remember a request.
 const HANGS_PERCENT: u32 = 35;
@@ -93,7 +95,12 @@ impl Plan {
         };
         let episode = |fault| {
             let after = milliseconds(rng, 1_000..=2_000);
-            let duration = milliseconds(rng, if has_hangs { HANG_MS } else { LONE_MS });
+            let range = match fault {
+                RouterHang | ClientHang => HANG_MS,
+                SlowReturn => SLOW_RETURN_MS,
+                _ => LONE_MS,
+            };
+            let duration = milliseconds(rng, range);
             vec![PlannedFault { fault, after, duration }]
         };
         Self {
