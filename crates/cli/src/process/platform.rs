@@ -144,6 +144,30 @@ pub(crate) fn host_name() -> String {
     std::env::var("COMPUTERNAME").unwrap_or_else(|_| "windows".to_owned())
 }
 
+/// A directory above `dir` that the owner of `model` cannot enter, whatever groups that user is in.
+#[cfg(unix)]
+pub(crate) fn closed_parent(dir: &Path, model: &Path) -> Option<PathBuf> {
+    use std::os::unix::fs::MetadataExt as _;
+
+    parent_closed_to(dir, model.metadata().ok()?.uid())
+}
+
+#[cfg(windows)]
+pub(crate) fn closed_parent(_: &Path, _: &Path) -> Option<PathBuf> {
+    None
+}
+
+#[cfg(unix)]
+fn parent_closed_to(dir: &Path, user: u32) -> Option<PathBuf> {
+    use std::os::unix::fs::MetadataExt as _;
+
+    let dir = dir.canonicalize().or_else(|_| std::path::absolute(dir)).ok()?;
+    let parent = dir.ancestors().skip(1).find_map(|it| it.canonicalize().ok())?;
+    // The group's bits also limit what an access control list grants.
+    let is_closed = |it: std::fs::Metadata| user != 0 && it.uid() != user && it.mode() & 0o011 == 0;
+    parent.ancestors().find(|it| it.metadata().is_ok_and(is_closed)).map(Path::to_path_buf)
+}
+
 /// Gives a new or empty directory to the owner of `model`. Returns `false` if their owners still
 /// differ. Errors are left to the code that uses the directory.
 #[cfg(unix)]
@@ -178,4 +202,24 @@ pub(crate) fn share_a_disk(one: &Path, other: &Path) -> bool {
 #[cfg(windows)]
 pub(crate) fn share_a_disk(_: &Path, _: &Path) -> bool {
     false
+}
+
+#[cfg(test)]
+#[cfg(unix)]
+mod tests {
+    use std::os::unix::fs::MetadataExt as _;
+
+    use super::*;
+
+    #[test]
+    fn a_private_parent_is_closed_except_to_its_owner_and_root() {
+        let temporary = tempfile::tempdir().unwrap();
+        let home = temporary.path().canonicalize().unwrap().join("home");
+        create_private_dir(&home).unwrap();
+        let (dir, stranger) = (home.join("new/backups"), home.metadata().unwrap().uid() + 1);
+        assert_eq!(closed_parent(&dir, &home), None);
+        assert_eq!(parent_closed_to(&dir, 0), None);
+        assert_ne!(parent_closed_to(&home, stranger).as_ref(), Some(&home));
+        assert_eq!(parent_closed_to(&dir, stranger), Some(home));
+    }
 }

@@ -1,15 +1,27 @@
 //! `ranch backup` with `--every`, `--due` or `--forget`.
 
 use std::cell::RefCell;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use ranch_backup::{BackupError, BackupOptions, Location, Retention, RunResult, Runner};
 use serde_json::json;
 
 use super::{BackupArgs, conclude, report_backup};
-use crate::error::CliError;
+use crate::error::{CliError, CommandError};
 use crate::output;
 use crate::process::platform;
+
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "the services' user cannot enter {}, so nothing was scheduled: choose a directory that this \
+     user can reach, such as /mnt/backups",
+    parent.display()
+)]
+struct ClosedParent {
+    parent: PathBuf,
+}
+
+impl CommandError for ClosedParent {}
 
 fn machine(args: &BackupArgs) -> String {
     args.machine.clone().unwrap_or_else(platform::host_name)
@@ -29,6 +41,9 @@ pub async fn set(
     }
     if let Location::Directory(dir) = &options.repository.location {
         let data_dir = args.admin.access()?.1.root;
+        if let Some(parent) = platform::closed_parent(dir, &data_dir) {
+            return Err(ClosedParent { parent }.into());
+        }
         if !platform::hand_over(dir, &data_dir) {
             output::notice(&format!("make sure that the services' user can write to {name}"));
         }
