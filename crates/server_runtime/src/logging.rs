@@ -3,6 +3,7 @@
 //! Request logs are frequent and not critical: a separate thread writes them in batches. All other
 //! lines are written synchronously, so that the last ones are there if the process aborts.
 
+mod printable_json;
 mod repeats;
 mod request_lines;
 
@@ -19,6 +20,7 @@ use tracing_subscriber::fmt::writer::MakeWriterExt as _;
 use tracing_subscriber::layer::SubscriberExt as _;
 use tracing_subscriber::util::SubscriberInitExt as _;
 
+use printable_json::PrintableJson;
 use repeats::RepeatLimit;
 use request_lines::RequestLines;
 
@@ -87,7 +89,8 @@ pub fn start_in(config: &LogConfig, file: Option<File>) -> LogGuard {
             builder.event_format(RequestLines::default()).finish().with(repeats.clone()).try_init()
         }
         LogFormat::Json => {
-            builder.json().flatten_event(true).finish().with(repeats.clone()).try_init()
+            let json = builder.json().flatten_event(true).map_event_format(PrintableJson);
+            json.finish().with(repeats.clone()).try_init()
         }
     };
     LogGuard { repeats, _requests: guard }
