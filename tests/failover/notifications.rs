@@ -180,6 +180,10 @@ async fn a_webhook_is_tested_before_it_is_stored_and_stays_secret() {
     let (head, body) = hook.accepted.lock()[1].clone();
     assert!(head.starts_with(&format!("POST /{SECRET} ")) && body.starts_with("Ranch cluster "));
     assert!(head.contains("x-title: Ranch: test") && head.contains("Basic OnRva2Vu"), "{head}");
+    hook.answer_with(500);
+    let error = refusal(&as_admin(&ranch, ["notify", "--test"]).await);
+    assert!(error.contains("the webhook") && !error.contains("was changed"), "{error}");
+    hook.answer_with(200);
 
     for path in ["notifications", "secrets/notifications"] {
         let target = format!("/api/v2/admin/{path}");

@@ -36,7 +36,9 @@ pub async fn set(call: &Call<'_>, body: &[u8]) -> Result<Response, ApiError> {
     let given: NotificationSettings = secrets::parse(body)?;
     let settings = Settings::new(&given)?;
     secrets::check_version(call)?;
-    send_test(call, &settings).await?;
+    send_test(call, &settings)
+        .await
+        .map_err(|reason| ApiError::Refused { reason: format!("{reason}; nothing was changed") })?;
     let value = serde_json::to_vec(&given).map_err(|_| ApiError::InvalidReply)?;
     secrets::set(call, NOTIFICATIONS, value.into(), None).await?;
     Ok(show(call))
@@ -52,7 +54,7 @@ pub async fn test(call: &Call<'_>) -> Result<Response, ApiError> {
     let mut settings = stored(call).ok_or(ApiError::NotNow { reason })?;
     // A heartbeat says that the cluster works, which this request does not check.
     settings.heartbeat = None;
-    send_test(call, &settings).await?;
+    send_test(call, &settings).await.map_err(|reason| ApiError::Refused { reason })?;
     Ok(show(call))
 }
 
@@ -61,15 +63,14 @@ fn stored(call: &Call<'_>) -> Option<Settings> {
     Settings::parse(&setting.value)
 }
 
-async fn send_test(call: &Call<'_>, settings: &Settings) -> Result<(), ApiError> {
+async fn send_test(call: &Call<'_>, settings: &Settings) -> Result<(), String> {
     audit(call, "test notifications", "");
     let message = Message::TEST;
-    let reason = match join(settings.send(call.app, &message), settings.beat()).await {
-        (Err(error), _) => format!("the webhook {error}"),
-        (_, Err(error)) => format!("the heartbeat service {error}"),
-        _ => return Ok(()),
-    };
-    Err(ApiError::Refused { reason: format!("{reason}; nothing was changed") })
+    match join(settings.send(call.app, &message), settings.beat()).await {
+        (Err(error), _) => Err(format!("the webhook {error}")),
+        (_, Err(error)) => Err(format!("the heartbeat service {error}")),
+        _ => Ok(()),
+    }
 }
 
 const STATE: &[Reply] = &[json::<NotificationStatus>(200, "The state, without its URLs.")];
