@@ -122,6 +122,7 @@ verify: ## Check formatting, lints and conventions. Writes nothing to the checko
 	scripts/measure page --figures check
 	scripts/release/version check
 	python3 scripts/test_outdated.py
+	python3 scripts/test_measure.py
 	cargo fmt --all --check
 	cargo clippy --workspace --all-targets --locked --quiet -- -D warnings
 	cargo test --workspace --locked --quiet --test tidy

@@ -143,6 +143,8 @@ def main(**given: Any) -> None:
     sizes = sorted(set(options.nodes))
     if sizes[0] < SITES:
         sys.exit(f"--nodes must be at least {SITES}")
+    if not 0 < options.cores <= (os.cpu_count() or 1):
+        sys.exit("--cores must be above 0, and at most this computer's cores")
     if options.cores * options.period_ms < QUOTA_MS_MIN or options.period_ms > PERIOD_MS_MAX:
         sys.exit("--cores must allow at least 1 ms in each period, and a period is at most 1 s")
     os.environ["GOMAXPROCS"] = str(math.ceil(options.cores))

@@ -1,8 +1,9 @@
 """Options, waits, times and tables."""
 
 import os
+import shutil
 import time
-from argparse import ArgumentParser
+from argparse import ArgumentParser, ArgumentTypeError
 from collections.abc import Callable, Mapping, Sequence
 from statistics import median
 from typing import TypeVar
@@ -19,6 +20,13 @@ def positive(text: str) -> int:
     return int(text)
 
 
+def program(text: str) -> str:
+    """Check that a path or a name leads to an executable file."""
+    if not shutil.which(text):
+        raise ArgumentTypeError(f"{text!r} is not an executable file")
+    return text
+
+
 def add_count(parser: ArgumentParser, option: str, default: int, meaning: str) -> None:
     """Add an option whose value is a whole number above 0."""
     parser.add_argument(option, type=positive, default=default, help=f"{meaning} ({default:,})")
@@ -27,7 +35,9 @@ def add_count(parser: ArgumentParser, option: str, default: int, meaning: str) -
 def add_baseline(parser: ArgumentParser, *, required: bool = False) -> None:
     """Add the option for a second binary."""
     meaning = "another build of Ranch to compare with"
-    parser.add_argument("--baseline", metavar="BINARY", required=required, help=meaning)
+    parser.add_argument(
+        "--baseline", type=program, metavar="BINARY", required=required, help=meaning
+    )
 
 
 def wait_until(condition: Callable[[], object], pause_s: float = 0.1, limit_s: int = 600) -> float:
