@@ -61,7 +61,7 @@ async fn survey_and_plan(
     let planned_ms = lost.iter().map(|id| recovery.fence.planned_ms(*id).unwrap_or_else(now_ms));
     let planned_ms = planned_ms.max().unwrap_or_else(now_ms);
     let mut asked = SurveyRequest { lost, planned_ms, ..SurveyRequest::default() };
-    let surveys = survey::collect(recovery, &survivors, &asked).await?;
+    let surveys = survey::collect_patiently(recovery, &survivors, &asked).await?;
     surveys.iter().try_for_each(|survey| survey::check_silence(&directory.read(), survey))?;
     let plan = plan::plan(&directory.read(), &asked, &surveys);
     if request.dry_run || plan.recover.is_none() {

@@ -18,6 +18,9 @@ use crate::storage::stopped::{STAMPED_ENTRIES, stamp_ms};
 
 /// Maximum wait for a survey, which includes the probes of the lost nodes.
 const SURVEY_TIMEOUT: Duration = Duration::from_secs(5);
+/// Time within which a failed first survey is repeated, and the pause before each repetition.
+const PATIENCE: Duration = Duration::from_secs(3);
+const RETRY_DELAY: Duration = Duration::from_millis(200);
 
 /// What a probe has found out about a node.
 pub(super) enum Sighting {
@@ -156,6 +159,23 @@ pub(super) async fn collect(
     request: &SurveyRequest,
 ) -> Result<Vec<Survey>, String> {
     collect_each(recovery, survivors, request).await.into_iter().collect()
+}
+
+/// As [`collect`], for a request that changes nothing and names no age. A busy node can lose its
+/// link briefly, and the error would advise giving that node up.
+pub(super) async fn collect_patiently(
+    recovery: &Recovery,
+    survivors: &[u32],
+    request: &SurveyRequest,
+) -> Result<Vec<Survey>, String> {
+    let began = Instant::now();
+    loop {
+        let surveys = collect(recovery, survivors, request).await;
+        if surveys.is_ok() || began.elapsed() >= PATIENCE {
+            return surveys;
+        }
+        tokio::time::sleep(RETRY_DELAY).await;
+    }
 }
 
 /// As [`collect`], with a result for each survivor.

@@ -4,13 +4,17 @@ use prost::Message as _;
 use ranch_config::Config;
 use ranch_node::OfflineRecovery;
 use ranch_proto::schema::{
-    Entry, PutTenant, ShardEntry, TenantRecord, TransferLeadership, entry::Payload,
-    meta_command::Action, move_step::Step, request::Body, tenant_move::Phase,
+    Entry, PutTenant, RecoveryRequest, ShardEntry, TenantRecord, TransferLeadership,
+    entry::Payload, meta_command::Action, move_step::Step, reply, request::Body,
+    tenant_move::Phase,
 };
 use ranch_proto::{Directory, GroupId, NodeId, ReplicaId};
 use ranch_raft::GroupCore;
+use tokio::time::sleep;
 
-use crate::ranch::{NODES, Ranch, meta_request, request, simulate, simulate_with, wait_until};
+use crate::ranch::{
+    BRIEFLY, NODES, Ranch, meta_request, others_than, request, simulate, simulate_with, wait_until,
+};
 use crate::tenant::Tenant;
 use crate::tenant_moves::{begin_move, move_tenant};
 
@@ -290,5 +294,22 @@ fn a_shard_gets_more_repairs_than_its_queue_holds() {
         ranch.start(SURVIVOR).await;
         let directory = ranch.wait_for_directory(SURVIVOR, "the recovery", is_recovered).await;
         assert!(purged.iter().all(|tenant| directory.tenants[&tenant.id].unclaimed));
+    });
+}
+
+#[test]
+fn a_brief_pause_is_no_reason_to_give_a_node_up() {
+    simulate(async |ranch| {
+        let leader = ranch.wait_for_leader(&NODES, GroupId::META).await;
+        let paused = others_than(leader)[0].into();
+        let body = Body::Recover(RecoveryRequest { dry_run: true, ..RecoveryRequest::default() });
+        ranch.cluster.pause(paused);
+        let asked = ranch.ask_within(leader, request(GroupId::META, body), BRIEFLY * 5);
+        let (answer, ()) = tokio::join!(asked, async {
+            sleep(BRIEFLY).await;
+            ranch.cluster.resume(paused);
+        });
+        let Ok(reply::Body::Recover(plan)) = answer else { panic!("{answer:?}") };
+        assert_eq!(plan.refused, "");
     });
 }
