@@ -3,7 +3,7 @@
 import json
 import subprocess
 from collections.abc import Iterator
-from contextlib import ExitStack, closing, contextmanager
+from contextlib import ExitStack, closing, contextmanager, suppress
 from http.client import HTTPConnection
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -12,7 +12,8 @@ from .cluster import Servers, free_ports, urls
 from .common import wait_until
 from .peers import check_version
 
-ELECTION_TIMEOUT_S = 60
+# An election takes under a second, but now and then a new cluster stays incomplete for a minute.
+ELECTION_TIMEOUT_S, ATTEMPTS = 10, 5
 
 
 def _leads_all(monitor: int) -> bool:
@@ -30,6 +31,18 @@ def _leads_all(monitor: int) -> bool:
 def start_nats(*, syncs: bool) -> Iterator[Servers]:
     """Run three servers with JetStream, with or without an fsync for each write."""
     check_version("nats-server")
+    with ExitStack() as stack:
+        for _ in range(ATTEMPTS):
+            with suppress(TimeoutError):
+                servers = stack.enter_context(_start_once(syncs=syncs))
+                break
+        else:
+            raise RuntimeError("the NATS servers do not form a cluster")
+        yield servers
+
+
+@contextmanager
+def _start_once(*, syncs: bool) -> Iterator[Servers]:
     free, pids = free_ports(9), []
     ports, monitors = free[:6], free[6:]
     with TemporaryDirectory() as data, ExitStack() as stack:
