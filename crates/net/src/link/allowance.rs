@@ -1,6 +1,6 @@
 //! The traffic that a distant link compresses without proof that it is slow. See decision 078.
 //!
-//! It costs under 1 % of a core. A slow link shows itself before a transfer has used it up.
+//! It costs little CPU time. A slow link shows itself before a transfer has used it up.
 
 use std::time::Duration;
 
