@@ -104,6 +104,9 @@ pub(super) struct CommandQueue<T> {
     expected_commands: u64,
     pub(super) pipeline: Pipeline,
     cpu: CpuPressure,
+    /// Work by which recent bulk commands exceed small ones. While there is any, bulk commands
+    /// would take the CPU time that waiting saves.
+    bulk_surplus: Duration,
     /// Whether no command may follow this one in its entry.
     ends_entry: fn(&T) -> bool,
 }
@@ -126,6 +129,7 @@ impl<T> CommandQueue<T> {
             expected_commands: 0,
             pipeline,
             cpu: CpuPressure::default(),
+            bulk_surplus: Duration::ZERO,
             ends_entry,
         }
     }
@@ -231,7 +235,9 @@ impl<T> CommandQueue<T> {
         queue.work_in_flight += work;
         if class == Class::Bulk {
             self.small_allowance = work.clamp(ENTRY_WORK_TARGET, BULK_BACKLOG_MAX);
+            self.bulk_surplus = ENTRY_WORK_TARGET.min(self.bulk_surplus + work);
         } else {
+            self.bulk_surplus = self.bulk_surplus.saturating_sub(work);
             self.expected_commands = 0;
             self.hold_end = Some(if self.pipeline.is_distant() {
                 self.pipeline.next_tick(now)
@@ -280,7 +286,7 @@ impl<T> CommandQueue<T> {
 
     /// How long small commands may wait for lack of CPU time. A crowd starts measuring this.
     fn patience(&mut self, answered: u64, now: Instant) -> Duration {
-        if !self.is_crowded(answered) {
+        if !self.is_crowded(answered) || !self.bulk_surplus.is_zero() {
             return Duration::ZERO;
         }
         self.cpu.start_probe(now);
@@ -436,6 +442,21 @@ mod tests {
             queue.await_clients(EntryCost { proposed: now, ..cost }, now);
             queue.push(Flow::new("t", 1), SMALL, 0).unwrap();
             assert_eq!(queue.held_until().unwrap_or(now) - now, ms(expected), "{clients} {lag_ms}");
+        }
+    }
+
+    #[test]
+    fn a_lack_of_cpu_time_extends_waits_only_if_small_commands_do_most_work() {
+        for (clients, is_held) in [(10, false), (250, true)] {
+            let mut queue = queue_of(&[vec![BULK], vec![SMALL; clients]].concat());
+            let [_, cost] = [Class::Bulk, Class::Small].map(|class| queue.take_entry(class).1);
+            queue.cpu.start_probe(cost.proposed);
+            let now = queue.probe_due().unwrap() + Duration::from_millis(50);
+            queue.end_probe(now);
+            queue.complete(cost);
+            queue.await_clients(cost, now);
+            queue.push(Flow::new("t", 1), SMALL, 0).unwrap();
+            assert_eq!(queue.held_until() > Some(now + CLIENT_WAIT_MAX), is_held, "{clients}");
         }
     }
 
