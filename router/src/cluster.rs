@@ -274,8 +274,11 @@ fn shard(
         (None, None, _) => cluster.report(Check::NO_LEADER, format!("{name} has no leader")),
         (_, _, Some(lag)) if lag > LAG_MAX && catching_up.is_empty() => {
             let message = format!("a replica of {name} is {lag} entries behind");
-            let node = leader.and_then(|(_, status)| slowest(status, adding));
-            report_on_node(cluster, Check::REPLICA_BEHIND, node.map_or(0, |it| it.0), message);
+            let node = leader.and_then(|(_, status)| slowest(status, adding)).map_or(0, |it| it.0);
+            // A node that is down has a finding of its own, with another remedy.
+            if !cluster.nodes.iter().any(|it| it.id == node && it.state == "down") {
+                report_on_node(cluster, Check::REPLICA_BEHIND, node, message);
+            }
         }
         _ => {}
     }

@@ -229,10 +229,13 @@ fn the_leader_with_the_highest_term_counts() {
 fn a_replica_far_behind_or_without_progress_is_a_problem() {
     let mut status = leading(1, 2, 4, 100);
     status.last_index = 5_000;
-    let cluster =
-        summarize(&directory(), &StatusReplies::from([status_reply(2, vec![status.clone()])]));
-    assert_eq!(cluster.shards[0].lag, Some(4_900));
-    assert!(cluster.problems.iter().any(|problem| problem.contains("4900 entries behind")));
+    for (slowest, is_reported) in [(follower_reply(1), true), ((NodeId(1), None), false)] {
+        let replies = StatusReplies::from([slowest, status_reply(2, vec![status.clone()])]);
+        let cluster = summarize(&directory(), &replies);
+        assert_eq!(cluster.shards[0].lag, Some(4_900));
+        let problems = cluster.problems.join("; ");
+        assert_eq!(problems.contains("4900 entries behind"), is_reported, "{problems}");
+    }
     status.progress.retain(|progress| progress.replica != replica(3));
     let cluster = summarize(&directory(), &StatusReplies::from([status_reply(2, vec![status])]));
     assert_eq!(cluster.shards[0].lag, Some(5_000));
