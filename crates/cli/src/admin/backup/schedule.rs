@@ -11,6 +11,9 @@ use crate::error::{CliError, CommandError};
 use crate::output;
 use crate::process::platform;
 
+/// Directories that ranch-backup-due.service hides or makes read-only.
+const PROTECTED: &str = "/home /root /run/user /tmp /var/tmp /usr /boot /efi /etc /var/lib/ranch";
+
 #[derive(Debug, thiserror::Error)]
 #[error(
     "the services' user cannot enter {}, so nothing was scheduled: choose a directory that this \
@@ -25,6 +28,11 @@ impl CommandError for ClosedParent {}
 
 fn machine(args: &BackupArgs) -> String {
     args.machine.clone().unwrap_or_else(platform::host_name)
+}
+
+fn protected_parent(dir: &Path) -> Option<&'static str> {
+    let dir = platform::resolved(dir).ok()?;
+    PROTECTED.split(' ').find(|parent| dir.starts_with(parent))
 }
 
 pub async fn set(
@@ -43,6 +51,12 @@ pub async fn set(
         let data_dir = args.admin.access()?.1.root;
         if let Some(parent) = platform::closed_parent(dir, &data_dir) {
             return Err(ClosedParent { parent }.into());
+        }
+        if let Some(parent) = protected_parent(dir) {
+            output::notice(&format!(
+                "Ranch's systemd units cannot write below {parent}; if you use them, run `ranch \
+                 backup --forget {name}`, and choose a directory such as /mnt/backups"
+            ));
         }
         if !platform::hand_over(dir, &data_dir) {
             output::notice(&format!("make sure that the services' user can write to {name}"));
@@ -97,4 +111,19 @@ pub async fn run_due(args: &BackupArgs) -> Result<(), CliError> {
     }
     let has_failed = results.iter().any(|result| !result["failure"].is_null());
     if has_failed { Err(CliError::Reported { exit_status: 1 }) } else { Ok(()) }
+}
+
+#[cfg(test)]
+#[cfg(target_os = "linux")]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_directory_that_the_unit_protects_is_found_behind_a_link() {
+        let temporary = tempfile::tempdir().unwrap();
+        let link = temporary.path().join("link");
+        std::os::unix::fs::symlink("/etc", &link).unwrap();
+        assert_eq!(protected_parent(&link.join("new/backups")), Some("/etc"));
+        assert_eq!(protected_parent(Path::new("/homely/backups")), None);
+    }
 }
