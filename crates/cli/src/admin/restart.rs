@@ -167,7 +167,7 @@ impl Rolling<'_> {
             return Ok(());
         }
         output::line(&format!("{name}: transferring its leaderships"))?;
-        match self.act(name, "drain").await? {
+        match repeat_while_falling(|| self.act(name, "drain")).await? {
             0 => Ok(()),
             leads => Err(CliError::StillLeads { name: name.clone(), leads }),
         }
@@ -234,6 +234,21 @@ impl Rolling<'_> {
     }
 }
 
+/// Repeats a drain while the number of leaderships falls, and returns the last number. The router
+/// waits only a few seconds, which is too short for many groups on slow disks or links.
+async fn repeat_while_falling(
+    mut drain: impl AsyncFnMut() -> Result<u64, CliError>,
+) -> Result<u64, CliError> {
+    let mut before = u64::MAX;
+    loop {
+        let leads = drain().await?;
+        if leads == 0 || leads >= before {
+            return Ok(leads);
+        }
+        before = leads;
+    }
+}
+
 fn stays_drained(node: &Node, is_own_drain: bool) -> bool {
     node.duty == "leaving" || (node.duty == "draining" && !is_own_drain)
 }
@@ -269,6 +284,15 @@ fn is_restarted(before: &Node, now: &Node) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test]
+    async fn a_drain_continues_until_it_makes_no_progress() {
+        for (answers, left) in [([9, 4, 0], 0), ([9, 4, 4], 4)] {
+            let mut answers = answers.into_iter();
+            let leads = repeat_while_falling(async || Ok(answers.next().unwrap())).await;
+            assert_eq!(leads.unwrap(), left);
+        }
+    }
 
     #[test]
     fn a_restart_cancels_no_removal() {
