@@ -19,6 +19,8 @@ use crate::types::TypeConfig;
 pub(super) const RECEIVE_TIME_MAX: Duration = Duration::from_millis(100);
 /// Maximum time by which a new leader or voter may delay writes, plus a few round trips.
 const DELAY_MAX: Duration = Duration::from_millis(500);
+/// Maximum commit time for which a planned transfer allows.
+const COMMIT_TIME_MAX: Duration = Duration::from_secs(1);
 /// Bytes of missing entries above which a replica is refused without a wait.
 const MISSING_BYTES_MAX: u64 = 16 << 20;
 /// Bytes of missing entries that need no measurement. They take 130 ms at 1 Mbit/s.
@@ -92,11 +94,25 @@ impl GroupCore {
                 && self.receives(member, committed, limit).await)
     }
 
+    /// Extra time for each step of a transfer. If all writes are slow, as on slow disks, no
+    /// successor can be prompt, but a planned transfer must still finish.
+    pub(super) async fn allowance(&self, urgency: Urgency) -> Duration {
+        if urgency != Urgency::Planned {
+            return Duration::ZERO;
+        }
+        let (began, last) = (Instant::now(), self.metrics().last_log_index);
+        let wait = self.raft().wait(Some(COMMIT_TIME_MAX));
+        // After a timeout, the maximum applies.
+        let _ = wait.applied_index_at_least(last, "the last entry").await;
+        2 * began.elapsed().min(COMMIT_TIME_MAX)
+    }
+
     /// Returns when `to` has shown that it can take over promptly.
     pub(super) async fn check_successor(
         &self,
         to: ReplicaId,
         urgency: Urgency,
+        allowance: Duration,
     ) -> Result<(), TransferError> {
         let group = self.group();
         if self.failed_transfers().must_wait(to, urgency, Instant::now()) {
@@ -112,16 +128,16 @@ impl GroupCore {
         }
         self.wake().await;
         if urgency != Urgency::Immediate {
-            self.check_applies(to).await?;
+            self.check_applies(to, allowance).await?;
         }
-        if self.keeps_pace(to).await { Ok(()) } else { Err(self.lagging(to)) }
+        if self.keeps_pace(to, allowance).await { Ok(()) } else { Err(self.lagging(to)) }
     }
 
     /// Checks that `to` answers, and promptly applies what this leader has applied.
-    async fn check_applies(&self, to: ReplicaId) -> Result<(), TransferError> {
+    async fn check_applies(&self, to: ReplicaId, allowance: Duration) -> Result<(), TransferError> {
         let (began, applied) = (Instant::now(), self.apply_progress().applied);
         // One heartbeat may be in flight, the next announces the commit, and a third gets a report.
-        let limit = DELAY_MAX + 3 * self.round_trip_with(to);
+        let limit = DELAY_MAX + 3 * self.round_trip_with(to) + allowance;
         loop {
             // Fails only if the replica has stopped, and then no report arrives.
             let _ = self.raft().trigger().heartbeat().await;
@@ -137,8 +153,8 @@ impl GroupCore {
 
     /// Whether `to` receives its missing entries in time, and then lacks no more than twice their
     /// bytes. A pause would then end about as soon.
-    async fn keeps_pace(&self, to: ReplicaId) -> bool {
-        let limit = RECEIVE_TIME_MAX + 2 * self.round_trip_with(to);
+    async fn keeps_pace(&self, to: ReplicaId, allowance: Duration) -> bool {
+        let limit = RECEIVE_TIME_MAX + 2 * self.round_trip_with(to) + allowance;
         let mut received_bytes = 0;
         for _ in 0..MEASUREMENTS_MAX {
             let (last, bytes) =

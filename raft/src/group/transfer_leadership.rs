@@ -78,7 +78,8 @@ pub(super) async fn transfer_leadership<Guard>(
     urgency: Urgency,
 ) -> Result<(), TransferError> {
     check_target(core, to)?;
-    let is_ready = core.check_successor(to, urgency).await;
+    let allowance = core.allowance(urgency).await;
+    let is_ready = core.check_successor(to, urgency, allowance).await;
     // If another replica leads by now, that is the better answer.
     check_target(core, to).and(is_ready)?;
     core.failed_transfers().record(to, Instant::now());
@@ -89,7 +90,7 @@ pub(super) async fn transfer_leadership<Guard>(
         } else {
             pause_jobs.await
         };
-        pause_and_transfer(core, proposals, to).await
+        pause_and_transfer(core, proposals, to, allowance).await
     };
     transferred
         .await
@@ -101,10 +102,12 @@ async fn pause_and_transfer(
     core: &GroupCore,
     proposals: &ProposalPause,
     to: ReplicaId,
+    allowance: Duration,
 ) -> Result<(), TransferError> {
     let group = core.group();
     let pause = proposals.begin().ok_or(TransferError::Busy { group })?;
-    let caught_up = tokio::time::timeout(CATCH_UP_TIMEOUT + 2 * core.round_trip_with(to), async {
+    let limit = CATCH_UP_TIMEOUT + 2 * core.round_trip_with(to) + allowance;
+    let caught_up = tokio::time::timeout(limit, async {
         pause.drained().await;
         has_all_entries(core, to).await
     });

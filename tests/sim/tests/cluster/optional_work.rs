@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
+use futures_util::future::join_all;
 use ranch_chaos::wait::until;
 use ranch_config::Config;
 use ranch_proto::schema::meta_command::Action;
@@ -189,6 +190,37 @@ fn a_drain_and_an_operator_do_not_pause_writes_for_a_slow_replica() {
         };
         let longest = longest_write(ranch, &tenant, steps).await;
         assert!(longest < 2 * UNDISTURBED, "a write has waited for a slow replica: {longest:?}");
+    });
+}
+
+/// No replica is prompt, and there is always an entry that waits for the disks.
+#[test]
+fn a_drain_finishes_under_load_although_all_disks_are_slow() {
+    simulate(async |ranch| {
+        let (tenant, leader) = ranch.first_tenant().await;
+        let fsync = Duration::from_millis(200);
+        for node in NODES {
+            ranch.cluster.set_fsync_time(node.into(), fsync..=fsync);
+        }
+        let write = async |client: u32| {
+            loop {
+                sleep(fsync * client / 8).await;
+                ranch.call(tenant.append("hay;")).await;
+            }
+        };
+        let drained = async {
+            sleep(2 * BRIEFLY).await;
+            ranch.propose(Action::DrainNode(DrainNode { id: leader.0, draining: true })).await;
+            let has_successor = async || {
+                let now = ranch.status(leader, tenant.group).await.leader;
+                others_than(leader).contains(&NodeId(now)).then_some(())
+            };
+            until("the drain finishes", 8 * BRIEFLY, has_successor).await.unwrap();
+        };
+        tokio::select! {
+            _ = join_all((0..16).map(write)) => {}
+            () = drained => {}
+        }
     });
 }
 
