@@ -47,6 +47,9 @@ pub enum ShardError {
     /// The request is invalid. A retry does not help.
     #[error("the request is invalid: {detail}")]
     Invalid { detail: String },
+    /// The key of the HTTP request has been revoked. A retry does not help.
+    #[error("the key has been revoked")]
+    KeyRevoked,
     /// The disk of a node that is needed for a majority is full.
     #[error("the disk of node {node} is full")]
     DiskFull { node: NodeId },
@@ -95,6 +98,7 @@ impl From<Refusal> for ShardError {
             },
             Ok(Reason::Overloaded) => Self::Overloaded { detail },
             Ok(Reason::Invalid) => Self::Invalid { detail },
+            Ok(Reason::KeyRevoked) => Self::KeyRevoked,
             Ok(Reason::DiskFull) => Self::DiskFull { node: NodeId(refusal.node) },
             Ok(Reason::RateLimited) => Self::RateLimited { retry_after_ms: refusal.retry_after_ms },
             Ok(Reason::CallsExhausted) => {
@@ -126,6 +130,7 @@ impl From<ShardError> for Refusal {
             ShardError::Unknown { detail } => (Reason::Unknown, detail),
             ShardError::Overloaded { detail } => (Reason::Overloaded, detail),
             ShardError::Invalid { detail } => (Reason::Invalid, detail),
+            ShardError::KeyRevoked => (Reason::KeyRevoked, String::new()),
             ShardError::DiskFull { node } => {
                 let reason = Reason::DiskFull.into();
                 return Self { reason, node: node.0, ..Self::default() };
@@ -154,6 +159,7 @@ mod tests {
             ShardError::NotLeader { leader: Some(NodeId(2)), term: 7 },
             ShardError::NotLeader { leader: None, term: 0 },
             ShardError::NoReplica,
+            ShardError::KeyRevoked,
             ShardError::Unavailable { detail: detail() },
             ShardError::Unknown { detail: detail() },
             ShardError::Overloaded { detail: detail() },

@@ -256,7 +256,7 @@ async fn authorize(
     }
 }
 
-/// Adds the tenant and the id of its key to the request's log lines.
+/// Records the tenant and the key, for the request's log lines and its messages to nodes.
 fn note_sender(app: &App, identity: &Identity, headers: &HeaderMap) {
     let directory = app.directory().read();
     let (tenant, key) = match identity {
@@ -265,7 +265,7 @@ fn note_sender(app: &App, identity: &Identity, headers: &HeaderMap) {
         }
         Identity::Admin | Identity::Metrics => ("", auth::find_key(&directory, headers)),
     };
-    trace::identify(tenant, key.map(|key| key.key_id.clone().into()).unwrap_or_default());
+    trace::identify(tenant, key);
 }
 
 /// Serves a route for `Audience::Local`. As in SQ, a key may use it even if it is read-only.

@@ -38,7 +38,7 @@ impl Refusals {
             }
             ShardError::Overloaded { .. } => &self.overloaded,
             ShardError::Unknown { .. } => &self.unknown,
-            ShardError::Invalid { .. } => &self.invalid,
+            ShardError::Invalid { .. } | ShardError::KeyRevoked => &self.invalid,
             ShardError::DiskFull { .. } => &self.disk_full,
             ShardError::RateLimited { .. } => &self.rate,
             ShardError::CallsExhausted { .. } => &self.day,

@@ -24,6 +24,7 @@ use tokio::sync::watch;
 use tracing::Instrument as _;
 
 use super::request_trace::RequestTrace;
+use super::revocation::check_key;
 use super::status::StatusReporter;
 use crate::backup_reader::BackupReader;
 use crate::calls::CallCounters;
@@ -100,7 +101,7 @@ impl RequestHandler {
     ///
     /// The request is boxed, because each of the nested futures would hold two copies of it.
     pub(super) async fn handle(&self, request: Box<Request>) -> Reply {
-        let trace = RequestTrace::begin(&request);
+        let trace = RequestTrace::begin(&self.cluster, &request);
         let answer = pin!(async {
             if request.relay {
                 Box::pin(self.answer_or_forward(request)).await
@@ -205,6 +206,7 @@ impl RequestHandler {
 
     async fn answer(&self, request: Box<Request>) -> HandlerResult {
         let (groups, cluster) = (&*self.groups, &*self.cluster);
+        check_key(&cluster.feed, &request.key_hash)?;
         let (group, target) = (GroupId(request.group), ReplicaId(request.target));
         let call = request.record_call;
         let expires = expiry(&request);

@@ -5,27 +5,31 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use ranch_proto::ShardError;
+use ranch_proto::api_key::KeyHash;
 use ranch_proto::schema::{Request, request};
 use ranch_proto::timeline::SharedTimeline;
 use tracing::{Level, Span};
+
+use crate::cluster::Cluster;
 
 /// Wait from which a request is logged. The router abandons its first attempt after twice as long.
 const SLOW: Duration = Duration::from_millis(500);
 
 /// Writes its line when it is dropped, so an abandoned request has one too.
-pub(super) struct RequestTrace {
+pub(super) struct RequestTrace<'a> {
+    cluster: &'a Cluster,
     id: Bytes,
     tenant: String,
-    key_id: Bytes,
+    key_hash: Option<KeyHash>,
     group: u32,
     pub(super) timeline: SharedTimeline,
     /// `None` until there is a reply.
     outcome: Option<Result<(), ShardError>>,
 }
 
-impl RequestTrace {
+impl<'a> RequestTrace<'a> {
     /// `None` for the requests of nodes and of background tasks.
-    pub(super) fn begin(request: &Request) -> Option<Self> {
+    pub(super) fn begin(cluster: &'a Cluster, request: &Request) -> Option<Self> {
         if request.http_id.is_empty() {
             return None;
         }
@@ -34,9 +38,9 @@ impl RequestTrace {
             Some(request::Body::Read(read)) => read.tenant.clone(),
             _ => String::new(),
         };
-        let (id, key_id) = (request.http_id.clone(), request.key_id.clone());
+        let (id, key_hash) = (request.http_id.clone(), KeyHash::from_slice(&request.key_hash));
         let timeline = SharedTimeline::new(Instant::now());
-        Some(Self { id, tenant, key_id, group: request.group, timeline, outcome: None })
+        Some(Self { cluster, id, tenant, key_hash, group: request.group, timeline, outcome: None })
     }
 
     /// A span costs about as much as a line, so only the level `debug` has one for every request.
@@ -45,8 +49,10 @@ impl RequestTrace {
     }
 
     fn span(&self) -> Span {
-        let (id, key) = (String::from_utf8_lossy(&self.id), String::from_utf8_lossy(&self.key_id));
-        let (id, tenant, key) = (&*id, &*self.tenant, &*key);
+        let directory = self.cluster.directory();
+        let key = self.key_hash.and_then(|hash| directory.key_by_hash(&hash));
+        let (id, tenant) = (&*String::from_utf8_lossy(&self.id), &*self.tenant);
+        let key = key.map_or("", |key| &key.key_id);
         tracing::error_span!(parent: None, "request", id, tenant, key)
     }
 
@@ -55,7 +61,7 @@ impl RequestTrace {
     }
 }
 
-impl Drop for RequestTrace {
+impl Drop for RequestTrace<'_> {
     fn drop(&mut self) {
         use ShardError::{Invalid, Overloaded, Unavailable, Unknown};
 

@@ -1,11 +1,12 @@
-//! Ends the access of processes whose certificates were revoked, and of nodes that were removed.
-//! Without TLS, a node cannot tell who calls it, and nothing here has an effect.
+//! Ends the access of revoked keys, revoked certificates and removed nodes. Without TLS, a node
+//! cannot tell which process calls it, so only keys are checked.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use ranch_net::tls::CertificateId;
 use ranch_proto::ShardError;
+use ranch_proto::api_key::KeyHash;
 use ranch_proto::schema::{Request, request::Body};
 use ranch_store::MetaFeed;
 
@@ -20,6 +21,16 @@ const REPLY_GRACE: Duration = Duration::from_millis(200);
 pub(crate) struct Peer {
     pub(crate) role: CallerRole,
     pub(crate) certificate: Option<CertificateId>,
+}
+
+/// Refuses a revoked key. A router that was cut off or paused can reach a leader before it has
+/// learned of the revocation.
+pub(super) fn check_key(feed: &MetaFeed, hash: &[u8]) -> Result<(), ShardError> {
+    let Some(hash) = KeyHash::from_slice(hash) else { return Ok(()) };
+    match feed.directory().read().key_by_hash(&hash) {
+        Some(key) if key.revoked => Err(ShardError::KeyRevoked),
+        _ => Ok(()),
+    }
 }
 
 /// Whether a peer may not connect. A node with a suspended certificate may, because its Raft

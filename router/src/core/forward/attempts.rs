@@ -228,6 +228,7 @@ impl<S: Shards> Forward<S> {
             | ShardError::Moving { .. }
             | ShardError::DiskFull { .. }
             | ShardError::Invalid { .. }
+            | ShardError::KeyRevoked
             | ShardError::RateLimited { .. }
             | ShardError::CallsExhausted { .. } => {}
         }

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use futures_util::stream::{self, StreamExt as _};
 use http::StatusCode;
 use http::header::CONTENT_TYPE;
-use ranch_proto::schema::Request;
+use ranch_proto::schema::{KeyRecord, Request};
 use ranch_proto::timeline::{Phase, Timeline};
 use ranch_proto::{NodeId, ShardError};
 use tracing::{Instrument as _, Level, Span, field};
@@ -29,6 +29,7 @@ struct RequestTrace {
     id: Bytes,
     tenant: String,
     key_id: Bytes,
+    key_hash: Bytes,
     /// Disabled, unless the level is `debug`: a span costs about as much as a line.
     span: Span,
     timeline: Timeline,
@@ -75,10 +76,11 @@ pub async fn follow(
 
 /// Gives each page its own timeline, so that length alone does not make a response slow.
 fn follow_pages(request: &RequestTrace, pages: Pieces) -> Pieces {
-    let (id, tenant, key_id) = (request.id.clone(), request.tenant.clone(), request.key_id.clone());
+    let id = request.id.clone();
+    let sender = (request.tenant.clone(), request.key_id.clone(), request.key_hash.clone());
     let followed = stream::unfold(pages, move |mut pages| {
         let mut trace = RequestTrace::new(id.clone(), Span::none(), Instant::now());
-        (trace.tenant, trace.key_id) = (tenant.clone(), key_id.clone());
+        (trace.tenant, trace.key_id, trace.key_hash) = sender.clone();
         trace.count(Phase::Admission, -1);
         TRACE.scope(RefCell::new(trace), async move {
             let page = pages.next().await;
@@ -92,9 +94,12 @@ fn follow_pages(request: &RequestTrace, pages: Pieces) -> Pieces {
 }
 
 /// Records who has sent the request. `tenant` is empty for the cluster's own routes.
-pub fn identify(tenant: &str, key_id: Bytes) {
+pub fn identify(tenant: &str, key: Option<&KeyRecord>) {
     with(|trace| {
-        (trace.tenant, trace.key_id) = (tenant.to_owned(), key_id);
+        tenant.clone_into(&mut trace.tenant);
+        if let Some(key) = key {
+            (trace.key_id, trace.key_hash) = (key.key_id.clone().into(), key.hash.clone());
+        }
         if !trace.span.is_disabled() {
             trace.record_sender(&trace.span);
         }
@@ -106,9 +111,9 @@ pub fn end_admission() {
     with(|trace| trace.count(Phase::Admission, -1));
 }
 
-/// Adds the request's id to a message for a node.
+/// Adds the request's id and the hash of its key to a message for a node.
 pub fn label(request: &mut Request) {
-    with(|trace| (request.http_id, request.key_id) = (trace.id.clone(), trace.key_id.clone()));
+    with(|trace| (request.http_id, request.key_hash) = (trace.id.clone(), trace.key_hash.clone()));
 }
 
 /// Records that an attempt begins; `node` is `None` if no replica is known.
@@ -160,6 +165,7 @@ impl RequestTrace {
             id,
             tenant: String::new(),
             key_id: Bytes::new(),
+            key_hash: Bytes::new(),
             span,
             timeline: Timeline::new(started),
             admissions: 1,
@@ -231,10 +237,10 @@ mod tests {
         let pages: Pieces = Box::pin(stream::iter(0..2).map(|_| {
             let mut request = Request::default();
             label(&mut request);
-            Ok(Bytes::from([request.http_id, request.key_id].concat()))
+            Ok(Bytes::from([request.http_id, request.key_hash].concat()))
         }));
         let served = async {
-            identify("will", Bytes::from_static(b"key"));
+            identify("will", Some(&KeyRecord { hash: "key".into(), ..KeyRecord::default() }));
             Ok(Response::new(pages.into()))
         };
         let (response, _) = follow(Bytes::from_static(b"id "), Instant::now(), served).await;

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::future::join_all;
 use http::Method;
 use ranch_chaos::Client;
 use ranch_proto::directory::Freshness;
@@ -153,6 +154,45 @@ fn a_revocation_holds_on_a_node_that_only_its_peers_can_tell() {
         ranch.start(behind).await;
         assert_only_valid_keys_work(behind.into()).await;
         assert!(ranch.directory(behind).find_key("revoked").is_some(), "it is not applied");
+    });
+}
+
+/// After a partition or a pause, a router's requests can overtake the changes that it has missed.
+#[test]
+fn leaders_refuse_a_key_whose_revocation_the_router_has_missed() {
+    simulate_with_keys(async |ranch| {
+        let shard = GroupId(ranch.directory(NODES[0]).tenants["ann"].shard);
+        let mut followers = NODES.to_vec();
+        for group in [GroupId::META, shard] {
+            let leader = ranch.wait_for_leader(&NODES, group).await;
+            followers.retain(|node| *node != leader);
+        }
+        let behind = Host::from(followers[0]);
+        ranch.cluster.lose_requests(move |from, to, request| {
+            let is_news = matches!(request.body, Some(Body::Append(_) | Body::Gossip(_)));
+            is_news && [from, to].contains(&behind)
+        });
+        end_credentials(ranch).await;
+        sleep(PROMISED).await;
+        assert_eq!(status(behind, "revoked").await, 200, "the router has learned of it");
+        let send = async |(key, method, path): (&str, Method, &str)| {
+            let mut client = Client::new(behind.http_addr(), Some(key));
+            let response = client.send(method, &format!("/api/v2/{path}"), &[], "{}").await;
+            response.unwrap().status
+        };
+        assert!(send(("valid", Method::PUT, "write/note")).await < 300);
+        let requests = [
+            ("revoked", Method::GET, "read/note"),
+            ("revoked", Method::PUT, "write/note"),
+            ("revoked-admin", Method::PUT, "write/note?tenant=ann"),
+        ];
+        assert_eq!(join_all(requests.map(send)).await, [503; 3], "a revoked key works");
+        let (added, ()) =
+            tokio::join!(send(("revoked-admin", Method::POST, "admin/keys")), async {
+                sleep(PROMISED).await;
+                ranch.cluster.heal();
+            });
+        assert_eq!(added, 503, "a revoked key has created another");
     });
 }
 
