@@ -265,7 +265,7 @@ fn note_sender(app: &App, identity: &Identity, headers: &HeaderMap) {
         }
         Identity::Admin | Identity::Metrics => ("", auth::find_key(&directory, headers)),
     };
-    trace::identify(tenant, key);
+    trace::identify(tenant, key, directory.epoch);
 }
 
 /// Serves a route for `Audience::Local`. As in SQ, a key may use it even if it is read-only.

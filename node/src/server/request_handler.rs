@@ -206,7 +206,7 @@ impl RequestHandler {
 
     async fn answer(&self, request: Box<Request>) -> HandlerResult {
         let (groups, cluster) = (&*self.groups, &*self.cluster);
-        check_key(&cluster.feed, &request.key_hash)?;
+        check_key(&cluster.feed, &request)?;
         let (group, target) = (GroupId(request.group), ReplicaId(request.target));
         let call = request.record_call;
         let expires = expiry(&request);

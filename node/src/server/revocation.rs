@@ -25,12 +25,15 @@ pub(crate) struct Peer {
 
 /// Refuses a revoked key. A router that was cut off or paused can reach a leader before it has
 /// learned of the revocation.
-pub(super) fn check_key(feed: &MetaFeed, hash: &[u8]) -> Result<(), ShardError> {
-    let Some(hash) = KeyHash::from_slice(hash) else { return Ok(()) };
-    match feed.directory().read().key_by_hash(&hash) {
-        Some(key) if key.revoked => Err(ShardError::KeyRevoked),
-        _ => Ok(()),
+pub(super) fn check_key(feed: &MetaFeed, request: &Request) -> Result<(), ShardError> {
+    let Some(hash) = KeyHash::from_slice(&request.key_hash) else { return Ok(()) };
+    let directory = feed.directory().read();
+    // A revoked grant leaves no record, nor does a key that a tenants file has dropped.
+    let has_ended = || directory.key_by_hash(&hash).is_none_or(|key| key.revoked);
+    if directory.epoch > request.key_epoch && has_ended() {
+        return Err(ShardError::KeyRevoked);
     }
+    Ok(())
 }
 
 /// Whether a peer may not connect. A node with a suspended certificate may, because its Raft

@@ -12,6 +12,7 @@ use ranch_proto::schema::{
 use ranch_proto::{GroupId, NodeId, ShardError, Shards};
 
 use super::{Forward, ForwardError, RequestKind, TenantLocation, body_of, invalid_reply};
+use crate::core::request::trace;
 
 /// Maximum time in which one replica opens an export or sends a piece.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(8);
@@ -61,7 +62,8 @@ impl<S: Shards> Forward<S> {
     ) -> Result<ExportReply, ShardError> {
         let body = Some(request::Body::Export(asked));
         let deadline_ms = ATTEMPT_TIMEOUT.as_millis() as u32;
-        let request = Request { group: shard.0, body, deadline_ms, ..Request::default() };
+        let mut request = Request { group: shard.0, body, deadline_ms, ..Request::default() };
+        trace::label(&mut request);
         let reply = self.shards.call(node, request, Instant::now() + ATTEMPT_TIMEOUT).await;
         match body_of(reply)? {
             reply::Body::Export(reply) => Ok(reply),

@@ -29,7 +29,8 @@ struct RequestTrace {
     id: Bytes,
     tenant: String,
     key_id: Bytes,
-    key_hash: Bytes,
+    /// The hash of the key, and the epoch at which it was accepted.
+    key: (Bytes, u64),
     /// Disabled, unless the level is `debug`: a span costs about as much as a line.
     span: Span,
     timeline: Timeline,
@@ -77,10 +78,10 @@ pub async fn follow(
 /// Gives each page its own timeline, so that length alone does not make a response slow.
 fn follow_pages(request: &RequestTrace, pages: Pieces) -> Pieces {
     let id = request.id.clone();
-    let sender = (request.tenant.clone(), request.key_id.clone(), request.key_hash.clone());
+    let sender = (request.tenant.clone(), request.key_id.clone(), request.key.clone());
     let followed = stream::unfold(pages, move |mut pages| {
         let mut trace = RequestTrace::new(id.clone(), Span::none(), Instant::now());
-        (trace.tenant, trace.key_id, trace.key_hash) = sender.clone();
+        (trace.tenant, trace.key_id, trace.key) = sender.clone();
         trace.count(Phase::Admission, -1);
         TRACE.scope(RefCell::new(trace), async move {
             let page = pages.next().await;
@@ -94,11 +95,11 @@ fn follow_pages(request: &RequestTrace, pages: Pieces) -> Pieces {
 }
 
 /// Records who has sent the request. `tenant` is empty for the cluster's own routes.
-pub fn identify(tenant: &str, key: Option<&KeyRecord>) {
+pub fn identify(tenant: &str, key: Option<&KeyRecord>, epoch: u64) {
     with(|trace| {
         tenant.clone_into(&mut trace.tenant);
         if let Some(key) = key {
-            (trace.key_id, trace.key_hash) = (key.key_id.clone().into(), key.hash.clone());
+            (trace.key_id, trace.key) = (key.key_id.clone().into(), (key.hash.clone(), epoch));
         }
         if !trace.span.is_disabled() {
             trace.record_sender(&trace.span);
@@ -113,7 +114,10 @@ pub fn end_admission() {
 
 /// Adds the request's id and the hash of its key to a message for a node.
 pub fn label(request: &mut Request) {
-    with(|trace| (request.http_id, request.key_hash) = (trace.id.clone(), trace.key_hash.clone()));
+    with(|trace| {
+        request.http_id = trace.id.clone();
+        (request.key_hash, request.key_epoch) = trace.key.clone();
+    });
 }
 
 /// Records that an attempt begins; `node` is `None` if no replica is known.
@@ -165,7 +169,7 @@ impl RequestTrace {
             id,
             tenant: String::new(),
             key_id: Bytes::new(),
-            key_hash: Bytes::new(),
+            key: (Bytes::new(), 0),
             span,
             timeline: Timeline::new(started),
             admissions: 1,
@@ -240,7 +244,7 @@ mod tests {
             Ok(Bytes::from([request.http_id, request.key_hash].concat()))
         }));
         let served = async {
-            identify("will", Some(&KeyRecord { hash: "key".into(), ..KeyRecord::default() }));
+            identify("will", Some(&KeyRecord { hash: "key".into(), ..KeyRecord::default() }), 1);
             Ok(Response::new(pages.into()))
         };
         let (response, _) = follow(Bytes::from_static(b"id "), Instant::now(), served).await;

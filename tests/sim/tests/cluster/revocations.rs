@@ -187,6 +187,10 @@ fn leaders_refuse_a_key_whose_revocation_the_router_has_missed() {
             ("revoked-admin", Method::PUT, "write/note?tenant=ann"),
         ];
         assert_eq!(join_all(requests.map(send)).await, [503; 3], "a revoked key works");
+        let forget = RemoveKey { tenant: "ann".into(), key_id: "valid".into(), forget: true };
+        ranch.propose(Action::RemoveKey(forget)).await;
+        sleep(PROMISED).await;
+        assert_eq!(send(("valid", Method::GET, "read/note")).await, 503, "it has no record");
         let (added, ()) =
             tokio::join!(send(("revoked-admin", Method::POST, "admin/keys")), async {
                 sleep(PROMISED).await;
