@@ -23,6 +23,8 @@ use crate::http::sender::{self, Patience};
 /// Additional time for an attempt with a large command, if its shard has a distant replica. A slow
 /// uplink takes seconds for the commands in flight, and a retry would only add to them.
 const DISTANT_BULK_TIME: Duration = Duration::from_secs(6);
+/// Time that a leadership transfer may take on slow disks. A retry would disturb it.
+const TRANSFER_TIME: Duration = Duration::from_secs(4);
 /// Maximum time that a search waits for other searches on its node.
 const SEARCH_WAIT_MAX: Duration = Duration::from_secs(1);
 
@@ -252,10 +254,12 @@ async fn not_before_expiry(verdict: ForwardError, expires: Instant) -> ForwardEr
 
 /// How long a node may take for a request besides waiting and sending.
 fn work_time(request: &Request) -> Duration {
-    if matches!(request.body, Some(request::Body::Recover(_))) {
-        return RECOVERY_TIME;
-    }
-    let Some(request::Body::Read(read)) = &request.body else { return Duration::ZERO };
+    let read = match &request.body {
+        Some(request::Body::Read(read)) => read,
+        Some(request::Body::Recover(_)) => return RECOVERY_TIME,
+        Some(request::Body::TransferLeadership(_)) => return TRANSFER_TIME,
+        _ => return Duration::ZERO,
+    };
     match &read.kind {
         Some(read_request::Kind::Search(search)) => {
             // The model may take as long for the query as the search itself.
