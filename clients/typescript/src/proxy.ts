@@ -2,6 +2,9 @@
 
 import { builtin, currentProcess } from './node.js';
 
+/** The last invalid setting that caused a warning. A program may create many clients. */
+let warnedAbout: string | undefined;
+
 /**
  * The proxy that the environment names for a URL, even if that is on loopback. Other runtimes and
  * other kinds of proxies are left to `fetch`.
@@ -12,7 +15,11 @@ export function proxyFor(router: URL): URL | undefined {
   const entries = variable('no_proxy').toLowerCase().split(/[, ]/);
   if (entries.some((entry) => isException(entry, router))) return;
   const parts = /^(?:http:\/\/|(?!.*:\/\/))(?:(.*)@)?(.+)$/i.exec(variable('https_proxy'));
-  if (!parts || !URL.canParse(`http://${parts[2]}`)) return;
+  if (!parts) return;
+  if (!URL.canParse(`http://${parts[2]}`)) {
+    warnOfInvalid(parts[0]);
+    return;
+  }
   const proxy = new URL(`http://${parts[2]}`);
   const [user = '', ...password] = parts[1]?.split(':') ?? [];
   return Object.assign(proxy, { username: user, password: password.join(':') });
@@ -20,6 +27,16 @@ export function proxyFor(router: URL): URL | undefined {
 
 export function isLoopback({ hostname }: URL): boolean {
   return /^(localhost|127(\.\d+){3}|\[::1\])$/.test(hostname);
+}
+
+/** Does not quote the setting, because it may contain a password. */
+function warnOfInvalid(setting: string): void {
+  if (setting === warnedAbout) return;
+  warnedAbout = setting;
+  const name = currentProcess().env?.https_proxy ? 'https_proxy' : 'HTTPS_PROXY';
+  currentProcess().emitWarning?.(
+    `ignoring the invalid proxy in ${name}: write it as http://[USER:PASSWORD@]HOST[:PORT]`,
+  );
 }
 
 function variable(name: string): string {

@@ -631,7 +631,10 @@ class AsyncRanch:
                 if not attempt.response:
                     pools.monitor.end(attempt, errors.get(route))
         # One bad certificate must not end the wait for a router that has worked before.
-        raise errors[max(errors, key=lambda it: (it.has_answered, is_untrusted(errors[it])))]
+        # Among equals, report a proxy: the user may not know that there is one.
+        raise errors[
+            max(errors, key=lambda it: (it.has_answered, is_untrusted(errors[it]), bool(it.proxy)))
+        ]
 
     async def _send(self, request: Request, *, is_queued: bool) -> Reply:
         if self._pools.get().accepts_gzip and _compression.is_eligible(request):

@@ -19,7 +19,7 @@ import httpx
 
 from ._errors import is_web_page, refusal
 from ._routers import CONNECT_TIMEOUT_MIN_S, Route, Routers, in_background
-from ._steps import APPLIED_SINCE, ROUTE_COUNT, Pieces, Reply, is_too_late
+from ._steps import APPLIED_SINCE, PROXY, ROUTE_COUNT, Pieces, Reply, is_too_late
 
 _TICK_S = 0.1
 # Silence after which a request has its router checked; the second is for watches and long polls.
@@ -42,6 +42,7 @@ class Attempt:
     def __init__(self, route: Route, request: httpx.Request) -> None:
         self.route = route
         self.request = request
+        request.extensions[PROXY] = route.proxy
         self.response: httpx.Response | None = None
         is_watch, wait = request.url.path.endswith("/v2/watch"), request.url.params.get("wait")
         self.is_held = is_watch or wait is not None

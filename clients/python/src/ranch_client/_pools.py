@@ -63,6 +63,6 @@ class Pools(Generic[Client]):
             ),
             # A redirect would turn a POST into a GET.
             follow_redirects=False,
-            proxy=route.proxy,
+            proxy=route.proxy.for_httpx() if route.proxy else None,
             trust_env=False,
         )

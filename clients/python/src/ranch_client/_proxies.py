@@ -5,13 +5,51 @@ from __future__ import annotations
 import os
 import re
 import urllib.request
+from contextlib import suppress
 from ipaddress import IPv4Address, IPv6Address, ip_address, ip_network
 from urllib.parse import quote
 
 import httpx
 
+_PORT_MAX = 65535
 
-def for_router(url: str) -> str | None:
+
+class Proxy:
+    """A proxy, and the setting that names it. An invalid one fails only when it is used.
+
+    httpx quotes credentials in its errors, so those raised here do not even keep them as context.
+    """
+
+    def __init__(self, url: str, source: str) -> None:
+        self._url = url
+        self._source = source
+        self._invalid = f"invalid proxy in {source}: write it as http://[USER:PASSWORD@]HOST[:PORT]"
+
+    def for_httpx(self) -> httpx.Proxy:
+        """Return the setting for a client, or raise the class of error that httpx would."""
+        url = self._parsed()
+        if not 0 <= (url.port or 0) <= _PORT_MAX:
+            raise httpx.InvalidURL(f"{self._invalid}, with a port of at most {_PORT_MAX}")
+        with suppress(ValueError):
+            return httpx.Proxy(url)
+        raise ValueError(self._invalid)
+
+    def is_loopback(self) -> bool:
+        """Whether the proxy is on this machine."""
+        return is_loopback(str(self._parsed()))
+
+    def hint(self) -> str:
+        """Describe the proxy for a connection error, without its credentials."""
+        server = self._parsed().netloc.decode()
+        return f"through the proxy {server}; see {self._source} and NO_PROXY"
+
+    def _parsed(self) -> httpx.URL:
+        with suppress(httpx.InvalidURL):
+            return httpx.URL(self._url)
+        raise httpx.InvalidURL(self._invalid)
+
+
+def for_router(url: str) -> Proxy | None:
     """Return the proxy that the environment names for a URL, even if that is on loopback."""
     router = httpx.URL(url)
     port = router.port or (443 if router.scheme == "https" else 80)
@@ -23,7 +61,9 @@ def for_router(url: str) -> str | None:
         return None
     scheme, _, rest = proxy.partition("://") if "://" in proxy else ("http", "", proxy)
     user, at, server = rest.rpartition("@")
-    return f"{scheme}://{quote(user, safe='%:')}{at}{server}"
+    names = f"{router.scheme}_proxy", f"{router.scheme.upper()}_PROXY", "all_proxy", "ALL_PROXY"
+    source = next((it for it in names if os.environ.get(it) == proxy), "the system's settings")
+    return Proxy(f"{scheme}://{quote(user, safe='%:')}{at}{server}", source)
 
 
 def is_loopback(url: str) -> bool:

@@ -46,7 +46,9 @@ def in_background(work: Callable[..., object], *arguments: object) -> threading.
 class Route:
     """A URL that the user gave, or one of its host's addresses."""
 
-    def __init__(self, url: str, address: str | None = None, proxy: str | None = None) -> None:
+    def __init__(
+        self, url: str, address: str | None = None, proxy: _proxies.Proxy | None = None
+    ) -> None:
         named = httpx.URL(url)
         self.address = address
         self.proxy = proxy
@@ -74,7 +76,7 @@ class Routers:
             proxy = _proxies.for_router(url)
             if proxy and _proxies.is_loopback(url):
                 is_only_and_encrypted = connection.urls == [url] and url.startswith("https://")
-                if is_only_and_encrypted and _proxies.is_loopback(proxy):
+                if is_only_and_encrypted and proxy.is_loopback():
                     self._out_of_sandbox = [Route(url, proxy=proxy)]
                 proxy = None
             self._by_url[url] = [Route(url, proxy=proxy)]
@@ -160,9 +162,12 @@ class Routers:
     def _serves(self, route: Route, *, is_large: bool) -> bool:
         """Ask a router whether it serves the tenant. With `is_large`, both ways fill a packet."""
         with (
-            suppress(httpx.HTTPError, ValueError, KeyError, TypeError),
+            suppress(httpx.HTTPError, httpx.InvalidURL, ValueError, KeyError, TypeError),
             httpx.Client(
-                verify=self._verify, proxy=route.proxy, trust_env=False, timeout=_PROBE_TIMEOUT_S
+                verify=self._verify,
+                proxy=route.proxy.for_httpx() if route.proxy else None,
+                trust_env=False,
+                timeout=_PROBE_TIMEOUT_S,
             ) as http,
         ):
             response = http.get(

@@ -27,9 +27,10 @@ T = TypeVar("T")
 # A time on two clocks: the monotonic one stops while the machine sleeps.
 Moment = tuple[float, float]
 
-# Extensions of httpx: a request's `applied_since`, and the number of routes in a response whose
-# router the client has left.
+# Extensions of httpx: a request's `applied_since` and proxy, and the number of routes in a response
+# whose router the client has left.
 APPLIED_SINCE = "ranch_applied_since"
+PROXY = "ranch_proxy"
 ROUTE_COUNT = "ranch_route_count"
 # Failures before anything was sent.
 UNCONNECTED = (httpx.ConnectError, httpx.ConnectTimeout, httpx.ProxyError)
@@ -266,6 +267,8 @@ def is_too_late(applied_since: Moment | None) -> bool:
 def _describe(error: httpx.RequestError) -> str:
     reason = str(error) or type(error).__name__
     if isinstance(error, UNCONNECTED):
+        if proxy := error.request.extensions.get(PROXY):
+            reason += f", {proxy.hint()}"
         return f"cannot connect to {error.request.headers['host']} ({reason})"
     if isinstance(error, (httpx.ReadTimeout, httpx.WriteTimeout)):
         return "the connection was silent for longer than `timeout`"
