@@ -10,12 +10,15 @@ use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use rustix::process::{Pid, Signal, kill_process_group};
+use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process_group, waitid};
 
 use crate::cgroup::Cgroup;
 use crate::error::HarnessError;
 use crate::reaper::Reaper;
 use crate::wait::until;
+
+/// Maximum wait until all threads have stopped. One that waits for a stalled disk stops later.
+const PAUSE_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// How to start a process.
 #[derive(Clone, Debug)]
@@ -209,8 +212,17 @@ impl Process {
     ///
     /// # Errors
     /// When it is not running.
+    #[expect(clippy::disallowed_methods, reason = "the wait is brief, and callers are synchronous")]
     pub fn pause(&self) -> Result<(), HarnessError> {
-        self.signal(Signal::STOP)
+        self.signal(Signal::STOP)?;
+        // On a busy machine, its other threads keep answering until one has taken the signal.
+        let Some(pid) = self.child.as_ref().map(Pid::from_child) else { return Ok(()) };
+        let options = WaitIdOptions::STOPPED | WaitIdOptions::NOWAIT | WaitIdOptions::NOHANG;
+        let deadline = Instant::now() + PAUSE_TIMEOUT;
+        while matches!(waitid(WaitId::Pid(pid), options), Ok(None)) && Instant::now() < deadline {
+            std::thread::sleep(Duration::from_millis(1));
+        }
+        Ok(())
     }
 
     /// Resumes it after [`Self::pause`].
