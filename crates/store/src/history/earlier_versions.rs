@@ -113,14 +113,6 @@ impl<'a> EarlierVersions<'a> {
         Ok(found)
     }
 
-    /// Whether the version with this revision is erased. Such a version always has a row.
-    pub(crate) fn is_erased(self, revision: u64) -> Result<bool, StateError> {
-        let Some(row) = self.view.get(&keys::version(self.scroll, revision))? else {
-            return Ok(false);
-        };
-        Ok(VersionRow::decode(&row)?.text == VersionText::Erased)
-    }
-
     /// Calls `visit` with each earlier version before a revision, newest first, until it returns
     /// false.
     pub(crate) fn for_each_before(

@@ -124,12 +124,13 @@ impl<'a> Versions<'a> {
         self.moved_from(self.changes.details(first)?)
     }
 
-    /// The origin of a change, if it is a move. The history does not continue at an erased origin.
+    /// The origin of a change, if it is a move. The history does not continue at an origin that is
+    /// erased or dropped, although an older, protected deletion may remain at its address.
     fn moved_from(&self, details: Option<ChangeDetails>) -> Result<Option<Origin>, StateError> {
         let Some(origin) = origin_of(details, Cause::Move) else { return Ok(None) };
         let source = self.changes.header_key(&origin.phext, &origin.coordinate);
-        let is_erased = EarlierVersions::new(self.changes, &source).is_erased(origin.revision)?;
-        Ok((!is_erased).then_some(origin))
+        let moved = EarlierVersions::new(self.changes, &source).get(origin.revision)?;
+        Ok(moved.is_some_and(|it| it.place != TextPlace::Erased).then_some(origin))
     }
 
     /// The scroll as it was at a revision or time. `usage` has the totals of its tenant.

@@ -1,9 +1,9 @@
 //! What a full history keeps.
 
 use ranch_proto::limit::{Limit, lower_on_this_thread};
-use ranch_proto::schema::Command;
 use ranch_proto::schema::range_op::Kind;
 use ranch_proto::schema::range_progress::State;
+use ranch_proto::schema::{Command, ListVersions};
 use ranch_proto::versions::{FORMATS, Feature};
 use ranch_store::keys::Kind as Row;
 
@@ -278,6 +278,26 @@ fn moving_an_appended_text_evicts_no_small_version() {
     assert!(leader.usage().history_bytes < 21_000, "{:?}", leader.usage());
     leader.finish(&remove("*"));
     leader.assert_all_is_freed();
+}
+
+/// Model seed 168. The record of a move can outlive the moved version, and so can a deletion.
+#[test]
+fn the_history_does_not_follow_a_move_whose_source_it_has_dropped() {
+    let mut leader = Leader::with_quota(10_000);
+    let deleted = leader.change(write("source", "another scroll"));
+    leader.change(delete("source"));
+    let moved = leader.change(write("source", &noise(0, 1_000)));
+    assert_eq!(leader.finish(&transfer(Kind::Move, "source", "target")), State::Done);
+    let (phext, coordinate) = (PHEXT.to_owned(), read("target").coordinate);
+    let list = ListVersions { phext, coordinate, before: 0, limit: 0, moves_until: Some(u64::MAX) };
+    let origins =
+        |leader: &Leader| leader.replica.reader().versions(TENANT, &list).unwrap().origins;
+    assert_eq!(origins(&leader).len(), 1);
+    for seed in 1..5 {
+        leader.change(write("state", &noise(seed, 3_000)));
+    }
+    assert!(leader.is_dropped("source", moved) && !leader.is_dropped("source", deleted));
+    assert_eq!(origins(&leader), []);
 }
 
 /// Model seed 42609044. A text that exceeds the budget fits because a scroll has most of its parts.

@@ -70,10 +70,9 @@ impl<'a> Call<'a> {
                     continue;
                 }
                 *known = is_listed;
-                if let Some(origin) = self.origin(change).filter(|_| change.cause == Some("move"))
-                    && !tenant.is_erased(origin)
-                {
-                    sources.push((&origin.place, origin.revision, is_listed));
+                if let Some(origin) = self.origin(change).filter(|_| change.cause == Some("move")) {
+                    let is_reached = is_listed.min(tenant.lists(origin));
+                    sources.push((&origin.place, origin.revision, is_reached));
                 }
             }
         }

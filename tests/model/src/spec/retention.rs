@@ -231,7 +231,7 @@ impl Tenant {
         self.retention.erased.extend(versions);
     }
 
-    pub(super) fn is_erased(&self, version: &Change) -> bool {
+    fn is_erased(&self, version: &Change) -> bool {
         self.retention.erased.contains(&version.revision)
     }
 
