@@ -271,8 +271,9 @@ fn moving_an_appended_text_evicts_no_small_version() {
     let mut leader = Leader::with_quota(200_000);
     let first = leader.change(write("note", "first"));
     leader.change(write("note", "second"));
-    leader.change(write("log", &noise(1, 150_000)));
-    leader.change(append("log", &noise(2, 49_000)));
+    leader.change(write("log", &noise(1, 169_000)));
+    // This fills no whole chunk, so the move copies it. It exceeds the history's budget.
+    leader.change(append("log", &noise(2, 30_000)));
     assert_eq!(leader.finish(&transfer(Kind::Move, "log", "old")), State::Done);
     assert!(!leader.is_dropped("note", first), "a move has emptied the history");
     assert!(leader.usage().history_bytes < 21_000, "{:?}", leader.usage());

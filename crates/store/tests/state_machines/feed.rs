@@ -80,8 +80,9 @@ fn a_follower_always_has_the_directory_of_one_epoch() {
     let (mut follower, mut history) = (Follower::default(), vec![meta.directory()]);
     let (mut position, mut updates) = (follower.connect(&meta.feed), 0);
     for step in 0..6_000 {
-        // A burst exceeds the changes that the feed keeps.
-        let changes = if step % 400 == 0 { 30 } else { u32::from(random.u8(..20) == 0) };
+        // A burst exceeds the changes that the feed keeps. The second one interrupts a copy.
+        let is_burst = matches!(step % 400, 0 | 20);
+        let changes = if is_burst { 30 } else { u32::from(random.u8(..20) == 0) };
         for _ in 0..changes {
             change_at_random(&mut meta, &mut random);
             history.push(meta.directory());

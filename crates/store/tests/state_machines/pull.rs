@@ -99,10 +99,17 @@ fn any_sequence_of_interruptions_ends_with_the_rows_of_the_last_sender() {
     }
 }
 
+/// Parts are sent before the other rows, and are kept in another way.
 #[test]
 fn a_transfer_resumes_after_restarts_while_the_sender_changes() {
-    let (mut source, mut target) = (filled(0..5_000, NOTE), filled(0..1, 5));
-    fill(&mut source, 5_000..5_030, FILE);
+    let mut files = filled(0..5_000, NOTE);
+    fill(&mut files, 5_000..5_030, FILE);
+    assert_resumes(files);
+    assert_resumes(filled(0..5_000, 4 * NOTE));
+}
+
+fn assert_resumes(mut source: Replica) {
+    let mut target = filled(0..1, 5);
     let (whole, mut sent) = (pull(&source, &mut Replica::new()), 0);
     for round in 0..5 {
         let link = Link::to(source.store()).breaking_after(1_200_000);
