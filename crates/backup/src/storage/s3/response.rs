@@ -7,6 +7,9 @@ use indicatif::HumanBytes;
 
 /// Maximum characters of a server's text in an error message.
 const MESSAGE_CHARS_MAX: usize = 300;
+/// Maximum pause that an error of S3 can request. `MinIO` always asks for one or two minutes, even
+/// while it starts. That would exceed the default patience, and so prevent any retry.
+const PAUSE_MAX: Duration = Duration::from_secs(3);
 
 pub struct Response {
     pub status: StatusCode,
@@ -97,7 +100,8 @@ impl Response {
 
     pub fn retry_after(&self) -> Duration {
         let seconds = self.header("retry-after").and_then(|seconds| seconds.parse().ok());
-        Duration::from_secs(seconds.unwrap_or(0))
+        let pause = Duration::from_secs(seconds.unwrap_or(0));
+        if self.code().is_some() { pause.min(PAUSE_MAX) } else { pause }
     }
 
     /// The status of an error, with the server's code and message.

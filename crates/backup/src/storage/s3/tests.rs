@@ -59,6 +59,16 @@ async fn throttling_failures_and_truncated_bodies_are_retried() {
 }
 
 #[tokio::test]
+async fn the_fixed_pauses_of_minio_do_not_prevent_a_retry() {
+    let [starting, busy] =
+        [("XMinioServerNotInitialized", 60), ("SlowDown", 120)].map(|(code, seconds)| {
+            let body = format!("<Error><Code>{code}</Code></Error>");
+            response(503, &format!("retry-after: {seconds}\r\n"), &body)
+        });
+    client(&[starting, busy, ok("")], 60).await.put("a", "hay".into()).await.unwrap();
+}
+
+#[tokio::test]
 async fn only_a_missing_key_counts_as_a_missing_object() {
     assert_eq!(client(&[failure(404, "NoSuchKey")], 0).await.get("a").await.unwrap(), None);
     for (sent, expected) in [
