@@ -92,9 +92,13 @@ impl<'a> Call<'a> {
             if reach != Reach::SameText {
                 let parent = self.parent(version)?;
                 // A protected deletion outlives the versions that lead to it.
-                let is_stored = |it: &Change| tenant.stores(it) == Certainty::Yes;
-                if !is_stored(version)
-                    && parent.is_some_and(|it| is_stored(it) && it.place != *named)
+                let is_deletion = |it: &Change| it.content.is_none() && it.cause != Some("move");
+                let may_outlive = |it: &Change| match tenant.stores(it) {
+                    Certainty::Maybe => tenant.successor(it).is_some_and(is_deletion),
+                    is_stored => is_stored == Certainty::Yes,
+                };
+                if tenant.stores(version) < Certainty::Yes
+                    && parent.is_some_and(|it| may_outlive(it) && it.place != *named)
                 {
                     return Err(Stop::Unspecified("the history may have forgotten a move"));
                 }
