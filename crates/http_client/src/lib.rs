@@ -16,6 +16,7 @@ mod outage;
 mod proxy;
 mod reconnects;
 mod retry;
+mod retry_after;
 mod routers;
 mod silence;
 #[cfg(any(test, feature = "test-server"))]
@@ -44,6 +45,7 @@ pub use outage::Outage;
 pub use proxy::{InvalidProxy, Proxy};
 pub use reconnects::{HEARTBEAT_INTERVAL, Reconnects};
 pub use retry::{Attempts, with_idempotency_key};
+pub use retry_after::retry_after;
 pub use timing::Timing;
 pub use trust::Trust;
 pub use urls::{is_loopback_url, split_urls};

@@ -12,7 +12,7 @@ use http::response::Parts;
 use http::{HeaderMap, StatusCode};
 use serde_json::Value;
 
-use crate::{Call, ClientError};
+use crate::{Call, ClientError, retry_after};
 
 /// Beginning of the type of Ranch's problem documents.
 const PROBLEM_TYPE: &str = "urn:ranch:error:";
@@ -62,7 +62,8 @@ pub fn error_of(url: &str, call: &Call, head: &Parts, body: &[u8]) -> ClientErro
         } else if is_page {
             detail = printable(title(&text).unwrap_or_default());
         }
-        let (url, retry_after_s) = (url.to_owned(), retry_after_s.unwrap_or(0));
+        let url = url.to_owned();
+        let retry_after_s = retry_after(headers).as_secs().try_into().unwrap_or(0);
         return ClientError::Foreign { what, url, status, detail, is_page, retry_after_s };
     }
     match status {
@@ -136,6 +137,20 @@ mod tests {
         ] {
             let error = error(404, headers, body);
             assert!(matches!(error, ClientError::Foreign { .. }), "{error}");
+        }
+    }
+
+    #[test]
+    fn a_proxy_can_request_a_pause_until_a_date_on_its_own_clock() {
+        let now = ("date", "Sat, 01 Jan 2000 12:00:00 GMT");
+        for (until, seconds) in [
+            ("Sat, 01 Jan 2000 12:00:08 GMT", 8),
+            ("Sat, 01 Jan 2000 11:00:00 GMT", 0),
+            ("8", 8),
+            ("soon", 0),
+        ] {
+            let error = error(503, &[now, ("retry-after", until)], "");
+            assert_eq!(error.requested_wait().as_secs(), seconds, "{until}");
         }
     }
 

@@ -99,8 +99,7 @@ impl Response {
     }
 
     pub fn retry_after(&self) -> Duration {
-        let seconds = self.header("retry-after").and_then(|seconds| seconds.parse().ok());
-        let pause = Duration::from_secs(seconds.unwrap_or(0));
+        let pause = ranch_http_client::retry_after(&self.headers);
         if self.code().is_some() { pause.min(PAUSE_MAX) } else { pause }
     }
 
@@ -144,6 +143,11 @@ impl Response {
                 format!("{text}; this is not a response of S3: check AWS_ENDPOINT_URL")
             }
             (401 | 403, _) => format!("{text}; check {credentials} and this machine's clock"),
+            _ if self.is_transient() && self.retry_after() > PAUSE_MAX => format!(
+                "{text}; the server asks for a pause of {} s: try again later, or raise \
+                 --patience-s",
+                self.retry_after().as_secs()
+            ),
             _ => text,
         }
     }

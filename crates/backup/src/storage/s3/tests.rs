@@ -53,9 +53,15 @@ async fn throttling_failures_and_truncated_bodies_are_retried() {
     let responses =
         [failure(503, "SlowDown"), failure(400, "RequestTimeout"), truncated, ok("hay")];
     assert_eq!(client(&responses, 60).await.get("a").await.unwrap().unwrap(), b"hay");
-    let later = response(429, "retry-after: 3600\r\n", "");
-    let error = client(&[later, ok("")], 60).await.get("a").await.unwrap_err();
-    assert!(error.to_string().contains("429"), "the requested pause exceeds the patience: {error}");
+}
+
+#[tokio::test]
+async fn a_pause_that_exceeds_the_patience_is_named() {
+    for until in ["Fri, 01 Jan 2500 00:00:00 GMT", "3600"] {
+        let later = response(429, &format!("retry-after: {until}\r\n"), "");
+        let error = client(&[later, ok("")], 60).await.get("a").await.unwrap_err().to_string();
+        assert!(error.contains("429") && error.contains("raise --patience-s"), "{error}");
+    }
 }
 
 #[tokio::test]
