@@ -8,6 +8,7 @@ from .chart import Row, scale_out_chart
 # The beginnings of the page's commands.
 SCALE_OUT, UPLINKS = "scale-out", "compare --uplink-mbit"
 DISTANT, SUSTAINED, SHORT = "compare --round-trip-ms", "compare --no-nats", "compare --postgres"
+H2LOAD = "compare --h2load"
 # For each table's header in the README: a row's labels, its command, and its first cells there.
 FIGURES = {
     "| conditions | requests | Ranch / etcd |": [
@@ -31,6 +32,7 @@ FIGURES = {
         ("burst of writes, 64 clients", SHORT, "writes 64"),
         ("writes, one client", SHORT, "writes 1"),
         ("reads, 64 clients", SHORT, "reads 64"),
+        ("reads, 64 clients of h2load", H2LOAD, "reads"),
         ("reads, one client", SHORT, "reads 1"),
     ],
 }
