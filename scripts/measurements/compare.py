@@ -33,9 +33,20 @@ from typing import Any
 
 from .support.bench import TENANTS, add_load_arguments
 from .support.cluster import BINARY
-from .support.common import add_baseline, add_count, alternate, positive, ratios, row, spread, table
+from .support.common import (
+    add_baseline,
+    add_count,
+    add_counts,
+    alternate,
+    positive,
+    ratios,
+    row,
+    spread,
+    table,
+)
 from .support.h2load import h2load_on_etcd, h2load_on_ranch
-from .support.postgres import run_on_postgres
+from .support.peers import check_version
+from .support.postgres import find_postgres, run_on_postgres
 from .support.systems import Load, Result, run_on_etcd, run_on_nats, run_on_ranch
 from .support.uplinks import isolate
 from .support.values import KINDS
@@ -46,18 +57,23 @@ Results = dict[str, list[Result]]
 
 
 def choose_systems(options: Namespace) -> dict[str, System]:
-    """List the systems that take part."""
+    """List the systems that take part, and check that they are installed."""
+    if options.h2load:
+        check_version("h2load")
     on_ranch = h2load_on_ranch if options.h2load else run_on_ranch
     binaries = {"Ranch": BINARY, "baseline": options.baseline}
     systems: dict[str, System] = {
         name: partial(on_ranch, binary) for name, binary in binaries.items() if binary
     }
     if not options.no_etcd:
+        check_version("etcd")
         systems["etcd"] = h2load_on_etcd if options.h2load else run_on_etcd
     if not (options.h2load or options.round_trip_ms or options.uplink_mbit or options.no_nats):
+        check_version("nats-server")
         systems["NATS"] = partial(run_on_nats, syncs=True)
         systems["NATS without fsync"] = partial(run_on_nats, syncs=False)
     if options.postgres:
+        find_postgres()
         systems["PostgreSQL"] = run_on_postgres
     return systems
 
@@ -108,8 +124,10 @@ def add_arguments(parser: ArgumentParser) -> None:
     add_load_arguments(parser, seconds=4)
     add_count(parser, "--keys", 1000, "scrolls of each tenant")
     add_count(parser, "--size", 1024, "bytes of each value")
-    parser.add_argument("--values", choices=KINDS, nargs="+", default=["prose"])
-    parser.add_argument("--tenants", type=positive, nargs="+", default=[TENANTS])
+    parser.add_argument(
+        "--values", choices=KINDS, nargs="+", default=["prose"], help="content (prose)"
+    )
+    add_counts(parser, "--tenants", [TENANTS], "numbers of tenants")
     parser.add_argument("--uplink-mbit", type=positive, default=0, help="Mbit/s from each node")
     parser.add_argument("--round-trip-ms", type=positive, default=0, help="delay between the nodes")
     parser.add_argument("--placement", choices=["router", "spread", "sites", "homes"])

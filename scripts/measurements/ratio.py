@@ -27,6 +27,7 @@ from typing import Any, NamedTuple
 from .support.bench import TENANTS, add_load_arguments, answered, workload
 from .support.cluster import BINARY, Ranch, start_ranch
 from .support.common import add_baseline, alternate, row, spread, table
+from .support.processes import undisturbed
 from .support.systems import Load, run_on_ranch
 
 TURN_S = 0.1
@@ -90,6 +91,7 @@ def interleaved(
         with (
             start_ranch(log_level="info") as ours,
             start_ranch(binary=baseline, log_level="info") as theirs,
+            undisturbed(ours.pids() + theirs.pids()),
         ):
             for (mode, count), each in ratios.items():
                 new, old = measure([ours, theirs], mode, count, seconds)

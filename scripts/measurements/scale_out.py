@@ -30,12 +30,23 @@ from itertools import islice, product
 from statistics import fmean, median
 from typing import Any, NamedTuple
 
-from .support.bench import answered, metrics
-from .support.cluster import BINARY, Ranch, processor_seconds
-from .support.common import add_baseline, add_count, alternate, positive, ratios, row, spread, table
+from .support.bench import add_modes, answered, metrics
+from .support.cluster import BINARY, Ranch
+from .support.common import (
+    add_baseline,
+    add_count,
+    add_counts,
+    alternate,
+    ratios,
+    row,
+    spread,
+    table,
+)
 from .support.cpu_limit import CpuLimit
 from .support.etcd import Etcd
 from .support.network import SITES, Network
+from .support.peers import check_version
+from .support.processes import processor_seconds, undisturbed
 from .support.sites import ROUTERS, Sites
 from .support.systems import Load, generate
 from .support.values import KINDS
@@ -68,7 +79,7 @@ def measure(load: Load, network: Network, cluster: Sites | Etcd, options: Namesp
     if isinstance(cluster, Sites):
         target, variables = f"--ranch-url {network.servers().urls}", cluster.at(0).environment()
         routers = [cluster.at(site) for site in network.nodes if load.mode == "write"]
-    with generate(load, target, variables) as (bench, seconds):
+    with undisturbed(network.servers().pids), generate(load, target, variables) as (bench, seconds):
         next(seconds)
         # The pause keeps faster writes out of the count, and the counting out of the limit.
         paused = time.monotonic()
@@ -120,8 +131,8 @@ def add_arguments(parser: ArgumentParser) -> None:
     """Add the options."""
     add_baseline(parser)
     parser.add_argument("--no-etcd", action="store_true", help="leave etcd out")
-    parser.add_argument("--nodes", type=positive, nargs="+", default=[3, 6, 9])
-    parser.add_argument("--modes", choices=["write", "read"], nargs="+", default=["write", "read"])
+    add_counts(parser, "--nodes", [3, 6, 9], "cluster sizes")
+    add_modes(parser, ["write", "read"])
     parser.add_argument("--cores", type=float, default=0.16, help="limit of each machine (0.16)")
     add_count(parser, "--period-ms", 100, "period in which the kernel enforces the limit")
     meaning = "`unlimited` ones are stand-alone, and outside the limit (stand-alone)"
@@ -134,7 +145,7 @@ def add_arguments(parser: ArgumentParser) -> None:
     add_count(parser, "--clients", 180, "clients of all tenants")
     add_count(parser, "--keys", 20, "scrolls of each tenant")
     add_count(parser, "--size", 1024, "bytes of each value")
-    parser.add_argument("--values", choices=KINDS, default="prose")
+    parser.add_argument("--values", choices=KINDS, default="prose", help="content (prose)")
 
 
 def main(**given: Any) -> None:
@@ -147,6 +158,8 @@ def main(**given: Any) -> None:
         sys.exit("--cores must be above 0, and at most this computer's cores")
     if options.cores * options.period_ms < QUOTA_MS_MIN or options.period_ms > PERIOD_MS_MAX:
         sys.exit("--cores must allow at least 1 ms in each period, and a period is at most 1 s")
+    if not options.no_etcd:
+        check_version("etcd")
     os.environ["GOMAXPROCS"] = str(math.ceil(options.cores))
     binaries: dict[str, str | None] = {"Ranch": BINARY}
     binaries |= {"baseline": options.baseline} if options.baseline else {}
@@ -162,7 +175,7 @@ def main(**given: Any) -> None:
         ours, *others = each = [rates(mode, name, size) for name in binaries]
         row(f"{mode}s", size, *(spread(it, 0) for it in each), *(ratios(ours, it) for it in others))
     headings = "% of the limit, mean", "busiest", "CPU µs per request", "writes per log entry"
-    table("requests", "system", "nodes", f"rate / that of {sizes[0]} nodes", *headings)
+    table("requests", "system", "nodes", f"rate relative to {sizes[0]} nodes", *headings)
     for mode, name, size in product(options.modes, binaries, sizes):
         growth = ratios(rates(mode, name, size), rates(mode, name, sizes[0]))
         cells = details([it[mode] for it in results[name, size]], options.cores)

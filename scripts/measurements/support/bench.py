@@ -5,18 +5,22 @@ from argparse import ArgumentParser
 
 from .client import Tenant
 from .cluster import Ranch
-from .common import add_count, positive
+from .common import add_count, add_counts
 
 TENANTS = 10
 
 
 def add_load_arguments(parser: ArgumentParser, seconds: int) -> None:
     """Add the options of a comparison of rates."""
-    modes = ["read", "write"]
     add_count(parser, "--rounds", 3, "repetitions")
     add_count(parser, "--seconds", seconds, "time of each system in a round")
-    parser.add_argument("--clients", type=positive, nargs="+", default=[1, 64, 256])
-    parser.add_argument("--modes", choices=modes, nargs="+", default=modes)
+    add_counts(parser, "--clients", [1, 64, 256], "numbers of clients")
+    add_modes(parser, ["read", "write"])
+
+
+def add_modes(parser: ArgumentParser, modes: list[str]) -> None:
+    """Add the option that chooses reads or writes."""
+    parser.add_argument("--modes", choices=modes, nargs="+", default=modes, help="requests (both)")
 
 
 def workload(mode: str, clients: int, keys: int, tenants: int = TENANTS) -> str:
@@ -36,5 +40,5 @@ def answered(ranch: Ranch, mode: str) -> int:
     series = rf'ranch_http_request_seconds_count{{endpoint="{mode}",status="(\w+)"}} (\d+)'
     counts = dict(re.findall(series, metrics(ranch)))
     if set(counts) - {"2xx"}:
-        raise RuntimeError(counts)
+        raise RuntimeError(f"requests have failed: {counts}")
     return int(counts.get("2xx", 0))

@@ -9,7 +9,7 @@ import socket
 import subprocess
 import sys
 import time
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterator, Mapping
 from contextlib import AbstractContextManager, contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
@@ -17,6 +17,7 @@ from tempfile import TemporaryDirectory, TemporaryFile
 from typing import Any, NamedTuple
 
 from .client import LOOPBACK, Tenant, exchange_all, request
+from .processes import processor_seconds
 
 TARGET = os.environ.get("CARGO_TARGET_DIR", Path.home() / ".cache/ranch/target")
 BINARY = os.environ.get("RANCH", f"{TARGET}/release/ranch")
@@ -41,12 +42,6 @@ def free_ports(count: int) -> list[int]:
 def urls(scheme: str, ports: list[int]) -> str:
     """Join the addresses of a service on loopback."""
     return ",".join(f"{scheme}://127.0.0.1:{port}" for port in ports)
-
-
-def processor_seconds(pids: Iterable[int]) -> float:
-    """Sum the processor time of processes."""
-    stats = [Path(f"/proc/{pid}/stat").read_text().rsplit(")", 1)[1].split() for pid in pids]
-    return sum(int(stat[11]) + int(stat[12]) for stat in stats) / os.sysconf("SC_CLK_TCK")
 
 
 def absolute(binary: str) -> str:
@@ -190,11 +185,13 @@ def run_ranch(binary: str, config: str, port: int) -> Iterator[Ranch]:
     environment = {name: text for name, text in os.environ.items() if not name.startswith("RANCH")}
     with TemporaryDirectory() as data:
         Path(data, "ranch.toml").write_text(config)
-        command = [binary, "up", "--config", f"{data}/ranch.toml", "--data-dir", data]
+        # A closing terminal would end `ranch up` while its nodes still write into the folder.
+        command = ["env", "--ignore-signal=HUP", binary, "up"]
+        command += ["--config", f"{data}/ranch.toml", "--data-dir", data]
         with subprocess.Popen(command, stdout=subprocess.PIPE, text=True, env=environment) as up:
             try:
                 if not any(line.startswith("Ctrl-C") for line in up.stdout or []):
-                    raise RuntimeError("the ranch did not start")
+                    raise RuntimeError(f"`{binary} up` did not start")
                 admin_key = Path(data, "admin.key").read_text().strip()
                 yield Ranch(port, admin_key, binary, data, up.pid)
             finally:

@@ -2,6 +2,7 @@
 
 import os
 import shutil
+import subprocess
 import time
 from argparse import ArgumentParser, ArgumentTypeError
 from collections.abc import Callable, Mapping, Sequence
@@ -15,15 +16,18 @@ Name = TypeVar("Name")
 
 def positive(text: str) -> int:
     """Parse a whole number above 0."""
-    if int(text) < 1:
-        raise ValueError(text)
+    if not text.replace("_", "").isdecimal() or int(text) < 1:
+        raise ArgumentTypeError(f"{text!r} is not a whole number above 0")
     return int(text)
 
 
-def program(text: str) -> str:
-    """Check that a path or a name leads to an executable file."""
+def ranch_binary(text: str) -> str:
+    """Check that a path or a name leads to a build of Ranch."""
     if not shutil.which(text):
         raise ArgumentTypeError(f"{text!r} is not an executable file")
+    version = subprocess.run([text, "--version"], input=b"", capture_output=True, check=False)
+    if not version.stdout.startswith(b"ranch "):
+        raise ArgumentTypeError(f"{text!r} is not a `ranch` binary")
     return text
 
 
@@ -32,11 +36,17 @@ def add_count(parser: ArgumentParser, option: str, default: int, meaning: str) -
     parser.add_argument(option, type=positive, default=default, help=f"{meaning} ({default:,})")
 
 
+def add_counts(parser: ArgumentParser, option: str, default: list[int], meaning: str) -> None:
+    """Add an option that takes several whole numbers above 0."""
+    meaning += f" ({' '.join(map(str, default))})"
+    parser.add_argument(option, type=positive, nargs="+", default=default, help=meaning)
+
+
 def add_baseline(parser: ArgumentParser, *, required: bool = False) -> None:
     """Add the option for a second binary."""
     meaning = "another build of Ranch to compare with"
     parser.add_argument(
-        "--baseline", type=program, metavar="BINARY", required=required, help=meaning
+        "--baseline", type=ranch_binary, metavar="BINARY", required=required, help=meaning
     )
 
 
@@ -45,7 +55,7 @@ def wait_until(condition: Callable[[], object], pause_s: float = 0.1, limit_s: i
     began = time.monotonic()
     while not condition():
         if time.monotonic() - began > limit_s:
-            raise TimeoutError(condition)
+            raise TimeoutError(f"the cluster is still not ready after {limit_s} s")
         time.sleep(pause_s)
     return time.monotonic() - began
 

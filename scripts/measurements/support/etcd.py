@@ -15,6 +15,7 @@ from typing import Any
 from .client import connect
 from .network import SITES, Network
 from .peers import check_version
+from .processes import undisturbed
 
 DATA, HEADERS, SETTINGS, WINDOW_UPDATE = 0, 1, 4, 8
 END_STREAM, ACK, END_HEADERS = 1, 1, 4
@@ -133,4 +134,5 @@ def start_members() -> Iterator[list[int]]:
     with ExitStack() as stack:
         network = Network(stack)
         leader = Etcd(network).leader()
+        stack.enter_context(undisturbed(network.servers().pids))
         yield [network.places[(leader + step) % SITES].port for step in range(SITES)]

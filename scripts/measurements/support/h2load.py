@@ -14,6 +14,7 @@ from tempfile import TemporaryDirectory
 
 from .cluster import Ranch, start_ranch
 from .etcd import start_members
+from .processes import undisturbed
 from .systems import Load, Result
 
 TENANTS, VALUE_BYTES = 8, 1024
@@ -103,7 +104,8 @@ def h2load_on_ranch(binary: str, load: Load) -> Result:
     """Measure the rate of a build of Ranch."""
     with start_ranch(binary=binary, log_level="info") as ranch, TemporaryDirectory() as folder:
         requests = RanchLoad(ranch, Path(folder), load.keys)
-        return Result(requests.rate(load.mode, load.clients, load.seconds))
+        with undisturbed(ranch.pids()):
+            return Result(requests.rate(load.mode, load.clients, load.seconds))
 
 
 def h2load_on_etcd(load: Load) -> Result:

@@ -17,6 +17,7 @@ from tempfile import TemporaryDirectory, gettempdir
 from .cluster import free_ports
 from .common import wait_until
 from .peers import check_version
+from .processes import undisturbed
 from .systems import Load, Result
 from .values import content
 
@@ -63,6 +64,13 @@ WITH written AS (
 }
 
 
+def find_postgres() -> str:
+    """Return a PATH with PostgreSQL's programs, or exit."""
+    path = ":".join([*map(str, Path("/usr/lib/postgresql").glob("*/bin")), os.environ["PATH"]])
+    check_version("postgres", path)
+    return path
+
+
 class Postgres:
     """A primary and two standbys on loopback. They end with `stack`."""
 
@@ -73,9 +81,7 @@ class Postgres:
         if USER:
             shutil.chown(self._folder, USER)
         primary, *standbys = free_ports(3)
-        path = ":".join([*map(str, Path("/usr/lib/postgresql").glob("*/bin")), os.environ["PATH"]])
-        check_version("postgres", path)
-        self._variables = {"PATH": path, "PGHOST": "127.0.0.1", "PGPORT": str(primary)}
+        self._variables = {"PATH": find_postgres(), "PGHOST": "127.0.0.1", "PGPORT": str(primary)}
         self._variables["PGDATABASE"] = "postgres"
         self.run(f"initdb --no-sync --auth=trust {primary}")
         settings = SETTINGS.format(connections=clients + 10)
@@ -98,6 +104,7 @@ class Postgres:
             command, cwd=self._folder, env=self._variables, user=USER, stderr=subprocess.DEVNULL
         )
         self._stack.callback(self._stack.enter_context(server).send_signal, signal.SIGQUIT)
+        self._stack.enter_context(undisturbed([server.pid]))
 
     def run(self, words: str, text: str = "") -> str:
         """Run one of PostgreSQL's programs with this input, and return its output."""

@@ -12,10 +12,11 @@ from itertools import islice
 from typing import NamedTuple
 
 from .bench import workload
-from .cluster import BINARY, Servers, absolute, processor_seconds, start_ranch
+from .cluster import BINARY, Servers, absolute, start_ranch
 from .etcd import Etcd
 from .nats import start_nats
 from .network import SITES, Network
+from .processes import processor_seconds, undisturbed
 from .sites import Sites, zone
 from .values import content
 
@@ -90,7 +91,7 @@ def _run(
     is_settled: Callable[[], bool] | None = None,
 ) -> Result:
     """Apply the load, and measure it after a warm-up, or once it has settled."""
-    with generate(load, target, environment) as (bench, seconds):
+    with undisturbed(servers.pids), generate(load, target, environment) as (bench, seconds):
         for _ in range(UPLINK_WARM_UP_S if load.uplink_mbit else 1):
             next(seconds)
         if is_settled:
@@ -119,7 +120,7 @@ def _parse_second(line: bytes) -> tuple[int, float]:
     """Return the requests of an interval, and the sum of their latencies in milliseconds."""
     interval = json.loads(line)
     if interval["failures"]:
-        raise RuntimeError(interval)
+        raise RuntimeError(f"requests have failed: {interval['failures']}")
     kinds = interval["operations"].values()
     return sum(it["count"] for it in kinds), sum(it["count"] * it["mean_ms"] for it in kinds)
 
