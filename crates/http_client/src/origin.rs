@@ -63,7 +63,8 @@ pub fn error_of(url: &str, call: &Call, head: &Parts, body: &[u8]) -> ClientErro
             detail = printable(title(&text).unwrap_or_default());
         }
         let url = url.to_owned();
-        let retry_after_s = retry_after(headers).as_secs().try_into().unwrap_or(0);
+        let pause = retry_after(headers).unwrap_or_default();
+        let retry_after_s = pause.as_secs().try_into().unwrap_or(u32::MAX);
         return ClientError::Foreign { what, url, status, detail, is_page, retry_after_s };
     }
     match status {

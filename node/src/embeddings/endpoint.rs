@@ -7,11 +7,10 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
 use bytes::Bytes;
-use http::header::RETRY_AFTER;
 use http::{Method, StatusCode, Uri};
 use http_body_util::{BodyExt as _, Limited};
 use ranch_config::EmbeddingsConfig;
-use ranch_http_client::{Call, ClientError, Http, Proxy, Trust, root_cause};
+use ranch_http_client::{Call, ClientError, Http, Proxy, Trust, retry_after, root_cause};
 use ranch_platform::text_file;
 use ranch_proto::api_key::Secret;
 use ranch_proto::schema::MetricFamily;
@@ -238,10 +237,8 @@ impl Endpoint {
         })?;
         let status = response.status();
         if status == StatusCode::TOO_MANY_REQUESTS {
-            let header = response.headers().get(RETRY_AFTER).and_then(|it| it.to_str().ok());
-            let seconds = header.and_then(|seconds| seconds.trim().parse().ok()).unwrap_or(1);
-            let retry_after = Duration::from_secs(seconds).min(RETRY_AFTER_MAX);
-            return Err(EmbeddingError::RateLimited { retry_after });
+            let pause = retry_after(response.headers()).unwrap_or(Duration::from_secs(1));
+            return Err(EmbeddingError::RateLimited { retry_after: pause.min(RETRY_AFTER_MAX) });
         }
         if !status.is_success() {
             return Err(EmbeddingError::Refused { status });

@@ -7,20 +7,17 @@ use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use http::header::RETRY_AFTER;
-use http::{Method, StatusCode, Uri};
+use http::{HeaderMap, Method, StatusCode, Uri};
 use percent_encoding::percent_decode_str;
 use ranch_api::admin::WebhookFormat;
-use ranch_http_client::{Call, ClientError, Http, Proxy, Trust};
-
-use crate::http::date;
+use ranch_http_client::{Call, ClientError, Http, Proxy, Trust, retry_after};
 
 /// Maximum time until a response begins.
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum length of a URL, in bytes.
 const URL_BYTES_MAX: usize = 2_048;
-/// Maximum pause that a webhook can request, in milliseconds.
-const RETRY_AFTER_MS_MAX: u64 = 3_600_000;
+/// Maximum pause that a webhook can request.
+const RETRY_AFTER_MAX: Duration = Duration::from_hours(1);
 
 /// Why a request has failed. Each text continues a sentence about the server.
 #[derive(Debug, thiserror::Error)]
@@ -116,8 +113,7 @@ impl Webhook {
         let http = self.client()?;
         let response = tokio::time::timeout(TIMEOUT, http.send(call)).await;
         let response = response.map_err(|_| WebhookError::TimedOut)??;
-        let header = response.headers().get(RETRY_AFTER).and_then(|it| it.to_str().ok());
-        let retry_after_ms = header.map_or(0, |text| parse_retry_after(text, date::now_ms()));
+        let retry_after_ms = requested_pause_ms(response.headers());
         match response.status() {
             status if status.is_success() => Ok(()),
             status if status.is_redirection() => Err(WebhookError::Redirect { status }),
@@ -140,13 +136,8 @@ impl Webhook {
     }
 }
 
-/// Converts seconds or a date to a pause in milliseconds, and any other text to 0.
-fn parse_retry_after(text: &str, now_ms: u64) -> u64 {
-    let pause_ms = match text.parse::<u64>() {
-        Ok(seconds) => seconds.saturating_mul(1_000),
-        Err(_) => date::parse_http(text).unwrap_or(0).saturating_sub(now_ms),
-    };
-    pause_ms.min(RETRY_AFTER_MS_MAX)
+fn requested_pause_ms(headers: &HeaderMap) -> u64 {
+    retry_after(headers).unwrap_or_default().min(RETRY_AFTER_MAX).as_millis() as u64
 }
 
 #[cfg(test)]
@@ -159,10 +150,13 @@ mod tests {
             ("30", 30_000),
             ("Thu, 01 Jan 1970 00:01:00 GMT", 50_000),
             ("Thu, 01 Jan 1970 00:00:01 GMT", 0),
-            ("18446744073709551615", RETRY_AFTER_MS_MAX),
+            ("18446744073709551615", 3_600_000),
             ("-1", 0),
         ] {
-            assert_eq!(parse_retry_after(text, 10_000), pause_ms, "{text}");
+            let mut headers = HeaderMap::new();
+            headers.insert("date", "Thu, 01 Jan 1970 00:00:10 GMT".parse().unwrap());
+            headers.insert("retry-after", text.parse().unwrap());
+            assert_eq!(requested_pause_ms(&headers), pause_ms, "{text}");
         }
     }
 

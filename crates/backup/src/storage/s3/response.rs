@@ -99,7 +99,7 @@ impl Response {
     }
 
     pub fn retry_after(&self) -> Duration {
-        let pause = ranch_http_client::retry_after(&self.headers);
+        let pause = ranch_http_client::retry_after(&self.headers).unwrap_or_default();
         if self.code().is_some() { pause.min(PAUSE_MAX) } else { pause }
     }
 
