@@ -35,7 +35,41 @@ impl<'a> Reconnects<'a> {
         if !error.is_transient() && !matches!(error, ClientError::Foreign { .. }) {
             return Err(error);
         }
-        outage.wait(&error.to_string(), error.requested_wait()).await;
+        // Without a patience limit, one proxy's maintenance page could suspend the stream for
+        // hours, although another router serves it.
+        let requested = if error.blames_router() { Duration::ZERO } else { error.requested_wait() };
+        outage.wait(&error.to_string(), requested).await;
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use http::StatusCode;
+    use tokio::time::Instant;
+
+    use super::*;
+    use crate::Trust;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_running_stream_waits_for_a_rate_limit_but_not_for_maintenance() {
+        let http = Http::new("http://127.0.0.1:1", &Trust::System, None).unwrap();
+        let mut reconnects = Reconnects::new(&http);
+        for (status, seconds) in
+            [(StatusCode::SERVICE_UNAVAILABLE, 0), (StatusCode::TOO_MANY_REQUESTS, 7_200)]
+        {
+            let error = ClientError::Foreign {
+                what: String::new(),
+                url: String::new(),
+                status,
+                detail: String::new(),
+                is_page: true,
+                retry_after_s: 7_200,
+            };
+            reconnects.record_event();
+            let began = Instant::now();
+            reconnects.wait(Some(error)).await.unwrap();
+            assert_eq!(began.elapsed().as_secs(), seconds, "{status}");
+        }
     }
 }
