@@ -45,6 +45,12 @@ def _page(status: int, headers: dict[str, str] | None = None) -> Answer:
     return Answer(status, "<html></html>", {"content-type": "text/html", **(headers or {})})
 
 
+def _limit_until(hour: str) -> Answer:
+    """Answer as a proxy whose clock is far ahead."""
+    day = "Fri, 01 Jan 2500"
+    return _page(429, {"date": f"{day} 00:00:00 GMT", "retry-after": f"{day} {hour} GMT"})
+
+
 _DONE = Answer(200, "Updated", {"x-request-id": "1", "x-ranch-revision": "7"})
 _KEY = {"key_id": "k1", "role": "rw", "label": None, "expires_at": None}
 _SERVING = _of_ranch({"status": "serving"})
@@ -69,6 +75,8 @@ ANSWERS = {
     "quota exceeded": _problem(507, "quota-exceeded", "quota exceeded"),
     **{f"proxy {status}": _page(status) for status in (403, 404, 413, 429, 502)},
     "proxy maintenance": _page(503, {"retry-after": "7200"}),
+    "proxy limit for a second": _limit_until("00:00:01"),
+    "proxy limit for hours": _limit_until("02:00:00"),
     "login page": _page(200),
     "redirect": _page(302, {"location": "/login"}),
     "serving": _SERVING,
@@ -155,7 +163,7 @@ class _RouterHandler(_Handler):
             answer = ANSWERS["silent"]
         time.sleep(answer.delay_s)
         if answer.status:
-            self.send_response(answer.status)
+            self.send_response_only(answer.status)
             length = str(len(answer.body) + answer.lacks_end)
             for name, value in {**answer.headers, "content-length": length}.items():
                 self.send_header(name, value)

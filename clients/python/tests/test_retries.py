@@ -8,12 +8,15 @@ import time
 from typing import Any
 
 import pytest
-from server import DROPPED, Answer, Server, json_answer
+from server import DROPPED, Answer, Server, events, json_answer
 
 from ranch_client import ChangedError, Ranch, RanchError, UnavailableError, Write
 
 WRITTEN = Answer(200, b"Updated 3 bytes", {"X-Ranch-Revision": "7"})
 PROBLEM = {"type": "urn:ranch:error:changed", "detail": "the scroll is at revision 9", "failed": 1}
+READY = ("ready", {"revision": 4})
+SCROLL = {"p": "notes", "coordinate": "a", "bytes": 5, "modified": "2026-01-02T03:04:05Z"}
+CHANGE = ("change", {"revision": 7, "op": "write", **SCROLL})
 
 
 def test_writes_have_different_keys() -> None:
@@ -33,6 +36,28 @@ def test_retry_after_is_obeyed(monkeypatch: pytest.MonkeyPatch) -> None:
     ):
         ranch.write("a", "hay")
     assert sum(pauses) >= 1
+
+
+def test_a_running_watch_does_not_wait_out_a_maintenance(monkeypatch: pytest.MonkeyPatch) -> None:
+    pauses: list[float] = []
+    monkeypatch.setattr(time, "sleep", pauses.append)
+    maintenance = Answer(503, b"", {"Retry-After": "7200"})
+    with (
+        Server(events(READY), maintenance, events(CHANGE)) as server,
+        Ranch(server.url) as ranch,
+    ):
+        assert next(ranch.watch()).path == "a"
+    assert sum(pauses) < 10
+
+
+def test_a_running_watch_leaves_a_login_page_every_time() -> None:
+    page = Answer(403, b"<html></html>", {"Content-Type": "text/html"})
+    with (
+        Server(events(READY), page, events(CHANGE)) as first,
+        Server(events(READY), page) as second,
+        Ranch(f"{first.url},{second.url}") as ranch,
+    ):
+        assert next(ranch.watch()).path == "a"
 
 
 def test_a_long_wait_is_an_error_at_once() -> None:

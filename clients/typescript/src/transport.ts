@@ -12,6 +12,8 @@ import { Hasher } from './xxh3.js';
 
 const PAUSE_MS_MIN = 100;
 const PAUSE_MS_MAX = 3_000;
+/** Limits a requested pause to a day, because a timer of over 24 days fires immediately. */
+const RETRY_AFTER_MS_MAX = 86_400_000;
 /** The server remembers idempotency keys for at least 10 minutes. */
 export const PATIENCE_MS_MAX = 540_000;
 // Refusals that may pass: slow body, limits on calls, proxies without a backend, no leader.
@@ -92,7 +94,10 @@ export class Retry {
     const moves = left > 0 && this.#mayMoveAfter(failure);
     if (moves) this.#moves += 1;
     else if (!isTemporary(failure)) throw this.#error(failure);
-    const requested = moves ? 0 : retryAfterMs(failure);
+    let requested = moves ? 0 : retryAfterMs(failure);
+    // One proxy's maintenance page must not suspend a running watch for hours.
+    if (left === Number.POSITIVE_INFINITY && 'routeCount' in failure)
+      requested = Math.min(requested, PAUSE_MS_MAX);
     const waited = this.#patience > 0 ? ` within ${this.#patience / 1000} s` : '';
     if (left <= requested) throw this.#error(failure, waited);
     const ms = requested + this.#pause * (0.5 + Math.random() / 2);
@@ -114,6 +119,7 @@ export class Retry {
   succeeded(): void {
     this.#deadline = Number.POSITIVE_INFINITY;
     this.#pause = PAUSE_MS_MIN;
+    this.#moves = 0;
   }
 
   /** Whether the client has left a router because of a response, for one that is untried. */
@@ -201,11 +207,13 @@ function blamesRouter(reply: Failure): boolean {
   return kind === 'not-ranch' ? !ABOUT_REQUEST.has(status) : NO_LEADER.test(message);
 }
 
+/** The requested pause. A date counts from the sender's clock. */
 function retryAfterMs(failure: Failure): number {
   if (failure instanceof ConnectionError) return 0;
-  const seconds = Number(failure.headers.get('retry-after') ?? 0);
-  // A date, which only proxies send.
-  return Number.isNaN(seconds) ? 1_000 : Math.max(0, seconds * 1_000);
+  const text = failure.headers.get('retry-after') ?? '0';
+  const sent = Date.parse(failure.headers.get('date') ?? '') || Date.now();
+  const ms = Number.isNaN(Number(text)) ? Date.parse(text) - sent : Number(text) * 1_000;
+  return ms > 0 ? Math.min(ms, RETRY_AFTER_MS_MAX) : 0;
 }
 
 export function sleep(ms: number, signal: AbortSignal | undefined): Promise<void> {

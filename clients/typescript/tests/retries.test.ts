@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { ChangedError, Ranch, RanchError, UnavailableError } from 'ranch-client';
-import { DROPPED, json, type Reply, serve } from './server.js';
+import { DROPPED, events, json, type Reply, serve } from './server.js';
 
 const WRITTEN: Reply = { body: 'Updated 3 bytes', headers: { 'X-Ranch-Revision': '7' } };
 
@@ -37,6 +37,28 @@ test('Retry-After is obeyed, but not for too long', async () => {
       assert.deepEqual([error.status, error.outcomeUnknown], [429, false]);
       return true;
     });
+  });
+});
+
+const READY = events(['ready', { revision: 4 }]);
+const change = { revision: 7, op: 'write', coordinate: 'a', modified: '2026-01-02T03:04:05Z' };
+const CHANGE = events(['change', change]);
+
+async function watchUntilChange(url: string): Promise<void> {
+  const watch = new Ranch({ url }).watch('', { signal: AbortSignal.timeout(60_000) });
+  assert.equal((await watch.next()).value?.path, 'a');
+  await watch.return(undefined);
+}
+
+test('a running watch does not wait out a maintenance', async () => {
+  const maintenance = { status: 503, headers: { 'Retry-After': '7200' } };
+  await serve([READY, maintenance, CHANGE], watchUntilChange);
+});
+
+test('a running watch leaves a login page every time', async () => {
+  const page = { status: 403, body: '<html></html>', headers: { 'Content-Type': 'text/html' } };
+  await serve([READY, READY, CHANGE], async (first) => {
+    await serve([page, page], (second) => watchUntilChange(`${first},${second}`));
   });
 });
 

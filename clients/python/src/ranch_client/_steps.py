@@ -8,12 +8,14 @@ ones, so that both behave alike.
 from __future__ import annotations
 
 import inspect
+import math
 import random
 import secrets
 import time
 from collections.abc import AsyncIterator, Callable, Generator, Iterator
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
+from email.utils import mktime_tz, parsedate_tz
 from typing import Any, NoReturn, TypeVar
 
 import anyio
@@ -202,6 +204,9 @@ class Retry:
             self._moves, requested = self._moves + 1, 0
         elif not _is_temporary(reply):
             self._fail(reply)
+        elif left == math.inf and ROUTE_COUNT in getattr(reply, "extensions", {}):
+            # One proxy's maintenance page must not suspend a running watch for hours.
+            requested = min(requested, _PAUSE_MAX_S)
         if left <= requested:
             self._fail(reply, f" within {self._patience:g} s" if self._patience else "")
         seconds = requested + self._pause * jitter(0.5, 1)
@@ -220,8 +225,9 @@ class Retry:
 
     def succeeded(self) -> None:
         """Reset the retries, and retry without a limit from now on."""
-        self._deadline = float("inf")
+        self._deadline = math.inf
         self._pause = _PAUSE_MIN_S
+        self._moves = 0
 
     def _may_move_after(self, reply: Reply) -> bool:
         """Whether the client has left a router because of a response, for one that is untried."""
@@ -305,13 +311,22 @@ def _is_outcome_unknown(reply: Reply) -> bool:
 
 
 def _retry_after(reply: Reply) -> float:
+    """Return the requested pause in seconds. A date counts from the sender's clock."""
     if not isinstance(reply, httpx.Response):
         return 0
-    try:
-        return max(0.0, float(reply.headers.get("retry-after", 0)))
-    except ValueError:
-        # A date, which only proxies send.
-        return 1
+    text = reply.headers.get("retry-after", "0")
+    with suppress(ValueError):
+        return max(0.0, float(text))
+    now = _timestamp(reply.headers.get("date", "")) or time.time()
+    return max(0.0, _timestamp(text) - now)
+
+
+def _timestamp(date: str) -> float:
+    """Convert an HTTP date, or return 0."""
+    with suppress(ValueError, IndexError, OverflowError):
+        if parsed := parsedate_tz(date):
+            return mktime_tz(parsed)
+    return 0
 
 
 def success(request: Request, patience: float) -> Steps[httpx.Response]:
