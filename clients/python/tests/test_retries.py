@@ -38,26 +38,26 @@ def test_retry_after_is_obeyed(monkeypatch: pytest.MonkeyPatch) -> None:
     assert sum(pauses) >= 1
 
 
-def test_a_running_watch_does_not_wait_out_a_maintenance(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_running_watch_outlasts_a_proxys_pages(monkeypatch: pytest.MonkeyPatch) -> None:
     pauses: list[float] = []
     monkeypatch.setattr(time, "sleep", pauses.append)
     maintenance = Answer(503, b"", {"Retry-After": "7200"})
+    pages = [Answer(it, b"<html></html>", {"Content-Type": "text/html"}) for it in (403, 500)]
     with (
-        Server(events(READY), maintenance, events(CHANGE)) as server,
+        Server(events(READY), maintenance, *pages, events(CHANGE)) as server,
         Ranch(server.url) as ranch,
     ):
         assert next(ranch.watch()).path == "a"
     assert sum(pauses) < 10
 
 
-def test_a_running_watch_leaves_a_login_page_every_time() -> None:
-    page = Answer(403, b"<html></html>", {"Content-Type": "text/html"})
+def test_a_running_watch_ends_when_its_key_is_revoked() -> None:
     with (
-        Server(events(READY), page, events(CHANGE)) as first,
-        Server(events(READY), page) as second,
-        Ranch(f"{first.url},{second.url}") as ranch,
+        Server(events(READY), Answer(401, b"Unauthorized")) as server,
+        Ranch(server.url) as ranch,
+        pytest.raises(RanchError, match="does not know the key"),
     ):
-        assert next(ranch.watch()).path == "a"
+        next(ranch.watch())
 
 
 def test_a_long_wait_is_an_error_at_once() -> None:

@@ -94,10 +94,7 @@ export class Retry {
     const moves = left > 0 && this.#mayMoveAfter(failure);
     if (moves) this.#moves += 1;
     else if (!isTemporary(failure)) throw this.#error(failure);
-    let requested = moves ? 0 : retryAfterMs(failure);
-    // One proxy's maintenance page must not suspend a running watch for hours.
-    if (left === Number.POSITIVE_INFINITY && 'routeCount' in failure)
-      requested = Math.min(requested, PAUSE_MS_MAX);
+    const requested = moves ? 0 : retryAfterMs(failure);
     const waited = this.#patience > 0 ? ` within ${this.#patience / 1000} s` : '';
     if (left <= requested) throw this.#error(failure, waited);
     const ms = requested + this.#pause * (0.5 + Math.random() / 2);
@@ -119,14 +116,15 @@ export class Retry {
   succeeded(): void {
     this.#deadline = Number.POSITIVE_INFINITY;
     this.#pause = PAUSE_MS_MIN;
-    this.#moves = 0;
   }
 
-  /** Whether the client has left a router because of a response, for one that is untried. */
+  /** Whether the client has left a router because of a response, and another may serve. */
   #mayMoveAfter(failure: Failure): boolean {
-    if (failure instanceof ConnectionError || this.#moves + 1 >= (failure.routeCount ?? 0))
-      return false;
-    return isTemporary(failure) || !isOutcomeUnknown(failure);
+    if (failure instanceof ConnectionError || !failure.routeCount) return false;
+    // A running watch's addresses have proved right, so any proxy's page is an outage.
+    if (this.#deadline === Number.POSITIVE_INFINITY) return true;
+    if (isTemporary(failure)) return failure.routeCount > 1;
+    return this.#moves + 1 < failure.routeCount && !isOutcomeUnknown(failure);
   }
 
   #error(failure: Failure, waited = ''): RanchError {

@@ -50,16 +50,17 @@ async function watchUntilChange(url: string): Promise<void> {
   await watch.return(undefined);
 }
 
-test('a running watch does not wait out a maintenance', async () => {
+test("a running watch outlasts a proxy's pages", async () => {
   const maintenance = { status: 503, headers: { 'Retry-After': '7200' } };
-  await serve([READY, maintenance, CHANGE], watchUntilChange);
+  const page = { body: '<html></html>', headers: { 'Content-Type': 'text/html' } };
+  const pages = [403, 500].map((status) => ({ ...page, status }));
+  await serve([READY, maintenance, ...pages, CHANGE], watchUntilChange);
 });
 
-test('a running watch leaves a login page every time', async () => {
-  const page = { status: 403, body: '<html></html>', headers: { 'Content-Type': 'text/html' } };
-  await serve([READY, READY, CHANGE], async (first) => {
-    await serve([page, page], (second) => watchUntilChange(`${first},${second}`));
-  });
+test('a running watch ends when its key is revoked', async () => {
+  await serve([READY, { status: 401, body: 'Unauthorized' }], (url) =>
+    assert.rejects(watchUntilChange(url), { status: 401 }),
+  );
 });
 
 test('an operation is not continued after the machine has slept', async (context) => {

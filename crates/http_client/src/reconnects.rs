@@ -49,7 +49,7 @@ mod tests {
     use tokio::time::Instant;
 
     use super::*;
-    use crate::Trust;
+    use crate::{Trust, test_server};
 
     #[tokio::test(start_paused = true)]
     async fn a_running_stream_waits_for_a_rate_limit_but_not_for_maintenance() {
@@ -58,17 +58,9 @@ mod tests {
         for (status, seconds) in
             [(StatusCode::SERVICE_UNAVAILABLE, 0), (StatusCode::TOO_MANY_REQUESTS, 7_200)]
         {
-            let error = ClientError::Foreign {
-                what: String::new(),
-                url: String::new(),
-                status,
-                detail: String::new(),
-                is_page: true,
-                retry_after_s: 7_200,
-            };
             reconnects.record_event();
             let began = Instant::now();
-            reconnects.wait(Some(error)).await.unwrap();
+            reconnects.wait(Some(test_server::page(status, 7_200))).await.unwrap();
             assert_eq!(began.elapsed().as_secs(), seconds, "{status}");
         }
     }

@@ -76,11 +76,14 @@ impl<'a> Attempts<'a> {
         Ok(())
     }
 
-    /// Whether the client has left a router because of `error`, for one that is still untried.
+    /// Whether the client has left a router because of `error`, and another one may serve. During
+    /// an outage, that includes the routers that it has already tried.
     fn may_move_after(&self, error: &ClientError) -> bool {
-        error.blames_router()
-            && (error.is_transient() || !error.may_have_applied())
-            && self.moves + 1 < self.http.routers().routes().len()
+        let routes = self.http.routers().routes().len();
+        let is_untried = self.moves + 1 < routes;
+        let may_serve =
+            if error.is_transient() { routes > 1 } else { is_untried && !error.may_have_applied() };
+        error.blames_router() && may_serve
     }
 
     async fn wait(&mut self, error: &ClientError, at_least: Duration) -> bool {
@@ -175,6 +178,21 @@ mod tests {
         ] {
             let error = ask(answers.to_vec()).await.unwrap_err().to_string();
             assert!(error.contains(expected), "{error}");
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn one_routers_maintenance_does_not_end_the_wait_for_another() {
+        for (urls, is_retried) in
+            [("http://127.0.0.1:1,http://127.0.0.1:2", true), ("http://127.0.0.1:1", false)]
+        {
+            let http = Http::for_routers(urls, &crate::Trust::System, None).unwrap();
+            let http = http.with_patience(crate::PATIENCE);
+            let mut attempts = Attempts::new(&http, &change());
+            for _ in 0..4 {
+                let maintenance = test_server::page(http::StatusCode::SERVICE_UNAVAILABLE, 7_200);
+                assert_eq!(attempts.retry(maintenance).await.is_ok(), is_retried, "{urls}");
+            }
         }
     }
 

@@ -3,11 +3,12 @@
 // A test fails by panicking.
 #![allow(clippy::unwrap_used, clippy::missing_panics_doc)]
 
+use http::StatusCode;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinHandle;
 
-use crate::{Http, Trust};
+use crate::{ClientError, Http, Trust};
 
 /// Starts a server that sends these responses in turn, whatever the request. It adds a request id
 /// to each, as Ranch does. Returns a client for it.
@@ -28,6 +29,12 @@ pub async fn recording(answers: Vec<&'static str>) -> (Http, JoinHandle<Vec<Vec<
         requests
     });
     (Http::new(&format!("http://{addr}"), &Trust::System, None).unwrap(), requests)
+}
+
+/// The error for a proxy's page that requests a pause.
+pub fn page(status: StatusCode, retry_after_s: u32) -> ClientError {
+    let (what, url, detail) = Default::default();
+    ClientError::Foreign { what, url, status, detail, is_page: true, retry_after_s }
 }
 
 /// Reads a whole request, and sends the response.

@@ -204,9 +204,6 @@ class Retry:
             self._moves, requested = self._moves + 1, 0
         elif not _is_temporary(reply):
             self._fail(reply)
-        elif left == math.inf and ROUTE_COUNT in getattr(reply, "extensions", {}):
-            # One proxy's maintenance page must not suspend a running watch for hours.
-            requested = min(requested, _PAUSE_MAX_S)
         if left <= requested:
             self._fail(reply, f" within {self._patience:g} s" if self._patience else "")
         seconds = requested + self._pause * jitter(0.5, 1)
@@ -227,15 +224,18 @@ class Retry:
         """Reset the retries, and retry without a limit from now on."""
         self._deadline = math.inf
         self._pause = _PAUSE_MIN_S
-        self._moves = 0
 
     def _may_move_after(self, reply: Reply) -> bool:
-        """Whether the client has left a router because of a response, for one that is untried."""
-        return (
-            isinstance(reply, httpx.Response)
-            and self._moves + 1 < reply.extensions.get(ROUTE_COUNT, 0)
-            and (_is_temporary(reply) or not _is_outcome_unknown(reply))
-        )
+        """Whether the client has left a router because of a response, and another may serve."""
+        if not isinstance(reply, httpx.Response) or ROUTE_COUNT not in reply.extensions:
+            return False
+        # A running watch's addresses have proved right, so any proxy's page is an outage.
+        if self._deadline == math.inf:
+            return True
+        routes: int = reply.extensions[ROUTE_COUNT]
+        if _is_temporary(reply):
+            return routes > 1
+        return self._moves + 1 < routes and not _is_outcome_unknown(reply)
 
     def _fail(self, reply: Reply, waited: str = "") -> NoReturn:
         may_have_changed = self._is_write and self._unknown_since is not None
