@@ -65,7 +65,6 @@ jobs:
             rustflags: -C target-feature=+crt-static
     runs-on: ${{ matrix.runner }}
     env:
-      CARGO_PROFILE_DIST_DEBUG: "false"
       RUSTFLAGS: ${{ matrix.rustflags }}
     defaults:
       run: { shell: bash }
