@@ -27,5 +27,17 @@ jobs:
         with: { node-version: 20 }
       - uses: mamba-org/setup-micromamba@v2
       - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal --component clippy,rustfmt
+      - uses: Swatinem/rust-cache@v2
+        with:
+          key: ${{ hashFiles('scripts/rocksdb', 'scripts/check-processor.h') }}
+          # The action keeps only dependencies in this directory, whose path must be relative to the checkout.
+          workspaces: . -> ../../../.cache/ranch/target
+          # That cleanup also damages the tools beside `debug`, so they must not be restored.
+          cache-targets: false
+          cache-directories: |
+            ~/.cache/ranch/rocksdb
+            ~/.cache/ranch/target/debug
       # Only root can mount the small disks and create the machines that some tests need.
       - run: sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" .ci/run
+      # The cache action runs without root.
+      - run: sudo chown -R "$(id -u)" ~/.cache/ranch ~/.cargo
