@@ -1,4 +1,4 @@
-# Runs `make test` for each push. For a release tag, the release workflow calls it.
+# Runs `make test-all` for each push. For a release tag, the release workflow calls it.
 name: test
 
 on:
