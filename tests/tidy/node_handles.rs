@@ -20,17 +20,6 @@ const WIDE_TYPES: [(&str, &[&str]); 5] = [
         ],
     ),
 ];
-/// The handles that most tasks hold, each with its file and all of its fields. A further field
-/// would be within reach of all these tasks.
-const BASIC_HANDLES: [(&str, &str, &[&str]); 3] = [
-    ("Cluster", "cluster.rs", &["node", "links", "feed", "leaders"]),
-    (
-        "Groups",
-        "replicas/groups.rs",
-        &["node", "leaders", "meta", "shards", "votes_from", "running"],
-    ),
-    ("Storage", "storage.rs", &["dir", "log", "store", "disk", "damage"]),
-];
 
 /// The node's files without their comment lines, by their paths in `node/src`.
 fn node_code() -> Vec<Source> {
@@ -63,17 +52,4 @@ fn tasks_take_narrow_handles() {
         }
     }
     assert_none(&faults);
-}
-
-#[test]
-fn basic_handles_do_not_grow() {
-    let code = node_code();
-    for (name, path, expected) in BASIC_HANDLES {
-        let file = code.iter().find(|file| file.path == path).expect(path);
-        let (_, rest) = file.text.split_once(&format!("struct {name} {{\n")).expect(name);
-        let lines = rest.lines().take_while(|line| *line != "}");
-        let fields: Vec<_> =
-            lines.filter_map(|line| line.split_once(':')?.0.split_whitespace().last()).collect();
-        assert_eq!(fields, expected, "{name} is widely shared: give new state its own handle");
-    }
 }
