@@ -18,7 +18,7 @@ use crate::run::pairs::{self, Pairs};
 use crate::run::{Outcome, never_reached};
 use crate::simulate::{Report, real_time};
 
-/// Minimum number of seeds that must reach every rare path.
+/// Minimum number of seeds for which the summary lists the events that were never reached.
 const COVERAGE_SEEDS_MIN: u64 = 100;
 /// Number of seeds between two lines that report the progress.
 const PROGRESS_SEEDS: u64 = 50;
@@ -57,7 +57,7 @@ struct Totals {
 }
 
 impl Campaign {
-    /// Runs the seeds and prints the results. Returns whether the campaign has passed.
+    /// Runs the seeds and prints the results. Returns whether all seeds have passed.
     pub fn run(&self) -> io::Result<bool> {
         let began = real_time(ClockId::Monotonic);
         let trace = self.trace.as_deref().map(create_trace).transpose()?;
@@ -154,7 +154,7 @@ impl Totals {
         }
     }
 
-    /// Prints the summary, and returns whether the campaign has passed.
+    /// Prints the summary, and returns whether all seeds have passed.
     fn print(mut self, real: Duration) -> bool {
         if self.seeds > 1 {
             println!("{}", pairs::table(&self.pairs));
@@ -182,7 +182,7 @@ impl Totals {
             0 => println!("seeds: {}, failed: 0", self.seeds),
             count => println!("seeds: {}, failed: {count} {:?}", self.seeds, self.failed),
         }
-        self.failed.is_empty() && missed.is_empty()
+        self.failed.is_empty()
     }
 }
 

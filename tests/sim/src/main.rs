@@ -14,7 +14,9 @@ use tracing_subscriber::filter::Targets;
 #[derive(Debug, Parser)]
 #[command(after_help = "Examples:
   ranch-sim --seed 1 --seeds 1000
-  ranch-sim --seed 417 --trace trace.txt")]
+  ranch-sim --seed 417 --trace trace.txt
+
+Exit code 0: all seeds passed. 1: a seed failed. 2: the seeds could not be run.")]
 struct Args {
     /// First seed.
     #[arg(long, value_name = "N", default_value_t = 1)]

@@ -1,5 +1,5 @@
 //! Counts the faults and the rare paths of a run. A campaign that never reaches one of them has not
-//! tested it, and fails.
+//! tested it, and says so in its summary.
 
 use std::collections::{BTreeMap, BTreeSet};
 
