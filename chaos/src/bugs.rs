@@ -1,29 +1,33 @@
-//! Seeded bugs: patches, each with the test or scenario that must catch it (its catcher). They test
-//! the tests: a bug that is not caught shows a gap.
+//! Seeded bugs, each with the test or scenario that must catch it (its catcher). They test the
+//! tests: a bug that is not caught shows a gap.
 //!
-//! `chaos/bugs/NN-name.patch` reintroduces a bug; `NN-name.toml` describes it and names its
-//! catcher. Each patch is applied to a clone of the checkout, or to the checkout itself.
-//! The catcher must then fail within its time limit, with the message that the manifest expects.
+//! `chaos/bugs/NN-name.toml` describes a bug, its edits and its catcher. One copy of the checkout
+//! gets the edits of all bugs, and `RANCH_BUG` switches one of them on at run time. The catcher
+//! must pass without a bug. With its bug, it must fail in time and with the expected message.
 
+mod build;
 mod command;
+mod sources;
 
 use std::ffi::OsStr;
-use std::fmt;
-use std::fs;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
+use std::{fmt, fs, thread};
 
 use serde::Deserialize;
 
 use crate::error::HarnessError;
-use command::{Deferred, Step, StepOutput};
+pub use build::Build;
+use command::StepOutput;
+use sources::Edit;
 
 /// Path of the seeded bugs within a checkout.
 const BANK: &str = "chaos/bugs";
-/// Maximum time for a build.
-const BUILD_TIMEOUT: Duration = Duration::from_hours(1);
-/// Maximum time for a git command.
-const GIT_TIMEOUT: Duration = Duration::from_mins(2);
+/// The environment variable that names the active bug.
+const SWITCH: &str = "RANCH_BUG";
+/// Maximum time for a catcher without a bug. A campaign then runs all of its seeds.
+const CONTROL_TIMEOUT: Duration = Duration::from_hours(2);
 const SIMULATION_TIMEOUT: Duration = Duration::from_mins(15);
 const MODEL_TIMEOUT: Duration = Duration::from_mins(10);
 /// How each failure of the model begins.
@@ -49,6 +53,8 @@ pub struct Manifest {
     pub simulation: Option<Simulation>,
     /// Present if the comparison with the model catches the bug, too.
     pub model: Option<Model>,
+    #[serde(rename = "edit")]
+    edits: Vec<Edit>,
 }
 
 /// How the comparison of the store with the model catches a bug.
@@ -102,6 +108,12 @@ impl Catcher {
             Self::Model { .. } => "model",
         }
     }
+
+    /// Whether it needs all cores, or most of a machine's loop devices.
+    fn runs_alone(&self) -> bool {
+        let Self::Test { name, .. } = self else { return true };
+        name.starts_with("deploy::") || name.starts_with("scenarios::")
+    }
 }
 
 /// A seeded bug.
@@ -109,8 +121,6 @@ impl Catcher {
 pub struct Bug {
     /// `NN-name`.
     pub name: String,
-    /// The patch that reintroduces it.
-    pub patch: PathBuf,
     /// Its description.
     pub manifest: Manifest,
 }
@@ -122,12 +132,12 @@ pub enum CatchOutcome {
     Caught(Duration),
     /// The catcher passed, so the tests have a gap.
     Missed,
-    /// The catcher failed with another message; the file has its output.
+    /// The catcher did not run, or failed with another message; the file has its output.
     OtherReason(PathBuf),
     /// The catcher did not finish in time.
     TimedOut,
-    /// The patch could not be applied or built; the file says why.
-    NotBuilt(PathBuf),
+    /// The catcher also fails without the bug; the file has its output.
+    ControlFailed(PathBuf),
     /// This machine cannot run the scenario.
     Unsupported,
 }
@@ -141,7 +151,9 @@ impl fmt::Display for CatchOutcome {
                 write!(f, "NOT CAUGHT: it failed for another reason, see {}", file.display())
             }
             Self::TimedOut => f.write_str("NOT CAUGHT in time"),
-            Self::NotBuilt(file) => write!(f, "NOT BUILT, see {}", file.display()),
+            Self::ControlFailed(file) => {
+                write!(f, "NOT CAUGHT: it fails without the bug, see {}", file.display())
+            }
             Self::Unsupported => f.write_str("skipped: its scenario cannot be run here"),
         }
     }
@@ -150,33 +162,68 @@ impl fmt::Display for CatchOutcome {
 /// Reads all seeded bugs of a checkout, sorted by name.
 ///
 /// # Errors
-/// When the directory cannot be read, or a patch has no valid manifest.
+/// When the directory cannot be read, or a manifest is invalid.
 pub fn bank(checkout: &Path) -> Result<Vec<Bug>, HarnessError> {
     let dir = checkout.join(BANK);
     let reading = || format!("reading {}", dir.display());
     let mut bugs = Vec::new();
     for entry in fs::read_dir(&dir).map_err(HarnessError::io(reading()))? {
-        let patch = entry.map_err(HarnessError::io(reading()))?.path();
-        if patch.extension() == Some(OsStr::new("patch")) {
-            bugs.push(Bug::read(patch)?);
+        let file = entry.map_err(HarnessError::io(reading()))?.path();
+        if file.extension() == Some(OsStr::new("toml")) {
+            bugs.push(Bug::read(&file)?);
         }
     }
     bugs.sort_by(|a, b| a.name.cmp(&b.name));
     Ok(bugs)
 }
 
+/// Runs the catchers, up to `jobs` concurrently, and reports each outcome when it is known. With
+/// `has_control`, each catcher first runs once without a bug.
+///
+/// # Errors
+/// When a catcher cannot be started.
+pub fn catch_all(
+    build: &Build,
+    bugs: &[Bug],
+    jobs: usize,
+    has_control: bool,
+    report: &(dyn Fn(&Bug, CatchOutcome) + Sync),
+) -> Result<(), HarnessError> {
+    let mut by_catcher: Vec<Vec<&Bug>> = Vec::new();
+    for bug in bugs {
+        match by_catcher.iter_mut().find(|it| it[0].manifest.catcher == bug.manifest.catcher) {
+            Some(group) => group.push(bug),
+            None => by_catcher.push(vec![bug]),
+        }
+    }
+    let catch = |group: &Vec<&Bug>| {
+        let failure = if has_control { group[0].control(build)? } else { None };
+        for bug in group {
+            report(bug, failure.clone().map_or_else(|| bug.catch(build), Ok)?);
+        }
+        Ok(())
+    };
+    let (alone, concurrent): (Vec<_>, Vec<_>) =
+        by_catcher.into_iter().partition(|group| group[0].manifest.catcher.runs_alone());
+    let taken = AtomicUsize::new(0);
+    let next = || concurrent.get(taken.fetch_add(1, Ordering::Relaxed));
+    let work = || std::iter::from_fn(next).try_for_each(catch);
+    thread::scope(|scope| {
+        let workers: Vec<_> = (0..jobs).map(|_| scope.spawn(work)).collect();
+        let resume = |panic| std::panic::resume_unwind(panic);
+        workers.into_iter().try_for_each(|worker| worker.join().unwrap_or_else(resume))
+    })?;
+    alone.iter().try_for_each(catch)
+}
+
 impl Bug {
-    fn read(patch: PathBuf) -> Result<Self, HarnessError> {
-        let name = patch.file_stem().unwrap_or_default().to_string_lossy().into_owned();
-        let file = patch.with_extension("toml");
-        let text = fs::read_to_string(&file);
+    fn read(file: &Path) -> Result<Self, HarnessError> {
+        let name = file.file_stem().unwrap_or_default().to_string_lossy().into_owned();
+        let text = fs::read_to_string(file);
         let text = text.map_err(HarnessError::io(format!("reading {}", file.display())))?;
-        let wrong = |error: toml::de::Error| HarnessError::Scenario {
-            name: name.clone(),
-            reason: error.to_string(),
-        };
-        let manifest = toml::from_str(&text).map_err(wrong)?;
-        Ok(Self { name, patch, manifest })
+        let invalid = |error| HarnessError::Bugs { reason: format!("{name}: {error}") };
+        let manifest = toml::from_str(&text).map_err(invalid)?;
+        Ok(Self { name, manifest })
     }
 
     /// This bug with the simulation as its catcher, if the manifest says that it catches the bug.
@@ -208,189 +255,32 @@ impl Bug {
         asked == self.name || asked == number
     }
 
-    /// Applies the bug to a clone of the checkout below `scratch`, and runs its catcher there.
-    ///
-    /// # Errors
-    /// When a command cannot be started, or the checkout cannot be cloned.
-    pub fn catch(&self, checkout: &Path, scratch: &Path) -> Result<CatchOutcome, HarnessError> {
-        self.catch_in(&Workspace::prepare(checkout, scratch)?, scratch)
+    /// Runs the catcher without a bug. Returns an outcome unless it passes.
+    fn control(&self, build: &Build) -> Result<Option<CatchOutcome>, HarnessError> {
+        let (ran, log) = build.run(self, false, CONTROL_TIMEOUT)?;
+        Ok(match self.judge(&ran, log.clone()) {
+            CatchOutcome::Missed => None,
+            CatchOutcome::Unsupported => Some(CatchOutcome::Unsupported),
+            _ => Some(CatchOutcome::ControlFailed(log)),
+        })
     }
 
-    /// Applies the bug to the checkout itself, runs its catcher with the build results in `target`,
-    /// and reverts the patch, also if this process is killed. `scratch` gets the log.
-    ///
-    /// # Errors
-    /// When the checkout has uncommitted changes, or a command cannot be started.
-    pub fn catch_in_place(
-        &self,
-        checkout: &Path,
-        target: &Path,
-        scratch: &Path,
-    ) -> Result<CatchOutcome, HarnessError> {
-        fs::create_dir_all(scratch).map_err(HarnessError::io("making a folder for logs"))?;
-        let absolute = |path: &Path| {
-            std::path::absolute(path)
-                .map_err(HarnessError::io(format!("finding {}", path.display())))
-        };
-        let workspace = Workspace { tree: absolute(checkout)?, target: absolute(target)? };
-        workspace.check_clean(scratch)?;
-        let revert = r#"git diff --quiet || git apply --reverse "$0""#;
-        let revert = Deferred::start(revert, &absolute(&self.patch)?, &workspace.tree)?;
-        let outcome = self.catch_in(&workspace, scratch);
-        drop(revert);
-        workspace.check_clean(scratch)?;
-        outcome
-    }
-
-    fn catch_in(
-        &self,
-        workspace: &Workspace,
-        scratch: &Path,
-    ) -> Result<CatchOutcome, HarnessError> {
-        let log = scratch.join(format!("{}.log", self.name));
-        let patch = fs::canonicalize(&self.patch).map_err(HarnessError::io("finding a patch"))?;
-        let apply = [OsStr::new("apply"), patch.as_os_str()];
-        if !workspace.git(apply).run(&log, GIT_TIMEOUT)?.is_good() {
-            return Ok(CatchOutcome::NotBuilt(log));
-        }
-        let (build, run) = match &self.manifest.catcher {
-            Catcher::Test { suite, name } => (
-                if name.starts_with("deploy::") {
-                    // These tests also run the drill.
-                    workspace.cargo(["build", "--workspace", "--locked", "--test", suite, "--bins"])
-                } else {
-                    workspace.cargo([
-                        "test",
-                        "--workspace",
-                        "--locked",
-                        "--test",
-                        suite,
-                        "--no-run",
-                    ])
-                },
-                workspace.cargo([
-                    "test",
-                    "--workspace",
-                    "--locked",
-                    "--test",
-                    suite,
-                    name,
-                    "--",
-                    "--exact",
-                ]),
-            ),
-            Catcher::Scenario { name, seed, minutes } => (
-                // With a test, cargo selects the same features as for the other catchers.
-                workspace.cargo(["build", "--workspace", "--locked", "--bins", "--test", "tidy"]),
-                workspace.scenario(name, *seed, *minutes),
-            ),
-            Catcher::Simulation { seeds } => (
-                workspace.cargo(["build", "--workspace", "--locked", "--test", "simulation"]),
-                workspace.simulation(*seeds),
-            ),
-            Catcher::Model { seeds } => (
-                workspace.cargo(["build", "--workspace", "--locked", "--test", "generated"]),
-                workspace.model(*seeds),
-            ),
-        };
-        if !build.run(&log, BUILD_TIMEOUT)?.is_good() {
-            return Ok(CatchOutcome::NotBuilt(log));
-        }
-        let ran = run.run(&log, Duration::from_secs(self.manifest.within_s))?;
+    fn catch(&self, build: &Build) -> Result<CatchOutcome, HarnessError> {
+        let (ran, log) = build.run(self, true, Duration::from_secs(self.manifest.within_s))?;
         Ok(self.judge(&ran, log))
     }
 
     fn judge(&self, ran: &StepOutput, log: PathBuf) -> CatchOutcome {
         let Some(code) = ran.code else { return CatchOutcome::TimedOut };
-        let scenario = matches!(self.manifest.catcher, Catcher::Scenario { .. });
-        match code {
-            0 => CatchOutcome::Missed,
-            NOT_RUN if scenario => CatchOutcome::Unsupported,
+        match self.manifest.catcher {
+            Catcher::Test { .. } if !ran.output.contains("running 1 test") => {
+                CatchOutcome::OtherReason(log)
+            }
+            Catcher::Scenario { .. } if code == NOT_RUN => CatchOutcome::Unsupported,
+            _ if code == 0 => CatchOutcome::Missed,
             _ if ran.output.contains(&self.manifest.says) => CatchOutcome::Caught(ran.took),
             _ => CatchOutcome::OtherReason(log),
         }
-    }
-}
-
-/// A checkout or its clone, with its target directory.
-struct Workspace {
-    tree: PathBuf,
-    target: PathBuf,
-}
-
-impl Workspace {
-    /// Resets the clone to the checkout's HEAD, without any bug.
-    fn prepare(checkout: &Path, scratch: &Path) -> Result<Self, HarnessError> {
-        fs::create_dir_all(scratch).map_err(HarnessError::io("making a workspace for bugs"))?;
-        let finding = HarnessError::io(format!("finding {}", scratch.display()));
-        let scratch = fs::canonicalize(scratch).map_err(finding)?;
-        let checkout = fs::canonicalize(checkout).map_err(HarnessError::io("finding the bank"))?;
-        let workspace = Self { tree: scratch.join("tree"), target: scratch.join("target") };
-        let log = scratch.join("clone.log");
-        let steps = if workspace.tree.exists() {
-            vec![
-                workspace.git([
-                    "fetch".as_ref(),
-                    "--quiet".as_ref(),
-                    "origin".as_ref(),
-                    "HEAD".as_ref(),
-                ]),
-                workspace.git(["reset", "--quiet", "--hard", "FETCH_HEAD"].map(OsStr::new)),
-            ]
-        } else {
-            let clone = Step::new("git").args(["clone", "--quiet"]);
-            vec![clone.args([&checkout, &workspace.tree])]
-        };
-        for step in steps {
-            if !step.run(&log, GIT_TIMEOUT)?.is_good() {
-                let reason = format!("cannot be cloned, see {}", log.display());
-                return Err(HarnessError::Scenario { name: "the checkout".to_owned(), reason });
-            }
-        }
-        Ok(workspace)
-    }
-
-    fn check_clean(&self, scratch: &Path) -> Result<(), HarnessError> {
-        let diff = self.git(["diff", "--quiet", "HEAD"].map(OsStr::new));
-        if diff.run(&scratch.join("diff.log"), GIT_TIMEOUT)?.is_good() {
-            return Ok(());
-        }
-        Err(HarnessError::Uncommitted { checkout: self.tree.clone() })
-    }
-
-    fn git<'a>(&self, args: impl IntoIterator<Item = &'a OsStr>) -> Step {
-        Step::new("git").args([OsStr::new("-C"), self.tree.as_os_str()]).args(args)
-    }
-
-    fn cargo<const N: usize>(&self, args: [&str; N]) -> Step {
-        let step = Step::new("cargo").args(args).within(&self.tree);
-        step.env("CARGO_TARGET_DIR", &self.target).env("TMPDIR", self.tmp())
-    }
-
-    fn scenario(&self, name: &str, seed: u64, minutes: f64) -> Step {
-        let report = self.target.join("report");
-        let step = Step::new(self.target.join("debug/ranch-chaos")).within(&self.tree);
-        let (seed, minutes) = (seed.to_string(), minutes.to_string());
-        step.args(["run", name, "--seed", &seed, "--minutes", &minutes, "--slack", "10"])
-            .args([OsStr::new("--report"), report.as_os_str()])
-            .env("TMPDIR", self.tmp())
-    }
-
-    fn simulation(&self, seeds: u64) -> Step {
-        let step = Step::new(self.target.join("debug/ranch-sim")).within(&self.tree);
-        step.args(["--seed", "1", "--seeds", &seeds.to_string(), "--fail-fast"])
-    }
-
-    fn model(&self, seeds: u64) -> Step {
-        let step = Step::new(self.target.join("debug/ranch-model")).within(&self.tree);
-        step.args(["--seeds", &seeds.to_string(), "--fail-fast"])
-    }
-
-    fn tmp(&self) -> PathBuf {
-        let tmp = self.target.join("tmp");
-        // If this fails, the program that needs the directory reports it.
-        let _ = fs::create_dir_all(&tmp);
-        tmp
     }
 }
 

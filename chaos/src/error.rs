@@ -66,11 +66,11 @@ pub enum HarnessError {
     /// The run was interrupted by Ctrl-C.
     #[error("interrupted; this run has no result")]
     Interrupted,
-    /// A seeded bug would be mixed with other changes.
-    #[error("{} has uncommitted changes; commit or revert them", checkout.display())]
-    Uncommitted {
-        /// The work tree.
-        checkout: PathBuf,
+    /// The seeded bugs cannot be read, applied or built.
+    #[error("seeded bugs: {reason}")]
+    Bugs {
+        /// The problem and its remedy.
+        reason: String,
     },
     /// A scenario cannot be run.
     #[error("scenario {name}: {reason}")]

@@ -1,12 +1,14 @@
 //! `ranch-chaos`: injects faults into a ranch and checks the answers that clients got.
 
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
+use std::num::NonZero;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::{Args, Parser, Subcommand};
-use ranch_chaos::bugs::{self, Bug, CatchOutcome};
+use ranch_chaos::bugs::{self, Bug, Build, CatchOutcome};
 use ranch_chaos::check::search::{Sampling, search};
 use ranch_chaos::drill::{self, DrillArgs};
 use ranch_chaos::relay::{Distance, Relay};
@@ -36,7 +38,7 @@ enum Command {
     Drill(Box<DrillArgs>),
     /// List the scenarios.
     List,
-    /// Apply seeded bugs, one at a time, and check that each is caught.
+    /// Build a copy with all seeded bugs, and check that each is caught.
     Bugs(BugsArgs),
     /// Check a saved history.
     Check {
@@ -77,12 +79,18 @@ struct BugsArgs {
     /// Checkout with the bank of bugs.
     #[arg(long, value_name = "DIR", default_value = ".")]
     checkout: PathBuf,
-    /// Directory for the logs, the clone and its build; below TMPDIR if omitted.
+    /// Directory for the logs, the copy and its build; below TMPDIR if omitted.
     #[arg(long, value_name = "DIR")]
     scratch: Option<PathBuf>,
-    /// Patch the clean checkout itself, build in its target directory, and revert each patch.
+    /// Accepted for compatibility; has no effect.
+    #[arg(long = "in-place", hide = true)]
+    _in_place: bool,
+    /// Number of tests that run concurrently.
+    #[arg(long, value_name = "COUNT", default_value = "4")]
+    jobs: NonZero<usize>,
+    /// Skip the check that each test passes without a bug.
     #[arg(long)]
-    in_place: bool,
+    no_control: bool,
     /// Run only the simulation, with the bugs that it catches.
     #[arg(long)]
     simulation: bool,
@@ -210,6 +218,9 @@ fn list() -> Result<bool, HarnessError> {
 
 fn catch_bugs(args: BugsArgs) -> Result<bool, HarnessError> {
     let bank = bugs::bank(&args.checkout)?;
+    if let Some(name) = args.bugs.iter().find(|name| !bank.iter().any(|bug| bug.is(name))) {
+        return Err(HarnessError::Bugs { reason: format!("there is no bug {name}; see --list") });
+    }
     let asked = |bug: &&Bug| args.bugs.is_empty() || args.bugs.iter().any(|name| bug.is(name));
     let only = [(args.simulation, "simulation"), (args.model, "model")].into_iter().find(|it| it.0);
     let layers = |bug: &Bug| {
@@ -232,22 +243,18 @@ fn catch_bugs(args: BugsArgs) -> Result<bool, HarnessError> {
         return Ok(true);
     }
     let scratch = args.scratch.unwrap_or_else(|| std::env::temp_dir().join("ranch-bugs"));
-    let target = std::env::var_os("CARGO_TARGET_DIR");
-    let target = target.map_or_else(|| args.checkout.join("target"), PathBuf::from);
-    let mut missed = 0;
-    for bug in &chosen {
-        let mut is_missed = false;
-        for bug in layers(bug) {
-            let caught = if args.in_place {
-                bug.catch_in_place(&args.checkout, &target, &scratch)?
-            } else {
-                bug.catch(&args.checkout, &scratch)?
-            };
-            println!("{:<36} {:<10} {caught}", bug.name, bug.manifest.catcher.layer());
-            is_missed |= !matches!(caught, CatchOutcome::Caught(_) | CatchOutcome::Unsupported);
+    let trials: Vec<_> = chosen.iter().copied().flat_map(layers).collect();
+    eprintln!("building; see {}", scratch.join("build.log").display());
+    let build = Build::make(&args.checkout, &scratch, &bank, &trials)?;
+    let (misses, missed) = std::sync::mpsc::sync_channel(trials.len());
+    bugs::catch_all(&build, &trials, args.jobs.get(), !args.no_control, &|bug, outcome| {
+        println!("{:<42} {:<10} {outcome}", bug.name, bug.manifest.catcher.layer());
+        if !matches!(outcome, CatchOutcome::Caught(_) | CatchOutcome::Unsupported) {
+            // The receiver outlives this call.
+            let _ = misses.send(bug.name.clone());
         }
-        missed += u32::from(is_missed);
-    }
+    })?;
+    let missed = missed.try_iter().collect::<BTreeSet<_>>().len();
     println!("{} bugs, {missed} not caught", chosen.len());
     Ok(!chosen.is_empty() && missed == 0)
 }

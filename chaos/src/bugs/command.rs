@@ -1,7 +1,7 @@
 //! Runs a command with a time limit and keeps its output in a file.
 
 use std::ffi::OsStr;
-use std::fs::{self, OpenOptions};
+use std::fs::{self, File};
 use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
@@ -20,7 +20,7 @@ pub struct Step(Command);
 /// The result of a command.
 #[derive(Clone, Debug)]
 pub struct StepOutput {
-    /// Its exit code; absent if it timed out or was ended by a signal.
+    /// Its exit code, or -1 after a signal; absent if it timed out.
     pub code: Option<i32>,
     pub output: String,
     /// How long it took.
@@ -58,46 +58,23 @@ impl Step {
         self
     }
 
-    /// Runs the command and appends its output to `log`.
+    /// Runs the command and writes its output to `log`.
     ///
     /// # Errors
     /// When the command cannot be started or the log cannot be written.
     pub fn run(mut self, log: &Path, limit: Duration) -> Result<StepOutput, HarnessError> {
         let doing = || format!("running {}", self.0.get_program().to_string_lossy());
-        let opened = OpenOptions::new().create(true).append(true).open(log);
+        let opened = File::create(log);
         let file = opened.map_err(HarnessError::io(format!("opening {}", log.display())))?;
         let errors = file.try_clone().map_err(HarnessError::io(doing()))?;
-        let before = fs::metadata(log).map_or(0, |metadata| metadata.len()) as usize;
         let doing = doing();
         let began = Instant::now();
         let command = self.0.stdin(Stdio::null()).stdout(file).stderr(errors).process_group(0);
         let child = command.spawn().map_err(HarnessError::io(doing))?;
         let code = wait(child, limit);
         let output = fs::read(log).unwrap_or_default();
-        let output = String::from_utf8_lossy(output.get(before..).unwrap_or_default()).into_owned();
+        let output = String::from_utf8_lossy(&output).into_owned();
         Ok(StepOutput { code, output, took: began.elapsed() })
-    }
-}
-
-/// A shell script that runs when this value is dropped, or when this process ends in any way.
-#[derive(Debug)]
-pub struct Deferred(Child);
-
-impl Deferred {
-    /// Starts a shell in `dir` that waits for the end of its input. `$0` is `argument`.
-    pub fn start(script: &str, argument: &Path, dir: &Path) -> Result<Self, HarnessError> {
-        let mut shell = Command::new("sh");
-        shell.arg("-c").arg(format!("read -r line; {script}")).arg(argument).current_dir(dir);
-        // Ctrl-C does not reach another process group.
-        let child = shell.stdin(Stdio::piped()).process_group(0).spawn();
-        child.map(Self).map_err(HarnessError::io("running sh"))
-    }
-}
-
-impl Drop for Deferred {
-    fn drop(&mut self) {
-        // Waiting closes the shell's input. The script prints its own errors.
-        let _ = self.0.wait();
     }
 }
 
@@ -116,5 +93,5 @@ fn wait(mut child: Child, limit: Duration) -> Option<i32> {
     }
     // The thread ends with the child.
     let _ = waiting.join();
-    status.ok()?.ok()?.code()
+    Some(status.ok()?.ok()?.code().unwrap_or(-1))
 }
