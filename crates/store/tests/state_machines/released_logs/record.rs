@@ -9,18 +9,22 @@ use ranch_proto::schema::{Command, OpStatus};
 use super::{FOLDER, Log, Section, answer_hash, leader_after, sections};
 use crate::parts_support::{Leader, MIB, adding, cut};
 use crate::ranges::{range, remove, restore, transfer};
+use crate::repeats::keyed;
 use crate::support::*;
 
 type Workload = fn(&mut Leader);
 
 /// Each workload becomes a section. Repetitive contents keep the file small.
-const WORKLOADS: [(&str, Workload); 6] = [
+const WORKLOADS: [(&str, Workload); 9] = [
     ("writes, appends and deletions", change_scrolls),
     ("bulk operations", run_bulk_operations),
     ("the history budget", exceed_the_budget),
     ("kinds of versions in a full history", share_the_budget),
     ("an undo of one key's changes", undo_an_author),
     ("an evicted upload", evict_an_upload),
+    ("an undo across a move", undo_across_a_move),
+    ("the kept reads of a batch", repeat_a_batch),
+    ("a protected deletion", protect_a_deletion),
 ];
 
 fn change_scrolls(leader: &mut Leader) {
@@ -81,6 +85,41 @@ fn evict_an_upload(leader: &mut Leader) {
         leader.now_ms += 60_000;
     }
     assert_eq!(leader.usage().uploads, 1);
+}
+
+fn undo_across_a_move(leader: &mut Leader) {
+    leader.quota_bytes = None;
+    let at = leader.change(write("field/east/plan", "sow"));
+    let edit = command(vec![write("field/east/plan", "burn")]);
+    leader.propose(&Command { key_id: "k-a".into(), ..edit });
+    leader.finish(&transfer(Kind::Move, "field/east/", "field/west/"));
+    leader.finish(&range(Kind::Restore, "field/", |op| {
+        (op.at, op.authors, op.follows_moves) = (at, vec!["k-a".into()], true);
+    }));
+    assert_eq!(leader.replica.text("field/west/plan").unwrap(), "sow");
+}
+
+fn repeat_a_batch(leader: &mut Leader) {
+    leader.change(write("job", "feed"));
+    // An earlier release's idempotency key may still be remembered.
+    let batch = keyed(100 + leader.version as u8, 1, vec![read("job"), delete("job")]);
+    for _ in 0..2 {
+        let taken = leader.propose(&with_new_id(&batch)).results.remove(0);
+        assert_eq!(taken.text.unwrap(), "feed");
+    }
+}
+
+fn protect_a_deletion(leader: &mut Leader) {
+    const DAY_MS: u64 = 86_400_000;
+    let at = leader.change(write("deed", &"d".repeat(20_000)));
+    leader.clean_up(2 * DAY_MS);
+    leader.quota_bytes = Some(leader.usage().storage_bytes + MIB as u64);
+    leader.change(delete("deed"));
+    let first = leader.change(write("scratch", "first"));
+    for number in 0..100 {
+        leader.change(write("scratch", &format!("{number:02}").repeat(20_000)));
+    }
+    assert!(leader.is_dropped("scratch", first) && !leader.is_dropped("deed", at));
 }
 
 #[test]
