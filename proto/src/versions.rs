@@ -31,15 +31,16 @@ use crate::refusal::ShardError;
 use crate::schema::{Recover, Versions};
 
 /// Formats that this binary opens and replays.
-pub const FORMATS: VersionRange = VersionRange { min: 1, max: 8 };
+pub const FORMATS: VersionRange = VersionRange { min: 1, max: 9 };
 /// The oldest cluster version at which this binary serves clients: that of the previous release.
-pub const SERVED_MIN: u32 = 7;
+pub const SERVED_MIN: u32 = 8;
 /// Protocols that this binary supports.
 pub const PROTOCOLS: VersionRange = VersionRange { min: 4, max: 4 };
 
 /// A feature that requires a minimum cluster version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Feature {
+    // Every served cluster has these. They remain to replay older entries and read older data.
     /// Shards keep the texts that a batch with writes has read, for its retries.
     KeptReads,
     /// Tenants create and revoke keys.
@@ -52,15 +53,8 @@ pub enum Feature {
     SecretSettings,
     /// Shards record where a tenant's scrolls have moved from, and only an erasure compacts there.
     MoveSources,
-    /// The meta group stores each backup repository's schedule and health.
-    BackupRepositories,
-    /// An unchanged shard is verified once a day, and its replicas do not report that as overdue.
-    DailyVerification,
     /// A full history protects the scrolls that were deleted in the last day.
     ProtectedDeletions,
-    /// An undo by key restores a text at the address to which others have moved its scroll.
-    UndoAcrossMoves,
-    // Every served cluster has these. They remain to replay older entries and read older data.
     /// Nodes register machine keys, and a cluster of two can shrink to one.
     MachineKeys,
     /// Shards record each tenant's last erasure and move, for replicas that install a snapshot.
@@ -138,10 +132,7 @@ impl Feature {
             | Self::AdminIdempotency
             | Self::SecretSettings
             | Self::MoveSources
-            | Self::BackupRepositories
-            | Self::DailyVerification
-            | Self::ProtectedDeletions
-            | Self::UndoAcrossMoves => 8,
+            | Self::ProtectedDeletions => 8,
             Self::MachineKeys | Self::LastMarks | Self::HistoryShares | Self::UploadEviction => 7,
             Self::ErasureAcrossMoves
             | Self::RefreshGrace

@@ -17,9 +17,9 @@ use crate::lifecycle::{LIMIT, TENANT, judge, load};
 use crate::support::{cli, stdout};
 
 /// Formats and protocols of the previous release.
-pub const OLD: &str = "6-7/4-4";
+pub const OLD: &str = "7-8/4-4";
 /// Newest format of that release.
-pub const OLD_FORMAT: u32 = 7;
+pub const OLD_FORMAT: u32 = 8;
 /// Environment variable that sets them, only in test builds.
 pub const VERSIONS: &str = "RANCH_TEST_VERSIONS";
 const NODES: u32 = 3;

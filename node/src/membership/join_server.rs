@@ -15,7 +15,7 @@ use ranch_proto::schema::{
     JoinNode, JoinReply, JoinRequest, MetaStatus, NodeRecord, RanchSettings, meta_command::Action,
     record,
 };
-use ranch_proto::versions::{Feature, SupportedVersions};
+use ranch_proto::versions::SupportedVersions;
 use ranch_proto::{NodeId, ShardError};
 use tonic::Status;
 
@@ -210,9 +210,8 @@ impl JoinServer {
         if key.is_empty() || directory.owner_of_machine_key(key).is_some() {
             return Ok(0);
         }
-        let yields = |it: &NodeRecord| it.leaving && directory.allows(Feature::ReusedAddresses);
         let by_name = directory.nodes.values().find(|it| it.name == new.name);
-        let by_addr = directory.nodes.values().find(|it| it.addr == new.addr && !yields(it));
+        let by_addr = directory.nodes.values().find(|it| it.addr == new.addr && !it.leaving);
         let (old, taken, flag) = match (by_name, by_addr) {
             (None, None) => return Ok(0),
             (Some(one), Some(other)) if one.id != other.id => {

@@ -90,8 +90,7 @@ fn spawn_replication(
 
     tasks.spawn("gossip", exchange::INTERVAL, Exchange::new(handles.gossiper.clone()));
 
-    let (disk, version) = (storage.disk.clone(), cluster.feed.version().clone());
-    let task = Rounds::new(verifier.clone(), groups.clone(), disk, client.clone(), version);
+    let task = Rounds::new(verifier.clone(), groups.clone(), storage.disk.clone(), client.clone());
     tasks.spawn("verify-replicas", rounds::INTERVAL, task);
 
     let task = TrackCatchUps {

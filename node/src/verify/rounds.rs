@@ -14,7 +14,6 @@ use ranch_proto::schema::{
     DivergentRows, HashRows, Request, RowSlice, RowsHash, VerifyResult, reply, request,
     rows_hash::State, verify_result::Verdict,
 };
-use ranch_proto::versions::{ClusterVersion, Feature};
 use ranch_proto::{GroupId, ReplicaId, ShardError};
 use ranch_raft::GroupCore;
 use tokio::time::Interval;
@@ -52,7 +51,6 @@ pub(crate) struct Rounds {
     groups: Arc<Groups>,
     disk: Arc<Disk>,
     client: NodeClient,
-    version: ClusterVersion,
     schedules: BTreeMap<GroupId, Schedule>,
     /// The contents of the checkpoint file.
     saved: String,
@@ -77,14 +75,12 @@ impl Rounds {
         groups: Arc<Groups>,
         disk: Arc<Disk>,
         client: NodeClient,
-        version: ClusterVersion,
     ) -> Self {
         Self {
             verifier,
             groups,
             disk,
             client,
-            version,
             schedules: BTreeMap::new(),
             saved: String::new(),
             is_busy: false,
@@ -142,8 +138,7 @@ impl Task for Rounds {
             }
             // The period shrinks with the data.
             schedule.due = schedule.due.min(Some(now + period.max(REPEAT_INTERVAL)));
-            let fingerprint = fingerprint(&self.groups, group)
-                .filter(|_| self.version.allows(Feature::DailyVerification));
+            let fingerprint = fingerprint(&self.groups, group);
             // A full disk needs the space that a hash would pin.
             let is_due = schedule.due.is_some_and(|at| at <= now) && !self.disk.is_full();
             if (is_due && !schedule.can_skip(fingerprint)) || schedule.is_requested {

@@ -289,7 +289,7 @@ fn moves_are_reported_and_are_no_problem() {
 fn notes_say_what_prevents_the_next_version() {
     use ranch_proto::versions::{SupportedVersions, VersionRange};
 
-    let (one, eight) = (VersionRange { min: 1, max: 1 }, VersionRange { min: 7, max: 8 });
+    let (one, ours) = (VersionRange { min: 1, max: 1 }, VersionRange { min: 8, max: 9 });
     let cluster_at = |at: u32, formats: [Option<VersionRange>; 3]| {
         let mut directory = directory();
         let cluster = ClusterRecord { version: at, ..directory.cluster.clone().unwrap() };
@@ -302,20 +302,20 @@ fn notes_say_what_prevents_the_next_version() {
         });
         summarize(&directory, &replies.collect())
     };
-    let old = cluster_at(6, [Some(eight), Some(VersionRange { min: 1, max: 6 }), Some(eight)]);
+    let old = cluster_at(7, [Some(ours), Some(VersionRange { min: 1, max: 7 }), Some(ours)]);
     let pending = old.checks.iter().find(|it| it.code == Check::UPGRADE_PENDING.code).unwrap();
-    assert!(pending.message.ends_with("from 7 on: it waits for node2"), "{pending:?}");
-    let mixed = cluster_at(7, [Some(eight), None, Some(eight)]);
-    assert_eq!((mixed.cluster_version, mixed.next_version), (7, None));
+    assert!(pending.message.ends_with("from 8 on: it waits for node2"), "{pending:?}");
+    let mixed = cluster_at(8, [Some(ours), None, Some(ours)]);
+    assert_eq!((mixed.cluster_version, mixed.next_version), (8, None));
     assert_eq!(mixed.nodes[1].formats, Versions { min: 1, max: 1 }, "one that says nothing");
-    assert_eq!(mixed.notes, ["the ranch stays at cluster version 7 until node2 supports 8, too"]);
-    let ready = cluster_at(7, [Some(eight); 3]);
-    assert_eq!(ready.next_version, Some(8));
+    assert_eq!(mixed.notes, ["the ranch stays at cluster version 8 until node2 supports 9, too"]);
+    let ready = cluster_at(8, [Some(ours); 3]);
+    assert_eq!(ready.next_version, Some(9));
     assert!(ready.notes[0].contains("upgrade --finish"), "{:?}", ready.notes);
-    let done = cluster_at(8, [Some(eight); 3]);
-    assert_eq!((done.cluster_version, done.next_version, done.notes.len()), (8, None, 0));
+    let done = cluster_at(9, [Some(ours); 3]);
+    assert_eq!((done.cluster_version, done.next_version, done.notes.len()), (9, None, 0));
     let shown = serde_json::to_value(&done).unwrap();
-    assert_eq!(shown["cluster_version"], 8);
+    assert_eq!(shown["cluster_version"], 9);
     assert_eq!(shown["nodes"][0]["protocols"], serde_json::json!({"min": 1, "max": 1}));
 }
 

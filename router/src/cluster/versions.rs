@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use ranch_api::admin::{Check, Cluster, Node, Router, Versions};
 use ranch_proto::Directory;
 use ranch_proto::schema::{NodeRecord, NodeStatusReply};
-use ranch_proto::versions::{Feature, SERVED_MIN, SupportedVersions};
+use ranch_proto::versions::{SERVED_MIN, SupportedVersions};
 
 use super::{StatusReplies, listed};
 
@@ -30,8 +30,7 @@ pub(super) fn router_ids(replies: &StatusReplies) -> BTreeSet<u64> {
     for reply in replies.values().flatten() {
         ids.extend(reply.can_notify.then_some(u64::from(reply.node)));
         let processes = reply.routers.iter().filter_map(|router| router.process.as_ref());
-        let able = processes.filter(|it| it.format_max >= Feature::SecretSettings.since());
-        ids.extend(able.map(|process| process.boot));
+        ids.extend(processes.map(|process| process.boot));
     }
     ids
 }

@@ -179,11 +179,7 @@ async fn the_operator_can_turn_creation_off() {
     assert_eq!(switch(true).await.json()["child_keys"], true);
     create(&router, &will, body.clone()).await;
 
-    // Nodes of the previous release must not get any new command or field.
+    // An old cluster serves this route, but its nodes may not know the field.
     router.set_version(Feature::ChildKeys.since() - 1);
-    let manager = admin.post("/api/v2/admin/tenants/will/keys", r#"{"manages_keys":true}"#).await;
-    for reply in [request(&will, &body).await, revoke(&will, &key).await, switch(false).await] {
-        assert_refused(&reply, 409, "cluster version 8");
-    }
-    assert_refused(&manager, 409, "cluster version 8");
+    assert_refused(&switch(false).await, 409, "cluster version 8");
 }

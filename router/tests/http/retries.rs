@@ -83,7 +83,8 @@ async fn an_idempotency_key_belongs_to_one_request_of_one_administrator() {
     let second = router.client(created["api_key"].as_str().unwrap());
     assert_eq!(send(&second.with("idempotency-key", "1"), &add("bob")).await.status, 409);
     router.set_version(Feature::AdminIdempotency.since() - 1);
-    assert_eq!(send(&keyed, &add("eve")).await.status, 201, "older nodes would drop the key");
+    let change = r#"PATCH admin/cluster {"balance_tenants":true}"#;
+    assert_eq!(send(&keyed, change).await.status, 200, "older nodes would drop the key");
 }
 
 /// Sends a request without letting the router run, as if that hung.

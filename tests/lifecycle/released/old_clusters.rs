@@ -21,7 +21,7 @@ use crate::support::{cli, stdout};
 const NEW_ADMIN_KEY: &str = "pmb-v1-0123456789abcdef0123456789abcdef";
 
 /// A release that runs together with no node of this one.
-const TOO_OLD: Release = Release::Imitated("5-6/4-4");
+const TOO_OLD: Release = Release::Imitated("6-7/4-4");
 
 /// The stopped nodes of a release, with `hold_version`.
 fn prepare(release: &str) -> (GrowingRanch, Contents) {
@@ -61,7 +61,7 @@ async fn assert_served(growing: &GrowingRanch, contents: &Contents) {
 /// R12.
 #[tokio::test]
 async fn an_old_cluster_is_served_once_its_last_node_is_upgraded() {
-    let (mut growing, contents) = prepare("0.5.0");
+    let (mut growing, contents) = prepare("0.6.0");
     for (id, release) in [(1, None), (2, None), (3, Some(&TOO_OLD))] {
         start(&mut growing.ranch, id, release);
     }
@@ -116,7 +116,7 @@ async fn an_old_cluster_is_recovered_from_one_node() {
 async fn the_previous_release_is_upgraded_from_a_version_that_it_held_back() {
     let binary = std::env::var_os(RELEASED_BINARY).expect("the binary of the release");
     let release = Release::Binary(PathBuf::from(binary));
-    let (mut growing, contents) = prepare("0.5.0");
+    let (mut growing, contents) = prepare("0.6.0");
     for id in 1..=3 {
         start(&mut growing.ranch, id, Some(&release));
     }
@@ -139,7 +139,7 @@ async fn the_previous_release_is_upgraded_from_a_version_that_it_held_back() {
 async fn the_previous_release_serves_its_version_while_a_node_is_missing() {
     let binary = std::env::var_os(RELEASED_BINARY).expect("the binary of the release");
     let release = Release::Binary(PathBuf::from(binary));
-    let (mut growing, contents) = prepare("0.5.0");
+    let (mut growing, contents) = prepare("0.6.0");
     start(&mut growing.ranch, 1, None);
     start(&mut growing.ranch, 2, Some(&release));
     install(growing.ranch.router(), Some(&release));
@@ -169,7 +169,7 @@ async fn the_previous_release_serves_its_version_while_a_node_is_missing() {
 async fn the_previous_release_leaves_a_node_that_needs_a_snapshot_to_rise() {
     let binary = std::env::var_os(RELEASED_BINARY).expect("the binary of the release");
     let release = Release::Binary(PathBuf::from(binary));
-    let (mut growing, contents) = prepare("0.5.0");
+    let (mut growing, contents) = prepare("0.6.0");
     for id in [1, 2] {
         start(&mut growing.ranch, id, Some(&release));
     }

@@ -17,7 +17,6 @@ use ranch_proto::schema::get_version::At;
 use ranch_proto::schema::range_op::Kind;
 use ranch_proto::schema::range_progress::State;
 use ranch_proto::schema::{Command, Idempotency, OpStatus, RangeOp, RangeProgress};
-use ranch_proto::versions::Feature;
 use ranch_proto::{Coordinate, Pattern, RequestId};
 use tokio::time::Instant;
 
@@ -160,7 +159,7 @@ impl Operation {
         let idempotency = self.idempotency(call, caller)?;
         if let Some(author) = self.op.authors.pop() {
             self.op.authors = authors::key_ids(call, caller, &author)?;
-            self.op.follows_moves = call.app.directory().read().allows(Feature::UndoAcrossMoves);
+            self.op.follows_moves = true;
         }
         if self.op.kind() == Kind::Restore {
             self.resolve_moments(call, caller).await?;
@@ -299,11 +298,10 @@ impl Operation {
         let source = Source::new(call, caller)?;
         let moment = history::moment("at", &self.moment)?;
         let resolved = source.resolve(moment).await?;
-        let is_protected = call.app.directory().read().allows(Feature::ProtectedDeletions);
         match (resolved, moment) {
             (Some(revision), _) => self.op.at = revision,
             // The shard rejects revision 0, unless this request continues an earlier one.
-            _ if !is_protected || self.until.is_some() => self.op.at = 0,
+            _ if self.until.is_some() => self.op.at = 0,
             // Protected deletions outlive the start of the history.
             (None, At::Revision(revision)) => self.op.at = revision,
             (None, At::TimeMs(time_ms)) => self.op.at_ms = Some(time_ms),

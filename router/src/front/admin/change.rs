@@ -45,6 +45,7 @@ impl From<Action> for Change<'_> {
 /// Identifies a request across its retries, if it has an idempotency key that the cluster honours.
 pub fn retry_key(call: &Call<'_>, uri: &Uri, body: &[u8]) -> Result<Option<RetryKey>, ApiError> {
     let directory = call.app.directory().read();
+    // An old cluster accepts some changes, such as a drain, while it waits for its upgrade.
     if call.method.is_safe() || !directory.allows(Feature::AdminIdempotency) {
         return Ok(None);
     }

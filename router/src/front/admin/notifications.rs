@@ -35,7 +35,6 @@ pub fn show(call: &Call<'_>) -> Response {
 pub async fn set(call: &Call<'_>, body: &[u8]) -> Result<Response, ApiError> {
     let given: NotificationSettings = secrets::parse(body)?;
     let settings = Settings::new(&given)?;
-    secrets::check_version(call)?;
     send_test(call, &settings)
         .await
         .map_err(|reason| ApiError::Refused { reason: format!("{reason}; nothing was changed") })?;

@@ -6,7 +6,6 @@ use ranch_api::admin::{SecretChange, SecretRevision, SecretValue};
 use ranch_api::logins::HTTPS_CA_SETTING;
 use ranch_proto::schema::{SetSecret, meta_command::Action, record::Entity};
 use ranch_proto::secret_setting::is_valid_name;
-use ranch_proto::versions::Feature;
 
 use super::lifecycle::propose;
 use crate::core::describe::{Description, FLAG, Parameter, STRING, argument, json, query};
@@ -54,22 +53,11 @@ pub async fn set(
     value: Bytes,
     if_revision: Option<u64>,
 ) -> Result<u64, ApiError> {
-    check_version(call)?;
     let action = Action::SetSecret(SetSecret { name: name.to_owned(), value, if_revision });
     match propose(call, action, "change secret setting", name).await? {
         Entity::Secret(setting) => Ok(setting.revision),
         _ => Err(ApiError::InvalidReply),
     }
-}
-
-/// Fails while older nodes could be in the cluster. They would not understand the command.
-pub fn check_version(call: &Call<'_>) -> Result<(), ApiError> {
-    if call.app.directory().read().allows(Feature::SecretSettings) {
-        return Ok(());
-    }
-    let version = Feature::SecretSettings.since();
-    let reason = format!("this needs cluster version {version}; finish the upgrade first");
-    Err(ApiError::NotNow { reason })
 }
 
 fn check_name(name: &str) -> Result<(), ApiError> {

@@ -14,7 +14,6 @@ use ranch_proto::phext::PhextName;
 use ranch_proto::schema::{
     Command, GetScroll, Idempotency, Op, OpResult, OpStatus, Scroll, op::Kind,
 };
-use ranch_proto::versions::Feature;
 use ranch_proto::{Coordinate, RequestId, media_type};
 
 use crate::core::accounting::budget::PAGE_MEMORY_BYTES;
@@ -308,8 +307,7 @@ async fn execute_writes(
     batch: &Batch,
 ) -> Result<Response, ApiError> {
     let mut idempotency = scrolls::idempotency(call, &caller.tenant, || batch.content.clone())?;
-    let keeps_reads = batch.sent().any(|op| op.kind() == Kind::Read)
-        && call.app.directory().read().allows(Feature::KeptReads);
+    let keeps_reads = batch.sent().any(|op| op.kind() == Kind::Read);
     if keeps_reads && idempotency.is_none() {
         let (key, content) = (RequestId::random_bytes(), RequestId::random_bytes());
         idempotency = Some(Idempotency { key, content });

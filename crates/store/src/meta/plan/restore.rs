@@ -49,7 +49,7 @@ pub(super) fn begin(
     if directory.allows(Feature::ChildKeys) {
         listed.extend(request.child_keys);
     } else {
-        // Nodes of the previous release do not know this field.
+        // Release 0.6.0 does not know this field.
         for key in &mut listed {
             key.manages_keys = None;
         }

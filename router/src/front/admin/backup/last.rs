@@ -4,7 +4,6 @@ use bytes::Bytes;
 use http::StatusCode;
 use ranch_api::admin::{self, BackupTrigger, LastBackup};
 use ranch_proto::schema::{BackupResult, meta_command::Action};
-use ranch_proto::versions::Feature;
 
 use super::schedules::check_name;
 use crate::cluster::backup;
@@ -21,9 +20,7 @@ pub async fn report(call: &Call<'_>, body: &Bytes) -> Result<Response, ApiError>
         input::json(body)?;
     let failure = failure.unwrap_or_default();
     let mut result = BackupResult { stored, failure, damaged_chunks, ..BackupResult::default() };
-    // Older nodes would ignore these fields, so their replicas would differ.
-    let has_repositories = call.app.directory().read().allows(Feature::BackupRepositories);
-    if let Some(name) = repository.filter(|_| has_repositories) {
+    if let Some(name) = repository {
         result.repository = check_name("repository", Some(&name))?;
         result.from_timer = trigger == Some(BackupTrigger::Timer);
         result.scheduled = trigger == Some(BackupTrigger::Schedule);

@@ -8,7 +8,6 @@ use ranch_proto::schema::{ChangeRepository, meta_command::Action};
 use crate::core::describe::{Description, NUMBER, Parameter, STRING, json, query, reply};
 use crate::core::error::ApiError;
 use crate::core::request::call::Call;
-use crate::front::admin::secrets;
 use crate::front::admin::tenants::propose;
 use crate::http::date;
 use crate::http::response::{self, Response};
@@ -58,8 +57,6 @@ async fn submit(
     request: ChangeRepository,
     audit_name: &'static str,
 ) -> Result<(), ApiError> {
-    // Schedules came with the same cluster version as the secret settings that they need.
-    secrets::check_version(call)?;
     let name = request.name.clone();
     propose(call, Action::ChangeRepository(request), audit_name, &name).await.map(drop)
 }

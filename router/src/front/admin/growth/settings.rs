@@ -22,6 +22,7 @@ use crate::http::response::{self, Response};
 pub async fn change(call: &Call<'_>, body: &[u8]) -> Result<Response, ApiError> {
     let changes: ClusterChanges = input::json(body)?;
     check_ranges(changes)?;
+    // This route is available while an old cluster waits for its upgrade.
     if changes.child_keys.is_some() && !call.app.directory().read().allows(Feature::ChildKeys) {
         return Err(ChildKeyError::Version.into());
     }

@@ -8,9 +8,7 @@ use ranch_api::keys::{CreatedKey, Key, KeyRole, KeyStatus, Keys, NewKey, Revoked
 use ranch_api::tenants_file::HASH_PREFIX;
 use ranch_proto::Directory;
 use ranch_proto::api_key::{self, CHOSEN_KEY_MIN, Secret};
-use ranch_proto::child_key::ChildKeyError;
 use ranch_proto::schema::{KeyRecord, RemoveKey, Role, meta_command::Action, record};
-use ranch_proto::versions::Feature;
 
 use super::{TENANT_ID, input, propose};
 use crate::core::describe::{Description, Parameter, STRING, argument, json};
@@ -69,9 +67,6 @@ fn addition(
 ) -> Result<Action, ApiError> {
     if role != Role::Admin {
         call.app.tenant(tenant)?;
-    }
-    if new.manages_keys.is_some() && !call.app.directory().read().allows(Feature::ChildKeys) {
-        return Err(ChildKeyError::Version.into());
     }
     if new.manages_keys == Some(true) && role == Role::Metrics {
         let expected = "false for a key for metrics";

@@ -21,7 +21,6 @@ use ranch_proto::schema::{
     read_request,
 };
 use ranch_proto::stage::COMMAND_BYTES_MAX;
-use ranch_proto::versions::Feature;
 
 use super::list::{PAGING, Page};
 use super::{TENANT_ID, input, keys, propose, propose_for_tenant, status};
@@ -71,12 +70,6 @@ pub async fn begin(call: &Call<'_>, body: Bytes) -> Result<Response, ApiError> {
         .map_err(|_| malformed("the body is not a tenant from a backup"))?;
     let tenant = request.tenant.as_ref().ok_or_else(|| malformed("the body has no tenant id"))?;
     let id = tenant.id.clone();
-    let has_new_keys =
-        !request.child_keys.is_empty() || request.keys.iter().any(|it| it.manages_keys.is_some());
-    if has_new_keys && !call.app.directory().read().allows(Feature::ChildKeys) {
-        let reason = format!("the keys of tenant {id} need cluster version 8; upgrade all nodes");
-        return Err(ApiError::NotNow { reason });
-    }
     // A home zone need not exist: its nodes may join later, and the status reports it until then.
     let action = Action::RestoreTenant(request);
     let tenant = propose_for_tenant(call, action, "begin to restore tenant", &id).await?;
