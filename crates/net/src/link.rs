@@ -156,7 +156,7 @@ impl LinkOptions {
         let format_max = SupportedVersions::ours().formats.max;
         let caller = Some(Watcher { node, version, boot, format_max });
         let cluster_id = self.cluster_id.read().clone();
-        WatchRequest { epoch, cluster_id, caller, ..WatchRequest::default() }
+        WatchRequest { epoch, cluster_id, caller, accepts_pages: true, ..WatchRequest::default() }
     }
 }
 

@@ -295,6 +295,9 @@ impl Ranch for Service {
         let request = request.into_inner();
         self.check_cluster(&request.cluster_id)?;
         self.witness.note_router(&request);
+        if !request.accepts_pages {
+            return Err(Status::failed_precondition("the caller runs 0.6.0 or older; upgrade it"));
+        }
         let position = self.cluster.feed.position(&request);
         let registration = self.register_router(&caller, request);
         let feed = Arc::clone(&self.cluster.feed);

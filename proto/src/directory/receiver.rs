@@ -8,7 +8,7 @@ use bytes::Bytes;
 
 use super::Directory;
 use super::order::SHARD;
-use crate::schema::{CopyPage, PartialCopy, Record, WatchEvent, WatchRequest};
+use crate::schema::{PartialCopy, Record, WatchEvent, WatchRequest};
 
 /// What a directory has to do.
 #[derive(Debug)]
@@ -37,14 +37,13 @@ impl WatchReceiver {
         let partial = self.partial.as_ref();
         let resume =
             partial.map(|(copy, at)| PartialCopy { epoch: copy.epoch, cursor: at.clone() });
-        WatchRequest { accepts_pages: true, resume, ..request }
+        WatchRequest { resume, ..request }
     }
 
     /// Takes the records out of an event. A new copy shares equal records with `current`, so that
     /// it needs little further memory.
     pub fn receive(&mut self, event: &mut WatchEvent, current: &Directory) -> Option<Update> {
-        let whole = CopyPage { is_first: true, cursor: Bytes::new(), is_last: true };
-        let page = if event.full { Some(whole) } else { event.page.clone() };
+        let page = event.page.clone();
         if page.as_ref().is_some_and(|page| page.is_first) {
             *self = Self { partial: Some(<_>::default()), continued: Vec::new() };
         }

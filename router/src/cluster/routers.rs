@@ -27,7 +27,7 @@ pub(super) fn check(directory: &Directory, replies: &StatusReplies, cluster: &mu
     }
 }
 
-/// Whether a member's router follows no node. Nodes of 0.6.0 never confirm this.
+/// Whether a member's router follows no node.
 fn is_absent(replies: &StatusReplies, member: NodeId) -> bool {
     let is_gone = |node: NodeId| {
         let silences = replies.values().flatten().filter_map(|it| it.silence_ms.get(&node.0));

@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use ranch_proto::schema::{LocateReply, LocateRequest, ProbeReply, ProbeRequest};
-use tonic::Code;
 
 use super::dial::Dialer;
 use super::task::client_on;
@@ -19,7 +18,7 @@ const ROUND_TRIP: Duration = Duration::from_millis(300);
 pub struct Located {
     pub addr: String,
     pub probe: ProbeReply,
-    /// Empty if the member runs 0.6.0, or the caller was removed.
+    /// Empty if the caller was removed.
     pub reply: LocateReply,
 }
 
@@ -37,7 +36,7 @@ pub async fn locate(
         let probe = client.probe(probe).await.ok()?.into_inner();
         let reply = match client.locate(request).await {
             Ok(reply) => reply.into_inner(),
-            Err(it) if probe.removed || it.code() == Code::Unimplemented => LocateReply::default(),
+            Err(_) if probe.removed => LocateReply::default(),
             Err(_) => return None,
         };
         Some(Located { addr, probe, reply })

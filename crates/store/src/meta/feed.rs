@@ -71,8 +71,6 @@ pub struct FeedPosition {
     records: usize,
     /// Present while it receives a copy.
     cursor: Option<Bytes>,
-    /// Release 0.6.0 needs each change and each copy in one event.
-    accepts_pages: bool,
 }
 
 impl FeedPosition {
@@ -81,9 +79,8 @@ impl FeedPosition {
     }
 
     /// Takes the records of one event.
-    fn fill(&self, records: &mut impl Iterator<Item = Record>) -> Vec<Record> {
-        let bytes_max =
-            if self.accepts_pages { Limit::PageBytes.of(PAGE_BYTES) } else { usize::MAX };
+    fn fill(records: &mut impl Iterator<Item = Record>) -> Vec<Record> {
+        let bytes_max = Limit::PageBytes.of(PAGE_BYTES);
         let (mut page, mut bytes) = (Vec::new(), 0);
         for record in records {
             bytes += record.encoded_len();
@@ -96,7 +93,7 @@ impl FeedPosition {
     }
 
     fn send_change(&mut self, change: &[Record]) -> WatchEvent {
-        let records = self.fill(&mut change.iter().skip(self.records).cloned());
+        let records = Self::fill(&mut change.iter().skip(self.records).cloned());
         self.records += records.len();
         let is_continued = self.records < change.len();
         if !is_continued {
@@ -110,13 +107,13 @@ impl FeedPosition {
     fn send_page(&mut self, directory: &Directory, cursor: Option<Bytes>) -> WatchEvent {
         let (is_first, after) = (cursor.is_none(), cursor.unwrap_or_default());
         let mut rest = directory.records_after(&after);
-        let records = self.fill(&mut rest);
+        let records = Self::fill(&mut rest);
         let is_last = rest.next().is_none();
         let cursor = Bytes::from(records.last().map(Record::cursor).unwrap_or_default());
         (self.epoch, self.records) = (directory.epoch, 0);
         self.cursor = (!is_last).then(|| cursor.clone());
-        let page = self.accepts_pages.then_some(CopyPage { is_first, cursor, is_last });
-        WatchEvent { epoch: self.epoch, full: page.is_none(), records, page, ..<_>::default() }
+        let page = Some(CopyPage { is_first, cursor, is_last });
+        WatchEvent { epoch: self.epoch, records, page, ..<_>::default() }
     }
 }
 
@@ -155,7 +152,6 @@ impl MetaFeed {
             epoch: resumed.map_or(request.epoch, |copy| copy.epoch),
             records: 0,
             cursor: resumed.map(|copy| copy.cursor.clone()),
-            accepts_pages: request.accepts_pages,
         }
     }
 

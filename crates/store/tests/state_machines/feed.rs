@@ -10,7 +10,7 @@ use ranch_store::{FeedPosition, MetaFeed};
 use crate::meta_support::*;
 use crate::support::{block_on, rows};
 
-/// The round that a follower of release 0.6.0 gets.
+/// The round that a follower at this epoch gets.
 fn since(feed: &MetaFeed, epoch: u64) -> Vec<WatchEvent> {
     let mut position = feed.position(&WatchRequest { epoch, ..WatchRequest::default() });
     let next = || (!feed.is_complete(&position)).then(|| feed.next_event(&mut position));
@@ -18,19 +18,14 @@ fn since(feed: &MetaFeed, epoch: u64) -> Vec<WatchEvent> {
 }
 
 /// The directory of such a follower after a round.
-fn follow(feed: &MetaFeed, mut known: Directory) -> Directory {
-    for event in since(feed, known.epoch) {
-        assert!(event.page.is_none() && !event.is_continued);
-        if event.full {
-            known = Directory::default();
-        }
-        event.records.into_iter().for_each(|record| known.apply(record));
-        known.epoch = event.epoch;
+fn follow(feed: &MetaFeed, directory: Directory) -> Directory {
+    let mut follower = Follower { directory, ..Follower::default() };
+    for event in since(feed, follower.directory.epoch) {
+        follower.receive(event);
     }
-    known
+    follower.directory
 }
 
-/// A follower that accepts pages.
 #[derive(Default)]
 struct Follower {
     directory: Directory,
@@ -146,6 +141,7 @@ fn same(left: &Directory, right: &Directory) {
 
 #[test]
 fn followers_catch_up_from_any_epoch() {
+    lower_on_this_thread(&[(Limit::PageBytes, 300)]);
     let mut meta = Meta::new();
     assert!(since(&meta.feed, 0).is_empty(), "an empty directory has no events");
     let epochs = meta.feed.epochs();
@@ -163,7 +159,7 @@ fn followers_catch_up_from_any_epoch() {
     }));
     let changes = since(&meta.feed, early.epoch);
     assert_eq!(changes.len(), 21);
-    assert!(changes.iter().all(|event| !event.full));
+    assert!(changes.iter().all(|event| event.page.is_none()));
     let late = follow(&meta.feed, early.clone());
     same(&late, &meta.directory());
     assert!(since(&meta.feed, late.epoch).is_empty());
@@ -172,7 +168,7 @@ fn followers_catch_up_from_any_epoch() {
     meta.reopen();
     same(&meta.directory(), &before);
     assert_eq!(*meta.feed.epochs().borrow(), before.epoch);
-    assert!(since(&meta.feed, early.epoch)[0].full);
+    assert!(since(&meta.feed, early.epoch)[0].page.is_some());
     same(&follow(&meta.feed, early), &before);
 }
 

@@ -21,7 +21,8 @@ fn is_current(directory: &Directory) -> bool {
 
 async fn accepts_routers(ranch: &Ranch, node: NodeId) -> bool {
     let mut client = ranch.router_links().client(node).await.unwrap();
-    client.watch(WatchRequest::default()).await.is_ok()
+    let request = WatchRequest { accepts_pages: true, ..WatchRequest::default() };
+    client.watch(request).await.is_ok()
 }
 
 /// Adds a tenant, and starts a stopped node. The node learns the epoch of the meta group's leader,

@@ -103,7 +103,8 @@ fn both_ends_detect_a_silent_peer() {
     simulate(async |ranch| {
         let (cluster, node) = (&ranch.cluster, Host::from(NODES[0]));
         let mut client = ranch.router_links().client(NODES[0]).await.unwrap();
-        let mut events = client.watch(WatchRequest::default()).await.unwrap().into_inner();
+        let request = WatchRequest { accepts_pages: true, ..WatchRequest::default() };
+        let mut events = client.watch(request).await.unwrap().into_inner();
         assert!(events.message().await.unwrap().is_some());
         assert!(cluster.is_connected(node, Host::Clients));
         cluster.cut(node, Host::Clients);
