@@ -57,7 +57,6 @@ fn environment() -> Environment {
         features: Features::all().without(&[Feature::Faults]),
         lowers_limits: false,
         has_faults: false,
-        is_latest_version: true,
         wait_max_ms: 100,
         margin_ms: 1_500,
         lateness_ms: 20_000,
@@ -106,7 +105,7 @@ async fn an_upgrade_agrees_with_the_model() {
     let status = ranch.client(Some(ADMIN_KEY)).get("/api/v2/admin/cluster").await.unwrap().text();
     assert!(status.contains(&format!(r#""cluster_version":{OLD_FORMAT}"#)), "{status}");
 
-    let environment = Environment { has_faults: true, is_latest_version: false, ..environment() };
+    let environment = Environment { has_faults: true, ..environment() };
     let mut sessions = Vec::new();
     for seed in 100..104 {
         let setup = Setup::random(seed, &environment);

@@ -124,7 +124,7 @@ impl Generator {
             places_wanted,
             has_huge_texts,
             wait_max_ms,
-            has_child_keys: self.environment.is_latest_version && !self.environment.has_faults,
+            has_child_keys: !self.environment.has_faults,
             planned: &mut self.planned,
             tenant,
             key: OWNER,

@@ -230,8 +230,7 @@ impl<D: Driver> Session<D> {
         }
         let mut expected = self.expect(&op, time).map_err(Problem::Unknown)?;
         if op.action.is_write() && (has_faults || op.fault.is_some()) {
-            let keeps_reads = self.driver.environment().is_latest_version;
-            expected.success = expected.success.map(|first| repeated(first, keeps_reads));
+            expected.success = expected.success.map(|first| repeated(first, true));
         }
         self.coverage.count(&op, &self.tenant, status_of(&response));
         let success = judge(&expected, &response).map_err(Problem::Wrong)?.cloned();

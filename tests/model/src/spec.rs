@@ -86,7 +86,6 @@ pub struct Tenant {
     limits: Limits,
     /// Milliseconds by which the product's time may lag.
     lateness_ms: u64,
-    is_latest_version: bool,
 }
 
 /// The allowed responses to an operation.
@@ -153,7 +152,6 @@ impl Tenant {
             has_memory_profile: setup.has_memory_profile,
             limits: setup.limits,
             lateness_ms: environment.lateness_ms,
-            is_latest_version: environment.is_latest_version,
         }
     }
 

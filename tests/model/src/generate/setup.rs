@@ -177,8 +177,6 @@ pub struct Environment {
     /// Whether requests may fail or go unanswered. The session then repeats them, does not use MCP,
     /// and changes keys and settings only in [`Session::open`](crate::Session::open).
     pub has_faults: bool,
-    /// Whether the cluster is at version 8 or later throughout.
-    pub is_latest_version: bool,
     /// The longest wait that the driver can afford.
     pub wait_max_ms: u64,
     /// The usual maximum time of an operation. Before an operation, the session waits for the

@@ -68,10 +68,6 @@ impl<'a> Call<'a> {
             Certainty::Maybe => Err(Stop::Unspecified("a lost text may be the same")),
             certain => Ok(certain == Certainty::Yes),
         };
-        let mut changes = tenant.changes.iter().skip(author.period.0 as usize);
-        if !tenant.is_latest_version && changes.any(|it| it.cause == Some("move")) {
-            return Err(Stop::Unspecified("earlier releases do not follow moves"));
-        }
         let events = self.events(author, place);
         let is_own = |it: &Event<'_>| matches!(it, Event::Own(_));
         let at_place = events.iter().take_while(|it| is_own(it)).count();

@@ -32,8 +32,8 @@ impl Tenant {
 
     pub(super) fn remember(&mut self, op: &Op, time: Span, response: Option<Shape>) {
         if let Some(name) = self.idempotency_name(op) {
-            let (action, keeps_reads) = (self.meaning(op), self.is_latest_version);
-            let first = Remembered { action, since_ms: time.start_ms, response, keeps_reads };
+            let (action, since_ms) = (self.meaning(op), time.start_ms);
+            let first = Remembered { action, since_ms, response, keeps_reads: true };
             self.remembered.entry(name).or_insert(first);
         }
     }

@@ -150,16 +150,11 @@ impl Tenant {
         (self.retention.promised_from, self.retention.promised_deletions) = (None, None);
         let first = self.revision() + 1 - usages.len() as u64;
         for (revision, used) in (first..).zip(usages) {
-            let (change, mut limits) = (self.change(revision), self.history_limits(*used, time));
+            let (change, limits) = (self.change(revision), self.history_limits(*used, time));
             // A move's source is deleted in the same step.
             let is_target = change.cause == Some("move") && change.content.is_some();
             let added = self.charge(change, time, is_folder);
             self.retention.charges.push(added);
-            let held = || self.retention.charges.iter().map(Charge::bytes).sum::<u64>();
-            if !self.is_latest_version && held() > limits.budget - limits.budget / 16 {
-                // Earlier cluster versions have other rules.
-                (limits.budget, limits.reserve) = (0, 0);
-            }
             if !is_target {
                 self.retention.limit_to(limits);
             }
@@ -197,7 +192,7 @@ impl Tenant {
             let created = self.retention.charges[first.revision as usize - 1].made;
             added.deletion = Some(Deletion {
                 class: Class::of(created, made, is_folder, &self.retention.charges),
-                is_protected: self.is_latest_version && self.retention.has_exact_times,
+                is_protected: self.retention.has_exact_times,
                 complete_from: self.retention.kept_after,
             });
         }

@@ -31,7 +31,6 @@ pub fn environment() -> Environment {
         features: Features::all(),
         lowers_limits: true,
         has_faults: false,
-        is_latest_version: true,
         wait_max_ms: u64::MAX,
         margin_ms: 300,
         lateness_ms: 150,

@@ -167,11 +167,10 @@ impl Plan {
             let duration = milliseconds(&mut own_rng, 2_000..=6_000);
             plan.episodes[0].push(PlannedFault { fault: Fault::BlackHole, after, duration });
         }
-        // The previous version repeats neither reads nor admin changes, and the operator cannot
-        // adopt a disabled tenant.
+        // The operator cannot adopt a disabled tenant.
         let long = Duration::from_millis(*LONG_FAULT_MS.start());
         let is_long = plan.episodes[0].iter().any(|planned| planned.duration >= long);
-        let may_have_users = !(plan.is_upgraded || plan.has_operator || is_long);
+        let may_have_users = !(plan.has_operator || is_long);
         if may_have_users && chance(&mut users_rng, USERS_PERCENT) {
             plan.add_users(&mut users_rng);
         }
@@ -320,7 +319,6 @@ impl Plan {
             features,
             lowers_limits: true,
             has_faults: true,
-            is_latest_version: !self.is_upgraded,
             wait_max_ms: 3_000,
             margin_ms: self.config.limits.request_deadline_ms + 200,
             lateness_ms: EXPIRY_DELAY_MS_MAX,
