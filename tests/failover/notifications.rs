@@ -30,7 +30,10 @@ pub struct Webhook {
 impl Webhook {
     /// Returns it with its URL.
     pub async fn start() -> (Arc<Self>, String) {
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        Self::serve(TcpListener::bind("127.0.0.1:0").await.unwrap())
+    }
+
+    pub fn serve(listener: TcpListener) -> (Arc<Self>, String) {
         let url = format!("http://{}/{SECRET}", listener.local_addr().unwrap());
         let hook = Arc::new(Self { status: 200.into(), ..Self::default() });
         let served = Arc::clone(&hook);

@@ -2,6 +2,7 @@
 //! Each release has a directory below `released/`, which `released/add` creates.
 
 mod authors;
+mod child_keys;
 mod contexts;
 mod features;
 mod interface;
@@ -76,6 +77,8 @@ struct Contents {
     snapshot: Option<snapshot::Snapshot>,
     /// Absent before release 0.6.0.
     machine: Option<machine::Machine>,
+    /// Absent before release 0.7.0.
+    child_keys: Option<child_keys::ChildKeys>,
 }
 
 #[derive(Debug, Deserialize, Serialize)]
@@ -253,6 +256,7 @@ async fn add() {
             contents.features = Some(features::add(&ranch, &tenant, &contents.scrolls).await);
             contents.parts = Some(parts::add(&ranch, &tenant).await);
             contents.authors = Some(authors::add(&ranch, &tenant).await);
+            contents.child_keys = Some(child_keys::add(&ranch, &tenant).await);
             contexts::add(&ranch, &tenant).await;
             contents.vault = Some(vault::add(&ranch, &tenant).await);
         }
@@ -360,6 +364,9 @@ async fn assert_unchanged(ranch: &Ranch, contents: &Contents) {
     if let Some(parts) = &contents.parts {
         parts.assert_unchanged(ranch).await;
     }
+    if let Some(keys) = &contents.child_keys {
+        keys.assert_unchanged(ranch).await;
+    }
 }
 
 async fn set_enabled(ranch: &Ranch, tenants: &[&str], enabled: bool) {
@@ -417,6 +424,9 @@ async fn the_data_and_the_backup_of_every_release_are_opened() {
         if let Some(authors) = &contents.authors {
             authors.assert_undo_continues(&growing.ranch).await;
         }
+        if let Some(keys) = &contents.child_keys {
+            keys.assert_revocable(&growing.ranch).await;
+        }
         drop(growing);
 
         let other = Ranch::launch(BINARY, &layout()).await.unwrap();
@@ -425,6 +435,9 @@ async fn the_data_and_the_backup_of_every_release_are_opened() {
         stdout(&cli(&other, "", ["verify", path(&backup)]).await);
         stdout(&cli(&other, "", ["restore", path(&backup)]).await);
         assert_unchanged(&other, &contents).await;
+        if let Some(keys) = &contents.child_keys {
+            keys.assert_revocable(&other).await;
+        }
     }
 }
 
