@@ -104,13 +104,14 @@ pub fn with_bugs(checkout: &Path, bugs: &[Bug]) -> Result<BTreeMap<String, Strin
     Ok(edited)
 }
 
-/// Passes the switch on wherever a file starts a process with an empty environment.
+/// Passes the switch on wherever a file starts a process with an empty environment, or sshd.
 fn keep_switch(file: &str, text: String) -> String {
     // In two parts, so that this file does not change itself.
-    let clear = concat!(".env_clear", "()");
+    let (clear, sshd) = (concat!(".env_clear", "()"), concat!("SetEnv", " PATH=$PATH"));
     if has_extension(file, "rs") {
         let value = format!("std::env::var_os({SWITCH:?}).unwrap_or_default()");
         text.replace(clear, &format!("{clear}.env({SWITCH:?}, {value})"))
+            .replace(sshd, &format!("{sshd} {SWITCH}=${SWITCH}"))
     } else if has_extension(file, "sh") || file.contains("/stand-ins/") {
         text.replace("env -i ", &format!("env -i {SWITCH}=\"${{{SWITCH}:-}}\" "))
     } else {
