@@ -25,7 +25,7 @@ const PROGRESS_SEEDS: u64 = 50;
 /// A file system in memory, where an fsync takes no time.
 const MEMORY_DIR: &str = "/dev/shm";
 /// The command that builds and runs this binary.
-const MAKE: &str = if cfg!(debug_assertions) { "make sim" } else { "make sim SIM_PROFILE=release" };
+const MAKE: &str = if cfg!(debug_assertions) { "make sim" } else { "make sim SIM_PROFILE=quick" };
 
 /// The options of a campaign; see `ranch-sim --help`.
 #[derive(Debug)]
