@@ -23,7 +23,7 @@ export RANCH_BINARY ?=
 # cargo builds jemalloc with make, which would inherit DESTDIR and install the library there.
 unexport MAKEFLAGS
 
-.PHONY: help up build install check test test-long test-helm test-tls test-windows test-wheel test-released-clients verify fix docs reference request-costs bench model sim chaos soak campaign bugs deny dist test-dist deps tools
+.PHONY: help up build quick install check test test-all test-long test-helm test-tls test-windows test-wheel test-released-clients verify fix docs reference request-costs bench model sim chaos soak campaign bugs deny dist test-dist deps tools
 
 help: ## List the targets.
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "make %-9s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -34,78 +34,106 @@ up: ## Build and run a whole ranch on this machine until Ctrl-C.
 build: ## Install missing build tools, and build the release binaries.
 	@scripts/build
 
+quick: deps ## Build an optimized binary that recompiles quickly, for measurements: TARGET/quick/ranch.
+	cargo build --workspace --locked --profile quick --bin ranch $(ARGS)
+
 install: ## Install binary, systemd units, user: make install DESTDIR=/tmp/root PREFIX=/usr
 	@scripts/install
 
-# The suites that start no cluster.
-QUICK_SUITES = pure plans scan state_machines log_store http watch generated
+# The tests of `make test`, as a nextest filter. They need neither root nor a program that `make up` does not install.
+BASIC_TESTS = not (binary(processes) | binary(world) | test(/^full_disk::/) | test(/^crash::each_write_to_a_segment/)) \
+    | test(/^api::access::/) | test(/^api::admin::/) | test(/^api::bad_input::/) | test(/^api::isolation::/) \
+    | test(/^api::sq::/) | test(/^failover::kills::/) | test(/^lifecycle::join::/) \
+    | test(/^lifecycle::upgrade::an_upgrade_goes/) | test(/^scenarios::tenants_near/) | test(/^scenarios::the_checker/)
+# The tests of the stage test-rust.
+RUST_TESTS = not ($(BASIC_TESTS))
+TEST_BINARY = $(CARGO_TARGET_DIR)/debug/ranch
 
-check: deps verify ## Run the quick checks: verify, and the tests that start no cluster.
-	scripts/nextest --lib $(addprefix --test ,$(QUICK_SUITES)) $(ARGS)
+test: test-build ## Run the unit tests, the model, the simulation, and clusters of real processes.
+	@echo 'Left to `make test-all`: lints, most process tests, deployments, proxies, S3, TLS, clients, the explorer and the manual.'
+	@echo 'Left to `make test-long`: the long tests. The summary counts the Rust tests among all these as skipped.'
+	@scripts/nextest --cargo-quiet --status-level slow --filterset '$(BASIC_TESTS)' $(ARGS)
 
-# These checks have no deadlines, so they run alongside the Rust tests.
-UNTIMED_CHECKS = test-examples test-reference test-site test-dependencies test-workflows test-release-scripts
-.PHONY: $(UNTIMED_CHECKS) test-duration test-untimed test-rust test-some-with-tls test-portable test-clients test-explorer
-SIDE_BY_SIDE = $(MAKE) --no-print-directory --jobs
+# These stages have no deadlines, so they use the CPU time that the process tests leave.
+UNTIMED_STAGES = test-dependencies test-workflows test-site test-release-scripts test-examples test-reference test-lints
+.PHONY: $(UNTIMED_STAGES) test-build test-untimed test-rust test-some-with-tls test-portable test-clients test-explorer
+STAGES = $(MAKE) --no-print-directory --assume-old=deps --assume-old=test-build
 
-test: test-duration deps tools verify ## Run all checks of CI: verify, all but the long tests, documentation examples, clients, explorer.
-	@scripts/deps clients proxies ssh s3 embeddings docs explorer workflows
-	scripts/nextest --no-run
-	$(SIDE_BY_SIDE) test-rust test-untimed
-	$(SIDE_BY_SIDE) --output-sync test-some-with-tls test-portable
-	$(SIDE_BY_SIDE) --output-sync test-clients test-explorer
+test-all: test ## Run `make test`, and then every other check of CI.
+	@$(STAGES) --jobs test-rust test-untimed
+	@$(STAGES) --jobs --output-sync test-some-with-tls test-portable
+	@$(STAGES) --jobs --output-sync test-clients test-explorer
+
+check: ## Run the stages of test-all that your changes can affect: make check BASE=HEAD~3.
+	@ARGS= scripts/check $(ARGS)
+
+# Fails without a matching test, unless the caller has narrowed the selection.
+NEXTEST_WITH_TLS = RANCH_TEST_TLS=1 scripts/nextest $(if $(ARGS),--no-tests warn $(ARGS))
 
 test-long: deps tools ## Run the long tests, or one of them: make test-long ARGS=three_sites.
 	@scripts/deps clients proxies ssh s3 embeddings
 	NEXTEST_PROFILE=long scripts/nextest $(ARGS)
-	NEXTEST_PROFILE=long-tls NEXTEST_NO_TESTS=pass RANCH_TEST_TLS=1 scripts/nextest $(ARGS)
+	NEXTEST_PROFILE=long-tls $(NEXTEST_WITH_TLS)
 
-test-duration:
-	@echo "make test: expect over an hour on two slow cores, or about half of that once everything is compiled"
+test-build: deps
+	@scripts/nextest --no-run
 
-test-rust:
-	scripts/nextest $(ARGS)
+test-rust: test-build
+	@scripts/deps chaos clients proxies ssh s3
+	@scripts/nextest --filterset '$(RUST_TESTS)' $(ARGS)
 
 test-untimed:
-	$(MAKE) --no-print-directory --output-sync $(UNTIMED_CHECKS)
+	@nice $(STAGES) $(UNTIMED_STAGES)
 
-test-some-with-tls:
-	NEXTEST_PROFILE=tls NEXTEST_NO_TESTS=pass RANCH_TEST_TLS=1 scripts/nextest $(ARGS)
+test-some-with-tls: test-build
+	NEXTEST_PROFILE=tls $(NEXTEST_WITH_TLS)
 
-test-clients:
-	RANCH_BINARY=$(CARGO_TARGET_DIR)/debug/ranch scripts/clients
+test-clients: test-build
+	RANCH_BINARY=$(TEST_BINARY) scripts/clients
 
-test-explorer:
-	RANCH_BINARY=$(CARGO_TARGET_DIR)/debug/ranch tests/explorer/check
+test-explorer: test-build
+	RANCH_BINARY=$(TEST_BINARY) tests/explorer/check
 
-test-examples:
+test-portable: test-build
+	tests/portable/run.py --server $(TEST_BINARY) --client $(TEST_BINARY)
+
+test-examples: test-build
 	cargo test --workspace --locked --doc --quiet
 
-test-reference:
-	scripts/reference --check $(CARGO_TARGET_DIR)/debug/ranch
+test-reference: test-build
+	scripts/reference --check $(TEST_BINARY)
 
 test-site:
+	@scripts/deps docs
 	scripts/docs --optional $(SITE)
 
 test-dependencies:
+	@scripts/deps lint
 	scripts/deny bans licenses sources
 
 test-workflows:
+	@scripts/deps workflows
 	scripts/actionlint
 
 test-release-scripts:
 	python3 -B -m unittest discover --quiet --start-directory scripts/release/tests
 
-test-portable:
-	tests/portable/run.py --server $(CARGO_TARGET_DIR)/debug/ranch --client $(CARGO_TARGET_DIR)/debug/ranch
+test-lints: deps
+	scripts/lint
+	scripts/measure page --figures check
+	scripts/release/version check
+	python3 scripts/test_outdated.py
+	python3 scripts/test_measure.py
+	cargo fmt --all --check
+	cargo clippy --workspace --all-targets --locked --quiet -- -D warnings
 
 test-windows: deps ## Test the client for Windows under Wine, and check that it compiles for macOS.
 	cargo build --workspace --locked --quiet --bin ranch --test tidy
-	scripts/ports/test-windows $(CARGO_TARGET_DIR)/debug/ranch $(ARGS)
+	scripts/ports/test-windows $(TEST_BINARY) $(ARGS)
 
 test-wheel: deps ## Build a wheel of the client, and test it with pipx and uvx, also from the git URL.
 	cargo build --workspace --locked --quiet --bin ranch --test tidy
-	scripts/ports/test-wheel $(CARGO_TARGET_DIR)/debug/ranch
+	scripts/ports/test-wheel $(TEST_BINARY)
 
 test-released-clients: deps ## Run the previous release's client tests with this server, and with these libraries.
 	scripts/released-clients $(ARGS)
@@ -117,14 +145,7 @@ test-helm: build ## Test the Helm chart with a real API server, and its pods as 
 test-tls: deps tools ## Run all tests with TLS between nodes and routers.
 	NEXTEST_PROFILE=all RANCH_TEST_TLS=1 scripts/nextest $(ARGS)
 
-verify: ## Check formatting, lints and conventions. Writes nothing to the checkout.
-	scripts/lint
-	scripts/measure page --figures check
-	scripts/release/version check
-	python3 scripts/test_outdated.py
-	python3 scripts/test_measure.py
-	cargo fmt --all --check
-	cargo clippy --workspace --all-targets --locked --quiet -- -D warnings
+verify: test-lints ## Check formatting, lints and conventions. Changes no source.
 	cargo test --workspace --locked --quiet --test tidy
 
 fix: ## Format the code and apply the automatic fixes of clippy.
@@ -138,7 +159,7 @@ docs: ## Build the manual as a site, and check its links.
 
 reference: deps ## Generate the references of commands and settings, and the man pages.
 	cargo build --workspace --locked --quiet --bin ranch --test tidy
-	scripts/reference $(CARGO_TARGET_DIR)/debug/ranch
+	scripts/reference $(TEST_BINARY)
 
 REQUEST_COSTS = $(CURDIR)/tests/sim/tests/cluster/request_costs.txt
 ROUND_TRIPS = $(CURDIR)/tests/sim/tests/cluster/round_trips.txt
@@ -153,11 +174,11 @@ request-costs: deps ## Record the costs and round trips of requests, which tests
 bench: build ## Measure throughput and latency of a running cluster (RANCH_URL, RANCH_KEY).
 	$(CARGO_TARGET_DIR)/release/ranch bench $(ARGS)
 
-# The fixed seeds of `make check` begin with 0.
+# The fixed seeds of `make test` begin with 0.
 SEED ?= 1000
 SEEDS ?= 1000
 
-# The profile of `make model` and `make sim`. `release` takes minutes to build, and is for long campaigns.
+# The profile of `make model` and `make sim`. `quick` is for long campaigns.
 SIM_PROFILE ?= dev
 
 # `--test` enables the same features as in `make test`, so no library is built twice.
@@ -191,7 +212,7 @@ campaign: build tools ## Run every scenario with many seeds, and print a summary
 
 bugs: deps tools ## Apply the seeded bugs, and check that a test catches each: make bugs ARGS="03 07".
 	cargo build --workspace --locked --quiet --bin ranch-chaos --test tidy
-	$(CARGO_TARGET_DIR)/debug/ranch-chaos bugs --scratch $(CARGO_TARGET_DIR)/bugs $(ARGS)
+	RUSTC_WRAPPER=$(CURDIR)/scripts/rustc-for-tests $(CARGO_TARGET_DIR)/debug/ranch-chaos bugs --scratch $(CARGO_TARGET_DIR)/bugs $(ARGS)
 
 deny: ## Check licences, advisories and banned crates of all dependencies.
 	@scripts/deny

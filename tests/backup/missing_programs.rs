@@ -1,4 +1,4 @@
-//! `make test` on a machine that has neither the S3 servers nor micromamba.
+//! `make test-all` on a machine that has neither the S3 servers nor micromamba.
 
 use std::path::Path;
 use std::process::Command;

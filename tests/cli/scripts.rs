@@ -1,5 +1,5 @@
 //! The scripts behind `make up` and `make install` stop with a remedy on machines that Ranch does
-//! not support.
+//! not support, and `make check` selects the right stages.
 
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt as _;
@@ -82,4 +82,22 @@ fn units_name_the_installed_binary_whatever_its_path() {
     let unit = dir.path().join("opt/r&d|1/lib/systemd/system/ranch-node.service");
     let unit = fs::read_to_string(unit).unwrap();
     assert!(unit.contains("ExecStart=/opt/r&d|1/bin/ranch "), "{unit}");
+}
+
+#[test]
+fn a_change_selects_the_stages_that_it_can_affect() {
+    for (file, selected, left_out) in [
+        ("crates/store/src/lib.rs", "rdeps(ranch-store)", "test-workflows"),
+        ("crates/store/src/lib.rs", "test-clients", "test-site"),
+        ("router/tests/http/main.rs", "package(ranch-router)", "test-clients"),
+        ("docs/explanation/non-goals.md", "test-site", "test-explorer"),
+        // Tests in other folders read these two.
+        ("docs/how-to/reverse-proxy.md", "test-clients", "test-explorer"),
+        ("clients/vectors.json", "package(ranch-proto)", "test-explorer"),
+        ("Cargo.lock", "test-all", "RUST_TESTS"),
+        ("a-new-kind-of-file", "test-all", "RUST_TESTS"),
+    ] {
+        let stages = stdout(&script("check").args(["--list", file]).output().unwrap());
+        assert!(stages.contains(selected) && !stages.contains(left_out), "{file}: {stages}");
+    }
 }

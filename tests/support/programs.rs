@@ -30,7 +30,7 @@ pub fn find_or_skip(program: &str) -> Option<PathBuf> {
     let dirs = installed.into_iter().chain(env::split_paths(&path));
     let found = dirs.map(|dir| dir.join(program)).find(|file| file.is_file());
     if found.is_none() {
-        skip(&format!("{program} is missing; `make test` installs it with apt or micromamba"));
+        skip(&format!("{program} is missing; `make test-all` installs it with apt or micromamba"));
     }
     found
 }

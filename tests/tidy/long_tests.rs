@@ -1,4 +1,4 @@
-//! Checks the list of long tests, and that `make test` keeps a real-process test for each promise.
+//! Checks the test filters, and that `make test-all` keeps a real-process test for each promise.
 
 use std::fs;
 
@@ -34,9 +34,13 @@ fn tests() -> Vec<String> {
     tests
 }
 
+/// Otherwise a renamed test would silently leave its stage, such as a TLS pass.
 #[test]
-fn every_long_prefix_matches_a_test() {
-    let (tests, mut unused) = (tests(), long_prefixes());
+fn every_prefix_in_a_filter_matches_a_test() {
+    let (tests, filters) = (tests(), read(".config/nextest.toml") + &read("Makefile"));
+    let patterns = filters.split("test(/^").skip(1).filter_map(|rest| rest.split("/)").next());
+    let mut unused: Vec<_> = patterns.filter(|pattern| !pattern.contains('|')).collect();
+    assert!(unused.len() > long_prefixes().len());
     unused.retain(|prefix| !tests.iter().any(|test| test.contains(&format!("::{prefix}"))));
     assert!(unused.is_empty(), "no test begins with {unused:?}");
 }

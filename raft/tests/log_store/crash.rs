@@ -318,7 +318,7 @@ fn each_write_to_a_segment_is_synced() {
     strace.args(["-fy", "--trace=pwrite64,fdatasync", "-o"]).arg(&trace);
     strace.arg(std::env::current_exe().unwrap()).args(["crash::child", "--exact", "--ignored"]);
     strace.env(DIRECTORY, dir.path());
-    assert!(strace.output().expect("`make test` installs strace").status.success());
+    assert!(strace.output().expect("`make test-all` installs strace").status.success());
     let trace = std::fs::read_to_string(trace).unwrap();
     let calls = trace.lines().filter(|call| call.contains("/segments/"));
     let calls: String =

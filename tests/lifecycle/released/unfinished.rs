@@ -156,7 +156,7 @@ impl Unfinished {
 #[tokio::test]
 async fn the_upload_and_the_move_of_a_release_continue() {
     let Some(libfaketime) = clock::library() else {
-        return programs::skip("libfaketime is missing; `make test` installs it with apt");
+        return programs::skip("libfaketime is missing; `make test-all` installs it");
     };
     let libfaketime = super::path(libfaketime);
     let all = releases().into_iter().filter_map(|(dir, it)| Some((dir, it.unfinished?)));
