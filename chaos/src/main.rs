@@ -246,15 +246,15 @@ fn catch_bugs(args: BugsArgs) -> Result<bool, HarnessError> {
     let trials: Vec<_> = chosen.iter().copied().flat_map(layers).collect();
     eprintln!("building; see {}", scratch.join("build.log").display());
     let build = Build::make(&args.checkout, &scratch, &bank, &trials)?;
-    let (misses, missed) = std::sync::mpsc::sync_channel(trials.len());
+    let (sender, receiver) = std::sync::mpsc::sync_channel(trials.len());
     bugs::catch_all(&build, &trials, args.jobs.get(), !args.no_control, &|bug, outcome| {
         println!("{:<42} {:<10} {outcome}", bug.name, bug.manifest.catcher.layer());
         if !matches!(outcome, CatchOutcome::Caught(_) | CatchOutcome::Unsupported) {
             // The receiver outlives this call.
-            let _ = misses.send(bug.name.clone());
+            let _ = sender.send(bug.name.clone());
         }
     })?;
-    let missed = missed.try_iter().collect::<BTreeSet<_>>().len();
+    let missed = receiver.try_iter().collect::<BTreeSet<_>>().len();
     println!("{} bugs, {missed} not caught", chosen.len());
     Ok(!chosen.is_empty() && missed == 0)
 }

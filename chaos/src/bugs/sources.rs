@@ -15,7 +15,7 @@ use crate::tool;
 
 /// Stands for the condition that an edit's bug is on.
 const PLACEHOLDER: &str = "$BUG";
-/// Git ignores this file, which names the prebuilt RocksDB.
+/// Git ignores this file, which names the prebuilt `RocksDB`.
 const CARGO_CONFIG: &str = ".cargo/config.toml";
 
 /// A change to one place in a file. docs/contributing/recipes.md describes the keys.
