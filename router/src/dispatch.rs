@@ -329,22 +329,20 @@ async fn identify_when_ready(
     route: &Route,
     headers: &HeaderMap,
 ) -> Result<Identity, ApiError> {
-    if route.audience == Audience::Agents
-        && let Some(identity) = tokens::identify(app, headers).await?
-    {
-        return Ok(identity);
-    }
+    let takes_tokens = route.audience == Audience::Agents;
+    let by_token = if takes_tokens { tokens::identify(app, headers).await? } else { None };
     let must_wait =
         |directory: &Directory| directory.awaits_upgrade() && route.upgrade == Upgrade::Waits;
-    let is_ready =
-        |directory: &Directory| auth::can_identify(directory, headers) && !must_wait(directory);
+    let is_ready = |directory: &Directory| {
+        (by_token.is_some() || auth::can_identify(directory, headers)) && !must_wait(directory)
+    };
     let longest = DIRECTORY_TIMEOUT.min(app.options.request_deadline);
     app.wait_for_directory(longest, is_ready).await;
     let directory = app.directory().read();
     if must_wait(&directory) {
         return Err(ApiError::UpgradePending { at: directory.version() });
     }
-    auth::identify(&directory, headers)
+    by_token.map_or_else(|| auth::identify(&directory, headers), Ok)
 }
 
 /// Serves a request whose key has been checked.

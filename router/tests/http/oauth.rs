@@ -10,6 +10,7 @@ use ranch_http_client::percent_encode;
 use ranch_proto::Shards as _;
 use ranch_proto::grant::{GRACE_MS, RENEWAL_BURST};
 use ranch_proto::schema::record::Entity;
+use ranch_proto::versions::SERVED_MIN;
 use ranch_router::Options;
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -219,6 +220,16 @@ async fn a_router_whose_directory_is_behind_does_not_reject_new_tokens() {
     assert_eq!(status_with(&behind, &tokens).await, 503);
     *behind.shards.directory().write() = first.shards.directory().read().clone();
     assert_eq!(status_with(&behind, &tokens).await, 200);
+}
+
+#[tokio::test]
+async fn a_token_waits_for_the_upgrade_of_an_old_cluster() {
+    let router = start().await;
+    let tokens = sign_in(&router, &[]).await;
+    router.set_version(SERVED_MIN - 1);
+    assert_eq!(status_with(&router, &tokens).await, 503);
+    router.set_version(SERVED_MIN);
+    assert_eq!(status_with(&router, &tokens).await, 200);
 }
 
 #[tokio::test]
