@@ -267,7 +267,11 @@ impl Bug {
 
     fn catch(&self, build: &Build) -> Result<CatchOutcome, HarnessError> {
         let (ran, log) = build.run(self, true, Duration::from_secs(self.manifest.within_s))?;
-        Ok(self.judge(&ran, log))
+        Ok(match self.judge(&ran, log.clone()) {
+            // Only the control can blame the machine: the bug itself may have stopped the scenario.
+            CatchOutcome::Unsupported => CatchOutcome::OtherReason(log),
+            outcome => outcome,
+        })
     }
 
     fn judge(&self, ran: &StepOutput, log: PathBuf) -> CatchOutcome {

@@ -1,7 +1,7 @@
 //! Builds the copy that contains all seeded bugs, and runs catchers in it.
 
 use std::collections::BTreeSet;
-use std::fs;
+use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -19,6 +19,8 @@ const BUILD_TIMEOUT: Duration = Duration::from_hours(2);
 pub struct Build {
     scratch: PathBuf,
     programs: Vec<Program>,
+    /// Makes another run wait, which would replace the programs.
+    _lock: File,
 }
 
 /// Cargo's message about an executable.
@@ -48,6 +50,8 @@ impl Build {
     ) -> Result<Self, HarnessError> {
         let created = fs::create_dir_all(scratch.join("tmp")).and_then(|()| scratch.canonicalize());
         let scratch = created.map_err(HarnessError::io(format!("making {}", scratch.display())))?;
+        let lock = File::open(&scratch).and_then(|dir| dir.lock().map(|()| dir));
+        let lock = lock.map_err(HarnessError::io(format!("locking {}", scratch.display())))?;
         let checkout = checkout.canonicalize().map_err(HarnessError::io("finding the checkout"))?;
         let copy = sources::update_copy(&checkout, &scratch, bank)?;
         // With a test among the targets, cargo always selects the same features.
@@ -81,7 +85,7 @@ impl Build {
             let reason = format!("{} does not compile:\n{errors}", copy.display());
             return Err(HarnessError::Bugs { reason });
         }
-        Ok(Self { scratch, programs: lines.flat_map(serde_json::from_str).collect() })
+        Ok(Self { scratch, programs: lines.flat_map(serde_json::from_str).collect(), _lock: lock })
     }
 
     /// Runs a bug's catcher with the bug on or off. Also returns the file with its output.

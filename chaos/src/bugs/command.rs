@@ -12,6 +12,7 @@ use std::time::{Duration, Instant};
 use rustix::process::{Pid, Signal, kill_process_group};
 
 use crate::error::HarnessError;
+use crate::reaper::Reaper;
 
 /// A command to run.
 #[derive(Debug)]
@@ -70,8 +71,13 @@ impl Step {
         let doing = doing();
         let began = Instant::now();
         let command = self.0.stdin(Stdio::null()).stdout(file).stderr(errors).process_group(0);
+        // Ctrl-C does not reach the new process group.
+        let reaper = Reaper::start()?;
         let child = command.spawn().map_err(HarnessError::io(doing))?;
+        let group = child.id();
+        reaper.started(group);
         let code = wait(child, limit);
+        reaper.ended(group);
         let output = fs::read(log).unwrap_or_default();
         let output = String::from_utf8_lossy(&output).into_owned();
         Ok(StepOutput { code, output, took: began.elapsed() })
