@@ -47,12 +47,14 @@ BASIC_TESTS = not (binary(processes) | binary(world) | test(/^full_disk::/) | te
     | test(/^lifecycle::upgrade::an_upgrade_goes/) | test(/^scenarios::tenants_near/) | test(/^scenarios::the_checker/)
 # The tests of the stage test-rust.
 RUST_TESTS = not ($(BASIC_TESTS))
+# A stage fails without a matching test, unless the caller has chosen tests that may belong to another stage.
+CHOSEN = $(if $(ARGS),--no-tests warn $(ARGS))
 TEST_BINARY = $(CARGO_TARGET_DIR)/debug/ranch
 
 test: test-build ## Run the unit tests, the model, the simulation, and clusters of real processes.
 	@echo 'Left to `make test-all`: lints, most process tests, deployments, proxies, S3, TLS, clients, the explorer and the manual.'
-	@echo 'Left to `make test-long`: the long tests. The summary counts the Rust tests among all these as skipped.'
-	@scripts/nextest --cargo-quiet --status-level slow --filterset '$(BASIC_TESTS)' $(ARGS)
+	@echo 'Left to `make test-long`: the long tests. The summary counts the omitted Rust tests as skipped.'
+	@scripts/nextest --cargo-quiet --status-level slow --filterset '$(BASIC_TESTS)' $(CHOSEN)
 
 # These stages have no deadlines, so they use the CPU time that the process tests leave.
 UNTIMED_STAGES = test-dependencies test-workflows test-site test-release-scripts test-examples test-reference test-lints
@@ -67,26 +69,23 @@ test-all: test ## Run `make test`, and then every other check of CI.
 check: ## Run the stages of test-all that your changes can affect: make check BASE=HEAD~3.
 	@ARGS= scripts/check $(ARGS)
 
-# Fails without a matching test, unless the caller has narrowed the selection.
-NEXTEST_WITH_TLS = RANCH_TEST_TLS=1 scripts/nextest $(if $(ARGS),--no-tests warn $(ARGS))
-
 test-long: deps tools ## Run the long tests, or one of them: make test-long ARGS=three_sites.
 	@scripts/deps clients proxies ssh s3 embeddings
 	NEXTEST_PROFILE=long scripts/nextest $(ARGS)
-	NEXTEST_PROFILE=long-tls $(NEXTEST_WITH_TLS)
+	NEXTEST_PROFILE=long-tls RANCH_TEST_TLS=1 scripts/nextest $(CHOSEN)
 
 test-build: deps
 	@scripts/nextest --no-run
 
 test-rust: test-build
 	@scripts/deps chaos clients proxies ssh s3
-	@scripts/nextest --filterset '$(RUST_TESTS)' $(ARGS)
+	@scripts/nextest --filterset '$(RUST_TESTS)' $(CHOSEN)
 
 test-untimed:
 	@nice $(STAGES) $(UNTIMED_STAGES)
 
 test-some-with-tls: test-build
-	NEXTEST_PROFILE=tls $(NEXTEST_WITH_TLS)
+	NEXTEST_PROFILE=tls RANCH_TEST_TLS=1 scripts/nextest $(CHOSEN)
 
 test-clients: test-build
 	RANCH_BINARY=$(TEST_BINARY) scripts/clients

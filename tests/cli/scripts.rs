@@ -91,9 +91,10 @@ fn a_change_selects_the_stages_that_it_can_affect() {
         ("crates/store/src/lib.rs", "test-clients", "test-site"),
         ("router/tests/http/main.rs", "package(ranch-router)", "test-clients"),
         ("docs/explanation/non-goals.md", "test-site", "test-explorer"),
-        // Tests in other folders read these two.
+        // Tests in other folders read these three.
+        ("clients/typescript/tests/hashes.json", "test-explorer", "test-portable"),
         ("docs/how-to/reverse-proxy.md", "test-clients", "test-explorer"),
-        ("clients/vectors.json", "package(ranch-proto)", "test-explorer"),
+        ("clients/vectors.json", "package(ranch-proto)", "test-portable"),
         ("Cargo.lock", "test-all", "RUST_TESTS"),
         ("a-new-kind-of-file", "test-all", "RUST_TESTS"),
     ] {
