@@ -14,7 +14,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        target: [test-long, bugs ARGS=--in-place]
+        target: [test-long, bugs]
     runs-on: ubuntu-24.04
     timeout-minutes: 360
     env:
