@@ -172,9 +172,12 @@ fn malformed_commands_are_refused_and_change_nothing() {
 fn entries_of_an_unknown_version_or_out_of_order_are_errors() {
     let mut replica = Replica::new();
     replica.op(write(A, "a"));
-    let future = ranch_proto::schema::ShardEntry { version: 9, ..entry(1, Vec::new()) };
+    let version = ranch_proto::versions::FORMATS.max + 1;
+    let future = ranch_proto::schema::ShardEntry { version, ..entry(1, Vec::new()) };
     let error = replica.machine().replay([normal(1, &future)]).unwrap_err();
-    assert!(matches!(error, StateError::UnknownEntryVersion { index: 1, found: 9, .. }));
+    assert!(
+        matches!(error, StateError::UnknownEntryVersion { index: 1, found, .. } if found == version)
+    );
     let mut replica = Replica::new();
     replica.op(write(A, "a"));
     for index in [0, 2] {
