@@ -19,8 +19,8 @@ const RELIED_ON: [&str; 10] = [
     "the smaller side of a split has the majority of a shard",
 ];
 /// The first seed and the number of seeds of each range.
-const FIXED_SEEDS: [(&str, &str); 6] =
-    [("3", "1"), ("8", "14"), ("25", "3"), ("42", "1"), ("55", "1"), ("163", "1")];
+const FIXED_SEEDS: [(&str, &str); 7] =
+    [("3", "1"), ("8", "14"), ("25", "3"), ("30", "1"), ("42", "1"), ("55", "1"), ("163", "1")];
 
 /// Runs the command, which must succeed, and returns its output.
 fn simulate(args: &[&str]) -> String {
