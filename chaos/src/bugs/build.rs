@@ -74,7 +74,7 @@ impl Build {
             .args(["--message-format", "json-render-diagnostics,json-diagnostic-short"])
             .args(targets.into_iter().flatten())
             .within(&copy)
-            // In a shared directory, cargo would take these results for those of the checkout.
+            // In a shared directory, cargo would mistake these results for the checkout's.
             .env("CARGO_TARGET_DIR", scratch.join("target"))
             .run(&log, BUILD_TIMEOUT)?;
         let lines = built.output.lines();
