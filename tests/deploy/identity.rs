@@ -64,6 +64,26 @@ pub fn doctor_finds_a_key_of_root(machines: &Machines) {
     assert_eq!(output_of(machines, "desk", renew), "321 322 640\n");
 }
 
+/// Interrupts `ranch certs replace-ca` once this machine's router presents the new CA.
+const INTERRUPT_CA_REPLACEMENT: &str = "cd /var/lib/ranch/identity; cp ca.crt /tmp/old.crt
+ranch certs replace-ca 2>&1 &
+while cmp -s ca.crt /tmp/old.crt; do kill -0 $!; sleep 0.1; done
+until ranch tenant list > /dev/null; do sleep 0.1; done
+kill $!";
+
+fn a_repeated_ca_replacement_waits_for_a_late_router(machines: &Machines) {
+    let run = |machine, command: &str| output_of(machines, machine, command);
+    run("ranch2", "chmod u-w /var/lib/ranch/identity");
+    for _ in 0..2 {
+        let printed = run("ranch1", INTERRUPT_CA_REPLACEMENT);
+        assert!(!printed.contains("is not serving"), "{printed}");
+    }
+    run("ranch2", "chmod u+w /var/lib/ranch/identity");
+    run("ranch1", "ranch certs replace-ca");
+    let ca = "cat /var/lib/ranch/identity/ca.crt";
+    assert_eq!(run("ranch1", ca), run("ranch2", ca));
+}
+
 #[test]
 fn mistakes_change_nothing_and_two_machines_shrink_to_one() {
     with_machines(|machines| {
@@ -100,6 +120,8 @@ fn mistakes_change_nothing_and_two_machines_shrink_to_one() {
         fails("ranch3", "mkdir -p /var/lib/ranch/old/state; ranch init", "nothing was changed");
         run("ranch2", "until ranch status --json | jq -e '.moves == null'; do sleep 1; done");
         assert!(run("ranch2", "ranch status || true").contains("both must be up"));
+
+        a_repeated_ca_replacement_waits_for_a_late_router(machines);
 
         run("ranch2", "ranch node remove ranch1 --wait");
         assert_eq!(run("ranch1", "systemctl --exit-status ranch-node"), "79\n");

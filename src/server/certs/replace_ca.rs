@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use clap::Args;
 use futures_util::future::join_all;
-use ranch_api::admin::SecretChange;
+use ranch_api::admin::{Node, SecretChange};
 use ranch_api::logins::{HTTPS_CA_SETTING, KeyProof, ListedMachine, RouterList};
 use ranch_cli::error::{CliError, CommandError};
 use ranch_cli::options::AdminArgs;
@@ -67,16 +67,19 @@ impl CommandError for ReplaceError {}
 pub async fn run(args: &ReplaceCaArgs) -> Result<(), CliError> {
     let (http, local) = args.admin.http()?;
     let dir = local.config.automatic_https_dir().ok_or(ReplaceError::NoCa)?;
-    let members = recipients(&http, dir).await?;
+    let (members, nodes) = recipients(&http, dir).await?;
     let (old, revision) = newest_ca(&http, dir).await?;
     let presented = join_all(members.iter().map(|member| presented_id(member, &old))).await;
     let (mut running, mut absent) = (Vec::new(), Vec::new());
     for (member, id) in members.iter().zip(presented) {
         let name = member.name.clone();
+        let is_up = nodes.iter().any(|node| node.name == name && node.state != "down");
         match id {
             // A recovery has lost a replacement, which some logins may already know.
             Ok(id) if id != old.id() => return Err(ReplaceError::Newer { name }.into()),
             Ok(_) => running.push(member),
+            // Its router has yet to install the previous replacement.
+            Err(ClientError::Untrusted { .. }) if is_up => running.push(member),
             Err(_) => {
                 output::notice(&format!(
                     "{name} is not serving, and gets the new key when it returns. If it was \
@@ -105,8 +108,8 @@ pub async fn run(args: &ReplaceCaArgs) -> Result<(), CliError> {
     Ok(())
 }
 
-/// The members with a router. Fails if a machine on its way out would get the key, too.
-async fn recipients(http: &Http, dir: &Path) -> Result<Vec<ListedMachine>, CliError> {
+/// The members with a router, and all nodes. Fails if a leaving machine would get the key, too.
+async fn recipients(http: &Http, dir: &Path) -> Result<(Vec<ListedMachine>, Vec<Node>), CliError> {
     let mut list: RouterList = http.ask_json(&api::list_routers(true)).await?;
     if list.ca.is_empty() {
         return Err(ReplaceError::NoCa.into());
@@ -125,7 +128,7 @@ async fn recipients(http: &Http, dir: &Path) -> Result<Vec<ListedMachine>, CliEr
         }
     }
     list.members.retain(|member| !member.url.is_empty());
-    Ok(list.members)
+    Ok((list.members, cluster.nodes))
 }
 
 /// This machine's CA once it is up to date, and the setting's revision.
