@@ -11,7 +11,7 @@ use serde_json::Value;
 use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::process::Child;
 
-use crate::support::{LIMIT, command, small_ranch, text};
+use crate::support::{LIMIT, command, refusal, small_ranch, text};
 
 /// Starts a benchmark that creates its own tenants.
 fn bench(ranch: &Ranch, args: &[&str]) -> Child {
@@ -88,12 +88,12 @@ async fn text_and_binary_values_from_a_file_are_written_and_read_in_several_roun
 }
 
 #[tokio::test]
-async fn clients_are_spread_over_all_addresses() {
+async fn clients_are_spread_over_all_addresses_and_failed_requests_fail_the_command() {
     let (ranch, _) = small_ranch("will").await;
     let addresses = format!("{0},{0}/wrong", ranch.url());
     let args = ["--ranch-url", &addresses, "--mode", "write", "--seconds", "1", "--rate", "20"];
     let ended = bench(&ranch, &args).wait_with_output().await.unwrap();
-    assert!(ended.status.success(), "{}", text(&ended.stderr));
+    assert!(refusal(&ended).contains("10 requests failed"), "{ended:?}");
     let report: Value = serde_json::from_slice(&ended.stdout).unwrap();
     assert_eq!(report["operations"]["write"]["count"], 10, "{report}");
     assert_eq!(report["failures"]["404 Not Found"], 10, "{report}");

@@ -25,6 +25,7 @@ use clap::{Parser, ValueEnum};
 use ranch_platform::plural::counted;
 use ranch_proto::Coordinate;
 use ranch_proto::api_key::Secret;
+use serde::Serialize;
 
 use crate::admin::temporary_tenants::TemporaryTenants;
 use crate::connection::access::{Request, Role};
@@ -44,7 +45,9 @@ use run::Interval;
   ranch bench --mode read --rate 5000 --json
   ranch bench --rate 500 --seconds 3600 --interval 10
   ranch bench --target etcd --etcd-url http://127.0.0.1:2379
-  ranch bench --target ranch,etcd,nats --rounds 3")]
+  ranch bench --target ranch,etcd,nats --rounds 3
+
+The exit status is 1 if a measured request has failed.")]
 pub struct BenchArgs {
     /// Systems to benchmark, separated by commas. They take turns, and the first is compared with
     /// the others.
@@ -186,6 +189,8 @@ pub enum BenchError {
     ShortFile { path: PathBuf },
     #[error("every request failed, most often with: {reason}")]
     NothingSucceeded { reason: String },
+    #[error("{} failed; the results give the reasons", counted(*failed, "request"))]
+    SomeFailed { failed: u64 },
     #[error("interrupted before anything was measured")]
     Interrupted,
 }
@@ -269,7 +274,7 @@ async fn run_rounds(
                 return Err(BenchError::NothingSucceeded { reason }.into());
             }
             if !is_comparison {
-                return print(args, &report, &report.text());
+                return finish(args, &report, &report.text(), report.failed());
             }
             round.push(report);
         }
@@ -278,13 +283,21 @@ async fn run_rounds(
     if rounds.is_empty() {
         return Err(BenchError::Interrupted.into());
     }
+    let failed = rounds.iter().flatten().map(Report::failed).sum();
     let comparison = Comparison::new(rounds);
-    print(args, &comparison, &comparison.text())
+    finish(args, &comparison, &comparison.text(), failed)
 }
 
-/// Prints the results, unless they were printed in intervals as JSON.
-fn print(args: &BenchArgs, json: &impl serde::Serialize, text: &str) -> Result<(), CliError> {
-    if output::is_json() && args.interval.is_some() { Ok(()) } else { output::report(json, text) }
+/// Prints the results, unless they were printed in intervals as JSON. Fails if a request has.
+fn finish(
+    args: &BenchArgs,
+    json: &impl Serialize,
+    text: &str,
+    failed: u64,
+) -> Result<(), CliError> {
+    let is_printed = output::is_json() && args.interval.is_some();
+    let printed = if is_printed { Ok(()) } else { output::report(json, text) };
+    if failed > 0 { Err(BenchError::SomeFailed { failed }.into()) } else { printed }
 }
 
 /// Measures one target. Also returns whether the measurement ran to its end.
