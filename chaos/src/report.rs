@@ -11,7 +11,7 @@ use crate::plot;
 use crate::run::{Outcome, Plan};
 use crate::scenario::Promise;
 use crate::states::States;
-use crate::verdict::{isolation, latency};
+use crate::verdict::{Verdict, isolation, latency};
 
 /// The verdict as text, with its figures and the command that repeats the run.
 #[must_use]
@@ -19,13 +19,7 @@ pub fn text(plan: &Plan, outcome: &Outcome) -> String {
     let mut text = String::new();
     // Writing to a String cannot fail.
     let _ = writeln!(text, "{}: {}", plan.scenario.name, plan.scenario.why);
-    for promise in Promise::ALL {
-        let found = outcome.verdicts.iter().find(|(judged, _)| *judged == promise);
-        let _ = match found {
-            Some((_, verdict)) => writeln!(text, "  {promise:<4?} {verdict}"),
-            None => writeln!(text, "  {promise:<4?} not judged here"),
-        };
-    }
+    text += &verdict_lines(&outcome.verdicts, plan.slack);
     if let Some(verdict) = &outcome.calm {
         let _ = writeln!(text, "  calm {verdict}");
     }
@@ -63,16 +57,39 @@ pub fn text(plan: &Plan, outcome: &Outcome) -> String {
     text
 }
 
+/// A line for each verdict, and a hint if a busy machine can explain one.
+fn verdict_lines(verdicts: &[(Promise, Verdict)], slack: f64) -> String {
+    use Promise::{R6, R7, R8, R10, R17, R23};
+    let (mut text, mut may_be_late) = (String::new(), false);
+    for (promise, verdict) in verdicts {
+        let _ = writeln!(text, "  {promise:?} ({}) {verdict}", promise.title());
+        let has_time_limit = matches!(promise, R6 | R7 | R8 | R10 | R17 | R23);
+        may_be_late |= has_time_limit && matches!(verdict, Verdict::Broken(_));
+    }
+    if may_be_late {
+        let loads = std::fs::read_to_string("/proc/loadavg").unwrap_or_default();
+        let load = loads.split_whitespace().next().unwrap_or("unknown");
+        let cores = std::thread::available_parallelism().map_or(1, usize::from);
+        let _ = writeln!(
+            text,
+            "  a busy machine can miss a time limit (load average: {load}, cores: {cores}); if \
+             nothing else is broken, use an idle machine, or raise --slack from {slack}"
+        );
+    }
+    text
+}
+
 /// The command that repeats the plan.
 #[must_use]
 pub fn command(plan: &Plan) -> String {
     let minutes = plan.duration.as_secs_f64() / 60.0;
-    let Plan { scenario, seed, .. } = plan;
+    let Plan { scenario, seed, slack, .. } = plan;
     let only = if scenario.only.is_empty() { "" } else { " --only " };
     let (name, names) = (&scenario.name, scenario.only.join(","));
     let cgroup = scenario.neighbour.as_ref().and_then(|neighbour| neighbour.cgroup.as_ref());
     let cgroup = cgroup.map(|dir| format!(" --cgroup {}", dir.display())).unwrap_or_default();
-    format!("ranch-chaos run {name} --seed {seed} --minutes {minutes:.2}{only}{names}{cgroup}")
+    let options = format!("--seed {seed} --minutes {minutes:.2} --slack {slack}");
+    format!("ranch-chaos run {name} {options}{only}{names}{cgroup}")
 }
 
 /// Saves history, faults, picture, verdict and logs in a directory.
@@ -109,4 +126,17 @@ pub(crate) fn save_as(
         std::fs::write(path, log).map_err(HarnessError::io(doing()))?;
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_promise_is_named_and_only_a_time_limit_gets_a_hint_about_the_load() {
+        let text = |promise| verdict_lines(&[(promise, Verdict::Broken(vec!["x".into()]))], 2.0);
+        assert_eq!(text(Promise::R1), "  R1 (no acknowledged write is lost) BROKEN: x\n");
+        let late = text(Promise::R6);
+        assert!(late.contains("load average") && late.contains("--slack from 2"), "{late}");
+    }
 }

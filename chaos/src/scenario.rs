@@ -114,25 +114,27 @@ pub enum Promise {
 }
 
 impl Promise {
-    /// All of them, in order.
-    pub const ALL: [Self; 16] = [
-        Self::R1,
-        Self::R2,
-        Self::R3,
-        Self::R4,
-        Self::R5,
-        Self::R6,
-        Self::R7,
-        Self::R8,
-        Self::R9,
-        Self::R10,
-        Self::R11,
-        Self::R14,
-        Self::R17,
-        Self::R19,
-        Self::R22,
-        Self::R23,
-    ];
+    /// Its heading in `docs/explanation/guarantees.md`.
+    pub(crate) fn title(self) -> &'static str {
+        match self {
+            Self::R1 => "no acknowledged write is lost",
+            Self::R2 => "reads are linearizable",
+            Self::R3 => "a write is applied at most once",
+            Self::R4 => "tenants see only their own data",
+            Self::R5 => "quotas are exact",
+            Self::R6 => "service continues when a minority fails",
+            Self::R7 => "no request fails during maintenance",
+            Self::R8 => "a full disk rejects writes, and recovers",
+            Self::R9 => "damage is detected and repaired",
+            Self::R10 => "the cluster recovers by itself",
+            Self::R11 => "invalid requests and overload get an error status",
+            Self::R14 => "one tenant cannot make another's requests fail",
+            Self::R17 => "no scroll expires early",
+            Self::R19 => "recovery tools never make a loss worse",
+            Self::R22 => "maintenance costs follow the change",
+            Self::R23 => "clients fail over between routers",
+        }
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Deserialize)]
