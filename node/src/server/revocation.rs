@@ -52,6 +52,19 @@ pub(crate) fn is_revoked(feed: &MetaFeed, peer: Peer) -> bool {
             && (directory.suspensions.has_certificate(&id) || has_left()))
 }
 
+/// The reason to refuse a revoked peer, with the remedy. Released peers look for "is revoked".
+pub(super) fn explain(feed: &MetaFeed, id: CertificateId) -> String {
+    match feed.directory().read().owner_of_machine_key(&id.to_string()) {
+        Some(node) => format!(
+            "the machine key {id} of node {node} is revoked: to use that machine again, remove its \
+             node, run `ranch reset` there, and join with a new token"
+        ),
+        None => {
+            format!("the certificate {id} is revoked: create a new one with `ranch certs rotate`")
+        }
+    }
+}
+
 /// Completes when the certificate is revoked. Never completes if there is no certificate.
 pub(crate) async fn revoked(feed: Arc<MetaFeed>, peer: Peer) {
     if peer.certificate.is_none() {
@@ -150,5 +163,17 @@ mod tests {
         assert!(is_allowed(4, &Body::Members(true)));
         assert!(is_allowed(6, &Body::Append(<_>::default())) && !is_revoked(&feed, peer(6)));
         assert!(is_revoked(&feed, Peer { role: CallerRole::Router, ..peer(6) }));
+    }
+
+    #[test]
+    fn only_a_certificate_can_be_rotated() {
+        let (directory, key) = (SharedDirectory::default(), CertificateId([1; 16]));
+        let node = RemovedNode { machine_key: key.to_string(), ..RemovedNode::default() };
+        directory.write().removed_nodes.insert(NodeId(4), node);
+        let feed = MetaFeed::new(directory);
+        for (id, remedy) in [(key, "`ranch reset`"), (CertificateId([2; 16]), "certs rotate")] {
+            let why = explain(&feed, id);
+            assert!(why.contains("is revoked") && why.contains(remedy), "{why}");
+        }
     }
 }

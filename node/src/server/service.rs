@@ -130,9 +130,7 @@ impl Service {
         if let Some(id) = certificate
             && revocation::is_revoked(&self.cluster.feed, Peer { role, certificate })
         {
-            let why = format!(
-                "the certificate {id} is revoked: create a new one with `ranch certs rotate`"
-            );
+            let why = revocation::explain(&self.cluster.feed, id);
             return Err(Self::refuse(caller, why));
         }
         Ok(role)

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use ranch_proto::ReplicaId;
 use ranch_proto::schema::{ReplicaHash, RowsHash, VerifyResult, verify_result::Verdict};
+use ranch_proto::{ReplicaId, ShardError};
 use ranch_store::KindHash;
 
 /// The answer of a replica that was asked for its hash.
@@ -16,6 +16,16 @@ pub(crate) enum ReplicaAnswer {
     Behind,
     /// It cannot answer, for this reason.
     Missing(String),
+}
+
+impl ReplicaAnswer {
+    pub(super) fn failed(error: &ShardError) -> Self {
+        Self::Missing(match error {
+            // A node accepts requests before it has opened its replicas.
+            ShardError::NoReplica => "is not running: its node may still be starting".to_owned(),
+            error => format!("cannot be reached: {error}"),
+        })
+    }
 }
 
 /// Compares the rows of replicas as of one index.
@@ -213,5 +223,12 @@ mod tests {
         assert!(!has_one_version(&verified));
         verified.replicas[2].hash.clear();
         assert!(has_one_version(&verified));
+    }
+
+    #[test]
+    fn a_starting_node_is_not_said_to_lack_its_replica() {
+        let starting = (replica(2), ReplicaAnswer::failed(&ShardError::NoReplica));
+        let text = describe(&compared(&[has(1, 5), starting]));
+        assert!(text.contains("starting") && !text.contains("no replica"), "{text}");
     }
 }

@@ -293,7 +293,7 @@ async fn request_hash(
         };
         failures += 1;
         if failures >= FAILURES_MAX {
-            return ReplicaAnswer::Missing(format!("cannot be reached: {error}"));
+            return ReplicaAnswer::failed(&error);
         }
         tokio::time::sleep(RETRY_INTERVAL).await;
     }
