@@ -1,8 +1,14 @@
 //! Commands for scrolls and tenants, and `ranch status`.
 
-use serde_json::Value;
+use std::os::unix::process::ExitStatusExt as _;
+use std::process::Stdio;
 
-use crate::support::{cli, ranch_with, refusal, small_ranch, stdout};
+use ranch_http_client::test_server;
+use rustix::process::{Pid, Signal, kill_process};
+use serde_json::Value;
+use tokio::io::{AsyncBufReadExt as _, BufReader};
+
+use crate::support::{binary, cli, ranch_with, refusal, small_ranch, stdout};
 
 #[tokio::test]
 async fn scrolls_from_the_shell() {
@@ -117,4 +123,25 @@ async fn tenants_and_status_from_the_shell() {
     assert_eq!(ids, ["ada", "will"]);
     let table = stdout(&run(&["status"]).await);
     assert!(table.contains("node1") && table.contains("LEADER"), "{table}");
+}
+
+#[tokio::test]
+async fn a_retrying_append_states_its_outcome_after_ctrl_c() {
+    let head = "HTTP/1.1 503 Busy\r\nconnection: close\r\nretry-after: 0\r\n\r\n";
+    for (detail, outcome) in [("busy", "changed nothing"), ("outcome: unknown", "been applied")] {
+        // A rate limit makes the command wait, so that the signal arrives between two attempts.
+        let limit = head.replace("503", "429").replace(": 0", ": 500");
+        let answers = vec![&*format!("{head}{detail}").leak(), &*limit.leak()];
+        let router = test_server::start(answers).await;
+        let mut append = tokio::process::Command::from(binary());
+        append.args(["append", "a.md", "hay", "--key", "k", "--url", router.base()]);
+        let mut append = append.stderr(Stdio::piped()).kill_on_drop(true).spawn().unwrap();
+        let mut lines = BufReader::new(append.stderr.take().unwrap()).lines();
+        lines.next_line().await.unwrap().expect("a notice about the wait");
+        kill_process(Pid::from_raw(append.id().unwrap().cast_signed()).unwrap(), Signal::INT)
+            .unwrap();
+        let last = lines.next_line().await.unwrap().expect("the outcome");
+        assert!(last.contains("interrupted") && last.ends_with(outcome), "{last}");
+        assert_eq!(append.wait().await.unwrap().signal(), Some(Signal::INT.as_raw()));
+    }
 }

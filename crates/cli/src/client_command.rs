@@ -105,6 +105,13 @@ impl ClientCommand {
     }
 
     pub fn run(self) -> Result<(), CliError> {
+        #[cfg(unix)]
+        if matches!(self, Self::Write(_) | Self::Append(_) | Self::Touch(_) | Self::Delete(_))
+            || matches!(self, Self::Revert(_) | Self::Key(_) | Self::Tenant(_) | Self::AdminKey(_))
+        {
+            let listening = crate::process::interrupt::report_outcome();
+            listening.map_err(|source| CliError::Signals { source })?;
+        }
         if matches!(self, Self::Import(_) | Self::Export(_)) {
             // These commands block on files, so another thread serves their connections.
             let mut builder = Builder::new_multi_thread();

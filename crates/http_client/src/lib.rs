@@ -15,9 +15,11 @@ mod origin;
 mod outage;
 mod proxy;
 mod reconnects;
+mod request_id;
 mod retry;
 mod retry_after;
 mod routers;
+mod sent_changes;
 mod silence;
 #[cfg(any(test, feature = "test-server"))]
 pub mod test_server;
@@ -44,8 +46,10 @@ pub use follower::{Endpoints, Login};
 pub use outage::Outage;
 pub use proxy::{InvalidProxy, Proxy};
 pub use reconnects::{HEARTBEAT_INTERVAL, Reconnects};
+pub use request_id::before_request_id;
 pub use retry::{Attempts, with_idempotency_key};
 pub use retry_after::retry_after;
+pub use sent_changes::stop_changes;
 pub use timing::Timing;
 pub use trust::Trust;
 pub use urls::{is_loopback_url, split_urls};
@@ -184,6 +188,9 @@ impl Http {
         call: &'a Call,
         idle_timeout: Duration,
     ) -> BoxFuture<'a, Result<Response<Body>, ClientError>> {
+        if call.changes {
+            sent_changes::begin_attempt();
+        }
         // As an `async fn`, this would compile hyper's client into every crate that awaits it.
         Box::pin(self.exchange(call, idle_timeout))
     }
@@ -202,7 +209,11 @@ impl Http {
 
     /// As [`Http::ask`], without retries.
     pub async fn ask_once(&self, call: &Call) -> Result<Response<Body>, ClientError> {
-        self.check_status(call, self.send(call).await?).await
+        let result = async { self.check_status(call, self.send(call).await?).await }.await;
+        if call.changes && result.as_ref().is_err_and(|error| !error.may_have_applied()) {
+            sent_changes::record_no_effect();
+        }
+        result
     }
 
     /// Returns a successful response of Ranch, and turns others into errors.
@@ -233,7 +244,7 @@ impl Http {
             error @ ClientError::Unsupported { .. } => {
                 Box::pin(self.check_base(base, &call.what)).await.err().unwrap_or(error)
             }
-            error => error,
+            error => request_id::add(error, &head.headers),
         }
     }
 

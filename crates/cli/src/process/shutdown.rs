@@ -2,6 +2,8 @@
 //! the exit of its parent.
 
 use std::io::{self, Read};
+#[cfg(unix)]
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::thread;
 
 #[cfg(unix)]
@@ -9,6 +11,9 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 #[cfg(windows)]
 use tokio::signal::windows::{CtrlBreak, CtrlC, CtrlClose, ctrl_break, ctrl_c, ctrl_close};
 use tokio::sync::oneshot;
+
+#[cfg(unix)]
+static ARE_CAUGHT: AtomicBool = AtomicBool::new(false);
 
 /// Signals that ask this process to stop. They are caught as soon as this value is created.
 pub struct StopSignals {
@@ -42,7 +47,13 @@ impl StopSignals {
 
 #[cfg(unix)]
 impl StopSignals {
+    /// Whether the command handles the signals itself.
+    pub(super) fn are_caught() -> bool {
+        ARE_CAUGHT.load(Relaxed)
+    }
+
     pub fn new() -> io::Result<Self> {
+        ARE_CAUGHT.store(true, Relaxed);
         Ok(Self {
             interrupt: signal(SignalKind::interrupt())?,
             terminate: signal(SignalKind::terminate())?,

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ranch_http_client::before_request_id;
 use ranch_platform::plural::{counted, counted_as};
 use ranch_sync::{Event, Options, Outcome, Problem, Side, Status, SyncError, exception_for, names};
 use serde_json::{Value, json};
@@ -147,7 +148,7 @@ impl Printer {
     /// Says once why a watch cannot sync.
     pub fn wait(&mut self, error: &SyncError) {
         let message = error.to_string();
-        if self.waiting_for.as_ref() != Some(&message) {
+        if self.waiting_for.as_deref().map(before_request_id) != Some(before_request_id(&message)) {
             let event = json!({"event": "waiting", "message": message});
             announce(&event, &format!("waiting: {message}"));
             if error.holds_folder() {

@@ -1,0 +1,44 @@
+//! Says what Ctrl-C leaves of a change. The process still ends immediately and by that signal, so
+//! that a shell also ends the script around it.
+
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+
+use signal_hook::consts::SIGINT;
+use signal_hook::iterator::Signals;
+
+use super::shutdown::StopSignals;
+use crate::output;
+
+/// Listens on a separate thread, because the command may be blocked on its input.
+pub fn report_outcome() -> io::Result<()> {
+    if may_be_ignored() {
+        return Ok(());
+    }
+    let mut signals = Signals::new([SIGINT])?;
+    std::thread::Builder::new().name("interrupt".to_owned()).spawn(move || {
+        if signals.forever().any(|_| !StopSignals::are_caught()) {
+            // The notice can block, so a second Ctrl-C ends the process without it.
+            let always = Arc::new(AtomicBool::new(true));
+            let _ = signal_hook::flag::register_conditional_default(SIGINT, always);
+            output::notice(if ranch_http_client::stop_changes() {
+                "ranch: interrupted; this request may have been applied"
+            } else {
+                "ranch: interrupted; this request changed nothing"
+            });
+            // It fails only for an unknown signal.
+            let _ = signal_hook::low_level::emulate_default_handler(SIGINT);
+        }
+    })?;
+    Ok(())
+}
+
+/// Whether the parent may have shielded this process, as a script does with its background jobs.
+/// Only Linux shows that without unsafe code.
+fn may_be_ignored() -> bool {
+    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
+    let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
+    let mask = mask.and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok());
+    mask.is_none_or(|mask| mask & (1 << (SIGINT - 1)) != 0)
+}
