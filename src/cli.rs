@@ -21,6 +21,7 @@ use crate::server::OperatorCommand;
 #[command(name = "ranch", version = build::name())]
 #[command(after_help = help::examples(), max_term_width = help::WIDTH)]
 #[command(mut_subcommands = arguments::with_json)]
+#[command(mut_subcommands = help::with_connection_section)]
 struct Cli {
     #[command(subcommand)]
     command: Command,

@@ -1,4 +1,5 @@
-//! The text of `ranch --help`, which lists the commands in a group for each kind of reader.
+//! The text of `ranch --help`, which lists the commands in a group for each kind of reader,
+//! and the section for connection options in each command's help.
 
 use clap::Command;
 
@@ -15,6 +16,8 @@ const GROUPS: [(&str, &str); 4] = [
          debug bench",
     ),
 ];
+/// The ids of the options that say which ranch a command uses, and how it connects.
+const CONNECTION: &str = "url ca context key admin_key patience_s idle_timeout_s config data_dir";
 /// Maximum width of the help, in columns.
 pub const WIDTH: usize = 100;
 
@@ -43,6 +46,16 @@ in or below the directory in which `ranch up` runs. `ranch COMMAND --help` descr
 pub fn examples() -> String {
     let of_server = if cfg!(feature = "server") { SERVER_EXAMPLE } else { "" };
     format!("Examples:{of_server}{EXAMPLES}")
+}
+
+/// Lists the connection options after a command's own. In a command without `--url`, such as a
+/// server, options with the same names are its own.
+pub fn with_connection_section(command: Command) -> Command {
+    let connects = command.get_arguments().any(|option| option.get_id() == "url");
+    command.mut_subcommands(with_connection_section).mut_args(|option| {
+        let is_shared = connects && CONNECTION.split(' ').any(|id| option.get_id() == id);
+        if is_shared { option.help_heading("Connection options") } else { option }
+    })
 }
 
 /// Replaces the single list of commands in the help, because clap has no headings for commands.

@@ -195,6 +195,18 @@ fn help_has_examples() {
 }
 
 #[test]
+fn help_lists_connection_options_after_those_of_the_command() {
+    let help = |line: &str| parse(line).expect_err(line).to_string();
+    for (line, own) in [("ranch write -h", "--phext"), ("ranch tenant add -h", "--quota-mb")] {
+        let help = help(line);
+        let (first, shared) = help.split_once("Connection options:").expect(&help);
+        assert!(first.contains(own) && first.contains("--json"), "{help}");
+        assert!(!first.contains("--url <") && shared.contains("--url <"), "{help}");
+    }
+    assert!(!help("ranch up -h").contains("Connection options"));
+}
+
+#[test]
 fn every_duration_may_have_a_unit() {
     fn check(command: &clap::Command) {
         for argument in command.get_arguments() {
