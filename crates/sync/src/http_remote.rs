@@ -370,6 +370,9 @@ impl Remote for HttpRemote {
                 (_, Some(address)) => self.path_of(&address),
                 (_, None) => Some(path.to_owned()),
             },
+            moved_from: (found.origin)
+                .filter(|it| found.cause == Some(ChangeCause::Move) && it.p == self.location.phext)
+                .and_then(|it| Some((self.path_of(&it.c)?, it.revision))),
         };
         Ok(Some(results.into_iter().map(version).collect()))
     }

@@ -141,6 +141,8 @@ pub struct Version {
     pub modified: String,
     /// The path that the scroll had then; `None` if it was outside the folder.
     pub path: Option<String>,
+    /// The path and the revision from which a move has made this version.
+    pub moved_from: Option<(String, u64)>,
 }
 
 #[expect(async_fn_in_trait, reason = "a sync runs on one thread")]

@@ -331,6 +331,26 @@ fn many_scrolls_that_were_moved_and_changed_are_no_mass_deletion() {
 }
 
 #[test]
+fn an_edit_follows_a_scroll_that_moves_back() {
+    for is_revert in [false, true] {
+        let setup = setup(&[]);
+        setup.put("a.md", "one\n");
+        setup.world.tenant.borrow_mut().rename("a.md", "old/a.md").unwrap();
+        setup.sync().unwrap();
+        setup.save("old/a.md", "one\nmine\n");
+        if is_revert {
+            setup.world.tenant.borrow_mut().reverting_key = Some("another".to_owned());
+            setup.put("a.md", "one\n");
+            setup.world.tenant.borrow_mut().put("old/a.md", None);
+        } else {
+            setup.world.tenant.borrow_mut().rename("old/a.md", "a.md").unwrap();
+        }
+        setup.sync().unwrap();
+        setup.assert_both(&[("a.md", "one\nmine\n")]);
+    }
+}
+
+#[test]
 fn a_refused_move_blocks_neither_path_and_deletes_no_scroll() {
     let setup = setup(&["theirs.md", "mine.md"]);
     setup.world.tenant.borrow_mut().read_only = vec!["theirs.md".to_owned(), "out.md".to_owned()];

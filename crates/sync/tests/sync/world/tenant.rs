@@ -20,7 +20,7 @@ struct Entry {
     time: u64,
     path: String,
     contents: Option<Bytes>,
-    moved_from: Option<String>,
+    moved_from: Option<(String, u64)>,
     reverted_by: Option<String>,
     mtime_ms: Option<i64>,
     is_executable: bool,
@@ -185,9 +185,9 @@ impl Tenant {
             return Err(Failure::Changed);
         }
         for source in sources {
-            let attributes = self.read(source).unwrap().attributes;
+            let Scroll { attributes, revision, .. } = self.read(source).unwrap();
             self.put_with(&target(source), Some(&files[source]), attributes);
-            self.log.last_mut().unwrap().moved_from = Some(source.clone());
+            self.log.last_mut().unwrap().moved_from = Some((source.clone(), revision));
             self.put(source, None);
         }
         Ok(())
@@ -242,8 +242,9 @@ impl Tenant {
                     size: entry.contents.as_ref().map(|contents| contents.len() as u64),
                     modified: entry.time.to_string(),
                     path: Some(entry.path.clone()),
+                    moved_from: entry.moved_from.clone(),
                 });
-                paths.extend(entry.moved_from.as_deref());
+                paths.extend(entry.moved_from.as_ref().map(|(path, _)| path.as_str()));
             }
         }
         versions
