@@ -19,6 +19,7 @@ mod bases;
 mod dir;
 mod gitignores;
 mod paths;
+mod repository;
 mod scan;
 mod stamp;
 mod swap;
@@ -27,6 +28,7 @@ mod trash;
 #[cfg_attr(windows, path = "disk/writers_windows.rs")]
 mod writers;
 
+use std::cell::RefCell;
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::fs::{self, File, TryLockError};
 use std::io::{self, ErrorKind, Read as _, Seek as _, SeekFrom, Write as _};
@@ -39,13 +41,14 @@ use ranch_http_client::api::{Attributes, Source};
 use crate::contents::{Checksum, HELD_BYTES};
 use crate::error::SyncError;
 use crate::ignore::Ignore;
-use crate::local::{Branch, Failure, FileWrite, Local, Pieces, RuleSource, Scan, Stat};
+use crate::local::{Failure, FileWrite, Local, Pieces, RuleSource, Scan, Stat};
 use crate::names::{IGNORE_FILE, LOCK_FILE, Naming, STATE_FILE, STATE_FOLDER};
 use crate::report::Problem;
 use crate::selection::Selection;
 use crate::trees::Digest;
 use bases::Bases;
 use dir::Dir;
+use repository::ExcludesFiles;
 pub(crate) use stamp::stat;
 use writers::Writers;
 
@@ -108,6 +111,9 @@ pub struct Disk {
     writer_checks: Duration,
     /// The day on which the trash was last emptied.
     emptied_on: String,
+    excludes_files: ExcludesFiles,
+    /// The ignore files whose rules were last saved in the git repository, by their folders.
+    saved_rules: RefCell<HashMap<String, Vec<u8>>>,
 }
 
 impl Disk {
@@ -129,6 +135,8 @@ impl Disk {
             bases: None,
             writer_checks: Duration::ZERO,
             emptied_on: String::new(),
+            excludes_files: ExcludesFiles::default(),
+            saved_rules: RefCell::default(),
         })
     }
 
@@ -253,21 +261,27 @@ impl Local for Disk {
     fn read_ignore_file(&mut self) -> Result<Ignore, SyncError> {
         self.check_marker()?;
         let path = self.path.join(IGNORE_FILE);
-        match fs::read(&path) {
+        let file = match fs::read(&path) {
             // A broken link is no reason to upload what the file would have excluded.
             Err(_) if path.symlink_metadata().is_err_and(|it| it.kind() == ErrorKind::NotFound) => {
-                Ignore::parse(b"", self.naming)
+                Vec::new()
             }
-            file => Ignore::parse(&file.map_err(SyncError::file("read", &path))?, self.naming),
+            file => file.map_err(SyncError::file("read", &path))?,
+        };
+        let ignore = Ignore::parse(&file, self.naming)?;
+        if !is_synced(&self.path) {
+            repository::check_rules(&self.path)?;
         }
+        self.save_rules("", &file);
+        Ok(ignore)
     }
 
     fn read_git_rules(&self, folder: &str) -> Vec<RuleSource> {
         self.git_rules(folder)
     }
 
-    fn git_branch(&self, folder: &str) -> Option<Branch> {
-        self.branch(folder)
+    fn read_inner_ignore_file(&self, folder: &str) -> Option<RuleSource> {
+        self.inner_ignore_file(folder)
     }
 
     fn name(&self) -> String {

@@ -98,9 +98,7 @@ impl<L: Local, R: Remote> Engine<L, R> {
         state.head.follows_gitignore |= state.location().is_none();
         let memory = std::mem::take(&mut state.memory);
         let mut protection = Protection::new(&mut local, memory, state.head.follows_gitignore)?;
-        if !std::mem::replace(&mut state.head.knows_exemptions, true) {
-            protection.exempt_synced_files(&local, &mut state.trees);
-        }
+        protection.exempt_synced_files(&local, &mut state);
         Ok(Self {
             protection,
             local,
@@ -335,7 +333,7 @@ impl<L: Local, R: Remote> Engine<L, R> {
     /// The planned actions, without those that have failed or would fail.
     fn plan(&mut self, origins: &BTreeMap<String, Origin>) -> Steps {
         let trees = &self.state.trees;
-        self.protection.prepare(&self.local, trees);
+        self.protection.prepare(&self.local, trees, &self.holds);
         let may_move =
             &|to: &str| self.identity.may_write && !self.holds.refused_moves.contains(to);
         let plan = plan::plan(plan::Input {
@@ -440,10 +438,7 @@ impl<L: Local, R: Remote> Engine<L, R> {
 
     /// The paths that are held or left out, even if the last run has stopped over a question.
     pub fn problems(&self) -> BTreeMap<String, Problem> {
-        let held = self.holds.iter().map(|(path, problem)| (path.to_owned(), problem.clone()));
-        let mut problems: BTreeMap<_, _> = held.collect();
-        self.protection.name_left_out(&self.state.trees, &self.holds, &mut problems);
-        problems
+        self.protection.problems(&self.state.trees, &self.holds)
     }
 
     fn outcome(&mut self, is_settled: bool) -> Outcome {

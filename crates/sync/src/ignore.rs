@@ -130,12 +130,21 @@ impl Ignore {
         self.defaults.lists(path, is_folder)
     }
 
-    /// The rule that ignores a file or one of its folders.
-    pub(crate) fn rule_against(&self, path: &str) -> Option<String> {
+    pub(crate) fn text(&self) -> &str {
+        &self.text
+    }
+
+    /// The file or the outermost folder that the owner's rules list, with its rule.
+    pub(crate) fn listing<'a>(&self, path: &'a str) -> Option<(&'a str, String)> {
+        names::prefixes_of(path).find_map(|entry| {
+            let (_, index) = self.ignored.find(entry, entry != path).filter(|found| found.0)?;
+            Some((entry, self.cite(index)?))
+        })
+    }
+
+    /// The built-in rule that ignores a file or one of its folders.
+    pub(crate) fn default_against(&self, path: &str) -> Option<String> {
         let entry = names::prefixes_of(path).find(|entry| self.matches(entry, *entry != path))?;
-        if let Some((_, index)) = self.ignored.find(entry, entry != path) {
-            return self.cite(index);
-        }
         let (_, index) = self.defaults.find(entry, entry != path)?;
         Some(format!("built in:{}", DEFAULTS.lines().nth(index)?))
     }
@@ -159,9 +168,13 @@ impl Ignore {
         } else if names::is_hidden(entry) {
             self.first_without_consent(path, |it| it == entry).is_none()
         } else {
-            names::prefixes_of(path)
-                .any(|it| it.len() >= entry.len() && self.includes(it, it != path))
+            self.names(path, entry)
         }
+    }
+
+    /// Whether a rule with `!` names `entry`, or something between it and the file.
+    pub(crate) fn names(&self, path: &str, entry: &str) -> bool {
+        names::prefixes_of(path).any(|it| it.len() >= entry.len() && self.includes(it, it != path))
     }
 
     /// The first folder of a path, or the file itself, that `is_guarded` and that no rule includes.

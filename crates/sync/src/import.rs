@@ -1,47 +1,77 @@
 //! The [privacy decision](crate::privacy) for an import, which leaves out only private files.
 
 use std::fs::Metadata;
-use std::path::Path;
+use std::path::{MAIN_SEPARATOR, Path};
 
 use ranch_api::secrets::Secrets;
 
 use crate::disk::{self, Disk};
 use crate::error::SyncError;
-use crate::ignore::Ignore;
 use crate::local::Local as _;
-use crate::privacy::memory::Kind;
-use crate::privacy::{Facts, Privacy};
+use crate::names::{self, IGNORE_FILE};
+use crate::patterns::exception_for;
+use crate::privacy::{Facts, Privacy, Reason};
+use crate::protection::Protection;
+use crate::selection::Selection;
 use crate::state::State;
 
-pub struct ImportRules(Privacy);
+pub struct ImportRules {
+    privacy: Privacy,
+    /// The rules of a synced folder around this one, with the path from there.
+    outer: Option<(String, Box<Self>)>,
+}
 
 impl ImportRules {
     /// Reads the rules for these paths. In a synced folder, they include what the sync remembers.
-    pub fn read(folder: &Path, paths: impl Iterator<Item = String>) -> Result<Self, SyncError> {
+    pub fn read(folder: &Path, paths: &[String]) -> Result<Self, SyncError> {
         let mut disk = Disk::inspect(folder)?;
-        // Only the rules with `!` apply to an import, so an invalid file releases nothing.
-        let ignore = disk.read_ignore_file().or_else(|_| Ignore::parse(b"", disk.naming()))?;
-        let memory = State::load(&mut disk).map(|state| state.memory).unwrap_or_default();
-        let mut privacy = Privacy::new(&disk, ignore, memory, false);
-        paths.for_each(|path| privacy.git.load(&disk, &path));
-        Ok(Self(privacy))
+        let State { memory, trees, .. } = State::load(&mut disk)?;
+        let mut protection = Protection::new(&mut disk, memory, false)?;
+        if protection.privacy.memory.count() > 0 {
+            // Recognizes the files that have moved since the last sync.
+            let mut scan = disk.scan(&Selection::ALL, &protection.privacy.ignore)?;
+            protection.leave_out(&disk, &trees, &Selection::ALL, &mut scan);
+        }
+        for path in paths {
+            protection.privacy.git.load(&disk, path);
+        }
+        let mut outer = None;
+        if let Some(parent) = Disk::synced_parent(disk.path()).filter(|it| it != disk.path())
+            && let Ok(way) = disk.path().strip_prefix(&parent)
+        {
+            let way = way.to_string_lossy().replace(MAIN_SEPARATOR, "/");
+            let way = format!("{}/", names::normalized(&way));
+            let paths: Vec<_> = paths.iter().map(|path| format!("{way}{path}")).collect();
+            outer = Some((way, Box::new(Self::read(&parent, &paths)?)));
+        }
+        Ok(Self { privacy: protection.privacy, outer })
     }
 
-    /// Why a file is private, if it is.
-    pub fn objection(&self, path: &str, file: &Metadata) -> Option<String> {
+    /// Why a file is left out, and how to import it. `allows_secrets` overrides git's rules and the
+    /// built-in names, but not what the owner has listed.
+    pub fn objection(&self, path: &str, file: &Metadata, allows_secrets: bool) -> Option<String> {
+        if let Some((way, outer)) = &self.outer
+            && let Some(reason) = outer.objection(&format!("{way}{path}"), file, true)
+        {
+            return Some(format!("in the synced folder around it, {reason}"));
+        }
         let stat = disk::stat(file, false);
-        let earlier = self.0.memory.recall().kind_of(path, &stat, false);
-        let earlier = earlier.filter(|kind| *kind == Kind::Secret);
+        let earlier = self.privacy.memory.kind_of(path, stat.id, false);
         let facts = Facts { is_owner_only: stat.is_owner_only, earlier, ..Facts::default() };
-        let reason = match self.0.decide(path, facts)?.git_rule() {
-            Some(_) => "a .gitignore lists it, and it may hold secrets",
-            None => "it may hold secrets",
+        let verdict = self.privacy.decide(path, facts).filter(|verdict| verdict.is_private)?;
+        let reason = match &verdict.reason {
+            Reason::IgnoreFile(rule) => return Some(format!("it is ignored ({rule})")),
+            Reason::Remembered => "a sync has left it out",
+            _ if allows_secrets => return None,
+            Reason::Name => "it may hold secrets",
+            _ => "a .gitignore lists it, and it may hold secrets",
         };
-        Some(reason.to_owned())
+        let rule = exception_for(path, false);
+        Some(format!("{reason}. To import it, add this line to {IGNORE_FILE}: {rule}"))
     }
 
     /// The secrets that keep a file from being imported.
     pub fn secrets_for(&self, path: &str, all: &Secrets) -> Secrets {
-        self.0.ignore.secrets_for(path, all)
+        self.privacy.ignore.secrets_for(path, all)
     }
 }

@@ -7,12 +7,12 @@
 //!
 //! Invariants:
 //!
-//! - No action destroys content that the planner has not seen, and nothing outside the folder is
-//!   written (`disk/swap.rs`, `disk/dir_unix.rs`).
+//! - No action destroys content that the planner has not seen, and no action writes outside the
+//!   folder (`disk/swap.rs`, `disk/dir_unix.rs`).
 //! - A held path stops no other path, and a watch never exits over a question. A mass change stays
 //!   held until it is answered or reversed (`holds.rs`, `engine/guard.rs`).
 //! - A file that is open for writing stays in place (`in_use.rs`).
-//! - A file that is left out stays out until its owner releases it; no scroll can (`privacy.rs`).
+//! - A file that is left out stays out until a `!` rule releases it (`privacy.rs`).
 //! - An answer covers only the paths of the question that was shown (`engine/guard.rs`).
 //! - A large transfer changes no scroll and no file until its last step, so notes can pass it at
 //!   any time (`engine/background.rs`).

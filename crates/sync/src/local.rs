@@ -39,10 +39,9 @@ pub type Pieces = Box<dyn Iterator<Item = Result<Bytes, Failure>>>;
 
 #[derive(Debug, Default)]
 pub struct Scan {
+    /// Includes ignored files, so that a sync can remember them. It lacks temporary files, and some
+    /// files of a very large ignored folder.
     pub files: Vec<(String, Stat)>,
-    /// Files that the ignore file lists, so that a sync can remember the secrets among them. It
-    /// lacks temporary files, and most files of a large folder.
-    pub ignored: Vec<(String, Stat)>,
     /// Entries that cannot be synced. Nothing is known about them, or about anything below them.
     pub skipped: Vec<(String, Problem)>,
 }
@@ -59,7 +58,7 @@ pub struct FileWrite<'a> {
     pub is_private: bool,
 }
 
-/// A file with git's ignore rules.
+/// A file with ignore rules.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RuleSource {
     /// Its path, for messages.
@@ -79,15 +78,6 @@ impl RuleSource {
         let name = format!("{folder}{GITIGNORE_FILE}");
         Self { name, way: String::new(), is_outer: false, contents }
     }
-}
-
-/// A hash of what a git repository has checked out. It is stored.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Branch(pub u64);
-
-impl Branch {
-    /// Git is at work, so the files may belong to either of two branches.
-    pub const UNKNOWN: Self = Self(0);
 }
 
 /// Why an operation on one file or scroll had no effect.
@@ -144,9 +134,8 @@ pub trait Local {
     /// ends with `/`. The folder's `.gitignore` has the highest precedence, and comes last.
     fn read_git_rules(&self, folder: &str) -> Vec<RuleSource>;
 
-    /// The branch of the repository that begins in a folder. For the empty path, the repository may
-    /// also begin further up.
-    fn git_branch(&self, folder: &str) -> Option<Branch>;
+    /// The ignore file of an inner folder, whose path ends with `/`.
+    fn read_inner_ignore_file(&self, folder: &str) -> Option<RuleSource>;
 
     /// The last name in the folder's own path.
     fn name(&self) -> String;

@@ -142,6 +142,11 @@ pub fn is_window_state(path: &str) -> bool {
         && words.next().is_some_and(is_hidden)
 }
 
+/// Whether a path is in a folder such as `.trash`, in which editors keep deleted files.
+pub fn is_in_trash(path: &str) -> bool {
+    folders_of(path).any(|folder| canonical(file_name(folder)).starts_with(".trash"))
+}
+
 /// The last word of a path.
 pub fn file_name(path: &str) -> &str {
     path.rsplit('/').next().unwrap_or(path)

@@ -1,8 +1,8 @@
 //! The one decision whether a file stays on this computer (R20). A sync and an import share it.
 //!
-//! [`Privacy::decide`] is pure. It knows a file's path and [`Facts`], git's [rules](git), and the
-//! ignore file, which is never synced. So only the folder's owner can release a file. See
-//! docs/decisions/083-privacy.md.
+//! [`Privacy::decide`] is pure. It asks the ignore files, then git's [rules](git) and the built-in
+//! names, and then the [memory]. Only a `!` rule in the ignore file, which is never synced,
+//! releases a file. See docs/decisions/083-privacy.md.
 
 pub(crate) mod git;
 pub(crate) mod memory;
@@ -11,12 +11,13 @@ pub(crate) mod rule_file;
 use std::sync::LazyLock;
 
 use crate::ignore::Ignore;
-use crate::local::Local;
+use crate::local::{Local, RuleSource};
 use crate::names::{self, GITIGNORE_FILE};
 use crate::patterns::{Patterns, exception_for};
 use crate::report::Problem;
 use git::{GitRules, Listing, Query};
 use memory::{Kind, Memory};
+use rule_file::RuleFile;
 
 /// Files and folders that commonly hold secrets.
 const PRIVATE: &str = "
@@ -47,14 +48,11 @@ static SENSITIVE_NAMES: LazyLock<Patterns> =
 
 /// What is known about a file or scroll, apart from its path.
 #[derive(Clone, Copy, Debug, Default)]
-#[expect(clippy::struct_excessive_bools, reason = "they are independent")]
 pub(crate) struct Facts {
     pub is_synced: bool,
     /// See [`Row::is_exempt`](crate::trees::Row::is_exempt).
     pub is_exempt: bool,
     pub is_owner_only: bool,
-    /// Whether git has ignored the file on a branch other than the current one.
-    pub has_left_branch: bool,
     /// Why the file was left out before, under this or another path.
     pub earlier: Option<Kind>,
 }
@@ -64,6 +62,7 @@ pub(crate) enum Reason {
     /// The name is one of [`PRIVATE`].
     Name,
     /// These have the [rule](rule_file::RuleFile::cite).
+    IgnoreFile(String),
     Gitignore(String),
     OuterRule(String),
     WithdrawnRule(String),
@@ -72,19 +71,18 @@ pub(crate) enum Reason {
     /// The rule's file is too large or unreadable, so it may list anything.
     UnusableRules(String),
     Remembered,
-    /// Git ignores the note on another branch. A checkout is not a decision to share it.
-    OtherBranch,
 }
 
 /// Why a file is left out.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Verdict {
     /// Bytes of the path that make up the file or folder to which the reason applies.
-    entry_bytes: usize,
+    pub entry_bytes: usize,
     pub reason: Reason,
     /// A private path is synced in neither direction. At other paths, scrolls are downloaded.
     pub is_private: bool,
-    /// What to remember about the file.
+    /// What to remember about the file. If nothing, and unless it is private, a sync compares it
+    /// with its scroll.
     pub kind: Option<Kind>,
 }
 
@@ -93,6 +91,8 @@ pub(crate) struct Privacy {
     pub ignore: Ignore,
     pub git: GitRules,
     pub memory: Memory,
+    /// The rules that the ignore file no longer has. They keep applying to new files.
+    lost_rules: Option<RuleFile>,
     /// The name of the folder, with a `/`, if it is hidden. It counts as a part of each path.
     hidden_root: String,
     /// If false, git's rules apply only to private files.
@@ -104,7 +104,8 @@ impl Privacy {
         let name = local.name();
         let hidden_root = if names::is_hidden(&name) { name + "/" } else { String::new() };
         let git = GitRules::new(local.naming());
-        let mut privacy = Self { ignore, git, memory, hidden_root, follows_git };
+        let mut privacy = Self { ignore, git, memory, lost_rules: None, hidden_root, follows_git };
+        privacy.remember_rules();
         privacy.apply_withdrawals();
         privacy.git.load(local, "");
         privacy
@@ -112,7 +113,18 @@ impl Privacy {
 
     pub fn set_ignore(&mut self, ignore: Ignore) {
         self.ignore = ignore;
+        self.remember_rules();
         self.apply_withdrawals();
+    }
+
+    fn remember_rules(&mut self) {
+        let present = rule_file::exclusions(self.ignore.text().as_bytes());
+        let mut lost = self.memory.rules.clone();
+        self.memory.rules.extend(present.iter().filter(|rule| !lost.contains(rule)).cloned());
+        lost.retain(|rule| !present.contains(rule));
+        let source = RuleSource::gitignore("", Some(lost.join("\n").into_bytes()));
+        self.lost_rules =
+            (!lost.is_empty()).then(|| RuleFile::parse(source, self.git.naming, true));
     }
 
     /// A rule with `!` for a `.gitignore` accepts its earlier changes too.
@@ -125,70 +137,88 @@ impl Privacy {
 
     /// Decides about a path whose git rules are [loaded](GitRules::load). `None` lets it cross.
     pub fn decide(&self, path: &str, file: Facts) -> Option<Verdict> {
+        let listing = self.ignore.listing(path).or_else(|| self.git.inner_listing(path));
+        let (entry, reason, kind) = match listing {
+            Some((entry, rule)) => {
+                let is_overruled = self.ignore.rule_for(path).is_some();
+                let kind = if is_overruled { Kind::Strict } else { Kind::Private };
+                (entry, Reason::IgnoreFile(rule), kind)
+            }
+            None => self.ask_rules(path, file).or_else(|| self.ask_memory(path, file))?,
+        };
+        let is_private = kind >= Kind::Private;
+        let kind = match reason {
+            _ if file.earlier == Some(Kind::Shared) && names::is_in_trash(path) => file.earlier,
+            Reason::ForeignCatchAll(_) if file.is_synced => file.earlier,
+            _ => file.earlier.max(Some(kind)),
+        };
+        Some(Verdict { entry_bytes: entry.len(), reason, is_private, kind })
+    }
+
+    /// What git's rules and the built-in names say.
+    fn ask_rules<'a>(&self, path: &'a str, file: Facts) -> Option<(&'a str, Reason, Kind)> {
         let is_listed = |entry| self.git.find(entry, entry != path, Query::WIDEST).is_some();
         let is_listed = !file.is_exempt && names::prefixes_of(path).any(is_listed);
         let folder_rule = self.git.rule_against_folder().filter(|_| !file.is_exempt);
-        if !is_listed && folder_rule.is_none() && file.earlier.is_none() && !self.is_guarded(path) {
+        if !is_listed && folder_rule.is_none() && !self.is_guarded(path) {
             return None;
         }
         // A `.gitignore` that lists itself must still be able to change.
         let rules_folder = names::gitignore_folder(path);
         let is_hidden = names::is_hidden(rules_folder.unwrap_or(path));
-        let is_note = rules_folder.is_some() || names::is_document(path);
-        let is_known_secret = file.earlier == Some(Kind::Secret) || self.has_secret_name(path);
-        let has_hidden_name = rules_folder.is_none() && names::is_hidden(names::file_name(path));
+        let is_suspect = file.earlier >= Some(Kind::Private) || self.has_secret_name(path);
         let is_restricted = file.is_owner_only
             && rules_folder.is_none()
-            && !(is_note && file.is_synced)
+            && !(file.is_synced && names::is_document(path))
             && file.earlier != Some(Kind::Shared);
-        let is_secret = is_known_secret || is_restricted || has_hidden_name;
-        let is_private = is_secret || is_hidden;
-        let verdict = |entry: &str, reason| {
-            let kind = match reason {
-                _ if is_known_secret => Some(Kind::Secret),
-                Reason::ForeignCatchAll(_) => file.earlier,
-                _ if is_secret => Some(Kind::Secret),
-                _ => file.earlier.or(Some(Kind::Ignored)),
-            };
-            // A folder of an earlier release syncs the other files of an ignored folder.
-            let entry = if self.follows_git || is_hidden { entry } else { path };
-            let is_private = is_private && (reason != Reason::Remembered || is_known_secret);
-            Verdict { entry_bytes: entry.len(), reason, is_private, kind }
-        };
+        let is_private = is_suspect || is_restricted || is_hidden;
         if is_listed
             && (is_private || (self.follows_git && !file.is_synced))
-            && let Some((entry, reason)) =
-                self.find_rule(path, is_private, is_known_secret || is_hidden)
+            && let Some((entry, reason)) = self.find_rule(path, is_private, is_suspect || is_hidden)
             && (is_private
                 || rules_folder.is_none()
                 || !matches!(reason, Reason::ForeignCatchAll(_)))
         {
-            return Some(verdict(entry, reason));
+            // A folder of an earlier release syncs the other files of an ignored folder.
+            let entry = if self.follows_git || is_hidden { entry } else { path };
+            return Some((entry, reason, if is_private { Kind::Private } else { Kind::Ignored }));
         }
         if let Some(entry) = self.ignore.first_without_consent(path, |it| self.is_private_name(it))
         {
-            return Some(verdict(entry, Reason::Name));
+            return Some((entry, Reason::Name, Kind::Private));
         }
-        if let Some((rules, index)) = folder_rule
-            && (is_known_secret || has_hidden_name)
-            && !self.ignore.releases(path, path)
-        {
-            return Some(verdict(path, Reason::OuterRule(rules.cite(index))));
-        }
-        let (stays_out, reason) = match file.earlier? {
-            Kind::Secret => (!self.ignore.releases(path, path), Reason::Remembered),
-            Kind::Shared => return None,
-            Kind::Ignored if file.is_synced => return None,
-            Kind::Ignored if is_note && !is_hidden => {
-                (file.has_left_branch && !self.ignore.overrides(path, path), Reason::OtherBranch)
-            }
-            Kind::Ignored => (!self.ignore.overrides(path, path), Reason::Remembered),
+        let (rules, index) = folder_rule?;
+        (self.is_named_private(path) && !self.ignore.releases(path, path))
+            .then(|| (path, Reason::OuterRule(rules.cite(index)), Kind::Private))
+    }
+
+    /// Whether the file, its folder or its pattern was left out earlier, and is not released.
+    fn ask_memory<'a>(&self, path: &'a str, file: Facts) -> Option<(&'a str, Reason, Kind)> {
+        // The memory of a folder stops no file that its rule would not stop.
+        let folder = (self.memory.folder_around(path))
+            .filter(|(_, kind)| !file.is_exempt && (*kind >= Kind::Private || !file.is_synced));
+        let by_lost_rule = || {
+            let rules = self.lost_rules.as_ref().filter(|_| !file.is_synced)?;
+            let entry =
+                names::prefixes_of(path).find(|it| rules.find(it, *it != path, false).is_some());
+            Some((entry?, Kind::Private))
         };
-        stays_out.then(|| verdict(path, reason))
+        let folder = folder.or_else(by_lost_rule);
+        let kind = file.earlier.max(folder.map(|it| it.1)).filter(|kind| *kind != Kind::Shared)?;
+        let entry = folder.filter(|_| !self.is_named_private(path)).map_or(path, |it| it.0);
+        let is_released = self.ignore.releases(path, entry)
+            && (kind != Kind::Strict || self.ignore.names(path, entry));
+        (!is_released).then_some((entry, Reason::Remembered, kind))
+    }
+
+    /// Whether a file is named like a secret, or has a hidden name itself.
+    pub fn is_named_private(&self, path: &str) -> bool {
+        self.has_secret_name(path)
+            || (names::is_hidden(names::file_name(path)) && names::gitignore_folder(path).is_none())
     }
 
     /// Whether a file, or one of its folders, is named like a secret.
-    pub fn has_secret_name(&self, path: &str) -> bool {
+    fn has_secret_name(&self, path: &str) -> bool {
         names::prefixes_of(path)
             .any(|entry| self.is_private_name(entry) || SENSITIVE_NAMES.lists(entry, false))
     }
@@ -267,13 +297,28 @@ impl Verdict {
         &path[..self.entry_bytes]
     }
 
+    /// The folder to remember, if the rule leaves out every new file in it.
+    pub fn folder<'a>(&self, path: &'a str) -> Option<&'a str> {
+        let entry = self.entry(path);
+        let covers_all = match self.reason {
+            Reason::IgnoreFile(_) => true,
+            Reason::ForeignCatchAll(_) | Reason::UnusableRules(_) | Reason::Remembered => false,
+            _ => !self.is_private || names::is_hidden(entry),
+        };
+        (covers_all && entry != path && self.kind > Some(Kind::Shared)).then_some(entry)
+    }
+
+    pub fn is_by_ignore_file(&self) -> bool {
+        matches!(self.reason, Reason::IgnoreFile(_))
+    }
+
     /// The git rule that has decided, if one has.
     pub fn git_rule(&self) -> Option<&str> {
         use Reason::{ForeignCatchAll, Gitignore, OuterRule, UnusableRules, WithdrawnRule};
         match &self.reason {
             Gitignore(it) | OuterRule(it) | WithdrawnRule(it) | ForeignCatchAll(it)
             | UnusableRules(it) => Some(it),
-            Reason::Name | Reason::Remembered | Reason::OtherBranch => None,
+            Reason::Name | Reason::Remembered | Reason::IgnoreFile(_) => None,
         }
     }
 
@@ -281,8 +326,8 @@ impl Verdict {
         let entry = self.entry(path);
         let rule = exception_for(entry, entry != path);
         let cause = match &self.reason {
-            Reason::Remembered => "it was left out earlier, under this or another name".to_owned(),
-            Reason::OtherBranch => "git ignores it on another branch".to_owned(),
+            Reason::IgnoreFile(it) => return Problem::Ignored { rule: it.clone() },
+            Reason::Remembered => return Problem::Remembered { rule },
             Reason::WithdrawnRule(it) => format!("{it} listed it until a change from the ranch"),
             Reason::ForeignCatchAll(it) => format!("a rule from the ranch lists it ({it})"),
             Reason::Name => return Problem::Private { rule },

@@ -4,27 +4,30 @@
 //! The bytes that are uploaded are the bytes that were searched for secrets, and no scroll can give
 //! consent.
 
-use std::cell::LazyCell;
-use std::collections::{BTreeMap, HashMap, HashSet};
+mod notices;
+mod recognition;
+
+use std::collections::BTreeMap;
 
 use ranch_api::secrets::Finding;
 
 use crate::error::SyncError;
-use crate::holds::Holds;
-use crate::local::{Branch, Local, Scan, Stat};
+use crate::holds::{Holds, Until};
+use crate::local::{Local, Scan, Stat};
 use crate::patterns::exception_for;
 use crate::privacy::memory::{Kind, Memory};
 use crate::privacy::rule_file::RuleFile;
 use crate::privacy::{Facts, Privacy, Reason, Verdict};
 use crate::report::Problem;
 use crate::selection::Selection;
+use crate::state::State;
 use crate::trees::{Digest, Row, Trees};
 use crate::{names, own_data, programs};
 
 /// The rules for what may cross, and the files that they have caught.
 pub struct Protection {
     pub privacy: Privacy,
-    /// The files of the folder that are left out.
+    /// The files of the folder that are left out, apart from those that an ignore file lists.
     left_out: BTreeMap<String, Verdict>,
     /// The files of the local tree that contain a secret.
     pub secrets: BTreeMap<String, Problem>,
@@ -51,17 +54,23 @@ impl Protection {
     }
 
     /// Lets the files that an earlier release was syncing continue, so that an upgrade stops none.
-    pub fn exempt_synced_files(&mut self, local: &impl Local, trees: &mut Trees) {
+    pub fn exempt_synced_files(&mut self, local: &impl Local, state: &mut State) {
+        let State { head, trees, .. } = state;
+        let knew_rules = std::mem::replace(&mut head.knows_exemptions, true);
+        if std::mem::replace(&mut head.knows_git_config, true) && knew_rules {
+            return;
+        }
         let (privacy, facts) = (&mut self.privacy, Facts { is_synced: true, ..Facts::default() });
         trees.update_all(|path, row| {
             if row.local.is_some() && row.synced.is_some_and(|it| !it.is_suspended) {
                 privacy.git.load(local, path);
                 // The state does not have a file's mode.
                 let verdict = privacy.decide(path, Facts { is_owner_only: true, ..facts });
-                row.is_exempt = match verdict.map(|verdict| verdict.reason) {
+                row.is_exempt |= match verdict.map(|verdict| verdict.reason) {
+                    // Release 0.7.0 has missed only rules of `core.excludesFile`.
                     Some(Reason::OuterRule(_)) => true,
                     // Earlier releases, too, stop a hidden file.
-                    Some(Reason::Gitignore(_)) => !names::is_hidden(path),
+                    Some(Reason::Gitignore(_)) => !knew_rules && !names::is_hidden(path),
                     _ => false,
                 };
             }
@@ -80,31 +89,28 @@ impl Protection {
         let (privacy, before) = (&mut self.privacy, self.left_out.len());
         self.left_out.retain(|path, _| !scanned.contains(path));
         privacy.memory.has_foreign_catch_all &= privacy.git.has_catch_all();
-        // Ignored files are judged and remembered like the others, but get no notice.
-        let ignored: HashSet<_> = scan.ignored.iter().map(|(path, _)| path.clone()).collect();
-        scan.files.append(&mut scan.ignored);
         privacy.memory.note_missing(scanned, &scan.files, local.now().as_secs());
         for path in scan.files.iter().map(|it| &it.0).chain(scan.skipped.iter().map(|it| &it.0)) {
             privacy.git.load(local, path);
         }
-        privacy.git.confirm_branches(local);
-        let mut verdicts = decide_all(privacy, local, trees, &scan.files, &ignored).into_iter();
+        let mut verdicts = recognition::decide_all(privacy, local, trees, &scan.files).into_iter();
         scan.files.retain(|(path, stat)| {
             let Some(verdict) = verdicts.next().flatten() else {
                 privacy.memory.release(path, stat.id);
                 return true;
             };
             if let Some(kind) = verdict.kind {
-                let branch = ignoring_branch(privacy, path);
-                privacy.memory.mark(path, kind, stat, branch);
+                privacy.memory.mark(local, path, kind, stat);
+                if let Some(folder) = verdict.folder(path) {
+                    privacy.memory.mark_folder(folder, kind);
+                }
             }
-            // A file that equals its scroll counts as synced, so the two must be compared.
-            let is_compared = !verdict.is_private && trees.get(path).remote.is_some();
-            self.left_out.insert(path.clone(), verdict);
+            let is_compared = verdict.kind.is_none() && !verdict.is_private;
+            if !verdict.is_by_ignore_file() {
+                self.left_out.insert(path.clone(), verdict);
+            }
             is_compared
         });
-        scan.files.retain(|(path, _)| !ignored.contains(path));
-        self.left_out.retain(|path, _| !ignored.contains(path));
         // Links and invalid names in an ignored folder are not worth a notice.
         scan.skipped.retain(|(path, _)| {
             !trees.get(path).is_empty()
@@ -154,10 +160,15 @@ impl Protection {
     /// would upload whatever its user enters later.
     pub fn leaves_out(&self, trees: &Trees, path: &str) -> bool {
         let row = trees.get(path);
-        let may_be_equal = row.local.zip(row.remote).is_some_and(|(it, to)| it.size == to.size);
         self.privacy.ignore.contains(path)
-            || (self.keeps_file(path) && !may_be_equal)
-            || self.verdict(path, &row).is_some_and(|verdict| verdict.is_private)
+            || (self.keeps_file(path) && !may_be_equal(&row))
+            || self.barrier(path, &row).is_some()
+    }
+
+    /// Why a path is closed in both directions: it is private, or a file there was left out.
+    fn barrier(&self, path: &str, row: &Row) -> Option<Verdict> {
+        let is_marked = || self.privacy.memory.kind_at(path) > Some(Kind::Shared);
+        self.verdict(path, row).filter(|verdict| verdict.is_private || is_marked())
     }
 
     /// Records whether a file contains a secret.
@@ -176,17 +187,20 @@ impl Protection {
     }
 
     /// Brings what the planner needs to know up to date with the trees.
-    pub fn prepare(&mut self, local: &impl Local, trees: &Trees) {
+    pub fn prepare(&mut self, local: &impl Local, trees: &Trees, holds: &Holds) {
         self.secrets.retain(|path, _| trees.get(path).local.is_some());
         for (path, row) in trees.iter() {
             if row.local.is_none() {
                 self.privacy.git.load(local, path);
-            } else if row.is_tracked()
-                && self.left_out.remove(path).is_some()
-                && self.privacy.memory.kind_at(path) == Some(Kind::Ignored)
-            {
+            } else if row.is_tracked() {
                 // The file has turned out to equal its scroll.
-                self.privacy.memory.release(path, row.file_id);
+                self.left_out.remove(path);
+            } else if self.keeps_file(path)
+                && (!may_be_equal(row) || matches!(holds.until(path), Some(Until::Change(_))))
+            {
+                // It differs from its scroll, or the two cannot be compared.
+                let file = Stat { id: row.file_id, ..Stat::default() };
+                self.privacy.memory.mark(local, path, Kind::Ignored, &file);
             }
         }
     }
@@ -274,143 +288,13 @@ impl Protection {
             memory.withdrawals.push(withdrawal);
         }
     }
+}
 
-    /// The number of files that a git rule has stopped, although their owner may expect an upload:
-    /// synced files, notes beside synced ones, and notes without a visible rule of the owner's.
-    pub fn count_stopped(&self, trees: &Trees) -> usize {
-        let is_stopped = |(path, verdict): &(&String, &Verdict)| {
-            let is_note = names::is_document(path) && !verdict.is_private;
-            match verdict.reason {
-                Reason::Name | Reason::Remembered => false,
-                _ if trees.get(path).synced.is_some() => true,
-                Reason::ForeignCatchAll(_)
-                | Reason::WithdrawnRule(_)
-                | Reason::OtherBranch
-                | Reason::UnusableRules(_) => is_note,
-                _ => is_note && trees.below(verdict.entry(path)).any(|it| it.1.synced.is_some()),
-            }
-        };
-        self.left_out.iter().filter(is_stopped).count()
-    }
-
-    /// Adds what is left out, and what the ranch already has of that.
-    pub fn name_left_out(
-        &self,
-        trees: &Trees,
-        holds: &Holds,
-        problems: &mut BTreeMap<String, Problem>,
-    ) {
-        let exposed = |problem| Problem::Exposed(Box::new(problem));
-        for (path, verdict) in &self.left_out {
-            let is_stored = verdict.is_private && trees.get(path).remote.is_some();
-            if !is_stored && !problems.contains_key(verdict.entry(path)) {
-                problems.insert(verdict.entry(path).to_owned(), verdict.problem(path));
-            }
-        }
-        for (path, row) in trees.iter().filter(|(_, it)| it.remote.is_some() && it.local.is_none())
-        {
-            let private = self.verdict(path, row).filter(|verdict| verdict.is_private);
-            if let Some(verdict) = private.filter(|_| !self.privacy.ignore.contains(path)) {
-                problems.insert(path.to_owned(), exposed(verdict.problem(path)));
-            }
-        }
-        for (folder, problem) in holds.all_skipped().filter(|(_, it)| it.is_protection()) {
-            let stored = trees.below(folder).filter(|(_, row)| row.remote.is_some());
-            problems.extend(stored.map(|(path, _)| (path.to_owned(), exposed(problem.clone()))));
-        }
-        for (path, problem) in &self.secrets {
-            let (problem, row) = (problem.clone(), trees.get(path));
-            let is_stored = row.remote.is_some() && !row.has_local_change();
-            problems.insert(path.clone(), if is_stored { exposed(problem) } else { problem });
-        }
-    }
+fn may_be_equal(row: &Row) -> bool {
+    row.local.zip(row.remote).is_some_and(|(file, scroll)| file.size == scroll.size)
 }
 
 fn facts_of(row: &Row) -> Facts {
     let is_synced = row.is_tracked();
     Facts { is_synced, is_exempt: is_synced && row.is_exempt, ..Facts::default() }
-}
-
-/// The last branch on which git is known to have ignored a note. Other files stay out anyway.
-fn ignoring_branch(privacy: &Privacy, path: &str) -> Option<Branch> {
-    let current = privacy.git.branch_of(path).filter(|_| names::is_document(path))?;
-    let is_listed = privacy.git.lists_on_disk(path, !privacy.memory.has_foreign_catch_all);
-    if is_listed && current != Branch::UNKNOWN {
-        return Some(current);
-    }
-    privacy.memory.branch_at(path)
-}
-
-/// Decides about all files of a scan before any mark changes, so that their order does not matter.
-fn decide_all(
-    privacy: &Privacy,
-    local: &impl Local,
-    trees: &Trees,
-    files: &[(String, Stat)],
-    ignored: &HashSet<String>,
-) -> Vec<Option<Verdict>> {
-    let recall = privacy.memory.recall();
-    let renamed = renamed_folders(&privacy.memory, local, trees, files);
-    let synced_paths = LazyCell::new(|| {
-        let is_active = |row: &Row| row.synced.is_some_and(|it| !it.is_suspended);
-        let synced = trees.iter().filter(|(_, row)| is_active(row) && row.file_id != 0);
-        synced.map(|(path, row)| (row.file_id, path)).collect::<HashMap<_, _>>()
-    });
-    let decide = |(path, stat): &(String, Stat)| {
-        let row = trees.get(path);
-        let is_new = row.local.is_none() && !row.is_tracked();
-        let guess = || {
-            if privacy.memory.may_be_vanished_secret(path, stat) {
-                return Some(Kind::Secret);
-            }
-            let (to, from) = names::folders_of(path).find_map(|it| renamed.get_key_value(it))?;
-            let old = format!("{from}{}", &path[to.len()..]);
-            let earlier = privacy.has_secret_name(&old).then_some(Kind::Secret);
-            privacy.decide(&old, Facts { earlier, ..Facts::default() })?.kind
-        };
-        let is_ignored_secret = ignored.contains(path) && privacy.has_secret_name(path);
-        let earlier = match recall.kind_of(path, stat, is_new) {
-            _ if is_ignored_secret => Some(Kind::Secret),
-            None if is_new => guess().filter(|_| !synced_paths.contains_key(&stat.id)),
-            earlier => earlier,
-        };
-        let has_left_branch = (privacy.memory.branch_at(path))
-            .is_some_and(|old| privacy.git.branch_of(path).is_some_and(|now| now != old));
-        let is_owner_only = stat.is_owner_only;
-        let facts = Facts { is_owner_only, has_left_branch, earlier, ..facts_of(&row) };
-        let verdict = privacy.decide(path, facts)?;
-        // A row may still have the id of a left-out file whose place a synced one has taken.
-        let mark = privacy.memory.path_of(stat.id).and_then(|it| privacy.memory.kind_at(it));
-        let old = synced_paths.get(&stat.id).filter(|_| mark != Some(Kind::Ignored));
-        let Some(old) = old.filter(|old| **old != path.as_str()) else {
-            return Some(verdict);
-        };
-        // A synced file continues after a rename, unless the rename is what makes it ignored.
-        let was_listed = old.split('/').any(|word| word == names::file_name(verdict.entry(path)))
-            || privacy.decide(old, Facts::default()).is_some();
-        let earlier = earlier.filter(|kind| *kind == Kind::Secret).or(Some(Kind::Shared));
-        let is_synced = facts.is_synced || was_listed;
-        let is_exempt = trees.get(old).is_exempt && names::is_hidden(old) == names::is_hidden(path);
-        privacy.decide(path, Facts { is_synced, is_exempt, earlier, ..facts })
-    };
-    files.iter().map(decide).collect()
-}
-
-/// The earlier path of each new folder, as far as the left-out files in it show a rename.
-fn renamed_folders<'a>(
-    memory: &'a Memory,
-    local: &impl Local,
-    trees: &Trees,
-    files: &'a [(String, Stat)],
-) -> HashMap<&'a str, &'a str> {
-    let mut renamed = HashMap::<&str, &str>::new();
-    for (path, stat) in files {
-        let Some(old) = memory.path_of(stat.id).filter(|old| *old != path.as_str()) else {
-            continue;
-        };
-        let pairs = names::folders_of(path).rev().zip(names::folders_of(old).rev());
-        renamed.extend(pairs.filter(|(to, from)| path[to.len()..] == old[from.len()..]));
-    }
-    renamed.retain(|to, from| trees.below(to).next().is_none() && !local.has_folder(from));
-    renamed
 }

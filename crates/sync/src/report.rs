@@ -59,7 +59,7 @@ pub struct Outcome {
     pub withheld: usize,
     /// The mass changes that a watching sync holds.
     pub questions: Vec<SyncError>,
-    /// Whether the last run has had the same paths that [lack consent](Problem::lacks_consent).
+    /// Whether the last run has had the same paths that are [named once](Problem::is_named_once).
     pub repeats_last_run: bool,
     /// False if files or scrolls kept changing, so that another run has work to do.
     pub is_settled: bool,
@@ -80,8 +80,8 @@ impl Outcome {
 /// Why a file is or is not synced. Rules have the form `FILE:LINE:PATTERN`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Explanation {
-    /// The ignore file lists it.
-    Ignored { rule: String },
+    /// An ignore file lists it. `is_stored` says whether the ranch has a scroll at its path.
+    Ignored { rule: String, is_stored: bool },
     /// `rule` is the git rule behind the problem.
     Held { problem: Problem, rule: Option<String> },
     /// `consent` is a rule with `!` that matches. `despite` is a git rule that does not apply,
@@ -112,6 +112,13 @@ pub enum Problem {
     PossibleSecret { finding: Finding, rule: String },
     #[error("{cause}. To sync it, add this line to {IGNORE_FILE}: {rule}")]
     Gitignored { cause: String, rule: String },
+    #[error(
+        "it was left out earlier, under this or another name. To sync it, add this line to \
+         {IGNORE_FILE}: {rule}"
+    )]
+    Remembered { rule: String },
+    #[error("it is ignored ({rule}), which deletes nothing")]
+    Ignored { rule: String },
     #[error("it may hold secrets. To sync it, add this line to {IGNORE_FILE}: {rule}")]
     Private { rule: String },
     #[error(
@@ -190,13 +197,19 @@ impl Problem {
     pub fn is_protection(&self) -> bool {
         self.lacks_consent()
             || matches!(self, Self::OwnData { .. } | Self::Secret(_) | Self::Exposed(_))
-            || matches!(self, Self::PossibleSecret { .. })
+            || matches!(self, Self::PossibleSecret { .. } | Self::Ignored { .. })
     }
 
     /// Whether a rule in the ignore file would let the sync continue with the path.
     pub fn lacks_consent(&self) -> bool {
         matches!(self, Self::Private { .. } | Self::Program { .. } | Self::Uncovers { .. })
-            || matches!(self, Self::Gitignored { .. })
+            || matches!(self, Self::Gitignored { .. } | Self::Remembered { .. })
+    }
+
+    /// Whether a sync names the path only in the first run that has the problem.
+    pub fn is_named_once(&self) -> bool {
+        self.lacks_consent()
+            || matches!(self, Self::Exposed(it) if matches!(**it, Self::Ignored { .. }))
     }
 
     /// Whether the path waits for another program to close a file.

@@ -85,6 +85,9 @@ pub(crate) struct Head {
     /// Whether [`Row::is_exempt`] is up to date. Releases up to 0.6.0 drop this flag.
     #[prost(bool, tag = "14")]
     pub knows_exemptions: bool,
+    /// Whether it also covers all of git's configuration. Releases up to 0.7.0 drop this flag.
+    #[prost(bool, tag = "15")]
+    pub knows_git_config: bool,
 }
 
 /// A large file of which the ranch may have parts.
@@ -251,9 +254,9 @@ impl State {
         }
     }
 
-    /// Stores which paths lack consent, and returns whether the last run has had the same ones.
+    /// Stores which paths are named once, and returns whether the last run has had the same ones.
     pub(crate) fn remember_named(&mut self, problems: &BTreeMap<String, Problem>) -> bool {
-        let paths = problems.iter().filter(|(_, problem)| problem.lacks_consent());
+        let paths = problems.iter().filter(|(_, problem)| problem.is_named_once());
         let named = paths.fold(0, |hash, (path, _)| hash ^ xxh3_64(path.as_bytes()));
         std::mem::replace(&mut self.head.named, named) == named
     }

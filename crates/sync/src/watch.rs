@@ -205,7 +205,9 @@ impl Notices {
             names::normalized(&path.replace(MAIN_SEPARATOR, "/")).into_owned()
         };
         let paths = event.paths.iter().map(|path| inner(path));
-        let paths = paths.filter(|it| it == IGNORE_FILE || !it.split('/').any(names::is_reserved));
+        let paths = paths.filter(|it| {
+            names::file_name(it) == IGNORE_FILE || !it.split('/').any(names::is_reserved)
+        });
         for path in paths.chain(event.need_rescan().then(String::new)) {
             self.paths.lock().add(&path);
             self.arrived.notify_one();

@@ -125,6 +125,32 @@ async fn an_import_leaves_out_ignored_files_only_if_they_look_sensitive() {
 }
 
 #[tokio::test]
+async fn an_import_leaves_out_what_ignore_files_list() {
+    let setup = Setup::new().await;
+    for path in ["a.md", "Diary/b.md", "d/c.md", "d/passwords.txt", "texts/old.phext"] {
+        save(&setup.a, path, path);
+    }
+    setup.notices("ranch sync . s/; echo Diary/ > .ranchignore").await;
+    save(&setup.a, "d/.ranchignore", "passwords.txt");
+    save(&setup.a, "texts/.ranchignore", "old.*");
+    assert!(refusal(&setup.shell("ranch import texts").await).contains(".ranchignore:1:old.*"));
+    setup.notices("ranch import . --at i/ --allow-secrets").await;
+    let status = stdout(&setup.shell("ranch sync . --status; ranch sync . --why Diary/b.md").await);
+    for part in ["already in the ranch: d/passwords.txt: ", "but the ranch has a scroll"] {
+        assert!(status.contains(part), "{status}");
+    }
+    let inner = "echo c.md >> .ranchignore; ranch import d --at m/";
+    assert!(refusal(&setup.shell(inner).await).contains("in the synced folder around it"));
+    let moved = "ranch sync .; rm .ranchignore; cp Diary/b.md e.md; rm Diary/b.md";
+    setup.notices(&format!("{moved}; ranch import . --at j/")).await;
+    save(&setup.a, ".ranchignore", "[a");
+    assert!(refusal(&setup.shell("ranch import . --at k/").await).contains("line 1 of"));
+    let mut paths = setup.paths().await;
+    paths.retain(|path| !path.starts_with("s/"));
+    assert_eq!(paths, ["i/a.md", "i/d/c.md", "j/a.md"]);
+}
+
+#[tokio::test]
 async fn a_sync_and_an_import_follow_the_repository_and_say_why() {
     let setup = Setup::new().await;
     let a = &setup.a;

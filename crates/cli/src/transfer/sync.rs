@@ -50,6 +50,7 @@ days. FOLDER/.ranchignore lists files to leave out, in .gitignore syntax.
 
 Ranch keys and data directories are never uploaded. Git-ignored files, private files such as .env,
 and downloads of programs such as plugins need a ! rule in .ranchignore, which the first run shows.
+So does any file that was left out earlier, even after a rename or without its rule.
 
 A watch holds a mass deletion, and syncs the rest. To answer, run a second sync with --allow-changes
 or --undo-changes. The answer covers only the question that was last shown.

@@ -12,7 +12,7 @@ use crate::walk::{Entry, walk};
 use crate::{names, own_data};
 
 /// Maximum entries that a scan examines in one ignored folder, which may be huge.
-const IGNORED_ENTRIES_MAX: usize = 1_000;
+const IGNORED_ENTRIES_MAX: usize = 20_000;
 
 impl Disk {
     pub(super) fn list(&mut self, selection: &Selection, ignore: &Ignore) -> io::Result<Scan> {
@@ -39,7 +39,7 @@ impl Disk {
                         return false;
                     };
                     if it.is_file() && selection.contains(path) {
-                        scan.ignored.push((path.to_owned(), stamp::stat(&it, false)));
+                        scan.files.push((path.to_owned(), stamp::stat(&it, false)));
                     }
                     it.is_dir() && stamp::identity(&it).0 == device
                 };

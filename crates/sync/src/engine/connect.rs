@@ -110,8 +110,9 @@ impl<L: Local, R: Remote> Engine<L, R> {
             known.extend(synced.map(|synced| (path.to_owned(), synced)));
             row.remote = None;
         });
-        let follows_gitignore = self.state.head.follows_gitignore;
-        self.state.head = Head { follows_gitignore, knows_exemptions: true, ..Head::default() };
+        let Head { follows_gitignore, knows_exemptions, knows_git_config, .. } = self.state.head;
+        self.state.head =
+            Head { follows_gitignore, knows_exemptions, knows_git_config, ..Head::default() };
         self.apply(listing).await?;
         for (path, synced) in known {
             self.state.trees.update(&path, |row| {

@@ -8,11 +8,10 @@ use crate::error::SyncError;
 use crate::local::{Failure, Local};
 use crate::names;
 use crate::privacy::rule_file::BYTES_MAX;
-use crate::privacy::{Facts, Verdict};
 use crate::remote::Remote;
-use crate::report::{Explanation, Problem};
+use crate::report::Explanation;
 use crate::selection::Selection;
-use crate::trees::{RemoteFile, Row};
+use crate::trees::RemoteFile;
 
 /// Maximum times that a round reads the rules again, because they have changed meanwhile.
 const ATTEMPTS_MAX: usize = 5;
@@ -89,44 +88,16 @@ impl<L: Local, R: Remote> Engine<L, R> {
 
     /// The files that are synced although git ignores them, with the rules that list them.
     pub fn synced_despite_git(&self) -> BTreeMap<String, String> {
-        let rows = self.state.trees.iter();
-        let synced = rows.filter(|(_, row)| row.local.is_some() && row.is_tracked());
-        let rule = |(path, row): (&str, &Row)| {
-            Some((path.to_owned(), self.protection.overridden_rule(path, row)?))
-        };
-        synced.filter_map(rule).collect()
+        self.protection.synced_despite_git(&self.state.trees)
     }
 
     /// Why a file is or is not synced, as of the last run. The file need not exist.
     pub fn explain(&mut self, path: &str) -> Explanation {
         self.protection.privacy.git.load(&self.local, path);
-        let (privacy, row) = (&self.protection.privacy, self.state.trees.get(path));
         if let Err(problem) = self.local.naming().check(path) {
             return Explanation::Held { problem, rule: None };
         }
-        if let Some(rule) = privacy.ignore.rule_against(path) {
-            return Explanation::Ignored { rule };
-        }
-        let exists = !row.is_empty() || self.protection.keeps_file(path);
-        let verdict = self.protection.verdict(path, &row);
-        if let Some(verdict) =
-            verdict.filter(|_| !exists || self.protection.leaves_out(&self.state.trees, path))
-        {
-            let (mut problem, rule) = (verdict.problem(path), privacy.cite(path, &verdict));
-            if verdict.is_private && row.remote.is_some() {
-                problem = Problem::Exposed(Box::new(problem));
-            }
-            return Explanation::Held { problem, rule };
-        }
-        let mut problems = self.problems();
-        let held = names::folders_of(path).find_map(|folder| self.holds.skipped(folder).cloned());
-        let hidden = row.synced.filter(|it| it.is_hidden).map(|_| Problem::OutsideOfScope);
-        if let Some(problem) = held.or_else(|| problems.remove(path)).or(hidden) {
-            return Explanation::Held { problem, rule: None };
-        }
-        let if_new = privacy.decide(path, Facts::default());
-        let despite = if_new.as_ref().and_then(Verdict::git_rule).map(Into::into);
-        Explanation::Synced { exists, consent: privacy.ignore.rule_for(path), despite }
+        self.protection.explain(&self.state.trees, &self.holds, path)
     }
 }
 

@@ -78,7 +78,7 @@ impl<L: Local, R: Remote> Engine<L, R> {
             }
         }
         // A watch scans without a run. Before the first run, the location may still be wrong.
-        if !self.protection.privacy.memory.is_saved() && self.state.location().is_some() {
+        if self.protection.privacy.memory.is_urgent() && self.state.location().is_some() {
             self.save()?;
         }
         Ok(has_changed || self.skipped() != known || !self.stale.is_empty())

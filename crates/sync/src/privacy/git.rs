@@ -1,4 +1,5 @@
 //! The ignore rules that git sees in a folder, and those that the ranch has or has had.
+//! The ignore files of inner folders are read along with them.
 //!
 //! A `.gitignore` in the ranch applies before it is downloaded. A rule that a download removes
 //! keeps applying. So a change in the ranch can only make the rules list more.
@@ -7,7 +8,7 @@ use std::collections::BTreeMap;
 
 use super::memory::Withdrawal;
 use super::rule_file::{RuleFile, is_weakened};
-use crate::local::{Branch, Local, RuleSource};
+use crate::local::{Local, RuleSource};
 use crate::names::{self, Naming};
 use crate::selection::Selection;
 
@@ -41,11 +42,11 @@ pub struct Listing<'a> {
 /// All maps are by the path of a folder, which is empty or ends with `/`.
 #[derive(Debug, Default)]
 pub struct GitRules {
-    naming: Naming,
+    pub naming: Naming,
     /// The files on this computer. The last one has the highest precedence.
     local: BTreeMap<String, Vec<RuleFile>>,
-    /// The repositories, with the branch to which their files in `local` belong.
-    branches: BTreeMap<String, Branch>,
+    /// The ignore files of inner folders.
+    inner: BTreeMap<String, RuleFile>,
     /// The scrolls that are not downloaded yet, with their revisions.
     incoming: BTreeMap<String, (u64, RuleFile)>,
     /// The versions before and after each withdrawal, by [`GitRules::key`].
@@ -67,58 +68,53 @@ impl GitRules {
         self.local.get("")?.iter().rev().find_map(|file| Some((file, file.rule_against_folder()?)))
     }
 
-    /// Reads the files that apply to a path. As in git, a visible path needs none from inside an
-    /// ignored folder.
+    /// Reads the files that apply to a path.
     pub fn load(&mut self, local: &impl Local, path: &str) {
-        let query = Query { is_private: false, own_catch_alls: false, outer_catch_alls: false };
         for folder in folders_with_slash(path) {
             if !self.local.contains_key(folder) {
-                let may_skip = !folder.is_empty() && !names::is_hidden(path);
-                if may_skip && self.find(folder.trim_end_matches('/'), true, query).is_some() {
-                    return;
-                }
-                self.branches.extend(local.git_branch(folder).map(|it| (folder.to_owned(), it)));
-                let files = parse_all(local.read_git_rules(folder), self.naming, folder);
-                self.local.insert(folder.to_owned(), files);
+                self.read(local, folder);
             }
         }
     }
 
     /// Reads the files again that apply to a selection, and returns whether one has changed.
     pub fn refresh(&mut self, local: &impl Local, selection: &Selection) -> bool {
+        let applies = |it: &&String| it.is_empty() || selection.touches(it.trim_end_matches('/'));
         let mut has_changed = false;
-        for (folder, known) in &mut self.local {
-            if folder.is_empty() || selection.touches(folder.trim_end_matches('/')) {
-                self.branches.remove(folder);
-                self.branches.extend(local.git_branch(folder).map(|it| (folder.clone(), it)));
-                let sources = local.read_git_rules(folder);
-                if !sources.iter().eq(known.iter().map(|file| &file.source)) {
-                    (*known, has_changed) = (parse_all(sources, self.naming, folder), true);
-                }
-            }
+        for folder in self.local.keys().filter(applies).cloned().collect::<Vec<_>>() {
+            has_changed |= self.read(local, &folder);
         }
         has_changed
     }
 
-    /// Notices a checkout that has begun while the files were read.
-    pub fn confirm_branches(&mut self, local: &impl Local) {
-        for (folder, branch) in &mut self.branches {
-            if local.git_branch(folder) != Some(*branch) {
-                *branch = Branch::UNKNOWN;
-            }
+    /// Reads the files of one folder, and returns whether one has changed.
+    fn read(&mut self, local: &impl Local, folder: &str) -> bool {
+        let sources = local.read_git_rules(folder);
+        let inner = if folder.is_empty() { None } else { local.read_inner_ignore_file(folder) };
+        let known = self.local.entry(folder.to_owned()).or_default();
+        if sources.iter().eq(known.iter().map(|file| &file.source))
+            && inner.as_ref() == self.inner.get(folder).map(|file| &file.source)
+        {
+            return false;
         }
+        let parse = |source| RuleFile::parse(source, self.naming, folder.is_empty());
+        *known = sources.into_iter().map(parse).collect();
+        self.inner.remove(folder);
+        self.inner.extend(inner.map(|source| (folder.to_owned(), parse(source))));
+        true
     }
 
-    /// The branch of the innermost repository around a path.
-    pub fn branch_of(&self, path: &str) -> Option<Branch> {
-        folders_with_slash(path).rev().find_map(|folder| self.branches.get(folder).copied())
-    }
-
-    /// Whether the files on this computer list a path. The ranch's rules belong to no branch.
-    pub fn lists_on_disk(&self, path: &str, own_catch_alls: bool) -> bool {
-        let query = Query { is_private: false, own_catch_alls, outer_catch_alls: false };
-        let find = |entry: &str| self.find_as_git(entry, entry != path, query, false);
-        names::prefixes_of(path).filter_map(find).any(|listing| !listing.is_withdrawn)
+    /// The entry of a path that an inner ignore file lists, with its rule. An unusable file lists
+    /// everything.
+    pub fn inner_listing<'a>(&self, path: &'a str) -> Option<(&'a str, String)> {
+        folders_with_slash(path).find_map(|folder| {
+            let file = self.inner.get(folder)?;
+            names::prefixes_of(path).filter(|it| it.len() > folder.len()).find_map(|entry| {
+                let unusable = (!file.is_usable()).then_some((true, usize::MAX));
+                let found = file.find(&entry[folder.len()..], entry != path, true).or(unusable);
+                found.filter(|it| it.0).map(|(_, index)| (entry, file.cite(index)))
+            })
+        })
     }
 
     /// Drops the incoming files but those with these revisions. Returns whether there were any.
@@ -252,10 +248,6 @@ fn find_in_both(
     is_folder: bool,
 ) -> [Option<(bool, usize)>; 2] {
     versions.each_ref().map(|file| file.find(entry, is_folder, true))
-}
-
-fn parse_all(sources: Vec<RuleSource>, naming: Naming, folder: &str) -> Vec<RuleFile> {
-    sources.into_iter().map(|source| RuleFile::parse(source, naming, folder.is_empty())).collect()
 }
 
 /// The empty path, `a/` and `a/b/` for `a/b/c`.

@@ -1,18 +1,26 @@
-//! What a folder remembers about privacy between its runs: the files that it has left out, and the
-//! ignore rules that the ranch has removed. Both are stored, so a field must keep its number.
+//! What a folder remembers about privacy between its runs: the files and folders that it has left
+//! out, and the ignore rules that it has had. A stored field must keep its number.
 
-use std::cell::{LazyCell, OnceCell};
+use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
 use prost::{Enumeration, Message};
+use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use crate::local::{Branch, Stat};
+use crate::local::{Local, Stat};
 use crate::names;
 use crate::selection::Selection;
 
-/// Seconds for which the mark of a missing file is kept. Build output comes and goes in bulk.
-const SECRET_KEPT_S: u64 = 30 * 86_400;
-const OTHER_KEPT_S: u64 = 86_400;
+/// Seconds for which the mark of a missing file is kept.
+const KEPT_S: u64 = 365 * 86_400;
+/// The same, if the mark of its folder still covers its path. Build output comes and goes in bulk.
+const KEPT_IN_FOLDER_S: u64 = 86_400;
+/// Bytes at the start of a file that identify its contents, together with its size.
+const SAMPLE_BYTES: usize = 4_096;
+/// Minimum bytes of a note that is recognized with an addition. A shorter one may be a template.
+const EXTENDED_BYTES_MIN: u64 = 64;
+/// Maximum files that vanish together, for the names of git-ignored ones to count.
+const VANISHED_MAX: usize = 100;
 /// Bytes by which any edit may change a secret's size. A larger secret may change by half.
 const EDIT_BYTES_MAX: u64 = 256;
 
@@ -20,13 +28,17 @@ const EDIT_BYTES_MAX: u64 = 256;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Enumeration)]
 #[repr(i32)]
 pub enum Kind {
-    /// It was synced until it moved to an ignored place, such as a vault's trash.
+    /// It was synced until it moved to an editor's trash, so it may return.
     Shared = 0,
+    /// Git ignored it.
     Ignored = 1,
-    Secret = 2,
+    /// An ignore file listed it, or it may hold secrets. An import leaves it out too.
+    Private = 2,
+    /// An ignore file listed it despite a `!` rule, so only a rule with its name releases it.
+    Strict = 3,
 }
 
-/// A file that was left out.
+/// A file or folder that was left out. Release 0.7.0 has used field 6.
 #[derive(Clone, PartialEq, Message)]
 pub struct Mark {
     #[prost(enumeration = "Kind", tag = "1")]
@@ -34,8 +46,6 @@ pub struct Mark {
     /// See [`Stat::id`].
     #[prost(fixed64, tag = "2")]
     id: u64,
-    /// Without an id, the size and the time identify a renamed file. Otherwise, both are 0,
-    /// except for a secret's size.
     #[prost(uint64, tag = "3")]
     size: u64,
     #[prost(int64, tag = "4")]
@@ -43,9 +53,9 @@ pub struct Mark {
     /// Since when the file is missing, in seconds since the Unix epoch.
     #[prost(uint64, optional, tag = "5")]
     missing_since_s: Option<u64>,
-    /// For a note, the [`Branch`] on which git last ignored it.
-    #[prost(fixed64, optional, tag = "6")]
-    branch: Option<u64>,
+    /// See [`sample`].
+    #[prost(fixed64, tag = "7")]
+    sample: u64,
 }
 
 /// A change of a `.gitignore` that came from the ranch, and after which it may list less.
@@ -68,6 +78,8 @@ pub struct Changes {
     withdrawals: Vec<Withdrawal>,
     #[prost(bool, tag = "3")]
     has_foreign_catch_all: bool,
+    #[prost(string, repeated, tag = "4")]
+    rules: Vec<String>,
 }
 
 #[derive(Message)]
@@ -80,31 +92,35 @@ pub struct MarkChange {
 
 #[derive(Debug, Default)]
 pub struct Memory {
+    /// The path of a folder ends with `/`.
     marks: BTreeMap<String, Mark>,
     /// The path at which each file was last left out.
     paths_by_id: HashMap<u64, String>,
     pub withdrawals: Vec<Withdrawal>,
+    /// All rules without `!` that the ignore file has had.
+    pub rules: Vec<String>,
     /// Whether a catch-all rule from the ranch ignores notes that the ranch has. Such a rule is
     /// probably a mistake, so nothing remembers it.
     pub has_foreign_catch_all: bool,
-    /// The secrets that the last scan was the first to miss under every name.
-    vanished: Vec<String>,
+    /// The files that the last scan was the first to miss under every name.
+    vanished: HashSet<String>,
     unsaved: BTreeSet<String>,
-    /// The number of withdrawals, and the flag, as the journal has them.
-    stored: (usize, bool),
+    /// Whether an unsaved mark has changed by more than an edit of its file.
+    has_urgent_mark: bool,
+    /// The number of withdrawals and of rules, and the flag, as the journal has them.
+    stored: (usize, usize, bool),
 }
 
-/// Finds the marks of the files in one scan, under their earlier paths too.
-pub struct Recall<'a> {
-    memory: &'a Memory,
-    missing: OnceCell<HashMap<Likeness<'a>, &'a str>>,
-}
-
-/// What a new file has in common with a missing one, if its id has changed.
-#[derive(PartialEq, Eq, Hash)]
-enum Likeness<'a> {
-    SizeAndTime(u64, i64),
-    SecretName(&'a str),
+/// The missing files, which a new file may be although it has another id. Git renames a file by
+/// writing a new one, and many editors do that whenever they save.
+#[derive(Default)]
+pub struct Missing<'a> {
+    by_sample: HashMap<u64, Kind>,
+    /// The sizes of the notes that have just vanished.
+    note_sizes: BTreeSet<u64>,
+    by_name: HashMap<&'a str, Kind>,
+    /// The paths and sizes of the secrets that have just vanished.
+    secrets: Vec<(&'a str, u64)>,
 }
 
 impl Memory {
@@ -112,8 +128,16 @@ impl Memory {
         self.marks.get(path).map(Mark::kind)
     }
 
-    pub fn branch_at(&self, path: &str) -> Option<Branch> {
-        self.marks.get(path)?.branch.map(Branch)
+    /// The stronger one of the marks of a file's path and id.
+    pub fn kind_of(&self, path: &str, id: u64, is_synced: bool) -> Option<Kind> {
+        let may_be_saved = is_synced || names::is_document(path);
+        let earlier = self.path_of(id).filter(|it| !(may_be_saved && is_temporary_file(it, path)));
+        earlier.and_then(|it| self.kind_at(it)).max(self.kind_at(path))
+    }
+
+    /// The innermost folder of a path that was left out.
+    pub fn folder_around<'a>(&self, path: &'a str) -> Option<(&'a str, Kind)> {
+        names::folders_of(path).rev().find_map(|it| Some((it, self.kind_at(&path[..=it.len()])?)))
     }
 
     pub fn has_file(&self, id: u64) -> bool {
@@ -125,20 +149,38 @@ impl Memory {
         self.paths_by_id.get(&id).map(String::as_str)
     }
 
-    /// Whether a new file may be a secret that was both replaced and renamed since the previous
-    /// scan: it has the secret's folder and roughly its size. A note must also keep its stem.
-    pub fn may_be_vanished_secret(&self, path: &str, file: &Stat) -> bool {
-        let is_alike = |old: &String| {
-            let size = self.marks.get(old).map_or(0, |mark| mark.size);
-            names::folders_of(old).next_back() == names::folders_of(path).next_back()
-                && size.abs_diff(file.size) <= EDIT_BYTES_MAX.max(size / 2)
-                && (!names::is_document(path) || stem(old) == stem(path))
-        };
-        self.vanished.iter().any(is_alike) && names::gitignore_folder(path).is_none()
+    /// The paths of the private files that have just vanished, by their names and sizes.
+    pub fn vanished(&self) -> HashMap<(&str, u64), &str> {
+        let marks = self.vanished.iter().filter_map(|path| self.marks.get_key_value(path));
+        let private = marks.filter(|(_, mark)| mark.kind() >= Kind::Private && mark.size > 0);
+        private.map(|(path, mark)| ((names::file_name(path), mark.size), path.as_str())).collect()
     }
 
-    pub fn recall(&self) -> Recall<'_> {
-        Recall { memory: self, missing: OnceCell::new() }
+    pub fn missing(&self, is_secret: impl Fn(&str) -> bool) -> Missing<'_> {
+        let mut missing = Missing::default();
+        for (path, mark) in self.marks.iter().filter(|(_, it)| it.missing_since_s.is_some()) {
+            let (kind, name) = (mark.kind(), names::file_name(path));
+            if kind == Kind::Shared {
+                continue;
+            }
+            let (has_vanished, is_private) = (self.vanished.contains(path), kind >= Kind::Private);
+            let (is_secret, is_note) = (is_private && is_secret(path), names::is_document(name));
+            if mark.sample != 0 && (mark.id == 0 || self.path_of(mark.id) == Some(path.as_str())) {
+                missing.by_sample.insert(mark.sample, kind);
+            }
+            let is_notable = is_private || (is_note && self.vanished.len() <= VANISHED_MAX);
+            let may_be_renamed = has_vanished && is_notable && !names::is_in_trash(path);
+            if may_be_renamed && is_note && mark.size >= EXTENDED_BYTES_MIN {
+                missing.note_sizes.insert(mark.size);
+            }
+            if may_be_renamed || (is_secret && !is_note) {
+                missing.by_name.insert(name, kind);
+            }
+            if has_vanished && is_secret {
+                missing.secrets.push((path, mark.size));
+            }
+        }
+        missing
     }
 
     /// Dates the marks whose files a scan has not found, and drops the old ones.
@@ -150,17 +192,17 @@ impl Memory {
         let found: HashSet<_> = files.iter().map(|(path, _)| path.as_str()).collect();
         let ids = LazyCell::new(|| files.iter().map(|(_, it)| it.id).collect::<HashSet<_>>());
         let mut changes = Vec::new();
-        for (path, mark) in self.marks.iter().filter(|(path, _)| scanned.contains(path)) {
-            let kept_s = if mark.kind() == Kind::Secret { SECRET_KEPT_S } else { OTHER_KEPT_S };
+        let is_scanned_file = |path: &str| !path.ends_with('/') && scanned.contains(path);
+        for (path, mark) in self.marks.iter().filter(|(path, _)| is_scanned_file(path)) {
             let next = match mark.missing_since_s {
                 _ if found.contains(path.as_str()) => continue,
                 None => {
-                    if mark.kind() == Kind::Secret && (mark.id == 0 || !ids.contains(&mark.id)) {
-                        self.vanished.push(path.clone());
+                    if mark.id == 0 || !ids.contains(&mark.id) {
+                        self.vanished.insert(path.clone());
                     }
                     Some(Mark { missing_since_s: Some(now_s), ..mark.clone() })
                 }
-                Some(since_s) if now_s.saturating_sub(since_s) > kept_s => None,
+                Some(since_s) if now_s.saturating_sub(since_s) > self.kept_s(path) => None,
                 Some(_) => continue,
             };
             changes.push((path.clone(), next));
@@ -170,19 +212,34 @@ impl Memory {
         }
     }
 
-    pub fn mark(&mut self, path: &str, kind: Kind, file: &Stat, branch: Option<Branch>) {
-        let size = if file.id == 0 || kind == Kind::Secret { file.size } else { 0 };
-        let modified_ms = if file.id == 0 { file.modified_ms } else { 0 };
-        let (kind, branch) = (kind.into(), branch.map(|it| it.0));
-        let mark = Mark { kind, id: file.id, size, modified_ms, missing_since_s: None, branch };
+    fn kept_s(&self, path: &str) -> u64 {
+        if self.folder_around(path).is_some() { KEPT_IN_FOLDER_S } else { KEPT_S }
+    }
+
+    pub fn mark(&mut self, local: &impl Local, path: &str, kind: Kind, file: &Stat) {
+        let Stat { id, size, modified_ms, .. } = *file;
+        let known = self.marks.get(path).filter(|old| {
+            (old.id, old.size, old.modified_ms) == (id, size, modified_ms) && old.sample != 0
+        });
+        let read = || sample(&local.read_start(path, SAMPLE_BYTES), size);
+        let sample = known.map_or_else(read, |old| old.sample);
+        let mark = Mark { kind: kind.into(), id, size, modified_ms, missing_since_s: None, sample };
         self.set(path, Some(mark));
+    }
+
+    pub fn mark_folder(&mut self, folder: &str, kind: Kind) {
+        let path = format!("{folder}/");
+        if self.kind_at(&path) < Some(kind) {
+            self.set(&path, Some(Mark { kind: kind.into(), ..Mark::default() }));
+        }
     }
 
     /// Forgets a file that may be synced, under its earlier path too.
     pub fn release(&mut self, path: &str, id: u64) {
         self.set(path, None);
         if let Some(earlier) = self.paths_by_id.get(&id).cloned() {
-            let mark = self.marks.get(&earlier).map(|mark| Mark { id: 0, ..mark.clone() });
+            let mark =
+                self.marks.get(&earlier).map(|mark| Mark { id: 0, sample: 0, ..mark.clone() });
             self.set(&earlier, mark);
         }
     }
@@ -192,6 +249,8 @@ impl Memory {
             return;
         }
         self.unsaved.insert(path.to_owned());
+        let identity = |it: &Mark| (it.kind, it.id, it.missing_since_s);
+        self.has_urgent_mark |= self.marks.get(path).map(identity) != mark.as_ref().map(identity);
         if let Some(old) = self.marks.remove(path)
             && self.paths_by_id.get(&old.id).is_some_and(|it| it == path)
         {
@@ -209,9 +268,17 @@ impl Memory {
         self.marks.len()
     }
 
+    fn extent(&self) -> (usize, usize, bool) {
+        (self.withdrawals.len(), self.rules.len(), self.has_foreign_catch_all)
+    }
+
     pub fn is_saved(&self) -> bool {
-        self.unsaved.is_empty()
-            && self.stored == (self.withdrawals.len(), self.has_foreign_catch_all)
+        self.unsaved.is_empty() && !self.is_urgent()
+    }
+
+    /// Whether the changes must not wait for the next run. Those of a growing log file can.
+    pub fn is_urgent(&self) -> bool {
+        self.has_urgent_mark || self.stored != self.extent()
     }
 
     /// The changes since [`Memory::set_saved`], or everything.
@@ -224,12 +291,14 @@ impl Memory {
             (self.unsaved.iter().map(change).collect(), self.stored.0)
         };
         let withdrawals = self.withdrawals[first..].to_vec();
-        Changes { marks, withdrawals, has_foreign_catch_all: self.has_foreign_catch_all }
+        let rules = self.rules[if is_complete { 0 } else { self.stored.1 }..].to_vec();
+        Changes { marks, withdrawals, rules, has_foreign_catch_all: self.has_foreign_catch_all }
     }
 
     pub fn set_saved(&mut self) {
         self.unsaved.clear();
-        self.stored = (self.withdrawals.len(), self.has_foreign_catch_all);
+        self.has_urgent_mark = false;
+        self.stored = self.extent();
     }
 
     pub fn replay(&mut self, changes: Changes) {
@@ -237,45 +306,41 @@ impl Memory {
             self.set(&path, mark);
         }
         self.withdrawals.extend(changes.withdrawals);
+        self.rules.extend(changes.rules);
         self.has_foreign_catch_all = changes.has_foreign_catch_all;
         self.set_saved();
     }
 }
 
-impl<'a> Recall<'a> {
-    /// The strongest mark that fits a file. A name alone counts only if the file `is_new`.
-    pub fn kind_of(&self, path: &str, file: &Stat, is_new: bool) -> Option<Kind> {
-        let memory = self.memory;
-        if memory.marks.is_empty() {
+impl Missing<'_> {
+    /// The mark of a missing file with the same contents, or of a note that this one extends.
+    pub fn by_contents(&self, local: &impl Local, path: &str, file: &Stat) -> Option<Kind> {
+        if self.by_sample.is_empty() || file.size == 0 {
             return None;
         }
-        let likenesses = [
-            (file.id == 0).then_some(Likeness::SizeAndTime(file.size, file.modified_ms)),
-            is_new.then(|| Likeness::SecretName(names::file_name(path))),
-        ];
-        let alike = likenesses.into_iter().flatten().filter_map(|it| self.find_missing(&it));
-        let earlier = memory.path_of(file.id).into_iter().chain(alike);
-        let earlier = earlier.filter(|earlier| !is_temporary_file(earlier, path));
-        earlier.filter_map(|it| memory.kind_at(it)).max().max(memory.kind_at(path))
+        let start = local.read_start(path, SAMPLE_BYTES);
+        let sizes = self.note_sizes.range(..file.size).copied().chain([file.size]);
+        sizes.filter_map(|size| self.by_sample.get(&sample(&start, size)).copied()).max()
     }
 
-    fn find_missing(&self, likeness: &Likeness<'_>) -> Option<&'a str> {
-        let missing: &HashMap<Likeness<'_>, &'a str> = self.missing.get_or_init(|| {
-            let mut missing = HashMap::new();
-            let marks = self.memory.marks.iter().filter(|(_, it)| it.missing_since_s.is_some());
-            for (path, mark) in marks {
-                let name = names::file_name(path);
-                if mark.size > 0 {
-                    missing.insert(Likeness::SizeAndTime(mark.size, mark.modified_ms), &**path);
-                }
-                if mark.kind() == Kind::Secret && !names::is_document(name) {
-                    missing.insert(Likeness::SecretName(name), &**path);
-                }
-            }
-            missing
-        });
-        missing.get(likeness).copied()
+    /// The mark of a missing file with the same name, or of a secret with the same folder and
+    /// roughly the same size. A note must also keep the secret's stem.
+    pub fn by_looks(&self, path: &str, file: &Stat) -> Option<Kind> {
+        let is_alike = |&(old, size): &(&str, u64)| {
+            names::folders_of(old).next_back() == names::folders_of(path).next_back()
+                && size.abs_diff(file.size) <= EDIT_BYTES_MAX.max(size / 2)
+                && (!names::is_document(path) || stem(old) == stem(path))
+        };
+        let secret = self.secrets.iter().any(is_alike).then_some(Kind::Private);
+        let found = secret.max(self.by_name.get(names::file_name(path)).copied());
+        found.filter(|_| names::gitignore_folder(path).is_none())
     }
+}
+
+/// A hash of a file's size and start. It is 0 for an empty file, which resembles no other.
+fn sample(start: &[u8], size: u64) -> u64 {
+    let bytes = (start.len() as u64).min(size) as usize;
+    if size == 0 { 0 } else { xxh3_64_with_seed(&start[..bytes], size) }
 }
 
 /// `env` for both `.env` and `a/env.txt`.
@@ -286,6 +351,8 @@ fn stem(path: &str) -> Option<&str> {
 /// Whether a program has saved a file under this earlier path, in order to rename it.
 fn is_temporary_file(earlier: &str, path: &str) -> bool {
     let (old, new) = (names::file_name(earlier), names::file_name(path));
-    old != new
-        && (names::has_extension(old, &["tmp"]) || (names::is_document(new) && old.contains(new)))
+    let has_suffix = old.trim_start_matches('.').strip_prefix(new).is_some_and(|it| !it.is_empty());
+    names::folders_of(earlier).next_back() == names::folders_of(path).next_back()
+        && old != new
+        && (names::has_extension(old, &["tmp"]) || (has_suffix && !names::is_document(old)))
 }

@@ -94,6 +94,14 @@ pub fn is_weakened(old: &[String], new: &[String]) -> bool {
     old.peek().is_some() || added.iter().any(|line| line.starts_with('!'))
 }
 
+/// The rules without `!` in a file.
+pub fn exclusions(file: &[u8]) -> Vec<String> {
+    lines_of(file)
+        .into_iter()
+        .filter(|it| patterns::is_pattern(it) && !it.starts_with('!'))
+        .collect()
+}
+
 /// A comment in another encoding does not spoil the rules.
 fn lines_of(file: &[u8]) -> Vec<String> {
     let text = text_file::decode_marked(file).unwrap_or_else(|_| String::from_utf8_lossy(file));

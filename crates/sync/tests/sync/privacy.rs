@@ -4,24 +4,26 @@ use std::fs;
 use std::time::Duration;
 
 use ranch_sync::names::Naming;
-use ranch_sync::{Deletions, Explanation, Local as _, Options, Problem};
+use ranch_sync::{Deletions, Disk, Explanation, Local, Options, Problem};
 
 use crate::protection::{Setup, suggested};
 use crate::world::World;
 use crate::world::folder::{DiskFolder, Folder as _};
+use crate::world::git::git;
 
 const AGENT_RULES: &str = "*\n!*/\n!*.py\n";
 
 #[test]
-fn a_file_stays_out_after_its_rule_is_gone_but_a_note_does_not() {
+fn a_file_stays_out_after_its_rule_is_gone() {
     let setup = Setup::new(&[(".gitignore", "app/\n")]);
     for name in ["credentials.json", "local.cfg", "passwords.md", "draft.md"] {
         setup.save(&format!("app/{name}"), name);
     }
     setup.sync();
     setup.folder.delete(".gitignore");
+    setup.save("app/later.md", "later");
     setup.sync();
-    assert_eq!(setup.scrolls(), ["app/draft.md"], "a left-out file is uploaded");
+    assert!(setup.scrolls().is_empty(), "a left-out file is uploaded");
 
     // An editor replaces one file, and the others get harmless names.
     assert!(setup.folder.save("app/local.cfg", b"edited", false));
@@ -29,39 +31,113 @@ fn a_file_stays_out_after_its_rule_is_gone_but_a_note_does_not() {
     assert!(setup.folder.move_file("app/passwords.md", ".trash/list.md"));
     setup.folder.wait(Duration::from_hours(24 * 365));
     let outcome = setup.sync();
-    assert_eq!(setup.scrolls(), ["app/draft.md"], "a left-out file is uploaded");
+    assert!(setup.scrolls().is_empty(), "a left-out file is uploaded");
     setup.folder.set_ignore_file(&suggested(&outcome));
     assert!(setup.sync().problems.is_empty());
-    assert_eq!(setup.scrolls().len(), 4);
+    assert_eq!(setup.scrolls().len(), 5);
 }
 
 #[test]
-fn a_branch_switch_does_not_release_a_note() {
-    for (repository, folder) in [("../.git", ""), ("inner/.git", "inner/")] {
+fn a_sync_stops_after_git_has_removed_the_rules_with_the_state() {
+    for (folder, inner) in [(".", ""), ("..", ""), (".", "d/")] {
         let world = World::<DiskFolder>::new(0, Naming::default());
-        let git = world.machines[0].folder.path().join(repository);
-        fs::create_dir_all(&git).unwrap();
-        let path = |name: &str| format!("{folder}{name}");
-        let sync = |head: &str, rules: &str| {
-            fs::write(git.join("HEAD"), head).unwrap();
-            world.write(0, &path(".gitignore"), rules.as_bytes());
-            let held = world.sync_with(0, Options::default()).unwrap().held();
-            let scrolls = world.tenant.borrow().files();
-            (held, ["diary.md", "own/a.md"].map(|name| scrolls.contains_key(&path(name))))
-        };
-        world.write(0, &path("diary.md"), b"one");
-        world.write(0, &path("own/a.md"), b"two");
-        assert_eq!(sync("main", "diary.md\nown/"), (0, [false; 2]));
-        fs::write(git.join("index.lock"), "").unwrap();
-        assert_eq!(sync("main", "# old"), (2, [false; 2]), "git has not written HEAD yet");
-        assert_eq!(sync("old", "diary.md\nown/"), (0, [false; 2]));
-        fs::remove_file(git.join("index.lock")).unwrap();
-        for _ in 0..2 {
-            assert_eq!(sync("old", "# old"), (2, [false; 2]));
+        let vault = world.machines[0].folder.path();
+        world.write(0, "d/diary.md", b"private");
+        assert!(git(&vault.join(folder), "init; add -A; commit -m first"));
+        world.write(0, &format!("{inner}.ranchignore"), b"diary.md");
+        world.sync_with(0, Options::default()).unwrap();
+        assert!(git(vault, "stash --all"));
+        let error = Disk::open(vault).err().unwrap().to_string();
+        assert!(error.contains("Restore the rules from"), "{error}");
+        assert!(git(vault, "stash pop"));
+        world.sync(0).unwrap();
+        assert!(world.tenant.borrow().files().is_empty());
+    }
+}
+
+#[test]
+fn a_rule_that_the_ignore_file_loses_keeps_applying() {
+    let setup = Setup::new(&[]);
+    setup.folder.set_ignore_file("diary-*.md");
+    setup.sync();
+    setup.save("diary-1.md", "private");
+    setup.folder.set_ignore_file("");
+    assert_eq!(suggested(&setup.sync()), "!/diary-1.md\n");
+    setup.folder.set_ignore_file("!diary-*.md");
+    assert_eq!(setup.sync().files, 1);
+}
+
+#[test]
+fn a_note_is_recognized_if_git_or_an_editor_writes_it_elsewhere() {
+    let text = "Dear diary\n".repeat(10);
+    for (to, addition) in [("synced.md", ""), ("journal.md", "more"), ("Journal/a.md", "")] {
+        let setup = Setup::new(&[("Diary/a.md", &text), ("synced.md", "public")]);
+        setup.folder.set_ignore_file("Diary/");
+        setup.sync();
+        setup.folder.delete("Diary/a.md");
+        assert!(setup.folder.save(to, format!("{text}{addition}").as_bytes(), false));
+        if to.contains('/') {
+            setup.save("Journal/b.md", "new");
         }
-        assert_eq!(sync("main", "diary.md"), (0, [false, true]), "the owner has removed a rule");
-        world.machines[0].folder.set_ignore_file("!diary.md");
-        assert_eq!(sync("old", "# old"), (0, [true; 2]));
+        setup.sync();
+        assert_eq!(setup.scrolls(), ["synced.md"], "{to}");
+        assert_eq!(setup.scroll("synced.md").unwrap(), "public");
+    }
+}
+
+#[test]
+fn neither_a_temporary_file_nor_a_deleted_copy_stops_a_synced_file() {
+    let setup = Setup::new(&[("a.md", "public"), ("site/a.md", "public"), ("data.json", "1")]);
+    setup.folder.set_ignore_file("site/\n*.new\nmy-*");
+    setup.save("data.json.new", "22");
+    setup.save("my-diary.md", "private");
+    setup.sync();
+    for path in ["a.md", "site/a.md", "data.json"] {
+        setup.folder.delete(path);
+    }
+    setup.save("b.md", "public");
+    assert!(setup.folder.move_file("data.json.new", "data.json"));
+    assert!(setup.folder.move_file("my-diary.md", "diary.md"));
+    assert!(setup.sync().problems.keys().eq(["diary.md"]));
+    assert_eq!(setup.scrolls(), ["b.md", "data.json"]);
+}
+
+#[test]
+fn an_older_exception_releases_nothing() {
+    for exception in ["!*.md", "!/notes/"] {
+        let setup = Setup::new(&[("notes/diary/a.md", "one"), ("notes/b.md", "two")]);
+        setup.folder.set_ignore_file(&format!("{exception}\ndiary/\nb.md"));
+        setup.sync();
+        setup.folder.set_ignore_file(exception);
+        assert_eq!(suggested(&setup.sync()), "!notes/b.md\n!notes/diary/\n");
+        setup.folder.set_ignore_file("!notes/b.md\n!notes/diary/\n");
+        assert_eq!(setup.sync().files, 2);
+    }
+}
+
+#[test]
+fn an_equal_scroll_releases_nothing() {
+    let setup = Setup::new(&[(".gitignore", "diary.md"), ("diary.md", "template")]);
+    setup.sync();
+    setup.put("diary.md", Some("template"));
+    setup.sync();
+    setup.save("diary.md", "private");
+    assert!(matches!(setup.sync().problems["diary.md"], Problem::Exposed(_)));
+    assert_eq!(setup.scroll("diary.md").unwrap(), "template");
+}
+
+#[test]
+fn an_ignored_note_that_the_ranch_has_is_named_and_stays_stopped() {
+    let setup = Setup::new(&[("diary.md", "one")]);
+    setup.sync();
+    setup.put("theirs.md", Some("not wanted here"));
+    for (rules, held) in [("diary.md\ntheirs.md", 0), ("theirs.md", 1)] {
+        setup.folder.set_ignore_file(rules);
+        setup.save("diary.md", "private");
+        let outcome = setup.sync();
+        assert!(matches!(outcome.problems["diary.md"], Problem::Exposed(_)));
+        assert_eq!((outcome.problems.len(), outcome.held()), (1, held));
+        assert_eq!(setup.scroll("diary.md").unwrap(), "one");
     }
 }
 
@@ -95,21 +171,37 @@ fn the_transfer_of_an_ignored_file_is_reported() {
     assert!(setup.sync().despite_git.is_empty());
 }
 
-#[test]
-fn an_upgrade_stops_no_synced_file() {
-    let mut setup = Setup::new(&[("a/prod.env", "1"), ("later.pem", "2"), (".token", "3")]);
-    setup.sync();
-    // Repeat the last commit with the head's field 14 cleared, as release 0.6.0 leaves it.
-    let journal = setup.folder.read_state().unwrap();
+/// Repeats the last commit without a flag of the head, as an earlier release leaves it.
+fn clear_flag(local: &mut impl Local, field: u8) {
+    let journal = local.read_state().unwrap();
     let (mut rest, mut last) = (&journal[..], &[][..]);
     while let Some((length, after)) = rest.split_first_chunk() {
         (last, rest) = after[8..].split_at(u32::from_be_bytes(*length) as usize);
     }
-    let commit = [last, &[18, 2, 14 << 3, 0]].concat();
+    let commit = [last, &[18, 2, field << 3, 0]].concat();
     let length = u32::try_from(commit.len()).unwrap().to_be_bytes();
     let checksum = xxhash_rust::xxh3::xxh3_64(&commit).to_be_bytes();
-    setup.folder.write_state(&[&length[..], &checksum, &commit].concat(), true).unwrap();
+    local.write_state(&[&length[..], &checksum, &commit].concat(), true).unwrap();
+}
 
+#[test]
+fn an_upgrade_stops_no_file_because_of_git_settings() {
+    let world = World::<DiskFolder>::new(0, Naming::default());
+    let vault = world.machines[0].folder.path();
+    world.write(0, ".obsidian/app.json", b"1");
+    world.write(0, "rules", b".obsidian/");
+    world.sync_with(0, Options::default()).unwrap();
+    clear_flag(&mut Disk::open(vault).unwrap(), 15);
+    assert!(git(vault, "init; config core.excludesFile rules"));
+    world.write(0, ".obsidian/app.json", b"22");
+    assert!(world.sync(0).unwrap().despite_git.keys().eq([".obsidian/app.json"]));
+}
+
+#[test]
+fn an_upgrade_stops_no_synced_file() {
+    let mut setup = Setup::new(&[("a/prod.env", "1"), ("later.pem", "2"), (".token", "3")]);
+    setup.sync();
+    clear_flag(&mut setup.folder, 14);
     setup.save(".gitignore", "*.env\n.token");
     setup.save("a/prod.env", "edited");
     let outcome = setup.sync();
@@ -149,7 +241,7 @@ fn a_secret_is_recognized_under_a_new_name_with_a_new_version() {
 }
 
 #[test]
-fn a_secret_that_the_ignore_file_lists_is_remembered() {
+fn what_the_ignore_file_lists_is_remembered() {
     let world = World::<DiskFolder>::new(0, Naming::default());
     let folder = &world.machines[0].folder;
     let sync = || {
@@ -167,13 +259,15 @@ fn a_secret_that_the_ignore_file_lists_is_remembered() {
     world.write(0, "priv/new.pem", b"text");
     fs::rename(folder.path().join("priv"), folder.path().join("pub")).unwrap();
     folder.set_ignore_file("");
-    assert_eq!(sync().problems.len(), 4);
-    assert!(world.tenant.borrow().files().keys().eq(["pub/a.md", "pub/a.png"]));
+    sync();
+    world.write(0, "pub/later.md", b"later");
+    assert!(sync().problems.contains_key("pub"));
+    assert!(world.tenant.borrow().files().is_empty());
 }
 
 #[test]
 fn a_new_file_stays_out_with_its_renamed_folder() {
-    for (folder, uploaded) in [("secrets", 1), ("local", 2)] {
+    for folder in ["secrets", "local"] {
         let path = |name: &str| format!("{folder}/{name}");
         let setup = Setup::new(&[(".gitignore", folder), (&path("a/b.yml"), "1")]);
         setup.sync();
@@ -183,7 +277,7 @@ fn a_new_file_stays_out_with_its_renamed_folder() {
             assert!(setup.folder.move_file(&path(name), &format!("moved/{name}")));
         }
         setup.sync();
-        assert_eq!(setup.scrolls(), [".gitignore", "moved/d.md"][..uploaded]);
+        assert_eq!(setup.scrolls(), [".gitignore"]);
     }
 }
 
@@ -201,13 +295,16 @@ fn the_owner_can_drop_a_rule_that_the_ranch_has_removed() {
         let setup = Setup::new(&[("a.md", "note")]);
         setup.put(".gitignore", Some("journal/"));
         setup.sync();
-        setup.save("journal/1.md", "note");
-        setup.sync();
         setup.world.tenant.borrow_mut().reverting_key = Some(key.to_owned());
         setup.put(".gitignore", None);
         setup.world.tenant.borrow_mut().reverting_key = None;
-        assert_eq!(setup.sync().held(), usize::from(key == "another"));
-        setup.folder.set_ignore_file("!/.gitignore");
+        setup.sync();
+        if key == "another" {
+            setup.world.sync(1).unwrap();
+            assert!(matches!(setup.world.explain(1, "journal/1.md"), Explanation::Held { .. }));
+            setup.folder.set_ignore_file("!/.gitignore");
+        }
+        setup.save("journal/1.md", "note");
         setup.sync();
         assert_eq!(setup.scrolls(), ["a.md", "journal/1.md"]);
     }
@@ -237,19 +334,23 @@ fn a_secret_does_not_replace_a_synced_file() {
 }
 
 #[test]
-fn ordinary_files_return_from_ignored_places() {
-    let setup = Setup::new(&[(".gitignore", ".trash/\ndrafts/\n.*.new"), ("a.png", "picture")]);
-    setup.save("drafts/b.md", "draft");
-    setup.save(".c.md.new", "being saved");
-    setup.sync();
-    assert!(setup.folder.move_file("a.png", ".trash/a.png"));
-    setup.sync();
-    assert_eq!(setup.scrolls(), [".gitignore"]);
-    for (from, to) in [(".trash/a.png", "a.png"), ("drafts/b.md", "b.md"), (".c.md.new", "c.md")] {
-        assert!(setup.folder.move_file(from, to));
+fn a_synced_file_returns_only_from_the_trash() {
+    for file in [".gitignore", ".ranchignore"] {
+        let world = World::<DiskFolder>::new(0, Naming::default());
+        let move_and_sync = |moves: &[(&str, &str)]| {
+            assert!(moves.iter().all(|(from, to)| world.machines[0].folder.move_file(from, to)));
+            world.sync_with(0, Options::default()).unwrap();
+            world.tenant.borrow().files().into_keys().filter(|it| it != file).collect::<Vec<_>>()
+        };
+        world.write(0, file, b".trash/\ndrafts/\n.*.new");
+        for path in ["a.png", "b.md", ".c.md.new"] {
+            world.write(0, path, path.as_bytes());
+        }
+        assert_eq!(move_and_sync(&[]), ["a.png", "b.md"]);
+        assert!(move_and_sync(&[("a.png", ".trash/a.png"), ("b.md", "drafts/b.md")]).is_empty());
+        let back = [(".trash/a.png", "a.png"), ("drafts/b.md", "b.md"), (".c.md.new", "c.md")];
+        assert_eq!(move_and_sync(&back), ["a.png", "c.md"]);
     }
-    assert!(setup.sync().problems.is_empty());
-    assert_eq!(setup.scrolls(), [".gitignore", "a.png", "b.md", "c.md"]);
 }
 
 #[test]
@@ -317,9 +418,13 @@ fn a_catch_all_from_the_ranch_is_reported_and_can_be_undone() {
     assert_eq!(setup.sync().held(), 2);
     assert_eq!(setup.scroll("Today.md"), None);
     setup.put(".gitignore", None);
+    setup.sync();
+    setup.save("Tomorrow.md", "newer");
+    assert_eq!(suggested(&setup.sync()), "!/Today.md\n!d/photo.png\n");
+    setup.folder.set_ignore_file("!/Today.md\n!d/photo.png");
     assert!(setup.sync().problems.is_empty());
     assert_eq!(setup.folder.files(), setup.world.tenant.borrow().files());
-    assert_eq!(setup.scrolls().len(), 5);
+    assert_eq!(setup.scrolls().len(), 6);
 }
 
 #[test]
@@ -341,10 +446,11 @@ fn the_rules_of_the_repository_apply_unless_they_ignore_every_note() {
         let world = World::<DiskFolder>::new(0, Naming::default());
         let folder = &world.machines[0].folder;
         let repository = folder.path().parent().unwrap();
+        assert!(git(repository, "init; config include.path other"));
         fs::create_dir_all(repository.join(".git/info")).unwrap();
         fs::write(repository.join(".git/info/exclude"), "local.cfg\r").unwrap();
-        fs::write(repository.join(".git/config"), "[core]\n\texcludesFile = more\n").unwrap();
-        fs::write(repository.join("more"), "*.bak").unwrap();
+        fs::write(repository.join(".git/other"), "[core]\nexcludesFile = my rules # c").unwrap();
+        fs::write(repository.join("my rules"), "*.bak").unwrap();
         fs::write(repository.join(".gitignore"), format!("/vault/a/*.log\n{whole}\n")).unwrap();
         world.write(0, "inner/.git/info/exclude", b"/own.md");
         for path in ["a/b.log", "a/b.md", "b.bak", "local.cfg", "inner/own.md", "own.md"] {
@@ -370,7 +476,7 @@ fn an_explanation_cites_the_rule() {
     setup.folder.set_ignore_file("\nbuild/\n!/kept.log");
     setup.world.sync(1).unwrap();
     let rule = |path: &str| match setup.world.explain(1, path) {
-        Explanation::Ignored { rule } => format!("ignored {rule}"),
+        Explanation::Ignored { rule, .. } => format!("ignored {rule}"),
         Explanation::Held { rule, .. } => format!("held {}", rule.unwrap_or_default()),
         Explanation::Synced { consent, despite, .. } => {
             format!("synced {}", despite.or(consent).unwrap_or_default())

@@ -195,8 +195,10 @@ fn a_rule_accepts_all_changes_of_a_gitignore() {
     setup.folder.set_ignore_file("!/.gitignore");
     setup.sync();
     setup.put(".gitignore", Some("/build\n"));
-    assert!(setup.sync().problems.is_empty());
-    assert_eq!(setup.scrolls(), [".gitignore", "diary.md"]);
+    setup.sync();
+    setup.save("new/diary.md", "other text");
+    assert!(setup.sync().problems.keys().eq(["diary.md"]));
+    assert_eq!(setup.scrolls(), [".gitignore", "new/diary.md"]);
 }
 
 #[test]
@@ -336,6 +338,15 @@ fn no_change_in_the_ranch_uploads_an_ignored_file() {
         assert!(!scrolls.values().any(|it| it == b"secret"), "change {number} exposes the file");
         assert_eq!(setup.file("d/diary.txt").unwrap(), "secret");
     }
+    // At first sight, a file is compared with a scroll of its size.
+    let setup = Setup::new(&files);
+    setup.put("d/diary.txt", Some("theirs"));
+    setup.sync();
+    setup.folder.delete(".gitignore");
+    setup.sync();
+    let scrolls = setup.world.tenant.borrow().files();
+    assert!(!scrolls.values().any(|it| it == b"secret"), "a scroll exposes the file");
+
     let setup = Setup::new(&files);
     setup.sync();
     setup.put(".gitignore", Some("*.txt\n"));

@@ -135,7 +135,7 @@ fn a_file_that_was_deleted_while_it_was_ignored_comes_back() {
     setup.put("big/d.md", "new");
     setup.sync().unwrap();
     assert_eq!((setup.folder.files().len(), setup.world.tenant.borrow().files().len()), (2, 4));
-    setup.folder.set_ignore_file("");
+    setup.folder.set_ignore_file("!/big/");
     setup.sync().unwrap();
     let big = [("big/b.md", "big/b.md"), ("big/c.md", "edited"), ("big/d.md", "new")];
     setup.assert_both(&[&[("a.md", "a.md")], &big[..]].concat());

@@ -37,11 +37,24 @@ fn a_reused_path_releases_no_secret() {
     run_seeds::<MemoryFolder>(1888..1889);
 }
 
-fn run_seeds<F: Syncable>(default: Range<u64>) {
-    let seeds = std::env::var("RANCH_SYNC_SEEDS").map_or(default, |text| {
+#[test]
+fn nothing_that_real_git_does_releases_a_private_note() {
+    for seed in seeds(0..40) {
+        let world = World::<DiskFolder>::new(seed, Naming::default());
+        let result = catch_unwind(AssertUnwindSafe(|| world.work_with_git(TURNS)));
+        assert!(result.is_ok(), "{}\nseed {seed} has failed", world.log.borrow().join("\n"));
+    }
+}
+
+fn seeds(default: Range<u64>) -> Range<u64> {
+    std::env::var("RANCH_SYNC_SEEDS").map_or(default, |text| {
         let (first, end) = text.split_once("..").expect("a range such as 0..10000");
         first.parse().unwrap()..end.parse().unwrap()
-    });
+    })
+}
+
+fn run_seeds<F: Syncable>(default: Range<u64>) {
+    let seeds = seeds(default);
     let kinds = [
         "crash",
         "Merged",
@@ -63,7 +76,6 @@ fn run_seeds<F: Syncable>(default: Range<u64>) {
         let naming = Naming { ignores_case: seed % 2 == 1, is_windows: seed % 4 == 3 };
         let world = World::<F>::new(seed, naming);
         world.has_one_author.set(seed % 5 == 0);
-        world.has_repositories.set(seed % 8 >= 4);
         if seed % 7 == 0 {
             // A ranch of release 0.4.0.
             world.tenant.borrow_mut().identity.file_bytes_max = None;
@@ -115,6 +127,11 @@ fn run<F: Syncable>(world: &Rc<World<F>>) {
     }
     settle(world);
     if world.remove_catch_all() {
+        settle(world);
+    }
+    let mut rules = [String::new(), String::new()];
+    while world.release_ordinary_files(&mut rules) {
+        assert!(rules.concat().lines().count() < ATTEMPTS, "a suggested rule has no effect");
         settle(world);
     }
     if !world.has_one_author.get() && world.happens(200) {

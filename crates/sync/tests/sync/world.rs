@@ -3,6 +3,7 @@
 
 mod faulty;
 pub mod folder;
+pub mod git;
 mod memory;
 mod people;
 mod secrets;
@@ -91,8 +92,6 @@ pub struct World<F: Syncable> {
     pub chances: Cell<Chances>,
     /// Whether only the first folder is edited.
     pub has_one_author: Cell<bool>,
-    /// Whether the folders are in git repositories, so that a sync can see a branch switch.
-    pub has_repositories: Cell<bool>,
     has_secrets: Cell<bool>,
     /// Tokens that somebody has written, and that nobody has deleted or overwritten.
     pub live_tokens: RefCell<Tokens>,
@@ -119,7 +118,6 @@ impl<F: Syncable> World<F> {
             random: RefCell::new(fastrand::Rng::with_seed(seed)),
             chances: Cell::default(),
             has_one_author: Cell::new(false),
-            has_repositories: Cell::new(false),
             has_secrets: Cell::new(false),
             live_tokens: RefCell::default(),
             places: RefCell::default(),

@@ -1,4 +1,4 @@
-//! Keeps secrets out of a folder import, unless a rule with `!` in `.ranchignore` asks for them.
+//! Keeps out of a folder import what `.ranchignore` lists, and secrets that no `!` rule asks for.
 
 use std::io;
 use std::path::Path;
@@ -12,7 +12,8 @@ use crate::connection::secrets;
 use crate::transfer::text_folder::FolderEntry;
 
 pub struct Filter<'a> {
-    secrets: &'a Secrets,
+    /// `None` if the user allows secrets.
+    secrets: Option<&'a Secrets>,
     rules: ImportRules,
 }
 
@@ -20,32 +21,28 @@ impl<'a> Filter<'a> {
     pub fn new(
         folder: &Path,
         entries: &[FolderEntry],
-        secrets: &'a Secrets,
+        secrets: Option<&'a Secrets>,
     ) -> Result<Self, SyncError> {
         let names =
             entries.iter().filter_map(|it| Some(normalized(it.name.as_ref()?).into_owned()));
-        Ok(Self { secrets, rules: ImportRules::read(folder, names)? })
+        Ok(Self { secrets, rules: ImportRules::read(folder, &names.collect::<Vec<_>>())? })
     }
 
-    /// Why a file is left out, if it is. `name` is its path within the folder.
-    pub fn objection(
-        &self,
-        path: &Path,
-        name: &str,
-        source: &Source,
-    ) -> io::Result<Option<String>> {
-        let name = &*normalized(name);
-        let with_rule = |reason: &str| {
-            let rule = exception_for(name, false);
-            format!("{reason}. To import it, add this line to {IGNORE_FILE}: {rule}")
-        };
-        if let Some(reason) = self.rules.objection(name, &path.metadata()?) {
-            return Ok(Some(with_rule(&reason)));
-        }
-        let known = self.rules.secrets_for(name, self.secrets);
+    /// Why a file is left out, if a rule says so. `name` is its path within the folder.
+    pub fn objection(&self, path: &Path, name: &str) -> io::Result<Option<String>> {
+        Ok(self.rules.objection(&normalized(name), &path.metadata()?, self.secrets.is_none()))
+    }
+
+    /// Why a file is left out, if it contains a secret.
+    pub fn finding(&self, name: &str, source: &Source) -> io::Result<Option<String>> {
+        let (Some(all), name) = (self.secrets, &*normalized(name)) else { return Ok(None) };
+        let known = self.rules.secrets_for(name, all);
         Ok(secrets::find(&known, Some(name), source)?.map(|finding| {
-            let reason = format!("it contains {finding}");
-            if finding.is_guess { with_rule(&reason) } else { reason }
+            if !finding.is_guess {
+                return format!("it contains {finding}");
+            }
+            let rule = exception_for(name, false);
+            format!("it contains {finding}. To import it, add this line to {IGNORE_FILE}: {rule}")
         }))
     }
 }

@@ -30,6 +30,7 @@ use ranch_sync::own_data;
 use serde::Deserialize;
 
 use super::chain::{self, Chain};
+use super::filter::Filter;
 use super::source::{Input, Source, SourceFormat};
 use super::{Format, ImportError, Problem, folder};
 use crate::error::CliError;
@@ -244,7 +245,7 @@ pub fn in_directory(dir: &Path) -> Result<FoundFiles, CliError> {
     let mut paths: Vec<_> = entries.into_iter().map(|entry| entry.path()).collect();
     paths.sort();
     let is_archive = paths.iter().any(|path| path.ends_with(jsonl::ARCHIVE_FILE));
-    let mut found = FoundFiles::default();
+    let (mut found, filter) = (FoundFiles::default(), Filter::new(dir, &[], None)?);
     for path in paths {
         let shown = path.display().to_string();
         let Some(file) = path.file_name().and_then(|name| name.to_str()) else {
@@ -255,7 +256,9 @@ pub fn in_directory(dir: &Path) -> Result<FoundFiles, CliError> {
             }
             continue;
         };
-        if path.is_file() {
+        if let Ok(Some(reason)) = filter.objection(&path, file) {
+            found.skipped.push(format!("{shown}: {reason}"));
+        } else if path.is_file() {
             found.add(file, shown, Input::file(path.clone()), is_archive);
         } else if path.is_dir() {
             found.skipped.push(format!("{shown}: a directory"));

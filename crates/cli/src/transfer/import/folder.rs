@@ -80,8 +80,8 @@ impl Coverage {
     }
 }
 
-/// Reads the files among the entries of a folder. Hidden and irregular ones, and those in which
-/// `secrets` finds one, are skipped and reported.
+/// Reads the files among the entries of a folder. Hidden, ignored and irregular ones, and those in
+/// which `secrets` finds one, are skipped and reported.
 pub fn find(
     folder: &Path,
     entries: &[FolderEntry],
@@ -93,11 +93,11 @@ pub fn find(
     let record = Record::read(folder, phext, scope);
     let mut coverage = Coverage::new(record.scope.clone());
     let room = AtomicUsize::new(KEPT_BYTES_MAX);
-    let filter = match secrets.map(|secrets| Filter::new(folder, entries, secrets)).transpose() {
+    let filter = match Filter::new(folder, entries, secrets) {
         Ok(filter) => filter,
         Err(error) => return FoundFiles { problems: vec![error.to_string()], ..found },
     };
-    let checked = parallel::map(entries, |entry| check(entry, &record, filter.as_ref(), &room));
+    let checked = parallel::map(entries, |entry| check(entry, &record, &filter, &room));
     for (entry, checked) in entries.iter().zip(checked) {
         let shown = entry.path.display();
         if checked.is_err() {
@@ -140,7 +140,7 @@ enum Skip {
 fn check(
     entry: &FolderEntry,
     record: &Record,
-    filter: Option<&Filter<'_>>,
+    filter: &Filter<'_>,
     room: &AtomicUsize,
 ) -> Result<(FolderFile, Totals), Skip> {
     let other = |reason: &str| Err(Skip::Other(reason.to_owned()));
@@ -157,10 +157,11 @@ fn check(
         return other("not a regular file");
     }
     let problem = |error: io::Error| Skip::Problem(error.to_string());
+    if let Some(reason) = filter.objection(&entry.path, name).map_err(problem)? {
+        return other(&reason);
+    }
     let (source, attributes) = read(&entry.path).map_err(problem)?;
-    if let Some(filter) = filter
-        && let Some(reason) = filter.objection(&entry.path, name, &source).map_err(problem)?
-    {
+    if let Some(reason) = filter.finding(name, &source).map_err(problem)? {
         return other(&reason);
     }
     let at = record.scope.coordinate(name).map_err(Skip::Problem)?;

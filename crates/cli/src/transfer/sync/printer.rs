@@ -15,7 +15,7 @@ use crate::output;
 /// Maximum paths that a run names for one kind of problem.
 const PROBLEMS_NAMED: usize = 20;
 /// The remedy for private files that were uploaded earlier.
-const EXPOSED: &str = "others may have read what is already in the ranch, so replace these \
+const EXPOSED: &str = "others may have read what is already in the ranch, so replace any \
                        secrets. `ranch delete PATH` and `ranch history PATH --erase` remove a \
                        scroll, and your file stays. If you never uploaded the file, somebody \
                        else wrote its scroll: check with `ranch history PATH`";
@@ -59,13 +59,14 @@ impl Printer {
         }
         let is_named_before = outcome.repeats_last_run && !options.dry_run;
         let (repeated, new): (Vec<_>, Vec<_>) =
-            new.into_iter().partition(|(_, problem)| is_named_before && problem.lacks_consent());
+            new.into_iter().partition(|(_, problem)| is_named_before && problem.is_named_once());
         for (path, problem) in &new {
             let group = match problem {
                 Problem::Exposed(_) => "already in the ranch; --status names all".to_owned(),
                 Problem::Gitignored { .. } => {
                     "a .gitignore lists them; --status names all".to_owned()
                 }
+                Problem::Remembered { .. } => "left out earlier; --status names all".to_owned(),
                 _ => problem.to_string(),
             };
             let count = counts.entry(group).or_default();
@@ -80,7 +81,7 @@ impl Printer {
         }
         let ignored =
             repeated.iter().filter(|(_, it)| matches!(it, Problem::Gitignored { .. })).count();
-        let private = repeated.len() - ignored;
+        let private = repeated.iter().filter(|(_, it)| it.lacks_consent()).count() - ignored;
         for (what, count) in
             [("private files and programs", private), ("paths in .gitignore", ignored)]
         {

@@ -38,8 +38,10 @@ pub async fn run(args: &SyncArgs, given: &Path) -> Result<(), CliError> {
         Err(error) => return Err(error.into()),
     };
     let (state, reason, rule) = match engine.explain(&path) {
-        Explanation::Ignored { rule } => {
-            (("ignored", "ignored"), "it is neither uploaded nor downloaded".to_owned(), Some(rule))
+        Explanation::Ignored { rule, is_stored } => {
+            let note = if is_stored { ", but the ranch has a scroll at its path" } else { "" };
+            let reason = format!("it is neither uploaded nor downloaded{note}");
+            (("ignored", "ignored"), reason, Some(rule))
         }
         Explanation::Held { problem, rule } => {
             let note =

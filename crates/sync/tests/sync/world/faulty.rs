@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ranch_http_client::ClientError;
-use ranch_sync::local::{Branch, Failure, FileWrite, Pieces, RuleSource, Scan, Stat};
+use ranch_sync::local::{Failure, FileWrite, Pieces, RuleSource, Scan, Stat};
 use ranch_sync::names::Naming;
 use ranch_sync::remote::{
     Arrived, Attributes, Changes, Identity, LargeRead, LargeWrite, Metadata, Scroll, ScrollWrite,
@@ -246,8 +246,8 @@ impl<F: Syncable> Local for FaultyLocal<F> {
         self.inner.read_git_rules(folder)
     }
 
-    fn git_branch(&self, folder: &str) -> Option<Branch> {
-        self.inner.git_branch(folder)
+    fn read_inner_ignore_file(&self, folder: &str) -> Option<RuleSource> {
+        self.inner.read_inner_ignore_file(folder)
     }
 
     fn name(&self) -> String {

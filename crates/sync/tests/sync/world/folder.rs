@@ -17,8 +17,6 @@ pub trait Folder {
     /// Saves a file in place, or by renaming a new one. Returns false if the path is impossible.
     fn save(&self, path: &str, contents: &[u8], in_place: bool) -> bool;
     fn set_ignore_file(&self, text: &str);
-    /// Changes the branch of the repository around the folder, but no file.
-    fn check_out(&self, branch: u64);
     /// Opens a file for writing, and closes the previous one.
     fn keep_open(&self, path: Option<&str>);
     fn delete(&self, path: &str);
@@ -66,7 +64,7 @@ impl Folder for DiskFolder {
             if found.entry.file_type().unwrap().is_file() {
                 files.insert(found.path.to_owned(), fs::read(found.entry.path()).unwrap());
             }
-            found.path != STATE_FOLDER
+            found.path != STATE_FOLDER && found.path != ".git"
         });
         assert!(unreadable.unwrap().is_empty());
         files
@@ -85,12 +83,6 @@ impl Folder for DiskFolder {
 
     fn set_ignore_file(&self, text: &str) {
         fs::write(self.path().join(names::IGNORE_FILE), text).unwrap();
-    }
-
-    fn check_out(&self, branch: u64) {
-        let git = self.path().with_file_name(".git");
-        fs::create_dir_all(&git).unwrap();
-        fs::write(git.join("HEAD"), format!("ref: refs/heads/{branch}\n")).unwrap();
     }
 
     fn keep_open(&self, path: Option<&str>) {

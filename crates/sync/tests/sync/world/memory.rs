@@ -7,7 +7,7 @@ use std::time::Duration;
 use std::{fs, io};
 
 use bytes::Bytes;
-use ranch_sync::local::{Branch, Failure, FileWrite, Pieces, RuleSource, Scan, Stat};
+use ranch_sync::local::{Failure, FileWrite, Pieces, RuleSource, Scan, Stat};
 use ranch_sync::names::{self, Naming};
 use ranch_sync::remote::{Attributes, Source};
 use ranch_sync::trees::Digest;
@@ -33,7 +33,6 @@ struct Contents {
     reads: usize,
     waited: Duration,
     ignore_file: String,
-    branch: u64,
     state: Vec<u8>,
     bases: HashMap<Digest, Vec<u8>>,
     downloads: BTreeMap<Checksum, fs::File>,
@@ -171,10 +170,6 @@ impl Folder for MemoryFolder {
         text.clone_into(&mut self.0.borrow_mut().ignore_file);
     }
 
-    fn check_out(&self, branch: u64) {
-        self.0.borrow_mut().branch = branch;
-    }
-
     fn keep_open(&self, path: Option<&str>) {
         let mut this = self.0.borrow_mut();
         this.open = path.map(|path| this.files[path].id);
@@ -225,8 +220,8 @@ impl Local for MemoryFolder {
         file.iter().map(|it| RuleSource::gitignore(folder, Some(it.contents.to_vec()))).collect()
     }
 
-    fn git_branch(&self, folder: &str) -> Option<Branch> {
-        folder.is_empty().then(|| Branch(self.0.borrow().branch + 1))
+    fn read_inner_ignore_file(&self, _: &str) -> Option<RuleSource> {
+        None
     }
 
     fn name(&self) -> String {
@@ -236,10 +231,10 @@ impl Local for MemoryFolder {
     fn scan(&mut self, selection: &Selection, ignore: &Ignore) -> Result<Scan, SyncError> {
         let this = self.0.borrow();
         let files = this.files.iter().filter(|(it, _)| selection.contains(it));
-        let files = files.map(|(path, file)| (path.clone(), file.stat()));
-        let (mut ignored, files): (Vec<_>, _) = files.partition(|(it, _)| ignore.contains(it));
-        ignored.retain(|(path, _)| !ignore.is_temporary(path, false));
-        Ok(Scan { files, ignored, skipped: Vec::new() })
+        let files =
+            files.filter(|(it, _)| !(ignore.contains(it) && ignore.is_temporary(it, false)));
+        let files = files.map(|(path, file)| (path.clone(), file.stat())).collect();
+        Ok(Scan { files, skipped: Vec::new() })
     }
 
     fn read(&mut self, path: &str, _: u64) -> Result<(Stat, Pieces), Failure> {

@@ -2,8 +2,9 @@
 //! The [tenant](super::tenant::Tenant::assert_public) fails if one arrives.
 
 use std::cell::Cell;
+use std::rc::Rc;
 
-use ranch_sync::names;
+use ranch_sync::{Problem, names};
 
 use super::folder::Files;
 use super::{CLIENT, Syncable, World};
@@ -12,8 +13,8 @@ const FOLDERS: [&str; 5] = ["", "e/", "p/", "p/q/", "r/"];
 /// A secret by its name, a hidden one, one that only its rule protects, and a note.
 const NAMES: [&str; 4] = ["credentials_#.json", ".token_#", "local_#.cfg", "diary_#.txt"];
 const ROOT_RULES: &str = ".gitignore";
-/// An ignore file that silences the notices about secrets.
-const SILENCE: &str = "credentials_*\n.token_*\n";
+/// An ignore file that lists all secrets.
+const SILENCE: &str = "credentials_*\n.token_*\nlocal_*\ndiary_*\n";
 const CATCH_ALL: &str = "*\n!*/\n!*.py\n";
 
 /// What a sync must have seen before a test can expect it to recognize a secret, as times of
@@ -44,14 +45,11 @@ impl<F: Syncable> World<F> {
 
     pub fn enable_secrets(&self) {
         self.has_secrets.set(true);
-        for machine in self.machines.iter().filter(|_| self.has_repositories.get()) {
-            machine.folder.check_out(0);
-        }
         // A catch-all rule counts as a mistake only if the ranch has a note.
         self.write(if self.has_one_author.get() { 0 } else { CLIENT }, "kept_.md", b"kept");
     }
 
-    /// Undoes the client's catch-all rule. No ordinary file may stay behind.
+    /// Undoes the client's catch-all rule.
     pub fn remove_catch_all(&self) -> bool {
         let rules = self.tenant.borrow().files().remove(ROOT_RULES).unwrap_or_default();
         let has_one = rules.split(|byte| *byte == b'\n').any(|line| line == b"*");
@@ -59,6 +57,24 @@ impl<F: Syncable> World<F> {
             self.set_rules(CLIENT, ROOT_RULES, None);
         }
         has_one
+    }
+
+    /// Follows the notices about ordinary files, which only a catch-all rule may have left out.
+    /// Returns whether there were any.
+    pub fn release_ordinary_files(self: &Rc<Self>, rules: &mut [String; 2]) -> bool {
+        let before = rules.clone();
+        for (who, rules) in rules.iter_mut().enumerate() {
+            for (path, problem) in self.sync(who).unwrap().problems {
+                let problem = if let Problem::Exposed(inner) = problem { *inner } else { problem };
+                if let (Problem::Remembered { rule }, false) = (problem, is_special(&path)) {
+                    assert!(self.log.borrow().iter().any(|it| it.contains("!*.py")), "{path}");
+                    self.note(format!("{who}: release {path}"));
+                    rules.extend([rule.as_str(), "\n"]);
+                    self.machines[who].folder.set_ignore_file(rules);
+                }
+            }
+        }
+        *rules != before
     }
 
     pub(super) fn endanger_secrets(&self, who: usize) {
@@ -98,11 +114,6 @@ impl<F: Syncable> World<F> {
                 seen.moved.set(number);
             }
             (4 | 5, _) => {
-                if self.has_repositories.get() {
-                    machine.folder.check_out(number);
-                } else {
-                    self.release_notes(&files);
-                }
                 self.note(format!("{who}: switch the branch"));
                 for (path, rules) in files.iter().filter(|(it, _)| it.ends_with(ROOT_RULES)) {
                     self.set_rules(who, path, self.some_lines(rules).as_deref());
@@ -115,7 +126,6 @@ impl<F: Syncable> World<F> {
                 seen.moved.set(number);
             }
             _ => {
-                self.release_notes(&files);
                 self.rename_folder(who, &files);
                 seen.moved.set(number);
             }
@@ -145,7 +155,7 @@ impl<F: Syncable> World<F> {
             return;
         }
         let old = old.map(Vec::as_slice).unwrap_or_default();
-        if author == who && name.starts_with("credentials") && self.happens(400) {
+        if author == who && self.happens(400) {
             self.note(format!("{who}: only the ignore file lists the secret"));
             self.machines[who].folder.set_ignore_file(SILENCE);
         } else {
@@ -157,13 +167,6 @@ impl<F: Syncable> World<F> {
         self.write(who, &format!("{folder}{name}"), contents.as_bytes());
         self.note(format!("{who}: plant {folder}{name}"));
         seen.created.set(number);
-    }
-
-    /// An ordinary note is synced once its owner moves it or removes its rule.
-    fn release_notes(&self, files: &Files) {
-        for (_, note) in planted(files).into_iter().filter(|(path, _)| path.contains("diary")) {
-            self.tenant.borrow_mut().secrets.retain(|marker| !note.starts_with(marker));
-        }
     }
 
     fn attack(&self) {

@@ -1,0 +1,120 @@
+//! The git repository around a folder: its configuration, and a copy of the ignore files' rules.
+//!
+//! `git clean -x` and `git stash --all` remove the ignore file together with the sync's memory, but
+//! keep the private notes that git tracks. The copy survives that, and stops the next sync.
+
+use std::cell::RefCell;
+use std::collections::HashMap;
+use std::fs::{self, File};
+use std::io::{self, Write as _};
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::time::{Duration, Instant};
+
+use xxhash_rust::xxh3::xxh3_64;
+
+use crate::error::SyncError;
+use crate::names::{IGNORE_FILE, STATE_FOLDER};
+use crate::privacy::rule_file::exclusions;
+
+pub const GIT: &str = ".git";
+/// Time for which git's answer is used, so that not every scan starts a process.
+const ANSWER_AGE_MAX: Duration = Duration::from_secs(1);
+
+/// The setting `core.excludesFile` of each repository, by its top folder.
+#[derive(Default)]
+pub struct ExcludesFiles(RefCell<HashMap<PathBuf, (Instant, Option<PathBuf>)>>);
+
+impl ExcludesFiles {
+    pub fn of(&self, top: &Path) -> Option<PathBuf> {
+        let mut answers = self.0.borrow_mut();
+        answers.retain(|_, (time, _)| time.elapsed() < ANSWER_AGE_MAX);
+        let ask = || {
+            let setting = git(top, &["config", "--path", "--get", "core.excludesFile"]);
+            let file = setting.map(|line| top.join(line.trim_end_matches('\n')));
+            // The crate knows git's default, and finds a plain setting if git is not installed.
+            (Instant::now(), file.or_else(ignore::gitignore::gitconfig_excludes_path))
+        };
+        answers.entry(top.to_owned()).or_insert_with(ask).1.clone()
+    }
+}
+
+/// The output of git in a folder, if it succeeds.
+fn git(folder: &Path, words: &[&str]) -> Option<String> {
+    let (mut command, top) = (Command::new("git"), top_of(folder)?);
+    // Without these, git would disregard a repository that belongs to another user.
+    command.env("GIT_DIR", own_dir(top)).env("GIT_WORK_TREE", top);
+    // The repository must not name a program for git to start.
+    command.arg("-C").arg(folder).args(["-c", "core.fsmonitor="]).args(words);
+    #[cfg(windows)]
+    {
+        const CREATE_NO_WINDOW: u32 = 0x0800_0000;
+        std::os::windows::process::CommandExt::creation_flags(&mut command, CREATE_NO_WINDOW);
+    }
+    let output = command.output().ok().filter(|output| output.status.success())?;
+    Some(String::from_utf8_lossy(&output.stdout).into_owned())
+}
+
+pub fn top_of(folder: &Path) -> Option<&Path> {
+    folder.ancestors().find(|it| it.join(GIT).exists())
+}
+
+/// In a worktree or a submodule, `.git` is a file that leads to the repository.
+fn own_dir(top: &Path) -> PathBuf {
+    follow(top, GIT, "gitdir:").unwrap_or_else(|| top.join(GIT))
+}
+
+/// The folder that all worktrees of a repository share.
+pub fn common_dir(top: &Path) -> PathBuf {
+    let own = own_dir(top);
+    follow(&own, "commondir", "").and_then(|it| dunce::canonicalize(it).ok()).unwrap_or(own)
+}
+
+/// The path that a file names after a prefix.
+fn follow(base: &Path, file: &str, prefix: &str) -> Option<PathBuf> {
+    let file = Some(base.join(file)).filter(|file| file.is_file())?;
+    Some(base.join(fs::read_to_string(file).ok()?.strip_prefix(prefix)?.trim()))
+}
+
+/// The path and the text of the copy, which has each rule without `!` as `FILE:RULE`.
+fn saved_rules(folder: &Path) -> Option<(PathBuf, String)> {
+    let top = top_of(folder)?;
+    let way = xxh3_64(folder.strip_prefix(top).ok()?.as_os_str().as_encoded_bytes());
+    let copy = own_dir(top).join(format!("ranchignore-{way:016x}"));
+    let text = fs::read_to_string(&copy).unwrap_or_default();
+    Some((copy, text))
+}
+
+/// `inner` is the folder of the ignore file within the synced one.
+pub fn save_rules(folder: &Path, inner: &str, file: &[u8]) {
+    let Some((copy, saved)) = saved_rules(folder) else { return };
+    let lines = exclusions(file).into_iter().map(|rule| format!("{inner}{IGNORE_FILE}:{rule}"));
+    let new: Vec<_> = lines.filter(|new| !saved.lines().any(|line| line == new)).collect();
+    // Git removes a folder without tracked files as a whole.
+    let may_survive =
+        || folder.join(GIT).exists() || git(folder, &["ls-files"]).is_some_and(|it| !it.is_empty());
+    if !new.is_empty() && may_survive() {
+        // A read-only repository must not stop the sync.
+        let file = File::options().create(true).append(true).open(copy);
+        let _ = file.and_then(|mut file| file.write_all((new.join("\n") + "\n").as_bytes()));
+    }
+}
+
+/// Checks that a folder without a state has not lost rules too.
+pub fn check_rules(folder: &Path) -> Result<(), SyncError> {
+    let Some((copy, saved)) = saved_rules(folder) else { return Ok(()) };
+    let separator = format!("{IGNORE_FILE}:");
+    let lost = saved.lines().find_map(|line| {
+        let (inner, rule) = line.split_once(separator.as_str())?;
+        let file = folder.join(inner).join(IGNORE_FILE);
+        let rules = exclusions(&fs::read(&file).unwrap_or_default());
+        (!rules.iter().any(|it| it == rule)).then_some(file)
+    });
+    let Some(file) = lost else { return Ok(()) };
+    let reason = format!(
+        "it has lost rules, and {STATE_FOLDER} is gone too, as after `git clean -x`. Restore the \
+         rules from {}, or delete that file to upload what they list",
+        copy.display()
+    );
+    Err(SyncError::file("use", &file)(io::Error::other(reason)))
+}
