@@ -124,6 +124,7 @@ class Router(_Server):
         self.fault: str | None = script.get("fault")
         # The method and the idempotency key of each request that is not a probe.
         self.received: list[tuple[str, str | None]] = []
+        self.attempts: list[int] = []
         self.authorizations: set[str | None] = set()
         self._closed = socket.socket()
         self._closed.bind(("127.0.0.1", 0))
@@ -153,6 +154,8 @@ class _RouterHandler(_Handler):
                 return _of_ranch({"status": "serving", "padding": "x" * PACKET_BYTES})
             return ANSWERS[name]
         router.received.append((self.command, self.headers["idempotency-key"]))
+        if self.command != "GET":
+            router.attempts.append(int(self.headers.get("x-ranch-attempt", 0)))
         return ANSWERS[[*router.answers[len(router.received) - 1 :], "unauthorized"][0]]
 
     def _answer(self) -> None:

@@ -13,6 +13,7 @@ import sys
 from base64 import b64encode
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
+from itertools import pairwise
 from pathlib import Path
 from typing import Any
 
@@ -96,6 +97,7 @@ def check(case: dict[str, Any], client: str, certificates: Path) -> None:
     keys = {key for it in routers for method, key in it.received if method != "GET"}
     assert len(keys) <= 1
     assert None not in keys
+    assert all(a < b for it in routers for a, b in pairwise([0, *it.attempts]))
     assert {key for it in routers for key in it.authorizations} <= {f"Bearer {KEY}"}
     assert bool(proxy.heads) == (use != "unused")
     assert all(head.startswith("CONNECT") and KEY not in head for head in proxy.heads)

@@ -5,6 +5,7 @@
 //! depends on it, so code belongs here only if several kinds of process must agree on it.
 
 pub mod api_key;
+mod attempt;
 pub mod backup;
 pub mod calls;
 pub mod child_key;

@@ -42,6 +42,7 @@ impl RetryKey {
             key: derive(&self.key, "key", &[], HASH_BYTES).into(),
             content: self.content.clone(),
             sealed_secret: secret.map(seal).unwrap_or_default().into(),
+            order: None,
         }
     }
 

@@ -15,6 +15,6 @@ mod tests {
     #[test]
     fn frequent_messages_are_small() {
         let sizes = [size_of::<Command>(), size_of::<Request>(), size_of::<Reply>()];
-        assert!(sizes[0] <= 424 && sizes[1] <= 584 && sizes[2] <= 320, "{sizes:?}");
+        assert!(sizes[0] <= 440 && sizes[1] <= 624 && sizes[2] <= 336, "{sizes:?}");
     }
 }

@@ -119,6 +119,9 @@ pub enum Feature {
     PhextChanges,
     /// Join tokens, which count the nodes that used them.
     JoinTokens,
+
+    /// Once an attempt under an idempotency key was refused, no earlier attempt takes effect.
+    AttemptOrder,
 }
 
 impl Feature {
@@ -156,6 +159,7 @@ impl Feature {
             | Self::Changes
             | Self::PhextChanges => 3,
             Self::JoinTokens => 2,
+            Self::AttemptOrder => 9,
         }
     }
 }

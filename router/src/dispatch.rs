@@ -192,8 +192,9 @@ async fn serve_without_key(
     preconditions::reject(headers, method.is_safe())?;
     match (endpoint.handler, oauth) {
         (Handler::Oauth(run), Some(server)) => {
-            let query = &Query::parse(None)?;
-            let call = &Call { app, connection, address, method, headers, query, retry_key: None };
+            let (query, sender, retry_key) = (&Query::parse(None)?, &body.sender(), None);
+            let call =
+                &Call { app, connection, address, sender, method, headers, query, retry_key };
             let body = oauth::read_body(call, body).await?;
             let query = parts.uri.query().unwrap_or_default();
             run(handler::Oauth { call, server, query, body }).await
@@ -376,7 +377,8 @@ async fn serve(
         preconditions::reject(headers, !writes && method.is_safe())?;
     }
     let Peer { connection, address, .. } = peer;
-    let call = Call { app, connection, address, method, headers, query: &query, retry_key: None };
+    let (sender, retry_key) = (&body.sender(), None);
+    let call = Call { app, connection, address, sender, method, headers, query: &query, retry_key };
     // An uncounted caller is an administrator who acts for a tenant.
     if let Some(caller) = caller.filter(|caller| !caller.counted) {
         audit::act_for_tenant(&call, &caller.tenant, paths::verb(parts.uri.path()));

@@ -237,6 +237,8 @@ export class Transport {
   readonly #key: string;
   readonly #headers: Record<string, string>;
   readonly #timeout: number;
+  /** The number of the last attempt of a write. */
+  #attempts = 0;
   readonly patience: number;
 
   constructor(connection: Connection, timeoutMs: number, patienceMs: number) {
@@ -413,10 +415,14 @@ export class Transport {
     for (const [name, value] of Object.entries(request.params ?? {})) {
       if (value !== undefined) url.searchParams.set(name, String(value));
     }
+    // After a refusal, the server stops the earlier attempts, however late they arrive. Routers
+    // before 0.8.0 refuse the header in a preflight.
+    const isNumbered = request.isWrite && !isCrossOrigin(route.base);
+    const attempt = isNumbered ? { 'X-Ranch-Attempt': String(++this.#attempts) } : undefined;
     const response = await route.send(url, {
       ...body,
       method: request.method,
-      headers: { ...this.#headers, ...body.headers, ...request.headers },
+      headers: { ...this.#headers, ...body.headers, ...request.headers, ...attempt },
       // A redirect would turn a POST into a GET.
       redirect: 'manual',
       cache: 'no-store',

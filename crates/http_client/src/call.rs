@@ -9,6 +9,7 @@ use serde::Serialize;
 use crate::{Timing, percent_encode};
 
 pub(crate) const JSON: &str = "application/json";
+pub(crate) const IDEMPOTENCY_KEY: &str = "idempotency-key";
 
 #[derive(Clone)]
 #[must_use]
@@ -60,6 +61,10 @@ impl Call {
     /// The percent-encoded tenant for which an administrator sends the request.
     pub(crate) fn tenant(&self) -> Option<&str> {
         self.path.split(['?', '&']).skip(1).find_map(|pair| pair.strip_prefix("tenant="))
+    }
+
+    pub(crate) fn has_idempotency_key(&self) -> bool {
+        self.headers.iter().any(|(name, _)| *name == IDEMPOTENCY_KEY)
     }
 
     pub fn with_all(self, pairs: &[(&str, &str)]) -> Self {

@@ -7,6 +7,7 @@ use std::future::poll_fn;
 use std::io;
 use std::pin::Pin;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
@@ -206,6 +207,10 @@ impl Http {
         }
         for (name, value) in &call.headers {
             request = request.header(*name, value);
+        }
+        if call.has_idempotency_key() {
+            // After a refusal, the ranch stops the earlier attempts, however late they arrive.
+            request = request.header("x-ranch-attempt", self.attempts.fetch_add(1, Relaxed) + 1);
         }
         let request = request.body(call.timing.body(call.body.clone()));
         request.map_err(|_| ClientError::Url { url, reason: "it is malformed" })

@@ -28,6 +28,7 @@ mod trust;
 mod urls;
 
 use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -86,6 +87,8 @@ pub struct Http {
     notices: Notices,
     /// Whether to negotiate gzip, which only clients of routers do.
     compresses: bool,
+    /// The number of the last attempt that had an idempotency key.
+    attempts: Arc<AtomicU64>,
 }
 
 impl Http {
@@ -127,6 +130,7 @@ impl Http {
             hold: Duration::ZERO,
             notices: Notices::new(|_| {}),
             compresses: false,
+            attempts: Arc::default(),
         })
     }
 

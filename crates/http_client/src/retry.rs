@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use ranch_proto::RequestId;
 
+use crate::call::IDEMPOTENCY_KEY;
 use crate::error::{Effect, TRY_AGAIN};
 use crate::{Call, ClientError, Http, Outage};
 
@@ -122,11 +123,10 @@ impl<'a> Attempts<'a> {
 
 /// Adds an `Idempotency-Key` to a request that may change something.
 pub fn with_idempotency_key(call: &Call) -> Call {
-    const KEY: &str = "idempotency-key";
     let mut call = call.clone();
-    if call.changes && !call.headers.iter().any(|(name, _)| *name == KEY) {
+    if call.changes && !call.has_idempotency_key() {
         let id = u128::from_be_bytes(RequestId::random().0);
-        call.headers.push((KEY, format!("{id:032x}")));
+        call.headers.push((IDEMPOTENCY_KEY, format!("{id:032x}")));
     }
     call
 }

@@ -101,7 +101,10 @@ impl MetaMachine {
             }
             None => self.run(command.action, stamp_ms, batch),
         };
-        self.dedup.remember(id, result.clone());
+        // The router may send an overtaken command again, under the same request id.
+        if result.overtaken.is_none() {
+            self.dedup.remember(id, result.clone());
+        }
         Ok(result)
     }
 

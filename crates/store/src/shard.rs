@@ -9,6 +9,7 @@
 //!    command older than the window is refused, because it may have been applied; see [`dedup`].
 //! 3. If its idempotency key was used before, the command gets the stored answer, or
 //!    `OP_KEY_REUSED` if its content differs. A key is used only when a command changes something.
+//!    A refusal only stops the key's earlier [attempts](idempotency_keys::attempts).
 //! 4. [`scroll_executor`] runs its operations.
 //!
 //! A command that would take its entry beyond [`ENTRY_LOAD_BYTES_MAX`] is postponed before step 2.
@@ -74,6 +75,7 @@ pub use dedup::{DEDUP_OPS_MAX, DEDUP_WINDOW_MS};
 use fences::Fences;
 pub(crate) use fences::decode_fence;
 pub use idempotency_keys::IDEMPOTENCY_MS;
+use idempotency_keys::attempts::KeyedAttempt;
 use idempotency_keys::{IdempotencyKeys, KeyRow, Lookup, key_of};
 use job::JobHandler;
 pub use job::planner::{JobAction, JobPlanner};
@@ -92,6 +94,7 @@ use ranch_proto::CommandKind::{
 };
 use ranch_proto::ids::{GroupId, RequestId, is_tenant_id};
 use ranch_proto::phext::PHEXT_NAME_BYTES_MAX;
+use ranch_proto::schema::range_progress::State;
 use ranch_proto::schema::{
     self, Command, CommandResult, OpResult, OpStatus, RangeOp, ShardEntry, StageCommit,
     TenantCalls, op::Kind as OpKind,
@@ -232,6 +235,13 @@ impl ShardMachine {
         if let Some(result) = self.intercept(command, kind, id, time)? {
             return Ok(result);
         }
+        let attempt = self.attempt_of(command, time)?;
+        if let Some(attempt) = &attempt
+            && let Some(overtaken) = self.idempotency_keys.overtaken(attempt)?
+        {
+            let overtaken = Some(Box::new(overtaken));
+            return Ok(CommandResult { overtaken, ..single_status(OpStatus::OpAborted) });
+        }
         self.jobs.note_write(command, batch);
         self.executor.is_history_needed = self.jobs.need_history(command);
         if let Some(confirmed_ms) = command.confirmed_time_ms.filter(|_| command.expire_history) {
@@ -240,7 +250,36 @@ impl ShardMachine {
         if self.executor.format().is_old() {
             return self.apply_old_command(command, kind, id, time, batch);
         }
-        self.apply_command(command, kind, id, time, batch)
+        let result = self.apply_command(command, kind, id, time, batch)?;
+        // This includes the start of a job, which may be refused in a later entry.
+        if let Some(attempt) = attempt.filter(|_| !is_postponed(&result)) {
+            self.idempotency_keys.record(&attempt, batch)?;
+        }
+        Ok(result)
+    }
+
+    /// The client's attempt, if the command must keep its place among the attempts of its key.
+    fn attempt_of<'a>(
+        &self,
+        command: &'a Command,
+        EntryTime { age_ms, .. }: EntryTime,
+    ) -> Result<Option<KeyedAttempt<'a>>, StateError> {
+        let tenant = command.tenant.as_str();
+        let keyed = command.order.as_deref().zip(key_of(command));
+        let Some((&order, (mut key, _))) = keyed.filter(|_| is_tenant_id(tenant)) else {
+            return Ok(None);
+        };
+        if command.range.is_some() {
+            if let Lookup::Known(row) = self.idempotency_keys.find(tenant, &key, age_ms)?
+                && let State::Done | State::Cancelled = operations::decode(&row.progress)?.state()
+            {
+                return Ok(None);
+            }
+            // The key's own row may hold the progress of an operation that was refused halfway.
+            key = xxh3_128(&key).to_be_bytes();
+        }
+        let (generation, timer_ms) = (generation_of(command), self.clock.timer().elapsed_ms);
+        Ok(Some(KeyedAttempt { tenant, generation, key, order, age_ms, timer_ms }))
     }
 
     pub(crate) fn apply_command(
@@ -463,7 +502,7 @@ impl ShardMachine {
                 return repeat_answer(&mut self.executor, command, &row.outcome);
             }
             Lookup::Known(_) => return Ok(refuse(command, OpStatus::OpKeyReused)),
-            Lookup::Expired { expires_ms } => Some(expires_ms),
+            Lookup::Free { expires_ms } => Some(expires_ms),
             Lookup::Unknown => None,
         };
         let results = self.execute(command, time, batch)?;

@@ -1,12 +1,16 @@
 //! A replica of the meta group.
 
+use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use openraft::RaftNetworkFactory;
+use parking_lot::Mutex;
 use prost::Message as _;
-use ranch_proto::schema::{MetaCommand, MetaEntry, MetaResult, meta_command::Action};
+use ranch_proto::schema::{
+    Attempt, MetaCommand, MetaEntry, MetaResult, MetaStatus, meta_command::Action,
+};
 use ranch_proto::{ReplicaId, ShardError};
 use ranch_store::{ApplyResult, MetaFeed, SnapshotHandle, StateMachine};
 
@@ -20,6 +24,9 @@ use super::transfer_leadership::{TransferError, transfer_leadership};
 use crate::admission::work;
 use crate::log::GroupLog;
 use crate::types::TypeConfig;
+
+/// Maximum refused attempts whose times a leader remembers.
+const REFUSED_MAX: usize = 256;
 
 struct MetaCodec;
 
@@ -71,6 +78,8 @@ pub struct MetaGroup {
     core: GroupCore,
     proposer: Proposer<MetaCodec>,
     feed: Arc<MetaFeed>,
+    /// When this replica has refused attempts, newest first. The state machine has no timer.
+    refused: Arc<Mutex<VecDeque<(Attempt, Instant)>>>,
 }
 
 impl MetaGroup {
@@ -91,7 +100,7 @@ impl MetaGroup {
     {
         let core = GroupCore::build(options, log, machine, network).await?;
         let proposer = Proposer::start(options, &core, MetaCodec);
-        Ok(Self { core, proposer, feed })
+        Ok(Self { core, proposer, feed, refused: Arc::default() })
     }
 
     /// The part that all groups share.
@@ -123,7 +132,17 @@ impl MetaGroup {
         command: MetaCommand,
         deadline: Option<Instant>,
     ) -> Result<MetaResult, ShardError> {
-        self.proposer.propose(command, 1, deadline).await
+        let own = command.idempotency.as_ref().and_then(|it| it.order?.own);
+        let mut result = self.proposer.propose(command, 1, deadline).await?;
+        let (mut refused, is_ok) = (self.refused.lock(), result.status() == MetaStatus::MetaOk);
+        if let Some(overtaken) = &mut result.overtaken {
+            let found = refused.iter().find(|(attempt, _)| Some(*attempt) == overtaken.by);
+            overtaken.ago_ms = found.map_or(0, |(_, time)| time.elapsed().as_millis() as u64);
+        } else if let Some(own) = own.filter(|_| !is_ok) {
+            refused.truncate(REFUSED_MAX - 1);
+            refused.push_front((own, Instant::now()));
+        }
+        Ok(result)
     }
 
     /// As [`super::ShardGroup::transfer_leadership`].

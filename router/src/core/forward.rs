@@ -15,6 +15,7 @@ mod attempts;
 mod error;
 mod export;
 mod nearby;
+mod order;
 mod probe;
 mod relocate;
 mod retries;
@@ -31,6 +32,7 @@ pub use scope::{Permissions, RequestKey};
 pub use uploads::UploadId;
 pub(crate) use uploads::text_of_upload;
 
+use std::ops::Deref;
 use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
@@ -51,8 +53,10 @@ use ranch_proto::stage::COMMAND_BYTES_MAX;
 use ranch_proto::{GroupId, NodeId, ShardError, Shards};
 
 use crate::core::accounting::call_token;
+use crate::http::sender::Sender;
 use crate::metrics::Metrics;
 use applied::AppliedIndexes;
+use order::Arrivals;
 use retries::Retries;
 use retry_policy::RetryPolicy;
 
@@ -65,8 +69,8 @@ const ATTEMPT_TIMEOUT: Duration = Duration::from_millis(2_500);
 const BULK_BYTES_MIN: usize = 16 << 10;
 
 /// Maximum bytes that are added to a command after its size is checked: the applied index, the
-/// quota and the size limit.
-const ADDED_BYTES_MAX: usize = 64;
+/// order of attempts, the quota and the size limit.
+const ADDED_BYTES_MAX: usize = 144;
 
 /// Maximum time that a write waits for the applied index of its shard.
 const INDEX_TIMEOUT: Duration = Duration::from_millis(250);
@@ -112,22 +116,44 @@ impl From<&TenantRecord> for TenantLocation {
 }
 
 /// Sends requests to groups through elections and failures.
-#[derive(Debug)]
 pub struct Forward<S> {
+    shared: Arc<Shared<S>>,
+    /// The client whose changes this sends, and its number for this attempt. The router's own work
+    /// has no client, and is always wanted.
+    sender: Option<(Sender, u64)>,
+}
+
+/// What all requests of a router share.
+pub struct Shared<S> {
     shards: Arc<S>,
     deadline: Duration,
     /// Distributes first attempts and stale reads over the replicas.
     turn: AtomicUsize,
     ranking: NodeRanking,
     applied: AppliedIndexes,
+    arrivals: Arrivals,
     metrics: Arc<Metrics>,
+}
+
+impl<S> Deref for Forward<S> {
+    type Target = Shared<S>;
+
+    fn deref(&self) -> &Shared<S> {
+        &self.shared
+    }
 }
 
 impl<S: Shards> Forward<S> {
     /// Sends requests over `shards`, each for at most `deadline`.
     pub fn new(shards: Arc<S>, deadline: Duration, metrics: Arc<Metrics>) -> Self {
         let (ranking, applied) = (NodeRanking::default(), AppliedIndexes::default());
-        Self { shards, deadline, turn: AtomicUsize::new(0), ranking, applied, metrics }
+        let (turn, arrivals) = (AtomicUsize::new(0), Arrivals::new());
+        let shared = Shared { shards, deadline, turn, ranking, applied, arrivals, metrics };
+        Self { shared: Arc::new(shared), sender: None }
+    }
+
+    pub(crate) fn for_sender(&self, sender: Sender, attempt_number: u64) -> Self {
+        Self { shared: Arc::clone(&self.shared), sender: Some((sender, attempt_number)) }
     }
 
     /// Executes a tenant's command on its shard exactly once, however often it is sent.

@@ -382,7 +382,7 @@ pub async fn apply(
     let mut first_refusal = None;
     loop {
         let again = (alternatives != Alternatives::None).then(|| Box::new(command.clone()));
-        let results = call.app.forward.command(caller.shard, command).await?.results;
+        let results = call.forward().command(caller.shard, command).await?.results;
         let [result] = <[OpResult; 1]>::try_from(results).map_err(|_| ApiError::InvalidReply)?;
         let is_refused = result.status() == OpStatus::OpPreconditionFailed;
         let Some(again) = again.filter(|_| is_refused && accepts(result.revision)) else {

@@ -181,8 +181,8 @@ impl Server {
             }
         }
         let request_id = RequestId::random_bytes();
-        let result = app
-            .forward
+        let result = call
+            .forward()
             .meta(MetaCommand { request_id, action: Some(action), idempotency: None })
             .await?;
         let (status, epoch) = (result.status(), result.epoch);

@@ -13,7 +13,7 @@ use http_body::{Body, Frame, SizeHint};
 use http_body_util::BodyExt;
 use parking_lot::Mutex;
 
-use crate::http::client_timeouts::Activity;
+use crate::http::sender::Sender;
 
 /// Maximum unread bytes of a body that are discarded so that the connection can be reused.
 const REST_MAX: u64 = 64 << 10;
@@ -36,7 +36,7 @@ pub struct Incoming {
     /// Set when nothing more arrives.
     end: Option<End>,
     rest: Arc<Mutex<Remainder>>,
-    activity: Arc<Activity>,
+    sender: Sender,
     /// The decoded size, if the frames are gzip.
     gzip: Option<SizeHint>,
 }
@@ -61,10 +61,14 @@ enum Remainder {
 
 impl Incoming {
     /// Wraps a body. Also returns the handle to its unread remainder.
-    pub fn new(body: hyper::body::Incoming, activity: Arc<Activity>) -> (Self, Rest) {
+    pub fn new(body: hyper::body::Incoming, sender: Sender) -> (Self, Rest) {
         let rest = Arc::default();
         let end = body.is_end_stream().then_some(End::Read);
-        (Self { body: Some(body), end, rest: Arc::clone(&rest), activity, gzip: None }, Rest(rest))
+        (Self { body: Some(body), end, rest: Arc::clone(&rest), sender, gzip: None }, Rest(rest))
+    }
+
+    pub fn sender(&self) -> Sender {
+        self.sender.clone()
     }
 
     /// Marks the frames as gzip. The size hint then refers to the decoded bytes.
@@ -79,7 +83,7 @@ impl Incoming {
     /// Keeps the request running if its HTTP/1 client leaves, so that it can use all bytes that
     /// have arrived.
     pub fn outlast_client(&self) {
-        self.activity.outlast_client();
+        self.sender.connection.activity.outlast_client();
     }
 }
 

@@ -27,7 +27,7 @@ use crate::http::cors::Cors;
 use crate::http::https::HttpsFiles;
 use crate::http::pauses::Pauses;
 use crate::http::response::{self, Response};
-use crate::http::sender::Sender;
+use crate::http::sender::{self, Sender};
 use crate::metrics::Metrics;
 
 /// Maximum bytes of a request's head, and of a body read at once.
@@ -153,14 +153,20 @@ impl Protocol {
         let is_local = address.is_some_and(|address| address.is_loopback());
         let peer = Peer { connection: number, address, is_local };
         let pauses = Arc::clone(&self.pauses);
-        let sender = Arc::new(Sender { activity: Arc::clone(&activity), pauses, earlier_pauses });
+        let client = Arc::new(sender::Connection {
+            activity: Arc::clone(&activity),
+            pauses,
+            earlier_pauses,
+        });
         let (slot_of_requests, ending) = (Arc::clone(&slot), Arc::clone(&self.ending));
         let service = service_fn(move |request: Request<hyper::body::Incoming>| {
             let multiplexed = request.version() == Version::HTTP_2;
-            let in_flight = sender.activity.begin(multiplexed);
-            let (handler, activity) = (Arc::clone(&handler), Arc::clone(&sender.activity));
+            let in_flight = client.activity.begin(multiplexed);
+            let sender =
+                Sender { connection: Arc::clone(&client), arrived: std::time::Instant::now() };
+            let (handler, activity) = (Arc::clone(&handler), Arc::clone(&client.activity));
             let (slot, ending) = (Arc::clone(&slot_of_requests), Arc::clone(&ending));
-            Arc::clone(&sender).serve(async move {
+            async move {
                 if multiplexed {
                     // Lets hyper drop a request whose reset has arrived together with it.
                     tokio::task::yield_now().await;
@@ -168,7 +174,7 @@ impl Protocol {
                 // A client that sends `Expect` sends its body only if it is told to.
                 let may_read_rest = !multiplexed && !request.headers().contains_key(EXPECT);
                 let (head, body) = request.into_parts();
-                let (body, rest) = Incoming::new(body, Arc::clone(&activity));
+                let (body, rest) = Incoming::new(body, sender);
                 let request = Request::from_parts(head, body);
                 let mut response = pin!(handler.respond(peer, &slot, request)).await;
                 let is_read = rest.discard(may_read_rest).await;
@@ -182,7 +188,7 @@ impl Protocol {
                 }
                 response::begin(&mut response, in_flight);
                 Ok::<_, Infallible>(response)
-            })
+            }
         });
         let guarded =
             DeadlineStream::new(stream, since, activity, Arc::clone(&slot), self.timeouts.clone());

@@ -13,7 +13,7 @@ const ACCEPTED: HeaderValue = HeaderValue::from_static(
     "Authorization, Content-Type, X-SQ-API-Key, Idempotency-Key, If-Match, If-None-Match, \
      If-Modified-Since, If-Unmodified-Since, Range, If-Range, Last-Event-ID, \
      MCP-Protocol-Version, Mcp-Session-Id, Mcp-Method, Mcp-Name, X-Ranch-Hash, X-Ranch-Size, \
-     Content-Encoding",
+     X-Ranch-Attempt, Content-Encoding",
 );
 const EXPOSED: HeaderValue = HeaderValue::from_static(
     "ETag, Retry-After, X-Request-Id, X-Ranch-Revision, X-Ranch-Stored-At, X-Ranch-Applied, \

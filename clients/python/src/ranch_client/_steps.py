@@ -8,6 +8,7 @@ ones, so that both behave alike.
 from __future__ import annotations
 
 import inspect
+import itertools
 import math
 import random
 import secrets
@@ -51,6 +52,8 @@ _BUFFERED_MIB_MAX = 4
 
 # It has no state that workers could share, and leaves a program's seeded sequence alone.
 jitter = random.SystemRandom().uniform
+# After a refusal, the server stops the earlier attempts, however late they arrive.
+_attempts = itertools.count(1)
 
 
 @dataclass(frozen=True, slots=True)
@@ -85,6 +88,8 @@ class Request:
         timeout.read = timeout.read and timeout.read * factor
         timeout.write = timeout.write and timeout.write * factor
         headers = {**self.headers, _hashes.HEADER: _hashes.of_bytes(self.content or b"")}
+        if self.is_write:
+            headers["X-Ranch-Attempt"] = str(next(_attempts))
         if self.packed:
             headers["Content-Encoding"] = "gzip"
             headers["X-Ranch-Size"] = str(len(self.content or b""))

@@ -116,7 +116,8 @@ async fn each_address_of_a_name_is_a_route() {
     urls[0].set_addrs(&[bad.addr, good.addr], tls);
     urls[0].set_addrs(&[good.addr, bad.addr], tls);
     write(&http.clone().with_patience(PATIENCE)).await.unwrap();
-    assert_eq!(bad.received("POST"), good.received("POST"));
+    let retry = bad.received("POST").concat().replace("attempt: 1", "attempt: 2");
+    assert_eq!(good.received("POST"), [retry]);
     urls[0].set_addrs(&[bad.addr], tls);
     assert_eq!(http.routers.routes().len(), 1);
 }

@@ -14,6 +14,7 @@ use crate::db::write::batch::ApplyBatch;
 use crate::error::StateError;
 use crate::format::Format;
 use crate::shard::Clock;
+use crate::shard::idempotency_keys::attempts::KeyedAttempt;
 use crate::shard::idempotency_keys::{IdempotencyKeys, KeyRow, Lookup};
 use crate::shard::outcome::Outcome;
 
@@ -45,31 +46,52 @@ impl FirstResults {
         self.keys.begin_entry(index, FORMAT, self.age_ms, batch)
     }
 
-    /// The result of a command that must not run, because its key is known or malformed.
-    pub(super) fn find(&self, request: &MetaIdempotency) -> Result<Option<MetaResult>, StateError> {
+    /// The result of a command that must not run, because its key is known or malformed, or because
+    /// a later attempt may have been refused.
+    pub(super) fn find(
+        &mut self,
+        request: &MetaIdempotency,
+    ) -> Result<Option<MetaResult>, StateError> {
         let refusal = |status: MetaStatus| MetaResult { status: status.into(), ..<_>::default() };
         let Some((key, content)) = hashes(request) else {
             return Ok(Some(refusal(MetaStatus::MetaInvalid)));
         };
+        if let Some(attempt) = self.attempt_of(request, key)
+            && let overtaken @ Some(_) = self.keys.overtaken(&attempt)?
+        {
+            return Ok(Some(MetaResult { overtaken, ..refusal(MetaStatus::MetaInvalid) }));
+        }
         match self.keys.find(OWNER, &key, self.age_ms)? {
             Lookup::Known(row) if row.content == content => MetaResult::decode(&row.progress[..])
                 .map(Some)
                 .map_err(|_| StateError::Row { what: "idempotency key" }),
             Lookup::Known(_) => Ok(Some(refusal(MetaStatus::MetaKeyReused))),
-            Lookup::Expired { .. } | Lookup::Unknown => Ok(None),
+            Lookup::Free { .. } | Lookup::Unknown => Ok(None),
         }
     }
 
-    /// Remembers the result of a command that has succeeded. A refused one leaves its key unused.
+    fn attempt_of(
+        &self,
+        request: &MetaIdempotency,
+        key: [u8; 16],
+    ) -> Option<KeyedAttempt<'static>> {
+        let (order, age_ms) = (request.order?, self.age_ms);
+        Some(KeyedAttempt { tenant: OWNER, generation: 0, key, order, age_ms, timer_ms: 0 })
+    }
+
+    /// Remembers the result of a command that has succeeded, or the attempt of a refused one.
     pub(super) fn remember(
         &mut self,
         request: MetaIdempotency,
         result: &MetaResult,
         batch: &mut ApplyBatch,
     ) -> Result<(), StateError> {
-        let is_ok = result.status() == MetaStatus::MetaOk;
-        let Some((key, content)) = hashes(&request).filter(|_| is_ok) else { return Ok(()) };
-        if let Lookup::Expired { expires_ms } = self.keys.find(OWNER, &key, self.age_ms)? {
+        let Some((key, content)) = hashes(&request) else { return Ok(()) };
+        if result.status() != MetaStatus::MetaOk {
+            let attempt = self.attempt_of(&request, key);
+            return attempt.map_or(Ok(()), |attempt| self.keys.record(&attempt, batch));
+        }
+        if let Lookup::Free { expires_ms } = self.keys.find(OWNER, &key, self.age_ms)? {
             self.keys.delete(OWNER, &key, expires_ms, batch);
         }
         let sealed_secret = request.sealed_secret;

@@ -51,16 +51,20 @@ impl MetaPreview {
             let Some(request_id) = request_id.filter(|it| self.dedup.find(it).is_none()) else {
                 continue;
             };
-            self.dedup.remember(request_id, MetaResult::default());
-            if let Some(request) = &command.idempotency
-                && self.first_results.find(request)?.is_some()
-            {
+            let first = command.idempotency.as_ref().map(|it| self.first_results.find(it));
+            let first = first.transpose()?.flatten();
+            if first.as_ref().is_none_or(|first| first.overtaken.is_none()) {
+                self.dedup.remember(request_id, MetaResult::default());
+            }
+            if first.is_some() {
                 continue;
             }
             let ring = self.ring.get(&self.directory);
             let plan = plan::plan(&self.directory, ring, command.action, entry.stamp_ms);
-            if let Some(request) = command.idempotency.filter(|_| plan.is_ok()) {
-                let result = MetaResult { status: MetaStatus::MetaOk.into(), ..<_>::default() };
+            if let Some(request) = command.idempotency {
+                let status =
+                    if plan.is_ok() { MetaStatus::MetaOk } else { MetaStatus::MetaInvalid };
+                let result = MetaResult { status: status.into(), ..<_>::default() };
                 self.first_results.remember(request, &result, &mut unwritten)?;
             }
             let records = plan.unwrap_or_default().records;

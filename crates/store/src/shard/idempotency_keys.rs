@@ -4,6 +4,10 @@
 //! Each key has a row under its tenant, and another row that orders it by expiry. The shard's age
 //! decides at each look-up whether the key has expired. [`IdempotencyKeys::begin_entry`] only
 //! frees the space.
+//!
+//! The row of a key that only refused requests have had holds their [latest attempt](attempts).
+
+pub(crate) mod attempts;
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -31,6 +35,7 @@ pub const IDEMPOTENCY_MS: u64 = 20 * 60 * 1000;
 const DELETED_PER_ENTRY: u64 = 64;
 
 const VERSION: u8 = 1;
+const VERSION_UNUSED: u8 = 2;
 
 /// What is remembered under a key.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -43,13 +48,15 @@ pub(crate) struct KeyRow {
     /// The encoded `RangeProgress` of a bulk operation, or the `MetaResult` in the meta group.
     /// Empty for other commands.
     pub(crate) progress: Vec<u8>,
+    /// If not, `progress` is a `LatestAttempt`, and there is no content or outcome.
+    is_used: bool,
 }
 
 impl KeyRow {
     /// Creates the row; `age_ms` is the shard's clock at execution.
     pub(crate) fn new(content: [u8; 16], outcome: Outcome, age_ms: u64) -> Self {
         let expires_ms = age_ms.saturating_add(Limit::IdempotencyMs.of(IDEMPOTENCY_MS));
-        Self { content, expires_ms, outcome, progress: Vec::new() }
+        Self { content, expires_ms, outcome, progress: Vec::new(), is_used: true }
     }
 }
 
@@ -62,7 +69,10 @@ pub(super) fn key_of(command: &Command) -> Option<([u8; 16], [u8; 16])> {
 /// Result of a look-up.
 pub(crate) enum Lookup {
     Unknown,
-    Expired { expires_ms: u64 },
+    /// The key has expired or was never used, but has a row that must be deleted before its use.
+    Free {
+        expires_ms: u64,
+    },
     Known(KeyRow),
 }
 
@@ -72,13 +82,15 @@ pub(crate) struct IdempotencyKeys {
     group: GroupId,
     /// Rows of the current batch, which the database does not have yet.
     pending: HashMap<Vec<u8>, KeyRow>,
+    /// The row that the database was last found to lack. It saves a command a second look-up.
+    absent: Vec<u8>,
     /// All expiry rows before this key are deleted. Starting here skips their tombstones.
     deleted_to: Vec<u8>,
 }
 
 impl IdempotencyKeys {
     pub(crate) fn new(store: Arc<StateStore>, group: GroupId) -> Self {
-        Self { store, group, pending: HashMap::new(), deleted_to: Vec::new() }
+        Self { store, group, pending: HashMap::new(), absent: Vec::new(), deleted_to: Vec::new() }
     }
 
     pub(crate) fn find(
@@ -87,18 +99,19 @@ impl IdempotencyKeys {
         key: &[u8; 16],
         age_ms: u64,
     ) -> Result<Lookup, StateError> {
-        let row_key = keys::idempotent(self.group, tenant, key);
-        let row = match self.pending.get(&row_key) {
-            Some(row) => Some(row.clone()),
-            None => self.store.get(&row_key)?.map(|row| decode(&row)).transpose()?,
-        };
-        Ok(match row {
+        Ok(match self.row(&keys::idempotent(self.group, tenant, key))? {
             None => Lookup::Unknown,
-            Some(KeyRow { expires_ms, .. }) if expires_ms < age_ms => {
-                Lookup::Expired { expires_ms }
-            }
-            Some(row) => Lookup::Known(row),
+            Some(row) if row.is_used && row.expires_ms >= age_ms => Lookup::Known(row),
+            Some(KeyRow { expires_ms, .. }) => Lookup::Free { expires_ms },
         })
+    }
+
+    fn row(&self, row_key: &[u8]) -> Result<Option<KeyRow>, StateError> {
+        match self.pending.get(row_key) {
+            Some(row) => Ok(Some(row.clone())),
+            None if self.absent == row_key => Ok(None),
+            None => self.store.get(row_key)?.map(|row| decode(&row)).transpose(),
+        }
     }
 
     pub(crate) fn remember(
@@ -127,7 +140,7 @@ impl IdempotencyKeys {
         row: KeyRow,
         batch: &mut ApplyBatch,
     ) -> Result<(), StateError> {
-        if let Lookup::Known(old) = self.find(&command.tenant, &key, 0)? {
+        if let Some(old) = self.row(&keys::idempotent(self.group, &command.tenant, &key))? {
             self.delete(&command.tenant, &key, old.expires_ms, batch);
         }
         self.remember(&command.tenant, generation_of(command), key, row, batch);
@@ -155,7 +168,7 @@ impl IdempotencyKeys {
         Ok(())
     }
 
-    /// Deletes an expired key before it is remembered again. Otherwise, its old expiry row would
+    /// Deletes a free key before it is remembered again. Otherwise, its old expiry row would
     /// later delete the new row.
     pub(crate) fn delete(
         &mut self,
@@ -240,6 +253,7 @@ impl Component for IdempotencyKeys {
 
     fn finish_batch(&mut self, _batch: &mut ApplyBatch) -> Result<(), StateError> {
         self.pending.clear();
+        self.absent.clear();
         Ok(())
     }
 }
@@ -281,7 +295,7 @@ fn decode_generation(row: &[u8]) -> Result<u64, StateError> {
 
 fn encode(row: &KeyRow) -> Vec<u8> {
     let mut out = Vec::with_capacity(48);
-    out.push(VERSION);
+    out.push(if row.is_used { VERSION } else { VERSION_UNUSED });
     out.extend_from_slice(&row.content);
     out.extend_from_slice(&row.expires_ms.to_be_bytes());
     row.outcome.encode(&mut out);
@@ -291,12 +305,13 @@ fn encode(row: &KeyRow) -> Vec<u8> {
 
 fn decode(row: &[u8]) -> Result<KeyRow, StateError> {
     let parts = || {
-        let (&VERSION, row) = row.split_first()? else { return None };
+        let (&version, row) = row.split_first()?;
+        let is_used = [VERSION, VERSION_UNUSED].contains(&version).then_some(version == VERSION)?;
         let (content, row) = row.split_first_chunk()?;
         let (expires, mut row) = row.split_first_chunk()?;
         let outcome = Outcome::decode(&mut row)?;
         let expires_ms = u64::from_be_bytes(*expires);
-        Some(KeyRow { content: *content, expires_ms, outcome, progress: row.to_vec() })
+        Some(KeyRow { content: *content, expires_ms, outcome, progress: row.to_vec(), is_used })
     };
     parts().ok_or(StateError::Row { what: "idempotency key" })
 }

@@ -115,7 +115,7 @@ impl RangeHandler<'_> {
                     return Ok(Break(single_status(OpStatus::OpKeyReused)));
                 }
                 Lookup::Known(row) => Some(operations::decode(&row.progress)?),
-                Lookup::Expired { .. } | Lookup::Unknown => None,
+                Lookup::Free { .. } | Lookup::Unknown => None,
             },
         };
         let has_ended = |it: &&RangeProgress| matches!(it.state(), State::Done | State::Cancelled);
@@ -123,6 +123,10 @@ impl RangeHandler<'_> {
             let last =
                 operations::with_undoable(last.clone(), &self.executor.tenants.usage(tenant)?);
             return Ok(Break(CommandResult { repeated_request: true, ..answer(last) }));
+        }
+        // A dry run with the limit 0 only asks for that result.
+        if op.limit == 0 {
+            return Ok(Break(single_status(OpStatus::OpInvalid)));
         }
         if let Some(first) = self.dedup.find(&id).and_then(|outcome| outcome.ops().first()) {
             let first = first.result();
@@ -299,7 +303,8 @@ fn check(command: &Command, op: &RangeOp) -> Option<([u8; 16], [u8; 16])> {
     };
     let may_edit = op.links.is_none()
         || (command.begins_job && op.kind() == Kind::Move && op.phext == op.to_phext);
-    let is_valid = has_phexts && may_edit && (1..=ATOMIC_SCROLLS_MAX).contains(&op.limit);
+    let has_limit = (op.limit > 0 || op.dry_run) && op.limit <= ATOMIC_SCROLLS_MAX;
+    let is_valid = has_phexts && may_edit && has_limit;
     key_of(command).filter(|_| is_valid && !command.restoring)
 }
 

@@ -20,8 +20,8 @@ fn current() -> Meta {
 
 fn keyed(key: u8, content: u8, action: Action) -> MetaCommand {
     let (key, content) = (vec![key; 16].into(), vec![content; 16].into());
-    let idempotency = Some(MetaIdempotency { key, content, sealed_secret: "sealed".into() });
-    MetaCommand { idempotency, ..command(action) }
+    let request = MetaIdempotency { key, content, sealed_secret: "sealed".into(), order: None };
+    MetaCommand { idempotency: Some(request), ..command(action) }
 }
 
 /// Applies empty entries with these stamps.

@@ -13,12 +13,12 @@ use ranch_proto::{GroupId, NodeId, ShardError, Shards};
 use super::retries::{Retries, Step, too_old_at};
 use super::retry_policy::{RetryPolicy, Target};
 use super::{
-    BULK_BYTES_MIN, Forward, ForwardError, RECOVERY_TIME, RequestKind, body_of, jittered,
+    BULK_BYTES_MIN, Forward, ForwardError, RECOVERY_TIME, RequestKind, body_of, jittered, order,
     slow_attempts,
 };
 use crate::core::accounting::tenant_loads;
 use crate::core::request::trace;
-use crate::http::sender::{self, Patience};
+use crate::http::sender::Patience;
 
 /// Additional time for an attempt with a large command, if its shard has a distant replica. A slow
 /// uplink takes seconds for the commands in flight, and a retry would only add to them.
@@ -60,6 +60,7 @@ impl<S: Shards> Forward<S> {
         let group = GroupId(request.group);
         let work = work_time(request) + self.bulk_time(request);
         trace::label(request);
+        self.add_order(request, None);
         let is_watch = matches!(&request.body, Some(request::Body::Read(read)) if read.is_watch());
         let _wait = (!is_watch).then(trace::Wait::for_node);
         let verdict = loop {
@@ -67,8 +68,10 @@ impl<S: Shards> Forward<S> {
             if now >= retries.deadline() {
                 break retries.policy.timeout_error();
             }
-            if changes_something(request) && sender::patience() != Patience::Waits {
-                if Box::pin(sender::probed()).await == Patience::Waits {
+            if let Some((sender, _)) = self.sender.as_ref().filter(|_| changes_something(request))
+                && sender.patience() != Patience::Waits
+            {
+                if Box::pin(sender.probed()).await == Patience::Waits {
                     continue;
                 }
                 host::reached("a change is refused because its sender may have left");
@@ -89,7 +92,15 @@ impl<S: Shards> Forward<S> {
                 None => Err(ShardError::unavailable("no replica is known")),
             };
             match retries.after(request, node, outcome, Instant::now()) {
-                Step::Done(reply) => return Ok(Some(reply)),
+                Step::Done(reply) => match order::overtaken(&reply) {
+                    None => return Ok(Some(reply)),
+                    Some(overtaken) if self.follows(overtaken) => {
+                        self.add_order(request, overtaken.by);
+                        // The overtaken command has recorded the call.
+                        request.record_call = None;
+                    }
+                    Some(_) => break retries.policy.timeout_error(),
+                },
                 Step::Fail(verdict) => break verdict,
                 Step::Renew => {}
                 Step::Retry { cause, pause } => {

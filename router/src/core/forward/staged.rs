@@ -45,6 +45,8 @@ impl<S: Shards> Forward<S> {
             return Ok(refusal);
         }
         let key_id = command.key_id.clone();
+        // With the key, the commit takes its place in the order of attempts.
+        let idempotency = command.idempotency.clone();
         // Use another thread: encoding and hashing would block this worker.
         let cut = host::spawn_blocking(move || CommandParts::new(command)).await;
         let cut = cut.map_err(|_| ForwardError::Unavailable)?;
@@ -55,6 +57,7 @@ impl<S: Shards> Forward<S> {
             host::reached("a command is sent in parts");
             self.stage(location, &cut).await?;
             let mut commit = Command { key_id: key_id.clone(), ..cut.commit() };
+            commit.idempotency.clone_from(&idempotency);
             // Read the index only now, because staging takes a long time. That is safe, because the
             // commits of earlier rounds were refused.
             commit.sent_after = Some(self.sent_after(location.shard).await);

@@ -5,12 +5,16 @@ use std::sync::Arc;
 
 use http::{HeaderMap, HeaderName, Method};
 use ranch_proto::retry_key::RetryKey;
+use ranch_proto::shards::AnyShards;
 
 use crate::core::app::App;
 use crate::core::error::ApiError;
+use crate::core::forward::Forward;
 use crate::core::request::params::Query;
+use crate::http::sender::Sender;
 
 const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");
+const ATTEMPT: HeaderName = HeaderName::from_static("x-ranch-attempt");
 /// Maximum length of an idempotency key, in bytes.
 const IDEMPOTENCY_KEY_MAX: usize = 255;
 
@@ -20,6 +24,7 @@ pub(crate) struct Call<'a> {
     pub app: &'a Arc<App>,
     pub connection: u64,
     pub address: Option<IpAddr>,
+    pub sender: &'a Sender,
     pub method: &'a Method,
     pub headers: &'a HeaderMap,
     pub query: &'a Query<'a>,
@@ -28,12 +33,25 @@ pub(crate) struct Call<'a> {
 }
 
 impl<'a> Call<'a> {
+    /// Sends this request's changes, unless its client may have given up on them.
+    pub fn forward(&self) -> Forward<AnyShards> {
+        self.app.forward.for_sender(self.sender.clone(), self.attempt_number().unwrap_or(0))
+    }
+
+    /// The header `X-Ranch-Attempt`, or 0 without it. `None` if it is malformed.
+    fn attempt_number(&self) -> Option<u64> {
+        self.headers.get(ATTEMPT).map_or(Some(0), |it| it.to_str().ok()?.parse().ok())
+    }
+
     /// The header `Idempotency-Key`.
     pub fn idempotency_key(&self) -> Result<Option<&'a [u8]>, ApiError> {
         let key = self.headers.get(IDEMPOTENCY_KEY).map(http::HeaderValue::as_bytes);
         if key.is_some_and(|key| key.is_empty() || key.len() > IDEMPOTENCY_KEY_MAX) {
             let (field, expected) = ("Idempotency-Key", "1 to 255 characters");
             return Err(ApiError::BadParameter { field, expected });
+        }
+        if key.is_some() && self.attempt_number().is_none() {
+            return Err(ApiError::BadParameter { field: "X-Ranch-Attempt", expected: "a number" });
         }
         Ok(key)
     }

@@ -56,7 +56,7 @@ pub async fn cancel(
         return Ok(found);
     }
     let command = Command::cancel(&caller.tenant, id.clone());
-    let result = call.app.forward.command(caller.shard, command).await?;
+    let result = call.forward().command(caller.shard, command).await?;
     scrolls::check(result.results.first().ok_or(ApiError::InvalidReply)?)?;
     match result.range {
         Some(progress) => Ok(Some(*progress)),

@@ -155,14 +155,11 @@ impl Operation {
         caller: &Caller,
         reports_progress: bool,
     ) -> Result<RangeReport, ApiError> {
-        self.check_exclusions(call, caller).await?;
         let idempotency = self.idempotency(call, caller)?;
-        if let Some(author) = self.op.authors.pop() {
-            self.op.authors = authors::key_ids(call, caller, &author)?;
-            self.op.follows_moves = true;
-        }
-        if self.op.kind() == Kind::Restore {
-            self.resolve_moments(call, caller).await?;
+        if let Err(error) = self.prepare(call, caller).await {
+            let mut progress = self.make_final(call, caller, &idempotency, error).await?;
+            operations::check_retention(call, caller, &mut progress);
+            return Ok(range_report::report(&progress, false)?);
         }
         let mut planner = self.link_planner(call, caller)?;
         // The request that continues a move with links must plan it again, so it is answered late.
@@ -175,6 +172,52 @@ impl Operation {
             links = Some(Box::pin(planner.finish(call, caller, &mut progress, dry_run)).await);
         }
         Ok(RangeReport { links, ..range_report::report(&progress, dry_run)? })
+    }
+
+    async fn prepare(&mut self, call: &Call<'_>, caller: &Caller) -> Result<(), ApiError> {
+        self.check_exclusions(call, caller).await?;
+        if let Some(author) = self.op.authors.pop() {
+            self.op.authors = authors::key_ids(call, caller, &author)?;
+            self.op.follows_moves = true;
+        }
+        if self.op.kind() == Kind::Restore {
+            self.resolve_moments(call, caller).await?;
+        }
+        Ok(())
+    }
+
+    /// Tells the shard of this router's own refusal, so that it stops the client's earlier
+    /// attempts. Returns the refusal, unless one of them has already run the operation.
+    async fn make_final(
+        &self,
+        call: &Call<'_>,
+        caller: &Caller,
+        idempotency: &Idempotency,
+        refusal: ApiError,
+    ) -> Result<RangeProgress, ApiError> {
+        let may_be_retry = scrolls::has_idempotency_key(call) && !self.op.dry_run;
+        if !may_be_retry || matches!(refusal, ApiError::Forward(_)) {
+            return Err(refusal);
+        }
+        // A dry run waits for no other operation, and takes no step with the limit 0.
+        let probe = RangeOp { dry_run: true, limit: 0, ..self.op.clone() };
+        let command = Command::range(&caller.tenant, probe, idempotency.clone());
+        let progress = match Box::pin(call.forward().command(caller.shard, command)).await {
+            Ok(result) => *result.range.ok_or(refusal)?,
+            Err(error) if is_transient(error) => return Err(error.into()),
+            Err(_) => return Err(refusal),
+        };
+        if progress.is_running() {
+            return Err(ForwardError::OutcomeUnknown.into());
+        }
+        self.check(&progress).map(|()| progress)
+    }
+
+    /// Fails if the progress is that of a refused or cancelled operation.
+    fn check(&self, progress: &RangeProgress) -> Result<(), ApiError> {
+        let Some(error) = range_report::error(&self.op, progress)? else { return Ok(()) };
+        let done = progress.done.filter(|_| progress.state() != State::Done).unwrap_or_default();
+        Err(error.after_changing(done.scrolls()))
     }
 
     /// The progress at the end of the operation, or at the time `until`.
@@ -215,11 +258,7 @@ impl Operation {
                 self.op.links = Some(Box::pin(planner.plan(&progress)).await?);
                 continue;
             }
-            if let Some(error) = range_report::error(&self.op, &progress)? {
-                let is_done = progress.state() == State::Done;
-                let done = progress.done.filter(|_| !is_done).unwrap_or_default();
-                return Err(error.after_changing(done.scrolls()));
-            }
+            self.check(&progress)?;
             let found = progress.planned.unwrap_or_default().scrolls();
             if self.op.dry_run && progress.scrolls.len() < PREVIEW_SCROLLS_MAX.min(found as usize) {
                 // A reply was lost, and the shard does not store the scrolls that it had.
@@ -240,12 +279,16 @@ impl Operation {
             } else if is_stalled && continues {
                 return Err(ForwardError::OutcomeUnknown.into());
             } else if is_stalled {
-                return Err(stall_error().after_changing(changed));
+                let outcome = self.make_final(call, caller, &idempotency, stall_error()).await;
+                return outcome.map_err(|error| error.after_changing(changed));
             }
             if waits {
                 tokio::time::sleep(CONFLICT_PAUSE).await;
                 // The other operation may have brought excluded scrolls to the source.
-                self.check_exclusions_until(call, caller, advanced + STALL_TIMEOUT).await?;
+                let end = advanced + STALL_TIMEOUT;
+                if let Err(error) = self.check_exclusions_until(call, caller, end).await {
+                    return self.make_final(call, caller, &idempotency, error).await;
+                }
             }
         }
     }
@@ -347,7 +390,7 @@ impl Operation {
     ) -> Result<RangeProgress, ApiError> {
         let op = RangeOp { limit: self.op.limit_after(State::Unspecified), ..self.op.clone() };
         let command = Command::range(&caller.tenant, op, idempotency.clone());
-        let result = call.app.forward.command(caller.shard, command).await?;
+        let result = call.forward().command(caller.shard, command).await?;
         let first = result.results.first().ok_or(ApiError::InvalidReply)?;
         let is_reversed = self.op.until.is_some_and(|until| until < self.op.at);
         if is_reversed && first.status() == OpStatus::OpInvalid {

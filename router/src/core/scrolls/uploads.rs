@@ -21,12 +21,13 @@ use ranch_api::uploads::{self, UploadState};
 use ranch_platform::shares::{Owner, Share};
 use ranch_platform::window::Window;
 use ranch_proto::schema::{self, AddParts, ByteRange, OpStatus, Part, UploadedContents};
+use ranch_proto::shards::AnyShards;
 use ranch_proto::sizes::PIECE_BYTES;
 
 use crate::core::app::App;
 use crate::core::auth::Caller;
 use crate::core::error::ApiError;
-use crate::core::forward::UploadId;
+use crate::core::forward::{Forward, UploadId};
 use crate::core::request::call::Call;
 use crate::core::scrolls::files::Download;
 use crate::core::scrolls::source::PARTS_IN_FLIGHT_MAX;
@@ -43,6 +44,7 @@ const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(2);
 /// An upload that exists in its shard.
 pub struct Upload<'a> {
     app: &'a Arc<App>,
+    forward: Forward<AnyShards>,
     id: UploadId,
     /// Number, length and kind of the upload, as all of its commands repeat them.
     command: AddParts,
@@ -70,9 +72,9 @@ pub fn named(
 
 impl<'a> Upload<'a> {
     /// Finds an upload that a client has begun.
-    pub async fn find(app: &'a Arc<App>, id: UploadId) -> Result<Option<Self>, ApiError> {
-        let state = app.forward.read_upload(&id, None).await?.upload;
-        Ok(state.map(|state| Self::new(app, id, state, true)))
+    pub async fn find(call: &Call<'a>, id: UploadId) -> Result<Option<Self>, ApiError> {
+        let state = call.app.forward.read_upload(&id, None).await?.upload;
+        Ok(state.map(|state| Self::new(call, id, state, true)))
     }
 
     /// Continues the upload of a client, or begins it if the quota has room.
@@ -83,11 +85,11 @@ impl<'a> Upload<'a> {
         id: UploadId,
         length: u64,
     ) -> Result<Self, ApiError> {
-        let upload = if let Some(upload) = Self::find(call.app, id.clone()).await? {
+        let upload = if let Some(upload) = Self::find(call, id.clone()).await? {
             upload
         } else {
             let state = Box::pin(begin::resumable(call, caller, address, &id, length)).await?;
-            Self::new(call.app, id, state, true)
+            Self::new(call, id, state, true)
         };
         if upload.length() != length {
             return Err(ApiError::UploadSize { size: upload.length() });
@@ -97,21 +99,22 @@ impl<'a> Upload<'a> {
 
     /// Begins an upload that only this request uses. Its write checks the quota.
     pub async fn temporary(
-        app: &'a Arc<App>,
+        call: &Call<'a>,
         caller: &Caller,
         length: u64,
     ) -> Result<Self, ApiError> {
         let first = AddParts { length, replaced_bytes: length, ..AddParts::default() };
         let id = UploadId::random(caller.shard, &caller.tenant);
-        let state = begin::state_of(app.forward.add_parts(&id, first).await?)?;
-        Ok(Self::new(app, id, state, false))
+        let state = begin::state_of(call.forward().add_parts(&id, first).await?)?;
+        Ok(Self::new(call, id, state, false))
     }
 
-    fn new(app: &'a Arc<App>, id: UploadId, state: schema::Upload, is_resumable: bool) -> Self {
+    fn new(call: &Call<'a>, id: UploadId, state: schema::Upload, is_resumable: bool) -> Self {
+        let (app, forward) = (call.app, call.forward());
         let schema::Upload { number, length, received } = state;
         let command = AddParts { number, length, is_resumable, ..AddParts::default() };
         let (digest, window) = app.upload_digests.of(&id, number, app.forward.upload_window(&id));
-        Self { app, id, command, received: Mutex::new(received), digest, window }
+        Self { app, forward, id, command, received: Mutex::new(received), digest, window }
     }
 
     pub fn length(&self) -> u64 {
@@ -158,8 +161,7 @@ impl<'a> Upload<'a> {
                 tokio::time::sleep(KEEPALIVE_INTERVAL).await;
                 if self.command.is_resumable && is_active() {
                     // Ignore an error: the work notices if the upload has ended.
-                    let _ =
-                        Box::pin(self.app.forward.add_parts(&self.id, self.command.clone())).await;
+                    let _ = Box::pin(self.forward.add_parts(&self.id, self.command.clone())).await;
                 }
             }
         };
@@ -250,7 +252,7 @@ impl<'a> Upload<'a> {
     /// Deletes the upload, unless a write has adopted it. An error is ignored, because an upload
     /// also expires.
     pub async fn abandon(&self) {
-        let _ = self.app.forward.abandon(&self.id, self.command.number).await;
+        let _ = self.forward.abandon(&self.id, self.command.number).await;
     }
 
     /// Adds the parts that the upload lacks. Other requests may add the same bytes meanwhile.
@@ -259,7 +261,7 @@ impl<'a> Upload<'a> {
         while let Some(run) = left.pop() {
             let (offset, parts) = (run.range.start, run.parts.clone());
             let add = AddParts { offset, parts, ..self.command.clone() };
-            let result = self.app.forward.add_parts(&self.id, add).await?;
+            let result = self.forward.add_parts(&self.id, add).await?;
             let outcome = result.results.first().ok_or(ApiError::InvalidReply)?;
             let Some(state) = result.upload.filter(|it| it.number == self.command.number) else {
                 return Err(scrolls::check(outcome).err().unwrap_or(ApiError::UploadEnded));

@@ -74,7 +74,7 @@ pub async fn change_directory(
     let details = action.as_ref().map(Details::of).unwrap_or_default();
     let idempotency = call.retry_key.map(|key| key.to_wire(secret.as_deref()));
     let command = MetaCommand { request_id: RequestId::random_bytes(), action, idempotency };
-    let result = call.app.forward.meta(command).await?;
+    let result = call.forward().meta(command).await?;
     match (result.status(), objection) {
         (MetaStatus::MetaKeyReused, _) => return Err(ApiError::KeyReused),
         (MetaStatus::MetaOk, _) => {}

@@ -113,7 +113,7 @@ pub async fn transfer(call: &Call<'_>, id: &str, body: &Bytes) -> Result<Respons
         (None, None) => None,
     };
     let to = named.map(|name| find_node(call, &name)).transpose()?;
-    let reply = call.app.forward.transfer_leadership(GroupId(shard), to).await?;
+    let reply = call.forward().transfer_leadership(GroupId(shard), to).await?;
     if !reply.refused.is_empty() {
         return Err(ApiError::NotNow { reason: reply.refused });
     }

@@ -316,11 +316,11 @@ async fn execute_writes(
         let new = if batch.atomic { Command::atomic } else { Command::independent };
         new(&caller.tenant, batch.sent().cloned().collect()).with_idempotency(idempotency.clone())
     };
-    let mut results = split::execute(call.app, caller, command()).await?;
+    let mut results = split::execute(call, caller, command()).await?;
     if keeps_reads && lacks_texts(batch, &results) {
         // A retry by request id finds no texts if the tenant has moved since, or if the command was
         // sent in parts. A new command finds them by the idempotency key.
-        let again = Box::pin(split::execute(call.app, caller, command())).await;
+        let again = Box::pin(split::execute(call, caller, command())).await;
         results = again.map_err(|_| ForwardError::OutcomeUnknown)?;
     }
     // These statuses refer to the command as a whole.

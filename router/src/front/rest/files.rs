@@ -104,7 +104,7 @@ async fn commit(
     body::refuse(call, caller, body, "omitted with upload; send the bytes to uploads/").await?;
     let reference = COMMIT_PARAMETERS.map(|name| call.query.get(name).unwrap_or("-")).join("\n");
     let committed = async {
-        let upload = Upload::find(call.app, id).await?.ok_or(ApiError::UploadEnded)?;
+        let upload = Upload::find(call, id).await?.ok_or(ApiError::UploadEnded)?;
         let digest = upload.digest().await?;
         let (hash, length) = (digest.hash(), upload.length());
         if expected.is_some_and(|expected| hash != expected) {

@@ -119,7 +119,7 @@ async fn write_again(
     }
     let text = text_of_upload(&first.text, length);
     let version = Download::of_version(Source::new(call, caller)?.with_files(), first);
-    let upload = Upload::temporary(call.app, caller, length).await?;
+    let upload = Upload::temporary(call, caller, length).await?;
     let written = async {
         upload.copy(0, &version, 0..length).await?;
         let known = version.scroll.hash.clone();

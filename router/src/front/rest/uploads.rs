@@ -43,7 +43,7 @@ pub async fn show(
     caller: &Caller,
     address: &ScrollAddress,
 ) -> Result<Response, ApiError> {
-    let upload = Upload::find(call.app, uploads::named(call, caller, address)?).await?;
+    let upload = Upload::find(call, uploads::named(call, caller, address)?).await?;
     Ok(response::json(StatusCode::OK, &upload.ok_or(ApiError::NoUpload)?.state()))
 }
 
@@ -52,7 +52,7 @@ pub async fn abandon(
     caller: &Caller,
     address: &ScrollAddress,
 ) -> Result<Response, ApiError> {
-    call.app.forward.abandon(&uploads::named(call, caller, address)?, 0).await?;
+    call.forward().abandon(&uploads::named(call, caller, address)?, 0).await?;
     Ok(response::text("Abandoned"))
 }
 

@@ -14,7 +14,7 @@ use super::{files, model, pairs, team, users};
 
 /// Paths in the servers and the real client: parts of log messages, or the names that they pass to
 /// [`ranch_platform::host::reached`].
-const IN_SERVERS: [&str; 50] = [
+const IN_SERVERS: [&str; 51] = [
     "a known request id gets its first result",
     "a command is older than the window of request ids",
     "a command is postponed to a later entry",

@@ -29,6 +29,7 @@ mod ranch;
 mod reads;
 mod recorded;
 mod recovery;
+mod refusals;
 mod request_costs;
 mod restores;
 mod revocations;

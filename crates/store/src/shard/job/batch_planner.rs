@@ -117,7 +117,7 @@ fn check(
         Some((key, content)) => match keys.find(&rows.tenant, &key, job.age_ms)? {
             Lookup::Known(row) if row.content == content => Some(row.outcome),
             Lookup::Known(_) => return Ok(Err(refuse(command, OpStatus::OpKeyReused))),
-            Lookup::Expired { .. } | Lookup::Unknown => None,
+            Lookup::Free { .. } | Lookup::Unknown => None,
         },
         None if command.idempotency.is_some() => {
             return Ok(Err(refuse(command, OpStatus::OpInvalid)));

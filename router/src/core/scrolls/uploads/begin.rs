@@ -31,7 +31,7 @@ pub(super) async fn resumable(
     let mut first = AddParts { length, target, is_resumable: true, ..AddParts::default() };
     first.replaced_bytes = current_size(call, caller, address).await?;
     loop {
-        let result = call.app.forward.add_parts(id, first.clone()).await?;
+        let result = call.forward().add_parts(id, first.clone()).await?;
         let Some(refusal) = result.results.first().filter(|_| result.upload.is_none()) else {
             return state_of(result);
         };

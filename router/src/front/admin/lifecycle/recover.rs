@@ -24,7 +24,7 @@ pub async fn respond(call: &Call<'_>, body: &Bytes) -> Result<Response, ApiError
         crate::core::auth::access::note_write();
         audit(call, "recover", &names.join(","));
     }
-    let plan = call.app.forward.recover(RecoveryRequest { lost, dry_run }).await?;
+    let plan = call.forward().recover(RecoveryRequest { lost, dry_run }).await?;
     if !plan.refused.is_empty() {
         return Err(ApiError::NotNow { reason: plan.refused });
     }

@@ -114,7 +114,7 @@ pub async fn scrolls(call: &Call<'_>, id: &str, chunk: Bytes) -> Result<Response
         commands.push(Command::independent(id, ops));
     }
     let sending = stream::iter(commands).map(|command| async move {
-        let result = call.app.forward.command(location, command).await?;
+        let result = call.forward().command(location, command).await?;
         match result.results.iter().find(|result| result.status() != OpStatus::OpOk) {
             None => Ok(()),
             Some(refused) => Err(ApiError::NotNow {
@@ -208,7 +208,7 @@ async fn raise_totals(
     expiry_clock_ms: u64,
 ) -> Result<(), ApiError> {
     let command = Command::restore_totals(&tenant.id, totals, expiry_clock_ms);
-    call.app.forward.command(TenantLocation::from(tenant), command).await?;
+    call.forward().command(TenantLocation::from(tenant), command).await?;
     Ok(())
 }
 

@@ -137,6 +137,12 @@ pub async fn edit_scroll(
     let probe = op(call, &address, Kind::Write, String::new(), Some(u64::MAX), Lifetime::KEPT)?;
     match apply(call, caller, probe, Some(&edit)).await {
         Ok(first) => respond(call, caller, &address, Kind::Write, Ok(first)).await,
+        // Until the shard has seen the key, the refusal does not hold for earlier attempts.
+        Err(error @ ApiError::Forward(_))
+            if !matches!(outcome, Err(ToolError::Api(ApiError::Forward(_)))) =>
+        {
+            Err(error.into())
+        }
         Err(_) => outcome,
     }
 }

@@ -23,6 +23,7 @@ use ranch_proto::sizes::SCROLL_COST;
 use crate::core::app::App;
 use crate::core::auth::Caller;
 use crate::core::forward::ForwardError;
+use crate::core::request::call::Call;
 use crate::core::request::hash::hash;
 
 /// Maximum operations and bytes of one command. A single operation may exceed the byte limit.
@@ -48,17 +49,17 @@ struct Part {
 
 /// Executes a command, in parts if it is large and its operations are independent.
 pub async fn execute(
-    app: &App,
+    call: &Call<'_>,
     caller: &Caller,
     command: Command,
 ) -> Result<Vec<Outcome>, ForwardError> {
     let parts = plan(&command);
     if parts.len() > 1
-        && let Some(outcomes) = execute_parts(app, caller, &command, &parts).await?
+        && let Some(outcomes) = execute_parts(call, caller, &command, &parts).await?
     {
         return Ok(outcomes);
     }
-    Ok(app.forward.command(caller.shard, command).await?.results.into_iter().map(Ok).collect())
+    Ok(call.forward().command(caller.shard, command).await?.results.into_iter().map(Ok).collect())
 }
 
 /// Splits a command into parts. An empty result means that it must not be split.
@@ -98,17 +99,18 @@ fn plan(command: &Command) -> Vec<Part> {
 /// Executes the parts. Returns `None` if an older router has used the idempotency key for the whole
 /// batch.
 async fn execute_parts(
-    app: &App,
+    call: &Call<'_>,
     caller: &Caller,
     whole: &Command,
     parts: &[Part],
 ) -> Result<Option<Vec<Outcome>>, ForwardError> {
+    let (app, forward) = (call.app, &call.forward());
     let time = app.options.request_deadline + TIME_PER_COMMAND * parts.len() as u32;
     let deadline = Instant::now() + time;
     let send = |number: usize| async move {
         let ops = parts[number].ops.clone();
         let command = part_of(whole, number, ops.clone());
-        let results = app.forward.command(caller.shard, command).await.map(|done| done.results);
+        let results = forward.command(caller.shard, command).await.map(|done| done.results);
         (ops.len(), results)
     };
     // The first command runs alone: it checks the call limits and the idempotency key for the whole

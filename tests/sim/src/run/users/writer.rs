@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use ranch_http_client::api::{Contents, PhextClient};
+use ranch_http_client::api::{Contents, PhextClient, Precondition};
 use ranch_http_client::{Call, ClientError, Effect};
 use ranch_platform::host;
 use ranch_proto::Coordinate;
@@ -17,6 +17,8 @@ const SCROLLS: usize = 3;
 /// Size of a large text, in bytes. The client compresses it, and it still needs several packets.
 const LARGE_BYTES: usize = 5_000;
 const LARGE_PERCENT: u32 = 25;
+/// Percentage of the changes of an existing scroll that begin with a refused write.
+const REFUSED_PERCENT: u32 = 30;
 
 pub struct Writer {
     session: Session,
@@ -77,6 +79,12 @@ impl Writer {
             let rng = &mut self.session.rng;
             let index = rng.usize(..SCROLLS);
             match self.scrolls[index].text.certain().filter(|_| chance(rng, 80)).cloned() {
+                Some(old @ Some(_)) if chance(rng, REFUSED_PERCENT) => {
+                    // Without the scroll, an abandoned attempt of the refused write could succeed.
+                    if self.claim(index).await? {
+                        self.change(index, Take, old).await?;
+                    }
+                }
                 Some(old) => {
                     let all = [Write, Append, Append, Take, Exchange];
                     let change = pick(rng, if old.is_some() { &all[..] } else { &all[..2] });
@@ -105,6 +113,28 @@ impl Writer {
         let text = |contents: &Contents| Text(String::from_utf8_lossy(&contents.bytes).into());
         let seen = found.as_ref().map(|found| text(&found.contents));
         scroll.observe(seen, found.map(|found| found.revision)).map(Ok)
+    }
+
+    /// Tries to create a scroll that exists. Returns whether the refusal has arrived.
+    async fn claim(&mut self, index: usize) -> Result<bool, Failure> {
+        let (client, word) = (self.client(), self.next_word());
+        let (at, is_batch) = (&self.scrolls[index].at, self.session.rng.bool());
+        let what = format!("Claim of {at} with {word:?}");
+        let is_refused = async {
+            let result = if is_batch {
+                let op = json!({ "op": "write", "c": at.to_string(), "text": word.0, "if_rev": 0 });
+                read_and(&client, op).await.map(drop)
+            } else {
+                client.write(at, word.0.into(), Some(Precondition::Absent), &[]).await.map(drop)
+            };
+            match result {
+                Err(error) if error.is_precondition() => Ok(true),
+                other => other.map(|()| false),
+            }
+        };
+        let is_refused = self.session.laptop.call(&what, true, is_refused).await?.ok();
+        ensure(is_refused != Some(false), || format!("R3: {what} has replaced the scroll"))?;
+        Ok(is_refused.is_some())
     }
 
     async fn change(

@@ -1,0 +1,75 @@
+//! Makes a refusal final, although it leaves its idempotency key unused.
+//!
+//! The key's row records the attempt that was refused. From then on, only that attempt and later
+//! ones may run. So an attempt that the client has abandoned never takes effect, but the client can
+//! fix the cause and send the request again. A key has one row, however often it is refused, and
+//! the row expires like that of a used key.
+
+use prost::Message as _;
+use ranch_platform::host;
+use ranch_proto::schema::{AttemptOrder, LatestAttempt, Overtaken};
+
+use super::{IdempotencyKeys, KeyRow, Lookup};
+use crate::db::write::batch::ApplyBatch;
+use crate::error::StateError;
+use crate::keys;
+use crate::shard::outcome::Outcome;
+
+/// An attempt whose command is being applied.
+pub(crate) struct KeyedAttempt<'a> {
+    pub(crate) tenant: &'a str,
+    pub(crate) generation: u64,
+    pub(crate) key: [u8; 16],
+    pub(crate) order: AttemptOrder,
+    pub(crate) age_ms: u64,
+    /// The group's timer, which never runs ahead of real time.
+    pub(crate) timer_ms: u64,
+}
+
+impl IdempotencyKeys {
+    /// Why an attempt must not run, if another one was refused that may be later.
+    pub(crate) fn overtaken(
+        &mut self,
+        attempt: &KeyedAttempt<'_>,
+    ) -> Result<Option<Overtaken>, StateError> {
+        let row_key = keys::idempotent(self.group, attempt.tenant, &attempt.key);
+        let Some(row) = self.row(&row_key)? else {
+            self.absent = row_key;
+            return Ok(None);
+        };
+        if row.is_used || row.expires_ms < attempt.age_ms {
+            return Ok(None);
+        }
+        let latest = LatestAttempt::decode(&row.progress[..])
+            .map_err(|_| StateError::Row { what: "idempotency key" })?;
+        let AttemptOrder { own, follows } = attempt.order;
+        let is_later = own.zip(latest.attempt).and_then(|(own, it)| own.is_not_before(&it));
+        if is_later.unwrap_or(follows == latest.attempt) {
+            return Ok(None);
+        }
+        host::reached("a refusal stops another attempt of its request");
+        // The row may have moved here with its tenant, and the timers of shards are unrelated.
+        let since_ms = if latest.group == self.group.0 { latest.timer_ms } else { u64::MAX };
+        let ago_ms = attempt.timer_ms.saturating_sub(since_ms);
+        Ok(Some(Overtaken { by: latest.attempt, ago_ms }))
+    }
+
+    /// Records an attempt that has run, unless its key is used.
+    pub(crate) fn record(
+        &mut self,
+        attempt: &KeyedAttempt<'_>,
+        batch: &mut ApplyBatch,
+    ) -> Result<(), StateError> {
+        let KeyedAttempt { tenant, generation, key, order, age_ms, timer_ms } = *attempt;
+        match self.find(tenant, &key, age_ms)? {
+            Lookup::Known(_) => return Ok(()),
+            Lookup::Free { expires_ms } => self.delete(tenant, &key, expires_ms, batch),
+            Lookup::Unknown => {}
+        }
+        let latest = LatestAttempt { attempt: order.own, group: self.group.0, timer_ms };
+        let blank = KeyRow::new([0; 16], Outcome::of(&[]), age_ms);
+        let row = KeyRow { progress: latest.encode_to_vec(), is_used: false, ..blank };
+        self.remember(tenant, generation, key, row, batch);
+        Ok(())
+    }
+}
