@@ -19,15 +19,16 @@ export const PATIENCE_MS_MAX = 540_000;
 // Refusals that may pass: slow body, limits on calls, proxies without a backend, no leader.
 const TEMPORARY = new Set([408, 429, 502, 503, 504, 520, 521, 522, 523, 524]);
 const DISK_FULL = 507;
-/** Statuses with which a proxy refuses a request for its contents or its rate. */
-const ABOUT_REQUEST = new Set([400, 408, 409, 413, 414, 422, 429, 431]);
+const TOO_MANY_REQUESTS = 429;
 /** The longest time that a router lets a watch stay silent. */
 const HEARTBEAT_MS = 10_000;
 // Failures before anything was sent.
 const NOT_SENT =
   /^(ECONNREFUSED|ENOTFOUND|EAI_AGAIN|EHOSTUNREACH|ENETUNREACH|UND_ERR_CONNECT|ERR_PROXY)/;
 const BAD_CERTIFICATE = /CERT|SIGNATURE/;
-/** How Ranch's messages begin if a router reaches no leader. */
+/** The kinds of errors that another router may not have. */
+const OF_ONE_ROUTER = new Set(['not-ranch', 'unavailable', 'outcome-unknown']);
+/** How the last two begin in plain text, as a watch gets them. */
 const NO_LEADER = /^(the ranch cannot answer|outcome: unknown)/;
 /** A shorter key could be a word of a message. */
 const HIDDEN_LENGTH_MIN = 8;
@@ -68,7 +69,8 @@ export class Retry {
   readonly #isWrite: boolean;
   #deadline: number | undefined;
   #pause = PAUSE_MS_MIN;
-  #moves = 0;
+  /** Consecutive failures that would recur at the same router. */
+  #lastingFailures = 0;
   #attemptBegan = now();
   /** When the first attempt began that may have been applied. */
   #unknownSince: Moment | undefined;
@@ -90,10 +92,10 @@ export class Retry {
     if (isOutcomeUnknown(failure)) this.#unknownSince ??= this.#attemptBegan;
     this.#deadline ??= monotonic + this.#patience;
     const left = this.#deadline - monotonic;
+    this.#lastingFailures = isTemporary(failure) ? 0 : this.#lastingFailures + 1;
     // What one router or its proxy says, such as 404 or `Retry-After`, binds no other.
     const moves = left > 0 && this.#mayMoveAfter(failure);
-    if (moves) this.#moves += 1;
-    else if (!isTemporary(failure)) throw this.#error(failure);
+    if (!moves && !isTemporary(failure)) throw this.#error(failure);
     const requested = moves ? 0 : retryAfterMs(failure);
     const waited = this.#patience > 0 ? ` within ${this.#patience / 1000} s` : '';
     if (left <= requested) throw this.#error(failure, waited);
@@ -122,9 +124,9 @@ export class Retry {
   #mayMoveAfter(failure: Failure): boolean {
     if (failure instanceof ConnectionError || !failure.routeCount) return false;
     // A running watch's addresses have proved right, so any proxy's page is an outage.
-    if (this.#deadline === Number.POSITIVE_INFINITY) return true;
-    if (isTemporary(failure)) return failure.routeCount > 1;
-    return this.#moves + 1 < failure.routeCount && !isOutcomeUnknown(failure);
+    const isWatch = this.#deadline === Number.POSITIVE_INFINITY;
+    if (isWatch && failure.status !== TOO_MANY_REQUESTS) return true;
+    return failure.routeCount > Math.max(this.#lastingFailures, 1);
   }
 
   #error(failure: Failure, waited = ''): RanchError {
@@ -201,8 +203,8 @@ function isOutcomeUnknown(failure: Failure): boolean {
 function blamesRouter(reply: Failure): boolean {
   if (reply instanceof ConnectionError) return true;
   if (reply.status >= 200 && reply.status < 300) return isWebPage(reply.headers);
-  const { kind, message, status } = refusal(reply);
-  return kind === 'not-ranch' ? !ABOUT_REQUEST.has(status) : NO_LEADER.test(message);
+  const { kind, message } = refusal(reply);
+  return kind ? OF_ONE_ROUTER.has(kind) : NO_LEADER.test(message);
 }
 
 /** The requested pause. A date counts from the sender's clock. */

@@ -143,16 +143,14 @@ impl ClientError {
         }
     }
 
-    /// Whether another router may do better than this response. Rate limits, quotas and a tenant's
-    /// share of the queues apply at every router.
+    /// Whether another router may do better than this response. A tenant's limits apply at every
+    /// router, but each router may have its own proxy.
     pub(crate) fn blames_router(&self) -> bool {
         match self {
             Self::Refused { detail, .. } => {
                 detail.starts_with(UNAVAILABLE) || detail.starts_with(OUTCOME_UNKNOWN)
             }
-            Self::Foreign { status, .. } => {
-                *status != StatusCode::TOO_MANY_REQUESTS && !self.is_about_content()
-            }
+            Self::Foreign { .. } => true,
             _ => false,
         }
     }

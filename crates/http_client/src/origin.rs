@@ -51,7 +51,10 @@ pub fn error_of(url: &str, call: &Call, head: &Parts, body: &[u8]) -> ClientErro
         || match status.as_u16() {
             ..400 | 502 | 504 | 508.. => false,
             // The router sends these before it has a request to give an id to.
-            400 | 408 | 414 | 431 => !is_page,
+            400 | 408 | 414 | 431 => {
+                let is_marked = header(headers, "cache-control") == "no-store";
+                has_headers_of_ranch(headers) || (!is_page && (is_marked || body.is_empty()))
+            }
             404 => has_headers_of_ranch(headers) && is_text_of_404(&detail),
             429 | 503 => has_headers_of_ranch(headers) && retry_after_s.is_some(),
             _ => has_headers_of_ranch(headers),
@@ -171,6 +174,7 @@ mod tests {
         for (error, expected) in [
             (error(200, &[ID, HTML], "<title>\nSign in</title>"), "200 OK (\"Sign in\")"),
             (error(301, &moved, ""), "redirects to \"https://h\""),
+            (error(400, &[], "upstream rejects the path"), "upstream rejects"),
             (error(413, &[HTML], "<html>"), "raise its limit"),
             (error(503, &[ID], "no healthy upstream"), "no healthy upstream"),
         ] {

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use http::StatusCode;
+
 use crate::{Attempts, Call, ClientError, Http, Outage};
 
 /// The longest time that a router lets a stream stay silent.
@@ -35,9 +37,12 @@ impl<'a> Reconnects<'a> {
         if !error.is_transient() && !matches!(error, ClientError::Foreign { .. }) {
             return Err(error);
         }
-        // Without a patience limit, one proxy's maintenance page could suspend the stream for
-        // hours, although another router serves it.
-        let requested = if error.blames_router() { Duration::ZERO } else { error.requested_wait() };
+        // Without a patience limit, one proxy's page could suspend the stream for hours, although
+        // another router serves it.
+        let is_limit = error.status() == Some(StatusCode::TOO_MANY_REQUESTS);
+        let is_binding =
+            !error.blames_router() || (is_limit && self.http.routers().routes().len() == 1);
+        let requested = if is_binding { error.requested_wait() } else { Duration::ZERO };
         outage.wait(&error.to_string(), requested).await;
         Ok(())
     }
@@ -45,23 +50,24 @@ impl<'a> Reconnects<'a> {
 
 #[cfg(test)]
 mod tests {
-    use http::StatusCode;
     use tokio::time::Instant;
 
     use super::*;
     use crate::{Trust, test_server};
 
     #[tokio::test(start_paused = true)]
-    async fn a_running_stream_waits_for_a_rate_limit_but_not_for_maintenance() {
-        let http = Http::new("http://127.0.0.1:1", &Trust::System, None).unwrap();
-        let mut reconnects = Reconnects::new(&http);
-        for (status, seconds) in
-            [(StatusCode::SERVICE_UNAVAILABLE, 0), (StatusCode::TOO_MANY_REQUESTS, 7_200)]
-        {
+    async fn a_running_stream_waits_only_for_the_rate_limit_of_its_only_proxy() {
+        for (urls, status, seconds) in [
+            ("http://127.0.0.1:1", StatusCode::SERVICE_UNAVAILABLE, 0),
+            ("http://127.0.0.1:1", StatusCode::TOO_MANY_REQUESTS, 7_200),
+            ("http://127.0.0.1:1,http://127.0.0.1:2", StatusCode::TOO_MANY_REQUESTS, 0),
+        ] {
+            let http = Http::for_routers(urls, &Trust::System, None).unwrap();
+            let mut reconnects = Reconnects::new(&http);
             reconnects.record_event();
             let began = Instant::now();
             reconnects.wait(Some(test_server::page(status, 7_200))).await.unwrap();
-            assert_eq!(began.elapsed().as_secs(), seconds, "{status}");
+            assert_eq!(began.elapsed().as_secs(), seconds, "{urls} {status}");
         }
     }
 }

@@ -19,8 +19,8 @@ pub struct Attempts<'a> {
     outage: Outage,
     /// Whether the ranch may have applied an attempt that has failed.
     is_uncertain: bool,
-    /// Responses after which the request has moved to another route.
-    moves: usize,
+    /// Consecutive failures that would recur at the same router.
+    lasting_failures: usize,
 }
 
 impl<'a> Attempts<'a> {
@@ -30,7 +30,7 @@ impl<'a> Attempts<'a> {
         if has_retries && call.changes {
             call.timing.begin_attempt();
         }
-        Self { http, call, outage: http.outage(), is_uncertain: false, moves: 0 }
+        Self { http, call, outage: http.outage(), is_uncertain: false, lasting_failures: 0 }
     }
 
     /// The request to send. Its `Idempotency-Key` is the same in all attempts.
@@ -45,6 +45,7 @@ impl<'a> Attempts<'a> {
             self.is_uncertain = true;
             self.call.timing.record_unknown_outcome();
         }
+        self.lasting_failures = if error.is_transient() { 0 } else { self.lasting_failures + 1 };
         let has_waited = match &error {
             ClientError::RateLimited { wait, .. } if *wait > LIMITED_MAX || patience.is_zero() => {
                 false
@@ -61,10 +62,7 @@ impl<'a> Attempts<'a> {
                 true
             }
             // What one router or its proxy says, such as 404 or `Retry-After`, binds no other.
-            error if self.may_move_after(error) => {
-                self.moves += 1;
-                self.wait(error, Duration::ZERO).await
-            }
+            error if self.may_move_after(error) => self.wait(error, Duration::ZERO).await,
             error if error.is_transient() => self.wait(error, error.requested_wait()).await,
             _ => false,
         };
@@ -80,11 +78,7 @@ impl<'a> Attempts<'a> {
     /// Whether the client has left a router because of `error`, and another one may serve. During
     /// an outage, that includes the routers that it has already tried.
     fn may_move_after(&self, error: &ClientError) -> bool {
-        let routes = self.http.routers().routes().len();
-        let is_untried = self.moves + 1 < routes;
-        let may_serve =
-            if error.is_transient() { routes > 1 } else { is_untried && !error.may_have_applied() };
-        error.blames_router() && may_serve
+        error.blames_router() && self.http.routers().routes().len() > self.lasting_failures.max(1)
     }
 
     async fn wait(&mut self, error: &ClientError, at_least: Duration) -> bool {

@@ -30,9 +30,9 @@ _CONNECT_TIMEOUT_MAX_S = 10.0
 _HEARTBEAT_S = 10.0
 # SO_LINGER with a time of zero.
 _RESET_ON_CLOSE = struct.pack("HH" if sys.platform == "win32" else "ii", 1, 0)
-# Statuses with which a proxy refuses a request for its contents or its rate.
-_ABOUT_REQUEST = frozenset({400, 408, 409, 413, 414, 422, 429, 431})
-# How Ranch's messages begin if a router reaches no leader.
+# The kinds of errors that another router may not have.
+_OF_ONE_ROUTER = frozenset({"not-ranch", "unavailable", "outcome-unknown"})
+# How the last two begin in plain text, as a watch gets them.
 _NO_LEADER = ("the ranch cannot answer", "outcome: unknown")
 
 
@@ -178,6 +178,4 @@ def _blames_router(reply: Reply) -> bool:
     if reply.is_success:
         return is_web_page(reply)
     error = refusal(reply)
-    if error.kind == "not-ranch":
-        return reply.status_code not in _ABOUT_REQUEST
-    return str(error).startswith(_NO_LEADER)
+    return error.kind in _OF_ONE_ROUTER or (not error.kind and str(error).startswith(_NO_LEADER))

@@ -188,7 +188,8 @@ class Retry:
         self._deadline: float | None = None
         self._pause = _PAUSE_MIN_S
         self._attempt_began = moment()
-        self._moves = 0
+        # Consecutive failures that would recur at the same router.
+        self._lasting_failures = 0
         # When the first attempt began that may have been applied.
         self._unknown_since = applied_since
 
@@ -204,9 +205,10 @@ class Retry:
         if self._deadline is None:
             self._deadline = now + self._patience
         left, requested = self._deadline - now, _retry_after(reply)
+        self._lasting_failures = 0 if _is_temporary(reply) else self._lasting_failures + 1
         # What one router or its proxy says, such as 404 or `Retry-After`, binds no other.
         if left > 0 and self._may_move_after(reply):
-            self._moves, requested = self._moves + 1, 0
+            requested = 0
         elif not _is_temporary(reply):
             self._fail(reply)
         if left <= requested:
@@ -235,12 +237,10 @@ class Retry:
         if not isinstance(reply, httpx.Response) or ROUTE_COUNT not in reply.extensions:
             return False
         # A running watch's addresses have proved right, so any proxy's page is an outage.
-        if self._deadline == math.inf:
+        if self._deadline == math.inf and reply.status_code != httpx.codes.TOO_MANY_REQUESTS:
             return True
         routes: int = reply.extensions[ROUTE_COUNT]
-        if _is_temporary(reply):
-            return routes > 1
-        return self._moves + 1 < routes and not _is_outcome_unknown(reply)
+        return routes > max(self._lasting_failures, 1)
 
     def _fail(self, reply: Reply, waited: str = "") -> NoReturn:
         may_have_changed = self._is_write and self._unknown_since is not None
