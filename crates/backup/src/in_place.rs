@@ -403,7 +403,7 @@ impl Writer<'_> {
                         op.c,
                         op.p.as_deref().unwrap_or_default()
                     );
-                    return Err(ClientError::Refused { what, status, detail });
+                    return Err(ClientError::refused(what, status, detail));
                 }
                 Err(error) => return Err(error),
                 Ok(_) => {}

@@ -5,7 +5,7 @@ use std::time::Duration;
 use http::StatusCode;
 
 use crate::InvalidProxy;
-use crate::origin::{OUTCOME_UNKNOWN, UNAVAILABLE};
+use crate::origin::{OUTCOME_UNKNOWN, UNAVAILABLE, code_of_text};
 
 /// The remedy for a ranch that is busy.
 pub(crate) const TRY_AGAIN: &str = ": try again in a moment";
@@ -35,9 +35,10 @@ pub enum ClientError {
     Broken { url: String, what: String, reason: String },
     #[error("{url} did not answer within {seconds} s while {what}")]
     TimedOut { url: String, what: String, seconds: u64 },
-    /// An error response of Ranch itself.
+    /// An error response of Ranch itself. `code` ends the `type` of its problem document. It is
+    /// empty for most errors in plain text.
     #[error("{what}: {}{}", StatusAndDetail(*.status, .detail), remedy(*.status, .detail))]
-    Refused { what: String, status: StatusCode, detail: String },
+    Refused { what: String, status: StatusCode, detail: String, code: String },
     #[error("{what}: unexpected response ({reason}); check that {url} is a ranch of this version")]
     Unexpected { what: String, reason: String, url: String },
     /// The tenant has reached its rate or its calls per day.
@@ -72,6 +73,17 @@ pub enum Effect {
 }
 
 impl ClientError {
+    /// A refusal that has only a text.
+    pub fn refused(what: String, status: StatusCode, detail: String) -> Self {
+        let code = code_of_text(&detail).to_owned();
+        Self::Refused { what, status, detail, code }
+    }
+
+    /// Whether Ranch has refused the request with this code.
+    pub fn has_code(&self, expected: &str) -> bool {
+        matches!(self, Self::Refused { code, .. } if code == expected)
+    }
+
     /// The error of the last attempt.
     pub fn last(&self) -> &Self {
         if let Self::GaveUp { last, .. } = self { last } else { self }
@@ -146,13 +158,9 @@ impl ClientError {
     /// Whether another router may do better than this response. A tenant's limits apply at every
     /// router, but each router may have its own proxy.
     pub(crate) fn blames_router(&self) -> bool {
-        match self {
-            Self::Refused { detail, .. } => {
-                detail.starts_with(UNAVAILABLE) || detail.starts_with(OUTCOME_UNKNOWN)
-            }
-            Self::Foreign { .. } => true,
-            _ => false,
-        }
+        matches!(self, Self::Foreign { .. })
+            || self.has_code(UNAVAILABLE)
+            || self.has_code(OUTCOME_UNKNOWN)
     }
 
     /// The time that the server has asked to wait before a retry.
@@ -168,7 +176,7 @@ impl ClientError {
     pub(crate) fn may_have_applied(&self) -> bool {
         match self {
             Self::Broken { .. } | Self::TimedOut { .. } | Self::Unexpected { .. } => true,
-            Self::Refused { detail, .. } => detail.starts_with(OUTCOME_UNKNOWN),
+            Self::Refused { code, .. } => code == OUTCOME_UNKNOWN,
             // A success may be that of Ranch, behind a proxy that removes its headers.
             Self::Foreign { status, is_page, .. } => {
                 status.is_server_error() || (status.is_success() && !is_page)
@@ -245,10 +253,12 @@ mod tests {
 
     #[test]
     fn only_transient_errors_are_retried() {
-        let refused = |status: u16| ClientError::Refused {
-            what: String::new(),
-            status: StatusCode::from_u16(status).unwrap(),
-            detail: String::new(),
+        let refused = |status: u16| {
+            ClientError::refused(
+                String::new(),
+                StatusCode::from_u16(status).unwrap(),
+                String::new(),
+            )
         };
         assert!(refused(503).is_transient() && refused(429).is_transient());
         assert!(!refused(400).is_transient() && !refused(507).is_transient());

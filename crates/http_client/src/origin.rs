@@ -18,10 +18,12 @@ use crate::{Call, ClientError, retry_after};
 const PROBLEM_TYPE: &str = "urn:ranch:error:";
 /// Maximum characters of a response that an error quotes.
 const DETAIL_CHARS_MAX: usize = 400;
-/// The start of a message about a write that may have been applied. Advice for programs follows it.
-pub const OUTCOME_UNKNOWN: &str = "outcome: unknown";
-/// The start of the message with which a router says that it reaches no leader.
-pub const UNAVAILABLE: &str = "the ranch cannot answer";
+/// The code of a write that may have been applied.
+pub const OUTCOME_UNKNOWN: &str = "outcome-unknown";
+/// The start of its message. Advice for programs follows it.
+const OUTCOME_UNKNOWN_TEXT: &str = "outcome: unknown";
+/// The code with which a router says that it reaches no leader.
+pub const UNAVAILABLE: &str = "unavailable";
 
 /// Whether the headers can be those of Ranch. It sends HTML only as a stored file.
 pub fn has_headers_of_ranch(headers: &HeaderMap) -> bool {
@@ -77,11 +79,20 @@ pub fn error_of(url: &str, call: &Call, head: &Parts, body: &[u8]) -> ClientErro
             ClientError::RateLimited { what, detail, wait }
         }
         // The user of a command has no idempotency key, so the advice to use it is omitted.
-        _ if detail.starts_with(OUTCOME_UNKNOWN) => {
-            ClientError::Refused { what, status, detail: OUTCOME_UNKNOWN.to_owned() }
+        _ if detail.starts_with(OUTCOME_UNKNOWN_TEXT) => {
+            ClientError::refused(what, status, OUTCOME_UNKNOWN_TEXT.to_owned())
         }
-        _ => ClientError::Refused { what, status, detail },
+        _ => {
+            let code = name.unwrap_or_else(|| code_of_text(&detail)).to_owned();
+            ClientError::Refused { what, status, detail, code }
+        }
     }
+}
+
+/// The code of an error that comes as text: from SQ's endpoints, in a batch, or from an MCP tool.
+pub fn code_of_text(text: &str) -> &'static str {
+    let codes = [(OUTCOME_UNKNOWN_TEXT, OUTCOME_UNKNOWN), ("the ranch cannot answer", UNAVAILABLE)];
+    codes.into_iter().find(|(start, _)| text.starts_with(start)).map_or("", |(_, code)| code)
 }
 
 /// Whether Ranch sends this text with 404 on the endpoints whose errors are plain text.

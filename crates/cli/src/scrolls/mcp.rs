@@ -286,7 +286,7 @@ fn tool_error(answer: &Value) -> Option<ClientError> {
     let result = &answer["result"];
     let detail = result["content"][0]["text"].as_str().filter(|_| result["isError"] == true)?;
     let (what, status) = (WHAT.to_owned(), StatusCode::SERVICE_UNAVAILABLE);
-    Some(ClientError::Refused { what, status, detail: detail.to_owned() })
+    Some(ClientError::refused(what, status, detail.to_owned()))
 }
 
 /// Encodes a text that a header cannot contain.

@@ -128,7 +128,7 @@ pub async fn add_key(
     let is_generated = body["key"].is_null();
     choose_key(&mut body);
     let error = match http.ask_json(&Call::post(&path, &what).with_json(&body)).await {
-        Err(error) if error.is_conflict() && error.to_string().contains("key is in use") => error,
+        Err(error) if error.has_code("key-taken") || error.has_code("exists") => error,
         added => return added,
     };
     let after = find(http, &path, &what).await?.unwrap_or_default();
@@ -181,7 +181,7 @@ pub async fn purge_tenant(http: &Http, id: &str) -> Result<Value, ClientError> {
             Some((_, found)) if Some(&found) != named.as_ref() => {
                 let detail = "another tenant has this id now, and was not deleted".to_owned();
                 let (what, status) = (what.clone(), StatusCode::CONFLICT);
-                return Err(unknown(ClientError::Refused { what, status, detail }));
+                return Err(unknown(ClientError::refused(what, status, detail)));
             }
             _ => {}
         }

@@ -98,7 +98,7 @@ impl PhextClient {
             Ok(status) if status.is_success() => Ok(result),
             Ok(status) => {
                 let detail = result.error.unwrap_or_default();
-                Err(ClientError::Refused { what: op.describe(), status, detail })
+                Err(ClientError::refused(op.describe(), status, detail))
             }
             Err(_) => Err(self.http.malformed(what, "a status is invalid")),
         };

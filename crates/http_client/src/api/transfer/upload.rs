@@ -56,7 +56,7 @@ impl<'a> Upload<'a> {
 
     fn refusal(&self, status: StatusCode, detail: &str) -> TransferError {
         let (what, detail) = (format!("writing {}", self.at), detail.to_owned());
-        ClientError::Refused { what, status, detail }.into()
+        ClientError::refused(what, status, detail).into()
     }
 }
 
