@@ -4,7 +4,6 @@
 //! Every error says what was attempted, where, and what to do about it. It never contains a key.
 
 pub mod api;
-mod backoff;
 mod body_hash;
 mod call;
 mod compression;
@@ -39,13 +38,13 @@ use http::{HeaderMap, Response, StatusCode, Uri};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use ranch_proto::api_key::Secret;
 
-pub use backoff::Backoff;
 pub use call::Call;
 pub use error::{ClientError, Effect};
 pub use exchange::Body;
 pub use follower::{Endpoints, Login};
 pub use outage::Outage;
 pub use proxy::{InvalidProxy, Proxy};
+pub use ranch_platform::backoff::Backoff;
 pub use reconnects::{HEARTBEAT_INTERVAL, Reconnects};
 pub use request_id::before_request_id;
 pub use retry::{Attempts, with_idempotency_key};

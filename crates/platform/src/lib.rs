@@ -2,6 +2,7 @@
 //! blocks for limiting and sharing it. Nothing here is stored or sent.
 
 pub mod atomic_file;
+pub mod backoff;
 pub mod boot_clock;
 pub mod cgroup;
 pub mod host;

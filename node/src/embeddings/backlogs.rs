@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
-use ranch_http_client::Backoff;
+use ranch_platform::backoff::{Backoff, doubled};
 use ranch_proto::schema::MetricFamily;
 use ranch_store::{VectorLag, VectorPass};
 
@@ -209,7 +209,7 @@ impl Retry {
     fn advance(&mut self, next: Option<VectorPass>, now: Instant) {
         match next {
             Some(pass) => self.pass = pass,
-            None => *self = Self::after((2 * self.pause).min(RETRY_PAUSE_MAX), now),
+            None => *self = Self::after(doubled(self.pause, 1, RETRY_PAUSE_MAX), now),
         }
     }
 }

@@ -10,6 +10,7 @@
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
+use ranch_platform::backoff::doubled;
 use ranch_platform::round_trip::stretch;
 
 use crate::log::VoteWrite;
@@ -82,7 +83,8 @@ impl ElectionTimer {
             return false;
         }
         let doublings = self.elections.lock().count.checked_sub(2);
-        let backoff = doublings.map_or(Duration::ZERO, |times| BACKOFF_MIN * (1 << times.min(8)));
+        let backoff =
+            doublings.map_or(Duration::ZERO, |times| doubled(BACKOFF_MIN, times, PATIENCE_MAX));
         let wait = stretch((ended - began) * ELECTION_WRITES + backoff, round_trip);
         now < ended + PATIENCE_MAX.min(wait)
     }

@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 
 use openraft::RaftMetrics;
 use parking_lot::Mutex;
+use ranch_platform::backoff::doubled;
 use ranch_proto::ReplicaId;
 
 use super::core::GroupCore;
@@ -46,12 +47,13 @@ pub enum Urgency {
 impl Urgency {
     /// The wait after a number of consecutive failures.
     fn back_off(self, failures: u32) -> Duration {
-        let (first_s, longest_s): (u64, u64) = match self {
+        let (first_s, longest_s) = match self {
             Self::Optional => (4, 60),
             Self::Planned => (1, 4),
             Self::Immediate => (0, 0),
         };
-        Duration::from_secs(longest_s.min(first_s << failures.saturating_sub(1).min(8)))
+        let times = failures.saturating_sub(1);
+        doubled(Duration::from_secs(first_s), times, Duration::from_secs(longest_s))
     }
 }
 

@@ -39,6 +39,7 @@ use std::sync::atomic::AtomicUsize;
 use std::time::{Duration, Instant};
 
 use prost::Message as _;
+use ranch_platform::backoff::jittered;
 use ranch_platform::node_ranking::NodeRanking;
 use ranch_platform::round_trip::{is_distant, stretch};
 use ranch_platform::window::Window;
@@ -416,9 +417,4 @@ pub fn waits_for_conflict(progress: &RangeProgress) -> bool {
 fn invalid_reply(group: GroupId) -> ForwardError {
     tracing::error!(%group, "a reply does not match its request");
     ForwardError::InvalidReply
-}
-
-/// Between half of `wait` and all of it, so that clients do not all retry at once.
-fn jittered(wait: Duration) -> Duration {
-    wait.mul_f64(0.5 + fastrand::f64() / 2.0)
 }

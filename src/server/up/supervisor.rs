@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use std::process::ExitStatus;
 use std::time::{Duration, Instant};
 
+use ranch_platform::backoff::doubled;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinHandle;
 
@@ -356,7 +357,7 @@ fn was_killed(status: ExitStatus) -> bool {
 }
 
 fn pause(failures: u32) -> Duration {
-    PAUSE_MIN.saturating_mul(1 << failures.saturating_sub(1).min(16)).min(PAUSE_MAX)
+    doubled(PAUSE_MIN, failures.saturating_sub(1), PAUSE_MAX)
 }
 
 #[cfg(test)]

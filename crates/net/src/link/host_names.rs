@@ -15,6 +15,7 @@ use futures_util::future::{BoxFuture, Shared};
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt as _, StreamExt as _};
 use parking_lot::Mutex;
+use ranch_platform::backoff::doubled;
 use ranch_platform::host::{self, TcpStream};
 use tokio::time::{Instant, timeout};
 
@@ -124,7 +125,7 @@ impl Resolver {
             {
                 return last.resolution.clone();
             }
-            Some(last) => (last.interval * 2).min(INTERVAL_MAX),
+            Some(last) => doubled(last.interval, 1, INTERVAL_MAX),
             None => INTERVAL_MIN,
         };
         let (look_up, name) = (self.look_up, addr.to_owned());

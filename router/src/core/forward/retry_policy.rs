@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use ranch_platform::backoff::doubled;
 use ranch_platform::host;
 use ranch_proto::{NodeId, ShardError};
 
@@ -156,14 +157,13 @@ impl RetryPolicy {
     fn back_off(&mut self) -> Next {
         // If the leader can only be reached through a relay, the next attempt needs one, too.
         self.relayed = false;
-        Next::AfterWait(OVERLOAD_WAIT_MAX.min(WAIT_MIN * 2_u32.pow(self.overloads.min(6))))
+        Next::AfterWait(doubled(WAIT_MIN, self.overloads, OVERLOAD_WAIT_MAX))
     }
 
     fn wait(&mut self) -> Next {
         self.failures += 1;
         self.relayed = false;
-        let doublings = self.failures.min(6).saturating_sub(1);
-        Next::AfterWait(WAIT_MAX.min(WAIT_MIN * 2_u32.pow(doublings)))
+        Next::AfterWait(doubled(WAIT_MIN, self.failures - 1, WAIT_MAX))
     }
 
     fn stop(&self, verdict: ForwardError) -> Next {

@@ -1,13 +1,25 @@
-//! The pauses between attempts, for everything that clients retry.
+//! The pauses between attempts, for everything that is retried.
 
 use std::time::Duration;
 
-/// Upper bounds of the first and of the longest pause.
+/// Upper bounds of a client's first and longest pause.
 const FIRST: Duration = Duration::from_millis(100);
 const LONGEST: Duration = Duration::from_secs(3);
 
-/// Pauses that double after each attempt. Each is shortened at random by up to a half, so that
-/// clients that have failed together do not retry together.
+/// `first`, doubled a number of `times`, but at most `longest`.
+#[must_use]
+pub fn doubled(first: Duration, times: u32, longest: Duration) -> Duration {
+    first.saturating_mul(2_u32.saturating_pow(times)).min(longest)
+}
+
+/// Shortens a pause at random by up to a half, so that requests that have failed together are not
+/// retried together.
+#[must_use]
+pub fn jittered(pause: Duration) -> Duration {
+    pause.mul_f64(0.5 + fastrand::f64() / 2.0)
+}
+
+/// The pauses of a client, which are [`doubled`] after each attempt, and [`jittered`].
 #[derive(Debug, Default)]
 pub struct Backoff {
     attempts: u32,
@@ -16,9 +28,9 @@ pub struct Backoff {
 impl Backoff {
     /// The pause before the next attempt.
     pub fn next_pause(&mut self) -> Duration {
-        let bound = FIRST.saturating_mul(2_u32.saturating_pow(self.attempts)).min(LONGEST);
+        let bound = doubled(FIRST, self.attempts, LONGEST);
         self.attempts = self.attempts.saturating_add(1);
-        bound.mul_f64(0.5 + fastrand::f64() / 2.0)
+        jittered(bound)
     }
 
     /// Waits until the next attempt is due.
