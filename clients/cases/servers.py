@@ -73,7 +73,7 @@ ANSWERS = {
     "no key": _problem(404, "no-key", "no such key"),
     "changed": _problem(412, "changed", "the scroll has changed"),
     "quota exceeded": _problem(507, "quota-exceeded", "quota exceeded"),
-    **{f"proxy {status}": _page(status) for status in (400, 403, 404, 413, 500, 502, 511, 525, 530)},
+    **{f"proxy {it}": _page(it) for it in (400, 403, 404, 413, 500, 502, 511, 525, 530)},
     "proxy maintenance": _page(503, {"retry-after": "7200"}),
     "proxy limit for a second": _limit_until("00:00:01"),
     "proxy limit for hours": _limit_until("02:00:00"),

@@ -23,8 +23,8 @@ const CLOCK_RATE_MIN: f64 = 0.9;
 
 pub(super) struct Arrivals {
     router: u64,
-    /// Attempts at other routers, each with a time by which it had been refused. They let a client's
-    /// next attempt pass where a group cannot tell the time of a refusal.
+    /// Attempts at other routers, each with a time by which it had been refused. They let a
+    /// client's next attempt pass where a group cannot tell the time of a refusal.
     refused: Mutex<VecDeque<(Attempt, Instant)>>,
 }
 

@@ -65,6 +65,7 @@ const IN_SERVERS: [&str; 51] = [
     "a change is refused because its sender may have left",
     "a client leaves a router that does not serve its tenant",
     "a retry is dropped after a hang of its client",
+    "a refusal stops another attempt of its request",
 ];
 
 pub const CLOCK_UNKNOWN: &str = "a leader has no reading of the previous clock";
