@@ -4,6 +4,7 @@
 //! This crate does no I/O and depends on no other crate of the workspace. Nearly every other crate
 //! depends on it, so code belongs here only if several kinds of process must agree on it.
 
+pub mod access;
 pub mod api_key;
 mod attempt;
 pub mod backup;

@@ -36,6 +36,14 @@ impl Suspensions {
         self.has(|| Credential::Key(hash.clone()))
     }
 
+    /// The hashes of the suspended keys, grants and access tokens.
+    pub fn keys(&self) -> impl Iterator<Item = KeyHash> + '_ {
+        self.entries.keys().filter_map(|credential| match credential {
+            Credential::Key(hash) => KeyHash::from_slice(hash),
+            _ => None,
+        })
+    }
+
     #[must_use]
     pub fn has_tenant(&self, id: &str) -> bool {
         self.has(|| Credential::Tenant(id.to_owned()))

@@ -149,7 +149,8 @@ export class Client {
 			const admin = await this.#send('admin/overview', {}, key);
 			if (!admin.ok) throw await refusal(answer);
 			this.role = 'admin';
-		} else if (answer.ok) {
+		} else if (answer.ok || (answer.status === 429 && (await this.#send('keys', {}, key)).ok)) {
+			// The owner must be able to revoke an agent that has used up the tenant's calls.
 			this.role = 'tenant';
 		} else {
 			throw await refusal(answer);

@@ -15,8 +15,8 @@ use http::header::{
 use http::request::Parts;
 use http::{HeaderMap, Method, Request, StatusCode, Uri, Version};
 use ranch_platform::shares::Owner;
-use ranch_proto::Directory;
 use ranch_proto::shards::AnyShards;
+use ranch_proto::{Directory, hex};
 
 use crate::cluster::monitor::Monitor;
 use crate::core::accounting::admission::{self, RequestCharge};
@@ -224,18 +224,19 @@ async fn authorize(
     admission: &mut RequestCharge<'_>,
 ) -> Outcome {
     let (app, route) = (&router.app, target.route);
-    let identity = match identify_caller(app, route, parts, &body).await {
+    let mut identity = match identify_caller(app, route, parts, &body).await {
         Err(ApiError::Unauthorized) => open_tenant::identify(app, peer, parts)?,
         identified => identified?,
     };
     note_sender(app, &identity, &parts.headers);
+    exempt(app, route, &parts.method, &mut identity);
     admission.admit(app, Some(&identity), parts, &body)?;
     let query = Query::parse(parts.uri.query());
     let kind = std::mem::discriminant(&identity);
     *seen = match (route.audience, &identity) {
         (Audience::Monitors, Identity::Metrics) => None,
         (_, Identity::Metrics) => return Err(ApiError::MetricsKey),
-        (Audience::Tenants | Audience::Agents, _) => {
+        (Audience::Tenants | Audience::KeyHolders | Audience::Agents, _) => {
             Some(tenant(app, identity, &parts.headers, query.as_ref().ok()).await?)
         }
         (Audience::Local, _) => {
@@ -255,6 +256,24 @@ async fn authorize(
         }
         None => served.await,
     }
+}
+
+/// Exempts a request that lists or revokes keys from the limits that other keys can exhaust. Each
+/// key has its own allowance of such requests. Each level of a tenant's keys has memory for one at
+/// a time, so no key can block its ancestors, and a tenant gains only a few requests.
+fn exempt(app: &App, route: &Route, method: &Method, identity: &mut Identity) {
+    let Identity::Tenant(caller) = identity else { return };
+    let is_eligible = route.audience == Audience::KeyHolders && method != Method::POST;
+    let Some(hash) = caller.shard.key.filter(|_| is_eligible).map(RequestKey::hash) else { return };
+    if app.key_commands.admit(&hex::encode(&hash.0)).is_err() {
+        return;
+    }
+    caller.limited = false;
+    let directory = app.directory().read();
+    let Some(key) = directory.key_by_hash(&hash) else { return };
+    let (level, is_manager) = (directory.ancestors(key).count(), key.is_manager());
+    let owner = Owner::tenant(&format!("{}/keys/{level}/{is_manager}", key.tenant));
+    caller.spare_owner = (app.budget.requests.held_by(owner) == 0).then_some(owner);
 }
 
 /// Records the tenant and the key, for the request's log lines and its messages to nodes.
@@ -504,8 +523,10 @@ async fn tenant(
         (Identity::Admin, Some(id)) => {
             let mut caller = Box::pin(app.look_up(|it| auth::on_behalf_of(it, id))).await?;
             // The key may have been revoked while the directory caught up.
-            let key = auth::find_key(&app.directory().read(), headers).map(RequestKey::of);
-            caller.shard.key = key.ok_or(ApiError::Unauthorized)?;
+            let directory = app.directory().read();
+            let key = auth::find_key(&directory, headers).ok_or(ApiError::Unauthorized)?;
+            caller.shard.key = RequestKey::of(key);
+            trace::identify(id, Some(key), directory.epoch);
             Ok(caller)
         }
         (Identity::Tenant(caller), Some(id)) if id != caller.tenant => Err(ApiError::OtherTenant),

@@ -51,6 +51,8 @@ pub struct Endpoint {
 pub enum Audience {
     /// Tenant keys, and admin keys together with a tenant's id.
     Tenants,
+    /// As `Tenants`, but no limit that other keys have exhausted refuses a request, except a POST.
+    KeyHolders,
     /// As `Tenants`, and also OAuth access tokens. A 401 tells the client where to sign in.
     Agents,
     /// Admin keys.
@@ -183,7 +185,7 @@ impl Audience {
 
     /// Whether each request acts for one tenant.
     pub fn has_tenant(self) -> bool {
-        matches!(self, Self::Tenants | Self::Agents)
+        matches!(self, Self::Tenants | Self::KeyHolders | Self::Agents)
     }
 }
 

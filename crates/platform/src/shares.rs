@@ -104,6 +104,11 @@ impl Shares {
         self.0.lock().used
     }
 
+    /// The amount that one owner holds.
+    pub fn held_by(&self, owner: Owner) -> u64 {
+        self.0.lock().held_by(owner)
+    }
+
     /// An empty share, which can grow later.
     pub fn empty(&self, owner: Owner) -> Share {
         Share { shares: self.clone(), owner, amount: 0 }

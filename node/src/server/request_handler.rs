@@ -24,7 +24,7 @@ use tokio::sync::watch;
 use tracing::Instrument as _;
 
 use super::request_trace::RequestTrace;
-use super::revocation::check_key;
+use super::revocation::{check_access, check_read};
 use super::status::StatusReporter;
 use crate::backup_reader::BackupReader;
 use crate::calls::CallCounters;
@@ -206,10 +206,10 @@ impl RequestHandler {
 
     async fn answer(&self, request: Box<Request>) -> HandlerResult {
         let (groups, cluster) = (&*self.groups, &*self.cluster);
-        check_key(&cluster.feed, &request)?;
+        let sender = (&request.key_hash[..], &*request.acts_for, request.key_epoch);
+        check_access(&cluster.feed, sender)?;
         let (group, target) = (GroupId(request.group), ReplicaId(request.target));
-        let call = request.record_call;
-        let expires = expiry(&request);
+        let (call, arrived, expires) = (request.record_call, request.arrived, expiry(&request));
         // The futures of rare requests are boxed, so that those of all others stay small.
         match request.body.ok_or_else(|| ShardError::invalid("an empty request"))? {
             request::Body::Ping(_) => Ok(reply::Body::Pong(true)),
@@ -249,11 +249,12 @@ impl RequestHandler {
                 reply.map(reply::Body::Transfer)
             }
             request::Body::Command(mut command) => {
-                command.arrived = request.arrived;
+                command.arrived = arrived;
                 pin!(self.command(group, command, call, expires)).await
             }
             request::Body::Read(read) => {
-                pin!(self.read(group, (request.generation, request.arrived), &read, call)).await
+                let reply = pin!(self.read(group, (request.generation, arrived), &read, call));
+                check_read(&cluster.feed, sender, &read.tenant, reply.await?)
             }
             request::Body::MoveStep(command) => {
                 let (moves, shard) = (&self.tenant_moves, self.healthy_shard(group)?);

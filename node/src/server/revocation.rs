@@ -1,13 +1,14 @@
-//! Ends the access of revoked keys, revoked certificates and removed nodes. Without TLS, a node
-//! cannot tell which process calls it, so only keys are checked.
+//! Ends the access of revoked keys, disabled tenants, revoked certificates and removed nodes.
+//! Without TLS, a node cannot tell which process calls it, so only keys and tenants are checked.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use ranch_net::tls::CertificateId;
 use ranch_proto::ShardError;
+use ranch_proto::access::Denial;
 use ranch_proto::api_key::KeyHash;
-use ranch_proto::schema::{Request, request::Body};
+use ranch_proto::schema::{Request, read_reply, reply, request::Body};
 use ranch_store::MetaFeed;
 
 use crate::server::caller_role::CallerRole;
@@ -23,17 +24,42 @@ pub(crate) struct Peer {
     pub(crate) certificate: Option<CertificateId>,
 }
 
-/// Refuses a revoked key. A router that was cut off or paused can reach a leader before it has
-/// learned of the revocation.
-pub(super) fn check_key(feed: &MetaFeed, request: &Request) -> Result<(), ShardError> {
-    let Some(hash) = KeyHash::from_slice(&request.key_hash) else { return Ok(()) };
-    let directory = feed.directory().read();
-    // A revoked grant leaves no record, nor does a key that a tenants file has dropped.
-    let has_ended = || directory.key_by_hash(&hash).is_none_or(|key| key.revoked);
-    if directory.epoch > request.key_epoch && has_ended() {
-        return Err(ShardError::KeyRevoked);
+/// Decides about a request's access again, if this node knows more than its router did at `epoch`.
+/// A router that was cut off or paused can reach a leader before it has learned of a revocation.
+pub(super) fn check_access(
+    feed: &MetaFeed,
+    (key_hash, acts_for, epoch): (&[u8], &str, u64),
+) -> Result<(), ShardError> {
+    if key_hash.is_empty() && acts_for.is_empty() {
+        return Ok(());
     }
-    Ok(())
+    let directory = feed.directory().read();
+    // A node that is behind the router may deny what has been granted since.
+    if directory.epoch < epoch || (directory.epoch == epoch && directory.suspensions.is_empty()) {
+        return Ok(());
+    }
+    match directory.check_access(KeyHash::from_slice(key_hash), acts_for) {
+        Ok(()) => Ok(()),
+        Err(Denial::Suspended) => Err(ShardError::unavailable("the access is being revoked")),
+        Err(Denial::Ended | Denial::TenantDisabled) => Err(ShardError::KeyRevoked),
+    }
+}
+
+/// Decides again after a read, which may have waited and may show writes that follow a revocation.
+/// A page of changes also tells the router whether it can decide for its watchers.
+pub(super) fn check_read(
+    feed: &MetaFeed,
+    sender: (&[u8], &str, u64),
+    tenant: &str,
+    mut body: reply::Body,
+) -> Result<reply::Body, ShardError> {
+    check_access(feed, sender)?;
+    if let reply::Body::Read(read) = &mut body
+        && let Some(read_reply::Kind::Changes(page)) = &mut read.kind
+    {
+        page.access_epoch = feed.directory().read().access_epoch(tenant);
+    }
+    Ok(body)
 }
 
 /// Whether a peer may not connect. A node with a suspended certificate may, because its Raft

@@ -11,6 +11,8 @@ use http::HeaderMap;
 use http::header::{AUTHORIZATION, HeaderName};
 use ranch_platform::shares::Owner;
 use ranch_proto::Directory;
+use ranch_proto::access::Denial;
+use ranch_proto::api_key::KeyHash;
 use ranch_proto::directory::Freshness;
 use ranch_proto::schema::{KeyRecord, Profile, Role, TenantRecord};
 
@@ -36,12 +38,24 @@ pub struct Caller {
     pub counted: bool,
     /// Whether its calls are limited.
     pub limited: bool,
+    /// The owner that is charged instead of the tenant. The request's connection is not counted.
+    pub spare_owner: Option<Owner>,
 }
 
 impl Caller {
     /// The owner that is charged for this caller's use of the router's resources.
     pub fn owner(&self) -> Owner {
-        Owner::tenant(&self.tenant)
+        self.spare_owner.unwrap_or_else(|| Owner::tenant(&self.tenant))
+    }
+
+    /// Checks that the caller's key and tenant still have access.
+    pub fn check_access(&self, directory: &Directory) -> Result<(), ApiError> {
+        let decision = directory.check_access(self.shard.key.map(RequestKey::hash), &self.tenant);
+        decision.map_err(|denial| match denial {
+            Denial::Ended => ApiError::Unauthorized,
+            Denial::TenantDisabled => ApiError::TenantDisabled,
+            Denial::Suspended => ForwardError::Unavailable.into(),
+        })
     }
 }
 
@@ -82,11 +96,8 @@ pub fn identify_tenant(directory: &Directory, record: &KeyRecord) -> Result<Iden
         Role::Admin | Role::Unspecified => return Err(ApiError::Unauthorized),
     };
     let tenant = directory.tenants.get(&record.tenant).ok_or(ApiError::Unauthorized)?;
-    let mut own = caller(directory, tenant, may_write)?;
-    if directory.suspensions.has_key(&record.hash) {
-        return Err(ForwardError::Unavailable.into());
-    }
-    own.shard.key = Some(RequestKey::of(record).ok_or(ApiError::Unauthorized)?);
+    let key = RequestKey::of(record).ok_or(ApiError::Unauthorized)?;
+    let own = caller(directory, tenant, Some(key), may_write)?;
     if record.role() == Role::Metrics {
         return Ok(Identity::Metrics);
     }
@@ -94,15 +105,15 @@ pub fn identify_tenant(directory: &Directory, record: &KeyRecord) -> Result<Iden
 }
 
 /// Whether the directory is recent enough to accept or reject the keys of a request. An unconfirmed
-/// directory may lack a valid key, and a suspended key may be revoked. The suspension of a tenant
-/// can outlast its entry by a moment, in which the tenant may be enabled or added again.
+/// directory may lack a valid key, and a suspended key may be revoked.
 pub fn can_identify(directory: &Directory, headers: &HeaderMap) -> bool {
     let is_known = |key| directory.hash_key(key).is_some_and(|hash| directory.has_key(&hash));
-    let suspensions = &directory.suspensions;
-    let is_suspended =
-        |key: &KeyRecord| suspensions.has_key(&key.hash) || suspensions.has_tenant(&key.tenant);
+    let is_suspended = |key: &KeyRecord| {
+        directory.check_access(KeyHash::from_slice(&key.hash), "") == Err(Denial::Suspended)
+    };
     directory.is_usable()
-        && (suspensions.is_empty() || !find_key(directory, headers).is_some_and(is_suspended))
+        && (directory.suspensions.is_empty()
+            || !find_key(directory, headers).is_some_and(is_suspended))
         && (directory.freshness == Freshness::Current
             || !has_key(headers)
             || presented_keys(headers).any(is_known))
@@ -120,7 +131,7 @@ pub fn has_unknown_key(directory: &Directory, headers: &HeaderMap) -> bool {
 /// [`ApiError::Unauthorized`] if there is no such tenant, [`ApiError::TenantDisabled`].
 pub fn without_key(directory: &Directory, tenant: &str) -> Result<Identity, ApiError> {
     let record = directory.tenants.get(tenant).ok_or(ApiError::Unauthorized)?;
-    Ok(Identity::Tenant(Caller { counted: true, ..caller(directory, record, true)? }))
+    Ok(Identity::Tenant(Caller { counted: true, ..caller(directory, record, None, true)? }))
 }
 
 /// Whether a request has a key, valid or not.
@@ -148,7 +159,7 @@ pub fn admin_key_name(directory: &Directory, headers: &HeaderMap) -> Option<Stri
 pub fn on_behalf_of(directory: &Directory, tenant: &str) -> Result<Caller, ApiError> {
     let record = directory.tenants.get(tenant);
     let record = record.ok_or_else(|| ApiError::NoTenant { tenant: tenant.to_owned() })?;
-    caller(directory, record, true)
+    caller(directory, record, None, true)
 }
 
 /// The headers of a request that contain its key.
@@ -160,22 +171,20 @@ pub fn credentials(headers: &HeaderMap) -> HeaderMap {
 fn caller(
     directory: &Directory,
     tenant: &TenantRecord,
+    key: Option<RequestKey>,
     may_write: bool,
 ) -> Result<Caller, ApiError> {
-    if !tenant.enabled {
-        return Err(ApiError::TenantDisabled);
-    }
-    if directory.outdated.is_some() || directory.suspensions.has_tenant(&tenant.id) {
-        return Err(ForwardError::Unavailable.into());
-    }
-    Ok(Caller {
+    let caller = Caller {
         tenant: tenant.id.clone(),
-        shard: TenantLocation::from(tenant),
+        shard: TenantLocation { key, ..TenantLocation::from(tenant) },
         profile: tenant.profile(),
         may_write,
         counted: false,
         limited: tenant.rate_per_s.is_some() || tenant.calls_per_day.is_some(),
-    })
+        spare_owner: None,
+    };
+    caller.check_access(directory)?;
+    if directory.outdated.is_some() { Err(ForwardError::Unavailable.into()) } else { Ok(caller) }
 }
 
 fn is_expired(record: &KeyRecord) -> bool {

@@ -24,8 +24,8 @@ use ranch_proto::schema::CallMethod::{
 };
 
 use super::Audience::{
-    Administrators, Agents, AnyKey, Browsers, Everyone, Local, Monitors, Oauth, OptionalKey,
-    Supervisors, Tenants,
+    Administrators, Agents, AnyKey, Browsers, Everyone, KeyHolders, Local, Monitors, Oauth,
+    OptionalKey, Supervisors, Tenants,
 };
 use super::Compression::{Gzip, Never};
 use super::Dialect::{Json, Sq, Strict, StrictWith, Text};
@@ -193,7 +193,7 @@ syntax::routes! {
         POST     Reads  markdown::PARSE    => markdown::respond(call, caller, body);
 
     // A tenant's own keys. No OAuth token reaches them, and no secret is compressed.
-    ["/api/v2/"] { audience: Tenants, compression: Never, upgrade: Waits }
+    ["/api/v2/"] { audience: KeyHolders, compression: Never, upgrade: Waits }
     inputs Tenant { call, caller, body, arguments: [key_id, _], .. }
     path                [label, dialect, preconditions, memory]
     "keys"              [OTHER, Strict,  Rejected,      Always(PAGE)]

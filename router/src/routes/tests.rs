@@ -114,7 +114,7 @@ fn each_method_has_one_endpoint_and_head_only_reads() {
 fn handlers_suit_their_audience() {
     for (route, endpoint) in endpoints() {
         let suits = match route.audience {
-            Audience::Tenants | Audience::Agents => {
+            Audience::Tenants | Audience::KeyHolders | Audience::Agents => {
                 matches!(endpoint.handler, Handler::Tenant(_) | Handler::Inline(_))
             }
             Audience::Administrators | Audience::Monitors => {

@@ -2,6 +2,7 @@
 
 use http::Method;
 use ranch_proto::versions::Feature;
+use ranch_router::Options;
 use serde_json::{Value, json};
 
 use crate::support::client::Reply;
@@ -158,9 +159,24 @@ async fn a_tenant_without_calls_left_revokes_keys_but_creates_none() {
     assert_eq!(router.patch_tenant("will", json!({"calls_per_day": 1})).await.status, 200);
     let (_, key) = create(&router, &will, json!({"label": "first"})).await;
     assert_refused(&request(&will, &json!({"label": "second"})).await, 429, "no calls left");
+    assert_eq!(labels(&will).await, ["first"]);
     assert_eq!(revoke(&will, &key).await.status, 200);
     let all = succeed(&router.client(ADMIN), "GET admin/tenants/will/keys").await;
     assert!(!all.text().contains("first") && !all.text().contains("second"), "{}", all.text());
+}
+
+#[tokio::test]
+async fn an_owner_revokes_an_agent_that_has_all_connections() {
+    let router = Router::with(Options { max_connections: 8, ..Router::options() }).await;
+    let (_, key) = create(&router, &router.client(WILL), json!({"label": "agent"})).await;
+    let mut watches = Vec::new();
+    for _ in 0..16 {
+        let agent = router.client(key["api_key"].as_str().unwrap());
+        watches.push((agent.begin(Method::GET, "/api/v2/watch", "").await.unwrap(), agent));
+    }
+    assert_ne!(send(&router.client(WILL), "GET list").await.status, 200);
+    assert_eq!(labels(&router.client(WILL)).await, ["agent"]);
+    assert_eq!(revoke(&router.client(WILL), &key).await.status, 200);
 }
 
 #[tokio::test]

@@ -79,7 +79,8 @@ impl<'a> RequestCharge<'a> {
             None => Owner::Anonymous,
         };
         let is_multiplexed = head.version == Version::HTTP_2;
-        if identity.is_some() && !self.slot.assign(owner, is_multiplexed) {
+        let is_spare = matches!(identity, Some(Identity::Tenant(it)) if it.spare_owner.is_some());
+        if identity.is_some() && !is_spare && !self.slot.assign(owner, is_multiplexed) {
             app.metrics.turned_away();
             return Err(ApiError::TooManyConnections);
         }

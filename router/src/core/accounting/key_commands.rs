@@ -2,6 +2,8 @@
 //!
 //! The meta group limits the changes that succeed. But a retry, a refused request with an
 //! idempotency key and each of many concurrent requests also cost a log entry.
+//!
+//! Each key also has an account here for requests that are exempt from its tenant's limits.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -151,6 +151,18 @@ impl Window {
         }
     }
 
+    /// Makes all watchers read the changes up to a revision from the shard.
+    pub fn skip_to(&self, revision: u64) {
+        let mut state = self.0.lock();
+        if revision > state.end {
+            (state.end, state.next_end) = (revision, revision);
+            for group in state.groups.values_mut() {
+                group.start = revision;
+                group.last.send_replace(revision);
+            }
+        }
+    }
+
     /// Ends all subscriptions, because no further changes follow.
     pub(super) fn close(&self) {
         *self.0.lock() = State { is_closed: true, ..State::default() };

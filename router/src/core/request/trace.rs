@@ -29,8 +29,11 @@ struct RequestTrace {
     id: Bytes,
     tenant: String,
     key_id: Bytes,
-    /// The hash of the key, and the epoch at which it was accepted.
-    key: (Bytes, u64),
+    /// The hash of the key, the tenant unless the key implies it, and the epoch at which the router
+    /// has accepted them.
+    access: (Bytes, String, u64),
+    /// False for an event stream, which is slow by design.
+    is_logged: bool,
     /// Disabled, unless the level is `debug`: a span costs about as much as a line.
     span: Span,
     timeline: Timeline,
@@ -63,12 +66,11 @@ pub async fn follow(
     };
     let key_id = scoped.take_value().map(|trace| {
         let mut trace = trace.into_inner();
-        // An event stream stays open for hours, and its waits would add up.
         if let Ok(response) = &mut outcome
             && response.body().whole().is_none()
-            && response.headers().get(CONTENT_TYPE).is_none_or(|name| *name != EVENTS)
         {
-            response.body_mut().wrap_pieces(|pages| follow_pages(&trace, pages));
+            let is_logged = response.headers().get(CONTENT_TYPE).is_none_or(|name| *name != EVENTS);
+            response.body_mut().wrap_pieces(|pages| follow_pages(&trace, pages, is_logged));
         }
         trace.finish(outcome.as_ref().err())
     });
@@ -76,12 +78,13 @@ pub async fn follow(
 }
 
 /// Gives each page its own timeline, so that length alone does not make a response slow.
-fn follow_pages(request: &RequestTrace, pages: Pieces) -> Pieces {
+fn follow_pages(request: &RequestTrace, pages: Pieces, is_logged: bool) -> Pieces {
     let id = request.id.clone();
-    let sender = (request.tenant.clone(), request.key_id.clone(), request.key.clone());
+    let sender = (request.tenant.clone(), request.key_id.clone(), request.access.clone());
     let followed = stream::unfold(pages, move |mut pages| {
         let mut trace = RequestTrace::new(id.clone(), Span::none(), Instant::now());
-        (trace.tenant, trace.key_id, trace.key) = sender.clone();
+        (trace.tenant, trace.key_id, trace.access) = sender.clone();
+        trace.is_logged = is_logged;
         trace.count(Phase::Admission, -1);
         TRACE.scope(RefCell::new(trace), async move {
             let page = pages.next().await;
@@ -99,8 +102,11 @@ pub fn identify(tenant: &str, key: Option<&KeyRecord>, epoch: u64) {
     with(|trace| {
         tenant.clone_into(&mut trace.tenant);
         if let Some(key) = key {
-            (trace.key_id, trace.key) = (key.key_id.clone().into(), (key.hash.clone(), epoch));
+            trace.key_id = key.key_id.clone().into();
         }
+        let acts_for = if key.is_some_and(|key| key.tenant == tenant) { "" } else { tenant };
+        let hash = key.map(|key| key.hash.clone()).unwrap_or_default();
+        trace.access = (hash, acts_for.to_owned(), epoch);
         if !trace.span.is_disabled() {
             trace.record_sender(&trace.span);
         }
@@ -112,11 +118,11 @@ pub fn end_admission() {
     with(|trace| trace.count(Phase::Admission, -1));
 }
 
-/// Adds the request's id and the hash of its key to a message for a node.
+/// Adds the request's id to a message for a node, and what the node needs to check its access.
 pub fn label(request: &mut Request) {
     with(|trace| {
         request.http_id = trace.id.clone();
-        (request.key_hash, request.key_epoch) = trace.key.clone();
+        (request.key_hash, request.acts_for, request.key_epoch) = trace.access.clone();
     });
 }
 
@@ -169,7 +175,8 @@ impl RequestTrace {
             id,
             tenant: String::new(),
             key_id: Bytes::new(),
-            key: (Bytes::new(), 0),
+            access: (Bytes::new(), String::new(), 0),
+            is_logged: true,
             span,
             timeline: Timeline::new(started),
             admissions: 1,
@@ -213,7 +220,7 @@ impl Drop for RequestTrace {
     fn drop(&mut self) {
         self.timeline.enter(Phase::Other, Instant::now());
         let is_notable = self.has_failed || self.timeline.waited() >= SLOW;
-        if !is_notable && self.span.is_disabled() {
+        if !self.is_logged || (!is_notable && self.span.is_disabled()) {
             return;
         }
         let span = span_of(&self.id);

@@ -1,10 +1,15 @@
 //! Reads the changes of a tenant from its shard, for all watchers that share a feed.
+//!
+//! The reader has no key, so the node cannot check the watchers' access. So a page enters the feed
+//! only if this router knows every revocation that the node knew. Otherwise, each watcher reads the
+//! page with its own key. That needs no leader of the meta group.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use prost::Message as _;
 use ranch_platform::shares::Share;
+use ranch_proto::Directory;
 use ranch_proto::schema::{ChangesReply, ListChanges};
 use tokio::time::Instant;
 
@@ -25,6 +30,8 @@ const LEADER_CHECK: Duration = Duration::from_millis(250);
 const ERROR_PAUSE: Duration = Duration::from_millis(100);
 /// Pause between the reads of a reader that has no permit to wait at the shard.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// Maximum wait for the directory of a page's node.
+const DIRECTORY_WAIT: Duration = Duration::from_millis(100);
 /// Age from which a window drops a change, which leaves its memory to busier tenants.
 const CHANGE_AGE: Duration = Duration::from_secs(2);
 /// Maximum work of a delivery on an async worker, in about nanoseconds.
@@ -89,7 +96,14 @@ impl Reader {
                 reserved = app.budget.pages(caller.owner(), PAGE_MEMORY_BYTES).await.ok();
                 continue;
             };
-            if self.deliver(reply, memory).await.is_err() {
+            let knows_access = |it: &Directory| it.epoch >= reply.access_epoch;
+            let is_known = knows_access(&app.directory().read());
+            let may_learn = reply.access_epoch != u64::MAX;
+            if !(is_known
+                || (may_learn && app.wait_for_directory(DIRECTORY_WAIT, knows_access).await))
+            {
+                window.skip_to(reply.complete_to);
+            } else if self.deliver(reply, memory).await.is_err() {
                 return;
             }
             if is_idle && wait.is_zero() {

@@ -188,7 +188,10 @@ impl Watcher {
                 self.epoch = epoch;
             }
         }
-        Ok(self.feed.as_ref().and_then(|(_, subscription)| subscription.after(self.revision())))
+        let recent = self.feed.as_ref().and_then(|(_, joined)| joined.after(self.revision()));
+        // Afterwards, the directory is at least as new as when these changes entered the feed.
+        self.caller.check_access(&self.app.directory().read())?;
+        Ok(recent)
     }
 
     fn replace_filter(&mut self, scope: Scope) -> Result<(), ApiError> {

@@ -5,6 +5,7 @@
 //! right, however many attempts a call has taken, and whenever an abandoned attempt arrives.
 
 mod administrator;
+mod former_holder;
 mod possible;
 mod writer;
 
@@ -91,6 +92,10 @@ impl Users {
         }
         let session = Session::new(&users.laptop, ADMIN_KEY, rng.fork())?;
         users.spawn(Administrator::new(session, managed_key).run());
+        // Otherwise, a shard's leader may be unable to learn of a revocation.
+        if plan.has_lone_faults && !plan.may_split_groups {
+            users.spawn(former_holder::run(Session::new(&users.laptop, ADMIN_KEY, rng.fork())?));
+        }
         Ok(users)
     }
 

@@ -172,6 +172,13 @@ fn leaders_refuse_a_key_whose_revocation_the_router_has_missed() {
             let is_news = matches!(request.body, Some(Body::Append(_) | Body::Gossip(_)));
             is_news && [from, to].contains(&behind)
         });
+        let watch = |(key, query): (&str, &str)| {
+            let mut client = Client::new(behind.http_addr(), Some(key)).with_limit(PROMISED * 30);
+            let target = format!("/api/v2/watch?{query}");
+            tokio::spawn(async move { client.get(&target).await })
+        };
+        let watches = [("valid", "wait=20"), ("revoked", "wait=20"), ("revoked", "")].map(watch);
+        sleep(PROMISED / 2).await;
         end_credentials(ranch).await;
         sleep(PROMISED).await;
         assert_eq!(status(behind, "revoked").await, 200, "the router has learned of it");
@@ -181,12 +188,17 @@ fn leaders_refuse_a_key_whose_revocation_the_router_has_missed() {
             response.unwrap().status
         };
         assert!(send(("valid", Method::PUT, "write/note")).await < 300);
+        let seen = join_all(watches).await.into_iter().map(|it| it.unwrap().unwrap().text());
+        let seen: Vec<_> = seen.map(|text| text.contains("\"note\"")).collect();
+        assert_eq!(seen, [true, false, false], "a watch outlives its key, or needs the meta group");
         let requests = [
+            ("of-disabled", Method::GET, "read/note"),
+            (ADMIN_KEY, Method::PUT, "write/note?tenant=bob"),
             ("revoked", Method::GET, "read/note"),
             ("revoked", Method::PUT, "write/note"),
             ("revoked-admin", Method::PUT, "write/note?tenant=ann"),
         ];
-        assert_eq!(join_all(requests.map(send)).await, [503; 3], "a revoked key works");
+        assert_eq!(join_all(requests.map(send)).await, [503; 5], "a revoked key works");
         let forget = RemoveKey { tenant: "ann".into(), key_id: "valid".into(), forget: true };
         ranch.propose(Action::RemoveKey(forget)).await;
         sleep(PROMISED).await;
