@@ -2,14 +2,15 @@
 //!
 //! Child keys and [grants](crate::grant) form a tree below each key that an operator has created.
 //! No command changes a key's role, scope or expiry, and the command that revokes a key also
-//! revokes its descendants. So a child never exceeds its parent, and authentication needs only the
-//! key's own record.
+//! revokes its descendants, or gives them a successor that allows as much. So a child never exceeds
+//! its parent, and authentication needs only the key's own record.
 //!
 //! The meta group applies these pure functions. Routers call them first, so that a refused request
 //! costs the meta group nothing.
 
-use std::collections::HashSet;
+use std::collections::{BTreeSet, HashSet};
 
+use bytes::Bytes;
 use prost::Message as _;
 
 use crate::api_key::KeyHash;
@@ -117,6 +118,8 @@ impl Directory {
 pub struct Addition<'a> {
     pub key: KeyRecord,
     pub obsolete: Vec<&'a KeyRecord>,
+    /// The [`forgetting_mark`]s to record, if backups could bring some of these keys back.
+    pub marks: BTreeSet<Bytes>,
 }
 
 /// Creates a key that allows only what both `request` and its parent allow.
@@ -159,7 +162,24 @@ pub fn add<'a>(
     if !is_free || others().any(|other| other.key_id == key.key_id) {
         return Err(ChildKeyError::IdTaken);
     }
-    Ok(Addition { obsolete: make_room(directory, &parent.tenant, now_ms)?, key })
+    make_room(directory, key, now_ms)
+}
+
+/// The id of the withdrawn key that records when revoked descendants of an operator's key were last
+/// forgotten. No key has this hash.
+#[must_use]
+pub fn forgetting_mark(root_hash: &[u8]) -> Bytes {
+    root_hash.iter().map(|byte| !byte).collect()
+}
+
+/// Revokes a key's children in a backup that precedes its [`forgetting_mark`], because nothing
+/// tells which of them were revoked since. A later backup has the key that needed the room.
+pub fn revoke_forgotten(keys: &mut [KeyRecord], marked_ms: impl Fn(&[u8]) -> Option<u64>) {
+    let newest_ms = keys.iter().filter(|key| key.parent.is_some()).map(|key| key.created_ms).max();
+    for key in keys {
+        let mark = key.parent_hash().map(forgetting_mark);
+        key.revoked |= mark.and_then(|mark| marked_ms(&mark)) > newest_ms;
+    }
 }
 
 /// The key or grant that a request may revoke.
@@ -247,16 +267,17 @@ fn narrow(parent: &KeyRecord, wanted: &ScopeRule, may_write: bool) -> Option<Vec
     Some(rules)
 }
 
-/// Checks a tenant's limits, and returns the records to delete.
+/// Checks a tenant's limits, and chooses the records to delete.
 ///
 /// Records stay as long as there is room, because the history shows their labels. A revoked key's
-/// record keeps backups from bringing the key back. It can go only if the key has also expired, or
-/// if its parent's record has the same effect.
-fn make_room<'a>(
-    directory: &'a Directory,
-    tenant: &str,
+/// record keeps backups from bringing the key back. It goes first if the key has also expired, or
+/// if an ancestor's record has the same effect. Otherwise, a mark replaces the older half.
+fn make_room(
+    directory: &Directory,
+    mut key: KeyRecord,
     now_ms: u64,
-) -> Result<Vec<&'a KeyRecord>, ChildKeyError> {
+) -> Result<Addition<'_>, ChildKeyError> {
+    let tenant = &key.tenant;
     // Revoked keys may belong to an earlier tenant with this id.
     let since_ms = directory.tenants.get(tenant).map_or(0, |tenant| tenant.created_ms);
     let is_own = |key: &&KeyRecord| !key.revoked || key.created_ms >= since_ms;
@@ -271,14 +292,27 @@ fn make_room<'a>(
         return Err(ChildKeyError::TooOften { wait_s });
     }
     if keys.len() < RECORDS_MAX {
-        return Ok(Vec::new());
+        return Ok(Addition { key, obsolete: Vec::new(), marks: BTreeSet::new() });
     }
     let parents: HashSet<_> = keys.iter().filter_map(|key| key.parent_hash()).collect();
-    let is_obsolete = |key: &&KeyRecord| {
-        let has_ended = key.expires_ms.is_some_and(|end| end <= now_ms)
-            || directory.ancestors(key).any(|ancestor| ancestor.revoked);
-        has_ended && !is_recent(key) && !parents.contains(&key.hash[..])
+    let may_go = |key: &&KeyRecord| !is_recent(key) && !parents.contains(&key.hash[..]);
+    let candidates = keys.iter().copied().filter(may_go);
+    let has_ended = |key: &&KeyRecord| {
+        key.expires_ms.is_some_and(|end| end <= now_ms)
+            || directory.ancestors(key).any(|ancestor| ancestor.revoked)
     };
-    let obsolete: Vec<_> = keys.iter().copied().filter(is_obsolete).collect();
-    if obsolete.is_empty() { Err(ChildKeyError::TooManyRevoked) } else { Ok(obsolete) }
+    let mut obsolete: Vec<_> = candidates.clone().filter(has_ended).collect();
+    let mut marks = BTreeSet::new();
+    if obsolete.is_empty() && directory.allows(Feature::KeySuccessors) {
+        obsolete.extend(candidates.filter(|key| key.revoked).take(RECORDS_MAX / 2));
+        // A key that a tenants file has dropped leaves no record.
+        let tops = obsolete.iter().map(|&key| directory.ancestors(key).last().unwrap_or(key));
+        marks.extend(tops.map(|top| forgetting_mark(top.parent_hash().unwrap_or(&top.hash))));
+        // The marks get this time. It must exceed those in all backups, even after a wrong clock.
+        key.created_ms = now_ms.max(keys.last().map_or(0, |newest| newest.created_ms + 1));
+    }
+    if obsolete.is_empty() {
+        return Err(ChildKeyError::TooManyRevoked);
+    }
+    Ok(Addition { key, obsolete, marks })
 }

@@ -52,6 +52,8 @@ pub enum GrantError {
     TenantDisabled,
     #[error("this key may only read here; choose read-only access, or enter another key")]
     ReadOnly,
+    #[error("the operator has turned off keys that tenants create; choose read-only access")]
+    TurnedOff,
     #[error("this is not the name of a phext; enter a name like index, or leave it empty")]
     InvalidPhext,
     #[error("this is not a folder; enter a path without wildcards, like notes/work")]
@@ -166,6 +168,13 @@ pub fn add(
     let parent_writes = matches!(parent.role(), Role::ReadWrite | Role::ScopedReadWrite);
     if request.may_write && !(parent_writes && key.write_rules().next().is_some()) {
         return Err(GrantError::ReadOnly);
+    }
+    // Like a child key, a grant writes under its own id.
+    if request.may_write
+        && directory.cluster.as_ref().is_some_and(|cluster| cluster.forbids_child_keys)
+        && directory.allows(Feature::KeySuccessors)
+    {
+        return Err(GrantError::TurnedOff);
     }
     let others = || directory.all_keys_of(&parent.tenant);
     let root = directory.ancestors(parent).last().unwrap_or(parent);

@@ -115,6 +115,9 @@ pub enum Feature {
     ExchangedAddresses,
     /// Shards record the changes of scrolls, and keep earlier versions of them.
     Changes,
+    /// Keys can have successors, a revocation names its descendants, and old revoked child keys are
+    /// forgotten. A key's mark from a tenants file can be set later, and survives a restore.
+    KeySuccessors,
     /// Shards record the last change of each phext.
     PhextChanges,
     /// Join tokens, which count the nodes that used them.
@@ -137,6 +140,7 @@ impl Feature {
             | Self::MoveSources
             | Self::ProtectedDeletions => 8,
             Self::MachineKeys | Self::LastMarks | Self::HistoryShares | Self::UploadEviction => 7,
+            Self::KeySuccessors => 9,
             Self::ErasureAcrossMoves
             | Self::RefreshGrace
             | Self::SetAside

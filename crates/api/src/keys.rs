@@ -176,6 +176,16 @@ pub struct RevokedKey {
     pub tenant_id: String,
     pub key_id: String,
     pub status: Revoked,
+    /// The child keys and OAuth grants that have ended with it. Absent if there are none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub descendants: Vec<EndedKey>,
+}
+
+#[derive(Clone, Debug, Deserialize, Serialize, ToSchema)]
+pub struct EndedKey {
+    pub key_id: String,
+    #[schema(required)]
+    pub label: Option<String>,
 }
 
 #[derive(Clone, Debug, Deserialize, Serialize, ToSchema)]

@@ -83,6 +83,12 @@ impl Api {
         Ok(self.http.ask_json::<BackupInfo>(&call).await?.accepts_slices)
     }
 
+    pub(crate) async fn forbid_child_keys(&self) -> Result<(), ClientError> {
+        let call = call(Method::PATCH, "cluster", "turning off child keys");
+        let call = call.with_json(&serde_json::json!({"child_keys": false}));
+        self.http.ask_bytes(&call).await.map(drop)
+    }
+
     /// Clears the mark that the recovery at `recovered_ms` has left on a tenant.
     pub(crate) async fn clear_loss(
         &self,

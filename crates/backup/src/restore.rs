@@ -190,10 +190,8 @@ impl Restore<'_> {
             return Err(BackupError::StillThere { tenant: DEMO.to_owned() });
         }
         if self.source.records.forbids_child_keys {
-            self.api.console.notice(
-                "tenants could not create keys in the backed-up ranch; to keep it that way, run \
-                 `ranch cluster set --child-keys off`",
-            );
+            self.api.forbid_child_keys().await?;
+            self.api.console.notice("as in the backed-up ranch, tenants cannot create keys");
         }
         let bytes = tenants.iter().map(|tenant| tenant.exported.storage_bytes);
         let bar = self.api.console.progress(bytes.sum(), "restore");

@@ -1,7 +1,9 @@
 //! Keys that were revoked after a backup was taken. A new cluster does not know them, but later
 //! backups do.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
+
+use ranch_proto::child_key::revoke_forgotten;
 
 use crate::error::BackupError;
 use crate::index::{Index, unless_damaged};
@@ -16,7 +18,7 @@ pub async fn apply_later(
     name: &str,
     records: &mut BackupRecords,
 ) -> Result<(), BackupError> {
-    let (mut revoked, mut withdrawn) = (HashSet::new(), HashSet::new());
+    let (mut revoked, mut withdrawn) = (HashSet::new(), HashMap::<Vec<u8>, u64>::new());
     let mut seen = HashSet::new();
     for entry in index.catalog().into_iter().skip_while(|entry| entry.name != name).skip(1) {
         let reading = async {
@@ -25,7 +27,7 @@ pub async fn apply_later(
                 let later = BackupRecords::read(repository, &manifest).await?;
                 let keys = later.keys.into_values().flatten();
                 revoked.extend(keys.filter(|key| key.revoked).map(|key| key.hash.to_vec()));
-                withdrawn.extend(later.withdrawn_keys.iter().map(|hash| hash.to_vec()));
+                withdrawn.extend(later.withdrawn_keys.iter().map(|(id, ms)| (id.to_vec(), *ms)));
             }
             Ok(())
         };
@@ -40,8 +42,9 @@ pub async fn apply_later(
         for key in &mut *keys {
             key.revoked |= revoked.contains(&key.hash[..]);
         }
+        revoke_forgotten(keys, |mark| withdrawn.get(mark).copied());
         // Omit these keys instead of revoking them, because a tenants file may list them again.
-        keys.retain(|key| key.revoked || !withdrawn.contains(&key.hash[..]));
+        keys.retain(|key| key.revoked || !withdrawn.contains_key(&key.hash[..]));
     }
     Ok(())
 }

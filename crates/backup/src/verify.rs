@@ -94,8 +94,8 @@ pub struct BackupRecords {
     pub tenants: HashMap<String, TenantRecord>,
     /// Keys by the id of their tenant.
     pub keys: HashMap<String, Vec<KeyRecord>>,
-    /// Hashes of keys that were removed from a tenants file.
-    pub withdrawn_keys: Vec<Bytes>,
+    /// When keys were removed from a tenants file, by hash.
+    pub withdrawn_keys: HashMap<Bytes, u64>,
     /// Whether the operator had kept tenants from creating keys.
     pub forbids_child_keys: bool,
     /// Ids of the nodes that recoveries have removed.
@@ -125,7 +125,7 @@ impl BackupRecords {
             salts: Vec::new(),
             tenants: HashMap::new(),
             keys: HashMap::new(),
-            withdrawn_keys: Vec::new(),
+            withdrawn_keys: HashMap::new(),
             forbids_child_keys: false,
             lost_nodes: HashSet::new(),
             shared_paths: true,
@@ -143,7 +143,9 @@ impl BackupRecords {
                 Some(Entity::Key(key) | Entity::Grant(key)) => {
                     read.keys.entry(key.tenant.clone()).or_default().push(key);
                 }
-                Some(Entity::WithdrawnKey(key)) => read.withdrawn_keys.push(key.id),
+                Some(Entity::WithdrawnKey(key)) => {
+                    read.withdrawn_keys.insert(key.id, key.revoked_ms);
+                }
                 Some(Entity::RemovedNode(node)) => {
                     read.lost_nodes.insert(node.id);
                 }

@@ -127,6 +127,7 @@ impl MetaMachine {
     }
 
     fn execute(&self, plan: Plan, batch: &mut ApplyBatch) -> MetaResult {
+        let descendants = plan.ended_descendants(&self.feed.directory().read());
         if !plan.records.is_empty() {
             plan.records.iter().for_each(|record| records::store(record, batch));
             let epoch = self.feed.apply(plan.records);
@@ -134,7 +135,7 @@ impl MetaMachine {
         }
         let epoch = self.feed.directory().read().epoch;
         let status = MetaStatus::MetaOk.into();
-        MetaResult { status, record: plan.answer, epoch, ..MetaResult::default() }
+        MetaResult { status, record: plan.answer, epoch, descendants, ..MetaResult::default() }
     }
 }
 
@@ -177,13 +178,14 @@ pub fn apply_to_directory(
     stamp_ms: u64,
 ) -> MetaResult {
     let plan = plan::plan(directory, CachedRing::default().get(directory), action, stamp_ms);
-    plan.map_or_else(refused, |Plan { records, answer: record }| {
-        for record in records {
+    plan.map_or_else(refused, |plan| {
+        let descendants = plan.ended_descendants(directory);
+        for record in plan.records {
             directory.apply(record);
             directory.epoch += 1;
         }
         let (status, epoch) = (MetaStatus::MetaOk.into(), directory.epoch);
-        MetaResult { status, record, epoch, ..MetaResult::default() }
+        MetaResult { status, record: plan.answer, epoch, descendants, ..MetaResult::default() }
     })
 }
 

@@ -182,6 +182,8 @@ fn is_command_for_nodes(action: &meta_command::Action) -> bool {
         | Action::RenewGrant(_)
         | Action::AddChildKey(_)
         | Action::RevokeDescendant(_)
+        | Action::ReplaceKey(_)
+        | Action::MarkFileKey(_)
         | Action::RevokeCertificate(_)
         | Action::SetSecret(_)
         | Action::DrainNode(_)

@@ -128,7 +128,10 @@ async fn execute<S: Shards>(
         let tenant = change.tenant.clone();
         let refused = TenantsFileError::Refused { tenant, reason: result.reason };
         match status {
-            MetaStatus::MetaOk => audit::change_by_file(audit_name, &change.tenant, &details),
+            MetaStatus::MetaOk => {
+                let details = details.with_descendants(&result.descendants);
+                audit::change_by_file(audit_name, &change.tenant, &details);
+            }
             // Another client has changed the tenant first. The next comparison handles that.
             MetaStatus::MetaExists | MetaStatus::MetaNotFound => {
                 outcome.conflict = Some(refused);
@@ -144,6 +147,7 @@ fn audit_name(action: &Action) -> &'static str {
         Action::AddTenant(_) => "add tenant",
         Action::AddKey(_) => "add key",
         Action::RemoveKey(_) => "revoke key",
+        Action::MarkFileKey(_) => "list key",
         _ => "change tenant",
     }
 }

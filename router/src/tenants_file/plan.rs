@@ -9,6 +9,7 @@ use ranch_proto::schema::patch_tenant::Field;
 use ranch_proto::schema::{
     KeyRecord, PatchTenant, PutTenant, RemoveKey, Role, TenantRecord, meta_command::Action,
 };
+use ranch_proto::versions::Feature;
 
 use super::TenantsFileError;
 use super::edits::{Edit, Edits, Listing};
@@ -110,16 +111,18 @@ impl Plan {
                 .push(format!("tenant {id:?} is being deleted permanently; its entry is ignored"));
             return Ok(());
         }
-        if current.is_some_and(TenantRecord::is_restoring) {
-            self.warnings.push(format!("tenant {id:?} is being restored; its entry is ignored"));
-            return Ok(());
-        }
         let mut commands = Vec::new();
         if edit.keys || current.is_none() {
             commands = keys(directory, id, &entry.keys, Role::ReadWrite, &mut self.warnings)?;
         }
         let home_zone = self.home_zone(directory, entry);
         let kind = match current {
+            Some(current) if current.is_restoring() => {
+                self.warnings.push(format!(
+                    "tenant {id:?} is being restored; its entry is ignored, except for its keys"
+                ));
+                Kind::Changes
+            }
             Some(current) => {
                 let is_added = edit.listing == Listing::Added;
                 let added_again = is_added && is_disabled_by_file(current);
@@ -233,8 +236,26 @@ pub(super) fn patch(id: &str, fields: &[Field], values: TenantRecord) -> Action 
     Action::PatchTenant(PatchTenant { id: id.to_owned(), fields, values: Some(values) })
 }
 
-/// Adds the keys that are missing, and removes those that came from earlier contents of the file. A
-/// revoked key stays revoked, whatever the file says.
+/// Marks the listed keys that came from elsewhere, so that they end when the file drops them. An
+/// admin key from a node's configuration belongs to that node.
+pub(super) fn key_marks(directory: &Directory, contents: &FileContents) -> Vec<Change> {
+    if !directory.allows(Feature::KeySuccessors) {
+        return Vec::new();
+    }
+    let entries = contents.tenants.iter().map(|entry| (&*entry.id, &entry.keys[..]));
+    let entries = entries.chain([("", contents.admin_key.as_slice())]);
+    let mark = |(owner, key): (&str, &FileKey)| {
+        let key = directory.key_by_hash(&key.hash(directory)?)?;
+        (key.tenant == owner && !key.from_file && !key.revoked && key.nodes.is_empty()).then(|| {
+            let commands = vec![Action::MarkFileKey(key.hash.clone())];
+            Change { tenant: owner.to_owned(), commands, kind: Kind::Other }
+        })
+    };
+    entries.flat_map(|(id, keys)| keys.iter().map(move |key| (id, key))).filter_map(mark).collect()
+}
+
+/// Adds the keys that are missing, and removes those that earlier contents of the file have listed.
+/// A revoked key stays revoked, whatever the file says.
 fn keys(
     directory: &Directory,
     owner: &str,
@@ -270,12 +291,18 @@ fn keys(
             Some(_) => {}
         }
     }
+    // An entry with only revoked keys is from before a rotation, and must not end the successor.
+    let is_revoked = |hash: &KeyHash| directory.key_by_hash(hash).is_some_and(|key| key.revoked);
+    if !listed.is_empty() && listed.iter().all(is_revoked) {
+        return Ok(commands);
+    }
     let removed = directory.keys_of(owner).filter(|key| {
         let hash = KeyHash::from_slice(&key.hash);
         key.from_file && hash.is_none_or(|hash| !listed.contains(&hash))
     });
     let adds_key = !commands.is_empty();
-    for KeyRecord { key_id, .. } in removed {
+    for key in removed {
+        let key_id = &key.key_id;
         if owner.is_empty() && !adds_key && directory.is_last_admin_key(key_id, date::now_ms()) {
             warnings.push(format!(
                 "{key_id} is the last admin key and remains valid; add another one, then run \
@@ -283,7 +310,10 @@ fn keys(
             ));
             continue;
         }
-        let remove = RemoveKey { tenant: owner.to_owned(), key_id: key_id.clone(), forget: true };
+        // The file must not add a restricted key again, because it would lose its restrictions.
+        let is_limited = key.expires_ms.is_some() || key.parent.is_some() || !key.is_manager();
+        let forget = key.role() == role && !is_limited;
+        let remove = RemoveKey { tenant: owner.to_owned(), key_id: key_id.clone(), forget };
         commands.push(Action::RemoveKey(remove));
     }
     Ok(commands)

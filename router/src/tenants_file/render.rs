@@ -108,7 +108,7 @@ impl<'a> Render<'a> {
             self.update_settings(element, &id);
             match current
                 .filter(|current| self.is_invalid(current, &id))
-                .and(self.unused_key(&id, by_key))
+                .and(unused_key(self.substitutes(&id), by_key))
             {
                 Some(hash) => {
                     by_key.insert(hash, value);
@@ -121,7 +121,7 @@ impl<'a> Render<'a> {
         }
         for tenant in self.missing() {
             // A tenant without a key cannot be represented in this shape.
-            let Some(hash) = self.unused_key(&tenant.id, by_key) else { continue };
+            let Some(hash) = unused_key(self.valid_keys(&tenant.id), by_key) else { continue };
             let mut element = json!({"name": tenant.id, "data_dir": data_dir(tenant)});
             add_settings(&mut element, tenant);
             by_key.insert(hash, element);
@@ -157,8 +157,8 @@ impl<'a> Render<'a> {
         if !self.directory.tenants.contains_key(id) {
             return;
         }
-        // None of its keys is valid any more, so insert one that is.
-        let hash = self.valid_keys(id).first().map(hash_text);
+        // None of its keys is valid any more.
+        let hash = self.substitutes(id).first().map(hash_text);
         let name = if element.contains_key("token") { "token" } else { "api_key_hash" };
         for name in KEYS {
             element.shift_remove(name);
@@ -218,7 +218,8 @@ impl<'a> Render<'a> {
         known.is_none_or(|known| known.revoked || known.tenant != id)
     }
 
-    /// Hashes of a tenant's valid keys: first those that may write, then the oldest.
+    /// Hashes of a tenant's valid keys: first those that may write, then those from a file, then
+    /// the oldest.
     fn valid_keys(&self, id: &str) -> Vec<KeyHash> {
         // A key in the file can read and write, so metrics keys and scoped keys must not be written
         // to it. Child keys belong to their parents.
@@ -226,16 +227,24 @@ impl<'a> Render<'a> {
         let keys = keys.filter(|key| key.role() != Role::Metrics && !key.is_scoped());
         let mut keys: Vec<_> = keys.filter(|key| key.parent.is_none()).collect();
         keys.sort_unstable_by_key(|key| {
-            (key.role() != Role::ReadWrite, key.expires_ms.is_some(), key.created_ms, &key.key_id)
+            let rank = (key.role() != Role::ReadWrite, key.expires_ms.is_some(), !key.from_file);
+            (rank, key.created_ms, &key.key_id)
         });
         keys.iter().filter_map(|key| KeyHash::from_slice(&key.hash)).collect()
     }
 
-    /// A valid key of a tenant that the file does not contain yet.
-    fn unused_key(&self, id: &str, by_key: &Map<String, Value>) -> Option<String> {
-        let keys = self.valid_keys(id).into_iter().map(|hash| hash_text(&hash));
-        keys.into_iter().find(|hash| !by_key.contains_key(hash))
+    /// The keys that may replace an entry's revoked key, such as its successor. Any other key
+    /// may have its own holder, and the next edit of the entry would end it.
+    fn substitutes(&self, id: &str) -> Vec<KeyHash> {
+        let mut keys = self.valid_keys(id);
+        keys.retain(|hash| self.directory.key_by_hash(hash).is_some_and(|key| key.from_file));
+        keys
     }
+}
+
+/// The first of these keys that the file does not contain yet.
+fn unused_key(keys: Vec<KeyHash>, by_key: &Map<String, Value>) -> Option<String> {
+    keys.into_iter().map(|hash| hash_text(&hash)).find(|hash| !by_key.contains_key(hash))
 }
 
 /// Adds the settings that a tenant has to its new entry.

@@ -30,7 +30,7 @@ const LOCK_PAUSE: Duration = Duration::from_millis(20);
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Eq, Serialize)]
 #[serde(default)]
 pub(super) struct Sidecar {
-    /// The id of the cluster.
+    /// The id of the cluster, and of the nodes that its recoveries have removed.
     pub(super) cluster: String,
     /// Digest of the file when a router last read or wrote it.
     pub(super) digest: String,
@@ -111,12 +111,13 @@ impl LockedSidecar {
         last: &Sidecar,
     ) -> Result<Self, TenantsFileError> {
         let path = hidden_sibling(path, ".ranch");
+        let last = || Some(last).filter(|it| it.cluster == cluster).cloned().unwrap_or_default();
         let mut options = OpenOptions::new();
         options.read(true).write(true).create(true).truncate(false);
         #[cfg(unix)]
         std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
         let Ok(mut file) = options.open(&path) else {
-            return Ok(Self { file: None, contents: last.clone() });
+            return Ok(Self { file: None, contents: last() });
         };
         let deadline = Instant::now() + LOCK_TIMEOUT;
         loop {
@@ -136,7 +137,7 @@ impl LockedSidecar {
         let contents = match serde_json::from_slice::<Sidecar>(&text) {
             Ok(note) if note.cluster == cluster => note,
             Ok(_) => Sidecar::default(),
-            Err(_) => last.clone(),
+            Err(_) => last(),
         };
         Ok(Self { file: Some(file), contents })
     }

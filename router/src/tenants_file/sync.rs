@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use ranch_api::tenants_file::{shapes, syntax};
+use ranch_api::tenants_file::{FileContents, shapes, syntax};
 use ranch_platform::atomic_file::{self, AtomicFile};
 use ranch_proto::schema::patch_tenant::Field;
 use ranch_proto::schema::{FileEntry, TenantRecord};
@@ -16,7 +16,7 @@ use ranch_proto::{Directory, Shards, hex};
 
 use super::apply::{apply, execute_all, record};
 use super::edits::{Edits, States, after_edit, after_write_back, edits, states};
-use super::plan::{Change, Kind, patch};
+use super::plan::{Change, Kind, key_marks, patch};
 use super::render::{Generations, render};
 use super::sidecar::{LockedSidecar, Sidecar, digest, hidden_sibling};
 use super::{Summary, TenantsFileError};
@@ -146,6 +146,7 @@ impl<S: Shards> Synchronizer<S> {
         } else {
             Summary { unchanged: contents.tenants.len(), ..Summary::default() }
         };
+        self.mark_keys(&contents).await?;
         summary.made = created;
         summary.warnings.extend(outdated(&read.edits.outdated));
         self.by_hand = contents.by_hand;
@@ -268,7 +269,13 @@ impl<S: Shards> Synchronizer<S> {
             (states, entries)
         };
         record(&self.shards, &self.forward, entries).await?;
+        self.mark_keys(&contents).await?;
         Ok(states)
+    }
+
+    async fn mark_keys(&self, contents: &FileContents) -> Result<(), TenantsFileError> {
+        let changes = key_marks(&self.shards.directory().read(), contents);
+        execute_all(&self.shards, &self.forward, changes).await.map(drop)
     }
 
     /// Marks the tenants of the file in the directory, so that removing an entry disables its
@@ -296,8 +303,11 @@ fn has_new_zones(before: &States, now: &States) -> bool {
     })
 }
 
+/// Identifies the cluster in a sidecar. A recovery may lose edits, so it makes the sidecar invalid.
 fn cluster(directory: &Directory) -> String {
-    directory.cluster.as_ref().map(|c| hex::encode(&c.cluster_id)).unwrap_or_default()
+    let id = directory.cluster.as_ref().map(|c| hex::encode(&c.cluster_id)).unwrap_or_default();
+    let lost = directory.removed_nodes.values().filter(|node| node.lost);
+    lost.fold(id, |id, node| format!("{id}-{}", node.id))
 }
 
 /// The warning about entries that are older than a later change.

@@ -6,6 +6,7 @@
 
 mod support;
 
+mod access_model;
 mod admin;
 mod attributes;
 mod authors;

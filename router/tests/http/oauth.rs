@@ -37,8 +37,12 @@ fn options(settings: &str) -> Options {
     Options { oauth, ..Router::options() }
 }
 
+pub fn with_oauth() -> Options {
+    options(&format!("url = '{URL}'"))
+}
+
 async fn start() -> Router {
-    Router::with(options(&format!("url = '{URL}'"))).await
+    Router::with(with_oauth()).await
 }
 
 /// Encodes `defaults`, of which `changes` replace those with the same name.
@@ -89,7 +93,7 @@ async fn redeem(router: &Router, code: &str, changes: Pairs<'_>) -> Reply {
     router.client("").post("/oauth/token", encode(&defaults, changes)).await
 }
 
-async fn sign_in(router: &Router, answers: Pairs<'_>) -> Value {
+pub async fn sign_in(router: &Router, answers: Pairs<'_>) -> Value {
     let reply = redeem(router, &code_of(&consent(router, &page(&[]), answers).await), &[]).await;
     assert_eq!(reply.status, 200, "{}", reply.text());
     reply.json()
@@ -124,7 +128,7 @@ fn assert_error(reply: &Reply, code: &str) {
     assert_eq!((reply.status.as_u16(), &reply.json()["error"]), (400, &json!(code)));
 }
 
-async fn ping(client: &Client) -> Reply {
+pub async fn ping(client: &Client) -> Reply {
     client.post("/mcp", r#"{"jsonrpc":"2.0","id":1,"method":"ping"}"#).await
 }
 

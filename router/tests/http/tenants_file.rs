@@ -45,7 +45,7 @@ impl FileDirectory {
     }
 
     /// Saves as most editors do: by replacing the file.
-    fn rename_over(&self, text: &str) {
+    pub fn rename_over(&self, text: &str) {
         let aside = self.dir.path().join("tenants.json.swp");
         std::fs::write(&aside, text).unwrap();
         std::fs::rename(aside, self.path()).unwrap();
@@ -221,7 +221,7 @@ async fn changes_by_the_api_are_written_back_and_stay() {
     );
     assert_eq!(std::fs::metadata(place.path()).unwrap().permissions().mode() & 0o777, 0o640);
 
-    // A key revoked through the API is replaced, and a purged tenant is removed.
+    // A revoked key and a purged tenant are removed. The tenant's other keys stay unlisted.
     let keys = admin.get("/api/v2/admin/tenants/will/keys").await.json();
     let from_file =
         router.shards.directory().read().find_key("key-of-will").unwrap().key_id.clone();
@@ -230,7 +230,7 @@ async fn changes_by_the_api_are_written_back_and_stay() {
     admin.delete("/api/v2/admin/tenants/gone?purge=true").await;
     wait_until("dead keys leave", || {
         entry("will").get("api_key").is_none()
-            && entry("will")["api_key_hash"].is_string()
+            && entry("will").get("api_key_hash") == Some(&Value::Null)
             && entry("gone").is_null()
     })
     .await;

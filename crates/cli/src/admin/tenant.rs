@@ -168,9 +168,12 @@ async fn execute_simple(
 /// Prints an object, with one field per line.
 pub fn print(answer: &Value) -> Result<(), CliError> {
     let fields = answer.as_object().into_iter().flatten();
-    let text = |name: &str, value| match loss::loss_of(answer) {
+    let text = |name: &str, value: &Value| match loss::loss_of(answer) {
         Some(loss) if name == "loss" => loss::describe(loss),
         _ if name == change::EXCLUDED => cell(Some(&scope::show(&change::excluded(answer)).into())),
+        _ if name == "descendants" => {
+            keys::name_keys(&serde_json::from_value::<Vec<_>>(value.clone()).unwrap_or_default())
+        }
         _ => cell(Some(value)),
     };
     let rows: Vec<_> = fields.map(|(name, value)| vec![name.clone(), text(name, value)]).collect();

@@ -2,12 +2,13 @@
 
 use clap::builder::BoolishValueParser;
 use clap::{Args, Subcommand};
-use ranch_api::keys::{CreatedKey, Key, Keys, RevokedKey};
+use ranch_api::keys::{CreatedKey, EndedKey, Key, KeyStatus, Keys, RevokedKey};
 use ranch_http_client::{Call, percent_encode};
 use serde_json::json;
 
 use super::options::ClientArgs;
-use crate::admin::tenant::{keys::key_table, scope};
+use crate::admin::tenant::keys::{key_table, name_keys};
+use crate::admin::tenant::scope;
 use crate::error::{CliError, CommandError};
 use crate::{output, time};
 
@@ -125,7 +126,8 @@ async fn add(args: AddArgs) -> Result<(), CliError> {
     let http = args.client.http()?;
     let Keys { keys, .. } = http.ask_json(&list_call()).await?;
     let created: CreatedKey = http.ask_json(&call).await?;
-    for Key { key_id, .. } in keys.iter().filter(|key| key.label.as_ref() == Some(&args.label)) {
+    let valid = keys.iter().filter(|key| key.status == KeyStatus::Active);
+    for Key { key_id, .. } in valid.filter(|key| key.label.as_ref() == Some(&args.label)) {
         output::notice(&format!(
             "warning: {key_id} has the same label, and stays valid; to replace it, run \
              `ranch key revoke {key_id}`"
@@ -151,18 +153,23 @@ async fn revoke(args: RevokeArgs) -> Result<(), CliError> {
         _ => return Err(KeyError::Ambiguous { ids: ids.join(", ") }.into()),
     };
     let call = Call::delete(format!("{KEYS}/{}", percent_encode(id)), format!("revoking {id}"));
-    let revoked: RevokedKey = http.ask_json(&call).await?;
-    let mut text = format!("revoked {id}");
-    let descendants = descendants(&keys, id);
-    if !descendants.is_empty() {
-        // The list no longer shows them, and an undo needs their ids.
-        let ids = descendants.join(", ");
-        text = format!("{text} and its descendants {ids}; `ranch revert --by` takes one at a time");
+    let mut revoked: RevokedKey = http.ask_json(&call).await?;
+    // Below cluster version 9, the response names none.
+    if revoked.descendants.is_empty() {
+        revoked.descendants = descendants(&keys, id);
     }
+    let text = match &revoked.descendants[..] {
+        [] => format!("revoked {id}"),
+        ended => format!("revoked {id} and its descendants {}", name_keys(ended)),
+    };
     output::report(&revoked, &text)
 }
 
-fn descendants<'a>(keys: &'a [Key], id: &str) -> Vec<&'a str> {
-    let children = keys.iter().filter(|key| key.parent.as_deref() == Some(id));
-    children.flat_map(|key| [vec![&*key.key_id], descendants(keys, &key.key_id)].concat()).collect()
+fn descendants(keys: &[Key], id: &str) -> Vec<EndedKey> {
+    let mut all = Vec::new();
+    for child in keys.iter().filter(|key| key.parent.as_deref() == Some(id)) {
+        all.push(EndedKey { key_id: child.key_id.clone(), label: child.label.clone() });
+        all.extend(descendants(keys, &child.key_id));
+    }
+    all
 }

@@ -203,6 +203,18 @@ pub async fn revoke_key(http: &Http, tenant: Option<&str>, id: &str) -> Result<V
     remove(http, call, &list, |list| has_key(list, &revoked["key_id"]).then_some(revoked)).await
 }
 
+/// As [`revoke_key`], but the key with the id `successor` takes over the descendants.
+pub async fn replace_key(
+    http: &Http,
+    tenant: &str,
+    id: &str,
+    successor: &str,
+) -> Result<Value, ClientError> {
+    let path = format!("{}/{}", keys_path(Some(tenant)), percent_encode(id));
+    let call = Call::delete(path, format!("replacing {id} of tenant {tenant}"));
+    http.ask_json(&call.with("successor", successor)).await
+}
+
 /// Sends a request that removes something. Before that, `response_for` gets the JSON at `path`. If
 /// the object is in there, it returns what to report in place of a lost response.
 pub async fn remove(

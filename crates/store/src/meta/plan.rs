@@ -23,6 +23,10 @@ use ranch_placement::ShardRing;
 use ranch_proto::directory::Directory;
 use ranch_proto::ids::GroupId;
 use ranch_proto::schema::{MetaStatus, Record, ShardRecord, meta_command, record::Entity};
+use ranch_proto::versions::Feature;
+
+/// The reason for refusing a command whose action is missing or unknown.
+const NO_ACTION: &str = "a command that asks for nothing";
 
 /// The effect of a command.
 #[derive(Debug, Default, PartialEq)]
@@ -42,6 +46,20 @@ impl Plan {
     /// Changes nothing, because the directory already has this record.
     fn unchanged(record: Entity) -> Self {
         Self { records: Vec::new(), answer: Some(put(record)) }
+    }
+
+    /// The ids of the keys and grants that end with the key that this plan revokes.
+    pub(super) fn ended_descendants(&self, directory: &Directory) -> Vec<String> {
+        let revoked_id = |record: &Record| match &record.entity {
+            Some(Entity::Key(key) | Entity::Grant(key)) if key.revoked => Some(key.key_id.clone()),
+            _ => None,
+        };
+        if self.answer.as_ref().and_then(revoked_id).is_none()
+            || !directory.allows(Feature::KeySuccessors)
+        {
+            return Vec::new();
+        }
+        self.records.iter().skip(1).filter_map(revoked_id).collect()
     }
 }
 
@@ -75,7 +93,7 @@ pub(super) fn plan(
     stamp_ms: u64,
 ) -> Result<Plan, Refusal> {
     use meta_command::Action as Request;
-    let command = command.ok_or_else(|| Refusal::invalid("a command that asks for nothing"))?;
+    let command = command.ok_or_else(|| Refusal::invalid(NO_ACTION))?;
     if let Request::Bootstrap(bootstrap) = command {
         return nodes::bootstrap(directory, bootstrap, stamp_ms);
     }
@@ -97,6 +115,8 @@ pub(super) fn plan(
         Request::SetTenant(put) => tenants::set(directory, put, stamp_ms),
         Request::AddKey(key) => keys::add_key(directory, key, stamp_ms),
         Request::RemoveKey(remove) => keys::remove_key(directory, &remove, stamp_ms),
+        Request::ReplaceKey(request) => keys::replace_key(directory, &request),
+        Request::MarkFileKey(hash) => keys::mark_from_file(directory, &hash),
         Request::AddGrant(request) => grants::add(directory, &request, stamp_ms),
         Request::RenewGrant(request) => grants::renew(directory, &request, stamp_ms),
         Request::AddChildKey(request) => child_keys::add(directory, &request, stamp_ms),

@@ -6,8 +6,9 @@ use ranch_proto::child_key::{CREATIONS_MAX, DEPTH_MAX, KEYS_MAX, RECORDS_MAX, WI
 use ranch_proto::directory::Directory;
 use ranch_proto::grant::GRANTS_MAX;
 use ranch_proto::schema::{
-    AddGrant, ChangeCluster, KeyRecord, Parent, Recover, RemoveKey, RestoreTenant, RestoredFrom,
-    RevokeDescendant, Role, ScopeRule, TenantPurged, TenantRecord, meta_command::Action,
+    AddGrant, ChangeCluster, KeyRecord, Parent, Recover, RemoveKey, ReplaceKey, RestoreTenant,
+    RestoredFrom, RevokeDescendant, Role, ScopeRule, TenantPurged, TenantRecord,
+    meta_command::Action,
 };
 use ranch_proto::versions::{FORMATS, Feature};
 use ranch_store::apply_to_directory;
@@ -169,6 +170,10 @@ fn the_meta_group_checks_the_switch_the_permission_and_the_depth() {
     let off = ChangeCluster { forbids_child_keys: Some(true), ..ChangeCluster::default() };
     meta.accepted(Action::ChangeCluster(off));
     assert!(meta.refused(create(14, ROOT)).1.contains("turned off"));
+    let Action::AddGrant(reading) = grant(14, ROOT) else { panic!("not a grant") };
+    let writing = AddGrant { may_write: true, ..reading.clone() };
+    assert!(meta.refused(Action::AddGrant(writing)).1.contains("turned off"));
+    meta.accepted(Action::AddGrant(reading));
     meta.accepted(revoke(13, ROOT));
 }
 
@@ -215,11 +220,57 @@ fn the_number_the_rate_and_the_records_are_limited() {
         let hours = u64::from(number / 100);
         assert_eq!(run(create(number, 10), hours) + &run(revoke(number, 10), hours), "");
     }
-    assert!(run(create(30, OTHER), 20).contains("including revoked ones"));
     // The record of 10 now keeps backups from bringing back its descendants.
     assert_eq!(run(revoke(10, ROOT), 20) + &run(create(30, OTHER), 20), "");
     let left: Vec<_> = directory.all_keys_of("will").map(|key| key.key_id.as_str()).collect();
     assert_eq!(left, ["2", "3", "10", "11", "20", "30"]);
+}
+
+#[test]
+fn past_keys_block_no_new_one_and_never_return() {
+    let directory = &mut family().directory();
+    // A leader whose clock is years ahead creates one key.
+    assert_eq!(run_at(directory, create(21, OTHER), 1 << 40), "");
+    let mut first_backup = None;
+    for number in 100..2_000 {
+        let now_ms = 2_000 + u64::from(number / 50) * WINDOW_MS;
+        assert_eq!(run_at(directory, create(number, 10), now_ms), "");
+        first_backup.get_or_insert_with(|| backup(directory));
+        assert_eq!(run_at(directory, revoke(number, 10), now_ms), "");
+    }
+    assert!(directory.all_keys_of("will").count() <= RECORDS_MAX + 2);
+    let all = ["2", "3", "10", "11", "12", "20", "21"];
+    for (restore, expected) in
+        [(backup(directory), &all[..]), (first_backup.unwrap(), &["2", "3", "20", "21"][..])]
+    {
+        let purged =
+            TenantPurged { id: "will".into(), generation: directory.tenants["will"].generation };
+        for action in [Action::PurgeTenant("will".into()), Action::TenantPurged(purged), restore] {
+            assert_eq!(run_at(directory, action, 0), "");
+        }
+        let valid: Vec<_> = directory.keys_of("will").map(|key| key.key_id.as_str()).collect();
+        assert_eq!(valid, expected, "a forgotten key has returned, or a valid one has not");
+    }
+}
+
+#[test]
+fn a_successor_must_allow_all_that_the_descendants_may_do() {
+    let mut meta = family();
+    let replace = |successor: u16| {
+        let (key_id, successor) = (ROOT.to_string(), successor.to_string());
+        Action::ReplaceKey(ReplaceKey { tenant: "will".into(), key_id, successor })
+    };
+    meta.accepted(Action::AddKey(KeyRecord { role: Role::ReadOnly.into(), ..numbered(4) }));
+    meta.accepted(Action::AddKey(KeyRecord { expires_ms: Some(1 << 50), ..numbered(5) }));
+    for unsuitable in [ROOT, 4, 5, 6, 10, 20] {
+        meta.refused(replace(unsuitable));
+    }
+    meta.accepted(replace(OTHER));
+    meta.reopen();
+    assert_eq!(unrevoked(&meta), [OTHER, 4, 5, 10, 11, 12, 20]);
+    let mut ended = meta.run(remove(OTHER, false)).descendants;
+    ended.sort();
+    assert_eq!(ended, ["10", "11", "12", "20"]);
 }
 
 #[test]

@@ -82,10 +82,9 @@ fn a_grant_does_not_return_with_its_key() {
     meta.accepted(remove("first", true));
     meta.accepted(Action::AddKey(key(FIRST, "will", "first")));
     meta.reopen();
-    assert_eq!(grants(&meta), ["g12"]);
     meta.refused(redeem(10));
-    meta.accepted(remove("second", false));
-    assert!(grants(&meta).is_empty());
+    assert_eq!(meta.run(remove("second", false)).descendants, ["g12"]);
+    assert!(meta.directory().keys_of("will").all(|key| key.grant.is_none()));
 }
 
 #[test]

@@ -19,6 +19,8 @@ pub struct Details {
     key_id: Option<String>,
     fields: Option<String>,
     certificate: Option<String>,
+    descendants: Option<String>,
+    successor: Option<String>,
 }
 
 impl Details {
@@ -27,6 +29,9 @@ impl Details {
         match action {
             Action::AddKey(added) | Action::AddChildKey(added) => key(added.key_id.clone()),
             Action::RemoveKey(removed) => key(removed.key_id.clone()),
+            Action::ReplaceKey(replaced) => {
+                Self { successor: Some(replaced.successor.clone()), ..key(replaced.key_id.clone()) }
+            }
             Action::RevokeDescendant(revoked) => key(revoked.key_id.clone()),
             Action::AddTenant(put) | Action::SetTenant(put) => {
                 key(put.keys.iter().map(|key| key.key_id.as_str()).collect::<Vec<_>>().join(","))
@@ -46,6 +51,11 @@ impl Details {
             _ => Self::default(),
         }
     }
+
+    /// Adds the ids of the keys that have ended with the revoked one.
+    pub fn with_descendants(self, ids: &[String]) -> Self {
+        Self { descendants: (!ids.is_empty()).then(|| ids.join(",")), ..self }
+    }
 }
 
 /// Logs an action of the administrator or tenant who made a request.
@@ -59,6 +69,7 @@ pub fn change(call: &Call<'_>, action: &str, tenant: &str, details: &Details) {
             action,
             tenant,
             key_id = details.key_id.as_deref(),
+            descendants = details.descendants.as_deref(),
             "a tenant's change"
         );
         return;
@@ -73,6 +84,8 @@ pub fn change(call: &Call<'_>, action: &str, tenant: &str, details: &Details) {
         key_id = details.key_id.as_deref(),
         fields = details.fields.as_deref(),
         certificate = details.certificate.as_deref(),
+        descendants = details.descendants.as_deref(),
+        successor = details.successor.as_deref(),
         "an administrator's change"
     );
 }
@@ -114,6 +127,7 @@ pub fn change_by_file(action: &str, tenant: &str, details: &Details) {
         tenant,
         key_id = details.key_id.as_deref(),
         fields = details.fields.as_deref(),
+        descendants = details.descendants.as_deref(),
         "a change by the tenants file"
     );
 }

@@ -81,6 +81,7 @@ pub async fn change_directory(
         (_, Some(objection)) => return Err(objection),
         (_, None) => return Ok(result),
     }
+    let details = details.with_descendants(&result.descendants);
     if let Some(key) = call.retry_key.filter(|_| result.repeated) {
         if let Some(secret) = secret {
             *secret = key.open(&result.sealed_secret).ok_or(ApiError::InvalidReply)?;

@@ -15,7 +15,7 @@ pub(crate) mod restore;
 pub(crate) mod show;
 pub(crate) mod usage;
 
-use ranch_proto::schema::{MetaStatus, Record, TenantRecord, record};
+use ranch_proto::schema::{MetaResult, MetaStatus, Record, TenantRecord, record};
 use serde::Serialize;
 use utoipa::ToSchema;
 
@@ -36,7 +36,10 @@ pub(crate) async fn propose(
     audit_name: &'static str,
     id: &str,
 ) -> Result<Record, ApiError> {
-    let result = change_directory(call, change.into(), audit_name, id).await?;
+    record_of(change_directory(call, change.into(), audit_name, id).await?, id)
+}
+
+fn record_of(result: MetaResult, id: &str) -> Result<Record, ApiError> {
     match result.status() {
         MetaStatus::MetaOk => result.record.ok_or(ApiError::InvalidReply),
         MetaStatus::MetaExists => Err(ApiError::Exists { reason: result.reason }),

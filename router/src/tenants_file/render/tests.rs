@@ -21,6 +21,7 @@ fn directory(tenants: &[TenantRecord]) -> Directory {
             hash: KeyHash::of(&SALT, &format!("key-{}", tenant.id)).0.to_vec().into(),
             key_id: "k".into(),
             tenant: tenant.id.clone(),
+            from_file: true,
             ..Default::default()
         };
         key.set_role(Role::ReadWrite);

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use clap::builder::BoolishValueParser;
 use clap::{Args, Subcommand, ValueEnum};
-use ranch_api::keys::ScopeRule;
+use ranch_api::keys::{EndedKey, ScopeRule};
 use ranch_http_client::Call;
 use ranch_http_client::api::{PhextClient, admin};
 use ranch_proto::api_key::Secret;
@@ -38,8 +38,8 @@ pub enum KeyCommand {
   ranch tenant key add will --scope index:agents/anna/ --scope shared/:ro
   ranch tenant key add will --scope '[{\"p\":\"index\",\"in\":\"agents/anna/\"}]'
 
-To replace a key without interruption: add a new one, distribute it, then revoke the old one.
-That also revokes the keys that were created with the old one.")]
+To replace a key without interruption: add a new one, distribute it, then revoke the old one with
+the new one as its successor.")]
 pub struct AddArgs {
     /// Tenant id.
     #[arg(value_parser = parse_tenant_id)]
@@ -81,15 +81,19 @@ enum Role {
 
 /// Arguments of `ranch tenant key revoke`.
 #[derive(Debug, Args)]
-#[command(after_help = "Example:
+#[command(after_help = "Examples:
   ranch tenant key list will
-  ranch tenant key revoke will k-1a2b3c4d")]
+  ranch tenant key revoke will k-1a2b3c4d
+  ranch tenant key revoke will k-1a2b3c4d --successor k-5e6f7a8b")]
 pub struct RevokeArgs {
     /// Tenant id.
     #[arg(value_parser = parse_tenant_id)]
     id: String,
     /// Key id, as listed.
     key_id: String,
+    /// Keep the descendants working, below this key. Omit it if the revoked key was stolen.
+    #[arg(long, value_name = "KEY_ID")]
+    successor: Option<String>,
     #[command(flatten)]
     admin: AdminArgs,
 }
@@ -179,5 +183,18 @@ pub fn key_table(answer: &Value) -> String {
 }
 
 async fn revoke(args: RevokeArgs) -> Result<(), CliError> {
-    print(&admin::revoke_key(&args.admin.http()?.0, Some(&args.id), &args.key_id).await?)
+    let (http, RevokeArgs { id, key_id, successor, .. }) = (args.admin.http()?.0, &args);
+    print(&match successor {
+        Some(successor) => admin::replace_key(&http, id, key_id, successor).await?,
+        None => admin::revoke_key(&http, Some(id), key_id).await?,
+    })
+}
+
+/// The ids and labels of keys, on one line.
+pub fn name_keys(keys: &[EndedKey]) -> String {
+    let name = |EndedKey { key_id, label }: &EndedKey| match label {
+        Some(label) => format!("{key_id} ({label})"),
+        None => key_id.clone(),
+    };
+    keys.iter().map(name).collect::<Vec<_>>().join(", ")
 }

@@ -6,7 +6,7 @@ use std::collections::HashSet;
 
 use ranch_proto::child_key::{self, Addition, ChildKeyError, DEPTH_MAX};
 use ranch_proto::directory::Directory;
-use ranch_proto::schema::{KeyRecord, Record, RevokeDescendant};
+use ranch_proto::schema::{KeyRecord, Record, Revocation, RevokeDescendant, record::Entity};
 
 use super::{Plan, Refusal, grants, put};
 
@@ -15,15 +15,21 @@ pub(super) fn add(
     request: &KeyRecord,
     stamp_ms: u64,
 ) -> Result<Plan, Refusal> {
-    let Addition { key, obsolete } =
+    let Addition { key, obsolete, marks } =
         child_key::add(directory, request, stamp_ms).map_err(refusal)?;
     // This limits the number of child keys that keep a scope.
     let is_expired = |it: &&KeyRecord| it.parent.is_some() && !it.is_valid_at(stamp_ms);
     let expired: Vec<_> =
         directory.keys_of(&key.tenant).filter(is_expired).map(revocation).collect();
+    let created_ms = key.created_ms;
     let mut plan = Plan::single(put(key.into_entity()));
     plan.records.extend(expired);
     plan.records.extend(obsolete.into_iter().map(grants::removal));
+    for id in marks {
+        let earlier_ms = directory.withdrawn_keys.get(&id[..]).map_or(0, |mark| mark.revoked_ms);
+        let mark = Revocation { id, revoked_ms: created_ms.max(earlier_ms) };
+        plan.records.push(put(Entity::WithdrawnKey(mark)));
+    }
     Ok(plan)
 }
 

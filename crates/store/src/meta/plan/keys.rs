@@ -7,11 +7,13 @@ use std::collections::HashSet;
 
 use ranch_proto::api_key::KeyHash;
 use ranch_proto::directory::Directory;
-use ranch_proto::schema::{KeyRecord, Record, RemoveKey, Revocation, Role, record::Entity};
+use ranch_proto::schema::{
+    KeyRecord, Record, RemoveKey, ReplaceKey, Revocation, Role, record::Entity,
+};
 use ranch_proto::versions::Feature;
 
 use super::tenants::find_usable;
-use super::{Plan, Refusal, child_keys, grants, put};
+use super::{NO_ACTION, Plan, Refusal, child_keys, grants, put};
 
 /// Adds a key of a tenant, or of administrators if it names no tenant.
 pub(super) fn add_key(
@@ -70,22 +72,81 @@ pub(super) fn revoke_of_machines(directory: &Directory, nodes: &[u32]) -> Vec<Re
     held.into_iter().map(revoked).map(Entity::Key).map(put).collect()
 }
 
-/// Revokes a key by its public name, deletes its grants, and revokes its other descendants. These
-/// stay revoked even if a tenants file lists the key again.
+/// Records that a tenants file lists a key.
+pub(super) fn mark_from_file(directory: &Directory, hash: &[u8]) -> Result<Plan, Refusal> {
+    check_version(directory)?;
+    let key = KeyHash::from_slice(hash).and_then(|hash| directory.key_by_hash(&hash));
+    let key = key.ok_or_else(|| Refusal::not_found("there is no key with this hash"))?;
+    let records = vec![put(KeyRecord { from_file: true, ..key.clone() }.into_entity())];
+    Ok(Plan { records, answer: None })
+}
+
+/// Revokes a tenant's key, and gives its children to an operator's key that allows as much.
+pub(super) fn replace_key(directory: &Directory, request: &ReplaceKey) -> Result<Plan, Refusal> {
+    check_version(directory)?;
+    let ReplaceKey { tenant, key_id, successor } = request;
+    let key = find_key(directory, tenant, key_id)?;
+    let heir = find_key(directory, tenant, successor).ok().filter(|heir| {
+        let is_equal = (heir.role, &heir.scope) == (key.role, &key.scope);
+        let is_other = heir.hash != key.hash && heir.parent_hash().is_none();
+        let may_manage = heir.is_manager() || !key.is_manager();
+        !tenant.is_empty() && is_other && may_manage && (is_equal || heir.role() == Role::ReadWrite)
+    });
+    let heir = heir.ok_or_else(|| {
+        Refusal::exists(
+            "the successor must be another key that an operator has added to this tenant, with \
+             the same role, scope and right to manage keys, or without any restriction",
+        )
+    })?;
+    let mut plan = Plan::single(child_keys::revocation(key));
+    if key.from_file {
+        plan.records.push(put(Entity::Key(KeyRecord { from_file: true, ..heir.clone() })));
+    }
+    for child in directory.keys_of(tenant).filter(|it| it.parent_hash() == Some(&key.hash[..])) {
+        if child.expires_ms.unwrap_or(u64::MAX) > heir.expires_ms.unwrap_or(u64::MAX) {
+            let id = &child.key_id;
+            return Err(Refusal::exists(format!(
+                "the successor expires before the child {id}; revoke that, or choose another key"
+            )));
+        }
+        let mut child = child.clone();
+        if let Some(parent) = &mut child.parent {
+            parent.hash = heir.hash.clone();
+        }
+        if let Some(grant) = &mut child.grant {
+            grant.parent = heir.hash.clone();
+        }
+        plan.records.push(put(child.into_entity()));
+    }
+    Ok(plan)
+}
+
+fn check_version(directory: &Directory) -> Result<(), Refusal> {
+    let refusal = || Refusal::invalid(NO_ACTION);
+    // Older nodes do not know these commands, and store this reason.
+    directory.allows(Feature::KeySuccessors).then_some(()).ok_or_else(refusal)
+}
+
+fn find_key<'a>(directory: &'a Directory, owner: &str, id: &str) -> Result<&'a KeyRecord, Refusal> {
+    let found = directory.keys_of(owner).find(|key| key.key_id == id);
+    found.ok_or_else(|| Refusal::not_found(format!("there is no key {id}")))
+}
+
+/// Revokes a key by its public name, and its descendants. These stay revoked even if a tenants file
+/// lists the key again.
 pub(super) fn remove_key(
     directory: &Directory,
     remove: &RemoveKey,
     stamp_ms: u64,
 ) -> Result<Plan, Refusal> {
-    let mut keys = directory.keys_of(&remove.tenant);
-    let Some(key) = keys.find(|key| key.key_id == remove.key_id) else {
-        return Err(Refusal::not_found(format!("there is no key {}", remove.key_id)));
-    };
+    let key = find_key(directory, &remove.tenant, &remove.key_id)?;
     if key.grant.is_some() {
         return Ok(Plan::single(grants::removal(key)));
     }
     let mut plan = revoke(directory, key, remove, stamp_ms)?;
-    let is_granted = |other: &KeyRecord| other.is_granted_by(&key.hash);
+    // An undo of the key's changes needs the records of its grants, which older versions delete.
+    let deletes_grants = !directory.allows(Feature::KeySuccessors);
+    let is_granted = |other: &KeyRecord| deletes_grants && other.is_granted_by(&key.hash);
     plan.records.extend(grants::removals(directory, &key.tenant, is_granted));
     let others = directory.descendants(key).filter(|other| !other.revoked && !is_granted(other));
     plan.records.extend(others.map(child_keys::revocation));

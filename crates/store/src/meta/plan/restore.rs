@@ -7,6 +7,7 @@ use std::collections::HashSet;
 
 use bytes::Bytes;
 use ranch_placement::ShardRing;
+use ranch_proto::child_key::revoke_forgotten;
 use ranch_proto::directory::Directory;
 use ranch_proto::ids::GroupId;
 use ranch_proto::schema::{
@@ -54,6 +55,7 @@ pub(super) fn begin(
             key.manages_keys = None;
         }
     }
+    revoke_forgotten(&mut listed, |mark| Some(directory.withdrawn_keys.get(mark)?.revoked_ms));
     let keys = match keys(directory, &tenant.id, &listed) {
         Err(Refusal { status, .. })
             if request.all_keys_or_none && status == MetaStatus::MetaExists =>
@@ -148,7 +150,8 @@ fn keys(directory: &Directory, owner: &str, keys: &[KeyRecord]) -> Result<Vec<Re
             let name = &key.key_id;
             return Err(Refusal::exists(format!("the key {name} of {owner} is in use already")));
         }
-        restored.push(KeyRecord { from_file: false, ..key.clone() });
+        let from_file = key.from_file && directory.allows(Feature::KeySuccessors);
+        restored.push(KeyRecord { from_file, ..key.clone() });
     }
     child_keys::revoke_orphans(&mut restored);
     Ok(restored.into_iter().map(KeyRecord::into_entity).map(put).collect())

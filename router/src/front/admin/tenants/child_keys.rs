@@ -2,7 +2,7 @@
 //! descendants. The rules are in [`ranch_proto::child_key`], and the meta group enforces them.
 
 use http::{StatusCode, Uri};
-use ranch_api::keys::{CreatedKey, KeyRole, Keys, NewChildKey, Revoked, RevokedKey, RuleRole};
+use ranch_api::keys::{CreatedKey, KeyRole, Keys, NewChildKey, RevokedKey, RuleRole};
 use ranch_proto::Directory;
 use ranch_proto::child_key::{self, ChildKeyError};
 use ranch_proto::schema::{
@@ -70,7 +70,7 @@ pub async fn add(call: &Call<'_>, caller: &Caller, body: Incoming) -> Result<Res
     call_accounting::check_limits(call.app, caller).await?;
     call.app.key_commands.admit(&caller.tenant)?;
     let change = Change::with_secret(action, &mut secret);
-    let key = propose(call, caller, change, "add child key", &body).await?;
+    let (key, _) = propose(call, caller, change, "add child key", &body).await?;
     let key = keys::key_info(&call.app.directory().read(), &key);
     let (tenant_id, api_key) = (caller.tenant.clone(), secret.expose().to_owned());
     Ok(response::json(StatusCode::CREATED, &CreatedKey { tenant_id, api_key, key }))
@@ -88,10 +88,8 @@ pub async fn revoke(call: &Call<'_>, caller: &Caller, key_id: &str) -> Result<Re
     call.app.key_commands.admit(if action.is_ok() { &of_key } else { &caller.tenant })?;
     call_token::defer();
     let change = Change::from(action);
-    let key = propose(call, caller, change, "revoke descendant", key_id.as_bytes()).await?;
-    let revoked =
-        RevokedKey { tenant_id: key.tenant, key_id: key.key_id, status: Revoked::Revoked };
-    Ok(response::json(StatusCode::OK, &revoked))
+    let (_, ended) = propose(call, caller, change, "revoke descendant", key_id.as_bytes()).await?;
+    Ok(keys::revoked(call, &caller.tenant, key_id, ended))
 }
 
 /// The key of the request. Administrators and the open tenant have none.
@@ -145,19 +143,20 @@ fn unless_final(
     action.map(Ok)
 }
 
-/// Returns the affected key. `content` distinguishes the request from others with its method.
+/// Returns the affected key, and the ids of the descendants that have ended with it. `content`
+/// distinguishes the request from others with its method.
 async fn propose(
     call: &Call<'_>,
     caller: &Caller,
     change: Change<'_>,
     audit_name: &'static str,
     content: &[u8],
-) -> Result<KeyRecord, ApiError> {
+) -> Result<(KeyRecord, Vec<String>), ApiError> {
     let retry_key = retry_key(call, &Uri::from_static(PATH), content)?;
     let call = &Call { retry_key: retry_key.as_ref(), ..*call };
     let result = change_directory(call, change, audit_name, &caller.tenant).await?;
     match (result.status(), result.record.and_then(|record| record.entity)) {
-        (MetaStatus::MetaOk, Some(Entity::Grant(key))) => Ok(key),
+        (MetaStatus::MetaOk, Some(Entity::Grant(key))) => Ok((key, result.descendants)),
         // A concurrent change has come first.
         (MetaStatus::MetaInvalid, _) => Err(ApiError::NotNow { reason: result.reason }),
         (MetaStatus::MetaNotBootstrapped, _) => Err(ForwardError::Unavailable.into()),

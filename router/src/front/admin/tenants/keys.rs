@@ -4,20 +4,23 @@
 
 use bytes::Bytes;
 use http::StatusCode;
-use ranch_api::keys::{CreatedKey, Key, KeyRole, KeyStatus, Keys, NewKey, Revoked, RevokedKey};
+use ranch_api::keys::{
+    CreatedKey, EndedKey, Key, KeyRole, KeyStatus, Keys, NewKey, Revoked, RevokedKey,
+};
 use ranch_api::tenants_file::HASH_PREFIX;
 use ranch_proto::Directory;
 use ranch_proto::api_key::{self, CHOSEN_KEY_MIN, Secret};
-use ranch_proto::schema::{KeyRecord, RemoveKey, Role, meta_command::Action, record};
+use ranch_proto::schema::{KeyRecord, RemoveKey, ReplaceKey, Role, meta_command::Action, record};
+use ranch_proto::versions::Feature;
 
-use super::{TENANT_ID, input, propose};
-use crate::core::describe::{Description, Parameter, STRING, argument, json};
+use super::{TENANT_ID, input, propose, record_of};
+use crate::core::describe::{Description, Parameter, STRING, argument, json, query};
 use crate::core::error::ApiError;
 use crate::core::forward::ForwardError;
 use crate::core::metadata::tenant_records::key_record;
 use crate::core::request::call::Call;
 use crate::core::scrolls::scope;
-use crate::front::admin::change::Change;
+use crate::front::admin::change::{Change, change_directory};
 use crate::http::date;
 use crate::http::response::{self, Response};
 
@@ -107,19 +110,46 @@ pub async fn revoke(call: &Call<'_>, tenant: &str, key_id: &str) -> Result<Respo
         call.app.catch_up().await?;
         call.app.tenant(tenant)?;
     }
-    removed?;
-    let (tenant_id, key_id) = (tenant.to_owned(), key_id.to_owned());
-    Ok(response::json(StatusCode::OK, &RevokedKey { tenant_id, key_id, status: Revoked::Revoked }))
+    Ok(revoked(call, tenant, key_id, removed?))
 }
 
-pub(crate) async fn remove(call: &Call<'_>, tenant: &str, key_id: &str) -> Result<(), ApiError> {
-    let (audit_name, missing) = match tenant {
+/// The response to a revocation.
+pub(super) fn revoked(call: &Call<'_>, tenant: &str, key_id: &str, ended: Vec<String>) -> Response {
+    let directory = call.app.directory().read();
+    let with_label = |key_id: String| {
+        let key = directory.all_keys_of(tenant).find(|key| key.key_id == key_id);
+        EndedKey { key_id, label: key.map(|key| key.label.clone()) }
+    };
+    let descendants = ended.into_iter().map(with_label).collect();
+    let (tenant_id, key_id, status) = (tenant.to_owned(), key_id.to_owned(), Revoked::Revoked);
+    response::json(StatusCode::OK, &RevokedKey { tenant_id, key_id, status, descendants })
+}
+
+/// Returns the ids of the descendants that have ended with the key.
+pub(crate) async fn remove(
+    call: &Call<'_>,
+    owner: &str,
+    key_id: &str,
+) -> Result<Vec<String>, ApiError> {
+    let (audit_name, missing) = match owner {
         "" => ("revoke admin key", ApiError::NoAdminKey),
         _ => ("revoke key", ApiError::NoKey),
     };
-    let remove = RemoveKey { tenant: tenant.to_owned(), key_id: key_id.to_owned(), forget: false };
-    match propose(call, Action::RemoveKey(remove), audit_name, tenant).await {
-        Ok(_) => Ok(()),
+    let (tenant, key_id) = (owner.to_owned(), key_id.to_owned());
+    let action = match call.query.get("successor").map(str::to_owned) {
+        None => Action::RemoveKey(RemoveKey { tenant, key_id, forget: false }),
+        Some(successor) if call.app.directory().read().allows(Feature::KeySuccessors) => {
+            Action::ReplaceKey(ReplaceKey { tenant, key_id, successor })
+        }
+        Some(_) => {
+            let reason = "a successor needs cluster version 9; upgrade all nodes first".to_owned();
+            return Err(ApiError::NotNow { reason });
+        }
+    };
+    let result = change_directory(call, action.into(), audit_name, owner).await?;
+    let descendants = result.descendants.clone();
+    match record_of(result, owner) {
+        Ok(_) => Ok(descendants),
         Err(ApiError::NoTenant { .. }) => Err(missing),
         Err(ApiError::Exists { reason }) => Err(ApiError::NotNow { reason }),
         Err(error) => Err(error),
@@ -218,8 +248,12 @@ pub const ADD: Description = Description::new(
 
 pub const REVOKE: Description = Description::new(
     "Revoke a key",
-    &[TENANT_ID, KEY_ID],
-    &[json::<RevokedKey>(200, "The key is revoked.")],
+    &[
+        TENANT_ID,
+        KEY_ID,
+        query("successor", STRING, "The id of a key that takes over the descendants."),
+    ],
+    &[json::<RevokedKey>(200, "The key is revoked, and so are the listed descendants.")],
 );
 
 #[cfg(test)]

@@ -123,8 +123,9 @@ const COMMANDS_NOT_GENERATED: &[(&str, &[&str])] = &[
     ),
     (
         "belongs to the tenants file: `router/tests/http`",
-        &["meta SetTenant", "meta PutFileEntries"],
+        &["meta SetTenant", "meta PutFileEntries", "meta MarkFileKey"],
     ),
+    ("has its own model: `router/tests/http/access_model.rs`", &["meta ReplaceKey"]),
     ("changes no tenant: `router/tests/http`", &["meta SetSecret"]),
     ("ends another client's request: `sim` and `router/tests/http`", &["shard Cancel"]),
     ("needs a service for embeddings: `tests/cli/meaning.rs`", &["shard Vectors"]),
