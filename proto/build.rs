@@ -21,6 +21,9 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     config.boxed(".ranch.v1.Command.drop_copies").boxed(".ranch.v1.RangeProgress.erasure");
     config.boxed(".ranch.v1.Reply.body.meta").boxed(".ranch.v1.StepPlan.action.long_op");
     // These fields are rarely set. Unboxed, they would enlarge every operation and change.
+    config.boxed(".ranch.v1.Command.ancestors").boxed(".ranch.v1.ChangeDetails.ancestors");
+    config.boxed(".ranch.v1.Operation.ancestors");
+    config.boxed(".ranch.v1.Op.undone").boxed(".ranch.v1.ChangeDetails.undone");
     config.boxed(".ranch.v1.Op.origin").boxed(".ranch.v1.ChangeDetails.origin");
     config.boxed(".ranch.v1.Command.add_parts").boxed(".ranch.v1.CommandResult.upload");
     config.boxed(".ranch.v1.Op.uploaded");

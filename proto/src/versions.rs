@@ -40,6 +40,8 @@ pub const PROTOCOLS: VersionRange = VersionRange { min: 4, max: 4 };
 /// A feature that requires a minimum cluster version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Feature {
+    /// Changes record their key's ancestors. An undo by key reverses expiries, and merges texts.
+    CompleteUndo,
     // Every served cluster has these. They remain to replay older entries and read older data.
     /// Shards keep the texts that a batch with writes has read, for its retries.
     KeptReads,
@@ -141,6 +143,7 @@ impl Feature {
             | Self::ProtectedDeletions => 8,
             Self::MachineKeys | Self::LastMarks | Self::HistoryShares | Self::UploadEviction => 7,
             Self::KeySuccessors => 9,
+            Self::CompleteUndo => 9,
             Self::ErasureAcrossMoves
             | Self::RefreshGrace
             | Self::SetAside

@@ -35,6 +35,8 @@ export class StartView {
 	#mayWrite = false;
 	/** The names of keys, by scope and id. @type {Map<string, string>} */
 	#authors = new Map();
+	/** The keys that the server lists, newest first. @type {string[]} */
+	#keyIds = [];
 
 	/** @param {App} app */
 	constructor(app) {
@@ -81,6 +83,7 @@ export class StartView {
 		try {
 			await this.load();
 			this.#mayWrite = await this.#app.permissions.mayWrite('');
+			await this.#loadAuthors();
 		} catch (error) {
 			if (!(error instanceof Refusal)) throw error;
 			if (client.role === 'admin' && !client.tenant) return;
@@ -164,6 +167,21 @@ export class StartView {
 		update(this.list, table, this.#hasMore && button('More phexts', more));
 	}
 
+	/** Older servers do not list the keys. */
+	async #loadAuthors() {
+		const {client} = this.#app;
+		const {scope} = client;
+		const [authors, own] = await Promise.all(
+			['authors', 'identity'].map(path => client.json(path).catch(() => null))
+		);
+		/** @type {{ key_id: string, key_label: string | null }[]} */
+		const keys = authors?.results ?? [];
+		this.#keyIds = keys.map(key => key.key_id).reverse();
+		for (const {key_id: id, key_label: label} of keys) {
+			this.#authors.set(`${scope} ${id}`, label ?? (id === own?.key_id ? 'you' : id));
+		}
+	}
+
 	/** Who has made a change. @param {Change} change */
 	#author(change) {
 		const {client} = this.#app;
@@ -172,7 +190,7 @@ export class StartView {
 		const key = `${client.scope} ${id}`;
 		if (!this.#authors.has(key)) {
 			this.#authors.set(key, id);
-			// A change has only the key's id. The history also has its label.
+			// The key is new, or a scope hides it. The history has its label, too.
 			const params = {p, after: revision + 1, limit: 1};
 			client.json(`history/${encode(change.coordinate)}`, {params}).then(
 				({results: [version]}) => {
@@ -187,7 +205,14 @@ export class StartView {
 	}
 
 	async #undoKey() {
-		(await import('./undo.js')).undoKey(this.#app);
+		const {client, watch} = this.#app;
+		await this.#loadAuthors();
+		const ids = [...watch.recent.flatMap(change => change.key_id ?? []), ...this.#keyIds];
+		const options = ids.map(id => {
+			const name = this.#authors.get(`${client.scope} ${id}`) ?? id;
+			return [id, name === id ? id : `${name} (${id})`];
+		});
+		(await import('./undo.js')).undoKey(this.#app, Object.fromEntries(options));
 	}
 
 	#drawChanges() {
@@ -216,7 +241,8 @@ export class StartView {
 				this.#mayWrite && change.cause !== 'expiry' && button('Undo…', undo, props)
 			);
 		});
-		this.undoKey.hidden = !this.#mayWrite || !watch.recent.some(change => change.key_id);
+		const hasKeys = this.#keyIds.length > 0 || watch.recent.some(change => change.key_id);
+		this.undoKey.hidden = !this.#mayWrite || !hasKeys;
 		const hint =
 			watch.state === 'off'
 				? 'This server does not report changes.'

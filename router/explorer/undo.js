@@ -1,6 +1,5 @@
 // Undoes one change, or what one key has changed in all phexts. Both show a preview first.
 
-import {encode} from './address.js';
 import {Refusal} from './client.js';
 import {ask} from './dialogs.js';
 import {h, plural} from './dom.js';
@@ -13,14 +12,15 @@ const WORDS = {
 	...RESTORED,
 	'changed-later': 'changed since',
 	'changed-between': 'only partly undone',
-	'moved-here': 'cannot move back'
+	'moved-here': 'cannot move back',
+	missed: 'earlier version gone'
 };
 
 /** @param {string} title @param {Listed[]} scrolls the first ones @param {number} total */
 function section(title, scrolls, total) {
 	const rows = scrolls.map(({p, coordinate, change, reason}) => ({
 		c: `${p}: ${coordinate}`,
-		change: change ?? reason ?? ''
+		change: change ?? reason ?? 'missed'
 	}));
 	return h(
 		'div',
@@ -30,8 +30,15 @@ function section(title, scrolls, total) {
 	);
 }
 
-/** @param {{ scrolls: Listed[], total: number }} kept */
-const keptSection = kept => section('Kept, because of later changes', kept.scrolls, kept.total);
+/**
+ * What an undo leaves to a person; null if it is complete.
+ * @param {{ kept?: { scrolls: Listed[], total: number }, missed?: Listed[] }} report
+ */
+function leftOver({kept = {scrolls: [], total: 0}, missed = []}) {
+	const total = kept.total + missed.length;
+	const title = 'Not undone; edit each, or restore a version from its history';
+	return total ? section(title, [...kept.scrolls, ...missed], total) : null;
+}
 
 /** @param {App} app @param {Change} change */
 export function undoChange(app, {p, coordinate, revision, op, cause}) {
@@ -59,38 +66,19 @@ export function undoChange(app, {p, coordinate, revision, op, cause}) {
 	});
 }
 
-/**
- * A key's label and id. Only the history has labels.
- * @param {Client} client
- * @param {Change} change
- */
-async function keyName(client, {p, coordinate, revision, key_id: id = ''}) {
-	const params = {p, after: revision + 1, limit: 1};
-	const history = await client.json(`history/${encode(coordinate)}`, {params}).catch(() => null);
-	const version = history?.results[0];
-	return version?.key_id === id && version.key_label ? `${version.key_label} (${id})` : id;
-}
-
-/** Offers the keys that have made the recent changes. @param {App} app */
-export async function undoKey(app) {
+/** @param {App} app @param {Record<string, string>} options the names of keys, by their ids */
+export async function undoKey(app, options) {
 	const {client, watch} = app;
 	const files = new Files(app, '*', true);
-	const latest = watch.recent.filter(
-		({key_id: id}, i, all) => id && all.findIndex(other => other.key_id === id) === i
-	);
-	const [own, ...names] = await Promise.all([
-		client.json('identity').catch(() => null),
-		...latest.map(change => keyName(client, change))
-	]);
-	const options = Object.fromEntries(latest.map(({key_id: id}, i) => [id, names[i]]));
-	const minutes = (Date.now() - Date.parse(latest[0]?.modified ?? '')) / 60_000;
+	const own = await client.json('identity').catch(() => null);
+	const minutes = (Date.now() - Date.parse(watch.recent[0]?.modified ?? '')) / 60_000;
 	const value = Object.entries(MINUTES).find(([, most]) => minutes < most)?.[0] ?? '7d';
 	const hint = 'An age such as 90s, 10m, 2h or 3d, or a revision.';
 	/** Has revisions instead of an age, so that the undo does no more than its preview. */
 	let previewed = {};
 	ask({
 		title: 'Undo a key’s changes',
-		text: 'This undoes the work of everybody who uses the key, in all phexts. What other keys have written stays. The history keeps the undone versions.',
+		text: 'This undoes the work of everybody who uses the key, or a key created with it, in all phexts. What other keys have written stays. The history keeps the undone versions.',
 		fields: [
 			{name: 'by', label: 'Key', options: {'': 'Choose a key', ...options}, required: true},
 			{name: 'since', label: 'Since', value, required: true, suggestions: AGES, hint}
@@ -102,24 +90,25 @@ export async function undoKey(app) {
 			if (!by) return null;
 			const {at, until} = await client.json('diff', {params: {at: since, limit: 0}});
 			const params = {recursive: true, by, at, until};
-			const {changes, total, deleted, kept} = await files.range('POST', 'restore/*', params);
+			const report = await files.range('POST', 'restore/*', params);
+			const {changes, total, deleted} = report;
+			const left = leftOver(report);
 			if (isCurrent()) previewed = params;
-			if (!total && !kept) throw new Refusal(400, 'There is nothing to undo since then.');
+			if (!total && !left) throw new Refusal(400, 'There is nothing to undo since then.');
 			return h(
 				'div',
 				{},
 				by === own?.key_id && h('p', {class: 'bad'}, 'You are signed in with this key.'),
 				deleted > 0 && h('p', {class: 'bad'}, `This deletes ${plural(deleted, 'note')}.`),
 				section(`Changes by ${options[by]} to undo`, changes, total),
-				kept && keptSection(kept)
+				left
 			);
 		},
 		run: async (_, progress) => {
-			const {scrolls, kept} = await files.range('POST', 'restore/*', previewed, progress);
-			const title = `Undid the changes in ${plural(scrolls, 'note')}`;
-			return kept
-				? () => ask({title, preview: async () => keptSection(kept)})
-				: app.say(`${title}.`);
+			const report = await files.range('POST', 'restore/*', previewed, progress);
+			const title = `Undid the changes in ${plural(report.scrolls, 'note')}`;
+			const left = leftOver(report);
+			return left ? () => ask({title, preview: async () => left}) : app.say(`${title}.`);
 		}
 	});
 }

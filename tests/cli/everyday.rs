@@ -86,8 +86,9 @@ async fn a_revert_by_key_lists_what_it_keeps() {
     let by = format!("--by={}", history["results"][0]["key_id"].as_str().unwrap());
     let diff = stdout(&run(&["diff", &by, "--at=1h", "--until=2"]).await);
     assert_eq!(diff, "created\tindex\ta\ncreated\tindex\tb\tchanged again since\n");
-    let report = stdout(&run(&["revert", &by, "--at=1h", "--until=2"]).await);
-    assert!(report.starts_with("kept\tindex\tb\t"), "{report}");
+    let undo = run(&["revert", &by, "--at=1h", "--until=2"]).await;
+    let is_listed = text(&undo.stdout).starts_with("kept\tindex\tb\t");
+    assert!(is_listed && undo.status.code() == Some(3), "{undo:?}");
     assert_eq!(stdout(&run(&["list"]).await), "b\n");
 }
 

@@ -79,6 +79,36 @@ async fn a_diff_beyond_the_history_points_to_the_revert_that_still_works() {
     }
     assert!(refusal(&run("diff notes/ --at 1").await).contains("--dry-run"));
     assert!(stdout(&run("revert -r notes/ --at 1 --dry-run").await).contains("1 brought back"));
+    assert!(refusal(&run("revert -r --all --at 1").await).contains("add --skip-lost"));
+    assert!(!refusal(&run("revert -r --all --at 1 --until 2").await).contains("--skip-lost"));
+}
+
+#[tokio::test]
+async fn an_incomplete_undo_names_its_scrolls_and_fails() {
+    let (ranch, key) = small_ranch("will").await;
+    let run = async |key: &str, line: &str| cli(&ranch, key.trim(), line.split(' ')).await;
+    let agent = stdout(&run(&key, "key add agent").await);
+    for (key, line) in [
+        (&key, "write erased old"),
+        (&agent, "write erased new"),
+        (&key, "history erased --erase"),
+        (&agent, "write shared new"),
+        (&key, "write shared mine"),
+        (&key, "key revoke agent"),
+        (&key, "revert --by agent --at 1 --skip-lost --dry-run"),
+    ] {
+        stdout(&run(key, line).await);
+    }
+    for (pattern, line) in [("erased", "missed\tindex\terased"), ("shared", "kept\tindex\tshared")]
+    {
+        let undo = run(&key, &format!("revert {pattern} --by agent --at 1 --skip-lost")).await;
+        assert!(undo.status.code() == Some(3) && text(&undo.stdout).contains(line), "{undo:?}");
+    }
+
+    // The next tenant with this id does not know the label.
+    stdout(&run("", "tenant purge will --yes").await);
+    let key = stdout(&run("", "tenant add will").await);
+    assert!(refusal(&run(&key, "diff --by agent --at 0").await).contains("400"));
 }
 
 #[tokio::test]

@@ -89,6 +89,14 @@ test('recent changes name an agent, whose work is undone after a preview', { ski
   await page.getByText('Undid the changes in 1 note').waitFor();
   assert.equal(await ranch.api(`read/${long}?p=undo`), 'old');
   assert.equal(await ranch.api('read/shared.md?p=undo'), 'mine');
+
+  await ranch.api(`admin/tenants/demo/keys/${id}`, { method: 'DELETE' });
+  const later = Array.from({ length: 210 }, (_, i) => [`later/${i}`, 'hay']);
+  await ranch.write('undo', Object.fromEntries(later));
+  await page.reload();
+  await page.locator('.changes li', { hasText: 'by you' }).first().waitFor();
+  await tap(page, 'Undo a key’s changes…');
+  await keys.selectOption({ label: `gardener (${id})` });
 });
 
 /** @param {object} scope @returns {Promise<string>} a key that can write only there */
@@ -175,6 +183,8 @@ test('a person creates a key for an agent, and revokes it', { skip }, async () =
   assert.deepEqual(await violations(page), []);
   const row = page.getByRole('row').filter({ hasText: '<b>claude</b>' });
   const id = await row.getByRole('rowheader').innerText();
+  const box = await row.getByRole('button').boundingBox();
+  assert.ok(box && box.x + box.width <= PHONE.viewport.width, 'Revoke is off the screen');
   await tap(page, `Revoke ${id}`);
   await page.getByLabel('to confirm').fill(id);
   await tap(page, 'Revoke');

@@ -30,7 +30,7 @@ const DEPENDENCIES: &[(&str, &[&str])] = &[
     ("markdown", &["front-matter", "proto"]),
     ("merge", &["front-matter"]),
     ("net", &["compression", "config", "platform", "proto"]),
-    ("store", &["compression", "markdown", "placement", "platform", "proto", "search"]),
+    ("store", &["compression", "markdown", "merge", "placement", "platform", "proto", "search"]),
     ("raft", &["config", "platform", "proto", "store"]),
     (
         "node",

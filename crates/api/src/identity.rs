@@ -23,3 +23,18 @@ pub struct TenantIdentity {
     pub file_max_bytes: Option<u64>,
     pub cluster_version: u32,
 }
+
+/// The response of `authors`.
+#[derive(Clone, Debug, Deserialize, PartialEq, Eq, Serialize, ToSchema)]
+pub struct Authors {
+    /// Oldest first.
+    pub results: Vec<Author>,
+}
+
+/// A key that `by` can select. It may be revoked.
+#[derive(Clone, Debug, Deserialize, PartialEq, Eq, Serialize, ToSchema)]
+pub struct Author {
+    pub key_id: String,
+    #[schema(required)]
+    pub key_label: Option<String>,
+}

@@ -53,6 +53,16 @@ pub struct RangeReport {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub kept: Option<KeptChanges>,
+    /// For a restore with `by`, from cluster version 9 on: the first 100 scrolls whose version from
+    /// before the key's changes is lost or has expired. Absent if there are none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub missed: Vec<MissedScroll>,
+}
+
+#[derive(Clone, Debug, Deserialize, PartialEq, Serialize, ToSchema)]
+pub struct MissedScroll {
+    pub p: String,
+    pub coordinate: String,
 }
 
 /// The scrolls in which an author's changes remain.
@@ -74,9 +84,9 @@ pub struct KeptScroll {
 #[derive(Clone, Copy, Debug, Deserialize, PartialEq, Serialize, ToSchema)]
 #[serde(rename_all = "kebab-case")]
 pub enum Obstacle {
-    /// Another change follows the author's last one.
+    /// Another change follows the author's last one, and cannot be merged with its undo.
     ChangedLater,
-    /// Another change lies between the author's, so only those after it are undone.
+    /// Such a change lies between the author's, so only those after it are undone.
     ChangedBetween,
     /// The author has moved the scroll here, and the undo does not bring back its source.
     MovedHere,

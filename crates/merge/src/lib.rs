@@ -72,6 +72,20 @@ pub fn merge(path: &str, versions: [&str; 3]) -> Option<String> {
     Some(endings::restored(&merged, versions))
 }
 
+/// As [`merge`], but different insertions at one place are a conflict, because one may replace the
+/// other.
+pub fn merge_strictly(path: &str, versions: [&str; 3]) -> Option<String> {
+    let normalized = versions.map(endings::normalized);
+    let [base, local, remote] = normalized.each_ref().map(|text| lines(text));
+    let [ours, theirs] = [&local, &remote].map(|it| sequence::Alignment::of(&base, it).insertions);
+    let includes = |all: &[&str], part: &[&str]| all.starts_with(part) || all.ends_with(part);
+    let agree = ours.into_iter().zip(theirs).all(|(here, there)| {
+        let (here, there) = (&local[here], &remote[there]);
+        includes(here, there) || includes(there, here)
+    });
+    if agree { merge(path, versions) } else { None }
+}
+
 /// Each line of these texts, and of the result, ends with `\n`.
 fn merge_texts(path: &str, versions: [&str; 3]) -> Option<String> {
     if let Some(text) = pick(versions) {

@@ -345,6 +345,7 @@ impl ShardGroup {
             independent: true,
             idempotency: None,
             key_id: String::new(),
+            ancestors: None,
             ..command.clone()
         })
     }

@@ -185,6 +185,8 @@ syntax::routes! {
         DELETE   Writes operations::CANCEL => operations::cancel(call, caller, id);
     "identity"          [OTHER,        Json,    Rejected,      Zero]
         GET|HEAD Reads  identity::SHOW     => ready(identity::respond(call, caller));
+    "authors"           [OTHER,        Strict,  Rejected,      Always(PAGE)]
+        GET|HEAD Reads  identity::AUTHORS  => ok(identity::list_authors(call, caller));
     "usage"             [OTHER,        Json,    Rejected,      Zero]
         GET|HEAD Reads  usage::SHOW        => usage::respond(call, caller);
     "permissions"       [OTHER,        Strict,  Rejected,      Zero]

@@ -1,7 +1,9 @@
 //! Differences and restores of one key's changes. The model covers their combinations.
 
+use ranch_proto::versions::Feature;
 use serde_json::{Value, json};
 
+use crate::child_keys;
 use crate::mcp::answer_of;
 use crate::scopes::add_key;
 use crate::support::{ADMIN, Router, WILL, send, succeed};
@@ -138,4 +140,126 @@ async fn an_undo_finds_a_note_under_its_current_name() {
     succeed(&will, "POST move?from=projects/&to=done/").await;
     succeed(&will, "DELETE history/done/plan").await;
     assert_eq!(send(&will, "GET read/inbox/plan?at=1").await.status, 410);
+}
+
+#[tokio::test]
+async fn an_undo_merges_with_edits_of_other_lines_exactly_once() {
+    let (router, will) = Router::with_client(WILL).await;
+    let (anna, _) = add_key(&router, json!([{"p": "index"}])).await;
+    let (bob, _) = child_keys::create(&router, &will, json!({"label": "bob"})).await;
+    let note = |[budget, idea, day]: [&str; 3]| format!("Budget: {budget}\n\n{idea}\n\n- {day}\n");
+    for (client, lines) in [
+        (&will, ["400", "None", "Monday"]),
+        (&anna, ["900", "None", "Monday"]),
+        (&will, ["900", "None", "Tuesday"]),
+        (&anna, ["950", "None", "Tuesday"]),
+        (&bob, ["950", "Goats", "Tuesday"]),
+    ] {
+        succeed(client, &format!("PUT write/a.md {}", note(lines))).await;
+    }
+    let diff = succeed(&will, "GET diff?at=1&by=Anna").await.json();
+    assert!(diff["results"][0]["after"]["revision"] == 4 && diff["results"][0]["kept"].is_null());
+    for (query, scrolls, lines) in [
+        ("at=1&by=Anna&dry_run=true", 1, ["950", "Goats", "Tuesday"]),
+        ("at=3&by=Anna", 1, ["900", "Goats", "Tuesday"]),
+        ("at=5&operation=true", 1, ["950", "Goats", "Tuesday"]),
+        ("at=1&by=Anna", 1, ["400", "Goats", "Tuesday"]),
+        ("at=1&by=Anna", 0, ["400", "Goats", "Tuesday"]),
+        ("at=1&by=bob", 1, ["400", "None", "Tuesday"]),
+    ] {
+        let report = succeed(&will, &format!("POST restore/*?recursive=true&{query}")).await.json();
+        let found = send(&will, "GET read/a.md").await;
+        assert_eq!(found.text(), note(lines), "a wrong merge after {query}");
+        assert!(report["scrolls"] == scrolls && report["kept"].is_null(), "{query}: {report}");
+    }
+}
+
+#[tokio::test]
+async fn a_merged_note_moves_back_without_a_second_copy() {
+    let (router, will) = Router::with_client(WILL).await;
+    let (anna, _) = add_key(&router, json!([{"p": "index"}])).await;
+    // Each note fills a step, so the undo plans the move's target after it has written the source.
+    let filler = "hay".repeat(80_000);
+    for (client, top) in [(&will, "old\n\nmine"), (&anna, "new\n\nmine"), (&will, "new\n\nours")] {
+        for name in ["a", "b", "c", "d", "e", "f"] {
+            succeed(client, &format!("PUT write/notes/{name}.md {top}\n\n{filler}")).await;
+        }
+    }
+    succeed(&anna, "POST move?from=notes/&to=old/").await;
+    let report = succeed(&will, "POST restore/*?recursive=true&at=6&by=Anna").await.json();
+    let left = succeed(&will, "GET list/old/").await;
+    assert_eq!(left.text(), "", "the undo has duplicated a scroll: {report}");
+    assert!(
+        succeed(&will, "GET read/notes/a.md").await.text() == format!("old\n\nours\n\n{filler}")
+    );
+}
+
+#[tokio::test]
+async fn an_undo_merges_nothing_before_the_upgrade_or_into_another_note() {
+    let (router, will) = Router::with_client(WILL).await;
+    let (anna, _) = add_key(&router, json!([{"p": "index"}])).await;
+    router.set_version(Feature::CompleteUndo.since() - 1);
+    let (laptop, _) =
+        child_keys::create(&router, &will, json!({"label": "laptop", "manages_keys": true})).await;
+    let (job, _) = child_keys::create(&router, &laptop, json!({"label": "job"})).await;
+    for (client, request) in [
+        (&will, "PUT write/a.md one\ntwo\n"),
+        (&anna, "PUT write/a.md one\n"),
+        (&will, "PUT write/a.md zero\none\n"),
+        (&job, "PUT write/b.md hay"),
+    ] {
+        succeed(client, request).await;
+    }
+    let undo = async |by: &str| {
+        succeed(&will, &format!("POST restore/*?recursive=true&at=1&by={by}")).await.json()
+    };
+    assert_eq!(undo("Anna").await["kept"]["total"], 1);
+    router.set_version(Feature::CompleteUndo.since());
+    assert_eq!(undo("laptop").await["deleted"], 1, "the undo has missed a descendant");
+    succeed(&will, "DELETE delete/a.md").await;
+    succeed(&will, "PUT write/a.md zero\none\n").await;
+    assert_eq!(undo("Anna").await["kept"]["total"], 1);
+}
+
+#[tokio::test]
+async fn a_merge_spares_what_the_owner_has_written_again() {
+    let (router, will) = Router::with_client(WILL).await;
+    let (anna, _) = add_key(&router, json!([{"p": "index"}])).await;
+    let (bob, _) = child_keys::create(&router, &will, json!({"label": "bob"})).await;
+    let undo = |by| format!("POST restore/*?recursive=true&at=2&by={by}");
+    for (client, request) in [
+        (&will, "PUT write/a.md a\nb\nc\nd\n"),
+        (&will, "PUT write/price.md a\nprice: 5\nc\n"),
+        (&anna, "PUT write/price.md a\nc\n"),
+        (&will, "PUT write/price.md a\nprice: 6\nc\n"),
+        (&anna, "PUT write/a.md a1\nb\nc\nd\n"),
+        (&bob, "PUT write/a.md a1\nb1\nc\nd\n"),
+        (&anna, "PUT write/a.md a1\nb1\nc1\nd\n"),
+        (&will, "PUT write/a.md a1\nb1\nc1\nd1\n"),
+        (&will, undo("bob").as_str()),
+        (&will, "PUT write/a.md a1\nb1\nc1\nd1\n"),
+    ] {
+        succeed(client, request).await;
+    }
+    let report = succeed(&will, &undo("Anna")).await.json();
+    send(&will, "GET read/a.md").await.is(200, "a\nb1\nc\nd1\n");
+    send(&will, "GET read/price.md").await.is(200, "a\nprice: 6\nc\n");
+    assert_eq!(report["kept"]["scrolls"][0]["coordinate"], "price.md", "{report}");
+}
+
+#[tokio::test]
+async fn an_undo_removes_a_deadline_even_if_it_cannot_merge() {
+    let (router, will) = Router::with_client(WILL).await;
+    let (anna, _) = add_key(&router, json!([{"p": "index"}])).await;
+    let long = "hay ".repeat(80_000);
+    for (name, old, new) in [("short", "old", "new"), ("long", long.as_str(), long.as_str())] {
+        let at = succeed(&will, &format!("PUT write/{name} {old}")).await;
+        succeed(&anna, &format!("PUT write/{name}?ttl_s=3600 {new}")).await;
+        succeed(&will, &format!("POST insert?c={name} er")).await;
+        let at = at.header("x-ranch-revision");
+        succeed(&will, &format!("POST restore/{name}?recursive=true&at={at}&by=Anna")).await;
+        let found = succeed(&will, &format!("GET read/{name}")).await;
+        assert!(!found.headers.contains_key("x-ranch-ttl"), "the key's deadline remains: {name}");
+        assert!(found.text() == format!("{new}er"), "{name}");
+    }
 }

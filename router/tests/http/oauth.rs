@@ -266,9 +266,11 @@ async fn a_token_creates_no_keys_and_ends_with_any_ancestor() {
     let of_laptop = sign_in(&router, &below).await;
     let token = router.client(text(&own, "access_token"));
     assert_eq!(token.post("/api/v2/keys", r#"{"label":"more"}"#).await.status, 401);
-    assert_eq!(status_with(&router, &of_laptop).await, 200);
+    assert!(may_write(&router, &of_laptop, "index", "a").await);
     assert_eq!(child_keys::revoke(&will, &laptop).await.status, 200);
     assert_eq!(status_with(&router, &of_laptop).await, 401);
+    let undone = will.post("/api/v2/restore/*?recursive=true&at=0&by=laptop", "").await;
+    assert_eq!(undone.json()["deleted"], 1, "the undo has missed an ended grant");
     let listed = will.get("/api/v2/keys").await.json();
     assert_eq!(child_keys::revoke(&will, &listed["keys"][0]).await.status, 200);
     assert_eq!(status_with(&router, &own).await, 401);

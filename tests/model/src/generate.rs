@@ -10,8 +10,8 @@ use fastrand::Rng;
 use crate::http;
 use crate::op::{
     ANY_REVISION, Access, Action, Admin, Api, BodyHash, Content, Fault, FolderChange, Format,
-    Grant, Lifetime, Listing, Moment, OWNER, Op, OwnKeys, Place, Query, Revision, Rule, Transfer,
-    Verb,
+    Grant, Lifetime, Listing, Moment, OWNER, Op, OwnKeys, Place, Query, Revision, Rule, Selection,
+    Transfer, Verb,
 };
 use crate::spec::Tenant;
 use crate::spec::expiry::Span;
@@ -451,7 +451,35 @@ impl Draw<'_> {
         let (at, skips_lost) = (self.moment(), self.chance(25));
         let until = self.uses(Links, 40).then(|| self.moment());
         let by = self.author();
+        if let Some(by) = by.filter(|_| self.chance(30)) {
+            return self.plan_undo(by);
+        }
         self.folder(FolderChange::Restore { selection, at, until, by, skips_lost })
+    }
+
+    /// Writes a note. Then a key's family and the owner take turns at adding a first line, the note
+    /// may expire, and the owner undoes the key's changes twice.
+    fn plan_undo(&mut self, by: usize) -> Action {
+        let (place, revision) = (self.place(), self.tenant.revision());
+        let write = |text: &str, lifetime| {
+            let verb = Verb::Write(Content::text(text), lifetime);
+            Action::Change(Access { place: place.clone(), verb, condition: Vec::new() })
+        };
+        let (mut text, mut ops) = ("hay\n".to_owned(), Vec::new());
+        let first = write(&text, Lifetime::Default);
+        for turn in 0..self.rng.u64(1..=4) {
+            text = format!("{}\n{text}", revision + turn);
+            let key = if turn % 2 == 0 { pick(self.rng, &self.tenant.family(by)) } else { OWNER };
+            ops.push(Op { key, ..Op::new(write(&text, self.lifetime())) });
+        }
+        ops.extend(self.uses(Waits, 50).then(|| Op::new(self.wait())));
+        let (selection, at) =
+            (Selection { phext: None, pattern: "*".to_owned() }, Moment::Revision(revision + 1));
+        let change =
+            FolderChange::Restore { selection, at, until: None, by: Some(by), skips_lost: false };
+        ops.extend([self.folder(change.clone()), self.folder(change)].map(Op::new));
+        self.planned.extend(ops.into_iter().rev());
+        first
     }
 
     /// Sometimes the key of a recent change.

@@ -60,6 +60,8 @@ pub struct Change {
     pub origin: Option<Revision>,
     /// The version at the same place that a restore has brought back.
     pub reverts_to: Option<Revision>,
+    /// The changes that a restore has merged out of that version.
+    pub undone: Vec<Revision>,
     /// The number of the key that made the change.
     pub key: Option<usize>,
     /// The last deadline that the version had.
@@ -309,6 +311,7 @@ impl Change {
             cause,
             origin,
             reverts_to,
+            undone: Vec::new(),
             key,
             deadline,
             modified,

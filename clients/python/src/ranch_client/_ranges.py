@@ -106,6 +106,7 @@ def _report(answer: dict[str, Any]) -> Report:
         id=answer.get("id"),
         undoable=answer.get("undoable"),
         kept=tuple(KeptChange(it["p"], it["coordinate"], it["reason"]) for it in kept),
+        missed=tuple((it["p"], it["coordinate"]) for it in answer.get("missed", ())),
     )
 
 

@@ -242,6 +242,8 @@ class Report:
     undoable: bool | None = field(default=None, compare=False)
     # For a restore with `by`: the first 100 such scrolls. `diff` lists all.
     kept: tuple[KeptChange, ...] = ()
+    # Likewise: the phexts and paths of scrolls whose earlier version is lost or has expired.
+    missed: tuple[tuple[str, str], ...] = ()
 
 
 @dataclass(frozen=True, slots=True)

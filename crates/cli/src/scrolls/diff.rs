@@ -32,7 +32,7 @@ pub struct DiffArgs {
     #[arg(long, value_name = "REVISION|TIME|AGE")]
     #[arg(value_parser = time::past_moment())]
     until: Option<String>,
-    /// Only the changes made with the key that has this id or label.
+    /// Only the changes made with the key that has this id or label, and with its descendants.
     #[arg(long, value_name = "KEY_ID|LABEL")]
     by: Option<String>,
     /// Compare all phexts.

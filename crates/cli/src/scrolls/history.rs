@@ -1,14 +1,14 @@
 //! `ranch history` and `ranch revert`.
 
 use clap::{ArgGroup, Args};
-use http::StatusCode;
+use http::{Method, StatusCode};
 use ranch_api::history::History;
 use ranch_http_client::ClientError;
-use ranch_http_client::api::PhextClient;
+use ranch_http_client::api::{PhextClient, RangeRequest};
 use ranch_proto::Coordinate;
 use ranch_proto::phext::DEFAULT_PHEXT;
 
-use super::ranges::{self, ReportArgs};
+use super::ranges::{self, RangeError, ReportArgs};
 use super::scroll::{phext_clause, phext_client, print_response};
 use super::usage;
 use crate::admin::tenant::cell;
@@ -53,7 +53,9 @@ pub struct HistoryArgs {
   ranch revert notes/todo --at 2026-01-02T03:04:05Z
   ranch revert -r notes/ --at 10m --dry-run   a folder as it was ten minutes ago
   ranch revert -r --all --at 10m              the whole tenant
-  ranch revert --by claude --all --at 1h      what one key has changed in the last hour")]
+  ranch revert --by claude --all --at 1h      what one key has changed in the last hour
+
+With --by, the exit status is 3 if the command lists a scroll that it could not undo.")]
 #[command(group(ArgGroup::new("bulk").args(["recursive", "by"]).multiple(true)))]
 pub struct RevertArgs {
     /// Path or coordinate of the scroll, which may be deleted; with -r, a pattern as for `ranch
@@ -89,8 +91,8 @@ struct ExtentArgs {
     /// Undo only the move, copy, deletion or revert that began after the --at revision.
     #[arg(long, requires = "bulk", conflicts_with = "until")]
     operation: bool,
-    /// Undo only the changes made with the key that has this id or label. Scrolls that others have
-    /// changed since are kept and listed. Implies -r.
+    /// Undo only the changes made with the key that has this id or label, and with its descendants.
+    /// Later edits by others stay. Implies -r.
     #[arg(long, value_name = "KEY_ID|LABEL", conflicts_with = "operation")]
     by: Option<String>,
     /// Skip scrolls whose earlier content was erased or too large to keep.
@@ -157,13 +159,23 @@ pub async fn revert(args: RevertArgs) -> Result<(), CliError> {
     pairs.extend(args.extent.operation.then_some(("operation", "true")));
     pairs.extend(args.extent.by.as_deref().map(|by| ("by", by)));
     pairs.extend(args.extent.skip_lost.then_some(("skip_lost", "true")));
-    let result = ranges::revert(&client, selection, pairs, &args.report).await;
+    let result = ranges::revert(&client, selection.clone(), pairs.clone(), &args.report).await;
     let refusal = match &result {
         Err(CliError::Client(ClientError::Refused { status, .. })) => Some(*status),
         _ => None,
     };
     if refusal == Some(StatusCode::GONE) && !args.extent.skip_lost {
-        output::notice("to restore what the history still has, add --skip-lost");
+        // The flag does not help if the history has nothing from that time.
+        pairs.extend([("skip_lost", "true"), ("dry_run", "true")]);
+        let (method, endpoint, verb) = (Method::POST, "restore", "restoring");
+        let trial = RangeRequest { method, endpoint, argument: Some(selection), pairs, verb };
+        match client.run_range(trial).await {
+            Ok(_) => output::notice("to restore what the history still has, add --skip-lost"),
+            Err(error) if error.is_gone() => {
+                output::notice("choose a later --at; `ranch usage` shows where the history begins");
+            }
+            Err(_) => {}
+        }
     } else if refusal == Some(StatusCode::CONFLICT) && args.extent.operation {
         output::notice("without --operation, a revert also replaces later changes; try --dry-run");
     } else if result.is_ok() && args.extent.skip_lost {
@@ -176,7 +188,9 @@ pub async fn revert(args: RevertArgs) -> Result<(), CliError> {
             );
         }
     }
-    result
+    let done = result?;
+    let is_complete = done.dry_run || (done.kept.is_none() && done.missed.is_empty());
+    if is_complete { Ok(()) } else { Err(RangeError::IncompleteUndo.into()) }
 }
 
 /// The shell command that restores a revision of the scroll at `at`.

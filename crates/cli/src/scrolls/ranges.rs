@@ -8,11 +8,12 @@ use clap::Args;
 use http::Method;
 use ranch_api::ranges::{
     ErasedVersions, ErasureReport, KeptReason, KeptScroll, KeptText, LinkChange, LinkReport,
-    RangeReport,
+    MissedScroll, RangeReport,
 };
 use ranch_http_client::api::{PhextClient, RangeRequest};
 use ranch_platform::plural::counted;
 use ranch_proto::phext::DEFAULT_PHEXT;
+use ranch_proto::range::PREVIEW_SCROLLS_MAX;
 use ranch_proto::{Coordinate, Pattern};
 
 use super::scroll::{check_phext, phext_clause, phext_client};
@@ -21,6 +22,9 @@ use super::windows_paths;
 use crate::connection::options::ClientArgs;
 use crate::error::{CliError, CommandError, USAGE};
 use crate::output;
+
+/// Exit status of an undo that has run to its end, but lists scrolls that it could not undo.
+const INCOMPLETE_UNDO: u8 = 3;
 
 pub const COPY_EXAMPLES: &str = "Examples:
   ranch cp notes/todo notes/done       a scroll, and everything below it
@@ -84,6 +88,11 @@ pub enum RangeError {
     ReportWithoutRecursive,
     #[error("no scroll matches {pattern}{place}; nothing was deleted")]
     NoMatch { pattern: String, place: String },
+    #[error(
+        "the undo is incomplete: for each kept or missed scroll, see who changed it with `ranch \
+         history PATH --long`, and then edit it, or run `ranch revert PATH --at REVISION`"
+    )]
+    IncompleteUndo,
 }
 
 impl CommandError for RangeError {
@@ -91,6 +100,7 @@ impl CommandError for RangeError {
         match self {
             Self::NotRecursive { .. } | Self::ReportWithoutRecursive => USAGE,
             Self::NoMatch { .. } => crate::error::FAILURE,
+            Self::IncompleteUndo => INCOMPLETE_UNDO,
         }
     }
 }
@@ -190,7 +200,7 @@ pub async fn revert(
     pattern: String,
     pairs: Vec<(&'static str, &str)>,
     report: &ReportArgs,
-) -> Result<(), CliError> {
+) -> Result<RangeReport, CliError> {
     let mut undo = Undo::of_pattern(client.phext.as_deref(), &pattern);
     let (argument, endpoint, verb) = (Some(pattern), "restore", "restoring");
     let request = RangeRequest { method: Method::POST, endpoint, argument, pairs, verb };
@@ -203,7 +213,7 @@ pub async fn revert(
         output::notice(&format!("left out {} {reason}", counted(done.skipped, "scroll")));
     }
     undo.show(&done);
-    Ok(())
+    Ok(done)
 }
 
 /// Erases the earlier versions of a scroll.
@@ -302,6 +312,13 @@ fn print(done: &RangeReport, past: &str, details: &str) -> Result<(), CliError> 
         if more > 0 {
             output::line(&format!("… and {more} more kept; `ranch diff` with --by lists all"))?;
         }
+    }
+    for MissedScroll { p, coordinate } in &done.missed {
+        let reason = "its version from before the key's changes is lost or has expired";
+        output::line(&format!("missed\t{p}\t{coordinate}\t{reason}"))?;
+    }
+    if done.missed.len() == PREVIEW_SCROLLS_MAX {
+        output::line("… and perhaps more missed; a narrower pattern lists them")?;
     }
     let (scrolls, bytes) = (counted(done.scrolls, "scroll"), output::human_bytes(done.bytes));
     let would = if done.dry_run { "would have " } else { "" };

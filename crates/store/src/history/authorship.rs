@@ -6,11 +6,16 @@
 //!
 //! Changes follow their scroll when somebody else moves it. The author's own moves link addresses,
 //! and an undo takes back all linked addresses or none. So no scroll is lost or doubled.
+//!
+//! Edits that others have followed with their own are [merged](merging) out of the text. Such a
+//! restore cancels only the changes that it names, and otherwise counts as an edit.
+
+mod merging;
 
 use std::collections::BTreeMap;
 
 use ranch_proto::pattern::Pattern;
-use ranch_proto::schema::{Cause, ChangeDetails, Obstacle, Origin};
+use ranch_proto::schema::{Cause, ChangeDetails, MergedText, Obstacle, Origin, Undone};
 
 use super::change_rows::{ChangeKind, ChangeRow};
 use super::past::{Address, Past, Version};
@@ -27,6 +32,14 @@ pub(crate) struct Authorship<'a> {
     pub(crate) pattern: &'a Pattern,
     /// Whether an undo can restore a version from an earlier address.
     pub(crate) follows_moves: bool,
+    /// Whether an undo reverses expiries, and merges texts.
+    pub(crate) undoes_completely: bool,
+}
+
+/// Whether one of these keys, or a descendant, has made a change.
+pub(super) fn is_made_by(details: &ChangeDetails, key_ids: &[String]) -> bool {
+    let ancestors = details.ancestors.iter().flat_map(|it| &it.key_ids);
+    ancestors.chain([&details.key_id]).any(|id| key_ids.contains(id))
 }
 
 /// A scroll before and after some changes.
@@ -42,10 +55,14 @@ pub(crate) struct Contribution {
 }
 
 /// The state to which an undo returns a scroll.
+#[derive(Default)]
 pub(crate) struct Undo {
     pub(crate) version: Option<Version>,
     /// For a version from before a move: its header key, and the move to the present address.
     pub(crate) carried: Option<(Vec<u8>, u64)>,
+    /// These replace the version's deadline and text, if they contain the author's earlier changes.
+    pub(crate) expires_ms: Option<u64>,
+    pub(crate) merged: Option<MergedText>,
 }
 
 /// The author's consecutive changes at one address.
@@ -63,6 +80,8 @@ enum Stage {
     #[default]
     Untouched,
     Moved,
+    /// They have written to the same scroll.
+    Edited,
     Changed,
 }
 
@@ -82,6 +101,8 @@ struct Work {
     links: BTreeMap<Vec<u8>, u64>,
     /// Whether one of these moves has led here.
     has_arrived: bool,
+    /// The changes that later merges have cancelled.
+    undone: Undone,
 }
 
 impl Authorship<'_> {
@@ -109,19 +130,33 @@ impl Authorship<'_> {
             }
             let moved_at = work.moved_at.filter(|_| oldest.stage == Stage::Moved);
             let carried = moved_at.map(|revision| (key.to_vec(), revision));
-            found.undone = Some(Undo { version: remaining, carried });
+            found.undone = Some(Undo { version: remaining, carried, ..Undo::default() });
         }
         let Some(oldest) = closed.last() else { return Ok(found) };
+        let editable = remaining.filter(|_| self.undoes_completely);
+        let is_edited = |run: &&Run| run.stage < Stage::Changed && !run.has_move;
+        let edited = &closed[..closed.iter().take_while(is_edited).count()];
+        if let Some(version) = editable {
+            self.undo_deadlines(at, edited, version, &mut found.undone)?;
+        }
         if !differ([&oldest.scroll, key], [self.states(at, oldest, oldest)?[0], remaining])? {
             return Ok(found);
         }
-        for run in closed {
+        let merged_runs = match editable {
+            Some(version) => self.merge(at, [open, edited], (key, version), &mut found.undone)?,
+            None => 0,
+        };
+        let is_partial =
+            found.shown.is_some() || found.undone.as_ref().is_some_and(|it| it.merged.is_some());
+        for (index, run) in closed.iter().enumerate() {
             let states = self.states(at, run, run)?;
-            if differ([run.scroll.as_slice(); 2], states)? {
-                let obstacle =
-                    found.shown.map_or(Obstacle::ChangedLater, |_| Obstacle::ChangedBetween);
-                (found.shown, found.obstacle) = (found.shown.or(Some(states)), Some(obstacle));
-                break;
+            if past.differ([run.scroll.as_slice(); 2], states, read_bytes)? {
+                found.shown.get_or_insert(states);
+                if index >= merged_runs {
+                    let obstacle =
+                        if is_partial { Obstacle::ChangedBetween } else { Obstacle::ChangedLater };
+                    return Ok(Contribution { obstacle: Some(obstacle), ..found });
+                }
             }
         }
         Ok(found)
@@ -131,7 +166,7 @@ impl Authorship<'_> {
     /// has moved, nor moves it back.
     fn undone_runs(&self, at: &Address<'_>, runs: &[Run]) -> Result<usize, StateError> {
         let [here, all] =
-            [Stage::Moved, Stage::Changed].map(|stage| runs.partition_point(|it| it.stage < stage));
+            [Stage::Moved, Stage::Edited].map(|stage| runs.partition_point(|it| it.stage < stage));
         let carried = &runs[here..all];
         let is_carried = self.follows_moves && !carried.iter().any(|run| run.has_move);
         let Some(oldest) = carried.last().filter(|_| is_carried) else { return Ok(here) };
@@ -151,7 +186,7 @@ impl Authorship<'_> {
 
     /// Whether the undo takes back both ends of every move that is linked to an address.
     fn undoes_both_ends(&self, at: &Address<'_>, work: &Work) -> Result<bool, StateError> {
-        let mut barriers = BTreeMap::from([(at.key.to_vec(), work.barrier)]);
+        let mut barriers = BTreeMap::from([(at.key.to_vec(), (work.barrier, work.undone.clone()))]);
         let mut pending: Vec<_> = work.links.clone().into_iter().collect();
         while let Some((key, end)) = pending.pop() {
             if !barriers.contains_key(&key) {
@@ -163,10 +198,12 @@ impl Authorship<'_> {
                 if !self.is_selected(&other)? && !self.is_stopover(&other, &work)? {
                     return Ok(false);
                 }
-                barriers.insert(key.clone(), work.barrier);
+                barriers.insert(key.clone(), (work.barrier, work.undone));
                 pending.extend(work.links);
             }
-            if barriers[&key] >= end {
+            // An earlier step of this undo may have taken this end back, as a part of a merge.
+            let (barrier, undone) = &barriers[&key];
+            if *barrier >= end && !merging::includes(undone, end) {
                 return Ok(false);
             }
         }
@@ -193,7 +230,9 @@ impl Authorship<'_> {
         }
         if let Some(moved_at) = work.moved_at {
             work.stage = Stage::Changed;
+            let undone = std::mem::take(&mut work.undone);
             self.add_runs(at, moved_at - 1, false, &mut work)?;
+            work.undone = undone;
         }
         Ok(work)
     }
@@ -218,9 +257,14 @@ impl Authorship<'_> {
             if restored.is_some() {
                 return Ok(true);
             }
+            if merging::includes(&work.undone, revision) {
+                // The versions after this change still contain it, so no run may span it.
+                is_in_run = false;
+                return Ok(true);
+            }
             let details = past.changes.details(revision)?.unwrap_or_default();
             let (carried_origin, is_move) = (carried.take(), details.cause() == Cause::Move);
-            if revision <= self.period.1 && self.key_ids.contains(&details.key_id) {
+            if self.is_own(at, revision, &details)? {
                 if is_move && work.stage == Stage::Untouched {
                     // An end that the history lacks is behind every barrier.
                     let end = self.other_end(revision, &details)?;
@@ -231,8 +275,12 @@ impl Authorship<'_> {
                 work.add(at.key, revision, is_move, std::mem::replace(&mut is_in_run, true));
                 return Ok(true);
             }
-            // Before cluster version 6, a restore did not record its version.
-            if details.cause() == Cause::Restore && (is_deletion || details.reverts_to > 0) {
+            let is_edit =
+                details.undone.is_some() || (!is_deletion && details.cause() == Cause::Unspecified);
+            if let Some(undone) = &details.undone {
+                work.undone.runs.extend(&undone.runs);
+            } else if details.cause() == Cause::Restore && (is_deletion || details.reverts_to > 0) {
+                // Before cluster version 6, a restore did not record its version.
                 (restored, carried) = (Some(details.reverts_to), details.origin);
                 return Ok(true);
             }
@@ -251,12 +299,45 @@ impl Authorship<'_> {
                     return Ok(false);
                 }
             }
-            work.stage = Stage::Changed;
+            work.stage = work.stage.max(if is_edit { Stage::Edited } else { Stage::Changed });
             // The changes before a move count at its target.
             let Some((target, _)) = end.filter(|_| is_deletion) else { return Ok(true) };
             Ok(!self.is_selected(&self.address(&target)?)?)
         })?;
         Ok(found)
+    }
+
+    /// Whether the author has made a change. An expiry belongs to the change that has brought its
+    /// deadline, even if the scroll was moved since.
+    fn is_own(
+        &self,
+        at: &Address<'_>,
+        revision: u64,
+        details: &ChangeDetails,
+    ) -> Result<bool, StateError> {
+        let past = self.past;
+        let has_made = |revision: u64, it: &ChangeDetails| {
+            revision <= self.period.1 && is_made_by(it, self.key_ids)
+        };
+        let mut is_own = has_made(revision, details);
+        let is_expiry = self.undoes_completely && details.cause() == Cause::Expiry;
+        let mut next = is_expiry.then(|| (at.key.to_vec(), revision - 1));
+        while let Some((key, last)) = next.take() {
+            if !past.is_in_scope(&key)? {
+                break;
+            }
+            let from = past.revision_for(&key, self.period.0)?;
+            past.for_each_change(&self.address(&key)?, (from, last), |revision, _| {
+                let earlier = past.changes.details(revision)?.unwrap_or_default();
+                if earlier.replaced_expires_ms == details.replaced_expires_ms {
+                    return Ok(true);
+                }
+                next = past.origin(revision, Cause::Move)?.map(|it| (it.scroll, it.revision));
+                is_own = next.is_none() && has_made(revision, &earlier);
+                Ok(false)
+            })?;
+        }
+        Ok(is_own)
     }
 
     /// The header key and the revision of a move's other change. A move writes its target, and

@@ -133,6 +133,8 @@ impl<'a> Details<'a> {
             reverts_to: op.reverts_to,
             attributes: attributes.to_wire(),
             operation: command.range.as_ref().map_or(0, |range| range.mark),
+            ancestors: command.ancestors.clone(),
+            undone: op.undone.clone(),
         };
         let encoded = details.encode_to_vec();
         // Drop details that are too long to store. Valid names never are.

@@ -4,6 +4,8 @@
 use ranch_proto::schema::Cause;
 use ranch_proto::schema::get_version::At;
 
+use super::authorship::is_made_by;
+use super::change_rows::ChangeRow;
 use super::lineage::VersionId;
 use super::past::{Address, Past, Version};
 use super::protection::Protection;
@@ -18,6 +20,8 @@ pub(crate) enum Remembered {
     /// A deleted version that somebody else had moved or restored. The author's earlier changes
     /// in it are unknown.
     Inexact(Version),
+    /// A deleted version that the author had edited or moved. It keeps these changes.
+    Altered(Version),
     /// There is nothing to undo.
     Nothing,
     Unknown,
@@ -67,7 +71,7 @@ impl Past<'_> {
     }
 
     /// What an undo of these keys' changes since the moment makes of an address. It can only bring
-    /// back a scroll that they have deleted without changing it first.
+    /// back a scroll that they have deleted.
     pub(crate) fn remembered_without(
         &self,
         at: &Address<'_>,
@@ -80,7 +84,7 @@ impl Past<'_> {
         };
         let describe = |revision| -> Result<(bool, Cause), StateError> {
             let details = self.changes.details(revision)?.unwrap_or_default();
-            Ok((key_ids.contains(&details.key_id), details.cause()))
+            Ok((is_made_by(&details, key_ids), details.cause()))
         };
         // Such a change by somebody else does not end an undo.
         let is_passable = |cause| matches!(cause, Cause::Move | Cause::Restore);
@@ -100,10 +104,37 @@ impl Past<'_> {
             return Ok(Remembered::Version(version));
         }
         Ok(match describe(deleted.revision)? {
+            (true, Cause::Move) => Remembered::Altered(version),
+            (true, _) if self.has_replaced(deleted.revision)? => Remembered::Altered(version),
             (true, _) => Remembered::Unknown,
             (false, cause) if is_passable(cause) => Remembered::Inexact(version),
             (false, _) => Remembered::Version(version),
         })
+    }
+
+    /// Whether the history still has a change that these keys have made since the moment.
+    pub(crate) fn has_change_by(
+        &self,
+        at: &Address<'_>,
+        moment: At,
+        key_ids: &[String],
+    ) -> Result<bool, StateError> {
+        let mut is_found = false;
+        self.for_each_change(at, (0, u64::MAX), |revision, _| {
+            let change = self.changes.get(revision)?;
+            if change.is_none_or(|(_, time_ms)| precedes(revision, time_ms, moment)) {
+                return Ok(false);
+            }
+            is_found = self.changes.details(revision)?.is_some_and(|it| is_made_by(&it, key_ids));
+            Ok(!is_found)
+        })?;
+        Ok(is_found)
+    }
+
+    /// Whether a change has replaced a version, instead of creating its scroll.
+    fn has_replaced(&self, revision: u64) -> Result<bool, StateError> {
+        let Some((change, _)) = self.changes.load(revision)? else { return Ok(false) };
+        Ok(ChangeRow::decode(&change)?.replaced > 0)
     }
 
     /// The first `limit` protected versions that were deleted before the journal's start.

@@ -278,6 +278,23 @@ impl Past<'_> {
         }
     }
 
+    /// All bytes of a version; `None` if they are lost.
+    pub(crate) fn contents(
+        &self,
+        key: &[u8],
+        version: Version,
+    ) -> Result<Option<Vec<u8>>, StateError> {
+        let (source, length) = (self.source(key, version)?, version.length());
+        let mut contents = Vec::with_capacity(length as usize);
+        for index in 0..parts_of(length.into()).max(1) {
+            let Some(part) = self.versions(key).part(&source, length, index)? else {
+                return Ok(None);
+            };
+            contents.extend_from_slice(&part);
+        }
+        Ok(Some(contents))
+    }
+
     /// The media type of a version; empty for a text.
     pub(crate) fn media_type(&self, key: &[u8], version: Version) -> Result<String, StateError> {
         match version {

@@ -139,16 +139,17 @@ pub(crate) fn differences(past: &Past<'_>, list: &ListDifferences) -> Result<Rep
         Selection { phext: &list.phext, pattern: &pattern, after: &list.after, with_deleted: true };
     let (mut differences, mut bytes, mut examined) = (Vec::new(), 0, Vec::<u8>::new());
     let period = (list.at.min(list.until), list.at.max(list.until));
-    let (key_ids, phext) = (&list.authors, &list.phext);
+    let (key_ids, phext, undoes_completely) = (&list.authors, &list.phext, list.undoes_completely);
+    let (pattern, follows_moves) = (&pattern, true);
     let authorship =
-        Authorship { past, key_ids, period, phext, pattern: &pattern, follows_moves: true };
+        Authorship { past, key_ids, period, phext, pattern, follows_moves, undoes_completely };
     // A later move takes an author's changes to another address.
     let changed = if key_ids.is_empty() { period } else { (period.0, u64::MAX) };
     let has_ended = past.walk_changed(selection, changed, |at| {
         if bytes > PAGE_BYTES || (!examined.is_empty() && past.view.meter().is_spent()) {
             return Ok(false);
         }
-        if past.matches(&pattern, &at)? {
+        if past.matches(pattern, &at)? {
             let (states, obstacle) = if list.authors.is_empty() {
                 let states = [past.version_at(&at, list.at)?, past.version_at(&at, list.until)?];
                 (past.differ([at.key; 2], states, &mut 0)?.then_some(states), None)

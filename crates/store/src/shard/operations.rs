@@ -88,13 +88,15 @@ impl ShardOperations {
         let running = self.get(tenant, id)?.filter(|it| !has_job && it.is_running());
         let Some(progress) = running else { return Ok(None) };
         let state = progress.state();
-        let Operation { id, content, op, key_id, .. } = *progress.operation.ok_or(MALFORMED)?;
+        let Operation { id, content, op, key_id, ancestors, .. } =
+            *progress.operation.ok_or(MALFORMED)?;
         let op = op.ok_or(MALFORMED)?;
         Ok(Some(Command {
             request_id: Bytes::copy_from_slice(&request_id.0),
             tenant: tenant.to_owned(),
             idempotency: Some(Idempotency { key: id, content }),
             key_id,
+            ancestors,
             range: Some(Box::new(RangeOp { limit: op.limit_after(state), continues: true, ..op })),
             ..Command::default()
         }))
@@ -202,8 +204,8 @@ pub(super) fn first_row(
         command.range.as_deref().zip(command.idempotency.clone())?;
     // A move with links takes a single job, so no later command needs the edits.
     let op = RangeOp { links: op.links.as_ref().map(|_| LinkEdits::default()), ..op.clone() };
-    let key_id = command.key_id.clone();
-    let operation = Operation { id: key, content, op: Some(op), key_id, started_ms };
+    let (key_id, ancestors) = (command.key_id.clone(), command.ancestors.clone());
+    let operation = Operation { id: key, content, op: Some(op), key_id, started_ms, ancestors };
     let operation = Some(Box::new(operation));
     Some(RangeProgress { operation, ..stored.cloned().unwrap_or_default() })
 }

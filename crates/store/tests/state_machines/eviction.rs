@@ -147,6 +147,7 @@ fn an_undo_by_key_brings_back_protected_deletions() {
     let undo_agent = |at, skip_lost| {
         range(Kind::Restore, "*", |op| {
             (op.at, op.skip_lost, op.authors) = (at, skip_lost, vec!["agent".to_owned()]);
+            op.undoes_completely = true;
         })
     };
     let start = leader.change(write("unwanted", "text"));
@@ -156,13 +157,18 @@ fn an_undo_by_key_brings_back_protected_deletions() {
     flood(&mut leader, 20_000);
     assert_restores_album(&mut leader, &undo_agent(start, false), "by key");
 
-    let start = leader.usage().revision;
+    leader.change(write("edited", "text"));
+    let start = leader.change(write("moved", "text"));
     leader.propose(&by_agent(command(vec![write("draft", "agent"), delete("draft")])));
+    leader.propose(&by_agent(command(vec![write("edited", "agent"), delete("edited")])));
+    leader.finish(&by_agent(transfer(Kind::Move, "moved", "album/moved")));
     leader.finish(&by_agent(remove("album/")));
     flood(&mut leader, 20_000);
     assert_eq!(leader.finish(&undo_agent(start, false)), State::HistoryDropped);
     assert_restores_album(&mut leader, &undo_agent(start, true), "by key, with skip_lost");
     assert_eq!((leader.replica.text("unwanted"), leader.replica.text("draft")), (None, None));
+    let altered = ["edited", "album/moved"].map(|path| leader.replica.text(path));
+    assert_eq!(altered, ["agent", "text"].map(|text| Some(text.to_owned())));
 }
 
 #[test]

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 
 use http::HeaderMap;
 use ranch_proto::hex;
-use ranch_proto::schema::{KeyRecord, meta_command::Action};
+use ranch_proto::schema::{KeyRecord, MetaResult, meta_command::Action, record::Entity};
 
 use crate::core::auth;
 use crate::core::request::call::Call;
@@ -55,6 +55,17 @@ impl Details {
     /// Adds the ids of the keys that have ended with the revoked one.
     pub fn with_descendants(self, ids: &[String]) -> Self {
         Self { descendants: (!ids.is_empty()).then(|| ids.join(",")), ..self }
+    }
+
+    /// The details of a repeated change. Each attempt draws new key ids, so only the first one's
+    /// result or `secret` names the key.
+    pub fn repeated(self, call: &Call<'_>, result: &MetaResult, secret: Option<&str>) -> Self {
+        let directory = call.app.directory().read();
+        let key = match result.record.as_ref().and_then(|record| record.entity.as_ref()) {
+            Some(Entity::Key(key) | Entity::Grant(key)) => Some(key),
+            _ => secret.and_then(|secret| directory.find_key(secret)),
+        };
+        Self { key_id: key.map(|key| key.key_id.clone()), ..self }
     }
 }
 

@@ -13,10 +13,11 @@ use bytes::Bytes;
 use ranch_proto::api_key::KeyHash;
 use ranch_proto::rename::Rename;
 use ranch_proto::schema::{
-    Change, Command, KeyRecord, Origin, RangeOp, ReadReply, ReadRequest, ScopeRule, op, range_op,
-    read_reply, read_request,
+    Change, Command, KeyAncestors, KeyRecord, Origin, RangeOp, ReadReply, ReadRequest, ScopeRule,
+    op, range_op, read_reply, read_request,
 };
 use ranch_proto::scope::Scope;
+use ranch_proto::versions::Feature;
 use ranch_proto::{Coordinate, Pattern, Shards};
 
 use super::{Forward, ForwardError, TenantLocation};
@@ -104,8 +105,13 @@ impl<S: Shards> Forward<S> {
                 idempotency.key = hash([&idempotency.key, &key.hash.0]);
             }
         }
-        if let Some(record) = self.shards.directory().read().key_by_hash(&key.hash) {
+        let directory = self.shards.directory().read();
+        if let Some(record) = directory.key_by_hash(&key.hash) {
             command.key_id.clone_from(&record.key_id);
+            if record.parent_hash().is_some() && directory.allows(Feature::CompleteUndo) {
+                let key_ids = directory.ancestors(record).map(|it| it.key_id.clone()).collect();
+                command.ancestors = Some(Box::new(KeyAncestors { key_ids }));
+            }
         }
         Ok(())
     }

@@ -44,7 +44,7 @@ impl<S: Shards> Forward<S> {
         if let Some(refusal) = self.try_out(location, &command).await? {
             return Ok(refusal);
         }
-        let key_id = command.key_id.clone();
+        let (key_id, ancestors) = (command.key_id.clone(), command.ancestors.clone());
         // With the key, the commit takes its place in the order of attempts.
         let idempotency = command.idempotency.clone();
         // Use another thread: encoding and hashing would block this worker.
@@ -56,7 +56,8 @@ impl<S: Shards> Forward<S> {
         for _ in 0..ROUNDS {
             host::reached("a command is sent in parts");
             self.stage(location, &cut).await?;
-            let mut commit = Command { key_id: key_id.clone(), ..cut.commit() };
+            let mut commit =
+                Command { key_id: key_id.clone(), ancestors: ancestors.clone(), ..cut.commit() };
             commit.idempotency.clone_from(&idempotency);
             // Read the index only now, because staging takes a long time. That is safe, because the
             // commits of earlier rounds were refused.

@@ -1,15 +1,23 @@
 //! Authors of changes. The history records key ids, and people know keys by their labels.
 
+use std::collections::BTreeSet;
+
+use ranch_api::identity::Author;
 use ranch_api::ranges::Obstacle;
 use ranch_proto::Directory;
-use ranch_proto::schema::{self, Difference};
+use ranch_proto::schema::{self, Difference, KeyRecord};
+use ranch_proto::versions::Feature;
 
 use crate::core::auth::Caller;
 use crate::core::describe::{Parameter, STRING, query};
 use crate::core::error::ApiError;
 use crate::core::request::call::Call;
 
-pub const BY: Parameter = query("by", STRING, "Only the changes of the key with this id or label.");
+pub const BY: Parameter = query(
+    "by",
+    STRING,
+    "Only the changes of the key with this id or label, and of its descendants.",
+);
 
 /// The label of one of the tenant's keys, even a revoked one.
 pub fn label(call: &Call<'_>, caller: &Caller, key_id: &str) -> Option<String> {
@@ -18,26 +26,55 @@ pub fn label(call: &Call<'_>, caller: &Caller, key_id: &str) -> Option<String> {
     (!key.label.is_empty()).then(|| key.label.clone())
 }
 
-/// The key with this id, or else all keys with this label. The result is never empty.
+/// The keys that the caller may see. A key with a scope sees only itself and its descendants.
+pub fn list(call: &Call<'_>, caller: &Caller) -> Vec<Author> {
+    let directory = call.app.directory().read();
+    let is_visible = |key: &&KeyRecord| {
+        let mut lineage = directory.ancestors(key).chain([*key]);
+        caller.shard.scoped_key().is_none_or(|own| lineage.any(|it| it.hash == own.0[..]))
+    };
+    let described = |key: &KeyRecord| Author {
+        key_id: key.key_id.clone(),
+        key_label: (!key.label.is_empty()).then(|| key.label.clone()),
+    };
+    keys_of(&directory, &caller.tenant).filter(is_visible).map(described).collect()
+}
+
+/// The key with this id, or else all keys with this label, and their descendants. Only changes from
+/// before cluster version 9 need the latter. The result is never empty.
 pub fn key_ids(call: &Call<'_>, caller: &Caller, by: &str) -> Result<Vec<String>, ApiError> {
     let directory = call.app.directory().read();
-    if is_key_id(&directory, &caller.tenant, by) {
-        return Ok(vec![by.to_owned()]);
-    }
-    let labelled = directory.all_keys_of(&caller.tenant).filter(|key| key.label == by);
-    let ids: Vec<_> = labelled.map(|key| key.key_id.clone()).collect();
+    let is_id = is_key_id(&directory, &caller.tenant, by);
+    let is_named = |key: &KeyRecord| by == if is_id { &key.key_id } else { &key.label };
+    let keys = keys_of(&directory, &caller.tenant);
+    let keys = keys.filter(|key| is_named(key) || directory.ancestors(key).any(is_named));
+    let ids = keys.map(|key| key.key_id.clone()).chain(is_id.then(|| by.to_owned()));
+    let ids: BTreeSet<_> = ids.collect();
     if by.is_empty() || ids.is_empty() {
         let expected = "the id or label of a key, as `ranch history PATH --long` shows them";
         return Err(ApiError::BadParameter { field: "by", expected });
     }
-    Ok(ids)
+    Ok(ids.into_iter().collect())
+}
+
+/// Whether shards may reverse an author's expiries, and merge texts.
+pub fn undoes_completely(call: &Call<'_>) -> bool {
+    call.app.directory().read().allows(Feature::CompleteUndo)
+}
+
+/// A tenant's keys, without the revoked ones of an earlier tenant with its id.
+fn keys_of<'a>(directory: &'a Directory, tenant: &str) -> impl Iterator<Item = &'a KeyRecord> {
+    // A tenant that was restored under another id is younger than its keys.
+    let created_ms = directory.tenants.get(tenant).map_or(0, |tenant| tenant.created_ms);
+    let since_ms = directory.keys_of(tenant).map(|key| key.created_ms).fold(created_ms, u64::min);
+    directory.all_keys_of(tenant).filter(move |key| key.created_ms >= since_ms)
 }
 
 /// Whether `by` takes a text for a key id instead of a label.
 pub fn is_key_id(directory: &Directory, tenant: &str, text: &str) -> bool {
     // The history outlasts the records of some keys, such as ended OAuth grants.
     let digits = text.strip_prefix("k-").filter(|digits| digits.len() == 8);
-    let mut keys = directory.all_keys_of(tenant).chain(directory.all_keys_of(""));
+    let mut keys = keys_of(directory, tenant).chain(directory.all_keys_of(""));
     digits.is_some_and(|digits| digits.bytes().all(|it| it.is_ascii_hexdigit()))
         || keys.any(|key| key.key_id == text)
 }

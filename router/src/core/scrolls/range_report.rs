@@ -2,8 +2,8 @@
 
 use ranch_api::operations::{Operation, OperationKind, OperationState};
 use ranch_api::ranges::{
-    ErasedVersions, ErasureReport, KeptChanges, KeptReason, KeptScroll, KeptText, PlannedChange,
-    RangeReport,
+    ErasedVersions, ErasureReport, KeptChanges, KeptReason, KeptScroll, KeptText, MissedScroll,
+    PlannedChange, RangeReport,
 };
 use ranch_proto::hex;
 use ranch_proto::pattern::{as_given, unambiguous};
@@ -124,6 +124,7 @@ pub fn report(progress: &RangeProgress, dry_run: bool) -> Result<RangeReport, Fo
         changes: progress.scrolls.iter().map(planned_change).collect::<Result<_, _>>()?,
         links: None,
         kept: (total > 0).then_some(KeptChanges { total, scrolls: kept }),
+        missed: progress.missed.iter().map(missed_scroll).collect::<Result<_, _>>()?,
         erasure: progress.erasure.as_deref().map(erasure_report).transpose()?,
     })
 }
@@ -137,6 +138,10 @@ fn planned_change(scroll: &Difference) -> Result<PlannedChange, ForwardError> {
 fn kept_scroll(scroll: &Difference) -> Result<KeptScroll, ForwardError> {
     let reason = authors::obstacle(scroll).ok_or(ForwardError::InvalidReply)?;
     Ok(KeptScroll { p: scroll.phext.clone(), coordinate: printed(&scroll.coordinate)?, reason })
+}
+
+fn missed_scroll(scroll: &Difference) -> Result<MissedScroll, ForwardError> {
+    Ok(MissedScroll { p: scroll.phext.clone(), coordinate: printed(&scroll.coordinate)? })
 }
 
 fn erasure_report(erasure: &Erasure) -> Result<ErasureReport, ForwardError> {

@@ -83,11 +83,14 @@ pub async fn change_directory(
     }
     let details = details.with_descendants(&result.descendants);
     if let Some(key) = call.retry_key.filter(|_| result.repeated) {
+        let mut created = None;
         if let Some(secret) = secret {
             *secret = key.open(&result.sealed_secret).ok_or(ApiError::InvalidReply)?;
+            created = Some(secret.expose());
         }
+        let details = details.repeated(call, &result, created);
         // The first router may have stopped before it logged the change.
-        audit::change(call, &format!("{audit_name} (repeated)"), about, &Details::default());
+        audit::change(call, &format!("{audit_name} (repeated)"), about, &details);
     } else {
         audit::change(call, audit_name, about, &details);
     }

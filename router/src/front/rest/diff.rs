@@ -42,7 +42,9 @@ pub async fn respond(
     let at = source.resolve(at).await?.ok_or(ForwardError::HistoryDropped)?;
     let until = source.resolve(until.unwrap_or(At::Revision(u64::MAX))).await?;
     let until = until.ok_or(ForwardError::HistoryDropped)?;
-    let list = ListDifferences { phext, pattern, at, until, after, limit: 0, authors };
+    let undoes_completely = authors::undoes_completely(call);
+    let list =
+        ListDifferences { phext, pattern, at, until, after, limit: 0, authors, undoes_completely };
     let mut found = differences(&source, list, limit as usize).await?;
     let is_cut = found.len() as u64 > limit;
     found.truncate(limit as usize);

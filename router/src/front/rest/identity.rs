@@ -1,13 +1,14 @@
-//! `identity`: the tenant and the key of a request.
+//! `identity`, the tenant and the key of a request, and `authors`, the keys that `by` can select.
 
 use http::StatusCode;
-use ranch_api::identity::TenantIdentity;
+use ranch_api::identity::{Authors, TenantIdentity};
 use ranch_proto::{backup, hex};
 
 use crate::core::auth::{self, Caller};
 use crate::core::describe::{Description, json};
 use crate::core::error::ApiError;
 use crate::core::request::call::Call;
+use crate::core::scrolls::authors;
 use crate::http::date;
 use crate::http::response::{self, Response};
 
@@ -33,6 +34,19 @@ pub fn respond(call: &Call<'_>, caller: &Caller) -> Result<Response, ApiError> {
     };
     Ok(response::json(StatusCode::OK, &identity))
 }
+
+pub fn list_authors(call: &Call<'_>, caller: &Caller) -> Response {
+    response::json(StatusCode::OK, &Authors { results: authors::list(call, caller) })
+}
+
+pub const AUTHORS: Description = Description::new(
+    "List the keys whose changes can be undone",
+    &[],
+    &[json::<Authors>(
+        200,
+        "The tenant's keys. A key with a scope sees itself and its descendants.",
+    )],
+);
 
 pub const SHOW: Description = Description::new(
     "Show the tenant and the key",

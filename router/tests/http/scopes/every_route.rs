@@ -122,6 +122,7 @@ const REQUESTS: &[(&str, u16, &str)] = &[
     (r#"POST batch?at=7 {"ops":[{"op":"read","c":"agents/bob/gone"}]}"#, 403, "scope"),
     // Lists, counts and checksums.
     ("GET identity", 200, "\"may_write\":true"),
+    ("GET authors", 200, "\"key_label\":\"Anna\"}]"),
     ("GET phexts", 200, "diary\nfarm\nindex\n"),
     ("GET phexts?long=true", 200, "farm\t1\t8\t"),
     ("GET phexts?limit=3&long=true&at=16", 200, "farm\t1\t8\t"),

@@ -2,10 +2,12 @@
 
 use std::collections::BTreeMap;
 
+use super::authors::Merged;
+use super::expiry::Deadline;
 use super::lists::kind_of_change;
 use super::names::{self, Address, Pattern};
 use super::{Answer, Call, Change, Effect, Stop};
-use crate::op::{FolderChange, Moment, Place, Revision, Selection, Transfer};
+use crate::op::{Attributes, Content, FolderChange, Moment, Place, Revision, Selection, Transfer};
 use crate::shape::{Certainty, Order, Shape, fields};
 
 /// Changes that a dry run lists in every API.
@@ -23,32 +25,44 @@ struct Plan<'a> {
     may_omit_kept: bool,
     /// The places that get a version from before a move, each with that move.
     carried: BTreeMap<Place, Revision>,
+    /// The deadlines and merged texts that an undo gives to places, instead of their versions'.
+    undone: BTreeMap<Place, (Option<Deadline>, Option<Merged>)>,
+    /// The scrolls that an undo skips.
+    missed: Vec<Shape>,
 }
 
 impl<'a> Call<'a> {
     /// Changes all scrolls or none.
     pub(super) fn change_folder(&mut self, change: &FolderChange, is_dry_run: bool) -> Answer {
-        let (Plan { items, mut skipped, kept, may_omit_kept, carried }, cause) = match change {
-            FolderChange::Transfer(it) => {
-                (self.plan_transfer(it)?, Some(if it.is_move { "move" } else { "copy" }))
-            }
-            FolderChange::Delete { phext, pattern } => {
-                let selection = Selection { phext: Some(phext), pattern: pattern.clone() };
-                (self.plan_deletion(&selection)?, None)
-            }
-            FolderChange::Restore { selection, at, until, by, skips_lost } => {
-                (self.plan_restore(selection, (*at, *until), *by, *skips_lost)?, Some("restore"))
-            }
-        };
+        let (Plan { items, mut skipped, kept, may_omit_kept, carried, mut undone, missed }, cause) =
+            match change {
+                FolderChange::Transfer(it) => {
+                    (self.plan_transfer(it)?, Some(if it.is_move { "move" } else { "copy" }))
+                }
+                FolderChange::Delete { phext, pattern } => {
+                    let selection = Selection { phext: Some(phext), pattern: pattern.clone() };
+                    (self.plan_deletion(&selection)?, None)
+                }
+                FolderChange::Restore { selection, at, until, by, skips_lost } => (
+                    self.plan_restore(selection, (*at, *until), *by, *skips_lost)?,
+                    Some("restore"),
+                ),
+            };
         // The pattern may be entirely outside the scope.
         self.may_refuse_if(items.is_empty() && self.key.is_scoped(), 403);
         let (mut kinds, mut preview, mut bytes, mut growth) = (Vec::new(), Vec::new(), 0, 0);
         for (place, version) in &items {
             let (before, used) = (self.tenant.current(place), self.used);
             let source = version.filter(|_| cause != Some("restore"));
-            let content = version.and_then(|version| version.content.clone());
-            let (revision, deadline) =
-                (version.map(|it| it.revision), version.and_then(|it| it.deadline));
+            let mut content = version.and_then(|version| version.content.clone());
+            let revision = version.map(|it| it.revision);
+            let (deadline, merged) =
+                undone.remove(place).unwrap_or((version.and_then(|it| it.deadline), None));
+            if let Some(((text, _), old)) = merged.as_ref().zip(content.as_mut()) {
+                let attributes = Attributes { mtime_ms: None, ..old.attributes };
+                *old = Content { attributes, ..Content::text(text) };
+            }
+            bytes += content.as_ref().map_or(before.map_or(0, Change::size), Content::size);
             let (origin, reverts_to) = match carried.get(place) {
                 None if source.is_none() => (None, revision),
                 moved_at => (revision, moved_at.copied()),
@@ -59,6 +73,7 @@ impl<'a> Call<'a> {
                 origin,
                 reverts_to,
                 deadline,
+                undone: merged.map(|(_, undone)| undone).unwrap_or_default(),
                 ..self.new_change(place, content)
             });
             if let Some(source) = source.filter(|_| cause == Some("move")) {
@@ -66,7 +81,6 @@ impl<'a> Call<'a> {
             }
             let kind = kind_of_change(before, *version);
             kinds.push(kind);
-            bytes += version.or(before).map_or(0, Change::size);
             growth += self.used.saturating_sub(used);
             let from = source.map(|source| &source.place.address);
             let listed = fields! {
@@ -103,6 +117,7 @@ impl<'a> Call<'a> {
         };
         Ok(fields! {
             "kept": if may_omit_kept { Shape::OneOf(vec![kept, Shape::null()]) } else { kept },
+            "missed": if missed.is_empty() { Shape::null() } else { Shape::set(missed) },
             "done": true,
             "dry_run": is_dry_run,
             "changes": Shape::Set(preview, Order::Any),
@@ -169,13 +184,18 @@ impl<'a> Call<'a> {
         for place in self.select(selection)? {
             let (mut then, now) = (tenant.version_at(place, at), tenant.current(place));
             existing.extend(then.or(now).map(|_| place));
+            let (mut deadline, mut merged) = (then.and_then(|version| version.deadline), None);
             if let Some(author) = &author {
                 let work = self.work_of(author, place)?;
                 plan.kept.extend(work.kept.map(|reason| {
                     fields! { "p": place.phext, "coordinate": &place.address, "reason": reason }
                 }));
                 let Some([before, _]) = work.undone else { continue };
-                then = before;
+                let last = tenant.changes_of(place).next_back();
+                if plan.may_omit_kept && !last.is_some_and(|it| author.has_key_of(it)) {
+                    return Err(Stop::Unspecified("the history may have forgotten the change"));
+                }
+                (then, deadline, merged) = (before, work.deadline, work.merged);
                 plan.carried.extend(work.moved_at.map(|revision| (place.clone(), revision)));
             }
             let last = tenant.changes_of(place).next_back();
@@ -187,10 +207,9 @@ impl<'a> Call<'a> {
                 }
                 self.refuse_if(last.cause != Some("restore"), 409);
             }
-            let deadline = then.and_then(|version| version.deadline);
             let attributes = |it: Option<&Change>| Some(it?.content.as_ref()?.attributes);
             let is_same = match self.differ(then, now) {
-                _ if attributes(then) != attributes(now) => false,
+                _ if merged.is_some() || attributes(then) != attributes(now) => false,
                 Certainty::No => self.are_equal([deadline, now.and_then(|it| it.deadline)])?,
                 Certainty::Maybe => return Err(Stop::Unspecified("a lost text may be the same")),
                 Certainty::Yes => false,
@@ -206,6 +225,8 @@ impl<'a> Call<'a> {
             let is_intact = then.map_or(Certainty::Yes, |version| tenant.is_intact(version));
             if self.has_passed(deadline)? || (skips_lost && is_intact == Certainty::No) {
                 plan.skipped += 1;
+                plan.missed
+                    .extend(by.map(|_| fields! { "p": place.phext, "coordinate": &place.address }));
                 continue;
             }
             if skips_lost && is_intact == Certainty::Maybe {
@@ -213,6 +234,7 @@ impl<'a> Call<'a> {
             }
             then.inspect(|version| self.require_content(version));
             plan.items.push((place.clone(), then));
+            plan.undone.insert(place.clone(), (deadline, merged));
         }
         self.check_kinds(&selection.pattern, existing.into_iter());
         Ok(plan)

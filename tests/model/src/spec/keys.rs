@@ -90,6 +90,13 @@ impl Tenant {
         self.keys.get(&number)
     }
 
+    /// A key and its descendants.
+    pub fn family(&self, root: usize) -> Vec<usize> {
+        let is_member =
+            |number: &usize| *number == root || self.keys[number].ancestors.contains(&root);
+        self.keys.keys().copied().filter(is_member).collect()
+    }
+
     /// The numbers of the keys that are not revoked.
     pub fn valid_keys(&self) -> impl Iterator<Item = usize> {
         self.keys.iter().filter(|(_, key)| !key.is_revoked).map(|(number, _)| *number)

@@ -162,7 +162,7 @@ impl<'a> Call<'a> {
         for place in self.select(of)? {
             let work = author.as_ref().map(|author| self.work_of(author, place)).transpose()?;
             let states = [at, until].map(|it| self.tenant.version_at(place, it));
-            let [before, after] = work.map_or(states, |work| work.shown.unwrap_or_default());
+            let [before, after] = work.as_ref().map_or(states, |it| it.shown.unwrap_or_default());
             let result = fields! {
                 "coordinate": &place.address,
                 "c": &place.address,

@@ -189,12 +189,13 @@ impl Phases {
         let mut work = 0;
         for item in plan.items {
             work += item.work(step.op, &step.past.usage);
-            let Item { change, source, expires_ms, moved_at } = item;
+            let Item { change, source, expires_ms, moved_at, merged } = item;
             let carried = source.zip(moved_at).map(|((key, _), moved_at)| CarriedVersion {
                 scroll: Bytes::copy_from_slice(step.past.scroll_part(&key)),
                 moved_at,
             });
-            changes.items.push(PlannedItem { change: Some(change), expires_ms, carried });
+            let merged = merged.map(|merged| *merged);
+            changes.items.push(PlannedItem { change: Some(change), expires_ms, carried, merged });
         }
         if plan.is_cut {
             position.after = plan.next.unwrap_or_default();
@@ -244,7 +245,7 @@ impl Check {
             let Item { change: Difference { source, coordinate, .. }, .. } = &item;
             let is_edited = edited.contains(&source[..]) || edited.contains(&coordinate[..]);
             if is_edited || kept.len() < PREVIEW_SCROLLS_MAX {
-                kept.push(item);
+                kept.push(Item { merged: None, ..item });
             }
         }
         self.plan.items = kept;

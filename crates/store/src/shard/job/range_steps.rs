@@ -14,6 +14,7 @@ use crate::db::write::batch::ApplyBatch;
 use crate::error::StateError;
 use crate::history::change_log::ChangeLog;
 use crate::history::earlier_versions::EarlierVersion;
+use crate::history::lineage::VersionId;
 use crate::history::past::{Past, Version};
 use crate::keys;
 use crate::shard::range::edits;
@@ -97,7 +98,8 @@ fn resolve(
             sources.push((items.len(), key, after.revision));
         }
         let moved_at = item.carried.as_ref().map(|carried| carried.moved_at);
-        items.push(Item { change, source: None, expires_ms: item.expires_ms, moved_at });
+        let (expires_ms, merged) = (item.expires_ms, item.merged.clone().map(Box::new));
+        items.push(Item { change, source: None, expires_ms, moved_at, merged });
     }
     past.view.get_each(&row_keys, |at, row| {
         let (item, key, revision) = std::mem::take(&mut sources[at]);
@@ -106,7 +108,7 @@ fn resolve(
             (Some(row), true) => {
                 Some(Version::Earlier(EarlierVersion::from_row(&row_keys[at], row)?))
             }
-            (None, true) => past.versions(&key).get(revision)?.map(Version::Earlier),
+            (None, true) => past.find_version(&VersionId { scroll: key.clone(), revision })?,
             (Some(row), false) => {
                 Some(Version::Current(ScrollHeader::decode(row).map_err(malformed)?.0))
             }

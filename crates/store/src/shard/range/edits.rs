@@ -9,7 +9,7 @@ use bytes::Bytes;
 use ranch_proto::range::EDITED_BYTES_MAX;
 use ranch_proto::schema::range_progress::State;
 use ranch_proto::schema::{Difference, LinkEdits, Op, RangeProgress, Splice, TextEdit, op};
-use ranch_proto::sizes::{SCROLL_MAX, name_cost, parts_of, scroll_cost};
+use ranch_proto::sizes::{SCROLL_MAX, name_cost, scroll_cost};
 
 use super::plan::{Plan, Refusal};
 use super::progress::Step;
@@ -92,12 +92,7 @@ fn edited(
     version: Version,
     edit: &TextEdit,
 ) -> Result<Option<Bytes>, StateError> {
-    let (source, length) = (past.source(key, version)?, version.length());
-    let mut text = Vec::with_capacity(length as usize);
-    for index in 0..parts_of(length.into()).max(1) {
-        let bytes = past.versions(key).part(&source, length, index)?;
-        text.extend_from_slice(&bytes.ok_or(StateError::IncompleteScroll)?);
-    }
+    let text = past.contents(key, version)?.ok_or(StateError::IncompleteScroll)?;
     let new = Splice::apply_all(&edit.splices, &text).filter(|_| edit.is_for(&text));
     Ok(new.filter(|new| (1..=SCROLL_MAX).contains(&(new.len() as u64))).map(Bytes::from))
 }

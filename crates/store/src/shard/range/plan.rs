@@ -14,7 +14,7 @@ use ranch_proto::schema::get_version::At;
 use ranch_proto::schema::range_op::Kind;
 use ranch_proto::schema::range_progress::State;
 use ranch_proto::schema::{
-    Cause, Difference, Obstacle, Op, RangeCounts, RangeOp, RangeProgress, VersionInfo,
+    Cause, Difference, MergedText, Obstacle, Op, RangeCounts, RangeOp, RangeProgress, VersionInfo,
 };
 use ranch_proto::scope::Scope;
 use ranch_proto::sizes::{CHUNK_BYTES, INLINE_MAX, name_cost, scroll_cost};
@@ -47,6 +47,8 @@ pub(crate) struct Plan {
     pub(crate) counts: RangeCounts,
     /// The first scrolls in which an author's changes remain.
     pub(crate) kept: Vec<Difference>,
+    /// The first scrolls whose version from before an author's changes is lost or has expired.
+    pub(crate) missed: Vec<Difference>,
     /// The change of the tenant's usage, in bytes.
     pub(crate) growth: i64,
     /// The highest `growth` after an item that needs more space.
@@ -92,18 +94,25 @@ pub(crate) struct Item {
     pub(crate) expires_ms: u64,
     /// For a restore of a version from an earlier address: the revision of the move to this one.
     pub(crate) moved_at: Option<u64>,
+    /// For a restore: what it writes instead of the source's text.
+    pub(crate) merged: Option<Box<MergedText>>,
 }
 
 impl Item {
     /// The source, if its text has rows of its own.
     pub(crate) fn long_source(&self) -> Option<&(Vec<u8>, Version)> {
-        self.source.as_ref().filter(|(_, version)| u64::from(version.length()) > INLINE_MAX)
+        let source = self.source.as_ref().filter(|_| self.merged.is_none());
+        source.filter(|(_, version)| u64::from(version.length()) > INLINE_MAX)
     }
 
     /// The work of applying the change. Sharing a long text reads its beginning and lists its rows.
     pub(crate) fn work(&self, op: &RangeOp, usage: &UsageRow) -> u64 {
         // Before the names were counted, a long text could be in a single row, which is copied.
-        match self.change.after.filter(|it| usage.counts_names(it.revision)) {
+        match self
+            .change
+            .after
+            .filter(|it| usage.counts_names(it.revision) && self.merged.is_none())
+        {
             Some(VersionInfo { length, .. }) => {
                 let listed_rows = length / CHUNK_BYTES as u64;
                 self.work_with(op, length.min(CHUNK_BYTES as u64)) + 3 * listed_rows * ROW_WORK
@@ -122,7 +131,8 @@ impl Item {
     }
 
     fn memory(&self) -> u64 {
-        (size_of::<Self>() + 2 * self.change.encoded_len()) as u64
+        let text_bytes = self.merged.as_ref().map_or(0, |merged| merged.text.len());
+        (size_of::<Self>() + 2 * self.change.encoded_len() + text_bytes) as u64
     }
 }
 
@@ -145,6 +155,8 @@ pub(crate) struct Planner<'a> {
     compared_bytes: u64,
     /// Why an author's changes remain in the scroll that was just examined.
     obstacle: Option<Obstacle>,
+    /// Whether that scroll does not get the version from before these changes.
+    is_missed: bool,
     /// Whether `Feature::CompleteRestores` applies.
     restores_completely: bool,
     /// The moment of a restore, if it precedes the journal.
@@ -163,6 +175,7 @@ impl<'a> Planner<'a> {
             expiry_ms,
             compared_bytes: 0,
             obstacle: None,
+            is_missed: false,
             restores_completely,
             uncovered: None,
         }
@@ -211,7 +224,10 @@ impl<'a> Planner<'a> {
             }
             match self.decide(&at, (&pattern, rename.as_ref()), &mut plan.kinds)? {
                 Decision::Skip => {}
-                Decision::LeaveOut => plan.counts.skipped += 1,
+                Decision::LeaveOut => {
+                    plan.counts.skipped += 1;
+                    self.is_missed = true;
+                }
                 Decision::Change(item) if !self.may_make(&item.change) => {
                     refusal = Some((State::OutOfScope, None));
                 }
@@ -353,7 +369,8 @@ impl<'a> Planner<'a> {
             return Ok(Decision::Refuse(State::TargetExists, change));
         }
         let source = Some((at.key.to_vec(), version));
-        Ok(Decision::Change(Item { change, source, expires_ms: header.expires_ms, moved_at: None }))
+        let expires_ms = header.expires_ms;
+        Ok(Decision::Change(Item { change, source, expires_ms, moved_at: None, merged: None }))
     }
 
     /// Whether the scope allows a change, including the deletion of the source of a move.
@@ -367,10 +384,11 @@ impl<'a> Planner<'a> {
     fn restore(&mut self, at: &Address<'_>, pattern: &Pattern) -> Result<Decision, StateError> {
         let past = self.past;
         let last = at.header.map(|now| now.revision).or(at.newest.map(|last| last.until));
-        let (Undo { version: earlier, carried }, until) = match self.target(at, pattern)? {
+        let (undo, until) = match self.target(at, pattern)? {
             Continue(target) => target,
             Break(decision) => return Ok(decision),
         };
+        let Undo { version: earlier, carried, expires_ms, merged } = undo;
         let source = carried.as_ref().map_or(at.key, |(key, _)| key.as_slice());
         let later = until.zip(last).filter(|(until, last)| last > until);
         let is_changed_later = later.is_some();
@@ -389,21 +407,28 @@ impl<'a> Planner<'a> {
             }
         }
         let is_freeing = self.progress.state() == State::Deleting;
-        let shrinks = |version: Version| at.header.is_some_and(|now| version.length() < now.length);
-        if is_freeing && earlier.is_some_and(|it| !(self.restores_completely && shrinks(it))) {
+        let merged_length = merged.as_ref().map(|merged| merged.text.len() as u64);
+        let length = merged_length.or(earlier.map(|version| version.length().into()));
+        let shrinks = |length| at.header.is_some_and(|now| length < u64::from(now.length));
+        if is_freeing && length.is_some_and(|it| !(self.restores_completely && shrinks(it))) {
             return Ok(Decision::Skip);
         }
         let states = [earlier, at.header.map(Version::Current)];
-        let differs = past.differ([source, at.key], states, &mut self.compared_bytes)?;
+        let differs =
+            merged.is_some() || past.differ([source, at.key], states, &mut self.compared_bytes)?;
         let may_differ = self.restores_completely && matches!(earlier, Some(Version::Earlier(_)));
-        if !differs && !may_differ {
+        if !differs && !may_differ && expires_ms.is_none() {
             return Ok(Decision::Skip);
         }
-        let mut item = self.item(at, earlier)?;
+        let mut item = Item { merged: merged.map(Box::new), ..self.item(at, earlier)? };
+        item.change.after =
+            item.change.after.zip(length).map(|(it, length)| VersionInfo { length, ..it });
         if let Some(((key, moved_at), version)) = carried.clone().zip(earlier) {
             (item.source, item.moved_at) = (Some((key, version)), Some(moved_at));
         }
-        if let (Some(Version::Earlier(version)), Some(_)) = (earlier, self.expiry_ms) {
+        if let Some(expires_ms) = expires_ms {
+            item.expires_ms = expires_ms;
+        } else if let (Some(Version::Earlier(version)), Some(_)) = (earlier, self.expiry_ms) {
             let details = past.changes.details(version.until)?;
             item.expires_ms = details.map_or(0, |details| details.replaced_expires_ms);
         }
@@ -440,7 +465,7 @@ impl<'a> Planner<'a> {
         pattern: &Pattern,
     ) -> Result<ControlFlow<Decision, (Undo, Option<u64>)>, StateError> {
         let past = self.past;
-        let here = |version, until| Continue((Undo { version, carried: None }, until));
+        let here = |version, until| Continue((Undo { version, ..Undo::default() }, until));
         if self.op.only_operation {
             return Ok(match self.changes_of_operation(at)? {
                 Some((first, until)) => here(past.exact_version_at(at, first - 1)?, Some(until)),
@@ -455,19 +480,36 @@ impl<'a> Planner<'a> {
             return Ok(match remembered {
                 Remembered::Version(version) => here(Some(version), None),
                 Remembered::Inexact(version) if self.op.skip_lost => here(Some(version), None),
+                Remembered::Altered(version) if self.op.skip_lost && self.op.undoes_completely => {
+                    self.is_missed = true;
+                    here(Some(version), None)
+                }
+                Remembered::Nothing
+                    if self.op.undoes_completely
+                        && past.has_change_by(at, moment, &self.op.authors)? =>
+                {
+                    Break(self.lose(self.item(at, None)?))
+                }
                 Remembered::Nothing => Break(Decision::Skip),
-                Remembered::Inexact(_) | Remembered::Unknown => {
+                Remembered::Inexact(_) | Remembered::Altered(_) | Remembered::Unknown => {
                     Break(self.lose(self.item(at, None)?))
                 }
             });
         }
-        let RangeOp { authors: key_ids, phext, until, follows_moves, .. } = self.op;
+        let &RangeOp {
+            authors: ref key_ids,
+            ref phext,
+            until,
+            follows_moves,
+            undoes_completely,
+            ..
+        } = self.op;
         if key_ids.is_empty() {
-            return Ok(here(past.version_at(at, self.progress.at)?, *until));
+            return Ok(here(past.version_at(at, self.progress.at)?, until));
         }
-        let (period, follows_moves) =
-            ((self.progress.at, until.unwrap_or(u64::MAX)), *follows_moves);
-        let authorship = Authorship { past, key_ids, period, phext, pattern, follows_moves };
+        let period = (self.progress.at, until.unwrap_or(u64::MAX));
+        let authorship =
+            Authorship { past, key_ids, period, phext, pattern, follows_moves, undoes_completely };
         let found = authorship.of(at, &mut self.compared_bytes)?;
         self.obstacle = found.obstacle;
         Ok(found.undone.map_or(Break(Decision::Skip), |undo| Continue((undo, None))))
@@ -516,7 +558,7 @@ impl<'a> Planner<'a> {
             ..Difference::default()
         };
         let source = version.map(|version| (at.key.to_vec(), version));
-        Ok(Item { change, source, expires_ms: 0, moved_at: None })
+        Ok(Item { change, source, expires_ms: 0, moved_at: None, merged: None })
     }
 
     fn add(&self, item: Item, plan: &mut Plan) {
@@ -534,8 +576,12 @@ impl<'a> Planner<'a> {
 
     fn add_kept(&mut self, at: &Address<'_>, plan: &mut Plan) -> Result<(), StateError> {
         // After space has been freed, the next phase visits the scroll again.
-        let obstacle = self.obstacle.take().filter(|_| self.progress.state() != State::Deleting);
-        let Some(obstacle) = obstacle else { return Ok(()) };
+        let is_final = self.progress.state() != State::Deleting;
+        let is_missed = std::mem::take(&mut self.is_missed) && self.op.undoes_completely;
+        if is_final && is_missed && plan.missed.len() < PREVIEW_SCROLLS_MAX {
+            plan.missed.push(Difference { before: None, ..self.item(at, None)?.change });
+        }
+        let Some(obstacle) = self.obstacle.take().filter(|_| is_final) else { return Ok(()) };
         plan.counts.kept += 1;
         if plan.kept.len() < PREVIEW_SCROLLS_MAX {
             let scroll = self.item(at, None)?.change;

@@ -132,11 +132,13 @@ fn check_plan(step: &Step<'_>, plan: &Plan, progress: &mut RangeProgress) -> Sta
 
 /// Most scrolls are listed by the check. Clients may change further ones between two jobs.
 fn list_kept(plan: &Plan, progress: &mut RangeProgress) {
-    for scroll in &plan.kept {
-        let mut listed = progress.kept.iter().map(|it| (&it.phext, &it.coordinate));
-        let is_listed = listed.any(|it| it == (&scroll.phext, &scroll.coordinate));
-        if !is_listed && progress.kept.len() < PREVIEW_SCROLLS_MAX {
-            progress.kept.push(scroll.clone());
+    for (found, list) in [(&plan.kept, &mut progress.kept), (&plan.missed, &mut progress.missed)] {
+        for scroll in found {
+            let mut listed = list.iter().map(|it| (&it.phext, &it.coordinate));
+            let is_listed = listed.any(|it| it == (&scroll.phext, &scroll.coordinate));
+            if !is_listed && list.len() < PREVIEW_SCROLLS_MAX {
+                list.push(scroll.clone());
+            }
         }
     }
 }

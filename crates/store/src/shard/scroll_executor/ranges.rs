@@ -4,7 +4,7 @@ use bytes::Bytes;
 use ranch_proto::Coordinate;
 use ranch_proto::parts::FILE_BYTES_MAX;
 use ranch_proto::schema::{
-    Attributes, Cause, Command, Op, OpStatus, Origin, RangeOp, op, range_op,
+    Attributes, Cause, Command, MergedText, Op, OpStatus, Origin, RangeOp, op, range_op,
 };
 use ranch_proto::scope::Scope;
 use ranch_proto::sizes::INLINE_MAX;
@@ -60,12 +60,13 @@ impl ScrollExecutor {
         let lengths = plan.items.iter().filter_map(|item| Some(item.change.after?.length));
         let short_bytes = lengths.filter(|length| *length <= INLINE_MAX).sum();
         self.count_load(short_bytes);
-        self.count_load(plan.edits.iter().map(|edit| edit.text.len() as u64).sum());
+        // Only edits and merges have their texts already.
+        self.count_load(whole.ops.iter().map(|op| op.text.len() as u64).sum());
         if short_bytes >= ENTRY_LOAD_BYTES_MAX {
             batch.acquire_permit(self.store.large_commands());
         }
         for (index, (item, text)) in plan.items.iter().zip(&texts).enumerate() {
-            let Some((key, version)) = &item.source else { continue };
+            let (Some((key, version)), None) = (&item.source, &item.merged) else { continue };
             whole.ops[index * ops_per_item].text = if let Some(text) = text {
                 text.start.clone()
             } else if cause == Cause::Move {
@@ -144,7 +145,11 @@ impl ScrollExecutor {
                 let origin = Origin { phext, coordinate, revision: version.info().revision };
                 (write.origin, write.reverts_to) = (Some(Box::new(origin)), moved_at);
             }
-            let given = past.attributes(*version)?.to_wire();
+            let mut given = past.attributes(*version)?.to_wire();
+            if let Some(MergedText { text, undone }) = item.merged.as_deref().cloned() {
+                (write.text, write.undone) = (text, undone.map(Box::new));
+                given = given.map(|it| Attributes { mtime_ms: None, ..it });
+            }
             if given.is_some() || self.format().has(Feature::Parts) {
                 // The target must not stay executable.
                 let given = given.unwrap_or_default();

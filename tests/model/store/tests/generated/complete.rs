@@ -20,6 +20,7 @@ const ROUTES_NOT_GENERATED: &[(&str, &[&str])] = &[
             "POST markdown",
             "GET permissions",
             "GET identity",
+            "GET authors",
             "GET routers",
             "GET key-proof",
         ],
