@@ -44,6 +44,7 @@ pub mod suspensions;
 pub mod tenant_load;
 mod tenure;
 pub mod timeline;
+pub mod turns;
 pub mod versions;
 
 pub use command::{CommandKind, LeaderDecisions};

@@ -42,6 +42,14 @@ pub const PROTOCOLS: VersionRange = VersionRange { min: 4, max: 4 };
 pub enum Feature {
     /// Changes record their key's ancestors. An undo by key reverses expiries, and merges texts.
     CompleteUndo,
+    /// Keys can have successors, a revocation names its descendants, and old revoked child keys are
+    /// forgotten. A key's mark from a tenants file can be set later, and survives a restore.
+    KeySuccessors,
+    /// Once an attempt under an idempotency key was refused, no earlier attempt takes effect.
+    AttemptOrder,
+    /// A backup schedule records the machines that have tried its due run.
+    BackupTurns,
+
     // Every served cluster has these. They remain to replay older entries and read older data.
     /// Shards keep the texts that a batch with writes has read, for its retries.
     KeptReads,
@@ -117,16 +125,10 @@ pub enum Feature {
     ExchangedAddresses,
     /// Shards record the changes of scrolls, and keep earlier versions of them.
     Changes,
-    /// Keys can have successors, a revocation names its descendants, and old revoked child keys are
-    /// forgotten. A key's mark from a tenants file can be set later, and survives a restore.
-    KeySuccessors,
     /// Shards record the last change of each phext.
     PhextChanges,
     /// Join tokens, which count the nodes that used them.
     JoinTokens,
-
-    /// Once an attempt under an idempotency key was refused, no earlier attempt takes effect.
-    AttemptOrder,
 }
 
 impl Feature {
@@ -134,6 +136,7 @@ impl Feature {
     #[must_use]
     pub const fn since(self) -> u32 {
         match self {
+            Self::CompleteUndo | Self::KeySuccessors | Self::AttemptOrder | Self::BackupTurns => 9,
             Self::KeptReads
             | Self::ChildKeys
             | Self::ReusedAddresses
@@ -142,8 +145,6 @@ impl Feature {
             | Self::MoveSources
             | Self::ProtectedDeletions => 8,
             Self::MachineKeys | Self::LastMarks | Self::HistoryShares | Self::UploadEviction => 7,
-            Self::KeySuccessors => 9,
-            Self::CompleteUndo => 9,
             Self::ErasureAcrossMoves
             | Self::RefreshGrace
             | Self::SetAside
@@ -166,7 +167,6 @@ impl Feature {
             | Self::Changes
             | Self::PhextChanges => 3,
             Self::JoinTokens => 2,
-            Self::AttemptOrder => 9,
         }
     }
 }

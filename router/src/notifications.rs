@@ -3,27 +3,32 @@
 //! Every router runs this loop. [`notifier`] makes the decisions, and this file does their I/O. The
 //! settings and the [ledger] are secret settings, so a survivor can read both without a majority.
 
+mod alarm;
 mod format;
+mod heartbeat;
 pub mod ledger;
 pub mod notifier;
 pub mod settings;
 mod webhook;
 
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use ranch_api::admin::{Check, Finding, Severity};
 use ranch_platform::{atomic_file, host};
 use ranch_proto::schema::{MetaCommand, MetaStatus, SetSecret, meta_command::Action};
+use ranch_proto::versions::Feature;
 use ranch_proto::{Directory, RequestId};
 use tokio::time::Instant;
 
+use self::heartbeat::Heartbeats;
 use self::ledger::{Key, Ledger};
 use self::notifier::{Message, Notifier, View};
 use self::settings::Settings;
 use self::webhook::WebhookError;
 use crate::cluster::monitor::Monitor;
-use crate::cluster::node_subject;
+use crate::cluster::{backup, node_subject};
 use crate::core::app::App;
 use crate::core::forward::ForwardError;
 use crate::core::metadata::wait_for_directory::DIRECTORY_TIMEOUT;
@@ -32,11 +37,12 @@ use crate::truncate::truncate;
 
 /// The name of the secret setting with the ledger.
 const LEDGER: &str = "notifications.state";
+/// The name of the secret setting with the [`Heartbeats`].
+const HEARTBEATS: &str = "notifications.heartbeats";
 
-/// Maximum time between two looks at the status.
+/// Maximum time between two looks at the status, and between two heartbeats. By default, Uptime
+/// Kuma needs one heartbeat a minute, and healthchecks.io accepts five.
 const INTERVAL_MAX: Duration = Duration::from_secs(15);
-/// Time between two heartbeats, unless the hold time is shorter.
-const HEARTBEAT_INTERVAL: Duration = Duration::from_mins(1);
 /// Maximum size of a problem's subject and message, in bytes.
 const SUBJECT_BYTES_MAX: usize = 150;
 const MESSAGE_BYTES_MAX: usize = 500;
@@ -44,9 +50,8 @@ const MESSAGE_BYTES_MAX: usize = 500;
 /// Runs until it is dropped. It holds `sending` from a claim until the result is recorded.
 pub async fn run(app: &App, monitor: &Monitor, sending: &tokio::sync::Mutex<()>) {
     loop {
-        let setting = app.directory().read().notification_settings().cloned().unwrap_or_default();
-        let (settings, revision) = (Settings::parse(&setting.value), setting.revision);
-        *monitor.notification_failure.lock() = (revision != 0 && settings.is_none())
+        let (settings, revision) = load_settings(app).await;
+        *monitor.notification_failure.lock() = (revision > Some(0) && settings.is_none())
             .then(|| "the notification settings are malformed".to_owned());
         *monitor.heartbeat_failure.lock() = None;
         let has_changed = |directory: &Directory| settings_revision(directory) != revision;
@@ -67,9 +72,46 @@ pub async fn run(app: &App, monitor: &Monitor, sending: &tokio::sync::Mutex<()>)
     }
 }
 
-/// 0 if there are no settings.
-fn settings_revision(directory: &Directory) -> u64 {
-    directory.notification_settings().map_or(0, |it| it.revision)
+/// 0 if there are no settings, and `None` if this router has reached no node since its start.
+fn settings_revision(directory: &Directory) -> Option<u64> {
+    directory.cluster.as_ref()?;
+    Some(directory.notification_settings().map_or(0, |it| it.revision))
+}
+
+/// The settings and their revision. A file has the cluster's name and a copy of the settings, so
+/// that a router can report nodes that never come back after a reboot.
+async fn load_settings(app: &App) -> (Option<Settings>, Option<u64>) {
+    let (name, setting) = {
+        let directory = app.directory().read();
+        let name = directory.cluster.as_ref().map(|it| it.name.clone());
+        (name, directory.notification_settings().cloned().unwrap_or_default())
+    };
+    let file = app.options.identity.file.as_ref().map(|it| it.with_extension("settings"));
+    let Some(name) = name else {
+        let copy = file.and_then(|file| std::fs::read(file).ok()).unwrap_or_default();
+        let (cluster, json): (String, String) = serde_json::from_slice(&copy).unwrap_or_default();
+        return (Settings::parse(json.as_bytes()).map(|it| Settings { cluster, ..it }), None);
+    };
+    let settings = Settings::parse(&setting.value);
+    match (file, &settings) {
+        (Some(file), Some(_)) => {
+            let copy = serde_json::json!([name, String::from_utf8_lossy(&setting.value)]);
+            write_private(file, copy.to_string().into_bytes()).await;
+        }
+        // Usually, there is no file.
+        (Some(file), None) => drop(std::fs::remove_file(file)),
+        (None, _) => {}
+    }
+    (settings, Some(setting.revision))
+}
+
+/// Returns whether the file was written.
+async fn write_private(path: PathBuf, bytes: Vec<u8>) -> bool {
+    let written = host::spawn_blocking(move || atomic_file::write(&path, &bytes, 0o600)).await;
+    if let Ok(Err(error)) = &written {
+        tracing::warn!(%error, "cannot record notifications in the data directory");
+    }
+    matches!(written, Ok(Ok(())))
 }
 
 /// The stored ledger, plus the messages that this router has sent without a majority.
@@ -94,7 +136,7 @@ struct Sender<'a> {
     app: &'a App,
     monitor: &'a Monitor,
     settings: Settings,
-    revision: u64,
+    revision: Option<u64>,
     notifier: Notifier,
     /// What this router's file contains.
     in_file: Ledger,
@@ -103,7 +145,7 @@ struct Sender<'a> {
 }
 
 impl<'a> Sender<'a> {
-    fn new(app: &'a App, monitor: &'a Monitor, settings: Settings, revision: u64) -> Self {
+    fn new(app: &'a App, monitor: &'a Monitor, settings: Settings, revision: Option<u64>) -> Self {
         let in_file = ledger_in_file(app, &settings);
         let notifier = Notifier::new(app.options.identity.id, settings.hold, in_file.clone());
         let (last_view, next_heartbeat) = (Instant::now(), Instant::now());
@@ -114,11 +156,13 @@ impl<'a> Sender<'a> {
         let (cluster, routers) = self.monitor.cluster_and_routers(self.app).await;
         let now = Instant::now();
         let silent = cluster.nodes.iter().filter(|node| node.pid.is_none());
+        let expects_backups = backup::have_stopped(&self.app.directory().read(), date::now_ms());
+        let waiting = backup::awaiting_result(&self.app.directory().read(), date::now_ms());
         let view = View {
             now_ms: date::now_ms(),
             elapsed: now - std::mem::replace(&mut self.last_view, now),
-            problems: problems(&cluster.checks, self.settings.warnings),
-            silent: silent.map(|node| node_subject(node.id, &node.name)).collect(),
+            problems: problems(&cluster.checks, self.settings.warnings, expects_backups),
+            silent: silent.map(|node| node_subject(node.id, &node.name)).chain(waiting).collect(),
             has_majority: cluster.meta.is_some_and(|meta| meta.leader.is_some()),
             routers,
         };
@@ -137,22 +181,42 @@ impl<'a> Sender<'a> {
         // After a conflict or an error, the next round tries again.
         if view.has_majority
             && let Some(ledger) = self.notifier.update(&stored, view.now_ms)
-            && matches!(self.store(&ledger, revision).await, Ok(true))
+            && matches!(self.store(LEDGER, ledger.to_json(), revision).await, Ok(true))
         {
             self.notifier.saved();
             self.write_file().await;
         }
         drop(guard);
         // Silence also tells the outside service of a cluster that may be unable to report.
-        let works = view.has_majority && failure.is_none();
-        if !works || !self.notifier.is_first(&view) {
-            *self.monitor.heartbeat_failure.lock() = None;
-        } else if now >= self.next_heartbeat {
-            self.next_heartbeat = now + self.settings.hold.min(HEARTBEAT_INTERVAL);
-            let (error, name) = (self.settings.beat().await.err(), &self.app.options.identity.name);
-            *self.monitor.heartbeat_failure.lock() =
-                error.map(|error| format!("{name} cannot send heartbeats: the service {error}"));
+        if self.settings.heartbeat.is_some() {
+            self.beat(&view, view.has_majority && failure.is_none()).await;
         }
+    }
+
+    /// Sends a heartbeat if the cluster `works`, and it is this router's turn.
+    async fn beat(&mut self, view: &View, works: bool) {
+        let stored = self.app.directory().read().secrets.get(HEARTBEATS).cloned();
+        let (stored, identity) = (stored.unwrap_or_default(), &self.app.options.identity);
+        let old: Heartbeats = serde_json::from_slice(&stored.value).unwrap_or_default();
+        let mut new = old.clone();
+        if works && old.is_turn(identity.id, &view.routers) && self.last_view >= self.next_heartbeat
+        {
+            self.next_heartbeat = self.last_view + self.settings.hold.min(INTERVAL_MAX);
+            let (error, name) = (self.settings.beat().await.err(), &identity.name);
+            let failure =
+                error.map(|it| format!("{name} cannot send heartbeats: the service {it}"));
+            new.record(identity.id, failure);
+            if !self.app.directory().read().allows(Feature::BackupTurns) {
+                // A router of the previous release would not take its turn.
+                new.tried.clear();
+            }
+        }
+        if new != old {
+            // After a conflict or an error, this router keeps its turn.
+            let json = serde_json::to_vec(&new).unwrap_or_default();
+            let _ = self.store(HEARTBEATS, json, stored.revision).await;
+        }
+        *self.monitor.heartbeat_failure.lock() = new.failure;
     }
 
     async fn claim_and_send(
@@ -163,7 +227,7 @@ impl<'a> Sender<'a> {
         revision: u64,
     ) {
         if view.has_majority {
-            let claimed = self.store(&self.notifier.claim(stored), revision).await;
+            let claimed = self.store(LEDGER, self.notifier.claim(stored).to_json(), revision).await;
             // A meta group with a leader can still refuse changes, for example on a full disk.
             if !claimed.unwrap_or_else(|_| self.notifier.goes_unclaimed(view, message)) {
                 return;
@@ -184,9 +248,9 @@ impl<'a> Sender<'a> {
         self.write_file().await;
     }
 
-    /// Replaces the stored ledger. Returns false if another router has changed it.
-    async fn store(&self, ledger: &Ledger, revision: u64) -> Result<bool, ForwardError> {
-        let (name, value) = (LEDGER.to_owned(), ledger.to_json().into());
+    /// Replaces a secret setting. Returns false if another router has changed it.
+    async fn store(&self, name: &str, json: Vec<u8>, revision: u64) -> Result<bool, ForwardError> {
+        let (name, value) = (name.to_owned(), json.into());
         let action = Action::SetSecret(SetSecret { name, value, if_revision: Some(revision) });
         let request_id = RequestId::random_bytes();
         let command = MetaCommand { request_id, action: Some(action), idempotency: None };
@@ -209,22 +273,24 @@ impl<'a> Sender<'a> {
         if self.in_file == self.notifier.unsaved {
             return;
         }
-        let json = self.notifier.unsaved.to_json();
-        let written = host::spawn_blocking(move || atomic_file::write(&path, &json, 0o600)).await;
-        if let Ok(Err(error)) = written {
-            tracing::warn!(%error, "cannot record notifications in the data directory");
-        } else {
+        if write_private(path, self.notifier.unsaved.to_json()).await {
             self.in_file.clone_from(&self.notifier.unsaved);
         }
     }
 }
 
 /// One problem for each code and subject, however many shards or tenants have a finding.
-fn problems(findings: &[Finding], with_warnings: bool) -> BTreeMap<Key, String> {
+fn problems(
+    findings: &[Finding],
+    with_warnings: bool,
+    expects_backups: bool,
+) -> BTreeMap<Key, String> {
     let mut groups = BTreeMap::new();
     for finding in findings {
-        let is_wanted = with_warnings || finding.severity == Severity::Problem;
-        // A failed heartbeat has the same code, and its router as the subject.
+        let is_wanted = with_warnings
+            || finding.severity == Severity::Problem
+            || expects_backups && finding.code == Check::BACKUP_OVERDUE.code;
+        // A failed heartbeat has the same code, and a subject.
         let is_about_webhook =
             finding.code == Check::NOTIFICATION_FAILED.code && finding.subject.is_empty();
         if is_wanted && !is_about_webhook {
@@ -253,8 +319,10 @@ mod tests {
         let mut findings: Vec<_> = (0..100_000).map(finding).collect();
         findings.push(Check::SINGLE_COPY.finding(String::new()));
         findings.push(Check::NOTIFICATION_FAILED.finding(String::new()));
-        let texts: Vec<_> = problems(&findings, false).into_values().collect();
+        let texts: Vec<_> = problems(&findings, false, false).into_values().collect();
         assert_eq!(texts, ["tenant 0 (and 99999 more)"]);
-        assert_eq!(problems(&findings, true).len(), 2);
+        assert_eq!(problems(&findings, true, false).len(), 2);
+        let overdue = [Check::BACKUP_OVERDUE.finding(String::new())];
+        assert_eq!([false, true].map(|it| problems(&overdue, false, it).len()), [0, 1]);
     }
 }

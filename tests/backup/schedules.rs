@@ -147,6 +147,21 @@ async fn a_directory_is_used_only_where_it_is_mounted_and_until_it_is_forgotten(
     let status = text(&run(&ranch, &["status"]).await.stdout);
     assert!(status.contains(", every 2 s: ") && status.contains("owner finds no"), "{status}");
 
+    // Another repository appears at the same path.
+    let manual = run(&ranch, &["backup", path(&dir)]).await;
+    assert!(text(&manual.stderr).contains("does not show this backup"), "{manual:?}");
+    assert!(!has_stored(&tick(&other).await, path(&dir)));
+    let finding = health(&ranch).await.1.concat();
+    assert!(finding.contains("on other: ") && finding.contains("is not the"), "{finding}");
+    fs::remove_dir_all(&dir).unwrap();
+    let moved = refusal(&run(&ranch, &["backup", path(&dir), EVERY[0], EVERY[1]]).await);
+    assert!(moved.contains("is not the") && !dir.join("ranch-backup").exists(), "{moved}");
+    let _ = fs::remove_dir(&dir);
+
+    let restored = text(&run(&empty(1, 1).await, &["restore", path(&away)]).await.stderr);
+    let schedule = format!("not restored: the schedule of {}", path(&dir));
+    assert!(restored.contains(&schedule) && restored.contains("ranch notify"), "{restored}");
+
     let unknown = refusal(&run(&ranch, &["backup", "--forget", "s3://other"]).await);
     assert!(unknown.contains(path(&dir)), "{unknown}");
     out(&ranch, &["backup", "--forget", path(&dir)]).await;

@@ -13,7 +13,7 @@ use tokio::net::{TcpListener, TcpStream};
 
 use crate::failover::lost_majority::run;
 use crate::failover::{LIMIT, TENANT, wait_until_healthy};
-use crate::support::{admin, as_admin, launch, refusal, routers, small_ranch, stdout};
+use crate::support::{admin, as_admin, launch, refusal, routers, small_ranch, stdout, text};
 
 /// The part of each URL that must not appear anywhere.
 const SECRET: &str = "s3cr3t-topic";
@@ -53,6 +53,7 @@ impl Webhook {
         let length = head.lines().find_map(|line| line.strip_prefix("content-length: "));
         let mut body = vec![0; length.map_or(0, |length| length.parse().unwrap())];
         stream.read_exact(&mut body).await.ok()?;
+        let reply = if head.contains("/unknown-check") { "OK (not found)" } else { SECRET };
         let is_redirected = head.contains("/redirected");
         let status = if is_redirected { 200 } else { self.status.load(Ordering::Relaxed) };
         match status {
@@ -60,7 +61,7 @@ impl Webhook {
             200 => self.accepted.lock().push((head, String::from_utf8(body).unwrap())),
             _ => {}
         }
-        let response = format!("HTTP/1.1 {status} X\r\nlocation: /redirected\r\n\r\n{SECRET}");
+        let response = format!("HTTP/1.1 {status} X\r\nlocation: /redirected\r\n\r\n{reply}");
         stream.write_all(response.as_bytes()).await.ok()
     }
 
@@ -161,6 +162,21 @@ async fn a_survivor_reports_a_lost_majority_once_even_if_it_restarts() {
 }
 
 #[tokio::test]
+async fn a_router_that_starts_without_any_node_reports_that() {
+    let (mut ranch, _) =
+        launch(&Layout { nodes: 1, replicas: 1, ..Layout::default() }, TENANT).await;
+    let (hook, url) = Webhook::start().await;
+    stdout(&as_admin(&ranch, ["notify", &url, "--hold", "3s", "--heartbeat", &url]).await);
+    hook.wait_for_heartbeats().await;
+    ranch.router().kill().unwrap();
+    ranch.kill_all_nodes().unwrap();
+    ranch.router().start().unwrap();
+    hook.expect("no_leader", "", &["alarm"]).await;
+    ranch.node(1).unwrap().start().unwrap();
+    hook.expect("no_leader", "", &["alarm", "all_clear"]).await;
+}
+
+#[tokio::test]
 async fn a_webhook_is_tested_before_it_is_stored_and_stays_secret() {
     let (mut ranch, key) = small_ranch(TENANT).await;
     let (hook, url) = Webhook::start().await;
@@ -187,6 +203,14 @@ async fn a_webhook_is_tested_before_it_is_stored_and_stays_secret() {
     let error = refusal(&as_admin(&ranch, ["notify", "--test"]).await);
     assert!(error.contains("the webhook") && !error.contains("was changed"), "{error}");
     hook.answer_with(200);
+
+    let unknown = format!("{url}/unknown-check");
+    let error = refusal(&as_admin(&ranch, ["notify", &url, "--heartbeat", &unknown]).await);
+    assert!(error.contains("the heartbeat service does not know"), "{error}");
+    stdout(&as_admin(&ranch, ["notify", &url, "--heartbeat", &url]).await);
+    assert!(
+        text(&as_admin(&ranch, ["notify", &url]).await.stderr).contains("heartbeat is now off")
+    );
 
     for path in ["notifications", "secrets/notifications"] {
         let target = format!("/api/v2/admin/{path}");

@@ -12,7 +12,7 @@ use prost::Message;
 use ranch_api::admin::{
     BackupClaim, BackupInfo, BackupRepository, BackupResult, BackupTrigger, BeginRestoreResponse,
     ExistingTenants, ExpectedTotals, ExportPiece, ExportPieces, ExportedTenant, ExportedTenants,
-    FinishRestoreResponse, LastBackup, SecretChange, ShardExport, TenantGroup,
+    FinishRestoreResponse, LastBackup, SecretChange, SecretValue, ShardExport, TenantGroup,
 };
 use ranch_http_client::api::{PhextClient, admin};
 use ranch_http_client::{Attempts, Call, ClientError, Http};
@@ -35,7 +35,9 @@ pub struct Api {
     /// Pieces of the records that need not be downloaded, see [`crate::records`].
     pub(crate) record_pieces: Mutex<HashMap<Digest, Bytes>>,
     /// The repository that results are about, and what has started the run.
-    subject: Option<(String, Option<BackupTrigger>)>,
+    pub(crate) subject: Option<(String, Option<BackupTrigger>)>,
+    /// The machine that a scheduled run's failure names.
+    pub(crate) machine: Option<String>,
 }
 
 impl Api {
@@ -49,6 +51,7 @@ impl Api {
             console,
             record_pieces: <_>::default(),
             subject: None,
+            machine: None,
         }
     }
 
@@ -282,7 +285,10 @@ impl Api {
             let known = self.once.ask_json::<LastBackup>(&repositories_call()).await;
             let name =
                 names::among(&known.map(|it| it.repositories).unwrap_or_default(), name).await;
-            let named = BackupResult { repository: Some(name), trigger, ..result.clone() };
+            let mut named = BackupResult { repository: Some(name), trigger, ..result.clone() };
+            if let (Some(machine), Some(failure)) = (&self.machine, &mut named.failure) {
+                *failure = format!("on {machine}: {failure}");
+            }
             // Routers up to version 0.6.0 reject these members.
             if if_supported(http.ask_bytes(&call.clone().with_json(&named)).await)?.is_some() {
                 return Ok(());
@@ -320,13 +326,18 @@ impl Api {
         Ok(self.http.ask_json::<BackupClaim>(&call).await?.granted)
     }
 
-    pub(crate) async fn secret(&self, name: &str) -> Result<String, ClientError> {
-        Ok(admin::secret(&self.http, name, false).await?.value)
+    pub(crate) async fn secret(&self, name: &str) -> Result<SecretValue, ClientError> {
+        admin::secret(&self.http, name, false).await
     }
 
     /// An empty value removes the setting.
-    pub(crate) async fn set_secret(&self, name: &str, value: String) -> Result<(), ClientError> {
-        let change = SecretChange { value, if_revision: None };
+    pub(crate) async fn set_secret(
+        &self,
+        name: &str,
+        value: String,
+        if_revision: Option<u64>,
+    ) -> Result<(), ClientError> {
+        let change = SecretChange { value, if_revision };
         admin::set_secret(&self.http, name, &change).await.map(drop)
     }
 

@@ -92,10 +92,17 @@ pub enum BackupError {
     ScheduleSettings,
     #[error(
         "machine {machine} finds no repository in {}: mount its disk, but not in /home or /tmp. If \
-         the backups are lost, start again with `ranch backup DIR --every 1h`",
+         the backups are lost, run `ranch backup --forget NAME`, and start again with `ranch \
+         backup DIR --every 1h`",
         path.display()
     )]
     NoRepository { machine: String, path: PathBuf },
+    #[error(
+        "{} is not the repository that was scheduled: mount the right disk there. To use this one \
+         instead, run `ranch backup --forget NAME`, and schedule it again on this machine",
+        path.display()
+    )]
+    OtherRepository { path: PathBuf },
     #[error("this ranch knows no repository {name}; it knows: {known}")]
     UnknownRepository { name: String, known: String },
     #[error("another `ranch backup` is using {}: wait until it has ended", path.display())]

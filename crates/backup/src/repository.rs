@@ -2,6 +2,7 @@
 //!
 //! ```text
 //! ranch-backup            the version of this format, and the id of the encryption key
+//! id                      a random id, by which a schedule recognizes its repository
 //! chunks/ab/cdef…         chunks by the hex of their digest, or of its keyed hash if encrypted
 //! chunks/ab/cdef….copy    second copy of a piece of the tenants' records or of a manifest
 //! backups/NAME/manifest   one backup, see [`crate::manifest`]
@@ -13,7 +14,7 @@
 //!
 //! A manifest is written when all its chunks are durable. An interrupted backup has no manifest;
 //! the next run verifies its chunks and uses them. If the repository has a key, this module
-//! encrypts every object in this list except `ranch-backup` and the pins, which contain no data.
+//! encrypts every object in this list except the first two and the pins, which contain no data.
 //!
 //! A chunk that is stored with fewer bytes than its reference states is compressed. Names and
 //! digests refer to the uncompressed bytes, so both forms are the same chunk.
@@ -46,6 +47,7 @@ pub const CONCURRENT_OBJECTS: usize = 8;
 const PLAIN_FORMAT: &str = "ranch-backup 1";
 /// The format of an encrypted repository. The id of the key follows it.
 const ENCRYPTED_FORMAT: &str = "ranch-backup 2 ";
+const ID: &str = "id";
 const CHUNKS: &str = "chunks";
 const BACKUPS: &str = "backups";
 const RESTORES: &str = "restores";
@@ -143,6 +145,21 @@ impl Repository {
     /// Whether the storage has a repository, with any key.
     pub async fn exists(options: &RepositoryOptions) -> Result<bool, BackupError> {
         Ok(Storage::new(options)?.get(FORMAT_FILE).await?.is_some())
+    }
+
+    /// The id of an existing repository, which gets one if it has none.
+    pub async fn identify(options: &RepositoryOptions) -> Result<Option<String>, BackupError> {
+        if Self::id(options).await?.is_none() {
+            let id = format!("{:032x}\n", fastrand::u128(..));
+            Storage::new(options)?.create(ID, id.into()).await?;
+        }
+        Self::id(options).await
+    }
+
+    /// `None` if no schedule has ever used the repository.
+    pub async fn id(options: &RepositoryOptions) -> Result<Option<String>, BackupError> {
+        let id = Storage::new(options)?.get(ID).await?;
+        Ok(id.map(|id| String::from_utf8_lossy(&id).trim().to_owned()))
     }
 
     /// Opens an existing repository for writing. Fails while another process writes to it.

@@ -16,7 +16,9 @@ use indicatif::ProgressBar;
 use ranch_api::admin::{BeginRestoreResponse, ExistingTenant, ExistingTenants, ExpectedTotals};
 use ranch_proto::backup::{self, Digest};
 use ranch_proto::hex;
-use ranch_proto::schema::{BackupScroll, RestoreTenant, RestoredFrom, TenantRecord};
+use ranch_proto::schema::{
+    BackupScroll, RepositoryRecord, RestoreTenant, RestoredFrom, TenantRecord,
+};
 
 use crate::api::Api;
 use crate::error::BackupError;
@@ -41,6 +43,8 @@ const SMALL_BYTES: u64 = 16 << 10;
 const NAMED: usize = 5;
 /// The tenant that is created with a ranch.
 const DEMO: &str = "demo";
+const UNPROTECTED: &str = "a restore brings back no backup schedules, notifications or heartbeats: \
+    set them with `ranch backup DIR --every 1h` and `ranch notify WEBHOOK`";
 
 pub struct RestoreOptions {
     pub repository: RepositoryOptions,
@@ -146,6 +150,13 @@ async fn restore_from(
         Some(one) => restore.one(source.tenant(&one.tenant)?, &one.name).await?,
         None => restore.all().await?,
     };
+    if options.selection.is_none() {
+        api.console.notice(UNPROTECTED);
+        for RepositoryRecord { name, interval_s, .. } in &source.records.schedules {
+            api.console
+                .notice(&format!("not restored: the schedule of {name}, every {interval_s} s"));
+        }
+    }
     let mut from_before_loss = source.marked;
     from_before_loss.retain(|id| source.backup.manifest.complete_tenant(id).is_some());
     Ok(RestoreSummary { damaged: source.damaged, from_before_loss, ..done })

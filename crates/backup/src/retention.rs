@@ -1,10 +1,14 @@
 //! Decides which backups of a cluster are kept. No I/O.
 //!
+//! Each rule applies twice: to all backups, and to the whole ones alone. So partial and damaged
+//! backups never displace whole ones, and their own number is limited too.
+//!
 //! Whatever the rules say, pruning keeps the newest intact backup, every pinned one, and the last
 //! complete copy of a tenant that is missing or marked.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet};
 
+use chrono::NaiveDateTime;
 use serde::{Deserialize, Serialize};
 
 /// Lengths of the prefixes of a backup's name that identify its hour, day and month in UTC.
@@ -19,6 +23,9 @@ pub struct Retention {
     pub hourly: Option<u32>,
     pub daily: Option<u32>,
     pub monthly: Option<u32>,
+    /// The schedule's interval. `last` then counts intervals, so a repeated run displaces nothing.
+    #[serde(skip)]
+    pub interval_s: Option<u32>,
 }
 
 /// A backup with a name that `ranch backup` chose.
@@ -34,6 +41,13 @@ pub struct Candidate<'a> {
     pub marked: &'a [String],
 }
 
+impl Candidate<'_> {
+    /// Whether it is intact, and has a copy of every tenant.
+    fn is_whole(&self) -> bool {
+        self.is_intact && without_any_copy(self).is_empty()
+    }
+}
+
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Decision {
     /// Oldest first.
@@ -47,38 +61,66 @@ pub struct Decision {
 
 impl Retention {
     /// The rules of a schedule that has no others. `ranch-backup.service` has the same.
-    pub const SCHEDULED: Self =
-        Self { last: Some(60), hourly: Some(24), daily: Some(30), monthly: Some(12) };
+    pub const SCHEDULED: Self = Self {
+        last: Some(60),
+        hourly: Some(24),
+        daily: Some(30),
+        monthly: Some(12),
+        interval_s: None,
+    };
 
     /// Whether there is no rule, so that all backups are kept.
     pub(crate) fn keeps_all(self) -> bool {
-        self == Self::default()
+        self == Self { interval_s: self.interval_s, ..Self::default() }
     }
 
     /// The number of backups to keep, if that is the only rule.
     pub(crate) fn only_last(self) -> Option<u32> {
-        self.last.filter(|_| self == Self { last: self.last, ..Self::default() })
+        self.last.filter(|_| Self { last: None, ..self }.keeps_all())
     }
 
     /// Decides about backups, which are sorted newest first. The newest one always stays.
     pub(crate) fn decide(self, backups: &[Candidate<'_>]) -> Decision {
         let mut kept: BTreeSet<usize> =
             (0..backups.len()).take(self.last.unwrap_or(1) as usize).collect();
-        for (count, length) in [(self.hourly, HOUR), (self.daily, DAY), (self.monthly, MONTH)] {
-            kept.extend(best_of_periods(backups, count.unwrap_or(0) as usize, length));
-        }
+        kept.extend(self.select(backups, |_| true));
         kept.extend((0..backups.len()).filter(|at| backups[*at].is_pinned));
         let name = |at: usize| backups[at].name.to_owned();
         let spared = backups.iter().position(|backup| backup.is_intact);
         let spared = spared.filter(|at| kept.insert(*at)).map(name);
+        let all_kept = &kept | &self.select(backups, Candidate::is_whole);
         let mut copies = BTreeSet::new();
         for only_intact in [false, true] {
-            copies.extend(last_copies(backups, &kept, only_intact, without_complete_copy));
-            copies.extend(last_copies(backups, &kept, only_intact, without_any_copy));
+            copies.extend(last_copies(backups, &all_kept, only_intact, without_complete_copy));
+            copies.extend(last_copies(backups, &all_kept, only_intact, without_any_copy));
         }
         let last_copies = copies.into_iter().filter(|at| kept.insert(*at)).map(name).collect();
+        kept.extend(all_kept);
         let remove = (0..backups.len()).rev().filter(|at| !kept.contains(at)).map(name).collect();
         Decision { remove, spared, last_copies }
+    }
+
+    /// The positions that the rules choose among the eligible backups.
+    fn select<'a>(
+        self,
+        backups: &[Candidate<'a>],
+        is_eligible: fn(&Candidate<'a>) -> bool,
+    ) -> BTreeSet<usize> {
+        // Without an interval, each backup is its own period.
+        let interval = |name| self.interval_of(name).ok_or(name);
+        let mut chosen = best_of_periods(backups, is_eligible, self.last, interval);
+        for (count, length) in [(self.hourly, HOUR), (self.daily, DAY), (self.monthly, MONTH)] {
+            let period = |name: &'a str| name.get(..length).unwrap_or(name);
+            chosen.extend(best_of_periods(backups, is_eligible, count, period));
+        }
+        chosen
+    }
+
+    /// The number of the schedule's interval in which a backup began.
+    fn interval_of(self, name: &str) -> Option<i64> {
+        let interval_s = i64::from(self.interval_s?);
+        let (time, _) = NaiveDateTime::parse_and_remainder(name, "%Y-%m-%dT%H-%M-%S").ok()?;
+        time.and_utc().timestamp().checked_div(interval_s)
     }
 }
 
@@ -114,14 +156,19 @@ fn without_any_copy<'a>(backup: &Candidate<'a>) -> BTreeSet<&'a String> {
 
 /// The position of one backup in each of the newest `count` periods: the newest that is intact and
 /// complete, or else the newest.
-fn best_of_periods(backups: &[Candidate<'_>], count: usize, length: usize) -> Vec<usize> {
+fn best_of_periods<'a, P: Ord>(
+    backups: &[Candidate<'a>],
+    is_eligible: fn(&Candidate<'a>) -> bool,
+    count: Option<u32>,
+    period_of: impl Fn(&'a str) -> P,
+) -> BTreeSet<usize> {
     let is_good = |backup: &Candidate<'_>| backup.is_intact && backup.incomplete.is_empty();
-    let mut best: HashMap<&str, usize> = HashMap::new();
-    for (at, backup) in backups.iter().enumerate() {
-        let period = backup.name.get(..length).unwrap_or(backup.name);
-        let is_better = match best.get(period) {
+    let mut best: BTreeMap<P, usize> = BTreeMap::new();
+    for (at, backup) in backups.iter().enumerate().filter(|(_, it)| is_eligible(it)) {
+        let period = period_of(backup.name);
+        let is_better = match best.get(&period) {
             Some(&chosen) => is_good(backup) && !is_good(&backups[chosen]),
-            None => best.len() < count,
+            None => best.len() < count.unwrap_or(0) as usize,
         };
         if is_better {
             best.insert(period, at);
@@ -144,8 +191,13 @@ mod tests {
 
     #[test]
     fn a_backup_every_twenty_minutes_is_thinned_out() {
-        let retention =
-            Retention { last: Some(2), hourly: Some(3), daily: Some(2), monthly: Some(3) };
+        let retention = Retention {
+            last: Some(2),
+            hourly: Some(3),
+            daily: Some(2),
+            monthly: Some(3),
+            interval_s: None,
+        };
         let mut names: Vec<String> = Vec::new();
         for (month, day) in [(1, 9), (2, 9), (4, 8), (4, 9), (5, 1), (5, 2), (5, 4)] {
             for minutes in (0..24 * 60).step_by(20) {
@@ -183,7 +235,7 @@ mod tests {
         assert_eq!(decision.remove, ["a", "c"]);
         assert_eq!(decision.spared.as_deref(), Some("b"));
         let decision = last(2).decide(&[complete("e"), damaged("d"), complete("b")]);
-        assert_eq!(decision, Decision { remove: vec!["b".to_owned()], ..Decision::default() });
+        assert_eq!(decision, Decision::default(), "a damaged backup displaces no whole one");
     }
 
     #[test]

@@ -17,6 +17,7 @@ use crate::prune::{PruneResult, prune};
 use crate::repository::{ChunkListing, Repository, RepositoryOptions};
 use crate::restores::Restores;
 use crate::retention::Retention;
+use crate::schedule::is_namesake;
 use crate::scrub::{self, Loss, Scrubber};
 use crate::take::{Base, Taken, take};
 use crate::transfer_rate::TransferRate;
@@ -95,7 +96,14 @@ pub async fn back_up(api: &Api, options: &BackupOptions) -> Result<RunResult, Ba
             result => break result,
         }
     };
-    report(api, &result).await;
+    // A success elsewhere must not hide the scheduled repository's age or damage.
+    if result.is_ok() && matches!(is_namesake(api, &options.repository).await, Ok(true)) {
+        let error =
+            BackupError::OtherRepository { path: options.repository.location.name().into() };
+        api.console.notice(&format!("`ranch status` does not show this backup, because {error}"));
+    } else {
+        report(api, &result).await;
+    }
     result
 }
 

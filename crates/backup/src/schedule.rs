@@ -5,7 +5,8 @@
 //!   contents, so a machine may hang or die at any moment after its claim.
 //! - The options, the encryption key and the credentials are one secret setting. A machine keeps
 //!   them only in memory, so it needs no set-up.
-//! - A scheduled run never creates a repository, which would hide a missing disk or lost backups.
+//! - A scheduled run uses only the repository whose id the settings have, and never creates one.
+//!   Another repository would hide a missing disk or lost backups.
 
 use std::collections::HashSet;
 use std::path::{Path, PathBuf};
@@ -15,7 +16,7 @@ use std::time::Duration;
 
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
-use ranch_api::admin::{BackupRepository, BackupTrigger};
+use ranch_api::admin::{BackupRepository, BackupTrigger, SecretValue};
 use ranch_proto::backup::digest;
 use ranch_proto::hex;
 use serde::{Deserialize, Serialize};
@@ -33,14 +34,38 @@ use crate::storage::{Location, S3Access, S3Location};
 /// Pause between two looks at the schedules, while a run keeps the timer from firing.
 const LOOK_INTERVAL: Duration = Duration::from_secs(20);
 
+/// Seconds after a backup in which the other machines check their directories. Timers fire in it.
+const COMPARE_S: u64 = 90;
+
 /// The secret setting's JSON.
-#[derive(Deserialize, Serialize)]
+#[derive(Default, Deserialize, Serialize)]
 struct Settings {
     /// `None` for a directory, whose path is the repository's name.
     s3: Option<Bucket>,
     encryption_key: Option<String>,
     retention: Retention,
     rate_mb_s: f64,
+    /// The repository's id. Release 0.7.0 stored none, so the next successful run adds it.
+    id: Option<String>,
+}
+
+impl Settings {
+    /// Returns them with their revision, or `None` if they are missing or malformed.
+    async fn read(api: &Api, name: &str) -> Result<Option<(Self, u64)>, BackupError> {
+        let SecretValue { value, revision } = api.secret(&secret_name(name)).await?;
+        // The parser's error could quote a secret.
+        Ok(serde_json::from_str(&value).ok().map(|settings| (settings, revision)))
+    }
+
+    async fn write(&self, api: &Api, name: &str, revision: Option<u64>) -> Result<(), BackupError> {
+        let text = serde_json::to_string(self).map_err(|_| BackupError::ScheduleSettings)?;
+        Ok(api.set_secret(&secret_name(name), text, revision).await?)
+    }
+
+    /// Whether the schedule belongs to another repository than the one with this id.
+    fn rejects(&self, id: Option<&str>) -> bool {
+        self.id.is_some() && self.id.as_deref() != id
+    }
 }
 
 #[derive(Deserialize, Serialize)]
@@ -60,8 +85,22 @@ pub async fn current_schedule(
 ) -> Result<(String, Option<Retention>), BackupError> {
     let known = api.repositories().await?.ok_or(BackupError::NoSchedules)?;
     let name = names::among(&known, location.name()).await;
-    let settings = serde_json::from_str::<Settings>(&api.secret(&secret_name(&name)).await?);
-    Ok((name, settings.ok().map(|settings| settings.retention)))
+    let settings = Settings::read(api, &name).await?;
+    Ok((name, settings.map(|(settings, _)| settings.retention)))
+}
+
+/// Whether an unscheduled run has used another repository than the schedule of the same name.
+pub async fn is_namesake(api: &Api, repository: &RepositoryOptions) -> Result<bool, BackupError> {
+    let Some((name, None | Some(BackupTrigger::Timer))) = api.subject.clone() else {
+        return Ok(false);
+    };
+    let known = api.repositories().await?.unwrap_or_default();
+    let name = names::among(&known, name).await;
+    if !known.iter().any(|it| it.name == name && it.every_s.is_some()) {
+        return Ok(false);
+    }
+    let id = Repository::id(repository).await?;
+    Ok(Settings::read(api, &name).await?.is_some_and(|(it, _)| it.rejects(id.as_deref())))
 }
 
 /// Checks or creates the repository, and then sets or replaces its schedule.
@@ -77,6 +116,12 @@ pub async fn schedule(
         Location::S3(s3) => Some(Bucket { url: s3.to_string(), access: s3.own_access()? }),
         Location::Directory(_) => None,
     };
+    let name = names::among(&known, repository.location.name()).await;
+    if let Some((old, _)) = Settings::read(api, &name).await?
+        && old.rejects(Repository::id(repository).await?.as_deref())
+    {
+        return Err(BackupError::OtherRepository { path: name.into() });
+    }
     match Repository::open_or_create(repository).await {
         Ok(opened) => opened.close().await,
         // The credentials and the key were checked before the lock.
@@ -84,14 +129,16 @@ pub async fn schedule(
         Err(error) => return Err(error),
     }
     let encryption_key = repository.key.as_deref().map(EncryptionKey::expose);
-    let settings = Settings { s3, encryption_key, retention: *retention, rate_mb_s: *rate_mb_s };
-    let settings = serde_json::to_string(&settings).map_err(|_| BackupError::ScheduleSettings)?;
-    let name = names::among(&known, repository.location.name()).await;
-    api.set_secret(&secret_name(&name), settings).await?;
+    let id = Repository::identify(repository).await?;
+    // A link to a new directory resolves only now.
+    let name = names::among(&known, name).await;
+    let settings =
+        Settings { s3, encryption_key, retention: *retention, rate_mb_s: *rate_mb_s, id };
+    settings.write(api, &name, None).await?;
     let scheduled = api.set_schedule(&name, machine, every_s).await;
     if scheduled.is_err() && !known.iter().any(|it| it.name == name && it.every_s.is_some()) {
         // No command would list or remove these credentials. The first error matters more.
-        let _ = api.set_secret(&secret_name(&name), String::new()).await;
+        let _ = api.set_secret(&secret_name(&name), String::new(), None).await;
     }
     Ok(scheduled?)
 }
@@ -110,7 +157,7 @@ pub async fn forget(api: &Api, name: &str) -> Result<(), BackupError> {
         return Err(BackupError::UnknownRepository { name: name.to_owned(), known });
     };
     // In this order, an interruption leaves a schedule that fails visibly, and no unused secret.
-    api.set_secret(&secret_name(name), String::new()).await?;
+    api.set_secret(&secret_name(name), String::new(), None).await?;
     Ok(api.forget(name).await?)
 }
 
@@ -131,7 +178,7 @@ impl Runner<'_> {
         let mut all = self.api.repositories().await?.unwrap_or_default();
         let (mut runs, mut running) = (FuturesUnordered::new(), HashSet::<String>::new());
         loop {
-            all.retain(|it| it.due && running.insert(it.name.clone()));
+            all.retain(|it| (it.due || self.should_compare(it)) && running.insert(it.name.clone()));
             runs.extend(all.into_iter().map(|repository| self.run_and_report(repository)));
             let mut look = pin!(async {
                 tokio::time::sleep(LOOK_INTERVAL).await;
@@ -148,6 +195,14 @@ impl Runner<'_> {
                 }
             };
         }
+    }
+
+    /// Whether another machine has just used the directory. This one may have another repository
+    /// there, and never win a claim.
+    fn should_compare(&self, it: &BackupRepository) -> bool {
+        let is_recent = !it.failing && it.age_s.is_some_and(|age_s| age_s < COMPARE_S);
+        let is_scheduled_directory = it.every_s.is_some() && !it.name.starts_with("s3://");
+        is_recent && is_scheduled_directory && it.machine.as_deref() != Some(self.machine)
     }
 
     /// Returns the repository's name.
@@ -171,39 +226,64 @@ impl Runner<'_> {
             !name.starts_with("s3://") && matches!(Repository::exists(&directory).await, Ok(false));
         // Not every machine has the directory. Only the one that had it last reports its absence.
         let had_it = repository.machine.as_deref() == Some(self.machine);
-        if (is_absent && !had_it) || !self.api.claim(name, self.machine).await? {
+        if is_absent && !had_it {
             return Ok(None);
         }
-        let api = self.api.for_repository(name, Some(BackupTrigger::Schedule));
-        match self.load_options(name).await {
-            Ok(options) => back_up(&api, &options).await.map(Some),
-            Err(error) => {
-                report_failure(&api, &error).await;
-                Err(error)
-            }
+        let has_claim = repository.due && self.api.claim(name, self.machine).await?;
+        if !has_claim && !self.should_compare(repository) {
+            return Ok(None);
         }
+        let mut api = self.api.for_repository(name, Some(BackupTrigger::Schedule));
+        api.machine = Some(self.machine.to_owned());
+        let loaded = self.load_options(name, repository.every_s).await;
+        if !has_claim && !matches!(loaded, Err(BackupError::OtherRepository { .. })) {
+            return Ok(None);
+        }
+        if let Err(error) = &loaded {
+            report_failure(&api, error).await;
+        }
+        let (options, mut settings, revision) = loaded?;
+        let run = back_up(&api, &options).await?;
+        if settings.id.is_none() {
+            // After an error, the next run tries again. The revision protects newer settings.
+            settings.id = Repository::identify(&options.repository).await.unwrap_or_default();
+            let _ = settings.write(&api, name, Some(revision)).await;
+        }
+        Ok(Some(run))
     }
 
-    async fn load_options(&self, name: &str) -> Result<BackupOptions, BackupError> {
-        let text = self.api.secret(&secret_name(name)).await?;
-        // The parser's error could quote a secret.
-        let Settings { s3, encryption_key, retention, rate_mb_s } =
-            serde_json::from_str(&text).map_err(|_| BackupError::ScheduleSettings)?;
-        let location = match s3 {
+    async fn load_options(
+        &self,
+        name: &str,
+        interval_s: Option<u32>,
+    ) -> Result<(BackupOptions, Settings, u64), BackupError> {
+        let settings = Settings::read(self.api, name).await?;
+        let (settings, revision) = settings.ok_or(BackupError::ScheduleSettings)?;
+        let location = match &settings.s3 {
             Some(Bucket { url, access }) => {
                 let parsed = url.strip_prefix("s3://").and_then(|it| S3Location::parse(it).ok());
-                Location::S3(parsed.ok_or(BackupError::ScheduleSettings)?.with_access(access))
+                let parsed = parsed.ok_or(BackupError::ScheduleSettings)?;
+                Location::S3(parsed.with_access(access.clone()))
             }
             None => Location::Directory(PathBuf::from(name)),
         };
-        let decode = |key: String| EncryptionKey::decode(key.as_bytes(), Path::new("its schedule"));
-        let key = encryption_key.map(decode).transpose()?;
+        let decode =
+            |key: &String| EncryptionKey::decode(key.as_bytes(), Path::new("its schedule"));
+        let key = settings.encryption_key.as_ref().map(decode).transpose()?;
         let repository = self.repository_options(location, key);
         if !Repository::exists(&repository).await? {
             let machine = self.machine.to_owned();
             return Err(BackupError::NoRepository { machine, path: name.into() });
         }
-        Ok(BackupOptions { repository, retention, rate_mb_s })
+        if settings.rejects(Repository::id(&repository).await?.as_deref()) {
+            return Err(BackupError::OtherRepository { path: name.into() });
+        }
+        let retention = Retention { interval_s, ..settings.retention };
+        Ok((
+            BackupOptions { repository, retention, rate_mb_s: settings.rate_mb_s },
+            settings,
+            revision,
+        ))
     }
 
     fn repository_options(
@@ -220,3 +300,6 @@ impl Runner<'_> {
         }
     }
 }
+
+#[cfg(test)]
+mod tests;

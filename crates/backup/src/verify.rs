@@ -8,7 +8,9 @@ use futures_util::future::try_join_all;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use indicatif::ProgressBar;
 use ranch_proto::backup;
-use ranch_proto::schema::{BackupScroll, KeyRecord, Record, TenantRecord, record::Entity};
+use ranch_proto::schema::{
+    BackupScroll, KeyRecord, Record, RepositoryRecord, TenantRecord, record::Entity,
+};
 use ranch_proto::versions::Feature;
 
 use crate::error::BackupError;
@@ -103,6 +105,8 @@ pub struct BackupRecords {
     /// Whether the ranch still stored several paths, such as `issue/7` and `issue/07`, in one
     /// scroll.
     pub shared_paths: bool,
+    /// The backup schedules, each with only its name and interval.
+    pub schedules: Vec<RepositoryRecord>,
 }
 
 impl BackupRecords {
@@ -129,6 +133,7 @@ impl BackupRecords {
             forbids_child_keys: false,
             lost_nodes: HashSet::new(),
             shared_paths: true,
+            schedules: Vec::new(),
         };
         for record in records {
             match record.entity {
@@ -146,6 +151,7 @@ impl BackupRecords {
                 Some(Entity::WithdrawnKey(key)) => {
                     read.withdrawn_keys.insert(key.id, key.revoked_ms);
                 }
+                Some(Entity::Backup(backup)) => read.schedules = backup.repositories,
                 Some(Entity::RemovedNode(node)) => {
                     read.lost_nodes.insert(node.id);
                 }

@@ -1,9 +1,11 @@
-//! When a scheduled backup is due, and when a schedule has stalled.
+//! A schedule's state machine: when a backup is due, which machine takes it, and what its result
+//! means. The meta group applies the changes, so a new rule needs a new cluster version.
 //!
 //! Times are compared by their distance, so a clock that jumps in either direction causes an extra
 //! run, and never a pause.
 
-use crate::schema::RepositoryRecord;
+use crate::schema::{BackupResult, RepositoryRecord};
+use crate::turns::take_turn;
 
 /// Maximum wait before another machine repeats a failed or unfinished run, in milliseconds.
 const RETRY_MS: u64 = 5 * 60_000;
@@ -15,6 +17,47 @@ const RUNNING_GRACE_MS: u64 = 2 * 3_600_000;
 const TIMER_SILENCE_MS: u64 = 36 * 3_600_000;
 
 impl RepositoryRecord {
+    /// Sets the schedule. A run is due immediately, and only its success ends an earlier failure.
+    pub fn schedule(&mut self, interval_s: u32, machine: String, stamp_ms: u64) {
+        (self.interval_s, self.active_ms) = (interval_s, stamp_ms);
+        (self.claimed_ms, self.machine, self.running) = (0, machine, false);
+        self.tried.clear();
+    }
+
+    /// Begins a run that is due. Without `has_turns`, only the last machine is remembered.
+    pub fn claim(&mut self, machine: String, stamp_ms: u64, has_turns: bool) {
+        if has_turns {
+            take_turn(&mut self.tried, machine.clone());
+        }
+        (self.claimed_ms, self.machine, self.running) = (stamp_ms, machine, true);
+    }
+
+    /// Records the result of any run.
+    pub fn record(&mut self, result: BackupResult, stamp_ms: u64) {
+        self.running = false;
+        if !result.failure.is_empty() {
+            self.failing = true;
+            (self.failure, self.failed_ms) = (result.failure, stamp_ms);
+        } else if result.scheduled || self.interval_s == 0 {
+            self.failing = false;
+        } else if self.failing {
+            // Other credentials say nothing about the schedule's, so a scheduled run becomes due.
+            self.claimed_ms = 0;
+        }
+        if result.stored {
+            self.stored_ms = stamp_ms;
+            self.tried.clear();
+        }
+        // A run that failed early knows nothing about damage.
+        if result.stored || result.damaged_chunks > 0 {
+            self.damaged_chunks = result.damaged_chunks;
+        }
+        if result.scheduled || result.from_timer {
+            let previous_ms = std::mem::replace(&mut self.active_ms, stamp_ms);
+            self.gap_ms = if previous_ms > 0 { stamp_ms.saturating_sub(previous_ms) } else { 0 };
+        }
+    }
+
     /// Whether `machine` may begin a scheduled run. Intervals count from the Unix epoch, so late
     /// runs do not shift the schedule.
     #[must_use]
@@ -25,11 +68,12 @@ impl RepositoryRecord {
         }
         // A run that only failed to prune is not repeated early, which would fill the repository.
         let lacks_backup = self.running || (self.failing && self.stored_ms < self.failed_ms);
-        if !lacks_backup {
+        if !lacks_backup && self.tried.is_empty() {
             return now_ms / interval_ms != self.claimed_ms / interval_ms;
         }
         // The machine may be the cause, so the others get the first chance.
-        let turns = if machine == self.machine { 2 } else { 1 };
+        let has_tried = machine == self.machine || self.tried.iter().any(|it| it == machine);
+        let turns = if has_tried { 2 } else { 1 };
         let retry_ms = interval_ms.min(RETRY_MS);
         // Timers do not fire exactly.
         now_ms.abs_diff(self.claimed_ms) + retry_ms / 4 >= turns * retry_ms

@@ -1,4 +1,4 @@
-//! The results of backups, from the cluster metadata. Each repository has at most one finding.
+//! The results of backups, from the cluster metadata. No finding replaces another.
 
 use std::time::Duration;
 
@@ -12,6 +12,8 @@ use crate::http::date;
 
 /// Age at which a backup is overdue, in hours. A daily backup may be half a day late.
 const OVERDUE_H: u64 = 36;
+/// Age at which backups without a schedule have stopped, in hours. They may be weekly.
+const STOPPED_H: u64 = 8 * 24;
 
 /// The last backup at `now_ms`. No repository's success hides another's failure.
 pub fn last(directory: &Directory, now_ms: u64) -> LastBackup {
@@ -52,24 +54,55 @@ fn describe(record: &RepositoryRecord, now_ms: u64) -> BackupRepository {
     }
 }
 
-/// A repository's most urgent trouble.
-fn trouble(record: &RepositoryRecord, now_ms: u64) -> Option<(Check, String)> {
+fn troubles(record: &RepositoryRecord, now_ms: u64) -> Vec<(Check, String)> {
+    let mut found = Vec::new();
     if record.failing {
         let retry = "; its schedule retries, with the credentials that --every has last stored";
         let retry = if record.interval_s > 0 { retry } else { "" };
         let message = format!("the last backup failed: {}{retry}", record.failure);
-        return Some((Check::BACKUP_FAILED, message));
+        found.push((Check::BACKUP_FAILED, message));
     }
     if let Some(silent_ms) = record.stalled_ms(now_ms) {
         let silence = roughly(Duration::from_millis(silent_ms));
         let began = format!("; {} tried last, and another run may hold the lock", record.machine);
         let began = if record.running { began.as_str() } else { "" };
         let message = format!("no automatic backup has ended for {silence}{began}");
-        return Some((Check::BACKUP_STALLED, message));
+        found.push((Check::BACKUP_STALLED, message));
     }
-    let objects = counted(record.damaged_chunks, "damaged object");
-    (record.damaged_chunks > 0)
-        .then(|| (Check::BACKUP_DAMAGED, format!("stored backups have {objects}")))
+    if record.damaged_chunks > 0 {
+        let objects = counted(record.damaged_chunks, "damaged object");
+        found.push((Check::BACKUP_DAMAGED, format!("stored backups have {objects}")));
+    }
+    found
+}
+
+/// The subjects of the schedules that only seem well, because they were just set or a late run has
+/// begun.
+pub fn awaiting_result(directory: &Directory, now_ms: u64) -> Vec<String> {
+    let is_waiting = |it: &&RepositoryRecord| {
+        let idle = RepositoryRecord { running: false, ..(*it).clone() };
+        let is_late = it.stored_ms == 0 || idle.stalled_ms(now_ms).is_some();
+        it.interval_s > 0 && (it.claimed_ms == 0 || it.running && is_late)
+    };
+    directory
+        .backup
+        .iter()
+        .flat_map(|it| &it.repositories)
+        .filter(is_waiting)
+        .map(subject)
+        .collect()
+}
+
+fn subject(record: &RepositoryRecord) -> String {
+    format!("repository {}", record.name)
+}
+
+/// Whether overdue backups deserve an alarm: the cluster has had backups, or was restored from one.
+pub fn have_stopped(directory: &Directory, now_ms: u64) -> bool {
+    match directory.backup.as_ref().and_then(|it| age_s(it.stored_ms, now_ms)) {
+        Some(age_s) => age_s >= STOPPED_H * 3_600,
+        None => directory.tenants.values().any(|tenant| tenant.restored.is_some()),
+    }
 }
 
 /// Reports backups that have failed, have stalled, have found damage, or are overdue.
@@ -86,9 +119,9 @@ pub(super) fn check(directory: &Directory, now_ms: u64, cluster: &mut Cluster) {
     let mut is_watched = false;
     for record in &known.repositories {
         is_watched |= record.interval_s > 0;
-        if let Some((check, message)) = trouble(record, now_ms) {
+        for (check, message) in troubles(record, now_ms) {
             is_watched |= check != Check::BACKUP_DAMAGED;
-            let subject = format!("repository {}", record.name);
+            let subject = subject(record);
             cluster.report_about(check, &subject, format!("{subject}: {message}"));
         }
     }

@@ -17,7 +17,7 @@ pub struct Monitor {
     pub tenants_file: Option<TenantsFile>,
     /// Why the last notification was not delivered.
     pub notification_failure: Mutex<Option<String>>,
-    /// Why this router's last heartbeat has failed.
+    /// Why the last heartbeat has failed.
     pub heartbeat_failure: Mutex<Option<String>>,
     query: SharedQuery<Cluster>,
     probes: Mutex<BTreeMap<GroupId, Arc<SharedQuery<bool>>>>,
@@ -54,7 +54,7 @@ impl Monitor {
             cluster.report(Check::NOTIFICATION_FAILED, failure);
         }
         if let Some(failure) = self.heartbeat_failure.lock().clone() {
-            cluster.report_about(Check::NOTIFICATION_FAILED, name, failure);
+            cluster.report_about(Check::NOTIFICATION_FAILED, "heartbeat", failure);
         }
         (cluster, routers)
     }

@@ -4,6 +4,7 @@
 
 use ranch_api::admin::WebhookFormat;
 use ranch_http_client::Call;
+use ranch_platform::plural::counted_as;
 use serde_json::json;
 
 use super::ledger::Key;
@@ -30,6 +31,7 @@ pub fn render(call: Call, format: WebhookFormat, message: &Message, origin: &Ori
             let problems = message.problems.iter().map(|(key, text)| key.describe(text));
             call.with_json(&json!({
                 "event": message.event,
+                "remaining": message.remaining(),
                 "cluster": origin.cluster,
                 "router": origin.router,
                 "text": text(message, origin, str::to_owned),
@@ -39,6 +41,9 @@ pub fn render(call: Call, format: WebhookFormat, message: &Message, origin: &Ori
         WebhookFormat::Ntfy => {
             let (title, priority, tag) = match message.event {
                 Event::Alarm => ("Ranch needs attention", "high", "warning"),
+                Event::AllClear if message.remaining() > Some(0) => {
+                    ("Ranch: solved, but other problems remain", "default", "warning")
+                }
                 Event::AllClear => ("Ranch: all clear", "default", "white_check_mark"),
                 Event::Test => ("Ranch: test", "default", "bell"),
             };
@@ -84,8 +89,13 @@ fn text(message: &Message, origin: &Origin<'_>, escape: fn(&str) -> String) -> S
         Event::AllClear => "no longer has these problems",
         Event::Test => "can send notifications here",
     };
+    let others = message.remaining().map(|count| match count {
+        0 => " No other alarm is open.".to_owned(),
+        _ => format!(" {} still open.", counted_as(count, "other alarm is", "other alarms are")),
+    });
     let heading = escape(&format!("Ranch cluster {cluster} {news} (reported by {router})."));
-    let mut text = truncate(&heading, HEADING_BYTES_MAX).into_owned();
+    let others = others.unwrap_or_default();
+    let mut text = format!("{}{others}", truncate(&heading, HEADING_BYTES_MAX - others.len()));
     for (index, (key, finding)) in message.problems.iter().enumerate() {
         let lines = paragraph(message.event, key, finding, escape);
         if text.len() + lines.len() > TEXT_BYTES_MAX {
@@ -112,7 +122,7 @@ mod tests {
 
     fn alarm(format: WebhookFormat, count: usize) -> (Call, String) {
         let problems = vec![(Key::new("disk_full", NAME), format!("tenant {NAME}")); count];
-        let mut message = Message { event: Event::Alarm, problems };
+        let mut message = Message { event: Event::Alarm, problems, open: 0 };
         fit(&mut message, format);
         let origin = Origin { cluster: NAME, router: NAME };
         let call = render(Call::post("/", ""), format, &message, &origin);
@@ -130,6 +140,18 @@ mod tests {
         }
         let (_, slack) = alarm(WebhookFormat::Slack, 1);
         assert!(slack.contains("tenant &lt;!channel&gt; &amp; @\u{200b}all [a]\u{200b}(b)"));
+    }
+
+    #[test]
+    fn only_the_last_all_clear_has_that_title() {
+        for (open, words) in [(1, "No other alarm"), (3, "2 other alarms are still open")] {
+            let problems = vec![(Key::new("disk_full", ""), String::new())];
+            let message = Message { event: Event::AllClear, problems, open };
+            let origin = Origin { cluster: NAME, router: NAME };
+            let call = render(Call::post("/", ""), WebhookFormat::Ntfy, &message, &origin);
+            assert!(String::from_utf8_lossy(&call.body).contains(words));
+            assert_eq!(call.headers.iter().any(|it| it.1.contains("all clear")), open == 1);
+        }
     }
 
     #[test]

@@ -1,7 +1,6 @@
 //! Decides what a router sends, and when. It does no I/O, and reads no clock.
 //!
-//! - An alarm is due once a problem has been present for the hold time longer than it has been
-//!   absent. It stays due until some router delivers it, even if the problem ends.
+//! - Each problem has an [`Alarm`], which says when a message is due.
 //! - An all-clear is due after the hold time without the problem. Each relapse doubles that time.
 //! - A router claims each message in the stored [`Ledger`], so that only one router sends it.
 //! - Without a majority, nobody can claim. The first of the connected routers then sends alarms.
@@ -14,6 +13,7 @@ use std::time::Duration;
 use ranch_api::admin::Check;
 use serde::Serialize;
 
+use super::alarm::{Alarm, Sight, hides};
 use super::ledger::{Attempt, Entry, Key, Ledger};
 
 /// Time after which another router's claim lapses. Sending and recording a message take less.
@@ -21,7 +21,7 @@ const CLAIM_TIME: Duration = Duration::from_secs(30);
 /// Bounds of the pause after a failed attempt. It doubles up to the hold time.
 const PAUSE_MIN: Duration = Duration::from_secs(1);
 const PAUSE_MAX: Duration = Duration::from_mins(5);
-/// Hold times after an all-clear within which a new alarm is a relapse.
+/// An alarm that returns within this many hold times counts as a relapse.
 const RELAPSE_HOLDS: u64 = 64;
 /// Hold times after which every router reports a lost majority.
 const FALLBACK_HOLDS: u32 = 3;
@@ -42,7 +42,7 @@ pub struct View {
     pub elapsed: Duration,
     /// The problems with their messages.
     pub problems: BTreeMap<Key, String>,
-    /// The subjects of the nodes that do not answer. Their other problems are invisible.
+    /// The subjects whose problems may be invisible, such as nodes that do not answer.
     pub silent: BTreeSet<String>,
     /// Whether the meta group has a leader.
     pub has_majority: bool,
@@ -62,25 +62,17 @@ pub enum Event {
 pub struct Message {
     pub event: Event,
     pub problems: Vec<(Key, String)>,
+    /// Number of open alarms before this message.
+    pub open: usize,
 }
 
 impl Message {
-    pub const TEST: Self = Self { event: Event::Test, problems: Vec::new() };
-}
+    pub const TEST: Self = Self { event: Event::Test, problems: Vec::new(), open: 0 };
 
-/// What a router knows about one problem since the last message about it.
-#[derive(Default)]
-struct Watch {
-    /// [`Entry::at_ms`] of that message.
-    since_ms: u64,
-    /// Whether the previous view contradicted that message; `None` before the first view.
-    contradicted: Option<bool>,
-    /// The evidence for the next message.
-    evidence: Duration,
-    /// The text of an alarm that is due.
-    due: Option<String>,
-    /// Whether that alarm is from a view without a majority, so that this router may be cut off.
-    is_doubtful: bool,
+    /// For an all-clear, the number of alarms that stay open.
+    pub fn remaining(&self) -> Option<usize> {
+        (self.event == Event::AllClear).then(|| self.open.saturating_sub(self.problems.len()))
+    }
 }
 
 pub struct Notifier {
@@ -88,7 +80,8 @@ pub struct Notifier {
     hold: Duration,
     /// This router's records that the stored ledger may lack.
     pub unsaved: Ledger,
-    watches: BTreeMap<Key, Watch>,
+    /// Each problem's state since the message with this [`Entry::at_ms`].
+    watches: BTreeMap<Key, (u64, Alarm)>,
     /// The stored ledger's revision, and for how long this router has known it.
     revision: (u64, Duration),
     /// The last pause after a failure, and what is left of it.
@@ -104,7 +97,7 @@ impl Notifier {
     }
 
     /// Whether this router acts for all that it sees, where one must be chosen without a claim.
-    pub fn is_first(&self, view: &View) -> bool {
+    fn is_first(&self, view: &View) -> bool {
         view.routers.first().is_none_or(|first| self.id <= *first)
     }
 
@@ -203,48 +196,46 @@ impl Notifier {
     fn update_watches(&mut self, view: &View, ledger: &Ledger) {
         let is_fallback = !view.has_majority && !self.is_first(view);
         let hold = if is_fallback { self.hold * FALLBACK_HOLDS } else { self.hold };
-        let mut watches = std::mem::take(&mut self.watches);
+        let mut old = std::mem::take(&mut self.watches);
         for key in view.problems.keys().chain(ledger.alarms().map(|(key, _)| key)) {
-            watches.entry(key.clone()).or_default();
+            old.entry(key.clone()).or_insert((0, Alarm::IDLE));
         }
-        watches.retain(|key, watch| {
-            if is_fallback && key.code() != Check::MAJORITY_LOST.code {
-                return false;
-            }
-            let entry = ledger.entries.get(key);
-            if let Some(entry) = entry.filter(|entry| entry.at_ms != watch.since_ms) {
-                *watch = Watch { since_ms: entry.at_ms, ..Watch::default() };
-            }
-            let (open, text) = (entry.filter(|it| it.alarm.is_some()), view.problems.get(key));
-            let contradicts = match open {
-                Some(entry) => self.sees_end(view, ledger, key, entry),
-                None => text.is_some(),
+        old.retain(|key, _| !is_fallback || key.code() == Check::MAJORITY_LOST.code);
+        for (key, (since_ms, alarm)) in old {
+            let entry = ledger.entries.get(&key);
+            let open = entry.filter(|entry| entry.alarm.is_some());
+            let at_ms = entry.map_or(since_ms, |entry| entry.at_ms);
+            // Any router's message begins the next phase.
+            let alarm = match (open.is_some(), matches!(alarm, Alarm::Open { .. })) {
+                (is_open, was_open) if is_open == was_open && at_ms == since_ms => alarm,
+                (true, _) => Alarm::Open { quiet: None },
+                (false, _) => Alarm::IDLE,
             };
-            watch.evidence = match (watch.contradicted.replace(contradicts), contradicts) {
-                (Some(true), true) => watch.evidence + view.elapsed,
-                (_, false) if open.is_some() => Duration::ZERO,
-                (Some(false), false) => watch.evidence.saturating_sub(view.elapsed),
-                _ => watch.evidence,
+            let sight = Sight {
+                text: view.problems.get(&key),
+                is_gone: open.is_some_and(|entry| self.sees_end(view, ledger, &key, entry)),
+                has_majority: view.has_majority,
+                elapsed: view.elapsed,
             };
             let is_maintenance = MAINTENANCE.contains(&key.code());
-            let hold = if is_maintenance { hold.max(MAINTENANCE_HOLD) } else { hold };
-            if open.is_none() && text.is_some() && watch.evidence >= hold {
-                (watch.due, watch.is_doubtful) = (text.cloned(), !view.has_majority);
-            } else if watch.is_doubtful && view.has_majority && text.is_none() {
-                return false;
+            let alarm =
+                alarm.next(&sight, if is_maintenance { hold.max(MAINTENANCE_HOLD) } else { hold });
+            if !alarm.is_idle() {
+                self.watches.insert(key, (at_ms, alarm));
             }
-            open.is_some() || contradicts || watch.due.is_some() || !watch.evidence.is_zero()
-        });
-        self.watches = watches;
+        }
     }
 
     /// Whether a view shows that the problem of an open alarm is absent.
     fn sees_end(&self, view: &View, ledger: &Ledger, key: &Key, entry: &Entry) -> bool {
         // A node that is down reports nothing about its disk or its certificates.
-        let is_hidden = view.silent.contains(key.subject());
+        let is_hidden = || {
+            view.silent.contains(key.subject())
+                || view.problems.keys().any(|present| hides(present, key))
+        };
         let is_left_to_owner =
             self.is_other_router(view, entry.owner) && ledger.failed_router() != Some(entry.owner);
-        view.has_majority && !view.problems.contains_key(key) && !is_hidden && !is_left_to_owner
+        view.has_majority && !view.problems.contains_key(key) && !is_hidden() && !is_left_to_owner
     }
 
     /// Takes over the alarms whose owner is gone, if this router sees their problems.
@@ -262,23 +253,26 @@ impl Notifier {
     fn due(&self, view: &View, ledger: &Ledger) -> Option<Message> {
         let mut alarms: Vec<(Key, String)> = Vec::new();
         let open = ledger.alarms().count();
-        for (key, watch) in &self.watches {
+        for (key, (_, alarm)) in &self.watches {
             let has_room = key.subject().is_empty() || open + alarms.len() < ALARMS_MAX;
-            alarms.extend(watch.due.clone().filter(|_| has_room).map(|text| (key.clone(), text)));
+            if has_room && let Alarm::Due { text, .. } = alarm {
+                alarms.push((key.clone(), text.clone()));
+            }
         }
         if !alarms.is_empty() {
             // A long message is cut, so the problems of the whole cluster come first.
             alarms.sort_by_key(|(key, _)| !key.subject().is_empty());
-            return Some(Message { event: Event::Alarm, problems: alarms });
+            return Some(Message { event: Event::Alarm, problems: alarms, open });
         }
         let ended = ledger.entries.iter().filter_map(|(key, entry)| {
-            let quiet = self.hold * (1_u32 << entry.relapses.min(RELAPSES_MAX));
+            let needed = self.hold * (1_u32 << entry.relapses.min(RELAPSES_MAX));
             let text = entry.alarm.as_ref()?;
-            (self.watches.get(key)?.evidence >= quiet).then(|| (key.clone(), text.clone()))
+            let (_, Alarm::Open { quiet }) = self.watches.get(key)? else { return None };
+            (*quiet >= Some(needed)).then(|| (key.clone(), text.clone()))
         });
         let ended: Vec<_> = ended.collect();
         if !ended.is_empty() {
-            return Some(Message { event: Event::AllClear, problems: ended });
+            return Some(Message { event: Event::AllClear, problems: ended, open });
         }
         // The failed message was lost in a restart. Only a delivery can end the status problem.
         let failed = ledger.failed_router().filter(|id| !self.is_other_router(view, *id));

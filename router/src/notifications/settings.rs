@@ -12,7 +12,9 @@ use crate::core::app::App;
 use crate::core::error::ApiError;
 
 pub struct Settings {
-    webhook: Webhook,
+    pub webhook: Webhook,
+    /// The cluster's name, for a router that has no cluster metadata.
+    pub cluster: String,
     /// A hash of the webhook's URL.
     pub destination: u64,
     pub heartbeat: Option<Webhook>,
@@ -37,6 +39,7 @@ impl Settings {
         Ok(Self {
             format: given.format.unwrap_or_else(|| webhook.likely_format()),
             webhook,
+            cluster: String::new(),
             destination: xxhash_rust::xxh3::xxh3_64(given.url.as_bytes()),
             heartbeat: heartbeat.transpose()?,
             hold: Duration::from_secs(hold_s),
@@ -51,7 +54,7 @@ impl Settings {
 
     pub async fn send(&self, app: &App, message: &Message) -> Result<(), WebhookError> {
         let cluster = app.directory().read().cluster.as_ref().map(|it| it.name.clone());
-        let cluster = cluster.unwrap_or_default();
+        let cluster = cluster.unwrap_or_else(|| self.cluster.clone());
         let origin = Origin { cluster: &cluster, router: &app.options.identity.name };
         let call = render(self.webhook.call(Method::POST), self.format, message, &origin);
         self.webhook.send(&call).await

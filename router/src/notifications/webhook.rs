@@ -8,14 +8,18 @@ use std::time::Duration;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use http::{HeaderMap, Method, StatusCode, Uri};
+use http_body_util::{BodyExt as _, Limited};
 use percent_encoding::percent_decode_str;
 use ranch_api::admin::WebhookFormat;
 use ranch_http_client::{Call, ClientError, Http, Proxy, Trust, retry_after};
+use tokio::time::{Instant, timeout_at};
 
-/// Maximum time until a response begins.
+/// Maximum time for a request and its response.
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum length of a URL, in bytes.
 const URL_BYTES_MAX: usize = 2_048;
+/// What healthchecks.io answers, with status 200, if it does not know the check.
+const NOT_FOUND: &[u8] = b"OK (not found)";
 /// Maximum pause that a webhook can request.
 const RETRY_AFTER_MAX: Duration = Duration::from_hours(1);
 
@@ -32,6 +36,8 @@ pub enum WebhookError {
     TimedOut,
     #[error("answers with a redirect (status {}); use its final URL", .status.as_u16())]
     Redirect { status: StatusCode },
+    #[error("does not know this URL")]
+    NotFound,
     #[error("answers with status {}", .status.as_u16())]
     Refused { status: StatusCode, retry_after_ms: u64 },
 }
@@ -103,6 +109,13 @@ impl Webhook {
         }
     }
 
+    /// Advice to append to an error, if the URL has a common mistake.
+    pub fn hint(&self) -> &'static str {
+        let is_discord = self.host.split('.').any(|it| matches!(it, "discord" | "discordapp"));
+        let lacks_suffix = is_discord && self.likely_format() != WebhookFormat::Slack;
+        if lacks_suffix { "; for Discord, append /slack to the URL" } else { "" }
+    }
+
     pub fn call(&self, method: Method) -> Call {
         let mut call = Call::new(method, self.target.clone(), "notifying".to_owned());
         call.headers.extend(self.authorization.clone().map(|value| ("authorization", value)));
@@ -111,11 +124,17 @@ impl Webhook {
 
     pub async fn send(&self, call: &Call) -> Result<(), WebhookError> {
         let http = self.client()?;
-        let response = tokio::time::timeout(TIMEOUT, http.send(call)).await;
+        let deadline = Instant::now() + TIMEOUT;
+        let response = timeout_at(deadline, http.send(call)).await;
         let response = response.map_err(|_| WebhookError::TimedOut)??;
         let retry_after_ms = requested_pause_ms(response.headers());
         match response.status() {
-            status if status.is_success() => Ok(()),
+            status if status.is_success() => {
+                let body = Limited::new(response.into_body(), 2 * NOT_FOUND.len()).collect();
+                let body = timeout_at(deadline, body).await.ok().and_then(Result::ok);
+                let is_unknown = body.is_some_and(|it| it.to_bytes().starts_with(NOT_FOUND));
+                if is_unknown { Err(WebhookError::NotFound) } else { Ok(()) }
+            }
             status if status.is_redirection() => Err(WebhookError::Redirect { status }),
             status => Err(WebhookError::Refused { status, retry_after_ms }),
         }
@@ -173,6 +192,10 @@ mod tests {
         }
         for bad in ["", "example.org/a", "ftp://a/b", "http:///a", "http://a:b/", "http://a/b c"] {
             assert!(Webhook::parse(bad).is_none(), "{bad}");
+        }
+        for (end, needs_hint) in [("", true), ("/slack", false)] {
+            let hook = Webhook::parse(&format!("https://discord.example/api/webhooks/1/a{end}"));
+            assert_eq!(hook.unwrap().hint().contains("/slack"), needs_hint);
         }
         let hook = Webhook::parse("http://a:b%40@host/x/?y=1").unwrap();
         assert_eq!(hook.authorization.as_deref(), Some("Basic YTpiQA=="));

@@ -137,8 +137,8 @@ impl Installation {
         }
         let is_router_state = |path: &PathBuf| {
             let name = path.file_name().unwrap_or_default().to_string_lossy();
-            let port = name.strip_prefix("notifications-").and_then(|it| it.strip_suffix(".json"));
-            port.is_some_and(|port| port.parse::<u16>().is_ok())
+            let rest = name.strip_prefix("notifications-").and_then(|it| it.split_once('.'));
+            matches!(rest, Some((port, "json" | "settings")) if port.parse::<u16>().is_ok())
         };
         let mut paths = self.node_dirs.clone();
         paths.extend(entries(&self.root)?.into_iter().filter(is_router_state));

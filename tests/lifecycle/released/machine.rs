@@ -131,6 +131,7 @@ impl Site {
     /// Asserts that a run finds the stored encryption key, and ends the schedule.
     async fn assert_schedule_continues(&self) {
         self.take_scheduled_backup().await;
+        assert!(self.file("ranch1/backups/id").exists(), "the schedule knows only a path");
         self.run("ranch1", "verify backups --encryption-key-file backup.key").await;
         // Without a timer, the status would report the schedule as stalled.
         self.run("ranch1", &format!("backup --forget {REPOSITORY}")).await;

@@ -45,7 +45,7 @@ pub struct NotificationSettings {
     /// Whether warnings are sent too.
     #[serde(default)]
     pub warnings: bool,
-    /// A URL that the cluster requests every minute while it works.
+    /// A URL that the cluster requests every 15 s while it works.
     pub heartbeat_url: Option<String>,
 }
 

@@ -208,8 +208,8 @@ async fn the_newest_intact_backup_is_never_removed() {
     assert_eq!(it.names().await, [2002, 2004].map(year));
     assert!(it.has(&b) && !it.has(&a));
     it.add(2005, &[&it.store("a").await]).await;
-    assert_eq!(it.prune(2).await, removed(1, 1));
-    assert_eq!(it.names().await, [2004, 2005].map(year));
+    assert_eq!(it.prune(2).await, removed(0, 0));
+    assert_eq!(it.names().await, [2002, 2004, 2005].map(year));
 }
 
 #[tokio::test]

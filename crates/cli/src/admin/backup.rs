@@ -176,6 +176,7 @@ impl BackupArgs {
             hourly: self.keep_hourly,
             daily: self.keep_daily,
             monthly: self.keep_monthly,
+            interval_s: None,
         };
         Ok(BackupOptions { repository, retention, rate_mb_s: self.rate_mb_s })
     }

@@ -34,7 +34,7 @@ pub struct NotifyArgs {
     /// Send warnings too.
     #[arg(long, requires = "webhook")]
     warnings: bool,
-    /// URL to request every minute while the cluster works; `-` reads the next line of input.
+    /// URL to request every 15 s while the cluster works; `-` reads the next line of input.
     #[arg(long, value_name = "URL", requires = "webhook", value_parser = secret_url())]
     heartbeat: Option<Secret>,
     /// Send a test message to the current webhook.
@@ -59,6 +59,7 @@ fn format_parser() -> impl TypedValueParser<Value = WebhookFormat> {
 }
 
 pub async fn run(args: NotifyArgs) -> Result<(), CliError> {
+    let show = Call::get(PATH, "reading the notification settings");
     let call = if let Some(webhook) = &args.webhook {
         let settings = NotificationSettings {
             url: read_url(webhook)?,
@@ -74,9 +75,16 @@ pub async fn run(args: NotifyArgs) -> Result<(), CliError> {
     } else if args.off {
         Call::delete(PATH, "turning notifications off")
     } else {
-        Call::get(PATH, "reading the notification settings")
+        show.clone()
     };
-    let status: NotificationStatus = args.admin.http()?.0.ask_json(&call).await?;
+    let (http, _) = args.admin.http()?;
+    let omits_heartbeat = args.webhook.is_some() && args.heartbeat.is_none();
+    let drops_heartbeat =
+        omits_heartbeat && http.ask_json::<NotificationStatus>(&show).await?.heartbeat;
+    let status: NotificationStatus = http.ask_json(&call).await?;
+    if drops_heartbeat {
+        output::notice("the heartbeat is now off; to keep it, repeat this with --heartbeat URL");
+    }
     let has_tested = args.test || args.webhook.is_some();
     output::report(&status, &describe(&status, has_tested))
 }

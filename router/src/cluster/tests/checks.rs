@@ -188,7 +188,7 @@ fn a_failed_backup_is_a_problem_and_an_overdue_one_a_warning() {
     let failed = BackupRecord { failure: "no room".into(), damaged_chunks: 1, ..stored(1) };
     assert_eq!(with(ago(99), Some(failed)), "degraded backup_failed backup_damaged");
 
-    // Each repository has one finding, which also replaces the warning.
+    // A repository's findings replace the warning, but not each other.
     let of = |repositories| with(ago(99), Some(BackupRecord { repositories, ..stored(37) }));
     let weekly = RepositoryRecord {
         interval_s: 604_800,
@@ -198,10 +198,26 @@ fn a_failed_backup_is_a_problem_and_an_overdue_one_a_warning() {
     };
     let stalled = RepositoryRecord { interval_s: 60, damaged_chunks: 1, ..weekly.clone() };
     let failing = RepositoryRecord { failing: true, ..stalled.clone() };
+    let mut directory = Directory::default();
+    let running =
+        |it: &RepositoryRecord| RepositoryRecord { running: true, stored_ms: 1, ..it.clone() };
+    let repositories = vec![running(&weekly), running(&stalled)];
+    directory.backup = Some(BackupRecord { repositories, ..<_>::default() });
+    assert_eq!(backup::awaiting_result(&directory, ago(0)).len(), 1, "a late run ends no alarm");
     assert_eq!(of(vec![RepositoryRecord::default()]), "ok backup_overdue");
     assert_eq!(of(vec![weekly.clone()]), "ok");
-    assert_eq!(of(vec![stalled, weekly.clone()]), "degraded backup_stalled");
-    assert_eq!(of(vec![weekly, failing]), "degraded backup_failed");
+    assert_eq!(of(vec![stalled, weekly.clone()]), "degraded backup_stalled backup_damaged");
+    assert_eq!(of(vec![weekly, failing]), "degraded backup_failed backup_stalled backup_damaged");
+
+    let mut directory = Directory::default();
+    let have_stopped = |it: &Directory| backup::have_stopped(it, ago(0));
+    assert!(!have_stopped(&directory));
+    add_tenant(&mut directory, TenantRecord { restored: Some(<_>::default()), ..<_>::default() });
+    for (backup, expected) in [(None, true), (Some(stored(170)), false), (Some(stored(200)), true)]
+    {
+        directory.backup = backup;
+        assert_eq!(have_stopped(&directory), expected);
+    }
 }
 
 #[test]

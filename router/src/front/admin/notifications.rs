@@ -66,7 +66,7 @@ async fn send_test(call: &Call<'_>, settings: &Settings) -> Result<(), String> {
     audit(call, "test notifications", "");
     let message = Message::TEST;
     match join(settings.send(call.app, &message), settings.beat()).await {
-        (Err(error), _) => Err(format!("the webhook {error}")),
+        (Err(error), _) => Err(format!("the webhook {error}{}", settings.webhook.hint())),
         (_, Err(error)) => Err(format!("the heartbeat service {error}")),
         _ => Ok(()),
     }

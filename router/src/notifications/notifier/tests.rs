@@ -1,4 +1,6 @@
 //! Three routers with a shared ledger, in steps of one second.
+//!
+//! `RANCH_HISTORIES=10000` chooses the number of generated histories.
 
 use super::*;
 
@@ -11,6 +13,7 @@ struct Router {
     reaches_webhook: bool,
     /// Problems that only this router sees.
     own_problems: BTreeSet<Key>,
+    clock_error_ms: u64,
     /// A claimed message, which goes out in the next step.
     sending: Option<Message>,
 }
@@ -39,6 +42,7 @@ impl World {
             is_up: true,
             reaches_webhook: true,
             own_problems: BTreeSet::new(),
+            clock_error_ms: id * 700,
             sending: None,
         };
         Self {
@@ -88,8 +92,7 @@ impl World {
     }
 
     fn step(&mut self, index: usize, stored: &Ledger, revision: u64) {
-        // Each clock is wrong by another amount.
-        let now_ms = self.now_s * 1_000 + index as u64 * 700;
+        let now_ms = self.now_s * 1_000 + self.routers[index].clock_error_ms;
         let routers = self.routers.iter().filter(|it| it.is_up).map(|it| it.notifier.id).collect();
         let router = &mut self.routers[index];
         if let Some(message) = router.sending.take() {
@@ -98,13 +101,17 @@ impl World {
             self.attempts += 1;
             self.received.extend(router.reaches_webhook.then_some(message));
         } else {
-            let problems = self.problems.union(&router.own_problems);
+            let is_replaced =
+                |it: &Key| it.code() == "disk_low" && self.problems.contains(&key("disk_full"));
+            let problems = self.problems.union(&router.own_problems).filter(|it| !is_replaced(it));
             let problems = problems.map(|key| (key.clone(), format!("at {now_ms}"))).collect();
             let has_majority = self.has_majority;
             let down = self.problems.iter().filter(|key| key.code() == "node_down");
             let silent = down.map(|key| key.subject().to_owned()).collect();
             let view = View { now_ms, elapsed: SECOND, problems, silent, has_majority, routers };
             if let Some(message) = router.notifier.observe(&view, stored, revision) {
+                let lasts = message.problems.iter().any(|(key, _)| self.problems.contains(key));
+                assert!(message.event != Event::AllClear || !lasts, "false {message:?}");
                 let claim = router.notifier.claim(stored);
                 if !has_majority || self.store(claim, revision) {
                     self.routers[index].sending = Some(message);
@@ -130,6 +137,20 @@ impl World {
         self.run(seconds);
     }
 
+    /// A problem comes and goes, and is present for at least a fifth of the time.
+    fn flap(&mut self, key: &Key) {
+        self.restart(0);
+        self.routers[0].reaches_webhook = true;
+        let present_s = self.rng.u64(1..HOLD_S);
+        let (absent_s, end_s) = (self.rng.u64(1..=4 * present_s), self.now_s + 20 * HOLD_S);
+        let before = self.events(key);
+        while before.last() != Some(&Event::Alarm) && self.events(key) == before {
+            assert!(self.now_s < end_s, "no alarm for {present_s} s after each {absent_s} s");
+            self.set(key, true, present_s);
+            self.set(key, false, absent_s);
+        }
+    }
+
     /// Only one router survives, and it may restart.
     fn lose_majority(&mut self) {
         let survivor = self.rng.usize(..3);
@@ -150,17 +171,20 @@ impl World {
 }
 
 #[test]
-fn alarms_and_all_clears_alternate_whatever_fails() {
-    let keys = [key("a"), key("b"), key("no_leader")];
-    for seed in 0..100 {
+fn histories_alternate_alarms_and_true_all_clears() {
+    let keys = ["disk_low", "disk_full", "a", "no_leader"].map(key);
+    for seed in 0..std::env::var("RANCH_HISTORIES").map_or(100, |it| it.parse().unwrap()) {
+        println!("seed {seed}");
         let mut world = World::new(seed);
         for _ in 0..40 {
             let (index, flag) = (world.rng.usize(..3), world.rng.bool());
-            match world.rng.u8(..12) {
-                0..5 => world.set(&keys[index % 2], flag, 0),
+            match world.rng.u8(..14) {
+                0..5 => world.set(&keys[index], flag, 0),
                 5..7 => world.restart(index),
                 7 => world.routers[index].is_up = false,
                 8..11 => world.routers[index].reaches_webhook = flag,
+                11 => world.routers[index].clock_error_ms = world.rng.u64(..1 << 32),
+                12 => world.flap(&keys[2]),
                 _ => world.lose_majority(),
             }
             let seconds = world.rng.u64(..3 * HOLD_S);
@@ -170,7 +194,7 @@ fn alarms_and_all_clears_alternate_whatever_fails() {
             world.restart(index);
             world.routers[index].reaches_webhook = true;
         }
-        world.run(40 * HOLD_S);
+        world.set(&keys[1], false, 40 * HOLD_S);
         for key in &keys {
             let events = world.events(key);
             let expected = [Event::Alarm, Event::AllClear].into_iter().cycle().take(events.len());
@@ -187,7 +211,7 @@ fn a_rolling_restart_sends_and_writes_nothing() {
     for node in 0..9 {
         let down = Key::new("node_down", &node.to_string());
         world.restart(node % 3);
-        world.set(&key("no_leader"), true, 2);
+        world.set(&key("no_leader"), true, 1);
         world.set(&key("no_leader"), false, 0);
         world.set(&down, true, HOLD_S - 1);
         world.set(&down, false, 1);
@@ -260,16 +284,19 @@ fn other_survivors_report_a_lost_majority_if_the_first_cannot() {
 }
 
 #[test]
-fn a_router_that_was_cut_off_announces_no_disaster_afterwards() {
+fn a_router_announces_a_past_disaster_only_if_it_was_cut_off_repeatedly() {
     let mut world = World::new(0);
-    (0..3).for_each(|index| world.routers[index].reaches_webhook = false);
-    world.has_majority = false;
-    world.set(&key("majority_lost"), true, 10 * HOLD_S);
-    world.has_majority = true;
-    world.set(&key("majority_lost"), false, 2);
-    (0..3).for_each(|index| world.routers[index].reaches_webhook = true);
-    world.run(10 * HOLD_S);
-    assert!(world.events(&key("majority_lost")).is_empty() && world.stored.failure().is_none());
+    for expected in [&[][..], &[Event::Alarm, Event::AllClear]] {
+        (0..3).for_each(|index| world.routers[index].reaches_webhook = false);
+        world.has_majority = false;
+        world.set(&key("majority_lost"), true, 10 * HOLD_S);
+        world.has_majority = true;
+        world.set(&key("majority_lost"), false, 2);
+        (0..3).for_each(|index| world.routers[index].reaches_webhook = true);
+        world.run(10 * HOLD_S);
+        assert_eq!(world.events(&key("majority_lost")), expected);
+        assert_eq!(world.stored.failure(), None);
+    }
 }
 
 #[test]

@@ -14,11 +14,13 @@ use crate::error::BackupError;
 /// In the order of their precedence.
 const ENDPOINTS: [&str; 2] = ["AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL"];
 const REGIONS: [&str; 2] = ["AWS_REGION", "AWS_DEFAULT_REGION"];
+/// Maximum size of a stored CA bundle, in bytes. A router accepts settings of up to 64 KiB.
+const CA_BYTES_MAX: usize = 56 << 10;
 
 #[derive(Clone, Deserialize, PartialEq, Eq, Serialize)]
 pub struct S3Access {
     variables: BTreeMap<String, String>,
-    /// The contents of `AWS_CA_BUNDLE`.
+    /// The contents of `AWS_CA_BUNDLE`. For a large bundle, `variables` has its path instead.
     ca: Option<String>,
 }
 
@@ -64,12 +66,14 @@ impl S3Location {
             plain.filter_map(|name| Some((name.to_owned(), lookup(name)?))).collect();
         variables.insert("AWS_ACCESS_KEY_ID".to_owned(), keys.key().to_owned());
         variables.insert("AWS_SECRET_ACCESS_KEY".to_owned(), keys.secret().to_owned());
-        let ca = match trust {
-            Trust::Ca(file) => {
-                Some(std::fs::read_to_string(&file).map_err(BackupError::file("read", &file))?)
+        let mut ca = None;
+        if let Trust::Ca(file) = trust {
+            ca = Some(std::fs::read_to_string(&file).map_err(BackupError::file("read", &file))?);
+            if ca.take_if(|text| text.len() > CA_BYTES_MAX).is_some() {
+                let file = std::path::absolute(&file).unwrap_or(file);
+                variables.insert("AWS_CA_BUNDLE".to_owned(), file.display().to_string());
             }
-            _ => None,
-        };
+        }
         Ok(S3Access { variables, ca })
     }
 
@@ -92,8 +96,8 @@ impl S3Location {
             }
         };
         let pem = |text| Trust::Pem { name: "the schedule's AWS_CA_BUNDLE".to_owned(), text };
-        let trust = access.ca.clone().map_or(Trust::System, pem);
-        Ok(Settings { trust, ..Settings::new(self, stored)? })
+        let settings = Settings::new(self, stored)?;
+        Ok(Settings { trust: access.ca.clone().map_or(settings.trust, pem), ..settings })
     }
 }
 
@@ -121,6 +125,11 @@ mod tests {
         let location = S3Location::parse("barn").unwrap();
         let location = location.clone().with_access(location.access_from(lookup(&here)).unwrap());
         assert!(!format!("{location:?}").contains("hush"));
+        std::fs::write(&ca, "x".repeat(220_000)).unwrap();
+        let large = location.access_from(lookup(&here)).unwrap();
+        assert!(serde_json::to_vec(&large).unwrap().len() < 1_000);
+        let large = location.clone().with_access(large).settings(lookup(&[])).unwrap();
+        assert!(matches!(large.trust, Trust::Ca(file) if file == ca));
         drop(dir);
 
         let there = [("AWS_ENDPOINT_URL_S3", "http://127.0.0.1:2"), ("AWS_SESSION_TOKEN", "t")];

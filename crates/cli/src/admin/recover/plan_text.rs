@@ -18,7 +18,9 @@ pub(super) fn render(plan: &RecoverResponse) -> String {
     paragraphs.push(match &plan.meta {
         Some(meta) => format!(
             "The meta group continues from {}. Its changes since {} may be lost: new tenants, \
-             settings, and recent revocations of keys and certificates. Revoke these again.\n",
+             settings, and recent revocations of keys and certificates. Revoke these again.\n\
+             Changes to backup schedules and notifications may be lost too. Check them afterwards \
+             with `ranch status` and `ranch notify`.\n",
             meta.node,
             lost_since(meta)
         ),

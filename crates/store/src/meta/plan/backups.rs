@@ -5,6 +5,7 @@ use ranch_proto::schema::change_repository::Change;
 use ranch_proto::schema::{
     BackupRecord, BackupResult, ChangeRepository, RepositoryRecord, record::Entity,
 };
+use ranch_proto::versions::Feature;
 
 use super::{Plan, Refusal, put};
 
@@ -40,33 +41,9 @@ pub(super) fn record_result(
         if !result.scheduled {
             (backup.failure, backup.damaged_chunks) = (String::new(), 0);
         }
-        record_health(find_or_add(&mut backup, &result.repository), result, stamp_ms);
+        find_or_add(&mut backup, &result.repository).record(result, stamp_ms);
     }
     Plan::single(put(Entity::Backup(backup)))
-}
-
-fn record_health(repository: &mut RepositoryRecord, result: BackupResult, stamp_ms: u64) {
-    repository.running = false;
-    if !result.failure.is_empty() {
-        repository.failing = true;
-        (repository.failure, repository.failed_ms) = (result.failure, stamp_ms);
-    } else if result.scheduled || repository.interval_s == 0 {
-        repository.failing = false;
-    } else if repository.failing {
-        // Other credentials say nothing about the schedule's, so a scheduled run becomes due.
-        repository.claimed_ms = 0;
-    }
-    if result.stored {
-        repository.stored_ms = stamp_ms;
-    }
-    // A run that failed early knows nothing about damage.
-    if result.stored || result.damaged_chunks > 0 {
-        repository.damaged_chunks = result.damaged_chunks;
-    }
-    if result.scheduled || result.from_timer {
-        let previous_ms = std::mem::replace(&mut repository.active_ms, stamp_ms);
-        repository.gap_ms = if previous_ms > 0 { stamp_ms.saturating_sub(previous_ms) } else { 0 };
-    }
 }
 
 /// If there are too many repositories, a new one replaces the least important.
@@ -102,16 +79,13 @@ pub(super) fn change(
             if others.filter(|it| it.interval_s > 0).count() >= SCHEDULES_MAX {
                 return Err(Refusal::invalid("a cluster has at most 16 schedules; remove one"));
             }
-            // A run is due immediately, and only its success ends an earlier failure.
-            let repository = find_or_add(&mut backup, &name);
-            (repository.interval_s, repository.active_ms) = (interval_s, stamp_ms);
-            (repository.claimed_ms, repository.machine, repository.running) = (0, machine, false);
+            find_or_add(&mut backup, &name).schedule(interval_s, machine, stamp_ms);
         }
         Some(Change::Claim(_)) => {
             let found = backup.repositories.iter_mut().find(|it| it.name == name);
             let due = found.filter(|it| it.is_due(&machine, stamp_ms));
             let due = due.ok_or_else(|| Refusal::exists("no backup is due"))?;
-            (due.claimed_ms, due.machine, due.running) = (stamp_ms, machine, true);
+            due.claim(machine, stamp_ms, directory.allows(Feature::BackupTurns));
         }
         Some(Change::Forget(_)) => backup.repositories.retain(|it| it.name != name),
         Some(Change::Schedule(0)) | None => {

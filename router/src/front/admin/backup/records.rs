@@ -6,7 +6,9 @@ use bytes::Bytes;
 use prost::Message as _;
 use ranch_platform::shares::Owner;
 use ranch_proto::backup::{DIGEST_PREFIX_BYTES, cut_pieces, digest, encode_records};
-use ranch_proto::schema::{Record, RecordPiece, RecordPieces, TenantRecord, record::Entity};
+use ranch_proto::schema::{
+    BackupRecord, Record, RecordPiece, RecordPieces, RepositoryRecord, TenantRecord, record::Entity,
+};
 use ranch_proto::{Directory, hex};
 
 use super::BYTES;
@@ -31,7 +33,8 @@ pub async fn respond(call: &Call<'_>) -> Result<Response, ApiError> {
     let encode = move || {
         // Encoding takes much longer than cloning, and a waiting change would block all requests.
         let directory = shared.read().clone();
-        let whole = encode_records(directory.records().filter(|it| is_backed_up(&directory, it)));
+        let records = directory.records().filter(|it| is_backed_up(&directory, it));
+        let whole = encode_records(records.chain(schedules(&directory)));
         match bytes_max {
             Some(bytes_max) => select_pieces(whole, &known, bytes_max),
             None => whole,
@@ -56,6 +59,19 @@ fn is_backed_up(directory: &Directory, record: &Record) -> bool {
         }
         _ => false,
     }
+}
+
+/// The schedules' names and intervals, so that a restore can say what it leaves out.
+fn schedules(directory: &Directory) -> Option<Record> {
+    let scheduled = directory.backup.as_ref()?.repositories.iter().filter(|it| it.interval_s > 0);
+    let outline = |it: &RepositoryRecord| RepositoryRecord {
+        name: it.name.clone(),
+        interval_s: it.interval_s,
+        ..<_>::default()
+    };
+    let backup = BackupRecord { repositories: scheduled.map(outline).collect(), ..<_>::default() };
+    let has_any = !backup.repositories.is_empty();
+    has_any.then_some(Record { entity: Some(Entity::Backup(backup)), removed: false })
 }
 
 /// Lists all pieces, and includes the first unknown ones.

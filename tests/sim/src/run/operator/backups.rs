@@ -38,8 +38,9 @@ impl Operator<'_> {
             Ok((run.taken.name, run.pruned?))
         });
         let (name, pruned) = run.await?;
-        let mut stored = Vec::new();
+        let (mut stored, mut partial) = (Vec::new(), 0);
         ranch_backup::verify(&repository(), None, &mut |backup| {
+            partial += usize::from(!backup.missing_tenants.is_empty());
             stored.push(backup.name);
             true
         })
@@ -48,7 +49,7 @@ impl Operator<'_> {
         let last_copies = pruned.map_or(0, |it| it.last_copies.len() + it.being_restored.len());
         // Pruning leaves the backups of an earlier cluster.
         let own = stored.iter().filter(|name| !self.foreign_backups.contains(*name)).count();
-        let is_pruned = own <= keep as usize + last_copies;
+        let is_pruned = own <= keep as usize + partial.min(keep as usize - 1) + last_copies;
         ensure(is_pruned, || format!("--keep {keep} has left {stored:?}"))?;
         let lost = self.foreign_backups.iter().find(|name| !stored.contains(name));
         ensure(lost.is_none(), || format!("R19: {lost:?} of another cluster was pruned"))?;
