@@ -13,7 +13,7 @@ use ranch_cli::error::CliError;
 use ranch_cli::local::is_this_machine;
 use ranch_config::members::{Member, Members, REMOVED_FILE};
 use ranch_config::{Config, NodeConfig};
-use ranch_net::link::{Lane, Links};
+use ranch_net::link::{Lane, Links, REVOKED};
 use ranch_platform::atomic_file;
 use ranch_proto::NodeId;
 use ranch_proto::schema::{ProbeReply, ProbeRequest};
@@ -126,6 +126,8 @@ async fn probe(
         let mut client = links.client(NodeId(id)).await.map_err(|_| Standing::Unknown)?;
         match client.probe(request).await {
             Ok(reply) => Ok(reply.into_inner()),
+            Err(refusal) if refusal.metadata().contains_key(REVOKED) => Err(Standing::Revoked),
+            // Nodes before 0.8.0 send only the text.
             Err(refusal) if refusal.message().contains("is revoked") => Err(Standing::Revoked),
             Err(_) => Err(Standing::Unknown),
         }

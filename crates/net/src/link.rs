@@ -87,6 +87,8 @@ use ranch_proto::refusal::ShardError;
 use ranch_proto::schema::{Hello, Reply, Request, WatchRequest, Watcher, frame, request};
 use ranch_proto::versions::SupportedVersions;
 
+/// The gRPC metadata that marks the refusal of a revoked certificate.
+pub const REVOKED: &str = "ranch-revoked";
 /// Maximum size of a message on a link, in bytes.
 pub const MESSAGE_BYTES_MAX: usize = 8 << 20;
 /// Maximum size of the first message, which has the hello, in bytes.

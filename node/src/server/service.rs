@@ -8,7 +8,7 @@ use futures_util::{Stream, StreamExt as _};
 use parking_lot::RwLock;
 use ranch_config::members::Members;
 use ranch_net::link::{
-    Caller, Connection, Envelope, Flow, FrameSender, Inbound, Outgoing, start_framed,
+    Caller, Connection, Envelope, Flow, FrameSender, Inbound, Outgoing, REVOKED, start_framed,
 };
 use ranch_net::service::ranch_server::Ranch;
 use ranch_platform::host;
@@ -22,6 +22,7 @@ use ranch_proto::{GroupId, NodeId, ReplicaId};
 use ranch_raft::GroupCore;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
+use tonic::metadata::MetadataValue;
 use tonic::transport::server::Connected as _;
 use tonic::{Request, Response, Status, Streaming};
 
@@ -130,8 +131,9 @@ impl Service {
         if let Some(id) = certificate
             && revocation::is_revoked(&self.cluster.feed, Peer { role, certificate })
         {
-            let why = revocation::explain(&self.cluster.feed, id);
-            return Err(Self::refuse(caller, why));
+            let mut refusal = Self::refuse(caller, revocation::explain(&self.cluster.feed, id));
+            refusal.metadata_mut().insert(REVOKED, MetadataValue::from_static("true"));
+            return Err(refusal);
         }
         Ok(role)
     }
