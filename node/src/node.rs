@@ -173,6 +173,7 @@ pub(crate) fn links(options: &NodeOptions) -> Arc<Links> {
         node: options.node.id,
         version: options.version.clone(),
         boot: fastrand::u64(1..),
+        http_port: 0,
         cluster_id: Arc::default(),
         generations: Arc::default(),
         security: options.security.clone(),

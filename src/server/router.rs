@@ -83,9 +83,9 @@ pub async fn run(args: RouterArgs) -> Result<(), CliError> {
     let security = tls::load_and_watch(&config, None)?;
     let router_tls = tls::for_router(&config, &security)?;
     config.add_members();
-    let links = link_options(security);
     // Routers can share a data directory, but not a port.
     let port = listener.local_addr().map_or(0, |addr| addr.port());
+    let links = LinkOptions { http_port: port, ..link_options(security) };
     let identity = identity(links.boot, root.join(format!("notifications-{port}.json")));
     let shards = RemoteShards::start(&addresses(&config), links);
     let (links, shards) = (shards.links(), shards.into_any());
@@ -212,6 +212,7 @@ pub fn link_options(security: Security) -> LinkOptions {
         version: build::name().to_owned(),
         // Older routers come first, so that one that keeps crashing is not left to send alarms.
         boot: (host::unix_time().as_secs() << 32) | u64::from(fastrand::u32(1..)),
+        http_port: 0,
         cluster_id: Arc::default(),
         generations: Arc::default(),
         security,

@@ -101,6 +101,7 @@ async fn the_certificate_of_routers_is_replaced_and_revoked_under_load() {
     let is_replaced = |status: &Value| {
         let routers = status["routers"].as_array();
         routers.is_some_and(|all| all.len() == 1 && all[0]["certificate"] != id)
+            && status["routers"][0]["port"].is_u64()
             && status["revoked_certificates"][0] == id
     };
     growing.wait("the router to use its new certificate", is_replaced).await;

@@ -34,6 +34,7 @@ pub fn links(claimed: u32, security: Security, addr: SocketAddr) -> Links {
         node: claimed,
         version: "test".to_owned(),
         boot: 1,
+        http_port: 0,
         cluster_id: Arc::default(),
         generations: Arc::default(),
         security,

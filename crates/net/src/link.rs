@@ -117,6 +117,8 @@ pub struct LinkOptions {
     pub version: String,
     /// Random number that the process chose when it started.
     pub boot: u64,
+    /// Port on which a stand-alone router serves; 0 for other processes.
+    pub http_port: u16,
     /// Empty until the process knows the id of its cluster.
     pub cluster_id: Arc<RwLock<bytes::Bytes>>,
     /// The newest known generation of each node that has moved; see [`Links::learn_moves`].
@@ -156,7 +158,8 @@ impl LinkOptions {
     pub fn watch_request(&self, epoch: u64) -> WatchRequest {
         let (node, version, boot) = (self.node, self.version.clone(), self.boot);
         let format_max = SupportedVersions::ours().formats.max;
-        let caller = Some(Watcher { node, version, boot, format_max });
+        let http_port = self.http_port.into();
+        let caller = Some(Watcher { node, version, boot, format_max, http_port });
         let cluster_id = self.cluster_id.read().clone();
         WatchRequest { epoch, cluster_id, caller, accepts_pages: true, ..WatchRequest::default() }
     }

@@ -375,7 +375,8 @@ fn routers_are_listed_and_old_ones_delay_the_next_version() {
     use ranch_proto::schema::{RouterStatus, Watcher};
     use ranch_proto::versions::{FORMATS, SupportedVersions};
 
-    let new = Watcher { node: 0, version: "9+abc".into(), boot: 7, format_max: FORMATS.max };
+    let (version, format_max) = ("9+abc".into(), FORMATS.max);
+    let new = Watcher { node: 0, version, boot: 7, format_max, http_port: 1337 };
     let router =
         |host: &str, process| RouterStatus { host: host.into(), process, ..Default::default() };
     let cluster_at = |version: u32| {
@@ -393,6 +394,7 @@ fn routers_are_listed_and_old_ones_delay_the_next_version() {
     let waiting = cluster_at(FORMATS.max - 1);
     let builds: Vec<_> = waiting.routers.iter().map(ranch_api::admin::Router::build).collect();
     assert_eq!(builds, ["9+abc", "0.2.0 or older"]);
+    assert_eq!((waiting.routers[0].port, waiting.routers[1].port), (Some(1337), None));
     assert_eq!((waiting.next_version, waiting.notes.len()), (None, 1), "{:?}", waiting.notes);
     assert!(waiting.notes[0].contains("until the router at b"), "{:?}", waiting.notes);
     let notes = cluster_at(FORMATS.max).notes;

@@ -103,6 +103,7 @@ impl Peers {
             node: 0,
             version: build::name().to_owned(),
             boot: fastrand::u64(1..),
+            http_port: 0,
             cluster_id: Arc::default(),
             generations: Arc::default(),
             security,

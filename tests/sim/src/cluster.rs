@@ -114,6 +114,7 @@ pub fn router_link_options() -> LinkOptions {
         node: 0,
         version,
         boot,
+        http_port: 0,
         cluster_id: Arc::default(),
         generations: Arc::default(),
         security: Security::Plain,

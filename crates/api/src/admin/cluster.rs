@@ -186,6 +186,8 @@ pub struct Node {
 pub struct Router {
     /// The IP address from which it connects.
     pub host: String,
+    /// The port on which it serves; absent for 0.7.0 and older.
+    pub port: Option<u32>,
     /// The version of its binary; absent for 0.2.0 and older.
     pub version: Option<String>,
     /// The commit that its binary was built from, if that is known.
@@ -246,6 +248,7 @@ impl From<&RouterStatus> for Router {
         let (version, commit) = process.map(|process| split_build_name(&process.version)).unzip();
         Self {
             host: status.host.clone(),
+            port: process.map(|process| process.http_port).filter(|port| *port != 0),
             version,
             commit: commit.flatten(),
             format_max: process.map(|process| process.format_max),

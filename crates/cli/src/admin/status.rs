@@ -173,9 +173,10 @@ fn node_rows(ClusterResponse { cluster, .. }: &ClusterResponse) -> Vec<Vec<Strin
 
 fn router_rows(routers: &[Router]) -> Vec<Vec<String>> {
     let row = |router: &Router| {
-        vec![router.host.clone(), router.build(), or_dash(router.certificate.as_ref())]
+        let (certificate, port) = (or_dash(router.certificate.as_ref()), or_dash(router.port));
+        vec![router.host.clone(), router.build(), certificate, port]
     };
-    with_heading(&["ROUTER", "VERSION", "CERTIFICATE"], routers.iter().map(row))
+    with_heading(&["ROUTER", "VERSION", "CERTIFICATE", "PORT"], routers.iter().map(row))
 }
 
 fn shard_rows(response: &ClusterResponse) -> Vec<Vec<String>> {
@@ -323,7 +324,8 @@ mod tests {
                 {"id": 2, "leader": null, "replicas": [2], "term": 4, "lag": null},
             ],
             "routers": [
-                {"host": "10.0.0.7", "version": "0.3.0", "commit": "1cc1e75", "certificate": "ab"},
+                {"host": "10.0.0.7", "version": "0.3.0", "commit": "1cc1e75", "certificate": "ab",
+                 "port": 1337},
                 {"host": "10.0.0.8"},
             ],
             "tenants": [{"id": "will", "shard": 1}],
@@ -352,8 +354,8 @@ mod tests {
             "moving: 2 replicas, 3 waiting, 2.00 KiB to go, about 7 s at this rate",
             "1      a       a,b       3     7    1        88,-",
             "2      none    b         4     -    0        -",
-            "10.0.0.7  0.3.0+1cc1e75   ab",
-            "10.0.0.8  0.2.0 or older  -",
+            "10.0.0.7  0.3.0+1cc1e75   ab           1337",
+            "10.0.0.8  0.2.0 or older  -            -",
             "cluster version 2",
             "1 tenant",
             "last backup: 2 h ago; the run that ended at 2026-11-27T00:49:11.000Z FAILED: no room",
