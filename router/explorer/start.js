@@ -192,14 +192,13 @@ export class StartView {
 			this.#authors.set(key, id);
 			// The key is new, or a scope hides it. The history has its label, too.
 			const params = {p, after: revision + 1, limit: 1};
-			client.json(`history/${encode(change.coordinate)}`, {params}).then(
-				({results: [version]}) => {
-					if (version?.key_id !== id) return this.#authors.delete(key);
-					this.#authors.set(key, version.key_label ?? id);
-					return this.#drawChanges();
-				},
-				() => this.#authors.delete(key)
-			);
+			// The list of keys may name it in the meantime.
+			const forget = () => this.#authors.get(key) === id && this.#authors.delete(key);
+			client.json(`history/${encode(change.coordinate)}`, {params}).then(({results: [version]}) => {
+				if (version?.key_id !== id) return forget();
+				if (version.key_label) this.#authors.set(key, version.key_label);
+				return this.#drawChanges();
+			}, forget);
 		}
 		return this.#authors.get(key) ?? id;
 	}
