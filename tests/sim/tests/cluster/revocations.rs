@@ -188,9 +188,11 @@ fn leaders_refuse_a_key_whose_revocation_the_router_has_missed() {
             response.unwrap().status
         };
         assert!(send(("valid", Method::PUT, "write/note")).await < 300);
-        let seen = join_all(watches).await.into_iter().map(|it| it.unwrap().unwrap().text());
-        let seen: Vec<_> = seen.map(|text| text.contains("\"note\"")).collect();
-        assert_eq!(seen, [true, false, false], "a watch outlives its key, or needs the meta group");
+        // A stream that stays open has no response.
+        let seen = join_all(watches).await.into_iter().map(|it| it.unwrap().ok());
+        let seen: Vec<_> = seen.map(|it| Some(it?.text().contains("\"note\""))).collect();
+        let expected = [true, false, false].map(Some);
+        assert_eq!(seen, expected, "a watch outlives its key, or needs the meta group");
         let requests = [
             ("of-disabled", Method::GET, "read/note"),
             (ADMIN_KEY, Method::PUT, "write/note?tenant=bob"),
