@@ -276,7 +276,7 @@ impl Memory {
         self.unsaved.is_empty() && !self.is_urgent()
     }
 
-    /// Whether the changes must not wait for the next run. Those of a growing log file can.
+    /// Whether the changes must not wait for the next run. A growing log file can wait.
     pub fn is_urgent(&self) -> bool {
         self.has_urgent_mark || self.stored != self.extent()
     }

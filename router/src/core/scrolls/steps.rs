@@ -214,7 +214,7 @@ impl Operation {
         self.check(&progress).map(|()| progress)
     }
 
-    /// Fails if the progress is that of a refused or cancelled operation.
+    /// Fails if the operation was refused or cancelled.
     fn check(&self, progress: &RangeProgress) -> Result<(), ApiError> {
         let Some(error) = range_report::error(&self.op, progress)? else { return Ok(()) };
         let done = progress.done.filter(|_| progress.state() != State::Done).unwrap_or_default();

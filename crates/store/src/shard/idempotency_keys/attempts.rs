@@ -3,7 +3,7 @@
 //! The key's row records the attempt that was refused. From then on, only that attempt and later
 //! ones may run. So an attempt that the client has abandoned never takes effect, but the client can
 //! fix the cause and send the request again. A key has one row, however often it is refused, and
-//! the row expires like that of a used key.
+//! the row expires like a used key's row.
 
 use prost::Message as _;
 use ranch_platform::host;
