@@ -36,8 +36,9 @@ use sender::Sender;
 const AT_ONCE: usize = 2;
 /// Maximum tenants that are restored concurrently. Each keeps one shard busy.
 const TENANTS_AT_ONCE: usize = 4;
-/// The same for tenants of up to [`SMALL_BYTES`], which mostly wait for commits.
-const SMALL_TENANTS_AT_ONCE: usize = 16;
+/// The same for tenants of up to [`SMALL_BYTES`], which mostly wait for commits. Their commands
+/// share log entries, so more of them also take less CPU time. Each needs a connection.
+const SMALL_TENANTS_AT_ONCE: usize = 64;
 const SMALL_BYTES: u64 = 16 << 10;
 /// Maximum number of tenants that an error names.
 const NAMED: usize = 5;

@@ -173,13 +173,11 @@ pub async fn finish(call: &Call<'_>, id: &str, body: &Bytes) -> Result<Response,
         return Ok(response::json(StatusCode::OK, &finish_response(&tenant, api_key)));
     }
     let tenant = restoring(call, id).await?;
-    let totals =
-        RestoredTotals { revision: expected.revision, last_write_ms: expected.last_write_ms };
-    let clock_ms = expected.expiry_clock_ms.unwrap_or(0);
-    raise_totals(call, &tenant, totals, clock_ms).await?;
     compare(id, &usage(call, &tenant).await?, &expected)?;
     let revision = unused_revision(expected.revision, date::now_ms());
-    raise_totals(call, &tenant, RestoredTotals { revision, ..totals }, clock_ms).await?;
+    let totals = RestoredTotals { revision, last_write_ms: expected.last_write_ms };
+    let command = Command::restore_totals(id, totals, expected.expiry_clock_ms.unwrap_or(0));
+    call.forward().command(TenantLocation::from(&tenant), command).await?;
     let has_keys = call.app.directory().read().keys_of(id).next().is_some();
     let api_key = if expected.new_key { add_key(call, id, !has_keys).await? } else { None };
     let action =
@@ -201,17 +199,6 @@ async fn add_key(call: &Call<'_>, id: &str, is_needed: bool) -> Result<Option<St
     }
 }
 
-async fn raise_totals(
-    call: &Call<'_>,
-    tenant: &TenantRecord,
-    totals: RestoredTotals,
-    expiry_clock_ms: u64,
-) -> Result<(), ApiError> {
-    let command = Command::restore_totals(&tenant.id, totals, expiry_clock_ms);
-    call.forward().command(TenantLocation::from(tenant), command).await?;
-    Ok(())
-}
-
 /// The revision after which a restored tenant continues: the time in microseconds.
 ///
 /// Clients may have seen an unknown number of revisions after the backup. If these revisions were
@@ -228,9 +215,11 @@ fn finish_response(tenant: &TenantRecord, api_key: Option<String>) -> FinishRest
 }
 
 fn compare(id: &str, found: &Usage, expected: &ExpectedTotals) -> Result<(), ApiError> {
-    // An earlier attempt may have passed this comparison and then raised the revision.
+    // An earlier attempt may have passed this comparison and then raised the revision. A lower one
+    // is correct too, because the last revision may belong to a deleted scroll.
     let is_raised = found.revision >= unused_revision(expected.revision, 0);
-    let revision = if is_raised { expected.revision } else { found.revision };
+    let revision =
+        if is_raised { expected.revision } else { found.revision.max(expected.revision) };
     let bytes = found.storage_bytes.saturating_sub(found.name_bytes);
     let found = (found.scrolls, bytes, found.phexts, revision);
     let wanted = (expected.scrolls, expected.storage_bytes, expected.phexts, expected.revision);
@@ -295,7 +284,8 @@ mod tests {
         let expected = serde_json::from_str(totals).unwrap();
         let matches =
             |revision| compare("a", &Usage { revision, ..Usage::default() }, &expected).is_ok();
-        assert!(matches(7) && !matches(8) && matches(unused_revision(7, date::now_ms())));
+        assert!(matches(6) && matches(7) && !matches(8));
+        assert!(matches(unused_revision(7, date::now_ms())));
     }
 
     #[test]
