@@ -42,6 +42,7 @@ use crate::membership::removed_node::{CLEARING_MAX, RemovalWatch};
 use crate::replicas::Replicas;
 use crate::replicas::groups::Groups;
 use crate::replicas::proposals::MetaProposer;
+use crate::replication::catch_up::CatchUps;
 use crate::replication::transfer_leadership::{Leaderships, Successors};
 use crate::tasks::{Outcome, Task};
 
@@ -58,6 +59,7 @@ pub(crate) struct Placement {
     pub(crate) replicas: Arc<Replicas>,
     pub(crate) proposer: Arc<MetaProposer>,
     pub(crate) leaderships: Arc<Leaderships>,
+    pub(crate) catch_ups: Arc<CatchUps>,
     /// Restarts the shards that a recovery has chosen this node for.
     pub(crate) recovery: Arc<Recovery>,
     pub(crate) fence: Arc<Fence>,

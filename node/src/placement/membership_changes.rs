@@ -12,7 +12,7 @@ use ranch_raft::group::{GroupError, Urgency};
 
 use super::Placement;
 use super::membership_plan::{
-    Member, MembershipChange, TargetMembership, committed_voters, next_change,
+    Member, MembershipChange, Readiness, TargetMembership, committed_voters, next_change,
 };
 use super::shard_moves::empty_nodes;
 use crate::replication::transfer_leadership::Successors;
@@ -33,8 +33,11 @@ impl Placement {
         let group = core.group();
         let record = self.directory(|directory| directory.shards.get(&group).cloned());
         let Some(target) = self.target_membership(&core, record.as_ref()) else { return };
-        let ready = ready_voters(&core, &target).await;
-        let Some(change) = next_change(&core.metrics(), &target, ready) else {
+        let readiness = self.readiness(&core, &target).await;
+        let too_slow =
+            if readiness.has_majority(&target) { BTreeSet::new() } else { readiness.slow.clone() };
+        self.catch_ups.set_too_slow(group, &too_slow);
+        let Some(change) = next_change(&core.metrics(), &target, readiness) else {
             if let Some(record) = record.filter(|record| record.move_ms != 0) {
                 self.end_move(&core, &target, &record).await;
             }
@@ -46,6 +49,23 @@ impl Placement {
             Ok(Err(error)) => tracing::info!("{error}"),
             Err(_) => tracing::info!(%group, "the change of members continues in the next turn"),
         }
+    }
+
+    /// Observes the target's voters. The result is empty if the voters need no change.
+    async fn readiness(&self, core: &GroupCore, target: &TargetMembership) -> Readiness {
+        let members = core.metrics().membership_config;
+        let is_member = |id: &u64| members.membership().get_node(id).is_some();
+        if members.membership().voter_ids().collect::<BTreeSet<_>>() == target.voters
+            || !target.voters.iter().all(is_member)
+        {
+            return Readiness::default();
+        }
+        let check = |id| async move { core.is_prompt(ReplicaId(id)).await.then_some(id) };
+        let checked = join_all(target.voters.iter().copied().map(check)).await;
+        let prompt: BTreeSet<u64> = checked.into_iter().flatten().collect();
+        let others = target.voters.difference(&prompt).copied();
+        let slow = others.filter(|id| self.catch_ups.keeps_pace(core.group(), *id)).collect();
+        Readiness { prompt, slow }
     }
 
     /// The members that a group should have. `None` while that is not known.
@@ -133,17 +153,4 @@ impl Placement {
         let end = EndMove { shard, adding, removing, aborted: false };
         self.proposer.propose_or_log(Action::EndMove(end)).await;
     }
-}
-
-/// The target's voters that are ready to vote. Empty if the voters need no change.
-async fn ready_voters(core: &GroupCore, target: &TargetMembership) -> BTreeSet<u64> {
-    let members = core.metrics().membership_config;
-    let is_member = |id: &u64| members.membership().get_node(id).is_some();
-    if members.membership().voter_ids().collect::<BTreeSet<_>>() == target.voters
-        || !target.voters.iter().all(is_member)
-    {
-        return BTreeSet::new();
-    }
-    let check = |id| async move { core.is_ready_to_vote(ReplicaId(id)).await.then_some(id) };
-    join_all(target.voters.iter().copied().map(check)).await.into_iter().flatten().collect()
 }

@@ -1,8 +1,8 @@
 //! Decides the next change of a group's members: a pure comparison of the current membership with
 //! the target.
 //!
-//! No change of voters begins until a majority of the new voters is ready, and every learner that
-//! it promotes. Otherwise writes would wait for them.
+//! No change of voters begins until a majority of the new voters is prompt, or writes would wait
+//! for them. A learner outside that majority delays no write, so it only has to keep pace.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -69,6 +69,22 @@ impl TargetMembership {
     }
 }
 
+/// How well the target's voters follow their leader.
+#[derive(Debug, Default)]
+pub(super) struct Readiness {
+    /// Those that writes can wait for.
+    pub(super) prompt: BTreeSet<u64>,
+    /// Those that keep pace, but with a noticeable delay.
+    pub(super) slow: BTreeSet<u64>,
+}
+
+impl Readiness {
+    /// A joint configuration commits nothing without a majority of the new voters.
+    pub(super) fn has_majority(&self, target: &TargetMembership) -> bool {
+        target.voters.intersection(&self.prompt).count() * 2 > target.voters.len()
+    }
+}
+
 /// A possible member of the meta group.
 #[derive(Clone, Debug)]
 pub(super) struct Member {
@@ -103,12 +119,12 @@ impl fmt::Display for MembershipChange {
     }
 }
 
-/// The current members, and which of them have caught up.
+/// The current members.
 struct CurrentMembership {
     /// The sets of voters: more than one during a joint configuration.
     voter_sets: Vec<BTreeSet<u64>>,
     learners: BTreeSet<u64>,
-    caught_up: BTreeSet<u64>,
+    readiness: Readiness,
 }
 
 /// The voters of a group. `None` during a joint configuration, or until the members are applied.
@@ -120,11 +136,11 @@ pub(super) fn committed_voters(metrics: &RaftMetrics<TypeConfig>) -> Option<BTre
 }
 
 /// The next change towards `target`. `None` if there is none, or if the new voters must connect or
-/// catch up first. `caught_up` has those that are ready to vote.
+/// catch up first.
 pub(super) fn next_change(
     metrics: &RaftMetrics<TypeConfig>,
     target: &TargetMembership,
-    caught_up: BTreeSet<u64>,
+    readiness: Readiness,
 ) -> Option<MembershipChange> {
     let membership = metrics.membership_config.membership();
     // A leader that has removed itself still leads briefly, but openraft allows it no changes.
@@ -132,7 +148,7 @@ pub(super) fn next_change(
     let current = CurrentMembership {
         voter_sets: membership.get_joint_config().clone(),
         learners: membership.non_write_voter_ids().collect(),
-        caught_up,
+        readiness,
     };
     change_from(&current, target)
 }
@@ -148,9 +164,7 @@ fn change_from(current: &CurrentMembership, target: &TargetMembership) -> Option
     if let Some(replica) = wanted.clone().find(is_missing) {
         return Some(MembershipChange::AddLearner(*replica));
     }
-    // A joint configuration commits nothing without a majority of the new voters.
-    let has_majority =
-        target.voters.intersection(&current.caught_up).count() * 2 > target.voters.len();
+    let has_majority = current.readiness.has_majority(target);
     if voters != target.voters && has_majority && can_promote_learners(current, &voters, target) {
         return Some(MembershipChange::SetVoters(target.voters.clone()));
     }
@@ -159,13 +173,14 @@ fn change_from(current: &CurrentMembership, target: &TargetMembership) -> Option
     (!surplus.is_empty()).then_some(MembershipChange::RemoveLearners(surplus))
 }
 
-/// Whether every learner that must become a voter has caught up.
+/// Whether every learner that must become a voter keeps pace.
 fn can_promote_learners(
     current: &CurrentMembership,
     voters: &BTreeSet<u64>,
     target: &TargetMembership,
 ) -> bool {
-    target.voters.difference(voters).all(|id| current.caught_up.contains(id))
+    let Readiness { prompt, slow } = &current.readiness;
+    target.voters.difference(voters).all(|id| prompt.contains(id) || slow.contains(id))
 }
 
 #[cfg(test)]
@@ -178,11 +193,11 @@ mod tests {
         ids.iter().copied().collect()
     }
 
-    fn current(voter_sets: &[&[u64]], learners: &[u64], caught_up: &[u64]) -> CurrentMembership {
+    fn current(voter_sets: &[&[u64]], learners: &[u64], prompt: &[u64]) -> CurrentMembership {
         CurrentMembership {
             voter_sets: voter_sets.iter().map(|ids| set(ids)).collect(),
             learners: set(learners),
-            caught_up: set(caught_up),
+            readiness: Readiness { prompt: set(prompt), slow: set(&[]) },
         }
     }
 
@@ -211,7 +226,7 @@ mod tests {
             let members = Membership::new_with_defaults(vec![set(&[1, 2, 3])], []);
             let mut metrics = RaftMetrics::<TypeConfig>::new_initial(leader);
             metrics.membership_config = StoredMembership::new(None, members).into();
-            next_change(&metrics, &target(&[1, 2, 4], &[]), BTreeSet::new())
+            next_change(&metrics, &target(&[1, 2, 4], &[]), Readiness::default())
         };
         assert_eq!([1, 4].map(change), [Some(MembershipChange::AddLearner(4)), None]);
     }
@@ -271,7 +286,7 @@ mod tests {
     fn the_voters_stay_until_a_majority_of_the_new_ones_is_ready() {
         let (mut found, target) = (current(&[&[1, 2, 3]], &[], &[1, 2, 3]), target(&[1, 2], &[3]));
         assert_eq!(change_from(&found, &target), Some(MembershipChange::SetVoters(set(&[1, 2]))));
-        found.caught_up = set(&[1, 3]);
+        found.readiness = Readiness { prompt: set(&[1, 3]), slow: set(&[2]) };
         assert_eq!(change_from(&found, &target), None);
     }
 

@@ -1,12 +1,13 @@
 //! Follows the members that are behind in the groups that this node leads: how much they lack, and
-//! whether they are gaining.
+//! whether they are gaining. Both the status and the promotion of learners use this judgement.
 //!
 //! "Behind" is measured in time. A count of entries would miss a quiet shard's replica, which can
-//! lack days of writes in a few hundred entries.
+//! lack days of writes in a few hundred entries. A node's replicas share its link and its disk, so
+//! none of them is stuck while another one gains.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use ranch_proto::schema::{CatchUp, GroupStatus, ReplicaProgress};
@@ -24,23 +25,31 @@ use crate::tasks::{Outcome, Task};
 pub(crate) const INTERVAL: Duration = Duration::from_secs(1);
 /// A member is behind if it lacks an entry that the leader had this many samples ago.
 const BEHIND_SAMPLES: usize = 5;
-/// Number of samples over which a member must gain.
-const WINDOW_SAMPLES: usize = 20;
+/// Number of samples over which a member must gain. Progress shows only after a whole append of
+/// 1 MiB, which takes over 20 s if several leaders share a slow link.
+const WINDOW_SAMPLES: usize = 60;
+/// Time for which a slow member must hold up a change of voters to be reported.
+const TOO_SLOW_MIN: Duration = Duration::from_secs(20);
 /// Age in milliseconds from which a snapshot transfer counts as progress. It may send nothing while
 /// it compares or installs rows, and its own timeouts end it if it hangs.
 const TRANSFER_MS_MIN: u64 = 5_000;
 /// A member with a full disk gets a snapshot when its shard has shrunk by `1 / SHRUNK_PART`.
 const SHRUNK_PART: u64 = 16;
 
-/// The recent history of each member that lacks entries, by group and replica.
+/// A group and a replica.
+type MemberKey = (u32, u64);
+
+/// The recent history of each member that lacks entries.
 #[derive(Default)]
-pub(crate) struct CatchUps(Mutex<BTreeMap<(u32, u64), History>>);
+pub(crate) struct CatchUps(Mutex<BTreeMap<MemberKey, History>>);
 
 #[derive(Default)]
 struct History {
     samples: VecDeque<Sample>,
     /// The shard's largest size since the member fell behind.
     shard_bytes_max: u64,
+    /// Since when a change of voters has waited only because this member is slow.
+    too_slow_since: Option<Instant>,
 }
 
 #[derive(Clone, Copy, Default)]
@@ -52,8 +61,14 @@ struct Sample {
     left_bytes: Option<u64>,
     missing_bytes: u64,
     is_connected: bool,
-    /// The member receives a snapshot, or waits for its turn.
+    /// The member receives a snapshot, or waits for its turn at the leader or on its node's link.
     is_served: bool,
+}
+
+impl Sample {
+    const fn matched(&self) -> u64 {
+        self.last - self.lag
+    }
 }
 
 impl CatchUps {
@@ -62,6 +77,36 @@ impl CatchUps {
         let histories = self.0.lock();
         let report = |it: &ReplicaProgress| histories.get(&(leader.group, it.replica))?.report(it);
         leader.progress.iter().filter_map(report).collect()
+    }
+
+    /// Whether a member lacks entries, but only those of the last seconds.
+    pub(crate) fn keeps_pace(&self, group: GroupId, replica: u64) -> bool {
+        self.0.lock().get(&(group.0, replica)).is_some_and(History::keeps_pace)
+    }
+
+    /// Records which members of a group hold up its change of voters.
+    pub(crate) fn set_too_slow(&self, group: GroupId, replicas: &BTreeSet<u64>) {
+        let mut histories = self.0.lock();
+        for ((_, replica), history) in histories.range_mut((group.0, 0)..=(group.0, u64::MAX)) {
+            let since = history.too_slow_since.unwrap_or_else(Instant::now);
+            history.too_slow_since = replicas.contains(replica).then_some(since);
+        }
+    }
+}
+
+/// Adds a round of samples, and forgets the members that lack nothing or have no sample.
+fn record(histories: &mut BTreeMap<MemberKey, History>, mut samples: BTreeMap<MemberKey, Sample>) {
+    let node = |(_, replica): &MemberKey| ReplicaId(*replica).node();
+    let gaining_nodes: BTreeSet<_> = samples
+        .iter()
+        .filter(|(key, now)| histories.get(*key).is_some_and(|history| history.gains_with(now)))
+        .map(|(key, _)| node(key))
+        .collect();
+    samples.retain(|_, sample| sample.lag > 0);
+    histories.retain(|key, _| samples.contains_key(key));
+    for (key, mut sample) in samples {
+        sample.is_served |= gaining_nodes.contains(&node(&key));
+        histories.entry(key).or_default().add(sample);
     }
 }
 
@@ -86,21 +131,22 @@ impl Task for TrackCatchUps {
         }
         let is_sending = led.iter().flat_map(|it| &it.sending).any(|it| it.missing_bytes == 0);
         let mut histories = self.catch_ups.0.lock();
-        let mut earlier = std::mem::take(&mut *histories);
-        let mut lagging = BTreeSet::new();
+        let (mut samples, mut lagging) = (BTreeMap::new(), BTreeSet::new());
         for leader in &led {
-            let others = leader.progress.iter().filter(|member| member.replica != leader.replica);
-            for member in others.filter(|member| member.matched < leader.last_index) {
+            for member in leader.progress.iter().filter(|it| it.replica != leader.replica) {
                 let key = (leader.group, member.replica);
-                let mut history = earlier.remove(&key).unwrap_or_default();
-                if history.samples.back().is_some_and(|previous| member.matched < previous.last) {
-                    lagging.insert(ReplicaId(member.replica).node().0);
+                if let Some(history) = histories.get_mut(&key) {
+                    if history.samples.back().is_some_and(|it| member.matched < it.last) {
+                        lagging.insert(ReplicaId(member.replica).node().0);
+                    }
+                    self.relieve_full_disk(leader, member, history);
+                } else if member.matched >= leader.last_index {
+                    continue;
                 }
-                history.add(self.sample(leader, member, is_sending));
-                self.relieve_full_disk(leader, member, &mut history);
-                histories.insert(key, history);
+                samples.insert(key, self.sample(leader, member, is_sending));
             }
         }
+        record(&mut histories, samples);
         self.lagging_nodes.set(self.cluster.node, lagging.into_iter().collect());
         Ok(())
     }
@@ -117,7 +163,7 @@ impl TrackCatchUps {
         };
         Sample {
             last: leader.last_index,
-            lag: leader.last_index - member.matched,
+            lag: leader.last_index.saturating_sub(member.matched),
             left_bytes,
             missing_bytes: transfer.map_or(0, |transfer| transfer.missing_bytes),
             is_connected,
@@ -138,7 +184,7 @@ impl TrackCatchUps {
         let bytes = self.groups.stored_bytes(group);
         history.shard_bytes_max = history.shard_bytes_max.max(bytes);
         if history.shard_bytes_max - bytes > history.shard_bytes_max / SHRUNK_PART
-            && history.report(member).is_some()
+            && history.is_behind(member.matched)
             && self.admission.is_full(ReplicaId(member.replica).node())
         {
             self.snapshots.retention(group).erase_up_to(member.matched + 1);
@@ -154,10 +200,33 @@ impl History {
         self.samples.push_back(sample);
     }
 
-    /// `None` unless the member is behind.
+    /// Whether a member with the entries up to `matched` is behind.
+    fn is_behind(&self, matched: u64) -> bool {
+        self.samples.iter().nth_back(BEHIND_SAMPLES).is_some_and(|then| matched < then.last)
+    }
+
+    /// Unlike [`Self::is_behind`], this gives a new member no benefit of the doubt.
+    fn keeps_pace(&self) -> bool {
+        let mut recent = self.samples.iter().rev().take(BEHIND_SAMPLES + 1);
+        let now = self.samples.back().filter(|now| now.is_connected);
+        now.is_some_and(|now| recent.any(|then| now.matched() >= then.last))
+    }
+
+    /// Whether the next sample shows progress on a backlog that is older than all samples. A member
+    /// that only hovers some seconds behind must not hide a stuck one.
+    fn gains_with(&self, next: &Sample) -> bool {
+        let ends = self.samples.front().zip(self.samples.back());
+        ends.is_some_and(|(then, now)| self.is_behind(now.matched()) && now.matched() < then.last)
+            && (next.is_served || self.samples.iter().all(|then| next.lag < then.lag))
+    }
+
+    /// `None` unless the member is behind, or too slow to vote.
     fn report(&self, member: &ReplicaProgress) -> Option<CatchUp> {
         let now = self.samples.back()?;
-        self.samples.iter().nth_back(BEHIND_SAMPLES).filter(|then| member.matched < then.last)?;
+        let too_slow = self.too_slow_since.is_some_and(|since| since.elapsed() >= TOO_SLOW_MIN);
+        if !too_slow && !self.is_behind(member.matched) {
+            return None;
+        }
         // A member that has just returned is judged only by the time since then.
         let recent = self.samples.iter().rev().take_while(|it| it.is_connected == now.is_connected);
         let known =
@@ -171,9 +240,10 @@ impl History {
         Some(CatchUp {
             replica: member.replica,
             left_bytes: now.left_bytes,
-            remaining_s,
-            stuck: !is_gaining || now.missing_bytes > 0,
+            remaining_s: remaining_s.filter(|_| !too_slow),
+            stuck: !is_gaining || too_slow || now.missing_bytes > 0,
             missing_bytes: now.missing_bytes,
+            too_slow,
         })
     }
 }
@@ -201,6 +271,23 @@ mod tests {
         assert_eq!(after_a_minute(|_| lacking(50, 1)), Some((true, None)), "one old entry");
         assert_eq!(after_a_minute(|s| lacking(900, 900 - s * 10)), Some((false, Some(30))));
         assert_eq!(after_a_minute(|s| lacking(s * 10, s * 5)), Some((true, None)), "too slow");
+    }
+
+    #[test]
+    fn a_member_waits_for_its_turn_while_its_node_gains_in_another_group() {
+        let member = ReplicaProgress { replica: 1, matched: 41 };
+        let is_stuck_beside = |replica, other: fn(u64) -> Sample| {
+            let mut histories = BTreeMap::new();
+            for s in 0..=120 {
+                record(&mut histories, [((1, 1), lacking(50, 9)), ((2, replica), other(s))].into());
+            }
+            histories[&(1, 1)].report(&member).unwrap().stuck
+        };
+        assert!(!is_stuck_beside(1, |s| lacking(900, 900 - s)));
+        assert!(!is_stuck_beside(1, |s| lacking(9, if s < 110 { 9 } else { 0 })), "one append");
+        assert!(is_stuck_beside(1, |s| lacking(9, if s < 30 { 9 } else { 0 })), "long ago");
+        assert!(is_stuck_beside(1, |s| lacking(9 * (s + 20), 60 + s % 7 * 9)), "it hovers");
+        assert!(is_stuck_beside(u64::MAX, |s| lacking(900, 900 - s)), "another node");
     }
 
     #[test]

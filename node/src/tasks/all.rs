@@ -218,6 +218,7 @@ pub(crate) fn spawn_placement(
         replicas: replicas.clone(),
         proposer: proposer.clone(),
         leaderships: leaderships.clone(),
+        catch_ups: handles.catch_ups.clone(),
         recovery: handles.recovery.clone(),
         fence: handles.fence.clone(),
         removal: handles.removal.clone(),

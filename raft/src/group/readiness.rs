@@ -88,7 +88,7 @@ impl FailedTransfers {
 impl GroupCore {
     /// Whether writes would stay fast if they needed this member's vote: it is connected, and
     /// promptly receives all committed entries. Waits briefly for these.
-    pub async fn is_ready_to_vote(&self, member: ReplicaId) -> bool {
+    pub async fn is_prompt(&self, member: ReplicaId) -> bool {
         let committed = self.metrics().local_committed.map_or(0, |id| id.index);
         let limit = DELAY_MAX + self.round_trip_with(member);
         member == self.replica()

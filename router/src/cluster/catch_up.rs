@@ -8,6 +8,8 @@ use ranch_proto::schema::{self, GroupStatus};
 
 use super::{StatusReplies, report_on_node, roughly};
 
+const TOO_SLOW: &str = "its disk or link is too slow, and every write would wait for its vote";
+
 /// Checks a group's members. The replica that a move is `adding` is a problem only if it is stuck.
 pub(super) fn check(
     name: &str,
@@ -34,6 +36,7 @@ pub(super) fn check(
         if member.stuck {
             let reason = match member.missing_bytes {
                 0 if reply.disk.is_some_and(|disk| disk.full) => "its disk is full".to_owned(),
+                0 if member.too_slow => TOO_SLOW.to_owned(),
                 0 => "it is not gaining on its leader".to_owned(),
                 bytes => format!("it needs {} more disk space", mib(bytes)),
             };

@@ -1,7 +1,7 @@
 //! `ranch cluster set` and `plan`: changes the numbers of shards and replicas, and shows what the
 //! cluster would move.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use clap::builder::BoolishValueParser;
 use clap::{ArgGroup, Args, Subcommand};
@@ -19,6 +19,8 @@ use crate::output;
 
 /// Time between two requests for the progress.
 pub const POLL_INTERVAL: Duration = Duration::from_millis(250);
+/// Time without a finished move after which a command says what it waits for.
+const EXPLAIN_AFTER: Duration = Duration::from_secs(15);
 
 /// Subcommands of `ranch cluster`.
 #[derive(Debug, Subcommand)]
@@ -158,19 +160,46 @@ pub async fn wait_for_moves(
     is_done: impl Fn(&Cluster) -> bool,
 ) -> Result<(), CliError> {
     let (bar, mut total) = (output::progress(0, "moves"), 0);
+    let (mut previous_left, mut quiet_since, mut explained) = (0, Instant::now(), String::new());
     loop {
         let cluster = admin::current_cluster(http, "reading the progress of moves").await?;
         if is_done(&cluster) {
             bar.finish_and_clear();
             return Ok(());
         }
-        let left = cluster.growth.map_or(0, |growth| growth.tenants_left)
-            + cluster.moves.map_or(0, |moves| moves.running + moves.waiting);
+        let left = cluster.growth.as_ref().map_or(0, |growth| growth.tenants_left)
+            + cluster.moves.as_ref().map_or(0, |moves| moves.running + moves.waiting);
         total = left.max(total);
         bar.set_length(total);
         bar.set_position(total - left);
+        if std::mem::replace(&mut previous_left, left) != left {
+            quiet_since = Instant::now();
+        } else if quiet_since.elapsed() >= EXPLAIN_AFTER {
+            let text = waiting_text(&cluster, left);
+            if text != explained {
+                output::advice(&text);
+            }
+            (quiet_since, explained) = (Instant::now(), text);
+        }
         tokio::time::sleep(POLL_INTERVAL).await;
     }
+}
+
+/// The running moves, and the problems that can hold them up.
+fn waiting_text(cluster: &Cluster, left: u64) -> String {
+    let mut lines = vec![match left {
+        0 => "waiting for the meta group to record the change".to_owned(),
+        _ => format!("waiting for {}", counted(left, "move")),
+    }];
+    lines.extend(cluster.shards.iter().filter_map(|shard| {
+        let moving = shard.moving.as_ref()?;
+        let percent = (100 * moving.sent_bytes).checked_div(moving.total_bytes);
+        let copied = percent.map(|it| format!(": {it} % copied")).unwrap_or_default();
+        Some(format!("shard {} moves to node {}{copied}", shard.id, moving.to?))
+    }));
+    let problems = cluster.checks.iter().filter(|finding| finding.blocks_upgrade);
+    lines.extend(problems.map(|finding| finding.message.clone()));
+    lines.join("\n  ")
 }
 
 /// The lines of `ranch status` about added shards and moving tenants.

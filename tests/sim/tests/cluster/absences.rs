@@ -77,7 +77,7 @@ fn a_replica_that_does_not_gain_is_a_problem() {
                 && matches!(&request.body, Some(Body::Append(it)) if !it.entries.is_empty())
         });
         ranch.call(tenant.append("second;")).await;
-        sleep(Duration::from_secs(25)).await;
+        sleep(Duration::from_secs(65)).await;
         let replica = format!("node {lagging}'s replica of shard 1");
         let stuck = format!("{replica} cannot catch up: it is not gaining on its leader");
         assert_eq!(findings(&mut admin, "replica_stuck").await, [stuck]);

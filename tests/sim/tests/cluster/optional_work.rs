@@ -13,10 +13,12 @@ use ranch_proto::schema::meta_command::Action;
 use ranch_proto::schema::move_step::Step;
 use ranch_proto::schema::request::Body;
 use ranch_proto::schema::{ChangeCluster, DrainNode, TransferLeadership, reply};
-use ranch_proto::{Directory, GroupId, NodeId};
+use ranch_proto::{Directory, GroupId, NodeId, ReplicaId};
 use tokio::time::sleep;
 
-use crate::ranch::{BRIEFLY, NODES, Ranch, others_than, request, simulate, simulate_with};
+use crate::ranch::{
+    BRIEFLY, NODES, Ranch, findings, others_than, request, simulate, simulate_with,
+};
 use crate::sites::simulate_sites;
 use crate::tenant::Tenant;
 use crate::tenant_moves::begin_move;
@@ -294,6 +296,45 @@ fn a_learner_votes_only_when_it_has_caught_up() {
         };
         let longest = longest_write(ranch, &tenant, steps).await;
         assert!(longest < BRIEFLY / 2, "a write has waited for the learner: {longest:?}");
+    });
+}
+
+/// R21, R25: every write needs the second of two voters, but not the third of three.
+#[test]
+fn a_learner_with_a_slow_disk_votes_unless_writes_would_wait_for_it() {
+    let one_replica = |config: &mut Config| config.cluster.replicas = 1;
+    simulate_with(one_replica, async |ranch| {
+        let tenant = ranch.add_tenant("will", GroupId(1), "first;").await;
+        let leader = ranch.directory(NODES[0]).nodes_of(tenant.group)[0];
+        let mut admin = ranch.start_router().await;
+        let set_fsync = |node: NodeId, time| ranch.cluster.set_fsync_time(node.into(), time..=time);
+        let grow = async |replicas| {
+            let change = ChangeCluster { replicas: Some(replicas), ..ChangeCluster::default() };
+            ranch.propose(Action::ChangeCluster(change)).await;
+        };
+        let wait_for_voters = async |count: usize| {
+            let voters = async || ranch.status(leader, tenant.group).await.voters.len();
+            let is_promoted = async || (voters().await == count).then_some(());
+            until("the learner votes", PATIENCE, is_promoted).await.unwrap();
+        };
+        let steps = async {
+            for node in others_than(leader) {
+                set_fsync(node, Duration::from_millis(900));
+            }
+            grow(2).await;
+            sleep(Duration::from_secs(40)).await;
+            let learner = ReplicaId(ranch.status(leader, tenant.group).await.learners[0]).node();
+            let stuck = findings(&mut admin, "replica_stuck").await.concat();
+            let named = format!("{learner}'s replica of shard 1 cannot catch up: its disk or link");
+            assert!(stuck.contains(&named), "{stuck}");
+            set_fsync(learner, Duration::ZERO);
+            wait_for_voters(2).await;
+            grow(3).await;
+            wait_for_voters(3).await;
+            sleep(5 * BRIEFLY).await;
+        };
+        let longest = longest_write(ranch, &tenant, steps).await;
+        assert!(longest < BRIEFLY / 2, "a write has waited for a slow disk: {longest:?}");
     });
 }
 
