@@ -1,6 +1,7 @@
 //! A laptop's login follows its cluster through new machines, new CAs and a restore.
 
 use super::{DISTRIBUTE_PACKAGE, Machines, assert_fails, output_of, paste, with_machines};
+use crate::support::programs::find_or_skip;
 
 const STOP: &str = "systemctl stop ranch-node ranch-router";
 
@@ -60,6 +61,35 @@ fn a_login_follows_new_cas_and_new_machines() {
         // The idle sync learns of the removal by itself.
         eventually(machines, "! grep -q 10.77.0.11 ~/.config/ranch/contexts.json");
         assert_syncs(machines, "moved.md");
+    });
+}
+
+/// Asks ranch1 with OpenSSL, GnuTLS and Go, which trust only the CA in `$ca`.
+const ASK_WITH_EACH_LIBRARY: &str = r#"router=https://10.77.0.11:1337
+curl -f --cacert $ca $router/health/live
+wget -O- --ca-certificate $ca $router/health/live
+printf '%s\n' '{' 'admin off' '}' 'http://127.0.0.1:8099 {' "reverse_proxy $router {" \
+  'transport http {' "tls_trusted_ca_certs $ca" '}' '}' '}' > Caddyfile
+caddy run >&2 & trap "kill $!; wait" EXIT
+until curl -s http://127.0.0.1:8099; do kill -0 $!; sleep 0.1; done
+curl -f http://127.0.0.1:8099/health/live"#;
+
+#[test]
+fn copies_of_earlier_cas_work_with_other_tls_libraries() {
+    let Some(_) = find_or_skip("caddy").and(find_or_skip("wget")) else { return };
+    with_machines(|machines| {
+        let run = |command: &str| output_of(machines, "ranch1", command);
+        let replace = |copy: &str| {
+            run(&format!("cp /var/lib/ranch/identity/ca.crt {copy}; ranch certs replace-ca 2>&1"))
+        };
+        output_of(machines, "desk", DISTRIBUTE_PACKAGE);
+        init(machines, "ranch1");
+        for number in 0..6 {
+            assert!(!replace(&format!("{number}.crt")).contains("GnuTLS"));
+        }
+        for ca in ["0.crt", "1.crt", "5.crt", "/var/lib/ranch/identity/ca.crt"] {
+            run(&format!("ca={ca}; {ASK_WITH_EACH_LIBRARY}"));
+        }
     });
 }
 

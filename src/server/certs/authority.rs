@@ -223,8 +223,8 @@ pub fn ca_params(name: &str) -> CertificateParams {
     let mut params = CertificateParams::default();
     params.distinguished_name.remove(DnType::CommonName);
     params.distinguished_name.push(DnType::CommonName, name);
-    // The CA can issue certificates for processes, but not for further CAs.
-    params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
+    // With a limit on the path length, Go and GnuTLS would reject the link to a successor.
+    params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
     params
 }

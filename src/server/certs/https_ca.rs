@@ -14,7 +14,7 @@ use ranch_cli::error::CliError;
 use ranch_config::Config;
 use ranch_net::tls::{CA_STEM, CertFiles, Certificate, TlsError, certificates};
 use ranch_proto::directory::SharedDirectory;
-use rcgen::{BasicConstraints, IsCa, Issuer, KeyPair};
+use rcgen::{Issuer, KeyPair};
 use serde::{Deserialize, Serialize};
 
 use super::files::{self, CERT_MODE, KEY_MODE};
@@ -70,8 +70,14 @@ impl HttpsCa {
         parse(&self.links).iter().skip(1).any(|link| link.id.to_string() == other.id())
     }
 
-    /// Creates the next CA. It keeps the subject, because only such a link is exempt from the old
-    /// CA's ban on intermediate CAs. It is valid at any time, so a wrong clock does no harm.
+    /// Whether the CA bans intermediate CAs, like those of 0.7.0 and earlier. RFC 5280 exempts a
+    /// link with the same subject from that ban, but Go and GnuTLS do not.
+    pub fn bans_links(&self) -> bool {
+        parse(&self.cert).first().is_some_and(Certificate::limits_path_length)
+    }
+
+    /// Creates the next CA. It keeps the subject, for the sake of a CA that [bans
+    /// links](Self::bans_links). It is valid at any time, so a wrong clock does no harm.
     pub fn successor(&self, dir: &Path) -> Result<Self, CertsError> {
         let path = CertFiles::new(dir).key(CA_STEM);
         let old_key = authority::parse_key(&path, &self.key)?;
@@ -86,7 +92,6 @@ impl HttpsCa {
         let key = KeyPair::generate().map_err(failed)?;
         let cert = params.self_signed(&key).map_err(failed)?.pem();
         let issuer = Issuer::new(params.clone(), old_key);
-        params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         params.serial_number = Some(fastrand::u64(1..).into());
         // Without this, OpenSSL takes the link for a self-signed certificate.
         params.use_authority_key_identifier_extension = true;

@@ -90,6 +90,14 @@ pub async fn run(args: &ReplaceCaArgs) -> Result<(), CliError> {
         }
     }
     let new = old.successor(dir)?;
+    // Said before the change, because a repeated command no longer sees this CA.
+    if old.bans_links() {
+        output::notice(&format!(
+            "the old CA is from Ranch 0.7.0 or earlier, so Go and GnuTLS programs (Prometheus, \
+             Caddy, wget) will reject the routers until you give them the new {}",
+            dir.join("ca.crt").display()
+        ));
+    }
     let change = SecretChange { value: json!(new).to_string(), if_revision: Some(revision) };
     admin::set_secret(&http, HTTPS_CA_SETTING, &change).await?;
     let deadline = Instant::now() + INSTALL_TIMEOUT;

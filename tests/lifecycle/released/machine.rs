@@ -249,6 +249,11 @@ async fn the_machine_of_a_release_serves_its_laptop_and_admits_another_one() {
             site.run("ranch1", "notify --test").await;
             webhook.wait_for_heartbeats().await;
             assert_eq!(site.moves(), 1);
+            for is_of_0_7 in [release.ends_with("0.7.0"), false] {
+                let said = site.try_run("ranch1", "certs replace-ca").await;
+                let warns = String::from_utf8_lossy(&said.stderr).contains("GnuTLS");
+                assert_eq!((said.status.success(), warns), (true, is_of_0_7), "{said:?}");
+            }
         }
         site.wait_for_nodes(1).await;
         assert_eq!(site.run("laptop", "read hello.txt").await, "Hello");

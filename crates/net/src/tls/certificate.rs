@@ -10,8 +10,8 @@ use rustls::pki_types::pem::{self, PemObject as _};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use x509_cert::der::Decode as _;
 use x509_cert::der::asn1::ObjectIdentifier;
-use x509_cert::ext::pkix::SubjectAltName;
 use x509_cert::ext::pkix::name::GeneralName;
+use x509_cert::ext::pkix::{BasicConstraints, SubjectAltName};
 
 use super::error::TlsError;
 use super::identity::{Identity, SCHEME};
@@ -102,6 +102,14 @@ impl Certificate {
             not_after_s: tbs.validity.not_after.to_unix_duration().as_secs(),
             der,
         })
+    }
+
+    /// Whether this is a CA that limits the number of intermediate CAs.
+    #[must_use]
+    pub fn limits_path_length(&self) -> bool {
+        let Ok(parsed) = x509_cert::Certificate::from_der(&self.der) else { return false };
+        let constraints = parsed.tbs_certificate.get::<BasicConstraints>().ok().flatten();
+        constraints.is_some_and(|(_, it)| it.path_len_constraint.is_some())
     }
 
     /// Checks that the certificate is valid now. `path` is its file, for the error.
