@@ -26,7 +26,6 @@ use openraft::raft::{
 use parking_lot::Mutex;
 use ranch_net::link::{Lane, Link, Links};
 use ranch_platform::round_trip::is_distant;
-use ranch_proto::directory::SharedDirectory;
 use ranch_proto::schema::{self as wire, Reply, Request, append_reply, reply, request};
 use ranch_proto::{GroupId, NodeId, ReplicaId, ShardError};
 use ranch_raft::convert::{
@@ -76,7 +75,6 @@ const FIRST_REFUSED_RETRY: Duration = Duration::from_millis(200);
 #[derive(Clone)]
 pub(crate) struct Network {
     links: Arc<Links>,
-    directory: SharedDirectory,
     snapshots: Arc<SnapshotSender>,
     admission: Arc<DiskAdmission>,
     lagging: Arc<LaggingNodes>,
@@ -99,19 +97,8 @@ impl Network {
     ) -> Self {
         let retention = snapshots.retention(group);
         let (followers, voter_logs) = (Arc::default(), Arc::default());
-        let (links, directory) = (Arc::clone(&cluster.links), Arc::clone(cluster.feed.directory()));
-        Self {
-            links,
-            directory,
-            snapshots,
-            admission,
-            lagging,
-            group,
-            from,
-            followers,
-            voter_logs,
-            retention,
-        }
+        let links = Arc::clone(&cluster.links);
+        Self { links, snapshots, admission, lagging, group, from, followers, voter_logs, retention }
     }
 
     fn request(&self, target: ReplicaId, body: request::Body) -> Request {
@@ -164,22 +151,7 @@ impl Peer {
         })
     }
 
-    /// Whether the target is a revoked machine, which must not learn the meta group's new secrets.
-    /// A cluster of two cannot do without its vote.
-    fn is_shut_out(&self) -> bool {
-        if self.network.group != GroupId::META {
-            return false;
-        }
-        let directory = self.network.directory.read();
-        let node = directory.nodes.get(&self.target.node());
-        directory.nodes.len() > 2
-            && node.is_some_and(|it| directory.is_revoked_machine(&it.machine_key))
-    }
-
     fn link(&self, lane: Lane) -> Result<Arc<Link>, RPCError<TypeConfig>> {
-        if self.is_shut_out() {
-            return Err(unreachable(&"the node's machine key is revoked"));
-        }
         let link = self.network.links.get(self.target.node(), lane);
         link.ok_or_else(|| unreachable(&"the node's address is not known"))
     }

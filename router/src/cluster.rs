@@ -105,6 +105,7 @@ fn summarize(directory: &Directory, replies: &StatusReplies, distrust: &Distrust
     scopes::check(directory, now_ms, &mut cluster);
     timeouts::check(&mut cluster);
     maintenance::check(&mut cluster);
+    thefts::check(directory, &mut cluster);
     versions::describe(directory, &mut cluster);
     cluster.notes.extend(shard_count::note(directory, replies, now_ms));
     cluster.notes.extend(settings::notes(directory, &cluster.nodes));
@@ -381,6 +382,7 @@ mod settings;
 mod shard_count;
 pub mod shared_query;
 pub mod tenant_moves;
+mod thefts;
 mod timeouts;
 mod verified;
 mod versions;

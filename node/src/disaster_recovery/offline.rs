@@ -97,6 +97,7 @@ impl OfflineRecovery {
         for (id, record) in directory.nodes.iter().filter(|(id, _)| **id != own) {
             links.add_peer(*id, &record.addr);
         }
+        links.learn_revocations(&directory);
         fence.disconnect(&links);
 
         let named = lost.iter().map(|name| find(&directory, name));

@@ -12,11 +12,12 @@ use crate::cluster::Cluster;
 use crate::disaster_recovery::fence::Fence;
 use crate::replicas::groups::Groups;
 
-/// Adds the addresses of all other nodes, and closes the links to removed nodes.
+/// Adds the addresses of all other nodes, and closes the links to removed and revoked nodes.
 pub(crate) fn update_links(cluster: &Cluster, groups: &Groups, fence: &Fence) {
     let (own_node, links) = (cluster.node, &cluster.links);
     let (removed, lost): (Vec<NodeId>, Vec<(u32, u64)>) = {
         let directory = cluster.directory();
+        links.learn_revocations(&directory);
         let is_peer = |node: NodeId| node != own_node && !fence.contains(node);
         for (node, record) in directory.nodes.iter().filter(|(node, _)| is_peer(**node)) {
             links.add_peer(*node, &record.addr);

@@ -74,6 +74,11 @@ checks! {
          all addresses have changed, run `ranch node reconnect HOST`. If the machine is lost, add \
          another and run `ranch node remove NAME`",
     );
+    NODE_REVOKED = problem(
+        "node_revoked",
+        "add a machine, and run `ranch node remove NAME`. If it was stolen, first run `ranch certs \
+         revoke NAME --stolen`",
+    );
     ROUTER_DOWN = problem(
         "router_down",
         "run `systemctl restart ranch-router` on that machine; `journalctl -u ranch-router` shows \

@@ -1,6 +1,7 @@
 //! A connection between two processes, with or without TLS, on either side. With TLS, the handshake
 //! identifies the other process. Each fault is logged with its remedy.
 
+use std::collections::BTreeSet;
 use std::io;
 use std::net::SocketAddr;
 use std::pin::Pin;
@@ -8,7 +9,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 
-use parking_lot::Mutex;
+use parking_lot::{Mutex, RwLock};
 use ranch_platform::host::TcpStream;
 use ranch_platform::round_trip::stretch;
 use ranch_proto::ids::NodeId;
@@ -18,6 +19,7 @@ use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, Re
 use tokio_rustls::{LazyConfigAcceptor, TlsConnector, TlsStream};
 use tonic::transport::server::Connected;
 
+use super::dial::Dialer;
 use super::enrolment::Enrolment;
 use super::framed::PREFACE;
 use super::{Pace, host_names};
@@ -50,6 +52,9 @@ pub struct Caller {
     pub certificate: Option<CertificateId>,
 }
 
+/// The ids of the certificates to which this process must not connect.
+pub(super) type Revocations = Arc<RwLock<BTreeSet<Vec<u8>>>>;
+
 /// An incoming connection.
 pub enum Accepted {
     Member(Box<Connection>),
@@ -65,6 +70,8 @@ pub struct Connection {
     /// the first byte has arrived.
     first_tls_byte: Option<u8>,
     faults: FaultReporter,
+    /// Present on an outgoing connection. A node checks its callers itself, and tells them why.
+    revocations: Option<Revocations>,
     /// Present on a framed link.
     pub(super) pace: Option<Arc<Mutex<Pace>>>,
 }
@@ -158,20 +165,19 @@ async fn with_timeout<T>(
 
 impl Connection {
     fn new(stream: Stream, caller: Caller, tls_byte: Option<u8>, faults: FaultReporter) -> Self {
-        Self { stream, caller, first_tls_byte: tls_byte, faults, pace: None }
+        Self { stream, caller, first_tls_byte: tls_byte, faults, revocations: None, pace: None }
     }
 
     /// Connects to `addr`. With TLS, it checks that the peer is `node`, or any node of the ranch if
-    /// `node` is `None`. The timeouts follow `round_trip`.
+    /// `node` is `None`.
     pub(super) async fn dial(
         addr: &str,
         node: Option<NodeId>,
-        security: &Security,
+        Dialer { security, revocations, round_trip }: &Dialer,
         faults: FaultReporter,
-        round_trip: Duration,
     ) -> io::Result<Self> {
         let connecting = host_names::connect(addr);
-        let timeout = stretch(CONNECT_TIMEOUT, round_trip);
+        let timeout = stretch(CONNECT_TIMEOUT, *round_trip);
         let stream = with_timeout(timeout, "connecting", connecting).await?;
         configure(&stream)?;
         let peer = stream.peer_addr().ok();
@@ -190,14 +196,28 @@ impl Connection {
         // The name only selects machine keys. The verifier checks the identity instead.
         let name = ServerName::try_from(MEMBER_NAME).map_err(io::Error::other)?;
         let handshake = TlsConnector::from(config).connect(name, stream);
-        let timeout = stretch(CLIENT_HANDSHAKE_TIMEOUT, round_trip);
+        let timeout = stretch(CLIENT_HANDSHAKE_TIMEOUT, *round_trip);
         let stream = with_timeout(timeout, "the TLS handshake", handshake).await;
         if stream.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::InvalidData) {
             host_names::RESOLVER.skip_latest(addr);
         }
-        let stream = TlsStream::from(stream.map_err(|error| faults.report(error))?).into();
-        let caller = Caller { addr: peer, identity: expected, certificate: None };
-        Ok(Self::new(stream, caller, None, faults))
+        let stream = TlsStream::from(stream.map_err(|error| faults.report(error))?);
+        let certificate = Some(certificate_of(&stream)?.id);
+        let caller = Caller { addr: peer, identity: expected, certificate };
+        let mut connection = Self::new(stream.into(), caller, None, faults);
+        connection.revocations = Some(Arc::clone(revocations));
+        connection.check_revocations()?;
+        Ok(connection)
+    }
+
+    /// Precedes every read and write, so that a revocation also ends open streams and transfers.
+    fn check_revocations(&self) -> io::Result<()> {
+        match (&self.revocations, self.caller.certificate) {
+            (Some(all), Some(id)) if all.read().contains(&id.0[..]) => {
+                Err(io::Error::other("its certificate is revoked"))
+            }
+            _ => Ok(()),
+        }
     }
 
     /// Accepts an incoming connection.
@@ -331,6 +351,7 @@ impl AsyncRead for Connection {
         cx: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
+        self.check_revocations()?;
         let (before, read) = (buffer.filled().len(), self.stream.tcp().bytes_read());
         match Pin::new(&mut self.stream).poll_read(cx, buffer) {
             Poll::Ready(Err(error)) => Poll::Ready(Err(self.faults.report(error))),
@@ -359,6 +380,7 @@ impl AsyncWrite for Connection {
         cx: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
+        self.check_revocations()?;
         Pin::new(&mut self.stream).poll_write(cx, bytes)
     }
 
@@ -367,6 +389,7 @@ impl AsyncWrite for Connection {
         cx: &mut Context<'_>,
         slices: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
+        self.check_revocations()?;
         Pin::new(&mut self.stream).poll_write_vectored(cx, slices)
     }
 

@@ -12,7 +12,7 @@ use tonic::transport::{Channel, Endpoint, Uri};
 use tonic::{Code, Status};
 use tower_service::Service;
 
-use super::connection::{Connection, FaultKind, FaultReporter, PeerFault};
+use super::connection::{Connection, FaultKind, FaultReporter, PeerFault, Revocations};
 use super::framed::PREFACE;
 use super::task::LinkError;
 use super::{KEEPALIVE_INTERVAL, KEEPALIVE_TIMEOUT};
@@ -24,9 +24,10 @@ const WINDOW_BYTES: u32 = 8 << 20;
 /// Connects to nodes, with or without TLS.
 #[derive(Clone, Default)]
 pub(super) struct Dialer {
-    security: Security,
+    pub(super) security: Security,
+    pub(super) revocations: Revocations,
     /// The round-trip time for which the timeouts allow.
-    round_trip: Duration,
+    pub(super) round_trip: Duration,
 }
 
 /// A gRPC channel to a node, with the last fault of its connection.
@@ -38,12 +39,12 @@ pub(super) struct PeerChannel {
 
 impl Dialer {
     pub(super) fn new(security: Security) -> Self {
-        Self { security, round_trip: Duration::ZERO }
+        Self { security, ..Self::default() }
     }
 
     /// A dialer for a peer with this round-trip time, if that is known.
     pub(super) fn with_round_trip(&self, round_trip: Option<Duration>) -> Self {
-        Self { security: self.security.clone(), round_trip: round_trip.unwrap_or_default() }
+        Self { round_trip: round_trip.unwrap_or_default(), ..self.clone() }
     }
 
     /// Connects to `node`, which is expected at `addr`.
@@ -55,8 +56,7 @@ impl Dialer {
     pub(super) async fn dial_framed(&self, node: NodeId, addr: &str) -> io::Result<Connection> {
         let peer = format!("node {node} at {addr}");
         let faults = FaultReporter::new(peer);
-        let mut connection =
-            Connection::dial(addr, Some(node), &self.security, faults, self.round_trip).await?;
+        let mut connection = Connection::dial(addr, Some(node), self, faults).await?;
         connection.write_u8(PREFACE).await?;
         Ok(connection)
     }
@@ -151,9 +151,9 @@ impl Service<Uri> for Connector {
 
     fn call(&mut self, _uri: Uri) -> Connecting {
         let (node, addr) = (self.node, self.addr.clone());
-        let (Dialer { security, round_trip }, faults) = (self.dialer.clone(), self.faults.clone());
+        let (dialer, faults) = (self.dialer.clone(), self.faults.clone());
         Box::pin(async move {
-            let connection = Connection::dial(&addr, node, &security, faults, round_trip).await?;
+            let connection = Connection::dial(&addr, node, &dialer, faults).await?;
             Ok(TokioIo::new(connection))
         })
     }

@@ -192,6 +192,7 @@ impl Follower {
             }
             _ => {}
         }
+        self.links.learn_revocations(&directory);
         let is_current = was_current || !event.unconfirmed;
         directory.freshness = if is_current { Freshness::Current } else { Freshness::Unconfirmed };
         let mut has_changed = directory.epoch != epoch_before || is_current != was_current;
