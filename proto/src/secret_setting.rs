@@ -5,6 +5,8 @@
 
 use std::fmt;
 
+use crate::backup::digest;
+use crate::hex;
 use crate::schema::{SecretSetting, SetSecret};
 
 /// The name of the notification settings.
@@ -13,6 +15,12 @@ pub const NOTIFICATIONS: &str = "notifications";
 pub const VALUE_BYTES_MAX: usize = 128 << 10;
 /// Maximum length of a name, in bytes.
 const NAME_BYTES_MAX: usize = 64;
+
+/// The name of the setting with a backup schedule's options and credentials.
+#[must_use]
+pub fn schedule_name(repository: &str) -> String {
+    format!("backup-{}", hex::encode(&digest(repository.as_bytes())[..16]))
+}
 
 /// Whether a name has only lowercase letters, digits, `.`, `-` and `_`, and is short enough.
 #[must_use]

@@ -12,6 +12,7 @@ mod replace_ca;
 mod revoke;
 mod show;
 mod subject;
+mod theft;
 
 use std::path::PathBuf;
 

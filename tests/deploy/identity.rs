@@ -131,25 +131,49 @@ fn mistakes_change_nothing_and_two_machines_shrink_to_one() {
 }
 
 #[test]
-fn a_stolen_machine_gets_no_token_key_or_new_ca() {
+fn a_stolen_machine_loses_its_keys_and_gets_no_new_secret_or_write() {
     after_init(|machines| {
         let run = |machine, command: &str| output_of(machines, machine, command);
         let fails = |command: &str, says| assert_fails(machines, "ranch1", command, says);
         fails(&format!("ranch certs revoke {}", "0".repeat(32)), "nothing was revoked");
-        assert!(run("ranch1", "ranch certs revoke ranch2 2>&1").contains("admin key"));
+        fails("ranch certs revoke ranch1 --stolen", "is this machine");
+        let schedule = "ranch backup --every 1h --encryption-key-file";
+        run("ranch1", &format!("ranch backup --new-key ~/old.key; {schedule} ~/old.key /tmp/a"));
+        let admin_key = run("ranch2", "cat /var/lib/ranch/admin.key");
+        let join = join_command(machines, "ranch1");
+        assert!(run("ranch1", "ranch certs revoke ranch2 2>&1").contains("ranch2 --stolen"));
+        fails("ranch status", "(ranch2) is revoked");
+
+        // The command fails at its last step, which needs the CA.
+        let hide_ca = "cd /var/lib/ranch/identity; mv ca.key hidden; trap 'mv hidden ca.key' EXIT";
+        fails(&format!("{hide_ca}; ranch certs revoke ranch2 --stolen"), "ca.key");
+        fails("ranch status", "has not finished");
+        let printed = run("ranch1", "ranch certs revoke ranch2 --stolen");
+        assert!(printed.contains("CA is now") && printed.contains("--forget /tmp/a"), "{printed}");
+        fails(&format!("ranch tenant list --admin-key {admin_key}"), "401");
+        assert_fails(machines, "ranch4", &format!("dpkg -i ~/ranch_*.deb; {join}"), "token");
+
         run("ranch1", "while grep -q 12:1337 /var/lib/ranch/*/members.toml; do sleep 0.2; done");
         let printed = run("ranch1", "ranch node token 2>&1; ranch tenant add x 2>&1");
         assert!(printed.contains("10.77.0.13:") && !printed.contains("10.77.0.12:"), "{printed}");
 
-        fails("ranch certs replace-ca", "still connected");
-        run("ranch2", "systemctl stop ranch-node");
-        run("ranch1", "ranch certs replace-ca");
-        let key = run("ranch1", "grep -v -e ----- /var/lib/ranch/identity/ca.key | tail -n 1");
-        let search = format!("grep -rlaF -e {} /var/lib/ranch/$HOSTNAME || true", key.trim());
+        // A new repository needs a new key, and a repetition does not take that for a stolen one.
+        run("ranch1", &format!("{schedule} ~/old.key /tmp/b; ranch backup --forget /tmp/a"));
+        fails("ranch status", "the key of all backups to /tmp/b");
+        run("ranch1", &format!("ranch backup --new-key ~/new.key; {schedule} ~/new.key /tmp/c"));
+        let printed =
+            run("ranch1", "ranch backup --forget /tmp/b; ranch certs revoke ranch2 --stolen");
+        assert!(!printed.contains("was stolen") && !printed.contains("CA is now"), "{printed}");
+
+        run("desk", "ranch write later.txt written-after-the-theft");
         // Nothing shows when a node has stopped trying to catch up.
-        run("ranch2", "systemctl start ranch-node; sleep 20");
-        assert_eq!(run("ranch2", &search), "");
-        assert_ne!(run("ranch3", &search), "");
+        run("ranch2", "systemctl restart ranch-node; sleep 10");
+        let key = run("ranch1", "grep -v -e ----- /var/lib/ranch/identity/ca.key | tail -n 1");
+        for secret in [key.trim(), "written-after-the-theft"] {
+            let search = format!("grep -rlaF -e {secret} /var/lib/ranch/$HOSTNAME || true");
+            assert_eq!(run("ranch2", &search), "");
+            assert_ne!(run("ranch3", &search), "");
+        }
     });
 }
 

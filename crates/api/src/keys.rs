@@ -204,6 +204,9 @@ pub struct AdminKey {
     pub expires_at: Option<String>,
     #[schema(format = DateTime)]
     pub created: String,
+    /// The ids of the nodes that have it as their own admin key. Absent if there are none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub nodes: Vec<u32>,
 }
 
 #[derive(Clone, Debug, Deserialize, Serialize, ToSchema)]

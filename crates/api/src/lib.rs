@@ -20,6 +20,7 @@ pub mod ranges;
 pub mod search;
 pub mod secrets;
 pub mod tenants_file;
+pub mod theft;
 pub mod uploads;
 pub mod usage;
 

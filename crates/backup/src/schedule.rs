@@ -17,8 +17,7 @@ use std::time::Duration;
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
 use ranch_api::admin::{BackupRepository, BackupTrigger, SecretValue};
-use ranch_proto::backup::digest;
-use ranch_proto::hex;
+use ranch_proto::secret_setting::schedule_name;
 use serde::{Deserialize, Serialize};
 
 use crate::api::Api;
@@ -37,7 +36,7 @@ const LOOK_INTERVAL: Duration = Duration::from_secs(20);
 /// Seconds after a backup in which the other machines check their directories. Timers fire in it.
 const COMPARE_S: u64 = 90;
 
-/// The secret setting's JSON.
+/// The secret setting's JSON. [`ranch_api::theft`] knows where its secrets are.
 #[derive(Default, Deserialize, Serialize)]
 struct Settings {
     /// `None` for a directory, whose path is the repository's name.
@@ -52,14 +51,14 @@ struct Settings {
 impl Settings {
     /// Returns them with their revision, or `None` if they are missing or malformed.
     async fn read(api: &Api, name: &str) -> Result<Option<(Self, u64)>, BackupError> {
-        let SecretValue { value, revision } = api.secret(&secret_name(name)).await?;
+        let SecretValue { value, revision } = api.secret(&schedule_name(name)).await?;
         // The parser's error could quote a secret.
         Ok(serde_json::from_str(&value).ok().map(|settings| (settings, revision)))
     }
 
     async fn write(&self, api: &Api, name: &str, revision: Option<u64>) -> Result<(), BackupError> {
         let text = serde_json::to_string(self).map_err(|_| BackupError::ScheduleSettings)?;
-        Ok(api.set_secret(&secret_name(name), text, revision).await?)
+        Ok(api.set_secret(&schedule_name(name), text, revision).await?)
     }
 
     /// Whether the schedule belongs to another repository than the one with this id.
@@ -72,10 +71,6 @@ impl Settings {
 struct Bucket {
     url: String,
     access: S3Access,
-}
-
-fn secret_name(repository: &str) -> String {
-    format!("backup-{}", hex::encode(&digest(repository.as_bytes())[..16]))
 }
 
 /// A repository's name in the ranch, and its schedule's retention if it has a schedule.
@@ -138,7 +133,7 @@ pub async fn schedule(
     let scheduled = api.set_schedule(&name, machine, every_s).await;
     if scheduled.is_err() && !known.iter().any(|it| it.name == name && it.every_s.is_some()) {
         // No command would list or remove these credentials. The first error matters more.
-        let _ = api.set_secret(&secret_name(&name), String::new(), None).await;
+        let _ = api.set_secret(&schedule_name(&name), String::new(), None).await;
     }
     Ok(scheduled?)
 }
@@ -157,7 +152,7 @@ pub async fn forget(api: &Api, name: &str) -> Result<(), BackupError> {
         return Err(BackupError::UnknownRepository { name: name.to_owned(), known });
     };
     // In this order, an interruption leaves a schedule that fails visibly, and no unused secret.
-    api.set_secret(&secret_name(name), String::new(), None).await?;
+    api.set_secret(&schedule_name(name), String::new(), None).await?;
     Ok(api.forget(name).await?)
 }
 

@@ -11,6 +11,7 @@ use ranch_api::logins::{HTTPS_CA_SETTING, KeyProof, ListedMachine, RouterList};
 use ranch_cli::error::{CliError, CommandError};
 use ranch_cli::options::AdminArgs;
 use ranch_cli::{invitation, output};
+use ranch_config::Config;
 use ranch_config::members::Members;
 use ranch_http_client::api::{self, admin};
 use ranch_http_client::{ClientError, Http, Trust};
@@ -31,7 +32,8 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
   ranch certs replace-ca
 
 Run it as root on any machine of a cluster from `ranch init`. Every member gets the new CA's key, so
-revoke a stolen machine first. Logins switch to the new CA with their next command.")]
+after a theft, run `ranch certs revoke NAME --stolen` instead. Logins switch to the new CA with
+their next command.")]
 pub struct ReplaceCaArgs {
     #[command(flatten)]
     admin: AdminArgs,
@@ -66,9 +68,18 @@ impl CommandError for ReplaceError {}
 
 pub async fn run(args: &ReplaceCaArgs) -> Result<(), CliError> {
     let (http, local) = args.admin.http()?;
-    let dir = local.config.automatic_https_dir().ok_or(ReplaceError::NoCa)?;
-    let (members, nodes) = recipients(&http, dir).await?;
-    let (old, revision) = newest_ca(&http, dir).await?;
+    let (id, absent) = replace(&http, &local.config).await?;
+    let text = format!("the HTTPS CA is now {id}");
+    output::report(&json!({"ca_id": id, "absent": absent}), &text)?;
+    advise(&local.config);
+    Ok(())
+}
+
+/// Returns the new CA's id, and the machines that get it when they return.
+pub async fn replace(http: &Http, config: &Config) -> Result<(String, Vec<String>), CliError> {
+    let dir = config.automatic_https_dir().ok_or(ReplaceError::NoCa)?;
+    let (members, nodes) = recipients(http, dir).await?;
+    let (old, revision) = newest_ca(http, dir).await?;
     let presented = join_all(members.iter().map(|member| presented_id(member, &old))).await;
     let (mut running, mut absent) = (Vec::new(), Vec::new());
     for (member, id) in members.iter().zip(presented) {
@@ -83,7 +94,7 @@ pub async fn run(args: &ReplaceCaArgs) -> Result<(), CliError> {
             Err(_) => {
                 output::notice(&format!(
                     "{name} is not serving, and gets the new key when it returns. If it was \
-                     stolen, run `ranch certs revoke {name}`, and repeat this command"
+                     stolen, run `ranch certs revoke {name} --stolen`"
                 ));
                 absent.push(name);
             }
@@ -99,21 +110,22 @@ pub async fn run(args: &ReplaceCaArgs) -> Result<(), CliError> {
         ));
     }
     let change = SecretChange { value: json!(new).to_string(), if_revision: Some(revision) };
-    admin::set_secret(&http, HTTPS_CA_SETTING, &change).await?;
+    admin::set_secret(http, HTTPS_CA_SETTING, &change).await?;
     let deadline = Instant::now() + INSTALL_TIMEOUT;
     for member in running {
         while presented_id(member, &new).await.is_err() {
             pause(deadline, &member.name).await?;
         }
     }
-    let id = new.id();
-    let text = format!("the HTTPS CA is now {id}");
-    output::report(&json!({"ca_id": id, "absent": absent}), &text)?;
+    Ok((new.id(), absent))
+}
+
+/// Says what a replacement means for clients.
+pub fn advise(config: &Config) {
     output::advice("logins switch with their next command; replace any copies of ca.crt yourself");
-    if let Some(command) = invitation::for_all_routers(&local.config) {
+    if let Some(command) = invitation::for_all_routers(config) {
         output::advice(&format!("the login command is now:\n  {command}"));
     }
-    Ok(())
 }
 
 /// The members with a router, and all nodes. Fails if a leaving machine would get the key, too.
@@ -122,21 +134,27 @@ async fn recipients(http: &Http, dir: &Path) -> Result<(Vec<ListedMachine>, Vec<
     if list.ca.is_empty() {
         return Err(ReplaceError::NoCa.into());
     }
-    let cluster = admin::current_cluster(http, "listing the machines").await?;
-    let members = Members::read(dir);
-    for node in &cluster.nodes {
-        let member = members.current().find(|member| member.id == node.id);
-        let is_revoked = member.is_some_and(|it| cluster.revoked_certificates.contains(&it.key));
-        let name = node.name.clone();
-        if is_revoked && node.state != "down" {
-            return Err(ReplaceError::StillConnected { name }.into());
+    list.members.retain(|member| !member.url.is_empty());
+    let (members, deadline) = (Members::read(dir), Instant::now() + PROBE_TIMEOUT);
+    loop {
+        let cluster = admin::current_cluster(http, "listing the machines").await?;
+        let (revoked, others): (Vec<&Node>, Vec<&Node>) = cluster.nodes.iter().partition(|node| {
+            let member = members.current().find(|member| member.id == node.id);
+            member.is_some_and(|it| cluster.revoked_certificates.contains(&it.key))
+        });
+        if let Some(node) = others.iter().find(|node| node.duty == "leaving") {
+            return Err(ReplaceError::Leaving { name: node.name.clone() }.into());
         }
-        if !is_revoked && node.duty == "leaving" {
-            return Err(ReplaceError::Leaving { name }.into());
+        // Nodes disconnect a moment after a revocation, but not those before 0.8.0.
+        let is_reached = |id| others.iter().any(|other| other.round_trip_to(id).is_some());
+        match revoked.iter().find(|node| node.state != "down" || is_reached(node.id)) {
+            None => return Ok((list.members, cluster.nodes.clone())),
+            Some(_) if Instant::now() < deadline => sleep(PAUSE).await,
+            Some(node) => {
+                return Err(ReplaceError::StillConnected { name: node.name.clone() }.into());
+            }
         }
     }
-    list.members.retain(|member| !member.url.is_empty());
-    Ok((list.members, cluster.nodes))
 }
 
 /// This machine's CA once it is up to date, and the setting's revision.

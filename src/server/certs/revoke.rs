@@ -13,12 +13,14 @@ use ranch_http_client::Call;
 use ranch_net::tls::{CertFiles, CertificateId, certificates};
 use serde_json::Value;
 
-use super::CertsError;
 use super::subject::Subject;
+use super::{CertsError, machine as keys, theft};
 
 /// Arguments of `ranch certs revoke`.
 #[derive(Debug, Args)]
-#[command(after_help = "Example:
+#[command(after_help = "Examples:
+  ranch certs revoke ranch3 --stolen   on another machine of the cluster
+
   cp certs/router.crt old-router.crt
   ranch certs rotate router            then copy the new files to the routers that remain
   ranch certs revoke old-router.crt
@@ -28,6 +30,10 @@ pub struct RevokeArgs {
     /// Certificate file or id. On a machine from `ranch init`, also a member's name or machine key.
     #[arg(value_name = "FILE|ID")]
     certificate: String,
+    /// Also revoke the machine's admin key and all join tokens, replace the HTTPS CA, and list the
+    /// secrets that you must replace.
+    #[arg(long)]
+    stolen: bool,
     #[command(flatten)]
     admin: AdminArgs,
 }
@@ -40,9 +46,19 @@ struct UnknownMachine {
 
 impl CommandError for UnknownMachine {}
 
+#[derive(Debug, thiserror::Error)]
+#[error("{name} is this machine, so nothing was revoked: name the stolen one")]
+struct OwnMachine {
+    name: String,
+}
+
+impl CommandError for OwnMachine {}
+
 pub async fn run(args: &RevokeArgs) -> Result<(), CliError> {
     let machines = known_machines(&args.admin);
-    let named = machines.current().find(|it| it.name == args.certificate);
+    // A removal or a recovery may have come first.
+    let named =
+        machines.current().chain(machines.all.iter().rev()).find(|it| it.name == args.certificate);
     let given = named.map_or(&args.certificate, |machine| &machine.key);
     let id = CertificateId::parse(given).map_or_else(|| read_id(Path::new(given)), Ok)?;
     let machine = machines.all.iter().find(|it| it.key == id.to_string());
@@ -50,16 +66,22 @@ pub async fn run(args: &RevokeArgs) -> Result<(), CliError> {
     if is_typed && machine.is_none() && !machines.all.is_empty() {
         return Err(UnknownMachine { id }.into());
     }
-    let (http, _) = args.admin.http()?;
+    let (http, local) = args.admin.http()?;
+    let own = local.config.tls.identity_dir.as_deref().and_then(|dir| keys::load(dir, None).ok());
+    if args.stolen && own.is_some_and(|own| own.id == id) {
+        return Err(OwnMachine { name: args.certificate.clone() }.into());
+    }
     let path = format!("/api/v2/admin/cluster/certificates/{id}/revoke");
     let call = Call::post(path, format!("revoking certificate {id}"));
     let answer: Value = http.ask_json(&call).await?;
+    if args.stolen {
+        return theft::secure(&args.admin, id, machine).await;
+    }
     output::report(&answer, &format!("the certificate {id} is revoked"))?;
     if let Some(Member { name, removed: false, .. }) = machine {
         output::advice(&format!(
-            "If {name} was stolen, also revoke its admin key, which `ranch admin-key list` shows. \
-             Then run `ranch node token --revoke-all` and `ranch certs replace-ca`, and replace \
-             the machine"
+            "If {name} was stolen, run `ranch certs revoke {name} --stolen`: its disk also has an \
+             admin key, the HTTPS CA's key, and the secrets of scheduled backups"
         ));
     }
     Ok(())

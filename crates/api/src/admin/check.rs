@@ -79,6 +79,10 @@ checks! {
         "add a machine, and run `ranch node remove NAME`. If it was stolen, first run `ranch certs \
          revoke NAME --stolen`",
     );
+    THEFT_UNFINISHED = problem(
+        "theft_unfinished",
+        "run the commands in the message; see 'A stolen machine' in docs/how-to/recovery.md",
+    );
     ROUTER_DOWN = problem(
         "router_down",
         "run `systemctl restart ranch-router` on that machine; `journalctl -u ranch-router` shows \

@@ -1,8 +1,9 @@
 //! The checks of redundancy, lost majorities, backups and recoveries.
 
+use ranch_api::theft::{Theft, credentials};
 use ranch_proto::schema::{
     BackupRecord, HomeZone, Loads, Loss, MoveReason, RecoveryStatus, RemovedNode, RepositoryRecord,
-    TenantRecord,
+    Revocation, SecretSetting, TenantRecord,
 };
 
 use super::*;
@@ -70,6 +71,30 @@ fn a_drain_and_mixed_versions_are_warnings_that_block_no_upgrade() {
     assert_eq!(codes(&cluster), ["node_drained", "upgrade_unfinished"]);
     assert!(cluster.checks[1].message.ends_with("on node1, node2; 9+abc on node3"));
     assert_eq!(cluster.upgrade_blocker(), None);
+}
+
+#[test]
+fn a_theft_is_reported_until_the_node_leaves_and_no_setting_has_a_stolen_secret() {
+    let mut directory = directory_of(&[""; 3], 3, 3);
+    directory.nodes.get_mut(&NodeId(3)).unwrap().machine_key = "ab".into();
+    directory.revoked_certificates.insert(vec![0xab], Revocation::default());
+    assert_eq!(verdict(&directory), "degraded node_revoked");
+    directory.nodes.get_mut(&NodeId(3)).unwrap().leaving = true;
+    let mut tasks_after = |name: &str, value: String| {
+        let setting = SecretSetting { name: name.into(), value: value.into(), revision: 1 };
+        directory.secrets.insert(name.into(), setting);
+        assert!(!verdict(&directory).contains("node_revoked"));
+        verdict(&directory).matches("theft_unfinished").count()
+    };
+    let urls = |url, heartbeat| format!(r#"{{"url":"{url}","heartbeat_url":"{heartbeat}"}}"#);
+    assert_eq!(tasks_after("notifications", urls("a", "b")), 0);
+    let stolen = credentials(urls("a", "b").as_bytes()).into_iter().map(|(_, it)| it);
+    let mut theft = Theft { fingerprints: stolen.collect(), ..Theft::default() };
+    assert_eq!(tasks_after("stolen-ab", serde_json::to_string(&theft).unwrap()), 1);
+    theft.is_finished = true;
+    assert_eq!(tasks_after("stolen-ab", serde_json::to_string(&theft).unwrap()), 2);
+    assert_eq!(tasks_after("notifications", urls("c", "b")), 1);
+    assert_eq!(tasks_after("notifications", urls("c", "d")), 0);
 }
 
 #[test]

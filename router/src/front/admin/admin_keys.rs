@@ -15,7 +15,8 @@ use crate::front::admin::tenants::{input, keys};
 use crate::http::response::{self, Response};
 
 pub fn list(call: &Call<'_>) -> Response {
-    let keys = keys::unrevoked(call, "").into_iter().map(|key| admin_key(key, None)).collect();
+    let keys =
+        keys::unrevoked(call, "").into_iter().map(|key| admin_key(call, key, None)).collect();
     response::json(StatusCode::OK, &AdminKeys { keys })
 }
 
@@ -23,7 +24,7 @@ pub async fn add(call: &Call<'_>, body: &Bytes) -> Result<Response, ApiError> {
     let NewAdminKey { label, expires_at, key, .. } = input::json(body)?;
     let new = NewKey { label, expires_at, key, ..NewKey::default() };
     let (key, secret) = keys::create(call, "", Role::Admin, new).await?;
-    Ok(response::json(StatusCode::CREATED, &admin_key(key, Some(secret))))
+    Ok(response::json(StatusCode::CREATED, &admin_key(call, key, Some(secret))))
 }
 
 pub async fn revoke(call: &Call<'_>, key_id: &str) -> Result<Response, ApiError> {
@@ -32,9 +33,12 @@ pub async fn revoke(call: &Call<'_>, key_id: &str) -> Result<Response, ApiError>
     Ok(response::json(StatusCode::OK, &revoked))
 }
 
-fn admin_key(key: Key, api_key: Option<String>) -> AdminKey {
+fn admin_key(call: &Call<'_>, key: Key, api_key: Option<String>) -> AdminKey {
     let Key { key_id, label, status, expires_at, created, .. } = key;
-    AdminKey { key_id, api_key, role: AdminRole::Admin, label, status, expires_at, created }
+    let directory = call.app.directory().read();
+    let record = directory.keys_of("").find(|record| record.key_id == key_id);
+    let nodes = record.map(|record| record.nodes.clone()).unwrap_or_default();
+    AdminKey { key_id, api_key, role: AdminRole::Admin, label, status, expires_at, created, nodes }
 }
 
 const KEY_ID: Parameter = argument("key_id", STRING, "The key's id.");

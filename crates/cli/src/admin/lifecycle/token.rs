@@ -35,7 +35,7 @@ pub struct TokenArgs {
 pub async fn token(args: TokenArgs) -> Result<(), CliError> {
     let (http, _) = args.admin.http()?;
     if args.revoke_all {
-        return revoke_all(&http).await;
+        return output::report(&revoke_all(&http).await?, "all join tokens are revoked");
     }
     let request = TokenRequest { lifetime_s: args.lifetime_s, uses: args.uses };
     let (answer, made) = create(&http, &request).await?;
@@ -84,8 +84,8 @@ fn has_machine_keys(made: &TokenResponse) -> bool {
     join_token::pinned_keys(&made.token).next().is_some()
 }
 
-async fn revoke_all(http: &Http) -> Result<(), CliError> {
+/// Revokes all tokens, and returns the response.
+pub async fn revoke_all(http: &Http) -> Result<Value, CliError> {
     let call = Call::post("/api/v2/admin/cluster/tokens/revoke", "revoking the join tokens");
-    let answer: Value = http.ask_json(&call).await?;
-    output::report(&answer, "all join tokens are revoked")
+    Ok(http.ask_json(&call).await?)
 }

@@ -1,0 +1,171 @@
+//! `ranch certs revoke --stolen`: ends what else a stolen disk opens, and lists what only the
+//! operator can end.
+//!
+//! The status shows an interruption: at first as a revoked member, and then through the stored
+//! [`Theft`]. A repetition skips the steps that are done, so it spares a replacement's join token.
+
+use std::collections::BTreeSet;
+
+use ranch_api::admin::{Check, Cluster, SecretChange};
+use ranch_api::keys::{AdminKey, AdminKeys};
+use ranch_api::logins::RouterList;
+use ranch_api::theft::{self, SETTING_PREFIX, Theft};
+use ranch_cli::error::{CliError, CommandError};
+use ranch_cli::options::AdminArgs;
+use ranch_cli::{join_tokens, output};
+use ranch_config::Config;
+use ranch_config::members::Member;
+use ranch_http_client::api::{self, admin};
+use ranch_http_client::{Call, Http};
+use ranch_net::tls::CertificateId;
+use ranch_proto::secret_setting::{NOTIFICATIONS, schedule_name};
+use serde_json::json;
+
+use super::replace_ca;
+
+/// The cluster version of the first release that shuts out and reports a stolen machine.
+const REPORTED_SINCE: u32 = 9;
+
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "{id} is revoked, but its admin key and the HTTPS CA still work: repeat this command as root \
+     on a machine of the cluster, without --url"
+)]
+struct NotOnMember {
+    id: CertificateId,
+}
+
+impl CommandError for NotOnMember {}
+
+/// Follows the revocation of `id`. `machine` is unknown in a cluster with its own CA.
+pub async fn secure(
+    args: &AdminArgs,
+    id: CertificateId,
+    machine: Option<&Member>,
+) -> Result<(), CliError> {
+    let (http, local) = args.http()?;
+    let has_ca = !http.ask_json::<RouterList>(&api::list_routers(true)).await?.ca.is_empty();
+    if has_ca && machine.is_none() && local.config.tls.dir.is_none() {
+        return Err(NotOnMember { id }.into());
+    }
+    let mut lines = vec![format!("the certificate {id} is revoked")];
+    let mut keys = admin_keys(&http).await?;
+    keys.retain(|key| machine.is_some_and(|it| key.nodes.contains(&it.id)));
+    // Revoking a shared key would lock the operator out.
+    let (own, shared): (Vec<_>, Vec<_>) = keys.into_iter().partition(|key| key.nodes.len() == 1);
+    for key in &own {
+        admin::revoke_key(&http, None, &key.key_id).await?;
+        lines.push(format!("its admin key {} is revoked", key.key_id));
+    }
+    let setting = format!("{SETTING_PREFIX}{id}");
+    let stored = admin::secret(&http, &setting, false).await?.value;
+    // A record that is older than these revocations could be the thief's.
+    let stored = serde_json::from_str::<Theft>(&stored).ok().filter(|_| own.is_empty());
+    let mut theft = if let Some(theft) = stored {
+        theft
+    } else {
+        join_tokens::revoke_all(&http).await?;
+        lines.push("all join tokens are revoked".to_owned());
+        let theft = Theft {
+            machine: machine.map_or_else(|| format!("certificate {id}"), |it| it.name.clone()),
+            admin_keys: shared.into_iter().map(|key| key.key_id).collect(),
+            fingerprints: fingerprints(&http).await?,
+            is_finished: false,
+        };
+        store(&http, &setting, &theft).await?;
+        theft
+    };
+    if !theft.is_finished {
+        if has_ca {
+            let (ca, _) = replace_ca::replace(&http, &local.config).await?;
+            lines.push(format!("the HTTPS CA is now {ca}"));
+        }
+        theft.is_finished = true;
+        store(&http, &setting, &theft).await?;
+    }
+    let cluster = admin::current_cluster(&http, "listing what remains").await?;
+    let mut tasks = reported_tasks(&cluster, machine);
+    tasks.extend(unseen_tasks(&local.config, &admin_keys(&http).await?, machine, has_ca));
+    lines.push("\nLeft for you:".to_owned());
+    lines.extend(tasks.iter().map(|task| format!("- {task}")));
+    let result = json!({"id": id.to_string(), "status": "revoked", "remaining": tasks});
+    output::report(&result, &lines.join("\n"))?;
+    if has_ca {
+        replace_ca::advise(&local.config);
+    }
+    Ok(())
+}
+
+async fn store(http: &Http, setting: &str, theft: &Theft) -> Result<u64, CliError> {
+    let change = SecretChange { value: json!(theft).to_string(), if_revision: None };
+    Ok(admin::set_secret(http, setting, &change).await?)
+}
+
+/// The fingerprints of all secrets in the cluster's settings.
+async fn fingerprints(http: &Http) -> Result<BTreeSet<String>, CliError> {
+    let backup = admin::current_cluster(http, "listing the schedules").await?.backup;
+    let repositories = backup.map(|it| it.repositories).unwrap_or_default();
+    let mut names: Vec<_> = repositories.iter().map(|it| schedule_name(&it.name)).collect();
+    names.push(NOTIFICATIONS.to_owned());
+    let mut all = BTreeSet::new();
+    for name in names {
+        let setting = admin::secret(http, &name, false).await?.value;
+        all.extend(theft::credentials(setting.as_bytes()).into_iter().map(|(_, it)| it));
+    }
+    Ok(all)
+}
+
+async fn admin_keys(http: &Http) -> Result<Vec<AdminKey>, CliError> {
+    let call = Call::get(admin::keys_path(None), "listing the admin keys");
+    Ok(http.ask_json::<AdminKeys>(&call).await?.keys)
+}
+
+/// The tasks that the status shows until they are done.
+fn reported_tasks(cluster: &Cluster, machine: Option<&Member>) -> Vec<String> {
+    let findings = cluster.checks.iter().filter(|it| it.code == Check::THEFT_UNFINISHED.code);
+    let mut tasks: Vec<_> = findings.map(|it| it.message.clone()).collect();
+    let node = cluster.nodes.iter().find(|node| machine.is_some_and(|it| it.id == node.id));
+    if let Some(name) = node.filter(|node| node.duty != "leaving").map(|node| &node.name) {
+        tasks.push(format!(
+            "replace the machine: add one with `ranch node token`, and run `ranch node remove \
+             {name} --wait`"
+        ));
+    }
+    if cluster.next_version.unwrap_or(cluster.cluster_version) < REPORTED_SINCE {
+        tasks.push(
+            "block the machine in your firewall, upgrade all others, and repeat this command: \
+             older releases keep sending it data, and leave this list incomplete"
+                .to_owned(),
+        );
+    }
+    tasks
+}
+
+/// The tasks whose completion the cluster cannot see.
+fn unseen_tasks(
+    config: &Config,
+    keys: &[AdminKey],
+    machine: Option<&Member>,
+    has_ca: bool,
+) -> Vec<String> {
+    let keys = keys.iter().filter(|key| machine.is_none() || key.nodes.is_empty());
+    let keys = keys.map(|key| &key.key_id[..]).collect::<Vec<_>>().join(", ");
+    let admin_keys = format!(
+        "run `ranch admin-key revoke ID` for those admin keys that it may have had: {keys}"
+    );
+    let own_ca = "before anything else, replace the routers' certificate with `ranch certs rotate \
+                  router`, and revoke the old one; afterwards, run `ranch node remove NAME`";
+    let tasks = [
+        (machine.is_none(), own_ca),
+        (!keys.is_empty(), &admin_keys[..]),
+        (!has_ca, "if it served HTTPS, have that certificate revoked by its issuer"),
+        (config.embeddings.key_file.is_some(), "replace [embeddings] key_file on every machine"),
+        (
+            true,
+            "replace the secrets in its own files, such as a tenants file, logins, backup.env, \
+             SSH keys and the credentials of mounts",
+        ),
+        (true, "look for additions that are not yours in `ranch admin-key list` and the audit log"),
+    ];
+    tasks.into_iter().filter(|(applies, _)| *applies).map(|(_, task)| task.to_owned()).collect()
+}
