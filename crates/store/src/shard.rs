@@ -96,7 +96,7 @@ use ranch_proto::ids::{GroupId, RequestId, is_tenant_id};
 use ranch_proto::phext::PHEXT_NAME_BYTES_MAX;
 use ranch_proto::schema::range_progress::State;
 use ranch_proto::schema::{
-    self, Command, CommandResult, OpResult, OpStatus, RangeOp, ShardEntry, StageCommit,
+    self, Command, CommandResult, OpResult, OpStatus, Overtaken, RangeOp, ShardEntry, StageCommit,
     TenantCalls, op::Kind as OpKind,
 };
 use range::RangeHandler;
@@ -236,11 +236,15 @@ impl ShardMachine {
             return Ok(result);
         }
         let attempt = self.attempt_of(command, time)?;
-        if let Some(attempt) = &attempt
-            && let Some(overtaken) = self.idempotency_keys.overtaken(attempt)?
-        {
-            let overtaken = Some(Box::new(overtaken));
-            return Ok(CommandResult { overtaken, ..single_status(OpStatus::OpAborted) });
+        // `run_with_key` records the attempt of any other command, and only if it is refused.
+        let is_large = command.begins_job || !matches!(kind, Ops(_));
+        if let Some(attempt) = &attempt {
+            if let Some(overtaken) = self.idempotency_keys.overtaken(attempt)? {
+                return Ok(stopped(overtaken));
+            }
+            if is_large && !self.idempotency_keys.has_room(attempt, true)? {
+                return Ok(stopped(Overtaken::default()));
+            }
         }
         self.jobs.note_write(command, batch);
         self.executor.is_history_needed = self.jobs.need_history(command);
@@ -252,7 +256,7 @@ impl ShardMachine {
         }
         let result = self.apply_command(command, kind, id, time, batch)?;
         // This includes the start of a job, which may be refused in a later entry.
-        if let Some(attempt) = attempt.filter(|_| !is_postponed(&result)) {
+        if let Some(attempt) = attempt.filter(|_| is_large && !is_postponed(&result)) {
             self.idempotency_keys.record(&attempt, batch)?;
         }
         Ok(result)
@@ -480,7 +484,7 @@ impl ShardMachine {
             Some(_) => self.run_with_key(command, time, batch)?,
             None => first_answer(self.execute(command, time, batch)?),
         };
-        if writes(command) {
+        if writes(command) && result.overtaken.is_none() {
             self.dedup.remember(id, Outcome::of(&result.results));
         }
         Ok(result)
@@ -512,6 +516,11 @@ impl ShardMachine {
             }
             let row = KeyRow::new(content, Outcome::of(&results), time.age_ms);
             self.idempotency_keys.remember(tenant, generation_of(command), key, row, batch);
+        } else if let Some(attempt) = self.attempt_of(command, time)? {
+            if !self.idempotency_keys.has_room(&attempt, false)? {
+                return Ok(stopped(Overtaken::default()));
+            }
+            self.idempotency_keys.record(&attempt, batch)?;
         }
         Ok(first_answer(results))
     }
@@ -765,6 +774,11 @@ pub(crate) fn answer_without_parts(dedup: &DedupWindow, command: &Command) -> Co
 fn has_changed_something(command: &Command, results: &[OpResult]) -> bool {
     let mut pairs = command.ops.iter().zip(results);
     pairs.any(|(op, result)| op.kind != i32::from(OpKind::Read) && result.status == OK)
+}
+
+/// The result of an attempt that has no effect and settles nothing.
+fn stopped(overtaken: Overtaken) -> CommandResult {
+    CommandResult { overtaken: Some(Box::new(overtaken)), ..single_status(OpStatus::OpAborted) }
 }
 
 fn first_answer(results: Vec<OpResult>) -> CommandResult {

@@ -1,8 +1,13 @@
 //! Repeated commands, under the same request id or the same idempotency key.
 
-use ranch_proto::schema::{Command, CommandResult, Idempotency, Op, OpStatus, ShardEntry};
+use ranch_proto::limit::{Limit, lower_on_this_thread};
+use ranch_proto::schema::{
+    Attempt, AttemptOrder, Command, CommandResult, Idempotency, Op, OpStatus, ShardEntry,
+};
+use ranch_store::keys::Kind;
 use ranch_store::{DEDUP_WINDOW_MS, IDEMPOTENCY_MS, STEP_MAX_MS};
 
+use crate::journal::rows_of;
 use crate::support::*;
 
 const A: &str = "1.1.1/1.1.1/1.1.1";
@@ -133,6 +138,35 @@ fn commands_are_refused_by_their_age_from_cluster_version_3_on() {
 pub fn keyed(key: u8, content: u8, ops: Vec<Op>) -> Command {
     let idempotency = Idempotency { key: vec![key; 16].into(), content: vec![content; 16].into() };
     Command { idempotency: Some(idempotency), ..command(ops) }
+}
+
+#[test]
+fn a_tenant_records_only_so_many_refusals_and_each_stays_final() {
+    // This leaves room for five.
+    lower_on_this_thread(&[(Limit::IdempotencyMs, 10)]);
+    let mut replica = Replica::new();
+    let claim = |key, number, if_revision| {
+        let own = Some(Attempt { number, ..Attempt::default() });
+        let order = Some(Box::new(AttemptOrder { own, follows: None }));
+        Command { order, ..keyed(key, 1, vec![Op { if_revision, ..write(A, "x") }]) }
+    };
+    replica.apply(&[entry(1, (0..20).map(|_| claim(0, 2, Some(99))).collect())]);
+    let refusals: Vec<_> = (0..9).map(|key| claim(key, 2, Some(99))).collect();
+    let results = replica.apply(&[entry(1, refusals.clone())]).concat();
+    assert!(results[..5].iter().all(|it| it.results[0].status() == OpStatus::OpPreconditionFailed));
+    assert!(results[5..].iter().all(|it| it.overtaken == Some(Box::default())));
+    assert_eq!(rows_of(&replica, Kind::Idempotent), 5 + 1);
+    replica.reopen();
+    assert!(replica.run(1, claim(0, 1, None)).overtaken.is_some(), "an earlier attempt");
+    for (stamp_ms, command, case) in [
+        (1, Command { tenant: "ann".into(), ..claim(5, 2, Some(99)) }, "another tenant"),
+        (1, claim(6, 3, None), "a write that succeeds"),
+        (3, refusals[7].clone(), "a retry when there is room again"),
+        (3, claim(0, 3, Some(99)), "a key that has a row"),
+    ] {
+        let result = replica.run(stamp_ms, command);
+        assert!(result.overtaken.is_none() && !result.repeated_request, "{case}");
+    }
 }
 
 #[test]

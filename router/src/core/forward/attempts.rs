@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use prost::Message as _;
 use ranch_platform::host;
 use ranch_platform::round_trip::is_distant;
-use ranch_proto::schema::{Request, read_request, reply, request};
+use ranch_proto::schema::{Overtaken, Request, read_request, reply, request};
 use ranch_proto::{GroupId, NodeId, ShardError, Shards};
 
 use super::retries::{Retries, Step, too_old_at};
@@ -98,6 +98,11 @@ impl<S: Shards> Forward<S> {
                         self.add_order(request, overtaken.by);
                         // The overtaken command has recorded the call.
                         request.record_call = None;
+                    }
+                    // The tenant has reached its limit of recorded refusals.
+                    Some(Overtaken { by: None, .. }) => {
+                        let error = ForwardError::RateLimited { retry_after_ms: 1_000 };
+                        break retries.policy.unless_outcome_unknown(error);
                     }
                     Some(_) => break retries.policy.timeout_error(),
                 },

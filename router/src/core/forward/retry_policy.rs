@@ -172,7 +172,7 @@ impl RetryPolicy {
 
     /// An error that says "nothing was done" applies only to the last attempt. If an earlier
     /// attempt may still take effect, the outcome is unknown.
-    fn unless_outcome_unknown(&self, verdict: ForwardError) -> ForwardError {
+    pub fn unless_outcome_unknown(&self, verdict: ForwardError) -> ForwardError {
         if self.outcome_unknown { ForwardError::OutcomeUnknown } else { verdict }
     }
 }

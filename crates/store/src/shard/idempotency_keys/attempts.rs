@@ -4,16 +4,27 @@
 //! ones may run. So an attempt that the client has abandoned never takes effect, but the client can
 //! fix the cause and send the request again. A key has one row, however often it is refused, and
 //! the row expires like a used key's row.
+//!
+//! Each tenant has a leaky bucket for these rows. Its account is one more row, so it moves, expires
+//! and is purged with them. Each new row postpones the account's expiry, and the time beyond one
+//! lifetime is the tenant's debt. At the limit, no row is evicted. Instead, the command is answered
+//! as overtaken by no attempt, which settles nothing. Routers limit the meta group's commands.
 
 use prost::Message as _;
 use ranch_platform::host;
+use ranch_proto::limit::Limit;
 use ranch_proto::schema::{AttemptOrder, LatestAttempt, Overtaken};
 
-use super::{IdempotencyKeys, KeyRow, Lookup};
+use super::{IDEMPOTENCY_MS, IdempotencyKeys, KeyRow, Lookup};
 use crate::db::write::batch::ApplyBatch;
 use crate::error::StateError;
 use crate::keys;
 use crate::shard::outcome::Outcome;
+
+/// The key of a tenant's account. The keys of clients are hashes.
+const ACCOUNT: [u8; 16] = *b"refused attempts";
+/// Debt for each row, in milliseconds. It allows 500 a second, after 600,000 at first.
+const COST_MS: u64 = 2;
 
 /// An attempt whose command is being applied.
 pub(crate) struct KeyedAttempt<'a> {
@@ -24,6 +35,10 @@ pub(crate) struct KeyedAttempt<'a> {
     pub(crate) age_ms: u64,
     /// The group's timer, which never runs ahead of real time.
     pub(crate) timer_ms: u64,
+}
+
+fn lifetime_ms() -> u64 {
+    Limit::IdempotencyMs.of(IDEMPOTENCY_MS)
 }
 
 impl IdempotencyKeys {
@@ -54,6 +69,19 @@ impl IdempotencyKeys {
         Ok(Some(Overtaken { by: latest.attempt, ago_ms }))
     }
 
+    /// Whether the tenant may record an attempt. Large commands need a row even to succeed, so they
+    /// have a reserve that refused writes cannot use up.
+    pub(crate) fn has_room(
+        &self,
+        attempt: &KeyedAttempt<'_>,
+        is_large: bool,
+    ) -> Result<bool, StateError> {
+        let row = |key| self.row(&keys::idempotent(self.group, attempt.tenant, key));
+        let limit_ms = attempt.age_ms + lifetime_ms() * if is_large { 3 } else { 2 };
+        Ok(row(&ACCOUNT)?.is_none_or(|account| account.expires_ms < limit_ms)
+            || row(&attempt.key)?.is_some())
+    }
+
     /// Records an attempt that has run, unless its key is used.
     pub(crate) fn record(
         &mut self,
@@ -61,15 +89,28 @@ impl IdempotencyKeys {
         batch: &mut ApplyBatch,
     ) -> Result<(), StateError> {
         let KeyedAttempt { tenant, generation, key, order, age_ms, timer_ms } = *attempt;
-        match self.find(tenant, &key, age_ms)? {
+        let is_paid = match self.find(tenant, &key, age_ms)? {
             Lookup::Known(_) => return Ok(()),
-            Lookup::Free { expires_ms } => self.delete(tenant, &key, expires_ms, batch),
-            Lookup::Unknown => {}
-        }
+            Lookup::Free { expires_ms } => {
+                self.delete(tenant, &key, expires_ms, batch);
+                // A key that is refused repeatedly pays once in each lifetime.
+                expires_ms / lifetime_ms() > age_ms / lifetime_ms()
+            }
+            Lookup::Unknown => false,
+        };
         let latest = LatestAttempt { attempt: order.own, group: self.group.0, timer_ms };
-        let blank = KeyRow::new([0; 16], Outcome::of(&[]), age_ms);
-        let row = KeyRow { progress: latest.encode_to_vec(), is_used: false, ..blank };
+        let mut blank = KeyRow { is_used: false, ..KeyRow::new([0; 16], Outcome::of(&[]), age_ms) };
+        let row = KeyRow { progress: latest.encode_to_vec(), ..blank.clone() };
         self.remember(tenant, generation, key, row, batch);
+        if is_paid {
+            return Ok(());
+        }
+        if let Some(account) = self.row(&keys::idempotent(self.group, tenant, &ACCOUNT))? {
+            self.delete(tenant, &ACCOUNT, account.expires_ms, batch);
+            blank.expires_ms = blank.expires_ms.max(account.expires_ms);
+        }
+        blank.expires_ms += COST_MS;
+        self.remember(tenant, generation, ACCOUNT, blank, batch);
         Ok(())
     }
 }
