@@ -231,7 +231,7 @@ impl ShardGroup {
         if result.range.as_ref().is_none_or(|progress| progress.state() != State::Outdated) {
             place.release();
         }
-        moving_error(&result).map_or(Ok(result), Err)
+        self.finish(result)
     }
 
     /// What keeps the operation of a command from beginning. A command that cannot begin one here
@@ -267,6 +267,15 @@ impl ShardGroup {
         }
     }
 
+    /// Turns the result of an applied command into the reply.
+    fn finish(&self, mut result: CommandResult) -> Result<CommandResult, ShardError> {
+        // The router has waited for the commit too, and compares its wait with this time.
+        if let Some(overtaken) = result.overtaken.as_mut().filter(|it| it.ago_ms > 0) {
+            overtaken.ago_ms += self.0.reader.expiry().since_entry_ms();
+        }
+        moving_error(&result).map_or(Ok(result), Err)
+    }
+
     fn state_error(&self, error: StateError) -> ShardError {
         self.0.reads.read_error(&error.into())
     }
@@ -290,7 +299,7 @@ impl ShardGroup {
                 self.0.proposer.propose(command, weight, deadline).await?
             };
             if !is_postponed(&result) {
-                return moving_error(&result).map_or(Ok(result), Err);
+                return self.finish(result);
             }
         }
     }
@@ -312,7 +321,7 @@ impl ShardGroup {
         }
         command.may_disturb = true;
         let result = self.0.proposer.propose(command, weight, deadline).await?;
-        moving_error(&result).map_or(Ok(result), Err)
+        self.finish(result)
     }
 
     /// The progress of the running operation that a client's command repeats. Refuses a new

@@ -62,6 +62,12 @@ impl ShardExpiry {
         self.totals.expiry.timer().entry_clock(self.store.clocks())
     }
 
+    /// A lower bound of the time since the last applied entry was proposed, in milliseconds.
+    pub fn since_entry_ms(&self) -> u64 {
+        let timer = self.totals.expiry.timer();
+        timer.now_ms(self.store.clocks()) - timer.elapsed_ms
+    }
+
     pub(super) fn now_ms(&self) -> u64 {
         self.totals.expiry.timer().now_ms(self.store.clocks())
     }

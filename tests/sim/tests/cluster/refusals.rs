@@ -91,6 +91,22 @@ fn the_numbers_of_a_client_order_attempts_that_arrive_late() {
 }
 
 #[test]
+fn an_immediate_resend_through_another_router_passes_although_its_commit_is_slow() {
+    simulate_with(embed_routers, async |ranch| {
+        ranch.add_record("ann", None).await;
+        assert_eq!(send(ROUTERS[0], WRITE, &[]).await, 200);
+        for (key, fsync_ms) in [("1", 30), ("2", 40), ("3", 50)] {
+            let attempt =
+                async |router| send(router, &batch(1, 1), &[("idempotency-key", key)]).await;
+            ranch.set_fsync_ms(20);
+            assert_eq!(attempt(ROUTERS[0]).await, 412);
+            ranch.set_fsync_ms(fsync_ms);
+            assert_eq!(attempt(ROUTERS[1]).await, 412);
+        }
+    });
+}
+
+#[test]
 fn a_router_refuses_a_folder_operation_only_if_no_attempt_takes_effect() {
     const MOVE: &str = "POST move?tenant=ann&from=a/&to=b/";
     const EXCLUDE: &str = r#"PATCH admin/tenants/ann {"embeddings_exclude":[{"in":"a/own/"}]}"#;
