@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
+use ranch_platform::backoff::doubled;
 use ranch_proto::NodeId;
 use ranch_proto::schema::{BadLink, Gossip};
 
@@ -91,7 +92,7 @@ impl LinkHealth {
         let mut hold = self.hold.lock();
         let time = match *hold {
             Some((last, time)) if now < last + time => time,
-            Some((last, time)) if now < last + time + HOLD_MAX => HOLD_MAX.min(time * 2),
+            Some((last, time)) if now < last + time + HOLD_MAX => doubled(time, 1, HOLD_MAX),
             _ => HOLD_MIN,
         };
         *hold = Some((now, time));

@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
 use ranch_net::link::Lane;
+use ranch_platform::backoff::doubled;
 use ranch_proto::schema::{FindFastLinks, Request, TransferRequest, reply, request};
 use ranch_proto::{NodeId, ReplicaId};
 use ranch_raft::GroupCore;
@@ -66,7 +67,7 @@ impl Task for StepDown {
         join_all(groups.iter().map(|core| self.hand_over(core, &offers))).await;
         tokio::time::sleep(self.retry).await;
         if !offers.is_empty() {
-            self.retry = RETRY_MAX.min(self.retry * 2);
+            self.retry = doubled(self.retry, 1, RETRY_MAX);
         }
         Ok(())
     }

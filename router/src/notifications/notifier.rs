@@ -11,6 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use ranch_api::admin::Check;
+use ranch_platform::backoff::doubled;
 use serde::Serialize;
 
 use super::alarm::{Alarm, Sight, hides};
@@ -144,7 +145,7 @@ impl Notifier {
         let has_failed = failure.is_some();
         let at_ms = now_ms.max(ledger.attempt.as_ref().map_or(0, |it| it.at_ms + 1));
         self.unsaved.attempt = Some(Attempt { at_ms, router: self.id, failure, retry_after_ms });
-        let longer = (self.pause * 2).min(self.hold).clamp(PAUSE_MIN, PAUSE_MAX);
+        let longer = doubled(self.pause, 1, self.hold).clamp(PAUSE_MIN, PAUSE_MAX);
         self.pause = if has_failed { longer } else { Duration::ZERO };
         self.pause_left = self.pause;
         if has_failed {
