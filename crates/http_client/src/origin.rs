@@ -45,6 +45,7 @@ pub fn error_of(url: &str, call: &Call, head: &Parts, body: &[u8]) -> ClientErro
     let text = String::from_utf8_lossy(body);
     let problem: Value = serde_json::from_slice(body).unwrap_or_default();
     let name = problem["type"].as_str().and_then(|kind| kind.strip_prefix(PROBLEM_TYPE));
+    let name = name.or(Some(header(headers, "x-ranch-error")).filter(|name| !name.is_empty()));
     let first_line = text.lines().next().unwrap_or_default();
     let mut detail = printable(problem["detail"].as_str().unwrap_or(first_line));
     let retry_after_s = header(headers, RETRY_AFTER.as_str()).trim().parse::<u32>().ok();
@@ -72,30 +73,32 @@ pub fn error_of(url: &str, call: &Call, head: &Parts, body: &[u8]) -> ClientErro
         let retry_after_s = pause.as_secs().try_into().unwrap_or(u32::MAX);
         return ClientError::Foreign { what, url, status, detail, is_page, retry_after_s };
     }
+    let code = name.unwrap_or_else(|| code_of_text(&detail)).to_owned();
     match status {
-        StatusCode::NOT_FOUND if detail == "Not Found" => ClientError::Unsupported { what },
+        StatusCode::NOT_FOUND if code == "not-found" => ClientError::Unsupported { what },
         StatusCode::TOO_MANY_REQUESTS => {
             let wait = Duration::from_secs(retry_after_s.unwrap_or(1).max(1).into());
             ClientError::RateLimited { what, detail, wait }
         }
         // The user of a command has no idempotency key, so the advice to use it is omitted.
-        _ if detail.starts_with(OUTCOME_UNKNOWN_TEXT) => {
+        _ if code == OUTCOME_UNKNOWN => {
             ClientError::refused(what, status, OUTCOME_UNKNOWN_TEXT.to_owned())
         }
-        _ => {
-            let code = name.unwrap_or_else(|| code_of_text(&detail)).to_owned();
-            ClientError::Refused { what, status, detail, code }
-        }
+        _ => ClientError::Refused { what, status, detail, code },
     }
 }
 
-/// The code of an error that comes as text: from SQ's endpoints, in a batch, or from an MCP tool.
+/// The code of an error that comes only as text: in a batch, from an MCP tool, or from a router
+/// before 0.8.0.
 pub fn code_of_text(text: &str) -> &'static str {
     let codes = [(OUTCOME_UNKNOWN_TEXT, OUTCOME_UNKNOWN), ("the ranch cannot answer", UNAVAILABLE)];
+    if text == "Not Found" {
+        return "not-found";
+    }
     codes.into_iter().find(|(start, _)| text.starts_with(start)).map_or("", |(_, code)| code)
 }
 
-/// Whether Ranch sends this text with 404 on the endpoints whose errors are plain text.
+/// Whether routers before 0.8.0, which lack `X-Ranch-Error`, send this plain text with 404.
 fn is_text_of_404(text: &str) -> bool {
     text == "Not Found"
         || text.starts_with("no scroll at ")
@@ -139,6 +142,7 @@ mod tests {
         let problem = r#"{"type":"urn:ranch:error:no-key","detail":"no such key"}"#;
         assert!(error(404, &[], problem).is_not_found());
         assert!(error(404, &[ID], "no scroll at x").is_not_found());
+        assert!(error(404, &[("x-ranch-error", "no-scroll")], "any text").is_not_found());
         let no_route = r#"{"type":"urn:ranch:error:not-found","detail":"Not Found"}"#;
         for body in ["Not Found", no_route] {
             assert!(error(404, &[ID], body).is_unsupported(), "{body}");

@@ -36,8 +36,6 @@ const POLL: Duration = Duration::from_secs(50);
 /// Maximum batches that are sent at once to a distant ranch.
 const BATCHES_IN_FLIGHT_MAX: usize = 8;
 const VERSIONS_LISTED: u64 = 200;
-/// Distinguishes the refusal to expose excluded scrolls from the other conflicts of a move.
-const EXCLUDED: &str = "is excluded from the search by meaning";
 
 #[derive(Deserialize)]
 struct Poll {
@@ -342,7 +340,8 @@ impl Remote for HttpRemote {
 
     async fn would_expose(&mut self, from: &str, to: &str) -> Result<bool, ClientError> {
         match self.request_move(&format!("{from}/"), &format!("{to}/"), true).await {
-            Err(ClientError::Refused { detail, .. }) if detail.contains(EXCLUDED) => Ok(true),
+            // A dry run waits for no other operation, so only an exclusion has this code.
+            Err(error) if error.has_code("not-now") => Ok(true),
             tried => separate(tried).map(|_| false),
         }
     }

@@ -19,7 +19,7 @@ const EXPOSED: HeaderValue = HeaderValue::from_static(
     "ETag, Retry-After, X-Request-Id, X-Ranch-Revision, X-Ranch-Stored-At, X-Ranch-Applied, \
      X-Ranch-Omitted, X-Ranch-TTL, X-Ranch-Media-Type, Accept-Ranges, Content-Range, \
      X-Ranch-Merged, Content-Disposition, Mcp-Session-Id, X-Ranch-Hash, X-Ranch-Mtime-Ms, \
-     X-Ranch-Executable, X-Ranch-Size, Accept-Encoding, X-Ranch-Undoable",
+     X-Ranch-Executable, X-Ranch-Size, Accept-Encoding, X-Ranch-Undoable, X-Ranch-Error",
 );
 const DAY: HeaderValue = HeaderValue::from_static("86400");
 const ANY: HeaderValue = HeaderValue::from_static("*");

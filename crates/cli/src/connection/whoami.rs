@@ -1,7 +1,6 @@
 //! `ranch whoami` shows which ranch and which key the commands use here, and whose key it is.
 
 use clap::Args;
-use http::StatusCode;
 use ranch_api::identity::TenantIdentity;
 use ranch_http_client::{ClientError, Http, api};
 use ranch_proto::api_key::Secret;
@@ -83,11 +82,7 @@ fn access(args: &WhoamiArgs) -> Result<Access, CliError> {
 pub async fn tenant_of_key(http: &Http) -> Result<Option<TenantIdentity>, ClientError> {
     match api::identity(http).await {
         // A router asks for the tenant only after it has accepted an admin key.
-        Err(ClientError::Refused { status: StatusCode::FORBIDDEN, detail, .. })
-            if detail.contains("?tenant=") =>
-        {
-            Ok(None)
-        }
+        Err(error) if error.has_code("tenant-needed") => Ok(None),
         identity => identity.map(Some),
     }
 }

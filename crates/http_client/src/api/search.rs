@@ -21,9 +21,7 @@ impl PhextClient {
         pairs: &[(&str, &str)],
     ) -> Result<SearchPage, ClientError> {
         match self.search(&[pairs, &[("titles", "true")]].concat()).await {
-            Err(ClientError::Refused { detail, .. }) if detail.contains("parameter \"titles\"") => {
-                self.search(pairs).await
-            }
+            Err(error) if error.has_code("unknown-parameter") => self.search(pairs).await,
             page => page,
         }
     }

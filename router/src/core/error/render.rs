@@ -36,6 +36,7 @@ impl ApiError {
         };
         *response.status_mut() = status;
         let headers = response.headers_mut();
+        headers.insert("x-ranch-error", HeaderValue::from_static(name));
         match self {
             Self::MethodNotAllowed { allowed } => {
                 headers.extend(HeaderValue::try_from(allowed).ok().map(|names| (ALLOW, names)));
