@@ -6,6 +6,7 @@
 
 mod administrator;
 mod former_holder;
+mod late_attempt;
 mod possible;
 mod writer;
 
@@ -42,7 +43,9 @@ const DISK_FULL: u16 = 507;
 const TAKEN: &str = "a user's batch returns a text that it has replaced";
 const NEW_KEY_USED: &str = "a user presents a key that has just become valid";
 const GIVEN_UP: &str = "a user's call fails after a hang";
-pub const RARE_PATHS: [&str; 3] = [TAKEN, NEW_KEY_USED, GIVEN_UP];
+const LATE_NUMBERED: &str = "a numbered attempt arrives after its refusal";
+const LATE_UNNUMBERED: &str = "an unnumbered attempt continues after its refusal";
+pub const RARE_PATHS: [&str; 5] = [TAKEN, NEW_KEY_USED, GIVEN_UP, LATE_NUMBERED, LATE_UNNUMBERED];
 
 pub struct Users {
     laptop: Arc<Laptop>,

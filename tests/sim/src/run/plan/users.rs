@@ -57,6 +57,8 @@ pub struct UserPlan {
     /// Whether a shard may have its majority on another side of a split than the meta group. No
     /// router can then serve a new key.
     pub may_split_groups: bool,
+    /// Whether the cluster version records refusals, and their records outlast every fault.
+    pub keeps_refusals: bool,
 }
 
 impl Plan {
@@ -82,6 +84,7 @@ impl Plan {
             idle_timeout: if has_hangs { SHORT_IDLE_TIMEOUT } else { IDLE_TIMEOUT },
             has_lone_faults: true,
             may_split_groups: nodes > config.cluster.replicas,
+            keeps_refusals: !has_hangs,
         };
         // These clients would repeat a request after its idempotency key has expired.
         let load = LoadPlan {
@@ -129,6 +132,7 @@ impl Plan {
             idle_timeout: IDLE_TIMEOUT,
             has_lone_faults: false,
             may_split_groups: true,
+            keeps_refusals: !self.is_upgraded,
         });
         self.load.rate_per_s = self.load.rate_per_s * 2 / 3;
         self.enlarge_transfers();

@@ -1,5 +1,5 @@
-//! R16: a user who keeps reading and watching at every router while the administrator revokes the
-//! key or its parent, or disables its tenant. A second later, the user must get nothing new.
+//! R16: a user who keeps reading, writing and watching at every router while the administrator
+//! revokes the key or its parent, or disables its tenant. A second later, nothing may be served.
 
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -17,11 +17,12 @@ use super::Session;
 use crate::cluster::Host;
 use crate::run::admin::{RETRY_INTERVAL, text};
 use crate::run::failure::{Failure, ensure};
-use crate::run::plan::milliseconds;
+use crate::run::plan::{milliseconds, pick};
 
 const PROMISED: Duration = Duration::from_secs(1);
-/// An export, and a long poll and an event stream that outlast the faults.
-const TARGETS: [&str; 3] = ["/api/v2/json-export", "/api/v2/watch?wait=30", "/api/v2/watch"];
+const REQUESTS: [&str; 2] = ["/api/v2/json-export", "/api/v2/update?c=1.1.1/1.1.1/1.1.1&s=x"];
+/// A long poll and an event stream that outlast the faults.
+const WATCHES: [&str; 2] = ["/api/v2/watch?wait=30", "/api/v2/watch"];
 const POLL_TIMEOUT: Duration = Duration::from_secs(40);
 /// The name of the note that is written after a revocation.
 const LATER: &str = "written-later";
@@ -54,7 +55,7 @@ async fn round(
     }
     let (ended, mut holders) = (Arc::<OnceLock<Instant>>::default(), JoinSet::new());
     for router in &laptop.plan.routers {
-        for target in TARGETS {
+        for target in WATCHES.into_iter().chain([pick(rng, &REQUESTS)]) {
             holders.spawn(hold(*router, key.clone(), target, Arc::clone(&ended)));
         }
     }

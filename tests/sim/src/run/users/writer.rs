@@ -9,7 +9,7 @@ use ranch_proto::Coordinate;
 use serde_json::{Value, json};
 
 use super::possible::Possible;
-use super::{Session, TAKEN};
+use super::{Session, TAKEN, late_attempt};
 use crate::run::failure::{Failure, ensure};
 use crate::run::plan::{chance, pick};
 
@@ -19,6 +19,8 @@ const LARGE_BYTES: usize = 5_000;
 const LARGE_PERCENT: u32 = 25;
 /// Percentage of the changes of an existing scroll that begin with a refused write.
 const REFUSED_PERCENT: u32 = 30;
+/// Percentage of these writes whose first attempt is held back.
+const LATE_PERCENT: u32 = 50;
 
 pub struct Writer {
     session: Session,
@@ -80,8 +82,12 @@ impl Writer {
             let index = rng.usize(..SCROLLS);
             match self.scrolls[index].text.certain().filter(|_| chance(rng, 80)).cloned() {
                 Some(old @ Some(_)) if chance(rng, REFUSED_PERCENT) => {
-                    // Without the scroll, an abandoned attempt of the refused write could succeed.
-                    if self.claim(index).await? {
+                    if self.session.laptop.plan.keeps_refusals && chance(rng, LATE_PERCENT) {
+                        self.changes += 1;
+                        let name = format!("late-{}-{}", self.number, self.changes);
+                        late_attempt::run(&mut self.session, &name).await?;
+                    } else if self.claim(index).await? {
+                        // Without the scroll, an abandoned attempt of the claim could succeed.
                         self.change(index, Take, old).await?;
                     }
                 }
