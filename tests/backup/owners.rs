@@ -47,9 +47,15 @@ async fn child_keys_are_restored_unless_an_ancestor_was_revoked_later() {
     let laptop = with(&ranch, &key, "key add laptop --manage-keys on").await;
     let claude = with(&ranch, &laptop, "key add claude --phext barn").await;
     let phone = with(&ranch, &key, "key add phone --role ro").await;
+    out(&ranch, &["cluster", "set", "--child-keys", "off"]).await;
     let dir = backups(&ranch);
     let first = back_up(&ranch, &dir).await["name"].clone();
+    let listed: Value =
+        serde_json::from_str(&with(&ranch, &laptop, "key list --json").await).unwrap();
     with(&ranch, &key, "key revoke laptop").await;
+    let log = std::fs::read_to_string(ranch.dir().join("router.log")).unwrap();
+    let entry = log.lines().find(|line| line.contains("descendants")).unwrap();
+    assert!(entry.contains(listed["keys"][0]["key_id"].as_str().unwrap()), "{entry}");
     back_up(&ranch, &dir).await;
 
     let other = empty(1, 1).await;
@@ -59,6 +65,7 @@ async fn child_keys_are_restored_unless_an_ancestor_was_revoked_later() {
     }
     with(&other, &key, "key revoke phone").await;
     assert_eq!(status(&other, &phone).await, 401);
+    assert!(refusal(&cli(&other, &key, ["key", "add", "tablet"]).await).contains("403"));
 }
 
 #[tokio::test]
