@@ -31,6 +31,38 @@ pub fn cluster_settles(servers: Servers, members: &[&str]) {
     });
 }
 
+/// The status lists each member at its cable's address.
+pub fn members_use_cables(servers: Servers, members: &[&str]) {
+    let addrs: Vec<_> = members.iter().map(|name| format!("{}:7100", servers.ip(name))).collect();
+    servers.eventually(|| {
+        let status = servers.run(members[0], "ranch status --json --patience-s 0 || true");
+        let status: Value = serde_json::from_str(&status).map_err(|error| error.to_string())?;
+        let is_back = |node: &Value| addrs.iter().any(|addr| node["addr"] == *addr);
+        let are_back = status["nodes"].as_array().is_some_and(|all| all.iter().all(is_back));
+        are_back.then_some(()).ok_or(format!("the nodes are not at {addrs:?}: {status:#}"))
+    });
+}
+
+/// One of the status's findings contains all these words.
+pub fn status_reports(servers: Servers, member: &str, words: &[&str]) {
+    servers.eventually(|| {
+        let findings = clean_status(servers, member).err().unwrap_or_default();
+        let is_reported = findings.lines().any(|line| words.iter().all(|it| line.contains(it)));
+        is_reported.then_some(()).ok_or(format!("{words:?} are not reported: {findings}"))
+    });
+}
+
+/// A member's router answers 401, and accepts the key at no time before that.
+pub fn key_is_refused(servers: Servers, member: &str, key: &str) {
+    let url = format!("https://{}:1337/api/v2/identity", servers.ip(member));
+    let curl = format!("curl -sk -w '\\n%{{http_code}}' -H 'Authorization: {key}' {url} || true");
+    servers.eventually(|| {
+        let answer = servers.run("desk", &curl);
+        assert!(!answer.ends_with("200"), "{member} accepts an expired key");
+        answer.ends_with("401").then_some(()).ok_or(answer)
+    });
+}
+
 /// The status does not stay clean while something is unfinished.
 pub fn status_shows_what_is_unfinished(servers: Servers, members: &[&str]) {
     let Some(member) = members.first() else { return };

@@ -23,7 +23,11 @@ pub enum Event {
     NewAddress,
     /// All machines are off for months, and then get new addresses.
     MovingHouse,
+    /// Members with Wi-Fi lose their cables for a moment.
+    LooseCable,
     WrongClock,
+    /// A member is down, and the operator names another one by mistake.
+    WrongName,
     /// An upgrade, or the rollback of the last one.
     OtherVersion,
     BrokenUpgrade,
@@ -36,10 +40,11 @@ impl Event {
     pub fn choose(rng: &mut Rng, members: usize) -> Self {
         let resizing =
             if members < SERVERS.len() { [Self::Join, Self::Clone] } else { [Self::Removal; 2] };
-        let frequent = [Self::Replacement, Self::NewAddress, Self::OtherVersion, Self::NewCa];
-        let rare =
-            [Self::Reboot, Self::MovingHouse, Self::WrongClock, Self::BrokenUpgrade, Self::Restore];
-        rng.choice([&resizing[..], &resizing, &frequent, &frequent, &rare].concat()).unwrap()
+        let chores = [Self::Replacement, Self::NewAddress, Self::OtherVersion, Self::NewCa];
+        let slips = [Self::LooseCable, Self::WrongClock, Self::WrongName];
+        let frequent = [&resizing[..], &chores, &slips].concat();
+        let rare = [Self::Reboot, Self::MovingHouse, Self::BrokenUpgrade, Self::Restore];
+        rng.choice([&frequent[..], &frequent, &rare].concat()).unwrap()
     }
 }
 
@@ -54,6 +59,9 @@ impl Household<'_> {
         let added = self.servers.run("ranch1", "ranch tenant add will 2>&1");
         self.laptop.log_in(&added, added.lines().find(|it| it.starts_with("pmb-")).unwrap());
         self.laptop.start();
+        if self.rng.bool() {
+            self.unplug_cables();
+        }
         self.join("ranch2");
         self.join("ranch3");
     }
@@ -71,7 +79,9 @@ impl Household<'_> {
             Event::Reboot => self.servers.reboot(member),
             Event::NewAddress => self.change_addresses(),
             Event::MovingHouse => self.move_house(),
-            Event::WrongClock => self.boot_with_wrong_clock(member),
+            Event::LooseCable => self.unplug_cables(),
+            Event::WrongClock => self.set_wrong_clock(member),
+            Event::WrongName => self.mistype_name(),
             Event::OtherVersion => self.change_version(),
             Event::BrokenUpgrade => self.try_broken_binary(),
             Event::NewCa => self.replace_ca(member),
@@ -177,15 +187,64 @@ impl Household<'_> {
         self.back_up();
     }
 
-    /// The clock is wrong for a few seconds after a boot, until a time server corrects it.
-    fn boot_with_wrong_clock(&mut self, name: &str) {
-        let error_days = self.rng.choice([-3_650, -1, 1, 400]).unwrap();
-        println!("        {name} is off by {error_days} days");
-        self.servers.power_off(name);
-        self.servers.set_clock(name, self.day + error_days);
-        self.servers.power_on(name);
+    /// Afterwards, the members serve at their cables' addresses again, and need no Wi-Fi.
+    fn unplug_cables(&mut self) {
+        let (servers, names) =
+            (self.servers, &self.members[..self.rng.usize(1..=self.members.len())]);
+        let ips: Vec<_> = names.iter().map(|name| servers.ip(name)).collect();
+        for name in names {
+            servers.switch_to_wifi(name);
+            pause(self.rng.f64() * 12.0);
+        }
+        if self.rng.bool() {
+            servers.reboot(names[0]);
+        }
         pause(self.rng.f64() * 8.0);
+        for (name, ip) in names.iter().zip(ips) {
+            servers.lease(name, ip);
+        }
+        checks::members_use_cables(servers, &self.members);
+        self.laptop.has_lost_nothing();
+        for name in names {
+            servers.switch_wifi_off(name);
+        }
+    }
+
+    /// The clock is wrong from a boot or a jump on, until the status reports it (R27).
+    fn set_wrong_clock(&mut self, name: &str) {
+        let error_days = self.rng.choice([-20_000, -3_650, -1, 1, 400]).unwrap();
+        println!("        {name} is off by {error_days} days");
+        let label = format!("guest{}", self.rng.u32(..));
+        let expired = self.laptop.expired_key(&label);
+        self.servers.set_clock(name, self.day + error_days);
+        if self.rng.bool() {
+            self.servers.reboot(name);
+        }
+        checks::status_reports(self.servers, self.members[1], &[name, "clock"]);
+        checks::key_is_refused(self.servers, name, &expired);
+        self.laptop.has_lost_nothing();
         self.servers.set_clock(name, self.day);
+    }
+
+    /// Among three members, each of these commands would end the majority (R26).
+    fn mistype_name(&mut self) {
+        if self.members.len() > 3 {
+            self.remove();
+            self.check();
+        }
+        let (down, named, on) =
+            (self.members[0], self.members[1], self.members[self.rng.usize(1..3)]);
+        self.servers.power_off(down);
+        pause(self.rng.f64() * 5.0);
+        let mut commands = ["certs revoke", "node drain", "node remove"];
+        self.rng.shuffle(&mut commands);
+        for command in commands {
+            let task = Task { on, line: &format!("ranch {command} {named}"), duration_s: 1.0 };
+            let refusal = self.operator.run(task).expect_err(task.line);
+            assert!(refusal.contains("no majority") && refusal.contains(down), "{refusal}");
+        }
+        self.laptop.has_lost_nothing();
+        self.servers.power_on(down);
     }
 
     fn change_version(&mut self) {

@@ -62,6 +62,13 @@ impl Laptop<'_> {
         self.run(&format!("date >> vault/diary.md; {NEXT_WRITE}{CHECK_WRITES}{CHECK_SYNC}"));
     }
 
+    /// Creates a key, and returns it once it has expired.
+    pub fn expired_key(&self, label: &str) -> String {
+        let add = format!("ranch key add {label} --expires-at 10s --patience-s 180");
+        let wait = "while ranch read numbers.txt --key $key >/dev/null; do sleep 1; done";
+        self.run(&format!("key=$({add}); {wait}; printf $key"))
+    }
+
     /// Whether its contexts contain this text.
     pub fn has_stored(&self, text: &str) -> bool {
         self.run("cat .config/ranch/contexts.*").contains(text)

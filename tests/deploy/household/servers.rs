@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use fastrand::Rng;
 use ranch_chaos::tool;
-use ranch_chaos::world::network::node_ip;
+use ranch_chaos::world::network::{BRIDGE, node_ip};
 
 use crate::deploy::machines::{Machines, NAMES};
 use crate::deploy::{output_of, use_fake_clock};
@@ -76,8 +76,29 @@ impl<'a> Servers<'a> {
         println!("        {name} gets {ip}");
         self.run(name, &format!("ip -4 address flush eth0; ip address add {ip}/24 dev eth0"));
         self.run("desk", &format!("sed -i 's/.* {name}$/{ip} {name}/' /etc/hosts"));
-        for other in NAMES {
-            self.run(other, "ip neighbour flush all");
+        self.forget_neighbours();
+    }
+
+    /// Replaces the cable's address by another interface in the same network.
+    pub fn switch_to_wifi(self, name: &str) {
+        let ip = node_ip(50 + name.trim_start_matches("ranch").parse::<u32>().unwrap());
+        println!("        {name} has only Wi-Fi, at {ip}");
+        let links = format!(
+            "link add air-{name} master {BRIDGE} up type veth peer name wlan0 netns {name}\n"
+        );
+        tool::feed("ip", &["-batch", "-"], &links).unwrap();
+        let join = format!("ip link set wlan0 up; ip address add {ip}/24 dev wlan0 metric 600");
+        self.run(name, &format!("{join}; ip -4 address flush eth0"));
+    }
+
+    pub fn switch_wifi_off(self, name: &str) {
+        self.run(name, "ip link delete wlan0");
+        self.forget_neighbours();
+    }
+
+    fn forget_neighbours(self) {
+        for name in NAMES {
+            self.run(name, "ip neighbour flush all");
         }
     }
 
