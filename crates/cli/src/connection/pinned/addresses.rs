@@ -17,7 +17,12 @@ pub fn updated(
     list: &RouterList,
     from: &str,
 ) -> Option<(Addresses, Vec<Address>)> {
-    let (listed, leaving) = (urls(&list.members), urls(&list.former_members));
+    let (mut listed, leaving) = (urls(&list.members), urls(&list.former_members));
+    // A machine that has just got its address back answers there before the cluster lists it again.
+    let is_back = |url: &&Address| url.is(from) && !listed.contains(url) && !leaving.contains(url);
+    if let Some(back) = before.iter().find(is_back).filter(|_| !listed.is_empty()) {
+        listed.push(back.clone());
+    }
     let has_router_port = |url: &Address| listed.iter().any(|it| split(it).1 == split(url).1);
     let is_named = |url: &Address, machines: &[ListedMachine]| {
         let label = split(url).0.split('.').next().unwrap_or_default();
@@ -76,6 +81,7 @@ mod tests {
         for (own, before, expected) in [
             ("[::2]:7 [::4]:7", "", "[::2]:7"),
             ("[::3]:7", "", "[::2]:7"),
+            ("[::4]:7 [::5]:7", "[::4]:7 [::5]:7", "[::4]:7 [::2]:7"),
             ("two:7 one.lan:7", "", "two:7 [::2]:7"),
             ("proxy:7 old:7 [::4]:7", "old:7", "proxy:7 [::4]:7 [::2]:7"),
             ("[::2]:7 [::9]:7 [::4]:8 proxy:7", "", "[::2]:7 [::9]:7 [::4]:8 proxy:7"),
