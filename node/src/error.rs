@@ -30,8 +30,6 @@ pub enum NodeError {
         addr: String,
         resolved: std::net::SocketAddr,
     },
-    #[error("this machine's address has changed: the node restarts to listen on {addr}")]
-    AddressChanged { addr: String },
     #[error("this node has moved to another machine: it restarts here as an idle copy")]
     Superseded,
     /// A file of the data directory cannot be read or written.

@@ -4,6 +4,7 @@
 pub(crate) mod announce;
 pub(crate) mod bootstrap;
 pub(crate) mod claims;
+pub(crate) mod follow_addresses;
 pub(crate) mod host_names;
 pub(crate) mod join_client;
 pub(crate) mod join_server;
@@ -11,7 +12,7 @@ pub(crate) mod joined_config;
 pub(crate) mod locator;
 pub(crate) mod member_list;
 pub(crate) mod old_cluster;
-pub(crate) mod relocation;
+mod relocation;
 pub(crate) mod removed_node;
 pub(crate) mod routers;
 mod shared_settings;

@@ -19,7 +19,7 @@ use crate::gossip::exchange;
 use crate::handles::Handles;
 use crate::membership::announce::announce;
 use crate::membership::bootstrap::{Bootstrapper, StartMode};
-use crate::membership::{host_names, old_cluster, relocation, removed_node};
+use crate::membership::{follow_addresses, host_names, old_cluster, removed_node};
 use crate::options::{NodeOptions, mib};
 use crate::placement::addresses;
 use crate::replication::suspensions::AskPeers;
@@ -207,7 +207,8 @@ impl BackgroundTasks {
         };
         let mut identity = self.identity.read().clone();
         let log_end = handles.storage.log.durable_sequence();
-        relocation::settle(&handles.locator, &self.options, identity.incarnation, log_end).await?;
+        follow_addresses::settle(&handles.locator, &self.options, identity.incarnation, log_end)
+            .await?;
         let mode = bootstrapper.join_or_bootstrap(&mut identity).await?;
         self.save_identity(&identity)?;
         let own_replica = ReplicaId::new(NodeId(identity.node), identity.incarnation);

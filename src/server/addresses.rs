@@ -1,7 +1,6 @@
 //! Changed addresses outside of the node: `ranch node reconnect`, and the servers that watch them.
 
-use std::io::ErrorKind;
-use std::net::{SocketAddr, UdpSocket};
+use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::Weak;
 use std::time::{Duration, Instant};
@@ -13,11 +12,13 @@ use ranch_cli::local::{LocalConfig, is_this_machine};
 use ranch_cli::options::LocalArgs;
 use ranch_cli::{invitation, output};
 use ranch_config::members::{Member, Members};
-use ranch_config::{Config, host_and_port};
+use ranch_config::networks::is_lost;
+use ranch_config::{Config, NodeConfig, host_and_port};
 use ranch_net::link::{Links, Located, locate};
 use ranch_proto::schema::LocateRequest;
 
 use super::certs::machine::renew_https;
+use super::process::ServerError;
 use super::setup::with_default_port;
 use super::{node, tls};
 
@@ -25,6 +26,8 @@ use super::{node, tls};
 const INTERVAL: Duration = Duration::from_secs(1);
 /// Number of consecutive checks after which an address counts as lost. A lease renewal is shorter.
 const LOST_CHECKS: u32 = 4;
+/// The same for a return from an address that still works, so that a loose cable can settle.
+const RETURN_CHECKS: u32 = 20;
 /// Maximum wait until the nodes have found each other.
 const RECONNECT_TIMEOUT: Duration = Duration::from_secs(40);
 
@@ -115,7 +118,7 @@ pub async fn reconnect(args: ReconnectArgs) -> Result<(), CliError> {
 /// Prints the login command once the member list has the new URLs, which takes a majority.
 async fn print_login(config: &Config, dir: &Path) -> Result<(), CliError> {
     let (book, began) = (config.address_book(), Instant::now());
-    let is_current = |member: &Member| book.get(member.id).is_none_or(|it| it.addr == member.addr);
+    let is_current = |member: &Member| book.addr_of(member) == member.addr;
     while !Members::read(dir).current().all(is_current) {
         if began.elapsed() >= RECONNECT_TIMEOUT {
             return output::line("Once `ranch status` passes, repeat this for the login command.");
@@ -126,38 +129,45 @@ async fn print_login(config: &Config, dir: &Path) -> Result<(), CliError> {
     output::line(&format!("\nOn laptops that know none of these addresses, run:\n  {command}"))
 }
 
-/// Returns when this machine has lost the IP address that its node listens on. The node must then
-/// stop: it could still call its peers and win elections, but no router would reach it.
-pub async fn until_lost(listening: &str) {
+/// Returns when the node should listen on another address, or has lost its own. It must then stop:
+/// it could still call its peers and win elections, but no router would reach it.
+pub async fn until_changed(config: &Config, node: &NodeConfig) -> ServerError {
+    let Some(own) = &config.own_address else { return std::future::pending().await };
     // The listener itself follows a host name.
-    let Ok(mut addr) = listening.parse::<SocketAddr>() else { return std::future::pending().await };
-    addr.set_port(0);
-    let mut misses = 0;
-    while misses < LOST_CHECKS {
+    let listening = node.bind_addr().parse::<SocketAddr>().ok();
+    let (mut lost, mut moved) = (0, 0);
+    loop {
         tokio::time::sleep(INTERVAL).await;
-        let is_lost =
-            UdpSocket::bind(addr).is_err_and(|it| it.kind() == ErrorKind::AddrNotAvailable);
-        misses = if is_lost { misses + 1 } else { 0 };
+        let addr = own.current();
+        lost = if listening.is_some_and(|it| is_lost(it.ip())) { lost + 1 } else { 0 };
+        moved = if addr == node.addr { 0 } else { moved + 1 };
+        if moved > 0 && (lost >= LOST_CHECKS || moved >= RETURN_CHECKS) {
+            return ServerError::AddressChanged { addr };
+        }
+        if lost >= LOST_CHECKS {
+            return ServerError::AddressLost { addr: node.bind_addr().to_owned() };
+        }
     }
 }
 
 /// Gives a router's links the addresses that its machine's node has found, and keeps the machine's
 /// address in the HTTPS certificate.
 pub async fn follow(config: Config, links: Weak<Links>) {
-    let mut certified = config.nodes[0].addr.clone();
+    let (mut certified, mut has_warned) = (config.nodes[0].addr.clone(), false);
     while let Some(links) = links.upgrade().filter(|_| config.tls.identity_dir.is_some()) {
         let book = config.address_book();
         links.learn_moves(&book);
-        if let Some(own) = config.own_address.as_ref()
-            && own.last(&book) != certified
-            && is_this_machine(own.last(&book))
-            && let Some((host, _)) = host_and_port(own.last(&book))
+        if let Some(last) = config.own_address.as_ref().map(|own| own.last(&book))
+            && last != certified
+            && is_this_machine(&last)
+            && let Some((host, _)) = host_and_port(&last)
         {
             let (config, names) = (config.clone(), [host.to_owned()]);
             let renew = move || renew_https(&config, &names).map_err(|error| error.to_string());
             let Ok(renewed) = tokio::task::spawn_blocking(renew).await else { return };
             match renewed {
-                Ok(()) => own.last(&book).clone_into(&mut certified),
+                Ok(()) => (certified, has_warned) = (last, false),
+                Err(_) if std::mem::replace(&mut has_warned, true) => {}
                 Err(error) => tracing::warn!("cannot renew the HTTPS certificate: {error}"),
             }
         }

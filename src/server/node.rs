@@ -123,9 +123,7 @@ pub async fn run_until(
         () = stopping => Ok(()),
         fault = running.fault() => Err(ServerError::from(fault)),
         result = embedded.wait_for_error() => result,
-        () = addresses::until_lost(node.bind_addr()), if config.own_address.is_some() => {
-            Err(ServerError::AddressLost { addr: node.bind_addr().to_owned() })
-        }
+        change = addresses::until_changed(&config, &node) => Err(change),
     };
     embedded.stop().await;
     if let Err(error) = end {

@@ -32,6 +32,8 @@ pub enum ServerError {
     Removed,
     #[error("this machine has lost the address {addr}: bring it back, or correct ranch.toml")]
     AddressLost { addr: String },
+    #[error("this machine's address has changed: the node restarts to listen on {addr}")]
+    AddressChanged { addr: String },
     #[error("cannot generate a key: {reason}")]
     NoRandomness { reason: String },
     #[error(transparent)]

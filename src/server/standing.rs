@@ -13,10 +13,10 @@ use ranch_cli::error::CliError;
 use ranch_cli::local::is_this_machine;
 use ranch_config::members::{Member, Members, REMOVED_FILE};
 use ranch_config::{Config, NodeConfig};
-use ranch_net::link::{Lane, Links, REVOKED};
+use ranch_net::link::{Lane, Links, REVOKED, locate};
 use ranch_platform::atomic_file;
 use ranch_proto::NodeId;
-use ranch_proto::schema::{ProbeReply, ProbeRequest};
+use ranch_proto::schema::{LocateRequest, ProbeReply, ProbeRequest};
 use rustix::fs::{FlockOperation, fcntl_lock};
 
 use super::certs::machine as keys;
@@ -94,15 +94,16 @@ fn members(config: &Config) -> Members {
     members
 }
 
-/// Recognizes a clone whose node has reached no verdict, for example because it cannot start.
+/// Applies the node's own test for a clone, in case the node cannot start.
 async fn is_run_elsewhere(config: &Config, node: &NodeConfig, addr: &str) -> bool {
     // Behind NAT, a foreign address can lead back to this machine.
     let may_lead_here =
         || is_this_machine(addr) || node.bind.is_some() && is_running(&node.data_dir);
-    // An idle copy answers too, but knows no leader.
-    let serves = |reply: ProbeReply| reply.meta_leader != 0;
+    let Ok(security) = tls::load(config, Some(node)) else { return false };
+    let generation = config.address_book().generation(node.id);
+    let answer = locate(addr.to_owned(), &security, node.id, LocateRequest::default());
     !may_lead_here()
-        && probe(config, node, node.id, addr).await.is_ok_and(serves)
+        && answer.await.is_some_and(|it| it.is_original(node.id, generation))
         && !may_lead_here()
 }
 

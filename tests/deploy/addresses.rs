@@ -78,6 +78,10 @@ fn machines_follow_their_addresses_and_clones_stay_idle() {
 
 fn only_force_lets_a_clone_take_over(machines: &Machines) {
     let run = |machine, command: &str| output_of(machines, machine, command);
+    // A member recovers from a damaged address book by itself.
+    run("ranch3", &format!("{STOP}; truncate -s 70 /var/lib/ranch/identity/addresses.toml"));
+    wait_for(machines, "ranch3", "grep is_damaged /var/lib/ranch/*/addresses.toml", "false");
+    serves_at(machines, "ranch3", "10.77.1.3");
     run("ranch3", STOP);
     let copy = "ssh root@ranch3 tar -cC / etc/ranch var/lib/ranch |
       ssh root@ranch4 'rm -r /var/lib/ranch; tar -xC /'";

@@ -1,7 +1,11 @@
-//! This machine's IPv4 networks. The services' sandbox forbids netlink, so they come from `/proc`.
+//! This machine's networks. The services' sandbox forbids netlink, so they come from `/proc`.
 
 use std::fs;
-use std::net::{IpAddr, Ipv4Addr, SocketAddr, UdpSocket};
+use std::io::ErrorKind;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
+
+/// Flags of IPv6 addresses that do not last: temporary, duplicate, deprecated and tentative ones.
+const UNSTABLE: u128 = 0x01 | 0x08 | 0x20 | 0x40;
 
 /// A directly attached network.
 #[derive(Clone, Debug)]
@@ -9,8 +13,8 @@ pub struct Network {
     pub interface: String,
     pub prefix_len: u32,
     /// This machine's primary address in it.
-    pub ip: Ipv4Addr,
-    /// Whether its interface has a default route, or is the only one with routes.
+    pub ip: IpAddr,
+    /// Whether its interface has an IPv4 default route, or is the only one with routes.
     pub is_main: bool,
 }
 
@@ -26,14 +30,29 @@ impl Network {
                 routes.iter().all(is_same) || routes.iter().any(|it| it.mask == 0 && is_same(it));
             let (interface, prefix_len) = (route.interface.clone(), route.mask.count_ones());
             // A machine gives itself a link-local address while DHCP does not answer.
-            (!ip.is_link_local()).then_some(Self { interface, prefix_len, ip, is_main })
+            (!ip.is_link_local()).then_some(Self { interface, prefix_len, ip: ip.into(), is_main })
         };
-        routes.iter().filter(|it| it.gateway == 0 && it.mask != 0).filter_map(network).collect()
+        let v4 = routes.iter().filter(|it| it.gateway == 0 && it.mask != 0).filter_map(network);
+        let v6 = fs::read_to_string("/proc/net/if_inet6").unwrap_or_default();
+        v4.chain(v6.lines().filter_map(Self::parse_v6)).collect()
+    }
+
+    fn parse_v6(line: &str) -> Option<Self> {
+        let columns: Vec<_> = line.split_whitespace().collect();
+        let number = |at: usize| u128::from_str_radix(columns.get(at)?, 16).ok();
+        let (ip, prefix_len) = (Ipv6Addr::from(number(0)?).into(), number(2)? as u32);
+        let (interface, is_global) = ((*columns.get(5)?).to_owned(), number(3)? == 0);
+        let network = Self { interface, prefix_len, ip, is_main: false };
+        (is_global && number(4)? & UNSTABLE == 0).then_some(network)
     }
 
     pub fn contains(&self, ip: IpAddr) -> bool {
-        matches!(ip, IpAddr::V4(ip)
-            if (ip.to_bits() ^ self.ip.to_bits()).leading_zeros() >= self.prefix_len)
+        let common_len = match (self.ip, ip) {
+            (IpAddr::V4(own), IpAddr::V4(ip)) => (own.to_bits() ^ ip.to_bits()).leading_zeros(),
+            (IpAddr::V6(own), IpAddr::V6(ip)) => (own.to_bits() ^ ip.to_bits()).leading_zeros(),
+            _ => return false,
+        };
+        common_len >= self.prefix_len
     }
 }
 
@@ -60,11 +79,22 @@ pub fn source_towards(peer: SocketAddr) -> Option<IpAddr> {
     Some(socket.local_addr().ok()?.ip()).filter(|ip| !ip.is_unspecified())
 }
 
-/// The lowest MAC address among the network cards, or nothing. Hypervisors give a clone new ones.
-pub fn hardware() -> String {
+/// Whether this machine certainly lacks an address.
+pub fn is_lost(ip: IpAddr) -> bool {
+    UdpSocket::bind((ip, 0)).is_err_and(|error| error.kind() == ErrorKind::AddrNotAvailable)
+}
+
+/// Whether this machine certainly has an address. With `ip_nonlocal_bind`, it can bind any.
+pub(crate) fn is_present(addr: SocketAddr) -> bool {
+    UdpSocket::bind((addr.ip(), 0)).and_then(|socket| socket.connect(addr)).is_ok()
+        && (addr.is_ipv4() || source_towards(addr) == Some(addr.ip()))
+}
+
+/// The network cards' MAC addresses. Hypervisors give a clone new ones.
+pub fn cards() -> Vec<String> {
     let interfaces = fs::read_dir("/sys/class/net").into_iter().flatten().flatten();
     let cards = interfaces.map(|it| it.path());
     let cards = cards.filter(|it| it.join("device").exists() || it.ends_with("eth0"));
     let addresses = cards.filter_map(|card| fs::read_to_string(card.join("address")).ok());
-    addresses.min().unwrap_or_default().trim().to_owned()
+    addresses.map(|it| it.trim().to_owned()).filter(|it| !it.is_empty()).collect()
 }

@@ -2,13 +2,15 @@
 //!
 //! The services cannot write `ranch.toml`, so it keeps the first address. Only a guessed address is
 //! replaced, only once the machine has lost it, and never by one from an unrelated interface.
+//! The machine returns to an earlier address as soon as it has that again, because clients know it.
 
 use std::io::ErrorKind;
-use std::net::{IpAddr, SocketAddr, UdpSocket};
+use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 
 use crate::address_book::AddressBook;
-use crate::networks::{Network, source_towards};
+use crate::members::Members;
+use crate::networks::{Network, is_lost, is_present};
 use crate::{Config, host_and_port};
 
 /// The file in `identity_dir` with the address that the set-up guessed. It is empty if the operator
@@ -19,6 +21,8 @@ pub(crate) const GENERATED: &str = "# This machine's settings;";
 pub const NODE_PORT: u16 = 7100;
 /// Shortest prefix that is taken for a LAN's, in bits. VPNs often route all of 10.0.0.0/8.
 const LAN_PREFIX_LEN_MIN: u32 = 16;
+/// Number of recent addresses that the HTTPS certificate keeps, besides the configured one.
+const CERTIFIED_MAX: usize = 4;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OwnAddress {
@@ -45,8 +49,13 @@ impl OwnAddress {
     }
 
     /// The address at which the other members expect the node.
-    pub fn last<'a>(&'a self, book: &'a AddressBook) -> &'a str {
-        book.get(self.node).map_or(&self.configured, |entry| &entry.addr)
+    pub fn last(&self, book: &AddressBook) -> String {
+        let listed = || {
+            let members = book.is_damaged.then(|| Members::read(&self.dir))?;
+            Some(members.all.into_iter().find(|it| it.id == self.node)?.addr)
+        };
+        let stored = book.get(self.node).map(|entry| entry.addr.clone());
+        stored.or_else(listed).unwrap_or_else(|| self.configured.clone())
     }
 
     /// The address to listen on. Without a network, it is the last one.
@@ -54,24 +63,23 @@ impl OwnAddress {
         let book = AddressBook::read(&self.dir);
         let last = self.last(&book).parse::<SocketAddr>().ok().filter(|_| self.is_guessed());
         let Some(last) = last else { return self.configured.clone() };
-        if !is_lost(last.ip()) {
-            return last.to_string();
-        }
-        let new = match last.ip() {
-            ip @ IpAddr::V4(_) => successor(ip, &book, &Network::all()),
-            IpAddr::V6(_) => source_towards(last).filter(|ip| {
-                matches!(ip, IpAddr::V6(ip) if !ip.is_unicast_link_local() && !ip.is_loopback())
-            }),
+        let history = std::iter::once(&self.configured).chain(book.history(self.node));
+        let mut earlier =
+            history.filter_map(|it| it.parse::<SocketAddr>().ok()).take_while(|it| *it != last);
+        let new = || {
+            let networks = is_lost(last.ip()).then(Network::all)?;
+            Some(SocketAddr::new(successor(last.ip(), &book, &networks)?, last.port()))
         };
-        SocketAddr::new(new.unwrap_or(last.ip()), last.port()).to_string()
+        earlier.find(|it| is_present(*it)).or_else(new).unwrap_or(last).to_string()
     }
 
-    /// Whether `host` is a guessed address that the machine has left.
+    /// Whether `host` is a guessed address that the machine has left several moves ago.
     pub fn has_left(&self, host: &str) -> bool {
         let book = AddressBook::read(&self.dir);
-        let has_host = |addr: &str| host_and_port(addr).is_some_and(|(it, _)| it == host);
-        [self.last(&book), book.former_addr.as_str()].into_iter().any(has_host)
+        let has_host = |addr: &String| host_and_port(addr).is_some_and(|(it, _)| it == host);
+        book.history(self.node).iter().rev().skip(CERTIFIED_MAX).any(has_host)
             && self.is_guessed()
+            && !has_host(&self.configured)
             && !has_host(&self.current())
     }
 }
@@ -103,10 +111,6 @@ impl Config {
     }
 }
 
-fn is_lost(ip: IpAddr) -> bool {
-    UdpSocket::bind((ip, 0)).is_err_and(|error| error.kind() == ErrorKind::AddrNotAvailable)
-}
-
 /// Whether an address from 0.6.0 is the obvious one. Any other was chosen for a reason.
 fn looks_guessed(addr: SocketAddr, is_lost: bool, networks: &[Network]) -> bool {
     let fits = |it: &Network| if is_lost { it.contains(addr.ip()) } else { addr.ip() == it.ip };
@@ -117,8 +121,9 @@ fn looks_guessed(addr: SocketAddr, is_lost: bool, networks: &[Network]) -> bool 
 fn successor(lost: IpAddr, book: &AddressBook, networks: &[Network]) -> Option<IpAddr> {
     let fits = |len: u32| book.prefix_len.map_or(len >= LAN_PREFIX_LEN_MIN, |known| known == len);
     let in_subnet = networks.iter().find(|it| it.contains(lost) && fits(it.prefix_len));
-    let on_interface = || networks.iter().find(|it| it.interface == book.interface);
-    Some(in_subnet.or_else(on_interface)?.ip.into())
+    let on_interface =
+        |it: &&Network| it.interface == book.interface && it.ip.is_ipv4() == lost.is_ipv4();
+    Some(in_subnet.or_else(|| networks.iter().find(on_interface))?.ip)
 }
 
 #[cfg(test)]
@@ -140,6 +145,10 @@ mod tests {
         let after = |networks: &[Network]| successor([10, 0, 0, 5].into(), &book, networks);
         let mut up =
             vec![network("docker0", [172, 17, 0, 1], 16), network("wg0", [10, 9, 0, 1], 8)];
+        up.push(Network {
+            ip: [0xfd77, 0, 0, 0, 0, 0, 0, 1].into(),
+            ..network("eth0", [0; 4], 64)
+        });
         assert_eq!(after(&up), None);
         up.push(network("eth0", [192, 168, 1, 7], 24));
         assert_eq!(after(&up), Some([192, 168, 1, 7].into()));

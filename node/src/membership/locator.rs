@@ -4,7 +4,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
@@ -16,6 +15,7 @@ use ranch_net::link::{Located, locate};
 use ranch_proto::NodeId;
 use ranch_proto::schema::{LocateReply, LocateRequest, MovedNode};
 
+use super::relocation::Relocation;
 use crate::cluster::Cluster;
 use crate::error::NodeError;
 use crate::gossip::log_positions::LogPositions;
@@ -32,13 +32,10 @@ pub(crate) struct Locator {
     pub(super) cluster: Arc<Cluster>,
     log_positions: Arc<LogPositions>,
     dir: Option<PathBuf>,
-    pub(super) addr: String,
-    book: Mutex<AddressBook>,
+    addr: String,
+    relocation: Mutex<Relocation>,
     /// Links never use these, because a copy may be there.
     hints: Mutex<BTreeMap<String, Instant>>,
-    pub(super) is_waiting: AtomicBool,
-    /// Set when the operator declares that this machine is no copy.
-    pub(super) is_forced: AtomicBool,
 }
 
 impl Locator {
@@ -48,57 +45,63 @@ impl Locator {
         log_positions: Arc<LogPositions>,
     ) -> Self {
         let (config, book) = (&options.config, options.config.address_book());
-        let has_new_hardware = !book.hardware.is_empty() && book.hardware != networks::hardware();
+        let has_moved = config.has_unconfirmed_address();
+        let relocation = Relocation::new(options.node.clone(), book, has_moved, &networks::cards());
         Self {
             cluster,
             log_positions,
             dir: config.tls.identity_dir.clone(),
             addr: options.node.addr.clone(),
-            book: Mutex::new(book),
+            relocation: Mutex::new(relocation),
             hints: Mutex::default(),
-            is_waiting: AtomicBool::new(has_new_hardware || config.has_unconfirmed_address()),
-            is_forced: AtomicBool::new(false),
         }
     }
 
     /// Whether this node may be a copy, and so must not accept links.
     pub(crate) fn is_waiting(&self) -> bool {
-        self.is_waiting.load(SeqCst)
+        self.relocation.lock().is_waiting()
     }
 
-    pub(super) fn book(&self) -> AddressBook {
-        self.book.lock().clone()
+    fn book(&self) -> AddressBook {
+        self.relocation.lock().book.clone()
     }
 
     pub(crate) fn members(&self) -> Members {
         self.dir.as_deref().map(Members::read).unwrap_or_default()
     }
 
-    /// Changes the book on disk, and then for the links. Blocks only if something changes.
-    pub(super) fn update(&self, change: impl FnOnce(&mut AddressBook)) -> Result<(), NodeError> {
-        let mut book = self.book.lock();
-        let mut changed = book.clone();
-        change(&mut changed);
-        if let Some(dir) = self.dir.as_ref().filter(|_| changed != *book) {
-            replace_file(&dir.join(ADDRESSES_FILE), changed.to_toml().as_bytes())?;
-            *book = changed;
+    /// Takes a step, unless its book cannot be stored. Blocks only if the book changes.
+    pub(super) fn update<T>(
+        &self,
+        step: impl FnOnce(&mut Relocation) -> T,
+    ) -> Result<T, NodeError> {
+        let mut current = self.relocation.lock();
+        let mut next = current.clone();
+        let (result, book) = (step(&mut next), &next.book);
+        if let Some(dir) = self.dir.as_ref().filter(|_| *book != current.book) {
+            replace_file(&dir.join(ADDRESSES_FILE), book.to_toml().as_bytes())?;
         }
-        self.cluster.links.learn_moves(&book);
-        Ok(())
+        if !book.waiting.is_empty() && book.waiting != current.book.waiting {
+            tracing::warn!("{}", book.waiting);
+        }
+        self.cluster.links.learn_moves(book);
+        *current = next;
+        Ok(result)
     }
 
     fn merge(&self, moved: &[MovedNode]) -> Result<(), NodeError> {
-        self.update(|book| {
-            for MovedNode { id, generation, addr } in moved.iter().cloned() {
-                let is_newer = book.merge(Entry { id, generation, addr });
-                book.is_copy |= is_newer && id == self.cluster.node.0;
+        self.update(|relocation| {
+            for MovedNode { id, generation, addr, history } in moved.iter().cloned() {
+                relocation.learn(Entry { id, generation, addr, history });
             }
         })
     }
 
     fn moved(&self) -> Vec<MovedNode> {
         let moved = self.book().entries.into_iter().filter(|entry| entry.generation > 0);
-        moved.map(|Entry { id, generation, addr }| MovedNode { id, generation, addr }).collect()
+        let send =
+            |Entry { id, generation, addr, history }| MovedNode { id, generation, addr, history };
+        moved.map(send).collect()
     }
 
     fn hints(&self) -> Vec<String> {
@@ -112,11 +115,11 @@ impl Locator {
         caller: NodeId,
         request: LocateRequest,
     ) -> Result<LocateReply, NodeError> {
-        if caller == self.cluster.node {
-            // Only the other members decide between a node and its copy.
-            self.is_forced.fetch_or(request.force, SeqCst);
-        } else {
+        // Only the other members and the operator decide between a node and its copy.
+        if caller != self.cluster.node {
             self.merge(&request.moved)?;
+        } else if request.force {
+            self.update(Relocation::force)?;
         }
         let hints = self.hints();
         let named = request.hints.into_iter().take(HINTS_MAX.saturating_sub(hints.len()));
@@ -136,8 +139,9 @@ impl Locator {
         let (book, options) = (self.book(), self.cluster.links.options());
         let mut addrs = self.hints();
         for member in self.members().current() {
-            addrs.push(member.addr.clone());
-            addrs.extend(book.get(member.id).map(|entry| entry.addr.clone()));
+            addrs.extend([member.addr.clone(), book.addr_of(member).to_owned()]);
+            // All members may return to earlier addresses concurrently.
+            addrs.extend_from_slice(book.history(member.id));
         }
         let hints = vec![self.addr.clone()];
         let request = LocateRequest { moved: self.moved(), hints, incarnation, force: false };

@@ -27,11 +27,11 @@ use crate::leader::prepare_changes::{self, PrepareChanges};
 use crate::leader::purge_tenants::PurgeTenants;
 use crate::leader::raise_version::VersionRaiser;
 use crate::leader::run_operations::{self, RunOperations};
+use crate::membership::follow_addresses::{self, FollowAddresses};
 use crate::membership::host_names::{self, SaveAddresses};
 use crate::membership::joined_config::{self, JOINED_FILE, KeepUpdated};
 use crate::membership::member_list::{self, UpdateMembers};
 use crate::membership::old_cluster::{self, RaiseOldVersion};
-use crate::membership::relocation::{self, FollowAddresses};
 use crate::options::{NodeOptions, mib};
 use crate::periodic_tasks::{self, FlushState, Heartbeats, WatchDatabases};
 use crate::placement::growth::{self, Growth};
@@ -189,9 +189,8 @@ fn spawn_membership(
         };
         tasks.spawn("update-members", member_list::INTERVAL, task);
 
-        let own = options.config.own_address.clone();
-        let task = FollowAddresses { locator: handles.locator.clone(), own, missed_a_peer: true };
-        tasks.spawn("follow-addresses", relocation::INTERVAL, task);
+        let task = FollowAddresses { locator: handles.locator.clone(), missed_a_peer: true };
+        tasks.spawn("follow-addresses", follow_addresses::INTERVAL, task);
     }
 
     let path = options.node.data_dir.join(JOINED_FILE);

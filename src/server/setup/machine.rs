@@ -10,6 +10,7 @@ use ranch_cli::error::CliError;
 use ranch_cli::local::{LocalConfig, is_this_machine};
 use ranch_cli::options::LocalArgs;
 use ranch_cli::platform;
+use ranch_config::address_book::{ADDRESSES_FILE, AddressBook};
 use ranch_config::members::{HTTPS_CERT_FILE, MEMBERS_FILE, Members, REMOVED_FILE};
 use ranch_config::networks::source_towards;
 use ranch_config::own_address::{GUESS_FILE, NODE_PORT};
@@ -115,8 +116,15 @@ impl Machine {
             None if self.is_configured => return Ok(()),
             None => &self.node().addr,
         };
-        let path = self.identity_dir().join(GUESS_FILE);
-        atomic_file::write(&path, guess.as_bytes(), atomic_file::SHARED)
+        if !self.is_configured {
+            self.write_shared(ADDRESSES_FILE, &AddressBook::default().to_toml())?;
+        }
+        self.write_shared(GUESS_FILE, guess)
+    }
+
+    fn write_shared(&self, name: &str, text: &str) -> Result<(), CliError> {
+        let path = self.identity_dir().join(name);
+        atomic_file::write(&path, text.as_bytes(), atomic_file::SHARED)
             .map_err(CliError::file("write", &path))
     }
 
@@ -151,9 +159,7 @@ impl Machine {
 
     /// Writes the member list, and then `ranch.toml` unless it exists.
     pub fn store(&self, members: &str) -> Result<(), CliError> {
-        let path = self.identity_dir().join(MEMBERS_FILE);
-        atomic_file::write(&path, members.as_bytes(), atomic_file::SHARED)
-            .map_err(CliError::file("write", &path))?;
+        self.write_shared(MEMBERS_FILE, members)?;
         if self.is_configured {
             return Ok(());
         }

@@ -22,6 +22,17 @@ pub struct Located {
     pub reply: LocateReply,
 }
 
+impl Located {
+    /// Whether it serves as the node `id`. Another machine with that id and `generation` is then a
+    /// copy.
+    #[must_use]
+    pub fn is_original(&self, id: u32, generation: u64) -> bool {
+        let LocateReply { moved, is_waiting, is_copy, .. } = &self.reply;
+        let theirs = moved.iter().find(|it| it.id == id).map_or(0, |it| it.generation);
+        self.probe.node == id && !is_waiting && !is_copy && theirs >= generation
+    }
+}
+
 /// Calls whichever member is at `addr`, as the node `caller`. A stranger fails the TLS handshake.
 pub async fn locate(
     addr: String,
