@@ -32,15 +32,35 @@ runs() { cmp -s "$2" "/proc/$(main_pid "$1")/exe" && listens "$1"; }
 
 ranch() { env -i timeout 20 ./previous "$@" 2>/dev/null; }
 
-# Whether the node's state and duty begin with $1.
-status_shows() {
-    ranch status | awk -v name="$(cat name)" '$2 == name { print $5, $6 }' | grep -q "^$1"
+# Prints `node STATE DUTY` for this machine's node, and `check CODE` for each finding. Servers may
+# lack jq, so awk follows the JSON's strings and punctuation, in any layout and order.
+status() {
+    ranch status --json | awk -v name="$(cat name)" '{
+        for (rest = $0; match(rest, /"([^"\\]|\\.)*"|[][{}:,]/); last = token) {
+            token = substr(rest, RSTART, RLENGTH)
+            text = substr(token, 2, RLENGTH - 2)
+            rest = substr(rest, RSTART + RLENGTH)
+            if (token == "{" || token == "[") {
+                if (++depth == 3) split("", item)
+            } else if (token == "}" || token == "]") {
+                if (depth-- != 3) continue
+                if (key[1] == "checks") print "check", item["code"]
+                if (key[1] == "nodes" && item["name"] == name)
+                    print "node", item["state"], item["duty"]
+            } else if (token ~ /^"/) {
+                if (last != ":") key[depth] = text
+                else if (depth == 3) item[key[3]] = text
+            }
+        }
+    }'
 }
+
+is_up() { status | grep -q '^node up '; }
 
 # The status needs a router and an admin key here, so it counts only if it has worked before.
 is_serving() {
     if [ -e has-status ]; then
-        status_shows up
+        is_up
     else
         [ "$1" = ranch-node ] || ss -Htnp | grep -q "pid=$(main_pid "$1"),"
     fi
@@ -55,6 +75,8 @@ await() {
         pid=$(main_pid "$1")
         sleep 1
         if [ "$pid" = 0 ] || [ "$pid" != "$(main_pid "$1")" ]; then
+            # A shutdown stops the services before this job, which continues after the boot.
+            [ "$(systemctl is-system-running 2>/dev/null)" != stopping ] || exit 0
             stable=0 crashing=$((crashing + 1))
         elif listens "$1"; then
             stable=$((stable + 1))
@@ -94,13 +116,31 @@ install_new() {
     if cmp -s upload new; then replace_binary new; else install_package upload "$WAIT_S"; fi
 }
 
+# Runs at a boot, before the services. They would start the new node together with an unproven
+# router, and so could raise the cluster version.
+rewind() {
+    [ -e has-new-node ] || cmp -s previous "$program" || replace_binary previous ||
+        echo "cannot put the previous binary back: $error"
+}
+
+# Creates the file $1 so that it survives a power cut.
+mark() { touch "$1" && sync "$1" .; }
+
+# After a boot, the node may still be starting. A previous node that has worked counts in any case.
+has_node() {
+    [ -n "$node" ] || return
+    listens "$node" || { systemctl start "$node" && await "$node" true; } ||
+        { [ -e has-status ] && [ ! -e has-new-node ]; }
+}
+
 go_forward() {
-    if status_shows up; then touch has-status; fi
-    install_new || return
     # The router goes first, unless it lacks its node: the last new node lets the cluster version
     # rise, and a broken router could then no longer be rolled back.
-    if listens ranch-node; then units="$router $node"; else units="$node $router"; fi
+    if has_node; then units="$router $node"; else units="$node $router"; fi
+    if is_up; then mark has-status; fi
+    install_new || return
     for unit in $units; do
+        [ "$unit" != "$node" ] || mark has-new-node
         say "restarting its ${unit#ranch-}"
         systemctl restart "$unit"
         await "$unit" is_serving || return
@@ -152,14 +192,16 @@ upgrade() {
 # has no admin key, the command does it. A node that leaves is not shown as draining.
 undrain() {
     for _ in $(seq 30); do
-        [ -e ../drain ] && status_shows "up, draining" || return
-        if ! ranch status --json | grep -q '"code": *"replica_'; then
+        [ -e ../drain ] && facts=$(status) || return
+        echo "$facts" | grep -qx 'node up draining' || return
+        if ! echo "$facts" | grep -q '^check replica_'; then
             ranch node undrain "$(cat name)" && rm ../drain && return
         fi
         sleep 1
     done
 }
 
+if [ "$1" = rewind ]; then rewind; exit; fi
 reason=$(cat reason 2>/dev/null)
 "$TASK"
 case $outcome in upgraded:* | undone:*) undrain ;; esac

@@ -103,14 +103,16 @@ submit() {
 # Written by ranch upgrade. It continues after a boot, and deletes itself in the end.
 [Unit]
 Description=Ranch upgrade
-After=ranch-node.service ranch-router.service
+Before=ranch-node.service ranch-router.service
 ConditionPathExists=$STAGE/job
 RequiresMountsFor=$STAGE
 
 [Service]
+ExecStartPre=-$(command -v flock) -o $STAGE/lock sh $STAGE/job rewind
 ExecStart=$(command -v flock) -o $STAGE/lock sh $STAGE/job
 SyslogIdentifier=ranch-upgrade
-Restart=on-abnormal
+# flock turns the job's death by a signal into an exit status.
+Restart=on-failure
 
 [Install]
 WantedBy=multi-user.target
@@ -118,7 +120,7 @@ END
         systemctl enable ranch-upgrade
         sync -f "$UNIT_FILE"
     fi
-    echo "cd $RUN && TASK=$1 WAIT_S=$WAIT_S UNIT_FILE=$UNIT_FILE exec sh job.sh" >job
+    echo "cd $RUN && TASK=$1 WAIT_S=$WAIT_S UNIT_FILE=$UNIT_FILE exec sh job.sh \$1" >job
     sync job
     mv job "$STAGE/job"
     sync "$STAGE"
