@@ -2,6 +2,7 @@
 //! that a shell also ends the script around it.
 
 use std::io;
+use std::process::Command;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
@@ -35,10 +36,14 @@ pub fn report_outcome() -> io::Result<()> {
 }
 
 /// Whether the parent may have shielded this process, as a script does with its background jobs.
-/// Only Linux shows that without unsafe code.
+/// Only Linux shows that without unsafe code. Elsewhere, a child inherits the shield and tries it.
 fn may_be_ignored() -> bool {
     let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
     let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
     let mask = mask.and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok());
-    mask.is_none_or(|mask| mask & (1 << (SIGINT - 1)) != 0)
+    let survives = || Command::new("/bin/sh").args(["-c", "kill -INT $$"]).status();
+    mask.map_or_else(
+        || survives().ok().is_none_or(|status| status.success()),
+        |mask| mask & (1 << (SIGINT - 1)) != 0,
+    )
 }
