@@ -13,7 +13,7 @@ const WORDS = {
 	'changed-later': 'changed since',
 	'changed-between': 'only partly undone',
 	'moved-here': 'cannot move back',
-	missed: 'earlier version gone'
+	missed: 'earlier version gone, or may expire'
 };
 
 /** @param {string} title @param {Listed[]} scrolls the first ones @param {number} total */
@@ -32,12 +32,15 @@ function section(title, scrolls, total) {
 
 /**
  * What an undo leaves to a person; null if it is complete.
- * @param {{ kept?: { scrolls: Listed[], total: number }, missed?: Listed[] }} report
+ * @param {{ kept?: { scrolls: Listed[], total: number }, missed?: Listed[],
+ *   may_be_incomplete?: boolean }} report
  */
-function leftOver({kept = {scrolls: [], total: 0}, missed = []}) {
+function leftOver({kept = {scrolls: [], total: 0}, missed = [], may_be_incomplete}) {
 	const total = kept.total + missed.length;
 	const title = 'Not undone; edit each, or restore a version from its history';
-	return total ? section(title, [...kept.scrolls, ...missed], total) : null;
+	const list = total ? section(title, [...kept.scrolls, ...missed], total) : null;
+	const warning = 'The history begins later, so more changes may remain.';
+	return may_be_incomplete ? h('div', {}, h('p', {}, warning), list) : list;
 }
 
 /** @param {App} app @param {Change} change */

@@ -81,6 +81,9 @@ async fn a_diff_beyond_the_history_points_to_the_revert_that_still_works() {
     assert!(stdout(&run("revert -r notes/ --at 1 --dry-run").await).contains("1 brought back"));
     assert!(refusal(&run("revert -r --all --at 1").await).contains("add --skip-lost"));
     assert!(!refusal(&run("revert -r --all --at 1 --until 2").await).contains("--skip-lost"));
+    stdout(&run("key add idle").await);
+    let undo = run("revert notes/ --by idle --at 1 --skip-lost").await;
+    assert!(undo.status.code() == Some(3) && text(&undo.stderr).contains("may be incomplete"));
 }
 
 #[tokio::test]
@@ -94,13 +97,17 @@ async fn an_incomplete_undo_names_its_scrolls_and_fails() {
         (&key, "history erased --erase"),
         (&agent, "write shared new"),
         (&key, "write shared mine"),
+        (&key, "write doomed mine"),
+        (&key, "touch doomed --ttl 2h"),
+        (&key, "revert doomed --by agent --at 1"),
+        (&agent, "touch doomed --ttl 1h"),
         (&key, "key revoke agent"),
         (&key, "revert --by agent --at 1 --skip-lost --dry-run"),
     ] {
         stdout(&run(key, line).await);
     }
-    for (pattern, line) in [("erased", "missed\tindex\terased"), ("shared", "kept\tindex\tshared")]
-    {
+    for (pattern, kind) in [("erased", "missed"), ("doomed", "missed"), ("shared", "kept")] {
+        let line = &format!("{kind}\tindex\t{pattern}");
         let undo = run(&key, &format!("revert {pattern} --by agent --at 1 --skip-lost")).await;
         assert!(undo.status.code() == Some(3) && text(&undo.stdout).contains(line), "{undo:?}");
     }

@@ -873,6 +873,7 @@ function toReport(answer: any): Report {
     ...(answer.id && { id: answer.id }),
     ...(answer.undoable !== undefined && { undoable: answer.undoable }),
     ...(answer.kept && { kept: answer.kept.scrolls.map(toKept) }),
+    ...(answer.may_be_incomplete && { mayBeIncomplete: true }),
     ...(answer.missed && {
       missed: answer.missed.map((it: { p: string; coordinate: string }) => ({
         phext: it.p,

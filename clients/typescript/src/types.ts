@@ -178,8 +178,10 @@ export interface Report {
   erasure?: Erasure;
   /** For a restore with `by`: the first 100 scrolls in which the key's changes remain. */
   kept?: { phext: string; path: string; reason: NonNullable<Difference['kept']> }[];
-  /** Likewise: scrolls whose version from before the key's changes is lost or has expired. */
+  /** Likewise: scrolls whose version from before the key's changes is gone, or that may expire. */
   missed?: { phext: string; path: string }[];
+  /** Likewise: true if the history has forgotten changes from that period. */
+  mayBeIncomplete?: boolean;
   /** Given if links that were written during a move could not be updated. */
   linkWarning?: string;
   /** The first 100 changes of a dry run. */

@@ -54,9 +54,13 @@ pub struct RangeReport {
     #[schema(nullable = false)]
     pub kept: Option<KeptChanges>,
     /// For a restore with `by`, from cluster version 9 on: the first 100 scrolls whose version from
-    /// before the key's changes is lost or has expired. Absent if there are none.
+    /// before the key's changes is lost or has expired, or whose life the key may have shortened
+    /// with a `touch`. Absent if there are none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub missed: Vec<MissedScroll>,
+    /// Likewise: true if `at` precedes the history, so that further changes by the key may remain.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub may_be_incomplete: bool,
 }
 
 #[derive(Clone, Debug, Deserialize, PartialEq, Serialize, ToSchema)]

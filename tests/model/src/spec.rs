@@ -80,6 +80,8 @@ pub struct Tenant {
     /// By idempotency key, and by the number of the key if that has a scope.
     remembered: BTreeMap<(String, usize), Remembered>,
     uploads: BTreeMap<UploadId, Upload>,
+    /// For each key, the revision at which its touch last gave a lasting scroll a deadline.
+    pub(crate) dooming_touches: BTreeMap<usize, Revision>,
     retention: Retention,
     quota: Option<u64>,
     /// Bytes that count towards the quota.
@@ -110,6 +112,8 @@ pub struct Effect {
     latest: BTreeMap<Place, usize>,
     /// New deadlines of versions.
     touches: BTreeMap<Revision, Option<Deadline>>,
+    /// The revision at which a touch gives a lasting scroll a deadline.
+    dooms_at: Option<Revision>,
     /// The versions that it erases.
     erased: Vec<Revision>,
     /// The new state of an upload; `None` ends it.
@@ -148,6 +152,7 @@ impl Tenant {
             keys: BTreeMap::from([(OWNER, Key::owner())]),
             remembered: BTreeMap::new(),
             uploads: BTreeMap::new(),
+            dooming_touches: BTreeMap::new(),
             retention: Retention::new(environment),
             quota: None,
             used: 0,
@@ -193,6 +198,7 @@ impl Tenant {
         for (revision, deadline) in effect.touches {
             self.changes[revision as usize - 1].deadline = deadline;
         }
+        self.dooming_touches.extend(effect.dooms_at.map(|revision| (op.key, revision)));
         self.erase(effect.erased);
         if let Some((id, upload)) = effect.upload {
             let is_new = self.uploads.remove(&id).is_none();

@@ -107,6 +107,7 @@ def _report(answer: dict[str, Any]) -> Report:
         undoable=answer.get("undoable"),
         kept=tuple(KeptChange(it["p"], it["coordinate"], it["reason"]) for it in kept),
         missed=tuple((it["p"], it["coordinate"]) for it in answer.get("missed", ())),
+        may_be_incomplete=answer.get("may_be_incomplete", False),
     )
 
 

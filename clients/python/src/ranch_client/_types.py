@@ -242,8 +242,10 @@ class Report:
     undoable: bool | None = field(default=None, compare=False)
     # For a restore with `by`: the first 100 such scrolls. `diff` lists all.
     kept: tuple[KeptChange, ...] = ()
-    # Likewise: the phexts and paths of scrolls whose earlier version is lost or has expired.
+    # Likewise: the phexts and paths of scrolls whose earlier version is gone, or that may expire.
     missed: tuple[tuple[str, str], ...] = ()
+    # Likewise: whether the history has forgotten changes from that period.
+    may_be_incomplete: bool = False
 
 
 @dataclass(frozen=True, slots=True)

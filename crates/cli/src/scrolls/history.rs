@@ -55,7 +55,8 @@ pub struct HistoryArgs {
   ranch revert -r --all --at 10m              the whole tenant
   ranch revert --by claude --all --at 1h      what one key has changed in the last hour
 
-With --by, the exit status is 3 if the command lists a scroll that it could not undo.")]
+With --by, the exit status is 3 if the command lists a scroll that it could not undo, or if
+the history does not reach back to --at.")]
 #[command(group(ArgGroup::new("bulk").args(["recursive", "by"]).multiple(true)))]
 pub struct RevertArgs {
     /// Path or coordinate of the scroll, which may be deleted; with -r, a pattern as for `ranch
@@ -189,8 +190,16 @@ pub async fn revert(args: RevertArgs) -> Result<(), CliError> {
         }
     }
     let done = result?;
-    let is_complete = done.dry_run || (done.kept.is_none() && done.missed.is_empty());
-    if is_complete { Ok(()) } else { Err(RangeError::IncompleteUndo.into()) }
+    let lists_scrolls = done.kept.is_some() || !done.missed.is_empty();
+    if done.may_be_incomplete && (done.dry_run || lists_scrolls) {
+        output::notice(&RangeError::ForgottenChanges.to_string());
+    }
+    match () {
+        () if done.dry_run => Ok(()),
+        () if lists_scrolls => Err(RangeError::IncompleteUndo.into()),
+        () if done.may_be_incomplete => Err(RangeError::ForgottenChanges.into()),
+        () => Ok(()),
+    }
 }
 
 /// The shell command that restores a revision of the scroll at `at`.

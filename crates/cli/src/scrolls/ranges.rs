@@ -23,7 +23,7 @@ use crate::connection::options::ClientArgs;
 use crate::error::{CliError, CommandError, USAGE};
 use crate::output;
 
-/// Exit status of an undo that has run to its end, but lists scrolls that it could not undo.
+/// Exit status of an undo that has run to its end, but may have left changes.
 const INCOMPLETE_UNDO: u8 = 3;
 
 pub const COPY_EXAMPLES: &str = "Examples:
@@ -90,9 +90,15 @@ pub enum RangeError {
     NoMatch { pattern: String, place: String },
     #[error(
         "the undo is incomplete: for each kept or missed scroll, see who changed it with `ranch \
-         history PATH --long`, and then edit it, or run `ranch revert PATH --at REVISION`"
+         history PATH --long`, and then edit it, run `ranch revert PATH --at REVISION`, or keep \
+         it with `ranch touch PATH --ttl 0`"
     )]
     IncompleteUndo,
+    #[error(
+        "the undo may be incomplete, because the history has forgotten changes from that period; \
+         compare the scrolls with a backup, or choose a later --at"
+    )]
+    ForgottenChanges,
 }
 
 impl CommandError for RangeError {
@@ -100,7 +106,7 @@ impl CommandError for RangeError {
         match self {
             Self::NotRecursive { .. } | Self::ReportWithoutRecursive => USAGE,
             Self::NoMatch { .. } => crate::error::FAILURE,
-            Self::IncompleteUndo => INCOMPLETE_UNDO,
+            Self::IncompleteUndo | Self::ForgottenChanges => INCOMPLETE_UNDO,
         }
     }
 }
@@ -314,7 +320,7 @@ fn print(done: &RangeReport, past: &str, details: &str) -> Result<(), CliError> 
         }
     }
     for MissedScroll { p, coordinate } in &done.missed {
-        let reason = "its version from before the key's changes is lost or has expired";
+        let reason = "its earlier version is gone, or the key may have given it a TTL with `touch`";
         output::line(&format!("missed\t{p}\t{coordinate}\t{reason}"))?;
     }
     if done.missed.len() == PREVIEW_SCROLLS_MAX {

@@ -77,6 +77,16 @@ impl TenantClocks {
         Ok(())
     }
 
+    /// Records that a command has shortened a scroll's life at this revision of its tenant. This
+    /// need not be reverted either, because it only makes an undo list more scrolls.
+    pub(super) fn add_touch(&mut self, command: &Command, revision: u64) -> Result<(), StateError> {
+        let (slot, mut clock) = self.find(&command.tenant)?;
+        let ancestors = command.ancestors.iter().flat_map(|it| &it.key_ids);
+        ancestors.chain([&command.key_id]).for_each(|id| clock.add_touch(id, revision));
+        self.rows.set(slot, clock);
+        Ok(())
+    }
+
     fn schedule(&mut self, tenant: &str, check: Check) {
         match self.checks.last_mut() {
             Some((last, earlier)) if last == tenant => *earlier = earlier.merged(check),

@@ -125,6 +125,7 @@ pub fn report(progress: &RangeProgress, dry_run: bool) -> Result<RangeReport, Fo
         links: None,
         kept: (total > 0).then_some(KeptChanges { total, scrolls: kept }),
         missed: progress.missed.iter().map(missed_scroll).collect::<Result<_, _>>()?,
+        may_be_incomplete: progress.may_be_incomplete,
         erasure: progress.erasure.as_deref().map(erasure_report).transpose()?,
     })
 }

@@ -57,6 +57,13 @@ impl Author<'_> {
         change.key.is_some_and(|key| self.keys.contains(&key))
     }
 
+    /// Whether an undo lists the scrolls that it leaves to expire. It may always, because the
+    /// product also counts refused touches, and keeps only a few keys apart.
+    pub(super) fn lists_expiring(&self) -> Certainty {
+        let mut touches = self.keys.iter().filter_map(|key| self.tenant.dooming_touches.get(key));
+        Certainty::yes_or(touches.any(|it| *it > self.period.0), Certainty::Maybe)
+    }
+
     fn has_made(&self, change: &Change) -> bool {
         let (at, until) = self.period;
         let is_own = |it: &Change| self.has_key_of(it) && (at + 1..=until).contains(&it.revision);

@@ -21,20 +21,20 @@ struct Plan<'a> {
     skipped: u64,
     /// The scrolls in which an author's changes remain.
     kept: Vec<Shape>,
-    /// Whether the history may have forgotten these changes.
-    may_omit_kept: bool,
+    /// Whether the history has forgotten some of these changes, unless it surely has them.
+    forgets: Option<Certainty>,
     /// The places that get a version from before a move, each with that move.
     carried: BTreeMap<Place, Revision>,
     /// The deadlines and merged texts that an undo gives to places, instead of their versions'.
     undone: BTreeMap<Place, (Option<Deadline>, Option<Merged>)>,
-    /// The scrolls that an undo skips.
-    missed: Vec<Shape>,
+    /// The scrolls that an undo skips, or leaves to expire.
+    missed: BTreeMap<Place, Certainty>,
 }
 
 impl<'a> Call<'a> {
     /// Changes all scrolls or none.
     pub(super) fn change_folder(&mut self, change: &FolderChange, is_dry_run: bool) -> Answer {
-        let (Plan { items, mut skipped, kept, may_omit_kept, carried, mut undone, missed }, cause) =
+        let (Plan { items, mut skipped, kept, forgets, carried, mut undone, missed }, cause) =
             match change {
                 FolderChange::Transfer(it) => {
                     (self.plan_transfer(it)?, Some(if it.is_move { "move" } else { "copy" }))
@@ -116,8 +116,9 @@ impl<'a> Call<'a> {
             Shape::null()
         };
         Ok(fields! {
-            "kept": if may_omit_kept { Shape::OneOf(vec![kept, Shape::null()]) } else { kept },
-            "missed": if missed.is_empty() { Shape::null() } else { Shape::set(missed) },
+            "may_be_incomplete": Shape::from(true).when(forgets.unwrap_or(Certainty::No), Shape::null()),
+            "kept": if forgets.is_some() { Shape::OneOf(vec![kept, Shape::null()]) } else { kept },
+            "missed": missed_shape(missed),
             "done": true,
             "dry_run": is_dry_run,
             "changes": Shape::Set(preview, Order::Any),
@@ -180,7 +181,9 @@ impl<'a> Call<'a> {
             by.map(|key| self.author(key, selection, (at, until.unwrap_or(Revision::MAX))));
         let (author, until) = (author.transpose()?, until.filter(|_| by.is_none()));
         let (mut plan, mut existing) = (Plan::default(), Vec::new());
-        plan.may_omit_kept = by.is_some() && tenant.covers(at) < Certainty::Yes;
+        let may_forget = by.is_some() && tenant.covers(at) < Certainty::Yes;
+        plan.forgets = may_forget
+            .then(|| Certainty::yes_or(tenant.covers(at) == Certainty::No, Certainty::Maybe));
         for place in self.select(selection)? {
             let (mut then, now) = (tenant.version_at(place, at), tenant.current(place));
             existing.extend(then.or(now).map(|_| place));
@@ -192,7 +195,7 @@ impl<'a> Call<'a> {
                 }));
                 let Some([before, _]) = work.undone else { continue };
                 let last = tenant.changes_of(place).next_back();
-                if plan.may_omit_kept && !last.is_some_and(|it| author.has_key_of(it)) {
+                if may_forget && !last.is_some_and(|it| author.has_key_of(it)) {
                     return Err(Stop::Unspecified("the history may have forgotten the change"));
                 }
                 (then, deadline, merged) = (before, work.deadline, work.merged);
@@ -225,8 +228,7 @@ impl<'a> Call<'a> {
             let is_intact = then.map_or(Certainty::Yes, |version| tenant.is_intact(version));
             if self.has_passed(deadline)? || (skips_lost && is_intact == Certainty::No) {
                 plan.skipped += 1;
-                plan.missed
-                    .extend(by.map(|_| fields! { "p": place.phext, "coordinate": &place.address }));
+                plan.missed.extend(by.map(|_| (place.clone(), Certainty::Yes)));
                 continue;
             }
             if skips_lost && is_intact == Certainty::Maybe {
@@ -235,6 +237,23 @@ impl<'a> Call<'a> {
             then.inspect(|version| self.require_content(version));
             plan.items.push((place.clone(), then));
             plan.undone.insert(place.clone(), (deadline, merged));
+        }
+        if let Some(author) = author {
+            for place in self.select(selection)? {
+                let last = tenant.changes_of(place).next_back();
+                let expires = match (plan.undone.get(place), tenant.current(place)) {
+                    (Some((deadline, _)), _) => deadline.is_some(),
+                    (None, Some(now)) => now.deadline.is_some(),
+                    (None, None) => last.is_some_and(|it| {
+                        it.cause == Some("expiry") && (it.revision > at || may_forget)
+                    }),
+                };
+                if expires {
+                    let is_listed =
+                        if may_forget { Certainty::Maybe } else { author.lists_expiring() };
+                    plan.missed.entry(place.clone()).or_insert(is_listed);
+                }
+            }
         }
         self.check_kinds(&selection.pattern, existing.into_iter());
         Ok(plan)
@@ -370,4 +389,13 @@ fn rename(source: &Address, from: Prefix<'_>, to: Prefix<'_>) -> Result<Option<A
         if is_path { names::is_valid_path(&name) } else { names::is_full_coordinate(&name) };
     let target = if is_path { Address::Path(name) } else { Address::Coordinate(name) };
     Ok((is_valid && to.is_path.is_none_or(|wanted| wanted == is_path)).then_some(target))
+}
+
+/// The member `missed` of a report, which is absent if it would be empty.
+fn missed_shape(missed: BTreeMap<Place, Certainty>) -> Shape {
+    let is_present = missed.values().copied().max().unwrap_or(Certainty::No);
+    let listed = missed.into_iter().map(|(place, certainty)| {
+        (certainty, fields! { "p": place.phext, "coordinate": &place.address })
+    });
+    Shape::Set(listed.collect(), Order::Any).when(is_present, Shape::null())
 }

@@ -209,6 +209,9 @@ impl Call<'_> {
             (Verb::Read, _, Some(scroll)) => found(scroll, self.ttl_s(deadline)),
             // The text and the revision stay.
             (Verb::Touch(ttl_s), _, Some(_)) => {
+                if deadline.is_none() && *ttl_s > 0 {
+                    self.effect.dooms_at = Some(self.revision());
+                }
                 let deadline = self.deadline(Lifetime::Seconds(*ttl_s), None, None);
                 self.effect.touches.insert(revision, deadline);
                 done(revision, self.ttl_s(deadline))

@@ -29,6 +29,7 @@ use crate::history::deleted_scrolls::Remembered;
 use crate::history::past::{Address, Past, Selection, Version};
 use crate::history::protection::Protection;
 use crate::keys::{self, ContentsKeys};
+use crate::scrolls::tenant_clock::TenantClock;
 
 /// Addresses that a step may examine for each scroll that it may change.
 const ADDRESSES_PER_SCROLL: u64 = 20;
@@ -47,8 +48,9 @@ pub(crate) struct Plan {
     pub(crate) counts: RangeCounts,
     /// The first scrolls in which an author's changes remain.
     pub(crate) kept: Vec<Difference>,
-    /// The first scrolls whose version from before an author's changes is lost or has expired.
+    /// See [`RangeProgress::missed`].
     pub(crate) missed: Vec<Difference>,
+    pub(crate) may_be_incomplete: bool,
     /// The change of the tenant's usage, in bytes.
     pub(crate) growth: i64,
     /// The highest `growth` after an item that needs more space.
@@ -161,6 +163,8 @@ pub(crate) struct Planner<'a> {
     restores_completely: bool,
     /// The moment of a restore, if it precedes the journal.
     uncovered: Option<At>,
+    /// Whether the author may have shortened the life of any scroll with a touch.
+    has_touch: bool,
 }
 
 impl<'a> Planner<'a> {
@@ -178,6 +182,7 @@ impl<'a> Planner<'a> {
             is_missed: false,
             restores_completely,
             uncovered: None,
+            has_touch: false,
         }
     }
 
@@ -199,6 +204,11 @@ impl<'a> Planner<'a> {
                 return Ok(Err((State::HistoryDropped, None)));
             }
             self.uncovered = Some(moment);
+        }
+        if op.undoes_completely && !op.authors.is_empty() {
+            plan.may_be_incomplete = self.uncovered.is_some();
+            let clock = TenantClock::read(past.view, past.group, past.tenant)?;
+            self.has_touch = clock.has_touch(&op.authors, progress.at);
         }
         let Some((pattern, rename)) = parse(op, progress) else {
             return Ok(Err((State::NoSource, None)));
@@ -290,7 +300,11 @@ impl<'a> Planner<'a> {
             Some(rename) => self.transfer(at, rename)?,
             None if !past.matches(pattern, at)? => Decision::Skip,
             None if pattern.matches_by_accident(&past.coordinate(at.key)?) => Decision::Skip,
-            None if is_restore => self.restore(at, pattern)?,
+            None if is_restore => {
+                let decision = self.restore(at, pattern)?;
+                self.is_missed |= self.has_touch && self.leaves_to_expiry(at, &decision)?;
+                decision
+            }
             None => Decision::Change(self.item(at, None)?),
         };
         // A restore skips a scroll that was deleted after `until`, but its pattern selects it.
@@ -304,6 +318,18 @@ impl<'a> Planner<'a> {
             return Ok(self.of_one_kind(&past.coordinate(at.key)?, decision, kinds));
         }
         Ok(decision)
+    }
+
+    /// Whether a restore leaves a scroll with a deadline, or deleted by one since its moment.
+    fn leaves_to_expiry(&self, at: &Address<'_>, decision: &Decision) -> Result<bool, StateError> {
+        Ok(match (decision, at.header, at.newest) {
+            (Decision::Change(item), ..) => item.expires_ms > 0,
+            (_, Some(header), _) => header.expires_ms > 0,
+            (_, None, Some(last)) if last.until > self.progress.at => {
+                self.past.changes.details(last.until)?.is_some_and(|it| it.cause() == Cause::Expiry)
+            }
+            _ => false,
+        })
     }
 
     /// Keeps an operation to either paths or coordinates. It is refused if the check finds both.

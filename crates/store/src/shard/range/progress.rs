@@ -132,6 +132,7 @@ fn check_plan(step: &Step<'_>, plan: &Plan, progress: &mut RangeProgress) -> Sta
 
 /// Most scrolls are listed by the check. Clients may change further ones between two jobs.
 fn list_kept(plan: &Plan, progress: &mut RangeProgress) {
+    progress.may_be_incomplete |= plan.may_be_incomplete;
     for (found, list) in [(&plan.kept, &mut progress.kept), (&plan.missed, &mut progress.missed)] {
         for scroll in found {
             let mut listed = list.iter().map(|it| (&it.phext, &it.coordinate));

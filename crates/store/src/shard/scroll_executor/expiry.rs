@@ -59,6 +59,10 @@ impl ScrollExecutor {
         let expires_ms = self.clocks.deadline(tenant, op, Some(before))?;
         if expires_ms != before.expires_ms {
             self.clocks.record(tenant, expires_ms)?;
+            let shortens = expires_ms > 0 && !(1..expires_ms).contains(&before.expires_ms);
+            if shortens && self.format().has(Feature::CompleteUndo) {
+                self.clocks.add_touch(run.command, self.tenants.get(run.tenant).revision)?;
+            }
             let after = ScrollMeta { expires_ms, ..before };
             let scroll = self.scrolls.append(slot, after, &Bytes::new());
             if let Some(undo) = &mut run.undo {
