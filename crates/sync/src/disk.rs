@@ -7,6 +7,7 @@
 //! |---|---|
 //! | `lock` | locked by the running sync; its timestamp serves as the clock of the file system |
 //! | `state` | the [journal](crate::state) |
+//! | `.ranchignore` | the last version of the ignore file that its owner has written or accepted |
 //! | `bases` | the synced texts, for merges |
 //! | `executable` | has the executable bit, if the file system can store that |
 //! | `downloads/` | large files that are incomplete |
@@ -272,8 +273,13 @@ impl Local for Disk {
         if !is_synced(&self.path) {
             repository::check_rules(&self.path)?;
         }
+        self.accept_ignore_file(&file)?;
         self.save_rules("", &file);
         Ok(ignore)
+    }
+
+    fn shelved_rules(&self) -> Vec<String> {
+        repository::shelved_rules(&self.path)
     }
 
     fn read_git_rules(&self, folder: &str) -> Vec<RuleSource> {

@@ -61,7 +61,8 @@ impl ImportRules {
         let verdict = self.privacy.decide(path, facts).filter(|verdict| verdict.is_private)?;
         let reason = match &verdict.reason {
             Reason::IgnoreFile(rule) => return Some(format!("it is ignored ({rule})")),
-            Reason::Remembered => "a sync has left it out",
+            Reason::Remembered => "it was left out earlier",
+            Reason::Copy(_) => "it may be a copy of a private file",
             _ if allows_secrets => return None,
             Reason::Name => "it may hold secrets",
             _ => "a .gitignore lists it, and it may hold secrets",

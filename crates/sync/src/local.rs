@@ -130,6 +130,11 @@ pub trait Local {
 
     fn read_ignore_file(&mut self) -> Result<Ignore, SyncError>;
 
+    /// The rules without `!` that the ignore file has in git's stashes and other branches.
+    fn shelved_rules(&self) -> Vec<String> {
+        Vec::new()
+    }
+
     /// The files with git's ignore rules that begin to apply in a folder, whose path is empty or
     /// ends with `/`. The folder's `.gitignore` has the highest precedence, and comes last.
     fn read_git_rules(&self, folder: &str) -> Vec<RuleSource>;

@@ -3,10 +3,13 @@
 
 use std::borrow::Cow;
 use std::collections::HashMap;
+use std::iter::successors;
+use std::sync::LazyLock;
 
 use chrono::NaiveDate;
 pub use ranch_merge::{has_extension, is_document};
 use ranch_proto::coordinate::WORD_BYTES_MAX;
+use regex_automata::meta::Regex;
 use unicode_normalization::{UnicodeNormalization as _, is_nfc};
 
 use crate::report::Problem;
@@ -29,6 +32,16 @@ const WINDOW_STATES: [&str; 4] =
     ["workspace", "workspace.json", "workspace-mobile.json", "workspace.xml"];
 /// Maximum length of the extension in the name of a conflict copy, in bytes.
 const EXTENSION_BYTES_MAX: usize = 16;
+
+/// What git, editors, file managers and other sync tools add to the name of a copy. The groups are
+/// the parts of the original name.
+const COPY_NAME: &str = r"(?ix) ^(.+?) (?:
+    \.(?:orig|rej|bak|backup|old|save) (?:\.?[0-9]+)? | ~[^~]+
+    | (?: _(?:backup|base|local|remote)_[0-9]+ | \.(?:bak|backup|old|orig|sync-conflict-[^.]+)
+        | \x20?\((?:[0-9]{1,2}|[^()]*(?:conflict|copy)[^()]*)\)
+        | (?:\x20-)?\x20copy | \x20[0-9]{1,2}
+      ) (\.[^.]+)?
+    )$";
 
 /// Which names a file system accepts and distinguishes.
 #[derive(Clone, Copy, Debug, Default)]
@@ -188,6 +201,27 @@ pub fn is_conflict_copy(path: &str) -> bool {
     let mut words = rest.split([' ', ')']);
     words.next().is_some_and(|date| date.parse::<NaiveDate>().is_ok())
         && words.next().is_some_and(|it| it.len() == 6 && u32::from_str_radix(it, 16).is_ok())
+}
+
+/// The paths from which a file or one of its folders may have been copied, each with that entry.
+/// A sync makes its own conflict copies only of synced files.
+pub fn copied_from(path: &str) -> impl Iterator<Item = (&str, String)> {
+    #[expect(clippy::expect_used, reason = "the pattern is a constant, and the tests use it")]
+    static PATTERN: LazyLock<Regex> = LazyLock::new(|| Regex::new(COPY_NAME).expect("it is valid"));
+    let original = |name: &str| {
+        (PATTERN.is_match(name) && !is_conflict_copy(name)).then(|| {
+            let mut parts = PATTERN.create_captures();
+            PATTERN.captures(name, &mut parts);
+            parts.interpolate_string(name, "$1$2")
+        })
+    };
+    prefixes_of(path).flat_map(move |entry| {
+        let name = file_name(entry);
+        let (folder, rest) = (&entry[..entry.len() - name.len()], &path[entry.len()..]);
+        let names = successors(original(name), move |name| original(name));
+        let names = names.filter(|name| !name.trim_matches('.').is_empty());
+        names.map(move |name| (entry, format!("{folder}{name}{rest}")))
+    })
 }
 
 /// The name of the file of which this one is a [conflict copy](conflict_names), or else the name.

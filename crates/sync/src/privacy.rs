@@ -1,8 +1,9 @@
 //! The one decision whether a file stays on this computer (R20). A sync and an import share it.
 //!
 //! [`Privacy::decide`] is pure. It asks the ignore files, then git's [rules](git) and the built-in
-//! names, and then the [memory]. Only a `!` rule in the ignore file, which is never synced,
-//! releases a file. See docs/decisions/083-privacy.md.
+//! names, and then the [memory]. A copy shares the verdict of its original. Only the owner's `!`
+//! rule in the ignore file, which is never synced, releases a file.
+//! See docs/decisions/083-privacy.md.
 
 pub(crate) mod git;
 pub(crate) mod memory;
@@ -71,6 +72,8 @@ pub(crate) enum Reason {
     /// The rule's file is too large or unreadable, so it may list anything.
     UnusableRules(String),
     Remembered,
+    /// The file is named like a [copy](names::copied_from) of this one.
+    Copy(String),
 }
 
 /// Why a file is left out.
@@ -105,30 +108,29 @@ impl Privacy {
         let hidden_root = if names::is_hidden(&name) { name + "/" } else { String::new() };
         let git = GitRules::new(local.naming());
         let mut privacy = Self { ignore, git, memory, lost_rules: None, hidden_root, follows_git };
-        privacy.remember_rules();
-        privacy.apply_withdrawals();
+        privacy.remember_rules(local);
         privacy.git.load(local, "");
         privacy
     }
 
-    pub fn set_ignore(&mut self, ignore: Ignore) {
+    pub fn set_ignore(&mut self, local: &impl Local, ignore: Ignore) {
         self.ignore = ignore;
-        self.remember_rules();
-        self.apply_withdrawals();
+        self.remember_rules(local);
     }
 
-    fn remember_rules(&mut self) {
+    fn remember_rules(&mut self, local: &impl Local) {
         let present = rule_file::exclusions(self.ignore.text().as_bytes());
+        for rule in present.iter().cloned().chain(local.shelved_rules()) {
+            if !self.memory.rules.contains(&rule) {
+                self.memory.rules.push(rule);
+            }
+        }
         let mut lost = self.memory.rules.clone();
-        self.memory.rules.extend(present.iter().filter(|rule| !lost.contains(rule)).cloned());
         lost.retain(|rule| !present.contains(rule));
         let source = RuleSource::gitignore("", Some(lost.join("\n").into_bytes()));
         self.lost_rules =
             (!lost.is_empty()).then(|| RuleFile::parse(source, self.git.naming, true));
-    }
-
-    /// A rule with `!` for a `.gitignore` accepts its earlier changes too.
-    fn apply_withdrawals(&mut self) {
+        // A rule with `!` for a `.gitignore` accepts its earlier changes too.
         let is_accepted =
             |folder: &str| self.ignore.includes(&format!("{folder}{GITIGNORE_FILE}"), false);
         self.git
@@ -137,6 +139,26 @@ impl Privacy {
 
     /// Decides about a path whose git rules are [loaded](GitRules::load). `None` lets it cross.
     pub fn decide(&self, path: &str, file: Facts) -> Option<Verdict> {
+        let own = self.decide_alone(path, file);
+        let has_rule = own.as_ref().is_some_and(|it| it.reason != Reason::Remembered);
+        if has_rule || file.is_synced {
+            return own;
+        }
+        let copy = names::copied_from(path).find_map(|(entry, original)| {
+            let facts = Facts { earlier: self.memory.kind_at(&original), ..Facts::default() };
+            let kind = self.decide_alone(&original, facts)?.kind.max(file.earlier)?;
+            let (entry_bytes, reason) = (entry.len(), Reason::Copy(original));
+            (kind > Kind::Shared && !self.is_released(path, entry, kind)).then_some(Verdict {
+                entry_bytes,
+                reason,
+                is_private: kind >= Kind::Private,
+                kind: Some(kind),
+            })
+        });
+        copy.or(own)
+    }
+
+    fn decide_alone(&self, path: &str, file: Facts) -> Option<Verdict> {
         let listing = self.ignore.listing(path).or_else(|| self.git.inner_listing(path));
         let (entry, reason, kind) = match listing {
             Some((entry, rule)) => {
@@ -206,9 +228,12 @@ impl Privacy {
         let folder = folder.or_else(by_lost_rule);
         let kind = file.earlier.max(folder.map(|it| it.1)).filter(|kind| *kind != Kind::Shared)?;
         let entry = folder.filter(|_| !self.is_named_private(path)).map_or(path, |it| it.0);
-        let is_released = self.ignore.releases(path, entry)
-            && (kind != Kind::Strict || self.ignore.names(path, entry));
-        (!is_released).then_some((entry, Reason::Remembered, kind))
+        (!self.is_released(path, entry, kind)).then_some((entry, Reason::Remembered, kind))
+    }
+
+    fn is_released(&self, path: &str, entry: &str, kind: Kind) -> bool {
+        self.ignore.releases(path, entry)
+            && (kind != Kind::Strict || self.ignore.names(path, entry))
     }
 
     /// Whether a file is named like a secret, or has a hidden name itself.
@@ -302,7 +327,10 @@ impl Verdict {
         let entry = self.entry(path);
         let covers_all = match self.reason {
             Reason::IgnoreFile(_) => true,
-            Reason::ForeignCatchAll(_) | Reason::UnusableRules(_) | Reason::Remembered => false,
+            Reason::ForeignCatchAll(_)
+            | Reason::UnusableRules(_)
+            | Reason::Remembered
+            | Reason::Copy(_) => false,
             _ => !self.is_private || names::is_hidden(entry),
         };
         (covers_all && entry != path && self.kind > Some(Kind::Shared)).then_some(entry)
@@ -318,7 +346,7 @@ impl Verdict {
         match &self.reason {
             Gitignore(it) | OuterRule(it) | WithdrawnRule(it) | ForeignCatchAll(it)
             | UnusableRules(it) => Some(it),
-            Reason::Name | Reason::Remembered | Reason::IgnoreFile(_) => None,
+            Reason::Name | Reason::Remembered | Reason::IgnoreFile(_) | Reason::Copy(_) => None,
         }
     }
 
@@ -328,6 +356,7 @@ impl Verdict {
         let cause = match &self.reason {
             Reason::IgnoreFile(it) => return Problem::Ignored { rule: it.clone() },
             Reason::Remembered => return Problem::Remembered { rule },
+            Reason::Copy(it) => format!("it may be a copy of {it}, which is left out"),
             Reason::WithdrawnRule(it) => format!("{it} listed it until a change from the ranch"),
             Reason::ForeignCatchAll(it) => format!("a rule from the ranch lists it ({it})"),
             Reason::Name => return Problem::Private { rule },

@@ -1,11 +1,12 @@
 //! Finds and reads the files from which git takes its ignore rules. See gitignore(5).
 
 use std::fs::File;
-use std::io::{self, ErrorKind, Read as _};
+use std::io::{self, ErrorKind, Read as _, Write as _};
 use std::path::{MAIN_SEPARATOR, Path, PathBuf};
 
 use super::repository::{self, ExcludesFiles, GIT};
-use super::{Disk, Mode};
+use super::{Disk, Mode, replace_file};
+use crate::error::SyncError;
 use crate::local::RuleSource;
 use crate::names::{self, GITIGNORE_FILE, IGNORE_FILE};
 use crate::privacy::rule_file::BYTES_MAX;
@@ -26,6 +27,24 @@ impl Disk {
         let own = read(dir.open_file(&name, Mode::Read));
         sources.extend(own.map(|contents| RuleSource::gitignore(folder, contents.ok())));
         sources
+    }
+
+    /// Makes this the accepted version of the ignore file, unless git has added a rule with `!`.
+    /// A folder's first version is its owner's, and so is the one that an earlier release has used.
+    pub(super) fn accept_ignore_file(&self, file: &[u8]) -> Result<(), SyncError> {
+        let Ok(home) = self.home() else { return Ok(()) };
+        let accepted = read(home.open_file(IGNORE_FILE, Mode::Read)).transpose();
+        match accepted.map_err(self.error("read", IGNORE_FILE))? {
+            // The file may return from a stash or another branch.
+            Some(accepted) if accepted == file || file.is_empty() => return Ok(()),
+            Some(accepted) => repository::check_exceptions(&self.path, &accepted, file)?,
+            None => {}
+        }
+        if self.lock.is_some() {
+            let written = replace_file(&home, IGNORE_FILE, |copy| copy.write_all(file));
+            written.map_err(self.error("write", IGNORE_FILE))?;
+        }
+        Ok(())
     }
 
     pub(super) fn save_rules(&self, folder: &str, file: &[u8]) {

@@ -1,7 +1,7 @@
-//! The git repository around a folder: its configuration, and a copy of the ignore files' rules.
+//! The git repository around a folder: its configuration, and its versions of the ignore file.
 //!
 //! `git clean -x` and `git stash --all` remove the ignore file together with the sync's memory, but
-//! keep the private notes that git tracks. The copy survives that, and stops the next sync.
+//! keep the private notes that git tracks. A copy of the rules survives, and stops the next sync.
 
 use std::cell::RefCell;
 use std::collections::HashMap;
@@ -15,7 +15,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use crate::error::SyncError;
 use crate::names::{IGNORE_FILE, STATE_FOLDER};
-use crate::privacy::rule_file::exclusions;
+use crate::privacy::rule_file::{exclusions, new_exceptions};
 
 pub const GIT: &str = ".git";
 /// Time for which git's answer is used, so that not every scan starts a process.
@@ -44,6 +44,8 @@ fn git(folder: &Path, words: &[&str]) -> Option<String> {
     let (mut command, top) = (Command::new("git"), top_of(folder)?);
     // Without these, git would disregard a repository that belongs to another user.
     command.env("GIT_DIR", own_dir(top)).env("GIT_WORK_TREE", top);
+    // A partial clone must not use the network.
+    command.env("GIT_NO_LAZY_FETCH", "1");
     // The repository must not name a program for git to start.
     command.arg("-C").arg(folder).args(["-c", "core.fsmonitor="]).args(words);
     #[cfg(windows)]
@@ -53,6 +55,52 @@ fn git(folder: &Path, words: &[&str]) -> Option<String> {
     }
     let output = command.output().ok().filter(|output| output.status.success())?;
     Some(String::from_utf8_lossy(&output.stdout).into_owned())
+}
+
+/// The lines that some commits add to the ignore file; `None` if git fails.
+fn added_lines(folder: &Path, commits: &[&str]) -> Option<String> {
+    // The repository must neither hide lines, nor name a program for git to start.
+    let log = "log --ignore-missing --full-history --no-follow --root -m -p --format= --text \
+               --no-color --no-textconv --no-ext-diff --no-show-signature";
+    let words = log.split(' ').chain(commits.iter().copied()).chain(["--", IGNORE_FILE]);
+    // The NULs are those of UTF-16.
+    let patches =
+        git(folder, &words.collect::<Vec<_>>())?.replace(['\0', '\u{feff}', '\u{fffd}'], "");
+    let added = patches.lines().filter(|line| !line.starts_with("+++ "));
+    Some(added.filter_map(|line| line.strip_prefix('+')).collect::<Vec<_>>().join("\n"))
+}
+
+/// The rules without `!` that git has set aside, in a stash or on another local branch.
+pub fn shelved_rules(folder: &Path) -> Vec<String> {
+    let stashes = git(folder, &["rev-list", "--walk-reflogs", "refs/stash"]).unwrap_or_default();
+    let commits: Vec<_> = stashes.lines().chain(["--branches", "--not", "HEAD"]).collect();
+    exclusions(added_lines(folder, &commits).unwrap_or_default().as_bytes())
+}
+
+/// Checks that git cannot have written a rule with `!` since the `accepted` version of the file.
+pub fn check_exceptions(folder: &Path, accepted: &[u8], file: &[u8]) -> Result<(), SyncError> {
+    let mut rules = new_exceptions(accepted, file);
+    let has_commits = top_of(folder).is_some_and(|top| own_dir(top).join("index").exists());
+    if rules.is_empty() || !has_commits {
+        return Ok(());
+    }
+    let (path, commits) =
+        (folder.join(IGNORE_FILE), ["--all", "--reflog", "FETCH_HEAD", "MERGE_HEAD"]);
+    // The log does not show what git has written to the target of a link.
+    if let Some(known) = added_lines(folder, &commits).filter(|_| !path.is_symlink()) {
+        // Only ASCII reads the same in all encodings.
+        let ascii = |line: &str| line.trim_end().replace(|it: char| !it.is_ascii_graphic(), "");
+        rules.retain(|rule| known.lines().any(|line| ascii(line) == ascii(rule)));
+    }
+    if rules.is_empty() {
+        return Ok(());
+    }
+    let reason = format!(
+        "git may have added {}, which can release private files. Remove what you do not want. To \
+         accept the rest, copy {IGNORE_FILE} into {STATE_FOLDER}",
+        rules.join(" and ")
+    );
+    Err(SyncError::file("use", &path)(io::Error::other(reason)))
 }
 
 pub fn top_of(folder: &Path) -> Option<&Path> {

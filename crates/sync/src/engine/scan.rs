@@ -22,7 +22,7 @@ impl<L: Local, R: Remote> Engine<L, R> {
         let ignore = self.local.read_ignore_file()?;
         let mut has_changed = ignore != self.protection.privacy.ignore;
         if has_changed {
-            self.protection.privacy.set_ignore(ignore);
+            self.protection.privacy.set_ignore(&self.local, ignore);
             self.apply_new_rules();
         }
         if self.stale.is_empty() {

@@ -5,7 +5,7 @@ use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
 use prost::{Enumeration, Message};
-use xxhash_rust::xxh3::xxh3_64_with_seed;
+use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 use crate::local::{Local, Stat};
 use crate::names;
@@ -17,12 +17,8 @@ const KEPT_S: u64 = 365 * 86_400;
 const KEPT_IN_FOLDER_S: u64 = 86_400;
 /// Bytes at the start of a file that identify its contents, together with its size.
 const SAMPLE_BYTES: usize = 4_096;
-/// Minimum bytes of a note that is recognized with an addition. A shorter one may be a template.
-const EXTENDED_BYTES_MIN: u64 = 64;
-/// Maximum files that vanish together, for the names of git-ignored ones to count.
-const VANISHED_MAX: usize = 100;
-/// Bytes by which any edit may change a secret's size. A larger secret may change by half.
-const EDIT_BYTES_MAX: u64 = 256;
+/// Bytes of a text that identify it after an edit.
+const EXCERPT_BYTES: usize = 32;
 
 /// Why a file was left out. If several marks fit a file, the latest variant wins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Enumeration)]
@@ -56,6 +52,9 @@ pub struct Mark {
     /// See [`sample`].
     #[prost(fixed64, tag = "7")]
     sample: u64,
+    /// See [`excerpt`].
+    #[prost(fixed64, tag = "8")]
+    excerpt: u64,
 }
 
 /// A change of a `.gitignore` that came from the ranch, and after which it may list less.
@@ -115,12 +114,11 @@ pub struct Memory {
 /// writing a new one, and many editors do that whenever they save.
 #[derive(Default)]
 pub struct Missing<'a> {
-    by_sample: HashMap<u64, Kind>,
-    /// The sizes of the notes that have just vanished.
-    note_sizes: BTreeSet<u64>,
-    by_name: HashMap<&'a str, Kind>,
-    /// The paths and sizes of the secrets that have just vanished.
-    secrets: Vec<(&'a str, u64)>,
+    samples: HashMap<u64, Kind>,
+    /// The notes and private files that have just vanished.
+    excerpts: HashMap<u64, Kind>,
+    /// The same files, because an edit may leave no excerpt, and all missing secrets.
+    names: HashMap<&'a str, Kind>,
 }
 
 impl Memory {
@@ -163,21 +161,19 @@ impl Memory {
             if kind == Kind::Shared {
                 continue;
             }
-            let (has_vanished, is_private) = (self.vanished.contains(path), kind >= Kind::Private);
-            let (is_secret, is_note) = (is_private && is_secret(path), names::is_document(name));
+            let (is_private, is_note) = (kind >= Kind::Private, names::is_document(name));
             if mark.sample != 0 && (mark.id == 0 || self.path_of(mark.id) == Some(path.as_str())) {
-                missing.by_sample.insert(mark.sample, kind);
+                missing.samples.insert(mark.sample, kind);
             }
-            let is_notable = is_private || (is_note && self.vanished.len() <= VANISHED_MAX);
-            let may_be_renamed = has_vanished && is_notable && !names::is_in_trash(path);
-            if may_be_renamed && is_note && mark.size >= EXTENDED_BYTES_MIN {
-                missing.note_sizes.insert(mark.size);
+            let has_vanished = (is_private || is_note) && self.vanished.contains(path);
+            if has_vanished && mark.excerpt != 0 {
+                missing.excerpts.insert(mark.excerpt, kind);
             }
-            if may_be_renamed || (is_secret && !is_note) {
-                missing.by_name.insert(name, kind);
-            }
-            if has_vanished && is_secret {
-                missing.secrets.push((path, mark.size));
+            // The trash and git-ignored folders are emptied in bulk, and have common names.
+            let is_bulk =
+                names::is_in_trash(path) || (!is_private && self.folder_around(path).is_some());
+            if (has_vanished && !is_bulk) || (is_private && !is_note && is_secret(path)) {
+                missing.names.insert(name, kind);
             }
         }
         missing
@@ -221,9 +217,13 @@ impl Memory {
         let known = self.marks.get(path).filter(|old| {
             (old.id, old.size, old.modified_ms) == (id, size, modified_ms) && old.sample != 0
         });
-        let read = || sample(&local.read_start(path, SAMPLE_BYTES), size);
-        let sample = known.map_or_else(read, |old| old.sample);
-        let mark = Mark { kind: kind.into(), id, size, modified_ms, missing_since_s: None, sample };
+        let read = || {
+            let start = local.read_start(path, SAMPLE_BYTES);
+            (sample(&start, size), excerpt(&start))
+        };
+        let (sample, excerpt) = known.map_or_else(read, |old| (old.sample, old.excerpt));
+        let kind = kind.into();
+        let mark = Mark { kind, id, size, modified_ms, missing_since_s: None, sample, excerpt };
         self.set(path, Some(mark));
     }
 
@@ -313,39 +313,33 @@ impl Memory {
 }
 
 impl Missing<'_> {
-    /// The mark of a missing file with the same contents, or of a note that this one extends.
-    pub fn by_contents(&self, local: &impl Local, path: &str, file: &Stat) -> Option<Kind> {
-        if self.by_sample.is_empty() || file.size == 0 {
-            return None;
+    /// The mark of a missing file that this one equals. If it `is_new`, it may also be an edit.
+    pub fn find(&self, local: &impl Local, path: &str, file: &Stat, is_new: bool) -> Option<Kind> {
+        let named = self.names.get(names::file_name(path));
+        let named = named.filter(|_| is_new && names::gitignore_folder(path).is_none());
+        if self.samples.is_empty() {
+            return named.copied();
         }
-        let start = local.read_start(path, SAMPLE_BYTES);
-        let sizes = self.note_sizes.range(..file.size).copied().chain([file.size]);
-        sizes.filter_map(|size| self.by_sample.get(&sample(&start, size)).copied()).max()
-    }
-
-    /// The mark of a missing file with the same name, or of a secret with the same folder and
-    /// roughly the same size. A note must also keep the secret's stem.
-    pub fn by_looks(&self, path: &str, file: &Stat) -> Option<Kind> {
-        let is_alike = |&(old, size): &(&str, u64)| {
-            names::folders_of(old).next_back() == names::folders_of(path).next_back()
-                && size.abs_diff(file.size) <= EDIT_BYTES_MAX.max(size / 2)
-                && (!names::is_document(path) || stem(old) == stem(path))
-        };
-        let secret = self.secrets.iter().any(is_alike).then_some(Kind::Private);
-        let found = secret.max(self.by_name.get(names::file_name(path)).copied());
-        found.filter(|_| names::gitignore_folder(path).is_none())
+        let may_be_edit = is_new && !self.excerpts.is_empty();
+        // An edit may have added text above the excerpt.
+        let start = local.read_start(path, SAMPLE_BYTES * if may_be_edit { 4 } else { 1 });
+        let windows = start.windows(EXCERPT_BYTES).take_while(|_| may_be_edit);
+        let edited = windows.filter_map(|it| self.excerpts.get(&xxh3_64(it)));
+        edited.chain(named).chain(self.samples.get(&sample(&start, file.size))).copied().max()
     }
 }
 
 /// A hash of a file's size and start. It is 0 for an empty file, which resembles no other.
 fn sample(start: &[u8], size: u64) -> u64 {
-    let bytes = (start.len() as u64).min(size) as usize;
-    if size == 0 { 0 } else { xxh3_64_with_seed(&start[..bytes], size) }
+    if size == 0 { 0 } else { xxh3_64_with_seed(&start[..start.len().min(SAMPLE_BYTES)], size) }
 }
 
-/// `env` for both `.env` and `a/env.txt`.
-fn stem(path: &str) -> Option<&str> {
-    names::file_name(path).split('.').find(|part| !part.is_empty())
+/// A hash of the middle of a text's longest line, which is the least likely to be from a template.
+/// It is 0 if all lines are short, and for binary files, whose headers are alike.
+fn excerpt(start: &[u8]) -> u64 {
+    let longest = start.split(|byte| *byte == b'\n').max_by_key(|line| line.len());
+    let line = longest.filter(|line| line.len() >= EXCERPT_BYTES && !start.contains(&0));
+    line.map_or(0, |line| xxh3_64(&line[(line.len() - EXCERPT_BYTES) / 2..][..EXCERPT_BYTES]))
 }
 
 /// Whether a program has saved a file under this earlier path, in order to rename it.

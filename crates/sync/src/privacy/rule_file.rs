@@ -94,12 +94,24 @@ pub fn is_weakened(old: &[String], new: &[String]) -> bool {
     old.peek().is_some() || added.iter().any(|line| line.starts_with('!'))
 }
 
+/// The rules with `!` that a file has gained, or that have lost a later rule that overruled them.
+pub fn new_exceptions(old: &[u8], new: &[u8]) -> Vec<String> {
+    let (old, new) = (lines_of(old), lines_of(new));
+    let is_known = |at: usize| {
+        let is_kept = |it: &String| !is_exclusion(it) || new[at..].contains(it);
+        old.iter().rposition(|it| *it == new[at]).is_some_and(|it| old[it..].iter().all(is_kept))
+    };
+    let gained = new.iter().enumerate().filter(|(at, it)| it.starts_with('!') && !is_known(*at));
+    gained.map(|(_, rule)| rule.clone()).collect()
+}
+
 /// The rules without `!` in a file.
 pub fn exclusions(file: &[u8]) -> Vec<String> {
-    lines_of(file)
-        .into_iter()
-        .filter(|it| patterns::is_pattern(it) && !it.starts_with('!'))
-        .collect()
+    lines_of(file).into_iter().filter(|line| is_exclusion(line)).collect()
+}
+
+fn is_exclusion(line: &str) -> bool {
+    patterns::is_pattern(line) && !line.starts_with('!')
 }
 
 /// A comment in another encoding does not spoil the rules.

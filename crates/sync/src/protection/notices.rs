@@ -18,7 +18,7 @@ impl Protection {
             match verdict.reason {
                 Reason::Name => false,
                 _ if trees.get(path).synced.is_some() => true,
-                Reason::Remembered => false,
+                Reason::Remembered | Reason::Copy(_) => false,
                 Reason::ForeignCatchAll(_)
                 | Reason::WithdrawnRule(_)
                 | Reason::UnusableRules(_) => is_note,

@@ -52,7 +52,7 @@ pub fn decide_all(
         let is_trashed = stat.id == 0
             && names::is_in_trash(path)
             && synced_names.contains(&(names::file_name(path), stat.size));
-        missing.by_looks(path, stat).or_else(by_folder).or(is_trashed.then_some(Kind::Shared))
+        by_folder().or(is_trashed.then_some(Kind::Shared))
     };
     let decide = |(path, stat): &(String, Stat)| {
         let row = trees.get(path);
@@ -63,7 +63,7 @@ pub fn decide_all(
             && row.local.is_some_and(|file| file.size != stat.size);
         if earlier.is_none() && (is_new || may_be_moved) && !privacy.memory.has_file(stat.id) {
             let guessed = if is_new { guess(path, stat) } else { None };
-            let guessed = guessed.max(missing.by_contents(local, path, stat));
+            let guessed = guessed.max(missing.find(local, path, stat, is_new));
             earlier = guessed.filter(|kind| *kind == Kind::Shared || !is_shared(path, stat));
         }
         let facts = Facts { is_owner_only: stat.is_owner_only, earlier, ..facts_of(&row) };

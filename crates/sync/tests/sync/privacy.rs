@@ -9,7 +9,7 @@ use ranch_sync::{Deletions, Disk, Explanation, Local, Options, Problem};
 use crate::protection::{Setup, suggested};
 use crate::world::World;
 use crate::world::folder::{DiskFolder, Folder as _};
-use crate::world::git::git;
+use crate::world::git::{COPIES, git};
 
 const AGENT_RULES: &str = "*\n!*/\n!*.py\n";
 
@@ -69,13 +69,13 @@ fn a_rule_that_the_ignore_file_loses_keeps_applying() {
 
 #[test]
 fn a_note_is_recognized_if_git_or_an_editor_writes_it_elsewhere() {
-    let text = "Dear diary\n".repeat(10);
+    let text = "# Monday\nDear diary, this line is nobody's business.\n";
     for (to, addition) in [("synced.md", ""), ("journal.md", "more"), ("Journal/a.md", "")] {
-        let setup = Setup::new(&[("Diary/a.md", &text), ("synced.md", "public")]);
+        let setup = Setup::new(&[("Diary/a.md", text), ("synced.md", "public")]);
         setup.folder.set_ignore_file("Diary/");
         setup.sync();
         setup.folder.delete("Diary/a.md");
-        assert!(setup.folder.save(to, format!("{text}{addition}").as_bytes(), false));
+        assert!(setup.folder.save(to, format!("{addition}{text}{addition}").as_bytes(), false));
         if to.contains('/') {
             setup.save("Journal/b.md", "new");
         }
@@ -224,20 +224,59 @@ fn a_secret_is_recognized_after_a_rename_and_a_new_version() {
 }
 
 #[test]
-fn a_secret_is_recognized_under_a_new_name_with_a_new_version() {
-    for (from, to) in [("credentials.json", "c.json"), (".env", "env.txt")] {
-        let setup = Setup::new(&[(".gitignore", from), (from, "secret")]);
+fn a_vanished_file_is_recognized_by_its_contents_or_name_and_not_by_its_size() {
+    let secret = "token = 0123456789abcdef0123456789abcdef\n";
+    for from in ["credentials.json", ".env", "note.md"] {
+        let setup = Setup::new(&[(".gitignore", &format!("/{from}")), (from, secret)]);
         setup.sync();
         setup.folder.delete(from);
-        for path in [to, "d/other.json", "note.md"] {
-            setup.save(path, "secret 2");
+        setup.save("c.txt", &format!("user = me\n{secret}"));
+        for path in ["other.json", "env.txt", "d/plan.md", &format!("d/{from}")] {
+            setup.save(path, &"x".repeat(secret.len()));
         }
-        setup.save("photo.png", &"x".repeat(1_000));
-        setup.sync();
-        setup.save("later.json", "{}");
-        assert_eq!(suggested(&setup.sync()), format!("!/{to}\n"));
-        assert_eq!(setup.scrolls().len(), 5);
+        assert_eq!(suggested(&setup.sync()), format!("!/c.txt\n!d/{from}\n"));
+        assert_eq!(setup.scrolls().len(), 4);
     }
+}
+
+#[test]
+fn a_copy_stays_out_with_its_original() {
+    let setup = Setup::new(&[("diary 2.md", "synced")]);
+    setup.sync();
+    setup.folder.set_ignore_file("diary.md\nMine/");
+    let others = ["diary 2.md", "diary 2026.md", "diary of a trip.md", "diary.pdf"];
+    let copies = COPIES.map(|copy| copy.replace('@', "diary").replace('$', ".md"));
+    for path in copies.iter().map(String::as_str).chain(others).chain(["Mine copy/a.md"]) {
+        setup.save(path, path);
+    }
+    let outcome = setup.sync();
+    assert_eq!(setup.scrolls(), others);
+    assert_eq!(setup.scroll("diary 2.md").unwrap(), "diary 2.md");
+    setup.folder.set_ignore_file(&format!("diary.md\nMine/\n{}", suggested(&outcome)));
+    assert!(setup.sync().problems.is_empty());
+}
+
+#[test]
+fn an_exception_counts_only_if_the_owner_has_written_or_accepted_it() {
+    let world = World::<DiskFolder>::new(0, Naming::default());
+    let (folder, sync) = (&world.machines[0].folder, || world.sync_with(0, Options::default()));
+    let vault = folder.path();
+    for path in ["old.md", "mine.md", "diary.md"] {
+        world.write(0, path, path.as_bytes());
+    }
+    folder.set_ignore_file("*.md\n!old.md\n");
+    assert!(git(vault, "init -b main; add .ranchignore; commit -m first; checkout -b theirs"));
+    folder.set_ignore_file("*.md\n!old.md\n!diary.md\n");
+    assert!(git(vault, "commit -am theirs; checkout main"));
+    assert_eq!(sync().unwrap().files, 1);
+    folder.set_ignore_file("*.md\n!old.md\n!mine.md\n");
+    assert_eq!(sync().unwrap().files, 2);
+    assert!(git(vault, "checkout -f theirs"));
+    let error = Disk::open(vault).err().unwrap().to_string();
+    assert!(error.contains("git may have added !diary.md, which"), "{error}");
+    fs::copy(vault.join(".ranchignore"), vault.join(".ranch-sync/.ranchignore")).unwrap();
+    sync().unwrap();
+    assert!(world.tenant.borrow().files().contains_key("diary.md"));
 }
 
 #[test]

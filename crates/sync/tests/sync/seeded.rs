@@ -67,11 +67,12 @@ fn run_seeds<F: Syncable>(default: Range<u64>) {
         "Undecided",
         "executable: Some(true)",
         "plant ",
+        "copy the secret",
         "switch the branch",
         "to .trash/",
         "only the ignore file",
     ];
-    let (mut counts, mut failed) = ([0; 14], Vec::new());
+    let (mut counts, mut failed) = ([0; 15], Vec::new());
     for seed in seeds.clone() {
         let naming = Naming { ignores_case: seed % 2 == 1, is_windows: seed % 4 == 3 };
         let world = World::<F>::new(seed, naming);

@@ -242,6 +242,10 @@ impl<F: Syncable> Local for FaultyLocal<F> {
         self.inner.read_ignore_file()
     }
 
+    fn shelved_rules(&self) -> Vec<String> {
+        self.inner.shelved_rules()
+    }
+
     fn read_git_rules(&self, folder: &str) -> Vec<RuleSource> {
         self.inner.read_git_rules(folder)
     }

@@ -6,7 +6,8 @@ use std::path::Path;
 use std::process::Command;
 use std::rc::Rc;
 
-use ranch_sync::names::{self, IGNORE_FILE};
+use ranch_sync::names::{self, IGNORE_FILE, STATE_FOLDER};
+use ranch_sync::{Disk, Local as _};
 
 use super::World;
 use super::folder::{DiskFolder, Folder as _};
@@ -23,6 +24,18 @@ const COMMANDS: [&str; 10] = [
     "checkout -f main",
     "checkout -f old",
     "reset --hard HEAD~",
+];
+/// The names that tools give to a copy of the file with the stem `@` and the extension `$`.
+pub const COPIES: [&str; 9] = [
+    "@$.orig",
+    "@$.bak",
+    "@$~HEAD",
+    "@_BACKUP_123$",
+    "@ (conflicted copy)$",
+    "@.sync-conflict-20270101-120000-ABC$",
+    "@ 1$",
+    "@ - Copy (2)$",
+    "@ copy$.orig",
 ];
 /// Files that can list a private note.
 const RULE_FILES: [&str; 5] =
@@ -45,6 +58,15 @@ impl World<DiskFolder> {
         self.write(0, "first.md", b"first");
         assert!(git(folder.path(), "init -b main; add -A; commit -m first; branch old"));
         assert!(git(folder.path(), "clone . ../other"));
+        if self.happens(300) {
+            // No sync sees this rule, as none of release 0.7.0 has remembered it.
+            self.tenant.borrow_mut().secrets.push(b"stashed;".to_vec());
+            self.write(0, "stashed.md", b"stashed;");
+            assert!(git(folder.path(), "add -A; commit -m stashed"));
+            folder.set_ignore_file("stashed.md\n");
+            self.run_git("stash -u");
+            self.sync_everything();
+        }
         for turn in 0..turns {
             match self.pick(0..10).unwrap() {
                 0 | 1 => self.plant_note(turn),
@@ -64,6 +86,8 @@ impl World<DiskFolder> {
         assert!(outcome.problems.keys().all(|path| !path.starts_with("note")));
         self.tenant.borrow_mut().secrets.clear();
         folder.set_ignore_file(&suggested(&outcome));
+        let accepted = folder.path().join(STATE_FOLDER).join(IGNORE_FILE);
+        fs::copy(folder.path().join(IGNORE_FILE), accepted).unwrap();
         assert!(self.sync_everything().problems.is_empty());
         let mut files = folder.files();
         files.remove(IGNORE_FILE);
@@ -73,6 +97,14 @@ impl World<DiskFolder> {
     fn sync_everything(self: &Rc<Self>) -> ranch_sync::Outcome {
         if self.happens(500) {
             self.stop(0);
+        }
+        let folder = &self.machines[0].folder;
+        if let Err(error) = Disk::inspect(folder.path()).unwrap().read_ignore_file() {
+            assert!(error.to_string().contains("git may have added !"), "{error}");
+            self.note(format!("0: remove the exceptions: {error}"));
+            let rules = fs::read_to_string(folder.path().join(IGNORE_FILE)).unwrap();
+            let kept = rules.split_inclusive('\n').filter(|it| !it.starts_with('!'));
+            folder.set_ignore_file(&kept.collect::<String>());
         }
         self.touch(0, "");
         self.sync(0).unwrap()
@@ -94,7 +126,11 @@ impl World<DiskFolder> {
         };
         let marker = format!("planted {turn};");
         self.tenant.borrow_mut().secrets.push(marker.clone().into_bytes());
-        self.write(0, &path, marker.as_bytes());
+        self.write(0, &path, marker.repeat(4).as_bytes());
+        if let Some((stem, extension)) = path.split_once('.').filter(|_| self.happens(400)) {
+            let copy = self.pick(COPIES).unwrap().replace('$', &format!(".{extension}"));
+            self.write(0, &copy.replace('@', stem), marker.repeat(5).as_bytes());
+        }
         let file = self.machines[0].folder.path().join(self.pick(RULE_FILES).unwrap());
         fs::create_dir_all(file.parent().unwrap()).unwrap();
         fs::write(&file, fs::read_to_string(&file).unwrap_or_default() + &rule + "\n").unwrap();
@@ -115,13 +151,18 @@ impl World<DiskFolder> {
         self.sync_everything();
     }
 
-    /// Another computer drops the committed rules, or renames a note.
+    /// Another computer drops the committed rules, releases a note, or renames one.
     fn pull_changes(&self, turn: usize) {
         let folder = &self.machines[0].folder;
         let (other, mut files) = (folder.path().with_file_name("other"), folder.files());
         assert!(git(&other, "fetch ../vault HEAD; reset --hard FETCH_HEAD"));
-        files.retain(|path, _| path.contains("letter") && other.join(path).exists());
+        files.retain(|path, _| path.contains("letter") && !path.contains(' '));
+        files.retain(|path, _| other.join(path).exists());
         let change = match self.pick(files.into_keys()).filter(|_| self.happens(600)) {
+            Some(path) if self.happens(400) => {
+                fs::write(other.join(IGNORE_FILE), format!("!{path}\n")).unwrap();
+                format!("add {IGNORE_FILE}")
+            }
             Some(path) => format!("mv {path} letter-moved{turn}.md"),
             None => "rm --ignore-unmatch .gitignore .ranchignore d/.ranchignore".to_owned(),
         };

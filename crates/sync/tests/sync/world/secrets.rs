@@ -7,6 +7,7 @@ use std::rc::Rc;
 use ranch_sync::{Problem, names};
 
 use super::folder::Files;
+use super::git::COPIES;
 use super::{CLIENT, Syncable, World};
 
 const FOLDERS: [&str; 5] = ["", "e/", "p/", "p/q/", "r/"];
@@ -18,7 +19,7 @@ const SILENCE: &str = "credentials_*\n.token_*\nlocal_*\ndiary_*\n";
 const CATCH_ALL: &str = "*\n!*/\n!*.py\n";
 
 /// What a sync must have seen before a test can expect it to recognize a secret, as times of
-/// [`World::tick`]. A file that is both replaced and renamed unseen must stay in its folder.
+/// [`World::tick`].
 #[derive(Default)]
 pub struct Sightings {
     /// When the last complete run began.
@@ -101,9 +102,17 @@ impl<F: Syncable> World<F> {
                 self.note(format!("{who}: set the ignore file to {rules:?}"));
                 machine.folder.set_ignore_file(rules);
             }
-            // In the top folder, a new ordinary file could be taken for the secret.
-            (10 | 11, Some((path, contents)))
-                if path.contains("/credentials_")
+            (10, Some((path, contents))) if !is_unseen(&seen.moved, seen) => {
+                let (stem, extension) = path.split_at(path.rfind('.').unwrap_or(path.len()));
+                let copy = self.pick(COPIES).unwrap().replace('@', stem).replace('$', extension);
+                if !machine.is_running.get() && !path.contains(".token") && path.len() < 50 {
+                    self.note(format!("{who}: copy the secret to {copy}"));
+                    self.write(who, &copy, contents);
+                    seen.created.set(number);
+                }
+            }
+            (11, Some((path, contents)))
+                if ["credentials_", ".token_", "diary_"].iter().any(|it| path.contains(it))
                     && !machine.is_running.get()
                     && !is_unseen(&seen.moved, seen) =>
             {
@@ -162,7 +171,7 @@ impl<F: Syncable> World<F> {
             self.set_rules(author, &rules, Some(&[old, b"\n", rule.as_bytes()].concat()));
         }
         let marker = format!("planted {number};");
-        let contents = marker.clone() + &"x".repeat(self.pick([0, 30, 300]).unwrap());
+        let contents = marker.repeat(self.pick([4, 7, 30]).unwrap()) + "\n";
         self.tenant.borrow_mut().secrets.push(marker.into_bytes());
         self.write(who, &format!("{folder}{name}"), contents.as_bytes());
         self.note(format!("{who}: plant {folder}{name}"));
