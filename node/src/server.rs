@@ -8,6 +8,7 @@ mod link_budget;
 mod link_requests;
 mod link_server;
 pub(crate) mod local_shards;
+mod majority_guard;
 mod metrics;
 mod raft_requests;
 mod request_handler;

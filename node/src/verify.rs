@@ -15,7 +15,6 @@
 
 mod checkpoints;
 pub(crate) mod compare;
-pub(crate) mod discard_data;
 mod pass;
 pub(crate) mod quarantine;
 mod quarantine_file;
@@ -25,7 +24,7 @@ mod row_hashes;
 use std::collections::{BTreeMap, VecDeque};
 use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use parking_lot::Mutex;
 use ranch_config::StorageConfig;
@@ -33,7 +32,7 @@ use ranch_proto::schema::{
     DivergentRows, HashRows, MetricFamily, RowsHash, VerifyResult, VerifyRowsReply,
     rows_hash::State, verify_result::Verdict,
 };
-use ranch_proto::{GroupId, NodeId, ReplicaId, ShardError};
+use ranch_proto::{GroupId, ReplicaId, ShardError};
 use tokio::sync::{Notify, watch};
 
 use crate::options::mib;
@@ -70,8 +69,6 @@ pub(crate) struct Verifier {
     quarantined: Notify,
     /// Changes when a comparison has a result.
     finished: watch::Sender<u64>,
-    /// The last node that was allowed to discard its data. Only used by the meta group's leader.
-    last_discard: tokio::sync::Mutex<Option<(NodeId, Instant)>>,
 }
 
 /// Requests to compare the replicas of one group, by their ids.
@@ -98,7 +95,6 @@ impl Verifier {
             requested: Notify::new(),
             quarantined: Notify::new(),
             finished: watch::Sender::new(0),
-            last_discard: tokio::sync::Mutex::default(),
         }
     }
 

@@ -253,7 +253,7 @@ impl<'a> Sender<'a> {
         let (name, value) = (name.to_owned(), json.into());
         let action = Action::SetSecret(SetSecret { name, value, if_revision: Some(revision) });
         let request_id = RequestId::random_bytes();
-        let command = MetaCommand { request_id, action: Some(action), idempotency: None };
+        let command = MetaCommand { request_id, action: Some(action), ..<_>::default() };
         let result = self.app.forward.meta(command).await?;
         match result.status() {
             MetaStatus::MetaOk => {}

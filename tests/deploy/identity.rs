@@ -41,6 +41,7 @@ pub fn replace_a_disk(machines: &Machines) {
             .is_string()
     );
     output_of(machines, "ranch3", WAIT_UNTIL_HEALTHY);
+    assert_fails(machines, "ranch2", "ranch certs revoke ranch3", "the name of two machines");
     // Leaderships may still be moving to the new node.
     let nodes = r#"(ranch status --json || true) | jq -j '.nodes[] | "\(.id) \(.name), "'"#;
     assert_eq!(output_of(machines, "ranch3", nodes), "2 ranch2, 4 ranch4, 5 ranch3, ");
@@ -143,6 +144,7 @@ fn a_stolen_machine_loses_its_keys_and_gets_no_new_secret_or_write() {
         let join = join_command(machines, "ranch1");
         assert!(run("ranch1", "ranch certs revoke ranch2 2>&1").contains("ranch2 --stolen"));
         fails("ranch status", "(ranch2) is revoked");
+        fails("ranch certs revoke ranch3", "because ranch2 is revoked");
 
         // The command fails at its last step, which needs the CA.
         let hide_ca = "cd /var/lib/ranch/identity; mv ca.key hidden; trap 'mv hidden ca.key' EXIT";
@@ -209,7 +211,7 @@ fn two_years_pass_and_a_machine_returns_after_thirteen_months() {
         // A machine that the absent one has never met comes to lead the meta group.
         run("ranch4", &join_command(machines, "ranch2"));
         let hand_over = "until (ranch status --json || true) | jq -e '.meta.leader == 4'; do
-          ranch node drain ranch1 || true; ranch node drain ranch2 || true; done";
+          ranch node drain ranch1 --force || true; ranch node drain ranch2 --force || true; done";
         run("ranch4", hand_over);
         run("ranch3", "systemctl start ranch-node ranch-router");
         let wait_for_no_problem =

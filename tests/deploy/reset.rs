@@ -23,6 +23,7 @@ fn a_removed_machine_stops_and_joins_again_after_a_reset() {
         }
         run("ranch1", &format!("ranch init --san ranch.example.org; {SETTINGS}"));
         fails("ranch1", "ranch reset --yes", "the only copy");
+        fails("ranch1", "ranch certs revoke ranch1", "would have no majority");
         let with_slower_clock = "cd /var/lib/ranch/identity
           openssl verify -attime $(date -d '1 year ago' +%s) -CAfile ca.crt https.crt";
         run("ranch1", with_slower_clock);

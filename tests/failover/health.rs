@@ -33,7 +33,7 @@ async fn a_leader_without_a_majority_is_not_ready() {
     let json = [("content-type", "application/json")];
     let mut admin = ranch.client(Some(ADMIN_KEY));
     for id in [2, 3] {
-        let target = format!("/api/v2/admin/cluster/nodes/node{id}/drain");
+        let target = format!("/api/v2/admin/cluster/nodes/node{id}/drain?force=true");
         let drained = async || {
             let answer = admin.send(Method::POST, &target, &json, "{}").await.ok()?;
             (answer.status == 200).then_some(())

@@ -108,4 +108,9 @@ async fn the_certificate_of_routers_is_replaced_and_revoked_under_load() {
     running.progress(50, LIMIT).await.expect("requests succeed");
     assert_eq!(running.failed(), 0, "no request failed");
     judge(ranch, running).await;
+
+    // R26: a node's certificate can be revoked, but not a second one.
+    let revoke = async |name| certs(ranch, &["revoke", dir.join(name).to_str().unwrap()]).await;
+    stdout(&revoke("node3.crt").await);
+    assert!(refusal(&revoke("node2.crt").await).contains("because node3 is"));
 }

@@ -58,6 +58,22 @@ async fn no_request_fails_because_of_many_transfers() {
     judge(&growing.ranch, running).await;
 }
 
+/// R26: of two concurrent drains, one is refused. So is a drain just after another node has died.
+#[tokio::test]
+async fn no_drain_approves_stopping_the_majority() {
+    let (mut growing, key) = GrowingRanch::launch(&Layout::default(), 3).await;
+    growing.wait_until_settled(&[1, 2, 3], 3).await;
+    let both = tokio::join!(growing.post("nodes/1/drain"), growing.post("nodes/2/drain"));
+    assert_eq!(both.0.status + both.1.status, 200 + 409, "both drains got the same answer");
+    for id in [1, 2] {
+        assert_eq!(growing.post(&format!("nodes/{id}/undrain")).await.status, 200);
+    }
+    growing.ranch.node(3).unwrap().kill().unwrap();
+    let message = refusal(&cli(&growing.ranch, &key, ["node", "drain", "node1"]).await);
+    assert!(message.contains("node3 is down") && message.contains("--force"), "{message}");
+    stdout(&cli(&growing.ranch, &key, ["node", "drain", "node1", "--force"]).await);
+}
+
 /// A drain reports if no other node can lead.
 #[tokio::test]
 async fn a_drain_reports_shards_that_it_cannot_transfer() {

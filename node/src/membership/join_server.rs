@@ -3,6 +3,7 @@
 //! cluster's CA, which determines its id.
 
 use std::sync::{Arc, Weak};
+use std::time::Instant;
 
 use ranch_config::Config;
 use ranch_config::members::{Member, Members};
@@ -12,8 +13,8 @@ use ranch_proto::api_key::KeyHash;
 use ranch_proto::directory::Directory;
 use ranch_proto::join_token;
 use ranch_proto::schema::{
-    JoinNode, JoinReply, JoinRequest, MetaStatus, NodeRecord, RanchSettings, meta_command::Action,
-    record,
+    JoinNode, JoinReply, JoinRequest, MetaResult, MetaStatus, NodeRecord, RanchSettings, Request,
+    meta_command::Action, record, reply, request,
 };
 use ranch_proto::versions::SupportedVersions;
 use ranch_proto::{NodeId, ShardError};
@@ -23,9 +24,10 @@ use crate::calls::now_ms;
 use crate::cluster::Cluster;
 use crate::membership::shared_settings;
 use crate::options::NodeOptions;
-use crate::replicas::proposals::MetaProposer;
+use crate::replicas::proposals::{MetaProposer, PROPOSE_TIMEOUT, meta_command};
 use crate::replication::freshness::MetaFreshness;
 use crate::server::caller_role::CallerRole;
+use crate::server::client::NodeClient;
 
 /// The settings that a joining machine must share with all nodes. [`JoinServer::admit`] adds the
 /// number of shards, which only the directory knows.
@@ -58,6 +60,7 @@ pub(crate) struct JoinServer {
     cluster: Arc<Cluster>,
     proposer: Arc<MetaProposer>,
     freshness: Arc<MetaFreshness>,
+    client: NodeClient,
     options: NodeOptions,
 }
 
@@ -66,9 +69,10 @@ impl JoinServer {
         cluster: Arc<Cluster>,
         proposer: Arc<MetaProposer>,
         freshness: Arc<MetaFreshness>,
+        client: NodeClient,
         options: &NodeOptions,
     ) -> Self {
-        Self { cluster, proposer, freshness, options: options.clone() }
+        Self { cluster, proposer, freshness, client, options: options.clone() }
     }
 
     async fn admit_key(&self, request: JoinRequest) -> Option<JoinReply> {
@@ -119,7 +123,7 @@ impl JoinServer {
             Ok(command) => command,
             Err(refused) => return Ok(JoinReply { refused, ..JoinReply::default() }),
         };
-        let result = match self.proposer.propose_anywhere(action).await {
+        let result = match self.propose(action).await {
             Ok(result) => result,
             Err(ShardError::Invalid { detail }) => {
                 return Ok(JoinReply { refused: detail, ..JoinReply::default() });
@@ -143,6 +147,20 @@ impl JoinServer {
             }
             (MetaStatus::MetaNotBootstrapped, _) => Err(Status::unavailable(result.reason)),
             _ => Ok(JoinReply { refused: result.reason, ..JoinReply::default() }),
+        }
+    }
+
+    async fn propose(&self, action: Action) -> Result<MetaResult, ShardError> {
+        if matches!(action, Action::Join(JoinNode { replaces: 0, .. })) {
+            return self.proposer.propose_anywhere(action).await;
+        }
+        // A replacement must pass the majority guard, which a leader's own proposals skip.
+        let body = Some(request::Body::Meta(Box::new(meta_command(action))));
+        let request = Request { body, relay: true, ..Request::default() };
+        match self.client.call(self.cluster.node, request, Instant::now() + PROPOSE_TIMEOUT).await?
+        {
+            reply::Body::Meta(result) => Ok(*result),
+            _ => Err(ShardError::invalid("not a meta result")),
         }
     }
 

@@ -12,7 +12,7 @@ use crate::cluster::Cluster;
 use crate::disaster_recovery::gate::RecoveryGate;
 
 /// Maximum wait for one node.
-const PROPOSE_TIMEOUT: Duration = Duration::from_secs(5);
+pub(crate) const PROPOSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The handle for changing the cluster metadata.
 pub(crate) struct MetaProposer {
@@ -88,5 +88,5 @@ impl MetaProposer {
 /// Wraps a command with a new request id.
 pub(crate) fn meta_command(action: Action) -> MetaCommand {
     let request_id = RequestId::random_bytes();
-    MetaCommand { request_id, action: Some(action), idempotency: None }
+    MetaCommand { request_id, action: Some(action), ..<_>::default() }
 }

@@ -130,6 +130,7 @@ fn is_for_nodes(body: &request::Body) -> bool {
         | Body::Survey(_)
         | Body::Inventory(_)
         | Body::SetAside(_)
+        | Body::ExpectStop(_)
         | Body::MayDiscardData(_) => true,
         Body::Ping(_)
         | Body::Command(_)

@@ -62,7 +62,13 @@ impl Server {
             reports.admission.clone(),
             client.clone(),
         ));
-        let joins = JoinServer::new(cluster.clone(), proposer.clone(), freshness.clone(), options);
+        let joins = JoinServer::new(
+            cluster.clone(),
+            proposer.clone(),
+            freshness.clone(),
+            client.clone(),
+            options,
+        );
         let service = Arc::new(Service {
             handler: requests.clone(),
             cluster: cluster.clone(),
@@ -144,6 +150,7 @@ fn request_handler(options: &NodeOptions, handles: &Handles) -> RequestHandler {
         refusals: Refusals::default(),
         settings: reported_settings(config, &options.node.data_dir),
         started_ms: now_ms(),
+        drained: parking_lot::Mutex::default(),
         has_router: options.node.listen.is_some(),
     };
     let (directory, leaders) = (cluster.feed.directory(), cluster.leaders.table());
@@ -171,6 +178,7 @@ fn request_handler(options: &NodeOptions, handles: &Handles) -> RequestHandler {
         leaderships: handles.leaderships.clone(),
         routers: handles.reports.routers.clone(),
         status,
+        last_discard: tokio::sync::Mutex::default(),
         closing: watch::Sender::new(false),
     }
 }

@@ -11,7 +11,7 @@ use ranch_net::link::{ConfirmedReads, expiry};
 use ranch_proto::CommandKind;
 use ranch_proto::parts::FILE_BYTES_MAX;
 use ranch_proto::schema::{
-    Command, GroupStatus, HashRows, JoinNode, MembersReply, MetaCommand, MetaResult, MetaStatus,
+    Command, DivergentRows, GroupStatus, HashRows, JoinNode, MembersReply, MetaCommand,
     PendingCalls, ReadRequest, RecordCall, Reply, Request, VerifyRows, meta_command, read_request,
     reply, request,
 };
@@ -41,7 +41,6 @@ use crate::gossip::shortages::Shortages;
 use crate::membership::routers::Routers;
 use crate::membership::{join_server, upgrade};
 use crate::placement::dead_shards;
-use crate::placement::shard_moves::why_not_remove;
 use crate::placement::tenant_moves::{self, MoveReports};
 use crate::replicas::groups::Groups;
 use crate::replication::link_probes;
@@ -50,7 +49,6 @@ use crate::server::raft_requests;
 use crate::server::tenant_admission::{TenantAdmission, TenantRef, admit};
 use crate::storage::Storage;
 use crate::verify::Verifier;
-use crate::verify::discard_data::may_discard_data;
 
 /// Maximum wait for a request that is forwarded to a leader.
 const FORWARD_TIMEOUT: Duration = Duration::from_secs(2);
@@ -92,6 +90,9 @@ pub(super) struct RequestHandler {
     pub(super) leaderships: Arc<Leaderships>,
     pub(super) routers: Arc<Routers>,
     pub(super) status: StatusReporter,
+    /// The last node that was allowed to discard its data. The lock orders all decisions that take
+    /// a node out.
+    pub(super) last_discard: tokio::sync::Mutex<Option<(NodeId, Instant)>>,
     /// The node is stopping, and its links must end.
     pub(super) closing: watch::Sender<bool>,
 }
@@ -215,6 +216,10 @@ impl RequestHandler {
             request::Body::Ping(_) => Ok(reply::Body::Pong(true)),
             request::Body::Status(true) => Ok(reply::Body::Status(Box::new(self.status.full()))),
             request::Body::Status(false) => Ok(reply::Body::Status(Box::new(self.status.brief()))),
+            request::Body::ExpectStop(_) => {
+                self.status.expect_stop();
+                Ok(reply::Body::Pong(true))
+            }
             request::Body::FindFastLinks(request) => {
                 let fast = link_probes::find_fast_links(&cluster.links, &request);
                 Ok(reply::Body::FastLinks(Box::pin(fast).await))
@@ -275,11 +280,7 @@ impl RequestHandler {
                 Box::pin(self.hash_rows(group, target, request)).await
             }
             request::Body::Verify(request) => Box::pin(self.verify(group, &request)).await,
-            request::Body::DivergentRows(rows) => {
-                self.groups.find(group, target)?;
-                self.verifier.quarantine(group, target, &rows)?;
-                Ok(reply::Body::Pong(true))
-            }
+            request::Body::DivergentRows(rows) => self.quarantine(group, target, &rows),
             request::Body::MayDiscardData(node) => Box::pin(self.may_discard_data(NodeId(node)))
                 .await
                 .map(|()| reply::Body::Pong(true)),
@@ -515,17 +516,6 @@ impl RequestHandler {
         {
             return Ok(reply::Body::Meta(Box::new(refused)));
         }
-        if let Some(meta_command::Action::RemoveNode(id)) = &command.action
-            && meta.core().is_leader()
-            && let Some(reason) = why_not_remove(&self.cluster.directory(), *id)
-        {
-            let status = MetaStatus::MetaExists.into();
-            return Ok(reply::Body::Meta(Box::new(MetaResult {
-                status,
-                reason,
-                ..MetaResult::default()
-            })));
-        }
         if places_tenant(&command) && self.gate.is_recovering() {
             return Err(ShardError::unavailable("the cluster is completing a recovery"));
         }
@@ -533,7 +523,7 @@ impl RequestHandler {
         dead_shards::add_to(&mut command, &self.cluster);
         let is_admitted = || is_admitted_when_full(command.action.as_ref());
         self.shortages.admit(GroupId::META, is_admitted)?;
-        meta.propose_with_deadline(command, expires).await.map(Box::new).map(reply::Body::Meta)
+        self.propose_guarded(meta, command, expires).await.map(Box::new).map(reply::Body::Meta)
     }
 
     /// Refuses a machine that joins with the id of another node that is connected. A node that lost
@@ -594,10 +584,10 @@ impl RequestHandler {
         self.verifier.wait_for_result(group, request.id).await.map(reply::Body::Verify)
     }
 
-    /// Allows a node to discard its data, if all groups can do without it.
-    pub(super) async fn may_discard_data(&self, node: NodeId) -> Result<(), ShardError> {
-        may_discard_data(&self.cluster, &self.groups, &self.verifier, node, || self.status.full())
-            .await
+    fn quarantine(&self, group: GroupId, target: ReplicaId, rows: &DivergentRows) -> HandlerResult {
+        self.groups.find(group, target)?;
+        self.verifier.quarantine(group, target, rows)?;
+        Ok(reply::Body::Pong(true))
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use ranch_net::link::Lane;
 use ranch_proto::schema::{GroupStatus, NodeStatusReply, PeerRoundTrip};
@@ -26,6 +26,9 @@ use crate::storage::Storage;
 use crate::tasks::TaskRecords;
 use crate::verify::Verifier;
 
+/// Time after which a drained node that still runs is no longer expected to stop.
+const STOP_EXPECTED_FOR: Duration = Duration::from_mins(10);
+
 /// Collects the status from the handles that own its figures.
 pub(super) struct StatusReporter {
     pub(super) cluster: Arc<Cluster>,
@@ -47,9 +50,15 @@ pub(super) struct StatusReporter {
     /// When this process started, in milliseconds since the Unix epoch.
     pub(super) started_ms: u64,
     pub(super) has_router: bool,
+    /// When this process was last drained.
+    pub(super) drained: parking_lot::Mutex<Option<Instant>>,
 }
 
 impl StatusReporter {
+    pub(super) fn expect_stop(&self) {
+        *self.drained.lock() = Some(Instant::now());
+    }
+
     /// The status of this node and of its replicas.
     pub(super) fn full(&self) -> NodeStatusReply {
         let meta = self.groups.meta().map(|meta| GroupStatus {
@@ -80,6 +89,8 @@ impl StatusReporter {
         let can_notify =
             self.has_router && self.cluster.directory().notification_settings().is_some();
         let absent_routers = self.absent_routers();
+        let credentials = self.cluster.links.options().security.credentials();
+        let certificate = credentials.and_then(|it| it.current().certificate());
         NodeStatusReply {
             node: self.cluster.node.0,
             // The size of this reply must not differ between two runs of a simulated seed.
@@ -92,6 +103,8 @@ impl StatusReporter {
             tls_problems: self.cluster.links.options().security.problems(),
             versions: Some(SupportedVersions::ours().to_wire()),
             starting: self.groups.is_starting(),
+            certificate: certificate.map(|id| id.0.to_vec().into()).unwrap_or_default(),
+            expects_stop: self.drained.lock().is_some_and(|at| at.elapsed() < STOP_EXPECTED_FOR),
             waiting_for: self.reports.claims.waiting_for(),
             boot: self.cluster.links.options().boot,
             routers: self.reports.routers.followers(),

@@ -1,6 +1,6 @@
 //! Replaces divergent replicas: nothing is served from them any more, and their node discards all
 //! its data and returns empty, like a node with a damaged disk (`storage/recovery.rs`). It waits
-//! until the leader of the meta group allows that (`discard_data.rs`).
+//! until the leader of the meta group allows that (`majority_guard.rs`).
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};

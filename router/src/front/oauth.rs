@@ -183,7 +183,7 @@ impl Server {
         let request_id = RequestId::random_bytes();
         let result = call
             .forward()
-            .meta(MetaCommand { request_id, action: Some(action), idempotency: None })
+            .meta(MetaCommand { request_id, action: Some(action), ..<_>::default() })
             .await?;
         let (status, epoch) = (result.status(), result.epoch);
         match (status, result.record.and_then(|record| record.entity)) {

@@ -94,7 +94,7 @@ pub(super) async fn record<S: Shards>(
         let action = Action::PutFileEntries(FileEntries { entries: entries.to_vec() });
         let request_id = RequestId::random_bytes();
         let result =
-            forward.meta(MetaCommand { request_id, action: Some(action), idempotency: None }).await;
+            forward.meta(MetaCommand { request_id, action: Some(action), ..<_>::default() }).await;
         let result = result.map_err(|source| TenantsFileError::Forward { source })?;
         if result.status() != MetaStatus::MetaOk {
             let tenant = entries[0].id.clone();
@@ -120,7 +120,7 @@ async fn execute<S: Shards>(
     for action in change.commands {
         let (audit_name, details) = (audit_name(&action), Details::of(&action));
         let request_id = RequestId::random_bytes();
-        let command = MetaCommand { request_id, action: Some(action), idempotency: None };
+        let command = MetaCommand { request_id, action: Some(action), ..<_>::default() };
         let result = forward.meta(command).await;
         let result = result.map_err(|source| TenantsFileError::Forward { source })?;
         outcome.epoch = outcome.epoch.max(result.epoch);

@@ -8,6 +8,7 @@ use clap::Args;
 use ranch_cli::error::{CliError, CommandError};
 use ranch_cli::options::AdminArgs;
 use ranch_cli::output;
+use ranch_cli::restart::status::ClusterStatus;
 use ranch_config::members::{Member, Members};
 use ranch_http_client::Call;
 use ranch_net::tls::{CertFiles, CertificateId, certificates};
@@ -34,6 +35,9 @@ pub struct RevokeArgs {
     /// secrets that you must replace.
     #[arg(long)]
     stolen: bool,
+    /// Proceed even if a group would lose its majority.
+    #[arg(long)]
+    force: bool,
     #[command(flatten)]
     admin: AdminArgs,
 }
@@ -54,11 +58,22 @@ struct OwnMachine {
 
 impl CommandError for OwnMachine {}
 
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "{name} is the name of two machines, so nothing was revoked. Pass a key instead: {old} for the \
+     earlier one (with --stolen, if it was), or {key} for its successor"
+)]
+struct ReusedName {
+    name: String,
+    old: String,
+    key: String,
+}
+
+impl CommandError for ReusedName {}
+
 pub async fn run(args: &RevokeArgs) -> Result<(), CliError> {
     let machines = known_machines(&args.admin);
-    // A removal or a recovery may have come first.
-    let named =
-        machines.current().chain(machines.all.iter().rev()).find(|it| it.name == args.certificate);
+    let named = find_machine(&machines, args).await?;
     let given = named.map_or(&args.certificate, |machine| &machine.key);
     let id = CertificateId::parse(given).map_or_else(|| read_id(Path::new(given)), Ok)?;
     let machine = machines.all.iter().find(|it| it.key == id.to_string());
@@ -73,6 +88,7 @@ pub async fn run(args: &RevokeArgs) -> Result<(), CliError> {
     }
     let path = format!("/api/v2/admin/cluster/certificates/{id}/revoke");
     let call = Call::post(path, format!("revoking certificate {id}"));
+    let call = call.with_some("force", args.force.then_some(true));
     let answer: Value = http.ask_json(&call).await?;
     if args.stolen {
         return theft::secure(&args.admin, id, machine).await;
@@ -85,6 +101,29 @@ pub async fn run(args: &RevokeArgs) -> Result<(), CliError> {
         ));
     }
     Ok(())
+}
+
+/// The machine with the given name. After a replacement, the operator may mean the previous owner.
+async fn find_machine<'a>(
+    machines: &'a Members,
+    args: &RevokeArgs,
+) -> Result<Option<&'a Member>, CliError> {
+    let name = &args.certificate;
+    // A removal or a recovery may have come first.
+    let named = machines.current().chain(machines.all.iter().rev()).find(|it| it.name == *name);
+    let had_name = |it: &&Member| {
+        (it.removed && it.name == *name) || it.name == format!("{name}-old{}", it.id)
+    };
+    let old = machines.all.iter().rfind(had_name);
+    if let (Some(new), Some(old)) = (named, old) {
+        let status = ClusterStatus::ask(&args.admin.http()?.0).await?;
+        // A successor that has just joined may not answer yet.
+        if !old.removed || status.node(name).is_some_and(|node| node.state != "down") {
+            let (name, old, key) = (name.clone(), old.key.clone(), new.key.clone());
+            return Err(ReusedName { name, old, key }.into());
+        }
+    }
+    Ok(named)
 }
 
 /// The members, if the command goes to this machine's cluster and that uses only machine keys.

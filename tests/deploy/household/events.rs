@@ -241,7 +241,8 @@ impl Household<'_> {
         for command in commands {
             let task = Task { on, line: &format!("ranch {command} {named}"), duration_s: 1.0 };
             let refusal = self.operator.run(task).expect_err(task.line);
-            assert!(refusal.contains("no majority") && refusal.contains(down), "{refusal}");
+            let is_guarded = refusal.contains("no majority") && refusal.contains(down);
+            assert!(is_guarded || refusal.contains("the name of two machines"), "{refusal}");
         }
         self.laptop.has_lost_nothing();
         self.servers.power_on(down);

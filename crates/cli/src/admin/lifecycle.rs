@@ -26,7 +26,7 @@ const MARKER_INTERVAL: Duration = Duration::from_millis(200);
 #[derive(Debug, Subcommand)]
 pub enum NodeAction {
     /// Transfer leadership away from a node before it is stopped or upgraded.
-    Drain(NamedArgs),
+    Drain(GuardedArgs),
     /// Let a node lead again; also cancels its removal.
     Undrain(NamedArgs),
     /// Restart nodes one at a time, without failed requests.
@@ -55,6 +55,16 @@ pub struct RemoveArgs {
     #[arg(long)]
     wait: bool,
     #[command(flatten)]
+    guarded: GuardedArgs,
+}
+
+/// Arguments of commands that take a node out.
+#[derive(Debug, Args)]
+pub struct GuardedArgs {
+    /// Proceed even if a group would lose its majority.
+    #[arg(long)]
+    force: bool,
+    #[command(flatten)]
     named: NamedArgs,
 }
 
@@ -76,15 +86,15 @@ pub async fn run(action: NodeAction) -> Result<(), CliError> {
         NodeAction::Token(args) => token::token(args).await,
         NodeAction::Undrain(args) => {
             let (answer, node) =
-                post_action(&args, "undrain", "letting node {} lead again").await?;
+                post_action(&args, false, "undrain", "letting node {} lead again").await?;
             restart::drain_note::remove(node.id);
             output::report(&answer, &format!("{} may lead again", node.name))
         }
     }
 }
 
-async fn drain(args: NamedArgs) -> Result<(), CliError> {
-    let (answer, node) = post_action(&args, "drain", "draining node {}").await?;
+async fn drain(GuardedArgs { force, named }: GuardedArgs) -> Result<(), CliError> {
+    let (answer, node) = post_action(&named, force, "drain", "draining node {}").await?;
     restart::drain_note::remove(node.id);
     if output::is_json() {
         output::json(&answer)?;
@@ -99,18 +109,20 @@ async fn drain(args: NamedArgs) -> Result<(), CliError> {
 /// Sends an action for a node. `doing` describes it, with `{}` for the node's name.
 async fn post_action(
     args: &NamedArgs,
+    force: bool,
     verb: &str,
     doing: &str,
 ) -> Result<(Value, NodeResponse), CliError> {
     let (http, _) = args.admin.http()?;
     let call = admin::node_action(&args.name, verb, doing.replace("{}", &args.name));
+    let call = call.with_some("force", force.then_some(true));
     let answer: Value = http.ask_json(&call).await?;
     let node = http.parse_json(&call.what, answer.clone())?;
     Ok((answer, node))
 }
 
 async fn remove(args: RemoveArgs) -> Result<(), CliError> {
-    let RemoveArgs { wait, named } = args;
+    let RemoveArgs { wait, guarded: GuardedArgs { force, named } } = args;
     let (http, local) = named.admin.http()?;
     let own = local.config.own_node().filter(|own| {
         http.base() == local.configured_url() && local.config.node(&named.name) == Some(own)
@@ -127,7 +139,7 @@ async fn remove(args: RemoveArgs) -> Result<(), CliError> {
     let (answer, node) = tokio::select! {
         biased;
         Some(node) = has_left => (json!(node), node),
-        removed = request_removal(&http, &named, wait, own.is_some()) => removed?,
+        removed = request_removal(&http, &named, force, wait, own.is_some()) => removed?,
     };
     let (state, advice) = if wait {
         (
@@ -145,10 +157,12 @@ async fn remove(args: RemoveArgs) -> Result<(), CliError> {
 async fn request_removal(
     http: &Http,
     named: &NamedArgs,
+    force: bool,
     wait: bool,
     is_own: bool,
 ) -> Result<(Value, NodeResponse), CliError> {
     let call = admin::node_action(&named.name, "remove", format!("removing node {}", named.name));
+    let call = call.with_some("force", force.then_some(true));
     let removed = |cluster: &Value| {
         let ClusterResponse { cluster, .. } = ClusterResponse::deserialize(cluster).ok()?;
         let is_named = |node: &Node| node.name == named.name || node.id.to_string() == named.name;

@@ -53,7 +53,10 @@ pub struct RestartArgs {
 pub enum RestartError {
     #[error("the ranch has no node {name}; `ranch status` lists the nodes. No node was stopped")]
     UnknownNode { name: String },
-    #[error("no node was stopped, because the ranch has a problem: {trouble}. Solve it first")]
+    #[error(
+        "no node was stopped, because the ranch has a problem: {trouble}. Solve it first. To \
+         insist, use `ranch node drain` with --force, and restart that node yourself"
+    )]
     UnhealthyRanch { trouble: String },
     #[error("cannot restart {name}: {reason}. Solve the problem and run this command again")]
     NotRestarted { name: String, reason: String },

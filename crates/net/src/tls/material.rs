@@ -16,7 +16,7 @@ use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::version::TLS13;
 use rustls::{ClientConfig, Error, InconsistentKeys, RootCertStore, ServerConfig};
 
-use super::certificate::{Certificate, certificates, private_key};
+use super::certificate::{Certificate, CertificateId, certificates, private_key};
 use super::error::TlsError;
 use super::files::CertFiles;
 use super::identity::{Identity, Role};
@@ -41,6 +41,7 @@ pub struct Material {
 
 /// The certificates in `[tls] dir`.
 struct CaMaterial {
+    id: CertificateId,
     roots: Arc<RootCertStore>,
     own: Arc<CertifiedKey>,
     server: Arc<ServerConfig>,
@@ -116,6 +117,12 @@ impl Material {
     #[must_use]
     pub fn identity(&self) -> &Identity {
         &self.identity
+    }
+
+    /// The id of this process's certificate from the CA.
+    #[must_use]
+    pub fn certificate(&self) -> Option<CertificateId> {
+        self.ca.as_ref().map(|ca| ca.id)
     }
 
     /// This machine's key, and the members that it accepts.
@@ -214,7 +221,7 @@ impl CaMaterial {
             Expiry { of: "links", not_after_s: leaf.not_after_s },
             Expiry { of: "ca", not_after_s: ca_not_after_s },
         ];
-        Ok(Self { roots, own, server, expiries })
+        Ok(Self { id: leaf.id, roots, own, server, expiries })
     }
 
     fn client(&self, expected: ExpectedPeer) -> Result<Arc<ClientConfig>, Error> {

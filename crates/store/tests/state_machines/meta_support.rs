@@ -100,7 +100,7 @@ pub fn entry(index: u64, commands: Vec<MetaCommand>) -> Entry {
 
 pub fn command(action: Action) -> MetaCommand {
     let request_id = RequestId::random().0.to_vec().into();
-    MetaCommand { request_id, action: Some(action), idempotency: None }
+    MetaCommand { request_id, action: Some(action), ..<_>::default() }
 }
 
 pub fn node(id: u32, nonce: u8) -> NodeRecord {

@@ -21,18 +21,24 @@ pub struct Change<'a> {
     /// The action, or why the cluster's present state forbids it.
     action: Result<Action, ApiError>,
     secret: Option<&'a mut Secret>,
+    force: bool,
 }
 
 impl<'a> Change<'a> {
     /// A change that creates a key or token. In a retry, the first attempt's secret replaces it.
     pub fn with_secret(action: Result<Action, ApiError>, secret: &'a mut Secret) -> Self {
-        Self { action, secret: Some(secret) }
+        Self { action, secret: Some(secret), force: false }
+    }
+
+    /// With `force`, the change may cost a group its majority.
+    pub fn forced(self, force: bool) -> Self {
+        Self { force, ..self }
     }
 }
 
 impl From<Result<Action, ApiError>> for Change<'_> {
     fn from(action: Result<Action, ApiError>) -> Self {
-        Self { action, secret: None }
+        Self { action, secret: None, force: false }
     }
 }
 
@@ -62,7 +68,7 @@ pub fn retry_key(call: &Call<'_>, uri: &Uri, body: &[u8]) -> Result<Option<Retry
 /// so that the client can rely on it immediately.
 pub async fn change_directory(
     call: &Call<'_>,
-    Change { action, secret }: Change<'_>,
+    Change { action, secret, force }: Change<'_>,
     audit_name: &'static str,
     about: &str,
 ) -> Result<MetaResult, ApiError> {
@@ -73,7 +79,7 @@ pub async fn change_directory(
     };
     let details = action.as_ref().map(Details::of).unwrap_or_default();
     let idempotency = call.retry_key.map(|key| key.to_wire(secret.as_deref()));
-    let command = MetaCommand { request_id: RequestId::random_bytes(), action, idempotency };
+    let command = MetaCommand { request_id: RequestId::random_bytes(), action, idempotency, force };
     let result = call.forward().meta(command).await?;
     match (result.status(), objection) {
         (MetaStatus::MetaKeyReused, _) => return Err(ApiError::KeyReused),

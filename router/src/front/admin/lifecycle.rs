@@ -17,7 +17,9 @@ use ranch_proto::schema::{
 use ranch_proto::{GroupId, NodeId};
 use serde::Deserialize;
 
-use crate::core::describe::{Description, NUMBER, Parameter, Reply, STRING, argument, json, query};
+use crate::core::describe::{
+    Description, FLAG, NUMBER, Parameter, Reply, STRING, argument, json, query,
+};
 use crate::core::error::ApiError;
 use crate::core::forward::ForwardError;
 use crate::core::request::call::Call;
@@ -141,7 +143,8 @@ async fn propose_for_node(
     let name = path_argument(argument)?;
     let found = find_node(call, &name);
     let node = found.as_ref().map_or_else(|_| name.to_string(), |id| id.0.to_string());
-    let proposed = propose(call, found.map(|id| action(id.0)), audit_name, &node).await;
+    let change = Change::from(found.map(|id| action(id.0))).forced(call.query.flag("force")?);
+    let proposed = propose(call, change, audit_name, &node).await;
     match proposed.map_err(|error| match error {
         ApiError::NotFound => ApiError::NoNode { node },
         error => error,
@@ -176,16 +179,20 @@ pub(super) async fn propose(
 const NODE: Parameter = argument("id", STRING, "The node's id or name.");
 const SHARD: Parameter = argument("id", NUMBER, "The shard's id.");
 const TO: Parameter = query("to", STRING, "The new leader; any suitable node if absent.");
+const FORCE: Parameter = query("force", FLAG, "Proceed even if a group would lose its majority.");
 const NEW_STATE: &[Reply] = &[json::<NodeResponse>(200, "The new state.")];
 
-pub const DRAIN: Description =
-    Description::new("Move leadership away from a node and keep it away", &[NODE], NEW_STATE);
+pub const DRAIN: Description = Description::new(
+    "Move leadership away from a node and keep it away",
+    &[NODE, FORCE],
+    NEW_STATE,
+);
 
 pub const UNDRAIN: Description = Description::new("Allow a node to lead again", &[NODE], NEW_STATE);
 
 pub const REMOVE: Description = Description::new(
     "Move all replicas off a node and remove it; `undrain` cancels this",
-    &[NODE],
+    &[NODE, FORCE],
     &[json::<NodeResponse>(202, "Started; `admin/cluster` shows the progress.")],
 );
 

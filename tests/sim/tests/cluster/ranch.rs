@@ -299,7 +299,7 @@ pub fn meta_request(action: meta_command::Action) -> Request {
     let (request_id, action) = (RequestId::random().0.to_vec().into(), Some(action));
     request(
         GroupId::META,
-        Body::Meta(Box::new(MetaCommand { request_id, action, idempotency: None })),
+        Body::Meta(Box::new(MetaCommand { request_id, action, ..<_>::default() })),
     )
 }
 

@@ -6,17 +6,18 @@ use ranch_api::keys::Revoked;
 use ranch_net::tls::CertificateId;
 use ranch_proto::schema::meta_command::Action;
 
-use super::propose;
+use super::{FORCE, propose};
 use crate::core::describe::{Description, Parameter, STRING, argument, json};
 use crate::core::error::ApiError;
 use crate::core::request::call::Call;
+use crate::front::admin::change::Change;
 use crate::http::response::{self, Response};
 
 pub async fn revoke(call: &Call<'_>, id: &str) -> Result<Response, ApiError> {
     let expected = "the 32 hex digits that `ranch certs show` prints";
     let id = CertificateId::parse(id).ok_or(ApiError::BadParameter { field: "id", expected })?;
-    propose(call, Action::RevokeCertificate(id.0.to_vec().into()), "revoke certificate", "")
-        .await?;
+    let change = Change::from(Action::RevokeCertificate(id.0.to_vec().into()));
+    propose(call, change.forced(call.query.flag("force")?), "revoke certificate", "").await?;
     Ok(response::json(
         StatusCode::OK,
         &RevokedCertificate { id: id.to_string(), status: Revoked::Revoked },
@@ -27,6 +28,6 @@ const CERTIFICATE: Parameter = argument("id", STRING, "The id that `ranch certs 
 
 pub const REVOKE: Description = Description::new(
     "Revoke the certificate of a router or node, and end its connections; irreversible",
-    &[CERTIFICATE],
+    &[CERTIFICATE, FORCE],
     &[json::<RevokedCertificate>(200, "The new state.")],
 );
