@@ -191,3 +191,16 @@ test('a person creates a key for an agent, and revokes it', { skip }, async () =
   await page.getByText('There are no keys.').waitFor();
   assert.equal(await write('notes/a'), 401);
 });
+
+test('an owner signs in although an agent has used up the calls', { skip }, async () => {
+  const body = JSON.stringify({ tenant_id: 'spent', calls_per_day: 1 });
+  const { api_key: key } = JSON.parse(
+    await ranch.api('admin/tenants/add', { method: 'POST', body }),
+  );
+  await ranch.api('keys', { method: 'POST', body: '{"label":"runaway"}' }, key);
+  await assert.rejects(ranch.api('phexts', {}, key), /429/);
+  const page = await open('', key, PHONE);
+  await tap(page, 'Settings');
+  await tap(page, 'Keys');
+  await page.getByRole('row').filter({ hasText: 'runaway' }).waitFor();
+});
