@@ -49,6 +49,8 @@ pub enum Feature {
     AttemptOrder,
     /// A backup schedule records the machines that have tried its due run.
     BackupTurns,
+    /// Expired child keys are revoked only when their tenant has many.
+    LateKeyPruning,
 
     // Every served cluster has these. They remain to replay older entries and read older data.
     /// Shards keep the texts that a batch with writes has read, for its retries.
@@ -136,7 +138,11 @@ impl Feature {
     #[must_use]
     pub const fn since(self) -> u32 {
         match self {
-            Self::CompleteUndo | Self::KeySuccessors | Self::AttemptOrder | Self::BackupTurns => 9,
+            Self::LateKeyPruning
+            | Self::CompleteUndo
+            | Self::KeySuccessors
+            | Self::AttemptOrder
+            | Self::BackupTurns => 9,
             Self::KeptReads
             | Self::ChildKeys
             | Self::ReusedAddresses

@@ -190,6 +190,9 @@ fn a_child_expires_with_its_parent() {
     assert_eq!(expiry(32, 30, Some(9_000)), Some(5_000));
     assert_eq!(expiry(33, 30, Some(3_000)), Some(3_000));
     assert!(run_at(directory, create(34, 30), 5_000).contains("valid key"));
+    // R27: the keys work again once a clock that was ahead is corrected.
+    assert_eq!(run_at(directory, create(35, ROOT), 1 << 40), "");
+    assert_eq!(run_at(directory, create(34, 30), 2_000), "");
 }
 
 #[test]

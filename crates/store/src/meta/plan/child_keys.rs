@@ -4,9 +4,10 @@
 
 use std::collections::HashSet;
 
-use ranch_proto::child_key::{self, Addition, ChildKeyError, DEPTH_MAX};
+use ranch_proto::child_key::{self, Addition, ChildKeyError, DEPTH_MAX, KEYS_MAX};
 use ranch_proto::directory::Directory;
 use ranch_proto::schema::{KeyRecord, Record, Revocation, RevokeDescendant, record::Entity};
+use ranch_proto::versions::Feature;
 
 use super::{Plan, Refusal, grants, put};
 
@@ -17,10 +18,12 @@ pub(super) fn add(
 ) -> Result<Plan, Refusal> {
     let Addition { key, obsolete, marks } =
         child_key::add(directory, request, stamp_ms).map_err(refusal)?;
-    // This limits the number of child keys that keep a scope.
-    let is_expired = |it: &&KeyRecord| it.parent.is_some() && !it.is_valid_at(stamp_ms);
+    // This limits the number of child keys that keep a scope. It is final, and a single server's
+    // clock may be wrong, so it waits until the limit is reached.
+    let children = || directory.keys_of(&key.tenant).filter(|it| it.parent.is_some());
+    let is_due = children().count() >= KEYS_MAX || !directory.allows(Feature::LateKeyPruning);
     let expired: Vec<_> =
-        directory.keys_of(&key.tenant).filter(is_expired).map(revocation).collect();
+        children().filter(|it| is_due && !it.is_valid_at(stamp_ms)).map(revocation).collect();
     let created_ms = key.created_ms;
     let mut plan = Plan::single(put(key.into_entity()));
     plan.records.extend(expired);
