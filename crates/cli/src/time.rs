@@ -5,6 +5,9 @@ use std::time::SystemTime;
 
 use chrono::{DateTime, Local, NaiveDate, NaiveDateTime, SecondsFormat, TimeDelta, TimeZone, Utc};
 use clap::builder::{StringValueParser, TypedValueParser};
+use http::header::DATE;
+use ranch_http_client::{Call, ClientError, Http};
+use ranch_platform::agreed_time::TOLERANCE_MS;
 use ranch_proto::history_retention::parse_period;
 
 const DAY_S: u64 = 86_400;
@@ -41,15 +44,28 @@ pub(crate) fn past_moment() -> impl TypedValueParser<Value = String> {
     StringValueParser::new().map(|text| in_zone(&text, &Local).unwrap_or(text))
 }
 
-/// Parser for a time, as [`past_moment`], or for a period from now.
-pub(crate) fn future_moment() -> impl TypedValueParser<Value = String> {
-    StringValueParser::new().map(|text| {
-        let after = |seconds| {
-            let period = TimeDelta::try_seconds(i64::try_from(seconds).ok()?)?;
-            DateTime::<Utc>::from(SystemTime::now()).checked_add_signed(period).map(printed)
-        };
-        parse_period(&text).and_then(after).or_else(|| in_zone(&text, &Local)).unwrap_or(text)
-    })
+/// Converts a time, as [`past_moment`] does, or a period from now.
+pub(crate) async fn future_moment(
+    http: &Http,
+    text: Option<String>,
+) -> Result<Option<String>, ClientError> {
+    let Some(text) = text else { return Ok(None) };
+    let period = parse_period(&text).and_then(|it| TimeDelta::try_seconds(i64::try_from(it).ok()?));
+    let moment = match period {
+        Some(period) => now(http).await?.checked_add_signed(period).map(printed),
+        None => in_zone(&text, &Local),
+    };
+    Ok(moment.or(Some(text)))
+}
+
+/// The cluster's time, or this machine's more precise time if that agrees.
+async fn now(http: &Http) -> Result<DateTime<Utc>, ClientError> {
+    let response = http.ask(&Call::get("/health/live", "asking for the time")).await?;
+    let own = DateTime::<Utc>::from(SystemTime::now());
+    let date = response.headers().get(DATE).and_then(|it| it.to_str().ok());
+    let theirs = date.and_then(|it| DateTime::parse_from_rfc2822(it).ok()).map(|it| it.to_utc());
+    let differs = |it: &DateTime<Utc>| (*it - own).num_milliseconds().unsigned_abs() > TOLERANCE_MS;
+    Ok(theirs.filter(differs).unwrap_or(own))
 }
 
 /// Converts a local time to RFC 3339. A date stands for the beginning of its day.

@@ -35,7 +35,7 @@ pub struct AddArgs {
     #[arg(long, value_name = "TEXT")]
     label: Option<String>,
     /// Expiry as a date, a time, or a period from now such as `30d` [default: never].
-    #[arg(long, value_name = "TIME|PERIOD", value_parser = time::future_moment())]
+    #[arg(long, value_name = "TIME|PERIOD")]
     expires_at: Option<String>,
     /// Key to use instead of a generated one; at least 16 characters.
     #[arg(long, value_name = "KEY", value_parser = parse_secret)]
@@ -72,8 +72,10 @@ pub async fn run(command: AdminKeyCommand) -> Result<(), CliError> {
 
 async fn add(args: AddArgs) -> Result<(), CliError> {
     let key = args.new_key.as_ref().map(Secret::expose);
-    let body = json!({"label": args.label, "expires_at": args.expires_at, "key": key});
-    let made = admin::add_key(&args.admin.http()?.0, None, body).await?;
+    let http = args.admin.http()?.0;
+    let expires_at = time::future_moment(&http, args.expires_at).await?;
+    let body = json!({"label": args.label, "expires_at": expires_at, "key": key});
+    let made = admin::add_key(&http, None, body).await?;
     let name = cell(made.get("key_id"));
     let explanation = format!("{name} is an admin key; it is shown only once");
     output::secret(&made, &cell(made.get("api_key")), &explanation)?;

@@ -45,7 +45,7 @@ pub struct AddArgs {
     #[arg(long, value_parser = ["rw", "ro"], default_value = "rw")]
     role: String,
     /// Expiry as a date, a time, or a period from now such as `30d` [default: with your key].
-    #[arg(long, value_name = "TIME|PERIOD", value_parser = time::future_moment())]
+    #[arg(long, value_name = "TIME|PERIOD")]
     expires_at: Option<String>,
     /// Let the new key create keys: on or off [default: off].
     #[arg(long, value_name = "on|off", value_parser = BoolishValueParser::new(),
@@ -113,17 +113,18 @@ async fn add(args: AddArgs) -> Result<(), CliError> {
             }
         }
     }
+    let http = args.client.http()?;
+    let expires_at = time::future_moment(&http, args.expires_at).await?;
     let mut body = json!({
         "label": args.label,
         "role": args.role,
-        "expires_at": args.expires_at,
+        "expires_at": expires_at,
         "manages_keys": args.manage_keys == Some(true),
     });
     if !rules.is_empty() {
         body["scope"] = json!(rules);
     }
     let call = Call::post(KEYS, "creating a key").with_json(&body);
-    let http = args.client.http()?;
     let Keys { keys, .. } = http.ask_json(&list_call()).await?;
     let created: CreatedKey = http.ask_json(&call).await?;
     let valid = keys.iter().filter(|key| key.status == KeyStatus::Active);

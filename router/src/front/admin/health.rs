@@ -5,7 +5,8 @@ use std::collections::HashSet;
 use std::iter::repeat_with;
 use std::sync::Arc;
 
-use http::StatusCode;
+use http::header::DATE;
+use http::{HeaderValue, StatusCode};
 use ranch_api::admin::{Backlog, Check, Cluster, Severity};
 use ranch_proto::GroupId;
 use serde::Serialize;
@@ -83,7 +84,12 @@ struct Serving {
 pub fn live(query: Option<&str>) -> Result<Response, ApiError> {
     // The flag has no effect here, but a malformed one is an error.
     must_be_settled(query)?;
-    Ok(response::json(StatusCode::OK, &State { status: "ok", reason: None }))
+    let mut response = response::json(StatusCode::OK, &State { status: "ok", reason: None });
+    // Clients learn the cluster's time here. Other responses show this machine's clock.
+    if let Ok(now) = HeaderValue::try_from(date::http(date::now_ms())) {
+        response.headers_mut().insert(DATE, now);
+    }
+    Ok(response)
 }
 
 /// Whether the key's tenant can be served, or else any tenant. `identity` is present for a request

@@ -55,7 +55,7 @@ pub struct AddArgs {
     #[arg(long, value_name = "TEXT")]
     label: Option<String>,
     /// Expiry as a date, a time, or a period from now such as `30d` [default: never].
-    #[arg(long, value_name = "TIME|PERIOD", value_parser = time::future_moment())]
+    #[arg(long, value_name = "TIME|PERIOD")]
     expires_at: Option<String>,
     /// Key to use instead of a generated one; at least 16 characters.
     #[arg(long, value_name = "KEY", value_parser = parse_secret)]
@@ -114,8 +114,9 @@ async fn add(args: AddArgs) -> Result<(), CliError> {
         Role::Metrics => "metrics",
     };
     let key = args.tenant_key.as_ref().map(Secret::expose);
-    let mut body =
-        json!({"role": role, "label": args.label, "expires_at": args.expires_at, "key": key});
+    let http = args.admin.http()?.0;
+    let expires_at = time::future_moment(&http, args.expires_at).await?;
+    let mut body = json!({"role": role, "label": args.label, "expires_at": expires_at, "key": key});
     if let Some(is_on) = args.manage_keys {
         body["manages_keys"] = is_on.into();
     }
@@ -127,7 +128,7 @@ async fn add(args: AddArgs) -> Result<(), CliError> {
     }
     warn_of_missing_phexts(&args.admin, &args.id, &rules).await?;
     let id = args.id.as_str();
-    let made = admin::add_key(&args.admin.http()?.0, Some(id), body).await?;
+    let made = admin::add_key(&http, Some(id), body).await?;
     let name = cell(made.get("key_id"));
     let explanation = format!("{name} is a key of tenant {id}{limit}; it is shown only once");
     output::secret(&made, &cell(made.get("api_key")), &explanation)?;
