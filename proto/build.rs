@@ -29,7 +29,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     config.boxed(".ranch.v1.Op.uploaded");
     config.boxed(".ranch.v1.Command.order").boxed(".ranch.v1.CommandResult.overtaken");
     config.boxed(".ranch.v1.Command.cancel").boxed(".ranch.v1.RangeProgress.operation");
-    config.boxed(".ranch.v1.Reply.body.status");
+    config.boxed(".ranch.v1.Reply.body.status").boxed(".ranch.v1.Reply.body.gossip");
     // Every process keeps all keys in memory, and few of them have a parent.
     config.boxed(".ranch.v1.KeyRecord.grant").boxed(".ranch.v1.KeyRecord.parent");
     // These contain secrets, which the `Debug` in `join_token.rs` or `secret_setting.rs` omits.

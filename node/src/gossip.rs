@@ -1,5 +1,5 @@
 //! What nodes tell each other about themselves, and what each concludes from it: which disks are
-//! full, how far logs reach, who leads which group, and whether the time of day is right.
+//! full, how far logs reach, who leads which group, and what time it is.
 
 pub(crate) mod disk_admission;
 pub(crate) mod exchange;

@@ -240,7 +240,7 @@ fn peer_reports(
         log_positions: Arc::new(LogPositions::open(dir, cluster_id)),
         routers: Arc::default(),
         version_hold: Arc::new(version_hold),
-        wall_clocks: Arc::new(WallClocks::new(node, Reading::now(store))),
+        wall_clocks: Arc::new(WallClocks::new(node, Reading::now())),
         witness,
     }
 }

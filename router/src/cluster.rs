@@ -95,6 +95,7 @@ fn summarize(directory: &Directory, replies: &StatusReplies, distrust: &Distrust
     cluster.moves = moves::summarize(directory, replies);
     tenant_moves::describe(directory, replies, now_ms, &mut cluster);
     cluster.operations = operations(replies);
+    clocks::check(directory, replies, &mut cluster);
     links::check(directory, replies, &mut cluster);
     majority::check(directory, replies, now_ms, &mut cluster);
     redundancy::check(directory, replies, &mut cluster);
@@ -367,6 +368,7 @@ fn lag_of(leader: &GroupStatus, adding: u64) -> Option<u64> {
 mod backlog;
 pub mod backup;
 mod catch_up;
+mod clocks;
 pub mod handover;
 mod home_zones;
 mod links;

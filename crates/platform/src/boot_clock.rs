@@ -52,28 +52,7 @@ impl BootClocks {
         if let Some(simulator) = crate::host::simulator() {
             return simulator.boot_clocks();
         }
-        Self::of_kernel().unwrap_or_else(|| {
-            let start = std::time::Instant::now();
-            Self::new(random_boot(), move || start.elapsed().as_millis() as u64)
-        })
-    }
-
-    #[cfg(target_os = "linux")]
-    fn of_kernel() -> Option<Self> {
-        use rustix::time::{ClockId, clock_gettime};
-
-        let mut id = std::fs::read("/proc/sys/kernel/random/boot_id").ok()?;
-        // A time namespace shifts the clock.
-        id.extend(std::fs::read("/proc/self/timens_offsets").unwrap_or_default());
-        Some(Self::new(xxh3_64(&id), || {
-            let now = clock_gettime(ClockId::Boottime);
-            now.tv_sec.unsigned_abs() * 1_000 + now.tv_nsec.unsigned_abs() / 1_000_000
-        }))
-    }
-
-    #[cfg(not(target_os = "linux"))]
-    const fn of_kernel() -> Option<Self> {
-        None
+        Self::new(kernel_boot().unwrap_or_else(random_boot), read_ms)
     }
 
     #[must_use]
@@ -103,6 +82,26 @@ impl BootClocks {
         let known = *self.others.lock().get(&boot)?;
         Some(BootTime { boot, ms: known.lower_bound(now.ms) })
     }
+}
+
+#[cfg(target_os = "linux")]
+pub(crate) fn read_ms() -> u64 {
+    let now = rustix::time::clock_gettime(rustix::time::ClockId::Boottime);
+    now.tv_sec.unsigned_abs() * 1_000 + now.tv_nsec.unsigned_abs() / 1_000_000
+}
+
+#[cfg(not(target_os = "linux"))]
+pub(crate) fn read_ms() -> u64 {
+    static START: std::sync::OnceLock<std::time::Instant> = std::sync::OnceLock::new();
+    START.get_or_init(std::time::Instant::now).elapsed().as_millis() as u64
+}
+
+/// `None` on other systems than Linux.
+fn kernel_boot() -> Option<u64> {
+    let mut id = std::fs::read("/proc/sys/kernel/random/boot_id").ok()?;
+    // A time namespace shifts the clock.
+    id.extend(std::fs::read("/proc/self/timens_offsets").unwrap_or_default());
+    Some(xxh3_64(&id))
 }
 
 fn random_boot() -> u64 {

@@ -15,7 +15,7 @@ use std::net::SocketAddr;
 use std::ops::Range;
 use std::path::Path;
 use std::task::Waker;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, SystemTime};
 
 use futures_util::future::BoxFuture;
 use ranch_proto::ids::NodeId;
@@ -25,7 +25,8 @@ use ranch_proto::schema::Request;
 pub use self::processor_time::processor_time;
 pub use self::tcp::{Listener, Socket, TcpListener, TcpStream};
 pub use self::threads::{Thread, block_on, block_on_for, sleep, spawn_blocking, spawn_thread};
-use crate::boot_clock::BootClocks;
+use crate::agreed_time::{self, AgreedTime};
+use crate::boot_clock::{self, BootClocks};
 
 thread_local! {
     static SIMULATOR: Cell<Option<&'static dyn Simulator>> = const { Cell::new(None) };
@@ -83,6 +84,12 @@ pub trait Simulator: SimulatedLimits + Send + Sync {
     /// The time of day.
     fn wall_clock(&self) -> SystemTime;
 
+    /// See [`uptime_ms`].
+    fn uptime_ms(&self) -> u64;
+
+    /// What this process knows about the time.
+    fn agreed_time(&'static self) -> &'static AgreedTime;
+
     /// The clock that counts from the boot of this machine.
     fn boot_clocks(&'static self) -> BootClocks;
 
@@ -127,14 +134,19 @@ pub fn sync_log(file: &File) -> io::Result<()> {
     Ok(())
 }
 
-/// The time of day.
-pub fn wall_clock() -> SystemTime {
+/// The time of day on this machine.
+pub(crate) fn wall_clock() -> SystemTime {
     simulator().map_or_else(SystemTime::now, Simulator::wall_clock)
 }
 
-/// The time since 1970; zero if the clock shows an earlier time.
+/// Milliseconds on a clock that never jumps, and also counts while the machine is suspended.
+pub fn uptime_ms() -> u64 {
+    simulator().map_or_else(boot_clock::read_ms, Simulator::uptime_ms)
+}
+
+/// The time since 1970: in a server the [agreed time](agreed_time), and else this machine's.
 pub fn unix_time() -> Duration {
-    wall_clock().duration_since(UNIX_EPOCH).unwrap_or_default()
+    agreed_time::now()
 }
 
 /// Marks a rare path. A simulation counts how often it gets there.

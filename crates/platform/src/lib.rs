@@ -1,6 +1,7 @@
 //! What a process takes from its machine (sockets, threads, clocks and files), and small building
 //! blocks for limiting and sharing it. Nothing here is stored or sent.
 
+pub mod agreed_time;
 pub mod atomic_file;
 pub mod backoff;
 pub mod boot_clock;

@@ -8,8 +8,8 @@ use std::time::{Duration, Instant};
 use futures_util::future::join_all;
 use ranch_config::NodeConfig;
 use ranch_net::link::{Lane, Links};
-use ranch_platform::host;
 use ranch_platform::round_trip::stretch;
+use ranch_platform::{agreed_time, host};
 use ranch_proto::schema::{Gossip, NeededLog, Request, reply, request};
 use ranch_proto::{GroupId, NodeId, ReplicaId};
 use tokio::time::Interval;
@@ -97,7 +97,8 @@ impl Gossiper {
             oldest_router: self.reports.routers.oldest_follower(),
             held_version: self.reports.version_hold.get(),
             clock: Some(self.storage.store.clocks().now()),
-            steady_time_ms: self.reports.wall_clocks.steady_ms(Reading::now(&self.storage.store)),
+            steady_time_ms: self.reports.wall_clocks.steady_ms(Reading::now()),
+            time: Some(agreed_time::reading()),
             stalled_links: stalled_links(&self.cluster.links),
             unfit_to_lead: self.reports.link_health.is_unfit(Instant::now()),
             lagging_nodes: self.reports.lagging_nodes.reported_by(self.cluster.node),
@@ -139,12 +140,17 @@ impl Gossiper {
             let body = Some(request::Body::Gossip(self.own_gossip()));
             let request = Request { body, ..Request::default() };
             let deadline = Instant::now() + links.timeout(node, REPLY_TIMEOUT);
+            let asked_ms = host::uptime_ms();
             let reply = links.get(node, Lane::Control)?.call(request, deadline).await.ok()?;
             let reply::Body::Gossip(received) = reply.body? else { return None };
             self.merge(&received);
-            Some(received)
+            self.reports.wall_clocks.measure(node, received.time, asked_ms);
+            Some(*received)
         });
         let replies = join_all(answers).await;
+        self.reports.wall_clocks.agree(&self.cluster.peers(), || {
+            self.groups.shards().iter().map(|shard| shard.reader().last_write_ms()).max()
+        });
         let end = self.storage.log.durable_sequence();
         let is_rolled_back = replies.iter().flatten().any(|reply| reply.known_log_end > end);
         Round { is_rolled_back, replies }

@@ -3,7 +3,7 @@
 
 use std::time::{Duration, Instant};
 
-use ranch_proto::schema::{BootTime, Gossip};
+use ranch_proto::schema::{BootTime, Gossip, TimeOfDay};
 
 /// Time after news or a failure in which every round includes the peer. The peer ignores some news
 /// until it knows the leaders, and a late reply can overwrite newer gossip.
@@ -48,7 +48,7 @@ impl Schedule {
 
 /// Whether anything has changed, except that the clocks have advanced by `passed`.
 fn is_news(gossip: &Gossip, told: &Gossip, passed: Duration) -> bool {
-    let times = |it: &Gossip| [it.clock.map(|clock| clock.ms), it.steady_time_ms];
+    let times = |it: &Gossip| [it.clock.map(|clock| clock.ms), it.time.map(|time| time.machine_ms)];
     let mut pairs = times(gossip).into_iter().flatten().zip(times(told).into_iter().flatten());
     timeless(gossip) != timeless(told)
         || pairs.any(|(new, old)| new.abs_diff(old + passed.as_millis() as u64) >= JUMP_MS)
@@ -56,7 +56,8 @@ fn is_news(gossip: &Gossip, told: &Gossip, passed: Duration) -> bool {
 
 fn timeless(gossip: &Gossip) -> Gossip {
     let clock = gossip.clock.map(|clock| BootTime { ms: 0, ..clock });
-    Gossip { clock, steady_time_ms: gossip.steady_time_ms.and(Some(0)), ..gossip.clone() }
+    let time = gossip.time.map(|it| TimeOfDay { is_agreed: it.is_agreed, ..TimeOfDay::default() });
+    Gossip { clock, time, steady_time_ms: gossip.steady_time_ms.and(Some(0)), ..gossip.clone() }
 }
 
 #[cfg(test)]

@@ -12,8 +12,9 @@ use ranch_proto::directory::TenantKind;
 use ranch_proto::schema::Command;
 use ranch_proto::{Directory, GroupId, ReplicaId, ShardError};
 use ranch_raft::ShardGroup;
-use ranch_store::{LeaderTime, MetaFeed, ReadError, ShardReader, StateStore};
+use ranch_store::{LeaderTime, MetaFeed, ReadError, ShardReader};
 
+use crate::calls::now_ms;
 use crate::gossip::shortages::Shortages;
 use crate::gossip::wall_clocks::{Reading, WallClocks};
 use crate::replicas::groups::Groups;
@@ -61,8 +62,6 @@ pub(crate) struct ExpireHistory {
     groups: Arc<Groups>,
     shortages: Arc<Shortages>,
     wall_clocks: Arc<WallClocks>,
-    /// Only for its boot clock.
-    store: Arc<StateStore>,
     /// When each shard last had no expired versions.
     checked: HashMap<GroupId, LeaderTime>,
     retentions: Retentions,
@@ -74,14 +73,12 @@ impl ExpireHistory {
         groups: Arc<Groups>,
         shortages: Arc<Shortages>,
         wall_clocks: Arc<WallClocks>,
-        store: Arc<StateStore>,
     ) -> Self {
         Self {
             feed,
             groups,
             shortages,
             wall_clocks,
-            store,
             checked: HashMap::new(),
             retentions: Retentions::default(),
         }
@@ -90,12 +87,11 @@ impl ExpireHistory {
 
 impl Task for ExpireHistory {
     async fn run(&mut self) -> Outcome {
-        let Self { feed, groups, shortages, wall_clocks, store, checked, retentions } = self;
+        let Self { feed, groups, shortages, wall_clocks, checked, retentions } = self;
         retentions.update(&feed.directory().read());
         let mut outcome = Ok(());
         for shard in groups.shards() {
-            let now = Reading::now(store);
-            let (group, now_ms) = (shard.core().group(), now.wall_ms);
+            let (group, now_ms) = (shard.core().group(), now_ms());
             let recheck_ms = retentions.shortest_ms.get(&group).copied().unwrap_or(RECHECK_MS);
             if !shard.core().is_leader()
                 || shard.reader().history_bytes() + shard.reader().bytes() == 0
@@ -106,7 +102,7 @@ impl Task for ExpireHistory {
             let nodes: Vec<_> = voters.into_iter().map(|voter| ReplicaId(voter).node()).collect();
             let time = LeaderTime {
                 now_ms,
-                is_confirmed: wall_clocks.is_confirmed(&nodes, now),
+                is_confirmed: wall_clocks.is_confirmed(&nodes, Reading::now(), now_ms),
                 cluster_version: feed.version().get(),
             };
             // After a pause, the first check may come before the gossip that confirms the time.

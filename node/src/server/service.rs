@@ -11,7 +11,7 @@ use ranch_net::link::{
     Caller, Connection, Envelope, Flow, FrameSender, Inbound, Outgoing, REVOKED, start_framed,
 };
 use ranch_net::service::ranch_server::Ranch;
-use ranch_platform::host;
+use ranch_platform::agreed_time;
 use ranch_proto::schema::{
     Hello, JoinReply, JoinRequest, LocateReply, LocateRequest, NodeStatusReply, NodeStatusRequest,
     Padding, ProbeReply, ProbeRequest, RouterStatus, SnapshotPart, SnapshotRequest, WatchEvent,
@@ -414,5 +414,5 @@ impl Ranch for Service {
 
 /// The time of this machine's clock in microseconds since the Unix epoch, or 0 before that.
 fn clock_us() -> u64 {
-    host::unix_time().as_micros() as u64
+    agreed_time::machine_time().as_micros() as u64
 }

@@ -122,6 +122,7 @@ impl StatusReporter {
             bad_links,
             can_notify,
             absent_routers,
+            clock_errors_ms: self.reports.wall_clocks.errors_ms().into_iter().collect(),
         }
     }
 

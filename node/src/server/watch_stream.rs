@@ -6,6 +6,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use ranch_platform::agreed_time;
 use ranch_proto::directory::Freshness;
 use ranch_proto::schema::WatchEvent;
 use ranch_store::{FeedPosition, MetaFeed};
@@ -42,7 +43,8 @@ pub(super) async fn send_events(
         epochs.mark_unchanged();
         leaders.mark_unchanged();
         let (epoch, all) = (position.epoch(), cluster.leaders.all());
-        let mut first = Some(WatchEvent { epoch, leaders: all, ..WatchEvent::default() });
+        let time = Some(agreed_time::reading());
+        let mut first = Some(WatchEvent { epoch, leaders: all, time, ..WatchEvent::default() });
         let has_caught_up = cluster.directory().freshness == Freshness::Current;
         let is_confirmed = has_caught_up && freshness.receives_changes();
         loop {

@@ -295,7 +295,6 @@ pub(crate) fn spawn_for_tenants(
         groups.clone(),
         shortages.clone(),
         handles.reports.wall_clocks.clone(),
-        handles.storage.store.clone(),
     );
     tasks.spawn("expire-history", expire_history::INTERVAL, task);
 

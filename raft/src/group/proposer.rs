@@ -473,7 +473,7 @@ impl<C: EntryCodec> Batcher<C> {
         }
     }
 
-    /// The leader's clock in milliseconds.
+    /// The agreed time in milliseconds.
     fn next_stamp(&mut self) -> u64 {
         self.stamp_ms = stamp_after(self.stamp_ms, host::unix_time().as_millis() as u64);
         self.stamp_ms

@@ -7,8 +7,8 @@ use parking_lot::Mutex;
 use ranch_api::admin::{Check, Cluster};
 use ranch_proto::GroupId;
 
-use super::gather;
 use super::shared_query::SharedQuery;
+use super::{clocks, gather};
 use crate::core::app::App;
 use crate::tenants_file::TenantsFile;
 
@@ -47,6 +47,7 @@ impl Monitor {
         for what in certificates {
             cluster.report_about(Check::CERTIFICATE, name, format!("this router: {what}"));
         }
+        clocks::check_own(name, &mut cluster);
         if let Some(error) = self.tenants_file.as_ref().and_then(TenantsFile::error) {
             cluster.report_about(Check::TENANTS_FILE, name, format!("this router: {error}"));
         }

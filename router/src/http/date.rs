@@ -5,7 +5,7 @@ use std::time::{Duration, UNIX_EPOCH};
 use chrono::{DateTime, SecondsFormat, Utc};
 use ranch_platform::host;
 
-/// Now, in milliseconds since the Unix epoch; 0 when the clock is before it.
+/// The agreed time, in milliseconds since the Unix epoch.
 pub fn now_ms() -> u64 {
     host::unix_time().as_millis() as u64
 }

@@ -30,6 +30,7 @@ const BLINDS: [(Check, &[Check]); 6] = [
             Check::LINK_SLOW,
             Check::ROUTER_DOWN,
             Check::CERTIFICATE,
+            Check::CLOCK_WRONG,
             Check::EMBEDDINGS,
             Check::SEARCH_INDEX_FULL,
             Check::REPLICAS_DIFFER,

@@ -1,13 +1,11 @@
 //! Compares this machine's clock with those of other nodes, and checks whether it is synchronized.
 //!
-//! Ranch does not order anything by clocks. But the leader of a shard stamps writes with its clock,
-//! and uses it for the expiry of keys and the daily and per-second limits of tenants. So a wrong
-//! clock has visible effects when the leader changes. The validity of certificates depends on
-//! clocks as well.
+//! Servers use the time of a majority, which outvotes only a minority of wrong clocks.
 
 use std::time::Duration;
 
 use ranch_cli::output::human_ms;
+use ranch_platform::agreed_time::WRONG_MS;
 use ranch_platform::plural::counted;
 
 use super::finding::Finding;
@@ -15,8 +13,6 @@ use super::finding::Finding;
 /// Offset above which clocks cause a warning. It is larger than network jitter and the error of
 /// NTP.
 const CLOCK_SKEW_WARNING: Duration = Duration::from_millis(500);
-/// From this offset on, keys expire noticeably early or late.
-const WRONG: Duration = Duration::from_secs(10);
 /// Maximum time for `timedatectl` to answer.
 const TOOL_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -59,7 +55,7 @@ pub fn judge(offsets: &[Offset], synchronized: Option<bool>) -> Finding {
         let says =
             format!("the clock of {} is {} {way} this machine's{blame}", worst.node, human_ms(off));
         let remedy = format!("on the machine whose clock is wrong: {remedy}");
-        return if worst.minimum() >= WRONG {
+        return if worst.minimum() >= Duration::from_millis(WRONG_MS) {
             Finding::problem("clock", says, remedy)
         } else {
             Finding::warning("clock", says, remedy)

@@ -103,6 +103,10 @@ checks! {
         "certificate",
         "renew or correct the files, and check them with `ranch certs show`; no restart is needed",
     );
+    CLOCK_WRONG = problem(
+        "clock_wrong",
+        "run `timedatectl set-ntp true` on that machine, or install chrony; no restart is needed",
+    );
     EMBEDDINGS = warning(
         "embeddings",
         "start the model, or correct [embeddings]; searches use words meanwhile",

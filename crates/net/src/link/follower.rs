@@ -1,5 +1,5 @@
-//! Keeps a stand-alone router's directory, leaders and nearest node up to date, from the watch
-//! stream of one node at a time.
+//! Keeps a stand-alone router's directory, leaders, nearest node and time up to date, from the
+//! watch stream of one node at a time.
 //!
 //! A node sends its events in rounds, and a round's last event leaves the router with all that the
 //! node knows. Nodes complete rounds even if the meta group has no leader. A router that reaches
@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use ranch_platform::agreed_time::TimeFollower;
 use ranch_proto::directory::{Freshness, SharedDirectory, Update, WatchReceiver};
 use ranch_proto::ids::NodeId;
 use ranch_proto::schema::{Record, WatchEvent, record::Entity};
@@ -139,9 +140,13 @@ impl Follower {
             Err(_) => return Interruption::Silent,
         };
         self.round_began = None;
+        let mut time = TimeFollower::default();
         loop {
             match timeout(SILENCE_TIMEOUT, events.message()).await {
                 Ok(Ok(Some(event))) => {
+                    if let Some(reading) = event.time {
+                        time.receive(reading);
+                    }
                     let ends_round = event.suspensions.is_some();
                     self.receive(node, event);
                     if ends_round && self.directory.read().epoch < self.copied_epoch {

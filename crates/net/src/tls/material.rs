@@ -13,6 +13,7 @@ use rustls::pki_types::UnixTime;
 use rustls::server::danger::ClientCertVerifier;
 use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
+use rustls::time_provider::TimeProvider;
 use rustls::version::TLS13;
 use rustls::{ClientConfig, Error, InconsistentKeys, RootCertStore, ServerConfig};
 
@@ -258,12 +259,28 @@ fn check_chain(
     verifier: &Arc<dyn ClientCertVerifier>,
 ) -> Result<(), TlsError> {
     let more: Vec<_> = chain[1..].iter().map(|certificate| certificate.der.clone()).collect();
-    let checked = verifier.verify_client_cert(&chain[0].der, &more, UnixTime::now());
+    let checked = verifier.verify_client_cert(&chain[0].der, &more, AgreedClock::now());
     checked.map(drop).map_err(|error| TlsError::Untrusted {
         path: paths.cert.clone(),
         ca: paths.ca.clone(),
         detail: error.to_string(),
     })
+}
+
+/// Makes links judge certificates by the cluster's time.
+#[derive(Debug)]
+struct AgreedClock;
+
+impl AgreedClock {
+    fn now() -> UnixTime {
+        UnixTime::since_unix_epoch(ranch_platform::host::unix_time())
+    }
+}
+
+impl TimeProvider for AgreedClock {
+    fn current_time(&self) -> Option<UnixTime> {
+        Some(Self::now())
+    }
 }
 
 pub(super) fn client_config(
@@ -276,6 +293,7 @@ pub(super) fn client_config(
         .with_custom_certificate_verifier(verifier)
         .with_client_cert_resolver(Arc::new(SingleCertAndKey::from(Arc::clone(own))));
     config.alpn_protocols = vec![ALPN.to_vec()];
+    config.time_provider = Arc::new(AgreedClock);
     config.resumption = Resumption::disabled();
     // Processes are identified by their certificates, not by host names.
     config.enable_sni = false;
@@ -291,6 +309,7 @@ pub(super) fn server_config(
         .with_client_cert_verifier(verifier)
         .with_cert_resolver(Arc::new(SingleCertAndKey::from(Arc::clone(own))));
     config.alpn_protocols = vec![ALPN.to_vec()];
+    config.time_provider = Arc::new(AgreedClock);
     config.session_storage = Arc::new(NoServerSessionStorage {});
     config.send_tls13_tickets = 0;
     Ok(config)

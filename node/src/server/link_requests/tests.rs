@@ -36,7 +36,7 @@ fn read(tenant: &str, wait_ms: u32) -> Request {
 
 fn reply_of(bytes: usize) -> Reply {
     let gossip = Gossip { name: "x".repeat(bytes), ..Gossip::default() };
-    Reply { body: Some(reply::Body::Gossip(gossip)) }
+    Reply { body: Some(reply::Body::Gossip(Box::new(gossip))) }
 }
 
 fn start(

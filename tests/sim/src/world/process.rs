@@ -16,6 +16,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use ranch_node::LocalShards;
+use ranch_platform::agreed_time::AgreedTime;
 use ranch_platform::boot_clock::BootClocks;
 use ranch_platform::host::{self, Cost, Listener, Simulator, Socket};
 use ranch_proto::NodeId;
@@ -61,6 +62,7 @@ pub(crate) struct Process {
     origin: Instant,
     limits: BTreeMap<Limit, u64>,
     threads: Threads,
+    agreed_time: AgreedTime,
     /// Asks for an orderly stop.
     pub(crate) stop: Notify,
     /// Ends a node as after a fault.
@@ -99,6 +101,7 @@ impl Process {
             origin: zero + Duration::from_millis(offset_ms),
             limits: world.limits.lock().clone(),
             threads: Threads::default(),
+            agreed_time: AgreedTime::default(),
             stop: Notify::new(),
             abandon: Notify::new(),
             shards: OnceLock::new(),
@@ -262,17 +265,22 @@ impl Simulator for Process {
 
     fn wall_clock(&self) -> SystemTime {
         let offset_ms = self.world.machine(self.host).clock_offset_ms;
-        let ms = (START_OF_TIME_MS + self.now_ms() + self.world.skipped_ms())
-            .saturating_add_signed(offset_ms);
+        let ms = (START_OF_TIME_MS + self.uptime_ms()).saturating_add_signed(offset_ms);
         UNIX_EPOCH + Duration::from_millis(ms)
+    }
+
+    fn uptime_ms(&self) -> u64 {
+        self.now_ms() + self.world.skipped_ms()
+    }
+
+    fn agreed_time(&'static self) -> &'static AgreedTime {
+        &self.agreed_time
     }
 
     fn boot_clocks(&'static self) -> BootClocks {
         let machine = self.world.machine(self.host);
         let booted_ms = machine.booted_ms;
-        BootClocks::new(machine.boot_id, move || {
-            BOOT_MS + self.now_ms() + self.world.skipped_ms() - booted_ms
-        })
+        BootClocks::new(machine.boot_id, move || BOOT_MS + self.uptime_ms() - booted_ms)
     }
 
     fn disk_bytes(&self) -> (u64, u64) {

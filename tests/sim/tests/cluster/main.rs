@@ -10,6 +10,7 @@ mod absences;
 mod admission;
 mod bad_links;
 mod catch_up;
+mod clocks;
 mod costs;
 mod cpu_limits;
 mod distant_routers;

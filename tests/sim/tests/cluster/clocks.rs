@@ -1,0 +1,94 @@
+//! R27: a wrong clock lets nobody in, ends no key, and is reported.
+
+use std::time::Duration;
+
+use ranch_chaos::Client;
+use ranch_platform::host;
+use ranch_proto::GroupId;
+use ranch_proto::schema::{KeyRecord, Role, meta_command::Action};
+use ranch_sim::cluster::{Host, node_config};
+use tokio::time::sleep;
+
+use crate::ranch::{BRIEFLY, NODES, Ranch, embed_routers, findings, simulate_with, wait_until};
+
+const DAY_MS: i64 = 86_400_000;
+
+/// Adds a key that expires in two seconds, and one that lasts a day. Waits for the first to expire.
+async fn add_keys(ranch: &Ranch) {
+    ranch.add_record("ann", None).await;
+    for (key, life_ms) in [("expired", 2_000), ("valid", DAY_MS.unsigned_abs())] {
+        ranch
+            .propose(Action::AddKey(KeyRecord {
+                hash: ranch.directory(NODES[0]).hash_key(key).unwrap().0.to_vec().into(),
+                key_id: key.into(),
+                tenant: "ann".into(),
+                role: Role::ReadWrite.into(),
+                expires_ms: Some(host::unix_time().as_millis() as u64 + life_ms),
+                ..KeyRecord::default()
+            }))
+            .await;
+    }
+    sleep(Duration::from_secs(3)).await;
+}
+
+async fn assert_keys_are_judged_rightly(router: Host) {
+    let status = async |key| {
+        let mut client = Client::new(router.http_addr(), Some(key));
+        client.get("/api/v2/identity").await.map_or(0, |it| it.status)
+    };
+    wait_until("the valid key works", async || status("valid").await == 200).await;
+    assert_eq!(status("expired").await, 401, "{router}");
+}
+
+#[test]
+fn a_leader_and_a_router_with_wrong_clocks_use_the_time_of_the_majority() {
+    simulate_with(embed_routers, async |ranch| {
+        let mut admin = ranch.start_router().await;
+        add_keys(ranch).await;
+        let (tenant, _) = ranch.first_tenant().await;
+        for (days, words) in [(-2, "behind"), (730, "ahead of")] {
+            let node = ranch.wait_for_leader(&NODES, tenant.group).await;
+            let hosts = [node.into(), Host::Router(1)];
+            for host in hosts {
+                ranch.cluster.set_clock_offset(host, days * DAY_MS);
+            }
+            ranch.call(tenant.append("more;")).await;
+            let stamp_ms = ranch.status(node, tenant.group).await.last_write_ms;
+            let error_ms = stamp_ms.abs_diff(host::unix_time().as_millis() as u64);
+            assert!(error_ms < 2_000, "the leader has used its own clock");
+            ranch.kill(node);
+            ranch.start(node).await;
+            for router in hosts {
+                assert_keys_are_judged_rightly(router).await;
+            }
+            let name = format!("the clock of node {node} ");
+            let is_right = |it: &String| it.starts_with(&name) && it.contains(words);
+            let mut found = async || findings(&mut admin, "clock_wrong").await;
+            wait_until("a report", async || matches!(&found().await[..], [it] if is_right(it)))
+                .await;
+            for host in hosts {
+                ranch.cluster.set_clock_offset(host, 0);
+            }
+            wait_until("no report", async || found().await.is_empty()).await;
+        }
+    });
+}
+
+#[test]
+fn a_single_server_that_boots_in_1970_continues_from_its_last_write() {
+    let single = |config: &mut ranch_config::Config| {
+        (config.nodes, config.cluster.replicas) = (vec![node_config(1, true)], 1);
+    };
+    simulate_with(single, async |ranch| {
+        add_keys(ranch).await;
+        ranch.add_tenant("writer", GroupId(1), "text").await;
+        ranch.cluster.power_off(NODES[0].into());
+        let now_ms = host::unix_time().as_millis() as i64;
+        ranch.cluster.set_clock_offset(NODES[0].into(), -now_ms);
+        ranch.start(NODES[0]).await;
+        let mut admin = ranch.start_router().await;
+        sleep(BRIEFLY).await;
+        assert_eq!(findings(&mut admin, "clock_wrong").await.len(), 1);
+        assert_keys_are_judged_rightly(NODES[0].into()).await;
+    });
+}
