@@ -249,7 +249,7 @@ fn leaf_params(
     for host in hosts {
         params.subject_alt_names.push(host_name(&host)?);
     }
-    let now = OffsetDateTime::now_utc();
+    let now = OffsetDateTime::UNIX_EPOCH + ranch_platform::host::unix_time();
     params.not_after = now + Duration::days(options.days.into());
     let start = (now - BEFORE).min(params.not_after - VALIDITY_MAX);
     params.not_before = start.max(OffsetDateTime::UNIX_EPOCH);

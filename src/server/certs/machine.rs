@@ -11,6 +11,7 @@ use ranch_cli::local::is_this_machine;
 use ranch_config::Config;
 use ranch_config::members::{HTTPS_CERT_FILE, MEMBERS_FILE};
 use ranch_net::tls::{CA_STEM, CertFiles, Identity, MachineKey, TlsError, now_s};
+use ranch_platform::agreed_time::{self, PLAUSIBLE_FROM_MS};
 use ranch_platform::atomic_file;
 use rcgen::{CertificateParams, KeyPair, SanType};
 
@@ -29,6 +30,8 @@ const CA_DAYS: u32 = 36_500;
 const RENEW_BEFORE: Duration = Duration::from_hours(180 * 24);
 /// Interval between checks. It is short, because a clock can jump after a boot or a suspension.
 const CHECK_INTERVAL: Duration = Duration::from_secs(30);
+/// Interval between checks whether the time is agreed.
+const AGREEMENT_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Creates the machine key and an empty member list, unless they exist.
 pub fn create(dir: &Path) -> Result<(), CliError> {
@@ -63,7 +66,7 @@ pub fn store_https_ca(dir: &Path, cert: &str, key: &str) -> Result<(), CliError>
 }
 
 /// Issues the HTTPS certificate if it is missing, half expired, from another CA, or lacks a name.
-/// Does nothing if the operator provides the certificate.
+/// Only an agreed time can make it expired. Does nothing if the operator provides the certificate.
 pub fn renew_https(config: &Config, more_names: &[String]) -> Result<(), CliError> {
     let Some(dir) = config.automatic_https_dir() else { return Ok(()) };
     let (certs, path) = (CertFiles::new(dir), dir.join(HTTPS_CERT_FILE));
@@ -77,9 +80,14 @@ pub fn renew_https(config: &Config, more_names: &[String]) -> Result<(), CliErro
     if let Some(old) = authority::read(&path).unwrap_or_default().first() {
         let (now, renew_before) = (now_s(), RENEW_BEFORE.as_secs());
         let is_fresh = old.not_before_s <= now && now + renew_before < old.not_after_s;
-        let is_usable = is_fresh && dir.join(HTTPS_KEY_FILE).exists();
+        let has_key = dir.join(HTTPS_KEY_FILE).exists();
+        let is_usable = has_key && (is_fresh || !agreed_time::is_agreed());
         if is_usable && has_chain && sans.iter().all(|it| old.names.contains(it)) {
             return Ok(());
+        }
+        if has_key && now < PLAUSIBLE_FROM_MS / 1_000 && now < old.not_before_s {
+            let reason = "this machine's clock is not set; run `timedatectl set-ntp true`";
+            return Err(authority::creation_error("the HTTPS certificate", &reason).into());
         }
         let has_left = |host: &str| config.own_address.as_ref().is_some_and(|it| it.has_left(host));
         sans.extend(old.names.iter().filter(|host| !has_left(host)).cloned());
@@ -107,18 +115,22 @@ pub fn keep_https_renewed(config: &Config) {
         return;
     }
     let renew = |config: &Config, names: &[String]| {
-        if let Err(error) = renew_https(config, names) {
-            tracing::warn!("cannot renew the HTTPS certificate: {error}");
-        }
+        let Err(error) = renew_https(config, names) else { return Vec::new() };
+        tracing::warn!("cannot renew the HTTPS certificate: {error}");
+        names.to_vec()
     };
-    renew(config, &own_names(config));
+    let mut missing = renew(config, &own_names(config));
     let config = config.clone();
     tokio::spawn(async move {
+        while !agreed_time::is_agreed() {
+            tokio::time::sleep(AGREEMENT_INTERVAL).await;
+        }
         loop {
-            tokio::time::sleep(CHECK_INTERVAL).await;
             let config = config.clone();
             // Fails only while the process is stopping.
-            let _ = tokio::task::spawn_blocking(move || renew(&config, &[])).await;
+            let renewal = tokio::task::spawn_blocking(move || renew(&config, &missing));
+            missing = renewal.await.unwrap_or_default();
+            tokio::time::sleep(CHECK_INTERVAL).await;
         }
     });
 }
