@@ -23,7 +23,7 @@ export RANCH_BINARY ?=
 # cargo builds jemalloc with make, which would inherit DESTDIR and install the library there.
 unexport MAKEFLAGS
 
-.PHONY: help up build quick install check test test-all test-long test-helm test-tls test-windows test-wheel test-released-clients verify fix docs reference request-costs bench model sim chaos soak campaign bugs deny dist test-dist deps tools
+.PHONY: help up build quick install check test test-all test-long test-helm test-systemd test-tls test-windows test-wheel test-released-clients verify fix docs reference request-costs bench model sim chaos soak campaign bugs deny dist test-dist deps tools
 
 help: ## List the targets.
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "make %-9s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -140,6 +140,9 @@ test-released-clients: deps ## Run the previous release's client tests with this
 test-helm: build ## Test the Helm chart with a real API server, and its pods as processes. Needs root.
 	@scripts/deps kubernetes
 	RANCH=$(CARGO_TARGET_DIR)/release/ranch scripts/helm/check.py
+
+test-systemd: $(if $(RANCH_BINARY),,build) ## Test set-up, backups, upgrades and power cuts with real systemd in QEMU. Needs root or sudo.
+	@RANCH_BINARY="$(or $(RANCH_BINARY),$(CARGO_TARGET_DIR)/release/ranch)" tests/systemd/run
 
 test-tls: deps tools ## Run all tests with TLS between nodes and routers.
 	NEXTEST_PROFILE=all RANCH_TEST_TLS=1 scripts/nextest $(ARGS)

@@ -1,4 +1,4 @@
-# Runs the long tests and the seeded bugs every night.
+# Runs the long tests, the systemd test and the seeded bugs every night.
 name: long
 
 on:
@@ -14,7 +14,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        target: [test-long, bugs]
+        target: [test-long, test-systemd, bugs]
     runs-on: ubuntu-24.04
     timeout-minutes: 360
     env:
