@@ -208,6 +208,8 @@ fn two_years_pass_and_a_machine_returns_after_thirteen_months() {
         for machine in ["ranch1", "ranch2"] {
             run(machine, "systemctl restart ranch-node ranch-router");
         }
+        // The expired certificates are renewed once two nodes agree on the time.
+        run("ranch2", "until ranch tenant list; do sleep 1; done");
         // A machine that the absent one has never met comes to lead the meta group.
         run("ranch4", &join_command(machines, "ranch2"));
         let hand_over = "until (ranch status --json || true) | jq -e '.meta.leader == 4'; do

@@ -9,6 +9,7 @@ use ranch_net::tls::{
     Certificate, Expiry, HasExpiry, Reloadable, Stream, TlsError, certificates, private_key,
     provider,
 };
+use ranch_platform::agreed_time;
 use ranch_platform::host::TcpStream;
 use tokio::io::AsyncWriteExt as _;
 use tokio_rustls::rustls::server::ServerConfig;
@@ -56,7 +57,10 @@ impl Https {
         let text = |index: usize| texts.get(index).map(Vec::as_slice).unwrap_or_default();
         let chain = certificates(cert, text(0))?;
         let private = private_key(key, text(1))?;
-        chain[0].check_validity(cert)?;
+        // A router must start with a wrong clock. The status reports an expired certificate.
+        if agreed_time::is_agreed() {
+            chain[0].check_validity(cert)?;
+        }
         let not_after_s = chain[0].not_after_s;
         let provider = provider();
         let unusable =
