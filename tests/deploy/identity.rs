@@ -190,6 +190,31 @@ fn a_cluster_with_a_ca_switches_to_machine_keys() {
     });
 }
 
+/// R27.
+#[test]
+fn a_wrong_clock_changes_neither_keys_nor_the_certificate() {
+    after_init(|machines| {
+        let run = |machine, command: &str| output_of(machines, machine, command);
+        let [expired, valid] = ["2s", "1d"]
+            .map(|life| run("ranch1", &format!("ranch tenant key add will --expires-at {life}")));
+        let whoami = |key: &str| {
+            let options = "--url https://10.77.0.12:1337 --ca /var/lib/ranch/identity/ca.crt";
+            format!("RANCH_KEY={} ranch whoami {options}", key.trim())
+        };
+        let read_certificate = "cat /var/lib/ranch/identity/https.crt";
+        let certificate = run("ranch2", read_certificate);
+        use_fake_clock(machines, "ranch2");
+        for (days, words) in [("+730", "ahead of"), ("-$(($(date +%s) / 86400))", "behind")] {
+            run("ranch2", &format!("echo {days}d > /etc/faketimerc"));
+            run("ranch2", "systemctl restart ranch-node ranch-router");
+            let is_reported = format!("(ranch status || true) | grep 'ranch2) is .* {words}'");
+            run("ranch1", &format!("until {is_reported} && {}; do sleep 1; done", whoami(&valid)));
+            assert_eq!(run("ranch2", read_certificate), certificate);
+        }
+        assert_fails(machines, "ranch1", &whoami(&expired), "key");
+    });
+}
+
 #[test]
 fn two_years_pass_and_a_machine_returns_after_thirteen_months() {
     after_init(|machines| {
