@@ -180,6 +180,16 @@ fn a_stolen_machine_loses_its_keys_and_gets_no_new_secret_or_write() {
 }
 
 #[test]
+fn a_stolen_machine_that_still_runs_does_not_block_a_recovery() {
+    after_init(|machines| {
+        let run = |command: &str| output_of(machines, "ranch1", command);
+        run("ranch certs revoke ranch2; ranch certs revoke ranch3 --force");
+        run("systemctl stop ranch-node; ranch recover --name ranch1 --yes");
+        run("systemctl start ranch-node; ranch certs revoke ranch3 --stolen");
+    });
+}
+
+#[test]
 fn a_cluster_with_a_ca_switches_to_machine_keys() {
     after_deployment(|machines| {
         output_of(machines, "ranch2", "jq -r .api_key ~/will.json | ranch login 127.0.0.1:1337");

@@ -22,6 +22,7 @@ use tonic::transport::server::Connected;
 use super::dial::Dialer;
 use super::enrolment::Enrolment;
 use super::framed::PREFACE;
+use super::task::LinkError;
 use super::{Pace, host_names};
 use crate::tls::machine::{JOIN_NAME, MEMBER_NAME};
 use crate::tls::{
@@ -98,6 +99,7 @@ pub(super) enum FaultKind {
     TlsMismatch,
     /// The certificate of one side is outside its validity, or of an unknown CA.
     Untrusted,
+    Revoked,
     Other,
 }
 
@@ -214,7 +216,11 @@ impl Connection {
     fn check_revocations(&self) -> io::Result<()> {
         match (&self.revocations, self.caller.certificate) {
             (Some(all), Some(id)) if all.read().contains(&id.0[..]) => {
-                Err(io::Error::other("its certificate is revoked"))
+                // Not logged as a fault, because it needs no remedy.
+                let message = LinkError::Revoked.to_string();
+                let fault = PeerFault { message, kind: FaultKind::Revoked };
+                *self.faults.last.lock() = Some(fault.clone());
+                Err(io::Error::other(fault))
             }
             _ => Ok(()),
         }

@@ -125,6 +125,7 @@ impl From<PeerFault> for LinkError {
         match kind {
             FaultKind::TlsMismatch => Self::TlsMismatch { reason },
             FaultKind::Untrusted => Self::Untrusted { reason },
+            FaultKind::Revoked => Self::Revoked,
             FaultKind::Other => Self::Refused { reason },
         }
     }

@@ -1,7 +1,7 @@
 //! Tells a node that is silent from one with which communication fails.
 //!
 //! A recovery may remove only silent nodes. A process that accepts a connection may be serving,
-//! whatever goes wrong afterwards.
+//! whatever goes wrong afterwards, unless its certificate is revoked: its thief will not stop it.
 
 use std::io::ErrorKind;
 use std::time::Duration;
@@ -11,7 +11,7 @@ use tokio::time::timeout;
 
 use super::dial::Dialer;
 use super::host_names;
-use super::task::client_on;
+use super::task::{LinkError, client_on};
 
 /// Time after which an address that accepts no connection counts as silent. It allows for one lost
 /// packet, which the kernel sends again after a second.
@@ -44,6 +44,7 @@ pub(super) async fn at(dialer: &Dialer, addr: &str, request: ProbeRequest) -> Pr
     };
     let reason = match timeout(REPLY_TIMEOUT, probe).await {
         Ok(Ok(reply)) => return Presence::Reply(Box::new(reply.into_inner())),
+        Ok(Err(LinkError::Revoked)) => return Presence::Silent,
         Ok(Err(error)) => error.to_string(),
         Err(_) => "it does not reply in time".to_owned(),
     };

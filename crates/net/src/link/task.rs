@@ -78,6 +78,8 @@ pub(super) enum LinkError {
     /// The certificate of one side is outside its validity, or of an unknown CA.
     #[error("refused: {reason}")]
     Untrusted { reason: String },
+    #[error("its certificate is revoked")]
+    Revoked,
     #[error("the peer closed the stream")]
     Closed,
     #[error("the peer sent a malformed message: {0}")]
