@@ -9,6 +9,8 @@
 
 main_pid() { systemctl show --property=MainPID --value "$1"; }
 
+now() { cut -d . -f 1 /proc/uptime; }
+
 has_systemd() { [ -d /run/systemd/system ]; }
 
 # Keeps jobs and other commands out until this step ends.
@@ -136,14 +138,15 @@ launch() {
 # Waits up to 20 s for the job, and resumes it if it was killed. Prints its progress as soon as
 # that differs from $SEEN, or else the file $1 once no job is left.
 follow() {
-    for _ in $(seq 40); do
+    deadline=$(($(now) + 20))
+    while :; do
         if [ ! -e "$STAGE/lock" ] || flock -n "$STAGE/lock" true; then
             if [ ! -e "$STAGE/job" ]; then cat "$1"; return; fi
             launch
         fi
         sleep 0.5
         progress=$(cat "$STAGE"/run-*/progress 2>/dev/null) || true
-        [ "${progress:=$SEEN}" = "$SEEN" ] || break
+        [ "${progress:=$SEEN}" = "$SEEN" ] && [ "$(now)" -lt $deadline ] || break
     done
     echo "running: $progress"
 }
