@@ -60,8 +60,13 @@ pub(crate) async fn future_moment(
 
 /// The cluster's time, or this machine's more precise time if that agrees.
 async fn now(http: &Http) -> Result<DateTime<Utc>, ClientError> {
-    let response = http.ask(&Call::get("/health/live", "asking for the time")).await?;
+    let response = http.ask(&Call::get("/health/live", "asking for the time")).await;
     let own = DateTime::<Utc>::from(SystemTime::now());
+    let response = match response {
+        // A proxy may forward only the API.
+        Err(error) if error.status().is_some_and(|it| !it.is_server_error()) => return Ok(own),
+        other => other?,
+    };
     let date = response.headers().get(DATE).and_then(|it| it.to_str().ok());
     let theirs = date.and_then(|it| DateTime::parse_from_rfc2822(it).ok()).map(|it| it.to_utc());
     let differs = |it: &DateTime<Utc>| (*it - own).num_milliseconds().unsigned_abs() > TOLERANCE_MS;
@@ -89,12 +94,29 @@ fn printed(time: DateTime<Utc>) -> String {
 
 #[cfg(test)]
 mod tests {
+    use std::io::{BufRead as _, BufReader, Write as _};
+
     use chrono::FixedOffset;
+    use ranch_http_client::Trust;
 
     use super::*;
 
     fn parse<P: TypedValueParser>(parser: &P, text: &str) -> Option<P::Value> {
         parser.parse_ref(&clap::Command::new("ranch"), None, text.as_ref()).ok()
+    }
+
+    #[tokio::test]
+    async fn a_period_works_through_a_proxy_that_forwards_only_the_api() {
+        let proxy = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let url = format!("http://{}", proxy.local_addr().unwrap());
+        std::thread::spawn(move || {
+            let (mut stream, _) = proxy.accept().unwrap();
+            assert!(BufReader::new(&stream).lines().any(|line| line.unwrap().is_empty()));
+            stream.write_all(b"HTTP/1.1 403 Forbidden\r\ncontent-length: 0\r\n\r\n").unwrap();
+        });
+        let http = Http::new(&url, &Trust::System, None).unwrap();
+        let moment = future_moment(&http, Some("1d".to_owned())).await.unwrap().unwrap();
+        assert!(DateTime::parse_from_rfc3339(&moment).is_ok(), "{moment}");
     }
 
     #[test]
