@@ -1,5 +1,7 @@
 //! Draining of nodes and transfers of leadership.
 
+use std::time::Duration;
+
 use ranch_chaos::Layout;
 
 use crate::lifecycle::growing_ranch::{GrowingRanch, has_caught_up, leads};
@@ -72,6 +74,22 @@ async fn no_drain_approves_stopping_the_majority() {
     let message = refusal(&cli(&growing.ranch, &key, ["node", "drain", "node1"]).await);
     assert!(message.contains("node3 is down") && message.contains("--force"), "{message}");
     stdout(&cli(&growing.ranch, &key, ["node", "drain", "node1", "--force"]).await);
+}
+
+/// A refusal that lasts only a moment does not end a rolling restart or an upgrade.
+#[tokio::test]
+async fn a_restart_outlasts_a_brief_refusal() {
+    let (growing, key) = GrowingRanch::launch(&Layout::default(), 3).await;
+    growing.wait_until_settled(&[1, 2, 3], 3).await;
+    assert_eq!(growing.post("nodes/1/drain").await.status, 200);
+    let restart = cli(&growing.ranch, &key, ["node", "restart", "node2", "--command", "false"]);
+    let undrain = async {
+        tokio::time::sleep(Duration::from_secs(3)).await;
+        assert_eq!(growing.post("nodes/1/undrain").await.status, 200);
+    };
+    let (output, ()) = tokio::join!(restart, undrain);
+    let message = refusal(&output);
+    assert!(message.contains("`false` ended"), "{message}");
 }
 
 /// A drain reports if no other node can lead.

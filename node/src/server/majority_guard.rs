@@ -142,8 +142,9 @@ impl RequestHandler {
             let deadline = Instant::now() + cluster.links.timeout(node, REPLY_TIMEOUT);
             Some((node, cluster.links.node_status(node, deadline).await.ok()?))
         });
-        let statuses = join_all(statuses).await.into_iter().flatten();
-        statuses.chain([(cluster.node, self.status.brief())]).collect()
+        // After the wait for a silent node, this one's logs would be far ahead of the replies.
+        let own = (cluster.node, self.status.brief());
+        join_all(statuses).await.into_iter().flatten().chain([own]).collect()
     }
 
     /// The node itself remembers this, so it survives a change of leader and ends with a restart.

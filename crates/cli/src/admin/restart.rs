@@ -26,6 +26,9 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(300);
 /// Maximum wait for a problem to pass. A shard has no leader for a moment during each transfer.
 const PROBLEM_TIMEOUT: Duration = Duration::from_secs(3);
 
+/// Maximum wait for the majority check to pass. One late reply from a node makes it refuse.
+const REFUSAL_TIMEOUT: Duration = Duration::from_secs(20);
+
 /// Arguments of `ranch node restart`.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
@@ -190,8 +193,15 @@ impl Rolling<'_> {
 
     /// Drains or undrains a node, and returns how many leaderships are left to transfer.
     async fn act(&self, name: &str, action: &str) -> Result<u64, CliError> {
-        let call = node_action(name, action, format!("{action}ing node {name}"));
-        Ok(self.http.ask_json::<NodeResponse>(&call).await?.leads)
+        let began = Instant::now();
+        loop {
+            let call = node_action(name, action, format!("{action}ing node {name}"));
+            match self.http.ask_json::<NodeResponse>(&call).await {
+                Err(error) if error.is_conflict() && began.elapsed() < REFUSAL_TIMEOUT => {}
+                answer => return Ok(answer?.leads),
+            }
+            tokio::time::sleep(CHECK_INTERVAL).await;
+        }
     }
 
     /// Waits until a restarted node and the cluster are healthy, and returns its new status.
