@@ -110,7 +110,7 @@ pub async fn reconnect(args: ReconnectArgs) -> Result<(), CliError> {
     let known = members.current().map(|it| book.get(it.id).map_or(&it.addr, |moved| &moved.addr));
     let answers = join_all(known.chain(&addrs).map(ask)).await;
     let has_answered = |id| answers.iter().flatten().any(|answer| answer.probe.node == id);
-    let missing = members.current().filter(|member| !has_answered(member.id));
+    let missing = members.current().filter(|member| !member.revoked && !has_answered(member.id));
     let names = missing.map(|member| member.name.as_str()).collect::<Vec<_>>().join(", ");
     if names.is_empty() { Ok(()) } else { Err(ReconnectError::Missing { names }.into()) }
 }

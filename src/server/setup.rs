@@ -149,7 +149,7 @@ pub async fn init(args: InitArgs) -> Result<(), CliError> {
             addr: node.addr,
             key,
             router_url,
-            removed: false,
+            ..Member::default()
         };
         machine.store(&Members { all: vec![own] }.to_toml())?;
     }

@@ -168,8 +168,13 @@ fn a_stolen_machine_loses_its_keys_and_gets_no_new_secret_or_write() {
         assert!(!printed.contains("was stolen") && !printed.contains("CA is now"), "{printed}");
 
         run("desk", "ranch write later.txt written-after-the-theft");
+        // The revoked machine's address book says that ranch1 has moved, so it would be a copy.
+        let book = "/var/lib/ranch/identity/addresses.toml";
+        let entry = r#"'[[node]]' 'id = 1' 'generation = 99' 'addr = "10.77.0.12:7100"'"#;
+        run("ranch2", &format!(r"systemctl stop ranch-node; printf '%s\n' {entry} >> {book}"));
         // Nothing shows when a node has stopped trying to catch up.
-        run("ranch2", "systemctl restart ranch-node; sleep 10");
+        run("ranch2", "systemctl start ranch-node; sleep 10");
+        run("ranch1", &format!("grep 'is_copy = false' {book}"));
         let key = run("ranch1", "grep -v -e ----- /var/lib/ranch/identity/ca.key | tail -n 1");
         for secret in [key.trim(), "written-after-the-theft"] {
             let search = format!("grep -rlaF -e {secret} /var/lib/ranch/$HOSTNAME || true");

@@ -27,12 +27,21 @@ pub struct Member {
     /// Where clients reach its router; empty if that is unknown.
     pub router_url: String,
     pub removed: bool,
+    /// Shuts the machine out in processes that have not loaded the cluster metadata.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub revoked: bool,
+}
+
+/// Whether revoked nodes count as down. Under 0.7.0, a group of one or two could depend on one, and
+/// must survive the upgrade. That node cannot announce a new binary, so it holds the version.
+pub fn shuts_out_revoked(directory: &Directory) -> bool {
+    directory.version() > 8 || directory.nodes_needed() >= 3
 }
 
 impl From<&NodeRecord> for Member {
     fn from(node: &NodeRecord) -> Self {
         let NodeRecord { id, name, addr, machine_key, router_url, .. } = node.clone();
-        Self { id, name, addr, key: machine_key, router_url, removed: false }
+        Self { id, name, addr, key: machine_key, router_url, removed: false, revoked: false }
     }
 }
 
@@ -46,6 +55,10 @@ impl Members {
     #[must_use]
     pub fn of(directory: &Directory) -> Self {
         let mut members = Self { all: directory.nodes.values().map(Member::from).collect() };
+        for member in &mut members.all {
+            member.revoked =
+                directory.is_revoked_machine(&member.key) && shuts_out_revoked(directory);
+        }
         let removed = directory.removed_nodes.values().filter(|it| !it.machine_key.is_empty());
         members.merge(removed.map(|node| Member {
             id: node.id,
@@ -79,7 +92,7 @@ impl Members {
     }
 
     /// Adds what another list knows. Either may be the older one, so this never replaces a key or
-    /// undoes a removal.
+    /// undoes a removal or a revocation.
     pub fn merge(&mut self, others: impl IntoIterator<Item = Member>) {
         for other in others {
             let Some(known) = self.all.iter_mut().find(|known| known.id == other.id) else {
@@ -87,6 +100,7 @@ impl Members {
                 continue;
             };
             known.removed |= other.removed;
+            known.revoked |= other.revoked;
             if known.key.is_empty() {
                 known.key = other.key;
             }

@@ -157,8 +157,9 @@ impl Relocation {
             let theirs = Members::parse(answer.probe.members.as_bytes()).unwrap_or_default();
             members.merge(theirs.all.into_iter().filter(|member| member.removed));
         }
-        let (own, others): (Vec<_>, Vec<_>) =
+        let (own, mut others): (Vec<_>, Vec<_>) =
             members.current().partition(|it| it.id == self.node.id);
+        others.retain(|it| !it.revoked);
         let mut cause = "its address has changed".to_owned();
         if self.state == State::Recovering {
             cause = format!("{ADDRESSES_FILE} is damaged");
@@ -233,6 +234,14 @@ mod tests {
         ] {
             assert_eq!(after(start("home", before), answering, known_log_end), expected);
         }
+    }
+
+    #[test]
+    fn a_move_does_not_wait_for_a_revoked_member() {
+        let member = |id| Member { id, revoked: id == 2, ..Member::default() };
+        let members = Members { all: (1..=2).map(member).collect() };
+        let mut node = start("new", State::Asking(Consent::All));
+        assert!(node.after(&Round { answers: Vec::new(), members, log_end: 0, random: 0 }));
     }
 
     #[test]

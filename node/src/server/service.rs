@@ -356,8 +356,9 @@ impl Ranch for Service {
         };
         self.check_not_lost(node)?;
         // A waiting node has not loaded the cluster metadata.
-        if self.locator.members().all.iter().any(|it| it.id == node.0 && it.removed) {
-            return Err(Status::permission_denied(format!("node {node} was removed")));
+        if self.locator.members().all.iter().any(|it| it.id == node.0 && (it.removed || it.revoked))
+        {
+            return Err(Status::permission_denied(format!("node {node} was removed or revoked")));
         }
         let reply = self.locator.answer(node, request.into_inner());
         reply.map(Response::new).map_err(|error| Status::unavailable(error.to_string()))

@@ -6,6 +6,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use hyper_util::rt::TokioIo;
+use ranch_proto::hex;
 use ranch_proto::ids::NodeId;
 use tokio::io::AsyncWriteExt as _;
 use tonic::transport::{Channel, Endpoint, Uri};
@@ -38,8 +39,15 @@ pub(super) struct PeerChannel {
 }
 
 impl Dialer {
+    /// Starts with the revocations in the member list.
     pub(super) fn new(security: Security) -> Self {
-        Self { security, ..Self::default() }
+        let (material, revocations) =
+            (security.credentials().map(|it| it.current()), Revocations::default());
+        if let Some((_, members)) = material.as_ref().and_then(|it| it.machine()) {
+            let revoked = members.all.iter().filter(|it| it.revoked);
+            revocations.write().extend(revoked.filter_map(|it| hex::decode(&it.key)));
+        }
+        Self { security, revocations, round_trip: Duration::ZERO }
     }
 
     /// A dialer for a peer with this round-trip time, if that is known.

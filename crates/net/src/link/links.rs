@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use futures_util::future::join_all;
 use parking_lot::RwLock;
 use ranch_config::address_book::AddressBook;
+use ranch_config::members::shuts_out_revoked;
 use ranch_platform::round_trip::stretch;
 use ranch_proto::directory::Directory;
 use ranch_proto::ids::NodeId;
@@ -100,11 +101,8 @@ impl Links {
     /// down for this process, even if they still run.
     pub fn learn_revocations(&self, directory: &Directory) {
         let (known, revoked) = (&self.dialer.revocations, &directory.revoked_certificates);
-        // Under 0.7.0, a group of one or two could depend on a revoked node, and must survive the
-        // upgrade. That node cannot announce a new binary, so it holds the cluster version.
-        let may_depend_on_one = || directory.version() <= 8 && directory.nodes_needed() < 3;
-        if !known.read().iter().eq(revoked.keys()) && !may_depend_on_one() {
-            *known.write() = revoked.keys().cloned().collect();
+        if revoked.keys().any(|id| !known.read().contains(id)) && shuts_out_revoked(directory) {
+            known.write().extend(revoked.keys().cloned());
         }
     }
 
