@@ -41,7 +41,7 @@ pub struct Entry {
     /// Grows with each move; 0 before the first.
     pub generation: u64,
     pub addr: String,
-    /// The addresses at which the node has served, in the order of their first use.
+    /// The addresses to which the node would return, oldest first, and then `addr`.
     #[serde(default)]
     pub history: Vec<String>,
 }
@@ -86,11 +86,12 @@ impl AddressBook {
     pub fn claim(&mut self, id: u32, addr: &str, random: u32) {
         let Entry { generation, addr: last, mut history, .. } =
             self.get(id).cloned().unwrap_or_default();
-        for addr in [last, addr.to_owned()] {
-            if !addr.is_empty() && !history.contains(&addr) {
-                history.push(addr);
-            }
+        if history.is_empty() && !last.is_empty() {
+            history.push(last);
         }
+        // A return forgets the interim addresses, which would otherwise outrank the next lease.
+        history.truncate(history.iter().take_while(|it| *it != addr).count());
+        history.push(addr.to_owned());
         history.drain(..history.len().saturating_sub(HISTORY_MAX));
         let generation = (((generation >> 32) + 1) << 32) | u64::from(random);
         self.merge(Entry { id, generation, addr: addr.to_owned(), history });

@@ -245,6 +245,15 @@ mod tests {
     }
 
     #[test]
+    fn an_interim_address_does_not_outrank_a_later_lease() {
+        let mut book = AddressBook::default();
+        for addr in ["cable", "wifi", "cable", "lease", "wifi"] {
+            book.claim(1, addr, 0);
+        }
+        assert_eq!(book.history(1), ["cable", "lease", "wifi"]);
+    }
+
+    #[test]
     fn a_node_without_its_book_continues_only_at_its_last_address() {
         let recover = |addr, moved_to: Option<&str>| {
             let mut node = start(addr, State::Recovering);

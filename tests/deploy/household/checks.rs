@@ -37,9 +37,10 @@ pub fn members_use_cables(servers: Servers, members: &[&str]) {
     servers.eventually(|| {
         let status = servers.run(members[0], "ranch status --json --patience-s 0 || true");
         let status: Value = serde_json::from_str(&status).map_err(|error| error.to_string())?;
-        let is_back = |node: &Value| addrs.iter().any(|addr| node["addr"] == *addr);
-        let are_back = status["nodes"].as_array().is_some_and(|all| all.iter().all(is_back));
-        are_back.then_some(()).ok_or(format!("the nodes are not at {addrs:?}: {status:#}"))
+        let listed = status["nodes"].as_array().into_iter().flatten();
+        let listed: BTreeSet<_> = listed.filter_map(|it| it["addr"].as_str()).collect();
+        let are_back = addrs.iter().all(|addr| listed.contains(addr.as_str()));
+        are_back.then_some(()).ok_or(format!("the nodes are at {listed:?}, not at {addrs:?}"))
     });
 }
 
