@@ -35,7 +35,7 @@ const EXTENSION_BYTES_MAX: usize = 16;
 
 /// What git, editors, file managers and other sync tools add to the name of a copy. The groups are
 /// the parts of the original name.
-const COPY_NAME: &str = r"(?ix) ^(.+?) (?:
+const COPY_NAME: &str = r"(?ix) ^copy\x20of\x20(.+)$ | ^(.+?) (?:
     \.(?:orig|rej|bak|backup|old|save) (?:\.?[0-9]+)? | ~[^~]+
     | (?: _(?:backup|base|local|remote)_[0-9]+ | \.(?:bak|backup|old|orig|sync-conflict-[^.]+)
         | \x20?\((?:[0-9]{1,2}|[^()]*(?:conflict|copy)[^()]*)\)
@@ -212,7 +212,7 @@ pub fn copied_from(path: &str) -> impl Iterator<Item = (&str, String)> {
         (PATTERN.is_match(name) && !is_conflict_copy(name)).then(|| {
             let mut parts = PATTERN.create_captures();
             PATTERN.captures(name, &mut parts);
-            parts.interpolate_string(name, "$1$2")
+            parts.interpolate_string(name, "$1$2$3")
         })
     };
     prefixes_of(path).flat_map(move |entry| {

@@ -15,6 +15,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use crate::error::SyncError;
 use crate::names::{IGNORE_FILE, STATE_FOLDER};
+use crate::patterns;
 use crate::privacy::rule_file::{exclusions, new_exceptions};
 
 pub const GIT: &str = ".git";
@@ -79,7 +80,7 @@ pub fn shelved_rules(folder: &Path) -> Vec<String> {
 
 /// Checks that git cannot have written a rule with `!` since the `accepted` version of the file.
 pub fn check_exceptions(folder: &Path, accepted: &[u8], file: &[u8]) -> Result<(), SyncError> {
-    let mut rules = new_exceptions(accepted, file);
+    let mut rules = new_exceptions(accepted, file, |it| folder.join(it).is_dir());
     let has_commits = top_of(folder).is_some_and(|top| own_dir(top).join("index").exists());
     if rules.is_empty() || !has_commits {
         return Ok(());
@@ -90,7 +91,11 @@ pub fn check_exceptions(folder: &Path, accepted: &[u8], file: &[u8]) -> Result<(
     if let Some(known) = added_lines(folder, &commits).filter(|_| !path.is_symlink()) {
         // Only ASCII reads the same in all encodings.
         let ascii = |line: &str| line.trim_end().replace(|it: char| !it.is_ascii_graphic(), "");
-        rules.retain(|rule| known.lines().any(|line| ascii(line) == ascii(rule)));
+        rules.retain(|rule| {
+            // In UTF-16, the bytes of other characters can look like ASCII.
+            let is_garbled = file.contains(&0) && !rule.is_ascii();
+            is_garbled || patterns::lines(&known).any(|line| ascii(line) == ascii(rule))
+        });
     }
     if rules.is_empty() {
         return Ok(());

@@ -94,15 +94,39 @@ pub fn is_weakened(old: &[String], new: &[String]) -> bool {
     old.peek().is_some() || added.iter().any(|line| line.starts_with('!'))
 }
 
-/// The rules with `!` that a file has gained, or that have lost a later rule that overruled them.
-pub fn new_exceptions(old: &[u8], new: &[u8]) -> Vec<String> {
+/// The rules with `!` that a file has gained, or that may release more because it has lost a rule.
+///
+/// An earlier rule counts too: it hides a folder from the `!`, or makes the file an allow list.
+pub fn new_exceptions(old: &[u8], new: &[u8], is_folder: impl Fn(&str) -> bool) -> Vec<String> {
     let (old, new) = (lines_of(old), lines_of(new));
     let is_known = |at: usize| {
-        let is_kept = |it: &String| !is_exclusion(it) || new[at..].contains(it);
-        old.iter().rposition(|it| *it == new[at]).is_some_and(|it| old[it..].iter().all(is_kept))
+        let Some(old_at) = old.iter().rposition(|it| *it == new[at]) else { return false };
+        old.iter().enumerate().filter(|(_, rule)| is_exclusion(rule)).all(|(index, rule)| {
+            let is_later = index > old_at;
+            let is_unrelated = |path: &str| {
+                let may_be_inside = is_later && (new[at].ends_with('/') || is_folder(path));
+                !may_be_inside && !may_list(rule, path)
+            };
+            let rest = if is_later { &new[at..] } else { new.as_slice() };
+            rest.contains(rule) || only_path(&new[at]).is_some_and(is_unrelated)
+        })
     };
     let gained = new.iter().enumerate().filter(|(at, it)| it.starts_with('!') && !is_known(*at));
     gained.map(|(_, rule)| rule.clone()).collect()
+}
+
+/// The path of a rule with `!` that can match no other, like those that a sync suggests.
+fn only_path(exception: &str) -> Option<&str> {
+    let pattern = exception.strip_prefix('!')?.trim_end_matches('/');
+    let is_literal = pattern.contains('/') && !pattern.contains(['*', '?', '[', '\\']);
+    is_literal.then_some(pattern.trim_start_matches("./").trim_start_matches('/'))
+}
+
+/// Whether a rule lists a path or one of its folders, on any kind of disk.
+fn may_list(rule: &str, path: &str) -> bool {
+    let naming = Naming { ignores_case: true, is_windows: false };
+    let Ok(parsed) = Patterns::parse([rule], naming, |_, _| {}) else { return true };
+    names::prefixes_of(&names::normalized(path)).any(|entry| parsed.lists(entry, true))
 }
 
 /// The rules without `!` in a file.

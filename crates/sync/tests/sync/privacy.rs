@@ -246,7 +246,8 @@ fn a_copy_stays_out_with_its_original() {
     setup.folder.set_ignore_file("diary.md\nMine/");
     let others = ["diary 2.md", "diary 2026.md", "diary of a trip.md", "diary.pdf"];
     let copies = COPIES.map(|copy| copy.replace('@', "diary").replace('$', ".md"));
-    for path in copies.iter().map(String::as_str).chain(others).chain(["Mine copy/a.md"]) {
+    let more_copies = ["Mine copy/a.md", "Copy of diary.md"];
+    for path in copies.iter().map(String::as_str).chain(others).chain(more_copies) {
         setup.save(path, path);
     }
     let outcome = setup.sync();
@@ -277,6 +278,38 @@ fn an_exception_counts_only_if_the_owner_has_written_or_accepted_it() {
     fs::copy(vault.join(".ranchignore"), vault.join(".ranch-sync/.ranchignore")).unwrap();
     sync().unwrap();
     assert!(world.tenant.borrow().files().contains_key("diary.md"));
+}
+
+#[test]
+fn a_commit_stops_the_sync_only_if_it_may_release_a_file() {
+    for (old, new, is_utf16, stops) in [
+        ("diary.md\n", "diary.md\r!diary.md\r", false, true),
+        ("\u{feff}день.md\n", "\u{feff}день.md\n!день.md\n", true, true),
+        ("*\n!*.json\n", "!*.json\n", false, true),
+        ("Mine/\n!README.md\n", "!README.md\n", false, true),
+        ("!/a/.env\na/\n", "!/a/.env\n", false, true),
+        ("!/a/\ndiary-*\n", "!/a/\n", false, true),
+        ("*.tmp\n!/a/\n!/.env\n", "!/a/\n!/.env\n", false, false),
+        ("!/.env\nbuild/\n", "!/.env\n", false, false),
+    ] {
+        let world = World::<DiskFolder>::new(0, Naming::default());
+        let vault = world.machines[0].folder.path();
+        let commit = |rules: &str| {
+            let wide: Vec<u8> = rules.encode_utf16().flat_map(u16::to_le_bytes).collect();
+            let bytes = if is_utf16 { wide.as_slice() } else { rules.as_bytes() };
+            fs::write(vault.join(".ranchignore"), bytes).unwrap();
+            assert!(git(vault, "init; add .ranchignore; commit -m rules"));
+        };
+        commit(old);
+        world.sync_with(0, Options::default()).unwrap();
+        commit(new);
+        let error = Disk::open(vault).err().map(|error| error.to_string());
+        assert_eq!(
+            error.map(|it| it.contains("git may have added")),
+            stops.then_some(true),
+            "{old}"
+        );
+    }
 }
 
 #[test]
