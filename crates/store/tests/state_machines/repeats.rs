@@ -140,16 +140,36 @@ pub fn keyed(key: u8, content: u8, ops: Vec<Op>) -> Command {
     Command { idempotency: Some(idempotency), ..command(ops) }
 }
 
+/// A numbered attempt of a conditional write.
+fn claim(key: u8, number: u64, if_revision: Option<u64>) -> Command {
+    let own = Some(Attempt { number, ..Attempt::default() });
+    let order = Some(Box::new(AttemptOrder { own, follows: None }));
+    Command { order, ..keyed(key, 1, vec![Op { if_revision, ..write(A, "x") }]) }
+}
+
+#[test]
+fn replicas_agree_on_the_limit_of_refusals_while_a_row_is_deleted() {
+    lower_on_this_thread(&[(Limit::IdempotencyMs, 10)]);
+    let refusal = |key| claim(key, 1, Some(99));
+    let mut entries = vec![entry(1, vec![refusal(0)])];
+    entries.push(entry(20, (1..10).map(refusal).collect()));
+    // Entry 16 deletes the expired row, which the database has until that batch ends.
+    entries.resize(17, entry(20, Vec::new()));
+    entries.push(entry(20, vec![refusal(0)]));
+    let [singly, together] = [1, entries.len()].map(|size| {
+        let mut replica = Replica::new();
+        let results: Vec<_> = entries.chunks(size).flat_map(|it| replica.apply(it)).collect();
+        assert_eq!(results[17][0].overtaken, Some(Box::default()), "batches of {size}");
+        replica.rows()
+    });
+    assert_eq!(singly, together);
+}
+
 #[test]
 fn a_tenant_records_only_so_many_refusals_and_each_stays_final() {
     // This leaves room for five.
     lower_on_this_thread(&[(Limit::IdempotencyMs, 10)]);
     let mut replica = Replica::new();
-    let claim = |key, number, if_revision| {
-        let own = Some(Attempt { number, ..Attempt::default() });
-        let order = Some(Box::new(AttemptOrder { own, follows: None }));
-        Command { order, ..keyed(key, 1, vec![Op { if_revision, ..write(A, "x") }]) }
-    };
     replica.apply(&[entry(1, (0..20).map(|_| claim(0, 2, Some(99))).collect())]);
     let refusals: Vec<_> = (0..9).map(|key| claim(key, 2, Some(99))).collect();
     let results = replica.apply(&[entry(1, refusals.clone())]).concat();

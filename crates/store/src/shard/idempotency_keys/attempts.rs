@@ -78,8 +78,9 @@ impl IdempotencyKeys {
     ) -> Result<bool, StateError> {
         let row = |key| self.row(&keys::idempotent(self.group, attempt.tenant, key));
         let limit_ms = attempt.age_ms + lifetime_ms() * if is_large { 3 } else { 2 };
+        // An expired row must not count: whether its deletion shows yet depends on the replica.
         Ok(row(&ACCOUNT)?.is_none_or(|account| account.expires_ms < limit_ms)
-            || row(&attempt.key)?.is_some())
+            || row(&attempt.key)?.is_some_and(|own| own.expires_ms >= attempt.age_ms))
     }
 
     /// Records an attempt that has run, unless its key is used.
