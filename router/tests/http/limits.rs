@@ -5,7 +5,7 @@ use std::time::Duration;
 use ranch_proto::schema::{Record, TenantRecord, record::Entity};
 use ranch_proto::{GroupId, NodeId, Shards as _};
 
-use crate::support::{ADMIN, Fault, LIMIT, READER, Router, WILL};
+use crate::support::{ADMIN, Fault, LIMIT, READER, Router, Trigger, WILL};
 
 const AT: &str = "c=1.1.1/1.1.1/1.1.1";
 
@@ -114,6 +114,17 @@ async fn calling_too_fast_is_429_with_the_time_to_wait() {
     assert_eq!((refused.status.as_u16(), refused.header("retry-after")), (429, "2"));
     let calls = router.shards.take_calls();
     assert_eq!(calls.len(), 1, "a refusal is not tried elsewhere: {calls:?}");
+}
+
+#[tokio::test]
+async fn too_many_refusals_are_429_with_the_remedy() {
+    let router = Router::start().await;
+    let will = router.client(WILL).with("idempotency-key", "k");
+    router.shards.fail_at(Trigger::Command, &[Fault::TooManyRefusals]);
+    let refused = will.post("/api/v2/insert", "x").await;
+    assert_eq!((refused.status.as_u16(), refused.header("retry-after")), (429, "1"));
+    assert_eq!(refused.header("x-ranch-error"), "too-many-refusals");
+    assert!(refused.text().contains("Stop the client"), "{}", refused.text());
 }
 
 #[tokio::test]

@@ -170,5 +170,6 @@ fn forward_row(error: ForwardError) -> Row {
         ForwardError::InvalidReply => (S::INTERNAL_SERVER_ERROR, "garbled", None),
         ForwardError::RateLimited { .. } => (S::TOO_MANY_REQUESTS, "rate-limited", None),
         ForwardError::CallsExhausted { .. } => (S::TOO_MANY_REQUESTS, "calls-exhausted", None),
+        ForwardError::TooManyRefusals => (S::TOO_MANY_REQUESTS, "too-many-refusals", None),
     }
 }

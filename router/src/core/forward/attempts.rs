@@ -99,10 +99,8 @@ impl<S: Shards> Forward<S> {
                         // The overtaken command has recorded the call.
                         request.record_call = None;
                     }
-                    // The tenant has reached its limit of recorded refusals.
                     Some(Overtaken { by: None, .. }) => {
-                        let error = ForwardError::RateLimited { retry_after_ms: 1_000 };
-                        break retries.policy.unless_outcome_unknown(error);
+                        break retries.policy.unless_outcome_unknown(ForwardError::TooManyRefusals);
                     }
                     Some(_) => break retries.policy.timeout_error(),
                 },

@@ -60,6 +60,12 @@ pub enum ForwardError {
         /// Milliseconds until the next day begins.
         retry_after_ms: u32,
     },
+    /// The shard has no room to record this attempt for the tenant; nothing was done.
+    #[error(
+        "Too Many Requests: this tenant has sent too many refused writes or bulk operations; \
+         nothing was done. Stop the client that sends them, and try again in 1 s"
+    )]
+    TooManyRefusals,
 }
 
 /// Whole seconds, rounded up, so that nobody retries too early.
@@ -85,6 +91,7 @@ impl ForwardError {
             Self::RateLimited { retry_after_ms } | Self::CallsExhausted { retry_after_ms } => {
                 Some(seconds(*retry_after_ms))
             }
+            Self::TooManyRefusals => Some(1),
             Self::DiskFull { .. } => Some(DISK_FULL_S),
             _ => None,
         }

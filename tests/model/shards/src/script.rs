@@ -26,6 +26,8 @@ pub enum Fault {
     Hang,
     /// The shard may have forgotten the command's request id.
     TooOld,
+    /// The tenant has reached its limit of recorded refusals.
+    TooManyRefusals,
     /// The state machine restarts after the command and after each of its steps, as in failovers.
     Restart,
     /// For [`Trigger::Commit`]: the shard has forgotten the upload.

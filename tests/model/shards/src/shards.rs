@@ -411,6 +411,11 @@ impl Shards for MemoryShards {
                 let result = CommandResult { results, index, ..CommandResult::default() };
                 return Ok(Reply { body: Some(reply::Body::Command(result)) });
             }
+            Fault::TooManyRefusals => {
+                let overtaken = Some(Box::default());
+                let result = CommandResult { overtaken, ..CommandResult::default() };
+                return Ok(Reply { body: Some(reply::Body::Command(result)) });
+            }
             Fault::Overloaded => return Err(ShardError::Overloaded { detail: detail() }),
             Fault::DiskFull => return Err(ShardError::DiskFull { node: NodeId(2) }),
             Fault::Hang => {
