@@ -128,6 +128,18 @@ async fn too_many_refusals_are_429_with_the_remedy() {
 }
 
 #[tokio::test]
+async fn a_router_withholds_a_refusal_that_the_shard_has_not_recorded() {
+    const UNDO: &str = "/api/v2/restore/a?at=0&recursive=true&by=nobody";
+    let router = Router::start().await;
+    let will = router.client(WILL).with("idempotency-key", "k");
+    for (fault, status) in [(Fault::TooManyRefusals, 429), (Fault::DiskFull, 507)] {
+        router.shards.fail_at(Trigger::Command, &[fault]);
+        assert_eq!(will.post(UNDO, "").await.status.as_u16(), status);
+    }
+    assert_eq!(will.post(UNDO, "").await.status.as_u16(), 400);
+}
+
+#[tokio::test]
 async fn a_retried_call_is_counted_once() {
     let router = Router::start().await;
     router.shards.fail_next(&[Fault::LostAnswer, Fault::NotLeader(Some(1))]);

@@ -49,6 +49,18 @@ async fn a_retry_with_the_same_key_completes_a_batch() {
 }
 
 #[tokio::test]
+async fn the_limit_of_refusals_leaves_a_batch_open_for_a_retry() {
+    let router = Router::start().await;
+    let client = router.client(WILL).with("idempotency-key", "k");
+    router.learn_leaders().await;
+    router.shards.fail_next(&[Fault::None, Fault::TooManyRefusals]);
+    let first = client.post("/api/v2/batch", appends(1..=300)).await;
+    assert_eq!(first.header("x-ranch-error"), "outcome-unknown");
+    let second = client.post("/api/v2/batch", appends(1..=300)).await.json();
+    assert_eq!(statuses(&second), [200; 300]);
+}
+
+#[tokio::test]
 async fn a_batch_that_is_interrupted_is_not_reported_as_failed() {
     let (router, client) = Router::with_client(WILL).await;
     router.learn_leaders().await;

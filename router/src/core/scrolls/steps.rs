@@ -205,8 +205,9 @@ impl Operation {
         let command = Command::range(&caller.tenant, probe, idempotency.clone());
         let progress = match Box::pin(call.forward().command(caller.shard, command)).await {
             Ok(result) => *result.range.ok_or(refusal)?,
-            Err(error) if is_transient(error) => return Err(error.into()),
-            Err(_) => return Err(refusal),
+            // Earlier attempts get these errors too. After any other, one of them may still run.
+            Err(ForwardError::Invalid | ForwardError::OutOfScope) => return Err(refusal),
+            Err(error) => return Err(error.into()),
         };
         if progress.is_running() {
             return Err(ForwardError::OutcomeUnknown.into());

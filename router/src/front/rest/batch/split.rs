@@ -152,7 +152,10 @@ async fn execute_parts(
     };
     outcomes.resize(whole.ops.len(), Err(unsent));
     // Clients retry a 503 with the same key, which completes the batch.
-    let is_temporary = matches!(unsent, ForwardError::Unavailable | ForwardError::Overloaded);
+    let is_temporary = matches!(
+        unsent,
+        ForwardError::Unavailable | ForwardError::Overloaded | ForwardError::TooManyRefusals
+    );
     if whole.idempotency.is_some() && is_temporary && outcomes.iter().any(Result::is_err) {
         return Err(ForwardError::OutcomeUnknown);
     }
