@@ -35,13 +35,15 @@ const EXTENSION_BYTES_MAX: usize = 16;
 
 /// What git, editors, file managers and other sync tools add to the name of a copy. The groups are
 /// the parts of the original name.
-const COPY_NAME: &str = r"(?ix) ^copy\x20of\x20(.+)$ | ^(.+?) (?:
+const COPY_NAME: &str = r"(?ix) ^(.+?) (?:
     \.(?:orig|rej|bak|backup|old|save) (?:\.?[0-9]+)? | ~[^~]+
     | (?: _(?:backup|base|local|remote)_[0-9]+ | \.(?:bak|backup|old|orig|sync-conflict-[^.]+)
         | \x20?\((?:[0-9]{1,2}|[^()]*(?:conflict|copy)[^()]*)\)
         | (?:\x20-)?\x20copy | \x20[0-9]{1,2}
       ) (\.[^.]+)?
     )$";
+/// What some programs put before the name of a copy, in any case.
+const COPY_PREFIX: &str = "copy of ";
 
 /// Which names a file system accepts and distinguishes.
 #[derive(Clone, Copy, Debug, Default)]
@@ -212,16 +214,24 @@ pub fn copied_from(path: &str) -> impl Iterator<Item = (&str, String)> {
         (PATTERN.is_match(name) && !is_conflict_copy(name)).then(|| {
             let mut parts = PATTERN.create_captures();
             PATTERN.captures(name, &mut parts);
-            parts.interpolate_string(name, "$1$2$3")
+            parts.interpolate_string(name, "$1$2")
         })
     };
     prefixes_of(path).flat_map(move |entry| {
         let name = file_name(entry);
         let (folder, rest) = (&entry[..entry.len() - name.len()], &path[entry.len()..]);
-        let names = successors(original(name), move |name| original(name));
+        // The original's own name may have a prefix or a suffix, so each combination counts.
+        let names = successors(Some(name.to_owned()), move |name| original(name));
+        let names = names.flat_map(|name| successors(Some(name), |it| without_copy_prefix(it)));
+        let names = names.skip(1);
         let names = names.filter(|name| !name.trim_matches('.').is_empty());
         names.map(move |name| (entry, format!("{folder}{name}{rest}")))
     })
+}
+
+fn without_copy_prefix(name: &str) -> Option<String> {
+    let (start, rest) = name.split_at_checked(COPY_PREFIX.len())?;
+    (start.eq_ignore_ascii_case(COPY_PREFIX) && !is_conflict_copy(name)).then(|| rest.to_owned())
 }
 
 /// The name of the file of which this one is a [conflict copy](conflict_names), or else the name.

@@ -258,6 +258,18 @@ fn a_copy_stays_out_with_its_original() {
 }
 
 #[test]
+fn a_copy_stays_out_if_its_original_is_named_like_a_copy() {
+    let setup = Setup::new(&[("a.md", "synced")]);
+    setup.sync();
+    setup.folder.set_ignore_file("Copy of plan.md\nnotes 2.md");
+    for path in ["Copy of plan.md.orig", "Copy of plan (1).md", "Copy of notes 2.md"] {
+        setup.save(path, path);
+    }
+    setup.sync();
+    assert_eq!(setup.scrolls(), ["a.md"]);
+}
+
+#[test]
 fn an_exception_counts_only_if_the_owner_has_written_or_accepted_it() {
     let world = World::<DiskFolder>::new(0, Naming::default());
     let (folder, sync) = (&world.machines[0].folder, || world.sync_with(0, Options::default()));
