@@ -30,6 +30,9 @@ pub struct AddressBook {
     pub hardware: String,
     pub interface: String,
     pub prefix_len: Option<u32>,
+    /// This node's addresses in the order of their last use, including interim ones.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub used: Vec<String>,
     /// This node, and the others that have moved.
     #[serde(rename = "node")]
     pub entries: Vec<Entry>,
@@ -86,6 +89,12 @@ impl AddressBook {
     pub fn claim(&mut self, id: u32, addr: &str, random: u32) {
         let Entry { generation, addr: last, mut history, .. } =
             self.get(id).cloned().unwrap_or_default();
+        for used in [last.as_str(), addr].into_iter().filter(|it| !it.is_empty()) {
+            self.used.retain(|it| it != used);
+            self.used.push(used.to_owned());
+        }
+        let excess = self.used.len().saturating_sub(HISTORY_MAX);
+        self.used.drain(..excess);
         if history.is_empty() && !last.is_empty() {
             history.push(last);
         }

@@ -77,7 +77,7 @@ impl OwnAddress {
     pub fn has_left(&self, host: &str) -> bool {
         let book = AddressBook::read(&self.dir);
         let has_host = |addr: &String| host_and_port(addr).is_some_and(|(it, _)| it == host);
-        book.history(self.node).iter().rev().skip(CERTIFIED_MAX).any(has_host)
+        book.used.iter().rev().skip(CERTIFIED_MAX).any(has_host)
             && self.is_guessed()
             && !has_host(&self.configured)
             && !has_host(&self.current())

@@ -251,6 +251,9 @@ mod tests {
             book.claim(1, addr, 0);
         }
         assert_eq!(book.history(1), ["cable", "lease", "wifi"]);
+        book.claim(1, "cable", 0);
+        assert_eq!(book.history(1), ["cable"]);
+        assert_eq!(book.used, ["lease", "wifi", "cable"], "the certificate still names them");
     }
 
     #[test]

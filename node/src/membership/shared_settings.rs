@@ -27,7 +27,8 @@ fn common_names(config: &Config) -> Option<Vec<String>> {
     let mut names = certificates(&path, &fs::read(&path).ok()?).ok()?.into_iter().next()?.names;
     let (members, book) = (Members::read(dir).all, config.address_book());
     let addrs = members.iter().flat_map(|it| book.history(it.id).iter().chain([&it.addr]));
-    let addrs = addrs.chain(config.own_address.as_ref().map(|own| &own.configured));
+    let addrs =
+        addrs.chain(&book.used).chain(config.own_address.as_ref().map(|own| &own.configured));
     let hosts: Vec<_> = addrs.filter_map(|addr| Some(host_and_port(addr)?.0)).collect();
     names.retain(|name| {
         !hosts.contains(&name.as_str()) && members.iter().all(|it| it.name != *name)
