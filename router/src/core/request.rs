@@ -3,6 +3,7 @@
 pub(crate) mod body;
 pub(crate) mod body_hash;
 pub(crate) mod call;
+pub(crate) mod context;
 pub(crate) mod hash;
 pub(crate) mod params;
 pub(crate) mod spool;

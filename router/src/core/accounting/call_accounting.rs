@@ -10,18 +10,18 @@ use std::time::Duration;
 
 use ranch_proto::schema::{CallMethod, RecordCall};
 
-use crate::core::accounting::call_token::{self, State};
-use crate::core::accounting::tenant_loads;
+use crate::core::accounting::call_token::{CallToken, State};
 use crate::core::app::App;
 use crate::core::auth::Caller;
 use crate::core::error::ApiError;
 use crate::core::forward::ForwardError;
+use crate::core::request::context;
 use crate::http::response::Response;
 
 /// Interval at which pending calls are sent.
 const SEND_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Serves a tenant's call and counts it.
+/// Serves a tenant's call, counts it, and charges the tenant for its work.
 pub async fn counted(
     app: &App,
     caller: &Caller,
@@ -29,10 +29,13 @@ pub async fn counted(
     served: impl Future<Output = Result<Response, ApiError>>,
 ) -> Result<Response, ApiError> {
     let state = if caller.counted { State::Pending } else { State::Recorded };
-    let served =
-        tenant_loads::on_account(app.metrics.tenants.clone(), caller.tenant.clone(), served);
-    let (outcome, state) = call_token::with_token(method, caller.limited, state, served).await;
-    match state {
+    context::with(|context| {
+        context.token = Some(CallToken { method, limited: caller.limited, state });
+        context.account = Some((app.metrics.tenants.clone(), caller.tenant.clone()));
+    });
+    let outcome = served.await;
+    let token = context::with(|context| context.token.take()).flatten();
+    match token.map_or(state, |token| token.state) {
         State::Recorded => {}
         State::Pending if caller.limited => Box::pin(record_now(app, caller, method)).await?,
         State::Pending | State::Deferred => {

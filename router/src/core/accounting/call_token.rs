@@ -1,22 +1,18 @@
 //! The token with which each call of a tenant is counted once, by the leader of the tenant's shard.
 //!
 //! The first message that a call sends to the leader carries the token, so that no message is sent
-//! only for counting. The token is task-local instead of an argument of every function, so that no
-//! endpoint can forget it.
-
-use std::cell::Cell;
+//! only for counting. The token waits in the request's [context], so that no endpoint can forget
+//! it.
 
 use ranch_proto::schema::{CallMethod, RecordCall};
 
-tokio::task_local! {
-    static TOKEN: CallToken;
-}
+use crate::core::request::context;
 
-struct CallToken {
-    method: CallMethod,
+pub struct CallToken {
+    pub method: CallMethod,
     /// Whether the tenant has limits.
-    limited: bool,
-    state: Cell<State>,
+    pub limited: bool,
+    pub state: State,
 }
 
 /// Whether a call has been counted.
@@ -33,39 +29,24 @@ pub enum State {
 /// Takes the token of the current call, for the message that is about to be sent to its leader.
 /// `None` if the token is taken, or if the call is not counted.
 pub fn take() -> Option<RecordCall> {
-    let taken = TOKEN.try_with(|token| {
-        let pending = token.state.get() == State::Pending;
-        pending.then(|| {
-            token.state.set(State::Recorded);
+    with(|token| {
+        (token.state == State::Pending).then(|| {
+            token.state = State::Recorded;
             RecordCall { method: token.method.into(), ..RecordCall::default() }
         })
-    });
-    taken.ok().flatten()
+    })?
 }
 
 /// Takes the token of a call that a leader must admit before another replica serves it.
 pub fn take_if_limited() -> Option<RecordCall> {
-    let limited = TOKEN.try_with(|token| token.limited);
-    if limited.unwrap_or(false) { take() } else { None }
+    if with(|token| token.limited)? { take() } else { None }
 }
 
 /// Gives back a token that no leader has received. The call goes on and is counted later.
 pub fn defer() {
-    // Without a token there is nothing to return.
-    let _ = TOKEN.try_with(|token| token.state.set(State::Deferred));
+    with(|token| token.state = State::Deferred);
 }
 
-/// Runs `call` with a token, and returns the state of the token at the end.
-pub async fn with_token<T>(
-    method: CallMethod,
-    limited: bool,
-    state: State,
-    call: impl Future<Output = T>,
-) -> (T, State) {
-    let token = CallToken { method, limited, state: Cell::new(state) };
-    let scope = async {
-        let output = call.await;
-        (output, TOKEN.with(|token| token.state.get()))
-    };
-    TOKEN.scope(token, scope).await
+fn with<T>(change: impl FnOnce(&mut CallToken) -> T) -> Option<T> {
+    context::with(|context| context.token.as_mut().map(change))?
 }

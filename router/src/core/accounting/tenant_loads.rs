@@ -7,29 +7,14 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use ranch_placement::tenant_loads_of;
 use ranch_proto::schema::TenantLoads;
-use ranch_proto::tenant_load::TenantLoad;
 use ranch_proto::{NodeId, Shards};
 
 use crate::core::app::App;
+use crate::core::request::context;
 
-tokio::task_local! {
-    /// The counters of this router, and the tenant of the current request.
-    static ACCOUNT: (TenantLoad, String);
-}
-
-/// Charges a tenant for everything that [`charge`] reports during a request.
-pub fn on_account<F: Future>(
-    load: TenantLoad,
-    tenant: String,
-    request: F,
-) -> impl Future<Output = F::Output> {
-    ACCOUNT.scope((load, tenant), request)
-}
-
-/// Charges the tenant of the current request.
+/// Charges the tenant of the current request. Administrators and background tasks have none.
 pub fn charge(work: Duration, waited: Duration) {
-    // Requests of administrators and background tasks have no tenant.
-    let _ = ACCOUNT.try_with(|(load, tenant)| load.record(tenant, work, waited));
+    context::with(|it| it.account.as_ref().map(|(load, tenant)| load.record(tenant, work, waited)));
 }
 
 /// The counters of all processes at one moment, without those of purged tenants.

@@ -7,9 +7,7 @@
 //! A request sends its commands from its own task, so that its guard knows whether it may have
 //! written.
 
-use std::cell::Cell;
 use std::mem::{Discriminant, discriminant};
-use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -22,6 +20,7 @@ use crate::core::app::App;
 use crate::core::auth::{self, Caller, Identity};
 use crate::core::error::ApiError;
 use crate::core::forward::RequestKey;
+use crate::core::request::context;
 use crate::http::date;
 use crate::http::response::{self, BodyError, EVENTS, Response, TEXT};
 
@@ -35,14 +34,9 @@ const OUTDATED_TIMEOUT: Duration = Duration::from_millis(400);
 /// Maximum time between two checks of a key that expires, because the clock may be set meanwhile.
 const EXPIRY_CHECK_INTERVAL: Duration = Duration::from_secs(10);
 
-tokio::task_local! {
-    /// Whether the current request has sent a command.
-    static HAS_WRITTEN: Cell<bool>;
-}
-
 /// Records that the current request, if there is one, may have changed something.
 pub fn note_write() {
-    let _ = HAS_WRITTEN.try_with(|has_written| has_written.set(true));
+    context::with(|context| context.has_written = true);
 }
 
 /// The access with which a request began.
@@ -64,20 +58,17 @@ impl Access<'_> {
         let lost = async {
             tokio::time::sleep(FIRST_CHECK_DELAY).await;
             let error = Box::pin(self.lost()).await;
-            if !HAS_WRITTEN.with(Cell::get) {
+            if context::with(|context| context.has_written) == Some(false) {
                 return Err(error);
             }
             tokio::time::sleep(OUTCOME_TIMEOUT).await;
             Ok(no_response(&error))
         };
-        let limited = pin!(async {
-            tokio::select! {
-                biased;
-                outcome = served => outcome.map(|response| self.limit_body(response)),
-                outcome = lost => outcome,
-            }
-        });
-        HAS_WRITTEN.scope(Cell::new(false), limited).await
+        tokio::select! {
+            biased;
+            outcome = served => outcome.map(|response| self.limit_body(response)),
+            outcome = lost => outcome,
+        }
     }
 
     fn limit_body(&self, mut response: Response) -> Response {

@@ -1,7 +1,6 @@
 //! Follows an HTTP request: passes its id to the nodes, and logs where it waited if it was slow or
 //! failed. The functions do nothing outside a request, as in a background task.
 
-use std::cell::RefCell;
 use std::pin::pin;
 use std::time::{Duration, Instant};
 
@@ -15,17 +14,14 @@ use ranch_proto::{NodeId, ShardError};
 use tracing::{Instrument as _, Level, Span, field};
 
 use crate::core::error::ApiError;
+use crate::core::request::context::{self, RequestContext};
 use crate::http::response::{EVENTS, Pieces, Response};
 
 /// Wait for the cluster from which a request is logged.
 const SLOW: Duration = Duration::from_secs(1);
 
-tokio::task_local! {
-    static TRACE: RefCell<RequestTrace>;
-}
-
 /// Writes its line when it is dropped, so a request whose client has left has one too.
-struct RequestTrace {
+pub struct RequestTrace {
     id: Bytes,
     tenant: String,
     key_id: Bytes,
@@ -49,8 +45,8 @@ struct RequestTrace {
     has_failed: bool,
 }
 
-/// Runs a request that begins with its admission. Also returns the id of its key, which is empty if
-/// there is no valid key.
+/// Runs a request in a new [context], beginning with its admission. Also returns the id of its key,
+/// which is empty if there is no valid key.
 pub async fn follow(
     id: Bytes,
     started: Instant,
@@ -58,21 +54,21 @@ pub async fn follow(
 ) -> (Result<Response, ApiError>, Bytes) {
     let span = if tracing::enabled!(Level::DEBUG) { span_of(&id) } else { Span::none() };
     let trace = RequestTrace::new(id, span.clone(), started);
-    let mut scoped = pin!(TRACE.scope(RefCell::new(trace), served));
+    let mut scoped = pin!(trace.into_context().scope(served));
     let mut outcome = if span.is_disabled() {
         scoped.as_mut().await
     } else {
         scoped.as_mut().instrument(span).await
     };
-    let key_id = scoped.take_value().map(|trace| {
-        let mut trace = trace.into_inner();
+    let key_id = scoped.take_value().and_then(|mut context| {
+        let trace = context.get_mut().trace.as_mut()?;
         if let Ok(response) = &mut outcome
             && response.body().whole().is_none()
         {
             let is_logged = response.headers().get(CONTENT_TYPE).is_none_or(|name| *name != EVENTS);
-            response.body_mut().wrap_pieces(|pages| follow_pages(&trace, pages, is_logged));
+            response.body_mut().wrap_pieces(|pages| follow_pages(trace, pages, is_logged));
         }
-        trace.finish(outcome.as_ref().err())
+        Some(trace.finish(outcome.as_ref().err()))
     });
     (outcome, key_id.unwrap_or_default())
 }
@@ -86,7 +82,7 @@ fn follow_pages(request: &RequestTrace, pages: Pieces, is_logged: bool) -> Piece
         (trace.tenant, trace.key_id, trace.access) = sender.clone();
         trace.is_logged = is_logged;
         trace.count(Phase::Admission, -1);
-        TRACE.scope(RefCell::new(trace), async move {
+        trace.into_context().scope(async move {
             let page = pages.next().await;
             let has_failed = matches!(page, Some(Err(_)));
             let outcome = if has_failed { "the response was cut short" } else { "sent a page" };
@@ -161,7 +157,7 @@ impl Drop for Wait {
 }
 
 fn with<T>(change: impl FnOnce(&mut RequestTrace) -> T) -> Option<T> {
-    TRACE.try_with(|trace| change(&mut trace.borrow_mut())).ok()
+    context::with(|context| context.trace.as_mut().map(change))?
 }
 
 fn span_of(id: &[u8]) -> Span {
@@ -187,6 +183,10 @@ impl RequestTrace {
             outcome: "the client stopped waiting",
             has_failed: false,
         }
+    }
+
+    fn into_context(self) -> RequestContext {
+        RequestContext { trace: Some(self), ..RequestContext::default() }
     }
 
     fn count(&mut self, phase: Phase, change: i32) {

@@ -20,6 +20,7 @@ use crate::core::app::App;
 use crate::core::auth::Caller;
 use crate::core::change_feeds::{Delivery, Window};
 use crate::core::forward::ForwardError;
+use crate::core::request::context::RequestContext;
 use crate::http::SMALL_BYTES;
 
 /// Maximum time that a reader waits at a shard for the next change.
@@ -48,8 +49,9 @@ pub fn follow(
     window: Window,
 ) -> impl Future<Output = ()> {
     caller.shard.key = None;
-    let (load, tenant) = (app.metrics.tenants.clone(), caller.tenant.clone());
-    tenant_loads::on_account(load, tenant, Reader { app, caller, texts, window }.run())
+    let account = Some((app.metrics.tenants.clone(), caller.tenant.clone()));
+    let context = RequestContext { account, ..RequestContext::default() };
+    context.scope(Reader { app, caller, texts, window }.run())
 }
 
 struct Reader {

@@ -1,0 +1,38 @@
+//! The state of the current request. It is task-local instead of an argument of every function, so
+//! that no endpoint can forget to pass it on. A background task has none.
+
+use std::cell::RefCell;
+
+use ranch_proto::tenant_load::TenantLoad;
+use tokio::task::futures::TaskLocalFuture;
+
+use crate::core::accounting::call_token::CallToken;
+use crate::core::request::trace::RequestTrace;
+
+tokio::task_local! {
+    /// Boxed, because every poll moves the value in and out.
+    static CURRENT: Box<RefCell<RequestContext>>;
+}
+
+#[derive(Default)]
+pub struct RequestContext {
+    pub trace: Option<RequestTrace>,
+    /// Present while a tenant's call runs.
+    pub token: Option<CallToken>,
+    /// The counters of this router, and the tenant that is charged.
+    pub account: Option<(TenantLoad, String)>,
+    /// Whether the request has sent a command.
+    pub has_written: bool,
+}
+
+impl RequestContext {
+    /// Makes this the current context while `future` runs.
+    pub fn scope<F: Future>(self, future: F) -> TaskLocalFuture<Box<RefCell<Self>>, F> {
+        CURRENT.scope(Box::new(RefCell::new(self)), future)
+    }
+}
+
+/// Reads or changes the current context, if there is one.
+pub fn with<T>(change: impl FnOnce(&mut RequestContext) -> T) -> Option<T> {
+    CURRENT.try_with(|context| change(&mut context.borrow_mut())).ok()
+}
