@@ -18,6 +18,7 @@ pub(crate) mod range;
 pub(crate) mod request_log;
 pub(crate) mod response;
 pub(crate) mod sender;
+pub(crate) mod wakeups;
 
 /// Maximum size of a text or parsed body that needs no share and is processed directly on an async
 /// worker, in bytes.

@@ -14,6 +14,7 @@ use http_body_util::BodyExt;
 use parking_lot::Mutex;
 
 use crate::http::sender::Sender;
+use crate::http::wakeups;
 
 /// Maximum unread bytes of a body that are discarded so that the connection can be reused.
 const REST_MAX: u64 = 64 << 10;
@@ -95,8 +96,13 @@ impl Body for Incoming {
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, hyper::Error>>> {
+        let is_multiplexed = self.sender.connection.activity.is_multiplexed();
         let Some(body) = &mut self.body else { return Poll::Ready(None) };
-        let frame = Pin::new(body).poll_frame(cx);
+        let (frame, connection) = wakeups::hold(|| Pin::new(&mut *body).poll_frame(cx));
+        // An HTTP/2 connection must update its window even after the last piece.
+        if let Some(connection) = connection.filter(|_| is_multiplexed || !body.is_end_stream()) {
+            connection.wake();
+        }
         match &frame {
             Poll::Ready(None) => self.end = self.end.or(Some(End::Read)),
             Poll::Ready(Some(Err(_))) => self.end = Some(End::Broken),

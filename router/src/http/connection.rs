@@ -28,6 +28,7 @@ use crate::http::https::HttpsFiles;
 use crate::http::pauses::Pauses;
 use crate::http::response::{self, Response};
 use crate::http::sender::{self, Sender};
+use crate::http::wakeups;
 use crate::metrics::Metrics;
 
 /// Maximum bytes of a request's head, and of a body read at once.
@@ -193,9 +194,10 @@ impl Protocol {
         let guarded =
             DeadlineStream::new(stream, since, activity, Arc::clone(&slot), self.timeouts.clone());
         let connection = self.builder.serve_connection(guarded, service).into_owned();
+        let connection = pin!(drain.watch(connection));
         let ended = tokio::select! {
             biased;
-            ended = drain.watch(connection) => ended,
+            ended = wakeups::drive(connection) => ended,
             () = slot.evicted() => Ok(()),
         };
         if let Err(error) = ended {

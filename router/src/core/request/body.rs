@@ -101,9 +101,8 @@ pub async fn read(
     let wait_max = app.options.body_timeout;
     let mut started = Instant::now();
     let (mut first, mut all) = (Bytes::new(), Vec::new());
-    let has_body = body.is_gzip() || !body.is_end_stream();
     let mut body = Contents::new(call, share.owner(), body);
-    while has_body && let Some(data) = body.next(wait_max).await? {
+    while let Some(data) = body.next(wait_max).await? {
         let received = (first.len() + all.len() + data.len()) as u64;
         check_progress(received, limit, started.elapsed().saturating_sub(wait_max))?;
         let assumed = if received <= ASSUMED_BYTES { ASSUMED_BYTES.min(limit) } else { limit };
@@ -193,9 +192,9 @@ impl Contents {
 
 /// The next bytes of a body; `None` at its end.
 async fn next_data(body: &mut Incoming, wait_max: Duration) -> Result<Option<Bytes>, ApiError> {
-    loop {
+    while !body.is_end_stream() {
         let frame = tokio::time::timeout(wait_max, body.frame());
-        let Some(frame) = frame.await.map_err(|_| ApiError::SlowBody)? else { return Ok(None) };
+        let Some(frame) = frame.await.map_err(|_| ApiError::SlowBody)? else { break };
         if let Ok(data) = frame.map_err(|_| ApiError::BrokenBody)?.into_data() {
             if data.len() as u64 > SMALL_BYTES {
                 // A worker that always finds more of a body would rarely poll other connections.
@@ -204,6 +203,7 @@ async fn next_data(body: &mut Incoming, wait_max: Duration) -> Result<Option<Byt
             return Ok(Some(data));
         }
     }
+    Ok(None)
 }
 
 /// Checks the bytes that have arrived. `overtime` is the time since the first timeout.
