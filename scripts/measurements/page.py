@@ -32,7 +32,7 @@ BLOCK = re.compile(
 def add_arguments(parser: ArgumentParser) -> None:
     """Add the options."""
     parser.add_argument("selections", metavar="SELECTION", nargs="*", help="only these parts")
-    meaning = "measure nothing; only write or check the README's tables and chart"
+    meaning = "measure nothing; only write or check the README's table and chart"
     parser.add_argument("--figures", choices=["write", "check"], help=meaning)
 
 
