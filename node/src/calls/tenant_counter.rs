@@ -1,5 +1,6 @@
 //! Counts the calls of one tenant that are not in the shard's log yet, and enforces its limits.
 
+use ranch_platform::agreed_time::TOLERANCE_MS;
 use ranch_proto::ShardError;
 use ranch_proto::calls::{DAY_MS, METHODS, day_of};
 use ranch_proto::schema::{CallMethod, MethodCalls, Usage};
@@ -36,6 +37,10 @@ impl TenantCounter {
         now_ms: u64,
         written_today: impl FnOnce() -> u64,
     ) -> Result<(), ShardError> {
+        // After a clock that was ahead is corrected, the day and the window would stand still.
+        if self.last_call_ms.saturating_sub(now_ms) > TOLERANCE_MS {
+            *self = Self { pending: self.pending, ..Self::default() };
+        }
         self.last_call_ms = self.last_call_ms.max(now_ms);
         match limits.calls_per_day {
             Some(max) => self.check_day(max, written_today)?,
@@ -159,6 +164,18 @@ mod tests {
             "a raised limit applies at once"
         );
         assert_eq!(admitted(&mut counter, per_day(10), NOON + DAY_MS / 2, 4), 10, "the next day");
+    }
+
+    #[test]
+    fn limits_follow_a_clock_that_is_set_back() {
+        let limits = CallLimits { rate_per_s: Some(2.0), calls_per_day: Some(3) };
+        let mut counter = TenantCounter::default();
+        for now_ms in [NOON + 400 * DAY_MS, NOON, NOON + DAY_MS] {
+            assert_eq!(admitted(&mut counter, limits, now_ms, 0), 2);
+            assert_eq!(admitted(&mut counter, limits, now_ms - 500, 0), 0, "a small step");
+            assert_eq!(admitted(&mut counter, limits, now_ms + 2_000, 0), 1);
+            counter.take();
+        }
     }
 
     #[test]
