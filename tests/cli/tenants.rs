@@ -7,7 +7,7 @@ use ranch_chaos::wait::until;
 use ranch_chaos::{Cluster, Layout};
 use serde_json::Value;
 
-use crate::support::{cli, launch, ranch_with, refusal, stdout, text};
+use crate::support::{cli, launch, ranch_with, refusal, small_ranch, stdout, text};
 
 fn object(text: &str) -> Value {
     serde_json::from_str(text).unwrap_or_else(|_| panic!("{text}"))
@@ -80,6 +80,17 @@ async fn a_tenant_from_creation_to_purge() {
         "the purge is not in the audit log"
     );
     assert!(!log.contains(&key) && !log.contains(&reader) && !log.contains(ADMIN_KEY));
+}
+
+#[tokio::test]
+async fn a_revocation_by_label_passes_over_expired_keys() {
+    let (ranch, key) = small_ranch("will").await;
+    let out = async |line: &str| stdout(&cli(&ranch, &key, line.split(' ')).await);
+    out("key add claude --expires-at 5s").await;
+    let has_expired = async || out("key list").await.contains("expired").then_some(());
+    until("the key's expiry", Duration::from_mins(1), has_expired).await.unwrap();
+    let added = object(&out("key add claude --json").await);
+    assert_eq!(object(&out("key revoke claude --json").await)["key_id"], added["key_id"]);
 }
 
 #[tokio::test]

@@ -147,7 +147,11 @@ async fn revoke(args: RevokeArgs) -> Result<(), CliError> {
     let http = args.client.http()?;
     let Keys { keys, .. } = http.ask_json(&list_call()).await?;
     let is_named = |key: &&Key| key.key_id == args.name || key.label.as_ref() == Some(&args.name);
-    let ids: Vec<_> = keys.iter().filter(is_named).map(|key| key.key_id.as_str()).collect();
+    // Expired keys stay listed beside the key that has replaced them.
+    let has_valid = keys.iter().filter(is_named).any(|key| key.status == KeyStatus::Active);
+    let named = keys.iter().filter(is_named);
+    let named = named.filter(|key| !has_valid || key.status == KeyStatus::Active);
+    let ids: Vec<_> = named.map(|key| key.key_id.as_str()).collect();
     let id = match ids[..] {
         [id] => id,
         [] => return Err(KeyError::Unknown.into()),
