@@ -162,6 +162,7 @@ impl<'a> Sender<'a> {
             now_ms: date::now_ms(),
             elapsed: now - std::mem::replace(&mut self.last_view, now),
             problems: problems(&cluster.checks, self.settings.warnings, expects_backups),
+            findings: problems(&cluster.checks, true, true).into_keys().collect(),
             silent: silent.map(|node| node_subject(node.id, &node.name)).chain(waiting).collect(),
             has_majority: cluster.meta.is_some_and(|meta| meta.leader.is_some()),
             routers,

@@ -43,6 +43,8 @@ pub struct View {
     pub elapsed: Duration,
     /// The problems with their messages.
     pub problems: BTreeMap<Key, String>,
+    /// All that the status reports. A warning can hide a problem, even if it is not sent.
+    pub findings: BTreeSet<Key>,
     /// The subjects whose problems may be invisible, such as nodes that do not answer.
     pub silent: BTreeSet<String>,
     /// Whether the meta group has a leader.
@@ -232,7 +234,7 @@ impl Notifier {
         // A node that is down reports nothing about its disk or its certificates.
         let is_hidden = || {
             view.silent.contains(key.subject())
-                || view.problems.keys().any(|present| hides(present, key))
+                || view.findings.iter().any(|present| hides(present, key))
         };
         let is_left_to_owner =
             self.is_other_router(view, entry.owner) && ledger.failed_router() != Some(entry.owner);

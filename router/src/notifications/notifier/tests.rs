@@ -104,11 +104,13 @@ impl World {
             let is_replaced =
                 |it: &Key| it.code() == "disk_low" && self.problems.contains(&key("disk_full"));
             let problems = self.problems.union(&router.own_problems).filter(|it| !is_replaced(it));
-            let problems = problems.map(|key| (key.clone(), format!("at {now_ms}"))).collect();
+            let findings: BTreeSet<Key> = problems.cloned().collect();
+            let problems = findings.iter().map(|it| (it.clone(), format!("at {now_ms}"))).collect();
             let has_majority = self.has_majority;
             let down = self.problems.iter().filter(|key| key.code() == "node_down");
             let silent = down.map(|key| key.subject().to_owned()).collect();
-            let view = View { now_ms, elapsed: SECOND, problems, silent, has_majority, routers };
+            let view =
+                View { now_ms, elapsed: SECOND, problems, findings, silent, has_majority, routers };
             if let Some(message) = router.notifier.observe(&view, stored, revision) {
                 let lasts = message.problems.iter().any(|(key, _)| self.problems.contains(key));
                 assert!(message.event != Event::AllClear || !lasts, "false {message:?}");
@@ -317,6 +319,17 @@ fn maintenance_is_reported_only_if_it_is_left_unfinished() {
         assert_eq!(world.events(&key), []);
         world.run(200);
         assert_eq!(world.events(&key), [Event::Alarm]);
+    }
+}
+
+#[test]
+fn a_warning_that_is_not_sent_still_delays_an_all_clear() {
+    let (mut notifier, stored) = (Notifier::new(1, SECOND, Ledger::new(1)), Ledger::new(1));
+    let problems = vec![(key("router_down"), String::new())];
+    notifier.record(&Message { event: Event::Alarm, problems, open: 0 }, None, 0, &stored, 1);
+    for (findings, ends) in [([key("node_drained")].into(), false), (BTreeSet::new(), true)] {
+        let view = View { elapsed: SECOND, findings, has_majority: true, ..View::default() };
+        assert_eq!((0..5).any(|_| notifier.observe(&view, &stored, 0).is_some()), ends);
     }
 }
 
