@@ -217,9 +217,11 @@ impl Restore<'_> {
         // unfinished.
         let begun: Vec<_> =
             stream::iter(beginning).buffered(SMALL_TENANTS_AT_ONCE).try_collect().await?;
-        let (small, large): (Vec<_>, Vec<_>) = begun
+        let (mut small, large): (Vec<_>, Vec<_>) = begun
             .into_iter()
             .partition(|(restore, _)| restore.tenant.exported.storage_bytes <= SMALL_BYTES);
+        // Only commands for the same shard can share a log entry.
+        small.sort_by_key(|(_, begun)| begun.shard);
         let mut done: Vec<RestoreSummary> = Vec::new();
         for (some, at_once) in [(small, SMALL_TENANTS_AT_ONCE), (large, TENANTS_AT_ONCE)] {
             let jobs = some.into_iter().map(|(restore, begun)| self.fill(restore, begun, &bar));
