@@ -131,6 +131,11 @@ fn mistakes_change_nothing_and_two_machines_shrink_to_one() {
     });
 }
 
+/// Makes a data directory that looks as if this machine had not received the reply to its join.
+const FORGET_THE_JOIN: &str = "systemctl stop ranch-node ranch-router
+mkdir -p /var/lib/copy/ranch2; cd /var/lib/copy; cp -r ../ranch/identity .; rm -f identity/*.txt
+sed 's/^node = .*/node = 0/' ../ranch/ranch2/identity.toml > ranch2/identity.toml";
+
 #[test]
 fn a_stolen_machine_loses_its_keys_and_gets_no_new_secret_or_write() {
     after_init(|machines| {
@@ -181,6 +186,11 @@ fn a_stolen_machine_loses_its_keys_and_gets_no_new_secret_or_write() {
             assert_eq!(run("ranch2", &search), "");
             assert_ne!(run("ranch3", &search), "");
         }
+
+        // An interrupted join can be repeated without a valid token, and gets the CA's key.
+        let repeat =
+            format!("{FORGET_THE_JOIN}; {join} --no-start --config ranch.toml --data-dir .");
+        assert_fails(machines, "ranch2", &repeat, "has the key of node");
     });
 }
 

@@ -79,6 +79,9 @@ impl JoinServer {
         let node = request.node.as_ref()?;
         let certs = CertFiles::new(self.cluster.links.options().security.machine_key()?.dir);
         let refusal = |refused| Some(JoinReply { refused, ..JoinReply::default() });
+        // Read before the checks, so that they see a revocation that has preceded this CA.
+        let read = |path| std::fs::read_to_string(path).ok();
+        let ca = read(certs.cert(CA_STEM)).zip(read(certs.key(CA_STEM)));
         // This node may not have applied a new token yet.
         self.freshness.catch_up().await.ok()?;
         let checked = check_enrolment(&self.cluster.directory(), node, &request.token);
@@ -105,8 +108,6 @@ impl JoinServer {
             members.merge([Member::from(admitted)]);
             reply.members = members.to_toml();
             reply.shared_settings = shared.to_toml();
-            let read = |path| std::fs::read_to_string(path).ok();
-            let ca = read(certs.cert(CA_STEM)).zip(read(certs.key(CA_STEM)));
             (reply.https_ca, reply.https_ca_key) = ca.unwrap_or_default();
         }
         Some(reply)
@@ -204,11 +205,13 @@ impl JoinServer {
     }
 
     /// A known key may only repeat its own join, and only until its node runs. Otherwise, a clone
-    /// could take over the original's record.
+    /// could take over the original's record. A repetition needs no token and gets the HTTPS CA's
+    /// key, so a revoked key may not repeat it.
     fn check_key(&self, new: &NodeRecord) -> Result<(), String> {
         let directory = self.cluster.directory();
         let Some(id) = directory.owner_of_machine_key(&new.machine_key) else { return Ok(()) };
-        let known = directory.nodes.get(&id).filter(|known| !known.leaving);
+        let is_revoked = directory.is_revoked_machine(&new.machine_key);
+        let known = directory.nodes.get(&id).filter(|known| !known.leaving && !is_revoked);
         if known.is_some_and(|known| known.boot_nonce == new.boot_nonce) && !self.is_running(id) {
             return Ok(());
         }
