@@ -13,7 +13,7 @@ use ranch_proto::directory::Directory;
 use ranch_proto::schema::SurveyRequest;
 use serde::{Deserialize, Serialize};
 
-use super::witness::Witness;
+use super::witness::{Witness, machine_ms};
 use super::{Recovery, plan, survey};
 use crate::calls::now_ms;
 use crate::error::NodeError;
@@ -34,7 +34,7 @@ const INTERVAL: Duration = Duration::from_millis(300);
 #[serde(deny_unknown_fields)]
 pub(super) struct PreparedPlan {
     version: u32,
-    /// When the lost nodes were found silent, in milliseconds since the Unix epoch.
+    /// When the lost nodes were found silent, by [`machine_ms`].
     planned_ms: u64,
     lost: Vec<u32>,
     pub(super) survivors: Vec<u32>,
@@ -52,6 +52,10 @@ enum Finding {
 impl PreparedPlan {
     pub(super) fn new(planned_ms: u64, lost: Vec<u32>, survivors: Vec<u32>) -> Self {
         Self { version: VERSION, planned_ms, lost, survivors }
+    }
+
+    fn age_ms(&self) -> u64 {
+        machine_ms().abs_diff(self.planned_ms)
     }
 
     /// The plan in the data directory `dir`. An unreadable plan is logged, and has no effect.
@@ -118,7 +122,7 @@ pub(super) async fn decide(recovery: &Recovery) {
 }
 
 async fn check(recovery: &Recovery, prepared: &PreparedPlan) -> Finding {
-    let age_ms = now_ms().abs_diff(prepared.planned_ms);
+    let age_ms = prepared.age_ms();
     if age_ms > PLAN_LIFETIME_MINUTES * 60_000 {
         return Finding::Refuted(format!(
             "the plan is older than {PLAN_LIFETIME_MINUTES} minutes; if the nodes are still lost, \
@@ -159,7 +163,8 @@ async fn check(recovery: &Recovery, prepared: &PreparedPlan) -> Finding {
 /// After a crash between the two steps, the node has neither plan nor fence, which is safe.
 fn take_effect(recovery: &Recovery, plan: &PreparedPlan) -> Result<(), NodeError> {
     if PreparedPlan::remove(&recovery.storage.dir)? {
-        let lost = plan.lost.iter().map(|node| (*node, plan.planned_ms));
+        let planned_ms = now_ms().saturating_sub(plan.age_ms());
+        let lost = plan.lost.iter().map(|node| (*node, planned_ms));
         recovery.fence.add(lost, &plan.survivors)?;
         recovery.fence.disconnect(&recovery.cluster.links);
         tracing::warn!(lost = ?plan.lost, "the prepared recovery takes effect");

@@ -1,13 +1,14 @@
 //! What this node has seen that can contradict the plan of a recovery.
 //!
-//! All times are on this machine's clock, in milliseconds since the Unix epoch. Other processes
-//! report ages, so the offsets between clocks do not matter.
+//! Times are in milliseconds since the Unix epoch. Other processes report ages, so the offsets
+//! between clocks do not matter.
 
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use parking_lot::Mutex;
+use ranch_platform::agreed_time;
 use ranch_proto::ShardError;
 use ranch_proto::schema::{ProbeRequest, RecoveryStatus, WatchRequest};
 use serde::{Deserialize, Serialize};
@@ -38,6 +39,7 @@ pub(crate) struct Witness {
 #[derive(Default)]
 struct State {
     /// When each node last ran, by node and by the process that says so: a router's `boot`, or 0.
+    /// Uses [`machine_ms`].
     seen_ms: BTreeMap<(u32, u64), u64>,
     /// The lost nodes of the plan that is prepared on this node.
     prepared: Vec<u32>,
@@ -88,7 +90,7 @@ impl Witness {
 
     /// Records a message from a node.
     pub(crate) fn note_node(&self, node: u32) {
-        self.state.lock().seen_ms.insert((node, 0), now_ms());
+        self.state.lock().seen_ms.insert((node, 0), machine_ms());
     }
 
     /// Records when a router last heard from the lost nodes of a prepared plan. Each request
@@ -98,14 +100,14 @@ impl Witness {
         let mut state = self.state.lock();
         for (&node, &age_ms) in &request.followed_ms_ago {
             if state.prepared.contains(&node) {
-                state.seen_ms.insert((node, router.boot), now_ms().saturating_sub(age_ms));
+                state.seen_ms.insert((node, router.boot), machine_ms().saturating_sub(age_ms));
             }
         }
     }
 
     /// Whether a node is known to have run in the last `age_ms` milliseconds.
     pub(super) fn has_seen(&self, node: u32, age_ms: u64) -> bool {
-        let after_ms = now_ms().saturating_sub(age_ms) + DELAY_MAX_MS;
+        let after_ms = machine_ms().saturating_sub(age_ms) + DELAY_MAX_MS;
         let state = self.state.lock();
         state.seen_ms.range((node, 0)..=(node, u64::MAX)).any(|(_, seen_ms)| *seen_ms > after_ms)
     }
@@ -175,6 +177,12 @@ impl Witness {
             set_aside: Vec::new(),
         })
     }
+}
+
+/// The clock for a plan's age. `ranch recover` has no other, and the agreed time can jump soon
+/// after the node starts.
+pub(super) fn machine_ms() -> u64 {
+    agreed_time::machine_time().as_millis() as u64
 }
 
 pub(super) fn is_recent(at_ms: u64) -> bool {

@@ -3,6 +3,7 @@
 use prost::Message as _;
 use ranch_config::Config;
 use ranch_node::OfflineRecovery;
+use ranch_platform::host;
 use ranch_proto::schema::{
     Entry, PutTenant, RecoveryRequest, ShardEntry, TenantRecord, TransferLeadership,
     entry::Payload, meta_command::Action, move_step::Step, reply, request::Body,
@@ -10,6 +11,7 @@ use ranch_proto::schema::{
 };
 use ranch_proto::{Directory, GroupId, NodeId, ReplicaId};
 use ranch_raft::GroupCore;
+use ranch_sim::cluster::Host;
 use tokio::time::sleep;
 
 use crate::ranch::{
@@ -76,6 +78,27 @@ async fn texts_set_aside(ranch: &Ranch) -> Vec<String> {
     let files: String = paths.iter().map(|path| std::fs::read_to_string(path).unwrap()).collect();
     let lines = files.lines().map(|line| serde_json::from_str::<serde_json::Value>(line).unwrap());
     lines.map(|line| line["text"].as_str().unwrap().to_owned()).collect()
+}
+
+/// R27: the command has only the machine's clock, while the node continues from its last write.
+#[test]
+fn a_survivor_whose_clock_is_not_set_carries_out_its_plan() {
+    simulate(async |ranch| {
+        let kept = ranch.add_tenant("kept", shards(ranch)[0], "first;").await;
+        // A log stores its commit index only together with later entries.
+        ranch.wait_until_converged().await;
+        ranch.call(kept.append("second;")).await;
+        ranch.wait_until_converged().await;
+        let offset_ms = 86_400_000 - host::unix_time().as_millis() as i64;
+        ranch.cluster.set_clock_offset(SURVIVOR.into(), offset_ms);
+        ranch.cluster.set_clock_offset(Host::Clients, offset_ms);
+        lose_majority(ranch, &[]).await;
+        ranch.cluster.set_clock_offset(Host::Clients, 0);
+
+        ranch.start(SURVIVOR).await;
+        ranch.wait_for_directory(SURVIVOR, "the recovery", is_recovered).await;
+        assert_eq!(ranch.read(&kept).await, "first;second;");
+    });
 }
 
 /// R19: the other nodes give the epochs of the survivor's last entries to other changes.
