@@ -50,7 +50,7 @@ pub async fn secure(
     }
     let mut lines = vec![format!("the certificate {id} is revoked")];
     let mut keys = admin_keys(&http).await?;
-    keys.retain(|key| machine.is_some_and(|it| key.nodes.contains(&it.id)));
+    keys.retain(|key| machine.is_some_and(|it| may_hold(it, &key.nodes)));
     // Revoking a shared key would lock the operator out.
     let (own, shared): (Vec<_>, Vec<_>) = keys.into_iter().partition(|key| key.nodes.len() == 1);
     for key in &own {
@@ -94,6 +94,11 @@ pub async fn secure(
         replace_ca::advise(&local.config);
     }
     Ok(())
+}
+
+/// Whether a machine may have the admin key of these nodes. A removal takes it off that list.
+fn may_hold(machine: &Member, nodes: &[u32]) -> bool {
+    nodes.contains(&machine.id) || (machine.removed && nodes.len() > 1)
 }
 
 async fn store(http: &Http, setting: &str, theft: &Theft) -> Result<u64, CliError> {
@@ -155,8 +160,11 @@ fn unseen_tasks(
     );
     let own_ca = "before anything else, replace the routers' certificate with `ranch certs rotate \
                   router`, and revoke the old one; afterwards, run `ranch node remove NAME`";
+    let machine_key = "it has a certificate and a machine key, and each opens the cluster: run \
+                       this command for both, and take the key from members.toml";
     let tasks = [
         (machine.is_none(), own_ca),
+        (config.tls.dir.is_some() && config.tls.identity_dir.is_some(), machine_key),
         (!keys.is_empty(), &admin_keys[..]),
         (!has_ca, "if it served HTTPS, have that certificate revoked by its issuer"),
         (config.embeddings.key_file.is_some(), "replace [embeddings] key_file on every machine"),
@@ -168,4 +176,23 @@ fn unseen_tasks(
         (true, "look for additions that are not yours in `ranch admin-key list` and the audit log"),
     ];
     tasks.into_iter().filter(|(applies, _)| *applies).map(|(_, task)| task.to_owned()).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_removal_does_not_hide_a_shared_admin_key() {
+        let machine = |removed| Member { id: 3, removed, ..Member::default() };
+        assert!(may_hold(&machine(false), &[1, 3]) && !may_hold(&machine(false), &[1, 2]));
+        assert!(may_hold(&machine(true), &[1, 2]) && !may_hold(&machine(true), &[1]));
+    }
+
+    #[test]
+    fn a_machine_with_a_certificate_and_a_machine_key_needs_both_revoked() {
+        let mut config = Config::default();
+        (config.tls.dir, config.tls.identity_dir) = (Some("a".into()), Some("b".into()));
+        assert!(unseen_tasks(&config, &[], None, false).concat().contains("members.toml"));
+    }
 }
