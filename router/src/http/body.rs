@@ -81,6 +81,12 @@ impl Incoming {
         self.gzip.is_some()
     }
 
+    /// After the last frame: whether the client has cancelled the body. hyper reports no error if
+    /// an HTTP/2 stream is reset with `NO_ERROR`.
+    pub fn is_cut_off(&self) -> bool {
+        self.sender.connection.activity.is_multiplexed() && !self.is_end_stream()
+    }
+
     /// Keeps the request running if its HTTP/1 client leaves, so that it can use all bytes that
     /// have arrived.
     pub fn outlast_client(&self) {

@@ -96,6 +96,27 @@ async fn a_large_body_in_many_pieces_arrives_whole() {
 }
 
 #[tokio::test]
+async fn a_body_whose_stream_is_reset_changes_nothing() {
+    let (router, client) = Router::with_client(WILL).await;
+    client.post("/api/v2/update", "whole").await.is(200, "Updated 5 bytes");
+    let frame = |kind: u8, flags: u8, stream: u8, payload: &[u8]| {
+        [&[0, 0, payload.len() as u8, kind, flags, 0, 0, 0, stream][..], payload].concat()
+    };
+    // HPACK: POST, http, the path, and the authorization.
+    let key = format!("Bearer {WILL}");
+    let head = [&b"\x83\x86\x04\x0e/api/v2/update\x57"[..], &[key.len() as u8], key.as_bytes()];
+    let preface = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n".to_vec();
+    let (settings, headers) = (frame(4, 0, 0, b""), frame(1, 4, 1, &head.concat()));
+    let (data, reset_with_no_error) = (frame(0, 0, 1, b"half"), frame(3, 0, 1, &[0; 4]));
+    let mut stream = TcpStream::connect(router.addr).await.unwrap();
+    for bytes in [[preface, settings, headers, data].concat(), reset_with_no_error] {
+        stream.write_all(&bytes).await.unwrap();
+        tokio::time::sleep(Duration::from_millis(100)).await;
+    }
+    client.get("/api/v2/select").await.is(200, "whole");
+}
+
+#[tokio::test]
 async fn heads_that_are_too_large_or_broken_are_refused() {
     let router = Router::start().await;
     let many = (0..200).map(|n| format!("X-{n}: y\r\n")).collect::<Vec<_>>().concat();

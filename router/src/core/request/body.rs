@@ -203,7 +203,7 @@ async fn next_data(body: &mut Incoming, wait_max: Duration) -> Result<Option<Byt
             return Ok(Some(data));
         }
     }
-    Ok(None)
+    if body.is_cut_off() { Err(ApiError::BrokenBody) } else { Ok(None) }
 }
 
 /// Checks the bytes that have arrived. `overtime` is the time since the first timeout.
