@@ -124,9 +124,10 @@ impl RangeHandler<'_> {
                 operations::with_undoable(last.clone(), &self.executor.tenants.usage(tenant)?);
             return Ok(Break(CommandResult { repeated_request: true, ..answer(last) }));
         }
-        // A dry run with the limit 0 only asks for that result.
+        // A dry run with the limit 0 only asks whether an earlier attempt has begun the operation.
         if op.limit == 0 {
-            return Ok(Break(single_status(OpStatus::OpInvalid)));
+            let running = self.operations.repeated_by(command)?;
+            return Ok(Break(running.unwrap_or_else(|| single_status(OpStatus::OpInvalid))));
         }
         if let Some(first) = self.dedup.find(&id).and_then(|outcome| outcome.ops().first()) {
             let first = first.result();

@@ -62,6 +62,17 @@ fn any_leader_finishes_an_operation_and_its_undo_spares_other_writes() {
     leader.assert_clean_and_replicated();
 }
 
+#[test]
+fn a_probe_finds_an_operation_that_has_begun_since_the_leader_admitted_it() {
+    let (mut leader, moving) = with_move(FORMATS.max);
+    let mut probe = with_new_id(&moving);
+    let op = probe.range.as_mut().unwrap();
+    (op.dry_run, op.limit) = (true, 0);
+    assert_eq!(leader.propose(&probe).range, None);
+    leader.run(&moving);
+    assert!(leader.propose(&probe).range.unwrap().is_running());
+}
+
 /// A move or copy as a router sends it, with the lowered limit.
 fn small_transfer(kind: Kind, from: &str, to: &str) -> Command {
     let (from, to) = Rename::parse(from, to).unwrap().to_wire();
