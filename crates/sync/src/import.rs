@@ -58,8 +58,7 @@ impl ImportRules {
         let stat = disk::stat(file, false);
         let earlier = self.privacy.memory.kind_of(path, stat.id, false);
         let facts = Facts { is_owner_only: stat.is_owner_only, earlier, ..Facts::default() };
-        let verdict = self.privacy.decide(path, facts).filter(|verdict| verdict.is_private)?;
-        let reason = match &verdict.reason {
+        let reason = match self.reason(path, facts).or_else(|| self.as_temporary_copy(path))? {
             Reason::IgnoreFile(rule) => return Some(format!("it is ignored ({rule})")),
             Reason::Remembered => "it was left out earlier",
             Reason::Copy(_) => "it may be a copy of a private file",
@@ -69,6 +68,25 @@ impl ImportRules {
         };
         let rule = exception_for(path, false);
         Some(format!("{reason}. To import it, add this line to {IGNORE_FILE}: {rule}"))
+    }
+
+    /// Why a file is private, if it is.
+    fn reason(&self, path: &str, facts: Facts) -> Option<Reason> {
+        self.privacy.decide(path, facts).filter(|it| it.is_private).map(|it| it.reason)
+    }
+
+    /// A sync leaves out all temporary files. An import leaves out those whose names begin with a
+    /// private file's name, such as `diary.md~` and `#diary.md#`.
+    fn as_temporary_copy(&self, path: &str) -> Option<Reason> {
+        self.privacy.ignore.default_against(path)?;
+        let name = names::file_name(path);
+        let (folder, name) = (path.strip_suffix(name)?, name.trim_start_matches(['#', '~', '$']));
+        (1..=name.len()).find_map(|end| {
+            let original = format!("{folder}{}", name.get(..end)?);
+            let facts =
+                Facts { earlier: self.privacy.memory.kind_at(&original), ..Facts::default() };
+            self.reason(&original, facts).and(Some(Reason::Copy(original)))
+        })
     }
 
     /// The secrets that keep a file from being imported.

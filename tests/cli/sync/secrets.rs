@@ -131,6 +131,9 @@ async fn an_import_leaves_out_what_ignore_files_list() {
         save(&setup.a, path, path);
     }
     setup.notices("ranch sync . s/; echo Diary/ > .ranchignore").await;
+    for path in ["d/passwords.txt~", "d/#passwords.txt#", "d/passwords.txt.tmp", "a.md~"] {
+        save(&setup.a, path, path);
+    }
     save(&setup.a, "d/.ranchignore", "passwords.txt");
     save(&setup.a, "texts/.ranchignore", "old.*");
     assert!(refusal(&setup.shell("ranch import texts").await).contains(".ranchignore:1:old.*"));
@@ -147,7 +150,7 @@ async fn an_import_leaves_out_what_ignore_files_list() {
     assert!(refusal(&setup.shell("ranch import . --at k/").await).contains("line 1 of"));
     let mut paths = setup.paths().await;
     paths.retain(|path| !path.starts_with("s/"));
-    assert_eq!(paths, ["i/a.md", "i/d/c.md", "j/a.md"]);
+    assert_eq!(paths, ["i/a.md", "i/a.md~", "i/d/c.md", "j/a.md", "j/a.md~"]);
 }
 
 #[tokio::test]
