@@ -35,6 +35,7 @@ impl ImportRules {
         for path in paths {
             protection.privacy.git.load(&disk, path);
         }
+        protection.privacy.remember_inner_rules(&disk);
         let mut outer = None;
         if let Some(parent) = Disk::synced_parent(disk.path()).filter(|it| it != disk.path())
             && let Ok(way) = disk.path().strip_prefix(&parent)

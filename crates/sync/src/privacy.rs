@@ -94,7 +94,9 @@ pub(crate) struct Privacy {
     pub ignore: Ignore,
     pub git: GitRules,
     pub memory: Memory,
-    /// The rules that the ignore file no longer has. They keep applying to new files.
+    /// The last result of [`GitRules::inner_rules`].
+    inner_rules: Vec<String>,
+    /// The rules that the ignore files no longer have. They keep applying to new files.
     lost_rules: Option<RuleFile>,
     /// The name of the folder, with a `/`, if it is hidden. It counts as a part of each path.
     hidden_root: String,
@@ -107,7 +109,9 @@ impl Privacy {
         let name = local.name();
         let hidden_root = if names::is_hidden(&name) { name + "/" } else { String::new() };
         let git = GitRules::new(local.naming());
-        let mut privacy = Self { ignore, git, memory, lost_rules: None, hidden_root, follows_git };
+        let (inner_rules, lost_rules) = (Vec::new(), None);
+        let mut privacy =
+            Self { ignore, git, memory, inner_rules, lost_rules, hidden_root, follows_git };
         privacy.remember_rules(local);
         privacy.git.load(local, "");
         privacy
@@ -118,8 +122,18 @@ impl Privacy {
         self.remember_rules(local);
     }
 
+    /// Call this between the [loading](GitRules::load) of rules and the decisions that need them.
+    pub fn remember_inner_rules(&mut self, local: &impl Local) {
+        let rules = self.git.inner_rules();
+        if rules != self.inner_rules {
+            self.inner_rules = rules;
+            self.remember_rules(local);
+        }
+    }
+
     fn remember_rules(&mut self, local: &impl Local) {
-        let present = rule_file::exclusions(self.ignore.text().as_bytes());
+        let mut present = rule_file::exclusions(self.ignore.text().as_bytes());
+        present.extend_from_slice(&self.inner_rules);
         for rule in present.iter().cloned().chain(local.shelved_rules()) {
             if !self.memory.rules.contains(&rule) {
                 self.memory.rules.push(rule);

@@ -93,6 +93,7 @@ impl Protection {
         for path in scan.files.iter().map(|it| &it.0).chain(scan.skipped.iter().map(|it| &it.0)) {
             privacy.git.load(local, path);
         }
+        privacy.remember_inner_rules(local);
         let mut verdicts = recognition::decide_all(privacy, local, trees, &scan.files).into_iter();
         scan.files.retain(|(path, stat)| {
             let Some(verdict) = verdicts.next().flatten() else {
@@ -203,6 +204,7 @@ impl Protection {
                 self.privacy.memory.mark(local, path, Kind::Ignored, &file);
             }
         }
+        self.privacy.remember_inner_rules(local);
     }
 
     /// Checks that a scroll with this digest does not make a file that is left out a synced one.

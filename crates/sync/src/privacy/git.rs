@@ -7,9 +7,10 @@
 use std::collections::BTreeMap;
 
 use super::memory::Withdrawal;
-use super::rule_file::{RuleFile, is_weakened};
+use super::rule_file::{RuleFile, exclusions, is_weakened};
 use crate::local::{Local, RuleSource};
 use crate::names::{self, Naming};
+use crate::patterns::exception_for;
 use crate::selection::Selection;
 
 /// Maximum [withdrawals](Withdrawal) in one folder. Each slows down the decisions about its files.
@@ -115,6 +116,20 @@ impl GitRules {
                 found.filter(|it| it.0).map(|(_, index)| (entry, file.cite(index)))
             })
         })
+    }
+
+    /// The rules without `!` of the inner ignore files, as the top one would have to write them.
+    pub fn inner_rules(&self) -> Vec<String> {
+        let mut rules = Vec::new();
+        for (folder, file) in &self.inner {
+            let start = exception_for(folder.trim_end_matches('/'), true);
+            for rule in exclusions(file.source.contents.as_deref().unwrap_or_default()) {
+                let depth = if rule.trim_end_matches('/').contains('/') { "" } else { "**/" };
+                let rest = rule.trim_start_matches("./").trim_start_matches('/');
+                rules.push(format!("{}{depth}{rest}", &start[1..]));
+            }
+        }
+        rules
     }
 
     /// Drops the incoming files but those with these revisions. Returns whether there were any.

@@ -96,7 +96,7 @@ pub struct Memory {
     /// The path at which each file was last left out.
     paths_by_id: HashMap<u64, String>,
     pub withdrawals: Vec<Withdrawal>,
-    /// All rules without `!` that the ignore file has had.
+    /// All rules without `!` that the ignore files have had.
     pub rules: Vec<String>,
     /// Whether a catch-all rule from the ranch ignores notes that the ranch has. Such a rule is
     /// probably a mistake, so nothing remembers it.

@@ -68,6 +68,24 @@ fn a_rule_that_the_ignore_file_loses_keeps_applying() {
 }
 
 #[test]
+fn a_rule_that_an_inner_ignore_file_loses_keeps_applying() {
+    let world = World::<DiskFolder>::new(0, Naming::default());
+    let add_and_sync = |paths: &[&str]| {
+        for path in paths {
+            world.write(0, path, path.as_bytes());
+        }
+        world.sync_with(0, Options::default()).unwrap();
+    };
+    world.write(0, "d/.ranchignore", b"my-*\n/top.md\n!my-cv.md");
+    add_and_sync(&["d/a.md"]);
+    add_and_sync(&["d/my-cv.md"]);
+    fs::remove_file(world.machines[0].folder.path().join("d/.ranchignore")).unwrap();
+    add_and_sync(&["d/e/my-1.md", "d/e/top.md", "d/top.md", "my-2.md"]);
+    let expected = ["d/a.md", "d/e/top.md", "d/my-cv.md", "my-2.md"];
+    assert!(world.tenant.borrow().files().keys().eq(expected));
+}
+
+#[test]
 fn a_note_is_recognized_if_git_or_an_editor_writes_it_elsewhere() {
     let text = "# Monday\nDear diary, this line is nobody's business.\n";
     for (to, addition) in [("synced.md", ""), ("journal.md", "more"), ("Journal/a.md", "")] {
