@@ -30,7 +30,10 @@ pub enum SyncError {
     Busy { folder: PathBuf },
     #[error("line {line} of {IGNORE_FILE} is invalid: {reason}")]
     IgnoreFile { line: usize, reason: String },
-    #[error("the state in {STATE_FOLDER} is damaged: name the prefix again, and {RECONNECT}")]
+    #[error(
+        "the state in {STATE_FOLDER} is damaged: name the prefix again, and {RECONNECT}. That can \
+         upload files that were left out earlier, so try it with --dry-run first"
+    )]
     DamagedState,
     #[error("a newer version of Ranch has synced this folder: use that version")]
     NewerState,

@@ -44,6 +44,7 @@ async fn mistakes_in_the_command_change_nothing() {
 
     fs::write(a.join(".ranch-sync/state"), "damaged").unwrap();
     assert_stops(&setup, key, a, "--reconnect", "name the prefix").await;
+    assert_stops(&setup, key, a, "", "left out earlier").await;
     assert!(setup.sync_with(a, "notes/ --reconnect").await.is_empty());
 }
 
