@@ -4,12 +4,12 @@ The speed of a shared machine changes within seconds. So both clusters keep thei
 for the whole measurement, and the generators take turns of a tenth of a second. The layout of
 tenants and files also varies, so each round has new clusters. The table has the median and range
 of the rate of RANCH divided by that of the baseline, and likewise of the processor time that
-router and nodes take for a request. Fails if a router responds with an error, or if a generator
-ends early.
+a request takes in all servers, and in the router alone. Fails if a router responds with an error,
+or if a generator ends early.
 
 Those pauses would hide compactions. With --sustained, each cluster therefore runs alone and without
-a pause, and the binaries alternate. Each tenant then has 5,000 scrolls of prose, which needs the
-Debian package linux-doc. Give it at least `--seconds 30`.
+a pause, and the binaries alternate. Each tenant then has 5,000 scrolls with the given --values.
+Prose needs the Debian package linux-doc. Give it at least `--seconds 30`.
 
 All clusters run under `ranch up`, with its stand-alone router.
 """
@@ -22,13 +22,15 @@ from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from functools import partial
 from itertools import product
+from operator import sub, truediv
 from typing import Any, NamedTuple
 
 from .support.bench import TENANTS, add_load_arguments, answered, workload
 from .support.cluster import BINARY, Ranch, start_ranch
 from .support.common import add_baseline, alternate, row, spread, table
-from .support.processes import undisturbed
+from .support.processes import processor_seconds, undisturbed
 from .support.systems import Load, run_on_ranch
+from .support.values import KINDS
 
 TURN_S = 0.1
 # Time in which a cluster completes the requests of its last turn.
@@ -44,6 +46,16 @@ class Result(NamedTuple):
 
     rate: float
     processor_time: float
+    router_time: float
+
+    def divided_by(self, other: "Result") -> "Result":
+        """Make the ratios."""
+        return Result(*map(truediv, self, other))
+
+
+def counters(ranch: Ranch, mode: str) -> tuple[int, float, float]:
+    """Read a cluster's responses so far, its processor time, and its router's."""
+    return answered(ranch, mode), ranch.processor_seconds(), processor_seconds(ranch.router_pids())
 
 
 @contextmanager
@@ -65,7 +77,7 @@ def measure(ranches: list[Ranch], mode: str, clients: int, seconds: int) -> list
     """Measure the requests per second of each cluster, and its processor time for each."""
     with ExitStack() as stack:
         loads = [stack.enter_context(paused_load(ranch, mode, clients)) for ranch in ranches]
-        before = [(answered(ranch, mode), ranch.processor_seconds()) for ranch in ranches]
+        before = [counters(ranch, mode) for ranch in ranches]
         running_s = [0.0 for _ in ranches]
         while min(running_s) < seconds:
             for number, load in enumerate(loads):
@@ -76,9 +88,9 @@ def measure(ranches: list[Ranch], mode: str, clients: int, seconds: int) -> list
                 running_s[number] += time.monotonic() - began
                 time.sleep(PAUSE_S)
         results = []
-        for ranch, (count, used_s), took in zip(ranches, before, running_s, strict=True):
-            requests = answered(ranch, mode) - count
-            results.append(Result(requests / took, (ranch.processor_seconds() - used_s) / requests))
+        for ranch, earlier, took in zip(ranches, before, running_s, strict=True):
+            requests, used_s, router_s = map(sub, counters(ranch, mode), earlier)
+            results.append(Result(requests / took, used_s / requests, router_s / requests))
         return results
 
 
@@ -95,20 +107,23 @@ def interleaved(
         ):
             for (mode, count), each in ratios.items():
                 new, old = measure([ours, theirs], mode, count, seconds)
-                each.append(Result(new.rate / old.rate, new.processor_time / old.processor_time))
+                each.append(new.divided_by(old))
     return ratios
 
 
-def alone(baseline: str, cases: list[Case], rounds: int, seconds: int) -> dict[Case, list[Result]]:
+def alone(
+    values: str, baseline: str, cases: list[Case], rounds: int, seconds: int
+) -> dict[Case, list[Result]]:
     """Measure the ratios of clusters that run one after the other."""
     systems = {"new": partial(run_on_ranch, BINARY), "old": partial(run_on_ranch, baseline)}
     ratios = {}
     for mode, count in cases:
-        load = Load(mode, count, min(count, TENANTS), SUSTAINED_KEYS, seconds, "router", "prose")
-        ratios[mode, count] = [
-            Result(new.rate / old.rate, new.processor_us[0] / old.processor_us[0])
-            for new, old in zip(*alternate(systems, load, rounds).values(), strict=True)
-        ]
+        load = Load(mode, count, min(count, TENANTS), SUSTAINED_KEYS, seconds, "router", values)
+        new, old = (
+            [Result(it.rate, it.processor_us[0], it.router_us) for it in each]
+            for each in alternate(systems, load, rounds).values()
+        )
+        ratios[mode, count] = list(map(Result.divided_by, new, old))
     return ratios
 
 
@@ -117,11 +132,16 @@ def add_arguments(parser: ArgumentParser) -> None:
     add_baseline(parser, required=True)
     add_load_arguments(parser, seconds=3)
     parser.add_argument("--sustained", action="store_true", help="include flushes and compactions")
+    parser.add_argument("--values", choices=KINDS, default="prose", help="with --sustained (prose)")
 
 
-def main(*, sustained: bool, clients: list[int], modes: list[str], **options: Any) -> None:
+def main(
+    *, sustained: bool, values: str, clients: list[int], modes: list[str], **options: Any
+) -> None:
     """Print the ratio for each mode and number of clients."""
-    ratios = (alone if sustained else interleaved)(cases=list(product(modes, clients)), **options)
-    table("", "clients", "rate, Ranch / baseline", "CPU time, Ranch / baseline")
+    options["cases"] = list(product(modes, clients))
+    ratios = alone(values, **options) if sustained else interleaved(**options)
+    headings = (f"{it}, Ranch / baseline" for it in ("rate", "CPU time", "router's CPU time"))
+    table("", "clients", *headings)
     for (mode, count), each in ratios.items():
         row(f"{mode}s", count, *map(spread, zip(*each, strict=True)))

@@ -9,7 +9,7 @@ import socket
 import subprocess
 import sys
 import time
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
@@ -75,6 +75,8 @@ class Servers(NamedTuple):
     urls: str
     pids: list[int]
     relay_pids: list[int]
+    # Those of `pids` that are stand-alone routers, if they are known.
+    router_pids: Sequence[int] = ()
 
 
 @dataclass
@@ -153,6 +155,12 @@ class Ranch:
         """List all its processes."""
         lists = Path(f"/proc/{self.pid}/task").glob("*/children")
         return [self.pid, *(int(pid) for file in lists for pid in file.read_text().split())]
+
+    def router_pids(self) -> list[int]:
+        """List its stand-alone routers."""
+        return [
+            it for it in self.pids() if b"\0router\0" in Path(f"/proc/{it}/cmdline").read_bytes()
+        ]
 
     def processes(self) -> list[Path]:
         """List the directories of all its processes in /proc."""

@@ -55,6 +55,8 @@ class Result(NamedTuple):
     mean_ms: float = 0
     # Processor time for a request: that of the servers, the relay and the generator.
     processor_us: Sequence[float] = ()
+    # The part of the servers' time that the router of `ranch up` takes.
+    router_us: float = 0
     # Tenants whose clients are all at their leader at the end.
     local_tenants: int | None = None
 
@@ -96,15 +98,15 @@ def _run(
             next(seconds)
         if is_settled:
             _skip_until(is_settled, seconds)
-        groups = servers.pids, servers.relay_pids, [bench.pid]
+        groups = servers.pids, servers.relay_pids, [bench.pid], servers.router_pids
         before = [processor_seconds(pids) for pids in groups]
         measured = list(islice(seconds, load.seconds))
         used = [processor_seconds(pids) - at for pids, at in zip(groups, before, strict=True)]
     requests, total_ms = sum(count for count, _ in measured), sum(ms for _, ms in measured)
     if not requests:
         raise RuntimeError("`ranch bench` has got no response")
-    processor_us = [each * 1e6 / requests for each in used]
-    return Result(requests / load.seconds, total_ms / requests, processor_us)
+    *processor_us, router_us = [each * 1e6 / requests for each in used]
+    return Result(requests / load.seconds, total_ms / requests, processor_us, router_us)
 
 
 def _skip_until(is_settled: Callable[[], bool], seconds: Iterator[object]) -> None:
@@ -156,7 +158,8 @@ def run_on_ranch(binary: str, load: Load) -> Result:
     """Measure a build of Ranch."""
     if load.placement == "router":
         with start_ranch(binary=binary, log_level="info") as ranch:
-            return _run(load, "", Servers("", ranch.pids(), []), ranch.environment())
+            servers = Servers("", ranch.pids(), [], ranch.router_pids())
+            return _run(load, "", servers, ranch.environment())
     with ExitStack() as stack:
         network = Network(stack, load.round_trip_ms, load.uplink_mbit)
         sites = Sites(binary, network, load.routers)
