@@ -12,7 +12,8 @@ SUSTAINED, SHORT = "compare --no-nats", "compare --postgres"
 HEADER = "| requests | Ranch / etcd | Ranch / PostgreSQL |"
 # Each row's label, its command, and its first cells in that command's table.
 FIGURES = [
-    ("sustained writes, 64 clients", SUSTAINED, "writes"),
+    ("sustained writes of prose, 64 clients", SUSTAINED, "writes prose"),
+    ("sustained writes of random bytes, 64 clients", SUSTAINED, "writes random"),
     ("writes, one client", SHORT, "writes 1"),
     ("reads, 64 h2load clients", H2LOAD, "reads"),
     ("reads, one client", SHORT, "reads 1"),
