@@ -14,7 +14,7 @@ use ranch_proto::{Coordinate, Pattern};
 use ranch_store::{JobAction, is_postponed};
 
 use crate::changes::text_at;
-use crate::jobs::Leader;
+use crate::parts_support::Leader;
 use crate::ranges::{range, remove, restore, transfer};
 use crate::support::*;
 
@@ -74,7 +74,7 @@ fn only_requests_within_the_spans_wait() {
         }
         leader.fail_over();
     }
-    leader.finish(id);
+    leader.finish_job(id);
     assert_eq!(paths(&leader, None), "b/n0 b/n1 b/n2 b/n3 c");
     leader.assert_clean_and_replicated();
 }
@@ -93,7 +93,7 @@ fn a_job_is_checked_again_after_a_write_within_its_spans() {
     assert!(!is_postponed(&put(&mut leader, "a/late")));
     assert_eq!(leader.propose(&step).job(), JobState::JobOutdated);
     assert!(is_postponed(&put(&mut leader, "a/later")), "the job may never get its turn");
-    let progress = leader.finish(id).unwrap().range.unwrap();
+    let progress = leader.finish_job(id).unwrap().range.unwrap();
     assert_eq!((progress.done.unwrap().created, progress.undo_at), (5, 5));
     assert_eq!(paths(&leader, None), "b/late b/n0 b/n1 b/n2 b/n3");
     leader.assert_clean_and_replicated();
@@ -104,7 +104,7 @@ fn a_dry_run_holds_nothing() {
     let mut leader = with_notes(FORMATS.max);
     let id = leader.begin(&range(Kind::Delete, "a/", |op| op.dry_run = true));
     assert!(!is_postponed(&leader.propose(&command(vec![write("a/n0", "oats")]))));
-    assert_eq!(leader.finish(id).unwrap().range.unwrap().done.unwrap().deleted, 4);
+    assert_eq!(leader.finish_job(id).unwrap().range.unwrap().done.unwrap().deleted, 4);
     leader.assert_clean_and_replicated();
 }
 
@@ -120,7 +120,7 @@ fn a_job_and_another_write_never_share_the_last_room() {
         }
         let written =
             leader.propose(&limited(command(vec![write("c", "hay")]))).results[0].status();
-        let copied = leader.finish(id).unwrap().range.unwrap().state();
+        let copied = leader.finish_job(id).unwrap().range.unwrap().state();
         let (expected, rest) = if is_job_first {
             ((OpStatus::OpQuotaExceeded, State::Done), "b/n0 b/n1 b/n2 b/n3")
         } else {
@@ -145,7 +145,7 @@ fn no_moment_between_the_steps_shows_half_of_a_job() {
     let finished: Vec<_> = changes.iter().filter(|it| !it.is_unfinished).collect();
     assert!(changes.len() > 2 && matches!(finished[..], [only] if only.revision == between));
     put(&mut leader, "d");
-    let end = leader.finish(id).unwrap().range.unwrap().revision;
+    let end = leader.finish_job(id).unwrap().range.unwrap().revision;
 
     assert_eq!(paths(&leader, Some(between - 1)), NOTES);
     assert_eq!(paths(&leader, Some(between)), format!("{NOTES} c"));
@@ -210,7 +210,7 @@ fn one_job_of_a_tenant_changes_scrolls_at_a_time() {
         let result = leader.propose(step);
         if is_postponed(&result) {
             was_postponed = true;
-            leader.finish(first);
+            leader.finish_job(first);
         }
         Ok(result)
     });
@@ -229,7 +229,7 @@ fn a_job_of_cluster_version_5_holds_its_tenant_until_its_end() {
         leader.take_step(id);
         leader.fail_over();
     }
-    assert_eq!(leader.finish(id).unwrap().range.unwrap().undoable, None);
+    assert_eq!(leader.finish_job(id).unwrap().range.unwrap().undoable, None);
     assert_eq!(paths(&leader, None), "b/n0 b/n1 b/n2 b/n3");
     leader.assert_clean_and_replicated();
 }

@@ -5,98 +5,18 @@ use std::time::Duration;
 use ranch_proto::limit::{Limit, lower_on_this_thread};
 use ranch_proto::schema::range_op::Kind;
 use ranch_proto::schema::range_progress::State;
-use ranch_proto::schema::{
-    Command, CommandResult, JobState, Op, OpStatus, ReadRequest, ShardEntry,
-};
-use ranch_proto::versions::FORMATS;
-use ranch_store::keys::Kind as Row;
-use ranch_store::{JobAction, ShardExport, is_postponed};
+use ranch_proto::schema::{Command, JobState, Op, OpStatus, ReadRequest, ShardEntry};
+use ranch_store::{ShardExport, is_postponed};
 
-use crate::journal::rows_of;
-use crate::pull_support::copy_of;
+use crate::parts_support::{Leader, MIB};
 use crate::ranges::{remove, restore, transfer};
 use crate::support::*;
 
-const MIB: usize = 1 << 20;
 const NOTES: u64 = 1_500;
 
-/// A replica that plans its jobs, and its log.
-pub struct Leader {
-    pub replica: Replica,
-    log: Vec<ShardEntry>,
-    pub now_ms: u64,
-    /// The cluster version of new entries.
-    pub version: u32,
-}
-
-impl Leader {
-    pub fn new() -> Self {
-        Self { replica: Replica::new(), log: Vec::new(), now_ms: 1 << 40, version: FORMATS.max }
-    }
-
-    pub fn propose(&mut self, command: &Command) -> CommandResult {
-        let (begins_job, scroll_max_bytes) = (command.needs_job(), Some(64 << 20));
-        let command = Command { begins_job, scroll_max_bytes, ..command.clone() };
-        self.now_ms += 1;
-        self.log.push(ShardEntry { version: self.version, ..entry(self.now_ms, vec![command]) });
-        self.replica.apply(&self.log[self.log.len() - 1..]).remove(0).remove(0)
-    }
-
-    /// Continues with another replica, which has received a snapshot.
-    pub fn fail_over(&mut self) {
-        self.replica = copy_of(&self.replica);
-    }
-
-    /// Stages a batch and begins its job, or begins the job of a range.
-    pub fn begin(&mut self, command: &Command) -> u64 {
-        let commands =
-            if command.ops.is_empty() { vec![command.clone()] } else { in_parts(command) };
-        let results: Vec<_> = commands.iter().map(|command| self.propose(command)).collect();
-        let begun = results.last().unwrap();
-        assert_eq!(begun.job(), JobState::JobOpen);
-        begun.index
-    }
-
-    pub fn finish(&mut self, id: u64) -> Option<CommandResult> {
-        self.replica.reader().job_planner(TENANT, id).finish(|it| Ok(self.propose(it))).unwrap()
-    }
-
-    pub fn run(&mut self, command: &Command) -> CommandResult {
-        let id = self.begin(command);
-        self.finish(id).unwrap()
-    }
-
-    /// Takes one step as a new leader does, and returns it; `None` if the job has ended.
-    pub fn take_step(&mut self, id: u64) -> Option<Command> {
-        let mut planner = self.replica.reader().job_planner(TENANT, id);
-        loop {
-            match planner.plan().unwrap() {
-                JobAction::Plan => {}
-                JobAction::Propose(step) if is_postponed(&self.propose(&step)) => {
-                    return self.take_step(id);
-                }
-                JobAction::Propose(step) => return Some(*step),
-                JobAction::End(_) => return None,
-            }
-        }
-    }
-
-    fn is_visible(&self) -> bool {
-        let jobs = self.replica.reader().jobs();
-        jobs.was_visible(
-            &ReadRequest { tenant: TENANT.into(), ..ReadRequest::default() },
-            jobs.epoch(),
-        )
-    }
-
-    pub fn assert_clean_and_replicated(&self) {
-        for kind in [Row::Job, Row::Operation, Row::Staged, Row::Upload, Row::Copy] {
-            assert_eq!(rows_of(&self.replica, kind), 0, "{kind:?}");
-        }
-        let mut follower = Replica::new();
-        follower.apply(&self.log);
-        assert_eq!(follower.rows(), self.replica.rows());
-    }
+fn is_visible(leader: &Leader) -> bool {
+    let jobs = leader.replica.reader().jobs();
+    jobs.was_visible(&ReadRequest { tenant: TENANT.into(), ..ReadRequest::default() }, jobs.epoch())
 }
 
 fn notes(folder: &str, bytes: usize) -> Vec<Op> {
@@ -153,7 +73,7 @@ fn each_step_may_have_another_leader() {
             assert_eq!(leader.propose(&step).job(), JobState::JobNone, "a duplicate");
             leader.fail_over();
             let is_open = leader.replica.reader().jobs().has_any(TENANT);
-            assert_eq!(leader.is_visible(), !is_open);
+            assert_eq!(is_visible(&leader), !is_open);
             assert_eq!(is_postponed(&leader.propose(&command(vec![read(held)]))), is_open);
             let other = Command { tenant: "ann".into(), ..command(vec![write("a", "b")]) };
             assert_eq!(leader.propose(&other).results[0].status(), OpStatus::OpOk);
@@ -196,7 +116,7 @@ fn a_recovery_in_the_middle_does_not_break_later_conditions() {
     let id = leader.begin(&command([notes("a", 10), vec![last]].concat()));
     leader.take_step(id);
     leader.propose(&Command { skip_revisions: true, ..command(Vec::new()) });
-    leader.finish(id);
+    leader.finish_job(id);
     assert_eq!(leader.replica.text(&format!("a/n{}", NOTES - 1)).unwrap(), "end");
 }
 
@@ -206,7 +126,7 @@ fn a_recovery_skips_revisions_for_the_first_job_of_a_successor() {
     leader.propose(&purge(1));
     let id = leader.begin(&of(2, command(notes("a", 10))));
     leader.propose(&of(1, Command { skip_revisions: true, ..command(Vec::new()) }));
-    leader.finish(id);
+    leader.finish_job(id);
     assert!(leader.replica.reader().usage(TENANT).unwrap().revision > 1_000_000_000);
 }
 
@@ -215,7 +135,7 @@ fn a_recovery_ends_the_job_of_an_earlier_tenant_with_the_same_id() {
     let mut leader = Leader::new();
     let id = leader.begin(&of(1, command(notes("a", 10))));
     leader.propose(&of(2, Command { skip_revisions: true, ..command(Vec::new()) }));
-    assert_eq!((leader.finish(id), leader.replica.text("a/n0")), (None, None));
+    assert_eq!((leader.finish_job(id), leader.replica.text("a/n0")), (None, None));
     leader.assert_clean_and_replicated();
 }
 
@@ -242,7 +162,7 @@ async fn an_export_waits_for_the_end_of_a_job() {
     let mut opening = std::pin::pin!(ShardExport::open(&store, GROUP));
     let early = tokio::time::timeout(Duration::from_millis(200), &mut opening).await;
     assert!(early.is_err(), "the export has half of a batch");
-    leader.finish(id);
+    leader.finish_job(id);
     assert_eq!(opening.await.unwrap().tenants()[0].totals.as_ref().unwrap().scrolls, NOTES);
 }
 

@@ -8,9 +8,8 @@ use ranch_store::IDEMPOTENCY_MS;
 use ranch_store::keys::Kind;
 
 use crate::garbage::{erase, is_on_disk};
-use crate::jobs::Leader;
 use crate::journal::rows_of;
-use crate::parts_support::{file, noise};
+use crate::parts_support::{Leader, file, noise};
 use crate::ranges::range;
 use crate::repeats::{age_shard, keyed};
 use crate::support::*;

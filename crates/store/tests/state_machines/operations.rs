@@ -10,7 +10,7 @@ use ranch_proto::versions::{FORMATS, Feature};
 use ranch_store::is_postponed;
 
 use crate::job_spans::{NOTES, a_to_b, paths, put, with_notes};
-use crate::jobs::Leader;
+use crate::parts_support::Leader;
 use crate::ranges::{range, transfer};
 use crate::support::*;
 
@@ -99,12 +99,12 @@ fn no_job_of_a_conflicting_operation_runs_between_those_of_another() {
         for other in &others {
             let id = leader.begin(other);
             leader.fail_over();
-            assert!(is_postponed(&leader.finish(id).unwrap()), "{other:?} has run");
+            assert!(is_postponed(&leader.finish_job(id).unwrap()), "{other:?} has run");
         }
     }
     let id = leader.begin(&second);
     put(&mut leader, "a/n3");
-    assert!(is_postponed(&leader.finish(id).unwrap()), "a disturbed job has run");
+    assert!(is_postponed(&leader.finish_job(id).unwrap()), "a disturbed job has run");
     while continue_operation(&mut leader).is_some() {}
     assert_eq!(leader.run(&second).range.unwrap().state(), State::NoSource);
     assert_eq!(paths(&leader, None), "b/n0 b/n1 b/n2 b/n3");

@@ -1,4 +1,4 @@
-//! A leader that uploads contents and runs jobs, for the tests of parts.
+//! A leader that uploads contents and runs jobs.
 
 use bytes::Bytes;
 use ranch_proto::schema::get_version::At;
@@ -8,12 +8,13 @@ use ranch_proto::schema::{
     ShardEntry, UploadedContents, Usage, read_reply, read_request,
 };
 use ranch_proto::versions::FORMATS;
-use ranch_store::audit;
 use ranch_store::keys::Kind as Row;
+use ranch_store::{JobAction, audit, is_postponed};
 use xxhash_rust::xxh3::xxh3_128;
 
 use crate::changes::version;
 use crate::journal::rows_of;
+use crate::pull_support::copy_of;
 use crate::support::*;
 
 pub const MIB: usize = 1 << 20;
@@ -65,8 +66,8 @@ impl Leader {
     }
 
     pub fn propose(&mut self, command: &Command) -> CommandResult {
-        let (begins_job, quota_bytes) = (command.needs_job(), self.quota_bytes);
-        let scroll_max_bytes = Some(1 << 30);
+        let (begins_job, scroll_max_bytes) = (command.needs_job(), Some(1 << 30));
+        let quota_bytes = self.quota_bytes.or(command.quota_bytes);
         let command = Command { begins_job, quota_bytes, scroll_max_bytes, ..command.clone() };
         self.now_ms += 1;
         let entry = ShardEntry { version: self.version, ..entry(self.now_ms, vec![command]) };
@@ -87,13 +88,51 @@ impl Leader {
         result.revision
     }
 
+    /// Continues with another replica, which has received a snapshot.
+    pub fn fail_over(&mut self) {
+        self.replica = copy_of(&self.replica);
+    }
+
+    /// Stages a batch and begins its job, or begins the job of a range.
+    pub fn begin(&mut self, command: &Command) -> u64 {
+        let commands =
+            if command.ops.is_empty() { vec![command.clone()] } else { in_parts(command) };
+        let results: Vec<_> = commands.iter().map(|command| self.propose(command)).collect();
+        let begun = results.last().unwrap();
+        assert_eq!(begun.job(), JobState::JobOpen);
+        begun.index
+    }
+
+    pub fn finish_job(&mut self, id: u64) -> Option<CommandResult> {
+        self.replica.reader().job_planner(TENANT, id).finish(|it| Ok(self.propose(it))).unwrap()
+    }
+
+    pub fn run(&mut self, command: &Command) -> CommandResult {
+        let id = self.begin(command);
+        self.finish_job(id).unwrap()
+    }
+
+    /// Takes one step as a new leader does, and returns it; `None` if the job has ended.
+    pub fn take_step(&mut self, id: u64) -> Option<Command> {
+        let mut planner = self.replica.reader().job_planner(TENANT, id);
+        loop {
+            match planner.plan().unwrap() {
+                JobAction::Plan => {}
+                JobAction::Propose(step) if is_postponed(&self.propose(&step)) => {
+                    return self.take_step(id);
+                }
+                JobAction::Propose(step) => return Some(*step),
+                JobAction::End(_) => return None,
+            }
+        }
+    }
+
     /// Runs an operation on many scrolls to its end.
     pub fn finish(&mut self, range: &Command) -> State {
         loop {
             let mut result = self.propose(&with_new_id(range));
             if result.job() == JobState::JobOpen {
-                let planner = self.replica.reader().job_planner(TENANT, result.index);
-                result = planner.finish(|step| Ok(self.propose(step))).unwrap().unwrap();
+                result = self.finish_job(result.index).unwrap();
             }
             let progress = result.range.unwrap();
             if !progress.is_running() {
@@ -178,9 +217,14 @@ impl Leader {
     #[track_caller]
     pub fn assert_sound(&self) {
         self.assert_counts();
-        let mut follower = Replica::new();
-        follower.apply(&self.log);
-        assert_eq!(follower.rows(), self.replica.rows());
+        self.replica.assert_follower_agrees(&self.log);
+    }
+
+    pub fn assert_clean_and_replicated(&self) {
+        for kind in [Row::Job, Row::Operation, Row::Staged, Row::Upload, Row::Copy] {
+            assert_eq!(rows_of(&self.replica, kind), 0, "{kind:?}");
+        }
+        self.replica.assert_follower_agrees(&self.log);
     }
 
     /// Drops the history and all uploads of a tenant without scrolls. No bytes may remain.

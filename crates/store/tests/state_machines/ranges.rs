@@ -17,7 +17,7 @@ use ranch_store::keys::Kind as Row;
 
 use crate::changes::{text_at, version};
 use crate::journal::rows_of;
-use crate::pull_support::pull;
+use crate::pull_support::copy_of;
 use crate::support::*;
 
 const HOUR: u64 = 3_600_000;
@@ -112,13 +112,6 @@ impl Shard {
             scan.after = page.next_after;
         }
     }
-
-    /// Checks that a follower gets the same rows, although it applies all entries at once.
-    fn assert_follower_agrees(&self) {
-        let mut follower = Replica::new();
-        follower.apply(&self.log);
-        assert_eq!(follower.rows(), self.replica.rows());
-    }
 }
 
 pub fn range(kind: Kind, from: &str, edit: impl FnOnce(&mut RangeOp)) -> Command {
@@ -150,7 +143,7 @@ fn other_commands_of_the_tenant_in_the_entry_wait() {
     let results = shard.propose(vec![own, remove("a/"), other, remove("b/")]);
     assert_eq!(results.iter().map(is_postponed).collect::<Vec<_>>(), [true, false, false, true]);
     assert_eq!(shard.texts(None), Some(BTreeMap::new()));
-    shard.assert_follower_agrees();
+    shard.replica.assert_follower_agrees(&shard.log);
 }
 
 #[test]
@@ -188,7 +181,7 @@ fn long_texts_move_at_once_with_little_memory() {
     assert!(shard.replica.text("b/n0") == Some(format!("{grown}end")));
     assert!(shard.replica.text("b/n7") == Some(grown) && shard.replica.text("a/n7").is_none());
     assert_eq!(rows_of(&shard.replica, Row::Copy), 0);
-    shard.assert_follower_agrees();
+    shard.replica.assert_follower_agrees(&shard.log);
 }
 
 #[test]
@@ -205,15 +198,13 @@ fn a_large_move_is_checked_first_and_continues_on_another_replica() {
     while shard.step(&moving, ATOMIC_SCROLLS_MAX).state() == State::Checking {}
     assert_eq!(shard.step(&moving, STEP).done.unwrap().created, u64::from(STEP));
     assert_eq!(shard.texts(None).unwrap().len(), before.len());
-    let mut successor = Replica::new();
-    pull(&shard.replica, &mut successor);
-    shard.replica = successor;
+    shard.replica = copy_of(&shard.replica);
     let done = shard.finish(&moving);
     assert_eq!((done.state(), done.done.unwrap().created), (State::Done, MANY.into()));
     assert_eq!(done.revision - done.undo_at, 2 * u64::from(MANY));
     assert_eq!(shard.finish(&restore("*", done.undo_at)).state(), State::Done);
     assert!(shard.texts(None) == Some(before));
-    shard.assert_follower_agrees();
+    shard.replica.assert_follower_agrees(&shard.log);
 }
 
 #[test]
@@ -265,7 +256,7 @@ fn a_large_restore_shrinks_scrolls_before_others_grow() {
     let done = shard.finish(&restore("a/", at));
     assert_eq!((done.state(), done.done.unwrap().replaced), (State::Done, u64::from(MANY) + 100));
     assert!(shard.texts(None) == earlier);
-    shard.assert_follower_agrees();
+    shard.replica.assert_follower_agrees(&shard.log);
 }
 
 #[test]
@@ -327,7 +318,7 @@ fn assert_no_secret(shard: &mut Shard) {
     });
     shard.pass(8 * 24);
     assert_eq!(shard.replica.reader().history_bytes(), 0);
-    shard.assert_follower_agrees();
+    shard.replica.assert_follower_agrees(&shard.log);
 }
 
 #[test]

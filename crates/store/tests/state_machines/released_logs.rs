@@ -99,8 +99,7 @@ fn a_job_that_0_4_0_has_begun_is_finished() {
     for section in ["0.4.0: a move that is copying", "0.4.0: a move that is changing scrolls"] {
         let mut leader = leader_after(section);
         let job = leader.replica.reader().jobs().of(TENANT)[0].id();
-        let planner = leader.replica.reader().job_planner(TENANT, job);
-        let result = planner.finish(|step| Ok(leader.propose(step))).unwrap().unwrap();
+        let result = leader.finish_job(job).unwrap();
         assert_eq!(result.range.unwrap().state(), State::Done);
         let replica = &mut leader.replica;
         for n in 0..6 {

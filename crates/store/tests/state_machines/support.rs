@@ -181,6 +181,14 @@ impl Replica {
     pub fn rows(&self) -> RowSummary {
         rows(self.store(), GROUP)
     }
+
+    /// Asserts that a follower gets the same rows, although it applies the log in one batch.
+    #[track_caller]
+    pub fn assert_follower_agrees(&self, log: &[ShardEntry]) {
+        let mut follower = Self::new();
+        follower.apply(log);
+        assert_eq!(follower.rows(), self.rows());
+    }
 }
 
 fn open(path: &Path, options: StateOptions) -> OpenReplica {
