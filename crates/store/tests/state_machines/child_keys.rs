@@ -47,17 +47,9 @@ fn remove(number: u16, forget: bool) -> Action {
     Action::RemoveKey(RemoveKey { tenant: "will".into(), key_id: number.to_string(), forget })
 }
 
-fn empty(version: u32) -> Meta {
-    let mut bootstrap = bootstrap();
-    bootstrap.cluster.as_mut().unwrap().version = version;
-    let mut meta = Meta::new();
-    meta.accepted(Action::Bootstrap(bootstrap));
-    meta
-}
-
 /// A cluster in which `ROOT` has the descendants 10, 11 and 12 in a chain, and `OTHER` has 20.
 fn family() -> Meta {
-    let mut meta = empty(FORMATS.max);
+    let mut meta = Meta::at_version(FORMATS.max, bootstrap());
     meta.accepted(add("will", vec![numbered(ROOT), numbered(OTHER)]));
     for (number, parent) in [(10, ROOT), (11, 10), (12, 11), (20, OTHER)] {
         meta.accepted(create(number, parent));
@@ -80,12 +72,6 @@ fn backup(directory: &Directory) -> Action {
     let restored = Some(RestoredFrom { backup: vec![9; 32].into(), ..Default::default() });
     let tenant = Some(TenantRecord { restored, ..tenant("will") });
     Action::RestoreTenant(RestoreTenant { tenant, keys, child_keys, ..Default::default() })
-}
-
-fn purge(meta: &mut Meta) {
-    let generation = meta.directory().tenants["will"].generation;
-    meta.accepted(Action::PurgeTenant("will".into()));
-    meta.accepted(Action::TenantPurged(TenantPurged { id: "will".into(), generation }));
 }
 
 /// The reason for a refusal; empty for a success.
@@ -121,23 +107,23 @@ fn descendants_do_not_return_with_a_key_of_a_tenants_file() {
 fn a_restore_brings_back_no_descendant_of_a_revoked_key() {
     let mut meta = family();
     let restore = backup(&meta.directory());
-    let mut fresh = empty(FORMATS.max);
+    let mut fresh = Meta::at_version(FORMATS.max, bootstrap());
     fresh.accepted(restore.clone());
     assert_eq!(unrevoked(&fresh), [ROOT, OTHER, 10, 11, 12, 20]);
     fresh.accepted(remove(10, false));
     assert_eq!(unrevoked(&fresh), [ROOT, OTHER, 20]);
 
     meta.accepted(revoke(12, ROOT));
-    purge(&mut meta);
+    meta.purge("will");
     meta.accepted(restore.clone());
     assert_eq!(unrevoked(&meta), [ROOT, OTHER, 10, 11, 20]);
 
     // This cluster has never seen the descendants.
     for forget in [false, true] {
-        let mut other = empty(FORMATS.max);
+        let mut other = Meta::at_version(FORMATS.max, bootstrap());
         other.accepted(add("will", vec![numbered(ROOT)]));
         other.accepted(remove(ROOT, forget));
-        purge(&mut other);
+        other.purge("will");
         other.accepted(restore.clone());
         assert_eq!(unrevoked(&other), [OTHER, 20], "a descendant has outlived its ancestor");
     }
@@ -154,7 +140,7 @@ fn a_recovery_keeps_child_keys_and_their_revocations() {
 
 #[test]
 fn an_older_cluster_version_stores_no_child_key() {
-    let mut meta = empty(Feature::ChildKeys.since() - 1);
+    let mut meta = Meta::at_version(Feature::ChildKeys.since() - 1, bootstrap());
     meta.accepted(backup(&family().directory()));
     assert_eq!(meta.directory().all_keys_of("will").count(), 2);
     assert!(meta.refused(create(10, ROOT)).1.contains("cluster version 8"));
@@ -296,5 +282,5 @@ fn the_largest_keys_fit_into_one_restore_command() {
     assert_eq!(request.child_keys.len(), RECORDS_MAX);
     // The limit is 1 MiB. Longer tenant ids and a few more valid keys need the rest.
     assert!(request.encoded_len() < 800 << 10, "{}", request.encoded_len());
-    empty(FORMATS.max).accepted(Action::RestoreTenant(request));
+    Meta::at_version(FORMATS.max, bootstrap()).accepted(Action::RestoreTenant(request));
 }

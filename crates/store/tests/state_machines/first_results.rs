@@ -12,10 +12,7 @@ use crate::meta_support::{Meta, add, bootstrap, command, entry, key};
 use crate::support::{log_id, rows};
 
 fn current() -> Meta {
-    let (mut meta, mut first) = (Meta::new(), bootstrap());
-    first.cluster.as_mut().unwrap().version = FORMATS.max;
-    meta.accepted(Action::Bootstrap(first));
-    meta
+    Meta::at_version(FORMATS.max, bootstrap())
 }
 
 fn keyed(key: u8, content: u8, action: Action) -> MetaCommand {

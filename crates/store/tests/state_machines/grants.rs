@@ -18,10 +18,7 @@ const SECOND: u8 = 3;
 
 /// A cluster whose tenant `will` has two keys.
 fn cluster(version: u32) -> Meta {
-    let mut bootstrap = bootstrap();
-    bootstrap.cluster.as_mut().unwrap().version = version;
-    let mut meta = Meta::new();
-    meta.accepted(Action::Bootstrap(bootstrap));
+    let mut meta = Meta::at_version(version, bootstrap());
     meta.accepted(add("will", vec![key(FIRST, "will", "first"), key(SECOND, "will", "second")]));
     meta
 }

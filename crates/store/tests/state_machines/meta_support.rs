@@ -8,8 +8,8 @@ use ranch_proto::ids::{NodeId, ReplicaId, RequestId};
 use ranch_proto::schema::entry::Payload;
 use ranch_proto::schema::{
     Bootstrap, ClusterRecord, JoinNode, JoinToken, KeyRecord, MetaCommand, MetaEntry, MetaResult,
-    MetaStatus, NodeRecord, PutTenant, Role, ShardRecord, TenantRecord, meta_command::Action,
-    record::Entity as Is,
+    MetaStatus, NodeRecord, PutTenant, Role, ShardRecord, TenantPurged, TenantRecord,
+    meta_command::Action, record::Entity as Is,
 };
 use ranch_proto::versions::FORMATS;
 use ranch_store::{ApplyResult, Entry, MetaFeed, StateMachine, StateStore};
@@ -34,8 +34,14 @@ impl Meta {
     }
 
     pub fn bootstrapped() -> Self {
+        Self::at_version(1, bootstrap())
+    }
+
+    /// A new cluster that begins at this cluster version.
+    pub fn at_version(version: u32, mut bootstrap: Bootstrap) -> Self {
+        bootstrap.cluster.as_mut().unwrap().version = version;
         let mut meta = Self::new();
-        meta.accepted(Action::Bootstrap(bootstrap()));
+        meta.accepted(Action::Bootstrap(bootstrap));
         meta
     }
 
@@ -78,6 +84,13 @@ impl Meta {
 
     pub fn directory(&self) -> Directory {
         self.feed.directory().read().clone()
+    }
+
+    /// Purges a tenant, and reports that its rows are gone.
+    pub fn purge(&mut self, id: &str) {
+        let generation = self.directory().tenants[id].generation;
+        self.accepted(Action::PurgeTenant(id.into()));
+        self.accepted(Action::TenantPurged(TenantPurged { id: id.into(), generation }));
     }
 
     /// Runs a command that must be refused and change nothing.

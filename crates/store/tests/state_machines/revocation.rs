@@ -1,8 +1,8 @@
 //! R16: revoked keys and certificates do not return, and one admin key always remains.
 
 use ranch_proto::schema::{
-    KeyRecord, MetaStatus, RemoveKey, RestoreTenant, RestoredFrom, Role, TenantPurged,
-    TenantRecord, meta_command::Action,
+    KeyRecord, MetaStatus, RemoveKey, RestoreTenant, RestoredFrom, Role, TenantRecord,
+    meta_command::Action,
 };
 use ranch_proto::versions::Feature;
 
@@ -11,11 +11,8 @@ use crate::meta_support::{Meta, add, bootstrap, join_token, key, node, tenant};
 /// A cluster whose nodes 4 and 5 have no replicas.
 fn cluster(version: u32) -> Meta {
     let mut bootstrap = bootstrap();
-    bootstrap.cluster.as_mut().unwrap().version = version;
     bootstrap.nodes.extend([node(4, 4), node(5, 5)]);
-    let mut meta = Meta::new();
-    meta.accepted(Action::Bootstrap(bootstrap));
-    meta
+    Meta::at_version(version, bootstrap)
 }
 
 fn admin(hash: u8, name: &str) -> KeyRecord {
@@ -31,12 +28,6 @@ fn valid(meta: &Meta, tenant: &str) -> Vec<String> {
         meta.directory().keys_of(tenant).map(|key| key.key_id.clone()).collect();
     names.sort();
     names
-}
-
-fn purge(meta: &mut Meta, id: &str) {
-    let generation = meta.directory().tenants[id].generation;
-    meta.accepted(Action::PurgeTenant(id.into()));
-    meta.accepted(Action::TenantPurged(TenantPurged { id: id.into(), generation }));
 }
 
 fn keys(id: &str) -> Vec<KeyRecord> {
@@ -55,7 +46,7 @@ fn after_purge(version: u32) -> Meta {
     meta.accepted(add("will", keys("will")));
     meta.accepted(remove("will", "revoked", false));
     meta.accepted(remove("will", "withdrawn", true));
-    purge(&mut meta, "will");
+    meta.purge("will");
     meta.reopen();
     meta
 }
@@ -66,13 +57,13 @@ fn a_restore_brings_back_no_revoked_key() {
     for id in ["will", "other"] {
         meta.accepted(restore(id));
         assert_eq!(valid(&meta, id), ["kept"]);
-        purge(&mut meta, id);
+        meta.purge(id);
     }
     assert_eq!(meta.refused(add("ann", vec![key(3, "ann", "k")])).0, MetaStatus::MetaExists);
 
     // A tenants file may list its key again.
     meta.accepted(add("will", vec![key(4, "will", "withdrawn")]));
-    purge(&mut meta, "will");
+    meta.purge("will");
     meta.accepted(restore("will"));
     assert_eq!(valid(&meta, "will"), ["kept", "withdrawn"]);
 }
