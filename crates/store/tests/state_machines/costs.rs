@@ -9,7 +9,7 @@ use ranch_proto::schema::{
     Change, Command, ListChanges, MeasurePhext, MeasureProgress, Op, PhextSize, ReadRequest,
     ScanScrolls, ScopeRule, read_reply, read_request,
 };
-use rocksdb::perf::{PerfContext, PerfMetric, PerfStatsLevel, set_perf_stats};
+use rocksdb::perf::PerfMetric;
 
 use crate::changes::text_at;
 use crate::small_questions;
@@ -19,9 +19,7 @@ use crate::support::*;
 const ROW_BYTES: u64 = 64;
 
 pub fn work(read: impl FnOnce()) -> u64 {
-    set_perf_stats(PerfStatsLevel::EnableCount);
-    let mut context = PerfContext::default();
-    context.reset();
+    let context = count_work();
     read();
     // Without statistics, `RocksDB` counts the bytes of lookups and seeks, but not those of steps.
     let steps = context.metric(PerfMetric::NextOnMemtableCount);

@@ -1,7 +1,7 @@
 //! Disk space: unchanged texts are not rewritten, and the space of garbage is reclaimed.
 
 use std::collections::BTreeSet;
-use std::path::Path;
+use std::path::PathBuf;
 use std::sync::{Arc, Mutex, Once};
 use std::time::{Duration, Instant};
 
@@ -102,14 +102,8 @@ fn settle(store: &Arc<StateStore>) {
     }
 }
 
-fn blob_files(replica: &Replica) -> BTreeSet<String> {
-    files_with(replica, "blob")
-}
-
-fn files_with(replica: &Replica, extension: &str) -> BTreeSet<String> {
-    let listed = std::fs::read_dir(replica.path().join("db")).unwrap();
-    let names = listed.map(|file| file.unwrap().file_name().into_string().unwrap());
-    names.filter(|name| Path::new(name).extension().is_some_and(|of| of == extension)).collect()
+fn blob_files(replica: &Replica) -> BTreeSet<PathBuf> {
+    database_files(replica.path(), "blob")
 }
 
 #[test]
@@ -330,7 +324,7 @@ fn erase_after_a_forgotten_move(is_old: bool) {
     for _ in 0..9 {
         replace(&mut replica, write("z/setup", "public"));
     }
-    let files = |replica: &Replica| files_with(replica, "sst");
+    let files = |replica: &Replica| database_files(replica.path(), "sst");
     let before = files(&replica);
     replica.run(11_000, range(Kind::EraseHistory, "z/setup", |_| ()));
     if is_old {
@@ -374,8 +368,7 @@ pub(crate) fn store_photos(mut run: impl FnMut(Op)) {
 /// less than a third of the blob files' bytes.
 pub(crate) fn assert_cheap_erasure(replica: &mut Replica, complete: fn(Command) -> Command) {
     replica.store().flush().unwrap();
-    let db = replica.path().join("db");
-    let with_size = |name: String| (std::fs::metadata(db.join(&name)).unwrap().len(), name);
+    let with_size = |path: PathBuf| (path.metadata().unwrap().len(), path);
     let before: Vec<_> = blob_files(replica).into_iter().map(with_size).collect();
     replica.run(9_000, complete(command(vec![delete("photos/12")])));
     replica.run(9_001, complete(range(Kind::EraseHistory, "photos/12", |_| ())));

@@ -3,7 +3,7 @@
 
 use std::fs::File;
 use std::os::unix::fs::FileExt as _;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -13,7 +13,6 @@ use ranch_store::keys::Kind;
 use ranch_store::{
     DamageMarker, HashAt, KindHash, StateHash, StateMachine, StateStore, hash_at, hash_slice_at,
 };
-use rocksdb::perf::{PerfContext, PerfStatsLevel, set_perf_stats};
 
 use crate::parts_support::{Leader, MIB, noise};
 use crate::support::*;
@@ -129,9 +128,7 @@ fn damage_found_when_a_state_machine_opens_is_recorded() {
     replica.apply(&writes(50));
     replica.store().flush().unwrap();
     let image = replica.image();
-    let tables = std::fs::read_dir(image.path().join("db")).unwrap();
-    let tables = tables.map(|entry| entry.unwrap().path());
-    for table in tables.filter(|path| path.extension().is_some_and(|end| end == "sst")) {
+    for table in database_files(image.path(), "sst") {
         let mut bytes = std::fs::read(&table).unwrap();
         // In the first block of rows.
         bytes[40] ^= 1;
@@ -163,11 +160,6 @@ fn large_write(at: &str, bytes: usize) -> ranch_proto::schema::ShardEntry {
     entry(2_000, vec![command(vec![write(at, &text)])])
 }
 
-fn files(replica: &Replica, extension: &str) -> Vec<PathBuf> {
-    let files = std::fs::read_dir(replica.path().join("db")).unwrap().map(|it| it.unwrap().path());
-    files.filter(|path| path.extension().is_some_and(|end| end == extension)).collect()
-}
-
 /// R9: the database has the blocks in its cache and the files open, so its own reads succeed.
 #[test]
 fn a_hash_finds_damage_that_caches_hide() {
@@ -187,7 +179,7 @@ fn a_hash_finds_damage_that_caches_hide() {
     ];
     for (name, extension, damage) in damages {
         let (replica, marker) = flushed_replica();
-        for path in files(&replica, extension) {
+        for path in database_files(replica.path(), extension) {
             damage(&path);
         }
         let hashed = hash_at(replica.store(), GROUP, replica.next - 1, Duration::ZERO, |_| true);
@@ -203,9 +195,7 @@ fn a_hash_reads_each_value_once() {
     for number in 1..=10 {
         replica.apply(&[large_write(&format!("1.1.1/1.1.1/9.9.{number}"), 250_000)]);
     }
-    set_perf_stats(PerfStatsLevel::EnableCount);
-    let mut context = PerfContext::default();
-    context.reset();
+    let context = count_work();
     current_hash(&replica);
     let report = context.report(false);
     let bytes = report.split_once("blob_read_byte = ").unwrap().1.split(',').next().unwrap();
@@ -232,10 +222,10 @@ fn files_that_are_deleted_during_a_hash_are_not_damage() {
         if calls == 2 {
             write_all(&mut replica);
         } else if calls == 3 {
-            let blob_files = files(&replica, "blob").len();
+            let blob_files = database_files(replica.path(), "blob").len();
             store.remove_group(GROUP).unwrap();
             store.compact_all();
-            assert!(files(&replica, "blob").len() < blob_files);
+            assert!(database_files(replica.path(), "blob").len() < blob_files);
         }
         true
     };

@@ -7,7 +7,7 @@ use ranch_proto::sizes::INLINE_MAX;
 use ranch_store::keys::{self, Kind};
 use ranch_store::{StateOptions, VERSION_COST};
 use rocksdb::DB;
-use rocksdb::perf::{PerfContext, PerfMetric, PerfStatsLevel, set_perf_stats};
+use rocksdb::perf::PerfMetric;
 use xxhash_rust::xxh3::xxh3_128;
 
 use crate::changes::{
@@ -206,10 +206,8 @@ fn a_read_of_an_old_version_loads_little_of_the_journal() {
         replica.run(1_000 + n, command(vec![write(PLACES[0], &text(n))]));
     }
     let place = Bytes::from(key(PLACES[0]));
-    set_perf_stats(PerfStatsLevel::EnableCount);
-    let mut context = PerfContext::default();
     for at in [At::Revision(5), At::TimeMs(1_005)] {
-        context.reset();
+        let context = count_work();
         assert_eq!(text_at(&replica, &place, at), Some(text(5)));
         let bytes = context.metric(PerfMetric::GetReadBytes);
         assert!((1_000..WRITES * 100).contains(&bytes), "{at:?}: {bytes} bytes");

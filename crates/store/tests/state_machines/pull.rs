@@ -7,7 +7,6 @@ use ranch_proto::limit::{Limit, lower_on_this_thread};
 use ranch_proto::schema::{Command, OpStatus};
 use ranch_store::keys::{self, Kind};
 use ranch_store::{HashAt, SnapshotFault, hash_at};
-use rocksdb::perf::{PerfContext, PerfStatsLevel, set_perf_stats};
 
 use crate::garbage::{erase, is_on_disk};
 use crate::journal::rows_of;
@@ -60,9 +59,7 @@ fn parts_that_both_have_are_neither_read_nor_sent() {
     let (mut source, mut target) = (Replica::new(), filled(0..20, FILE));
     fill(&mut source, (0..20).step_by(2), FILE);
     source.store().flush().unwrap();
-    set_perf_stats(PerfStatsLevel::EnableCount);
-    let mut context = PerfContext::default();
-    context.reset();
+    let context = count_work();
     let sent = Link::to(source.store()).install(&mut target);
     assert!(sent < 40_000, "{sent} bytes");
     assert!(context.report(false).contains("blob_read_count = 0,"), "{}", context.report(true));

@@ -1,6 +1,6 @@
 //! A replica of one shard in a directory of its own, and short constructors for commands.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -19,6 +19,7 @@ use ranch_store::{
     ApplyResult, Entry, LeaderTime, ShardReader, SnapshotServer, StateMachine, StateOptions,
     StateStore,
 };
+use rocksdb::perf::{PerfContext, PerfStatsLevel, set_perf_stats};
 
 pub const GROUP: GroupId = GroupId(3);
 pub const TENANT: &str = "will";
@@ -44,6 +45,20 @@ pub fn log_id(index: u64) -> LogId {
 
 pub fn block_on<T>(future: impl Future<Output = T>) -> T {
     tokio::runtime::Builder::new_current_thread().build().unwrap().block_on(future)
+}
+
+/// Begins to count this thread's work in `RocksDB`.
+pub fn count_work() -> PerfContext {
+    set_perf_stats(PerfStatsLevel::EnableCount);
+    let mut context = PerfContext::default();
+    context.reset();
+    context
+}
+
+/// The files with this extension in the database of a store's directory.
+pub fn database_files(dir: &Path, extension: &str) -> BTreeSet<PathBuf> {
+    let files = std::fs::read_dir(dir.join("db")).unwrap().map(|entry| entry.unwrap().path());
+    files.filter(|path| path.extension().is_some_and(|end| end == extension)).collect()
 }
 
 /// The state machine of a shard with its store. Its first entry has the index 0.

@@ -10,7 +10,7 @@ use ranch_proto::stage::CommandParts;
 use ranch_proto::versions::Feature;
 use ranch_store::keys::Kind;
 use ranch_store::{MovePass, MovePiece, TenantSource, hash_tenant_rows};
-use rocksdb::perf::{PerfContext, PerfMetric, PerfStatsLevel, set_perf_stats};
+use rocksdb::perf::PerfMetric;
 
 use crate::changes::text_at;
 use crate::garbage::{assert_cheap_erasure, erase, is_on_disk, store_photos};
@@ -248,9 +248,7 @@ fn the_source_removes_a_tenant_without_reading_all_its_deleted_rows() {
     run(&mut source, routed(0, paths().map(|path| delete(&path)).collect()));
     run(&mut source, routed(0, vec![write(A, "1")]));
     step(&mut source, Step::Hold(true));
-    set_perf_stats(PerfStatsLevel::EnableCount);
-    let mut context = PerfContext::default();
-    context.reset();
+    let context = count_work();
     step(&mut source, Step::Release(2));
     let skipped = context.metric(PerfMetric::InternalDeleteSkippedCount);
     assert!((1..20_000).contains(&skipped), "{skipped} of 24,000 headers and bodies");

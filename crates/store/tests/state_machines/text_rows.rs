@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use ranch_proto::schema::{GetPart, Op, ScanScrolls, get_version::At};
 use ranch_proto::sizes::{CHUNK_BYTES, PIECE_BYTES};
-use rocksdb::perf::{PerfContext, PerfMetric, PerfStatsLevel, set_perf_stats};
+use rocksdb::perf::PerfMetric;
 use xxhash_rust::xxh3::xxh3_128;
 
 use crate::changes::text_at;
@@ -13,9 +13,7 @@ const A: &str = "log/a";
 
 /// The result of `work`, and the bytes that it has read from the database.
 pub fn with_bytes_read<T>(work: impl FnOnce() -> T) -> (T, u64) {
-    set_perf_stats(PerfStatsLevel::EnableCount);
-    let mut context = PerfContext::default();
-    context.reset();
+    let context = count_work();
     let result = work();
     (result, context.metric(PerfMetric::GetReadBytes) + context.metric(PerfMetric::IterReadBytes))
 }
