@@ -2,10 +2,9 @@
 
 use ranch_api::admin::Check;
 use ranch_chaos::ranch::{ADMIN_KEY, START_LIMIT};
-use ranch_chaos::wait::until;
 use serde_json::{Value, json};
 
-use crate::support::{cli, ranch_with, small_ranch, stdout};
+use crate::support::{cli, ranch_with, small_ranch, stdout, wait_for_status};
 
 const ALERTS: &str = include_str!("../../deploy/ranch-alerts.yml");
 const MANUAL: &str = include_str!("../../docs/reference/checks.md");
@@ -61,16 +60,11 @@ async fn a_single_copy_is_a_warning_everywhere() {
 #[tokio::test]
 async fn a_cluster_with_a_node_down_is_ready_but_not_settled() {
     let (mut ranch, _) = ranch_with("will").await;
-    let mut client = ranch.client(None);
-    let mut wait_for = async |target: &str, status| {
-        let has_status = async || (client.get(target).await.ok()?.status == status).then_some(());
-        until(&format!("{status} from {target}"), START_LIMIT, has_status).await.unwrap();
-    };
-    wait_for("/health/ready?settled=true", 200).await;
+    wait_for_status(ranch.client(None), "/health/ready?settled=true", 200, START_LIMIT).await;
     ranch.node(2).unwrap().kill().unwrap();
-    wait_for("/health/ready", 200).await;
+    wait_for_status(ranch.client(None), "/health/ready", 200, START_LIMIT).await;
     let settled = ranch.client(None).get("/health/ready?settled=true").await.unwrap();
     assert_eq!(settled.status, 503);
     ranch.node(2).unwrap().start().unwrap();
-    wait_for("/health/ready?settled=true", 200).await;
+    wait_for_status(ranch.client(None), "/health/ready?settled=true", 200, START_LIMIT).await;
 }

@@ -8,7 +8,7 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 use crate::failover::{LIMIT, TENANT, judge, leader_and_follower, wait_until_healthy};
-use crate::support::{full_load, ranch_with, start_and_wait};
+use crate::support::{full_load, ranch_with, start_and_wait, wait_for_status};
 
 /// R6: no request fails because a follower is killed.
 #[tokio::test]
@@ -116,11 +116,7 @@ async fn a_minority_refuses_writes_or_reports_an_unknown_outcome() {
     assert_eq!(refused.status, 503, "{}", refused.text());
     assert!(!refused.header("retry-after").is_empty());
     assert_eq!(read.unwrap().status, 503);
-    let ready = ranch_chaos::wait::until("not ready", LIMIT, async || {
-        let answer = ranch.client(None).get("/health/ready").await.ok()?;
-        (answer.status == 503).then_some(())
-    });
-    ready.await.expect("/health/ready reports it");
+    wait_for_status(ranch.client(None), "/health/ready", 503, LIMIT).await;
     start_and_wait(&mut ranch).await;
     let read = client.read("p", at).await.unwrap();
     assert!(read.text() == "before" || read.text() == "after", "{}", read.text());

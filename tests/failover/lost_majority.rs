@@ -10,7 +10,9 @@ use ranch_chaos::{Cluster, Layout, Ranch};
 use serde_json::{Value, json};
 
 use crate::failover::{LIMIT, TENANT};
-use crate::support::{BINARY, cli, command, launch, refusal, stdout, text, wait_until_applied};
+use crate::support::{
+    BINARY, cli, command, launch, refusal, stdout, text, wait_for_status, wait_until_applied,
+};
 
 pub(crate) const PHEXT: &str = "notes";
 pub(crate) const AT: &str = "1.1.1/1.1.1/1.1.1";
@@ -46,12 +48,6 @@ pub(crate) async fn read(ranch: &Ranch, key: &str) -> String {
 async fn watch_status(ranch: &Ranch, key: &str, from: u64) -> u16 {
     let target = format!("/api/v2/watch?p={PHEXT}&from={from}&wait=0");
     ranch.client(Some(key)).get(&target).await.unwrap().status
-}
-
-async fn wait_for_status(ranch: &Ranch, target: &str, status: u16) {
-    let mut client = ranch.client(None);
-    let has_status = async || (client.get(target).await.ok()?.status == status).then_some(());
-    until(&format!("{status} from {target}"), LIMIT, has_status).await.unwrap();
 }
 
 pub(crate) async fn wait_until_settled(ranch: &Ranch, replicas: usize) {
@@ -140,7 +136,7 @@ async fn one_of_three_nodes_continues_alone_and_the_others_cannot_return() {
     for id in [2, 3] {
         ranch.node(id).unwrap().kill().unwrap();
     }
-    wait_for_status(&ranch, "/health/serving", 503).await;
+    wait_for_status(ranch.client(None), "/health/serving", 503, LIMIT).await;
     check_debug_commands(&ranch, "in the survivor's log").await;
     let plan = stdout(&run(&ranch, "recover --name node1").await);
     for expected in ["Lost: node2, node3", "revocations", TENANT, "Nothing was changed"] {
@@ -198,8 +194,8 @@ async fn shards_recover_online_while_the_others_serve() {
     for (shard, (_, key)) in tenants.iter().filter(|(shard, _)| !dead.contains(shard)) {
         revisions.insert(*shard, write(&ranch, key, "before").await);
     }
-    wait_for_status(&ranch, "/health/ready", 503).await;
-    wait_for_status(&ranch, "/health/serving", 200).await;
+    wait_for_status(ranch.client(None), "/health/ready", 503, LIMIT).await;
+    wait_for_status(ranch.client(None), "/health/serving", 200, LIMIT).await;
     for number in 1..=10 {
         let key = ranch.add_tenant(&format!("new-{number}")).await.unwrap();
         write(&ranch, &key, "on a shard that serves").await;

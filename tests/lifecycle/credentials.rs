@@ -2,9 +2,9 @@
 
 use std::fs;
 
+use ranch_chaos::Layout;
 use ranch_chaos::ranch::ADMIN_KEY;
 use ranch_chaos::wait::until;
-use ranch_chaos::{Layout, Ranch};
 use ranch_net::link::Lane;
 use ranch_net::tls::Identity;
 use ranch_proto::NodeId;
@@ -14,17 +14,11 @@ use crate::lifecycle::growing_ranch::GrowingRanch;
 use crate::lifecycle::refused_certificates::{links, security_of, soon, wait_for_link};
 use crate::lifecycle::tls::{certs, secure};
 use crate::lifecycle::{LIMIT, TENANT, judge, load};
-use crate::support::{cli, refusal, stdout};
+use crate::support::{cli, refusal, stdout, wait_for_status};
 
 const RECOVERY_KEY: &str = "pmb-v1-a-key-that-replaces-a-lost-one";
-
-/// Waits until the router answers a request for a tenant's scroll with `status`.
-async fn wait_for_status(ranch: &Ranch, key: &str, status: u16) {
-    let mut client = ranch.client(Some(key));
-    let path = format!("/api/v2/select?tenant={TENANT}");
-    let answered = async || (client.get(&path).await.ok()?.status == status).then_some(());
-    until(&format!("the status {status}"), LIMIT, answered).await.unwrap();
-}
+/// A request for a scroll of the tenant.
+const SELECT: &str = "/api/v2/select?tenant=will";
 
 #[tokio::test]
 async fn an_admin_key_is_replaced_and_access_is_regained_after_a_loss() {
@@ -37,15 +31,15 @@ async fn an_admin_key_is_replaced_and_access_is_regained_after_a_loss() {
     stdout(&cli(ranch, "", ["node", "token", "--revoke-all"]).await);
     let new = stdout(&cli(ranch, "", ["admin-key", "add", "--label", "May"]).await);
     stdout(&cli(ranch, "", ["admin-key", "revoke", "first"]).await);
-    wait_for_status(ranch, ADMIN_KEY, 401).await;
-    wait_for_status(ranch, new.trim(), 200).await;
+    wait_for_status(ranch.client(Some(ADMIN_KEY)), SELECT, 401, LIMIT).await;
+    wait_for_status(ranch.client(Some(new.trim())), SELECT, 200, LIMIT).await;
 
     // The new key is lost. A node that does not lead gets another one; the others keep the old one.
     let follower = ranch.node(leader % 3 + 1).unwrap();
     follower.stop(LIMIT).await.unwrap();
     follower.set_env("RANCH_ADMIN_KEY", Some(RECOVERY_KEY));
     follower.start().unwrap();
-    wait_for_status(ranch, RECOVERY_KEY, 200).await;
+    wait_for_status(ranch.client(Some(RECOVERY_KEY)), SELECT, 200, LIMIT).await;
     let warned = async || ranch.node(leader).unwrap().log().contains("is revoked").then_some(());
     until("the leader to notice that its key is revoked", LIMIT, warned).await.unwrap();
     let listed = stdout(&cli(ranch, "", ["admin-key", "list", "--admin-key", RECOVERY_KEY]).await);

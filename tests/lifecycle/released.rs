@@ -26,7 +26,6 @@ use ranch_chaos::layout::free_ports;
 use ranch_chaos::process::{Process, Recipe};
 use ranch_chaos::ranch::ADMIN_KEY;
 use ranch_chaos::reaper::Reaper;
-use ranch_chaos::wait::until;
 use ranch_chaos::workload::RunningWorkload;
 use ranch_chaos::{Client, Cluster, Layout, Ranch, Response, Workload};
 use ranch_proto::versions::FORMATS;
@@ -38,7 +37,7 @@ use crate::lifecycle::versions::{OLD, OLD_FORMAT, VERSIONS};
 use crate::lifecycle::{LIMIT, judge};
 use crate::support;
 use crate::support::embedding_model::{Fault, Model};
-use crate::support::{BINARY, cli, path, refusal, start_and_wait, stdout};
+use crate::support::{BINARY, cli, path, refusal, start_and_wait, stdout, wait_for_status};
 
 /// Binary of a release, to create its data or to upgrade from it. Without it, this binary imitates
 /// the previous release.
@@ -514,9 +513,7 @@ async fn start_router(ranch: &Ranch, release: &Release) -> (Process, SocketAddr)
     let mut router = Process::new(recipe, Arc::new(Reaper::start().unwrap()));
     install(&mut router, Some(release));
     router.start().unwrap();
-    let mut client = Client::new(addr, None);
-    let ready = async || (client.get("/health/ready").await.ok()?.status == 200).then_some(());
-    until("the old router to be ready", LIMIT, ready).await.unwrap();
+    wait_for_status(Client::new(addr, None), "/health/ready", 200, LIMIT).await;
     (router, addr)
 }
 

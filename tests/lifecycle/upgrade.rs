@@ -17,14 +17,11 @@ use serde_json::{Value, json};
 
 use crate::lifecycle::LIMIT;
 use crate::support::up::{ready, up};
-use crate::support::{BINARY, LOAD_RATE_PER_S, p999, refusal, stdout};
+use crate::support::{BINARY, LOAD_RATE_PER_S, p999, refusal, stdout, wait_for_status};
 
 /// Waits until all nodes take part. A ranch is ready as soon as a majority does.
 async fn wait_until_settled(router: std::net::SocketAddr) {
-    let mut client = Client::new(router, None);
-    let is_settled =
-        async || (client.get("/health/ready?settled=true").await.ok()?.status == 200).then_some(());
-    until("the ranch to settle", LIMIT, is_settled).await.unwrap();
+    wait_for_status(Client::new(router, None), "/health/ready?settled=true", 200, LIMIT).await;
 }
 
 /// A running `ranch up` with its directory.

@@ -20,7 +20,7 @@ use ranch_chaos::relay::{Distance, Relay};
 use ranch_chaos::verdict::latency;
 use ranch_chaos::wait::until;
 use ranch_chaos::workload::RunningWorkload;
-use ranch_chaos::{Cluster, Layout, Ranch, Response, Workload, check};
+use ranch_chaos::{Client, Cluster, Layout, Ranch, Response, Workload, check};
 use serde_json::Value;
 use tokio::process::Command;
 
@@ -104,6 +104,12 @@ pub async fn admin(ranch: &Ranch, method: Method, below: &str, body: Value) -> (
     let target = format!("/api/v2/admin/{below}");
     let answer = client.send(method, &target, &json, body).await.expect("an answer");
     (answer.status, serde_json::from_slice(&answer.body).unwrap_or(Value::Null))
+}
+
+/// Waits until a GET request for `target` gets `status`.
+pub async fn wait_for_status(mut client: Client, target: &str, status: u16, limit: Duration) {
+    let has_status = async || (client.get(target).await.ok()?.status == status).then_some(());
+    until(&format!("{status} from {target}"), limit, has_status).await.unwrap();
 }
 
 /// Waits until one of the nodes `ids` has logged `what`.
