@@ -8,7 +8,7 @@ use ranch_chaos::wait::until;
 use ranch_chaos::{Cluster, Ranch};
 
 use crate::failover::{LIMIT, TENANT, wait_until_healthy};
-use crate::support::{cli, ranch_with, text};
+use crate::support::{cli, kill, ranch_with, text};
 
 /// Time for which an idle ranch is observed: longer than a leader may be without an
 /// acknowledgement.
@@ -53,9 +53,7 @@ async fn a_leader_without_a_majority_is_not_ready() {
     };
     until("a while to pass", LIMIT, stays_ready).await.unwrap();
 
-    for id in [2, 3] {
-        ranch.node(id).unwrap().kill().unwrap();
-    }
+    kill(&mut ranch, &[2, 3]);
     let not_ready = async || (ready(&ranch).await == 503).then_some(());
     until("the router to report that it is not ready", Duration::from_secs(10), not_ready)
         .await

@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 
 use crate::failover::{LIMIT, TENANT};
 use crate::support::{
-    BINARY, cli, command, launch, refusal, stdout, text, wait_for_status, wait_until_applied,
+    BINARY, cli, command, kill, launch, refusal, stdout, text, wait_for_status, wait_until_applied,
 };
 
 pub(crate) const PHEXT: &str = "notes";
@@ -133,9 +133,7 @@ async fn one_of_three_nodes_continues_alone_and_the_others_cannot_return() {
         let error = refusal(&run(&ranch, &format!("recover --name node1 --yes {options}")).await);
         assert!(error.contains(reason), "{error}");
     }
-    for id in [2, 3] {
-        ranch.node(id).unwrap().kill().unwrap();
-    }
+    kill(&mut ranch, &[2, 3]);
     wait_for_status(ranch.client(None), "/health/serving", 503, LIMIT).await;
     check_debug_commands(&ranch, "in the survivor's log").await;
     let plan = stdout(&run(&ranch, "recover --name node1").await);
@@ -187,9 +185,7 @@ async fn shards_recover_online_while_the_others_serve() {
     let error = refusal(&run(&ranch, "recover --lost node4,node5 --yes").await);
     assert!(error.contains("not lost, because"), "{error}");
 
-    for id in lost {
-        ranch.node(id).unwrap().kill().unwrap();
-    }
+    kill(&mut ranch, &lost);
     let mut revisions = BTreeMap::new();
     for (shard, (_, key)) in tenants.iter().filter(|(shard, _)| !dead.contains(shard)) {
         revisions.insert(*shard, write(&ranch, key, "before").await);
@@ -238,9 +234,7 @@ async fn each_group_continues_from_the_most_advanced_survivor() {
     ranch.node(3).unwrap().kill().unwrap();
     write(&ranch, &key, "on node2").await;
     let late_key = ranch.add_tenant("late").await.unwrap();
-    for id in [4, 5] {
-        ranch.node(id).unwrap().kill().unwrap();
-    }
+    kill(&mut ranch, &[4, 5]);
 
     let plan = stdout(&run(&ranch, "recover --name node1 --yes --json").await);
     let plan: Value = serde_json::from_str(&plan).unwrap();
@@ -267,9 +261,7 @@ async fn scrolls_that_are_set_aside_are_reported_and_can_be_imported() {
     let survivor = cluster.shards[0].leader.unwrap();
     let mut followers = cluster.shards[0].replicas.iter().copied().filter(|id| *id != survivor);
     let (one, other) = (followers.next().unwrap(), followers.next().unwrap());
-    for id in [one, other] {
-        ranch.node(id).unwrap().kill().unwrap();
-    }
+    kill(&mut ranch, &[one, other]);
     let recover = format!("recover --lost {one},{other}");
     until("a plan", LIMIT, async || run(&ranch, &recover).await.status.success().then_some(()))
         .await

@@ -5,7 +5,7 @@ use ranch_chaos::{Layout, Ranch};
 
 use crate::failover::lost_majority::{AT, PHEXT, json_lines, read, run, wait_until_settled, write};
 use crate::failover::{LIMIT, TENANT};
-use crate::support::{cli, launch, refusal, stdout, wait_for_log, wait_until_applied};
+use crate::support::{cli, kill, launch, refusal, stdout, wait_for_log, wait_until_applied};
 
 const PREPARE: &str = "recover --name node1 --yes";
 const DROPPED: &str = "the prepared recovery is dropped";
@@ -25,10 +25,6 @@ async fn prepared() -> (Ranch, String) {
 
 fn start(ranch: &mut Ranch, nodes: &[u32]) {
     nodes.iter().try_for_each(|id| ranch.node(*id)?.start()).unwrap();
-}
-
-fn kill(ranch: &mut Ranch, nodes: &[u32]) {
-    nodes.iter().try_for_each(|id| ranch.node(*id)?.kill()).unwrap();
 }
 
 /// Waits until one of the other nodes has stored a time after `after_ms` in this field.

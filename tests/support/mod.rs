@@ -90,6 +90,11 @@ pub async fn start_and_wait(ranch: &mut Ranch) {
     ranch.wait_ready().await.expect("every shard has a leader");
 }
 
+/// Kills these nodes one after the other.
+pub fn kill(ranch: &mut Ranch, nodes: &[u32]) {
+    nodes.iter().try_for_each(|id| ranch.node(*id)?.kill()).unwrap();
+}
+
 /// The addresses of the embedded routers, followed by the stand-alone router's.
 pub fn routers(ranch: &Ranch) -> Vec<SocketAddr> {
     let embedded = ranch.node_ids().into_iter().map(|id| ranch.node_config(id).unwrap().listen);

@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{NODE_DIRS, Release, install, pack, previous_release, releases, succeeded, unpack};
 use crate::lifecycle::LIMIT;
-use crate::support::{BINARY, cli, start_and_wait, stdout, wait_for_log, wait_until_applied};
+use crate::support::{BINARY, cli, kill, start_and_wait, stdout, wait_for_log, wait_until_applied};
 
 const ARCHIVE: &str = "snapshot.tar.gz";
 const PHEXT: &str = "barn";
@@ -72,9 +72,7 @@ pub async fn add(binary: &str, into: &Path) -> Snapshot {
     ranch.node(3).unwrap().start().unwrap();
     until("a saved stage", LIMIT, async || has_stage(ranch.dir()).then_some(())).await.unwrap();
     // The first table appears before the stage is durable, so the receiver must not be killed.
-    for id in [1, 2] {
-        ranch.node(id).unwrap().kill().unwrap();
-    }
+    kill(&mut ranch, &[1, 2]);
     assert!(ranch.node(3).unwrap().stop(LIMIT).await.unwrap().success());
     assert!(has_stage(ranch.dir()), "the snapshot was installed");
     pack(&into.join(ARCHIVE), ranch.dir(), &NODE_DIRS);

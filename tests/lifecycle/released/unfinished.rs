@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 use super::{NODES, layout, members, parts, releases, succeeded, unpack};
 use crate::lifecycle::LIMIT;
 use crate::lifecycle::growing_ranch::GrowingRanch;
-use crate::support::{cli, programs, start_and_wait, stdout};
+use crate::support::{cli, kill, programs, start_and_wait, stdout};
 
 const TENANT: &str = "unfinished";
 const PHEXT: &str = "work";
@@ -91,9 +91,7 @@ pub async fn add(ranch: &mut Ranch) -> Unfinished {
     for id in [2, 3] {
         ranch.node(id).unwrap().pause().unwrap();
     }
-    for id in [2, 3] {
-        ranch.node(id).unwrap().kill().unwrap();
-    }
+    kill(ranch, &[2, 3]);
     let stopped_s = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs();
     Unfinished { key, operation_id, stopped_s }
 }
