@@ -2,26 +2,18 @@
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use serde_json::Value;
 
 use crate::backup::{back_up, backups, chunk_files, fill, out, path, run, tenant_data};
-use crate::support::{refusal, small_ranch, stdout};
-
-fn files_below(dir: &Path) -> Vec<PathBuf> {
-    let entries = fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path());
-    entries
-        .flat_map(|entry| if entry.is_dir() { files_below(&entry) } else { vec![entry] })
-        .collect()
-}
+use crate::support::{files_below, refusal, small_ranch, stdout, text};
 
 /// Whether a file below `dir` has `word` in its name or contents.
 fn reveals(dir: &Path, word: &str) -> bool {
-    files_below(dir).iter().any(|file| {
-        path(file).contains(word)
-            || String::from_utf8_lossy(&fs::read(file).unwrap()).contains(word)
-    })
+    files_below(dir)
+        .iter()
+        .any(|(file, bytes)| path(file).contains(word) || text(bytes).contains(word))
 }
 
 #[tokio::test]
@@ -58,7 +50,7 @@ async fn an_encrypted_backup_needs_its_key_and_detects_changes() {
         assert!(message.contains("is not encrypted"), "{message}");
     }
     let verify = ["verify", path(&dir)];
-    for file in files_below(&dir) {
+    for file in files_below(&dir).into_keys() {
         let whole = fs::read(&file).unwrap();
         let mut changed = whole.clone();
         // Lock files are empty.

@@ -1,7 +1,6 @@
 //! `ranch recover`, with and without a majority of the meta group, and `ranch debug`.
 
 use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
 use std::process::Output;
 
 use ranch_chaos::ranch::ADMIN_KEY;
@@ -11,7 +10,8 @@ use serde_json::{Value, json};
 
 use crate::failover::{LIMIT, TENANT};
 use crate::support::{
-    BINARY, cli, command, kill, launch, refusal, stdout, text, wait_for_status, wait_until_applied,
+    BINARY, cli, command, files_below, kill, launch, refusal, stdout, text, wait_for_status,
+    wait_until_applied,
 };
 
 pub(crate) const PHEXT: &str = "notes";
@@ -76,20 +76,6 @@ async fn tenant_on_each_shard(ranch: &Ranch, shards: u32) -> BTreeMap<u32, (Stri
     tenants
 }
 
-/// The contents of all files below a directory.
-fn files(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
-    let mut found = BTreeMap::new();
-    for entry in std::fs::read_dir(dir).unwrap() {
-        let path = entry.unwrap().path();
-        if path.is_dir() {
-            found.extend(files(&path));
-        } else {
-            found.insert(path.clone(), std::fs::read(path).unwrap());
-        }
-    }
-    found
-}
-
 /// `ranch debug` on node 1, whose log and rows have the scroll.
 async fn check_debug_commands(ranch: &Ranch, text: &str) {
     for command in ["debug log --name node1", "debug rows --name node1"] {
@@ -124,7 +110,7 @@ async fn one_of_three_nodes_continues_alone_and_the_others_cannot_return() {
     let lost = write(&ranch, &key, "only on the lost nodes").await;
     let late_key = ranch.add_tenant("late").await.unwrap();
     let data_dir = ranch.node_config(1).unwrap().data_dir.clone();
-    let before = files(&data_dir);
+    let before = files_below(&data_dir);
     for (options, reason) in [
         ("--lost node2,node3", "not lost, because"),
         ("--lost node2,nodee3", "no node is named nodee3"),
@@ -140,7 +126,7 @@ async fn one_of_three_nodes_continues_alone_and_the_others_cannot_return() {
     for expected in ["Lost: node2, node3", "revocations", TENANT, "Nothing was changed"] {
         assert!(plan.contains(expected), "{plan}");
     }
-    assert!(files(&data_dir) == before, "a file has changed");
+    assert!(files_below(&data_dir) == before, "a file has changed");
 
     assert!(stdout(&run(&ranch, "recover --name node1 --yes").await).contains("before-recovery-1"));
     stdout(&run(&ranch, "recover --name node1 --yes").await);
@@ -277,7 +263,7 @@ async fn scrolls_that_are_set_aside_are_reported_and_can_be_imported() {
     let is_reported = |it: &Cluster| it.checks.iter().any(|it| it.code == "scrolls_set_aside");
     ranch.wait_cluster("the finding", LIMIT, is_reported).await.unwrap();
     let folder = ranch.node_config(survivor).unwrap().data_dir.join("set-aside");
-    let file = files(&folder).into_keys().next().unwrap();
+    let file = files_below(&folder).into_keys().next().unwrap();
     let path = file.to_str().unwrap();
     assert!(text(&run(&ranch, "status").await.stdout).contains(path));
     stdout(&cli(&ranch, &heir, ["import", path]).await);

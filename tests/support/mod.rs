@@ -6,10 +6,11 @@ pub mod programs;
 pub mod s3_server;
 pub mod up;
 
+use std::collections::BTreeMap;
 use std::ffi::OsStr;
 use std::fs;
 use std::net::SocketAddr;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::{Child, Output};
 use std::time::Duration;
 
@@ -263,6 +264,20 @@ pub fn text(bytes: &[u8]) -> String {
 /// A path as a command argument.
 pub fn path(path: &Path) -> &str {
     path.to_str().unwrap()
+}
+
+/// The contents of all files below a directory.
+pub fn files_below(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
+    let mut found = BTreeMap::new();
+    for entry in fs::read_dir(dir).unwrap() {
+        let path = entry.unwrap().path();
+        if path.is_dir() {
+            found.extend(files_below(&path));
+        } else {
+            found.insert(path.clone(), fs::read(path).unwrap());
+        }
+    }
+    found
 }
 
 /// Incompressible bytes.
