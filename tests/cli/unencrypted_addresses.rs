@@ -7,10 +7,9 @@ use std::process::Stdio;
 
 use ranch_chaos::layout::Layout;
 use ranch_chaos::ranch::ADMIN_KEY;
-use ranch_chaos::wait::until;
 use tokio::process::Command;
 
-use crate::support::{LIMIT, binary, refusal};
+use crate::support::{binary, refusal, run_until_logged};
 
 /// Commands that listen only on loopback, each with its message after the start.
 const ROLES: [(&[&str], &str); 2] = [
@@ -25,24 +24,10 @@ fn command(role: &[&str], config: &Path) -> Command {
     command
 }
 
-/// Returns the output of a process until it has started.
-async fn start(role: &[&str], config: &Path, started: &str) -> String {
-    let path = config.with_extension("log");
-    let log = fs::File::create(&path).unwrap();
-    let mut process = command(role, config);
-    process.stdout(log.try_clone().unwrap()).stderr(log);
-    let mut process = process.spawn().unwrap();
-    let message = || fs::read_to_string(&path).unwrap();
-    let probe = async || message().contains(started).then_some(());
-    let found = until(&format!("{role:?} to say {started:?}"), LIMIT, probe).await;
-    found.unwrap_or_else(|error| panic!("{error}: {}", message()));
-    process.kill().await.unwrap();
-    message()
-}
-
 #[tokio::test]
 async fn unencrypted_network_addresses_are_refused_or_cause_a_warning() {
     let place = Layout::default().prepare().unwrap();
+    let log = place.config.with_extension("log");
     let on_loopback = fs::read_to_string(&place.config).unwrap();
     // Processes connect to the `addr` of a node, so it stays on loopback. Only node 2 would use its
     // `bind`, and it never starts.
@@ -61,7 +46,7 @@ async fn unencrypted_network_addresses_are_refused_or_cause_a_warning() {
         assert!(message.contains("`allow_plaintext = true` in [tls]"), "{message}");
 
         fs::write(&place.config, allowed(&on_network)).unwrap();
-        let message = start(role, &place.config, started).await;
+        let message = run_until_logged(command(role, &place.config), &log, started).await;
         let warning = message.lines().find(|line| line.contains("UNPROTECTED")).expect("a warning");
         assert!(warning.contains("WARN"), "{warning}");
         let open = "because of [tls] allow_plaintext: [[node]] node2 bind (192.0.2.7:7102). \
@@ -71,7 +56,7 @@ async fn unencrypted_network_addresses_are_refused_or_cause_a_warning() {
 
         // Loopback addresses cause no warning.
         fs::write(&place.config, allowed(&on_loopback)).unwrap();
-        let message = start(role, &place.config, started).await;
+        let message = run_until_logged(command(role, &place.config), &log, started).await;
         assert!(!message.contains("UNPROTECTED"), "{message}");
     }
 }

@@ -17,7 +17,7 @@ use crate::lifecycle::LIMIT;
 use crate::lifecycle::growing_ranch::GrowingRanch;
 use crate::lifecycle::refusals::cluster_state;
 use crate::lifecycle::tls::{certs, secure};
-use crate::support::{as_admin, binary, cli, stdout, text, wait_for_log};
+use crate::support::{as_admin, binary, cli, run_until_logged, stdout, text, wait_for_log};
 
 /// Credentials of the process `stem`, from the certificates in `dir`.
 pub fn security_of(dir: &Path, stem: &str, identity: &Identity) -> Security {
@@ -109,23 +109,10 @@ async fn certificates_are_valid_only_for_their_process() {
 
 /// Runs node 3 with the certificates in `dir` until it logs `what`.
 async fn start_third_node(ranch: &Ranch, dir: &Path, what: &str) {
-    let path = ranch.dir().join("third.log");
-    let log = fs::File::create(&path).unwrap();
-    let mut process = tokio::process::Command::from(binary())
-        .args(["node", "--name", "node3", "--config"])
-        .arg(ranch.config())
-        .env("RANCH_TLS_DIR", dir)
-        .stdin(std::process::Stdio::null())
-        .stdout(log.try_clone().unwrap())
-        .stderr(log)
-        .kill_on_drop(true)
-        .spawn()
-        .unwrap();
-    let message = || fs::read_to_string(&path).unwrap();
-    let probe = async || message().contains(what).then_some(());
-    let found = until(&format!("node 3 to log {what:?}"), LIMIT, probe).await;
-    found.unwrap_or_else(|error| panic!("{error}: {}", message()));
-    process.kill().await.unwrap();
+    let mut command = tokio::process::Command::from(binary());
+    command.args(["node", "--name", "node3", "--config"]).arg(ranch.config());
+    command.env("RANCH_TLS_DIR", dir);
+    run_until_logged(command, &ranch.dir().join("third.log"), what).await;
 }
 
 /// A copy of the ranch's certificates that can be changed.

@@ -11,7 +11,7 @@ use std::ffi::OsStr;
 use std::fs;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Output};
+use std::process::{Child, Output, Stdio};
 use std::time::Duration;
 
 use http::Method;
@@ -240,6 +240,19 @@ pub async fn cli(
     args: impl IntoIterator<Item = impl AsRef<OsStr>>,
 ) -> Output {
     command(ranch, args).env("RANCH_KEY", key).output().await.expect("the binary runs")
+}
+
+/// Runs a server until its output contains `what`, and returns the output, which it keeps in `log`.
+pub async fn run_until_logged(mut command: Command, log: &Path, what: &str) -> String {
+    let file = fs::File::create(log).unwrap();
+    command.stdin(Stdio::null()).stdout(file.try_clone().unwrap()).stderr(file);
+    let mut process = command.kill_on_drop(true).spawn().unwrap();
+    let output = || fs::read_to_string(log).unwrap();
+    let is_logged = async || output().contains(what).then_some(());
+    let found = until(&format!("a server to log {what:?}"), LIMIT, is_logged).await;
+    found.unwrap_or_else(|error| panic!("{error}: {}", output()));
+    process.kill().await.unwrap();
+    output()
 }
 
 /// Standard output of a run that must have succeeded.
