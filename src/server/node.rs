@@ -8,11 +8,12 @@ use ranch_cli::error::CliError;
 use ranch_cli::local::{ADMIN_KEY_FILE, LocalConfig};
 use ranch_cli::options::{AdminKeyArg, LocalArgs};
 use ranch_cli::shutdown::StopSignals;
-use ranch_cli::{NodeAction, build, platform};
+use ranch_cli::{NodeAction, build};
 use ranch_config::open_files::Role;
 use ranch_config::{Config, NodeConfig};
 use ranch_net::tls::Security;
 use ranch_node::{Node, NodeError, NodeOptions};
+use ranch_platform::atomic_file::create_private_dir;
 use ranch_proto::NodeId;
 use ranch_proto::api_key::Secret;
 use ranch_server_runtime::logging;
@@ -79,7 +80,7 @@ pub async fn serve(
     let _log = logging::start(&local.config.log);
     let stop = StopSignals::new().map_err(|source| CliError::Signals { source })?;
     for dir in [&local.root, &node.data_dir] {
-        platform::create_private_dir(dir).map_err(CliError::file("create", dir))?;
+        create_private_dir(dir).map_err(CliError::file("create", dir))?;
     }
     let admin_key = match admin.admin_key {
         Some(key) => key,

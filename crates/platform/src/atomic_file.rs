@@ -96,6 +96,15 @@ pub fn parent(path: &Path) -> &Path {
     path.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."))
 }
 
+/// Creates a directory that only its owner can access, because it contains texts or keys. The mode
+/// of an existing directory is not changed. On Windows, it has the permissions of its parent.
+pub fn create_private_dir(dir: &Path) -> io::Result<()> {
+    let mut builder = std::fs::DirBuilder::new();
+    #[cfg(unix)]
+    std::os::unix::fs::DirBuilderExt::mode(&mut builder, 0o700);
+    builder.recursive(true).create(dir)
+}
+
 /// Makes new, renamed and removed entries of a directory durable. Windows cannot do that.
 pub fn sync_dir(dir: &Path) -> io::Result<()> {
     if cfg!(windows) { Ok(()) } else { File::open(dir)?.sync_all() }

@@ -7,7 +7,6 @@ use std::os::unix::fs::{MetadataExt, PermissionsExt, fchown};
 use std::path::Path;
 
 use ranch_cli::error::CliError;
-use ranch_cli::platform;
 use ranch_net::tls::CertFiles;
 use ranch_platform::atomic_file::{self, AtomicFile};
 
@@ -18,7 +17,7 @@ pub const CERT_MODE: u32 = 0o644;
 /// Creates the directory if it does not exist, accessible only to its owner.
 pub fn create_dir(certs: &CertFiles) -> Result<(), CliError> {
     let dir = certs.dir();
-    platform::create_private_dir(dir).map_err(CliError::file("create", dir))
+    atomic_file::create_private_dir(dir).map_err(CliError::file("create", dir))
 }
 
 /// Creates a file with `mode`, or replaces it. A replaced file keeps its owner, its group and the

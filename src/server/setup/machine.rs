@@ -9,7 +9,6 @@ use std::path::{Path, PathBuf};
 use ranch_cli::error::CliError;
 use ranch_cli::local::{LocalConfig, is_this_machine};
 use ranch_cli::options::LocalArgs;
-use ranch_cli::platform;
 use ranch_config::address_book::{ADDRESSES_FILE, AddressBook};
 use ranch_config::members::{HTTPS_CERT_FILE, MEMBERS_FILE, Members, REMOVED_FILE};
 use ranch_config::networks::source_towards;
@@ -103,7 +102,7 @@ impl Machine {
 
     pub fn create_directories(&self) -> Result<(), CliError> {
         for dir in [&self.local.root, &self.node().data_dir] {
-            platform::create_private_dir(dir).map_err(CliError::file("create", dir))?;
+            atomic_file::create_private_dir(dir).map_err(CliError::file("create", dir))?;
         }
         let dir = atomic_file::parent(&self.config_file);
         fs::create_dir_all(dir).map_err(CliError::file("create", dir))

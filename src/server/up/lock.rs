@@ -7,7 +7,7 @@ use std::path::Path;
 use ranch_cli::error::CliError;
 use ranch_cli::local::{LocalConfig, ROUTER_URL_FILE};
 use ranch_cli::options::LocalArgs;
-use ranch_cli::platform;
+use ranch_platform::atomic_file::create_private_dir;
 
 use super::UpError;
 use super::control::ControlClient;
@@ -16,7 +16,7 @@ const FILE: &str = "up.lock";
 
 /// Locks a data directory until the result is dropped.
 pub async fn acquire(root: &Path) -> Result<File, CliError> {
-    platform::create_private_dir(root).map_err(CliError::file("create", root))?;
+    create_private_dir(root).map_err(CliError::file("create", root))?;
     let path = root.join(FILE);
     let file = File::create(&path).map_err(CliError::file("create", &path))?;
     match file.try_lock() {

@@ -9,7 +9,6 @@ use ranch_cli::error::CliError;
 use ranch_cli::local::{
     ADMIN_KEY_FILE, DEMO_KEY_FILE, LocalConfig, ROUTER_URL_FILE, SINGLE_NODE_FILE,
 };
-use ranch_cli::platform;
 use ranch_config::{Config, NodeConfig, host_and_port};
 use ranch_http_client::Trust;
 use ranch_net::tls::Security;
@@ -184,7 +183,7 @@ impl Plan {
         let nodes = self.local.nodes();
         let dirs = nodes.iter().map(|node| node.data_dir.as_path());
         for dir in std::iter::once(self.root()).chain(dirs) {
-            platform::create_private_dir(dir).map_err(CliError::file("create", dir))?;
+            atomic_file::create_private_dir(dir).map_err(CliError::file("create", dir))?;
         }
         let marker = self.root().join(SINGLE_NODE_FILE);
         let recorded = match (self.is_single, marker.exists()) {

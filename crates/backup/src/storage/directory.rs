@@ -131,7 +131,7 @@ impl Directory {
     pub async fn lock(&self, access: Access) -> Result<Lock, BackupError> {
         let file = match access {
             Access::Write => {
-                let created = platform::create_private_dir(&self.root);
+                let created = atomic_file::create_private_dir(&self.root);
                 created.map_err(BackupError::file("create", &self.root))?;
                 let file = self.try_lock(WRITER_LOCK, File::try_lock)?;
                 self.open_lock(READER_LOCK)?;
@@ -202,7 +202,7 @@ fn create_folder<'a>(root: &Path, folder: &'a Path) -> io::Result<Vec<&'a Path>>
     static CREATING: Mutex<()> = Mutex::new(());
     let _alone = CREATING.lock().unwrap_or_else(PoisonError::into_inner);
     let mut created: Vec<_> = folder.ancestors().take_while(|it| !it.exists()).collect();
-    platform::create_private_dir(folder)?;
+    atomic_file::create_private_dir(folder)?;
     created.reverse();
     // A new repository belongs to its creator, not to the owner of the folder above it.
     for new in created.iter().filter(|new| !root.starts_with(new)) {

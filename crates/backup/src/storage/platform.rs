@@ -1,6 +1,6 @@
 //! File operations that depend on the operating system.
 
-use std::fs::{DirBuilder, File, OpenOptions};
+use std::fs::{File, OpenOptions};
 use std::io;
 use std::path::Path;
 
@@ -9,15 +9,6 @@ pub fn owner_only(options: &mut OpenOptions) -> &mut OpenOptions {
     #[cfg(unix)]
     std::os::unix::fs::OpenOptionsExt::mode(options, 0o600);
     options
-}
-
-/// Creates a directory that only its owner can access, because it contains tenants' texts. The mode
-/// of an existing directory is not changed. On Windows, it has the permissions of its parent.
-pub fn create_private_dir(dir: &Path) -> io::Result<()> {
-    let mut builder = DirBuilder::new();
-    #[cfg(unix)]
-    std::os::unix::fs::DirBuilderExt::mode(&mut builder, 0o700);
-    builder.recursive(true).create(dir)
 }
 
 /// Gives a new entry the owner of its folder, so that a command of root does not lock out the user

@@ -21,7 +21,6 @@ use serde_json::{Map, Value};
 use super::address::{Address, Addresses};
 use super::options::parse_secret;
 use crate::error::{CliError, CommandError};
-use crate::process::platform;
 
 const FILE: &str = "contexts.json";
 const LOCK_FILE: &str = "contexts.lock";
@@ -158,7 +157,7 @@ impl Contexts {
         change: impl FnOnce(&mut Self) -> Result<T, CliError>,
     ) -> Result<T, CliError> {
         let dir = directory().ok_or(ContextError::NoDirectory)?;
-        platform::create_private_dir(&dir).map_err(CliError::file("create", &dir))?;
+        atomic_file::create_private_dir(&dir).map_err(CliError::file("create", &dir))?;
         let _lock = lock(&dir.join(LOCK_FILE)).await?;
         // The file may be a link, which must stay one.
         let path = dir.join(FILE).canonicalize().unwrap_or_else(|_| dir.join(FILE));

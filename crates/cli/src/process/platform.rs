@@ -16,15 +16,6 @@ pub(crate) fn read_at(file: &File, buffer: &mut [u8], offset: u64) -> io::Result
     std::os::windows::fs::FileExt::seek_read(file, buffer, offset)
 }
 
-/// Creates a directory that only its owner can access, because it contains texts or keys. The mode
-/// of an existing directory is not changed. On Windows, it has the permissions of its parent.
-pub fn create_private_dir(dir: &Path) -> io::Result<()> {
-    let mut builder = std::fs::DirBuilder::new();
-    #[cfg(unix)]
-    std::os::unix::fs::DirBuilderExt::mode(&mut builder, 0o700);
-    builder.recursive(true).create(dir)
-}
-
 /// Whether a file or directory exists and belongs to this user. A link counts by its own owner.
 #[cfg(unix)]
 pub(crate) fn is_own(path: &Path) -> bool {
@@ -177,7 +168,7 @@ pub(crate) fn hand_over(dir: &Path, model: &Path) -> bool {
     let Ok(owner) = model.metadata() else { return true };
     // The new owner must be able to pass through the parents.
     let _ = dir.parent().map(std::fs::create_dir_all);
-    let _ = create_private_dir(dir);
+    let _ = ranch_platform::atomic_file::create_private_dir(dir);
     let is_empty = std::fs::read_dir(dir)
         .is_ok_and(|mut all| all.all(|it| it.is_ok_and(|it| it.file_name() == "lost+found")));
     if is_empty {
@@ -215,7 +206,7 @@ mod tests {
     fn a_private_parent_is_closed_except_to_its_owner_and_root() {
         let temporary = tempfile::tempdir().unwrap();
         let home = temporary.path().canonicalize().unwrap().join("home");
-        create_private_dir(&home).unwrap();
+        ranch_platform::atomic_file::create_private_dir(&home).unwrap();
         let (dir, stranger) = (home.join("new/backups"), home.metadata().unwrap().uid() + 1);
         assert_eq!(closed_parent(&dir, &home), None);
         assert_eq!(parent_closed_to(&dir, 0), None);

@@ -10,7 +10,6 @@ use ranch_platform::atomic_file;
 
 use super::status::Node;
 use crate::connection::contexts;
-use crate::platform;
 
 fn path(id: u32) -> Option<PathBuf> {
     Some(contexts::directory()?.join(format!("restarting-node-{id}")))
@@ -26,7 +25,7 @@ pub(super) fn claim(node: &Node) -> bool {
         return is_noted || node.state == "down";
     }
     if let Some(path) = path {
-        let _ = platform::create_private_dir(atomic_file::parent(&path));
+        let _ = atomic_file::create_private_dir(atomic_file::parent(&path));
         let _ = atomic_file::write(&path, node.addr.as_bytes(), atomic_file::SHARED);
     }
     true
