@@ -58,7 +58,7 @@ impl CallCounters {
         }
     }
 
-    /// Reads a tenant's usage, including the calls in memory.
+    /// Reads a tenant's usage, or a page of all tenants' usage, including the calls in memory.
     pub(crate) async fn read_usage(
         &self,
         shard: &ShardGroup,
@@ -69,28 +69,17 @@ impl CallCounters {
         shard.barrier(read).await?;
         let _flushing = counters.flushing.lock().await;
         let mut reply = shard.read_after_barrier(read, 1).await?;
-        if let Some(read_reply::Kind::Usage(usage)) = &mut reply.kind {
-            counters.add_pending(&read.tenant, now_ms(), usage);
-        }
-        Ok(reply)
-    }
-
-    /// Reads a page of the usage of all tenants, including the calls in memory.
-    pub(crate) async fn read_usages(
-        &self,
-        shard: &ShardGroup,
-        read: &ReadRequest,
-    ) -> Result<ReadReply, ShardError> {
-        let counters = self.shard(shard.core().group());
-        shard.barrier(read).await?;
-        let _flushing = counters.flushing.lock().await;
-        let mut reply = shard.read_after_barrier(read, 1).await?;
-        if let Some(read_reply::Kind::Usages(page)) = &mut reply.kind {
-            let now_ms = now_ms();
-            for row in &mut page.tenants {
-                let usage = row.usage.get_or_insert_default();
-                counters.add_pending(&row.tenant, now_ms, usage);
+        let now_ms = now_ms();
+        match &mut reply.kind {
+            Some(read_reply::Kind::Usage(usage)) => {
+                counters.add_pending(&read.tenant, now_ms, usage)
             }
+            Some(read_reply::Kind::Usages(page)) => {
+                for row in &mut page.tenants {
+                    counters.add_pending(&row.tenant, now_ms, row.usage.get_or_insert_default());
+                }
+            }
+            _ => {}
         }
         Ok(reply)
     }

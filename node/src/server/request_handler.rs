@@ -390,7 +390,7 @@ impl RequestHandler {
         }
         match &read.kind {
             Some(read_request::Kind::Usages(_)) if read.tenant.is_empty() => {
-                return Box::pin(self.calls.read_usages(&shard, read)).await.map(reply::Body::Read);
+                return Box::pin(self.calls.read_usage(&shard, read)).await.map(reply::Body::Read);
             }
             Some(read_request::Kind::Usage(_)) => {
                 let (id, is_stale) = (read.tenant.as_str(), read.stale);
