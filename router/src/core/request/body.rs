@@ -198,7 +198,8 @@ async fn next_data(body: &mut Incoming, wait_max: Duration) -> Result<Option<Byt
         if let Ok(data) = frame.map_err(|_| ApiError::BrokenBody)?.into_data() {
             if data.len() as u64 > SMALL_BYTES {
                 // A worker that always finds more of a body would rarely poll other connections.
-                tokio::task::yield_now().await;
+                // This task cannot yield by itself, because taking a piece has woken it again.
+                let _ = tokio::spawn(tokio::task::yield_now()).await;
             }
             return Ok(Some(data));
         }
