@@ -159,13 +159,14 @@ impl<T> CommandQueue<T> {
     }
 
     /// If small commands are held: the time at which the caller must call [`Self::end_hold`]. With
-    /// a near majority, they are not held while bulk commands wait, which would overtake them.
+    /// a near majority, they are not held beside bulk commands, which would overtake them.
     pub(super) fn held_until(&self) -> Option<Instant> {
         let waiting = self.small.waiting.size();
+        let is_beside_bulk = self.has_bulk() || !self.bulk_surplus.is_zero();
         let is_held = (self.small.commands_in_flight >= BUSY_COMMANDS
             || waiting < self.expected_commands)
             && (1..HELD_COMMANDS_MAX).contains(&waiting)
-            && (self.pipeline.is_distant() || !self.has_bulk());
+            && (self.pipeline.is_distant() || !is_beside_bulk);
         self.hold_end.filter(|_| is_held)
     }
 
@@ -286,7 +287,7 @@ impl<T> CommandQueue<T> {
 
     /// How long small commands may wait for lack of CPU time. A crowd starts measuring this.
     fn patience(&mut self, answered: u64, now: Instant) -> Duration {
-        if !self.is_crowded(answered) || !self.bulk_surplus.is_zero() {
+        if !self.is_crowded(answered) {
             return Duration::ZERO;
         }
         self.cpu.start_probe(now);
@@ -446,7 +447,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lack_of_cpu_time_extends_waits_only_if_small_commands_do_most_work() {
+    fn small_commands_are_held_only_if_they_do_most_work() {
         for (clients, is_held) in [(10, false), (250, true)] {
             let mut queue = queue_of(&[vec![BULK], vec![SMALL; clients]].concat());
             let [_, cost] = [Class::Bulk, Class::Small].map(|class| queue.take_entry(class).1);
@@ -456,7 +457,7 @@ mod tests {
             queue.complete(cost);
             queue.await_clients(cost, now);
             queue.push(Flow::new("t", 1), SMALL, 0).unwrap();
-            assert_eq!(queue.held_until() > Some(now + CLIENT_WAIT_MAX), is_held, "{clients}");
+            assert_eq!(queue.held_until().is_some(), is_held, "{clients}");
         }
     }
 
