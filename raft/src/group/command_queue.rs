@@ -37,6 +37,11 @@ const HOLD_TIME_MAX: Duration = Duration::from_millis(20);
 const SLOW_ENTRY_MIN: Duration = Duration::from_millis(2);
 /// Maximum wait for the clients of an entry. The wait also ends after the time that the entry took.
 const CLIENT_WAIT_MAX: Duration = Duration::from_millis(8);
+/// Small commands that one tenant must send before another tenant's command may end a hold. This
+/// limits the additional entries.
+const COMMANDS_PER_RELEASE: u32 = 16;
+/// Maximum number of these commands that count.
+const LOUD_COMMANDS_MAX: u32 = 8 * COMMANDS_PER_RELEASE;
 /// Maximum number of commands in one entry.
 const COMMANDS_MAX: usize = 256;
 /// An entry with this much work gets no further command. This work corresponds to less than 512
@@ -107,6 +112,9 @@ pub(super) struct CommandQueue<T> {
     /// Work by which recent bulk commands exceed small ones. While there is any, bulk commands
     /// would take the CPU time that waiting saves.
     bulk_surplus: Duration,
+    /// The flow that sends nearly all small commands, and those that have not paid for a release.
+    loud_flow: u64,
+    loud_commands: u32,
     /// Whether no command may follow this one in its entry.
     ends_entry: fn(&T) -> bool,
 }
@@ -130,6 +138,8 @@ impl<T> CommandQueue<T> {
             pipeline,
             cpu: CpuPressure::default(),
             bulk_surplus: Duration::ZERO,
+            loud_flow: 0,
+            loud_commands: 0,
             ends_entry,
         }
     }
@@ -146,6 +156,22 @@ impl<T> CommandQueue<T> {
     pub(super) fn push(&mut self, flow: Flow, work: Duration, command: T) -> Result<(), T> {
         let waiting = &mut self.class(Class::of(work)).waiting;
         waiting.push(flow, work, 1, (work, command)).map_err(|(_, command)| command)
+    }
+
+    /// Counts a client's small command. Ends the hold if another tenant sends nearly all of them,
+    /// and so gains from it alone.
+    pub(super) fn release_if_quiet(&mut self, flow: Flow) {
+        if self.pipeline.is_distant() {
+            return;
+        }
+        if flow.id == self.loud_flow {
+            self.loud_commands = LOUD_COMMANDS_MAX.min(self.loud_commands + 1);
+        } else if self.loud_commands >= COMMANDS_PER_RELEASE {
+            self.loud_commands -= COMMANDS_PER_RELEASE;
+            self.end_hold();
+        } else {
+            (self.loud_flow, self.loud_commands) = (flow.id, 1);
+        }
     }
 
     /// Adds a command even if the queue is full.
@@ -388,6 +414,18 @@ mod tests {
         assert_eq!([63, 1, 1].map(|count| add(&mut queue, SMALL, count)), [0, 64, 0]);
         queue.push(Flow::new("t", 1), BULK, 9).unwrap();
         assert_eq!(entries(&mut queue, Pressure::default()), [[0], [9]]);
+    }
+
+    #[test]
+    fn a_quiet_tenant_does_not_wait_for_the_batch_of_a_loud_one() {
+        for (commands, is_held) in [(BUSY_COMMANDS, true), (COMMANDS_PER_RELEASE as usize, false)] {
+            let mut queue = queue_of(&vec![SMALL; commands]);
+            (0..commands).for_each(|_| queue.release_if_quiet(Flow::new("t", 1)));
+            queue.take_entry(Class::Small);
+            queue.release_if_quiet(Flow::new("quiet", 1));
+            queue.push(Flow::new("quiet", 1), SMALL, 0).unwrap();
+            assert_eq!(queue.held_until().is_some(), is_held, "{commands}");
+        }
     }
 
     /// A queue with two waiting commands, after an entry that `took` this long. Also returns when

@@ -375,6 +375,7 @@ impl<C: EntryCodec> Batcher<C> {
         };
         if queued.is_interactive() {
             self.waiting.expect_small(queued.arrived);
+            self.waiting.release_if_quiet(queued.flow);
         }
         let (flow, work) = (queued.flow, queued.work);
         if queued.ignores_limit {
