@@ -15,6 +15,7 @@ use std::sync::Arc;
 
 use parking_lot::{Mutex, RwLock};
 use ranch_platform::host;
+use ranch_proto::calls::day_of;
 use ranch_proto::schema::{CallMethod, MethodCalls, OriginCalls, TenantCalls, TenantRecord, Usage};
 use ranch_proto::{GroupId, ShardError};
 
@@ -127,11 +128,10 @@ impl ShardCounters {
     /// `calls_today` to the current day. The caller must have locked `flushing` before it read the
     /// rows.
     fn add_pending(&self, tenant: &str, now_ms: u64, usage: &mut Usage) {
-        let today = ranch_proto::calls::day_of(now_ms);
-        if usage.calls_day != today {
+        if !counts_today(usage, now_ms) {
             usage.calls_today = 0;
-            usage.calls_day = today;
         }
+        usage.calls_day = day_of(now_ms);
         if let Some(counter) = self.tenants.lock().get(tenant) {
             counter.add_pending(now_ms, usage);
         }
@@ -162,7 +162,29 @@ impl ShardCounters {
     }
 }
 
+/// Whether a tenant's row counts today's calls. After a clock was set back across midnight, the row
+/// keeps the later day, and adds today's calls to it.
+fn counts_today(usage: &Usage, now_ms: u64) -> bool {
+    matches!(usage.calls_day.checked_sub(day_of(now_ms)), Some(0 | 1))
+}
+
 /// The current time, in milliseconds since the Unix epoch.
 pub(crate) fn now_ms() -> u64 {
     host::unix_time().as_millis() as u64
+}
+
+#[cfg(test)]
+mod tests {
+    use ranch_proto::calls::DAY_MS;
+
+    use super::*;
+
+    #[test]
+    fn the_daily_count_survives_a_clock_that_is_set_back_across_midnight() {
+        for (calls_day, expected) in [(9, 0), (10, 7), (11, 7), (12, 0)] {
+            let mut usage = Usage { calls_day, calls_today: 7, ..Usage::default() };
+            ShardCounters::default().add_pending("will", 10 * DAY_MS, &mut usage);
+            assert_eq!((usage.calls_day, usage.calls_today), (10, expected));
+        }
+    }
 }

@@ -6,11 +6,10 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
-use ranch_proto::calls::day_of;
 use ranch_proto::schema::{Command, PendingCalls, Request, TenantCalls, Usage, request};
 use ranch_proto::{GroupId, NodeId, ShardError};
 
-use super::{CallCounters, ShardCounters, now_ms};
+use super::{CallCounters, ShardCounters, counts_today, now_ms};
 use crate::cluster::Cluster;
 use crate::gossip::shortages::Shortages;
 use crate::replicas::groups::Groups;
@@ -175,7 +174,7 @@ impl CallFlusher {
     fn update_tenant(&self, group: GroupId, counters: &ShardCounters, tenant: &str) {
         let Some(shard) = self.groups.shard(group) else { return };
         let Ok(usage) = shard.reader().usage(tenant) else { return };
-        if usage.calls_day == day_of(now_ms()) {
+        if counts_today(&usage, now_ms()) {
             counters.correct(tenant, usage.calls_today);
         }
         let directory = self.cluster.directory();

@@ -1,11 +1,10 @@
 //! Records the calls of requests, and adds call counts to reports of a tenant's usage.
 
-use ranch_proto::calls::day_of;
 use ranch_proto::schema::{CallMethod, ReadReply, ReadRequest, RecordCall, read_reply};
 use ranch_proto::{GroupId, ShardError};
 use ranch_raft::ShardGroup;
 
-use super::{CallCounters, CallLimits, now_ms};
+use super::{CallCounters, CallLimits, counts_today, now_ms};
 
 /// A call that was counted here.
 pub(crate) struct RecordedCall {
@@ -29,7 +28,7 @@ impl CallCounters {
         }
         let (group, now_ms) = (shard.core().group(), now_ms());
         let written_today = || match shard.reader().usage(tenant) {
-            Ok(usage) if usage.calls_day == day_of(now_ms) => usage.calls_today,
+            Ok(usage) if counts_today(&usage, now_ms) => usage.calls_today,
             // An unreadable row is no reason to refuse here: the request itself will fail.
             Ok(_) | Err(_) => 0,
         };
