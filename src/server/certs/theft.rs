@@ -162,10 +162,13 @@ fn unseen_tasks(
                   router`, and revoke the old one; afterwards, run `ranch node remove NAME`";
     let machine_key = "it has a certificate and a machine key, and each opens the cluster: run \
                        this command for both, and take the key from members.toml";
+    // After the removal, a key that had two holders looks like the other machine's own.
+    let shared_key = "if you had copied its admin.key to or from another machine, replace that key";
     let tasks = [
         (machine.is_none(), own_ca),
         (config.tls.dir.is_some() && config.tls.identity_dir.is_some(), machine_key),
         (!keys.is_empty(), &admin_keys[..]),
+        (machine.is_some_and(|it| it.removed), shared_key),
         (!has_ca, "if it served HTTPS, have that certificate revoked by its issuer"),
         (config.embeddings.key_file.is_some(), "replace [embeddings] key_file on every machine"),
         (
@@ -187,6 +190,10 @@ mod tests {
         let machine = |removed| Member { id: 3, removed, ..Member::default() };
         assert!(may_hold(&machine(false), &[1, 3]) && !may_hold(&machine(false), &[1, 2]));
         assert!(may_hold(&machine(true), &[1, 2]) && !may_hold(&machine(true), &[1]));
+        for removed in [false, true] {
+            let tasks = unseen_tasks(&Config::default(), &[], Some(&machine(removed)), true);
+            assert_eq!(tasks.concat().contains("admin.key"), removed);
+        }
     }
 
     #[test]
