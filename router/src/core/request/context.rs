@@ -10,8 +10,7 @@ use crate::core::accounting::call_token::CallToken;
 use crate::core::request::trace::RequestTrace;
 
 tokio::task_local! {
-    /// Boxed, because every poll moves the value in and out.
-    static CURRENT: Box<RefCell<RequestContext>>;
+    static CURRENT: RefCell<RequestContext>;
 }
 
 #[derive(Default)]
@@ -27,8 +26,8 @@ pub struct RequestContext {
 
 impl RequestContext {
     /// Makes this the current context while `future` runs.
-    pub fn scope<F: Future>(self, future: F) -> TaskLocalFuture<Box<RefCell<Self>>, F> {
-        CURRENT.scope(Box::new(RefCell::new(self)), future)
+    pub fn scope<F: Future>(self, future: F) -> TaskLocalFuture<RefCell<Self>, F> {
+        CURRENT.scope(RefCell::new(self), future)
     }
 }
 
