@@ -16,6 +16,7 @@ All clusters run under `ranch up`, with its stand-alone router.
 
 import signal
 import subprocess
+import sys
 import time
 from argparse import ArgumentParser
 from collections.abc import Iterator
@@ -139,6 +140,8 @@ def main(
     *, sustained: bool, values: str, clients: list[int], modes: list[str], **options: Any
 ) -> None:
     """Print the ratio for each mode and number of clients."""
+    if values != "prose" and not sustained:
+        sys.exit("short runs always write generated letters: add --sustained, or omit --values")
     options["cases"] = list(product(modes, clients))
     ratios = alone(values, **options) if sustained else interleaved(**options)
     headings = (f"{it}, Ranch / baseline" for it in ("rate", "CPU time", "router's CPU time"))
