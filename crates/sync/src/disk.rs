@@ -7,6 +7,7 @@
 //! |---|---|
 //! | `lock` | locked by the running sync; its timestamp serves as the clock of the file system |
 //! | `state` | the [journal](crate::state) |
+//! | `spare` | its [copy](spare), unless a git repository has that |
 //! | `.ranchignore` | the last version of the ignore file that its owner has written or accepted |
 //! | `bases` | the synced texts, for merges |
 //! | `executable` | has the executable bit, if the file system can store that |
@@ -22,6 +23,7 @@ mod gitignores;
 mod paths;
 mod repository;
 mod scan;
+mod spare;
 mod stamp;
 mod swap;
 mod trash;
@@ -29,7 +31,6 @@ mod trash;
 #[cfg_attr(windows, path = "disk/writers_windows.rs")]
 mod writers;
 
-use std::cell::RefCell;
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::fs::{self, File, TryLockError};
 use std::io::{self, ErrorKind, Read as _, Seek as _, SeekFrom, Write as _};
@@ -113,8 +114,6 @@ pub struct Disk {
     /// The day on which the trash was last emptied.
     emptied_on: String,
     excludes_files: ExcludesFiles,
-    /// The ignore files whose rules were last saved in the git repository, by their folders.
-    saved_rules: RefCell<HashMap<String, Vec<u8>>>,
 }
 
 impl Disk {
@@ -137,7 +136,6 @@ impl Disk {
             writer_checks: Duration::ZERO,
             emptied_on: String::new(),
             excludes_files: ExcludesFiles::default(),
-            saved_rules: RefCell::default(),
         })
     }
 
@@ -270,11 +268,7 @@ impl Local for Disk {
             file => file.map_err(SyncError::file("read", &path))?,
         };
         let ignore = Ignore::parse(&file, self.naming)?;
-        if !is_synced(&self.path) {
-            repository::check_rules(&self.path)?;
-        }
         self.accept_ignore_file(&file)?;
-        self.save_rules("", &file);
         Ok(ignore)
     }
 
@@ -406,9 +400,19 @@ impl Local for Disk {
         }
     }
 
+    fn read_spare_state(&self) -> Vec<u8> {
+        let mut bytes = Vec::new();
+        // Even a part is of use.
+        let _ = self.open_spare().and_then(|mut file| file.read_to_end(&mut bytes));
+        bytes
+    }
+
     fn write_state(&mut self, bytes: &[u8], appends: bool) -> Result<(), SyncError> {
         self.check_marker()?;
-        self.store_state(bytes, appends).map_err(self.error("write", STATE_FILE))
+        self.store_state(bytes, appends).map_err(self.error("write", STATE_FILE))?;
+        // A read-only repository must not stop the sync.
+        let _ = self.update_spare(appends.then_some(bytes));
+        Ok(())
     }
 
     fn keep_base(&mut self, digest: Digest, text: &[u8]) {
@@ -421,6 +425,8 @@ impl Local for Disk {
     }
 
     fn clean_up(&mut self, bytes: u64, needed: impl FnOnce() -> HashSet<Digest>) {
+        // The folder may have become part of a repository since the last commit.
+        let _ = self.update_spare(Some(&[]));
         // What cannot be deleted only takes space, and a later run tries again.
         let Ok(home) = self.home() else { return };
         if Bases::is_wasteful(&home, bytes) && self.bases().is_some() {

@@ -31,8 +31,8 @@ pub enum SyncError {
     #[error("line {line} of {IGNORE_FILE} is invalid: {reason}")]
     IgnoreFile { line: usize, reason: String },
     #[error(
-        "the state in {STATE_FOLDER} is damaged: name the prefix again, and {RECONNECT}. That can \
-         upload files that were left out earlier, so try it with --dry-run first"
+        "the state in {STATE_FOLDER} is damaged: name the prefix again, and {RECONNECT}. If its \
+         spare copy is lost too, that can upload files that were left out earlier: try --dry-run"
     )]
     DamagedState,
     #[error("a newer version of Ranch has synced this folder: use that version")]

@@ -189,6 +189,11 @@ pub trait Local {
     /// The stored state; empty if the folder has never been synced.
     fn read_state(&mut self) -> Result<Vec<u8>, SyncError>;
 
+    /// A copy of the stored state that survives its loss; empty if there is none.
+    fn read_spare_state(&self) -> Vec<u8> {
+        Vec::new()
+    }
+
     /// Makes all earlier changes of files durable, and then appends to the state or atomically
     /// replaces it. An append that is interrupted may leave a part of its bytes.
     fn write_state(&mut self, bytes: &[u8], appends: bool) -> Result<(), SyncError>;

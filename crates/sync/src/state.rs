@@ -194,22 +194,41 @@ pub struct State {
 impl State {
     pub fn load(local: &mut impl Local) -> Result<Self, SyncError> {
         let journal = local.read_state()?;
-        let (mut state, mut rest) = (Self::default(), journal.as_slice());
+        if journal.is_empty() {
+            return Ok(Self::recover(&*local));
+        }
+        let mut state = Self::default();
+        state.replay_journal(&journal)?;
+        state.stored_head = state.head.clone();
+        Ok(state)
+    }
+
+    /// Replaces a missing or damaged state. The new one knows the folder's files and what was left
+    /// out, but no scrolls, so the next run deletes nothing.
+    pub fn recover(local: &impl Local) -> Self {
+        let mut spare = Self::default();
+        // If the copy is damaged too, its first commits still keep files out.
+        let _ = spare.replay_journal(&local.read_spare_state());
+        let Self { mut trees, memory, .. } = spare;
+        trees.update_all(|_, row| (row.remote, row.synced) = (None, None));
+        Self { trees, memory, ..Self::default() }
+    }
+
+    fn replay_journal(&mut self, mut rest: &[u8]) -> Result<(), SyncError> {
         while !rest.is_empty() {
             let (commit, after) = split_commit(rest);
             let Some(commit) = commit else {
                 // Only an append can be interrupted. A power failure may leave zeros after it.
-                if state.stored_entries.is_none() || after.iter().any(|byte| *byte != 0) {
+                if self.stored_entries.is_none() || after.iter().any(|byte| *byte != 0) {
                     return Err(SyncError::DamagedState);
                 }
-                state.stored_entries = None;
+                self.stored_entries = None;
                 break;
             };
-            state.replay(commit)?;
+            self.replay(commit)?;
             rest = after;
         }
-        state.stored_head = state.head.clone();
-        Ok(state)
+        Ok(())
     }
 
     fn replay(&mut self, commit: &[u8]) -> Result<(), SyncError> {

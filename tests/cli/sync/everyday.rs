@@ -116,7 +116,7 @@ async fn links_locks_and_dangerous_names_are_left_alone() {
     assert_eq!((files(outside).len(), read(a, "session.md/below")), (1, "x".to_owned()));
     assert_eq!(read(a, ".ranchignore"), "*.secret");
     let in_git = files(&a.join(".git")).into_keys();
-    assert!(in_git.filter(|name| !name.starts_with("ranchignore-")).eq(["config"]));
+    assert!(in_git.filter(|name| !name.starts_with("ranch-sync-")).eq(["config"]));
     let listed = setup.run("list").await;
     assert!(listed.contains("docs/plan.md") && listed.contains("notes/session.md\n"), "{listed}");
     assert!(!listed.contains("private") && !listed.contains("key.secret"), "{listed}");

@@ -42,6 +42,9 @@ async fn mistakes_in_the_command_change_nothing() {
     assert_stops(&setup, key, b, "notes/", "mount point").await;
     assert_eq!(setup.sync_with(&b.join("new"), "notes/ --init").await, ["download a.md"]);
 
+    save(a, ".env", "secret");
+    setup.sync(a).await;
+    fs::rename(a.join(".env"), a.join("settings.txt")).unwrap();
     fs::write(a.join(".ranch-sync/state"), "damaged").unwrap();
     assert_stops(&setup, key, a, "--reconnect", "name the prefix").await;
     assert_stops(&setup, key, a, "", "left out earlier").await;

@@ -38,6 +38,10 @@ impl Disk {
             // The file may return from a stash or another branch.
             Some(accepted) if accepted == file || file.is_empty() => return Ok(()),
             Some(accepted) => repository::check_exceptions(&self.path, &accepted, file)?,
+            // Git has removed the accepted version together with the state.
+            None if self.open_spare().is_ok() => {
+                repository::check_exceptions(&self.path, b"", file)?;
+            }
             None => {}
         }
         if self.lock.is_some() {
@@ -47,18 +51,10 @@ impl Disk {
         Ok(())
     }
 
-    pub(super) fn save_rules(&self, folder: &str, file: &[u8]) {
-        let replace = || self.saved_rules.borrow_mut().insert(folder.to_owned(), file.to_vec());
-        if self.lock.is_some() && replace().as_deref() != Some(file) {
-            repository::save_rules(&self.path, folder, file);
-        }
-    }
-
     pub(super) fn inner_ignore_file(&self, folder: &str) -> Option<RuleSource> {
         // A reserved name cannot be located.
         let (dir, _) = self.locate(&format!("{folder}{GITIGNORE_FILE}")).ok()?;
         let contents = read(dir.open_file(IGNORE_FILE, Mode::Read))?.ok();
-        self.save_rules(folder, contents.as_deref().unwrap_or_default());
         let name = format!("{folder}{IGNORE_FILE}");
         Some(RuleSource { name, ..RuleSource::gitignore(folder, contents) })
     }

@@ -1,12 +1,9 @@
 //! The git repository around a folder: its configuration, and its versions of the ignore file.
-//!
-//! `git clean -x` and `git stash --all` remove the ignore file together with the sync's memory, but
-//! keep the private notes that git tracks. A copy of the rules survives, and stops the next sync.
 
 use std::cell::RefCell;
 use std::collections::HashMap;
-use std::fs::{self, File};
-use std::io::{self, Write as _};
+use std::fs;
+use std::io;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
@@ -129,45 +126,11 @@ fn follow(base: &Path, file: &str, prefix: &str) -> Option<PathBuf> {
     Some(base.join(fs::read_to_string(file).ok()?.strip_prefix(prefix)?.trim()))
 }
 
-/// The path and the text of the copy, which has each rule without `!` as `FILE:RULE`.
-fn saved_rules(folder: &Path) -> Option<(PathBuf, String)> {
+/// The directory and the name of a folder's [spare journal](super::spare) in its repository.
+pub fn spare_file(folder: &Path) -> Option<(PathBuf, String)> {
     let top = top_of(folder)?;
     let way = xxh3_64(folder.strip_prefix(top).ok()?.as_os_str().as_encoded_bytes());
-    let copy = own_dir(top).join(format!("ranchignore-{way:016x}"));
-    let text = fs::read_to_string(&copy).unwrap_or_default();
-    Some((copy, text))
-}
-
-/// `inner` is the folder of the ignore file within the synced one.
-pub fn save_rules(folder: &Path, inner: &str, file: &[u8]) {
-    let Some((copy, saved)) = saved_rules(folder) else { return };
-    let lines = exclusions(file).into_iter().map(|rule| format!("{inner}{IGNORE_FILE}:{rule}"));
-    let new: Vec<_> = lines.filter(|new| !saved.lines().any(|line| line == new)).collect();
-    // Git removes a folder without tracked files as a whole.
-    let may_survive =
-        || folder.join(GIT).exists() || git(folder, &["ls-files"]).is_some_and(|it| !it.is_empty());
-    if !new.is_empty() && may_survive() {
-        // A read-only repository must not stop the sync.
-        let file = File::options().create(true).append(true).open(copy);
-        let _ = file.and_then(|mut file| file.write_all((new.join("\n") + "\n").as_bytes()));
-    }
-}
-
-/// Checks that a folder without a state has not lost rules too.
-pub fn check_rules(folder: &Path) -> Result<(), SyncError> {
-    let Some((copy, saved)) = saved_rules(folder) else { return Ok(()) };
-    let separator = format!("{IGNORE_FILE}:");
-    let lost = saved.lines().find_map(|line| {
-        let (inner, rule) = line.split_once(separator.as_str())?;
-        let file = folder.join(inner).join(IGNORE_FILE);
-        let rules = exclusions(&fs::read(&file).unwrap_or_default());
-        (!rules.iter().any(|it| it == rule)).then_some(file)
-    });
-    let Some(file) = lost else { return Ok(()) };
-    let reason = format!(
-        "it has lost rules, and {STATE_FOLDER} is gone too, as after `git clean -x`. Restore the \
-         rules from {}, or delete that file to upload what they list",
-        copy.display()
-    );
-    Err(SyncError::file("use", &file)(io::Error::other(reason)))
+    let own = dunce::canonicalize(own_dir(top)).ok()?;
+    let is_synced = own.strip_prefix(folder).is_ok_and(|inner| !inner.starts_with(GIT));
+    (own.is_dir() && !is_synced).then(|| (own, format!("ranch-sync-{way:016x}")))
 }

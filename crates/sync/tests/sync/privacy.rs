@@ -38,20 +38,25 @@ fn a_file_stays_out_after_its_rule_is_gone() {
 }
 
 #[test]
-fn a_sync_stops_after_git_has_removed_the_rules_with_the_state() {
-    for (folder, inner) in [(".", ""), ("..", ""), (".", "d/")] {
+fn a_file_stays_out_after_git_has_removed_the_state() {
+    for (top, rules) in [
+        (".", ".ranchignore"),
+        ("..", ".ranchignore"),
+        (".", "d/.ranchignore"),
+        (".", ".gitignore"),
+    ] {
         let world = World::<DiskFolder>::new(0, Naming::default());
-        let vault = world.machines[0].folder.path();
+        let (folder, sync) = (&world.machines[0].folder, || world.sync_with(0, Options::default()));
+        world.write(0, "a.md", b"public");
         world.write(0, "d/diary.md", b"private");
-        assert!(git(&vault.join(folder), "init; add -A; commit -m first"));
-        world.write(0, &format!("{inner}.ranchignore"), b"diary.md");
-        world.sync_with(0, Options::default()).unwrap();
-        assert!(git(vault, "stash --all"));
-        let error = Disk::open(vault).err().unwrap().to_string();
-        assert!(error.contains("Restore the rules from"), "{error}");
-        assert!(git(vault, "stash pop"));
-        world.sync(0).unwrap();
-        assert!(world.tenant.borrow().files().is_empty());
+        assert!(git(&folder.path().join(top), "init; add -A; commit -m first"));
+        world.write(0, rules, b"diary.md\nsite/");
+        world.write(0, "d/site/a.md", b"public");
+        sync().unwrap();
+        assert!(git(folder.path(), "clean -fdx") && !folder.path().join(".ranch-sync").exists());
+        assert!(folder.move_file("d/diary.md", "moved.md"));
+        assert!(sync().unwrap().problems.keys().eq(["moved.md"]), "{rules}");
+        assert!(!world.tenant.borrow().files().contains_key("moved.md"));
     }
 }
 
@@ -305,6 +310,8 @@ fn an_exception_counts_only_if_the_owner_has_written_or_accepted_it() {
     assert!(git(vault, "checkout -f theirs"));
     let error = Disk::open(vault).err().unwrap().to_string();
     assert!(error.contains("git may have added !diary.md, which"), "{error}");
+    assert!(git(vault, "clean -fdx .ranch-sync"));
+    assert!(Disk::open(vault).unwrap().read_ignore_file().is_err(), "git has accepted its rule");
     fs::copy(vault.join(".ranchignore"), vault.join(".ranch-sync/.ranchignore")).unwrap();
     sync().unwrap();
     assert!(world.tenant.borrow().files().contains_key("diary.md"));

@@ -65,7 +65,7 @@ impl Session {
         };
         let state = match State::load(&mut disk) {
             Err(SyncError::DamagedState) if args.reconnect && args.prefix.is_some() => {
-                State::default()
+                State::recover(&disk)
             }
             state => state?,
         };
