@@ -241,6 +241,7 @@ impl Privacy {
         };
         let folder = folder.or_else(by_lost_rule);
         let kind = file.earlier.max(folder.map(|it| it.1)).filter(|kind| *kind != Kind::Shared)?;
+        let folder = folder.filter(|it| kind != Kind::Strict || it.1 == kind);
         let entry = folder.filter(|_| !self.is_named_private(path)).map_or(path, |it| it.0);
         (!self.is_released(path, entry, kind)).then_some((entry, Reason::Remembered, kind))
     }

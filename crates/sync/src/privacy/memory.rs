@@ -30,7 +30,7 @@ pub enum Kind {
     Ignored = 1,
     /// An ignore file listed it, or it may hold secrets. An import leaves it out too.
     Private = 2,
-    /// An ignore file listed it despite a `!` rule, so only a rule with its name releases it.
+    /// It was left out despite a `!` rule, so only a rule with its name releases it.
     Strict = 3,
 }
 
@@ -345,8 +345,8 @@ fn excerpt(start: &[u8]) -> u64 {
 /// Whether a program has saved a file under this earlier path, in order to rename it.
 fn is_temporary_file(earlier: &str, path: &str) -> bool {
     let (old, new) = (names::file_name(earlier), names::file_name(path));
-    let has_suffix = old.trim_start_matches('.').strip_prefix(new).is_some_and(|it| !it.is_empty());
+    let suffix = old.trim_start_matches('.').strip_prefix(new);
     names::folders_of(earlier).next_back() == names::folders_of(path).next_back()
         && old != new
-        && (names::has_extension(old, &["tmp"]) || (has_suffix && !names::is_document(old)))
+        && (names::has_extension(old, &["tmp"]) || suffix == Some(".new"))
 }

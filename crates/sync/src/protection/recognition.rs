@@ -66,6 +66,11 @@ pub fn decide_all(
             let guessed = guessed.max(missing.find(local, path, stat, is_new));
             earlier = guessed.filter(|kind| *kind == Kind::Shared || !is_shared(path, stat));
         }
+        let has_moved = earlier > Some(Kind::Shared) && privacy.memory.kind_at(path).is_none();
+        if has_moved && privacy.ignore.rule_for(path).is_some() {
+            // The owner has not written that rule for this file.
+            earlier = Some(Kind::Strict);
+        }
         let facts = Facts { is_owner_only: stat.is_owner_only, earlier, ..facts_of(&row) };
         let verdict = privacy.decide(path, facts)?;
         // A row may still have the id of a left-out file whose place a synced one has taken.

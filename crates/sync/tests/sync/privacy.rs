@@ -126,6 +126,22 @@ fn neither_a_temporary_file_nor_a_deleted_copy_stops_a_synced_file() {
 }
 
 #[test]
+fn a_move_releases_nothing() {
+    for (to, rule) in [("plan.md", "!/plan.md\n"), ("Files/b.md", "!Files/b.md\n")] {
+        let setup = Setup::new(&[(".gitignore", "Files/"), ("Files/a.png", "image")]);
+        setup.sync();
+        setup.folder.set_ignore_file("*.private\n!/Files/");
+        setup.save("plan.md.private", "private");
+        setup.sync();
+        assert!(setup.folder.move_file("plan.md.private", to));
+        assert_eq!(suggested(&setup.sync()), rule);
+        assert_eq!(setup.scrolls(), [".gitignore", "Files/a.png"]);
+        setup.folder.set_ignore_file(&format!("!/Files/\n{rule}"));
+        assert_eq!(setup.sync().files, 3);
+    }
+}
+
+#[test]
 fn an_older_exception_releases_nothing() {
     for exception in ["!*.md", "!/notes/"] {
         let setup = Setup::new(&[("notes/diary/a.md", "one"), ("notes/b.md", "two")]);
