@@ -235,8 +235,10 @@ impl Privacy {
             .filter(|(_, kind)| !file.is_exempt && (*kind >= Kind::Private || !file.is_synced));
         let by_lost_rule = || {
             let rules = self.lost_rules.as_ref().filter(|_| !file.is_synced)?;
-            let entry =
-                names::prefixes_of(path).find(|it| rules.find(it, *it != path, false).is_some());
+            // A rule such as `*` would stop the folder for good, so any new ignore file ends it.
+            let catches_all = self.ignore.text().is_empty();
+            let lists = |it: &&str| rules.find(it, *it != path, catches_all).is_some();
+            let entry = names::prefixes_of(path).find(lists);
             Some((entry?, Kind::Private))
         };
         let folder = folder.or_else(by_lost_rule);

@@ -73,6 +73,20 @@ fn a_rule_that_the_ignore_file_loses_keeps_applying() {
 }
 
 #[test]
+fn an_allow_list_keeps_applying_while_the_ignore_file_is_gone() {
+    let setup = Setup::new(&[("a.md", "public")]);
+    setup.folder.set_ignore_file("*\n!a.md");
+    setup.sync();
+    setup.folder.set_ignore_file("");
+    setup.save("diary.md", "private");
+    assert_eq!(suggested(&setup.sync()), "!/diary.md\n");
+    setup.folder.set_ignore_file("# no rules");
+    setup.save("new.md", "new");
+    setup.sync();
+    assert_eq!(setup.scrolls(), ["a.md", "new.md"]);
+}
+
+#[test]
 fn a_rule_that_an_inner_ignore_file_loses_keeps_applying() {
     let world = World::<DiskFolder>::new(0, Naming::default());
     let add_and_sync = |paths: &[&str]| {
