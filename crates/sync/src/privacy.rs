@@ -131,6 +131,23 @@ impl Privacy {
         }
     }
 
+    /// Makes the rules for a folder's contents apply under its new name too. If the ranch renames
+    /// the folder, its ignore file stays behind.
+    pub fn extend_rules(&mut self, local: &impl Local, from: &str, to: &str) {
+        let [old, new] = [from, to].map(|folder| exception_for(folder, true));
+        let (old, new) = (old[1..].trim_start_matches('/'), &new[1..]);
+        let renamed = |rule: &String| {
+            let rest = rule.trim_start_matches("./").trim_start_matches('/').strip_prefix(old)?;
+            (!rest.is_empty()).then(|| format!("{new}{rest}"))
+        };
+        let mut rules: Vec<_> = self.memory.rules.iter().filter_map(renamed).collect();
+        rules.retain(|rule| !self.memory.rules.contains(rule));
+        if !rules.is_empty() {
+            self.memory.rules.extend(rules);
+            self.remember_rules(local);
+        }
+    }
+
     fn remember_rules(&mut self, local: &impl Local) {
         let mut present = rule_file::exclusions(self.ignore.text().as_bytes());
         present.extend_from_slice(&self.inner_rules);

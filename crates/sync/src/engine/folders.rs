@@ -96,6 +96,9 @@ impl<L: Local, R: Remote> Engine<L, R> {
         let mut renames = folders::moved(&self.state.trees, &emptied, &moves);
         let announced = self.read_announcements(&emptied).await?;
         renames.retain(|from, it| it.looks_renamed && announced.get(from) != Some(&true));
+        for FolderMove { from, to, .. } in renames.values() {
+            self.protection.privacy.extend_rules(&self.local, from, to);
+        }
         let mut answers = BTreeMap::new();
         let mut followers = self.find_followers(steps, &Action::Upload, &renames);
         let paths: Vec<_> = followers.iter().map(|(at, ..)| steps[*at].1.as_str()).collect();

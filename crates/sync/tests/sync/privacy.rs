@@ -105,6 +105,22 @@ fn a_rule_that_an_inner_ignore_file_loses_keeps_applying() {
 }
 
 #[test]
+fn rules_follow_a_folder_that_the_ranch_renames() {
+    for (file, rule) in [("d/.ranchignore", "my-*"), (".ranchignore", "d/my-*")] {
+        let world = World::<DiskFolder>::new(0, Naming::default());
+        let sync = || world.sync_with(0, Options::default()).unwrap();
+        world.write(0, file, rule.as_bytes());
+        world.write(0, "d/a.md", b"public");
+        sync();
+        world.tenant.borrow_mut().rename("d/", "e/").unwrap();
+        sync();
+        world.write(0, "e/my-diary.md", b"private");
+        assert_eq!(suggested(&sync()), "!e/my-diary.md\n");
+        assert!(world.tenant.borrow().files().keys().eq(["e/a.md"]));
+    }
+}
+
+#[test]
 fn a_note_is_recognized_if_git_or_an_editor_writes_it_elsewhere() {
     let text = "# Monday\nDear diary, this line is nobody's business.\n";
     for (to, addition) in [("synced.md", ""), ("journal.md", "more"), ("Journal/a.md", "")] {
