@@ -94,6 +94,7 @@ impl<L: Local, R: Remote> Engine<L, R> {
     /// Why a file is or is not synced, as of the last run. The file need not exist.
     pub fn explain(&mut self, path: &str) -> Explanation {
         self.protection.privacy.git.load(&self.local, path);
+        self.protection.privacy.remember_inner_rules(&self.local);
         if let Err(problem) = self.local.naming().check(path) {
             return Explanation::Held { problem, rule: None };
         }

@@ -623,6 +623,17 @@ fn the_rules_of_the_repository_apply_unless_they_ignore_every_note() {
 }
 
 #[test]
+fn an_explanation_follows_the_ignore_file_of_an_empty_folder() {
+    let world = World::<DiskFolder>::new(0, Naming::default());
+    world.write(0, "d/.ranchignore", b"my-*\n!my-cv.md");
+    world.write(0, "d/my-diary.md", b"private");
+    world.sync_with(0, Options::default()).unwrap();
+    world.machines[0].folder.delete("d/my-diary.md");
+    world.sync(0).unwrap();
+    assert!(matches!(world.explain(0, "d/my-cv.md"), Explanation::Synced { .. }));
+}
+
+#[test]
 fn an_explanation_cites_the_rule() {
     let setup = Setup::new(&[("old.log", "synced")]);
     setup.sync();
