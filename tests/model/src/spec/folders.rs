@@ -115,8 +115,9 @@ impl<'a> Call<'a> {
         } else {
             Shape::null()
         };
+        let is_incomplete = forgets.unwrap_or(Certainty::No);
         Ok(fields! {
-            "may_be_incomplete": Shape::from(true).when(forgets.unwrap_or(Certainty::No), Shape::null()),
+            "may_be_incomplete": Shape::from(true).when(is_incomplete, Shape::null()),
             "kept": if forgets.is_some() { Shape::OneOf(vec![kept, Shape::null()]) } else { kept },
             "missed": missed_shape(missed),
             "done": true,
