@@ -71,7 +71,7 @@ impl CallCounters {
         let now_ms = now_ms();
         match &mut reply.kind {
             Some(read_reply::Kind::Usage(usage)) => {
-                counters.add_pending(&read.tenant, now_ms, usage)
+                counters.add_pending(&read.tenant, now_ms, usage);
             }
             Some(read_reply::Kind::Usages(page)) => {
                 for row in &mut page.tenants {
