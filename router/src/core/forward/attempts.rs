@@ -4,7 +4,6 @@
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-use prost::Message as _;
 use ranch_platform::host;
 use ranch_platform::round_trip::is_distant;
 use ranch_proto::schema::{Overtaken, Request, read_request, reply, request};
@@ -13,8 +12,7 @@ use ranch_proto::{GroupId, NodeId, ShardError, Shards};
 use super::retries::{Retries, Step, too_old_at};
 use super::retry_policy::{RetryPolicy, Target};
 use super::{
-    BULK_BYTES_MIN, Forward, ForwardError, RECOVERY_TIME, RequestKind, body_of, jittered, order,
-    slow_attempts,
+    Forward, ForwardError, RECOVERY_TIME, RequestKind, body_of, jittered, order, slow_attempts,
 };
 use crate::core::accounting::tenant_loads;
 use crate::core::request::trace;
@@ -58,9 +56,11 @@ impl<S: Shards> Forward<S> {
         retries: &mut Retries,
     ) -> Result<Option<reply::Body>, ForwardError> {
         let group = GroupId(request.group);
-        let work = work_time(request) + self.bulk_time(request);
         trace::label(request);
         self.add_order(request, None);
+        let bulk_bytes = slow_attempts::bulk_bytes(request);
+        let is_slow = bulk_bytes.is_some() && is_distant(self.farthest_replica(group));
+        let work = work_time(request) + if is_slow { DISTANT_BULK_TIME } else { Duration::ZERO };
         let is_watch = matches!(&request.body, Some(request::Body::Read(read)) if read.is_watch());
         let _wait = (!is_watch).then(trace::Wait::for_node);
         let verdict = loop {
@@ -85,7 +85,7 @@ impl<S: Shards> Forward<S> {
             trace::begin_attempt(node);
             let outcome = match node {
                 Some(node) => self
-                    .attempt(node, request, retries.kind(), until, retries.deadline())
+                    .attempt(node, request, bulk_bytes, retries.kind(), until, retries.deadline())
                     .await
                     .inspect(|reply| self.note_applied(group, reply))
                     .inspect_err(|error| self.note(group, node, error)),
@@ -150,11 +150,12 @@ impl<S: Shards> Forward<S> {
         &self,
         node: NodeId,
         request: &Request,
+        bulk_bytes: Option<usize>,
         kind: RequestKind,
         until: Instant,
         deadline: Instant,
     ) -> Result<reply::Body, ShardError> {
-        if let Some(latest) = slow_attempts::latest_end(request, deadline) {
+        if let Some(latest) = slow_attempts::latest_end(request, bulk_bytes, deadline) {
             return Box::pin(self.slow_attempt(node, request, until, latest)).await;
         }
         if matches!(request.body, Some(request::Body::Command(_))) && !request.relay {
@@ -165,14 +166,6 @@ impl<S: Shards> Forward<S> {
             self.note_stale_read(GroupId(request.group), node, &outcome);
         }
         outcome
-    }
-
-    /// How long a request may take for a slow link between the sites of its group.
-    fn bulk_time(&self, request: &Request) -> Duration {
-        let is_slow = matches!(request.body, Some(request::Body::Command(_)))
-            && request.encoded_len() >= BULK_BYTES_MIN
-            && is_distant(self.farthest_replica(GroupId(request.group)));
-        if is_slow { DISTANT_BULK_TIME } else { Duration::ZERO }
     }
 
     /// The node to ask next: the leader that the last answer named, or a node that can relay to it;

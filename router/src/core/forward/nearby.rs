@@ -86,7 +86,7 @@ impl<S: Shards> Forward<S> {
         let node = self.nearby_replica(shard).filter(|node| !is_remote_leader(*node));
         let node = node.ok_or(ForwardError::Unavailable)?;
         let until = Instant::now() + TIMEOUT;
-        match self.attempt(node, &request, RequestKind::StaleRead, until, until).await {
+        match self.attempt(node, &request, None, RequestKind::StaleRead, until, until).await {
             Ok(reply::Body::Read(reply)) => Ok(reply),
             Ok(_) => Err(invalid_reply(shard)),
             Err(_) => Err(ForwardError::Unavailable),

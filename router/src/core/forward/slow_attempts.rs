@@ -22,18 +22,24 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 /// The slowest replication for which a command is awaited, in bytes per millisecond.
 const BYTES_PER_MS_MIN: u64 = 16;
 
+/// The size of the request's command, if it has a large one.
+pub(super) fn bulk_bytes(request: &Request) -> Option<usize> {
+    let Some(request::Body::Command(command)) = &request.body else { return None };
+    Some(command.encoded_len()).filter(|bytes| *bytes >= BULK_BYTES_MIN)
+}
+
 /// The time until which an attempt may continue, if it can be slow. A command is not proposed after
 /// its `deadline`, but its result may come later.
-pub(super) fn latest_end(request: &Request, deadline: Instant) -> Option<Instant> {
-    match &request.body {
-        Some(request::Body::Read(_)) if request.relay => Some(deadline),
-        Some(request::Body::Command(command)) => {
-            let bytes = Some(command.encoded_len()).filter(|bytes| *bytes >= BULK_BYTES_MIN)?;
-            let sending = Duration::from_millis(bytes as u64 / BYTES_PER_MS_MIN);
-            Some(deadline.max(Instant::now() + sending))
-        }
-        _ => None,
+pub(super) fn latest_end(
+    request: &Request,
+    bulk_bytes: Option<usize>,
+    deadline: Instant,
+) -> Option<Instant> {
+    if request.relay && matches!(request.body, Some(request::Body::Read(_))) {
+        return Some(deadline);
     }
+    let sending = Duration::from_millis(bulk_bytes? as u64 / BYTES_PER_MS_MIN);
+    Some(deadline.max(Instant::now() + sending))
 }
 
 /// A copy of `request` on which its node works until `latest`.
