@@ -76,7 +76,7 @@ impl RequestId {
     /// A new random id, as messages carry it.
     #[must_use]
     pub fn random_bytes() -> Bytes {
-        Bytes::copy_from_slice(&Self::random().0)
+        Bytes::from_owner(Self::random().0)
     }
 
     /// Converts bytes to an id; `None` unless there are 16.
