@@ -156,7 +156,7 @@ test('15 nodes and 256 shards, with problems and moves', { skip }, async () => {
   await page.getByText('This is the last known state.').waitFor();
 });
 
-test('charts follow the requests; a node is drained during a failover', { skip }, async () => {
+test('charts follow the requests; a drain ends during a failover', { skip }, async () => {
   const page = await open('', ranch.keys.admin);
   await page.getByText('run ranch backup DIR').waitFor();
   await until(async () => {
@@ -171,16 +171,16 @@ test('charts follow the requests; a node is drained during a failover', { skip }
   const { meta } = await admin('cluster');
   const name = `node${(meta.leader % 3) + 1}`;
   await press(page, `Drain ${name}`);
-  await page.locator('dialog').waitFor();
-  await ranch.kill(meta.leader);
-  await page.keyboard.press('Enter');
+  await answer(page, '');
   await told(page, name);
   await page
     .getByRole('row', { name: RegExp(name) })
     .getByText('draining')
     .waitFor();
   await press(page, `Undrain ${name}`);
-  await answer(page, '');
+  await page.locator('dialog').waitFor();
+  await ranch.kill(meta.leader);
+  await page.keyboard.press('Enter');
   await told(page, `${name} may lead again.`);
 
   // A node that is stopped does not return by itself.
