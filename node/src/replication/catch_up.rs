@@ -79,7 +79,7 @@ impl CatchUps {
         leader.progress.iter().filter_map(report).collect()
     }
 
-    /// Whether a member lacks entries, but only those of the last seconds.
+    /// Whether a member is behind by only a few seconds.
     pub(crate) fn keeps_pace(&self, group: GroupId, replica: u64) -> bool {
         self.0.lock().get(&(group.0, replica)).is_some_and(History::keeps_pace)
     }
