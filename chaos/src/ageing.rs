@@ -158,6 +158,7 @@ impl Year {
 
     async fn settle(&mut self) -> Result<String, HarnessError> {
         self.ranch.wait_cluster("all replicas", self.limit, Cluster::is_healthy).await?;
+        self.tenants.wait_for_expiry().await?;
         let mut finding = String::new();
         let settled = until("the files to shrink", self.limit, async || {
             let (live, (bytes, files)) =

@@ -261,12 +261,27 @@ impl Tenants {
     pub(super) async fn live_bytes(&mut self) -> Result<u64, HarnessError> {
         let mut bytes: u64 = self.ledger.values().flatten().map(|it| it.length).sum();
         for tenant in [ARCHIVE, AGENT].into_iter().chain(PHOTOGRAPHERS.map(|(tenant, _)| tenant)) {
-            let answer = self.send(tenant, Method::GET, "usage", Bytes::new(), &[]).await?;
-            let usage: Value = answer.parse("usage")?;
-            let count = |name: &str| usage["storage"][name].as_u64().unwrap_or(0);
-            bytes += count("history_bytes") + count("upload_bytes");
+            bytes += self.usage(tenant, &["history_bytes", "upload_bytes"]).await?;
         }
         Ok(bytes)
+    }
+
+    /// Waits until deleted photos have left the history. Only then can the nodes free their space.
+    pub(super) async fn wait_for_expiry(&mut self) -> Result<(), HarnessError> {
+        for (tenant, _) in PHOTOGRAPHERS {
+            until("deleted photos to leave the history", self.limit, async || {
+                (self.usage(tenant, &["history_bytes"]).await.ok()? < MIB).then_some(())
+            })
+            .await?;
+        }
+        Ok(())
+    }
+
+    /// The sum of some figures about a tenant's storage.
+    async fn usage(&mut self, tenant: &str, names: &[&str]) -> Result<u64, HarnessError> {
+        let answer = self.send(tenant, Method::GET, "usage", Bytes::new(), &[]).await?;
+        let usage: Value = answer.parse("usage")?;
+        Ok(names.iter().filter_map(|name| usage["storage"][name].as_u64()).sum())
     }
 
     /// Reads every file that was ever stored.
