@@ -41,7 +41,10 @@ pub fn replace_a_disk(machines: &Machines) {
             .is_string()
     );
     output_of(machines, "ranch3", WAIT_UNTIL_HEALTHY);
+    output_of(machines, "ranch3", "systemctl stop ranch-node");
     assert_fails(machines, "ranch2", "ranch certs revoke ranch3", "the name of two machines");
+    output_of(machines, "ranch3", "systemctl start ranch-node");
+    output_of(machines, "ranch3", WAIT_UNTIL_HEALTHY);
     // Leaderships may still be moving to the new node.
     let nodes = r#"(ranch status --json || true) | jq -j '.nodes[] | "\(.id) \(.name), "'"#;
     assert_eq!(output_of(machines, "ranch3", nodes), "2 ranch2, 4 ranch4, 5 ranch3, ");

@@ -8,7 +8,6 @@ use clap::Args;
 use ranch_cli::error::{CliError, CommandError};
 use ranch_cli::options::AdminArgs;
 use ranch_cli::output;
-use ranch_cli::restart::status::ClusterStatus;
 use ranch_config::members::{Member, Members};
 use ranch_http_client::Call;
 use ranch_net::tls::{CertFiles, CertificateId, certificates};
@@ -73,7 +72,7 @@ impl CommandError for ReusedName {}
 
 pub async fn run(args: &RevokeArgs) -> Result<(), CliError> {
     let machines = known_machines(&args.admin);
-    let named = find_machine(&machines, args).await?;
+    let named = find_machine(&machines, &args.certificate)?;
     let given = named.map_or(&args.certificate, |machine| &machine.key);
     let id = CertificateId::parse(given).map_or_else(|| read_id(Path::new(given)), Ok)?;
     let machine = machines.all.iter().find(|it| it.key == id.to_string());
@@ -104,26 +103,17 @@ pub async fn run(args: &RevokeArgs) -> Result<(), CliError> {
 }
 
 /// The machine with the given name. After a replacement, the operator may mean the previous owner.
-async fn find_machine<'a>(
-    machines: &'a Members,
-    args: &RevokeArgs,
-) -> Result<Option<&'a Member>, CliError> {
-    let name = &args.certificate;
+fn find_machine<'a>(machines: &'a Members, name: &str) -> Result<Option<&'a Member>, ReusedName> {
     // A removal or a recovery may have come first.
-    let named = machines.current().chain(machines.all.iter().rev()).find(|it| it.name == *name);
-    let had_name = |it: &&Member| {
-        (it.removed && it.name == *name) || it.name == format!("{name}-old{}", it.id)
-    };
-    let old = machines.all.iter().rfind(had_name);
-    if let (Some(new), Some(old)) = (named, old) {
-        let status = ClusterStatus::ask(&args.admin.http()?.0).await?;
-        // A successor that has just joined may not answer yet.
-        if !old.removed || status.node(name).is_some_and(|node| node.state != "down") {
-            let (name, old, key) = (name.clone(), old.key.clone(), new.key.clone());
-            return Err(ReusedName { name, old, key }.into());
+    let named = machines.current().chain(machines.all.iter().rev()).find(|it| it.name == name);
+    let had_name =
+        |it: &&Member| (it.removed && it.name == name) || it.name == format!("{name}-old{}", it.id);
+    match (named, machines.all.iter().rfind(had_name)) {
+        (Some(new), Some(old)) if new.id != old.id => {
+            Err(ReusedName { name: name.to_owned(), old: old.key.clone(), key: new.key.clone() })
         }
+        _ => Ok(named),
     }
-    Ok(named)
 }
 
 /// The members, if the command goes to this machine's cluster and that uses only machine keys.
