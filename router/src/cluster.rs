@@ -72,6 +72,7 @@ fn summarize(directory: &Directory, replies: &StatusReplies, distrust: &Distrust
             pid: reply.map(|reply| reply.pid),
             state: state(reply, distrust.contains_key(id)).to_owned(),
             duty: moves::duty(record).to_owned(),
+            revoked: directory.is_revoked_machine(&record.machine_key),
             version,
             commit,
             boot_id: reply.and_then(versions::boot_id),

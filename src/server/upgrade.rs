@@ -156,7 +156,8 @@ pub async fn run(args: UpgradeArgs) -> Result<(), CliError> {
     let routers: Vec<_> = args.routers.iter().map(machine).collect();
     if let Some(ssh) = args.ssh.as_ref().filter(|_| !args.dry_run) {
         let remote = Remote::new(ssh.clone(), &binary, args.wait_s);
-        for machine in status.nodes.iter().filter(|it| !skipped.contains(&it.id)).chain(&routers) {
+        let nodes = status.nodes.iter().filter(|it| !it.revoked && !skipped.contains(&it.id));
+        for machine in nodes.chain(&routers) {
             remote.settle(machine).await?;
         }
         // Those jobs may have let the cluster version rise.

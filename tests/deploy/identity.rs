@@ -153,6 +153,9 @@ fn a_stolen_machine_loses_its_keys_and_gets_no_new_secret_or_write() {
         assert!(run("ranch1", "ranch certs revoke ranch2 2>&1").contains("ranch2 --stolen"));
         fails("ranch status", "(ranch2) is revoked");
         fails("ranch certs revoke ranch3", "because ranch2 is revoked");
+        fails("ranch node restart --command false", "because ranch2 is revoked");
+        let upgrade = "ranch upgrade --binary $(command -v ranch) --skip ranch1,ranch3";
+        fails(&format!("{upgrade} --ssh 'false {{}}'"), "because ranch2 is revoked");
 
         // The command fails at its last step, which needs the CA.
         let hide_ca = "cd /var/lib/ranch/identity; mv ca.key hidden; trap 'mv hidden ca.key' EXIT";

@@ -160,6 +160,9 @@ pub struct Node {
     /// `replaced` if its replicas were rebuilt on other nodes because it was down for too long.
     #[serde(default)]
     pub duty: String,
+    /// Whether its machine key is revoked; absent if it is not.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub revoked: bool,
     /// The version of the binary that the node runs, or last ran.
     pub version: String,
     /// The cluster versions that it supports.

@@ -56,6 +56,8 @@ pub struct RestartArgs {
 pub enum RestartError {
     #[error("the ranch has no node {name}; `ranch status` lists the nodes. No node was stopped")]
     UnknownNode { name: String },
+    #[error("no node was stopped, because {name} is revoked: finish its replacement or removal")]
+    Revoked { name: String },
     #[error(
         "no node was stopped, because the ranch has a problem: {trouble}. Solve it first. To \
          insist, use `ranch node drain` with --force, and restart that node yourself"
@@ -114,6 +116,10 @@ impl Rolling<'_> {
             let status = ClusterStatus::ask(self.http).await?;
             let expected = || status.nodes.iter().filter(|node| !self.skipped.contains(&node.id));
             let mut nodes: Vec<_> = expected().filter(|it| is_selected(it)).cloned().collect();
+            // The operator's command must not log in to a machine that a thief may have.
+            if let Some(Node { name, .. }) = nodes.iter().find(|node| node.revoked) {
+                return Err(RestartError::Revoked { name: name.clone() }.into());
+            }
             // The node at which an earlier command has stopped comes first.
             nodes.sort_by_key(|it| (it.state != "down", it.state == "up", it.duty != "draining"));
             let count = |state| expected().filter(|node| node.state == state).count();
