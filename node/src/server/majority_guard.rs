@@ -255,6 +255,7 @@ impl Survey<'_> {
             _ if self.is_revoked(node) => "is revoked",
             None => "is down",
             Some(_) if exit == Exit::Removal => return None,
+            Some(status) if status.starting => "is starting",
             Some(status) if status.expects_stop && is_draining => "has just been drained",
             Some(status) if status.disk.is_some_and(|disk| disk.full) => "has a full disk",
             Some(_) if newest.is_some_and(is_behind) => "is catching up",
@@ -313,7 +314,9 @@ mod tests {
                 ..GroupStatus::default()
             };
             let (groups, expects_stop) = (vec![group(0), group(1)], state.ends_with("drained"));
-            statuses.insert(NodeId(id), NodeStatusReply { groups, expects_stop, ..<_>::default() });
+            let starting = state == "starting";
+            let status = NodeStatusReply { groups, expects_stop, starting, ..<_>::default() };
+            statuses.insert(NodeId(id), status);
             statuses.retain(|node, _| node.0 != id || state != "down");
         }
         for entity in entities {
@@ -339,6 +342,7 @@ mod tests {
             ("up up up down revoked", &all, "n4 is down and n5 is revoked"),
             ("up up up down", &[Drain, Revocation, Discard], "n4 is down"),
             ("up up drained", &[Drain, Revocation, Discard], "n3 has just been drained"),
+            ("up up starting", &[Drain, Revocation, Discard], "n3 is starting"),
             ("up up behind", &[Drain, Revocation, Discard], "n3 is catching up"),
             ("up up refilled", &[Drain, Revocation, Discard], "n3 is catching up"),
             ("up up divergent", &[Drain, Revocation, Discard], "shard 1 would have no majority"),
