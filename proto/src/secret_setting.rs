@@ -11,6 +11,8 @@ use crate::schema::{SecretSetting, SetSecret};
 
 /// The name of the notification settings.
 pub const NOTIFICATIONS: &str = "notifications";
+/// The name of the setting with the HTTPS CA, once that has been replaced.
+pub const HTTPS_CA_SETTING: &str = "https-ca";
 /// Maximum size of a value, in bytes.
 pub const VALUE_BYTES_MAX: usize = 128 << 10;
 /// Maximum length of a name, in bytes.

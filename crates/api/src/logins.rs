@@ -5,9 +5,6 @@ use ranch_proto::{backup, hex};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-/// The secret setting with the HTTPS CA, once that has been replaced.
-pub const HTTPS_CA_SETTING: &str = "https-ca";
-
 /// The response of `routers`.
 #[derive(Clone, Debug, Default, Deserialize, Serialize, ToSchema)]
 pub struct RouterList {

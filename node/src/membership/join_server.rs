@@ -16,6 +16,7 @@ use ranch_proto::schema::{
     JoinNode, JoinReply, JoinRequest, MetaResult, MetaStatus, NodeRecord, RanchSettings, Request,
     meta_command::Action, record, reply, request,
 };
+use ranch_proto::secret_setting::HTTPS_CA_SETTING;
 use ranch_proto::versions::SupportedVersions;
 use ranch_proto::{NodeId, ShardError};
 use tonic::Status;
@@ -79,11 +80,12 @@ impl JoinServer {
         let node = request.node.as_ref()?;
         let certs = CertFiles::new(self.cluster.links.options().security.machine_key()?.dir);
         let refusal = |refused| Some(JoinReply { refused, ..JoinReply::default() });
-        // Read before the checks, so that they see a revocation that has preceded this CA.
-        let read = |path| std::fs::read_to_string(path).ok();
-        let ca = read(certs.cert(CA_STEM)).zip(read(certs.key(CA_STEM)));
         // This node may not have applied a new token yet.
         self.freshness.catch_up().await.ok()?;
+        // Read before the checks, so that they see a revocation that has preceded this CA.
+        let read = |path| std::fs::read_to_string(path).ok();
+        let ca = stored_ca(&self.cluster.directory());
+        let ca = ca.or_else(|| read(certs.cert(CA_STEM)).zip(read(certs.key(CA_STEM))));
         let checked = check_enrolment(&self.cluster.directory(), node, &request.token);
         if let Err(reason) = self.check_key(node).and(checked) {
             return refusal(reason);
@@ -259,6 +261,13 @@ impl JoinServer {
         }
         Ok(old.id)
     }
+}
+
+/// The certificate and key of a replacement CA, which this machine's router may not have installed.
+fn stored_ca(directory: &Directory) -> Option<(String, String)> {
+    let setting = directory.secrets.get(HTTPS_CA_SETTING)?;
+    let ca: serde_json::Value = serde_json::from_slice(&setting.value).ok()?;
+    Some((ca["cert"].as_str()?.to_owned(), ca["key"].as_str()?.to_owned()))
 }
 
 /// Keeps strangers from causing log entries or outgoing connections. Apply checks the token again.

@@ -9,11 +9,11 @@ use std::io::ErrorKind;
 use std::path::Path;
 use std::time::Duration;
 
-use ranch_api::logins::HTTPS_CA_SETTING;
 use ranch_cli::error::CliError;
 use ranch_config::Config;
 use ranch_net::tls::{CA_STEM, CertFiles, Certificate, TlsError, certificates};
 use ranch_proto::directory::SharedDirectory;
+use ranch_proto::secret_setting::HTTPS_CA_SETTING;
 use rcgen::{Issuer, KeyPair};
 use serde::{Deserialize, Serialize};
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 use clap::Args;
 use futures_util::future::join_all;
 use ranch_api::admin::{Node, SecretChange};
-use ranch_api::logins::{HTTPS_CA_SETTING, KeyProof, ListedMachine, RouterList};
+use ranch_api::logins::{KeyProof, ListedMachine, RouterList};
 use ranch_cli::error::{CliError, CommandError};
 use ranch_cli::options::AdminArgs;
 use ranch_cli::{invitation, output};
@@ -15,6 +15,7 @@ use ranch_config::Config;
 use ranch_config::members::Members;
 use ranch_http_client::api::{self, admin};
 use ranch_http_client::{ClientError, Http, Trust};
+use ranch_proto::secret_setting::HTTPS_CA_SETTING;
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 

@@ -3,9 +3,8 @@
 use bytes::Bytes;
 use http::StatusCode;
 use ranch_api::admin::{SecretChange, SecretRevision, SecretValue};
-use ranch_api::logins::HTTPS_CA_SETTING;
 use ranch_proto::schema::{SetSecret, meta_command::Action, record::Entity};
-use ranch_proto::secret_setting::is_valid_name;
+use ranch_proto::secret_setting::{HTTPS_CA_SETTING, is_valid_name};
 
 use super::lifecycle::propose;
 use crate::core::describe::{Description, FLAG, Parameter, STRING, argument, json, query};
