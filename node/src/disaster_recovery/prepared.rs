@@ -9,11 +9,12 @@ use std::time::Duration;
 use std::{fs, io};
 
 use ranch_platform::atomic_file::sync_dir;
+use ranch_platform::{agreed_time, host};
 use ranch_proto::directory::Directory;
 use ranch_proto::schema::SurveyRequest;
 use serde::{Deserialize, Serialize};
 
-use super::witness::{Witness, machine_ms};
+use super::witness::Witness;
 use super::{Recovery, plan, survey};
 use crate::calls::now_ms;
 use crate::error::NodeError;
@@ -34,7 +35,7 @@ const INTERVAL: Duration = Duration::from_millis(300);
 #[serde(deny_unknown_fields)]
 pub(super) struct PreparedPlan {
     version: u32,
-    /// When the lost nodes were found silent, by [`machine_ms`].
+    /// When the lost nodes were found silent, by the machine's clock: `ranch recover` has no other.
     planned_ms: u64,
     lost: Vec<u32>,
     pub(super) survivors: Vec<u32>,
@@ -54,8 +55,10 @@ impl PreparedPlan {
         Self { version: VERSION, planned_ms, lost, survivors }
     }
 
-    fn age_ms(&self) -> u64 {
-        machine_ms().abs_diff(self.planned_ms)
+    /// The plan is older than the process, even if the clock has been set back.
+    fn age_ms(&self, witness: &Witness) -> u64 {
+        let shown_ms = (agreed_time::machine_time().as_millis() as u64).abs_diff(self.planned_ms);
+        shown_ms.max(host::uptime_ms().saturating_sub(witness.started_ms))
     }
 
     /// The plan in the data directory `dir`. An unreadable plan is logged, and has no effect.
@@ -122,7 +125,7 @@ pub(super) async fn decide(recovery: &Recovery) {
 }
 
 async fn check(recovery: &Recovery, prepared: &PreparedPlan) -> Finding {
-    let age_ms = prepared.age_ms();
+    let age_ms = prepared.age_ms(&recovery.witness);
     if age_ms > PLAN_LIFETIME_MINUTES * 60_000 {
         return Finding::Refuted(format!(
             "the plan is older than {PLAN_LIFETIME_MINUTES} minutes; if the nodes are still lost, \
@@ -163,7 +166,7 @@ async fn check(recovery: &Recovery, prepared: &PreparedPlan) -> Finding {
 /// After a crash between the two steps, the node has neither plan nor fence, which is safe.
 fn take_effect(recovery: &Recovery, plan: &PreparedPlan) -> Result<(), NodeError> {
     if PreparedPlan::remove(&recovery.storage.dir)? {
-        let planned_ms = now_ms().saturating_sub(plan.age_ms());
+        let planned_ms = now_ms().saturating_sub(plan.age_ms(&recovery.witness));
         let lost = plan.lost.iter().map(|node| (*node, planned_ms));
         recovery.fence.add(lost, &plan.survivors)?;
         recovery.fence.disconnect(&recovery.cluster.links);

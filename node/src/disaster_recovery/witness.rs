@@ -8,7 +8,7 @@ use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use parking_lot::Mutex;
-use ranch_platform::agreed_time;
+use ranch_platform::host;
 use ranch_proto::ShardError;
 use ranch_proto::schema::{ProbeRequest, RecoveryStatus, WatchRequest};
 use serde::{Deserialize, Serialize};
@@ -20,7 +20,7 @@ use crate::storage::identity::replace_file;
 
 const FILE: &str = "served.toml";
 /// Milliseconds by which a message can be late, and so seem to be from after a plan.
-const DELAY_MAX_MS: u64 = 500;
+const DELAY_MAX_MS: i64 = 500;
 /// Milliseconds after the last sign of a split at which it counts as resolved. Nodes probe each
 /// other every two seconds.
 const SPLIT_TIMEOUT_MS: u64 = 8_000;
@@ -28,6 +28,8 @@ const SPLIT_TIMEOUT_MS: u64 = 8_000;
 #[derive(Default)]
 pub(crate) struct Witness {
     state: Mutex<State>,
+    /// The machine's uptime when this node started.
+    pub(super) started_ms: u64,
     /// When a group of this node last had a majority, as far as this node knows; 0 for never.
     served_ms: AtomicU64,
     /// When this node last completed a client's write; 0 for never.
@@ -39,8 +41,8 @@ pub(crate) struct Witness {
 #[derive(Default)]
 struct State {
     /// When each node last ran, by node and by the process that says so: a router's `boot`, or 0.
-    /// Uses [`machine_ms`].
-    seen_ms: BTreeMap<(u32, u64), u64>,
+    /// Uses [`uptime_before`].
+    seen_ms: BTreeMap<(u32, u64), i64>,
     /// The lost nodes of the plan that is prepared on this node.
     prepared: Vec<u32>,
     waits_for: String,
@@ -63,6 +65,7 @@ impl Witness {
         let stored: Served = toml::from_slice(&bytes).unwrap_or_default();
         Self {
             state: Mutex::new(State { stored, ..State::default() }),
+            started_ms: host::uptime_ms(),
             served_ms: stored.served_ms.into(),
             wrote_ms: stored.wrote_ms.into(),
             rival_ms: AtomicU64::default(),
@@ -90,7 +93,7 @@ impl Witness {
 
     /// Records a message from a node.
     pub(crate) fn note_node(&self, node: u32) {
-        self.state.lock().seen_ms.insert((node, 0), machine_ms());
+        self.state.lock().seen_ms.insert((node, 0), uptime_before(0));
     }
 
     /// Records when a router last heard from the lost nodes of a prepared plan. Each request
@@ -100,14 +103,14 @@ impl Witness {
         let mut state = self.state.lock();
         for (&node, &age_ms) in &request.followed_ms_ago {
             if state.prepared.contains(&node) {
-                state.seen_ms.insert((node, router.boot), machine_ms().saturating_sub(age_ms));
+                state.seen_ms.insert((node, router.boot), uptime_before(age_ms));
             }
         }
     }
 
     /// Whether a node is known to have run in the last `age_ms` milliseconds.
     pub(super) fn has_seen(&self, node: u32, age_ms: u64) -> bool {
-        let after_ms = machine_ms().saturating_sub(age_ms) + DELAY_MAX_MS;
+        let after_ms = uptime_before(age_ms) + DELAY_MAX_MS;
         let state = self.state.lock();
         state.seen_ms.range((node, 0)..=(node, u64::MAX)).any(|(_, seen_ms)| *seen_ms > after_ms)
     }
@@ -179,10 +182,9 @@ impl Witness {
     }
 }
 
-/// The clock for a plan's age. `ranch recover` has no other, and the agreed time can jump soon
-/// after the node starts.
-pub(super) fn machine_ms() -> u64 {
-    agreed_time::machine_time().as_millis() as u64
+/// The machine's uptime `age_ms` ago, which is negative before its boot. The time of day can jump.
+fn uptime_before(age_ms: u64) -> i64 {
+    host::uptime_ms().cast_signed().saturating_sub_unsigned(age_ms)
 }
 
 pub(super) fn is_recent(at_ms: u64) -> bool {
