@@ -197,6 +197,15 @@ fn a_stolen_machine_loses_its_keys_and_gets_no_new_secret_or_write() {
         let repeat =
             format!("{FORGET_THE_JOIN}; {join} --no-start --config ranch.toml --data-dir .");
         assert_fails(machines, "ranch2", &repeat, "has the key of node");
+
+        // A join names no revoked router, and gets a CA that its member has yet to install.
+        run("ranch3", "systemctl stop ranch-router");
+        run("ranch1", "ranch certs replace-ca");
+        let join = join_command(machines, "ranch1").replace("join ranch1", "join ranch3");
+        let printed = run("ranch4", &format!("{join} --no-start 2>&1"));
+        assert!(printed.contains("13:1337") && !printed.contains("12:1337"), "{printed}");
+        let ca = "cat /var/lib/ranch/identity/ca.crt";
+        assert_eq!(run("ranch1", ca), run("ranch4", ca));
     });
 }
 

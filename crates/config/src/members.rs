@@ -55,9 +55,10 @@ impl Members {
     #[must_use]
     pub fn of(directory: &Directory) -> Self {
         let mut members = Self { all: directory.nodes.values().map(Member::from).collect() };
-        for member in &mut members.all {
-            member.revoked =
-                directory.is_revoked_machine(&member.key) && shuts_out_revoked(directory);
+        for member in members.all.iter_mut().filter(|it| directory.is_revoked_machine(&it.key)) {
+            member.revoked = shuts_out_revoked(directory);
+            // Printed login commands must not list its router.
+            member.router_url.clear();
         }
         let removed = directory.removed_nodes.values().filter(|it| !it.machine_key.is_empty());
         members.merge(removed.map(|node| Member {

@@ -47,14 +47,8 @@ impl UpdateMembers {
         members
     }
 
-    /// Omits revoked machines' routers, because printed login commands list the others.
     fn recorded(&self) -> Members {
-        let directory = self.cluster.directory();
-        let mut members = Members::of(&directory);
-        for member in members.all.iter_mut().filter(|it| directory.is_revoked_machine(&it.key)) {
-            member.router_url.clear();
-        }
-        members
+        Members::of(&self.cluster.directory())
     }
 }
 
