@@ -13,11 +13,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ranch_api::tenants_file::{FileContents, FileKey, Quota};
+use ranch_api::tenants_file::{FileContents, FileKey, FileTenant, Quota};
 use ranch_proto::Directory;
 use ranch_proto::api_key::KeyHash;
 use ranch_proto::hex;
-use ranch_proto::schema::{FileEntry, FileState};
+use ranch_proto::schema::{FileEntry, FileState, TenantRecord};
 use xxhash_rust::xxh3::xxh3_128;
 
 /// Maximum states of an entry. The first is the operator's edit and is never dropped.
@@ -150,6 +150,18 @@ pub(super) fn edits(
         }
     }
     edits
+}
+
+/// Whether a tenant comes from a backup, and no file has taken it over yet.
+pub(super) const fn is_newly_restored(tenant: &TenantRecord) -> bool {
+    tenant.restored.is_some() && !tenant.from_file
+}
+
+/// The edit that applies an entry to a restored tenant. It never enables the tenant, because a
+/// read-only file may have missed that an administrator has disabled it.
+pub(super) fn after_restore(entry: &FileTenant) -> Edit {
+    let (enabled, home_zone) = (entry.enabled.filter(|it| !it), entry.home_zone.is_some());
+    Edit { enabled, quota: true, keys: true, home_zone, ..Edit::default() }
 }
 
 fn is_equivalent(one: &FileState, other: &FileState) -> bool {

@@ -89,8 +89,8 @@ fn check_removals(
     });
     let missing = plan.changes.iter().filter(|change| change.kind == Kind::Disables);
     let disabled = disabled_entries.count() + missing.count();
-    let tenants = directory.tenants.values().filter(|current| current.from_file && current.enabled);
-    let tenants = tenants.count().max(disabled);
+    let is_listed = |it: &TenantRecord| it.from_file || edits.by_id.contains_key(&it.id);
+    let tenants = directory.tenants.values().filter(|it| it.enabled && is_listed(it)).count();
     if contents.confirmed || tenants < MANY || disabled * 2 <= tenants {
         return Ok(());
     }

@@ -15,6 +15,7 @@ use ranch_proto::api_key::KeyHash;
 use ranch_proto::schema::{Role, TenantRecord};
 use serde_json::{Map, Value, json};
 
+use super::edits::is_newly_restored;
 use crate::core::metadata::tenant_records::data_dir;
 
 /// Generations of the tenants when a file and the directory last agreed.
@@ -170,7 +171,8 @@ impl<'a> Render<'a> {
     /// Updates the settings of an entry. A field that is absent stays absent, unless the entry
     /// would then give a disabled tenant access to a cluster that is set up from this file.
     fn update_settings(&mut self, element: &mut Map<String, Value>, id: &str) {
-        let Some(known) = self.directory.tenants.get(id) else { return };
+        let known = self.directory.tenants.get(id).filter(|it| !is_newly_restored(it));
+        let Some(known) = known else { return };
         if let Some(current) = element.get_mut("quota_mb") {
             #[allow(clippy::cast_sign_loss)] // it was read as a quota before
             let bytes = current.as_f64().map(|mb| (mb * MB).round() as u64);
@@ -216,6 +218,7 @@ impl<'a> Render<'a> {
         let Some(hash) = key.hash(self.directory) else { return false };
         let known = self.directory.key_by_hash(&hash);
         known.is_none_or(|known| known.revoked || known.tenant != id)
+            && self.directory.tenants.get(id).is_none_or(|it| !is_newly_restored(it))
     }
 
     /// Hashes of a tenant's valid keys: first those that may write, then those from a file, then

@@ -15,7 +15,9 @@ use ranch_proto::schema::{FileEntry, TenantRecord};
 use ranch_proto::{Directory, Shards, hex};
 
 use super::apply::{apply, execute_all, record};
-use super::edits::{Edits, States, after_edit, after_write_back, edits, states};
+use super::edits::{
+    Edits, States, after_edit, after_restore, after_write_back, edits, is_newly_restored, states,
+};
 use super::plan::{Change, Kind, key_marks, patch};
 use super::render::{Generations, render};
 use super::sidecar::{LockedSidecar, Sidecar, digest, hidden_sibling};
@@ -139,9 +141,16 @@ impl<S: Shards> Synchronizer<S> {
             let states = states(&directory, &contents, before.as_ref());
             let edited = edited || before.as_ref().is_some_and(|it| has_new_zones(it, &states));
             let edits = edited.then(|| edits(&directory, before.as_ref(), &states, changed_ms));
-            ReadFile { text, changed_ms, edited, states, edits: edits.unwrap_or_default() }
+            let mut edits = edits.unwrap_or_default();
+            for entry in &contents.tenants {
+                let known = directory.tenants.get(&entry.id).filter(|it| !it.is_restoring());
+                if known.is_some_and(|it| self.awaits_entry(&directory, &states, it)) {
+                    edits.by_id.entry(entry.id.clone()).or_insert_with(|| after_restore(entry));
+                }
+            }
+            ReadFile { text, changed_ms, edited, states, edits }
         };
-        let mut summary = if read.edited {
+        let mut summary = if read.edited || !read.edits.by_id.is_empty() {
             apply(&self.shards, &self.forward, &contents, &read.edits).await?
         } else {
             Summary { unchanged: contents.tenants.len(), ..Summary::default() }
@@ -155,6 +164,15 @@ impl<S: Shards> Synchronizer<S> {
         let rejected = contents.rejected.iter().map(|rejected| rejected.error.to_string());
         summary.rejected.extend(rejected);
         Ok(summary)
+    }
+
+    /// Whether the file has an entry that has yet to be applied to a restored tenant, because the
+    /// backup may lack its edits. Outdated entries and those of a predecessor do not count.
+    fn awaits_entry(&self, directory: &Directory, read: &States, tenant: &TenantRecord) -> bool {
+        let latest = || directory.file_entries.get(&tenant.id)?.states.last();
+        is_newly_restored(tenant)
+            && read.get(&tenant.id).is_some_and(|state| latest().is_none_or(|it| it == state))
+            && self.generations.get(&tenant.id).is_none_or(|it| *it == tenant.generation)
     }
 
     /// The text of the file, and whether it had to be created. If the file has existed and is gone,
@@ -205,7 +223,7 @@ impl<S: Shards> Synchronizer<S> {
         };
         record(&self.shards, &self.forward, entries).await?;
         self.is_behind = false;
-        let (mut text, mut states) = (read.text, read.states);
+        let (mut text, mut states) = (read.text, read.states.clone());
         if let Some(new_text) = new_text {
             match self.write(sidecar, &text, &new_text) {
                 // Somebody has just saved the file. That edit takes precedence.
@@ -224,7 +242,7 @@ impl<S: Shards> Synchronizer<S> {
                 }
             }
         }
-        self.mark(&states).await?;
+        self.mark(&read.states, &states).await?;
         self.generations = generations;
         self.generations.retain(|id, _| states.contains_key(id));
         let cluster = cluster(&self.shards.directory().read());
@@ -280,11 +298,12 @@ impl<S: Shards> Synchronizer<S> {
 
     /// Marks the tenants of the file in the directory, so that removing an entry disables its
     /// tenant.
-    async fn mark(&self, states: &States) -> Result<(), TenantsFileError> {
+    async fn mark(&self, read: &States, states: &States) -> Result<(), TenantsFileError> {
         let changes: Vec<Change> = {
             let directory = self.shards.directory().read();
             let listed = states.keys().filter_map(|id| directory.tenants.get(id));
             let unmarked = listed.filter(|known| !known.from_file && !known.purging);
+            let unmarked = unmarked.filter(|known| !self.awaits_entry(&directory, read, known));
             let mark = |known: &TenantRecord| {
                 let values = TenantRecord { from_file: true, ..TenantRecord::default() };
                 let commands = vec![patch(&known.id, &[Field::FromFile], values)];

@@ -6,7 +6,11 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use http::Method;
+use ranch_memory_shards::apply_to_directory;
 use ranch_platform::host::processor_time;
+use ranch_proto::schema::{
+    FinishRestore, KeyRecord, RestoreTenant, RestoredFrom, Role, TenantRecord, meta_command::Action,
+};
 use ranch_proto::{Directory, Shards};
 use ranch_router::{Options, TenantsFile, TenantsFileError};
 use serde_json::{Value, json};
@@ -268,6 +272,36 @@ async fn a_key_replaced_in_the_file_is_revoked() {
     place.write(&text);
     router.client(ADMIN).post("/api/v2/reload", "").await;
     router.client("first-key-of-new").get("/api/v2/select").await.is(200, "");
+}
+
+#[tokio::test]
+async fn an_entry_applies_to_a_tenant_that_is_restored_later() {
+    let entry = json!({"id": "eve", "api_key_hash": null, "quota_mb": 1, "enabled": false});
+    let place = FileDirectory::with(&json!({"tenants": [entry]}).to_string());
+    let shards = new_shards();
+    let file = follow(&shards, &place.path()).await;
+    let run = |action| apply_to_directory(&mut shards.directory().write(), Some(action), 1).reason;
+    let restored =
+        Some(RestoredFrom { backup: vec![9; 32].into(), enabled: true, complete: false });
+    let tenant = Some(TenantRecord { id: "eve".into(), restored, ..<_>::default() });
+    let keys = vec![KeyRecord {
+        hash: vec![8; 32].into(),
+        key_id: "dropped".into(),
+        tenant: "eve".into(),
+        role: Role::ReadWrite.into(),
+        from_file: true,
+        ..<_>::default()
+    }];
+    assert_eq!(run(Action::RestoreTenant(RestoreTenant { tenant, keys, ..<_>::default() })), "");
+    file.reload().await.unwrap();
+    let generation = shards.directory().read().tenants["eve"].generation;
+    assert_eq!(run(Action::FinishRestore(FinishRestore { id: "eve".into(), generation })), "");
+    file.reload().await.unwrap();
+    let directory = shards.directory().read();
+    let eve = &directory.tenants["eve"];
+    assert_eq!((eve.enabled, eve.quota_bytes, eve.from_file), (false, Some(1 << 20), true));
+    assert_eq!(directory.keys_of("eve").count(), 0);
+    assert_eq!(place.json()["tenants"][0], entry);
 }
 
 #[tokio::test]
