@@ -115,7 +115,7 @@ pub(super) fn plan(
         Request::SetTenant(put) => tenants::set(directory, put, stamp_ms),
         Request::AddKey(key) => keys::add_key(directory, key, stamp_ms),
         Request::RemoveKey(remove) => keys::remove_key(directory, &remove, stamp_ms),
-        Request::ReplaceKey(request) => keys::replace_key(directory, &request),
+        Request::ReplaceKey(request) => keys::replace_key(directory, &request, stamp_ms),
         Request::MarkFileKey(hash) => keys::mark_from_file(directory, &hash),
         Request::AddGrant(request) => grants::add(directory, &request, stamp_ms),
         Request::RenewGrant(request) => grants::renew(directory, &request, stamp_ms),

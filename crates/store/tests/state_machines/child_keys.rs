@@ -260,6 +260,9 @@ fn a_successor_must_allow_all_that_the_descendants_may_do() {
     let mut ended = meta.run(remove(OTHER, false)).descendants;
     ended.sort();
     assert_eq!(ended, ["10", "11", "12", "20"]);
+    meta.accepted(Action::AddKey(KeyRecord { expires_ms: Some(1), ..numbered(7) }));
+    let (tenant, key_id, successor) = ("will".into(), "5".into(), "7".into());
+    meta.refused(Action::ReplaceKey(ReplaceKey { tenant, key_id, successor }));
 }
 
 #[test]

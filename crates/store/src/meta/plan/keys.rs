@@ -82,7 +82,11 @@ pub(super) fn mark_from_file(directory: &Directory, hash: &[u8]) -> Result<Plan,
 }
 
 /// Revokes a tenant's key, and gives its children to an operator's key that allows as much.
-pub(super) fn replace_key(directory: &Directory, request: &ReplaceKey) -> Result<Plan, Refusal> {
+pub(super) fn replace_key(
+    directory: &Directory,
+    request: &ReplaceKey,
+    stamp_ms: u64,
+) -> Result<Plan, Refusal> {
     check_version(directory)?;
     let ReplaceKey { tenant, key_id, successor } = request;
     let key = find_key(directory, tenant, key_id)?;
@@ -92,10 +96,10 @@ pub(super) fn replace_key(directory: &Directory, request: &ReplaceKey) -> Result
         let may_manage = heir.is_manager() || !key.is_manager();
         !tenant.is_empty() && is_other && may_manage && (is_equal || heir.role() == Role::ReadWrite)
     });
-    let heir = heir.ok_or_else(|| {
+    let heir = heir.filter(|heir| heir.is_valid_at(stamp_ms)).ok_or_else(|| {
         Refusal::exists(
-            "the successor must be another key that an operator has added to this tenant, with \
-             the same role, scope and right to manage keys, or without any restriction",
+            "the successor must be another valid key that an operator has added to this tenant, \
+             with the same role, scope and right to manage keys, or without any restriction",
         )
     })?;
     let mut plan = Plan::single(child_keys::revocation(key));
