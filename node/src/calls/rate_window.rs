@@ -40,6 +40,11 @@ impl RateWindow {
         self.rate_per_s.to_bits() == rate_per_s.to_bits()
     }
 
+    /// Maximum time for which a call counts, in milliseconds.
+    pub(super) fn length_ms(&self) -> u64 {
+        (self.slot_ms * self.slots.len() as f64) as u64
+    }
+
     /// Counts a call, or returns the number of milliseconds until one is admitted.
     pub(super) fn admit(&mut self, now_ms: u64) -> Result<(), u32> {
         self.move_to((now_ms as f64 / self.slot_ms) as u64);

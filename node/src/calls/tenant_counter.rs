@@ -8,7 +8,7 @@ use ranch_proto::schema::{CallMethod, MethodCalls, Usage};
 use super::CallLimits;
 use super::rate_window::RateWindow;
 
-/// Time for which an idle counter of a tenant with limits is kept. Longer than any rate window.
+/// Minimum time for which an idle counter of a tenant with limits is kept.
 const KEEP_MS: u64 = 60_000;
 
 /// The calls of one tenant.
@@ -125,7 +125,8 @@ impl TenantCounter {
 
     pub(super) fn is_needed(&self, now_ms: u64) -> bool {
         let limited = self.today.is_some() || self.window.is_some();
-        limited && now_ms.saturating_sub(self.last_call_ms) < KEEP_MS
+        let keep_ms = self.window.as_deref().map_or(0, RateWindow::length_ms).max(KEEP_MS);
+        limited && now_ms.saturating_sub(self.last_call_ms) < keep_ms
     }
 
     pub(super) fn correct(&mut self, written_today: u64) {
@@ -218,5 +219,8 @@ mod tests {
         assert!(!counter.is_needed(NOON));
         assert!(counter.record(INSERT, per_day(5), NOON, || 0).is_ok());
         assert!(counter.is_needed(NOON) && !counter.is_needed(NOON + KEEP_MS));
+        let slow = CallLimits { rate_per_s: Some(0.001), ..CallLimits::default() };
+        assert!(counter.record(INSERT, slow, NOON, || 0).is_ok());
+        assert!(counter.is_needed(NOON + 1_000_000) && !counter.is_needed(NOON + 1_100_000));
     }
 }
