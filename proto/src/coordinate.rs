@@ -47,9 +47,6 @@ pub enum Coordinate {
     Path(PathCoordinate),
 }
 
-/// Enough bytes for most printed numeric coordinates.
-const NUMERIC_BYTES_USUAL: usize = 32;
-
 const MARK_HINT: &str = "; a path of numbers begins with ./";
 
 /// A text that is not a coordinate.
@@ -253,13 +250,7 @@ impl Coordinate {
     #[must_use]
     pub fn namespaced(&self, tenant: &str) -> String {
         match self {
-            Self::Numeric(components) => {
-                let mut text = String::with_capacity(tenant.len() + NUMERIC_BYTES_USUAL);
-                text.extend([tenant, "."]);
-                // Writing to a String cannot fail.
-                let _ = write_numeric(components, &mut text);
-                text
-            }
+            Self::Numeric(_) => format!("{tenant}.{self}"),
             Self::Named(named) => format!("{tenant}.{}", named.in_arms()),
             Self::Path(path) => format!("{tenant}.1.1/{path}"),
         }
@@ -285,19 +276,17 @@ impl PartialOrd for Coordinate {
 impl fmt::Display for Coordinate {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Numeric(components) => write_numeric(components, f),
+            Self::Numeric(components) => {
+                let separators = ["", ".", ".", "/", ".", ".", "/", ".", "."];
+                separators
+                    .iter()
+                    .zip(components)
+                    .try_for_each(|(s, number)| write!(f, "{s}{number}"))
+            }
             Self::Named(named) => named.fmt(f),
             Self::Path(path) => path.fmt(f),
         }
     }
-}
-
-fn write_numeric(components: &[u32; 9], text: &mut impl fmt::Write) -> fmt::Result {
-    let separators = ["", ".", ".", "/", ".", ".", "/", ".", "."];
-    separators.iter().zip(components).try_for_each(|(separator, number)| {
-        text.write_str(separator)?;
-        text.write_str(itoa::Buffer::new().format(*number))
-    })
 }
 
 impl FromStr for Coordinate {

@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 use std::pin::pin;
 use std::sync::Arc;
+use std::time::Instant;
 
 use bytes::Bytes;
 use futures_util::future::OptionFuture;
@@ -94,7 +95,7 @@ impl connection::Handler for Router {
 
 /// Handles one request. An error becomes a response, too.
 async fn respond(router: &Router, peer: Peer, slot: &Slot, request: Request<Incoming>) -> Response {
-    let (app, started) = (&router.app, request.body().arrived());
+    let (app, started) = (&router.app, Instant::now());
     let id = request_log::id_of(request.headers());
     let (parts, body) = request.into_parts();
     let target = router.routes.find(parts.uri.path());

@@ -4,7 +4,7 @@
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
 use http::HeaderMap;
@@ -70,11 +70,6 @@ impl Incoming {
 
     pub fn sender(&self) -> Sender {
         self.sender.clone()
-    }
-
-    /// When the request's head was read.
-    pub fn arrived(&self) -> Instant {
-        self.sender.arrived
     }
 
     /// Marks the frames as gzip. The size hint then refers to the decoded bytes.

@@ -21,7 +21,7 @@ use ranch_platform::host::TcpStream;
 use tokio::time::Instant;
 
 use crate::http::body::Incoming;
-use crate::http::client_timeouts::{Activity, DeadlineStream, InFlight, Timeouts};
+use crate::http::client_timeouts::{Activity, DeadlineStream, Timeouts};
 use crate::http::connection_limit::Slot;
 use crate::http::cors::Cors;
 use crate::http::https::HttpsFiles;
@@ -154,19 +154,42 @@ impl Protocol {
         let is_local = address.is_some_and(|address| address.is_loopback());
         let peer = Peer { connection: number, address, is_local };
         let pauses = Arc::clone(&self.pauses);
-        let connection = Arc::new(sender::Connection {
+        let client = Arc::new(sender::Connection {
             activity: Arc::clone(&activity),
             pauses,
             earlier_pauses,
         });
-        let ending = Arc::clone(&self.ending);
-        let client =
-            Arc::new(Client { peer, connection, slot: Arc::clone(&slot), handler, ending });
-        // Keep this closure tiny. If it is inlined, hyper builds the future in place instead of
-        // copying its 10 KB.
+        let (slot_of_requests, ending) = (Arc::clone(&slot), Arc::clone(&self.ending));
         let service = service_fn(move |request: Request<hyper::body::Incoming>| {
-            let (client, in_flight, arrived) = client.begin(request.version());
-            client.respond(request, in_flight, arrived)
+            let multiplexed = request.version() == Version::HTTP_2;
+            let in_flight = client.activity.begin(multiplexed);
+            let sender =
+                Sender { connection: Arc::clone(&client), arrived: std::time::Instant::now() };
+            let (handler, activity) = (Arc::clone(&handler), Arc::clone(&client.activity));
+            let (slot, ending) = (Arc::clone(&slot_of_requests), Arc::clone(&ending));
+            async move {
+                if multiplexed {
+                    // Lets hyper drop a request whose reset has arrived together with it.
+                    tokio::task::yield_now().await;
+                }
+                // A client that sends `Expect` sends its body only if it is told to.
+                let may_read_rest = !multiplexed && !request.headers().contains_key(EXPECT);
+                let (head, body) = request.into_parts();
+                let (body, rest) = Incoming::new(body, sender);
+                let request = Request::from_parts(head, body);
+                let mut response = pin!(handler.respond(peer, &slot, request)).await;
+                let is_read = rest.discard(may_read_rest).await;
+                if !is_read {
+                    activity.leave_unread();
+                }
+                // Without this header, a client may send its next request on a connection that
+                // hyper is about to close.
+                if !multiplexed && (!is_read || activity.must_close() || ending.load(Relaxed)) {
+                    response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
+                }
+                response::begin(&mut response, in_flight);
+                Ok::<_, Infallible>(response)
+            }
         });
         let guarded =
             DeadlineStream::new(stream, since, activity, Arc::clone(&slot), self.timeouts.clone());
@@ -181,56 +204,6 @@ impl Protocol {
             // The client or a deadline ended it; nothing is wrong with the cluster.
             tracing::debug!(number, %error, "a connection ended early");
         }
-    }
-}
-
-/// What the requests of one connection share.
-struct Client<H> {
-    peer: Peer,
-    connection: Arc<sender::Connection>,
-    slot: Arc<Slot>,
-    handler: Arc<H>,
-    ending: Arc<AtomicBool>,
-}
-
-impl<H: Handler> Client<H> {
-    /// Records that the head of a request has been read.
-    #[inline(never)]
-    fn begin(self: &Arc<Self>, version: Version) -> (Arc<Self>, InFlight, std::time::Instant) {
-        let in_flight = self.connection.activity.begin(version == Version::HTTP_2);
-        (Arc::clone(self), in_flight, std::time::Instant::now())
-    }
-
-    async fn respond(
-        self: Arc<Self>,
-        request: Request<hyper::body::Incoming>,
-        in_flight: InFlight,
-        arrived: std::time::Instant,
-    ) -> Result<Response, Infallible> {
-        let Self { peer, connection, slot, handler, ending } = &*self;
-        let (multiplexed, activity) = (request.version() == Version::HTTP_2, &connection.activity);
-        if multiplexed {
-            // Lets hyper drop a request whose reset has arrived together with it.
-            tokio::task::yield_now().await;
-        }
-        // A client that sends `Expect` sends its body only if it is told to.
-        let may_read_rest = !multiplexed && !request.headers().contains_key(EXPECT);
-        let (head, body) = request.into_parts();
-        let sender = Sender { connection: Arc::clone(connection), arrived };
-        let (body, rest) = Incoming::new(body, sender);
-        let request = Request::from_parts(head, body);
-        let mut response = pin!(handler.respond(*peer, slot, request)).await;
-        let is_read = rest.discard(may_read_rest).await;
-        if !is_read {
-            activity.leave_unread();
-        }
-        // Without this header, a client may send its next request on a connection that hyper is
-        // about to close.
-        if !multiplexed && (!is_read || activity.must_close() || ending.load(Relaxed)) {
-            response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
-        }
-        response::begin(&mut response, in_flight);
-        Ok(response)
     }
 }
 

@@ -125,7 +125,7 @@ mod tests {
         let request = Request { group, body: Some(body), ..Request::default() };
         let frame = Frame { id: 1, body: Some(frame::Body::Request(request)) };
         let (mut message, mut packed) = (vec![0; 4], Vec::new());
-        encode_frame(&frame, prost::Message::encoded_len(&frame), &mut message);
+        encode_frame(&frame, &mut message);
         ranch_compression::mixed::pack(&message, &find_spans(&frame, &message, 4), &mut packed);
         packed.len()
     }

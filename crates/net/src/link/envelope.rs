@@ -4,9 +4,7 @@
 //! as a whole could take gigabytes.
 
 use bytes::{Buf, BufMut, Bytes};
-use prost::encoding::{
-    DecodeContext, WireType, decode_key, encode_key, encode_varint, message, skip_field,
-};
+use prost::encoding::{DecodeContext, WireType, decode_key, message, skip_field};
 use prost::{DecodeError, Message};
 use ranch_proto::schema::{Frame, Hello, frame};
 
@@ -40,12 +38,9 @@ impl Envelope {
     }
 }
 
-/// Appends a frame to an encoded envelope. `bytes` must be the frame's encoded length.
-pub(super) fn encode_frame(frame: &Frame, bytes: usize, envelope: &mut Vec<u8>) {
-    debug_assert_eq!(bytes, frame.encoded_len());
-    encode_key(FRAMES_TAG, WireType::LengthDelimited, envelope);
-    encode_varint(bytes as u64, envelope);
-    frame.encode_raw(envelope);
+/// Appends a frame to an encoded envelope.
+pub(super) fn encode_frame(frame: &Frame, envelope: &mut Vec<u8>) {
+    message::encode(FRAMES_TAG, frame, envelope);
 }
 
 fn decode_frame(rest: &mut Bytes) -> Result<Option<Frame>, DecodeError> {

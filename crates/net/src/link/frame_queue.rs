@@ -48,7 +48,7 @@ const INTERNAL_FRAMES_MAX: usize = 16_384;
 pub struct Outgoing {
     flow: Flow,
     bytes: usize,
-    frame: Box<Frame>,
+    pub(super) frame: Box<Frame>,
 }
 
 /// Error for a frame that exceeds the size limit of every peer.
@@ -358,15 +358,14 @@ impl FrameReceiver {
         self.queue.shrunk.notify_waiters();
         for outgoing in message {
             let start = buffer.len();
-            encode_frame(&outgoing.frame, outgoing.bytes, buffer);
+            encode_frame(&outgoing.frame, buffer);
             if compresses && outgoing.bytes >= ranch_compression::BYTES_MIN {
                 spans.extend(find_spans(&outgoing.frame, buffer, start));
             }
         }
         if self.clock {
             let body = Some(frame::Body::ClockUs(clock_us(Instant::now())));
-            let frame = Frame { id: 0, body };
-            encode_frame(&frame, frame.encoded_len(), buffer);
+            encode_frame(&Frame { id: 0, body }, buffer);
         }
         spans
     }

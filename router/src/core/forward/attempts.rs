@@ -87,12 +87,11 @@ impl<S: Shards> Forward<S> {
                 Some(node) => self
                     .attempt(node, request, bulk_bytes, retries.kind(), until, retries.deadline())
                     .await
+                    .inspect(|reply| self.note_applied(group, reply))
                     .inspect_err(|error| self.note(group, node, error)),
                 None => Err(ShardError::unavailable("no replica is known")),
             };
-            let now = Instant::now();
-            let outcome = outcome.inspect(|reply| self.note_applied(group, reply, now));
-            match retries.after(request, node, outcome, now) {
+            match retries.after(request, node, outcome, Instant::now()) {
                 Step::Done(reply) => match order::overtaken(&reply) {
                     None => return Ok(Some(reply)),
                     Some(overtaken) if self.follows(overtaken) => {
@@ -202,16 +201,16 @@ impl<S: Shards> Forward<S> {
     }
 
     /// Records the applied index of a reply.
-    fn note_applied(&self, group: GroupId, reply: &reply::Body, now: Instant) {
+    fn note_applied(&self, group: GroupId, reply: &reply::Body) {
         if too_old_at(reply).is_some() {
             self.applied.forget(group);
         }
         match reply {
             // Older nodes send 0.
             reply::Body::Command(result) if result.index != 0 => {
-                self.applied.learn(group, result.index, now);
+                self.applied.learn(group, result.index, Instant::now());
             }
-            reply::Body::Read(read) => self.applied.learn(group, read.applied, now),
+            reply::Body::Read(read) => self.applied.learn(group, read.applied, Instant::now()),
             _ => {}
         }
     }
