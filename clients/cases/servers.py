@@ -72,6 +72,8 @@ ANSWERS = {
     "unauthorized": Answer(401, "Unauthorized", {"x-request-id": "1"}),
     "no key": _problem(404, "no-key", "no such key"),
     "changed": _problem(412, "changed", "the scroll has changed"),
+    "damaged body": _problem(422, "body-hash", "the body has another hash; nothing was changed"),
+    "cut body": _problem(400, "broken-body", "the body ended early"),
     "quota exceeded": _problem(507, "quota-exceeded", "quota exceeded"),
     **{f"proxy {it}": _page(it) for it in (400, 403, 404, 413, 500, 502, 511, 525, 530)},
     "proxy maintenance": _page(503, {"retry-after": "7200"}),

@@ -139,7 +139,8 @@ export class Retry {
       const cause = refusal(failure);
       const isForeign = cause.kind === 'not-ranch';
       // These refusals come before the server looks for the result of an earlier attempt.
-      const isEarly = isForeign || [401, 403, DISK_FULL].includes(cause.status);
+      const isDamaged = ['broken-body', 'gzip'].includes(cause.kind);
+      const isEarly = isForeign || isDamaged || [401, 403, DISK_FULL].includes(cause.status);
       const isUnavailable = isTemporary(failure) || cause instanceof UnavailableError;
       if (!isUnavailable && !(this.#isWrite && this.#unknownSince && isEarly)) return cause;
       // Ranch's own message says what it has changed.

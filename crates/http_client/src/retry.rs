@@ -63,7 +63,10 @@ impl<'a> Attempts<'a> {
             }
             // What one router or its proxy says, such as 404 or `Retry-After`, binds no other.
             error if self.may_move_after(error) => self.wait(error, Duration::ZERO).await,
-            error if error.is_transient() => self.wait(error, error.requested_wait()).await,
+            // Only an intact retry gets the result of the earlier attempt.
+            error if error.is_transient() || (self.is_uncertain && error.has_code("body-hash")) => {
+                self.wait(error, error.requested_wait()).await
+            }
             _ => false,
         };
         if !has_waited || self.call.timing.is_too_late() {
@@ -98,10 +101,11 @@ impl<'a> Attempts<'a> {
             (true, false) => Effect::Unchanged,
         };
         // A ranch repeats its first response, so its refusal holds for all attempts. But it checks
-        // the key and its own health before that.
+        // the key, the body and its own health before that.
         let is_final = match &error {
-            ClientError::Refused { status, .. } => {
-                let is_early = matches!(status.as_u16(), 401 | 403 | 500..);
+            ClientError::Refused { status, code, .. } => {
+                let is_early = matches!(status.as_u16(), 401 | 403 | 500..)
+                    || matches!(code.as_str(), "body-hash" | "broken-body" | "gzip");
                 !(error.is_transient() || (is_early && effect == Effect::Unknown))
             }
             ClientError::Unsupported { .. } | ClientError::NoKey => true,

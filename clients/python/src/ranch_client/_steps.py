@@ -247,7 +247,8 @@ class Retry:
         if isinstance(reply, httpx.Response):
             cause = refusal(reply)
             # These refusals come before the server looks for the result of an earlier attempt.
-            is_early = cause.status in {401, 403, _DISK_FULL} or cause.kind == "not-ranch"
+            early_kinds = {"not-ranch", "broken-body", "gzip"}
+            is_early = cause.status in {401, 403, _DISK_FULL} or cause.kind in early_kinds
             is_unavailable = _is_temporary(reply) or isinstance(cause, UnavailableError)
             if not is_unavailable and not (may_have_changed and is_early):
                 raise cause
