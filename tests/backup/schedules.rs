@@ -168,6 +168,14 @@ async fn a_directory_is_used_only_where_it_is_mounted_and_until_it_is_forgotten(
     fs::rename(&away, &dir).unwrap();
     assert_eq!(tick(&owner).await, Vec::<Value>::new());
     assert_eq!(health(&ranch).await, (Value::Null, Vec::new()));
+
+    // A failure causes an early retry only if it is newer than the last backup.
+    out(&ranch, &["backup", path(&dir), "--every", "365d", "--machine", "owner"]).await;
+    assert!(has_stored(&tick(&owner).await, path(&dir)));
+    fs::write(dir.join("id"), "another").unwrap();
+    assert!(!has_stored(&tick(&other).await, path(&dir)));
+    let found = health(&ranch).await.0[0].take();
+    assert!(found["failing"] == true && found["stored_at"] == found["failed_at"], "{found}");
 }
 
 #[tokio::test]

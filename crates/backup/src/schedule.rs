@@ -16,7 +16,7 @@ use std::time::Duration;
 
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
-use ranch_api::admin::{BackupRepository, BackupTrigger, SecretValue};
+use ranch_api::admin::{BackupRepository, BackupResult, BackupTrigger, SecretValue};
 use ranch_proto::secret_setting::schedule_name;
 use serde::{Deserialize, Serialize};
 
@@ -27,7 +27,7 @@ use crate::names;
 use crate::operations::back_up;
 use crate::repository::{Repository, RepositoryOptions};
 use crate::retention::Retention;
-use crate::run::{BackupOptions, RunResult, report_failure};
+use crate::run::{BackupOptions, RunResult};
 use crate::storage::{Location, S3Access, S3Location};
 
 /// Pause between two looks at the schedules, while a run keeps the timer from firing.
@@ -235,7 +235,13 @@ impl Runner<'_> {
             return Ok(None);
         }
         if let Err(error) = &loaded {
-            report_failure(&api, error).await;
+            // If no run was due, the last backup still counts. Otherwise, it would be repeated, and
+            // then compared and repeated again.
+            let (stored, damaged_chunks) = (!repository.due, repository.damaged_chunks);
+            let failure = Some(error.to_string());
+            let result = BackupResult { stored, failure, damaged_chunks, ..<_>::default() };
+            // The caller prints the first error, which matters more.
+            let _ = api.report(&result).await;
         }
         let (options, mut settings, revision) = loaded?;
         let run = back_up(&api, &options).await?;
