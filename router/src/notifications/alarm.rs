@@ -21,23 +21,26 @@ const REPLACES: [(Check, &[Check]); 5] = [
     (Check::LINK_BLOCKED, &[Check::LINK_SLOW]),
     (Check::REPLICA_STUCK, &[Check::REPLICA_BEHIND, Check::REPLICA_LATE]),
 ];
+/// Problems that a router finds in itself, so that they vanish while it is down.
+const ROUTER_PROBLEMS: &[Check] = &[Check::CERTIFICATE, Check::CLOCK_WRONG, Check::TENANTS_FILE];
 /// Problems during which other checks may find nothing, whatever their subjects.
-const BLINDS: [(Check, &[Check]); 6] = [
+const BLINDS: [(Check, &[Check]); 9] = [
     (
         Check::NODE_DOWN,
         &[
             Check::LINK_BLOCKED,
             Check::LINK_SLOW,
             Check::ROUTER_DOWN,
-            Check::CERTIFICATE,
-            Check::CLOCK_WRONG,
             Check::EMBEDDINGS,
             Check::SEARCH_INDEX_FULL,
             Check::REPLICAS_DIFFER,
             Check::UPGRADE_UNFINISHED,
         ],
     ),
-    (Check::ROUTER_DOWN, &[Check::CERTIFICATE, Check::TENANTS_FILE]),
+    (Check::NODE_DOWN, ROUTER_PROBLEMS),
+    (Check::NODE_DRAINED, ROUTER_PROBLEMS),
+    (Check::ROUTER_DOWN, ROUTER_PROBLEMS),
+    (Check::CLOCK_WRONG, &[Check::CLOCK_WRONG]),
     (Check::NO_LEADER, &[Check::MAJORITY_LOST, Check::REPLICA_BEHIND, Check::REPLICA_STUCK]),
     (Check::REPLICAS_MISSING, &[Check::TOO_FEW_NODES, Check::SHARED_ZONE, Check::TWO_NODES]),
     (Check::BACKUP_FAILED, &[Check::BACKUP_OVERDUE]),

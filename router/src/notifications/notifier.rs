@@ -238,7 +238,7 @@ impl Notifier {
         };
         let is_left_to_owner =
             self.is_other_router(view, entry.owner) && ledger.failed_router() != Some(entry.owner);
-        view.has_majority && !view.problems.contains_key(key) && !is_hidden() && !is_left_to_owner
+        view.has_majority && !view.findings.contains(key) && !is_hidden() && !is_left_to_owner
     }
 
     /// Takes over the alarms whose owner is gone, if this router sees their problems.
