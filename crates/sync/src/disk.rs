@@ -142,7 +142,10 @@ impl Disk {
     /// Opens and locks a folder, and marks it as synced.
     pub fn open(folder: &Path) -> Result<Self, SyncError> {
         let mut disk = Self::inspect(folder)?;
-        disk.read_ignore_file()?;
+        // After `git clean -x`, the owner needs a new state folder to accept the ignore file.
+        if disk.home().is_ok() || disk.open_spare().is_err() {
+            disk.read_ignore_file()?;
+        }
         let create = || {
             let home = disk.root.create_child(STATE_FOLDER, true)?;
             if let Ok(mut file) = home.open_file(".gitignore", Mode::Create) {

@@ -5,7 +5,7 @@ use std::io::{self, ErrorKind, Read as _, Write as _};
 use std::path::{MAIN_SEPARATOR, Path, PathBuf};
 
 use super::repository::{self, ExcludesFiles, GIT};
-use super::{Disk, Mode, replace_file};
+use super::{Dir, Disk, Mode, replace_file};
 use crate::error::SyncError;
 use crate::local::RuleSource;
 use crate::names::{self, GITIGNORE_FILE, IGNORE_FILE};
@@ -32,20 +32,20 @@ impl Disk {
     /// Makes this the accepted version of the ignore file, unless git has added a rule with `!`.
     /// A folder's first version is its owner's, and so is the one that an earlier release has used.
     pub(super) fn accept_ignore_file(&self, file: &[u8]) -> Result<(), SyncError> {
-        let Ok(home) = self.home() else { return Ok(()) };
-        let accepted = read(home.open_file(IGNORE_FILE, Mode::Read)).transpose();
-        match accepted.map_err(self.error("read", IGNORE_FILE))? {
-            // The file may return from a stash or another branch.
-            Some(accepted) if accepted == file || file.is_empty() => return Ok(()),
-            Some(accepted) => repository::check_exceptions(&self.path, &accepted, file)?,
-            // Git has removed the accepted version together with the state.
-            None if self.open_spare().is_ok() => {
-                repository::check_exceptions(&self.path, b"", file)?;
+        let open = |home: Dir| read(home.open_file(IGNORE_FILE, Mode::Read));
+        let accepted = self.home().ok().and_then(open).transpose();
+        let accepted = accepted.map_err(self.error("read", IGNORE_FILE))?;
+        if accepted.is_some() || self.open_spare().is_ok() {
+            // An empty file may return from a stash or another branch.
+            if accepted.as_deref() == Some(file) || file.is_empty() {
+                return Ok(());
             }
-            None => {}
+            // Git may have removed the accepted version together with the state.
+            repository::check_exceptions(&self.path, &accepted.unwrap_or_default(), file)?;
         }
         if self.lock.is_some() {
-            let written = replace_file(&home, IGNORE_FILE, |copy| copy.write_all(file));
+            let write = |home: Dir| replace_file(&home, IGNORE_FILE, |copy| copy.write_all(file));
+            let written = self.home().and_then(write);
             written.map_err(self.error("write", IGNORE_FILE))?;
         }
         Ok(())

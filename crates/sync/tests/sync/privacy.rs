@@ -357,6 +357,7 @@ fn an_exception_counts_only_if_the_owner_has_written_or_accepted_it() {
     let error = Disk::open(vault).err().unwrap().to_string();
     assert!(error.contains("git may have added !diary.md, which"), "{error}");
     assert!(git(vault, "clean -fdx .ranch-sync"));
+    assert!(Disk::inspect(vault).unwrap().read_ignore_file().is_err(), "an import accepts it");
     assert!(Disk::open(vault).unwrap().read_ignore_file().is_err(), "git has accepted its rule");
     fs::copy(vault.join(".ranchignore"), vault.join(".ranch-sync/.ranchignore")).unwrap();
     sync().unwrap();
