@@ -6,7 +6,7 @@ use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -68,6 +68,22 @@ fn added_lines(folder: &Path, commits: &[&str]) -> Option<String> {
     Some(added.filter_map(|line| line.strip_prefix('+')).collect::<Vec<_>>().join("\n"))
 }
 
+/// The lines that the owner has just committed. Git cannot have written the ignore file from these
+/// commits, because the file is older, and no other command has moved `HEAD` since.
+fn own_lines(folder: &Path) -> Option<String> {
+    let saved = folder.join(IGNORE_FILE).metadata().and_then(|it| it.modified()).ok()?;
+    let saved_s = saved.duration_since(UNIX_EPOCH).ok()?.as_secs();
+    let log = "log --walk-reflogs -100 --no-show-signature --date=unix --format=%H,%gd,%gs";
+    let entries = git(folder, &log.split(' ').collect::<Vec<_>>())?;
+    let own = entries.lines().map_while(|entry| {
+        let (commit, rest) = entry.split_once(",HEAD@{")?;
+        let (time_s, _) = rest.split_once('}').filter(|it| it.1.starts_with(",commit"))?;
+        (time_s.parse::<u64>().ok()? >= saved_s).then_some(commit)
+    });
+    let words: Vec<_> = ["--no-walk"].into_iter().chain(own).collect();
+    if words.len() > 1 { added_lines(folder, &words) } else { None }
+}
+
 /// The rules without `!` that git has set aside, in a stash or on another local branch.
 pub fn shelved_rules(folder: &Path) -> Vec<String> {
     let stashes = git(folder, &["rev-list", "--walk-reflogs", "refs/stash"]).unwrap_or_default();
@@ -85,15 +101,18 @@ pub fn check_exceptions(folder: &Path, accepted: &[u8], file: &[u8]) -> Result<(
     let (path, commits) =
         (folder.join(IGNORE_FILE), ["--all", "--reflog", "FETCH_HEAD", "MERGE_HEAD"]);
     // The log does not show what git has written to the target of a link.
-    if let Some(known) = added_lines(folder, &commits).filter(|_| !path.is_symlink()) {
-        // Only ASCII reads the same in all encodings.
-        let ascii = |line: &str| line.trim_end().replace(|it: char| !it.is_ascii_graphic(), "");
-        rules.retain(|rule| {
-            // In UTF-16, the bytes of other characters can look like ASCII.
-            let is_garbled = file.contains(&0) && !rule.is_ascii();
-            is_garbled || patterns::lines(&known).any(|line| ascii(line) == ascii(rule))
-        });
-    }
+    let known = added_lines(folder, &commits).filter(|_| !path.is_symlink());
+    let own = own_lines(folder).unwrap_or_default();
+    // Only ASCII reads the same in all encodings.
+    let ascii = |line: &str| line.trim_end().replace(|it: char| !it.is_ascii_graphic(), "");
+    let may_be_from_git = |line: &str| {
+        let count =
+            |text: &str| patterns::lines(text).filter(|it| ascii(it) == ascii(line)).count();
+        // In UTF-16, the bytes of other characters can look like ASCII.
+        let is_garbled = file.contains(&0) && !line.is_ascii();
+        is_garbled || known.as_deref().is_none_or(|it| count(it) > count(&own))
+    };
+    rules.retain(|rule| may_be_from_git(rule));
     if rules.is_empty() {
         return Ok(());
     }

@@ -1,7 +1,7 @@
 //! R20: what is left out stays out, git's rules come from everywhere, and a sync can say why.
 
 use std::fs;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use ranch_sync::names::Naming;
 use ranch_sync::{Deletions, Disk, Explanation, Local, Options, Problem};
@@ -365,6 +365,25 @@ fn an_exception_counts_only_if_the_owner_has_written_or_accepted_it() {
 }
 
 #[test]
+fn the_owner_may_commit_an_exception_before_a_sync() {
+    let world = World::<DiskFolder>::new(0, Naming::default());
+    let (folder, sync) = (&world.machines[0].folder, || world.sync_with(0, Options::default()));
+    world.write(0, "a.md", b"text");
+    folder.set_ignore_file("a.md\n");
+    assert_eq!(sync().unwrap().files, 0);
+    folder.set_ignore_file("!a.md\n");
+    assert!(git(folder.path(), "init; add .ranchignore; commit -m mine"));
+    assert_eq!(sync().unwrap().files, 1);
+    folder.set_ignore_file("a.md\n");
+    sync().unwrap();
+    assert!(git(folder.path(), "restore .ranchignore"));
+    // Git counts whole seconds.
+    let file = fs::File::open(folder.path().join(".ranchignore")).unwrap();
+    file.set_modified(SystemTime::now() + Duration::from_secs(2)).unwrap();
+    assert!(Disk::open(folder.path()).is_err(), "git has brought the rule back");
+}
+
+#[test]
 fn a_commit_stops_the_sync_only_if_it_may_release_a_file() {
     for (old, new, is_utf16, stops) in [
         ("diary.md\n", "diary.md\r!diary.md\r", false, true),
@@ -382,7 +401,7 @@ fn a_commit_stops_the_sync_only_if_it_may_release_a_file() {
             let wide: Vec<u8> = rules.encode_utf16().flat_map(u16::to_le_bytes).collect();
             let bytes = if is_utf16 { wide.as_slice() } else { rules.as_bytes() };
             fs::write(vault.join(".ranchignore"), bytes).unwrap();
-            assert!(git(vault, "init; add .ranchignore; commit -m rules"));
+            assert!(git(vault, "init; add .ranchignore; commit -m rules; reset --hard"));
         };
         commit(old);
         world.sync_with(0, Options::default()).unwrap();
