@@ -253,7 +253,7 @@ impl Privacy {
         let by_lost_rule = || {
             let rules = self.lost_rules.as_ref().filter(|_| !file.is_synced)?;
             // A rule such as `*` would stop the folder for good, so any new ignore file ends it.
-            let catches_all = self.ignore.text().is_empty();
+            let catches_all = self.ignore.text().trim_ascii().is_empty();
             let lists = |it: &&str| rules.find(it, *it != path, catches_all).is_some();
             let entry = names::prefixes_of(path).find(lists);
             Some((entry?, Kind::Private))

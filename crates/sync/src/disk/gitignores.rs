@@ -10,6 +10,7 @@ use crate::error::SyncError;
 use crate::local::RuleSource;
 use crate::names::{self, GITIGNORE_FILE, IGNORE_FILE};
 use crate::privacy::rule_file::BYTES_MAX;
+use crate::state::State;
 
 impl Disk {
     pub(super) fn git_rules(&self, folder: &str) -> Vec<RuleSource> {
@@ -29,7 +30,7 @@ impl Disk {
         sources
     }
 
-    /// Makes this the accepted version of the ignore file, unless git has added a rule with `!`.
+    /// Makes this the accepted version of the ignore file, unless git has made it release files.
     /// A folder's first version is its owner's, and so is the one that an earlier release has used.
     pub(super) fn accept_ignore_file(&self, file: &[u8]) -> Result<(), SyncError> {
         let open = |home: Dir| read(home.open_file(IGNORE_FILE, Mode::Read));
@@ -37,11 +38,12 @@ impl Disk {
         let accepted = accepted.map_err(self.error("read", IGNORE_FILE))?;
         if accepted.is_some() || self.open_spare().is_ok() {
             // An empty file may return from a stash or another branch.
-            if accepted.as_deref() == Some(file) || file.is_empty() {
+            if accepted.as_deref() == Some(file) || file.trim_ascii().is_empty() {
                 return Ok(());
             }
             // Git may have removed the accepted version together with the state.
-            repository::check_exceptions(&self.path, &accepted.unwrap_or_default(), file)?;
+            let remembered = || State::recover(self).memory.rules.join("\n").into_bytes();
+            repository::check_exceptions(&self.path, &accepted.unwrap_or_else(remembered), file)?;
         }
         if self.lock.is_some() {
             let write = |home: Dir| replace_file(&home, IGNORE_FILE, |copy| copy.write_all(file));

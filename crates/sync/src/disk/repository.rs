@@ -13,7 +13,7 @@ use xxhash_rust::xxh3::xxh3_64;
 use crate::error::SyncError;
 use crate::names::{IGNORE_FILE, STATE_FOLDER};
 use crate::patterns;
-use crate::privacy::rule_file::{exclusions, new_exceptions};
+use crate::privacy::rule_file::{exclusions, lines_of, lost_catch_all, new_exceptions};
 
 pub const GIT: &str = ".git";
 /// Time for which git's answer is used, so that not every scan starts a process.
@@ -91,11 +91,13 @@ pub fn shelved_rules(folder: &Path) -> Vec<String> {
     exclusions(added_lines(folder, &commits).unwrap_or_default().as_bytes())
 }
 
-/// Checks that git cannot have written a rule with `!` since the `accepted` version of the file.
+/// Checks that git cannot have added a rule with `!` to the `accepted` version of the file, or
+/// removed a rule such as `*`, which the sync does not apply once the file has other contents.
 pub fn check_exceptions(folder: &Path, accepted: &[u8], file: &[u8]) -> Result<(), SyncError> {
     let mut rules = new_exceptions(accepted, file, |it| folder.join(it).is_dir());
     let has_commits = top_of(folder).is_some_and(|top| own_dir(top).join("index").exists());
-    if rules.is_empty() || !has_commits {
+    let lost = lost_catch_all(accepted, file);
+    if (rules.is_empty() && lost.is_none()) || !has_commits {
         return Ok(());
     }
     let (path, commits) =
@@ -113,14 +115,22 @@ pub fn check_exceptions(folder: &Path, accepted: &[u8], file: &[u8]) -> Result<(
         is_garbled || known.as_deref().is_none_or(|it| count(it) > count(&own))
     };
     rules.retain(|rule| may_be_from_git(rule));
-    if rules.is_empty() {
+    let reason = if !rules.is_empty() {
+        format!(
+            "git may have added {}, which can release private files. Remove what you do not want. \
+             To accept the rest, copy {IGNORE_FILE} into {STATE_FOLDER}",
+            rules.join(" and ")
+        )
+    } else if let Some(rule) = lost
+        && lines_of(file).iter().any(|line| may_be_from_git(line))
+    {
+        format!(
+            "git may have removed the rule {rule}, which can release private files. Restore it. To \
+             accept the change, copy {IGNORE_FILE} into {STATE_FOLDER}"
+        )
+    } else {
         return Ok(());
-    }
-    let reason = format!(
-        "git may have added {}, which can release private files. Remove what you do not want. To \
-         accept the rest, copy {IGNORE_FILE} into {STATE_FOLDER}",
-        rules.join(" and ")
-    );
+    };
     Err(SyncError::file("use", &path)(io::Error::other(reason)))
 }
 

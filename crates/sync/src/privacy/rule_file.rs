@@ -115,6 +115,13 @@ pub fn new_exceptions(old: &[u8], new: &[u8], is_folder: impl Fn(&str) -> bool) 
     gained.map(|(_, rule)| rule.clone()).collect()
 }
 
+/// A catch-all rule that only the old version of a file has.
+pub fn lost_catch_all(old: &[u8], new: &[u8]) -> Option<String> {
+    let kept = exclusions(new);
+    let catches_all = |rule: &str| PROBES.iter().any(|(probe, _)| may_list(rule, probe));
+    exclusions(old).into_iter().find(|rule| !kept.contains(rule) && catches_all(rule))
+}
+
 /// The path of a rule with `!` that can match no other, like those that a sync suggests.
 fn only_path(exception: &str) -> Option<&str> {
     let pattern = exception.strip_prefix('!')?.trim_end_matches('/');
@@ -139,7 +146,7 @@ fn is_exclusion(line: &str) -> bool {
 }
 
 /// A comment in another encoding does not spoil the rules.
-fn lines_of(file: &[u8]) -> Vec<String> {
+pub fn lines_of(file: &[u8]) -> Vec<String> {
     let text = text_file::decode_marked(file).unwrap_or_else(|_| String::from_utf8_lossy(file));
     patterns::lines(text.trim_start_matches('\u{feff}')).map(|it| it.trim_end().into()).collect()
 }

@@ -394,6 +394,8 @@ fn a_commit_stops_the_sync_only_if_it_may_release_a_file() {
         ("!/a/\ndiary-*\n", "!/a/\n", false, true),
         ("*.tmp\n!/a/\n!/.env\n", "!/a/\n!/.env\n", false, false),
         ("!/.env\nbuild/\n", "!/.env\n", false, false),
+        ("*\n!a.md\n", "build/\n", false, true),
+        ("*.md\n", "*.md\nbuild/\n", false, false),
     ] {
         let world = World::<DiskFolder>::new(0, Naming::default());
         let vault = world.machines[0].folder.path();
@@ -407,11 +409,9 @@ fn a_commit_stops_the_sync_only_if_it_may_release_a_file() {
         world.sync_with(0, Options::default()).unwrap();
         commit(new);
         let error = Disk::open(vault).err().map(|error| error.to_string());
-        assert_eq!(
-            error.map(|it| it.contains("git may have added")),
-            stops.then_some(true),
-            "{old}"
-        );
+        assert_eq!(error.map(|it| it.contains("git may have ")), stops.then_some(true), "{old}");
+        assert!(git(vault, "clean -fdx"));
+        assert!(!stops || Disk::inspect(vault).unwrap().read_ignore_file().is_err(), "{old}");
     }
 }
 
