@@ -186,6 +186,15 @@ impl Disk {
         (!is_ignored).then(|| parent.to_owned())
     }
 
+    /// The folder whose rules apply to an import from this one: the innermost that is or was
+    /// synced, or else the outermost with an ignore file. The path must have no links.
+    pub(crate) fn ruling_folder(folder: &Path) -> Option<&Path> {
+        let has_spare = |it: &Path| Self::inspect(it).is_ok_and(|disk| disk.open_spare().is_ok());
+        let synced = folder.ancestors().find(|it| is_synced(it));
+        let synced = synced.or_else(|| folder.ancestors().find(|it| has_spare(it)));
+        synced.or_else(|| folder.ancestors().filter(|it| it.join(IGNORE_FILE).exists()).last())
+    }
+
     /// The absolute path of the folder, without links.
     pub fn path(&self) -> &Path {
         &self.path

@@ -1,7 +1,7 @@
 //! The [privacy decision](crate::privacy) for an import, which leaves out only private files.
 
 use std::fs::Metadata;
-use std::path::{MAIN_SEPARATOR, Path};
+use std::path::Path;
 
 use ranch_api::secrets::Secrets;
 
@@ -17,14 +17,24 @@ use crate::state::State;
 
 pub struct ImportRules {
     privacy: Privacy,
-    /// The rules of a synced folder around this one, with the path from there.
-    outer: Option<(String, Box<Self>)>,
+    /// The path from the [folder with the rules](Disk::ruling_folder), empty or ending with `/`.
+    way: String,
+    /// That folder as messages name it; empty if it is the imported one.
+    place: String,
 }
 
 impl ImportRules {
     /// Reads the rules for these paths. In a synced folder, they include what the sync remembers.
     pub fn read(folder: &Path, paths: &[String]) -> Result<Self, SyncError> {
-        let mut disk = Disk::inspect(folder)?;
+        let full = dunce::canonicalize(folder).map_err(SyncError::file("open", folder))?;
+        let top = Disk::ruling_folder(&full).unwrap_or(&full);
+        let (mut way, mut place) = (String::new(), String::new());
+        for word in full.iter().skip(top.iter().count()) {
+            way.push_str(&names::normalized(&word.to_string_lossy()));
+            way.push('/');
+            place = top.join("").display().to_string();
+        }
+        let mut disk = Disk::inspect(top)?;
         let State { memory, trees, .. } = State::load(&mut disk)?;
         let mut protection = Protection::new(&mut disk, memory, false)?;
         if protection.privacy.memory.count() > 0 {
@@ -32,43 +42,50 @@ impl ImportRules {
             let mut scan = disk.scan(&Selection::ALL, &protection.privacy.ignore)?;
             protection.leave_out(&disk, &trees, &Selection::ALL, &mut scan);
         }
+        protection.privacy.git.load(&disk, &way);
         for path in paths {
-            protection.privacy.git.load(&disk, path);
+            protection.privacy.git.load(&disk, &format!("{way}{path}"));
         }
         protection.privacy.remember_inner_rules(&disk);
-        let mut outer = None;
-        if let Some(parent) = Disk::synced_parent(disk.path()).filter(|it| it != disk.path())
-            && let Ok(way) = disk.path().strip_prefix(&parent)
-        {
-            let way = way.to_string_lossy().replace(MAIN_SEPARATOR, "/");
-            let way = format!("{}/", names::normalized(&way));
-            let paths: Vec<_> = paths.iter().map(|path| format!("{way}{path}")).collect();
-            outer = Some((way, Box::new(Self::read(&parent, &paths)?)));
-        }
-        Ok(Self { privacy: protection.privacy, outer })
+        Ok(Self { privacy: protection.privacy, way, place })
+    }
+
+    /// Why a file that is imported by itself is left out, if a folder around it has rules.
+    pub fn objection_to(file: &Path, allows_secrets: bool) -> Result<Option<String>, SyncError> {
+        // A pipe has no path.
+        let (Ok(full), Ok(metadata)) = (dunce::canonicalize(file), file.metadata()) else {
+            return Ok(None);
+        };
+        let folder = full.parent().filter(|it| Disk::ruling_folder(it).is_some());
+        let Some((folder, name)) = folder.zip(full.file_name()) else { return Ok(None) };
+        let name = names::normalized(&name.to_string_lossy()).into_owned();
+        Ok(Self::read(folder, &[])?.objection(&name, &metadata, allows_secrets))
     }
 
     /// Why a file is left out, and how to import it. `allows_secrets` overrides git's rules and the
     /// built-in names, but not what the owner has listed.
-    pub fn objection(&self, path: &str, file: &Metadata, allows_secrets: bool) -> Option<String> {
-        if let Some((way, outer)) = &self.outer
-            && let Some(reason) = outer.objection(&format!("{way}{path}"), file, true)
-        {
-            return Some(format!("in the synced folder around it, {reason}"));
-        }
+    pub fn objection(&self, name: &str, file: &Metadata, allows_secrets: bool) -> Option<String> {
+        let path = &format!("{}{name}", self.way);
         let stat = disk::stat(file, false);
         let earlier = self.privacy.memory.kind_of(path, stat.id, false);
         let facts = Facts { is_owner_only: stat.is_owner_only, earlier, ..Facts::default() };
         let reason = match self.reason(path, facts).or_else(|| self.as_temporary_copy(path))? {
-            Reason::IgnoreFile(rule) => return Some(format!("it is ignored ({rule})")),
+            Reason::IgnoreFile(rule) => {
+                return Some(format!("it is ignored ({}{rule})", self.place));
+            }
             Reason::Remembered => "it was left out earlier",
             Reason::Copy(_) => "it may be a copy of a private file",
             _ if allows_secrets => return None,
             Reason::Name => "it may hold secrets",
             _ => "a .gitignore lists it, and it may hold secrets",
         };
-        let rule = exception_for(path, false);
-        Some(format!("{reason}. To import it, add this line to {IGNORE_FILE}: {rule}"))
+        Some(format!("{reason}. {}", self.advice(name)))
+    }
+
+    /// How to release a file.
+    pub fn advice(&self, name: &str) -> String {
+        let rule = exception_for(&format!("{}{name}", self.way), false);
+        format!("To import it, add this line to {}{IGNORE_FILE}: {rule}", self.place)
     }
 
     /// Why a file is private, if it is.
@@ -91,7 +108,7 @@ impl ImportRules {
     }
 
     /// The secrets that keep a file from being imported.
-    pub fn secrets_for(&self, path: &str, all: &Secrets) -> Secrets {
-        self.privacy.ignore.secrets_for(path, all)
+    pub fn secrets_for(&self, name: &str, all: &Secrets) -> Secrets {
+        self.privacy.ignore.secrets_for(&format!("{}{name}", self.way), all)
     }
 }

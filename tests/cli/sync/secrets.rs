@@ -122,6 +122,9 @@ async fn an_import_leaves_out_ignored_files_only_if_they_look_sensitive() {
     save(&setup.a, ".ranchignore", rules.collect::<Vec<_>>().join("\n"));
     setup.notices("ranch import . --at x/").await;
     assert_eq!(setup.paths().await.len(), 4);
+    setup.notices("echo > .ranchignore; echo '!credentials.json' > d/.ranchignore").await;
+    setup.notices("ranch import d --at y/").await;
+    assert_eq!(setup.paths().await.len(), 5, "an inner rule has released a secret");
 }
 
 #[tokio::test]
@@ -142,8 +145,11 @@ async fn an_import_leaves_out_what_ignore_files_list() {
     for part in ["already in the ranch: d/passwords.txt: ", "but the ranch has a scroll"] {
         assert!(status.contains(part), "{status}");
     }
-    let inner = "echo c.md >> .ranchignore; ranch import d --at m/";
-    assert!(refusal(&setup.shell(inner).await).contains("in the synced folder around it"));
+    setup.notices("echo c.md >> .ranchignore").await;
+    for (part, rule) in [("d", "2:c.md"), ("d/c.md", "2:c.md"), ("Diary", "1:Diary/")] {
+        let message = refusal(&setup.shell(&format!("ranch import {part} --at m/")).await);
+        assert!(message.contains(&format!(".ranchignore:{rule}")), "{message}");
+    }
     let moved = "ranch sync .; rm .ranchignore; cp Diary/b.md e.md; rm Diary/b.md";
     setup.notices(&format!("{moved}; ranch import . --at j/")).await;
     save(&setup.a, ".ranchignore", "[a");

@@ -186,6 +186,8 @@ pub enum ImportError {
         path.display()
     )]
     Synced { path: PathBuf },
+    #[error("{} is not imported: {reason}", path.display())]
+    LeftOut { path: PathBuf, reason: String },
     #[error("--at: {reason}")]
     At { reason: String },
     #[error(

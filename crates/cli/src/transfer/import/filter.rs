@@ -5,8 +5,8 @@ use std::path::Path;
 
 use ranch_api::secrets::Secrets;
 use ranch_http_client::api::Source;
-use ranch_sync::names::{IGNORE_FILE, normalized};
-use ranch_sync::{ImportRules, SyncError, exception_for};
+use ranch_sync::names::normalized;
+use ranch_sync::{ImportRules, SyncError};
 
 use crate::connection::secrets;
 use crate::transfer::text_folder::FolderEntry;
@@ -41,8 +41,7 @@ impl<'a> Filter<'a> {
             if !finding.is_guess {
                 return format!("it contains {finding}");
             }
-            let rule = exception_for(name, false);
-            format!("it contains {finding}. To import it, add this line to {IGNORE_FILE}: {rule}")
+            format!("it contains {finding}. {}", self.rules.advice(name))
         }))
     }
 }

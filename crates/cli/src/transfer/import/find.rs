@@ -26,7 +26,7 @@ use ranch_platform::plural::counted;
 use ranch_proto::Coordinate;
 use ranch_proto::coordinate::PATH_MARK;
 use ranch_proto::phext::{DEFAULT_PHEXT, PhextName};
-use ranch_sync::own_data;
+use ranch_sync::{ImportRules, own_data};
 use serde::Deserialize;
 
 use super::chain::{self, Chain};
@@ -149,6 +149,9 @@ pub fn in_path(path: &Path, selection: Selection<'_>) -> Result<FoundFiles, CliE
     }
     if !from_stdin && !is_set_aside(path) {
         own_data::check(path)?;
+        if let Some(reason) = ImportRules::objection_to(path, selection.secrets.is_none())? {
+            return Err(ImportError::LeftOut { path: path.to_owned(), reason }.into());
+        }
     }
     let Selection { phext, format, .. } = selection;
     let (name, input) = if from_stdin {
