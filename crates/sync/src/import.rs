@@ -69,13 +69,13 @@ impl ImportRules {
         let stat = disk::stat(file, false);
         let earlier = self.privacy.memory.kind_of(path, stat.id, false);
         let facts = Facts { is_owner_only: stat.is_owner_only, earlier, ..Facts::default() };
-        let reason = match self.reason(path, facts).or_else(|| self.as_temporary_copy(path))? {
+        let own = self.reason(path, facts, allows_secrets);
+        let reason = match own.or_else(|| self.as_copy(path, allows_secrets))? {
             Reason::IgnoreFile(rule) => {
                 return Some(format!("it is ignored ({}{rule})", self.place));
             }
             Reason::Remembered => "it was left out earlier",
             Reason::Copy(_) => "it may be a copy of a private file",
-            _ if allows_secrets => return None,
             Reason::Name => "it may hold secrets",
             _ => "a .gitignore lists it, and it may hold secrets",
         };
@@ -89,21 +89,26 @@ impl ImportRules {
     }
 
     /// Why a file is private, if it is.
-    fn reason(&self, path: &str, facts: Facts) -> Option<Reason> {
-        self.privacy.decide(path, facts).filter(|it| it.is_private).map(|it| it.reason)
+    fn reason(&self, path: &str, facts: Facts, allows_secrets: bool) -> Option<Reason> {
+        let reason = self.privacy.decide(path, facts).filter(|it| it.is_private)?.reason;
+        let is_firm =
+            matches!(reason, Reason::IgnoreFile(_) | Reason::Remembered | Reason::Copy(_));
+        (is_firm || !allows_secrets).then_some(reason)
     }
 
     /// A sync leaves out all temporary files. An import leaves out those whose names begin with a
-    /// private file's name, such as `diary.md~` and `#diary.md#`.
-    fn as_temporary_copy(&self, path: &str) -> Option<Reason> {
-        self.privacy.ignore.default_against(path)?;
-        let name = names::file_name(path);
+    /// private file's name, such as `diary.md~` and `#diary.md#`. Other copies get here if their
+    /// own rule is overridden.
+    fn as_copy(&self, path: &str, allows_secrets: bool) -> Option<Reason> {
+        let (ignore, name) = (&self.privacy.ignore, names::file_name(path));
         let (folder, name) = (path.strip_suffix(name)?, name.trim_start_matches(['#', '~', '$']));
-        (1..=name.len()).find_map(|end| {
-            let original = format!("{folder}{}", name.get(..end)?);
+        let longest = ignore.default_against(path).map_or(0, |_| name.len());
+        let starts = (1..=longest).filter_map(|end| Some(format!("{folder}{}", name.get(..end)?)));
+        let copies = names::copied_from(path).filter(|(entry, _)| !ignore.releases(path, entry));
+        starts.chain(copies.map(|(_, original)| original)).find_map(|original| {
             let facts =
                 Facts { earlier: self.privacy.memory.kind_at(&original), ..Facts::default() };
-            self.reason(&original, facts).and(Some(Reason::Copy(original)))
+            self.reason(&original, facts, allows_secrets).and(Some(Reason::Copy(original)))
         })
     }
 

@@ -137,6 +137,8 @@ async fn an_import_leaves_out_what_ignore_files_list() {
     for path in ["d/passwords.txt~", "d/#passwords.txt#", "d/passwords.txt.tmp", "a.md~"] {
         save(&setup.a, path, path);
     }
+    save(&setup.a, "d/passwords.txt.bak", "copy");
+    save(&setup.a, "d/.gitignore", "*.bak\n*~");
     save(&setup.a, "d/.ranchignore", "passwords.txt");
     save(&setup.a, "texts/.ranchignore", "old.*");
     assert!(refusal(&setup.shell("ranch import texts").await).contains(".ranchignore:1:old.*"));
