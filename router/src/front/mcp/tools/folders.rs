@@ -108,7 +108,6 @@ async fn run(
 ) -> Result<CallToolResult, ToolError> {
     let mut report = operation.run(call, caller, false).await?;
     report.changes.truncate(PREVIEW_MAX);
-    report.missed.truncate(PREVIEW_MAX);
     if let Some(kept) = &mut report.kept {
         kept.scrolls.truncate(PREVIEW_MAX);
     }
