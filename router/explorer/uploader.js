@@ -27,7 +27,10 @@ export function upload(app, p, folder, chosen) {
 		: -1;
 	ask({
 		title: `Upload ${plural(visible.length, 'file')}, ${bytes(size)}`,
-		text: visible.length < chosen.length ? 'Hidden files and folders are left out.' : '',
+		text:
+			visible.length < chosen.length
+				? 'Hidden files and folders are left out. Ignore files have no effect here.'
+				: '',
 		fields: [
 			{
 				name: 'folder',
