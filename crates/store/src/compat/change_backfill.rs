@@ -19,13 +19,13 @@ use ranch_proto::schema::CommandResult;
 use ranch_proto::versions::Feature;
 
 use crate::db::apply::component::Component;
+use crate::db::read::view::decode_header;
 use crate::db::store::StateStore;
 use crate::db::totals::totals_rows::UsageRow;
 use crate::db::write::batch::ApplyBatch;
 use crate::error::StateError;
 use crate::history::change_rows::{ChangeKind, ChangeRow, Details, VERSION_COST};
 use crate::keys::{self, Kind};
-use crate::value::ScrollHeader;
 
 /// Maximum scrolls that get change rows in one step, which takes a few milliseconds.
 pub const PREPARED_SCROLLS_MAX: usize = 1_024;
@@ -146,8 +146,7 @@ impl ChangesState {
                 let recorded = usage.changes.map(|totals| totals.since.min(totals.history_start));
                 unrecorded_until = recorded.unwrap_or(u64::MAX);
             }
-            let (header, _) = ScrollHeader::decode(row)
-                .map_err(|source| StateError::Value { what: "header", source })?;
+            let header = decode_header(row)?;
             if header.revision <= unrecorded_until {
                 let change = ChangeRow {
                     details: Details::default(),

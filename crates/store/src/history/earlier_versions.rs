@@ -67,10 +67,7 @@ impl<'a> EarlierVersions<'a> {
     pub(crate) fn current(self) -> Result<Option<ScrollHeader>, StateError> {
         let mut key = self.scroll.to_vec();
         keys::set_kind(&mut key, keys::Kind::Header);
-        let Some(row) = self.view.get(&key)? else { return Ok(None) };
-        let (header, _) = ScrollHeader::decode(&row)
-            .map_err(|source| StateError::Value { what: "header", source })?;
-        Ok(Some(header))
+        self.view.header(&key)
     }
 
     /// The newest earlier version before a revision.

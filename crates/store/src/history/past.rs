@@ -15,7 +15,7 @@ use ranch_proto::sizes::parts_of;
 
 use crate::db::read::meter::Meter;
 use crate::db::read::rows::Rows;
-use crate::db::read::view::View;
+use crate::db::read::view::{View, decode_header};
 use crate::db::totals::totals_rows::UsageRow;
 use crate::error::StateError;
 use crate::history::change_log::ChangeLog;
@@ -426,8 +426,7 @@ impl Past<'_> {
                         return Ok(false);
                     }
                 }
-                let (header, _) = ScrollHeader::decode(row)
-                    .map_err(|source| StateError::Value { what: "header", source })?;
+                let header = decode_header(row)?;
                 continues = visit(Address { key, header: Some(header), newest })?;
                 Ok(continues)
             })?;

@@ -337,10 +337,7 @@ impl Page<'_> {
     }
 
     fn header(&self, scroll: &[u8]) -> Result<Option<ScrollHeader>, StateError> {
-        let Some(row) = self.view.get(&self.scroll_key(scroll))? else { return Ok(None) };
-        let (header, _) = ScrollHeader::decode(&row)
-            .map_err(|source| StateError::Value { what: "header", source })?;
-        Ok(Some(header))
+        self.view.header(&self.scroll_key(scroll))
     }
 
     /// Adds a change if the request selects it. Returns false if the page ends before this change.

@@ -11,7 +11,7 @@ use ranch_proto::schema::job::Phase;
 use ranch_proto::schema::{Cause, EntryClock, Op, Scroll, Usage, op, read_reply};
 use ranch_proto::spans::Spans;
 
-use crate::db::read::view::View;
+use crate::db::read::view::{View, decode_header};
 use crate::db::store::StateStore;
 use crate::error::StateError;
 use crate::keys;
@@ -101,8 +101,7 @@ impl ShardExpiry {
         }
         let key = keys::header(self.group, tenant, &op.phext, &op.coordinate);
         let Some(row) = self.store.get(&key)? else { return Ok(None) };
-        let (ScrollHeader { expires_ms, .. }, _) = ScrollHeader::decode(&row)
-            .map_err(|source| StateError::Value { what: "header", source })?;
+        let ScrollHeader { expires_ms, .. } = decode_header(&row)?;
         let is_due = expires_ms > 0 && due_in_ms(expires_ms, self.tenant_ms(tenant)?) == 0;
         Ok(is_due.then(|| expire(&op.phext, &op.coordinate)))
     }

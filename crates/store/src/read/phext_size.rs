@@ -10,13 +10,13 @@ use ranch_proto::schema::{MeasurePhext, MeasureProgress, PhextSize, ScopeRule};
 use ranch_proto::sizes::SCROLL_COST;
 
 use crate::db::caches::block_sums::{BLOCK_ROWS, END, Sum, Summary as _};
+use crate::db::read::view::decode_header;
 use crate::db::store::StateStore;
 use crate::db::totals::totals_rows::PhextRow;
 use crate::error::{ReadError, StateError};
 use crate::history::past::Past;
 use crate::keys::{self, Bounds, Kind};
 use crate::read::cached_blocks::CachedBlocks;
-use crate::value::ScrollHeader;
 
 /// Header rows that take as long to read as a seek to the last scroll of a section.
 const ROWS_PER_SEEK: usize = 8;
@@ -207,8 +207,7 @@ impl Measurement<'_> {
         if !self.past.view.meter().is_in_scope(self.past.scope, &self.request.phext, coordinate) {
             return Ok(skipped);
         }
-        let (header, _) = ScrollHeader::decode(row)
-            .map_err(|source| StateError::Value { what: "header", source })?;
+        let header = decode_header(row)?;
         let coordinate = Coordinate::from_key(coordinate)
             .map_err(|source| StateError::Key { what: "scroll", source })?;
         let numeric = coordinate.numeric().map(|components| (components, components));

@@ -9,7 +9,7 @@ use ranch_proto::schema::{ScanReply, ScanScrolls, Scroll};
 use ranch_proto::scope::Scope;
 use ranch_proto::sizes::{FIRST_LINE_MAX, parts_of};
 
-use crate::db::read::view::{View, body_key, decode_body};
+use crate::db::read::view::{View, body_key, decode_body, decode_header};
 use crate::db::store::StateStore;
 use crate::db::totals::totals_rows::UsageRow;
 use crate::error::{ReadError, StateError};
@@ -219,8 +219,7 @@ impl Page<'_> {
             let (BodyRow::Whole(header, _) | BodyRow::InParts(header, _)) = decode_body(row)?;
             header
         } else {
-            let row = ScrollHeader::decode(row);
-            row.map_err(|source| StateError::Value { what: "header", source })?.0
+            decode_header(row)?
         };
         Ok(usage.is_shared(coordinate, header.revision))
     }

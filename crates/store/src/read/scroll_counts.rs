@@ -7,6 +7,7 @@ use ranch_proto::schema::{CountScrolls, CountsReply, ScanScrolls, ScopeRule};
 use ranch_proto::scroll_counts::{CountedScroll, ScrollCounter};
 
 use crate::db::caches::block_sums::{BLOCK_ROWS, Block, Counts, Summary as _};
+use crate::db::read::view::decode_header;
 use crate::db::store::StateStore;
 use crate::db::totals::totals_rows::PhextRow;
 use crate::error::{ReadError, StateError};
@@ -139,8 +140,7 @@ impl<'a> Counting<'a> {
         if !meter.is_in_scope(self.past.scope, &self.request.phext, coordinate) {
             return Ok(None);
         }
-        let (ScrollHeader { length, revision, modified_ms, .. }, _) = ScrollHeader::decode(row)
-            .map_err(|source| StateError::Value { what: "header", source })?;
+        let ScrollHeader { length, revision, modified_ms, .. } = decode_header(row)?;
         if self.pattern != Pattern::ALL {
             meter.charge_match(&self.pattern, coordinate);
             let at = Coordinate::from_key(coordinate)

@@ -47,7 +47,7 @@ use crate::error::{ReadError, StateError};
 use crate::keys::{self, Bounds, Kind, ScrollKey};
 use crate::read::reader::usage_row;
 use crate::scrolls::stored_text::StoredText;
-use crate::value::{BodyRow, ScrollHeader};
+use crate::value::BodyRow;
 
 /// Stored bytes from which a second thread saves more time than it takes to start.
 const HELP_BYTES_MIN: u64 = 4 << 20;
@@ -337,9 +337,7 @@ impl Texts<'_> {
             keys::read_scroll(&key).map_err(|source| StateError::Key { what: "scroll", source })?;
         let mut header_key = key.clone();
         keys::set_kind(&mut header_key, Kind::Header);
-        let row = self.view.get(&header_key)?.ok_or(StateError::IncompleteScroll)?;
-        let (header, _) = ScrollHeader::decode(&row)
-            .map_err(|source| StateError::Value { what: "header", source })?;
+        let header = self.view.header(&header_key)?.ok_or(StateError::IncompleteScroll)?;
         Ok(SearchHit {
             modified_ms: Some(header.modified_ms),
             phext: phext.to_owned(),

@@ -597,8 +597,7 @@ fn row_kind(with_text: bool) -> Kind {
 }
 
 fn load_header(row: &[u8]) -> Result<(ScrollMeta, Text), StateError> {
-    let (header, _) =
-        ScrollHeader::decode(row).map_err(|source| StateError::Value { what: "header", source })?;
+    let header = view::decode_header(row)?;
     Ok((meta_of(&header), Text::NotLoaded))
 }
 

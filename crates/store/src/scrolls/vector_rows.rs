@@ -43,10 +43,7 @@ impl VectorRows<'_> {
     pub(crate) fn header(self, scroll: &[u8]) -> Result<Option<ScrollHeader>, StateError> {
         let mut key = Vec::new();
         keys::header_of_part_into(&mut key, self.group, self.tenant, scroll);
-        let Some(row) = self.view.get(&key)? else { return Ok(None) };
-        let (header, _) = ScrollHeader::decode(&row)
-            .map_err(|source| StateError::Value { what: "header", source })?;
-        Ok(Some(header))
+        self.view.header(&key)
     }
 
     /// Calls `visit` with each vector of a scroll, in the order of the ids.

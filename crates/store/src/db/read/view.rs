@@ -11,7 +11,7 @@ use crate::db::read::rows_read;
 use crate::db::store::StateStore;
 use crate::error::StateError;
 use crate::keys::{self, Bounds, Kind};
-use crate::value::{self, BodyRow};
+use crate::value::{self, BodyRow, ScrollHeader};
 
 pub(crate) struct View<'a> {
     source: Source<'a>,
@@ -58,6 +58,11 @@ impl<'a> View<'a> {
         Ok(row)
     }
 
+    /// The header in the row with this key.
+    pub(crate) fn header(&self, key: &[u8]) -> Result<Option<ScrollHeader>, StateError> {
+        self.get(key)?.map(|row| decode_header(&row)).transpose()
+    }
+
     /// Calls `visit` with each row of `bounds`, in order, until it returns false.
     pub(crate) fn for_each(
         &self,
@@ -100,6 +105,11 @@ impl<'a> View<'a> {
         };
         Rows::new(raw, &self.meter)
     }
+}
+
+pub(crate) fn decode_header(row: &[u8]) -> Result<ScrollHeader, StateError> {
+    let malformed = |source| StateError::Value { what: "header", source };
+    Ok(ScrollHeader::decode(row).map_err(malformed)?.0)
 }
 
 pub(crate) fn decode_body(row: &[u8]) -> Result<BodyRow<'_>, StateError> {

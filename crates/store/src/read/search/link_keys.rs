@@ -20,7 +20,7 @@ use crate::error::{ReadError, StateError};
 use crate::keys::{self, Kind};
 use crate::read::reader::usage_row;
 use crate::read::scan;
-use crate::value::{BodyRow, ScrollHeader};
+use crate::value::BodyRow;
 
 /// Bytes of coordinates and headers after which a page ends.
 const PAGE_BYTES: usize = 256 << 10;
@@ -125,9 +125,7 @@ impl Page<'_> {
     fn add(&mut self, scroll: &[u8], coordinate: &[u8]) -> Result<(), StateError> {
         let (view, mut key) = (self.texts.view, self.texts.body_key(scroll));
         keys::set_kind(&mut key, Kind::Header);
-        let row = view.get(&key)?.ok_or(StateError::IncompleteScroll)?;
-        let (header, _) = ScrollHeader::decode(&row)
-            .map_err(|source| StateError::Value { what: "header", source })?;
+        let header = view.header(&key)?.ok_or(StateError::IncompleteScroll)?;
         let media_type = view.media_type(&key, header.is_file)?;
         self.bytes += SCROLL_BYTES + coordinate.len() + media_type.len();
         let found = scan::without_text(Bytes::copy_from_slice(coordinate), &header);
