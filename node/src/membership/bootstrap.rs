@@ -12,22 +12,22 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use futures_util::future::join_all;
 use ranch_config::{Config, NodeConfig, SHARDS_MAX};
-use ranch_net::link::{Lane, Links};
+use ranch_net::link::Links;
 use ranch_placement::place_replicas;
 use ranch_proto::api_key::{KeyHash, Secret};
 use ranch_proto::schema::{
-    Bootstrap, ClusterRecord, JoinNode, MetaCommand, MetaResult, MetaStatus, NodeRecord,
-    ProbeReply, ProbeRequest, Request, ShardRecord, Sizing, meta_command, record, reply, request,
+    Bootstrap, ClusterRecord, JoinNode, MetaStatus, NodeRecord, ProbeReply, ProbeRequest,
+    ShardRecord, Sizing, meta_command, record,
 };
 use ranch_proto::versions::SupportedVersions;
-use ranch_proto::{GroupId, NodeId, ReplicaId, ShardError};
+use ranch_proto::{NodeId, ReplicaId, ShardError};
 use ranch_store::MetaFeed;
 
 use crate::error::NodeError;
 use crate::leader::admin_key::admin_key_record;
 use crate::membership::announce::node_record;
 use crate::replicas::groups::Groups;
-use crate::replicas::proposals::meta_command;
+use crate::replicas::proposals::{meta_command, propose_over_link};
 use crate::storage::identity::Identity;
 
 /// Time between two rounds of probes.
@@ -226,7 +226,9 @@ impl Bootstrapper<'_> {
         // All nodes get the same request id, so that the node is admitted once.
         let command = meta_command(meta_command::Action::Join(join));
         for other in self.config.nodes.iter().filter(|other| other.id != self.node.id) {
-            let result = match propose_at(self.links, NodeId(other.id), command.clone()).await {
+            let proposal =
+                propose_over_link(self.links, NodeId(other.id), command.clone(), PROPOSE_TIMEOUT);
+            let result = match proposal.await {
                 Ok(result) => result,
                 Err(ShardError::Invalid { detail }) => {
                     return Err(NodeError::Refused { reason: detail });
@@ -397,22 +399,6 @@ fn check_one_ranch(probes: &BTreeMap<u32, ProbeReply>) -> Result<(), NodeError> 
                  their addresses, or, if one of them is to join, move its data directory away"
             ),
         }),
-    }
-}
-
-/// Proposes a meta command through one node.
-async fn propose_at(
-    links: &Links,
-    node: NodeId,
-    command: MetaCommand,
-) -> Result<MetaResult, ShardError> {
-    let link = links.get(node, Lane::Data).ok_or_else(|| ShardError::unavailable("no link"))?;
-    let body = Some(request::Body::Meta(Box::new(command)));
-    let request = Request { group: GroupId::META.0, body, ..Request::default() };
-    let reply = link.call(request, Instant::now() + PROPOSE_TIMEOUT).await?;
-    match reply.body {
-        Some(reply::Body::Meta(result)) => Ok(*result),
-        _ => Err(ShardError::invalid("not a meta result")),
     }
 }
 

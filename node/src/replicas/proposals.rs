@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use ranch_net::link::Lane;
+use ranch_net::link::{Lane, Links};
 use ranch_proto::schema::{MetaCommand, MetaResult, Request, meta_command::Action, reply, request};
 use ranch_proto::{GroupId, NodeId, RequestId, ShardError};
 
@@ -74,14 +74,23 @@ impl MetaProposer {
             self.gate.check_epoch_may_rise()?;
             return meta.propose(command).await;
         }
-        let body = Some(request::Body::Meta(Box::new(command)));
-        let request = Request { group: GroupId::META.0, body, ..Request::default() };
-        let link = self.cluster.links.get(node, Lane::Data);
-        let link = link.ok_or_else(|| ShardError::unavailable("no link"))?;
-        match link.call(request, Instant::now() + PROPOSE_TIMEOUT).await?.body {
-            Some(reply::Body::Meta(result)) => Ok(*result),
-            _ => Err(ShardError::invalid("not a meta result")),
-        }
+        propose_over_link(&self.cluster.links, node, command, PROPOSE_TIMEOUT).await
+    }
+}
+
+/// Proposes a meta command through another node.
+pub(crate) async fn propose_over_link(
+    links: &Links,
+    node: NodeId,
+    command: MetaCommand,
+    timeout: Duration,
+) -> Result<MetaResult, ShardError> {
+    let link = links.get(node, Lane::Data).ok_or_else(|| ShardError::unavailable("no link"))?;
+    let body = Some(request::Body::Meta(Box::new(command)));
+    let request = Request { group: GroupId::META.0, body, ..Request::default() };
+    match link.call(request, Instant::now() + timeout).await?.body {
+        Some(reply::Body::Meta(result)) => Ok(*result),
+        _ => Err(ShardError::invalid("not a meta result")),
     }
 }
 
