@@ -25,7 +25,7 @@ pub struct Request {
 }
 
 /// An operation as the client sent it.
-#[derive(Debug, PartialEq, Eq, ToSchema)]
+#[derive(Debug, Default, PartialEq, Eq, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RequestedOp {
     #[schema(rename = "op", schema_with = kind_names)]
@@ -179,56 +179,32 @@ impl<'de> Visitor<'de> for OneOp {
     }
 
     fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<RequestedOp, A::Error> {
-        let (mut kind, mut keep_ttl, mut base64, mut media_type) = (None, None, None, None);
-        let (mut p, mut c, mut text, mut if_rev, mut ttl_s) = (None, None, None, None, None);
-        let (mut mtime_ms, mut executable, mut new_line) = (None, None, None);
+        let known = "op, p, c, text, if_rev, ttl_s, keep_ttl, base64, media_type, mtime_ms, \
+                     executable and new_line";
+        let (mut op, mut given) = (RequestedOp::default(), Vec::<String>::new());
         while let Some(name) = map.next_key::<String>()? {
             match name.as_str() {
-                "op" if kind.is_none() => {
-                    kind = Some(kind_of(&field::<_, String>(&mut map, "op")?)?);
-                }
-                "p" if p.is_none() => p = Some(field(&mut map, "p")?),
-                "c" if c.is_none() => c = Some(field(&mut map, "c")?),
-                "text" if text.is_none() => text = Some(field(&mut map, "text")?),
-                "if_rev" if if_rev.is_none() => if_rev = Some(field(&mut map, "if_rev")?),
-                "ttl_s" if ttl_s.is_none() => ttl_s = Some(field(&mut map, "ttl_s")?),
-                "keep_ttl" if keep_ttl.is_none() => keep_ttl = Some(field(&mut map, "keep_ttl")?),
-                "base64" if base64.is_none() => base64 = Some(field(&mut map, "base64")?),
-                "media_type" if media_type.is_none() => {
-                    media_type = Some(field(&mut map, "media_type")?);
-                }
-                "new_line" if new_line.is_none() => new_line = Some(field(&mut map, "new_line")?),
-                "mtime_ms" if mtime_ms.is_none() => mtime_ms = Some(field(&mut map, "mtime_ms")?),
-                "executable" if executable.is_none() => {
-                    executable = Some(field(&mut map, "executable")?);
-                }
-                _ => {
-                    let known = "op, p, c, text, if_rev, ttl_s, keep_ttl, base64, media_type, \
-                                 mtime_ms, executable and new_line";
-                    return Err(unexpected(&name, known));
-                }
+                _ if given.contains(&name) => return Err(unexpected(&name, known)),
+                "op" => op.kind = kind_of::<A::Error>(&field::<_, String>(&mut map, &name)?)?,
+                "p" => op.p = field(&mut map, &name)?,
+                "c" => op.c = field(&mut map, &name)?,
+                "text" => op.text = field(&mut map, &name)?,
+                "if_rev" => op.if_rev = field(&mut map, &name)?,
+                "ttl_s" => op.ttl_s = field(&mut map, &name)?,
+                "keep_ttl" => op.keep_ttl = flag(&mut map, &name)?,
+                "base64" => op.base64 = field(&mut map, &name)?,
+                "media_type" => op.media_type = field(&mut map, &name)?,
+                "new_line" => op.new_line = flag(&mut map, &name)?,
+                "mtime_ms" => op.mtime_ms = field(&mut map, &name)?,
+                "executable" => op.executable = field(&mut map, &name)?,
+                _ => return Err(unexpected(&name, known)),
             }
+            given.push(name);
         }
-        let kind = kind.ok_or_else(|| de::Error::missing_field("op"))?;
-        let (p, c, text) = (p.flatten(), c.flatten(), text.flatten());
-        let (if_rev, ttl_s) = (if_rev.flatten(), ttl_s.flatten());
-        let keep_ttl = keep_ttl.flatten().unwrap_or(false);
-        let (base64, media_type) = (base64.flatten(), media_type.flatten());
-        let (mtime_ms, executable) = (mtime_ms.flatten(), executable.flatten());
-        Ok(RequestedOp {
-            kind,
-            p,
-            c,
-            text,
-            base64,
-            media_type,
-            if_rev,
-            ttl_s,
-            keep_ttl,
-            new_line: new_line.flatten().unwrap_or(false),
-            mtime_ms,
-            executable,
-        })
+        if !given.iter().any(|name| name == "op") {
+            return Err(de::Error::missing_field("op"));
+        }
+        Ok(op)
     }
 }
 
@@ -238,6 +214,11 @@ fn field<'de, A: MapAccess<'de>, T: Deserialize<'de>>(
     name: &str,
 ) -> Result<T, A::Error> {
     map.next_value().map_err(|error| de::Error::custom(format_args!("{name}: {error}")))
+}
+
+/// Parses a boolean field, for which `null` means false.
+fn flag<'de, A: MapAccess<'de>>(map: &mut A, name: &str) -> Result<bool, A::Error> {
+    Ok(field::<_, Option<bool>>(map, name)?.unwrap_or(false))
 }
 
 fn unexpected<E: de::Error>(name: &str, known: &str) -> E {
@@ -284,28 +265,9 @@ mod tests {
             c: some("1.1"),
             text: some("ä\n"),
             if_rev: Some(0),
-            base64: None,
-            media_type: None,
-            ttl_s: None,
-            keep_ttl: false,
-            new_line: false,
-            mtime_ms: None,
-            executable: None,
+            ..RequestedOp::default()
         };
-        let second = RequestedOp {
-            kind: Kind::Read,
-            p: None,
-            c: None,
-            text: None,
-            if_rev: None,
-            base64: None,
-            media_type: None,
-            ttl_s: None,
-            keep_ttl: false,
-            new_line: false,
-            mtime_ms: None,
-            executable: None,
-        };
+        let second = RequestedOp { kind: Kind::Read, ..RequestedOp::default() };
         assert_eq!(request.ops, [first, second]);
         assert!(Request::parse(br#"{"ops":[]}"#, 0).unwrap().atomic);
     }
