@@ -25,15 +25,18 @@ pub enum PhextNameError {
 }
 
 /// Why a name is malformed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PhextNameFault {
+    #[error("it is empty")]
     Empty,
     /// The name is longer than [`PHEXT_NAME_BYTES_MAX`].
+    #[error("it has {bytes} bytes, more than {PHEXT_NAME_BYTES_MAX}")]
     TooLong {
         /// The length in bytes.
         bytes: usize,
     },
     /// The name contains a control character.
+    #[error("it holds a control character")]
     Control,
 }
 
@@ -86,17 +89,5 @@ impl AsRef<str> for PhextName {
 impl fmt::Display for PhextName {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.0)
-    }
-}
-
-impl fmt::Display for PhextNameFault {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Empty => f.write_str("it is empty"),
-            Self::TooLong { bytes } => {
-                write!(f, "it has {bytes} bytes, more than {PHEXT_NAME_BYTES_MAX}")
-            }
-            Self::Control => f.write_str("it holds a control character"),
-        }
     }
 }

@@ -18,7 +18,6 @@
 //! field is usually called `api_key_hash`.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
-use std::fmt;
 
 use ranch_platform::text_file::TextFileError;
 use ranch_proto::api_key::{KeyHash, Secret};
@@ -41,14 +40,16 @@ pub struct FileError {
 }
 
 /// An error in a file.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Fault {
     /// It is not a text.
+    #[error("{source}")]
     Text {
         /// Why it cannot be decoded.
         source: TextFileError,
     },
     /// It is not valid JSON or TOML.
+    #[error("this is not {language}; see line {line}, column {column}")]
     Syntax {
         /// `JSON` or `TOML`.
         language: &'static str,
@@ -58,69 +59,53 @@ pub enum Fault {
         column: usize,
     },
     /// It has another shape.
+    #[error(
+        "expected {{\"tenants\": [{{\"id\": …, \"api_key\": …}}]}}, SQ's \
+         {{\"tenants\": {{KEY: {{\"name\": …}}}}}}, or SQ router's [{{\"token\": …}}], in JSON or \
+         TOML"
+    )]
     Shape,
     /// A field is missing.
+    #[error("{field} is missing; add it")]
     Missing {
         /// Its name.
         field: &'static str,
     },
     /// A field is of another type.
+    #[error("this must be {expected}")]
     Type {
         /// The accepted values.
         expected: &'static str,
     },
     /// The id is not valid for a tenant.
+    #[error(
+        "{value:?} cannot be an id; use 1 to 63 of a-z, 0-9, _ and -, beginning with a letter or \
+         digit"
+    )]
     Id {
         /// The id as given.
         value: String,
     },
     /// The id occurs twice.
+    #[error("the id {id:?} is given twice; remove one")]
     Twice { id: String },
     /// Another tenant has the same key.
+    #[error("another tenant has the same key; give it its own")]
     KeyTwice,
     /// A malformed hash of a key.
+    #[error("the hash of a key is {HASH_PREFIX} and 64 hex digits; give a key as api_key")]
     Hash,
     /// An unknown field that may concern access.
+    #[error(
+        "this field is not known and could concern access, so the entry is ignored; use \
+         \"enabled\": true or false, or remove it"
+    )]
     Access,
     /// `enabled` and `active` contradict each other.
+    #[error(
+        "\"enabled\" and \"active\" contradict each other, so the entry is ignored; remove one"
+    )]
     Contradiction,
-}
-
-impl fmt::Display for Fault {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Text { source } => source.fmt(f),
-            Self::Syntax { language, line, column } => {
-                write!(f, "this is not {language}; see line {line}, column {column}")
-            }
-            Self::Shape => f.write_str(
-                "expected {\"tenants\": [{\"id\": …, \"api_key\": …}]}, SQ's \
-                 {\"tenants\": {KEY: {\"name\": …}}}, or SQ router's [{\"token\": …}], in JSON or \
-                 TOML",
-            ),
-            Self::Missing { field } => write!(f, "{field} is missing; add it"),
-            Self::Type { expected } => write!(f, "this must be {expected}"),
-            Self::Id { value } => write!(
-                f,
-                "{value:?} cannot be an id; use 1 to 63 of a-z, 0-9, _ and -, beginning with a \
-                 letter or digit"
-            ),
-            Self::Twice { id } => write!(f, "the id {id:?} is given twice; remove one"),
-            Self::Hash => write!(
-                f,
-                "the hash of a key is {HASH_PREFIX} and 64 hex digits; give a key as api_key"
-            ),
-            Self::Access => f.write_str(
-                "this field is not known and could concern access, so the entry is ignored; \
-                 use \"enabled\": true or false, or remove it",
-            ),
-            Self::Contradiction => f.write_str(
-                "\"enabled\" and \"active\" contradict each other, so the entry is ignored; \
-                 remove one",
-            ),
-            Self::KeyTwice => f.write_str("another tenant has the same key; give it its own"),
-        }
-    }
 }
 
 /// Parses a file of any shape. A file with rejected entries is an error.
