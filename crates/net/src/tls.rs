@@ -31,7 +31,8 @@ pub use machine::MachineKey;
 pub use material::{Material, provider};
 pub use ranch_config::{CA_STEM, ROUTER_STEM};
 pub use reloadable::{CertificateHealth, Expiry, HasExpiry, Reloadable};
-pub use stream::Stream;
+pub(crate) use stream::peek;
+pub use stream::{Stream, plain_stream, tcp_of, tls_stream};
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -15,7 +15,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use hyper::rt::{Read, ReadBufCursor, Write};
 use hyper_util::rt::TokioIo;
-use ranch_net::tls::Stream;
+use ranch_net::tls::{Stream, tcp_of};
 use tokio::time::{Instant, Sleep};
 
 use crate::http::connection_limit::Slot;
@@ -225,7 +225,7 @@ impl DeadlineStream {
         // After a delay, the end of the stream arrives together with the request. Tokio reads from
         // a new connection before it has any event for it, so only the kernel knows then.
         let is_new = self.activity.begun.load(Ordering::Relaxed) <= 1;
-        let tcp = self.io.inner_mut().tcp();
+        let tcp = tcp_of(self.io.inner_mut());
         if self.activity.presence() == Presence::Open
             && (tcp.is_read_closed().unwrap_or(true) || (is_new && tcp.is_at_end()))
         {
@@ -382,6 +382,6 @@ impl Write for DeadlineStream {
         }
         let Self { io, linger, .. } = &mut *self;
         // With TLS, the end of the stream has been sent. Bytes that still arrive are discarded.
-        linger.get_or_insert_with(Linger::new).poll(io.inner_mut().tcp(), cx).map(Ok)
+        linger.get_or_insert_with(Linger::new).poll(tcp_of(io.inner_mut()), cx).map(Ok)
     }
 }

@@ -16,7 +16,7 @@ use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioTimer};
 use hyper_util::server::conn::auto::Builder;
 use hyper_util::server::graceful::Watcher;
-use ranch_net::tls::Stream;
+use ranch_net::tls::{Stream, plain_stream, tcp_of};
 use ranch_platform::host::TcpStream;
 use tokio::time::Instant;
 
@@ -118,7 +118,7 @@ impl Protocol {
     pub async fn begin(&self, stream: TcpStream) -> Option<AcceptedConnection> {
         let since = Instant::now();
         let Some(https) = &self.https else {
-            return Some(AcceptedConnection { stream: stream.into(), since });
+            return Some(AcceptedConnection { stream: plain_stream(stream), since });
         };
         let https = https.current();
         let agreed = tokio::time::timeout_at(since + self.timeouts.head, https.accept(stream));
@@ -150,7 +150,7 @@ impl Protocol {
         let number = slot.number;
         let _open = self.metrics.connection();
         let AcceptedConnection { mut stream, since } = accepted;
-        let address = stream.tcp().peer_addr().ok().map(|peer| peer.ip().to_canonical());
+        let address = tcp_of(&mut stream).peer_addr().ok().map(|peer| peer.ip().to_canonical());
         let is_local = address.is_some_and(|address| address.is_loopback());
         let peer = Peer { connection: number, address, is_local };
         let pauses = Arc::clone(&self.pauses);

@@ -12,7 +12,7 @@ use std::pin::Pin;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use ranch_net::tls::Stream;
+use ranch_net::tls::{Stream, tcp_of};
 use tokio::io::AsyncWrite;
 use tokio::time::{Instant, Sleep};
 
@@ -74,7 +74,7 @@ impl Departure {
             if is_old || activity.presence() == Presence::Closed {
                 // While nothing has arrived, the socket itself wakes the task, so no timer is
                 // needed.
-                let Poll::Ready(peeked) = stream.tcp().poll_peek(cx) else {
+                let Poll::Ready(peeked) = tcp_of(stream).poll_peek(cx) else {
                     return Ok(());
                 };
                 peeked?;
@@ -91,7 +91,7 @@ impl Departure {
         activity: &Activity,
         cx: &mut Context<'_>,
     ) -> io::Result<()> {
-        if !stream.tcp().is_read_closed()? {
+        if !tcp_of(stream).is_read_closed()? {
             return Ok(());
         }
         // A reset would have arrived since the last check.

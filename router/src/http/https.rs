@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use ranch_net::tls::{
     Certificate, Expiry, HasExpiry, Reloadable, Stream, TlsError, certificates, private_key,
-    provider,
+    provider, tls_stream,
 };
 use ranch_platform::agreed_time;
 use ranch_platform::host::TcpStream;
@@ -93,7 +93,7 @@ impl Https {
             return Err(io::Error::new(io::ErrorKind::InvalidData, "the client uses plain HTTP"));
         }
         let agreed = TlsAcceptor::from(Arc::clone(&self.config)).accept(stream).await?;
-        Ok(TlsStream::from(agreed).into())
+        Ok(tls_stream(TlsStream::from(agreed)))
     }
 }
 

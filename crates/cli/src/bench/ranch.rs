@@ -11,13 +11,13 @@ use hyper::client::conn::http1::{self, SendRequest};
 use hyper_util::rt::TokioIo;
 use ranch_http_client::api::{Page, PhextClient};
 use ranch_http_client::{Http, authorization};
-use ranch_net::tls::Stream;
+use ranch_net::tls::{plain_stream, tls_stream};
 use ranch_platform::host::TcpStream;
 use ranch_platform::plural::counted;
 use ranch_proto::api_key::Secret;
 use ranch_proto::{Coordinate, Pattern};
 use rustls::pki_types::ServerName;
-use tokio_rustls::{TlsConnector, TlsStream};
+use tokio_rustls::TlsConnector;
 
 use super::load::{Plan, Target};
 use super::seats::{Seat, seats};
@@ -208,9 +208,9 @@ async fn connect(
 ) -> Result<SendRequest<Full<Bytes>>, Box<dyn std::error::Error + Send + Sync>> {
     let stream = TcpStream::from(tokio::net::TcpStream::connect(&router.authority).await?);
     stream.set_nodelay(true)?;
-    let stream: Stream = match &router.tls {
-        None => stream.into(),
-        Some((tls, name)) => TlsStream::from(tls.connect(name.clone(), stream).await?).into(),
+    let stream = match &router.tls {
+        None => plain_stream(stream),
+        Some((tls, name)) => tls_stream(tls.connect(name.clone(), stream).await?.into()),
     };
     let (sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
     // The task ends with the connection. Requests report its errors.

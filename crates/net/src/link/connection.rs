@@ -27,7 +27,7 @@ use super::{Pace, host_names};
 use crate::tls::machine::{JOIN_NAME, MEMBER_NAME};
 use crate::tls::{
     Certificate, CertificateId, Identity, Material, Security, Stream, explain_io, is_untrusted,
-    lacks_tls,
+    lacks_tls, peek, plain_stream, tcp_of, tls_stream,
 };
 
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
@@ -186,7 +186,7 @@ impl Connection {
         let Security::Tls(credentials) = security else {
             let caller = Caller { addr: peer, ..Caller::default() };
             let first_tls_byte = Some(TLS_ALERT);
-            return Ok(Self::new(stream.into(), caller, first_tls_byte, faults));
+            return Ok(Self::new(plain_stream(stream), caller, first_tls_byte, faults));
         };
         let material = credentials.current();
         let expected = node.map(|node| Identity::node(&material.identity().cluster, node));
@@ -206,7 +206,7 @@ impl Connection {
         let stream = TlsStream::from(stream.map_err(|error| faults.report(error))?);
         let certificate = Some(certificate_of(&stream)?.id);
         let caller = Caller { addr: peer, identity: expected, certificate };
-        let mut connection = Self::new(stream.into(), caller, None, faults);
+        let mut connection = Self::new(tls_stream(stream), caller, None, faults);
         connection.revocations = Some(Arc::clone(revocations));
         connection.check_revocations()?;
         Ok(connection)
@@ -240,7 +240,7 @@ impl Connection {
         let Security::Tls(credentials) = security else {
             let caller = Caller { addr, ..Caller::default() };
             let first_tls_byte = Some(TLS_HANDSHAKE);
-            let connection = Self::new(stream.into(), caller, first_tls_byte, faults);
+            let connection = Self::new(plain_stream(stream), caller, first_tls_byte, faults);
             return Ok(Accepted::Member(Box::new(connection)));
         };
         let material = credentials.current();
@@ -258,7 +258,7 @@ impl Connection {
         }
         let caller =
             Caller { addr, identity: certificate.identity, certificate: Some(certificate.id) };
-        let connection = Self::new(stream.into(), caller, None, faults);
+        let connection = Self::new(tls_stream(stream), caller, None, faults);
         Ok(Accepted::Member(Box::new(connection)))
     }
 
@@ -268,14 +268,15 @@ impl Connection {
     /// # Errors
     /// If the connection fails, or the caller sends nothing.
     pub async fn is_framed_link(&mut self) -> io::Result<bool> {
-        let first = with_timeout(SERVER_HANDSHAKE_TIMEOUT, "the first byte", self.stream.peek());
+        let first =
+            with_timeout(SERVER_HANDSHAKE_TIMEOUT, "the first byte", peek(&mut self.stream));
         if first.await.map_err(|error| self.faults.report(error))? != Some(PREFACE) {
             return Ok(false);
         }
         self.read_u8().await?;
         // TCP keepalive takes the place of HTTP/2 pings.
         #[cfg(target_os = "linux")]
-        if let Some(socket) = self.stream.tcp().real() {
+        if let Some(socket) = tcp_of(&mut self.stream).real() {
             use rustix::net::sockopt;
 
             sockopt::set_tcp_keepidle(socket, super::KEEPALIVE_INTERVAL)?;
@@ -358,7 +359,7 @@ impl AsyncRead for Connection {
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
         self.check_revocations()?;
-        let (before, read) = (buffer.filled().len(), self.stream.tcp().bytes_read());
+        let (before, read) = (buffer.filled().len(), tcp_of(&mut self.stream).bytes_read());
         match Pin::new(&mut self.stream).poll_read(cx, buffer) {
             Poll::Ready(Err(error)) => Poll::Ready(Err(self.faults.report(error))),
             Poll::Ready(Ok(())) => match buffer.filled().get(before) {
@@ -369,7 +370,7 @@ impl AsyncRead for Connection {
             },
             Poll::Pending => {
                 // TLS holds back an incomplete record, so the link's decoder cannot see this wait.
-                if self.stream.tcp().bytes_read() > read
+                if tcp_of(&mut self.stream).bytes_read() > read
                     && let Some(pace) = &self.pace
                 {
                     pace.lock().begin_wait(Instant::now());
