@@ -25,7 +25,7 @@ pub struct CountedScroll {
 /// The scrolls of a folder follow each other, with one exception: a path such as `agent.1.1/x` is
 /// stored apart from named coordinates in `agent.1.1/`. Such a folder has two counts, which the
 /// caller sums.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct ScrollCounter {
     /// Number of components by which numeric coordinates are counted. 0 counts all scrolls
     /// together.
@@ -52,9 +52,7 @@ impl ScrollCounter {
         Self {
             components: components as usize,
             prefix: words.map(str::to_owned).collect(),
-            counts: Vec::new(),
-            current: None,
-            last: Vec::new(),
+            ..Self::default()
         }
     }
 

@@ -34,7 +34,7 @@ const PIECES_HEAD: &str = "ranch-backup 1.1 ";
 const LABEL: &str = "ranch-backup ";
 
 /// Contents of one backup.
-#[derive(Clone, Debug, Deserialize, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, Default, Deserialize, PartialEq, Eq, Serialize)]
 #[serde(deny_unknown_fields)]
 pub struct Manifest {
     /// Start time in RFC 3339 format.
@@ -75,7 +75,7 @@ pub struct MissingTenant {
 }
 
 /// A chunk, by its digest.
-#[derive(Clone, Debug, Deserialize, PartialEq, Eq, Hash, Serialize)]
+#[derive(Clone, Debug, Default, Deserialize, PartialEq, Eq, Hash, Serialize)]
 #[serde(deny_unknown_fields)]
 pub struct ChunkRef {
     /// In hex.
@@ -255,7 +255,6 @@ mod tests {
             cluster_id: "00".into(),
             cluster_name: "ranch".into(),
             records: chunk.clone(),
-            more_records: Vec::new(),
             shards: vec![StoredShard { shard: 1, node: 2, applied: 3 }],
             tenants: vec![StoredTenant {
                 exported: ExportedTenant {
@@ -266,9 +265,7 @@ mod tests {
                 },
                 chunks: vec![chunk],
             }],
-            missing: Vec::new(),
-            marked: Vec::new(),
-            is_compressed: false,
+            ..Manifest::default()
         }
     }
 

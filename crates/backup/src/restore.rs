@@ -87,7 +87,7 @@ struct Written {
     phexts: HashSet<String>,
 }
 
-#[derive(Debug, serde::Serialize)]
+#[derive(Debug, Default, serde::Serialize)]
 pub struct RestoreSummary {
     pub backup: String,
     /// Number of tenants that this run restored.
@@ -267,17 +267,7 @@ impl Restore<'_> {
 
     fn empty_summary(&self) -> RestoreSummary {
         let backup = self.source.backup.name.clone();
-        RestoreSummary {
-            backup,
-            restored: 0,
-            already: 0,
-            scrolls: 0,
-            expired: 0,
-            from_before_loss: Vec::new(),
-            api_key: None,
-            keys: 0,
-            damaged: Vec::new(),
-        }
+        RestoreSummary { backup, ..RestoreSummary::default() }
     }
 
     /// Tenants of the ranch that were not restored from this backup.

@@ -40,7 +40,7 @@ pub struct RunResult {
     pub pruned: Result<Option<PruneResult>, BackupError>,
 }
 
-#[derive(Debug, Serialize)]
+#[derive(Debug, Default, Serialize)]
 pub struct BackupSummary {
     pub name: String,
     pub tenants: usize,
@@ -216,11 +216,7 @@ fn summarize(name: String, taken: &Taken) -> BackupSummary {
         bytes: manifest.chunks().map(|chunk| chunk.bytes).sum(),
         new_chunks: taken.new_chunks,
         new_bytes: taken.new_bytes,
-        seconds: 0.0,
-        repaired_chunks: 0,
-        lost: Vec::new(),
-        unreadable_backups: Vec::new(),
-        is_damaged: false,
+        ..BackupSummary::default()
     }
 }
 

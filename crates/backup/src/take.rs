@@ -47,6 +47,7 @@ pub struct Base<'a> {
 }
 
 /// A backup whose chunks are stored, but not its manifest.
+#[derive(Default)]
 pub struct Taken {
     pub manifest: Manifest,
     /// Stamps of the chunks that this run stored or verified, by digest.

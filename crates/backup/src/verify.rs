@@ -89,6 +89,7 @@ pub struct Verifier<'a> {
     intact: HashMap<String, ChunkTotals>,
 }
 
+#[derive(Default)]
 pub struct BackupRecords {
     /// Salts of the key hashes. Keys from other ranches keep their salts.
     pub salts: Vec<Bytes>,
@@ -125,16 +126,7 @@ impl BackupRecords {
     }
 
     fn of(records: Vec<Record>) -> Self {
-        let mut read = Self {
-            salts: Vec::new(),
-            tenants: HashMap::new(),
-            keys: HashMap::new(),
-            withdrawn_keys: HashMap::new(),
-            forbids_child_keys: false,
-            lost_nodes: HashSet::new(),
-            shared_paths: true,
-            schedules: Vec::new(),
-        };
+        let mut read = Self { shared_paths: true, ..Self::default() };
         for record in records {
             match record.entity {
                 Some(Entity::Cluster(cluster)) => {

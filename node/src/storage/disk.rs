@@ -66,6 +66,7 @@ pub(crate) enum Level {
 }
 
 /// The free space on a node's disk. A thread measures it and ends with the last handle.
+#[derive(Default)]
 pub(crate) struct Disk {
     level: AtomicU8,
     /// The state database has stopped for lack of space, and has not resumed yet.
@@ -79,14 +80,7 @@ pub(crate) struct Disk {
 impl Disk {
     /// Starts to watch the disk of `dir`, with a reserve of up to `reserve_max` bytes.
     pub(crate) fn watch(dir: &Path, reserve_max: u64) -> Result<Arc<Self>, NodeError> {
-        let disk = Arc::new(Self {
-            level: AtomicU8::new(Level::Free as u8),
-            has_stopped_database: AtomicBool::new(false),
-            is_filling: AtomicBool::new(false),
-            free: AtomicU64::new(0),
-            reserve: AtomicU64::new(0),
-            changed: Notify::new(),
-        });
+        let disk = Arc::new(Self { level: AtomicU8::new(Level::Free as u8), ..Self::default() });
         let failed = |action| {
             let path = dir.to_owned();
             move |source| NodeError::File { action, path, source }

@@ -18,7 +18,7 @@ use super::subject::Subject;
 const DAY_S: u64 = 86_400;
 
 /// One certificate, as `--json` prints it.
-#[derive(Debug, Serialize)]
+#[derive(Debug, Default, Serialize)]
 struct CertRow {
     file: String,
     /// Empty if the file cannot be read.
@@ -90,12 +90,9 @@ fn read(path: &Path, whose: impl Fn(&ranch_net::tls::Certificate) -> String) -> 
     let file = path.display().to_string();
     let fault = |problem: String| CertRow {
         file: file.clone(),
-        id: String::new(),
         whose: "-".to_owned(),
-        names: Vec::new(),
-        expires: String::new(),
-        days_left: 0,
         problems: vec![problem],
+        ..CertRow::default()
     };
     let text = match fs::read(path) {
         Ok(text) => text,

@@ -42,16 +42,9 @@ fn manifest_of(in_year: u32, chunks: &[&ChunkRef]) -> Manifest {
     let chunks = chunks.iter().map(|chunk| (*chunk).clone()).collect();
     Manifest {
         begun: format!("{in_year}-01-01T00:00:00Z"),
-        version: String::new(),
-        cluster_id: String::new(),
-        cluster_name: String::new(),
         records,
-        more_records: Vec::new(),
-        shards: Vec::new(),
         tenants: vec![StoredTenant { chunks, ..StoredTenant::default() }],
-        missing: Vec::new(),
-        marked: Vec::new(),
-        is_compressed: false,
+        ..Manifest::default()
     }
 }
 

@@ -39,7 +39,7 @@ pub(crate) enum Role {
     Detail,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Question {
     language: Language,
     stop_words: HashSet<&'static str>,
@@ -76,19 +76,8 @@ impl Question {
         let mut question = Self {
             language,
             stop_words: language.stop_words().collect(),
-            roles: Vec::new(),
-            exact: HashMap::new(),
-            typed: HashSet::new(),
-            has_accents: false,
-            stems: HashMap::new(),
-            beginnings: HashMap::new(),
-            correctable: Vec::new(),
-            neighbours: HashSet::new(),
-            ranges: Vec::new(),
-            heads: BytePairs::new(),
-            seconds: BytePairs::new(),
-            tails: BytePairs::new(),
             hash: xxhash_rust::xxh3::xxh3_64(identity.as_bytes()),
+            ..Self::default()
         };
         let folded = FoldedText::of(text, Case::Ignore);
         let (bytes, mut previous) = (folded.bytes(), None);
@@ -325,11 +314,13 @@ fn plain_text(token: &[u8]) -> Option<&str> {
     str::from_utf8(token).ok().filter(|_| tokens::is_plain(token))
 }
 
-impl BytePairs {
-    fn new() -> Self {
+impl Default for BytePairs {
+    fn default() -> Self {
         Self(vec![[0; 4]; 256])
     }
+}
 
+impl BytePairs {
     /// The row, the word and the bit for the first two bytes. A missing byte counts as zero.
     #[inline]
     fn locate(bytes: &[u8]) -> (usize, usize, u64) {

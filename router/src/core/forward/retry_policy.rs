@@ -21,7 +21,7 @@ const FREE_ATTEMPTS: u32 = 1;
 const FREE_HOPS: u32 = 3;
 
 /// The retry state of one request, while the router looks for a replica that executes it.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct RetryPolicy {
     writes: bool,
     /// An attempt to write was sent and not answered.
@@ -56,16 +56,7 @@ impl RetryPolicy {
     /// The state before the first attempt. `writes` is true if a missing answer leaves the outcome
     /// unknown.
     pub fn new(writes: bool) -> Self {
-        Self {
-            writes,
-            outcome_unknown: false,
-            failures: 0,
-            hops: 0,
-            target: None,
-            failed: None,
-            relayed: false,
-            overloads: 0,
-        }
+        Self { writes, ..Self::default() }
     }
 
     pub fn is_first_attempt(&self) -> bool {

@@ -22,14 +22,7 @@ async fn large_backup(it: &Fixture) -> (Taken, ChunkRef) {
     let many: Vec<_> = (0..5_000).map(unstored).collect();
     let many: Vec<_> = many.iter().collect();
     let name = it.add(2025, &many).await;
-    let taken = Taken {
-        manifest: manifest_of(2025, &many),
-        stamps: <_>::default(),
-        outlines: <_>::default(),
-        new_chunks: 0,
-        new_bytes: 0,
-        unchanged_tenants: 0,
-    };
+    let taken = Taken { manifest: manifest_of(2025, &many), ..Taken::default() };
     (taken, it.repository.read(&name).await.unwrap().pieces.remove(0))
 }
 

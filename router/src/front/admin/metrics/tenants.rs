@@ -23,7 +23,7 @@ const PAGE_TIMEOUT: Duration = Duration::from_secs(3);
 const NEAR: f64 = 0.8;
 
 /// The largest tenants, and the sum of all others.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct LargestTenants {
     maximum: usize,
     kept: BinaryHeap<Reverse<(u64, String)>>,
@@ -36,15 +36,7 @@ struct LargestTenants {
 
 impl LargestTenants {
     fn new(maximum: usize) -> Self {
-        Self {
-            maximum,
-            kept: BinaryHeap::new(),
-            calls: BTreeMap::new(),
-            others: 0,
-            other_bytes: 0,
-            other_calls: BTreeMap::new(),
-            near: Vec::new(),
-        }
+        Self { maximum, ..Self::default() }
     }
 
     fn take(&mut self, tenant: String, usage: &Usage, quota_bytes: Option<u64>) {
