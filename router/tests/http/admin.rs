@@ -6,8 +6,7 @@ use crate::support::{ADMIN, Router, WILL};
 async fn a_tenant_added_can_be_used_at_once() {
     let (router, admin) = Router::with_client(ADMIN).await;
     let body = r#"{"tenant_id":"new-one","quota_mb":1,"admin_email":"n@example.org"}"#;
-    let reply = admin.post("/api/v2/admin/tenants/add", body).await;
-    assert_eq!(reply.status.as_u16(), 201, "{}", reply.text());
+    let reply = admin.post("/api/v2/admin/tenants/add", body).await.with_status(201);
     let added = reply.json();
     let mut fields: Vec<_> = added.as_object().unwrap().keys().map(String::as_str).collect();
     fields.sort_unstable();
@@ -20,8 +19,7 @@ async fn a_tenant_added_can_be_used_at_once() {
     assert!(digits.len() >= 32 && digits.bytes().all(|byte| byte.is_ascii_hexdigit()), "{key}");
     router.client(key).post("/api/v2/update", "x").await.is(200, "Updated 1 bytes");
 
-    let again = admin.post("/api/v2/admin/tenants/add", body).await;
-    assert_eq!(again.status.as_u16(), 409);
+    let again = admin.post("/api/v2/admin/tenants/add", body).await.with_status(409);
     assert_eq!(again.json()["detail"], "the tenant id \"new-one\" is taken");
 
     let stats = admin.get("/api/v2/admin/tenants/new-one/stats").await.json();
@@ -40,8 +38,7 @@ async fn a_chosen_key_works_and_cannot_be_chosen_twice() {
     let reply = admin.post("/api/v2/admin/tenants/add", add("one")).await;
     assert_eq!(reply.json()["api_key"], "correct-horse-battery");
     router.client("correct-horse-battery").get("/api/v2/select").await.is(200, "");
-    let reply = admin.post("/api/v2/admin/tenants/add", add("two")).await;
-    assert_eq!(reply.status.as_u16(), 409);
+    let reply = admin.post("/api/v2/admin/tenants/add", add("two")).await.with_status(409);
     assert!(!reply.text().contains("correct-horse"), "{}", reply.text());
 }
 
@@ -83,8 +80,7 @@ async fn a_disabled_tenant_comes_back_with_its_key_and_data() {
     let back = admin.post("/api/v2/admin/tenants/will/restore", "").await;
     assert_eq!(back.json()["status"], "active");
     will.get("/api/v2/select").await.is(200, "kept");
-    let nobody = admin.delete("/api/v2/admin/tenants/nobody").await;
-    assert_eq!(nobody.status.as_u16(), 404);
+    admin.delete("/api/v2/admin/tenants/nobody").await.with_status(404);
 }
 
 #[tokio::test]
@@ -168,8 +164,7 @@ async fn health_needs_no_key_and_follows_the_leaders() {
 #[tokio::test]
 async fn replicas_are_compared_shard_by_shard() {
     let (router, admin) = Router::with_client(ADMIN).await;
-    let reply = admin.post("/api/v2/admin/cluster/verify?wait_s=0&id=7", "").await;
-    assert_eq!(reply.status.as_u16(), 200, "{}", reply.text());
+    let reply = admin.post("/api/v2/admin/cluster/verify?wait_s=0&id=7", "").await.with_status(200);
     let answer = reply.json();
     assert_eq!((&answer["id"], &answer["verdict"]), (&7.into(), &"running".into()));
     assert_eq!(answer["meta"]["verdict"], "alike");
@@ -180,10 +175,8 @@ async fn replicas_are_compared_shard_by_shard() {
     assert_eq!((&second["verdict"], &second["hash"]), (&"running".into(), &().into()));
     let late = admin.post("/api/v2/admin/cluster/verify?wait_s=601", "").await;
     assert_eq!((late.status.as_u16(), &late.json()["field"]), (400, &"wait_s".into()));
-    let tenant = router.client(WILL).post("/api/v2/admin/cluster/verify", "").await;
-    assert_eq!(tenant.status.as_u16(), 403);
-    let got = admin.get("/api/v2/admin/cluster/verify").await;
-    assert_eq!(got.status.as_u16(), 405);
+    router.client(WILL).post("/api/v2/admin/cluster/verify", "").await.with_status(403);
+    admin.get("/api/v2/admin/cluster/verify").await.with_status(405);
 }
 
 #[tokio::test]

@@ -50,8 +50,7 @@ async fn a_blank_phext_is_absent() {
     for (query, phext) in [("", "index"), ("?p=", "index"), ("?p=notes", "notes")] {
         let text = format!("by {query}");
         let ops = json!({"ops": [{"op": "write", "p": "", "c": A, "text": text}]});
-        let reply = client.post(&format!("/api/v2/batch{query}"), ops.to_string()).await;
-        assert_eq!(reply.status, 200, "{}", reply.text());
+        client.post(&format!("/api/v2/batch{query}"), ops.to_string()).await.with_status(200);
         client.get(&format!("/api/v2/select?p={phext}&c={A}")).await.is(200, &text);
     }
 }
@@ -172,8 +171,7 @@ async fn keys_methods_and_limits() {
     let (status, answer) = batch(&client, &long).await;
     assert_eq!((status, &answer["failed"]), (413, &json!(0)));
     let body = format!("{{\"ops\":[{}]}}", " ".repeat(16 << 20));
-    let reply = client.post("/api/v2/batch", body).await;
-    assert_eq!(reply.status.as_u16(), 413);
+    client.post("/api/v2/batch", body).await.with_status(413);
     for broken in ["", "[]", "{", "{\"ops\":1}", "{\"ops\":[]}x", "\u{FF}"] {
         let reply = client.post("/api/v2/batch", broken).await;
         assert_eq!(reply.status.as_u16(), 400, "{broken}");

@@ -33,11 +33,6 @@ async fn labels(client: &Client) -> Vec<String> {
     labels
 }
 
-#[track_caller]
-fn assert_refused(reply: &Reply, status: u16, words: &str) {
-    assert!(reply.status == status && reply.text().contains(words), "{reply:?}");
-}
-
 #[tokio::test]
 async fn a_key_sees_and_ends_its_descendants() {
     let (router, will) = Router::with_client(WILL).await;
@@ -54,7 +49,7 @@ async fn a_key_sees_and_ends_its_descendants() {
     assert_eq!(labels(&laptop).await, ["claude"]);
     for stranger in [&claude, &router.client(READER), &router.client(ANN)] {
         assert!(labels(stranger).await.is_empty());
-        assert_refused(&revoke(stranger, &parent).await, 404, "no descendant");
+        revoke(stranger, &parent).await.says(404, "no descendant");
     }
     let all = succeed(&router.client(ADMIN), "GET admin/tenants/will/keys").await;
     assert!(all.text().contains("claude") && !all.text().contains("pmb-"), "{}", all.text());
@@ -83,9 +78,9 @@ async fn only_unrestricted_keys_of_the_operator_create_keys_by_default() {
         assert_eq!(request(&client, &json!({"label": "writer"})).await.status, 403);
     }
     let (agent, _) = create(&router, &router.client(WILL), json!({"label": "agent"})).await;
-    assert_refused(&request(&agent, &body).await, 403, "may not create keys");
+    request(&agent, &body).await.says(403, "may not create keys");
     let as_tenant = admin.post("/api/v2/keys?tenant=will", body.to_string()).await;
-    assert_refused(&as_tenant, 403, "ranch tenant key");
+    as_tenant.says(403, "ranch tenant key");
 }
 
 #[tokio::test]
@@ -113,7 +108,7 @@ async fn a_refusal_names_its_reason_and_creates_nothing() {
         (json!({"label": "a", "scope": [{"in": "notes/a/"}, {"in": "diary/"}]}), 403, "rule 2"),
         (json!({"label": "a", "scope": [{"in": "shared/"}]}), 403, "role ro"),
     ] {
-        assert_refused(&request(&laptop, &body).await, status, words);
+        request(&laptop, &body).await.says(status, words);
     }
     // Siblings may share a label.
     create(&router, &will, json!({"label": "laptop"})).await;
@@ -158,7 +153,7 @@ async fn a_tenant_without_calls_left_revokes_keys_but_creates_none() {
     let (router, will) = Router::with_client(WILL).await;
     assert_eq!(router.patch_tenant("will", json!({"calls_per_day": 1})).await.status, 200);
     let (_, key) = create(&router, &will, json!({"label": "first"})).await;
-    assert_refused(&request(&will, &json!({"label": "second"})).await, 429, "no calls left");
+    request(&will, &json!({"label": "second"})).await.says(429, "no calls left");
     assert_eq!(labels(&will).await, ["first"]);
     assert_eq!(revoke(&will, &key).await.status, 200);
     let all = succeed(&router.client(ADMIN), "GET admin/tenants/will/keys").await;
@@ -189,7 +184,7 @@ async fn the_operator_can_turn_creation_off() {
     };
     let (claude, key) = create(&router, &will, body.clone()).await;
     assert_eq!(switch(false).await.json()["child_keys"], false);
-    assert_refused(&request(&will, &body).await, 403, "turned off");
+    request(&will, &body).await.says(403, "turned off");
     succeed(&claude, "PUT write/a hay").await;
     assert_eq!(revoke(&will, &key).await.status, 200);
     assert_eq!(switch(true).await.json()["child_keys"], true);
@@ -197,5 +192,5 @@ async fn the_operator_can_turn_creation_off() {
 
     // An old cluster serves this route, but its nodes may not know the field.
     router.set_version(Feature::ChildKeys.since() - 1);
-    assert_refused(&switch(false).await, 409, "cluster version 8");
+    switch(false).await.says(409, "cluster version 8");
 }

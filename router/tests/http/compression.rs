@@ -132,8 +132,7 @@ async fn an_upload_keeps_nothing_of_a_body_with_a_wrong_checksum() {
     damaged[checksum] ^= 1;
     assert_eq!(sender.send(Method::PUT, &at(0), damaged).await.status, 400);
     for offset in [0, 1_000_000] {
-        let reply = sender.send(Method::PUT, &at(offset), gzip(&prose(1_000_000))).await;
-        assert_eq!(reply.status, 200, "{}", reply.text());
+        sender.send(Method::PUT, &at(offset), gzip(&prose(1_000_000))).await.with_status(200);
     }
     succeed(&will, "PUT files/note.md?upload=u").await;
     assert!(will.get(NOTE).await.body == prose(1_000_000).repeat(2));

@@ -52,8 +52,7 @@ async fn head_is_get_without_a_body() {
         head.is(200, "");
         assert_eq!(head.header("content-type"), get.header("content-type"), "{path}");
     }
-    let refused = client.send(Method::HEAD, "/api/v2/delete", "").await;
-    assert_eq!(refused.status.as_u16(), 405);
+    client.send(Method::HEAD, "/api/v2/delete", "").await.with_status(405);
     client.get("/api/v2/select").await.is(200, "twelve bytes");
 }
 

@@ -15,8 +15,7 @@ async fn start() -> Router {
         assert_eq!(reply.status, 200);
     }
     let key = json!({"scope": [{"in": "2"}], "key": SCOPED}).to_string();
-    let added = router.client(ADMIN).post("/api/v2/admin/tenants/will/keys", key).await;
-    assert_eq!(added.status, 201, "{}", added.text());
+    router.client(ADMIN).post("/api/v2/admin/tenants/will/keys", key).await.with_status(201);
     router.learn_leaders().await;
     router
 }

@@ -19,8 +19,7 @@ async fn fill(router: &Router) -> Vec<(String, String)> {
     }
     scrolls.push(("2.1.1/1.1.1/1.3.1".to_owned(), "far".to_owned()));
     for (at, text) in &scrolls {
-        let reply = client.post(&format!("/api/v2/update?p=x&c={at}"), text.clone()).await;
-        assert_eq!(reply.status.as_u16(), 200);
+        client.post(&format!("/api/v2/update?p=x&c={at}"), text.clone()).await.with_status(200);
     }
     client.post("/api/v2/update?p=x&c=notes/todo", "named").await;
     scrolls

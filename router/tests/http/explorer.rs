@@ -8,8 +8,7 @@ const BROWSER: &str = "text/html,application/xhtml+xml,application/xml;q=0.9,*/*
 async fn browsers_get_the_page_without_a_key() {
     let router = Router::start().await;
     let browser = router.client("").with("accept", BROWSER);
-    let page = browser.get("/").await;
-    assert_eq!(page.status.as_u16(), 200);
+    let page = browser.get("/").await.with_status(200);
     assert!(page.text().contains("<script type=\"module\" src=\"main.js\">"));
     for (name, value) in [
         ("content-type", "text/html; charset=utf-8"),

@@ -113,8 +113,7 @@ async fn an_unknown_outcome_is_never_success() {
     router.shards.fail_next(&[Fault::LostAnswer]);
     router.shards.keep_failing(Fault::Unavailable);
     let client = router.client(WILL);
-    let reply = client.post("/api/v2/insert", "maybe").await;
-    assert_eq!(reply.status.as_u16(), 503);
+    let reply = client.post("/api/v2/insert", "maybe").await.with_status(503);
     assert_eq!(reply.header("retry-after"), "1");
     assert!(reply.text().contains("outcome: unknown"), "{}", reply.text());
     assert_eq!(router.shards.state.lock().applied, 1, "it had taken effect");
@@ -147,8 +146,7 @@ async fn a_write_that_is_too_old_is_sent_again_only_if_that_is_safe() {
         let sent = Instant::now();
         let reply = client.post("/api/v2/insert", "+").await;
         assert!(sent.elapsed() >= deadline, "the first attempt could still be proposed");
-        assert_eq!(reply.status.as_u16(), 503);
-        assert!(reply.text().contains("outcome: unknown"), "{}", reply.text());
+        reply.says(503, "outcome: unknown");
     }
     client.get("/api/v2/select").await.is(200, "once+");
 }
@@ -211,8 +209,7 @@ async fn meta_commands_survive_failures_too() {
     router.shards.fail_next(&[Fault::None; 2]);
     router.shards.fail_next(&[Fault::LostRequest, Fault::NotLeader(None), Fault::Unavailable]);
     let body = r#"{"tenant_id":"new"}"#;
-    let reply = router.client(ADMIN).post("/api/v2/admin/tenants/add", body).await;
-    assert_eq!(reply.status.as_u16(), 201, "{}", reply.text());
+    router.client(ADMIN).post("/api/v2/admin/tenants/add", body).await.with_status(201);
     let calls = router.shards.take_calls().split_off(2);
     assert!(calls.iter().all(|call| call.group == 0 && call.request_id == calls[0].request_id));
 }

@@ -52,8 +52,7 @@ async fn a_scroll_is_read_and_restored_as_it_was() {
     restored.is(200, "Restored 12 bytes");
     assert_eq!(restored.header("x-ranch-revision"), "5");
     client.get("/api/v2/read/notes/todo").await.is(200, "hay and oats");
-    let changed = client.with("if-match", "4").post("/api/v2/restore/notes/todo?at=1", "").await;
-    assert_eq!(changed.status.as_u16(), 412);
+    client.with("if-match", "4").post("/api/v2/restore/notes/todo?at=1", "").await.with_status(412);
 }
 
 #[tokio::test]
@@ -110,8 +109,7 @@ async fn versions_that_do_not_exist_are_refused_with_the_reason() {
     router.shards.state.lock().dropped_until = 3;
     let dropped = "the history of notes/todo does not reach back to revision 1";
     refused("read/notes/todo?at=1", 410, "at", dropped).await;
-    let read_only = router.client(READER).post("/api/v2/restore/notes/todo?at=3", "").await;
-    assert_eq!(read_only.status.as_u16(), 403);
+    router.client(READER).post("/api/v2/restore/notes/todo?at=3", "").await.with_status(403);
 }
 
 #[tokio::test]

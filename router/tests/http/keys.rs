@@ -128,8 +128,7 @@ async fn an_open_tenant_needs_no_key_from_programs_on_this_machine() {
     ] {
         anyone.with(name, value).get("/api/v2/select").await.is(401, "Unauthorized");
     }
-    let admin = anyone.get("/api/v2/admin/tenants").await;
-    assert_eq!(admin.status.as_u16(), 403);
+    anyone.get("/api/v2/admin/tenants").await.with_status(403);
     assert_eq!(anyone.get("/api/v2/select?tenant=ann").await.status.as_u16(), 403);
     router.client(ANN).get("/api/v2/select").await.is(404, "no scroll at 1.1.1/1.1.1/1.1.1");
 }

@@ -76,8 +76,7 @@ async fn an_upload_survives_failures_and_is_applied_once() {
     assert_eq!(client.get(&format!("/api/v2/select?c={A}")).await.body.len(), 2 * text().len());
     router.shards.fail_at(Trigger::Commit, &[Fault::ForgetUpload; 9]);
     let reply = client.post(&path, text()).await;
-    assert_eq!(reply.status.as_u16(), 503);
-    assert!(reply.text().contains("nothing was done"), "{}", reply.text());
+    reply.says(503, "nothing was done");
 }
 
 #[tokio::test]
@@ -92,8 +91,7 @@ async fn a_text_that_changes_while_it_is_read_is_read_again() {
     client.get("/api/v2/get").await.is(200, "small");
     client.post(&path, text()).await;
     router.shards.fail_at(Trigger::Part, &[Fault::Replace("")]);
-    let gone = client.get(&format!("/api/v2/read/{A}")).await;
-    assert_eq!(gone.status.as_u16(), 404);
+    client.get(&format!("/api/v2/read/{A}")).await.with_status(404);
     client.post(&path, text()).await;
     router.shards.fail_at(Trigger::Part, &[Fault::Replace("")]);
     client.get("/api/v2/json-export").await.is(200, "[]");

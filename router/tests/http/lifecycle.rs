@@ -15,13 +15,10 @@ async fn a_node_is_drained_by_number_or_name_and_undrained() {
     assert_eq!((drained.status.as_u16(), drained.json()), (200, expected));
     let back = admin.post("/api/v2/admin/cluster/nodes/node2/undrain", "").await;
     assert_eq!(back.json()["draining"], false);
-    let nobody = admin.post("/api/v2/admin/cluster/nodes/9/drain", "").await;
-    assert_eq!(nobody.status.as_u16(), 404);
+    let nobody = admin.post("/api/v2/admin/cluster/nodes/9/drain", "").await.with_status(404);
     assert_eq!(nobody.json()["detail"], "no node \"9\"; `ranch status` lists them");
-    let by_get = admin.get("/api/v2/admin/cluster/nodes/2/drain").await;
-    assert_eq!(by_get.status.as_u16(), 405);
-    let tenant = router.client(WILL).post("/api/v2/admin/cluster/nodes/2/drain", "").await;
-    assert_eq!(tenant.status.as_u16(), 403);
+    admin.get("/api/v2/admin/cluster/nodes/2/drain").await.with_status(405);
+    router.client(WILL).post("/api/v2/admin/cluster/nodes/2/drain", "").await.with_status(403);
 }
 
 #[tokio::test]
@@ -68,8 +65,7 @@ async fn a_node_is_removed_unless_too_few_remain() {
     let leaving = admin.post("/api/v2/admin/cluster/nodes/node2/remove", "").await;
     assert_eq!((leaving.status.as_u16(), &leaving.json()["leaving"]), (202, &true.into()));
     let refused = admin.post("/api/v2/admin/cluster/nodes/3/remove", "").await;
-    assert_eq!(refused.status.as_u16(), 409);
-    assert!(refused.text().contains("there would be 1 nodes for 2 copies"), "{}", refused.text());
+    refused.says(409, "there would be 1 nodes for 2 copies");
     let nodes = admin.get("/api/v2/admin/cluster").await.json()["nodes"].clone();
     assert_eq!((&nodes[0]["duty"], &nodes[1]["duty"]), (&"serving".into(), &"leaving".into()));
 }

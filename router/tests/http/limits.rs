@@ -56,8 +56,7 @@ async fn calls_without_a_leader_are_counted_within_seconds() {
     will.get("/api/v2/load?p=x").await.is(200, "Loaded x.phext");
     will.get("/api/v2/select?consistency=stale").await.is(200, "");
     assert_eq!(will.get("/api/v2/select?c=2.2.2").await.status.as_u16(), 400);
-    let read_only = router.client(READER).post("/api/v2/insert", "x").await;
-    assert_eq!(read_only.status.as_u16(), 403);
+    router.client(READER).post("/api/v2/insert", "x").await.with_status(403);
     counts(&router, &["version 1", "load 1", "select 2", "insert 1"]).await;
 }
 

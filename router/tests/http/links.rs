@@ -51,11 +51,6 @@ fn ok(reply: &Reply) -> Value {
     reply.json()
 }
 
-#[track_caller]
-fn fails(reply: &Reply, status: u16, words: &str) {
-    assert!(reply.status == status && reply.text().contains(words), "{reply:?}");
-}
-
 async fn notes(client: &Client) -> BTreeMap<String, String> {
     let all = ok(&client.get("/api/v2/json-export").await);
     let text = |value: &Value| value.as_str().unwrap().to_owned();
@@ -115,20 +110,20 @@ async fn undoing_a_move_keeps_later_changes_or_changes_nothing() {
     let done = ok(&client.post(MOVE, "").await);
     write(&client, [("old/Goals.md", "edited")]).await;
     let before = notes(&client).await;
-    fails(&undo(done).await, 409, "old/Goals.md");
+    undo(done).await.says(409, "old/Goals.md");
     assert_eq!(notes(&client).await, before);
     // A note that has moved on is not at either address.
     let request = "/api/v2/move?from=Later.md&to=Soon.md&update_links=true";
     let done = ok(&client.post(request, "").await);
     ok(&client.post("/api/v2/move?from=Soon.md&to=x/Soon.md", "").await);
-    fails(&undo(done).await, 409, "Soon.md");
+    undo(done).await.says(409, "Soon.md");
     let done = ok(&client.post(&request.replace("Later", "x/Soon"), "").await);
     assert_eq!(ok(&undo(done.clone()).await)["scrolls"], 2);
     assert_eq!(ok(&undo(done).await)["scrolls"], 0);
     for request in
         ["Home.md?at=1&until=2", "*?recursive=true&at=5&until=2", "*?recursive=true&at=1&until="]
     {
-        fails(&client.post(&format!("/api/v2/restore/{request}"), "").await, 400, "until");
+        client.post(&format!("/api/v2/restore/{request}"), "").await.says(400, "until");
     }
 }
 
@@ -141,7 +136,7 @@ async fn a_repeated_restore_gets_its_first_response_although_at_has_passed_until
     let first = ok(&keyed.post(request, "").await);
     write(&client, [("Later.md", "new")]).await;
     assert_eq!(ok(&keyed.post(request, "").await), first);
-    fails(&client.post(request, "").await, 400, "until");
+    client.post(request, "").await.says(400, "until");
 }
 
 #[tokio::test]
@@ -152,7 +147,7 @@ async fn a_scroll_that_was_deleted_after_until_makes_a_pattern_ambiguous() {
     ok(&client.post("/api/v2/batch", delete).await);
     for period in ["at=5", "at=5&until=6"] {
         let request = format!("/api/v2/restore/2.1?recursive=true&{period}");
-        fails(&client.post(&request, "").await, 409, "./2.1");
+        client.post(&request, "").await.says(409, "./2.1");
     }
 }
 
@@ -243,7 +238,7 @@ async fn a_scope_limits_the_notes_that_are_read_and_edited() {
         router.client(made.json()["api_key"].as_str().unwrap())
     };
     let reading = key(json!([{"in": "p/"}, {"in": "old/"}, {"in": "*", "role": "ro"}])).await;
-    fails(&reading.post(MOVE, "").await, 403, "Home.md");
+    reading.post(MOVE, "").await.says(403, "Home.md");
     assert_eq!(notes(&client).await, map(&BEFORE));
     for (asker, query, write, scoped) in [
         (&reading, "", true, true),
@@ -299,11 +294,7 @@ async fn a_move_whose_links_cannot_be_updated_changes_nothing() {
         ("move?from=p/Plan.md&to_p=other", 400, "update_links"),
         ("copy?from=p/Plan.md&to=x.md", 400, "update_links"),
     ] {
-        fails(
-            &client.post(&format!("/api/v2/{request}&update_links=true"), "").await,
-            status,
-            words,
-        );
+        client.post(&format!("/api/v2/{request}&update_links=true"), "").await.says(status, words);
     }
     assert_eq!(notes(&client).await, before);
 
@@ -325,7 +316,7 @@ async fn the_error_names_a_note_that_its_links_would_make_too_large() {
     let router = Router::with(Options { scroll_max_bytes, ..Router::options() }).await;
     let client = router.client(WILL);
     write(&client, BEFORE).await;
-    fails(&client.post(MOVE, "").await, 409, "would make Home.md larger than");
+    client.post(MOVE, "").await.says(409, "would make Home.md larger than");
     assert_eq!(notes(&client).await, map(&BEFORE));
 }
 

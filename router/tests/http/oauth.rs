@@ -395,8 +395,7 @@ async fn refused_requests_and_registrations_send_the_meta_group_no_command() {
         end_grace(&router);
     }
     router.shards.take_calls();
-    let limited = refresh(&router, &tokens, &[]).await;
-    assert_eq!(limited.status, 429);
+    let limited = refresh(&router, &tokens, &[]).await.with_status(429);
     assert!((200..=300).contains(&limited.header("retry-after").parse::<u32>().unwrap()));
     assert_eq!(register(&router, json!({"redirect_uris": [CALLBACK]})).await.status, 201);
     assert_eq!(router.client("").get(&page(&[])).await.status, 200);

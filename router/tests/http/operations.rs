@@ -69,8 +69,7 @@ async fn a_conflicting_operation_waits_without_any_effect_and_then_sees_the_resu
     assert_eq!(succeed(&client, "POST move?from=notes2/&to=free/").await.json()["scrolls"], 1);
 
     router.shards.state.lock().commands_until_pause = None;
-    let second = send(&client, "POST move?from=notes/&to=old/").await;
-    assert_eq!(second.status, 404, "{}", second.text());
+    send(&client, "POST move?from=notes/&to=old/").await.with_status(404);
     assert_eq!(listed(&client, "list/moved/").await, "moved/deep/plan moved/todo");
     assert_eq!(succeed(&client, "GET operations").await.json(), json!({"operations": []}));
 }

@@ -97,8 +97,7 @@ async fn lists_are_in_order_by_pattern_and_in_pages() {
     ] {
         client.get(&format!("/api/v2/{path}")).await.is(200, text);
     }
-    let bad = client.get("/api/v2/list/1..2").await;
-    assert_eq!(bad.status.as_u16(), 400);
+    client.get("/api/v2/list/1..2").await.with_status(400);
     let bad = client.get("/api/v2/list?limit=many").await;
     bad.is(400, "limit must be a whole number, 0 or more");
     // A pattern matches whole components.

@@ -21,8 +21,7 @@ const SOON: Duration = Duration::from_secs(8);
 const KEYS: &str = "/api/v2/admin/keys";
 
 async fn revoke_key_of_will(router: &Router) {
-    let revoked = router.client(ADMIN).delete("/api/v2/admin/tenants/will/keys/k-01").await;
-    assert_eq!(revoked.status, 200, "{}", revoked.text());
+    router.client(ADMIN).delete("/api/v2/admin/tenants/will/keys/k-01").await.with_status(200);
 }
 
 pub async fn open_idle_mcp_stream(router: &Router, key: &str) -> (Client, Incoming) {
@@ -53,8 +52,7 @@ async fn wait_for_call(router: &Router) {
 #[tokio::test]
 async fn admin_keys_are_added_listed_and_revoked() {
     let (router, admin) = Router::with_client(ADMIN).await;
-    let made = admin.post(KEYS, r#"{"label":"May"}"#).await;
-    assert_eq!(made.status, 201, "{}", made.text());
+    let made = admin.post(KEYS, r#"{"label":"May"}"#).await.with_status(201);
     let made = made.json();
     assert_eq!((&made["role"], &made["label"]), (&json!("admin"), &json!("May")));
     let new = router.client(made["api_key"].as_str().unwrap());
@@ -150,8 +148,7 @@ async fn an_upload_ends_with_its_key() {
 async fn a_download_breaks_off_with_its_key() {
     let router = Router::start().await;
     // More than the flow control of HTTP/2 lets through while the client does not read.
-    let written = router.client(WILL).post("/api/v2/update?p=x", "x".repeat(6 << 20)).await;
-    assert_eq!(written.status, 200);
+    router.client(WILL).post("/api/v2/update?p=x", "x".repeat(6 << 20)).await.with_status(200);
     let mut downloads = Vec::new();
     for path in ["/api/v2/select?p=x", "/api/v2/get?p=x"] {
         let client = Client::http2(router.addr, WILL);

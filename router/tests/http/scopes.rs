@@ -31,8 +31,7 @@ fn scope() -> Value {
 /// Creates the key [`ANNA`]. Returns a client with it, and the key's id.
 pub async fn add_key(router: &Router, scope: Value) -> (Client, String) {
     let body = json!({"role": "rw", "scope": scope, "key": ANNA, "label": "Anna"});
-    let made = router.client(ADMIN).post(KEYS, body.to_string()).await;
-    assert_eq!(made.status, 201, "{}", made.text());
+    let made = router.client(ADMIN).post(KEYS, body.to_string()).await.with_status(201);
     (router.client(ANNA), made.json()["key_id"].as_str().unwrap().to_owned())
 }
 

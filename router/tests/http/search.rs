@@ -74,8 +74,7 @@ async fn invalid_searches_are_refused_by_name() {
         assert_eq!((reply.status.as_u16(), &problem["field"]), (400, &json!(field)), "{query}");
         assert!(problem["detail"].as_str().unwrap().contains(detail), "{query}: {problem}");
     }
-    let path = router.client(WILL).get("/api/v2/search?q=a&p=../b").await;
-    assert_eq!(path.status.as_u16(), 403);
+    router.client(WILL).get("/api/v2/search?q=a&p=../b").await.with_status(403);
 }
 
 async fn write(router: &Router, phext: &str, path: &str, text: &'static str) {

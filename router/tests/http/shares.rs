@@ -234,8 +234,7 @@ async fn input_that_would_expand_is_rejected_and_errors_are_short() {
     let commas = "\",".repeat(200_000);
     let text = json!({"jsonrpc": "2.0", "id": 1, "method": "ping", "params": {"t": commas}});
     assert_eq!(client.post("/mcp", text.to_string()).await.status.as_u16(), 200);
-    let reply = client.post("/api/v2/query", "a/b,".repeat(100_001)).await;
-    assert_eq!(reply.status.as_u16(), 413, "{}", reply.text());
+    client.post("/api/v2/query", "a/b,".repeat(100_001)).await.with_status(413);
     let long = "ä".repeat(100_000);
     for (path, body) in [
         ("/api/v2/batch", json!({ &long: 1 })),

@@ -14,8 +14,7 @@ use crate::support::{ADMIN, Client, LIMIT, READER, Router, TINY, WILL, new_shard
 const WILL_KEYS: &str = "/api/v2/admin/tenants/will/keys";
 
 async fn make_key(admin: &Client, body: &Value) -> Value {
-    let reply = admin.post(WILL_KEYS, body.to_string()).await;
-    assert_eq!(reply.status.as_u16(), 201, "{}", reply.text());
+    let reply = admin.post(WILL_KEYS, body.to_string()).await.with_status(201);
     reply.json()
 }
 
@@ -46,8 +45,7 @@ async fn a_key_is_replaced_without_a_gap_on_every_router() {
     }
     assert_eq!(admin.delete(&path).await.status.as_u16(), 404);
     // A revoked key cannot be used again.
-    let again = admin.post(WILL_KEYS, json!({"key": WILL}).to_string()).await;
-    assert_eq!(again.status.as_u16(), 409);
+    let again = admin.post(WILL_KEYS, json!({"key": WILL}).to_string()).await.with_status(409);
     assert!(!again.text().contains(WILL));
 }
 
@@ -129,8 +127,7 @@ async fn a_patch_changes_only_the_given_fields() {
     {
         assert_eq!(patch(body.clone()).await.0, 400, "{body}");
     }
-    let nobody = admin.send(Method::PATCH, "/api/v2/admin/tenants/nobody", "{}").await;
-    assert_eq!(nobody.status.as_u16(), 404);
+    admin.send(Method::PATCH, "/api/v2/admin/tenants/nobody", "{}").await.with_status(404);
 }
 
 #[tokio::test]
@@ -144,8 +141,7 @@ async fn concurrent_patches_lose_nothing() {
         let admin = &admin;
         async move {
             let path = "/api/v2/admin/tenants/will";
-            let reply = admin.send(Method::PATCH, path, body.to_string()).await;
-            assert_eq!(reply.status.as_u16(), 200, "{}", reply.text());
+            admin.send(Method::PATCH, path, body.to_string()).await.with_status(200);
         }
     });
     futures_util::future::join_all(sends).await;
@@ -230,8 +226,7 @@ async fn an_archive_has_everything_and_nothing_else() {
     let about: Value = serde_json::from_str(&files["will/tenant.json"]).unwrap();
     assert_eq!((&about["tenant_id"], &about["status"]), (&json!("will"), &json!("disabled")));
     assert!(!archive.body.windows(6).any(|window| window == b"tiny's"));
-    let nobody = admin.get("/api/v2/admin/tenants/nobody/archive").await;
-    assert_eq!(nobody.status.as_u16(), 404);
+    admin.get("/api/v2/admin/tenants/nobody/archive").await.with_status(404);
     assert_eq!(will.get("/api/v2/admin/tenants/will/archive").await.status.as_u16(), 403);
 }
 

@@ -86,8 +86,7 @@ async fn a_file_adds_and_changes_what_differs() {
     let shards = new_shards();
     shards.fail_next(&[Fault::LostRequest, Fault::NotLeader(None)]);
     let router = Router::over(shards, place.options()).await;
-    let again = router.client(ADMIN).post("/api/v2/reload", "").await;
-    assert_eq!(again.status.as_u16(), 200, "{}", again.text());
+    let again = router.client(ADMIN).post("/api/v2/reload", "").await.with_status(200);
     assert_eq!((&again.json()["added"], &again.json()["unchanged"]), (&json!(0), &json!(5)));
     {
         let directory = router.shards.directory().read();
@@ -391,8 +390,7 @@ async fn a_file_may_require_a_request() {
 #[tokio::test]
 async fn reload_without_a_file_or_a_key() {
     let router = Router::start().await;
-    let answer = router.client(ADMIN).post("/api/v2/reload", "").await;
-    assert_eq!(answer.status.as_u16(), 409);
+    let answer = router.client(ADMIN).post("/api/v2/reload", "").await.with_status(409);
     assert!(answer.json()["detail"].as_str().unwrap().contains("--tenants"));
     router.client("nobody").post("/api/v2/reload", "").await.is(401, "Unauthorized");
     assert_eq!(router.client(ADMIN).get("/api/v2/reload").await.status.as_u16(), 405);

@@ -56,8 +56,7 @@ async fn a_write_with_an_unknown_parameter_is_refused() {
         let answer = will.send(method.clone(), &format!("/api/v2/{target}"), "").await;
         assert_eq!(answer.status.as_u16(), 200, "{method} {target}: {}", answer.text());
     }
-    let transfer = admin.post("/api/v2/admin/cluster/shards/1/transfer?to=2", "").await;
-    assert_eq!(transfer.status.as_u16(), 200, "{}", transfer.text());
+    admin.post("/api/v2/admin/cluster/shards/1/transfer?to=2", "").await.with_status(200);
 }
 
 #[tokio::test]
@@ -79,8 +78,7 @@ async fn a_part_of_a_text_or_an_encoded_one_is_refused() {
         }
     }
     // Reads reject an encoded body, too.
-    let encoded = client.with("content-encoding", "br").post("/api/v2/delta", "x").await;
-    assert_eq!(encoded.status.as_u16(), 415);
+    client.with("content-encoding", "br").post("/api/v2/delta", "x").await.with_status(415);
     client.get("/api/v2/select").await.is(200, "the first half, the second");
     let plain = client.with("content-encoding", "Identity");
     plain.post("/api/v2/update", "x").await.is(200, "Updated 1 bytes");

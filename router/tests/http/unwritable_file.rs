@@ -44,8 +44,7 @@ fn tenant(shards: &MemoryShards, id: &str) -> Option<TenantRecord> {
 
 async fn patch(admin: &Client, id: &str, body: Value) {
     let path = format!("/api/v2/admin/tenants/{id}");
-    let answer = admin.send(Method::PATCH, &path, body.to_string()).await;
-    assert_eq!(answer.status.as_u16(), 200, "{}", answer.text());
+    admin.send(Method::PATCH, &path, body.to_string()).await.with_status(200);
 }
 
 /// The changes by the administrator: another quota for `one`, no access for `two`, and `three`
@@ -121,8 +120,7 @@ async fn the_response_to_a_reload_has_the_warning() {
     assert_eq!(admin.post("/api/v2/reload", "").await.status, 200);
     change_by_api(&router).await;
     let reply = admin.post("/api/v2/reload", "").await;
-    assert_eq!(reply.status, 200);
-    assert!(reply.text().contains("cannot write changes"), "{}", reply.text());
+    reply.says(200, "cannot write changes");
 }
 
 /// A full disk leaves an empty sidecar.

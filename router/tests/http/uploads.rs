@@ -419,8 +419,7 @@ async fn a_restore_refers_to_the_parts_of_its_version() {
     router.learn_leaders().await;
     put(&will, "files/v/film.mp4?mtime_ms=5&executable=true", film.clone()).await;
     succeed(&will, "PUT files/v/film.mp4?executable=false hay").await;
-    let refused = send(&will.with("if-match", "1"), "POST restore/v/film.mp4?at=1").await;
-    assert_eq!(refused.status, 412);
+    send(&will.with("if-match", "1"), "POST restore/v/film.mp4?at=1").await.with_status(412);
     router.shards.take_calls();
     send(&will, "POST restore/v/film.mp4?at=1").await.is(200, "Restored 4194304 bytes");
     assert_eq!(router.shards.take_calls().len(), 5, "the version, its list, and three commands");

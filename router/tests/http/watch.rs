@@ -50,8 +50,7 @@ impl Events {
 }
 
 async fn write(client: &Client, at: &str, text: &str) {
-    let reply = client.post(&format!("/api/v2/write/{at}"), text.to_owned()).await;
-    assert_eq!(reply.status.as_u16(), 200, "{}", reply.text());
+    client.post(&format!("/api/v2/write/{at}"), text.to_owned()).await.with_status(200);
 }
 
 /// A router whose tenant `will` has three scrolls and a deletion.
@@ -205,8 +204,7 @@ async fn a_watch_ends_with_its_key() {
     let mut events = Events::open(&router.client(WILL), "").await;
     events.are(&["ready 0"]).await;
     let admin = router.client(ADMIN);
-    let revoked = admin.delete("/api/v2/admin/tenants/will/keys/k-01").await;
-    assert_eq!(revoked.status.as_u16(), 200, "{}", revoked.text());
+    admin.delete("/api/v2/admin/tenants/will/keys/k-01").await.with_status(200);
     admin.post("/api/v2/update?tenant=will", "secret").await.is(200, "Updated 6 bytes");
     assert_eq!(events.next().await, None);
 }

@@ -109,8 +109,7 @@ async fn an_export_that_cannot_be_completed_is_aborted() {
     let broken = client.try_send(http::Method::GET, "/api/v2/get?p=x", "").await;
     assert!(broken.is_err(), "{broken:?}");
     *router.shards.pages_until_silence.lock() = Some(0);
-    let reply = client.get("/api/v2/get?p=x").await;
-    assert_eq!(reply.status.as_u16(), 503);
+    client.get("/api/v2/get?p=x").await.with_status(503);
     *router.shards.pages_until_silence.lock() = None;
     router.shards.fail_next(&[Fault::LostRequest]);
     assert_eq!(client.get("/api/v2/get?p=x").await.status.as_u16(), 200);

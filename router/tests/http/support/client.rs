@@ -115,6 +115,19 @@ impl Reply {
         self.headers.get(name).map_or("", |value| value.to_str().unwrap())
     }
 
+    /// Checks the status, and shows the body if it differs.
+    #[track_caller]
+    pub fn with_status(self, status: u16) -> Self {
+        assert_eq!(self.status, status, "{}", String::from_utf8_lossy(&self.body));
+        self
+    }
+
+    /// Checks the status, and that the text contains these words.
+    #[track_caller]
+    pub fn says(&self, status: u16, words: &str) {
+        assert!(self.status == status && self.text().contains(words), "{self:?}");
+    }
+
     /// Checks status and text together.
     pub fn is(&self, status: u16, text: &str) {
         assert_eq!((self.status.as_u16(), self.text()), (status, text));
