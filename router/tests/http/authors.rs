@@ -6,7 +6,14 @@ use serde_json::{Value, json};
 use crate::child_keys;
 use crate::mcp::answer_of;
 use crate::scopes::add_key;
-use crate::support::{ADMIN, Router, WILL, send, succeed};
+use crate::support::{ADMIN, Client, Router, WILL, send, succeed};
+
+/// A router, and clients with the owner's key and with a key whose label is `Anna`.
+async fn with_anna() -> (Router, Client, Client) {
+    let (router, will) = Router::with_client(WILL).await;
+    let (anna, _) = add_key(&router, json!([{"p": "index"}])).await;
+    (router, will, anna)
+}
 
 #[tokio::test]
 async fn an_undo_keeps_and_lists_the_work_of_others() {
@@ -56,8 +63,7 @@ async fn an_undo_keeps_and_lists_the_work_of_others() {
 
 #[tokio::test]
 async fn an_undo_can_be_extended_and_repeated() {
-    let (router, will) = Router::with_client(WILL).await;
-    let (anna, _) = add_key(&router, json!([{"p": "index"}])).await;
+    let (_router, will, anna) = with_anna().await;
     for (client, text) in [(&will, "one"), (&anna, "two"), (&anna, "three")] {
         succeed(client, &format!("PUT write/a {text}")).await;
     }
@@ -82,8 +88,7 @@ async fn an_author_is_never_ignored() {
 
 #[tokio::test]
 async fn an_undo_never_leaves_two_copies_of_a_moved_note() {
-    let (router, will) = Router::with_client(WILL).await;
-    let (anna, _) = add_key(&router, json!([{"p": "index"}])).await;
+    let (_router, will, anna) = with_anna().await;
     for (client, request) in [
         (&will, "PUT write/notes/edited old"),
         (&will, "PUT write/notes/outside old"),
@@ -105,8 +110,7 @@ async fn an_undo_never_leaves_two_copies_of_a_moved_note() {
 
 #[tokio::test]
 async fn an_undo_need_not_select_the_path_at_which_a_moved_note_was_deleted() {
-    let (router, will) = Router::with_client(WILL).await;
-    let (anna, _) = add_key(&router, json!([{"p": "index"}])).await;
+    let (_router, will, anna) = with_anna().await;
     succeed(&will, "PUT write/notes/plan old").await;
     succeed(&anna, "POST move?from=notes/plan&to=trash/plan").await;
     succeed(&anna, "DELETE delete/trash/plan").await;
@@ -116,8 +120,7 @@ async fn an_undo_need_not_select_the_path_at_which_a_moved_note_was_deleted() {
 
 #[tokio::test]
 async fn an_undo_finds_a_note_under_its_current_name() {
-    let (router, will) = Router::with_client(WILL).await;
-    let (anna, _) = add_key(&router, json!([{"p": "index"}])).await;
+    let (_router, will, anna) = with_anna().await;
     for (client, request) in [
         (&will, "PUT write/inbox/plan one"),
         (&anna, "PUT write/inbox/plan two"),
@@ -144,8 +147,7 @@ async fn an_undo_finds_a_note_under_its_current_name() {
 
 #[tokio::test]
 async fn an_undo_merges_with_edits_of_other_lines_exactly_once() {
-    let (router, will) = Router::with_client(WILL).await;
-    let (anna, _) = add_key(&router, json!([{"p": "index"}])).await;
+    let (router, will, anna) = with_anna().await;
     let (bob, _) = child_keys::create(&router, &will, json!({"label": "bob"})).await;
     let note = |[budget, idea, day]: [&str; 3]| format!("Budget: {budget}\n\n{idea}\n\n- {day}\n");
     for (client, lines) in [
@@ -176,8 +178,7 @@ async fn an_undo_merges_with_edits_of_other_lines_exactly_once() {
 
 #[tokio::test]
 async fn a_merged_note_moves_back_without_a_second_copy() {
-    let (router, will) = Router::with_client(WILL).await;
-    let (anna, _) = add_key(&router, json!([{"p": "index"}])).await;
+    let (_router, will, anna) = with_anna().await;
     // Each note fills a step, so the undo plans the move's target after it has written the source.
     let filler = "hay".repeat(80_000);
     for (client, top) in [(&will, "old\n\nmine"), (&anna, "new\n\nmine"), (&will, "new\n\nours")] {
@@ -196,8 +197,7 @@ async fn a_merged_note_moves_back_without_a_second_copy() {
 
 #[tokio::test]
 async fn an_undo_merges_nothing_before_the_upgrade_or_into_another_note() {
-    let (router, will) = Router::with_client(WILL).await;
-    let (anna, _) = add_key(&router, json!([{"p": "index"}])).await;
+    let (router, will, anna) = with_anna().await;
     router.set_version(Feature::CompleteUndo.since() - 1);
     let (laptop, _) =
         child_keys::create(&router, &will, json!({"label": "laptop", "manages_keys": true})).await;
@@ -223,8 +223,7 @@ async fn an_undo_merges_nothing_before_the_upgrade_or_into_another_note() {
 
 #[tokio::test]
 async fn a_merge_spares_what_the_owner_has_written_again() {
-    let (router, will) = Router::with_client(WILL).await;
-    let (anna, _) = add_key(&router, json!([{"p": "index"}])).await;
+    let (router, will, anna) = with_anna().await;
     let (bob, _) = child_keys::create(&router, &will, json!({"label": "bob"})).await;
     let undo = |by| format!("POST restore/*?recursive=true&at=2&by={by}");
     for (client, request) in [
@@ -249,8 +248,7 @@ async fn a_merge_spares_what_the_owner_has_written_again() {
 
 #[tokio::test]
 async fn an_undo_removes_a_deadline_even_if_it_cannot_merge() {
-    let (router, will) = Router::with_client(WILL).await;
-    let (anna, _) = add_key(&router, json!([{"p": "index"}])).await;
+    let (_router, will, anna) = with_anna().await;
     let long = "hay ".repeat(80_000);
     for (name, old, new) in [("short", "old", "new"), ("long", long.as_str(), long.as_str())] {
         let at = succeed(&will, &format!("PUT write/{name} {old}")).await;

@@ -2,22 +2,21 @@
 
 use serde_json::json;
 
-use crate::support::{READER, Router, WILL};
+use crate::support::{Client, READER, Router, WILL};
 
 /// A router with a scroll that was written, extended and deleted.
-async fn edited() -> Router {
+async fn edited() -> (Router, Client) {
     let (router, client) = Router::with_client(WILL).await;
     client.post("/api/v2/write/notes/todo", "hay").await.is(200, "Updated 3 bytes");
     client.post("/api/v2/insert?c=notes/todo", " and oats").await.is(200, "Inserted 9 bytes");
     client.post("/api/v2/write/notes/other", "x").await.is(200, "Updated 1 bytes");
     client.delete("/api/v2/delete/notes/todo").await.is(200, "Removed 12 bytes");
-    router
+    (router, client)
 }
 
 #[tokio::test]
 async fn versions_are_listed_newest_first() {
-    let router = edited().await;
-    let client = router.client(WILL);
+    let (_router, client) = edited().await;
     let version = |revision: u64, op: &str, bytes: u64| {
         let modified = format!("2026-03-01T12:00:00.00{revision}Z");
         json!({ "revision": revision, "op": op, "bytes": bytes, "modified": modified,
@@ -34,8 +33,7 @@ async fn versions_are_listed_newest_first() {
 
 #[tokio::test]
 async fn a_scroll_is_read_and_restored_as_it_was() {
-    let router = edited().await;
-    let client = router.client(WILL);
+    let (_router, client) = edited().await;
     for (at, text, revision) in [
         ("1", "hay", "1"),
         ("3", "hay and oats", "2"),
@@ -57,8 +55,7 @@ async fn a_scroll_is_read_and_restored_as_it_was() {
 
 #[tokio::test]
 async fn a_restore_is_recognized_in_a_retry_after_its_version_is_gone() {
-    let router = edited().await;
-    let client = router.client(WILL);
+    let (_router, client) = edited().await;
     let restore = async |key| {
         client.with("idempotency-key", key).post("/api/v2/restore/notes/todo?at=1", "").await
     };
@@ -84,8 +81,7 @@ async fn a_large_text_is_restored_whole() {
 
 #[tokio::test]
 async fn versions_that_do_not_exist_are_refused_with_the_reason() {
-    let router = edited().await;
-    let client = router.client(WILL);
+    let (router, client) = edited().await;
     let refused = async |path: &str, status: u16, field: &str, detail: &str| {
         let reply = match path.strip_prefix("restore/") {
             Some(_) => client.post(&format!("/api/v2/{path}"), "").await,
@@ -114,8 +110,7 @@ async fn versions_that_do_not_exist_are_refused_with_the_reason() {
 
 #[tokio::test]
 async fn endpoints_without_earlier_versions_reject_at() {
-    let router = edited().await;
-    let client = router.client(WILL);
+    let (_router, client) = edited().await;
     for endpoint in ["checksum", "toc"] {
         let reply = client.get(&format!("/api/v2/{endpoint}?at=2026-03-01T12:00:00Z")).await;
         assert_eq!(reply.status.as_u16(), 400, "{endpoint}");

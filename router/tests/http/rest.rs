@@ -59,7 +59,8 @@ async fn a_write_whose_condition_fails_has_no_effect() {
     unknown.is(200, "bc");
 }
 
-async fn some_scrolls(router: &Router) {
+async fn with_scrolls() -> Router {
+    let router = Router::start().await;
     for (coordinate, text) in [
         ("1.1.1/1.1.1/1.1.1", "one"),
         ("1.1.1/1.1.1/1.1.2", "two"),
@@ -72,12 +73,12 @@ async fn some_scrolls(router: &Router) {
         let path = format!("/api/v2/write/{coordinate}?p=x");
         assert_eq!(router.client(WILL).post(&path, text).await.status.as_u16(), 200);
     }
+    router
 }
 
 #[tokio::test]
 async fn lists_are_in_order_by_pattern_and_in_pages() {
-    let router = Router::start().await;
-    some_scrolls(&router).await;
+    let router = with_scrolls().await;
     let client = router.client(WILL);
     let all = "1.1.1/1.1.1/1.1.1\n1.1.1/1.1.1/1.1.2\n1.1.1/1.1.1/1.1.10\n1.5.2/3.7.3/1.1.1\n\
                2.1.1/1.1.1/1.1.1\nnotes/done\nnotes/todo\n";
@@ -110,8 +111,7 @@ async fn lists_are_in_order_by_pattern_and_in_pages() {
 
 #[tokio::test]
 async fn lists_as_json_name_the_next_page() {
-    let router = Router::start().await;
-    some_scrolls(&router).await;
+    let router = with_scrolls().await;
     let client = router.client(WILL).with("accept", "application/json");
     let reply = client.get("/api/v2/list?p=x&limit=4").await;
     assert_eq!(reply.header("content-type"), "application/json");
@@ -175,8 +175,7 @@ async fn errors_are_problem_documents_if_json_is_requested() {
 
 #[tokio::test]
 async fn scrolls_are_counted_by_group() {
-    let router = Router::start().await;
-    some_scrolls(&router).await;
+    let router = with_scrolls().await;
     let client = router.client(WILL);
     let library = "{\"group\":\"1.1.1\",\"scrolls\":3,\"bytes\":11}";
     let notes = "{\"group\":\"notes/\",\"folder\":true,\"scrolls\":2,\"bytes\":8}";
@@ -220,8 +219,7 @@ async fn scrolls_are_counted_by_group() {
 
 #[tokio::test]
 async fn phexts_are_listed_with_their_last_change() {
-    let router = Router::start().await;
-    some_scrolls(&router).await;
+    let router = with_scrolls().await;
     let client = router.client(WILL);
     client.get("/api/v2/phexts?after=x").await.is(200, "");
     for at in ["1.1.1/1.1.1/1.1.1", "a/b", "a/c", "a/d", "a/e"] {

@@ -7,7 +7,7 @@ use ranch_router::Options;
 use serde_json::{Value, json};
 
 use crate::support::client::EventStream;
-use crate::support::{ADMIN, ANN, Client, NEVER, READER, Router, WILL};
+use crate::support::{ADMIN, ANN, Client, NEVER, READER, Router, WILL, succeed};
 
 /// Maximum wait for an event.
 const SOON: Duration = Duration::from_secs(10);
@@ -49,24 +49,19 @@ impl Events {
     }
 }
 
-async fn write(client: &Client, at: &str, text: &str) {
-    client.post(&format!("/api/v2/write/{at}"), text.to_owned()).await.with_status(200);
-}
-
 /// A router whose tenant `will` has three scrolls and a deletion.
-async fn filled() -> Router {
+async fn filled() -> (Router, Client) {
     let (router, client) = Router::with_client(WILL).await;
     for at in ["notes/a", "notes/b", "log/a", "notes/c"] {
-        write(&client, &format!("{at}?p=x"), "1").await;
+        succeed(&client, &format!("POST write/{at}?p=x 1")).await;
     }
     client.delete("/api/v2/delete/notes/b?p=x").await.is(200, "Removed 1 bytes");
-    router
+    (router, client)
 }
 
 #[tokio::test]
 async fn changes_follow_the_requested_revision_in_order() {
-    let router = filled().await;
-    let client = router.client(WILL);
+    let (router, client) = filled().await;
     let state = ["write x notes/a 1", "write x log/a 3", "write x notes/c 4", "ready 5"];
     let mut all = Events::open(&client, "from=0").await;
     all.are(&state).await;
@@ -80,8 +75,8 @@ async fn changes_follow_the_requested_revision_in_order() {
     let mut others = Events::open(&router.client(ANN), "").await;
     others.are(&["ready 0"]).await;
 
-    write(&client, "notes/d?p=y", "two").await;
-    write(&client, "log/b?p=x", "3").await;
+    succeed(&client, "POST write/notes/d?p=y two").await;
+    succeed(&client, "POST write/log/b?p=x 3").await;
     client.delete("/api/v2/delete/notes/a?p=x").await.is(200, "Removed 1 bytes");
     let changes = ["write y notes/d 6", "write x log/b 7", "delete x notes/a 8"];
     all.are(&changes).await;
@@ -93,14 +88,13 @@ async fn changes_follow_the_requested_revision_in_order() {
         "hash": crate::uploads::hash_of(b"two"),
     });
     assert_eq!(new.next().await.unwrap(), ("change".to_owned(), written));
-    write(&router.client(ANN), "a/b", "x").await;
+    succeed(&router.client(ANN), "POST write/a/b x").await;
     others.are(&["write index a/b 1"]).await;
 }
 
 #[tokio::test]
 async fn watches_that_cannot_be_served_are_refused_by_name() {
-    let router = filled().await;
-    let client = router.client(WILL);
+    let (router, client) = filled().await;
     router.shards.state.lock().dropped_until = 4;
     for revision in [3, 6] {
         let gone = client.get(&format!("/api/v2/watch?from={revision}")).await;
@@ -124,8 +118,7 @@ async fn watches_that_cannot_be_served_are_refused_by_name() {
 
 #[tokio::test]
 async fn a_listing_continues_with_its_cursor_after_forgotten_deletions() {
-    let router = filled().await;
-    let client = router.client(WILL);
+    let (router, client) = filled().await;
     router.shards.state.lock().dropped_until = 4;
     let listing = client.get("/api/v2/watch?from=0&wait=0").await.json();
     let cursors = [0, 1, 2].map(|at| listing["changes"][at]["cursor"].as_str());
@@ -146,7 +139,7 @@ async fn watchers_of_a_tenant_share_one_reader() {
     }
     for revision in 1..=3 {
         router.shards.take_calls();
-        write(&client, "a/b", &revision.to_string()).await;
+        succeed(&client, &format!("POST write/a/b {revision}")).await;
         for events in &mut watchers {
             events.are(&[&format!("write index a/b {revision}")]).await;
         }
@@ -160,11 +153,11 @@ async fn a_watch_goes_on_when_another_node_leads() {
     let (router, client) = Router::with_client(WILL).await;
     let mut events = Events::open(&client, "").await;
     events.are(&["ready 0"]).await;
-    write(&client, "a/b", "1").await;
+    succeed(&client, "POST write/a/b 1").await;
     events.are(&["write index a/b 1"]).await;
     for leader in [2, 3, 1] {
         *router.shards.leader.lock() = Some(leader);
-        write(&client, "a/b", &format!("by {leader}")).await;
+        succeed(&client, &format!("POST write/a/b by {leader}")).await;
     }
     loop {
         let (name, data) = events.next().await.unwrap();
@@ -184,7 +177,7 @@ async fn a_slow_client_delays_nobody_and_ends_with_the_last_change() {
     quick.are(&["ready 0"]).await;
     let text = "x".repeat(200_000);
     for revision in 1..=WRITES {
-        write(&client, "a/b", &format!("{revision} {text}")).await;
+        succeed(&client, &format!("POST write/a/b {revision} {text}")).await;
         quick.are(&[&format!("write index a/b {revision}")]).await;
     }
     slow.are(&["ready 0"]).await;
@@ -220,8 +213,7 @@ async fn watches_end_when_the_router_stops() {
 
 #[tokio::test]
 async fn a_long_poll_responds_with_the_next_change() {
-    let router = filled().await;
-    let client = router.client(WILL);
+    let (_router, client) = filled().await;
     let state = client.get("/api/v2/watch?from=0&wait=0&in=notes").await;
     assert_eq!(state.header("content-type"), "application/json");
     let state = state.json();
@@ -231,8 +223,8 @@ async fn a_long_poll_responds_with_the_next_change() {
     client.get("/api/v2/watch?wait=0").await.is(200, "{\"changes\":[],\"revision\":5}");
     let poll = client.get("/api/v2/watch?from=5&wait=60&in=notes");
     let writes = async {
-        write(&client, "log/b", "1").await;
-        write(&client, "notes/d", "2").await;
+        succeed(&client, "POST write/log/b 1").await;
+        succeed(&client, "POST write/notes/d 2").await;
     };
     let (reply, ()) = tokio::join!(poll, writes);
     let reply = reply.json();
