@@ -3,12 +3,22 @@
 use futures_util::TryStreamExt;
 use openraft::storage::RaftLogStorage;
 use openraft::{EntryPayload, RaftLogReader};
-use ranch_raft::log::LogOptions;
+use ranch_raft::log::{GroupLog, LogOptions, LogStore};
+use tempfile::TempDir;
 
 use super::support::*;
 
 fn small_cache() -> LogOptions {
     LogOptions { cache_bytes_max: 4000, read_bytes_max: 1000, ..options() }
+}
+
+/// A store with a small cache, and a log with this many entries.
+async fn small_cache_with(count: u64) -> (TempDir, LogStore, GroupLog) {
+    let dir = scratch();
+    let store = open_with(dir.path(), small_cache());
+    let mut log = group(&store, 1);
+    append(&mut log, 1, 0..count).await;
+    (dir, store, log)
 }
 
 #[tokio::test]
@@ -33,10 +43,7 @@ async fn the_cache_is_limited_and_all_entries_are_readable() {
 
 #[tokio::test]
 async fn limited_reads_begin_at_the_first_index_or_are_empty() {
-    let dir = scratch();
-    let store = open_with(dir.path(), small_cache());
-    let mut log = group(&store, 1);
-    append(&mut log, 1, 0..300).await;
+    let (_dir, _store, mut log) = small_cache_with(300).await;
     append(&mut log, 1, 300..310).await;
     let mut reader = log.get_log_reader().await;
     let mut next = 0;
@@ -54,10 +61,7 @@ async fn limited_reads_begin_at_the_first_index_or_are_empty() {
 
 #[tokio::test]
 async fn streams_read_in_parts() {
-    let dir = scratch();
-    let store = open_with(dir.path(), small_cache());
-    let mut log = group(&store, 1);
-    append(&mut log, 1, 0..300).await;
+    let (_dir, _store, mut log) = small_cache_with(300).await;
     append(&mut log, 1, 300..310).await;
     let reader = log.get_log_reader().await;
     for (range, found) in [(0..310, 0..310), (7..8, 7..8), (290..900, 290..310), (400..500, 0..0)] {
@@ -70,10 +74,7 @@ async fn streams_read_in_parts() {
 /// R14: openraft collects this stream, so a replica that applies late would keep gigabytes.
 #[tokio::test]
 async fn entries_that_wait_to_be_applied_hold_no_proposals() {
-    let dir = scratch();
-    let store = open_with(dir.path(), small_cache());
-    let mut log = group(&store, 1);
-    append(&mut log, 1, 0..300).await;
+    let (_dir, _store, mut log) = small_cache_with(300).await;
     let mut reader = log.get_log_reader().await;
     let entries: Vec<_> = reader.entries_stream(0..300).await.try_collect().await.unwrap();
     assert_eq!(entries.iter().map(|entry| entry.log_id).collect::<Vec<_>>(), ids(1, 0..300));
@@ -112,10 +113,7 @@ async fn a_full_queue_delays_appends() {
 /// A reader sees the log before or after a truncation, but never a mixture.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn reads_are_consistent_during_truncations() {
-    let dir = scratch();
-    let store = open_with(dir.path(), small_cache());
-    let mut log = group(&store, 1);
-    append(&mut log, 1, 0..100).await;
+    let (_dir, _store, mut log) = small_cache_with(100).await;
     let mut reader = log.get_log_reader().await;
     let (stop, mut stopped) = tokio::sync::oneshot::channel::<()>();
     let reading = tokio::spawn(async move {

@@ -21,13 +21,15 @@ fn entry_key(index: u64) -> Vec<u8> {
 }
 
 /// Creates a store with entries 0 to 99 and a vote in group 1, of which 0 to 50 are committed.
-async fn create_log(path: &std::path::Path) {
-    let store = open(path);
+async fn create_log() -> tempfile::TempDir {
+    let dir = scratch();
+    let store = open(dir.path());
     let mut log = group(&store, 1);
     append(&mut log, 1, 0..100).await;
     log.save_vote(&vote(1)).await.unwrap();
     log.save_committed(Some(log_id(1, 50))).await.unwrap();
     store.close().await;
+    dir
 }
 
 #[tokio::test]
@@ -43,8 +45,7 @@ async fn refuses_a_directory_in_use() {
 
 #[tokio::test]
 async fn refuses_an_unknown_format() {
-    let dir = scratch();
-    create_log(dir.path()).await;
+    let dir = create_log().await;
     tamper(dir.path(), |rows| drop(rows.insert(b"format".into(), 7_u32.to_be_bytes().into())));
     let error = refused(dir.path());
     assert!(matches!(error, LogError::UnknownFormat { found: 7, known: 1, .. }), "{error}");
@@ -55,9 +56,8 @@ async fn refuses_an_unknown_format() {
 
 #[tokio::test]
 async fn a_log_behind_its_watermark_is_refused() {
-    let dir = scratch();
-    let (path, older) = (dir.path().join("log"), dir.path().join("older"));
-    create_log(&path).await;
+    let (dir, backup) = (create_log().await, scratch());
+    let (path, older) = (dir.path().to_owned(), backup.path().join("older"));
     copy(&path.join("segments"), &older);
     append(&mut group(&open(&path), 1), 1, 100..110).await;
     std::fs::remove_dir_all(path.join("segments")).unwrap();
@@ -75,8 +75,7 @@ async fn a_log_behind_its_watermark_is_refused() {
 
 #[tokio::test]
 async fn refuses_a_log_without_a_valid_watermark() {
-    let dir = scratch();
-    create_log(dir.path()).await;
+    let dir = create_log().await;
     std::fs::remove_file(dir.path().join("watermark")).unwrap();
     let error = refused(dir.path());
     assert!(matches!(error, LogError::Watermark { .. }), "{error}");
@@ -86,8 +85,7 @@ async fn refuses_a_log_without_a_valid_watermark() {
 
 #[tokio::test]
 async fn detects_a_hole_at_startup() {
-    let dir = scratch();
-    create_log(dir.path()).await;
+    let dir = create_log().await;
     tamper(dir.path(), |rows| drop(rows.remove(&entry_key(70))));
     let error = refused(dir.path());
     let hole = matches!(error, LogError::Hole { expected: 70, found: Some(71), .. });
@@ -96,8 +94,7 @@ async fn detects_a_hole_at_startup() {
 
 #[tokio::test]
 async fn detects_missing_committed_entries_at_startup() {
-    let dir = scratch();
-    create_log(dir.path()).await;
+    let dir = create_log().await;
     tamper(dir.path(), |rows| (40..100).for_each(|index| drop(rows.remove(&entry_key(index)))));
     let error = refused(dir.path());
     assert!(matches!(error, LogError::CommittedMissing { .. }), "{error}");
@@ -112,8 +109,7 @@ async fn detects_damaged_rows_at_startup() {
         (keys::log_entry(group, 99), "entry 99 of group 1"),
         (keys::log_entry(group, 60), "entry 60 of group 1"),
     ] {
-        let dir = scratch();
-        create_log(dir.path()).await;
+        let dir = create_log().await;
         tamper(dir.path(), |rows| *rows.get_mut(&key[..]).unwrap().last_mut().unwrap() ^= 1);
         let error = refused(dir.path());
         assert!(matches!(error, LogError::Damaged { .. }), "{error}");
@@ -171,8 +167,7 @@ fn assert_broken_chain(path: &std::path::Path, index: u64) {
 
 #[tokio::test]
 async fn detects_a_truncated_entry_that_reappears() {
-    let dir = scratch();
-    create_log(dir.path()).await;
+    let dir = create_log().await;
     let (truncated, before) = (record(dir.path(), 70), record(dir.path(), 69));
     {
         let store = open(dir.path());
@@ -217,8 +212,7 @@ async fn the_chain_continues_after_a_restart_and_a_truncation() {
 
 #[tokio::test]
 async fn a_new_chain_begins_after_a_snapshot() {
-    let dir = scratch();
-    create_log(dir.path()).await;
+    let dir = create_log().await;
     let store = open(dir.path());
     let mut log = group(&store, 1);
     log.purge(log_id(3, 500)).await.unwrap();
