@@ -7,14 +7,14 @@ use ranch_placement::{ShardPlacement, place_replicas, replan};
 use ranch_proto::schema::Loads;
 use ranch_proto::{GroupId, NodeId};
 
-type Nodes = Vec<(NodeId, &'static str)>;
+pub type Nodes = Vec<(NodeId, &'static str)>;
 
-fn nodes(ids: impl IntoIterator<Item = u32>, zones: usize) -> Nodes {
+pub fn nodes(ids: impl IntoIterator<Item = u32>, zones: usize) -> Nodes {
     let zone = |id: u32| ["a", "b", "c", "d", "e"][id as usize % zones];
     ids.into_iter().map(|id| (NodeId(id), zone(id))).collect()
 }
 
-fn initial_placement(nodes: &Nodes, shards: u32, replica_count: usize) -> Vec<ShardPlacement> {
+pub fn initial_placement(nodes: &Nodes, shards: u32, replica_count: usize) -> Vec<ShardPlacement> {
     (1..).map(GroupId).zip(place_replicas(nodes, shards, replica_count)).collect()
 }
 

@@ -3,20 +3,17 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;
 
-use ranch_placement::{
-    ShardPlacement, ShardRing, TenantSize, place_replicas, replan, separate_tenants, settle,
-};
+use ranch_placement::{ShardPlacement, ShardRing, TenantSize, replan, separate_tenants, settle};
 use ranch_proto::schema::{Loads, NodeCapacity, ShardLoad};
 use ranch_proto::{GroupId, NodeId};
 
+use crate::replan::{Nodes, initial_placement};
+
 const GIB: u64 = 1 << 30;
 
-type Nodes = Vec<(NodeId, &'static str)>;
-
 fn cluster(nodes: u32, shards: u32) -> (Nodes, Vec<ShardPlacement>) {
-    let node = |id| (NodeId(id), ["a", "b", "c"][id as usize % 3]);
-    let nodes: Nodes = (1..=nodes).map(node).collect();
-    let placed = (1..).map(GroupId).zip(place_replicas(&nodes, shards, 3)).collect();
+    let nodes = crate::replan::nodes(1..=nodes, 3);
+    let placed = initial_placement(&nodes, shards, 3);
     (nodes, placed)
 }
 

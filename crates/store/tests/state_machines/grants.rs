@@ -3,14 +3,14 @@
 use prost::Message;
 use ranch_proto::grant::{COUNTED_MS, GRANTS_MAX};
 use ranch_proto::schema::{
-    AddGrant, KeyRecord, MetaEntry, PutTenant, Recover, RemoveKey, RenewGrant, RestoreTenant,
-    RestoredFrom, Role, TenantPurged, TenantRecord, entry::Payload, meta_command::Action,
-    record::Entity,
+    AddGrant, KeyRecord, MetaEntry, PutTenant, Recover, RenewGrant, RestoreTenant, RestoredFrom,
+    Role, TenantPurged, TenantRecord, entry::Payload, meta_command::Action, record::Entity,
 };
 use ranch_proto::versions::{FORMATS, Feature};
 use ranch_store::Entry;
 
 use crate::meta_support::{Meta, add, bootstrap, command, key, tenant};
+use crate::revocation::remove;
 use crate::support::log_id;
 
 const FIRST: u8 = 2;
@@ -43,10 +43,6 @@ fn redeem(id: u8) -> Action {
     })
 }
 
-fn remove(name: &str, forget: bool) -> Action {
-    Action::RemoveKey(RemoveKey { tenant: "will".into(), key_id: name.into(), forget })
-}
-
 /// The ids of all records of grants, also of those that have ended.
 fn grants(meta: &Meta) -> Vec<String> {
     let directory = meta.directory();
@@ -72,15 +68,15 @@ fn a_grant_does_not_return_with_its_key() {
         meta.accepted(grant(id, parent));
     }
     meta.refused(grant(13, 10));
-    meta.accepted(remove("g11", false));
+    meta.accepted(remove("will", "g11", false));
     meta.reopen();
     assert_eq!(grants(&meta), ["g10", "g12"]);
     // A tenants file drops the key, and lists it again.
-    meta.accepted(remove("first", true));
+    meta.accepted(remove("will", "first", true));
     meta.accepted(Action::AddKey(key(FIRST, "will", "first")));
     meta.reopen();
     meta.refused(redeem(10));
-    assert_eq!(meta.run(remove("second", false)).descendants, ["g12"]);
+    assert_eq!(meta.run(remove("will", "second", false)).descendants, ["g12"]);
     assert!(meta.directory().keys_of("will").all(|key| key.grant.is_none()));
 }
 

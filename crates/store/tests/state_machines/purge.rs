@@ -2,8 +2,7 @@
 //! the same id is independent of it.
 
 use ranch_proto::schema::{
-    CallMethod, Command, CommandResult, Idempotency, MethodCalls, Op, OpStatus, ShardEntry,
-    TenantCalls,
+    CallMethod, Command, CommandResult, MethodCalls, Op, OpStatus, ShardEntry, TenantCalls,
 };
 use ranch_store::IDEMPOTENCY_MS;
 
@@ -18,8 +17,7 @@ fn put(generation: u64, ops: Vec<Op>) -> Command {
 }
 
 fn keyed(generation: u64, key: u8, op: Op) -> Command {
-    let idempotency = Idempotency { key: vec![key; 16].into(), content: vec![9; 16].into() };
-    Command { idempotency: Some(idempotency), ..put(generation, vec![op]) }
+    of(generation, crate::repeats::keyed(key, 9, vec![op]))
 }
 
 fn status(result: &CommandResult) -> OpStatus {

@@ -19,7 +19,7 @@ fn admin(hash: u8, name: &str) -> KeyRecord {
     KeyRecord { role: Role::Admin.into(), ..key(hash, "", name) }
 }
 
-fn remove(tenant: &str, name: &str, forget: bool) -> Action {
+pub fn remove(tenant: &str, name: &str, forget: bool) -> Action {
     Action::RemoveKey(RemoveKey { tenant: tenant.into(), key_id: name.into(), forget })
 }
 

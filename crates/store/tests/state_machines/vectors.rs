@@ -3,17 +3,15 @@
 mod passes;
 
 use bytes::Bytes;
-use ranch_proto::RequestId;
-use ranch_proto::range::ATOMIC_SCROLLS_MAX;
 use ranch_proto::schema::search_scrolls::Query;
 use ranch_proto::schema::{
-    Command, Idempotency, Op, OpStatus, QueryVector, RangeOp, SearchScrolls, StoreVectors, range_op,
+    Command, Op, OpStatus, QueryVector, SearchScrolls, StoreVectors, range_op,
 };
 use ranch_store::keys::Kind;
 use ranch_store::{Embedded, Vector, VectorOptions, VectorPass, is_postponed};
 
 use crate::journal::rows_of;
-use crate::ranges::transfer;
+use crate::ranges::{range, transfer};
 use crate::support::*;
 
 const OPTIONS: VectorOptions = VectorOptions { model: 7, inputs_max: 64, passages_max: 100_000 };
@@ -94,16 +92,7 @@ fn with(ops: Vec<Op>) -> Replica {
 }
 
 fn erasure(path: &str) -> Command {
-    let range = RangeOp {
-        kind: range_op::Kind::EraseHistory.into(),
-        phext: PHEXT.into(),
-        from: path.into(),
-        limit: ATOMIC_SCROLLS_MAX,
-        ..RangeOp::default()
-    };
-    let id = || Bytes::from(RequestId::random().0.to_vec());
-    let idempotency = Some(Idempotency { key: id(), content: id() });
-    Command { range: Some(Box::new(range)), idempotency, ..command(Vec::new()) }
+    range(range_op::Kind::EraseHistory, path, |_| ())
 }
 
 /// A text with this many passages.
