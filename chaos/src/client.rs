@@ -64,6 +64,15 @@ impl Response {
         String::from_utf8_lossy(&self.body).into_owned()
     }
 
+    /// The body as JSON.
+    ///
+    /// # Panics
+    /// If it is not JSON.
+    #[must_use]
+    pub fn json(&self) -> serde_json::Value {
+        serde_json::from_slice(&self.body).unwrap_or_else(|error| panic!("{error}: {self:?}"))
+    }
+
     /// The JSON body of a successful response to a request for `target`.
     pub(crate) fn parse<T: DeserializeOwned>(&self, target: &str) -> Result<T, HarnessError> {
         let status = self.status;

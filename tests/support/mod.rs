@@ -12,16 +12,21 @@ use std::fs;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Output, Stdio};
+use std::sync::Arc;
 use std::time::Duration;
 
 use http::Method;
 use ranch_chaos::history::{self, Operation};
+use ranch_chaos::layout::free_ports;
+use ranch_chaos::process::{Process, Recipe};
 use ranch_chaos::ranch::{ADMIN_KEY, START_LIMIT};
+use ranch_chaos::reaper::Reaper;
 use ranch_chaos::relay::{Distance, Relay};
 use ranch_chaos::verdict::latency;
 use ranch_chaos::wait::until;
 use ranch_chaos::workload::RunningWorkload;
 use ranch_chaos::{Client, Cluster, Layout, Ranch, Response, Workload, check};
+use rustix::process::Pid;
 use serde_json::Value;
 use tokio::process::Command;
 
@@ -43,6 +48,31 @@ impl Drop for KillOnDrop {
         let _ = self.0.kill();
         let _ = self.0.wait();
     }
+}
+
+/// Prepares a process of `ranch` that writes its output to `log`.
+pub fn server_process(args: &[&str], log: PathBuf) -> Process {
+    let recipe = Recipe {
+        name: args[0].to_owned(),
+        wrapper: Vec::new(),
+        program: BINARY.into(),
+        args: args.iter().map(Into::into).collect(),
+        env: Vec::new(),
+        log,
+    };
+    Process::new(recipe, Arc::new(Reaper::start().unwrap()))
+}
+
+/// Prepares another stand-alone router with more arguments. Returns it and its address.
+pub fn extra_router(ranch: &Ranch, more: &[&str]) -> (Process, SocketAddr) {
+    let addr = free_ports(1).unwrap()[0];
+    let args = ["router", "--listen", &addr.to_string(), "--config", path(ranch.config())];
+    (server_process(&[&args[..], more].concat(), ranch.dir().join("extra-router.log")), addr)
+}
+
+/// The id of a running process.
+pub fn pid_of(process: &tokio::process::Child) -> Pid {
+    Pid::from_raw(process.id().expect("it is running").cast_signed()).unwrap()
 }
 
 /// Starts a ranch of the default layout with one tenant. Returns it and the tenant's key.
@@ -110,6 +140,23 @@ pub async fn admin(ranch: &Ranch, method: Method, below: &str, body: Value) -> (
     let target = format!("/api/v2/admin/{below}");
     let answer = client.send(method, &target, &json, body).await.expect("an answer");
     (answer.status, serde_json::from_slice(&answer.body).unwrap_or(Value::Null))
+}
+
+/// The response to a GET request to the admin API.
+pub async fn admin_get(ranch: &Ranch, below: &str) -> Value {
+    admin(ranch, Method::GET, below, Value::Null).await.1
+}
+
+/// The values of the stand-alone router's metrics whose lines begin with `prefix`.
+pub async fn metric_values(ranch: &Ranch, prefix: &str) -> Vec<f64> {
+    let metrics = ranch.client(Some(ADMIN_KEY)).get("/api/v2/metrics").await.unwrap().text();
+    let lines = metrics.lines().filter(|line| line.starts_with(prefix));
+    lines.map(|line| line.rsplit(' ').next().unwrap().parse().unwrap()).collect()
+}
+
+/// Waits for at most [`LIMIT`] until `condition` holds.
+pub async fn wait_until(what: &str, mut condition: impl AsyncFnMut() -> bool) {
+    until(what, LIMIT, async || condition().await.then_some(())).await.unwrap();
 }
 
 /// Waits until a GET request for `target` gets `status`.
@@ -207,6 +254,13 @@ pub async fn judge(ranch: &Ranch, running: RunningWorkload) -> Vec<Operation> {
     history
 }
 
+/// As [`judge`], for a load that must still succeed, and of which no request may have failed.
+pub async fn judge_without_failures(ranch: &Ranch, running: RunningWorkload) {
+    running.progress(50, LIMIT).await.expect("requests succeed");
+    assert_eq!(running.failed(), 0, "no request failed");
+    judge(ranch, running).await;
+}
+
 /// The 99.9th percentile of response times. Tests only print it, because other work may slow down
 /// the machine.
 pub fn p999(history: &[Operation]) -> Duration {
@@ -269,6 +323,25 @@ pub fn refusal(output: &Output) -> String {
     error
 }
 
+/// Asserts that `text` contains each of `parts`.
+#[track_caller]
+pub fn assert_contains(text: &str, parts: &[&str]) {
+    for part in parts {
+        assert!(text.contains(part), "{part:?} is missing in: {text}");
+    }
+}
+
+/// Asserts that a run has failed with an error that contains each of `parts`.
+#[track_caller]
+pub fn assert_refused(output: &Output, parts: &[&str]) {
+    assert_contains(&refusal(output), parts);
+}
+
+/// Parses output that must be JSON.
+pub fn parse_json(text: &str) -> Value {
+    serde_json::from_str(text).unwrap_or_else(|error| panic!("{error}: {text}"))
+}
+
 /// Output of a process as text.
 pub fn text(bytes: &[u8]) -> String {
     String::from_utf8_lossy(bytes).into_owned()
@@ -277,6 +350,13 @@ pub fn text(bytes: &[u8]) -> String {
 /// A path as a command argument.
 pub fn path(path: &Path) -> &str {
     path.to_str().unwrap()
+}
+
+/// Writes a file below `dir`, and creates its folders.
+pub fn save(dir: &Path, file: &str, contents: impl AsRef<[u8]>) {
+    let file = dir.join(file);
+    fs::create_dir_all(file.parent().unwrap()).unwrap();
+    fs::write(file, contents).unwrap();
 }
 
 /// The contents of all files below a directory.
