@@ -39,6 +39,26 @@ pub struct Operation {
 }
 
 impl Operation {
+    /// An operation of client 1 on the scroll `s` of the tenant `t`.
+    #[cfg(test)]
+    pub(crate) fn example(
+        at_us: u64,
+        end_us: Option<u64>,
+        action: Action,
+        outcome: Outcome,
+    ) -> Self {
+        Self {
+            client: 1,
+            tenant: "t".to_owned(),
+            scroll: "s".to_owned(),
+            action,
+            invoked_us: at_us,
+            returned_us: end_us,
+            outcome,
+            batch: None,
+        }
+    }
+
     /// Whether a valid request failed. Refusals that follow from stored data, from limits or from
     /// an older cluster version are not failures.
     #[must_use]
@@ -272,16 +292,10 @@ mod tests {
     use super::*;
 
     fn acked(invoked_us: u64, returned_us: u64, revision: u64) -> Operation {
-        Operation {
-            client: 1,
-            tenant: "a".to_owned(),
-            scroll: "s".to_owned(),
-            action: Action::Append(format!("t{revision}")),
-            invoked_us,
-            returned_us: Some(returned_us),
-            outcome: Outcome::Acked { revision },
-            batch: None,
-        }
+        let (action, outcome) =
+            (Action::Append(format!("t{revision}")), Outcome::Acked { revision });
+        let example = Operation::example(invoked_us, Some(returned_us), action, outcome);
+        Operation { tenant: "a".to_owned(), ..example }
     }
 
     #[test]

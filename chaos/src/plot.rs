@@ -220,15 +220,9 @@ mod tests {
 
     #[test]
     fn a_picture_shows_answers_failures_and_faults() {
-        let operation = |at_us: u64, outcome| Operation {
-            client: 1,
-            tenant: "t".to_owned(),
-            scroll: "s".to_owned(),
-            action: Action::Append(at_us.to_string()),
-            invoked_us: at_us,
-            returned_us: Some(at_us + 1_500),
-            outcome,
-            batch: None,
+        let operation = |at_us: u64, outcome| {
+            let action = Action::Append(at_us.to_string());
+            Operation::example(at_us, Some(at_us + 1_500), action, outcome)
         };
         let history = [
             operation(10, Outcome::Acked { revision: 1 }),

@@ -217,16 +217,9 @@ mod tests {
     use crate::check::check;
 
     fn operation(at_us: u64, action: Action, outcome: Outcome) -> Operation {
-        Operation {
-            client: u32::from(action.is_watching()),
-            tenant: "will".to_owned(),
-            scroll: "notes".to_owned(),
-            action,
-            invoked_us: at_us,
-            returned_us: Some(at_us + 1),
-            outcome,
-            batch: None,
-        }
+        let client = u32::from(action.is_watching());
+        let example = Operation::example(at_us, Some(at_us + 1), action, outcome);
+        Operation { client, tenant: "will".to_owned(), scroll: "notes".to_owned(), ..example }
     }
 
     fn append(at_us: u64, token: &str, revision: u64) -> Operation {

@@ -121,16 +121,9 @@ mod tests {
     const SECOND: u64 = 1_000_000;
 
     fn write(second: u64, took_ms: u64, outcome: Outcome) -> Operation {
-        Operation {
-            client: 1,
-            tenant: "quiet".to_owned(),
-            scroll: "s".to_owned(),
-            action: Action::Write(second.to_string()),
-            invoked_us: second * SECOND,
-            returned_us: Some(second * SECOND + took_ms * 1_000),
-            outcome,
-            batch: None,
-        }
+        let (at_us, action) = (second * SECOND, Action::Write(second.to_string()));
+        let example = Operation::example(at_us, Some(at_us + took_ms * 1_000), action, outcome);
+        Operation { tenant: "quiet".to_owned(), ..example }
     }
 
     /// The quiet tenant is alone for ten seconds. Then an import is prepared, and makes it slow.

@@ -10,15 +10,9 @@ fn writes(seconds: std::ops::Range<f64>) -> Vec<Operation> {
     #[allow(clippy::cast_sign_loss)]
     let ticks = (seconds.start * 100.0) as u64..(seconds.end * 100.0) as u64;
     ticks
-        .map(|tick| Operation {
-            client: 1,
-            tenant: "t".to_owned(),
-            scroll: "s".to_owned(),
-            action: Action::Append(tick.to_string()),
-            invoked_us: tick * 10_000,
-            returned_us: Some(tick * 10_000 + 1_000),
-            outcome: Outcome::Acked { revision: tick },
-            batch: None,
+        .map(|tick| {
+            let (at_us, acked) = (tick * 10_000, Outcome::Acked { revision: tick });
+            Operation::example(at_us, Some(at_us + 1_000), Action::Append(tick.to_string()), acked)
         })
         .collect()
 }

@@ -6,16 +6,8 @@ use super::*;
 fn operation(client: u32, times: (u64, u64), action: Action, outcome: Outcome) -> Operation {
     let (invoked_us, returned_us) = times;
     let answered = !matches!(outcome, Outcome::Unknown { .. });
-    Operation {
-        client,
-        tenant: "t".to_owned(),
-        scroll: "s".to_owned(),
-        action,
-        invoked_us,
-        returned_us: answered.then_some(returned_us),
-        outcome,
-        batch: None,
-    }
+    let returned_us = answered.then_some(returned_us);
+    Operation { client, ..Operation::example(invoked_us, returned_us, action, outcome) }
 }
 
 fn append(token: &str) -> Action {

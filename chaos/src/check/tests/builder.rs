@@ -14,16 +14,7 @@ pub struct HistoryBuilder(Vec<Operation>);
 impl HistoryBuilder {
     pub fn add(mut self, at_us: u64, action: Action, outcome: Outcome) -> Self {
         let answered = !matches!(outcome, Outcome::Unknown { status: None });
-        self.0.push(Operation {
-            client: 1,
-            tenant: "t".to_owned(),
-            scroll: "s".to_owned(),
-            action,
-            invoked_us: at_us,
-            returned_us: answered.then_some(at_us + 5),
-            outcome,
-            batch: None,
-        });
+        self.0.push(Operation::example(at_us, answered.then_some(at_us + 5), action, outcome));
         self
     }
 

@@ -115,16 +115,8 @@ impl Watcher {
     }
 
     fn add(&mut self, scroll: &str, action: Action, invoked_us: u64, outcome: Outcome) {
-        self.history.push(Operation {
-            client: self.client,
-            tenant: "t".to_owned(),
-            scroll: scroll.to_owned(),
-            action,
-            invoked_us,
-            returned_us: Some(self.received_us),
-            outcome,
-            batch: None,
-        });
+        let example = Operation::example(invoked_us, Some(self.received_us), action, outcome);
+        self.history.push(Operation { client: self.client, scroll: scroll.to_owned(), ..example });
     }
 }
 
@@ -241,19 +233,8 @@ fn finish(
     watcher.receive(store, end_us + 2, true, rng);
     history.append(&mut watcher.history);
     let mut add = |scroll: &str, action, outcome| {
-        let (tenant, scroll) = ("t".to_owned(), scroll.to_owned());
-        let (invoked_us, returned_us, batch) = (end_us, Some(end_us + 1), None);
-        let client = 0;
-        history.push(Operation {
-            client,
-            tenant,
-            scroll,
-            action,
-            invoked_us,
-            returned_us,
-            outcome,
-            batch,
-        });
+        let example = Operation::example(end_us, Some(end_us + 1), action, outcome);
+        history.push(Operation { client: 0, scroll: scroll.to_owned(), ..example });
     };
     for scroll in 0..SCROLLS {
         let outcome = store.apply(scroll, &Action::Read, rng);

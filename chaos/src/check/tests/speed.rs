@@ -32,16 +32,8 @@ fn history(operations: u64) -> Vec<Operation> {
         if let Outcome::Acked { revision } = outcome {
             revisions[scroll] = revision;
         }
-        history.push(Operation {
-            client: (at % 8) as u32,
-            tenant: "t".to_owned(),
-            scroll: scroll.to_string(),
-            action,
-            invoked_us: at * 10,
-            returned_us: Some(at * 10 + 25),
-            outcome,
-            batch: None,
-        });
+        let example = Operation::example(at * 10, Some(at * 10 + 25), action, outcome);
+        history.push(Operation { client: (at % 8) as u32, scroll: scroll.to_string(), ..example });
     }
     history
 }
