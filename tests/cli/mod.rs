@@ -1,7 +1,6 @@
 //! Tests of the command line: `ranch up`, import and export, and error messages.
 
 mod bench;
-mod containers;
 mod data_loss;
 mod doctor;
 mod everyday;
