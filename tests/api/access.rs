@@ -4,9 +4,8 @@ use std::time::Duration;
 
 use ranch_chaos::Ranch;
 use ranch_chaos::ranch::ADMIN_KEY;
-use ranch_chaos::wait::until;
 
-use crate::support::{LIMIT, ranch_with, wait_until_applied};
+use crate::support::{LIMIT, ranch_with, wait_for_status, wait_until_applied};
 
 const SELECT: &str = "/api/v2/select?p=a&c=1.1.1/1.1.1/1.1.1";
 
@@ -44,8 +43,5 @@ async fn start_router_without_nodes(ranch: &mut Ranch) {
     }
     ranch.router().kill().unwrap();
     ranch.router().start().unwrap();
-    let mut client = ranch.client(None);
-    until("the router to listen", LIMIT, async || client.get("/health/live").await.ok())
-        .await
-        .unwrap();
+    wait_for_status(ranch.client(None), "/health/live", 200, LIMIT).await;
 }

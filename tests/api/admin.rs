@@ -1,5 +1,6 @@
 //! The description of the cluster, and the routers inside its nodes.
 
+use ranch_chaos::ranch::START_LIMIT;
 use ranch_chaos::{Client, Cluster, Layout};
 
 use crate::support::{assert_answer, launch, ranch_with, routers};
@@ -7,9 +8,7 @@ use crate::support::{assert_answer, launch, ranch_with, routers};
 #[tokio::test]
 async fn the_cluster_describes_itself() {
     let (ranch, _) = ranch_with("will").await;
-    let cluster =
-        ranch.wait_cluster("all up", ranch_chaos::ranch::START_LIMIT, Cluster::is_healthy);
-    let cluster = cluster.await.unwrap();
+    let cluster = ranch.wait_cluster("all up", START_LIMIT, Cluster::is_healthy).await.unwrap();
     let nodes: Vec<_> = cluster.nodes.iter().map(|node| (node.id, node.name.as_str())).collect();
     assert_eq!(nodes, [(1, "node1"), (2, "node2"), (3, "node3")]);
     assert!(cluster.nodes.iter().all(|node| node.pid.is_some()));

@@ -69,7 +69,6 @@ async fn bad_requests_are_explained_and_change_nothing() {
     let mut client = ranch.client(Some(&key));
     let stored = client.get("/api/v2/list/*?p=bad").await.unwrap();
     assert_eq!(stored.text(), "");
-    let health = client.get("/health").await.unwrap();
-    let health: serde_json::Value = serde_json::from_slice(&health.body).unwrap();
+    let health = client.get("/health").await.unwrap().json();
     assert_eq!(health["scrolls"], 0, "{health}");
 }

@@ -2,7 +2,7 @@
 
 use ranch_api::admin::Check;
 use ranch_chaos::ranch::{ADMIN_KEY, START_LIMIT};
-use serde_json::{Value, json};
+use serde_json::json;
 
 use crate::support::{cli, ranch_with, small_ranch, stdout, wait_for_status};
 
@@ -47,8 +47,7 @@ async fn a_single_copy_is_a_warning_everywhere() {
     let row = tasks.lines().find(|line| line.contains(" heartbeats ")).expect(&tasks);
     let cells: Vec<_> = row.split_whitespace().collect();
     assert!(cells[2].parse::<u64>().unwrap() > 0 && row.trim_end().ends_with('-'), "{tasks}");
-    let health = ranch.client(None).get("/health").await.unwrap();
-    let health: Value = serde_json::from_slice(&health.body).unwrap();
+    let health = ranch.client(None).get("/health").await.unwrap().json();
     assert_eq!(health["checks"], json!([{"code": code, "severity": "warning", "remedy": remedy}]));
     let metrics = ranch.client(Some(ADMIN_KEY)).get("/api/v2/metrics").await.unwrap().text();
     let series = metrics.lines().filter(|line| line.starts_with("ranch_check_findings{"));

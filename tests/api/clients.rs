@@ -2,14 +2,16 @@
 //! reverse proxy with its defaults.
 
 use std::fs;
-use std::net::{Ipv4Addr, TcpListener};
+use std::path::Path;
 use std::process::{Command, Output};
-use std::time::Instant;
 
 use ranch_chaos::Ranch;
+use ranch_chaos::layout::free_ports;
+use tokio::net::TcpStream;
 
+use crate::api::proxies::start_nginx;
 use crate::support::programs::find_or_skip;
-use crate::support::{KillOnDrop, LIMIT, small_ranch};
+use crate::support::{KillOnDrop, small_ranch, wait_until};
 
 const PYTHON: &str = r#"
 import http.client, os, sys, unicodedata
@@ -100,8 +102,8 @@ async fn common_clients_work() {
     if find_or_skip("curl").is_some() {
         curl(&ranch, &key);
     }
-    if find_or_skip("nginx").is_some() {
-        behind_nginx(&ranch, &key);
+    if let Some(nginx) = find_or_skip("nginx") {
+        behind_nginx(&nginx, &ranch, &key).await;
     }
 }
 
@@ -134,32 +136,12 @@ fn curl(ranch: &Ranch, key: &str) {
 }
 
 /// By default, nginx sends HTTP/1.0 to its upstream and closes each connection.
-fn behind_nginx(ranch: &Ranch, key: &str) {
-    let port = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap().local_addr().unwrap().port();
-    let dir = ranch.dir().join("nginx");
-    fs::create_dir_all(dir.join("tmp")).unwrap();
-    let paths = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"];
-    let temporary = paths.map(|name| format!("{name}_temp_path tmp/{name};")).join(" ");
-    let config = format!(
-        "daemon off; master_process off; pid nginx.pid; error_log error.log;\n\
-         events {{}}\n\
-         http {{ access_log off; {temporary}\n\
-         server {{ listen 127.0.0.1:{port}; location / {{ proxy_pass {}; }} }} }}\n",
-        ranch.url()
-    );
-    fs::write(dir.join("nginx.conf"), config).unwrap();
-    let child = Command::new("nginx")
-        .args(["-p", &dir.to_string_lossy(), "-c", "nginx.conf", "-e", "error.log"])
-        .spawn()
-        .unwrap();
-    let _nginx = KillOnDrop(child);
-    let started = Instant::now();
-    while std::net::TcpStream::connect((Ipv4Addr::LOCALHOST, port)).is_err() {
-        assert!(started.elapsed() < LIMIT, "nginx listens");
-        std::thread::yield_now();
-    }
+async fn behind_nginx(program: &Path, ranch: &Ranch, key: &str) {
+    let (addr, dir) = (free_ports(1).unwrap()[0].to_string(), tempfile::tempdir().unwrap());
+    let site = format!("server {{ listen {addr}; location / {{ proxy_pass {}; }} }}", ranch.url());
+    let _nginx = KillOnDrop(start_nginx(program, dir.path(), &site));
+    wait_until("nginx to listen", async || TcpStream::connect(&addr).await.is_ok()).await;
     // nginx itself refuses bodies larger than 1 MiB.
     let script = PYTHON.replace("65 << 20", "2 << 20");
-    let addr = format!("127.0.0.1:{port}");
     is_ok(&Command::new("python3").args(["-c", &script, &addr, key]).output().unwrap());
 }

@@ -6,7 +6,7 @@ use ranch_chaos::{Client, Layout, Ranch};
 use serde_json::{Value, json};
 use tokio::task::JoinSet;
 
-use crate::support::{LIMIT, admin, launch, ranch_with, routers};
+use crate::support::{LIMIT, admin, admin_get, launch, ranch_with, routers};
 
 const AT: &str = "1.1.1/1.1.1/1.1.1";
 
@@ -15,10 +15,6 @@ async fn tenant(ranch: &Ranch, tenant: &Value) -> String {
     let (status, added) = admin(ranch, Method::POST, "tenants/add", tenant.clone()).await;
     assert_eq!(status, 201, "{added}");
     added["api_key"].as_str().unwrap().to_owned()
-}
-
-async fn stats(ranch: &Ranch, tenant: &str) -> Value {
-    admin(ranch, Method::GET, &format!("tenants/{tenant}/stats"), Value::Null).await.1
 }
 
 #[tokio::test]
@@ -63,8 +59,8 @@ async fn fifty_writers_do_not_exceed_a_quota() {
     }
     let stored: Vec<String> = writers.join_all().await.into_iter().flatten().collect();
     assert_eq!(stored.len(), most, "exactly as many as fit");
-    assert_eq!(stats(&ranch, "edge").await["scrolls"], most);
-    assert_eq!(stats(&ranch, "edge").await["storage_used_bytes"], most * COST);
+    assert_eq!(admin_get(&ranch, "tenants/edge/stats").await["scrolls"], most);
+    assert_eq!(admin_get(&ranch, "tenants/edge/stats").await["storage_used_bytes"], most * COST);
 
     let mut client = ranch.client(Some(&key));
     for at in &stored[..3] {
@@ -76,5 +72,5 @@ async fn fifty_writers_do_not_exceed_a_quota() {
         let again = client.write("q", at, "y".repeat(1_000)).await.unwrap();
         assert_eq!(again.status, 200, "{}", again.text());
     }
-    assert_eq!(stats(&ranch, "edge").await["storage_used_bytes"], most * COST);
+    assert_eq!(admin_get(&ranch, "tenants/edge/stats").await["storage_used_bytes"], most * COST);
 }

@@ -8,7 +8,7 @@ use ranch_chaos::ranch::ADMIN_KEY;
 use ranch_chaos::wait::until;
 use ranch_chaos::{Client, Layout, Ranch};
 
-use crate::support::{LIMIT, launch, wait_until_balanced};
+use crate::support::{LIMIT, launch, metric_values, wait_until, wait_until_balanced};
 
 /// Lines of a router's metrics.
 async fn metrics(router: SocketAddr) -> Vec<String> {
@@ -100,24 +100,14 @@ async fn a_tenant_near_its_quota_is_reported_once() {
     };
     fill(&mut client, 5_000).await;
     fill(&mut client, 9_500).await;
-    let warned = async || (warnings(&mut ranch) > 0).then_some(());
-    until("a warning", LIMIT, warned).await.unwrap();
+    wait_until("a warning", async || warnings(&mut ranch) > 0).await;
     for bytes in 9_501..9_520 {
         fill(&mut client, bytes).await;
     }
-    let lines = metrics(ranch.addr()).await;
-    let ratio = starting(&lines, "ranch_tenant_quota_ratio{tenant=\"near\"}");
-    let ratio: f64 = ratio[0].rsplit(' ').next().unwrap().parse().unwrap();
+    let ratio = metric_values(&ranch, "ranch_tenant_quota_ratio{tenant=\"near\"}").await[0];
     assert!((0.9..0.95).contains(&ratio), "{ratio}");
     // There must be a second warning only after the usage was lower in between.
     assert_eq!(warnings(&mut ranch), 1);
-    let wait_for_warnings = async |ranch: &mut Ranch, client: &mut Client, bytes, expected| {
-        let again = async || {
-            fill(client, bytes).await;
-            (warnings(ranch) == expected).then_some(())
-        };
-        until("the next warning", LIMIT, again).await.unwrap();
-    };
     // Usage is checked about once a second, so the test repeats the change until it was noticed.
     let begin = std::time::Instant::now();
     let low = async || {
@@ -125,5 +115,9 @@ async fn a_tenant_near_its_quota_is_reported_once() {
         (begin.elapsed() > Duration::from_secs(3)).then_some(())
     };
     until("the leader to check the usage", LIMIT, low).await.unwrap();
-    wait_for_warnings(&mut ranch, &mut client, 9_500, 2).await;
+    let has_warned_again = async || {
+        fill(&mut client, 9_500).await;
+        warnings(&mut ranch) == 2
+    };
+    wait_until("the next warning", has_warned_again).await;
 }

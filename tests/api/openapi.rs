@@ -6,7 +6,7 @@ use std::process::Command;
 use ranch_chaos::ranch::ADMIN_KEY;
 
 use crate::support::programs::skip;
-use crate::support::ranch_with;
+use crate::support::{ranch_with, text};
 
 /// Exit status of the script if schemathesis cannot be installed.
 const NOT_INSTALLABLE: i32 = 3;
@@ -26,11 +26,7 @@ async fn responses_match_the_openapi_description() {
         .current_dir(ranch.dir())
         .output()
         .unwrap();
-    let message = format!(
-        "{}\n{}",
-        String::from_utf8_lossy(&output.stdout),
-        String::from_utf8_lossy(&output.stderr)
-    );
+    let message = format!("{}\n{}", text(&output.stdout), text(&output.stderr));
     if output.status.code() == Some(NOT_INSTALLABLE) {
         eprintln!("{message}");
         return skip("schemathesis cannot be installed");

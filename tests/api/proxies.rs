@@ -23,6 +23,19 @@ fn block_with(line: &str) -> String {
     block.split_once('\n').unwrap().1.to_owned()
 }
 
+/// Starts nginx in `dir`, with these settings in its section `http`.
+pub fn start_nginx(program: &Path, dir: &Path, http: &str) -> Child {
+    let paths = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"];
+    let temporary = paths.map(|name| format!("{name}_temp_path {name};")).join(" ");
+    let config = format!(
+        "daemon off; master_process off; pid nginx.pid; error_log error.log;\nevents {{}}\n\
+         http {{ access_log off; {temporary}\n{http}\n}}\n"
+    );
+    std::fs::write(dir.join("nginx.conf"), config).unwrap();
+    let args = ["-c", "nginx.conf", "-e", "error.log", "-p"];
+    Command::new(program).args(args).arg(dir).spawn().unwrap()
+}
+
 /// A server that answers the first request of each connection, and closes the connection after the
 /// second without a response.
 async fn breaking_router() -> (SocketAddr, Arc<Mutex<Vec<String>>>) {
@@ -119,19 +132,8 @@ async fn nginx_does_not_repeat_writes() {
             .join("\n")
             .replace("server {", &format!("server {{ listen {front};"))
             .replace("http://127.0.0.1:1337", "http://ranch");
-        let paths = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"];
-        let temporary = paths.map(|name| format!("{name}_temp_path {name};")).join(" ");
-        let config = format!(
-            "daemon off; master_process off; pid nginx.pid; error_log error.log;\nevents {{}}\n\
-             http {{ access_log off; {temporary}\n\
-             upstream ranch {{ server {router}; keepalive 8; }}\n{server}\n}}\n"
-        );
-        std::fs::write(dir.path().join("nginx.conf"), config).unwrap();
-        Command::new(program)
-            .args(["-c", "nginx.conf", "-e", "error.log", "-p"])
-            .arg(dir.path())
-            .spawn()
-            .unwrap()
+        let upstream = format!("upstream ranch {{ server {router}; keepalive 8; }}");
+        start_nginx(&program, dir.path(), &format!("{upstream}\n{server}"))
     };
     check_write_arrives_once(start).await;
 }

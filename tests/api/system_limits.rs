@@ -3,12 +3,11 @@
 use std::net::SocketAddr;
 
 use ranch_chaos::neighbour::raise_open_files;
-use ranch_chaos::wait::until;
 use ranch_chaos::{Client, Layout, Ranch};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-use crate::support::{BINARY, LIMIT, start_and_wait};
+use crate::support::{BINARY, LIMIT, start_and_wait, wait_until};
 
 /// Starts one node with an embedded router, and a stand-alone router, with these limits of open
 /// files. Returns the addresses of both routers.
@@ -66,7 +65,7 @@ async fn a_repeated_error_is_logged_a_few_times_and_then_counted() {
     }
     let node = ranch.node(1).unwrap();
     let count = |log: String| log.matches("a connection from 127.0.0.1 is refused").count();
-    until("three warnings", LIMIT, async || (count(node.log()) >= 3).then_some(())).await.unwrap();
+    wait_until("three warnings", async || count(node.log()) >= 3).await;
     assert!(node.stop(LIMIT).await.unwrap().success());
     assert_eq!(count(node.log()), 3 + 1, "{}", node.log());
     assert!(node.log().contains("dropped=17"), "{}", node.log());

@@ -3,19 +3,21 @@
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use http::Method;
-use ranch_chaos::layout::free_ports;
+use ranch_chaos::process::Process;
 use ranch_chaos::ranch::ADMIN_KEY;
 use ranch_chaos::wait::until;
 use ranch_chaos::{Client, Layout, Ranch};
 use serde_json::{Value, json};
-use tokio::process::{Child, Command};
+use tokio::process::Command;
+use tokio::task::JoinSet;
 
 use crate::support::{
-    LIMIT, admin, binary, launch, ranch_with, routers, start_and_wait, wait_until_applied,
+    LIMIT, admin, admin_get, assert_contains, binary, extra_router, launch, parse_json, ranch_with,
+    routers, start_and_wait, stdout, wait_for_status, wait_until, wait_until_applied,
 };
 
 /// Maximum time until a change of a tenants file is effective.
@@ -32,9 +34,8 @@ async fn a_revoked_key_is_refused_by_every_router() {
     let wait_for = async |status: u16| {
         for router in routers(&ranch) {
             let mut client = Client::new(router, created["api_key"].as_str());
-            let probe =
-                async || (client.select("p", AT).await.unwrap().status == status).then_some(());
-            until(&format!("{status} from {router}"), LIMIT, probe).await.unwrap();
+            let probe = async || client.select("p", AT).await.unwrap().status == status;
+            wait_until(&format!("{status} from {router}"), probe).await;
         }
     };
     wait_for(200).await;
@@ -45,24 +46,23 @@ async fn a_revoked_key_is_refused_by_every_router() {
     assert_eq!(client.select("p", AT).await.unwrap().status, 200, "the other key remains valid");
 }
 
-/// Starts writers that ignore errors and run until `stop` is set.
-fn writers(ranch: &Ranch, key: &str, stop: &Arc<AtomicBool>) -> Vec<tokio::task::JoinHandle<u64>> {
+/// Starts `count` writers that run until `stop` is set. Each returns how many of its writes have
+/// succeeded, and how many have failed.
+fn writers(router: SocketAddr, key: &str, count: u32, stop: &Arc<AtomicBool>) -> JoinSet<[u64; 2]> {
     let writer = |number: u32| {
-        let (mut client, stop) = (ranch.client(Some(key)), Arc::clone(stop));
-        tokio::spawn(async move {
-            let mut stored = 0;
-            for nth in 1_u64.. {
-                if stop.load(Ordering::Relaxed) {
-                    break;
-                }
-                let at = format!("{number}.1.1/1.1.1/1.1.{}", nth % 50 + 1);
+        let (mut client, stop) = (Client::new(router, Some(key)), Arc::clone(stop));
+        async move {
+            let (mut stored, mut sent) = (0_u64, 0_u64);
+            while !stop.load(Ordering::Relaxed) {
+                sent += 1;
+                let at = format!("{number}.1.1/1.1.1/1.1.{}", sent % 50 + 1);
                 let answer = client.write("late", &at, "of the old tenant").await;
                 stored += u64::from(answer.is_ok_and(|answer| answer.status == 200));
             }
-            stored
-        })
+            [stored, sent - stored]
+        }
     };
-    (1..=6).map(writer).collect()
+    (1..=count).map(writer).collect()
 }
 
 /// R4: a new tenant with the id of a purged one has none of its data.
@@ -71,7 +71,7 @@ async fn a_purge_under_load_deletes_everything_and_late_writes_are_refused() {
     let (ranch, mut key) = ranch_with("will").await;
     for _ in 0..3 {
         let stop = Arc::new(AtomicBool::new(false));
-        let running = writers(&ranch, &key, &stop);
+        let running = writers(ranch.addr(), &key, 6, &stop);
         let mut client = ranch.client(Some(&key));
         for phext in ["index", "notes"] {
             assert_eq!(client.write(phext, AT, "old").await.unwrap().status, 200);
@@ -89,12 +89,9 @@ async fn a_purge_under_load_deletes_everything_and_late_writes_are_refused() {
         assert_eq!(new.get("/api/v2/watch?from=1&wait=0").await.unwrap().status, 410);
         assert_eq!(client.read("index", AT).await.unwrap().status, 401);
         stop.store(true, Ordering::Relaxed);
-        let mut stored = 0;
-        for writer in running {
-            stored += writer.await.unwrap();
-        }
+        let stored: u64 = running.join_all().await.into_iter().map(|[stored, _]| stored).sum();
         assert!(stored > 0, "nothing was written during the purge");
-        let (_, left) = admin(&ranch, Method::GET, "tenants/will/stats", Value::Null).await;
+        let left = admin_get(&ranch, "tenants/will/stats").await;
         assert_eq!((&left["scrolls"], &left["storage_used_bytes"]), (&json!(1), &json!(67)));
         key = created["api_key"].as_str().unwrap().to_owned();
     }
@@ -126,11 +123,8 @@ async fn a_purge_survives_a_crash_of_all_nodes() {
             assert!(matches!(status, 200 | 202 | 404), "{status} {again}");
         }
         let path = format!("tenants/{id}/stats");
-        let gone = async || {
-            let (status, _) = admin(&ranch, Method::GET, &path, Value::Null).await;
-            (status == 404).then_some(())
-        };
-        until("the purge to finish", LIMIT, gone).await.unwrap();
+        let is_gone = async || admin(&ranch, Method::GET, &path, Value::Null).await.0 == 404;
+        wait_until("the purge to finish", is_gone).await;
         let fresh = ranch.add_tenant(&id).await.unwrap();
         let mut fresh = ranch.client(Some(&fresh));
         assert_eq!(fresh.read("p", AT).await.unwrap().status, 404, "killed after {delay_ms} ms");
@@ -140,37 +134,23 @@ async fn a_purge_survives_a_crash_of_all_nodes() {
 
 /// A second router, which uses a tenants file.
 struct RouterWithFile {
-    _process: Child,
+    _process: Process,
     addr: SocketAddr,
-    dir: tempfile::TempDir,
+    file: PathBuf,
 }
 
 impl RouterWithFile {
-    async fn start(ranch: &Ranch, dir: tempfile::TempDir) -> Self {
+    async fn start(ranch: &Ranch, contents: &Value) -> Self {
         // A new router takes the directory of any node.
         wait_until_applied(ranch, 0).await;
-        let addr = free_ports(1).unwrap()[0];
-        let process = Command::from(binary())
-            .args(["router", "--config"])
-            .arg(ranch.config())
-            .args(["--listen", &addr.to_string(), "--tenants"])
-            .arg(dir.path().join("tenants.json"))
-            .kill_on_drop(true)
-            .stdout(std::process::Stdio::null())
-            .stderr(std::process::Stdio::null())
-            .spawn()
-            .unwrap();
-        let mut client = Client::new(addr, None).with_limit(Duration::from_secs(2));
-        let ready =
-            async || client.get("/health/ready").await.is_ok_and(|a| a.status == 200).then_some(());
-        until("the second router", LIMIT, ready).await.unwrap();
+        let file = ranch.dir().join("tenants.json");
+        save(&file, contents);
+        let (mut process, addr) = extra_router(ranch, &["--tenants", file.to_str().unwrap()]);
+        process.start().unwrap();
+        wait_for_status(Client::new(addr, None), "/health/ready", 200, LIMIT).await;
         // A reload waits for the first synchronization of the file.
         Client::new(addr, Some(ADMIN_KEY)).call(Method::POST, "/api/v2/reload").await.unwrap();
-        Self { _process: process, addr, dir }
-    }
-
-    fn path(&self) -> PathBuf {
-        self.dir.path().join("tenants.json")
+        Self { _process: process, addr, file }
     }
 }
 
@@ -184,33 +164,16 @@ fn save(path: &Path, file: &Value) {
 #[tokio::test]
 async fn changes_of_a_tenants_file_apply_under_load() {
     let (ranch, key) = ranch_with("busy").await;
-    let dir = tempfile::tempdir().unwrap();
-    save(&dir.path().join("tenants.json"), &json!({"tenants": []}));
-    let second_router = RouterWithFile::start(&ranch, dir).await;
+    let second_router = RouterWithFile::start(&ranch, &json!({"tenants": []})).await;
 
     let stop = Arc::new(AtomicBool::new(false));
-    let failed = Arc::new(AtomicU64::new(0));
-    let readers: Vec<_> = (0..4)
-        .map(|_| {
-            let mut client = Client::new(second_router.addr, Some(&key));
-            let (stop, failed) = (Arc::clone(&stop), Arc::clone(&failed));
-            tokio::spawn(async move {
-                while !stop.load(Ordering::Relaxed) {
-                    let answer = client.write("p", AT, "x").await;
-                    if !answer.is_ok_and(|answer| answer.status == 200) {
-                        failed.fetch_add(1, Ordering::Relaxed);
-                    }
-                }
-            })
-        })
-        .collect();
+    let running = writers(second_router.addr, &key, 4, &stop);
     for round in 1..=3 {
         let key = format!("the-key-of-round-{round}");
-        let mut file: Value =
-            serde_json::from_slice(&std::fs::read(second_router.path()).unwrap()).unwrap();
+        let mut file = parse_json(&std::fs::read_to_string(&second_router.file).unwrap());
         let list = file["tenants"].as_array_mut().unwrap();
         list.push(json!({"id": format!("round-{round}"), "api_key": key, "quota_mb": round}));
-        save(&second_router.path(), &file);
+        save(&second_router.file, &file);
         let mut client = ranch.client(Some(&key));
         let known = async || (client.select("p", AT).await.unwrap().status == 200).then_some(());
         until("the tenant of the file", EFFECTIVE_WITHIN, known).await.unwrap();
@@ -218,32 +181,28 @@ async fn changes_of_a_tenants_file_apply_under_load() {
     // The reverse: the API of the other router adds a tenant.
     let added = ranch.add_tenant("by-api").await.unwrap();
     let written = async || {
-        let text = std::fs::read_to_string(second_router.path()).unwrap();
+        let text = std::fs::read_to_string(&second_router.file).unwrap();
         assert!(!text.contains(&added));
         text.contains("by-api").then_some(())
     };
     until("the tenant in the file", EFFECTIVE_WITHIN, written).await.unwrap();
     stop.store(true, Ordering::Relaxed);
-    for reader in readers {
-        reader.await.unwrap();
-    }
-    assert_eq!(failed.load(Ordering::Relaxed), 0, "a reader failed");
+    let failed: u64 = running.join_all().await.into_iter().map(|[_, failed]| failed).sum();
+    assert_eq!(failed, 0, "a write of another tenant has failed");
 }
 
 /// A new ranch adds 500 tenants of a file quickly.
 #[tokio::test]
 async fn five_hundred_tenants_of_a_file_are_added_quickly() {
     let (ranch, _) = ranch_with("first").await;
-    let dir = tempfile::tempdir().unwrap();
-    save(&dir.path().join("tenants.json"), &json!({"tenants": [], "reload_on_change": false}));
-    let second_router = RouterWithFile::start(&ranch, dir).await;
+    let second_router =
+        RouterWithFile::start(&ranch, &json!({"tenants": [], "reload_on_change": false})).await;
     let tenants: Vec<_> = (0..500)
         .map(|n| json!({"id": format!("founding-{n:03}"), "api_key": format!("pmb-v1-{n:032}")}))
         .collect();
-    let mut file: Value =
-        serde_json::from_slice(&std::fs::read(second_router.path()).unwrap()).unwrap();
+    let mut file = parse_json(&std::fs::read_to_string(&second_router.file).unwrap());
     file["tenants"].as_array_mut().unwrap().extend(tenants);
-    save(&second_router.path(), &file);
+    save(&second_router.file, &file);
     let mut admin_client = Client::new(second_router.addr, Some(ADMIN_KEY));
     let started = Instant::now();
     let answer = admin_client.call(Method::POST, "/api/v2/reload").await.unwrap();
@@ -252,8 +211,8 @@ async fn five_hundred_tenants_of_a_file_are_added_quickly() {
     let summary: Value = serde_json::from_slice(&answer.body).unwrap();
     assert_eq!((answer.status, &summary["added"]), (200, &json!(500)), "{summary}");
     let mut last = Client::new(ranch.addr(), Some(&format!("pmb-v1-{:032}", 499)));
-    let known = async || (last.select("p", AT).await.unwrap().status == 200).then_some(());
-    until("the last of them on the other router", LIMIT, known).await.unwrap();
+    let known = async || last.select("p", AT).await.unwrap().status == 200;
+    wait_until("the last of them on the other router", known).await;
 }
 
 /// The measurement fails unless routers and nodes restart, an empty node is filled, a revocation
@@ -262,8 +221,5 @@ async fn five_hundred_tenants_of_a_file_are_added_quickly() {
 async fn a_hundred_thousand_tenants_are_served_and_restored() {
     let mut measure = Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/scripts/measure"));
     measure.arg("tenants").env("RANCH", binary().get_program()).kill_on_drop(true);
-    let output = measure.output().await.unwrap();
-    let table = String::from_utf8_lossy(&output.stdout);
-    assert!(output.status.success(), "{table}{}", String::from_utf8_lossy(&output.stderr));
-    assert!(table.contains("| a restore |"), "{table}");
+    assert_contains(&stdout(&measure.output().await.unwrap()), &["| a restore |"]);
 }
