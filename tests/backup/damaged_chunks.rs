@@ -4,15 +4,13 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use ranch_chaos::Layout;
 use serde_json::{Value, json};
 
-use crate::backup::{back_up, backups, empty, fill, out, path, run, tenant_data};
-use crate::support::{launch, refusal};
-
-fn small() -> Layout {
-    Layout { nodes: 1, replicas: 1, shards: 2, ..Layout::default() }
-}
+use crate::backup::{
+    back_up, backups, empty, fill, filled_ranch, list_backups, one_node, out, path,
+    restore_and_compare, run, tenant_data,
+};
+use crate::support::{assert_contains, launch, refusal};
 
 /// Paths of a tenant's chunks in a backup.
 fn chunks_of(dir: &Path, name: &Value, tenant: &str) -> Vec<PathBuf> {
@@ -34,9 +32,7 @@ fn corrupt(file: &Path) {
 /// older ones are removed.
 #[tokio::test]
 async fn a_damaged_chunk_is_fetched_again_before_older_backups_go() {
-    let (ranch, key) = launch(&small(), "will").await;
-    fill(&ranch, &key, 0..300, 2_000).await;
-    let dir = backups(&ranch);
+    let (ranch, _, dir) = filled_ranch(&one_node(2), 300, 2_000).await;
     let first = back_up(&ranch, &dir).await;
     let chunk = chunks_of(&dir, &first["name"], "will").remove(0);
     for keep in ["1", "2", "30"] {
@@ -51,17 +47,14 @@ async fn a_damaged_chunk_is_fetched_again_before_older_backups_go() {
             assert_eq!(out(&ranch, &["verify", path(&dir)]).await.lines().count(), 1);
         }
     }
-    let other = empty(1, 1).await;
-    out(&other, &["restore", path(&dir)]).await;
-    let before = tenant_data(&ranch, "will", &["barn"]).await;
-    assert_eq!(tenant_data(&other, "will", &["barn"]).await, before);
+    restore_and_compare(&ranch, &dir, &["will"]).await;
 }
 
 /// If the ranch has changed the data since, a damaged chunk is lost, and one tenant of the backups
 /// that need it. All other tenants are restored.
 #[tokio::test]
 async fn a_lost_chunk_affects_only_its_tenant() {
-    let (ranch, key) = launch(&small(), "will").await;
+    let (ranch, key) = launch(&one_node(2), "will").await;
     let ann = ranch.add_tenant("ann").await.unwrap();
     fill(&ranch, &ann, 0..50, 500).await;
     fill(&ranch, &key, 0..50, 500).await;
@@ -85,14 +78,10 @@ async fn a_lost_chunk_affects_only_its_tenant() {
     assert!(message.contains(&expected), "{message}");
     let status = run(&ranch, &["status"]).await;
     assert_eq!(status.status.code(), Some(1));
-    let status = String::from_utf8_lossy(&status.stdout);
-    assert!(status.contains("; older ones are DAMAGED"), "{status}");
+    assert_contains(&String::from_utf8_lossy(&status.stdout), &["; older ones are DAMAGED"]);
 
     let verified = refusal(&run(&ranch, &["verify", path(&dir)]).await);
-    assert!(
-        verified.contains(&format!("{name}: tenant will: {corrupted} is damaged")),
-        "{verified}"
-    );
+    assert_contains(&verified, &[&format!("{name}: tenant will: {corrupted} is damaged")]);
     assert!(!verified.contains("tenant ann") && verified.contains("1 of 3"), "{verified}");
 
     let other = empty(1, 1).await;
@@ -103,9 +92,8 @@ async fn a_lost_chunk_affects_only_its_tenant() {
     assert!(message.contains("tenant will is not restored"), "{message}");
     assert_eq!(tenant_data(&other, "ann", &["barn"]).await, first_of_ann);
     // The suggested remedy works.
-    let newest = out(&ranch, &["backup", path(&dir), "--list", "--json"]).await;
-    let newest: Value = serde_json::from_str(&newest).unwrap();
-    let newest = newest.as_array().unwrap().last().unwrap()["backup"].as_str().unwrap().to_owned();
+    let newest = list_backups(&ranch, &dir).await.pop().unwrap();
+    let newest = newest["backup"].as_str().unwrap().to_owned();
     assert!(message.contains(&format!("--backup {newest} --tenant will")), "{message}");
     out(&other, &["restore", path(&dir), "--backup", &newest, "--tenant", "will"]).await;
     let now = tenant_data(&ranch, "will", &["barn"]).await;
@@ -119,9 +107,7 @@ async fn a_lost_chunk_affects_only_its_tenant() {
 /// from the other one.
 #[tokio::test]
 async fn damaged_records_are_restored_from_their_copy() {
-    let (ranch, key) = launch(&small(), "will").await;
-    fill(&ranch, &key, 0..10, 100).await;
-    let dir = backups(&ranch);
+    let (ranch, _, dir) = filled_ranch(&one_node(2), 10, 100).await;
     let first = back_up(&ranch, &dir).await["name"].clone();
     let scrolls = chunks_of(&dir, &first, "will");
     let records = crate::backup::chunk_files(&dir).into_iter().find(|file| !scrolls.contains(file));

@@ -4,10 +4,8 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
-use serde_json::Value;
-
 use crate::backup::{back_up, backups, chunk_files, fill, out, path, run, tenant_data};
-use crate::support::{files_below, refusal, small_ranch, stdout, text};
+use crate::support::{assert_refused, files_below, parse_json, refusal, small_ranch, stdout, text};
 
 /// Whether a file below `dir` has `word` in its name or contents.
 fn reveals(dir: &Path, word: &str) -> bool {
@@ -32,7 +30,7 @@ async fn an_encrypted_backup_needs_its_key_and_detects_changes() {
     };
     for new_chunks in [2, 0] {
         let taken = with_key(&key_file, &["backup", path(&dir), "--json"]).await;
-        let taken: Value = serde_json::from_str(&stdout(&taken)).unwrap();
+        let taken = parse_json(&stdout(&taken));
         assert_eq!(taken["new_chunks"], new_chunks, "{taken}");
     }
     back_up(&ranch, &plain).await;
@@ -44,10 +42,8 @@ async fn an_encrypted_backup_needs_its_key_and_detects_changes() {
     for command in ["backup", "verify", "restore"] {
         let message = refusal(&with_key(&other_key, &[command, path(&dir)]).await);
         assert!(message.contains("wrong encryption key"), "{message}");
-        let message = refusal(&run(&ranch, &[command, path(&dir)]).await);
-        assert!(message.contains("is encrypted: pass its key"), "{message}");
-        let message = refusal(&with_key(&key_file, &[command, path(&plain)]).await);
-        assert!(message.contains("is not encrypted"), "{message}");
+        assert_refused(&run(&ranch, &[command, path(&dir)]).await, &["is encrypted: pass its key"]);
+        assert_refused(&with_key(&key_file, &[command, path(&plain)]).await, &["is not encrypted"]);
     }
     let verify = ["verify", path(&dir)];
     for file in files_below(&dir).into_keys() {

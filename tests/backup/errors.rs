@@ -4,15 +4,15 @@ use std::fs;
 use std::time::{Duration, Instant};
 
 use http::Method;
+use ranch_chaos::Ranch;
 use ranch_chaos::wait::until;
-use ranch_chaos::{Layout, Ranch};
 use serde_json::Value;
 
 use crate::backup::{
-    LIMIT, admin, back_up, backups, chunk_files, empty, fill, out, path, remove_copies, run,
-    tenant_data,
+    LIMIT, admin, back_up, chunk_files, empty, fill, filled_ranch, one_node, out, path,
+    remove_copies, run, tenant_data,
 };
-use crate::support::{binary, launch, refusal};
+use crate::support::{admin_get, assert_refused, parse_json, refusal};
 
 /// Remedy for a damaged chunk.
 const REMEDY: &str =
@@ -24,9 +24,8 @@ const SETTLED_AFTER: Duration = Duration::from_secs(2);
 /// Data that a refused restore must not change: the tenants, and the number of rows of all groups,
 /// first of the meta group.
 async fn cluster_state(ranch: &Ranch) -> (Value, Vec<Value>) {
-    let tenants = admin(ranch, Method::GET, "tenants", Value::Null).await.1;
-    let compared = out(ranch, &["verify-state", "--json"]).await;
-    let compared: Value = serde_json::from_str(&compared).unwrap();
+    let tenants = admin_get(ranch, "tenants").await;
+    let compared = parse_json(&out(ranch, &["verify-state", "--json"]).await);
     let groups = [&compared["meta"]].into_iter().chain(compared["shards"].as_array().unwrap());
     let hashes: Vec<Value> = groups.map(|group| group["hash"].clone()).collect();
     assert!(hashes.iter().all(Value::is_string), "{compared}");
@@ -50,19 +49,15 @@ async fn settled_cluster_state(ranch: &Ranch) -> (Value, Vec<Value>) {
 
 #[tokio::test]
 async fn a_damaged_backup_is_refused_and_changes_nothing() {
-    let (ranch, key) = launch(&Layout { nodes: 1, replicas: 1, ..Layout::default() }, "will").await;
-    fill(&ranch, &key, 0..300, 2_000).await;
-    let dir = backups(&ranch);
+    let (ranch, _, dir) = filled_ranch(&one_node(4), 300, 2_000).await;
     let taken = back_up(&ranch, &dir).await;
     let name = taken["name"].as_str().unwrap();
     remove_copies(&dir);
     let other = empty(1, 3).await;
     let nothing = settled_cluster_state(&other).await;
     let refused = async |expected: &str, remedy: &str| {
-        let message = refusal(&run(&other, &["restore", path(&dir)]).await);
-        assert!(message.contains(expected) && message.contains(remedy), "{message}");
-        let verified = refusal(&run(&other, &["verify", path(&dir)]).await);
-        assert!(verified.contains(expected) && verified.contains(remedy), "{verified}");
+        assert_refused(&run(&other, &["restore", path(&dir)]).await, &[expected, remedy]);
+        assert_refused(&run(&other, &["verify", path(&dir)]).await, &[expected, remedy]);
         assert_eq!(cluster_state(&other).await, nothing);
     };
 
@@ -98,9 +93,7 @@ async fn a_damaged_backup_is_refused_and_changes_nothing() {
 /// none.
 #[tokio::test]
 async fn a_damaged_tenant_is_not_restored_into_a_ranch_with_others() {
-    let (ranch, key) = launch(&Layout { nodes: 1, replicas: 1, ..Layout::default() }, "will").await;
-    fill(&ranch, &key, 0..300, 2_000).await;
-    let dir = backups(&ranch);
+    let (ranch, _, dir) = filled_ranch(&one_node(4), 300, 2_000).await;
     back_up(&ranch, &dir).await;
     remove_copies(&dir);
     let other = ranch.add_tenant("other").await.unwrap();
@@ -140,36 +133,27 @@ async fn a_damaged_tenant_is_not_restored_into_a_ranch_with_others() {
 
 #[tokio::test]
 async fn invalid_commands_are_refused_with_a_remedy() {
-    let (ranch, key) = launch(&Layout { nodes: 1, replicas: 1, ..Layout::default() }, "will").await;
-    fill(&ranch, &key, 0..10, 100).await;
-    let dir = backups(&ranch);
-    let message = |output| refusal(&output);
-    let wrong = tokio::process::Command::from(binary())
-        .args(["backup", path(&dir), "--url", &ranch.url(), "--admin-key", "pmb-v1-wrong"])
-        .output();
-    let text = message(wrong.await.unwrap());
-    assert!(text.contains("401") && text.contains("--admin-key"), "{text}");
-    let tenant = tokio::process::Command::from(binary())
-        .args(["backup", path(&dir), "--url", &ranch.url(), "--admin-key", &key])
-        .output();
-    let text = message(tenant.await.unwrap());
-    assert!(text.contains("403") && text.contains("admin key"), "{text}");
-    let text = message(run(&ranch, &["restore", path(&dir)]).await);
-    assert!(text.contains("no complete backup"), "{text}");
-    let text = message(run(&ranch, &["verify", path(ranch.dir())]).await);
-    assert!(text.contains("is not a backup directory"), "{text}");
-    let text = message(run(&ranch, &["backup", path(ranch.dir())]).await);
-    assert!(text.contains("contains other files"), "{text}");
-
+    let (ranch, key, dir) = filled_ranch(&one_node(4), 10, 100).await;
+    for (key, parts) in
+        [("pmb-v1-wrong", ["401", "--admin-key"]), (key.as_str(), ["403", "admin key"])]
+    {
+        assert_refused(&run(&ranch, &["backup", path(&dir), "--admin-key", key]).await, &parts);
+    }
+    assert_refused(&run(&ranch, &["restore", path(&dir)]).await, &["no complete backup"]);
+    for (command, part) in
+        [("verify", "is not a backup directory"), ("backup", "contains other files")]
+    {
+        assert_refused(&run(&ranch, &[command, path(ranch.dir())]).await, &[part]);
+    }
     back_up(&ranch, &dir).await;
-    let text = message(run(&ranch, &["restore", path(&dir)]).await);
-    assert!(text.contains("has tenants (will)") && text.contains("--tenant"), "{text}");
-    let text = message(run(&ranch, &["restore", path(&dir), "--backup", "x"]).await);
-    assert!(text.contains("no backup x") && text.contains("--list"), "{text}");
-    let text = message(run(&ranch, &["restore", path(&dir), "--tenant", "nobody"]).await);
-    assert!(text.contains("has no tenant nobody"), "{text}");
-    let text = message(run(&ranch, &["restore", path(&dir), "--tenant", "will"]).await);
-    assert!(text.contains("--as") && text.contains("purge"), "{text}");
+    for (options, parts) in [
+        (&[][..], &["has tenants (will)", "--tenant"][..]),
+        (&["--backup", "x"], &["no backup x", "--list"]),
+        (&["--tenant", "nobody"], &["has no tenant nobody"]),
+        (&["--tenant", "will"], &["--as", "purge"]),
+    ] {
+        assert_refused(&run(&ranch, &[&["restore", path(&dir)], options].concat()).await, parts);
+    }
 
     // The endpoints refuse invalid requests, too.
     for (method, below) in [

@@ -1,10 +1,10 @@
 //! Files keep their bytes and types in a move of their tenant, and in every kind of restore.
 
 use http::Method;
-use ranch_chaos::{Layout, Ranch};
+use ranch_chaos::Ranch;
 
-use crate::backup::{LIMIT, back_up, backups, empty, out, path};
-use crate::support::launch;
+use crate::backup::{LIMIT, back_up, backups, empty, one_node, out, path};
+use crate::support::{assert_contains, launch};
 
 /// Paths with their media types and bytes. A text has no media type.
 fn files() -> [(&'static str, &'static str, Vec<u8>); 5] {
@@ -35,8 +35,7 @@ async fn assert_files(ranch: &Ranch, key: &str) {
 
 #[tokio::test]
 async fn files_survive_a_move_and_restores() {
-    let layout = Layout { nodes: 1, replicas: 1, shards: 2, ..Layout::default() };
-    let (ranch, key) = launch(&layout, "will").await;
+    let (ranch, key) = launch(&one_node(2), "will").await;
     for file in files() {
         put(&ranch, &key, file).await;
     }
@@ -62,8 +61,7 @@ async fn files_survive_a_move_and_restores() {
         }
     }
     let restore = ["restore", path(&dir), "--tenant=will", "--in-place"];
-    let summary = out(&ranch, &restore).await;
-    assert!(summary.contains("2 created, 3 replaced, 0 deleted"), "{summary}");
+    assert_contains(&out(&ranch, &restore).await, &["2 created, 3 replaced, 0 deleted"]);
     assert_files(&ranch, &key).await;
     // An incremental backup has them, too.
     back_up(&ranch, &dir).await;

@@ -8,9 +8,10 @@ use ranch_chaos::ranch::ADMIN_KEY;
 use serde_json::{Value, json};
 
 use crate::backup::{
-    LIMIT, admin, back_up, backups, consistency, empty, fill, out, path, run, tenant_data,
+    LIMIT, admin, back_up, backups, consistency, empty, fill, filled_ranch, list_backups, one_node,
+    out, path, run, tenant_data,
 };
-use crate::support::{self, launch, refusal};
+use crate::support::{self, admin_get, assert_contains, assert_refused, launch};
 
 /// R1: everything that was acknowledged when the backup began is restored into a ranch of another
 /// size, with revisions, times, keys and statistics. New revisions continue after the old ones.
@@ -19,7 +20,7 @@ async fn a_backup_is_restored_into_a_ranch_of_another_size() {
     let (ranch, key) = launch(&Layout::default(), "will").await;
     let reader = out(&ranch, &["tenant", "key", "add", "will", "--role", "ro"]).await;
     let revoked = out(&ranch, &["tenant", "key", "add", "will", "--label", "revoked"]).await;
-    let (_, keys) = admin(&ranch, Method::GET, "tenants/will/keys", Value::Null).await;
+    let keys = admin_get(&ranch, "tenants/will/keys").await;
     let keys = keys["keys"].as_array().unwrap();
     let name =
         keys.iter().find(|key| key["label"] == "revoked").unwrap()["key_id"].as_str().unwrap();
@@ -53,8 +54,7 @@ async fn a_backup_is_restored_into_a_ranch_of_another_size() {
     let history = support::judge(&ranch, running).await;
     let after = tenant_data(&ranch, "will", &phexts).await;
     assert_eq!(after, before);
-    let message = out(&ranch, &["verify", path(&dir)]).await;
-    assert!(message.contains("is intact"), "{message}");
+    assert_contains(&out(&ranch, &["verify", path(&dir)]).await, &["is intact"]);
 
     let other = empty(1, 7).await;
     let started = Instant::now();
@@ -66,9 +66,9 @@ async fn a_backup_is_restored_into_a_ranch_of_another_size() {
         crate::backup::tenant_in_manifest(&dir, &taken["name"], "busy")["revision"].as_u64();
     consistency::check_one_moment(&other, &busy, &history, during, moment.unwrap()).await;
     keys_work(&other, &key, &reader, &revoked).await;
-    let (_, shown) = admin(&other, Method::GET, "tenants/quiet", Value::Null).await;
+    let shown = admin_get(&other, "tenants/quiet").await;
     assert_eq!((&shown["quota_mb"], &shown["rate_per_s"]), (&json!(1.0), &json!(50.0)));
-    let (_, shown) = admin(&other, Method::GET, "tenants/nothing", Value::Null).await;
+    let shown = admin_get(&other, "tenants/nothing").await;
     assert_eq!(shown["status"], "disabled");
     let mut client = other.client(Some(&quiet));
     assert_eq!(client.write("p", "1.1.1/1.1.1/1.1.1", "new").await.unwrap().status, 200);
@@ -84,8 +84,7 @@ async fn a_backup_is_restored_into_a_ranch_of_another_size() {
     let again = out(&other, &["restore", path(&dir)]).await;
     assert!(again.contains("0 tenants") && again.contains("4 were already restored"), "{again}");
     other.add_tenant("unrelated").await.unwrap();
-    let message = refusal(&run(&other, &["restore", path(&dir)]).await);
-    assert!(message.contains("unrelated") && message.contains("empty ranch"), "{message}");
+    assert_refused(&run(&other, &["restore", path(&dir)]).await, &["unrelated", "empty ranch"]);
 }
 
 async fn keys_work(other: &ranch_chaos::Ranch, key: &str, reader: &str, revoked: &str) {
@@ -107,9 +106,7 @@ async fn keys_work(other: &ranch_chaos::Ranch, key: &str, reader: &str, revoked:
 /// A second backup stores only changed data. Backups beyond `--keep` are removed.
 #[tokio::test]
 async fn a_second_backup_stores_only_changes() {
-    let (ranch, key) = launch(&Layout { nodes: 1, replicas: 1, ..Layout::default() }, "will").await;
-    fill(&ranch, &key, 0..4_000, 4_000).await;
-    let dir = backups(&ranch);
+    let (ranch, key, dir) = filled_ranch(&one_node(4), 4_000, 4_000).await;
     let number = |taken: &Value, name: &str| taken[name].as_u64().unwrap();
     let first = back_up(&ranch, &dir).await;
     assert!(number(&first, "new_bytes") > 15 << 20, "{first}");
@@ -128,16 +125,14 @@ async fn a_second_backup_stores_only_changes() {
     let list = out(&ranch, &["backup", path(&dir), "--list"]).await;
     assert_eq!(list.lines().count(), 4, "{list}");
     out(&ranch, &["backup", path(&dir), "--keep", "2"]).await;
-    let list = out(&ranch, &["backup", path(&dir), "--list", "--json"]).await;
-    let list: Value = serde_json::from_str(&list).unwrap();
-    assert_eq!(list.as_array().unwrap().len(), 2, "{list}");
+    assert_eq!(list_backups(&ranch, &dir).await.len(), 2);
     out(&ranch, &["verify", path(&dir)]).await;
 }
 
 /// A chunk can be read in parts, as backups with a rate limit do.
 #[tokio::test]
 async fn a_chunk_can_be_read_in_parts() {
-    let (ranch, key) = launch(&Layout { nodes: 1, replicas: 1, ..Layout::default() }, "will").await;
+    let (ranch, key) = launch(&one_node(4), "will").await;
     let mut client = ranch.client(Some(&key)).with_limit(LIMIT);
     let large = "large ".repeat(500_000);
     assert_eq!(client.write("barn", "loft/large", large).await.unwrap().status, 200);

@@ -1,16 +1,16 @@
 //! Unchanged tenants are not read, and every kind of change is noticed.
 
 use http::Method;
-use ranch_chaos::Layout;
-use serde_json::{Value, json};
+use serde_json::json;
 
-use crate::backup::{admin, at, back_up, backups, empty, fill, out, path, tenant_data, ttl_s};
-use crate::support::launch;
+use crate::backup::{
+    admin, at, back_up, backups, fill, one_node, out, path, restore_and_compare, tenant_data, ttl_s,
+};
+use crate::support::{admin_get, launch};
 
 #[tokio::test]
 async fn only_changed_tenants_are_read() {
-    let layout = Layout { nodes: 1, replicas: 1, shards: 2, ..Layout::default() };
-    let (ranch, key) = launch(&layout, "will").await;
+    let (ranch, key) = launch(&one_node(2), "will").await;
     let mut keys = vec![key];
     for number in 0..11 {
         keys.push(ranch.add_tenant(&format!("t{number}")).await.unwrap());
@@ -38,7 +38,7 @@ async fn only_changed_tenants_are_read() {
     out(&ranch, &["tenant", "set", "will", "--weight", "7"]).await;
     let scoped = json!({"role": "rw", "scope": [{"in": "notes/"}]});
     let scoped = admin(&ranch, Method::POST, "tenants/will/keys", scoped).await.1;
-    let shard = admin(&ranch, Method::GET, "tenants/t3", Value::Null).await.1["shard"].clone();
+    let shard = admin_get(&ranch, "tenants/t3").await["shard"].clone();
     out(&ranch, &["tenant", "move", "t3", "--wait", "--shard", if shard == 1 { "2" } else { "1" }])
         .await;
     assert_eq!(unchanged().await, 12);
@@ -49,14 +49,9 @@ async fn only_changed_tenants_are_read() {
 
     out(&ranch, &["backup", path(&dir), "--keep", "2", "--keep-monthly", "1"]).await;
     assert_eq!(out(&ranch, &["verify", path(&dir)]).await.lines().count(), 2);
-    let other = empty(1, 1).await;
-    out(&other, &["restore", path(&dir)]).await;
-    for id in ["t0", "t3", "t9", "t10"] {
-        let expected = tenant_data(&ranch, id, &["barn"]).await;
-        assert_eq!(tenant_data(&other, id, &["barn"]).await, expected, "{id}");
-    }
+    let other = restore_and_compare(&ranch, &dir, &["t0", "t3", "t9", "t10"]).await;
     assert!((4_000..=5_000).contains(&ttl_s(&other, &keys[0], &at(1)).await.unwrap()));
-    assert_eq!(admin(&other, Method::GET, "tenants/will", Value::Null).await.1["weight"], 7);
+    assert_eq!(admin_get(&other, "tenants/will").await["weight"], 7);
     let mut client = other.client(scoped["api_key"].as_str());
     assert_eq!(client.read("barn", &at(0)).await.unwrap().status, 403);
     assert_eq!(client.write("barn", "notes/todo", "hay").await.unwrap().status, 200);

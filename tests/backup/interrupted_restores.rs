@@ -6,11 +6,12 @@ use std::path::PathBuf;
 
 use http::Method;
 use ranch_chaos::Ranch;
-use ranch_chaos::wait::until;
-use serde_json::{Value, json};
+use serde_json::json;
 
-use crate::backup::{LIMIT, admin, at, back_up, backups, empty, fill, out, path, run, start};
-use crate::support::{refusal, small_ranch, stdout, text};
+use crate::backup::{
+    at, back_up, backups, empty, fill, list_backups, out, path, run, scrolls_of, start,
+};
+use crate::support::{refusal, small_ranch, stdout, text, wait_until};
 
 /// Enough scrolls for several chunks and batches.
 const SCROLLS: u32 = 600;
@@ -41,13 +42,12 @@ impl Setup {
 
     /// Kills a restore into a ranch as soon as a tenant has received scrolls.
     async fn interrupt(&self, ranch: &Ranch, tenant: &str, options: &[&str]) {
-        let scrolls = async || scrolls_of(ranch, tenant).await.unwrap_or(0);
+        let scrolls = async || scrolls_of(ranch, tenant).await;
         let before = scrolls().await;
         let mut restore = start(ranch, &self.restore(&[options, &["--rate-mb-s=0.3"]].concat()));
-        let has_begun = async || (scrolls().await > before).then_some(());
-        until("restored scrolls", LIMIT, has_begun).await.unwrap();
+        wait_until("restored scrolls", async || scrolls().await > before).await;
         restore.kill().await.unwrap();
-        assert!(scrolls().await < SCROLLS.into(), "the restore has ended");
+        assert!(scrolls().await < u64::from(SCROLLS), "the restore has ended");
     }
 
     /// Runs the timer, which keeps one backup, and returns the names of all that are left.
@@ -57,8 +57,7 @@ impl Setup {
     }
 
     async fn names(&self) -> Vec<String> {
-        let listed = out(&self.ranch, &["backup", path(&self.dir), "--list", "--json"]).await;
-        let listed: Vec<Value> = serde_json::from_str(&listed).unwrap();
+        let listed = list_backups(&self.ranch, &self.dir).await;
         listed.iter().map(|backup| backup["backup"].as_str().unwrap().to_owned()).collect()
     }
 
@@ -79,14 +78,9 @@ impl Setup {
         let resumed = run(ranch, &self.restore(options)).await;
         stdout(&resumed);
         assert!(text(&resumed.stderr).contains(&format!("restore from backup {}", self.first)));
-        assert_eq!(scrolls_of(ranch, tenant).await, Some(SCROLLS.into()));
+        assert_eq!(scrolls_of(ranch, tenant).await, u64::from(SCROLLS));
         assert_eq!(self.run_timer().await.len(), 1, "a finished restore keeps its backup");
     }
-}
-
-async fn scrolls_of(ranch: &Ranch, tenant: &str) -> Option<u64> {
-    let path = format!("tenants/{tenant}/stats");
-    admin(ranch, Method::GET, &path, Value::Null).await.1["scrolls"].as_u64()
 }
 
 #[tokio::test]

@@ -4,14 +4,13 @@ use std::fs;
 
 use http::Method;
 use ranch_chaos::Layout;
-use ranch_chaos::wait::until;
 use serde_json::Value;
 
 use crate::backup::{
-    LIMIT, admin, back_up, backups, chunk_files, chunks_in, empty, fill, out, path, run, start,
-    tenant_data,
+    admin, at, back_up, chunk_files, empty, filled_ranch, one_node, out, path, run, scrolls_of,
+    start, tenant_data,
 };
-use crate::support::{launch, refusal};
+use crate::support::{admin_get, refusal, stdout, wait_until};
 
 /// The nice value of a process's main thread, from -20 to 19; see `proc_pid_stat(5)`.
 fn niceness(pid: u32) -> i32 {
@@ -27,11 +26,9 @@ fn niceness(pid: u32) -> i32 {
 /// An interrupted backup is not listed. The next one reuses its chunks.
 #[tokio::test]
 async fn a_backup_reuses_the_chunks_of_a_killed_one() {
-    let (ranch, key) = launch(&Layout { nodes: 1, replicas: 1, ..Layout::default() }, "will").await;
-    fill(&ranch, &key, 0..3_000, 4_000).await;
-    let dir = backups(&ranch);
+    let (ranch, _, dir) = filled_ranch(&one_node(4), 3_000, 4_000).await;
     let mut killed = start(&ranch, &["backup", path(&dir), "--rate-mb-s", "2"]);
-    chunks_in(&dir, 3).await;
+    wait_until("chunks in the backup", async || chunk_files(&dir).len() >= 3).await;
     let expected = (niceness(std::process::id()) + 10).min(19);
     assert_eq!(
         niceness(killed.id().unwrap()),
@@ -52,42 +49,29 @@ async fn a_backup_reuses_the_chunks_of_a_killed_one() {
 /// restore.
 #[tokio::test]
 async fn a_killed_restore_is_continued() {
-    let (ranch, key) = launch(&Layout { nodes: 1, replicas: 1, ..Layout::default() }, "will").await;
-    fill(&ranch, &key, 0..3_000, 4_000).await;
-    let dir = backups(&ranch);
+    let (ranch, key, dir) = filled_ranch(&one_node(4), 3_000, 4_000).await;
     back_up(&ranch, &dir).await;
     let before = tenant_data(&ranch, "will", &["barn"]).await;
 
     let mut other = empty(3, 2).await;
     let mut killed = start(&other, &["restore", path(&dir), "--rate-mb-s", "2"]);
-    until("scrolls of the tenant", LIMIT, async || {
-        let stats = admin(&other, Method::GET, "tenants/will/stats", Value::Null).await.1;
-        (stats["scrolls"].as_u64() > Some(0)).then_some(())
-    })
-    .await
-    .unwrap();
+    wait_until("scrolls of the tenant", async || scrolls_of(&other, "will").await > 0).await;
     killed.kill().await.unwrap();
-    let (_, shown) = admin(&other, Method::GET, "tenants/will", Value::Null).await;
+    let shown = admin_get(&other, "tenants/will").await;
     assert_eq!(shown["status"], "restoring", "{shown}");
-    let read = other.client(Some(&key)).read("barn", &crate::backup::at(1)).await.unwrap();
+    let read = other.client(Some(&key)).read("barn", &at(1)).await.unwrap();
     assert_eq!(read.status, 403, "{}", read.text());
     let (code, message) = admin(&other, Method::POST, "tenants/will/restore", Value::Null).await;
     assert!(code == 409 && message.to_string().contains("ranch restore"), "{code} {message}");
 
     // One node is killed during the restore. The other two are a majority.
     let running = start(&other, &["restore", path(&dir), "--rate-mb-s", "4"]);
-    until("more scrolls", LIMIT, async || {
-        let stats = admin(&other, Method::GET, "tenants/will/stats", Value::Null).await.1;
-        (stats["scrolls"].as_u64() > Some(600)).then_some(())
-    })
-    .await
-    .unwrap();
+    wait_until("more scrolls", async || scrolls_of(&other, "will").await > 600).await;
     other.node(1).unwrap().kill().unwrap();
-    let output = running.wait_with_output().await.unwrap();
-    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    stdout(&running.wait_with_output().await.unwrap());
     assert_eq!(tenant_data(&other, "will", &["barn"]).await, before);
     other.node(1).unwrap().start().unwrap();
-    let read = other.client(Some(&key)).read("barn", &crate::backup::at(1)).await.unwrap();
+    let read = other.client(Some(&key)).read("barn", &at(1)).await.unwrap();
     assert_eq!(read.status, 200, "{}", read.text());
 }
 
@@ -95,14 +79,12 @@ async fn a_killed_restore_is_continued() {
 /// chunks are not fetched again.
 #[tokio::test]
 async fn a_backup_continues_after_its_node_is_killed() {
-    let (mut ranch, key) = launch(&Layout::default(), "will").await;
-    fill(&ranch, &key, 0..3_000, 4_000).await;
-    let dir = backups(&ranch);
+    let (mut ranch, _, dir) = filled_ranch(&Layout::default(), 3_000, 4_000).await;
     let before = tenant_data(&ranch, "will", &["barn"]).await;
     let running = start(&ranch, &["backup", path(&dir), "--rate-mb-s", "1"]);
-    chunks_in(&dir, 2).await;
+    wait_until("chunks in the backup", async || chunk_files(&dir).len() >= 2).await;
     // The log of a node shows whether it provides the export of the shard with data.
-    let (_, tenant) = admin(&ranch, Method::GET, "tenants/will", Value::Null).await;
+    let tenant = admin_get(&ranch, "tenants/will").await;
     let message = format!("\"group\":\"{}\"", tenant["shard"]);
     let exporter = ranch.logs().into_iter().find_map(|(name, log)| {
         let exports = log.lines().any(|line| {

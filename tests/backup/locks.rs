@@ -7,10 +7,8 @@ use ranch_chaos::Ranch;
 use ranch_chaos::wait::until;
 use serde_json::{Value, json};
 
-use crate::backup::{
-    LIMIT, admin, at, back_up, backups, empty, fill, out, path, run, start, ttl_s,
-};
-use crate::support::{refusal, small_ranch, stdout, text};
+use crate::backup::{at, back_up, backups, empty, fill, out, path, run, scrolls_of, start, ttl_s};
+use crate::support::{parse_json, refusal, small_ranch, stdout, text, wait_until};
 
 /// Acquires a lock and returns its fencing token.
 async fn acquire(ranch: &Ranch, key: &str, phext: &str, at: &str, ttl_s: u64) -> Option<u64> {
@@ -50,12 +48,10 @@ async fn a_restore_in_place_leaves_locks_as_they_are() {
 
     let args = ["restore", path(&dir), "--tenant=ann", "--in-place", "--json", "--rate-mb-s=0.3"];
     let restoring = start(&ranch, &args);
-    let has_begun =
-        async || (client.read("barn", &at(0)).await.ok()?.body.len() > 99).then_some(());
-    until("the first changes", LIMIT, has_begun).await.unwrap();
+    let has_begun = async || client.read("barn", &at(0)).await.is_ok_and(|it| it.body.len() > 99);
+    wait_until("the first changes", has_begun).await;
     tokens.push((at(699), acquire(&ranch, &key, "barn", &at(699), 300).await));
-    let done: Value =
-        serde_json::from_str(&stdout(&restoring.wait_with_output().await.unwrap())).unwrap();
+    let done = parse_json(&stdout(&restoring.wait_with_output().await.unwrap()));
     let counts = ["created", "replaced", "deleted", "skipped_expiring", "skipped_newer"];
     assert_eq!(json!(counts.map(|name| &done[name])), json!([0, 699, 0, 3, 1]));
     for (lock, expected) in tokens {
@@ -104,20 +100,14 @@ async fn an_interrupted_restore_continues_with_its_own_data_after_a_lock_has_exp
     let restore = ["restore", path(&dir), "--tenant=ann"];
     for name in ["ann", "copy"] {
         let mut slow = start(&ranch, &[&restore[..], &["--rate-mb-s=1", "--as", name]].concat());
-        let stats = format!("tenants/{name}/stats");
-        let has_scrolls = async || {
-            let (_, stats) = admin(&ranch, Method::GET, &stats, Value::Null).await;
-            stats["scrolls"].as_u64().filter(|scrolls| *scrolls > 0)
-        };
-        until("the first chunk", LIMIT, has_scrolls).await.unwrap();
+        wait_until("the first chunk", async || scrolls_of(&ranch, name).await > 0).await;
         slow.kill().await.unwrap();
     }
     let mixed = run(&ranch, &["restore", path(&dir), "--tenant=will", "--as=copy"]).await;
     assert!(refusal(&mixed).contains("tenant copy already exists"));
 
     tokio::time::sleep_until(expired).await;
-    let done = out(&ranch, &[&restore[..], &["--json"]].concat()).await;
-    let done: Value = serde_json::from_str(&done).unwrap();
+    let done = parse_json(&out(&ranch, &[&restore[..], &["--json"]].concat()).await);
     assert_eq!((&done["scrolls"], &done["expired"]), (&json!(1_500), &json!(1)));
     let is_free = async || token(&ranch, &key, "a", "brief").await.is_none().then_some(());
     until("the lock to be free", Duration::from_secs(10), is_free).await.unwrap();

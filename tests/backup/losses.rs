@@ -1,12 +1,10 @@
 //! R19: backups and restores after a recovery has lost data of a tenant.
 
-use http::Method;
-use ranch_chaos::wait::until;
 use ranch_chaos::{Layout, Ranch};
 use serde_json::{Value, json};
 
-use crate::backup::{LIMIT, admin, at, back_up, backups, empty, fill, out, path, run};
-use crate::support::{BINARY, refusal, stdout, text};
+use crate::backup::{at, back_up, backups, empty, fill, list_backups, out, path, run};
+use crate::support::{BINARY, admin_get, refusal, stdout, text, wait_until};
 
 /// A ranch whose tenant `ann` is on a shard with one replica.
 struct Setup {
@@ -18,11 +16,6 @@ impl Setup {
     async fn new() -> Self {
         let layout = Layout { nodes: 3, shards: 3, replicas: 1, ..Layout::default() };
         let ranch = Ranch::launch(BINARY, &layout).await.unwrap();
-        let has_voters = async || {
-            let (_, cluster) = admin(&ranch, Method::GET, "cluster", Value::Null).await;
-            (cluster["meta"]["voters"].as_array()?.len() == 3).then_some(())
-        };
-        until("three voters in the meta group", LIMIT, has_voters).await.unwrap();
         let key = ranch.add_tenant("ann").await.unwrap();
         fill(&ranch, &key, 0..20, 100).await;
         Self { ranch, key }
@@ -32,12 +25,11 @@ impl Setup {
         let node = self.ranch.cluster().await.unwrap().shard_of("ann").unwrap().replicas[0];
         self.ranch.node(node).unwrap().kill().unwrap();
         let recover = ["recover", "--lost", &format!("node{node}"), "--yes"];
-        let is_done = async || run(&self.ranch, &recover).await.status.success().then_some(());
-        until("the recovery", LIMIT, is_done).await.unwrap();
+        let is_done = async || run(&self.ranch, &recover).await.status.success();
+        wait_until("the recovery", is_done).await;
         let mut client = self.ranch.client(Some(&self.key));
-        let is_empty =
-            async || (client.read("barn", &at(0)).await.ok()?.status == 404).then_some(());
-        until("the empty tenant", LIMIT, is_empty).await.unwrap();
+        let is_empty = async || client.read("barn", &at(0)).await.is_ok_and(|it| it.status == 404);
+        wait_until("the empty tenant", is_empty).await;
     }
 
     async fn back_up(&self, rule: &str) -> Value {
@@ -48,9 +40,7 @@ impl Setup {
 
     /// The number of scrolls in each backup, oldest first.
     async fn scrolls_in_backups(&self) -> Vec<Value> {
-        let dir = backups(&self.ranch);
-        let listed = out(&self.ranch, &["backup", path(&dir), "--list", "--json"]).await;
-        let listed: Vec<Value> = serde_json::from_str(&listed).unwrap();
+        let listed = list_backups(&self.ranch, &backups(&self.ranch)).await;
         listed.iter().map(|backup| backup["scrolls"].clone()).collect()
     }
 }
@@ -61,7 +51,7 @@ async fn assert_has_everything(ranch: &Ranch, key: &str) {
     assert!(client.read("barn", &at(19)).await.unwrap().text().starts_with("19 hay"));
     assert_eq!(client.read("barn", &at(0)).await.unwrap().text(), "written again");
     assert_eq!(client.read("barn", "notes/since").await.unwrap().text(), "new");
-    let (_, stats) = admin(ranch, Method::GET, "tenants/ann/stats", Value::Null).await;
+    let stats = admin_get(ranch, "tenants/ann/stats").await;
     assert_eq!(stats["scrolls"], 21);
 }
 
@@ -92,8 +82,7 @@ async fn the_last_complete_copy_stays_until_the_tenant_is_restored() {
     out(&other, &[&in_place[..], &["--backup", marked]].concat()).await;
     assert_has_everything(&other, &it.key).await;
 
-    let loss =
-        async || admin(&it.ranch, Method::GET, "tenants/ann", Value::Null).await.1["loss"].take();
+    let loss = async || admin_get(&it.ranch, "tenants/ann").await["loss"].take();
     for option in ["--dry-run".to_owned(), format!("--backup={marked}")] {
         out(&it.ranch, &[&in_place[..], &[option.as_str()]].concat()).await;
         assert_eq!(loss().await["empty"], true, "{option}");

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 
-use crate::backup::{admin, at, backups, chunk_files, empty, fill, out, path, tenant_data};
+use crate::backup::{admin, at, backups, chunk_files, fill, path, restore_and_compare};
 use crate::support::{command, small_ranch, stdout};
 
 const TENANTS: u32 = 150;
@@ -87,12 +87,8 @@ async fn a_backup_of_one_new_key_and_one_note_is_small() {
     assert!(second["new_bytes"].as_u64().unwrap() < 600_000, "{second}");
     assert!(chunk_files(&backups(ranch)).len() <= chunks + 6);
 
-    let other = empty(1, 1).await;
-    out(&other, &["restore", path(&backups(ranch))]).await;
-    for id in ["t0", "t1", "t9", "t51", "t99", "will"] {
-        let expected = tenant_data(ranch, id, &["barn"]).await;
-        assert_eq!(tenant_data(&other, id, &["barn"]).await, expected, "{id}");
-    }
+    let tenants = ["t0", "t1", "t9", "t51", "t99", "will"];
+    let other = restore_and_compare(ranch, &backups(ranch), &tenants).await;
     let read = other.client(added["api_key"].as_str()).read("barn", &at(7)).await.unwrap();
     assert_eq!(read.status, 200);
 }

@@ -32,12 +32,11 @@ use std::path::{Path, PathBuf};
 use std::process::Stdio;
 
 use http::Method;
-use ranch_chaos::Ranch;
 use ranch_chaos::ranch::ADMIN_KEY;
-use ranch_chaos::wait::until;
+use ranch_chaos::{Layout, Ranch};
 use serde_json::{Value, json};
 
-use crate::support::{LIMIT, admin, cli, command, empty, path, stdout};
+use crate::support::{LIMIT, admin, admin_get, cli, command, empty, launch, path, stdout};
 
 /// Runs `ranch` with the admin key.
 async fn run(ranch: &Ranch, args: &[&str]) -> std::process::Output {
@@ -53,6 +52,41 @@ async fn out(ranch: &Ranch, args: &[&str]) -> String {
 async fn back_up(ranch: &Ranch, dir: &Path) -> Value {
     let text = out(ranch, &["backup", path(dir), "--json", "--rate-mb-s", "0"]).await;
     serde_json::from_str(&text).unwrap()
+}
+
+/// The entries of `ranch backup --list`, oldest first.
+async fn list_backups(ranch: &Ranch, dir: &Path) -> Vec<Value> {
+    serde_json::from_str(&out(ranch, &["backup", path(dir), "--list", "--json"]).await).unwrap()
+}
+
+/// The layout of a single node.
+fn one_node(shards: u32) -> Layout {
+    Layout { nodes: 1, replicas: 1, shards, ..Layout::default() }
+}
+
+/// Starts a ranch, and [fills](fill) its tenant `will`. Returns it, the tenant's key, and the
+/// directory for its backups.
+async fn filled_ranch(layout: &Layout, scrolls: u32, bytes: usize) -> (Ranch, String, PathBuf) {
+    let (ranch, key) = launch(layout, "will").await;
+    fill(&ranch, &key, 0..scrolls, bytes).await;
+    let dir = backups(&ranch);
+    (ranch, key, dir)
+}
+
+/// Restores the newest backup into a new ranch, in which `tenants` must equal those of `ranch`.
+async fn restore_and_compare(ranch: &Ranch, dir: &Path, tenants: &[&str]) -> Ranch {
+    let other = empty(1, 1).await;
+    out(&other, &["restore", path(dir)]).await;
+    for id in tenants {
+        let expected = tenant_data(ranch, id, &["barn"]).await;
+        assert_eq!(tenant_data(&other, id, &["barn"]).await, expected, "{id}");
+    }
+    other
+}
+
+/// The number of a tenant's scrolls; 0 if there is no such tenant.
+async fn scrolls_of(ranch: &Ranch, tenant: &str) -> u64 {
+    admin_get(ranch, &format!("tenants/{tenant}/stats")).await["scrolls"].as_u64().unwrap_or(0)
 }
 
 /// Starts `ranch` in a process that can be killed.
@@ -125,18 +159,10 @@ async fn tenant_data(ranch: &Ranch, tenant: &str, phexts: &[&str]) -> TenantData
         let checksum = client.get(&format!("/api/v2/checksum?{query}")).await.unwrap();
         checksums.insert((*phext).to_owned(), checksum.text());
     }
-    let (_, stats) =
-        admin(ranch, Method::GET, &format!("tenants/{tenant}/stats"), Value::Null).await;
+    let stats = admin_get(ranch, &format!("tenants/{tenant}/stats")).await;
     let number = |name: &str| stats[name].as_u64().unwrap();
     let stored = (number("scrolls"), number("storage_used_bytes"), number("phexts"));
     TenantData { lists, checksums, stored }
-}
-
-/// Waits until a running backup has stored `least` chunks.
-async fn chunks_in(dir: &Path, least: usize) {
-    until("chunks in the backup", LIMIT, async || (chunk_files(dir).len() >= least).then_some(()))
-        .await
-        .unwrap();
 }
 
 /// Removes the second copies of records, which backups of earlier versions lack.

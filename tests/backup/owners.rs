@@ -2,10 +2,10 @@
 
 use http::Method;
 use ranch_chaos::Ranch;
-use serde_json::{Value, json};
+use serde_json::json;
 
 use crate::backup::{admin, at, back_up, backups, empty, fill, out, path, run};
-use crate::support::{cli, refusal, small_ranch, stdout};
+use crate::support::{cli, parse_json, refusal, small_ranch, stdout};
 
 async fn status(ranch: &Ranch, key: &str) -> u16 {
     ranch.client(Some(key)).read("barn", &at(0)).await.unwrap().status
@@ -50,8 +50,7 @@ async fn child_keys_are_restored_unless_an_ancestor_was_revoked_later() {
     out(&ranch, &["cluster", "set", "--child-keys", "off"]).await;
     let dir = backups(&ranch);
     let first = back_up(&ranch, &dir).await["name"].clone();
-    let listed: Value =
-        serde_json::from_str(&with(&ranch, &laptop, "key list --json").await).unwrap();
+    let listed = parse_json(&with(&ranch, &laptop, "key list --json").await);
     with(&ranch, &key, "key revoke laptop").await;
     let log = std::fs::read_to_string(ranch.dir().join("router.log")).unwrap();
     let entry = log.lines().find(|line| line.contains("descendants")).unwrap();
@@ -93,7 +92,7 @@ async fn a_restore_in_place_needs_a_flag_for_a_tenant_of_another_origin() {
         }
         assert_eq!(status(cluster, &new).await, 404);
         let forced = [&in_place[..], &["--allow-other-origin", "--json"]].concat();
-        let done: Value = serde_json::from_str(&out(cluster, &forced).await).unwrap();
+        let done = parse_json(&out(cluster, &forced).await);
         assert_eq!((&done["created"], &done["deleted"]), (&json!(3), &json!(1)));
     }
 }

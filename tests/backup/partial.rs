@@ -1,11 +1,10 @@
 //! Backups while a shard is down.
 
-use http::Method;
 use ranch_chaos::{Layout, Ranch};
 use serde_json::{Value, json};
 
-use crate::backup::{admin, back_up, backups, empty, fill, out, path, run, tenant_data};
-use crate::support::{BINARY, refusal, stdout, text};
+use crate::backup::{back_up, backups, empty, fill, out, path, run, tenant_data};
+use crate::support::{BINARY, admin_get, refusal, stdout, text};
 
 /// R10: the other tenants are backed up, and the last copy of each missing one stays.
 #[tokio::test]
@@ -18,7 +17,7 @@ async fn a_backup_without_one_shard_is_partial_and_keeps_the_last_copy() {
     let mut keys = Vec::new();
     for (id, shard) in [("ann", shards[0].id), ("will", working.id)] {
         keys.push(ranch.add_tenant(id).await.unwrap());
-        let (_, shown) = admin(&ranch, Method::GET, &format!("tenants/{id}"), Value::Null).await;
+        let shown = admin_get(&ranch, &format!("tenants/{id}")).await;
         if shown["shard"] != shard {
             out(&ranch, &["tenant", "move", id, "--wait", "--shard", &shard.to_string()]).await;
         }
@@ -43,7 +42,7 @@ async fn a_backup_without_one_shard_is_partial_and_keeps_the_last_copy() {
     assert_eq!((&taken["missing_tenants"], &taken["scrolls"]), (&json!(["ann"]), &json!(20)));
     assert_eq!(out(&ranch, &["verify", path(&dir)]).await.lines().count(), 2);
     assert!(out(&ranch, &["backup", path(&dir), "--list"]).await.ends_with("lacks 1 tenant"));
-    let (_, cluster) = admin(&ranch, Method::GET, "cluster", Value::Null).await;
+    let cluster = admin_get(&ranch, "cluster").await;
     assert!(cluster["backup"]["failure"].as_str().unwrap().contains("ann"), "{cluster}");
 
     let other = empty(1, 1).await;

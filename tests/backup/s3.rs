@@ -4,13 +4,13 @@ use std::process::{Output, Stdio};
 
 use ranch_chaos::Ranch;
 use ranch_chaos::wait::until;
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::{Signal, kill_process};
 use serde_json::Value;
 use tokio::process::Child;
 
 use crate::backup::{LIMIT, fill, path, tenant_data};
 use crate::support::s3_server::{BUCKET, Kind, S3Server};
-use crate::support::{refusal, small_ranch, stdout, text};
+use crate::support::{assert_refused, pid_of, refusal, small_ranch, stdout, text};
 
 struct Setup {
     server: S3Server,
@@ -46,7 +46,7 @@ async fn finish(child: Child) -> Output {
 }
 
 fn signal(child: &Child, signal: Signal) {
-    kill_process(Pid::from_raw(child.id().unwrap().cast_signed()).unwrap(), signal).unwrap();
+    kill_process(pid_of(child), signal).unwrap();
 }
 
 /// R10. Both servers are tested at once, because most of the time passes until locks expire.
@@ -62,8 +62,7 @@ async fn backups_over_https_need_a_trusted_certificate() {
     fill(&ranch, &key, 0..10, 100).await;
     let url = format!("s3://{BUCKET}/secure");
     let untrusted = server.ranch(&ranch, &["backup", &url]).output().await;
-    let message = refusal(&untrusted.unwrap());
-    assert!(message.contains("not trusted") && message.contains("AWS_CA_BUNDLE"), "{message}");
+    assert_refused(&untrusted.unwrap(), &["not trusted", "AWS_CA_BUNDLE"]);
     for command in ["backup", "verify"] {
         let mut command = server.ranch(&ranch, &[command, &url]);
         stdout(&command.env("AWS_CA_BUNDLE", server.certificate()).output().await.unwrap());

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 use crate::backup::{empty, fill, tenant_data};
 use crate::support::s3_server::{BUCKET, Kind, S3Server};
-use crate::support::{noise, refusal, stdout, text};
+use crate::support::{assert_refused, noise, parse_json, refusal, stdout, text};
 
 type Variables<'a> = &'a [(&'a str, String)];
 
@@ -52,14 +52,12 @@ async fn a_machine_that_cannot_delete_backs_up_into_a_locked_bucket_and_another_
         stdout(&output);
         assert!(!text(&output.stderr).contains("waiting"), "{output:?}");
     }
-    let message = refusal(&it.run("backup --keep 1", &writer).await);
-    assert!(message.contains("s3:DeleteObject") && message.contains("--prune"), "{message}");
+    assert_refused(&it.run("backup --keep 1", &writer).await, &["s3:DeleteObject", "--prune"]);
     assert_eq!(stdout(&it.run("verify", &writer).await).lines().count(), 4);
 
     // The other machine does not reach the ranch.
     let elsewhere = [("RANCH_URL", "not an address".to_owned())];
-    let pruned = stdout(&it.run("backup --prune --keep 1 --json", &elsewhere).await);
-    let pruned: Value = serde_json::from_str(&pruned).unwrap();
+    let pruned = parse_json(&stdout(&it.run("backup --prune --keep 1 --json", &elsewhere).await));
     assert_eq!((&pruned["backups"], &pruned["chunks"]), (&3.into(), &2.into()));
     assert_eq!(it.server.keys("ranch/locks").await, [""; 0]);
     stdout(&it.run("backup", &writer).await);
@@ -97,14 +95,12 @@ async fn an_unreadable_object_stops_no_backup_and_a_full_bucket_no_restore() {
     assert_eq!(photo.unwrap().status, 200);
     stdout(&it.run("backup", &[]).await);
     assert_eq!(it.server.damage_large_objects("ranch/chunks").await, 1);
-    let message = refusal(&it.run("verify", &[]).await);
-    assert!(message.contains("tenant will: cannot read s3://"), "{message}");
+    assert_refused(&it.run("verify", &[]).await, &["tenant will: cannot read s3://"]);
     let taken = stdout(&it.run("backup --keep 1 --json", &[]).await);
     assert_eq!(serde_json::from_str::<Value>(&taken).unwrap()["repaired_chunks"], 1);
 
     it.server.set_quota(1).await;
-    let message = refusal(&it.run("backup", &[]).await);
-    assert!(message.contains("raise the quota of the bucket"), "{message}");
+    assert_refused(&it.run("backup", &[]).await, &["raise the quota of the bucket"]);
     it.check_restore(&[]).await;
 }
 

@@ -5,16 +5,17 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use http::Method;
 use ranch_chaos::ranch::ADMIN_KEY;
 use ranch_chaos::{Layout, Ranch};
 use serde_json::{Value, json};
 use tokio::process::Command;
 
-use crate::backup::{admin, backups, chunk_files, empty, fill, out, path, run, tenant_data};
+use crate::backup::{backups, chunk_files, empty, fill, out, path, run, tenant_data};
 use crate::failover::notifications::Webhook;
 use crate::support::s3_server::{BUCKET, Kind, S3Server};
-use crate::support::{binary, command, launch, refusal, routers, small_ranch, stdout, text};
+use crate::support::{
+    admin_get, assert_refused, binary, command, launch, refusal, routers, small_ranch, stdout, text,
+};
 
 /// The schedules' interval, and the period of the machines' timers.
 const INTERVAL: Duration = Duration::from_secs(2);
@@ -43,7 +44,7 @@ fn has_stored(runs: &[Value], repository: &str) -> bool {
 
 /// The repositories, and the findings about backups as `CODE MESSAGE`.
 async fn health(ranch: &Ranch) -> (Value, Vec<String>) {
-    let mut last = admin(ranch, Method::GET, "backup/result", Value::Null).await.1;
+    let mut last = admin_get(ranch, "backup/result").await;
     let findings = ranch.cluster().await.unwrap().checks.clone().into_iter();
     let findings = findings.filter(|finding| finding.code.starts_with("backup"));
     (last["repositories"].take(), findings.map(|it| it.code + " " + &it.message).collect())
@@ -162,8 +163,7 @@ async fn a_directory_is_used_only_where_it_is_mounted_and_until_it_is_forgotten(
     let schedule = format!("not restored: the schedule of {}", path(&dir));
     assert!(restored.contains(&schedule) && restored.contains("ranch notify"), "{restored}");
 
-    let unknown = refusal(&run(&ranch, &["backup", "--forget", "s3://other"]).await);
-    assert!(unknown.contains(path(&dir)), "{unknown}");
+    assert_refused(&run(&ranch, &["backup", "--forget", "s3://other"]).await, &[path(&dir)]);
     out(&ranch, &["backup", "--forget", path(&dir)]).await;
     fs::rename(&away, &dir).unwrap();
     assert_eq!(tick(&owner).await, Vec::<Value>::new());
@@ -226,7 +226,7 @@ async fn a_refused_schedule_leaves_no_secret() {
     // An empty name is refused, which must not harm an existing schedule.
     for (machine, is_stored) in [("", false), ("one", true), ("", true)] {
         run(&ranch, &["backup", path(&dir), "--every", "1h", "--machine", machine]).await;
-        let (_, setting) = admin(&ranch, Method::GET, &secret, Value::Null).await;
+        let setting = admin_get(&ranch, &secret).await;
         assert_eq!(setting["value"] != "", is_stored, "{setting}");
     }
 }

@@ -1,11 +1,9 @@
 //! Restores one tenant of a backup into a ranch with others.
 
-use http::Method;
 use ranch_chaos::Layout;
-use serde_json::Value;
 
-use crate::backup::{LIMIT, admin, back_up, backups, fill, out, path, run, tenant_data};
-use crate::support::{self, launch, refusal};
+use crate::backup::{at, back_up, backups, fill, out, path, run, tenant_data};
+use crate::support::{self, admin_get, judge_without_failures, launch, refusal};
 
 /// R1, R7: writers of another tenant are not affected.
 #[tokio::test]
@@ -19,7 +17,7 @@ async fn a_tenant_is_restored_under_a_new_id_or_its_own() {
     back_up(&ranch, &dir).await;
     let before = tenant_data(&ranch, "will", &["barn"]).await;
     let mut client = ranch.client(Some(&key));
-    client.write("barn", &crate::backup::at(1), "changed later").await.unwrap();
+    client.write("barn", &at(1), "changed later").await.unwrap();
     let busy = ranch.add_tenant("busy").await.unwrap();
     let running = support::load(&ranch, "busy", &busy, 74).await;
 
@@ -27,10 +25,10 @@ async fn a_tenant_is_restored_under_a_new_id_or_its_own() {
     let new = out(&ranch, &["restore", path(&dir), "--tenant", "will", "--as", "old"]).await;
     assert!(new.starts_with("pmb-v1-"), "{new}");
     assert_eq!(tenant_data(&ranch, "old", &["barn"]).await, before);
-    assert_eq!(admin(&ranch, Method::GET, "tenants/old", Value::Null).await.1["weight"], 5);
-    let read = ranch.client(Some(&new)).read("barn", &crate::backup::at(1)).await.unwrap();
+    assert_eq!(admin_get(&ranch, "tenants/old").await["weight"], 5);
+    let read = ranch.client(Some(&new)).read("barn", &at(1)).await.unwrap();
     assert!(read.status == 200 && read.text().starts_with("1 hay"), "{}", read.text());
-    let read = ranch.client(Some(&key)).read("barn", &crate::backup::at(1)).await.unwrap();
+    let read = ranch.client(Some(&key)).read("barn", &at(1)).await.unwrap();
     assert_eq!(read.text(), "changed later", "the existing tenant is unchanged");
     let again = run(&ranch, &["restore", path(&dir), "--tenant", "will", "--as", "old"]).await;
     assert!(refusal(&again).contains("tenant old already exists"));
@@ -38,14 +36,11 @@ async fn a_tenant_is_restored_under_a_new_id_or_its_own() {
 
     // Under its own id, its old keys are available again.
     out(&ranch, &["tenant", "purge", "will", "--yes"]).await;
-    assert_eq!(
-        ranch.client(Some(&key)).read("barn", &crate::backup::at(1)).await.unwrap().status,
-        401
-    );
+    assert_eq!(ranch.client(Some(&key)).read("barn", &at(1)).await.unwrap().status, 401);
     let message = out(&ranch, &["restore", path(&dir), "--tenant", "will"]).await;
     assert_eq!(message, "", "no key is created");
     assert_eq!(tenant_data(&ranch, "will", &["barn"]).await, before);
-    let read = ranch.client(Some(&key)).read("barn", &crate::backup::at(1)).await.unwrap();
+    let read = ranch.client(Some(&key)).read("barn", &at(1)).await.unwrap();
     assert!(read.text().starts_with("1 hay"), "{}", read.text());
     // At revision 301, the scroll had a text that the backup lacks.
     for target in ["select?p=barn&c=1.1.1/1.1.1/1.1.2&at=301", "list?p=barn&at=301"] {
@@ -56,12 +51,10 @@ async fn a_tenant_is_restored_under_a_new_id_or_its_own() {
     let mut watch =
         async |from: u64| client.get(&format!("/api/v2/watch?wait=0&from={from}")).await.unwrap();
     assert_eq!(watch(301).await.status, 410);
-    let all: Value = serde_json::from_slice(&watch(0).await.body).unwrap();
+    let all = watch(0).await.json();
     assert_eq!(all["changes"].as_array().unwrap().len(), 300);
     assert_eq!(watch(all["revision"].as_u64().unwrap()).await.status, 200);
-    let (_, others) = admin(&ranch, Method::GET, "tenants/other/stats", Value::Null).await;
+    let others = admin_get(&ranch, "tenants/other/stats").await;
     assert_eq!(others["scrolls"], 50);
-    running.progress(50, LIMIT).await.expect("requests succeed");
-    assert_eq!(running.failed(), 0, "no request failed");
-    support::judge(&ranch, running).await;
+    judge_without_failures(&ranch, running).await;
 }

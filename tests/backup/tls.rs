@@ -1,14 +1,15 @@
 //! Backups with TLS as in docs/how-to/declarative.md: through a separate router with its own
 //! certificate, and through the routers of nodes.
 
-use http::Method;
 use ranch_chaos::ranch::ADMIN_KEY;
-use ranch_chaos::wait::until;
-use ranch_chaos::{Client, Layout};
+use ranch_chaos::{Client, Layout, Ranch};
 use serde_json::{Value, json};
 
-use crate::backup::{LIMIT, backups, fill, path, tenant_data};
-use crate::support::{binary, launch, small_ranch, start_and_wait, stdout};
+use crate::backup::{back_up, backups, fill, out, path, run, tenant_data};
+use crate::support::{
+    admin_get, assert_contains, assert_refused, command, launch, parse_json, routers, small_ranch,
+    start_and_wait, stdout, wait_until,
+};
 
 /// Backup, verification and restore work through every router, and every router shows the result.
 #[tokio::test]
@@ -17,8 +18,7 @@ async fn backups_work_through_every_router_with_tls() {
     let (ranch, key) = launch(&layout, "will").await;
     fill(&ranch, &key, 0..300, 1_000).await;
     let before = tenant_data(&ranch, "will", &["barn"]).await;
-    let embedded = (1..=3).map(|id| ranch.node_config(id).unwrap().listen.unwrap());
-    let routers: Vec<_> = std::iter::once(ranch.addr()).chain(embedded).collect();
+    let routers = routers(&ranch);
     let age = async |router| {
         let metrics = Client::new(router, Some(ADMIN_KEY)).get("/api/v2/metrics").await.unwrap();
         let metrics = metrics.text();
@@ -31,17 +31,11 @@ async fn backups_work_through_every_router_with_tls() {
 
     for (number, router) in routers.iter().enumerate() {
         let cli = async |args: &[&str]| {
-            let output = tokio::process::Command::from(binary())
-                .args(args)
-                .env("RANCH_URL", format!("http://{router}"))
-                .env("RANCH_ADMIN_KEY", ADMIN_KEY)
-                .kill_on_drop(true)
-                .output();
-            stdout(&output.await.unwrap())
+            let mut command = command(&ranch, args);
+            stdout(&command.env("RANCH_URL", format!("http://{router}")).output().await.unwrap())
         };
         let dir = backups(&ranch).join(number.to_string());
-        let taken: Value =
-            serde_json::from_str(&cli(&["backup", path(&dir), "--json"]).await).unwrap();
+        let taken = parse_json(&cli(&["backup", path(&dir), "--json"]).await);
         assert_eq!(
             (&taken["tenants"], &taken["scrolls"]),
             (&json!(1 + number), &json!(300 * (1 + number)))
@@ -49,12 +43,9 @@ async fn backups_work_through_every_router_with_tls() {
         assert!(cli(&["verify", path(&dir)]).await.contains("is intact"));
         let name = format!("copy{number}");
         cli(&["restore", path(&dir), "--tenant", "will", "--as", &name]).await;
-        let is_active = async || {
-            let below = format!("tenants/{name}");
-            let (_, shown) = crate::backup::admin(&ranch, Method::GET, &below, Value::Null).await;
-            (shown["status"] == "active").then_some(())
-        };
-        until("the separate router to know the copy", LIMIT, is_active).await.unwrap();
+        let below = format!("tenants/{name}");
+        let is_active = async || admin_get(&ranch, &below).await["status"] == "active";
+        wait_until("the separate router to know the copy", is_active).await;
         assert_eq!(tenant_data(&ranch, &name, &["barn"]).await, before, "by {router}");
         let status = cli(&["status"]).await;
         assert!(status.contains("\nlast backup: ") && !status.contains("never"), "{status}");
@@ -70,16 +61,12 @@ async fn backups_work_through_every_router_with_tls() {
 async fn a_failed_backup_is_reported_also_after_a_restart() {
     let (mut ranch, _) = small_ranch("will").await;
     let dir = backups(&ranch);
-    crate::backup::back_up(&ranch, &dir).await;
+    back_up(&ranch, &dir).await;
     // A backup directory cannot replace a file.
     let blocked = ranch.dir().join("file");
     std::fs::write(&blocked, "").unwrap();
-    let message =
-        crate::support::refusal(&crate::backup::run(&ranch, &["backup", path(&blocked)]).await);
-    assert!(message.contains(path(&blocked)), "{message}");
-    let last_backup = async |ranch: &ranch_chaos::Ranch| {
-        crate::backup::admin(ranch, Method::GET, "cluster", Value::Null).await.1["backup"].clone()
-    };
+    assert_refused(&run(&ranch, &["backup", path(&blocked)]).await, &[path(&blocked)]);
+    let last_backup = async |ranch: &Ranch| admin_get(ranch, "cluster").await["backup"].take();
     let reported = last_backup(&ranch).await;
     assert!(reported["failure"].as_str().unwrap().contains(path(&blocked)), "{reported}");
     assert!(
@@ -90,19 +77,17 @@ async fn a_failed_backup_is_reported_also_after_a_restart() {
     ranch.router().kill().unwrap();
     start_and_wait(&mut ranch).await;
     // The shard can be ready before the meta group has applied its last entry again.
-    let is_reported =
-        async || (last_backup(&ranch).await["ended_at"] == reported["ended_at"]).then_some(());
-    ranch_chaos::wait::until("the failed backup", crate::backup::LIMIT, is_reported).await.unwrap();
-    let status = crate::backup::run(&ranch, &["status"]).await;
+    let is_reported = async || last_backup(&ranch).await["ended_at"] == reported["ended_at"];
+    wait_until("the failed backup", is_reported).await;
+    let status = run(&ranch, &["status"]).await;
     assert_eq!(status.status.code(), Some(1));
-    let status = String::from_utf8_lossy(&status.stdout);
-    assert!(status.contains("FAILED") && status.contains("[backup_failed]"), "{status}");
+    assert_contains(&String::from_utf8_lossy(&status.stdout), &["FAILED", "[backup_failed]"]);
     // R25: another repository's success does not hide the failure.
-    crate::backup::back_up(&ranch, &dir).await;
+    back_up(&ranch, &dir).await;
     assert_eq!(last_backup(&ranch).await["failure"], reported["failure"]);
-    crate::backup::out(&ranch, &["backup", "--forget", path(&blocked)]).await;
+    out(&ranch, &["backup", "--forget", path(&blocked)]).await;
     // A warning does not change the exit status.
-    let status = crate::backup::out(&ranch, &["status"]).await;
+    let status = out(&ranch, &["status"]).await;
     assert!(status.contains("[single_copy]") && !status.contains("no problems"), "{status}");
     let reported = last_backup(&ranch).await;
     assert_eq!((&reported["failure"], &reported["damaged_chunks"]), (&Value::Null, &json!(0)));
