@@ -2,16 +2,16 @@
 
 use std::process::Stdio;
 
-use http::Method;
 use ranch_chaos::Ranch;
-use ranch_chaos::ranch::ADMIN_KEY;
-use ranch_chaos::wait::until;
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::{Signal, kill_process};
 use serde_json::Value;
 use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::process::Child;
 
-use crate::support::{LIMIT, command, refusal, small_ranch, text};
+use crate::support::{
+    admin_get, assert_contains, assert_refused, command, pid_of, refusal, small_ranch, stdout,
+    wait_until,
+};
 
 /// Starts a benchmark that creates its own tenants.
 fn bench(ranch: &Ranch, args: &[&str]) -> Child {
@@ -20,43 +20,30 @@ fn bench(ranch: &Ranch, args: &[&str]) -> Child {
 }
 
 async fn tenants(ranch: &Ranch) -> Vec<String> {
-    let mut admin = ranch.client(Some(ADMIN_KEY)).with_limit(LIMIT);
-    let answer = admin.call(Method::GET, "/api/v2/admin/tenants").await.unwrap();
-    let list: Value = serde_json::from_slice(&answer.body).unwrap();
+    let list = admin_get(ranch, "tenants").await;
     let tenants = list["tenants"].as_array().unwrap().iter();
     tenants.map(|tenant| tenant["tenant_id"].as_str().unwrap().to_owned()).collect()
-}
-
-fn interrupt(process: &Child) {
-    let pid = process.id().and_then(|id| Pid::from_raw(id.cast_signed()));
-    kill_process(pid.expect("it is running"), Signal::INT).unwrap();
 }
 
 #[tokio::test]
 async fn temporary_tenants_are_deleted_after_a_run_and_after_an_interrupt() {
     let (ranch, _) = small_ranch("will").await;
     let finished = bench(&ranch, &["--seconds", "1", "--keys", "20"]).wait_with_output().await;
-    let finished = finished.unwrap();
-    assert!(finished.status.success(), "{}", text(&finished.stderr));
-    assert!(text(&finished.stdout).contains("\"operations\""), "{}", text(&finished.stdout));
+    assert_contains(&stdout(&finished.unwrap()), &["\"operations\""]);
     assert_eq!(tenants(&ranch).await, ["will"]);
 
     // It is interrupted while it creates tenants or writes the scrolls that it will read.
     let preparing = bench(&ranch, &["--keys", "100000"]);
-    let exists = async || (tenants(&ranch).await.len() > 1).then_some(());
-    until("a temporary tenant", LIMIT, exists).await.unwrap();
-    interrupt(&preparing);
-    let ended = preparing.wait_with_output().await.unwrap();
-    let message = text(&ended.stderr);
-    assert!(!ended.status.success() && message.contains("interrupted"), "{message}");
+    wait_until("a temporary tenant", async || tenants(&ranch).await.len() > 1).await;
+    kill_process(pid_of(&preparing), Signal::INT).unwrap();
+    assert_refused(&preparing.wait_with_output().await.unwrap(), &["interrupted"]);
     assert_eq!(tenants(&ranch).await, ["will"]);
 
     let mut measuring = bench(&ranch, &["--seconds", "3600", "--interval", "1", "--keys", "20"]);
     let mut lines = BufReader::new(measuring.stdout.take().unwrap()).lines();
     lines.next_line().await.unwrap().expect("the results of the first second");
-    interrupt(&measuring);
-    let ended = measuring.wait_with_output().await.unwrap();
-    assert!(ended.status.success(), "{}", text(&ended.stderr));
+    kill_process(pid_of(&measuring), Signal::INT).unwrap();
+    stdout(&measuring.wait_with_output().await.unwrap());
     assert_eq!(tenants(&ranch).await, ["will"]);
 
     let args = ["--target", "ranch,ranch", "--seconds", "1", "--keys", "20", "--keep-tenants"];
@@ -82,8 +69,7 @@ async fn text_and_binary_values_from_a_file_are_written_and_read_in_several_roun
             "--keys=4",
             "--mode=read",
         ];
-        let ended = bench(&ranch, &args).wait_with_output().await.unwrap();
-        assert!(ended.status.success(), "{}", text(&ended.stderr));
+        stdout(&bench(&ranch, &args).wait_with_output().await.unwrap());
     }
 }
 

@@ -4,7 +4,7 @@
 use std::os::unix::fs::symlink;
 
 use crate::cli::shell::Shell;
-use crate::support::{refusal, text};
+use crate::support::{parse_json, refusal, text};
 
 #[tokio::test]
 async fn an_empty_or_misspelt_source_replaces_no_export() {
@@ -109,8 +109,7 @@ async fn files_are_written_only_on_purpose_and_never_shown_as_text() {
 async fn periods_dates_and_the_usual_names_are_understood() {
     let shell = Shell::start().await;
     shell.out("ranch write notes/todo hay --ttl 10m").await;
-    let listed: serde_json::Value =
-        serde_json::from_str(&shell.out("ranch ls --json").await).unwrap();
+    let listed = parse_json(&shell.out("ranch ls --json").await);
     let ttl_s = listed["results"][0]["ttl_s"].as_u64().unwrap();
     assert!((400..=600).contains(&ttl_s), "{ttl_s}");
     // Read as UTC, these times would be hours before and after the first text.

@@ -4,12 +4,11 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 use std::time::Duration;
 
-use ranch_chaos::ranch::ADMIN_KEY;
 use ranch_chaos::{Cluster, Layout, Ranch};
 use serde_json::Value;
 use tokio::net::TcpListener;
 
-use crate::support::{BINARY, LIMIT, cli, move_apart, ranch_with, refusal, stdout};
+use crate::support::{BINARY, LIMIT, cli, metric_values, move_apart, ranch_with, refusal, stdout};
 
 /// Findings of `ranch doctor`, and whether it succeeded.
 async fn examine(ranch: &Ranch, more: &[&str]) -> (Vec<Value>, bool) {
@@ -107,10 +106,9 @@ async fn distant_nodes_show_their_round_trips_and_a_short_timeout() {
     let (findings, _) = examine(&ranch, &["--name", "node1"]).await;
     assert_eq!(levels(&findings, "peer"), ["warning"; 2], "{findings:#?}");
     assert!(messages(&findings, "ranch").contains(advice), "{findings:#?}");
-    let metrics = ranch.client(Some(ADMIN_KEY)).get("/api/v2/metrics").await.unwrap().text();
     let series = "ranch_peer_round_trip_seconds{node=\"1\",peer=\"2\"} ";
-    let seconds = metrics.lines().find_map(|line| line.strip_prefix(series)).expect(&metrics);
-    assert!((0.06..3.0).contains(&seconds.parse::<f64>().unwrap()), "{seconds}");
+    let seconds = metric_values(&ranch, series).await[0];
+    assert!((0.06..3.0).contains(&seconds), "{seconds}");
 
     ranch.node(3).unwrap().kill().unwrap();
     let is_gone = |it: &Cluster| it.nodes.iter().all(|node| node.round_trip_to(3).is_none());

@@ -6,10 +6,12 @@ use std::process::Output;
 use ranch_chaos::Ranch;
 use serde_json::{Value, json};
 
-use crate::support::{BINARY, as_admin, binary, cli, refusal, small_ranch, stdout, text};
+use crate::support::{
+    BINARY, as_admin, binary, cli, parse_json, refusal, small_ranch, stdout, text,
+};
 
 fn parsed(output: &Output) -> Value {
-    serde_json::from_str(&stdout(output)).unwrap()
+    parse_json(&stdout(output))
 }
 
 /// Edits `notes/to do.md` with a shell script, which receives the file as `$1`.

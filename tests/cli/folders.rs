@@ -3,12 +3,12 @@
 use std::process::Stdio;
 use std::time::{Duration, Instant};
 
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::{Signal, kill_process};
 use serde_json::{Value, json};
 use tokio::process::Child;
 
 use crate::cli::shell::Shell;
-use crate::support::{cli, refusal, small_ranch, stdout, text};
+use crate::support::{assert_contains, cli, pid_of, refusal, small_ranch, stdout, text};
 
 /// Number of notes for an operation with many steps.
 const NOTES: u64 = 30_000;
@@ -22,9 +22,7 @@ async fn an_erasure_follows_a_move_and_names_a_copy() {
     }
     let erasure = run("history note --erase").await;
     assert_eq!(stdout(&erasure), "erased 2 earlier versions of note\n");
-    let notices = text(&erasure.stderr);
-    assert!(notices.contains("draft: 1 erased"), "{notices}");
-    assert!(notices.contains("not erased: spare has a copy"), "{notices}");
+    assert_contains(&text(&erasure.stderr), &["draft: 1 erased", "not erased: spare has a copy"]);
     refusal(&run("read draft --at 1").await);
 }
 
@@ -171,8 +169,7 @@ async fn the_repetition_of_a_killed_deletion_prints_no_partial_undo() {
 async fn ctrl_c_cancels_a_large_move_and_prints_its_undo() {
     let (shell, moving, id) = begin_large("mv a/ b/ --json").await;
     let status = text(&shell.run("ranch status").await.stdout);
-    let pid = Pid::from_raw(moving.id().unwrap().cast_signed()).unwrap();
-    kill_process(pid, Signal::INT).unwrap();
+    kill_process(pid_of(&moving), Signal::INT).unwrap();
     assert!(
         status.contains(&format!("operation {id}: move \"a/\" to \"b/\": running")),
         "{status}"

@@ -11,7 +11,7 @@ use rustix::process::{Pid, Signal, kill_process, kill_process_group};
 use tokio::io::AsyncWriteExt as _;
 use tokio::process::{Child, Command};
 
-use crate::support::{BINARY, LIMIT, cli, small_ranch, stdout, text};
+use crate::support::{BINARY, LIMIT, cli, pid_of, small_ranch, stdout, text, wait_until};
 
 #[tokio::test]
 async fn commands_run_one_at_a_time() {
@@ -119,10 +119,6 @@ impl<'a> Job<'a> {
     }
 }
 
-fn pid(process: &Child) -> Pid {
-    Pid::from_raw(process.id().unwrap().cast_signed()).unwrap()
-}
-
 async fn press(terminal: &mut Child, keys: &str) {
     terminal.stdin.as_mut().unwrap().write_all(keys.as_bytes()).await.unwrap();
 }
@@ -135,7 +131,7 @@ async fn the_command_cleans_up_under_the_lock_after_any_signal() {
         let job = Job::new(&ranch, name);
         let mut holder = job.start(SLOW).await;
         let send = if to_group { kill_process_group } else { kill_process };
-        send(pid(&holder), signal).unwrap();
+        send(pid_of(&holder), signal).unwrap();
         assert_eq!(job.log_of_next_holder().await, "started\ncleaned\n", "{name}");
         assert_eq!(holder.wait().await.unwrap().code(), status, "{name}");
     };
@@ -157,13 +153,13 @@ async fn no_process_escapes() {
     let daemon = async {
         let job = Job::new(&ranch, "daemon");
         let holder = job.start("-- sh -c '(setsid sh worker 2 &); sleep 600'").await;
-        kill_process(pid(&holder), Signal::KILL).unwrap();
+        kill_process(pid_of(&holder), Signal::KILL).unwrap();
         assert_eq!(job.log_of_next_holder().await, "started\ncleaned\n");
     };
     let stubborn = async {
         let job = Job::new(&ranch, "stubborn");
         let mut holder = job.start("--kill-after 1 -- sh worker").await;
-        kill_process(pid(&holder), Signal::TERM).unwrap();
+        kill_process(pid_of(&holder), Signal::TERM).unwrap();
         assert_eq!(job.log_of_next_holder().await, "started\n");
         assert_eq!(holder.wait().await.unwrap().code(), Some(137));
     };
@@ -205,13 +201,12 @@ async fn a_waiter_that_is_killed_never_runs_its_command() {
     let holder = job.start("-- sh worker 0").await;
     let mut waiter = job.lock("-- sh -c 'echo ran >>log' 2>waiter");
     let waiter = waiter.stdout(Stdio::piped()).spawn().unwrap();
-    let message = format!("process {} on", pid(&holder).as_raw_pid());
-    let waits = async || job.read("waiter").contains(&message).then_some(());
-    until("the waiter", LIMIT, waits).await.unwrap();
-    kill_process(pid(&waiter), Signal::KILL).unwrap();
+    let message = format!("process {} on", pid_of(&holder).as_raw_pid());
+    wait_until("the waiter", async || job.read("waiter").contains(&message)).await;
+    kill_process(pid_of(&waiter), Signal::KILL).unwrap();
     // The pipe ends when the guard has ended, too.
     waiter.wait_with_output().await.unwrap();
-    kill_process(pid(&holder), Signal::TERM).unwrap();
+    kill_process(pid_of(&holder), Signal::TERM).unwrap();
     assert_eq!(job.log_of_next_holder().await, "started\ncleaned\n");
 }
 
@@ -234,7 +229,7 @@ async fn pipes_and_nohup_work_as_without_a_lock() {
         job.command(&["nohup", BINARY, "lock", "locks/pipes", "--", "sh", "-c", script]);
     let holder = nohup.stdout(Stdio::null()).stderr(Stdio::piped()).spawn().unwrap();
     job.wait_for("started").await;
-    kill_process(pid(&holder), Signal::HUP).unwrap();
+    kill_process(pid_of(&holder), Signal::HUP).unwrap();
     fs::write(job.dir.join("go"), "").unwrap();
     stdout(&holder.wait_with_output().await.unwrap());
 }

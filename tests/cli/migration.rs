@@ -5,28 +5,22 @@ use std::path::{Path, PathBuf};
 
 use ranch_chaos::ranch::ADMIN_KEY;
 
-use crate::support::{as_admin, empty, refusal, stdout};
+use crate::support::{as_admin, empty, refusal, save, stdout};
 
 const ANN_KEY: &str = "pmb-v1-0123456789abcdef0123456789abcdef";
-
-fn write(path: PathBuf, text: &[u8]) {
-    std::fs::create_dir_all(path.parent().unwrap()).unwrap();
-    std::fs::write(path, text).unwrap();
-}
 
 /// Creates an installation of two tenants. One has a valid key; the other has a key that is too
 /// short, a quota, and is disabled.
 fn installation(dir: &Path) -> PathBuf {
-    let file = dir.join("tenants.json");
     let tenants = serde_json::json!({"tenants": [
         {"id": "ann", "api_key": ANN_KEY, "data_dir": "/var/lib/sq/ann"},
         {"id": "bob", "api_key": "short", "data_dir": "bob", "quota_mb": 0.5, "enabled": false},
     ]});
-    write(file.clone(), tenants.to_string().as_bytes());
-    write(dir.join("ann/index.phext"), "Grüße\u{17}two\u{1}library two".as_bytes());
-    write(dir.join("ann/notes.phext"), b"a note");
-    write(dir.join("bob/diary.phext"), b"\x18a section");
-    file
+    save(dir, "tenants.json", tenants.to_string());
+    save(dir, "ann/index.phext", "Grüße\u{17}two\u{1}library two".as_bytes());
+    save(dir, "ann/notes.phext", b"a note");
+    save(dir, "bob/diary.phext", b"\x18a section");
+    dir.join("tenants.json")
 }
 
 #[tokio::test]
@@ -78,10 +72,10 @@ async fn an_installation_can_be_imported_repeatedly() {
 async fn damaged_files_are_reported_and_skipped() {
     let ranch = empty(1, 2).await;
     let dir = ranch.dir().join("single");
-    write(dir.join("good.phext"), b"fine");
-    write(dir.join(".phext"), b"sent to SQ without p");
-    write(dir.join("readme.txt"), b"what these are");
-    write(dir.join("bad.phext"), b"one\x17t\xffo");
+    save(&dir, "good.phext", b"fine");
+    save(&dir, ".phext", b"sent to SQ without p");
+    save(&dir, "readme.txt", b"what these are");
+    save(&dir, "bad.phext", b"one\x17t\xffo");
     let message = refusal(&as_admin(&ranch, ["import", dir.to_str().unwrap()]).await);
     assert!(message.contains("not imported") && message.contains("bad.phext"), "{message}");
     assert!(message.contains("not UTF-8 at byte 5"), "{message}");

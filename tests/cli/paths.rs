@@ -10,7 +10,7 @@ use fastrand::Rng;
 use ranch_chaos::Ranch;
 use ranch_proto::Coordinate;
 
-use crate::support::{cli, small_ranch, stdout, text};
+use crate::support::{assert_contains, cli, files_below, small_ranch, stdout, text};
 
 /// One for each group of words after the first, which all cases use.
 const CASES: u64 = WORDS.len() as u64 - 1;
@@ -45,15 +45,11 @@ fn selected(texts: &Texts, name: &str) -> Texts {
     selected.map(|(path, text)| (path.clone(), text.clone())).collect()
 }
 
-fn files(folder: &Path, prefix: &str, found: &mut Texts) {
-    for entry in fs::read_dir(folder).unwrap().map(Result::unwrap) {
-        let name = format!("{prefix}{}", entry.file_name().to_str().unwrap());
-        if entry.path().is_dir() {
-            files(&entry.path(), &format!("{name}/"), found);
-        } else if !name.starts_with('.') {
-            found.insert(name, fs::read_to_string(entry.path()).unwrap());
-        }
-    }
+/// The texts of all files, by their paths in `folder`, except those that begin with a dot.
+fn files(folder: &Path) -> Texts {
+    let name = |file: &Path| file.strip_prefix(folder).unwrap().to_str().unwrap().to_owned();
+    let all = files_below(folder).into_iter().map(|(file, bytes)| (name(&file), text(&bytes)));
+    all.filter(|(name, _)| !name.starts_with('.')).collect()
 }
 
 impl Case<'_> {
@@ -121,9 +117,8 @@ impl Case<'_> {
         let folder = self.ranch.dir().join(format!("out-{}-{step}", self.phext));
         fs::create_dir(&folder).unwrap();
         let output = self.run(&["export", folder.to_str().unwrap()]).await;
-        let (mut found, mut expected) = (Texts::new(), self.texts.clone());
+        let (found, mut expected) = (files(&folder), self.texts.clone());
         expected.retain(|path, _| selected(&self.texts, path).len() == 1);
-        files(&folder, "", &mut found);
         assert_eq!(found, expected, "{:#?}", self.log);
         assert!(
             expected.is_empty() || output.status.success() == (expected == self.texts),
@@ -220,6 +215,5 @@ async fn an_exported_coordinate_is_imported_as_a_coordinate() {
     run(&["import", &folder, "--texts", "--phext", "copy"]).await;
     assert_eq!(run(&["list", "--phext", "copy"]).await, run(&["list"]).await);
     let add = ["tenant", "key", "add", "will", "--scope", "cpoy:notes/"];
-    let warning = text(&cli(&ranch, &key, add).await.stderr);
-    assert!(warning.contains("selects nothing yet") && warning.contains("copy"), "{warning}");
+    assert_contains(&text(&cli(&ranch, &key, add).await.stderr), &["selects nothing yet", "copy"]);
 }

@@ -1,7 +1,7 @@
 //! An exported phext equals the imported one byte for byte.
 
 use crate::cli::shell::Shell;
-use crate::support::refusal;
+use crate::support::assert_refused;
 
 type Coordinate = [u32; 9];
 
@@ -97,8 +97,7 @@ async fn a_directory_of_phexts_is_imported_without_other_files() {
     }
 
     shell.save("c.phext", b"fine\x17not \xff UTF-8");
-    let error = refusal(&shell.run("ranch import c.phext").await);
-    assert!(error.contains("c.phext") && error.contains("UTF-8"), "{error}");
+    assert_refused(&shell.run("ranch import c.phext").await, &["c.phext", "UTF-8"]);
     assert_eq!(shell.out("ranch list").await, "");
     shell.fails("ranch import no-such.phext", "no-such.phext").await;
 }

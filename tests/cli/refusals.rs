@@ -10,7 +10,10 @@ use ranch_chaos::layout::{Layout, free_ports};
 use ranch_chaos::wait::until;
 use ranch_chaos::{Cluster, Ranch};
 
-use crate::support::{LIMIT, binary, ranch_with, refusal, start_and_wait};
+use crate::support::{
+    LIMIT, assert_contains, assert_refused, binary, ranch_with, refusal, start_and_wait,
+    wait_for_log,
+};
 
 /// Runs a command that must exit by itself.
 async fn run(args: &[&str]) -> Output {
@@ -39,21 +42,16 @@ fn with_replaced_text(config: &Path, name: &str, from: &str, to: &str) -> PathBu
 #[tokio::test]
 async fn an_invalid_configuration_is_refused() {
     let place = Layout::default().prepare().unwrap();
-    let misspelt = with_replaced_text(&place.config, "misspelt.toml", "shards =", "shard =");
-    let error = node("node1", &misspelt).await;
-    assert!(error.contains("shard") && error.contains("shards"), "{error}");
-    let impossible =
-        with_replaced_text(&place.config, "impossible.toml", "shards = 4", "shards = 0");
-    let error = node("node1", &impossible).await;
-    assert!(error.contains("[cluster] shards"), "{error}");
-    let error = node("node9", &place.config).await;
-    assert!(error.contains("node9") && error.contains("node1"), "{error}");
-    let error = node("node1", &place.dir.path().join("none.toml")).await;
-    assert!(error.contains("none.toml"), "{error}");
-    let twice =
-        with_replaced_text(&place.config, "twice.toml", "name = \"node2\"", "name = \"node1\"");
-    let error = node("node1", &twice).await;
-    assert!(error.contains("name") && error.contains("node1"), "{error}");
+    for (from, to, parts) in [
+        ("shards =", "shard =", &["shard", "shards"][..]),
+        ("shards = 4", "shards = 0", &["[cluster] shards"]),
+        ("name = \"node2\"", "name = \"node1\"", &["name", "node1"]),
+    ] {
+        let config = with_replaced_text(&place.config, "invalid.toml", from, to);
+        assert_contains(&node("node1", &config).await, parts);
+    }
+    assert_contains(&node("node9", &place.config).await, &["node9", "node1"]);
+    assert_contains(&node("node1", &place.dir.path().join("none.toml")).await, &["none.toml"]);
 }
 
 #[tokio::test]
@@ -66,12 +64,10 @@ async fn a_port_in_use_is_reported() {
     assert!(error.contains(&addr) && error.contains("in use"), "{error}");
     let data = place.dir.path().join("data");
     let up = run(&["up", "--config", config, "--data-dir", data.to_str().unwrap()]).await;
-    let error = refusal(&up);
-    assert!(error.contains(&addr) && error.contains("in use"), "{error}");
+    assert_refused(&up, &[&addr, "in use"]);
     let _router = TcpListener::bind(place.router).unwrap();
     let error = refusal(&run(&["router", "--config", config]).await);
-    assert!(error.contains(&place.router.to_string()), "{error}");
-    assert!(error.contains("in use"), "{error}");
+    assert_contains(&error, &[&place.router.to_string(), "in use"]);
 }
 
 #[tokio::test]
@@ -85,8 +81,7 @@ async fn a_data_directory_of_another_process_or_node_is_refused() {
     let elsewhere = free_ports(1).unwrap()[0].to_string();
     let config =
         with_replaced_text(ranch.config(), "second.toml", &place.addr.to_string(), &elsewhere);
-    let error = node("node1", &config).await;
-    assert!(error.contains("in use"), "{error}");
+    assert_contains(&node("node1", &config).await, &["in use"]);
     assert!(ranch.node(1).unwrap().is_running(), "the first process still runs");
 
     // The directory of another node.
@@ -96,8 +91,7 @@ async fn a_data_directory_of_another_process_or_node_is_refused() {
     let aside = other.with_extension("aside");
     fs::rename(&place.data_dir, &aside).unwrap();
     fs::rename(&other, &place.data_dir).unwrap();
-    let error = node("node1", ranch.config()).await;
-    assert!(error.contains("node 2") && error.contains("node 1"), "{error}");
+    assert_contains(&node("node1", ranch.config()).await, &["node 2", "node 1"]);
     fs::rename(&place.data_dir, &other).unwrap();
     fs::rename(&aside, &place.data_dir).unwrap();
     start_and_wait(&mut ranch).await;
@@ -120,11 +114,17 @@ async fn damaged_data_is_replaced_by_that_of_other_nodes() {
     }
     let place = ranch.node_config(3).unwrap().clone();
     let damages: [(Damage, &str); 5] = [
-        (damage_identity, "its identity file was damaged"),
-        (lose_watermark, "the watermark of its log was lost"),
-        (lose_log, "its log was lost"),
-        (cut_log, "its log "),
-        (cut_state, "its state was damaged"),
+        (
+            |dir| fs::write(dir.join("identity.toml"), "node = three").unwrap(),
+            "its identity file was damaged",
+        ),
+        (
+            |dir| fs::remove_file(dir.join("log/watermark")).unwrap(),
+            "the watermark of its log was lost",
+        ),
+        (|dir| fs::remove_dir_all(dir.join("log")).unwrap(), "its log was lost"),
+        (|dir| cut_files(&dir.join("log/segments"), &["log"]), "its log "),
+        (|dir| cut_files(&dir.join("state/db"), &["sst"]), "its state was damaged"),
     ];
     for (incarnation, (damage, message)) in (2..).zip(damages) {
         // Before that, there is no state on disk that could be damaged.
@@ -168,11 +168,7 @@ async fn a_damaged_majority_is_kept_as_it_is() {
         ranch.node(id).unwrap().start().unwrap();
     }
     for id in [2, 3] {
-        let is_waiting = async || {
-            let message = ranch.node(id).unwrap().log();
-            message.contains("may be the last good copy").then_some(())
-        };
-        until("the node to log that it waits", LIMIT, is_waiting).await.unwrap();
+        wait_for_log(&mut ranch, &[id], "may be the last good copy").await;
         ranch.node(id).unwrap().kill().unwrap();
         let path = watermark(&ranch, id);
         fs::rename(path.with_extension("away"), &path).unwrap();
@@ -197,26 +193,6 @@ fn is_flushed(dir: &Path) -> bool {
         }
     }
     !tables.is_empty() && manifests.iter().max() > tables.iter().min()
-}
-
-fn damage_identity(dir: &Path) {
-    fs::write(dir.join("identity.toml"), "node = three").unwrap();
-}
-
-fn lose_watermark(dir: &Path) {
-    fs::remove_file(dir.join("log/watermark")).unwrap();
-}
-
-fn lose_log(dir: &Path) {
-    fs::remove_dir_all(dir.join("log")).unwrap();
-}
-
-fn cut_log(dir: &Path) {
-    cut_files(&dir.join("log/segments"), &["log"]);
-}
-
-fn cut_state(dir: &Path) {
-    cut_files(&dir.join("state/db"), &["sst"]);
 }
 
 /// Truncates all files of these kinds to half of their data, without zeros at the end.

@@ -12,7 +12,7 @@ use ranch_chaos::{Client, Ranch};
 use serde_json::{Value, json};
 
 use crate::cli::shell::Shell;
-use crate::support::{as_admin, cli, refusal, small_ranch, stdout};
+use crate::support::{as_admin, assert_contains, cli, parse_json, refusal, small_ranch, stdout};
 
 /// A phext whose scrolls are all deleted before the export.
 const EMPTIED: &str = "emptied";
@@ -175,8 +175,7 @@ async fn the_largest_texts_move_to_another_ranch_with_their_tenant() {
     let (other, other_key) = small_ranch("other").await;
     let key = stdout(&as_admin(&other, ["import", tar.to_str().unwrap()]).await);
     let key = key.trim().strip_prefix("will\t").expect("the tenant's new key").to_owned();
-    let about = stdout(&cli(&other, "", ["tenant", "show", "will", "--json"]).await);
-    let about: Value = serde_json::from_str(&about).unwrap();
+    let about = parse_json(&stdout(&cli(&other, "", ["tenant", "show", "will", "--json"]).await));
     assert_eq!((&about["calls_per_day"], &about["quota_mb"]), (&json!(70_000), &json!(1024.0)));
     stdout(&cli(&other, &other_key, ["import", file, "--phext", "notes"]).await);
     for (key, places) in [(key, &places[..]), (other_key, &places[1..])] {
@@ -236,9 +235,8 @@ async fn a_large_folder_returns_without_replacing_an_edited_file() {
     shell.save("to/t0/n0.md", "mine");
 
     let message = refusal(&shell.run("ranch export to/ --at notes/").await);
-    for part in ["exported 219 scrolls", "n0.md differs", "1 scroll cannot be a file"] {
-        assert!(message.contains(part), "{message}");
-    }
+    let parts = ["exported 219 scrolls", "n0.md differs", "1 scroll cannot be a file"];
+    assert_contains(&message, &parts);
     assert_eq!(shell.file("to/t0/n0.md"), "mine");
     let permissions = |file: String| fs::metadata(shell.dir.join(file)).unwrap().permissions();
     for (name, text) in &notes[1..] {

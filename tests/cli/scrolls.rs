@@ -4,11 +4,13 @@ use std::os::unix::process::ExitStatusExt as _;
 use std::process::Stdio;
 
 use ranch_http_client::test_server;
-use rustix::process::{Pid, Signal, kill_process};
-use serde_json::Value;
+use rustix::process::{Signal, kill_process};
 use tokio::io::{AsyncBufReadExt as _, BufReader};
 
-use crate::support::{binary, cli, ranch_with, refusal, small_ranch, stdout};
+use crate::support::{
+    assert_contains, assert_refused, binary, cli, parse_json, pid_of, ranch_with, refusal,
+    small_ranch, stdout,
+};
 
 #[tokio::test]
 async fn scrolls_from_the_shell() {
@@ -48,21 +50,17 @@ async fn scrolls_from_the_shell() {
     assert!(!finds(&[]).await && finds(&["--language", "de"]).await);
     stdout(&run(&["tenant", "set", "will", "--language", "german"]).await);
     assert!(finds(&[]).await && !finds(&["--language", "english"]).await);
-    let unknown = refusal(&run(&["search", "--any", "hay", "--language", "klingon"]).await);
-    assert!(unknown.contains("language"), "{unknown}");
+    assert_refused(&run(&["search", "--any", "hay", "--language", "klingon"]).await, &["language"]);
     stdout(&run(&["delete", "n1", "--phext", "farm"]).await);
     let found = stdout(&run(&["search", "--regex", "r.n", "--json", "--order", "newest"]).await);
-    let found: Value = serde_json::from_str(&found).unwrap();
+    let found = parse_json(&found);
     assert_eq!(found["results"][0]["coordinate"], at);
     assert_eq!(found["results"][0]["parts"], serde_json::json!(["Hello, ", "ran", "ch"]));
-    let malformed = refusal(&run(&["search", "--regex", "a("]).await);
-    assert!(malformed.contains("character 2"), "{malformed}");
+    assert_refused(&run(&["search", "--regex", "a("]).await, &["character 2"]);
     assert_eq!(stdout(&run(&["delete", at]).await), "Removed 12 bytes\n");
-    let gone = refusal(&run(&["read", at]).await);
-    assert!(gone.contains(at), "{gone}");
+    assert_refused(&run(&["read", at]).await, &[at]);
 
-    let versions = stdout(&run(&["history", at, "--json"]).await);
-    let versions: Value = serde_json::from_str(&versions).unwrap();
+    let versions = parse_json(&stdout(&run(&["history", at, "--json"]).await));
     let ops: Vec<_> = (0..3).map(|index| versions["results"][index]["op"].as_str()).collect();
     assert_eq!(ops, [Some("delete"), Some("append"), Some("write")]);
     let written = versions["results"][2]["revision"].to_string();
@@ -74,15 +72,13 @@ async fn scrolls_from_the_shell() {
     assert!(watched.ends_with("\twrite\tfarm\tnotes/todo\t3\n"), "{watched}");
 
     // A misspelt option is not stored as text.
-    let misspelt = refusal(&run(&["write", "notes/a", "--if-abset"]).await);
-    assert!(misspelt.contains("--if-absent"), "{misspelt}");
+    assert_refused(&run(&["write", "notes/a", "--if-abset"]).await, &["--if-absent"]);
     assert!(refusal(&run(&["append", "notes/a", "-x"]).await).contains("-- -x"));
     refusal(&run(&["read", "notes/a"]).await);
     stdout(&run(&["append", "notes/a", "--", "-x"]).await);
     assert_eq!(stdout(&run(&["read", "notes/a"]).await), "-x");
 
-    let malformed = refusal(&run(&["read", "1.2.3"]).await);
-    assert!(malformed.contains("1.2.3"), "{malformed}");
+    assert_refused(&run(&["read", "1.2.3"]).await, &["1.2.3"]);
     let taken =
         refusal(&run(&["write", "notes/todo", "x", "--phext", "farm", "--if-absent"]).await);
     assert!(taken.contains("revision"), "{taken}");
@@ -98,12 +94,10 @@ async fn tenants_and_status_from_the_shell() {
     let added = stdout(&run(&["tenant", "add", "ada", "--quota-mb", "5"]).await);
     let mut ada = ranch.client(Some(added.trim()));
     assert_eq!(ada.write("p", "1.1.1/1.1.1/1.1.1", "x").await.unwrap().status, 200);
-    let listed = stdout(&run(&["tenant", "list"]).await);
-    assert!(listed.contains("ada") && listed.contains("will"), "{listed}");
-    let again = refusal(&run(&["tenant", "add", "ada"]).await);
-    assert!(again.contains("ada"), "{again}");
+    assert_contains(&stdout(&run(&["tenant", "list"]).await), &["ada", "will"]);
+    assert_refused(&run(&["tenant", "add", "ada"]).await, &["ada"]);
 
-    let status: Value = serde_json::from_str(&stdout(&run(&["status", "--json"]).await)).unwrap();
+    let status = parse_json(&stdout(&run(&["status", "--json"]).await));
     let nodes = status["nodes"].as_array().unwrap();
     assert_eq!(nodes.len(), 3);
     for node in nodes {
@@ -121,8 +115,7 @@ async fn tenants_and_status_from_the_shell() {
     let tenants = status["tenants"].as_array().unwrap();
     let ids: Vec<_> = tenants.iter().map(|tenant| tenant["id"].as_str().unwrap()).collect();
     assert_eq!(ids, ["ada", "will"]);
-    let table = stdout(&run(&["status"]).await);
-    assert!(table.contains("node1") && table.contains("LEADER"), "{table}");
+    assert_contains(&stdout(&run(&["status"]).await), &["node1", "LEADER"]);
 }
 
 #[tokio::test]
@@ -138,8 +131,7 @@ async fn a_retrying_append_states_its_outcome_after_ctrl_c() {
         let mut append = append.stderr(Stdio::piped()).kill_on_drop(true).spawn().unwrap();
         let mut lines = BufReader::new(append.stderr.take().unwrap()).lines();
         lines.next_line().await.unwrap().expect("a notice about the wait");
-        kill_process(Pid::from_raw(append.id().unwrap().cast_signed()).unwrap(), Signal::INT)
-            .unwrap();
+        kill_process(pid_of(&append), Signal::INT).unwrap();
         let last = lines.next_line().await.unwrap().expect("the outcome");
         assert!(last.contains("interrupted") && last.ends_with(outcome), "{last}");
         assert_eq!(append.wait().await.unwrap().signal(), Some(Signal::INT.as_raw()));

@@ -8,7 +8,7 @@ use ranch_chaos::Ranch;
 use ranch_chaos::ranch::ADMIN_KEY;
 use tokio::process::Command;
 
-use crate::support::{BINARY, refusal, small_ranch, stdout, text};
+use crate::support::{BINARY, refusal, save, small_ranch, stdout, text};
 
 /// A user with an empty working directory and a tenant.
 pub struct Shell {
@@ -63,9 +63,7 @@ impl Shell {
     }
 
     pub fn save(&self, file: &str, contents: impl AsRef<[u8]>) {
-        let path = self.dir.join(file);
-        fs::create_dir_all(path.parent().unwrap()).unwrap();
-        fs::write(path, contents).unwrap();
+        save(&self.dir, file, contents);
     }
 
     pub fn file(&self, file: &str) -> String {

@@ -15,7 +15,7 @@ use std::process::Output;
 use ranch_chaos::Ranch;
 use ranch_sync::walk::walk;
 
-use crate::support::{cli, small_ranch, stdout};
+use crate::support::{cli, save, small_ranch, stdout};
 
 type Files = BTreeMap<String, Vec<u8>>;
 
@@ -58,11 +58,6 @@ impl Setup {
     async fn add_key(&self, options: &str) -> String {
         self.run(&format!("tenant key add will {options}")).await.trim().to_owned()
     }
-}
-
-fn save(folder: &Path, path: &str, contents: impl AsRef<[u8]>) {
-    fs::create_dir_all(folder.join(path).parent().unwrap()).unwrap();
-    fs::write(folder.join(path), contents).unwrap();
 }
 
 fn read(folder: &Path, path: &str) -> String {

@@ -2,16 +2,12 @@
 
 use std::time::Duration;
 
-use ranch_chaos::ranch::ADMIN_KEY;
+use ranch_chaos::ranch::{ADMIN_KEY, START_LIMIT};
 use ranch_chaos::wait::until;
 use ranch_chaos::{Cluster, Layout};
 use serde_json::Value;
 
-use crate::support::{cli, launch, ranch_with, refusal, small_ranch, stdout, text};
-
-fn object(text: &str) -> Value {
-    serde_json::from_str(text).unwrap_or_else(|_| panic!("{text}"))
-}
+use crate::support::{cli, launch, parse_json, ranch_with, refusal, small_ranch, stdout, text};
 
 #[tokio::test]
 async fn a_tenant_from_creation_to_purge() {
@@ -22,19 +18,19 @@ async fn a_tenant_from_creation_to_purge() {
     assert!(key.starts_with("pmb-v1-"), "{key}");
     assert!(out("tenant list").await.contains("will"));
 
-    let quota = object(&out("tenant quota will 2.5 --json").await);
+    let quota = parse_json(&out("tenant quota will 2.5 --json").await);
     assert_eq!(quota["quota_mb"], 2.5);
-    let set = object(&out("tenant set will --quota-mb none --rate-per-s 50 --json").await);
+    let set = parse_json(&out("tenant set will --quota-mb none --rate-per-s 50 --json").await);
     assert_eq!((&set["quota_mb"], &set["rate_per_s"]), (&Value::Null, &Value::from(50.0)));
     assert!(out("tenant show will").await.contains("rate_per_s"));
     assert_eq!(set["weight"], 3);
-    assert_eq!(object(&out("tenant set will --weight 7 --json").await)["weight"], 7);
+    assert_eq!(parse_json(&out("tenant set will --weight 7 --json").await)["weight"], 7);
     assert!(refusal(&run("tenant set will --weight 0").await).contains("from 1 to 1000"));
-    let top = object(&out("tenant top --seconds 1 --json").await);
+    let top = parse_json(&out("tenant top --seconds 1 --json").await);
     assert_eq!(top["nodes_missing"], serde_json::json!([]));
 
     let reader = out("tenant key add will --role ro --label backup").await.trim().to_owned();
-    let keys = object(&out("tenant key list will --json").await);
+    let keys = parse_json(&out("tenant key list will --json").await);
     let keys = keys["keys"].as_array().unwrap();
     assert_eq!(keys.len(), 2);
     let table = out("tenant key list will").await;
@@ -50,13 +46,8 @@ async fn a_tenant_from_creation_to_purge() {
     let archive = ranch.dir().join("will.tar");
     out("tenant disable will").await;
     out(&format!("tenant archive will {}", archive.display())).await;
-    let unpacked = std::process::Command::new("tar")
-        .arg("xf")
-        .arg(&archive)
-        .current_dir(ranch.dir())
-        .output()
-        .unwrap();
-    assert!(unpacked.status.success());
+    let mut tar = std::process::Command::new("tar");
+    stdout(&tar.arg("xf").arg(&archive).current_dir(ranch.dir()).output().unwrap());
     let named = std::fs::read_to_string(ranch.dir().join("will/named-scrolls.jsonl")).unwrap();
     assert!(named.contains("notes/todo") && named.contains("hay"), "{named}");
 
@@ -89,8 +80,8 @@ async fn a_revocation_by_label_passes_over_expired_keys() {
     out("key add claude --expires-at 5s").await;
     let has_expired = async || out("key list").await.contains("expired").then_some(());
     until("the key's expiry", Duration::from_mins(1), has_expired).await.unwrap();
-    let added = object(&out("key add claude --json").await);
-    assert_eq!(object(&out("key revoke claude --json").await)["key_id"], added["key_id"]);
+    let added = parse_json(&out("key add claude --json").await);
+    assert_eq!(parse_json(&out("key revoke claude --json").await)["key_id"], added["key_id"]);
 }
 
 #[tokio::test]
@@ -99,12 +90,8 @@ async fn a_tenant_is_led_from_its_home_zone() {
     let run = async |line: &str| cli(&ranch, "", line.split_whitespace()).await;
     let out = async |line: &str| stdout(&run(line).await);
     let wait_for_leader = async |tenant: &str, node: u32| {
-        let mut admin = ranch.client(Some(ADMIN_KEY));
-        let is_home = async || {
-            let status = Cluster::ask(&mut admin).await.ok()?;
-            (status.leader_of(tenant) == Some(node) && !status.fails("home_zone")).then_some(())
-        };
-        until("a leader in the home zone", Duration::from_mins(1), is_home).await.unwrap();
+        let is_home = |it: &Cluster| it.leader_of(tenant) == Some(node) && !it.fails("home_zone");
+        ranch.wait_cluster("a leader in the home zone", START_LIMIT, is_home).await.unwrap();
     };
     let unknown = refusal(&run("tenant add will --home-zone barn").await);
     assert!(unknown.contains("choose one of zone1, zone2, zone3"), "{unknown}");
@@ -117,12 +104,12 @@ async fn a_tenant_is_led_from_its_home_zone() {
     out("tenant add third --home-zone zone1").await;
     let status = text(&run("status").await.stdout);
     assert!(status.contains("not in effect for third: each home zone needs a shard"), "{status}");
-    let removed = object(&out("tenant set third --home-zone none --json").await);
+    let removed = parse_json(&out("tenant set third --home-zone none --json").await);
     assert_eq!(removed["home_zone"], Value::Null);
 
     let backups = ranch.dir().join("backups");
     out(&format!("backup {}", backups.display())).await;
     out(&format!("restore {} --tenant will --as copy", backups.display())).await;
-    assert_eq!(object(&out("tenant show copy --json").await)["home_zone"], "zone3");
+    assert_eq!(parse_json(&out("tenant show copy --json").await)["home_zone"], "zone3");
     wait_for_leader("copy", 3).await;
 }

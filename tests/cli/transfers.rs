@@ -5,21 +5,15 @@ use std::fs;
 use ranch_chaos::Layout;
 
 use crate::cli::shell::Shell;
-use crate::support::launch;
+use crate::support::{launch, noise};
 
 /// More than a command holds in memory.
 const SIZE: usize = 5 << 20;
 
-fn video() -> Vec<u8> {
-    let mut video = vec![0; SIZE];
-    fastrand::Rng::with_seed(1).fill(&mut video);
-    video
-}
-
 #[tokio::test]
 async fn large_input_is_checked_and_stored_also_from_a_pipe() {
     let shell = Shell::start().await;
-    shell.save("ride.mp4", video());
+    shell.save("ride.mp4", noise(1, SIZE));
     shell.save("long.md", "hay\n".repeat(SIZE / 4));
     for (input, at) in [("ride.mp4", "a.mp4"), ("long.md", "a.md")] {
         shell.out(&format!("cat {input} | ranch write {at} --ttl 1h")).await;
@@ -51,7 +45,7 @@ async fn the_limit_for_files_does_not_apply_to_texts() {
 async fn attributes_and_chosen_media_types_survive_export_and_import() {
     let shell = Shell::start().await;
     shell.save("in/run.sh", "#!/bin/sh\n");
-    shell.save("in/ride.mp4", video());
+    shell.save("in/ride.mp4", noise(1, SIZE));
     shell.out("chmod 755 in/run.sh && touch -d @1557126489 in/* && ranch import in/").await;
     shell.out("ranch write plan.txt hay --media-type text/x-plan").await;
     for (phext, target) in [("folder", "out/"), ("lines", "out.jsonl")] {
@@ -59,7 +53,7 @@ async fn attributes_and_chosen_media_types_survive_export_and_import() {
         shell.out(&format!("umask 027 && ranch export {phext}/ --phext {phext}")).await;
         let found = shell.out(&format!("cd {phext} && stat -c '%a %Y' run.sh ride.mp4")).await;
         assert_eq!(found, "750 1557126489\n640 1557126489\n", "{target}");
-        assert!(fs::read(shell.dir.join(phext).join("ride.mp4")).unwrap() == video());
+        assert!(fs::read(shell.dir.join(phext).join("ride.mp4")).unwrap() == noise(1, SIZE));
         let plan = shell.out(&format!("ranch read plan.txt --json --phext {phext}")).await;
         assert!(plan.contains("text/x-plan"), "{target}: {plan}");
     }
@@ -73,7 +67,7 @@ async fn attributes_and_chosen_media_types_survive_export_and_import() {
 #[tokio::test]
 async fn a_deletion_names_an_undo_only_if_it_works() {
     let shell = Shell::start().await;
-    shell.save("ride.mp4", video());
+    shell.save("ride.mp4", noise(1, SIZE));
     shell.out("ranch write ride.mp4 < ride.mp4").await;
     shell.undo(&shell.notices("ranch delete ride.mp4").await).await;
     assert!(shell.out("ranch usage").await.contains("from the beginning"));

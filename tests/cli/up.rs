@@ -12,16 +12,13 @@ use serde_json::Value;
 
 use crate::cli::login::User;
 use crate::support::up::{ready, up};
-use crate::support::{LIMIT, assert_answer, binary, refusal, stdout};
+use crate::support::{LIMIT, assert_answer, assert_contains, binary, refusal, stdout};
 
 /// Runs the last curl command that was printed.
 fn run_printed_example(up: &Process) -> String {
     let log = up.log();
     let line = log.lines().rfind(|line| line.starts_with("curl ")).expect("a curl line");
-    let output = Command::new("sh").args(["-c", line]).output().expect("sh runs");
-    let error = String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.success(), "{line}\n{error}");
-    String::from_utf8(output.stdout).expect("text")
+    stdout(&Command::new("sh").args(["-c", line]).output().expect("sh runs"))
 }
 
 fn status(deployment: &Deployment) -> Value {
@@ -137,11 +134,7 @@ async fn up_works_with_tls() {
     let mut up = up(&deployment, &[]);
     up.start().unwrap();
     assert!(!up.wait_exit(LIMIT).await.unwrap().success());
-    let message = up.log();
-    assert!(
-        message.contains("ca.crt does not exist") && message.contains("`ranch certs init`"),
-        "{message}"
-    );
+    assert_contains(&up.log(), &["ca.crt does not exist", "`ranch certs init`"]);
     let made = binary().args(["certs", "init", "--config"]).arg(&deployment.config).output();
     assert!(made.unwrap().status.success());
     up.start().unwrap();

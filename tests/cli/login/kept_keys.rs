@@ -5,7 +5,7 @@ use std::fs;
 use serde_json::Value;
 
 use super::User;
-use crate::support::{as_admin, refusal, small_ranch, stdout, text};
+use crate::support::{as_admin, refusal, save, small_ranch, stdout, text};
 
 #[tokio::test]
 async fn a_login_overwrites_only_a_key_that_is_rejected() {
@@ -41,9 +41,8 @@ async fn routers_are_added_and_reordered() {
     let ((ranch, key), user) = (small_ranch("will").await, User::new());
     let (url, down) = (ranch.url(), format!("http://{}", user.default_addr));
     user.log_in(&ranch, &key, "home");
-    fs::create_dir(user.home().join("vault")).unwrap();
     let sync = |note: &str, options: &str| {
-        fs::write(user.home().join("vault").join(note), note).unwrap();
+        save(&user.home().join("vault"), note, note);
         let synced = user.run(&format!("sync vault notes/{options}"));
         assert!(stdout(&synced).contains(note));
         text(&synced.stderr)

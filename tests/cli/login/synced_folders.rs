@@ -2,29 +2,23 @@
 
 use std::fs;
 
-use ranch_chaos::wait::until;
 use serde_json::json;
 use tokio::process::Command;
 use tokio::time::timeout;
 
 use super::User;
-use crate::support::{LIMIT, refusal, small_ranch, stdout, text};
-
-fn add_note(user: &User, name: &str) {
-    fs::create_dir_all(user.home().join("vault")).unwrap();
-    fs::write(user.home().join("vault").join(name), "hay").unwrap();
-}
+use crate::support::{LIMIT, refusal, save, small_ranch, stdout, text, wait_until};
 
 #[tokio::test]
 async fn a_folder_remembers_its_context_but_not_its_key() {
     let ((ranch, will), user) = (small_ranch("will").await, User::new());
     user.log_in(&ranch, &will, "home");
-    add_note(&user, "a.md");
+    save(user.home(), "vault/a.md", "hay");
     stdout(&user.run("sync vault notes/"));
     user.log_in(&ranch, &ranch.add_tenant("ann").await.unwrap(), "work");
     // A run that fails does not change what the folder remembers.
     refusal(&user.run("sync vault --context work"));
-    add_note(&user, "b.md");
+    save(user.home(), "vault/b.md", "hay");
     stdout(&user.run("sync vault"));
     assert_eq!(stdout(&user.run("list --context home")), "notes/a.md\nnotes/b.md\n");
     assert_eq!(stdout(&user.run("list")), "");
@@ -41,9 +35,9 @@ async fn a_folder_remembers_its_context_but_not_its_key() {
 #[tokio::test]
 async fn a_folder_without_a_context_remembers_its_address() {
     let ((ranch, key), user) = (small_ranch("will").await, User::new());
-    add_note(&user, "a.md");
+    save(user.home(), "vault/a.md", "hay");
     stdout(&user.run(&format!("RANCH_KEY={key} sync vault --url {}", ranch.url())));
-    add_note(&user, "b.md");
+    save(user.home(), "vault/b.md", "hay");
     assert!(stdout(&user.run(&format!("RANCH_KEY={key} sync vault"))).contains("b.md"));
 }
 
@@ -55,7 +49,7 @@ async fn the_contexts_are_never_uploaded() {
     let add = ["tenant", "key", "add", "will", "--tenant-key", key];
     stdout(&crate::support::as_admin(&ranch, add).await);
     user.log_in(&ranch, key, "home");
-    add_note(&user, "a.md");
+    save(user.home(), "vault/a.md", "hay");
     let contexts = fs::read_to_string(user.contexts_file()).unwrap();
     let of_other_machine = contexts.replace(key, "another-unknown-key");
     for (name, contents) in [("contexts.json", contexts), ("old.txt", of_other_machine)] {
@@ -78,7 +72,7 @@ async fn a_logout_stops_the_syncs_of_its_context() {
         watches.push(watch.kill_on_drop(true).spawn().unwrap());
         stdout(&user.run(&format!("write notes/{name}.md hay")));
         let file = user.home().join(format!("{name}/{name}.md"));
-        until("the download", LIMIT, async || file.exists().then_some(())).await.unwrap();
+        wait_until("the download", async || file.exists()).await;
     }
     let folder = user.home().join("work").canonicalize().unwrap();
     assert_eq!(user.json("logout")["stopped_syncs"], json!([folder]));

@@ -6,7 +6,7 @@ use ranch_chaos::Cluster;
 use ranch_chaos::ranch::START_LIMIT;
 
 use super::{Farm, HORSES, MACHINES, is_settled, paths};
-use crate::support::{cli, refusal, stdout};
+use crate::support::{assert_refused, cli, refusal, stdout};
 
 const DIARY: &str = "The pony costs all our cash.";
 
@@ -57,8 +57,7 @@ async fn a_sync_holds_back_the_rename_of_an_excluded_folder() {
     fs::rename(vault.join("private"), vault.join("diary")).unwrap();
     fs::rename(vault.join("diary/b.md"), vault.join("diary/c.md")).unwrap();
     fs::write(vault.join("diary/new.md"), MACHINES).unwrap();
-    let message = refusal(&sync().await);
-    assert!(message.contains("diary/new.md: private has notes that are excluded"), "{message}");
+    assert_refused(&sync().await, &["diary/new.md: private has notes that are excluded"]);
     farm.run("tenant set will --embeddings-exclude diary/").await;
     stdout(&sync().await);
     farm.settled("pony").await;

@@ -4,7 +4,7 @@ use std::fs;
 use std::os::unix::fs::symlink;
 
 use super::{Setup, files, read, save};
-use crate::support::{BINARY, refusal, text};
+use crate::support::{BINARY, assert_contains, refusal, text};
 
 #[tokio::test]
 async fn every_file_arrives_byte_for_byte() {
@@ -108,11 +108,9 @@ async fn links_locks_and_dangerous_names_are_left_alone() {
     setup.run("write notes/session.md/below x").await;
     save(a, "tab\t.md", "x");
     let error = refusal(&setup.try_sync(&setup.key, a, "").await);
-    for part in
-        ["docs: links are", "docs/new.md: the scroll is not", "session.md: a folder", "tab\\u0009"]
-    {
-        assert!(error.contains(part), "{error}");
-    }
+    let parts =
+        ["docs: links are", "docs/new.md: the scroll is not", "session.md: a folder", "tab\\u0009"];
+    assert_contains(&error, &parts);
     assert_eq!((files(outside).len(), read(a, "session.md/below")), (1, "x".to_owned()));
     assert_eq!(read(a, ".ranchignore"), "*.secret");
     let in_git = files(&a.join(".git")).into_keys();
