@@ -5,7 +5,6 @@ use std::time::{Duration, Instant};
 use http::Method;
 use ranch_chaos::wait::until;
 use ranch_chaos::{Client, Ranch};
-use serde_json::Value;
 
 use crate::failover::{LIMIT, TENANT};
 use crate::support::{cli, ranch_with, start_and_wait, stdout};
@@ -43,8 +42,7 @@ async fn deadlines_survive_restarts_moves_and_backups() {
     ranch.kill_all_nodes().unwrap();
     start_and_wait(&mut ranch).await;
     check(&ranch, &key, ("restarted", due), kept_until).await;
-    let changes = ranch.client(Some(&key)).get("/api/v2/watch?wait=0&from=2").await.unwrap();
-    let changes: Value = serde_json::from_slice(&changes.body).unwrap();
+    let changes = ranch.client(Some(&key)).get("/api/v2/watch?wait=0&from=2").await.unwrap().json();
     assert_eq!(changes["changes"][0]["cause"], "expiry", "{changes}");
 
     // The timer of the target shard shows another time.

@@ -8,16 +8,16 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use http::Method;
-use ranch_chaos::Cluster;
 use ranch_chaos::layout::{Layout, scratch_dir};
 use ranch_chaos::ranch::{ADMIN_KEY, Ranch};
 use ranch_chaos::wait::until;
+use ranch_chaos::{Client, Cluster};
 use ranch_config::StorageConfig;
 use tempfile::TempDir;
 
 use crate::failover::{LIMIT, TENANT, judge, leader_and_follower, load};
 use crate::support::programs::skip;
-use crate::support::{BINARY, start_and_wait, wait_until_formed};
+use crate::support::{BINARY, metric_values, start_and_wait, wait_until_formed};
 
 /// Size of a node's disk, a tenth of which is reserved.
 const DISK_MIB: u64 = 1_024;
@@ -119,6 +119,11 @@ async fn ranch_on_disks(mib: u64) -> Option<(Ranch, String, Vec<Disk>, TempDir)>
     Some((ranch, key, disks, place))
 }
 
+async fn wait_until_writable(client: &mut Client) {
+    let write = async || client.write("p", AT, "more").await.ok().filter(|it| it.status == 200);
+    until("writes to succeed", LIMIT, write).await.unwrap();
+}
+
 /// Waits until all replicas are up to date. Restarts nodes that exit.
 async fn wait_until_healthy(ranch: &mut Ranch) {
     let healthy = until("every replica to catch up", LIMIT, async || {
@@ -212,10 +217,7 @@ async fn nodes_outlast_disks_without_a_free_byte() {
         });
         exhausted.await.unwrap();
         let measured = until("the nodes to report it", LIMIT, async || {
-            let mut admin = ranch.client(Some(ADMIN_KEY));
-            let metrics = admin.get("/api/v2/metrics").await.ok()?.text();
-            let free = metrics.lines().filter(|line| line.starts_with("ranch_disk_free_bytes{"));
-            let free = free.filter_map(|line| line.rsplit(' ').next()?.parse::<f64>().ok());
+            let free = metric_values(&ranch, "ranch_disk_free_bytes{").await.into_iter();
             (free.filter(|bytes| *bytes < 1e6).count() == disks.len()).then_some(())
         });
         measured.await.unwrap();
@@ -224,10 +226,7 @@ async fn nodes_outlast_disks_without_a_free_byte() {
         assert_eq!(deleted.status, 200, "{}", deleted.text());
         assert_eq!(client.read("p", &at).await.unwrap().status, 404);
         disks.iter().for_each(Disk::free);
-        let accepted = until("writes to succeed", LIMIT, async || {
-            (client.write("p", AT, "more").await.ok()?.status == 200).then_some(())
-        });
-        accepted.await.unwrap();
+        wait_until_writable(&mut client).await;
         // Otherwise a node that is still full could refuse the first write of the next round.
         let all_free = |it: &Cluster| !it.problems.iter().any(|it| it.contains("is full"));
         ranch.wait_cluster("all nodes to have space", LIMIT, all_free).await.unwrap();
@@ -246,13 +245,8 @@ async fn one_full_disk_prevents_no_write() {
     for full in [follower, leader] {
         let disk = &disks[full as usize - 1];
         disk.fill();
-        let led_by_another_node = |cluster: &ranch_chaos::Cluster| {
-            cluster.leader_of(TENANT).is_some_and(|now| now != full)
-        };
-        ranch
-            .wait_cluster("a leader with free disk space", LIMIT, led_by_another_node)
-            .await
-            .unwrap();
+        let has_moved = |it: &Cluster| it.leader_of(TENANT).is_some_and(|now| now != full);
+        ranch.wait_cluster("a leader with free disk space", LIMIT, has_moved).await.unwrap();
         ranch.start_all().unwrap();
         running.progress(100, LIMIT).await.expect("requests succeed");
         // Dropping the history would free nothing on that disk.
@@ -302,10 +296,7 @@ async fn a_purge_frees_full_disks(mib: u64, left: u64) {
     });
     purged.await.unwrap();
     let freed = Instant::now();
-    let accepted = until("writes to succeed", LIMIT, async || {
-        (client.write("p", AT, "more").await.ok()?.status == 200).then_some(())
-    });
-    accepted.await.unwrap();
+    wait_until_writable(&mut client).await;
     assert!(freed.elapsed() < WRITABLE_WITHIN, "writes succeeded after {:?}", freed.elapsed());
     println!("writes succeeded after {:?}", freed.elapsed());
     // The log keeps some files for reuse.

@@ -8,7 +8,7 @@ use ranch_chaos::wait::until;
 use ranch_chaos::{Cluster, Ranch};
 
 use crate::failover::{LIMIT, TENANT, wait_until_healthy};
-use crate::support::{cli, kill, ranch_with, text};
+use crate::support::{cli, kill, metric_values, ranch_with, text};
 
 /// Time for which an idle ranch is observed: longer than a leader may be without an
 /// acknowledgement.
@@ -16,14 +16,6 @@ const IDLE_FOR: Duration = Duration::from_secs(5);
 
 async fn ready(ranch: &Ranch) -> u16 {
     ranch.client(None).get("/health/ready").await.expect("the router answers").status
-}
-
-/// The value of a metric without labels, and the number of replicas that are leaders.
-async fn metrics(ranch: &Ranch) -> (String, usize) {
-    let answer = ranch.client(Some(ADMIN_KEY)).get("/api/v2/metrics").await.unwrap().text();
-    let starting = |prefix| answer.lines().filter(move |line| line.starts_with(prefix));
-    let ready = starting("ranch_ready ").next().expect("it is always there").to_owned();
-    (ready, starting("ranch_raft_is_leader").filter(|line| line.ends_with(" 1")).count())
 }
 
 /// One node leads all groups and the two others are killed. openraft's leader remains in its state.
@@ -62,7 +54,8 @@ async fn a_leader_without_a_majority_is_not_ready() {
     let cluster = ranch.wait_cluster("no group to have a leader", LIMIT, none_led).await.unwrap();
     let reports = |problem: &String| problem.contains("cannot reach a majority of its replicas");
     assert!(cluster.problems.iter().any(reports), "{:?}", cluster.problems);
-    assert_eq!(metrics(&ranch).await, ("ranch_ready 0".to_owned(), 0));
+    assert_eq!(metric_values(&ranch, "ranch_ready ").await, [0.0]);
+    assert!(!metric_values(&ranch, "ranch_raft_is_leader").await.contains(&1.0));
     let names_recover = async || {
         let status = cli(&ranch, &key, ["status"]).await;
         assert_eq!(status.status.code(), Some(1));
@@ -75,6 +68,7 @@ async fn a_leader_without_a_majority_is_not_ready() {
     ranch.wait_ready().await.expect("it is ready again by itself");
     wait_until_healthy(&ranch).await;
     // The drained nodes transfer any leadership that they win.
-    let is_ready = async || (metrics(&ranch).await.0 == "ranch_ready 1").then_some(());
+    let is_ready =
+        async || metric_values(&ranch, "ranch_ready ").await.contains(&1.0).then_some(());
     until("the metric to show readiness", Duration::from_secs(10), is_ready).await.unwrap();
 }

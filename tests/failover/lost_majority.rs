@@ -10,8 +10,8 @@ use serde_json::{Value, json};
 
 use crate::failover::{LIMIT, TENANT};
 use crate::support::{
-    BINARY, cli, command, files_below, kill, launch, refusal, stdout, text, wait_for_status,
-    wait_until_applied,
+    BINARY, assert_contains, assert_refused, cli, command, files_below, kill, launch, parse_json,
+    refusal, stdout, text, wait_for_status, wait_until_applied,
 };
 
 pub(crate) const PHEXT: &str = "notes";
@@ -123,9 +123,7 @@ async fn one_of_three_nodes_continues_alone_and_the_others_cannot_return() {
     wait_for_status(ranch.client(None), "/health/serving", 503, LIMIT).await;
     check_debug_commands(&ranch, "in the survivor's log").await;
     let plan = stdout(&run(&ranch, "recover --name node1").await);
-    for expected in ["Lost: node2, node3", "revocations", TENANT, "Nothing was changed"] {
-        assert!(plan.contains(expected), "{plan}");
-    }
+    assert_contains(&plan, &["Lost: node2, node3", "revocations", TENANT, "Nothing was changed"]);
     assert!(files_below(&data_dir) == before, "a file has changed");
 
     assert!(stdout(&run(&ranch, "recover --name node1 --yes").await).contains("before-recovery-1"));
@@ -148,8 +146,7 @@ async fn one_of_three_nodes_continues_alone_and_the_others_cannot_return() {
     let copy = data_dir.join("before-recovery-1");
     let command = format!("debug export --tenant {TENANT} --dir {}", copy.display());
     assert_eq!(json_lines(&ranch, &command).await[0]["text"], "in the survivor's log");
-    let error = refusal(&run(&ranch, "recover --cancel --name node1").await);
-    assert!(error.contains("has taken effect"), "{error}");
+    assert_refused(&run(&ranch, "recover --cancel --name node1").await, &["has taken effect"]);
     for id in [4, 5] {
         ranch.join(id).unwrap();
     }
@@ -168,8 +165,7 @@ async fn shards_recover_online_while_the_others_serve() {
     let dead = cluster.shards.iter().filter(|on| lost.iter().all(|id| on.replicas.contains(id)));
     let dead: Vec<u32> = dead.map(|shard| shard.id).collect();
     assert!(!dead.is_empty() && dead.len() < tenants.len(), "{cluster:?}");
-    let error = refusal(&run(&ranch, "recover --lost node4,node5 --yes").await);
-    assert!(error.contains("not lost, because"), "{error}");
+    assert_refused(&run(&ranch, "recover --lost node4,node5 --yes").await, &["not lost, because"]);
 
     kill(&mut ranch, &lost);
     let mut revisions = BTreeMap::new();
@@ -183,8 +179,7 @@ async fn shards_recover_online_while_the_others_serve() {
         write(&ranch, &key, "on a shard that serves").await;
     }
 
-    let plan = stdout(&run(&ranch, "recover --lost node4,node5 --json").await);
-    let plan: Value = serde_json::from_str(&plan).unwrap();
+    let plan = parse_json(&stdout(&run(&ranch, "recover --lost node4,node5 --json").await));
     let shards = plan["shards"].as_array().unwrap();
     assert_eq!((&plan["meta"], shards.len()), (&Value::Null, dead.len()), "{plan}");
     for (planned, shard) in shards.iter().zip(&dead) {
@@ -222,8 +217,7 @@ async fn each_group_continues_from_the_most_advanced_survivor() {
     let late_key = ranch.add_tenant("late").await.unwrap();
     kill(&mut ranch, &[4, 5]);
 
-    let plan = stdout(&run(&ranch, "recover --name node1 --yes --json").await);
-    let plan: Value = serde_json::from_str(&plan).unwrap();
+    let plan = parse_json(&stdout(&run(&ranch, "recover --name node1 --yes --json").await));
     assert_eq!(plan["survivors"], json!(["node1", "node2"]));
     for group in [&plan["meta"], &plan["shards"][0]] {
         assert!(group["node"] == "node2" && group["lost_since_ms"].is_u64(), "{plan}");
@@ -260,7 +254,7 @@ async fn scrolls_that_are_set_aside_are_reported_and_can_be_imported() {
     until("the purge to begin", LIMIT, is_purging).await.unwrap();
     stdout(&run(&ranch, &format!("{recover} --yes")).await);
 
-    let is_reported = |it: &Cluster| it.checks.iter().any(|it| it.code == "scrolls_set_aside");
+    let is_reported = |it: &Cluster| it.fails("scrolls_set_aside");
     ranch.wait_cluster("the finding", LIMIT, is_reported).await.unwrap();
     let folder = ranch.node_config(survivor).unwrap().data_dir.join("set-aside");
     let file = files_below(&folder).into_keys().next().unwrap();
@@ -298,6 +292,5 @@ async fn a_shard_without_any_replica_continues_empty() {
     let accepted = stdout(&run(&ranch, &format!("tenant accept-loss {tenant}")).await);
     assert!(accepted.contains("accepted the loss"), "{accepted}");
     stdout(&run(&ranch, "tenant accept-loss --all").await);
-    let left = stdout(&run(&ranch, "tenant accept-loss --all").await);
-    assert!(left.contains("no tenant has"), "{left}");
+    assert_contains(&stdout(&run(&ranch, "tenant accept-loss --all").await), &["no tenant has"]);
 }

@@ -6,7 +6,7 @@ use ranch_chaos::client::resource;
 use ranch_chaos::wait::until;
 
 use crate::failover::{LIMIT, TENANT, leader_and_follower, wait_until_healthy};
-use crate::support::{ranch_with, small_ranch};
+use crate::support::{ranch_with, small_ranch, start_and_wait};
 
 const TEXT: &str = "the-text-of-a-note";
 
@@ -57,8 +57,7 @@ async fn the_level_debug_shows_the_phases_of_every_request() {
     std::fs::write(ranch.config(), config + "\n[log]\nlevel = \"debug\"\n").unwrap();
     ranch.kill_all_nodes().unwrap();
     ranch.router().kill().unwrap();
-    ranch.start_all().unwrap();
-    ranch.wait_ready().await.unwrap();
+    start_and_wait(&mut ranch).await;
     assert_eq!(write(&ranch, &key, "quick").await, 200);
     let mut client = ranch.client(Some(&key));
     let (target, headers) = (resource("read", "p", "note"), [("x-request-id", "look")]);

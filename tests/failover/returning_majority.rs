@@ -5,7 +5,9 @@ use ranch_chaos::{Layout, Ranch};
 
 use crate::failover::lost_majority::{AT, PHEXT, json_lines, read, run, wait_until_settled, write};
 use crate::failover::{LIMIT, TENANT};
-use crate::support::{cli, kill, launch, refusal, stdout, wait_for_log, wait_until_applied};
+use crate::support::{
+    assert_refused, cli, kill, launch, refusal, stdout, wait_for_log, wait_until_applied,
+};
 
 const PREPARE: &str = "recover --name node1 --yes";
 const DROPPED: &str = "the prepared recovery is dropped";
@@ -149,18 +151,15 @@ async fn only_silence_counts_as_lost() {
     let plain = ranch.dir().join("plain.toml");
     std::fs::write(&plain, config.to_string()).unwrap();
     let without_tls = PREPARE.split(' ').chain(["--config", plain.to_str().unwrap()]);
-    let error = refusal(&cli(&ranch, "", without_tls).await);
-    assert!(error.contains("node2 may be running"), "{error}");
+    assert_refused(&cli(&ranch, "", without_tls).await, &["node2 may be running"]);
 
     OTHERS.iter().try_for_each(|id| ranch.node(*id)?.pause()).unwrap();
-    let error = refusal(&run(&ranch, PREPARE).await);
-    assert!(error.contains("node2 may be running"), "{error}");
+    assert_refused(&run(&ranch, PREPARE).await, &["node2 may be running"]);
 
     kill(&mut ranch, &OTHERS);
     std::fs::remove_dir_all(&ranch.node_config(2).unwrap().data_dir).unwrap();
     start(&mut ranch, &[2]);
     wait_for_log(&mut ranch, &[2], "waiting for the other nodes").await;
-    let error = refusal(&run(&ranch, PREPARE).await);
-    assert!(error.contains("node2 runs without data"), "{error}");
+    assert_refused(&run(&ranch, PREPARE).await, &["node2 runs without data"]);
     stdout(&run(&ranch, "recover --name node1 --lost node2,node3").await);
 }
