@@ -4,7 +4,6 @@ use std::fs;
 
 use ranch_chaos::Layout;
 use ranch_chaos::ranch::ADMIN_KEY;
-use ranch_chaos::wait::until;
 use ranch_net::link::Lane;
 use ranch_net::tls::Identity;
 use ranch_proto::NodeId;
@@ -13,8 +12,8 @@ use serde_json::Value;
 use crate::lifecycle::growing_ranch::GrowingRanch;
 use crate::lifecycle::refused_certificates::{links, security_of, soon, wait_for_link};
 use crate::lifecycle::tls::{certs, secure};
-use crate::lifecycle::{LIMIT, TENANT, judge, load};
-use crate::support::{cli, refusal, stdout, wait_for_status};
+use crate::lifecycle::{LIMIT, TENANT, load};
+use crate::support::{cli, judge_without_failures, refusal, stdout, wait_for_status, wait_until};
 
 const RECOVERY_KEY: &str = "pmb-v1-a-key-that-replaces-a-lost-one";
 /// A request for a scroll of the tenant.
@@ -40,8 +39,8 @@ async fn an_admin_key_is_replaced_and_access_is_regained_after_a_loss() {
     follower.set_env("RANCH_ADMIN_KEY", Some(RECOVERY_KEY));
     follower.start().unwrap();
     wait_for_status(ranch.client(Some(RECOVERY_KEY)), SELECT, 200, LIMIT).await;
-    let warned = async || ranch.node(leader).unwrap().log().contains("is revoked").then_some(());
-    until("the leader to notice that its key is revoked", LIMIT, warned).await.unwrap();
+    let warned = async || ranch.node(leader).unwrap().log().contains("is revoked");
+    wait_until("the leader to notice that its key is revoked", warned).await;
     let listed = stdout(&cli(ranch, "", ["admin-key", "list", "--admin-key", RECOVERY_KEY]).await);
     let rows: Vec<_> = listed.lines().skip(1).collect();
     assert!(
@@ -79,15 +78,15 @@ async fn the_certificate_of_routers_is_replaced_and_revoked_under_load() {
 
     let rotated = stdout(&certs(ranch, &["rotate", "router"]).await);
     assert!(rotated.contains(&format!("ranch certs revoke {id}")), "{rotated}");
-    let reloaded = async || (ranch.certificate_reloads() > 0).then_some(());
-    until("the router to load its certificate", LIMIT, reloaded).await.unwrap();
+    let reloaded = async || ranch.certificate_reloads() > 0;
+    wait_until("the router to load its certificate", reloaded).await;
     let ca = dir.join("ca.crt");
     for (given, words) in [(&id[1..], "neither a file"), (ca.to_str().unwrap(), "replace a CA")] {
         assert!(refusal(&certs(ranch, &["revoke", given]).await).contains(words), "{given}");
     }
     assert!(stdout(&certs(ranch, &["revoke", old.to_str().unwrap()]).await).contains(id));
 
-    until("the link to end", LIMIT, async || (!link.is_connected()).then_some(())).await.unwrap();
+    wait_until("the link to end", async || !link.is_connected()).await;
     let ended = async { while let Ok(Some(_)) = events.message().await {} };
     tokio::time::timeout(LIMIT, ended).await.expect("the watch ends");
     let error = stolen.node_status(NodeId(1), soon()).await.unwrap_err().to_string();
@@ -99,9 +98,7 @@ async fn the_certificate_of_routers_is_replaced_and_revoked_under_load() {
             && status["revoked_certificates"][0] == id
     };
     growing.wait("the router to use its new certificate", is_replaced).await;
-    running.progress(50, LIMIT).await.expect("requests succeed");
-    assert_eq!(running.failed(), 0, "no request failed");
-    judge(ranch, running).await;
+    judge_without_failures(ranch, running).await;
 
     // R26: a node's certificate can be revoked, but not a second one.
     let revoke = async |name| certs(ranch, &["revoke", dir.join(name).to_str().unwrap()]).await;

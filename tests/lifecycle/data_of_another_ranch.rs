@@ -9,7 +9,7 @@ use ranch_chaos::{Layout, Ranch};
 use serde_json::{Value, json};
 
 use crate::lifecycle::growing_ranch::GrowingRanch;
-use crate::lifecycle::join::{NewMachine, last_error};
+use crate::lifecycle::join::{NewMachine, last_error, plain};
 use crate::lifecycle::refusals::{cluster_state, matches};
 use crate::lifecycle::{LIMIT, TENANT, judge, load};
 use crate::support::{launch, start_and_wait};
@@ -23,11 +23,6 @@ const REFUSED_NODE_ERROR: &str = "the data directory is of one ranch, and the ma
 /// Message of the machines that it connects to, or that connect to it.
 const OTHER_NODES_ERROR: &str = "this node belongs to another ranch: check the addresses in \
                                  ranch.toml, or move the data directory of an earlier ranch away";
-
-/// Without TLS, because a certificate of another CA would be refused first.
-fn plain() -> Layout {
-    Layout { plain: true, ..Layout::default() }
-}
 
 /// Starts a ranch of `nodes` machines with one scroll.
 async fn launch_with_scroll(nodes: u32) -> (Ranch, String) {
@@ -51,6 +46,7 @@ async fn machines(ranch: &Ranch) -> Option<Value> {
 /// at once.
 #[tokio::test]
 async fn data_of_another_ranch_is_refused_and_neither_ranch_changes() {
+    // Without TLS, because a certificate of another CA would be refused first.
     let (mut growing, key) = GrowingRanch::launch(&plain(), 3).await;
     growing.wait_until_settled(&[1, 2, 3], 3).await;
     let before = cluster_state(&growing).await;

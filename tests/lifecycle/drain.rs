@@ -5,8 +5,8 @@ use std::time::Duration;
 use ranch_chaos::Layout;
 
 use crate::lifecycle::growing_ranch::{GrowingRanch, has_caught_up, leads};
-use crate::lifecycle::{LIMIT, TENANT, judge};
-use crate::support::{cli, full_load, refusal, stdout};
+use crate::lifecycle::{LIMIT, TENANT};
+use crate::support::{assert_refused, cli, full_load, judge_without_failures, refusal, stdout};
 
 /// R7: nodes are drained, restarted and undrained one after another, and no request fails.
 #[tokio::test]
@@ -29,8 +29,7 @@ async fn no_request_fails_during_a_rolling_restart_with_drains() {
         assert_eq!(stdout(&undrained), format!("{name} may lead again\n"));
     }
     growing.wait("all to lead again", |status| leads(status).len() == 3).await;
-    assert_eq!(running.failed(), 0, "no request failed");
-    judge(&growing.ranch, running).await;
+    judge_without_failures(&growing.ranch, running).await;
 }
 
 /// R1, R2, R3, R7: the leadership of a shard is transferred repeatedly under load, and no request
@@ -55,9 +54,7 @@ async fn no_request_fails_because_of_many_transfers() {
         }
     }
     assert!(refused < 15, "{refused} of 30 were refused");
-    running.progress(50, LIMIT).await.expect("requests succeed");
-    assert_eq!(running.failed(), 0, "no request failed");
-    judge(&growing.ranch, running).await;
+    judge_without_failures(&growing.ranch, running).await;
 }
 
 /// R26: of two concurrent drains, one is refused. So is a drain just after another node has died.
@@ -88,8 +85,7 @@ async fn a_restart_outlasts_a_brief_refusal() {
         assert_eq!(growing.post("nodes/1/undrain").await.status, 200);
     };
     let (output, ()) = tokio::join!(restart, undrain);
-    let message = refusal(&output);
-    assert!(message.contains("`false` ended"), "{message}");
+    assert_refused(&output, &["`false` ended"]);
 }
 
 /// A drain reports if no other node can lead.
@@ -102,9 +98,5 @@ async fn a_drain_reports_shards_that_it_cannot_transfer() {
     let refused = growing.post("shards/1/transfer?to=node2").await;
     assert_eq!(refused.status, 404, "{}", refused.text());
     let drained = cli(&growing.ranch, &key, ["node", "drain", "node1"]).await;
-    let message = refusal(&drained);
-    assert!(
-        message.contains("still leads 5 groups") && message.contains("ranch status"),
-        "{message}"
-    );
+    assert_refused(&drained, &["still leads 5 groups", "ranch status"]);
 }

@@ -10,7 +10,7 @@ use tokio::time::sleep;
 
 use crate::lifecycle::growing_ranch::{GrowingRanch, leads, loads, shards};
 use crate::lifecycle::{LIMIT, TENANT, judge, load, load_of_a_hundred};
-use crate::support::{cli, start_workload, stdout};
+use crate::support::{cli, judge_without_failures, start_workload, stdout};
 
 /// After this time, applied state is on disk (`flush_interval_ms`).
 const FLUSHED: Duration = Duration::from_secs(4);
@@ -70,9 +70,7 @@ async fn three_become_five_and_three_again_without_a_failed_request() {
         let manifest = fs::read_to_string(place).unwrap();
         assert!(manifest.contains("gone = ") && !manifest.contains("replica = "), "{manifest}");
     }
-    running.progress(50, LIMIT).await.expect("requests succeed");
-    assert_eq!(running.failed(), 0, "no request failed");
-    judge(&growing.ranch, running).await;
+    judge_without_failures(&growing.ranch, running).await;
 }
 
 /// R1, R6, R10: a machine that is down for long is replaced automatically, and gets its share again

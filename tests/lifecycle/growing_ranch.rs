@@ -87,6 +87,11 @@ impl GrowingRanch {
         found.unwrap_or_else(|error| panic!("{error}; last seen: {last:#}"))
     }
 
+    pub async fn wait_until_without_problems(&self) -> Value {
+        let is_healthy = |status: &Value| status["problems"].as_array().is_some_and(Vec::is_empty);
+        self.wait("no problem to be left", is_healthy).await
+    }
+
     /// Asserts that replicas did not move unnecessarily: none returned to a node that it had left,
     /// and replicas stayed on the `new` nodes, except for one on each that may have moved to a node
     /// that joined a moment later.

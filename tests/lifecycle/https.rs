@@ -3,43 +3,36 @@
 use std::fs;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
-use std::process::Stdio;
+use std::process::Output;
 
-use ranch_chaos::layout::free_ports;
+use ranch_chaos::process::Process;
 use ranch_chaos::wait::until;
 use ranch_chaos::{Layout, Ranch};
-use tokio::process::{Child, Command};
+use tokio::process::Command;
 
-use crate::lifecycle::LIMIT;
 use crate::lifecycle::growing_ranch::GrowingRanch;
-use crate::support::{binary, refusal, stdout};
+use crate::lifecycle::{LIMIT, tls};
+use crate::support::{
+    assert_contains, assert_refused, binary, extra_router, refusal, stdout, text, wait_until,
+};
 
 /// A second router, with HTTPS.
 struct HttpsRouter {
     addr: SocketAddr,
     /// Directory of its certificate and the CA's.
     certs: PathBuf,
-    _process: Child,
+    process: Process,
 }
 
 impl HttpsRouter {
     async fn start(ranch: &Ranch) -> Self {
         let certs = ranch.dir().join("https");
         create_certificates(ranch, &certs).await;
-        let addr = free_ports(1).unwrap()[0];
-        let log = fs::File::create(ranch.dir().join("https.log")).unwrap();
-        let process = Command::from(binary())
-            .args(["router", "--listen", &addr.to_string(), "--config"])
-            .arg(ranch.config())
-            .env("RANCH_ROUTER_TLS_CERT", certs.join("router.crt"))
-            .env("RANCH_ROUTER_TLS_KEY", certs.join("router.key"))
-            .stdin(Stdio::null())
-            .stdout(log.try_clone().unwrap())
-            .stderr(log)
-            .kill_on_drop(true)
-            .spawn()
-            .unwrap();
-        let router = Self { addr, certs, _process: process };
+        let (mut process, addr) = extra_router(ranch, &[]);
+        process.set_env("RANCH_ROUTER_TLS_CERT", certs.join("router.crt").to_str());
+        process.set_env("RANCH_ROUTER_TLS_KEY", certs.join("router.key").to_str());
+        process.start().unwrap();
+        let router = Self { addr, certs, process };
         let probe = async || router.curl(&["/health/ready"]).await.ok().map(drop);
         until("HTTPS", LIMIT, probe).await.unwrap();
         router
@@ -60,18 +53,11 @@ impl HttpsRouter {
         let mut command = Command::new("curl");
         command.args(["-sS", "--fail-with-body", "--max-time", "20", "--cacert", ca]);
         let output = command.args(flags).arg(url).output().await.expect("curl is installed");
-        let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
         if output.status.success() { Ok(text(&output.stdout)) } else { Err(text(&output.stderr)) }
     }
 
     /// Runs `ranch` with this router.
-    async fn ranch(
-        &self,
-        key: &str,
-        url: &str,
-        ca: Option<&str>,
-        args: &[&str],
-    ) -> std::process::Output {
+    async fn ranch(&self, key: &str, url: &str, ca: Option<&str>, args: &[&str]) -> Output {
         let mut command = Command::from(binary());
         command.args(args).env("RANCH_URL", url).env("RANCH_KEY", key);
         if let Some(ca) = ca {
@@ -83,14 +69,8 @@ impl HttpsRouter {
 
 /// Creates a separate CA and certificates for HTTPS.
 async fn create_certificates(ranch: &Ranch, dir: &Path) {
-    let made = Command::from(binary())
-        .args(["certs", "init", "--san", "ranch.example.org", "--dir"])
-        .arg(dir)
-        .arg("--config")
-        .arg(ranch.config())
-        .output()
-        .await
-        .unwrap();
+    let args = ["init", "--san", "ranch.example.org", "--dir", dir.to_str().unwrap()];
+    let made = tls::certs(ranch, &args).await;
     assert!(stdout(&made).contains("ca.crt"));
     assert!(String::from_utf8_lossy(&made.stderr).contains("ca.key"));
 }
@@ -128,8 +108,7 @@ async fn clients_use_https() {
     assert!(!system.unwrap().status.success(), "curl trusts a certificate of an unknown CA");
     let plain = format!("http://{}/health/live", router.addr);
     let output = Command::new("curl").args(["-sS", "-i", &plain]).output().await.unwrap();
-    let message = stdout(&output);
-    assert!(message.contains("400 Bad Request") && message.contains("use https://"), "{message}");
+    assert_contains(&stdout(&output), &["400 Bad Request", "use https://"]);
     commands(&router, &key).await;
 }
 
@@ -142,15 +121,11 @@ async fn commands(router: &HttpsRouter, key: &str) {
     let bench = ["bench", "--clients", "2", "--seconds", "1", "--keys", "20"];
     stdout(&router.ranch(key, &https, Some(&ca), &bench).await);
     let message = refusal(&router.ranch(key, &https, None, &read).await);
-    assert!(
-        message.contains("--ca") && message.contains("not issued by a trusted CA"),
-        "{message}"
-    );
+    assert_contains(&message, &["--ca", "not issued by a trusted CA"]);
     let message = refusal(&router.ranch(key, &https, Some("/nonexistent/ca.crt"), &read).await);
     assert!(message.contains("/nonexistent/ca.crt"), "{message}");
     let http = format!("http://{}", router.addr);
-    let message = refusal(&router.ranch(key, &http, None, &read).await);
-    assert!(message.contains("use https://"), "{message}");
+    assert_refused(&router.ranch(key, &http, None, &read).await, &["use https://"]);
 }
 
 #[tokio::test]
@@ -161,11 +136,10 @@ async fn an_https_certificate_is_replaced_under_load() {
     let bearer = format!("Authorization: Bearer {key}");
     let next = ranch.dir().join("https.next");
     create_certificates(ranch, &next).await;
-    let log = || fs::read_to_string(ranch.dir().join("https.log")).unwrap();
     // A new key without its certificate is not used, and is reported.
     fs::copy(next.join("router.key"), router.certs.join("router.key")).unwrap();
-    let probe = async || log().contains("does not belong to the certificate").then_some(());
-    until("the mismatch to be logged", LIMIT, probe).await.unwrap();
+    let probe = async || router.process.log().contains("does not belong to the certificate");
+    wait_until("the mismatch to be logged", probe).await;
     router.curl(&["-H", &bearer, "/api/v2/version"]).await.expect("the old certificate is in use");
     fs::copy(next.join("router.crt"), router.certs.join("router.crt")).unwrap();
     let new_ca = next.join("ca.crt").to_string_lossy().into_owned();

@@ -27,7 +27,7 @@ const NO_COMMON_PROTOCOL: &str = "speaks protocol 5 to 6 and this one 4, so they
                                   together: upgrade the older one";
 
 /// A layout without TLS, regardless of the environment; `join_with_tls` covers TLS.
-fn plain() -> Layout {
+pub fn plain() -> Layout {
     Layout { plain: true, ..Layout::default() }
 }
 

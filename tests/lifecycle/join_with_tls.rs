@@ -18,8 +18,8 @@ use crate::lifecycle::join::{NewMachine, join_and_restart, refused, stop, token}
 use crate::lifecycle::refusals::cluster_state;
 use crate::lifecycle::refused_certificates::{expire, node, security_of};
 use crate::lifecycle::tls::{certs, secure};
-use crate::lifecycle::{LIMIT, judge, load};
-use crate::support::{cli, path, refusal, stdout};
+use crate::lifecycle::{LIMIT, load};
+use crate::support::{assert_contains, cli, judge_without_failures, path, refusal, stdout};
 
 impl NewMachine {
     /// Directory of its certificates.
@@ -57,8 +57,7 @@ async fn machines_join_by_certificate_and_restart_with_stored_settings() {
     let token = &token(&growing, &key, &["--uses", "2"]).await;
     let dir = growing.ranch.certs().unwrap().to_owned();
     let issued = stdout(&certs(&growing.ranch, &["issue", "late", "--id", "7"]).await);
-    assert!(issued.contains("ranch://test/node/7"), "{issued}");
-    assert!(issued.contains("--name late --tls-dir DIR"), "{issued}");
+    assert_contains(&issued, &["ranch://test/node/7", "--name late --tls-dir DIR"]);
     let again = certs(&growing.ranch, &["issue", "later", "--id", "7"]).await;
     assert!(refusal(&again).contains("late.crt is for node 7 already"));
 
@@ -81,11 +80,8 @@ async fn machines_join_by_certificate_and_restart_with_stored_settings() {
     learned.unwrap_or_else(|error| panic!("{error}: {}", new_machine.joined_config("late")));
     stop(&mut late).await;
     late.start().unwrap();
-    growing
-        .wait("no problem to be left", |status| status["problems"] == serde_json::json!([]))
-        .await;
-    assert_eq!(running.failed(), 0, "no request failed");
-    judge(&growing.ranch, running).await;
+    growing.wait_until_without_problems().await;
+    judge_without_failures(&growing.ranch, running).await;
 }
 
 /// Creates a certificate for node 9 of another ranch, `other`, with the CA in `dir`.

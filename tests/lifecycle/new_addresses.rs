@@ -6,7 +6,8 @@ use ranch_chaos::Layout;
 use ranch_chaos::layout::free_ports;
 
 use crate::lifecycle::growing_ranch::{GrowingRanch, has_caught_up};
-use crate::lifecycle::{LIMIT, judge, load};
+use crate::lifecycle::{LIMIT, load};
+use crate::support::judge_without_failures;
 
 /// R7: a node that restarts with another address announces it, and the others use it, although
 /// their `ranch.toml` has the old one.
@@ -26,9 +27,7 @@ async fn a_node_announces_its_new_address() {
             status["nodes"][2]["addr"] == new.as_str() && has_caught_up(status)
         })
         .await;
-    running.progress(50, LIMIT).await.expect("requests succeed");
-    assert_eq!(running.failed(), 0, "no request failed");
-    judge(&growing.ranch, running).await;
+    judge_without_failures(&growing.ranch, running).await;
 }
 
 /// R10: all machines have new addresses, as after a move to another network, which `ranch.toml`

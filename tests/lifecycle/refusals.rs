@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use crate::lifecycle::growing_ranch::{GrowingRanch, shards};
 use crate::lifecycle::join::{NewMachine, last_error};
 use crate::lifecycle::{LIMIT, TENANT};
-use crate::support::{cli, refusal};
+use crate::support::{assert_refused, cli, refusal};
 
 /// State that a refused operation must not change, of a ranch of three machines: the list of
 /// machines and the placement of all replicas. Waits until all groups have a leader, because
@@ -41,11 +41,7 @@ async fn no_node_can_be_removed_if_too_few_would_remain() {
     growing.wait_until_settled(&[1, 2, 3], 3).await;
     let before = cluster_state(&growing).await;
     let refused = cli(&growing.ranch, &key, ["node", "remove", "node2"]).await;
-    let message = refusal(&refused);
-    assert!(
-        message.contains("2 nodes for 3 copies") && message.contains("add a machine first"),
-        "{message}"
-    );
+    assert_refused(&refused, &["2 nodes for 3 copies", "add a machine first"]);
     let unknown = cli(&growing.ranch, &key, ["node", "remove", "node9"]).await;
     assert!(refusal(&unknown).contains("no node \"node9\""));
     assert_eq!(cluster_state(&growing).await, before);

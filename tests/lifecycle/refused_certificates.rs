@@ -168,9 +168,7 @@ async fn machines_with_invalid_certificates_are_refused() {
     growing.ranch.node(3).unwrap().start().unwrap();
     growing.wait_until_settled(&[1, 2, 3], 3).await;
     assert_eq!(cluster_state(&growing).await, before);
-    growing
-        .wait("no problem to be left", |status| status["problems"] == serde_json::json!([]))
-        .await;
+    growing.wait_until_without_problems().await;
 }
 
 /// Creates a certificate of the ranch's CA that expired three days ago.
@@ -220,9 +218,7 @@ async fn the_status_names_certificates_that_expire_while_the_ranch_runs() {
         assert!(!status.contains(wrong), "{status}");
     }
     stdout(&certs(ranch, &["rotate"]).await);
-    growing
-        .wait("no problem to be left", |status| status["problems"] == serde_json::json!([]))
-        .await;
+    growing.wait_until_without_problems().await;
 }
 
 /// A removed machine exits with an explanation, and its certificate is refused, with its data or

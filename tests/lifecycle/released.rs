@@ -17,15 +17,12 @@ use std::fs;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::sync::Arc;
 
 use futures_util::future::try_join_all;
 use http::Method;
 use ranch_chaos::client::endpoint;
-use ranch_chaos::layout::free_ports;
-use ranch_chaos::process::{Process, Recipe};
+use ranch_chaos::process::Process;
 use ranch_chaos::ranch::ADMIN_KEY;
-use ranch_chaos::reaper::Reaper;
 use ranch_chaos::workload::RunningWorkload;
 use ranch_chaos::{Client, Cluster, Layout, Ranch, Response, Workload};
 use ranch_proto::versions::FORMATS;
@@ -37,7 +34,9 @@ use crate::lifecycle::versions::{OLD, OLD_FORMAT, VERSIONS};
 use crate::lifecycle::{LIMIT, judge};
 use crate::support;
 use crate::support::embedding_model::{Fault, Model};
-use crate::support::{BINARY, cli, path, refusal, start_and_wait, stdout, wait_for_status};
+use crate::support::{
+    BINARY, cli, extra_router, path, refusal, start_and_wait, stdout, wait_for_status,
+};
 
 /// Binary of a release, to create its data or to upgrade from it. Without it, this binary imitates
 /// the previous release.
@@ -500,17 +499,7 @@ async fn roll(ranch: &mut Ranch, release: Option<&Release>, loads: &[&RunningWor
 
 /// Starts a second stand-alone router, which runs a release. Returns it and its address.
 async fn start_router(ranch: &Ranch, release: &Release) -> (Process, SocketAddr) {
-    let addr = free_ports(1).unwrap()[0];
-    let args = ["router", "--listen", &addr.to_string(), "--config", path(ranch.config())];
-    let recipe = Recipe {
-        name: "old-router".to_owned(),
-        wrapper: Vec::new(),
-        program: BINARY.into(),
-        args: args.map(Into::into).to_vec(),
-        env: Vec::new(),
-        log: ranch.dir().join("old-router.log"),
-    };
-    let mut router = Process::new(recipe, Arc::new(Reaper::start().unwrap()));
+    let (mut router, addr) = extra_router(ranch, &[]);
     install(&mut router, Some(release));
     router.start().unwrap();
     wait_for_status(Client::new(addr, None), "/health/ready", 200, LIMIT).await;

@@ -9,26 +9,21 @@ use ranch_proto::GroupId;
 
 use crate::lifecycle::growing_ranch::GrowingRanch;
 use crate::lifecycle::versions::{OLD, VERSIONS};
-use crate::lifecycle::{LIMIT, TENANT, judge, load, load_of_a_hundred};
-use crate::support::{LOAD_RATE_PER_S, cli, ranch_with, refusal, start_workload, stdout};
+use crate::lifecycle::{LIMIT, TENANT, load, load_of_a_hundred};
+use crate::support::{
+    LOAD_RATE_PER_S, cli, judge_without_failures, parse_json, ranch_with, refusal, start_workload,
+    stdout,
+};
 
 const AT: &str = "1.1.1/1.1.1/1.1.1";
 
-async fn cluster(ranch: &Ranch) -> Cluster {
-    Cluster::ask(&mut ranch.client(Some(ADMIN_KEY))).await.unwrap()
-}
-
 async fn shard_of(ranch: &Ranch, tenant: &str) -> u32 {
-    cluster(ranch).await.tenants.iter().find(|known| known.id == tenant).unwrap().shard
+    ranch.cluster().await.unwrap().tenants.iter().find(|known| known.id == tenant).unwrap().shard
 }
 
 /// Runs a command whose arguments are separated by spaces, and returns its output.
 async fn run(ranch: &Ranch, command: &str) -> String {
     stdout(&cli(ranch, "", command.split(' ')).await)
-}
-
-async fn refused(ranch: &Ranch, command: &str) -> String {
-    refusal(&cli(ranch, "", command.split(' ')).await)
 }
 
 /// Moves a tenant to the next of the first four shards, and returns that shard.
@@ -74,10 +69,9 @@ async fn a_tenant_moves_through_all_shards_and_back_without_a_failed_request() {
         assert_eq!(take_job(&mut client).await, taken, "a retry gets what the batch has read");
         running.progress(20, LIMIT).await.expect("requests succeed");
     }
-    assert_eq!(running.failed(), 0, "no request failed");
-    judge(&ranch, running).await;
+    judge_without_failures(&ranch, running).await;
     let verified = run(&ranch, "verify-state").await;
-    assert!(cluster(&ranch).await.is_grown(), "{verified}");
+    assert!(ranch.cluster().await.unwrap().is_grown(), "{verified}");
 }
 
 /// R1, R2, R3, R7.
@@ -87,18 +81,17 @@ async fn added_shards_get_exactly_the_tenants_of_the_larger_ring() {
     let running = load_of_a_hundred(&ranch, 41).await;
     let ring = ShardRing::new((1..=6).map(GroupId));
     let assigned = |id: &str| ring.shard_for_new_tenant(id).0;
-    let before = cluster(&ranch).await.tenants;
+    let before = ranch.cluster().await.unwrap().tenants;
     let by_hand = &before.iter().find(|tenant| assigned(&tenant.id) > 4).unwrap().id;
     let pinned = move_on(&ranch, by_hand).await;
     run(&ranch, "cluster set --shards 6 --wait").await;
-    let after = cluster(&ranch).await;
+    let after = ranch.cluster().await.unwrap();
     assert_eq!(after.shards.len(), 6);
     for (old, new) in before.iter().zip(&after.tenants) {
         let ring_shard = if assigned(&old.id) > 4 { assigned(&old.id) } else { old.shard };
         assert_eq!(new.shard, if old.id == *by_hand { pinned } else { ring_shard }, "{}", old.id);
     }
-    assert_eq!(running.failed(), 0, "no request failed");
-    judge(&ranch, running).await;
+    judge_without_failures(&ranch, running).await;
 }
 
 #[tokio::test]
@@ -111,8 +104,7 @@ async fn choosing_the_number_of_shards_turns_auto_shards_off() {
         ("--shards 6 --wait --auto-shards on", true),
         ("--auto-shards off", false),
     ] {
-        let settings = run(&ranch, &format!("cluster set {flags} --json")).await;
-        let settings: serde_json::Value = serde_json::from_str(&settings).unwrap();
+        let settings = parse_json(&run(&ranch, &format!("cluster set {flags} --json")).await);
         assert_eq!(settings["auto_shards"], is_on, "{flags}");
     }
 }
@@ -126,8 +118,7 @@ async fn the_number_of_replicas_goes_up_and_down() {
         run(&growing.ranch, &format!("cluster set --replicas {count} --yes --wait")).await;
         growing.wait_until_settled(&[1, 2, 3, 4, 5], count).await;
     }
-    assert_eq!(running.failed(), 0, "no request failed");
-    judge(&growing.ranch, running).await;
+    judge_without_failures(&growing.ranch, running).await;
 }
 
 #[tokio::test]
@@ -144,16 +135,15 @@ async fn impossible_changes_are_refused_and_change_nothing() {
         ("cluster set --shards 8 --replicas 1", "deletes 2 of the 3 replicas"),
         ("cluster set --shards 8 --replicas 5", "5 replicas need as many nodes"),
     ] {
-        let said = refused(&ranch, command).await;
+        let said = refusal(&cli(&ranch, "", command.split(' ')).await);
         assert!(said.contains(reason), "{command}: {said}");
     }
     let target = "/api/v2/admin/tenants/will/move?shard=1";
     assert_eq!(ranch.client(Some(&key)).call(Method::POST, target).await.unwrap().status, 403);
-    let after = cluster(&ranch).await;
+    let after = ranch.cluster().await.unwrap();
     assert!(after.is_grown() && after.shards.len() == 4);
     assert_eq!(shard_of(&ranch, TENANT).await, shard);
-    let plan: serde_json::Value =
-        serde_json::from_str(&run(&ranch, "cluster plan --json").await).unwrap();
+    let plan = parse_json(&run(&ranch, "cluster plan --json").await);
     assert_eq!(plan["balance_tenants"], false, "{plan:#}");
 }
 
@@ -211,6 +201,5 @@ async fn moves_continue_through_a_rolling_upgrade() {
         run(&growing.ranch, &format!("tenant move will --shard {to}")).await;
     }
     growing.ranch.wait_cluster("the last move", LIMIT, Cluster::is_grown).await.unwrap();
-    assert_eq!(running.failed(), 0, "no request failed");
-    judge(&growing.ranch, running).await;
+    judge_without_failures(&growing.ranch, running).await;
 }

@@ -4,12 +4,11 @@
 use std::time::Duration;
 
 use ranch_chaos::ranch::ADMIN_KEY;
-use ranch_chaos::wait::until;
 use ranch_chaos::{Layout, Ranch};
 
 use crate::lifecycle::growing_ranch::GrowingRanch;
 use crate::lifecycle::{LIMIT, judge, load};
-use crate::support::{cli, refusal, stdout};
+use crate::support::{cli, refusal, stdout, wait_until};
 
 /// A layout with TLS.
 pub fn secure() -> Layout {
@@ -26,8 +25,7 @@ pub async fn certs(ranch: &Ranch, args: &[&str]) -> std::process::Output {
 /// Waits until all four processes have loaded new certificates `times` times.
 async fn wait_for_reloads(ranch: &Ranch, times: usize) {
     let what = format!("four processes to load new certificates {times} times");
-    let probe = async || (ranch.certificate_reloads() >= 4 * times).then_some(());
-    until(&what, LIMIT, probe).await.unwrap();
+    wait_until(&what, async || ranch.certificate_reloads() >= 4 * times).await;
 }
 
 /// R1, R2, R3, R7: replaces the certificates, and the CA in three steps, without a failed request.
@@ -57,8 +55,7 @@ async fn certificates_and_the_ca_are_changed_under_load() {
         running.progress(50, LIMIT).await.expect("requests succeed");
     }
     assert_eq!(running.failed(), 0, "no request failed");
-    let is_healthy = |status: &serde_json::Value| status["problems"] == serde_json::json!([]);
-    let status = growing.wait("no problem to be left", is_healthy).await;
+    let status = growing.wait_until_without_problems().await;
     let leader = status["shards"][0]["leader"].as_u64().unwrap() as u32;
     growing.ranch.node(leader).unwrap().kill().unwrap();
     running.progress(100, LIMIT).await.expect("the other two are a majority");

@@ -4,20 +4,21 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Output;
-use std::sync::Arc;
 use std::time::Duration;
 
 use ranch_chaos::layout::{Deployment, Layout};
-use ranch_chaos::process::{Process, Recipe};
+use ranch_chaos::process::Process;
 use ranch_chaos::ranch::ADMIN_KEY;
-use ranch_chaos::reaper::Reaper;
 use ranch_chaos::wait::until;
 use ranch_chaos::{Client, Workload, check};
 use serde_json::{Value, json};
 
 use crate::lifecycle::LIMIT;
 use crate::support::up::{ready, up};
-use crate::support::{BINARY, LOAD_RATE_PER_S, p999, refusal, stdout, wait_for_status};
+use crate::support::{
+    BINARY, LOAD_RATE_PER_S, assert_contains, assert_refused, p999, parse_json, refusal,
+    server_process, stdout, wait_for_status, wait_until,
+};
 
 /// Waits until all nodes take part. A ranch is ready as soon as a majority does.
 async fn wait_until_settled(router: std::net::SocketAddr) {
@@ -89,10 +90,9 @@ async fn an_upgrade_goes_through_all_processes_without_a_failed_request() {
     running.progress(50, LIMIT).await.expect("requests succeed before the upgrade");
     let binary = program.to_string_lossy().into_owned();
     let upgraded = stdout(&up.cli(&["upgrade", "--binary", &binary]).await);
-    for line in ["node1: restarting", "node3: runs version", "(3 of 3)", "a new one has taken over"]
-    {
-        assert!(upgraded.contains(line), "{upgraded}");
-    }
+    let lines =
+        ["node1: restarting", "node3: runs version", "(3 of 3)", "a new one has taken over"];
+    assert_contains(&upgraded, &lines);
     assert_eq!(RunningUp::running(&program), 4, "three nodes and the router: {upgraded}");
     running.progress(50, LIMIT).await.expect("requests succeed");
     assert_eq!(running.failed(), 0, "no request failed\n{upgraded}");
@@ -157,11 +157,8 @@ async fn an_impossible_upgrade_is_refused_or_stops_at_the_first_node() {
 
     let broken = script("broken", &print_versions(all, released));
     let stopped = up.cli(&["upgrade", "--binary", &broken, "--wait-s", "5"]).await;
-    let stopped = refusal(&stopped);
-    for words in ["node1 did not become healthy within 5 s", "0 of 3 nodes", "with the old binary"]
-    {
-        assert!(stopped.contains(words), "{stopped}");
-    }
+    let words = ["node1 did not become healthy within 5 s", "0 of 3 nodes", "with the old binary"];
+    assert_refused(&stopped, &words);
     let status = up.status().await.unwrap();
     let pids = |nodes: &Value| [nodes[1]["pid"].clone(), nodes[2]["pid"].clone()];
     assert_eq!(pids(&status["nodes"]), pids(&before), "the other nodes were restarted");
@@ -180,11 +177,7 @@ async fn ranch_up_does_not_restart_a_removed_node() {
     let mut up = RunningUp::start(&layout).await;
     stdout(&up.cli(&["node", "remove", "node4", "--wait"]).await);
     let words = "node4 has left the ranch and is not restarted";
-    let left = |times: usize| {
-        let up = &up;
-        async move || (up.up.log().matches(words).count() >= times).then_some(())
-    };
-    until("the node not to be restarted", LIMIT, left(1)).await.unwrap();
+    wait_until("the node not to be restarted", async || up.up.log().contains(words)).await;
     assert!(!up.up.log().contains("node4 exited"), "{}", up.up.log());
     assert!(up.up.stop(LIMIT).await.unwrap().success(), "{}", up.up.log());
     up.up.start().unwrap();
@@ -216,15 +209,8 @@ impl Services {
         let script = dir.join("restart.sh");
         fs::write(&script, text).unwrap();
         fs::write(dir.join("program"), BINARY).unwrap();
-        let recipe = Recipe {
-            wrapper: Vec::new(),
-            name: "router".to_owned(),
-            program: BINARY.into(),
-            args: vec!["router".into(), "--config".into(), config.into()],
-            env: Vec::new(),
-            log: dir.join("router.log"),
-        };
-        let router = Process::new(recipe, Arc::new(Reaper::start().unwrap()));
+        let args = ["router", "--config", config.to_str().unwrap()];
+        let router = server_process(&args, dir.join("router.log"));
         let mut services = Self { deployment, script, router };
         services.router.start().unwrap();
         for node in &services.deployment.nodes {
@@ -247,8 +233,7 @@ impl Services {
     /// A member of each node in the status.
     async fn of_nodes(&self, member: &str) -> Vec<Value> {
         let mut admin = Client::new(self.deployment.router, Some(ADMIN_KEY));
-        let answer = admin.get("/api/v2/admin/cluster").await.unwrap();
-        let status: Value = serde_json::from_slice(&answer.body).unwrap();
+        let status = admin.get("/api/v2/admin/cluster").await.unwrap().json();
         status["nodes"].as_array().unwrap().iter().map(|node| node[member].clone()).collect()
     }
 
@@ -308,20 +293,17 @@ async fn a_rolling_restart_stops_at_the_first_problem_and_continues_there() {
     let is_up = async || (services.of_nodes("state").await == ["up"; 3]).then_some(());
     until("all nodes to be up", LIMIT, is_up).await.unwrap();
     let (working, before) = (services.restart(), services.of_nodes("boot_id").await);
-    let failed = refusal(&restart(&["node1", "nod2"], &working).await);
-    assert!(failed.contains("no node nod2"), "{failed}");
+    assert_refused(&restart(&["node1", "nod2"], &working).await, &["no node nod2"]);
 
     let kill = format!("kill -9 $(cat {}/{{}}.pid)", services.deployment.dir.path().display());
     let failed = refusal(&restart(&["2", "node3", "--wait-s=1"], &kill).await);
     assert!(failed.contains("node2 did not become healthy within 1 s"), "{failed}");
     let is_down = async || (services.of_nodes("state").await == ["up", "down", "up"]).then_some(());
     until("only node2 to be down", LIMIT, is_down).await.unwrap();
-    let failed = refusal(&restart(&["node1"], &working).await);
-    assert!(failed.contains("no node was stopped"), "{failed}");
+    assert_refused(&restart(&["node1"], &working).await, &["no node was stopped"]);
     assert_eq!(services.of_nodes("boot_id").await[0], before[0]);
 
-    let report: Value =
-        serde_json::from_str(&stdout(&restart(&["--json"], &working).await)).unwrap();
+    let report = parse_json(&stdout(&restart(&["--json"], &working).await));
     assert_eq!(report, json!({"nodes": ["node2", "node1", "node3"]}));
     let after = services.of_nodes("boot_id").await;
     assert!(after.iter().all(|id| id.is_string() && !before.contains(id)), "{after:?}");

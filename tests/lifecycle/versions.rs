@@ -13,8 +13,9 @@ use ranch_proto::versions::{FORMATS, PROTOCOLS};
 use serde_json::Value;
 
 use crate::lifecycle::growing_ranch::{GrowingRanch, has_caught_up, shards};
-use crate::lifecycle::{LIMIT, TENANT, judge, load};
-use crate::support::{cli, stdout};
+use crate::lifecycle::join::last_error;
+use crate::lifecycle::{LIMIT, TENANT, load};
+use crate::support::{cli, judge_without_failures, metric_values, stdout, wait_until};
 
 /// Formats and protocols of the previous release.
 pub const OLD: &str = "7-8/4-4";
@@ -147,16 +148,14 @@ async fn versions_are_mixed_and_reverted_without_a_failed_request() {
     node.start().unwrap();
     let ended = node.wait_exit(LIMIT).await.expect("an old binary ends by itself");
     assert!(!ended.success());
-    let log = node.log();
-    let message = log.lines().rfind(|line| line.starts_with("ranch: ")).unwrap_or_default();
+    let message = last_error(node);
     assert!(message.contains(&format!("cluster version {}", FORMATS.max)), "{message}");
     assert!(message.contains(&format!("supports 1 to {OLD_FORMAT}")), "{message}");
     assert!(message.contains("run the version of the other nodes"), "{message}");
     node.set_env(VERSIONS, None);
     node.start().unwrap();
     growing.wait_until_settled(&[1, 2, 3], 3).await;
-    assert_eq!(running.failed(), 0, "no request failed");
-    judge(&growing.ranch, running).await;
+    judge_without_failures(&growing.ranch, running).await;
 }
 
 /// The seed of the environment, or the default.
@@ -165,14 +164,6 @@ fn seed(default: u64) -> u64 {
     let seed = given.unwrap_or(default);
     println!("seed {seed}");
     seed
-}
-
-/// Seconds since the only node has started.
-async fn uptime_s(growing: &GrowingRanch) -> f64 {
-    let mut admin = growing.ranch.client(Some(ranch_chaos::ranch::ADMIN_KEY));
-    let text = admin.get("/api/v2/metrics").await.unwrap().text();
-    let line = text.lines().find(|line| line.starts_with("ranch_uptime_seconds{")).unwrap();
-    line.rsplit_once(' ').unwrap().1.parse().unwrap()
 }
 
 /// With `hold_version`, only `ranch upgrade --finish` raises the cluster version.
@@ -208,8 +199,8 @@ async fn assert_held(hold: fn(&mut ranch_chaos::Ranch)) {
         .await;
     assert!(status["notes"].to_string().contains("--finish"), "{status:#}");
     // Longer than raising the version takes if nothing delays it.
-    let has_waited = async || (uptime_s(&growing).await > 8.0).then_some(());
-    until("8 s to pass", LIMIT, has_waited).await.unwrap();
+    let uptime_s = async || metric_values(&growing.ranch, "ranch_uptime_seconds{").await[0];
+    wait_until("8 s to pass", async || uptime_s().await > 8.0).await;
     assert_eq!(growing.status().await.unwrap()["cluster_version"], OLD_FORMAT);
 
     let finished = stdout(&cli(&growing.ranch, &key, ["upgrade", "--finish"]).await);
@@ -271,8 +262,7 @@ async fn a_node_without_a_common_protocol_exits_with_an_explanation() {
         node.set_env(VERSIONS, Some(&format!("1-{}/7-8", FORMATS.max)));
         node.start().unwrap();
         node.wait_exit(LIMIT).await.expect("it exits");
-        let log = node.log();
-        let message = log.lines().rfind(|line| line.starts_with("ranch: ")).unwrap_or_default();
+        let message = last_error(node);
         let protocols = format!("speaks protocol {PROTOCOLS} and this one 7 to 8");
         assert!(message.contains(&protocols), "{message}");
         assert!(message.contains("upgrade the older one"), "{message}");

@@ -6,7 +6,8 @@ use ranch_chaos::Layout;
 use serde_json::Value;
 
 use crate::lifecycle::growing_ranch::{GrowingRanch, loads, shards};
-use crate::lifecycle::{LIMIT, judge, load};
+use crate::lifecycle::load;
+use crate::support::judge_without_failures;
 
 const ZONES: u64 = 3;
 
@@ -36,9 +37,7 @@ async fn replicas_are_spread_over_zones_while_machines_join() {
     let loads = loads(&status);
     assert!(loads.iter().all(|(id, load)| *load == if *id == 4 { 8 } else { 4 }), "{loads:?}");
     assert!(shards(&status).iter().all(|shard| zones_of(shard) == ZONES as usize), "{status:#}");
-    running.progress(50, LIMIT).await.expect("requests succeed");
-    assert_eq!(running.failed(), 0, "no request failed");
-    judge(&growing.ranch, running).await;
+    judge_without_failures(&growing.ranch, running).await;
 }
 
 /// Number of zones with replicas of a shard. The zone of a machine depends on its id.

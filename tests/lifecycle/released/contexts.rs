@@ -8,11 +8,11 @@ use std::process::Stdio;
 use ranch_chaos::Ranch;
 use ranch_chaos::layout::free_ports;
 use ranch_chaos::ranch::ADMIN_KEY;
-use serde_json::{Value, json};
+use serde_json::json;
 use tokio::process::Command;
 
 use super::{Tenant, members, path, vault};
-use crate::support::stdout;
+use crate::support::{parse_json, stdout};
 
 /// The file name in both the release directory and the contexts directory.
 pub const FILE: &str = "contexts.json";
@@ -59,21 +59,17 @@ pub async fn add(ranch: &Ranch, tenant: &Tenant) {
     run(ranch, &[&["login", &https, "--key", &tenant.reader][..], &options].concat()).await;
     run(ranch, &["login", &url, "--key", ADMIN_KEY, "--name", "admin"]).await;
     run(ranch, &["login", &url, "--key", &tenant.key]).await;
-    let current = parse(&fs::read_to_string(file(ranch)).unwrap())["current"].take();
+    let current = parse_json(&fs::read_to_string(file(ranch)).unwrap())["current"].take();
     let routers = format!("http://{},{url}", free_ports(1).unwrap()[0]);
     run(ranch, &["login", &routers, "--key", &tenant.reader, "--name", SEVERAL]).await;
     run(ranch, &["context", "use", current.as_str().unwrap()]).await;
-}
-
-fn parse(text: &str) -> Value {
-    serde_json::from_str(text).unwrap()
 }
 
 /// Asserts that commands use the contexts of a release, and that a change loses none of them. The
 /// synced folder of the release must be in the directory of the ranch.
 pub async fn assert_usable(release: &Path, ranch: &Ranch) {
     let text = fs::read_to_string(release.join(FILE)).unwrap();
-    let released = parse(&text);
+    let released = parse_json(&text);
     let current = released["current"].as_str().unwrap();
     // Only the port of the router differs.
     let url = released["contexts"][current]["url"].as_str().unwrap();
@@ -81,7 +77,7 @@ pub async fn assert_usable(release: &Path, ranch: &Ranch) {
     fs::create_dir_all(directory(ranch)).unwrap();
     fs::write(file(ranch), &text).unwrap();
 
-    let whoami = parse(&run(ranch, &["whoami", "--json"]).await);
+    let whoami = parse_json(&run(ranch, &["whoami", "--json"]).await);
     let expected = json!({"tenant_id": "farm", "context": current});
     assert_eq!(members(&whoami, &["tenant_id", "context"]), expected);
     assert!(run(ranch, &["tenant", "list", "--context", "admin"]).await.contains("farm"));
@@ -92,8 +88,8 @@ pub async fn assert_usable(release: &Path, ranch: &Ranch) {
     }
 
     run(ranch, &["context", "use", "admin"]).await;
-    let changed = parse(&fs::read_to_string(file(ranch)).unwrap());
-    let before = &parse(&text)["contexts"];
+    let changed = parse_json(&fs::read_to_string(file(ranch)).unwrap());
+    let before = &parse_json(&text)["contexts"];
     assert!(super::includes(&changed["contexts"], before), "{changed} was {before}");
     // The current context has no access to the scrolls now.
     let folder = vault::folder(ranch);

@@ -3,14 +3,13 @@
 
 use http::Method;
 use ranch_chaos::client::resource;
-use ranch_chaos::wait::until;
 use ranch_chaos::{Client, Ranch};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::{Scroll, Tenant, admin, includes, members, succeeded};
 use crate::lifecycle::LIMIT;
-use crate::support::{cli, stdout};
+use crate::support::{cli, stdout, wait_until};
 
 /// The phext of the scrolls that this module writes.
 const PHEXT: &str = "office";
@@ -63,8 +62,8 @@ pub async fn add(ranch: &Ranch, tenant: &Tenant, scrolls: &[Scroll]) -> Features
         let target = format!("{}&ttl_s={ttl_s}", resource("write", PHEXT, place));
         succeeded(client.send(Method::PUT, &target, &[], place).await.unwrap());
     }
-    let is_gone = async || (client.read(PHEXT, EXPIRED).await.ok()?.status == 404).then_some(());
-    until("a scroll to expire", LIMIT, is_gone).await.unwrap();
+    let is_gone = async || client.read(PHEXT, EXPIRED).await.is_ok_and(|it| it.status == 404);
+    wait_until("a scroll to expire", is_gone).await;
     succeeded(client.write(PHEXT, DRAFT, "sow").await.unwrap());
     succeeded(client.insert(PHEXT, DRAFT, " and reap").await.unwrap());
     succeeded(client.write(PHEXT, DRAFT, "plough ".repeat(700)).await.unwrap());
@@ -148,8 +147,7 @@ impl Features {
 }
 
 async fn history(client: &mut Client, place: &str) -> Vec<Value> {
-    let page = succeeded(client.get(&resource("history", PHEXT, place)).await.unwrap());
-    let page: Value = serde_json::from_slice(&page.body).unwrap();
+    let page = succeeded(client.get(&resource("history", PHEXT, place)).await.unwrap()).json();
     page["results"].as_array().unwrap().clone()
 }
 

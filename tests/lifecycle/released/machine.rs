@@ -9,8 +9,7 @@ use std::sync::Arc;
 
 use futures_util::future::OptionFuture;
 use ranch_chaos::layout::free_ports;
-use ranch_chaos::process::{Process, Recipe};
-use ranch_chaos::reaper::Reaper;
+use ranch_chaos::process::Process;
 use ranch_chaos::wait::until;
 use ranch_config::address_book::{ADDRESSES_FILE, AddressBook};
 use serde::{Deserialize, Serialize};
@@ -21,7 +20,7 @@ use tokio::process::Command;
 use super::{pack, path, releases, unpack};
 use crate::failover::notifications::Webhook;
 use crate::lifecycle::LIMIT;
-use crate::support::{BINARY, stdout};
+use crate::support::{BINARY, parse_json, server_process, stdout};
 
 const ARCHIVE: &str = "machine.tar.gz";
 /// The text files that contain the directory or an address.
@@ -85,17 +84,11 @@ impl Site {
 
     /// Starts a machine's node and router.
     fn start(&self, name: &str) -> [Process; 2] {
-        let (home, reaper) = (self.dir.path().join(name), Arc::new(Reaper::start().unwrap()));
+        let config = self.file(name).join("ranch.toml");
         ["node", "router"].map(|role| {
-            let recipe = Recipe {
-                name: format!("{name}-{role}"),
-                wrapper: Vec::new(),
-                program: self.binary.clone(),
-                args: vec![role.into(), "--config".into(), home.join("ranch.toml").into()],
-                env: Vec::new(),
-                log: self.dir.path().join(format!("{name}-{role}.log")),
-            };
-            let mut process = Process::new(recipe, Arc::clone(&reaper));
+            let log = self.file(&format!("{name}-{role}.log"));
+            let mut process = server_process(&[role, "--config", path(&config)], log);
+            process.set_program(&self.binary);
             process.start().unwrap();
             process
         })
@@ -195,8 +188,7 @@ pub async fn add(binary: &str, into: &Path) -> Machine {
     site.run("laptop", "write hello.txt Hello").await;
 
     // The laptop misses both replacements, and the tablet misses the second one.
-    let replaced = site.run("ranch1", "certs replace-ca --json").await;
-    let replaced: Value = serde_json::from_str(&replaced).unwrap();
+    let replaced = parse_json(&site.run("ranch1", "certs replace-ca --json").await);
     let ca = format!("--ca-id {}", replaced["ca_id"].as_str().unwrap());
     site.run("tablet", &format!("login https://{} --key {key} {ca}", machine.listen)).await;
     site.run("ranch1", "certs replace-ca").await;

@@ -16,7 +16,7 @@ use super::{
 use crate::lifecycle::growing_ranch::GrowingRanch;
 use crate::lifecycle::{LIMIT, judge};
 use crate::support;
-use crate::support::{cli, stdout};
+use crate::support::{assert_contains, cli, stdout};
 
 const NEW_ADMIN_KEY: &str = "pmb-v1-0123456789abcdef0123456789abcdef";
 
@@ -110,19 +110,26 @@ async fn an_old_cluster_is_recovered_from_one_node() {
     assert_served(&growing, &contents).await;
 }
 
-/// R7, R12: the first upgraded node raises the version, and the upgrade can still be undone.
-#[tokio::test]
-#[ignore = "needs the binary of a release; run by tests/lifecycle/released/upgrade"]
-async fn the_previous_release_is_upgraded_from_a_version_that_it_held_back() {
+/// Starts a cluster of 0.6.0. The nodes `upgraded` run this binary. The nodes `old` and the router
+/// run the previous release.
+async fn start_beside_release(upgraded: &[u32], old: &[u32]) -> (GrowingRanch, Contents, Release) {
     let binary = std::env::var_os(RELEASED_BINARY).expect("the binary of the release");
     let release = Release::Binary(PathBuf::from(binary));
     let (mut growing, contents) = prepare("0.6.0");
-    for id in 1..=3 {
-        start(&mut growing.ranch, id, Some(&release));
+    for id in upgraded.iter().chain(old) {
+        start(&mut growing.ranch, *id, old.contains(id).then_some(&release));
     }
     install(growing.ranch.router(), Some(&release));
     growing.ranch.router().start().unwrap();
     growing.ranch.wait_ready().await.unwrap();
+    (growing, contents, release)
+}
+
+/// R7, R12: the first upgraded node raises the version, and the upgrade can still be undone.
+#[tokio::test]
+#[ignore = "needs the binary of a release; run by tests/lifecycle/released/upgrade"]
+async fn the_previous_release_is_upgraded_from_a_version_that_it_held_back() {
+    let (mut growing, contents, release) = start_beside_release(&[], &[1, 2, 3]).await;
     let key = growing.ranch.add_tenant("busy").await.unwrap();
     let running = support::load(&growing.ranch, "busy", &key, 94).await;
     roll(&mut growing.ranch, None, &[&running]).await;
@@ -137,14 +144,7 @@ async fn the_previous_release_is_upgraded_from_a_version_that_it_held_back() {
 #[tokio::test]
 #[ignore = "needs the binary of a release; run by tests/lifecycle/released/upgrade"]
 async fn the_previous_release_serves_its_version_while_a_node_is_missing() {
-    let binary = std::env::var_os(RELEASED_BINARY).expect("the binary of the release");
-    let release = Release::Binary(PathBuf::from(binary));
-    let (mut growing, contents) = prepare("0.6.0");
-    start(&mut growing.ranch, 1, None);
-    start(&mut growing.ranch, 2, Some(&release));
-    install(growing.ranch.router(), Some(&release));
-    growing.ranch.router().start().unwrap();
-    growing.ranch.wait_ready().await.unwrap();
+    let (mut growing, contents, release) = start_beside_release(&[1], &[2]).await;
     let key = growing.ranch.add_tenant("busy").await.unwrap();
     let running = support::load(&growing.ranch, "busy", &key, 91).await;
     let previous = growing.ranch.node(2).unwrap();
@@ -167,15 +167,7 @@ async fn the_previous_release_serves_its_version_while_a_node_is_missing() {
 #[tokio::test]
 #[ignore = "needs the binary of a release; run by tests/lifecycle/released/upgrade"]
 async fn the_previous_release_leaves_a_node_that_needs_a_snapshot_to_rise() {
-    let binary = std::env::var_os(RELEASED_BINARY).expect("the binary of the release");
-    let release = Release::Binary(PathBuf::from(binary));
-    let (mut growing, contents) = prepare("0.6.0");
-    for id in [1, 2] {
-        start(&mut growing.ranch, id, Some(&release));
-    }
-    install(growing.ranch.router(), Some(&release));
-    growing.ranch.router().start().unwrap();
-    growing.ranch.wait_ready().await.unwrap();
+    let (mut growing, contents, _) = start_beside_release(&[], &[1, 2]).await;
     // Enough entries for the meta group to purge its log.
     for weight in (0..600).map(|number| number % 2 + 1) {
         let change = json!({"weight": weight});
@@ -194,6 +186,5 @@ async fn the_previous_release_leaves_a_node_that_needs_a_snapshot_to_rise() {
     install(growing.ranch.router(), None);
     growing.ranch.router().start().unwrap();
     assert_served(&growing, &contents).await;
-    let log = growing.ranch.node(3).unwrap().log();
-    assert!(log.contains("installing a snapshot group=0 "), "{log}");
+    assert_contains(&growing.ranch.node(3).unwrap().log(), &["installing a snapshot group=0 "]);
 }

@@ -15,7 +15,7 @@ use tokio::process::Command;
 
 use super::{Tenant, contexts, path};
 use crate::lifecycle::LIMIT;
-use crate::support::{cli, stdout};
+use crate::support::{cli, save, stdout};
 
 /// The name of the synced folder, and of its phext.
 pub const NAME: &str = "vault";
@@ -71,9 +71,7 @@ pub fn configure(ranch: &mut Ranch, model: SocketAddr) {
 pub async fn add(ranch: &Ranch, tenant: &Tenant) -> Vault {
     let vault = Vault { key: tenant.key.clone() };
     for (name, contents) in files(false) {
-        let file = folder(ranch).join(name);
-        fs::create_dir_all(file.parent().unwrap()).unwrap();
-        fs::write(file, contents).unwrap();
+        save(&folder(ranch), name, contents);
     }
     let folder = folder(ranch);
     fs::write(folder.join(".ranchignore"), CONSENT).unwrap();
