@@ -25,8 +25,7 @@ fn any_leader_serves_an_absent_node_from_its_log() {
         write_large(ranch, &tenant, 24).await;
         for node in [follower, leader] {
             sleep(4 * BRIEFLY).await;
-            ranch.kill(node);
-            ranch.start(node).await;
+            ranch.restart(node).await;
         }
         sleep(5 * BRIEFLY).await;
         for node in [follower, leader] {

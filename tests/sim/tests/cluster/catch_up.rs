@@ -106,8 +106,7 @@ fn a_snapshot_waits_for_space_and_survives_interruptions() {
             match left_mib {
                 10 => ranch.cluster.reset_connections(leader.into(), follower.into()),
                 7 => {
-                    ranch.kill(follower);
-                    ranch.start(follower).await;
+                    ranch.restart(follower).await;
                 }
                 _ => ranch.kill(leader),
             }

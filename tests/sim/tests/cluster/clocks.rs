@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
-use ranch_chaos::Client;
 use ranch_platform::host;
 use ranch_proto::GroupId;
 use ranch_proto::schema::{KeyRecord, Role, meta_command::Action};
 use ranch_sim::cluster::{Host, node_config};
 use tokio::time::sleep;
 
+use crate::metadata_pages::status;
 use crate::ranch::{BRIEFLY, NODES, Ranch, embed_routers, findings, simulate_with, wait_until};
 
 const DAY_MS: i64 = 86_400_000;
@@ -32,12 +32,8 @@ async fn add_keys(ranch: &Ranch) {
 }
 
 async fn assert_keys_are_judged_rightly(router: Host) {
-    let status = async |key| {
-        let mut client = Client::new(router.http_addr(), Some(key));
-        client.get("/api/v2/identity").await.map_or(0, |it| it.status)
-    };
-    wait_until("the valid key works", async || status("valid").await == 200).await;
-    assert_eq!(status("expired").await, 401, "{router}");
+    wait_until("the valid key works", async || status(router, "valid").await == 200).await;
+    assert_eq!(status(router, "expired").await, 401, "{router}");
 }
 
 #[test]
@@ -56,8 +52,7 @@ fn a_leader_and_a_router_with_wrong_clocks_use_the_time_of_the_majority() {
             let stamp_ms = ranch.status(node, tenant.group).await.last_write_ms;
             let error_ms = stamp_ms.abs_diff(host::unix_time().as_millis() as u64);
             assert!(error_ms < 2_000, "the leader has used its own clock");
-            ranch.kill(node);
-            ranch.start(node).await;
+            ranch.restart(node).await;
             for router in hosts {
                 assert_keys_are_judged_rightly(router).await;
             }

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use http::Method;
 use ranch_proto::schema::{PutTenant, TenantRecord, meta_command::Action};
-use ranch_sim::cluster::{Host, Path};
-use serde_json::{Value, json};
+use ranch_sim::cluster::Host;
+use serde_json::json;
 use tokio::time::sleep;
 
 use crate::ranch::{BRIEFLY, NODES, others_than};
@@ -17,15 +17,12 @@ fn an_idle_router_does_not_report_distant_nodes_as_down() {
     const ROUND_TRIP: Duration = Duration::from_millis(300);
 
     simulate_sites(ROUND_TRIP, async |ranch| {
-        let path = Path { delay: ROUND_TRIP / 2, ..Path::default() };
         for node in NODES {
-            ranch.cluster.set_path(Host::Router(1), node.into(), path);
-            ranch.cluster.set_path(node.into(), Host::Router(1), path);
+            ranch.set_round_trip(Host::Router(1), node, ROUND_TRIP);
         }
         let mut admin = ranch.start_router().await;
         sleep(BRIEFLY).await;
-        let cluster = admin.get("/api/v2/admin/cluster").await.unwrap();
-        let cluster: Value = serde_json::from_slice(&cluster.body).unwrap();
+        let cluster = admin.get("/api/v2/admin/cluster").await.unwrap().json();
         let nodes = cluster["nodes"].as_array().unwrap();
         assert_eq!(nodes.iter().map(|node| &node["state"]).collect::<Vec<_>>(), ["up"; 3]);
     });
@@ -51,7 +48,7 @@ fn the_commands_of_a_batch_overlap_also_with_a_quota() {
         let batch = json!({ "atomic": false, "ops": (0..OPS).map(write).collect::<Vec<_>>() });
         let sent = client.send(Method::POST, "/api/v2/batch?p=notes", &[], batch.to_string());
         let (count, response) = round_trips(ROUND_TRIP, sent).await;
-        let response: Value = serde_json::from_slice(&response.unwrap().body).unwrap();
+        let response = response.unwrap().json();
         let results = response["results"].as_array().unwrap();
         assert_eq!(results.iter().filter(|result| result["status"] == 200).count(), OPS);
         assert!(count < 12.0, "the batch took {count} round trips");

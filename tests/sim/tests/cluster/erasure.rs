@@ -55,8 +55,7 @@ fn purged_texts_are_erased_on_idle_and_restarted_nodes() {
         ranch.kill(NODES[2]);
         ranch.propose(Action::PurgeTenant(purged.id)).await;
         wait_for_secret(NODES[0], "log", false).await;
-        ranch.kill(NODES[1]);
-        ranch.start(NODES[1]).await;
+        ranch.restart(NODES[1]).await;
         ranch.start(NODES[2]).await;
         for node in NODES {
             wait_for_secret(node, ".", false).await;

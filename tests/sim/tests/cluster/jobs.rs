@@ -58,8 +58,7 @@ fn delete_notes(tenant: &Tenant, limit: u32) -> Request {
 async fn restart_with_limit(ranch: &Ranch, limit: Limit, value: u64) {
     ranch.cluster.set_limit(limit, value);
     for node in NODES {
-        ranch.kill(node);
-        ranch.start(node).await;
+        ranch.restart(node).await;
     }
 }
 
@@ -106,8 +105,7 @@ fn the_steps_of_a_distant_leader_overlap() {
 fn an_operation_outlives_its_client_its_leader_and_its_shard() {
     simulate(async |ranch| {
         let (tenant, leader) = begin_slow_deletion(ranch).await;
-        ranch.kill(leader);
-        ranch.start(leader).await;
+        ranch.restart(leader).await;
         let tenant = move_tenant(ranch, leader, &tenant, GroupId(2)).await;
         assert_eq!(progress(ranch, &tenant).await.0, State::Changing, "it has ended too early");
         ranch.set_fsync_ms(1);

@@ -31,8 +31,7 @@ fn a_leader_with_a_fault_is_replaced_before_its_process_ends() {
             timeout(Duration::from_secs(5), ranch.wait_for_leader(&others, tenant.group));
         let next = replaced.await.expect("others take over");
         ranch.ask(next, tenant.append("second;")).await.expect("two are enough");
-        ranch.kill(leader);
-        ranch.start(leader).await;
+        ranch.restart(leader).await;
         assert_eq!(ranch.converged_text(&tenant).await, "first;second;");
     });
 }

@@ -7,7 +7,7 @@ use ranch_chaos::Client;
 use ranch_proto::GroupId;
 use ranch_proto::limit::Limit;
 use ranch_proto::schema::{
-    KeyRecord, PutTenant, RemoveKey, Role, TenantRecord, meta_command::Action, request::Body,
+    KeyRecord, PutTenant, RemoveKey, Role, TenantRecord, meta_command::Action,
 };
 use ranch_sim::cluster::{Host, base_config, node_config};
 use tokio::time::{Instant, sleep};
@@ -59,7 +59,7 @@ async fn revoke_keys(ranch: &Ranch) {
     }
 }
 
-async fn status(router: Host, key: &str) -> u16 {
+pub async fn status(router: Host, key: &str) -> u16 {
     let mut client = Client::new(router.http_addr(), Some(key));
     client.get("/api/v2/identity").await.map_or(0, |it| it.status)
 }
@@ -165,8 +165,7 @@ fn a_router_accepts_no_key_while_a_backlog_of_changes_arrives() {
         // Now the nodes remember enough changes.
         ranch.cluster.set_limit(Limit::DirectoryChanges, 1_000);
         for node in NODES {
-            ranch.kill(node);
-            ranch.start(node).await;
+            ranch.restart(node).await;
             ranch.wait_until_converged().await;
         }
         wait_until_served(ROUTER).await;
@@ -210,19 +209,12 @@ fn a_router_whose_links_work_but_whose_watch_fails_accepts_no_key() {
     });
 }
 
-fn lose_meta_leader(ranch: &Ranch) {
-    ranch.cluster.lose_requests(|_, _, request| {
-        let is_raft = matches!(request.body, Some(Body::Append(_) | Body::Vote(_)));
-        is_raft && request.group == GroupId::META.0
-    });
-}
-
 #[test]
 fn tenants_are_served_while_the_meta_group_has_no_leader() {
     simulate_with_many_keys(async |ranch| {
         let leader = ranch.wait_for_leader(&NODES, GroupId::META).await;
         ranch.start_router().await;
-        lose_meta_leader(ranch);
+        ranch.lose_meta_leader();
         ranch.kill(leader);
         let end = Instant::now() + Duration::from_secs(30);
         while Instant::now() < end {

@@ -8,7 +8,7 @@ use ranch_chaos::wait::until;
 use ranch_chaos::{Client, Cluster as Status};
 use ranch_platform::ticker;
 use ranch_proto::{Directory, GroupId, NodeId};
-use ranch_sim::cluster::{ADMIN_KEY, Host, Path};
+use ranch_sim::cluster::{ADMIN_KEY, Host};
 use serde_json::{Value, json};
 use tokio::time::sleep;
 
@@ -43,10 +43,9 @@ fn leaders_follow_their_clients_after_a_minute() {
         for group in (1..=3).map(GroupId) {
             keys.push(ranch.add_key(&ranch.add_tenant("will", group, "x").await.id).await);
         }
-        let (router, path) = (Host::Router(1), Path { delay: ROUND_TRIP / 2, ..Path::default() });
+        let router = Host::Router(1);
         for node in others_than(before[0]) {
-            ranch.cluster.set_path(router, node.into(), path);
-            ranch.cluster.set_path(node.into(), router, path);
+            ranch.set_round_trip(router, node, ROUND_TRIP);
         }
         ranch.start_router().await;
         let behind_router = Client::new(router.http_addr(), Some(&keys[1]));

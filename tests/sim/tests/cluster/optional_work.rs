@@ -201,9 +201,7 @@ fn a_drain_finishes_under_load_although_all_disks_are_slow() {
     simulate(async |ranch| {
         let (tenant, leader) = ranch.first_tenant().await;
         let fsync = Duration::from_millis(200);
-        for node in NODES {
-            ranch.cluster.set_fsync_time(node.into(), fsync..=fsync);
-        }
+        ranch.set_fsync_ms(fsync.as_millis() as u64);
         let write = async |client: u32| {
             loop {
                 sleep(fsync * client / 8).await;

@@ -62,8 +62,7 @@ pub async fn create(admin: &mut Client, path: &str, body: Value) -> Value {
 
 /// The messages of the status for one check.
 pub async fn findings(admin: &mut Client, code: &str) -> Vec<String> {
-    let response = admin.get("/api/v2/admin/cluster").await.unwrap();
-    let cluster: Value = serde_json::from_slice(&response.body).unwrap();
+    let cluster = admin.get("/api/v2/admin/cluster").await.unwrap().json();
     let found = cluster["checks"].as_array().unwrap().iter().filter(|it| it["code"] == code);
     found.map(|it| it["message"].as_str().unwrap().to_owned()).collect()
 }
@@ -110,6 +109,12 @@ impl Ranch {
         self.cluster.kill(node.into());
     }
 
+    /// Kills a node and starts it again.
+    pub async fn restart(&self, node: NodeId) {
+        self.kill(node);
+        self.start(node).await;
+    }
+
     /// The nodes of the configuration, which are [`NODES`] unless a test has added others.
     pub fn nodes(&self) -> Vec<NodeId> {
         self.config.nodes.iter().map(|node| NodeId(node.id)).collect()
@@ -132,6 +137,14 @@ impl Ranch {
             let is_raft =
                 matches!(request.body, Some(Body::Append(_) | Body::Vote(_) | Body::Transfer(_)));
             is_raft && request.group == group.0 && [from, to].contains(&node.into())
+        });
+    }
+
+    /// Loses all entries and votes of the meta group, which then has no leader.
+    pub fn lose_meta_leader(&self) {
+        self.cluster.lose_requests(|_, _, request| {
+            let is_raft = matches!(request.body, Some(Body::Append(_) | Body::Vote(_)));
+            is_raft && request.group == GroupId::META.0
         });
     }
 

@@ -13,7 +13,7 @@ use ranch_proto::schema::{
 };
 use ranch_proto::shards::LeaderTable;
 use ranch_proto::{GroupId, NodeId, ReplicaId, ShardError, Shards as _};
-use ranch_sim::cluster::{Host, Path, node_config};
+use ranch_sim::cluster::{Host, node_config};
 use tokio::time::sleep;
 
 use crate::ranch::{
@@ -298,10 +298,9 @@ fn a_forwarded_read_is_as_new_as_an_earlier_stale_read() {
 
 /// Reads through all nodes, and through a router at a site of its own.
 async fn reads_take_one_round_trip(ranch: &Ranch) {
-    let (router, path) = (Host::Router(1), Path { delay: ROUND_TRIP / 2, ..Path::default() });
+    let router = Host::Router(1);
     for node in ranch.nodes() {
-        ranch.cluster.set_path(router, node.into(), path);
-        ranch.cluster.set_path(node.into(), router, path);
+        ranch.set_round_trip(router, node, ROUND_TRIP);
     }
     let tenant = ranch.add_tenant("will", GroupId(1), "first;").await;
     let key = ranch.add_key(&tenant.id).await;

@@ -133,8 +133,7 @@ fn entries_that_only_the_survivor_has_delete_no_rows() {
         let expected = ["not purged", "of the second attempt"];
         assert_eq!(texts_set_aside(ranch).await, expected, "scrolls are gone");
 
-        ranch.kill(SURVIVOR);
-        ranch.start(SURVIVOR).await;
+        ranch.restart(SURVIVOR).await;
         assert_eq!(texts_set_aside(ranch).await, expected);
         let folder = ranch.cluster.data_dir(SURVIVOR.into()).join("set-aside");
         std::fs::remove_dir_all(folder).unwrap();

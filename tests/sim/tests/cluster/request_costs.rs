@@ -6,14 +6,13 @@ use std::alloc::System;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use http::Method;
 use ranch_chaos::Client;
 use ranch_config::Config;
 use ranch_sim::cluster::Host;
 use ranch_sim::counters::{COUNTING_ALLOCATOR, Counter, StatsAlloc};
-use serde_json::{Value, json};
+use serde_json::json;
 
-use crate::ranch::{NODES, Ranch, simulate_with};
+use crate::ranch::{NODES, Ranch, create, simulate_with};
 use crate::recorded::{Guard, Table};
 
 #[global_allocator]
@@ -83,9 +82,8 @@ async fn send_requests(clients: &mut [Client], requests: usize, writes: bool) {
 async fn add_tenants(admin: &mut Client) -> Vec<String> {
     let mut keys = Vec::new();
     for number in 0..TENANTS {
-        let tenant = json!({ "tenant_id": format!("tenant-{number}") }).to_string();
-        let added = admin.send(Method::POST, "/api/v2/admin/tenants/add", &[], tenant).await;
-        let added: Value = serde_json::from_slice(&added.unwrap().body).unwrap();
+        let tenant = json!({ "tenant_id": format!("tenant-{number}") });
+        let added = create(admin, "tenants/add", tenant).await;
         keys.push(added["api_key"].as_str().unwrap().to_owned());
     }
     keys

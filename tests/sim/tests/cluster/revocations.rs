@@ -147,10 +147,7 @@ fn a_revocation_holds_on_a_node_that_only_its_peers_can_tell() {
         ranch.kill(behind);
         end_credentials(ranch).await;
         // The meta group has no leader from now on, although its nodes reach each other.
-        ranch.cluster.lose_requests(|_, _, request| {
-            let is_raft = matches!(request.body, Some(Body::Append(_) | Body::Vote(_)));
-            is_raft && request.group == GroupId::META.0
-        });
+        ranch.lose_meta_leader();
         ranch.start(behind).await;
         assert_only_valid_keys_work(behind.into()).await;
         assert!(ranch.directory(behind).find_key("revoked").is_some(), "it is not applied");

@@ -7,7 +7,6 @@ use ranch_chaos::Client;
 use ranch_config::Config;
 use ranch_proto::NodeId;
 use ranch_sim::cluster::{ADMIN_KEY, Host, Path, base_config, node_config};
-use serde_json::Value;
 
 use crate::ranch::{NODES, Ranch, wait_until};
 
@@ -48,10 +47,10 @@ pub async fn round_trips<T>(round_trip: Duration, work: impl Future<Output = T>)
 }
 
 impl Ranch {
-    pub fn set_round_trip(&self, one: NodeId, other: NodeId, round_trip: Duration) {
-        let path = Path { delay: round_trip / 2, ..Path::default() };
-        self.cluster.set_path(one.into(), other.into(), path);
-        self.cluster.set_path(other.into(), one.into(), path);
+    pub fn set_round_trip(&self, one: impl Into<Host>, other: NodeId, round_trip: Duration) {
+        let (one, path) = (one.into(), Path { delay: round_trip / 2, ..Path::default() });
+        self.cluster.set_path(one, other.into(), path);
+        self.cluster.set_path(other.into(), one, path);
     }
 
     pub fn set_all_round_trips(&self, round_trip: Duration) {
@@ -67,7 +66,7 @@ impl Ranch {
         let target = format!("/api/v2/admin/tenants/{tenant}/keys");
         let mut admin = client_at(self.running()[0], ADMIN_KEY);
         let added = admin.send(Method::POST, &target, &[], r#"{"role":"rw"}"#).await.unwrap();
-        let added: Value = serde_json::from_slice(&added.body).unwrap();
+        let added = added.json();
         let key = added["api_key"].as_str().unwrap_or_else(|| panic!("{added}"));
         for node in self.running() {
             let mut client = client_at(node, key);

@@ -24,8 +24,7 @@ fn the_next_leader_continues_a_comparison_during_writes() {
         let preferred = ranch.wait_for_leader(&NODES, GroupId(1)).await;
         ranch.cluster.set_limit(Limit::VerifiedBytes, 300_000);
         for node in NODES {
-            ranch.kill(node);
-            ranch.start(node).await;
+            ranch.restart(node).await;
         }
         ranch.wait_for_leader(&[preferred], GroupId(1)).await;
         let (tenant, leader) = ranch.first_tenant().await;
