@@ -315,8 +315,8 @@ mod tests {
             };
             let (groups, expects_stop) = (vec![group(0), group(1)], state.ends_with("drained"));
             let starting = state == "starting";
-            let status = NodeStatusReply { groups, expects_stop, starting, ..<_>::default() };
-            statuses.insert(NodeId(id), status);
+            let reply = NodeStatusReply { groups, expects_stop, starting, ..<_>::default() };
+            statuses.insert(NodeId(id), reply);
             statuses.retain(|node, _| node.0 != id || state != "down");
         }
         for entity in entities {
