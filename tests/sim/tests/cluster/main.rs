@@ -15,6 +15,7 @@ mod costs;
 mod cpu_limits;
 mod distant_routers;
 mod distant_writes;
+mod endurance;
 mod erasure;
 mod freshness;
 mod full_disks;
