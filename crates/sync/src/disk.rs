@@ -187,12 +187,12 @@ impl Disk {
     }
 
     /// The folder whose rules apply to an import from this one: the innermost that is or was
-    /// synced, or else the outermost with an ignore file. The path must have no links.
+    /// synced, or else this one if it has an ignore file. The path must have no links.
     pub(crate) fn ruling_folder(folder: &Path) -> Option<&Path> {
         let has_spare = |it: &Path| Self::inspect(it).is_ok_and(|disk| disk.open_spare().is_ok());
         let synced = folder.ancestors().find(|it| is_synced(it));
         let synced = synced.or_else(|| folder.ancestors().find(|it| has_spare(it)));
-        synced.or_else(|| folder.ancestors().filter(|it| it.join(IGNORE_FILE).exists()).last())
+        synced.or_else(|| folder.join(IGNORE_FILE).exists().then_some(folder))
     }
 
     /// The absolute path of the folder, without links.

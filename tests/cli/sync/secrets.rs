@@ -122,9 +122,12 @@ async fn an_import_leaves_out_ignored_files_only_if_they_look_sensitive() {
     save(&setup.a, ".ranchignore", rules.collect::<Vec<_>>().join("\n"));
     setup.notices("ranch import . --at x/").await;
     assert_eq!(setup.paths().await.len(), 4);
-    setup.notices("echo > .ranchignore; echo '!credentials.json' > d/.ranchignore").await;
-    setup.notices("ranch import d --at y/").await;
-    assert_eq!(setup.paths().await.len(), 5, "an inner rule has released a secret");
+    setup.notices("ranch import d --at u/; echo '[a' > .ranchignore; ranch import d --at v/").await;
+    assert_eq!(setup.paths().await.len(), 6, "the rules of an unsynced parent have applied");
+    setup.notices("rm sum; echo > .ranchignore; ranch sync . s/").await;
+    setup.notices("echo '!credentials.json' > d/.ranchignore; ranch import d --at y/").await;
+    let paths = setup.paths().await;
+    assert!(!paths.iter().any(|it| it == "y/credentials.json"), "an inner rule has released it");
 }
 
 #[tokio::test]
