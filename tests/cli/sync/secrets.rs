@@ -186,6 +186,11 @@ async fn a_sync_and_an_import_follow_the_repository_and_say_why() {
         assert!(printed.contains(answer), "{printed}");
     }
     assert!(refusal(&setup.shell("ranch sync docs --why ../.gitignore").await).contains("not in"));
+    save(a, "docs/d/diary.md", "private");
+    // Like `git clean -x`, this leaves only the spare journal in the repository.
+    setup.notices("cd docs; echo diary.md > .ranchignore; ranch sync .; rm -r .ranch*").await;
+    let message = refusal(&setup.shell("ranch import docs/d --at j/").await);
+    assert!(message.contains("diary.md: it was left out earlier"), "{message}");
 }
 
 #[tokio::test]
