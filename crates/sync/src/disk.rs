@@ -189,10 +189,14 @@ impl Disk {
     /// The folder whose rules apply to an import from this one: the innermost that is or was
     /// synced, or else this one if it has an ignore file. The path must have no links.
     pub(crate) fn ruling_folder(folder: &Path) -> Option<&Path> {
-        let has_spare = |it: &Path| Self::inspect(it).is_ok_and(|disk| disk.open_spare().is_ok());
         let synced = folder.ancestors().find(|it| is_synced(it));
-        let synced = synced.or_else(|| folder.ancestors().find(|it| has_spare(it)));
+        let synced = synced.or_else(|| folder.ancestors().find(|it| Self::was_synced(it)));
         synced.or_else(|| folder.join(IGNORE_FILE).exists().then_some(folder))
+    }
+
+    /// Whether a sync has left its state or its spare journal for this folder.
+    pub(crate) fn was_synced(folder: &Path) -> bool {
+        is_synced(folder) || Self::inspect(folder).is_ok_and(|disk| disk.open_spare().is_ok())
     }
 
     /// The absolute path of the folder, without links.

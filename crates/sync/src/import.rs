@@ -1,5 +1,6 @@
 //! The [privacy decision](crate::privacy) for an import, which leaves out only private files.
 
+use std::collections::BTreeSet;
 use std::fs::Metadata;
 use std::path::Path;
 
@@ -21,6 +22,8 @@ pub struct ImportRules {
     way: String,
     /// That folder as messages name it; empty if it is the imported one.
     place: String,
+    /// The rules of each synced folder further in, with its path from that folder and a `/`.
+    inner: Vec<(String, Self)>,
 }
 
 impl ImportRules {
@@ -34,6 +37,25 @@ impl ImportRules {
             way.push('/');
             place = top.join("").display().to_string();
         }
+        let paths: Vec<_> = paths.iter().map(|path| format!("{way}{path}")).collect();
+        let mut rules = Self::load(top, way, place, paths.iter().map(String::as_str))?;
+        let folders: BTreeSet<_> = paths.iter().flat_map(|path| names::folders_of(path)).collect();
+        for name in folders.into_iter().filter(|it| Disk::was_synced(&top.join(it))) {
+            let (prefix, synced) = (format!("{name}/"), top.join(name).join(""));
+            let own = paths.iter().filter_map(|path| path.strip_prefix(prefix.as_str()));
+            let inner = Self::load(&synced, String::new(), synced.display().to_string(), own)?;
+            rules.inner.push((prefix, inner));
+        }
+        Ok(rules)
+    }
+
+    /// Reads one folder's rules for paths that begin there.
+    fn load<'a>(
+        top: &Path,
+        way: String,
+        place: String,
+        paths: impl Iterator<Item = &'a str>,
+    ) -> Result<Self, SyncError> {
         let mut disk = Disk::inspect(top)?;
         let State { memory, trees, .. } = State::load(&mut disk)?;
         let mut protection = Protection::new(&mut disk, memory, false)?;
@@ -44,10 +66,10 @@ impl ImportRules {
         }
         protection.privacy.git.load(&disk, &way);
         for path in paths {
-            protection.privacy.git.load(&disk, &format!("{way}{path}"));
+            protection.privacy.git.load(&disk, path);
         }
         protection.privacy.remember_inner_rules(&disk);
-        Ok(Self { privacy: protection.privacy, way, place })
+        Ok(Self { privacy: protection.privacy, way, place, inner: Vec::new() })
     }
 
     /// Why a file that is imported by itself is left out, if a folder around it has rules.
@@ -66,6 +88,12 @@ impl ImportRules {
     /// built-in names, but not what the owner has listed.
     pub fn objection(&self, name: &str, file: &Metadata, allows_secrets: bool) -> Option<String> {
         let path = &format!("{}{name}", self.way);
+        let further_in = self.inner.iter().find_map(|(prefix, rules)| {
+            rules.objection(path.strip_prefix(prefix.as_str())?, file, allows_secrets)
+        });
+        if further_in.is_some() {
+            return further_in;
+        }
         let stat = disk::stat(file, false);
         let earlier = self.privacy.memory.kind_of(path, stat.id, false);
         let facts = Facts { is_owner_only: stat.is_owner_only, earlier, ..Facts::default() };

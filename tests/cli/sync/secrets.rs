@@ -191,6 +191,8 @@ async fn a_sync_and_an_import_follow_the_repository_and_say_why() {
     setup.notices("cd docs; echo diary.md > .ranchignore; ranch sync .; rm -r .ranch*").await;
     let message = refusal(&setup.shell("ranch import docs/d --at j/").await);
     assert!(message.contains("diary.md: it was left out earlier"), "{message}");
+    let around = setup.notices("ranch import . --at k/").await;
+    assert!(around.contains("diary.md: it was left out earlier"), "{around}");
 }
 
 #[tokio::test]
