@@ -8,10 +8,13 @@ use futures_util::future::join_all;
 use ranch_chaos::Ranch;
 use ranch_chaos::wait::until;
 use rustix::process::{Pid, Signal, kill_process, kill_process_group};
-use tokio::io::AsyncWriteExt as _;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::TcpListener;
 use tokio::process::{Child, Command};
 
-use crate::support::{BINARY, LIMIT, cli, pid_of, small_ranch, stdout, text, wait_until};
+use crate::support::{
+    BINARY, LIMIT, assert_contains, cli, pid_of, small_ranch, stdout, text, wait_until,
+};
 
 #[tokio::test]
 async fn commands_run_one_at_a_time() {
@@ -187,11 +190,24 @@ async fn no_process_escapes() {
 async fn all_processes_are_killed_if_the_lock_cannot_be_renewed() {
     let mut ranch = small_ranch("will").await;
     let job = Job::new(&ranch, "outage");
-    let mut holder = job.start("--ttl 5 -- sh -c 'setsid sh worker & wait'").await;
+    let mut holder = job.start("--ttl 5 -- sh -c 'setsid sh worker & wait' 2>errors").await;
     let worker = PathBuf::from("/proc").join(job.read("pid").trim());
+    let errors = job.dir.join("errors");
     ranch.0.router().kill().unwrap();
+    // A proxy answers the next renewal, which must be repeated. Then nothing listens.
+    let proxy = TcpListener::bind(ranch.0.addr()).await.unwrap();
+    tokio::spawn(async move {
+        let mut request = Vec::with_capacity(4_096);
+        while !request.starts_with(b"POST") {
+            let (mut stream, _) = proxy.accept().await.unwrap();
+            request.clear();
+            let _ = stream.read_buf(&mut request).await;
+            let _ = stream.write_all(b"HTTP/1.1 500 Error\r\nContent-Length: 0\r\n\r\n").await;
+        }
+    });
     assert_eq!(holder.wait().await.unwrap().code(), Some(76));
     assert!(!worker.exists());
+    assert_contains(&fs::read_to_string(errors).unwrap(), &["could not be renewed in time"]);
 }
 
 #[tokio::test]

@@ -296,9 +296,12 @@ impl Lock {
                     self.renewed = sent;
                     return Ok(());
                 }
-                Err(error) if error.is_transient() => sleep(RETRY_INTERVAL).await,
+                // A proxy's error says nothing about the lock, and another router may serve.
+                Err(ClientError::Foreign { .. }) => {}
+                Err(error) if error.is_transient() => {}
                 Err(error) => return Err(error),
             }
+            sleep(RETRY_INTERVAL).await;
         }
     }
 
