@@ -157,11 +157,14 @@ pub(super) const fn is_newly_restored(tenant: &TenantRecord) -> bool {
     tenant.restored.is_some() && !tenant.from_file
 }
 
-/// The edit that applies an entry to a restored tenant. It never enables the tenant, because a
-/// read-only file may have missed that an administrator has disabled it.
-pub(super) fn after_restore(entry: &FileTenant) -> Edit {
-    let (enabled, home_zone) = (entry.enabled.filter(|it| !it), entry.home_zone.is_some());
-    Edit { enabled, quota: true, keys: true, home_zone, ..Edit::default() }
+/// Extends an edit to the whole entry of a restored tenant. It adds no request to enable the
+/// tenant, because a read-only file may have missed that an administrator has disabled it.
+pub(super) fn after_restore(directory: &Directory, entry: &FileTenant, edit: &mut Edit) {
+    edit.enabled = edit.enabled.or(entry.enabled.filter(|it| !it));
+    edit.quota = true;
+    edit.home_zone |= entry.home_zone.is_some();
+    // If no file has listed a key of this tenant, the entry may belong to a purged namesake.
+    edit.keys |= directory.keys_of(&entry.id).any(|key| key.from_file);
 }
 
 fn is_equivalent(one: &FileState, other: &FileState) -> bool {

@@ -11,7 +11,7 @@ use std::time::Duration;
 use ranch_api::tenants_file::{FileContents, shapes, syntax};
 use ranch_platform::atomic_file::{self, AtomicFile};
 use ranch_proto::schema::patch_tenant::Field;
-use ranch_proto::schema::{FileEntry, TenantRecord};
+use ranch_proto::schema::{FileEntry, FileState, TenantRecord};
 use ranch_proto::{Directory, Shards, hex};
 
 use super::apply::{apply, execute_all, record};
@@ -143,9 +143,13 @@ impl<S: Shards> Synchronizer<S> {
             let edits = edited.then(|| edits(&directory, before.as_ref(), &states, changed_ms));
             let mut edits = edits.unwrap_or_default();
             for entry in &contents.tenants {
-                let known = directory.tenants.get(&entry.id).filter(|it| !it.is_restoring());
-                if known.is_some_and(|it| self.awaits_entry(&directory, &states, it)) {
-                    edits.by_id.entry(entry.id.clone()).or_insert_with(|| after_restore(entry));
+                let id = &entry.id;
+                let known = directory.tenants.get(id).filter(|it| !it.is_restoring());
+                let Some(known) = known.filter(|it| is_newly_restored(it)) else { continue };
+                let is_latest = latest(&directory, id).is_none_or(|it| states.get(id) == Some(it));
+                let is_due = is_latest && self.awaits_entry(&directory, &states, known);
+                if is_due || edits.by_id.contains_key(id) {
+                    after_restore(&directory, entry, edits.by_id.entry(id.clone()).or_default());
                 }
             }
             ReadFile { text, changed_ms, edited, states, edits }
@@ -166,12 +170,12 @@ impl<S: Shards> Synchronizer<S> {
         Ok(summary)
     }
 
-    /// Whether the file has an entry that has yet to be applied to a restored tenant, because the
-    /// backup may lack its edits. Outdated entries and those of a predecessor do not count.
+    /// Whether an entry has yet to be applied to a restored tenant, because the backup may lack its
+    /// edits. The latest version may be in another router's copy of the file.
     fn awaits_entry(&self, directory: &Directory, read: &States, tenant: &TenantRecord) -> bool {
-        let latest = || directory.file_entries.get(&tenant.id)?.states.last();
         is_newly_restored(tenant)
-            && read.get(&tenant.id).is_some_and(|state| latest().is_none_or(|it| it == state))
+            && read.contains_key(&tenant.id)
+            && latest(directory, &tenant.id).is_none_or(|it| it.listed)
             && self.generations.get(&tenant.id).is_none_or(|it| *it == tenant.generation)
     }
 
@@ -313,6 +317,11 @@ impl<S: Shards> Synchronizer<S> {
         };
         execute_all(&self.shards, &self.forward, changes).await.map(drop)
     }
+}
+
+/// The latest state of an entry in any copy of the file.
+fn latest<'a>(directory: &'a Directory, id: &str) -> Option<&'a FileState> {
+    directory.file_entries.get(id)?.states.last()
 }
 
 /// Whether a file has home zones that were ignored when it was last read, before an upgrade.

@@ -9,7 +9,8 @@ use http::Method;
 use ranch_memory_shards::apply_to_directory;
 use ranch_platform::host::processor_time;
 use ranch_proto::schema::{
-    FinishRestore, KeyRecord, RestoreTenant, RestoredFrom, Role, TenantRecord, meta_command::Action,
+    FinishRestore, KeyRecord, RestoreTenant, RestoredFrom, Role, TenantPurged, TenantRecord,
+    meta_command::Action,
 };
 use ranch_proto::{Directory, Shards};
 use ranch_router::{Options, TenantsFile, TenantsFileError};
@@ -273,34 +274,72 @@ async fn a_key_replaced_in_the_file_is_revoked() {
     router.client("first-key-of-new").get("/api/v2/select").await.is(200, "");
 }
 
-#[tokio::test]
-async fn an_entry_applies_to_a_tenant_that_is_restored_later() {
-    let entry = json!({"id": "eve", "api_key_hash": null, "quota_mb": 1, "enabled": false});
-    let place = FileDirectory::with(&json!({"tenants": [entry]}).to_string());
-    let shards = new_shards();
-    let file = follow(&shards, &place.path()).await;
-    let run = |action| apply_to_directory(&mut shards.directory().write(), Some(action), 1).reason;
+fn run_action(shards: &MemoryShards, action: Action) {
+    let result = apply_to_directory(&mut shards.directory().write(), Some(action), 1);
+    assert_eq!(result.reason, "");
+}
+
+/// Begins to restore the tenant `eve`, and returns the action that finishes the restore.
+fn begin_restore(shards: &MemoryShards, keys: Vec<KeyRecord>) -> Action {
     let restored =
         Some(RestoredFrom { backup: vec![9; 32].into(), enabled: true, complete: false });
     let tenant = Some(TenantRecord { id: "eve".into(), restored, ..<_>::default() });
-    let keys = vec![KeyRecord {
-        hash: vec![8; 32].into(),
-        key_id: "dropped".into(),
-        tenant: "eve".into(),
-        role: Role::ReadWrite.into(),
-        from_file: true,
-        ..<_>::default()
-    }];
-    assert_eq!(run(Action::RestoreTenant(RestoreTenant { tenant, keys, ..<_>::default() })), "");
-    file.reload().await.unwrap();
+    run_action(shards, Action::RestoreTenant(RestoreTenant { tenant, keys, ..<_>::default() }));
     let generation = shards.directory().read().tenants["eve"].generation;
-    assert_eq!(run(Action::FinishRestore(FinishRestore { id: "eve".into(), generation })), "");
-    file.reload().await.unwrap();
-    let directory = shards.directory().read();
-    let eve = &directory.tenants["eve"];
-    assert_eq!((eve.enabled, eve.quota_bytes, eve.from_file), (false, Some(1 << 20), true));
-    assert_eq!(directory.keys_of("eve").count(), 0);
-    assert_eq!(place.json()["tenants"][0], entry);
+    Action::FinishRestore(FinishRestore { id: "eve".into(), generation })
+}
+
+#[tokio::test]
+async fn an_entry_applies_to_a_tenant_that_is_restored_later() {
+    let list =
+        |mb: u64| json!([{"id": "eve", "api_key_hash": null, "quota_mb": mb, "enabled": false}]);
+    let text = |mb| json!({"tenants": list(mb)}).to_string();
+    // With 2 MB, the entry is edited before its router sees the complete tenant.
+    for mb in [1, 2] {
+        let shards = new_shards();
+        let copy = FileDirectory::with(&text(3));
+        let outdated = follow(&shards, &copy.path()).await;
+        let place = FileDirectory::with(&text(1));
+        let file = follow(&shards, &place.path()).await;
+        let key = KeyRecord {
+            hash: vec![8; 32].into(),
+            key_id: "dropped".into(),
+            tenant: "eve".into(),
+            role: Role::ReadWrite.into(),
+            from_file: true,
+            ..<_>::default()
+        };
+        let finish = begin_restore(&shards, vec![key]);
+        file.reload().await.unwrap();
+        drop(file);
+        run_action(&shards, finish);
+        outdated.reload().await.unwrap();
+        drop(outdated);
+        if mb == 2 {
+            let mut edited = place.json();
+            edited["tenants"][0]["quota_mb"] = json!(mb);
+            place.write(&edited.to_string());
+        }
+        let _file = follow(&shards, &place.path()).await;
+        let directory = shards.directory().read();
+        let eve = &directory.tenants["eve"];
+        assert_eq!((eve.enabled, eve.quota_bytes, eve.from_file), (false, Some(mb << 20), true));
+        assert_eq!(directory.keys_of("eve").count(), 0);
+        assert_eq!(place.json()["tenants"][0], list(mb)[0]);
+    }
+}
+
+#[tokio::test]
+async fn a_purged_tenants_entry_gives_no_key_to_a_restored_namesake() {
+    let place = FileDirectory::with(r#"{"tenants":[{"id":"eve","api_key":"pmb-v1-eves-key"}]}"#);
+    let shards = new_shards();
+    drop(follow(&shards, &place.path()).await);
+    let generation = shards.directory().read().tenants["eve"].generation;
+    run_action(&shards, Action::PurgeTenant("eve".into()));
+    run_action(&shards, Action::TenantPurged(TenantPurged { id: "eve".into(), generation }));
+    run_action(&shards, begin_restore(&shards, Vec::new()));
+    let _file = follow(&shards, &place.path()).await;
+    assert_eq!(shards.directory().read().keys_of("eve").count(), 0);
 }
 
 #[tokio::test]
