@@ -50,8 +50,8 @@ async fn work_for_days(ranch: &Ranch) {
     for hour in 0..HOURS {
         work(added["api_key"].as_str().unwrap(), hour).await;
         ranch.cluster.skip(Duration::from_hours(1));
-        // Lets background work notice the time.
-        tokio::time::sleep(Duration::from_millis(100)).await;
+        // Background work notices the time. Until the router does, it refuses changes.
+        tokio::time::sleep(Duration::from_millis(500)).await;
     }
     wait_until("tasks end", async || count_tasks(ranch).await < before + HOURS / 2).await;
 
