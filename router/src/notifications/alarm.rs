@@ -24,7 +24,7 @@ const REPLACES: [(Check, &[Check]); 5] = [
 /// Problems that a router finds in itself, so that they vanish while it is down.
 const ROUTER_PROBLEMS: &[Check] = &[Check::CERTIFICATE, Check::CLOCK_WRONG, Check::TENANTS_FILE];
 /// Problems during which other checks may find nothing, whatever their subjects.
-const BLINDS: [(Check, &[Check]); 9] = [
+const BLINDS: [(Check, &[Check]); 7] = [
     (
         Check::NODE_DOWN,
         &[
@@ -38,21 +38,23 @@ const BLINDS: [(Check, &[Check]); 9] = [
         ],
     ),
     (Check::NODE_DOWN, ROUTER_PROBLEMS),
-    (Check::NODE_DRAINED, ROUTER_PROBLEMS),
-    (Check::ROUTER_DOWN, ROUTER_PROBLEMS),
     (Check::CLOCK_WRONG, &[Check::CLOCK_WRONG]),
     (Check::NO_LEADER, &[Check::MAJORITY_LOST, Check::REPLICA_BEHIND, Check::REPLICA_STUCK]),
     (Check::REPLICAS_MISSING, &[Check::TOO_FEW_NODES, Check::SHARED_ZONE, Check::TWO_NODES]),
     (Check::BACKUP_FAILED, &[Check::BACKUP_OVERDUE]),
     (Check::BACKUP_STALLED, &[Check::BACKUP_OVERDUE]),
 ];
+/// As [`BLINDS`], but not for the router that owns the alarm, which is evidently running.
+const BLINDS_OTHERS: [(Check, &[Check]); 2] =
+    [(Check::NODE_DRAINED, ROUTER_PROBLEMS), (Check::ROUTER_DOWN, ROUTER_PROBLEMS)];
 
 /// Whether the `present` problem can keep the status from showing the `other` one.
-pub fn hides(present: &Key, other: &Key) -> bool {
+pub fn hides(present: &Key, other: &Key, is_owner: bool) -> bool {
     let matches = |(worse, hidden): &(Check, &[Check])| {
         worse.code == present.code() && hidden.iter().any(|it| it.code == other.code())
     };
     BLINDS.iter().any(matches)
+        || !is_owner && BLINDS_OTHERS.iter().any(matches)
         || present.subject() == other.subject() && REPLACES.iter().any(matches)
 }
 

@@ -234,7 +234,7 @@ impl Notifier {
         // A node that is down reports nothing about its disk or its certificates.
         let is_hidden = || {
             view.silent.contains(key.subject())
-                || view.findings.iter().any(|present| hides(present, key))
+                || view.findings.iter().any(|present| hides(present, key, entry.owner == self.id))
         };
         let is_left_to_owner =
             self.is_other_router(view, entry.owner) && ledger.failed_router() != Some(entry.owner);

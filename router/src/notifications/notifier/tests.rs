@@ -324,18 +324,21 @@ fn maintenance_is_reported_only_if_it_is_left_unfinished() {
 
 #[test]
 fn a_finding_that_is_not_sent_still_delays_an_all_clear() {
-    for (open, finding) in [
-        ("router_down", key("node_drained")),
-        ("certificate", Key::new("node_drained", "node 2")),
-        ("tenants_file", Key::new("node_down", "node 2")),
-        ("clock_wrong", Key::new("router_down", "node 2")),
-        ("clock_wrong", Key::new("clock_wrong", "node 2")),
-        ("disk_low", key("disk_low")),
+    // Router 1 observes, and router 2 is gone.
+    for (open, owner, finding, is_delayed) in [
+        ("router_down", 1, key("node_drained"), true),
+        ("certificate", 2, Key::new("node_drained", "node 2"), true),
+        ("certificate", 1, Key::new("node_drained", "node 2"), false),
+        ("tenants_file", 2, Key::new("node_down", "node 2"), true),
+        ("clock_wrong", 2, Key::new("router_down", "node 2"), true),
+        ("clock_wrong", 1, Key::new("clock_wrong", "node 2"), true),
+        ("disk_low", 1, key("disk_low"), true),
     ] {
-        let (mut notifier, stored) = (Notifier::new(1, SECOND, Ledger::new(1)), Ledger::new(1));
+        let (mut sender, stored) = (Notifier::new(owner, SECOND, Ledger::new(1)), Ledger::new(1));
         let problems = vec![(key(open), String::new())];
-        notifier.record(&Message { event: Event::Alarm, problems, open: 0 }, None, 0, &stored, 1);
-        for (findings, ends) in [([finding].into(), false), (BTreeSet::new(), true)] {
+        sender.record(&Message { event: Event::Alarm, problems, open: 0 }, None, 0, &stored, 1);
+        let mut notifier = Notifier::new(1, SECOND, sender.unsaved);
+        for (findings, ends) in [([finding].into(), !is_delayed), (BTreeSet::new(), true)] {
             let view = View { elapsed: SECOND, findings, has_majority: true, ..View::default() };
             assert_eq!((0..5).any(|_| notifier.observe(&view, &stored, 0).is_some()), ends);
         }
