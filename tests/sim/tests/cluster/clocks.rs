@@ -33,7 +33,7 @@ async fn add_keys(ranch: &Ranch) {
 
 async fn assert_keys_are_judged_rightly(router: Host) {
     wait_until("the valid key works", async || status(router, "valid").await == 200).await;
-    assert_eq!(status(router, "expired").await, 401, "{router}");
+    assert_eq!(status(router, "expired").await, 401, "an expired key works at {router}");
 }
 
 #[test]
