@@ -92,7 +92,10 @@ impl Links {
     /// Learns where peers have moved to. New links with their earlier machines then fail.
     pub fn learn_moves(&self, book: &AddressBook) {
         for entry in &book.entries {
-            self.options.generations.write().insert(entry.id, entry.generation);
+            // A copy must not present the generation of the machine that has replaced it.
+            if !(book.is_copy && entry.id == self.options.node) {
+                self.options.generations.write().insert(entry.id, entry.generation);
+            }
             self.learn_address(NodeId(entry.id), &entry.addr);
         }
     }
@@ -365,6 +368,35 @@ impl PeerLinks {
         match lane {
             Lane::Control => self.control.clone(),
             Lane::Data => self.data.clone(),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::tls::Security;
+
+    fn links_of(node: u32) -> Links {
+        Links::new(LinkOptions {
+            node,
+            version: String::new(),
+            boot: 0,
+            http_port: 0,
+            cluster_id: Arc::default(),
+            generations: Arc::default(),
+            security: Security::Plain,
+        })
+    }
+
+    #[test]
+    fn a_replaced_machine_is_still_refused_after_it_has_heard_of_its_successor() {
+        let (replaced, member, mut book) = (links_of(3), links_of(1), AddressBook::default());
+        book.claim(3, "successor:7100", 0);
+        member.learn_moves(&book);
+        for is_copy in [true, false] {
+            replaced.learn_moves(&AddressBook { is_copy, ..book.clone() });
+            assert_eq!(member.options().is_superseded(&replaced.options().hello()), is_copy);
         }
     }
 }
