@@ -251,7 +251,8 @@ fn a_wrong_clock_changes_neither_keys_nor_the_certificate() {
             run("ranch1", &format!("until {is_reported} && {}; do sleep 1; done", whoami(&valid)));
             assert_eq!(run("ranch2", read_certificate), certificate);
         }
-        assert_fails(machines, "ranch1", &whoami(&expired), "key");
+        // The restarts can take less time than this key's life.
+        assert_fails(machines, "ranch1", &format!("sleep 2; {}", whoami(&expired)), "key");
     });
 }
 
