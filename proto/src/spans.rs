@@ -202,7 +202,9 @@ impl Spans {
             is_only_read: area.is_only_read,
             ..Area::new(&area.phext, parse(&area.pattern))
         };
-        Self { areas: spans.areas.iter().map(area).collect(), scrolls: spans.scrolls.clone() }
+        // A shard keeps the spans of ended jobs. A slice would keep its whole log buffer in memory.
+        let scrolls = spans.scrolls.iter().map(|scroll| Bytes::copy_from_slice(scroll)).collect();
+        Self { areas: spans.areas.iter().map(area).collect(), scrolls }
     }
 }
 
@@ -300,6 +302,14 @@ mod tests {
             let found = [spans.overlaps(&scroll), scroll.overlaps(&spans)];
             assert_eq!(found, [expected; 2], "{from} {to} {path}");
         }
+    }
+
+    #[test]
+    fn spans_share_no_memory_with_their_message() {
+        let message = scrolls(["a.md"]).to_wire();
+        let spans = Spans::from_wire(&message);
+        assert_eq!(spans.scrolls, message.scrolls);
+        assert!(message.scrolls[0].is_unique());
     }
 
     #[test]
