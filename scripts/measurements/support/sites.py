@@ -12,7 +12,10 @@ from .network import Network
 REPLICAS = 3
 ROUTERS = ["stand-alone", "embedded", "unlimited"]
 # As in deploy/ranch-node.service.
-MALLOC_TUNING = "glibc.malloc.mmap_threshold=1048576:glibc.malloc.trim_threshold=4194304"
+MALLOC_TUNING = (
+    "glibc.malloc.mmap_threshold=1048576:glibc.malloc.trim_threshold=4194304"
+    ":glibc.malloc.arena_max=2"
+)
 
 
 def zone(site: int) -> str:

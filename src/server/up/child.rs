@@ -29,9 +29,13 @@ const TAIL: u64 = 8 << 10;
 /// tokio's variable for the number of worker threads.
 const THREADS_VARIABLE: &str = "TOKIO_WORKER_THREADS";
 /// Makes glibc return the write buffers of `RocksDB`, which have blocks of 1 MiB, after a flush.
-/// Otherwise, the heap of each thread that has written keeps them.
-const MALLOC_TUNING: (&str, &str) =
-    ("GLIBC_TUNABLES", "glibc.malloc.mmap_threshold=1048576:glibc.malloc.trim_threshold=4194304");
+/// Otherwise, the heap of each thread that has written keeps them. Each heap can also grow to the
+/// size of the block cache without shrinking again, so all threads share two heaps.
+const MALLOC_TUNING: (&str, &str) = (
+    "GLIBC_TUNABLES",
+    "glibc.malloc.mmap_threshold=1048576:glibc.malloc.trim_threshold=4194304:\
+     glibc.malloc.arena_max=2",
+);
 
 /// How to start a process.
 #[derive(Clone, Debug)]
