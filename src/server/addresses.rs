@@ -57,6 +57,12 @@ enum ReconnectError {
     NoMachineKey,
     #[error("no member answers at {addr}: check the address, and run `ranch doctor` there")]
     Unanswered { addr: String },
+    #[error(
+        "no member answers at {addr}: check the address, and run `ranch doctor` there. If this \
+         copy's data is damaged, --force cannot start it: once the other members serve, run `ranch \
+         reset`, and join again with --replace"
+    )]
+    UnansweredCopy { addr: String },
     #[error("the node at {addr} still does not serve: `ranch doctor` on its machine says why")]
     Waiting { addr: String },
     #[error(
@@ -89,6 +95,9 @@ pub async fn reconnect(args: ReconnectArgs) -> Result<(), CliError> {
         locate(addr.clone(), &security, own.id, request)
     };
     let obstacle = |(addr, answer): (String, Option<Located>)| match answer {
+        None if addr == own.addr && local.config.address_book().is_copy => {
+            Some(ReconnectError::UnansweredCopy { addr })
+        }
         None => Some(ReconnectError::Unanswered { addr }),
         Some(it) => it.reply.is_waiting.then_some(ReconnectError::Waiting { addr }),
     };

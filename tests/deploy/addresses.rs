@@ -95,4 +95,8 @@ fn only_force_lets_a_clone_take_over(machines: &Machines) {
     run("ranch4", "ranch node reconnect --force");
     wait_for(machines, "ranch3", "ranch status", "is a copy of ranch3");
     wait_for(machines, "ranch4", "ranch status", "no problems");
+
+    let damage = "echo 'its state is damaged' > /var/lib/ranch/ranch3/damaged.txt";
+    run("ranch3", &format!("{STOP}; {damage}; systemctl start ranch-node"));
+    assert_fails(machines, "ranch3", "ranch node reconnect --force", "run `ranch reset`");
 }
