@@ -91,16 +91,17 @@ pub enum BackupError {
     )]
     ScheduleSettings,
     #[error(
-        "machine {machine} finds no repository in {}: mount its disk, but not in /home or /tmp. If \
-         the backups are lost, run `ranch backup --forget NAME`, and start again with `ranch \
-         backup DIR --every 1h`",
-        path.display()
+        "machine {machine} finds no repository in {}: {}. If the backups are lost, run `ranch \
+         backup --forget NAME`, and start again with `ranch backup DIR --every 1h`",
+        path.display(),
+        if is_s3(path) { S3_REMEDY } else { "mount its disk, but not in /home or /tmp" }
     )]
     NoRepository { machine: String, path: PathBuf },
     #[error(
-        "{} is not the repository that was scheduled: mount the right disk there. To use this one \
-         instead, run `ranch backup --forget NAME`, and schedule it again on this machine",
-        path.display()
+        "{} is not the repository that was scheduled: {}. To use this one instead, run `ranch \
+         backup --forget NAME`, and schedule it again on this machine",
+        path.display(),
+        if is_s3(path) { S3_REMEDY } else { "mount the right disk there" }
     )]
     OtherRepository { path: PathBuf },
     #[error("this ranch knows no repository {name}; it knows: {known}")]
@@ -273,6 +274,11 @@ pub enum BackupError {
 const TENANTS_NAMED: usize = 10;
 const CHUNK_REMEDY: &str =
     "use another backup; the next `ranch backup` stores it again if the ranch still has the data";
+const S3_REMEDY: &str = "check whether the bucket's objects were moved, deleted or replaced";
+
+fn is_s3(repository: &Path) -> bool {
+    repository.starts_with("s3://")
+}
 
 fn list(tenants: &[String]) -> String {
     match tenants {
@@ -340,5 +346,20 @@ impl BackupError {
     pub fn file(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> Self + use<> {
         let path = path.to_owned();
         move |source| Self::File { action, path, source }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_advice_for_a_missing_repository_fits_its_storage() {
+        for (name, advice) in [("/mnt/backups", ": mount "), ("s3://barn/a@host:9000", S3_REMEDY)] {
+            let missing = BackupError::NoRepository { machine: "one".into(), path: name.into() };
+            for error in [missing, BackupError::OtherRepository { path: name.into() }] {
+                assert!(error.to_string().contains(advice), "{error}");
+            }
+        }
     }
 }
