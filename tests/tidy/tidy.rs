@@ -543,6 +543,25 @@ fn documents_describe_only_the_present() {
     assert_none(&faults);
 }
 
+#[test]
+fn all_ways_to_start_a_node_tune_glibc_alike() {
+    let tunables = |path: &str| {
+        let text = std::fs::read_to_string(root().join(path)).unwrap();
+        // The value may continue on the next line.
+        let text = text.replace(['"', '\\', ' ', '\n'], "");
+        let rest = text.split_once("glibc.malloc.").expect(path).1.chars();
+        rest.take_while(|it| it.is_alphanumeric() || "._=:".contains(*it)).collect::<String>()
+    };
+    for path in [
+        "deploy/ranch-node.service",
+        "docs/reference/limits.md",
+        "scripts/measurements/support/sites.py",
+        "scripts/release/image",
+    ] {
+        assert_eq!(tunables(path), tunables("src/server/up/child.rs"), "{path}");
+    }
+}
+
 /// A variable in `MAKEFLAGS` would override that of jemalloc's own Makefile.
 #[test]
 fn arguments_of_make_do_not_reach_the_builds_of_libraries() {
