@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::fs::Metadata;
+use std::io;
 use std::path::Path;
 
 use ranch_api::secrets::Secrets;
@@ -57,8 +58,15 @@ impl ImportRules {
         paths: impl Iterator<Item = &'a str>,
     ) -> Result<Self, SyncError> {
         let mut disk = Disk::inspect(top)?;
-        let State { memory, trees, .. } = State::load(&mut disk)?;
-        let mut protection = Protection::new(&mut disk, memory, false)?;
+        let name_folder = |error: SyncError| {
+            if place.is_empty() {
+                return error;
+            }
+            let source = io::Error::other(error.to_string());
+            SyncError::File { action: "read the `ranch sync` rules of", path: top.into(), source }
+        };
+        let State { memory, trees, .. } = State::load(&mut disk).map_err(name_folder)?;
+        let mut protection = Protection::new(&mut disk, memory, false).map_err(name_folder)?;
         if protection.privacy.memory.count() > 0 {
             // Recognizes the files that have moved since the last sync.
             let mut scan = disk.scan(&Selection::ALL, &protection.privacy.ignore)?;

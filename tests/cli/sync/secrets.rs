@@ -193,6 +193,9 @@ async fn a_sync_and_an_import_follow_the_repository_and_say_why() {
     assert!(message.contains("diary.md: it was left out earlier"), "{message}");
     let around = setup.notices("ranch import . --at k/").await;
     assert!(around.contains("diary.md: it was left out earlier"), "{around}");
+    save(a, "docs/.ranch-sync/state", "damaged");
+    let message = refusal(&setup.shell("ranch import . --at l/").await);
+    assert!(message.contains("/docs/: the state in .ranch-sync is damaged"), "{message}");
 }
 
 #[tokio::test]
