@@ -108,7 +108,8 @@ impl ImportRules {
         let own = self.reason(path, facts, allows_secrets);
         let reason = match own.or_else(|| self.as_copy(path, allows_secrets))? {
             Reason::IgnoreFile(rule) => {
-                return Some(format!("it is ignored ({}{rule})", self.place));
+                let advice = "To import it anyway, use a copy outside the folder that ignores it";
+                return Some(format!("it is ignored ({}{rule}). {advice}", self.place));
             }
             Reason::Remembered => "it was left out earlier",
             Reason::Copy(_) => "it may be a copy of a private file",

@@ -153,7 +153,7 @@ async fn an_import_leaves_out_what_ignore_files_list() {
     setup.notices("echo c.md >> .ranchignore").await;
     for (part, rule) in [("d", "2:c.md"), ("d/c.md", "2:c.md"), ("Diary", "1:Diary/")] {
         let message = refusal(&setup.shell(&format!("ranch import {part} --at m/")).await);
-        assert!(message.contains(&format!(".ranchignore:{rule}")), "{message}");
+        assert!(message.contains(&format!(".ranchignore:{rule}). To import it")), "{message}");
     }
     let moved = "ranch sync .; rm .ranchignore; cp Diary/b.md e.md; rm Diary/b.md";
     setup.notices(&format!("{moved}; ranch import . --at j/")).await;
