@@ -76,6 +76,18 @@ async fn an_undo_can_be_extended_and_repeated() {
 }
 
 #[tokio::test]
+async fn an_agent_sees_the_first_100_missed_scrolls() {
+    let (_router, will, anna) = with_anna().await;
+    for number in 0..=100 {
+        succeed(&will, &format!("PUT write/n{number} hay")).await;
+        succeed(&anna, &format!("POST touch/n{number}?ttl_s=3600")).await;
+    }
+    let undo = json!({"pattern": "*", "at": 0, "by": "Anna"});
+    let report = answer_of(&will, "restore_scrolls", undo).await;
+    assert_eq!(report["missed"].as_array().map(Vec::len), Some(100), "{report}");
+}
+
+#[tokio::test]
 async fn an_author_is_never_ignored() {
     let (router, will) = Router::with_client(WILL).await;
     add_key(&router, json!([{"p": "index"}])).await;
