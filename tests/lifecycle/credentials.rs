@@ -1,6 +1,7 @@
 //! R16: the procedures of `docs/explanation/security.md` on a running ranch.
 
 use std::fs;
+use std::time::Duration;
 
 use ranch_chaos::Layout;
 use ranch_chaos::ranch::ADMIN_KEY;
@@ -10,7 +11,7 @@ use ranch_proto::NodeId;
 use serde_json::Value;
 
 use crate::lifecycle::growing_ranch::GrowingRanch;
-use crate::lifecycle::refused_certificates::{links, security_of, soon, wait_for_link};
+use crate::lifecycle::refused_certificates::{links, node, security_of, soon, wait_for_link};
 use crate::lifecycle::tls::{certs, secure};
 use crate::lifecycle::{LIMIT, TENANT, load};
 use crate::support::{cli, judge_without_failures, refusal, stdout, wait_for_status, wait_until};
@@ -104,4 +105,34 @@ async fn the_certificate_of_routers_is_replaced_and_revoked_under_load() {
     let revoke = async |name| certs(ranch, &["revoke", dir.join(name).to_str().unwrap()]).await;
     stdout(&revoke("node3.crt").await);
     assert!(refusal(&revoke("node2.crt").await).contains("because node3 is"));
+}
+
+#[tokio::test]
+async fn a_revoked_certificate_is_not_admitted_while_a_node_starts() {
+    let (mut growing, _) = GrowingRanch::launch(&secure(), 3).await;
+    let ranch = &mut growing.ranch;
+    let (dir, addr) = (ranch.certs().unwrap(), ranch.node_config(1).unwrap().addr);
+    let stolen = links(3, security_of(dir, "node3", &node(3)), addr);
+    let call = async || {
+        let Ok(mut client) = stolen.client(NodeId(1)).await else { return "down".to_owned() };
+        let watch = client.watch(stolen.options().watch_request(0)).await;
+        watch.map_or_else(|status| status.message().to_owned(), |_| "admitted".to_owned())
+    };
+    assert_eq!(call().await, "admitted");
+    stdout(&certs(ranch, &["revoke", dir.join("node3.crt").to_str().unwrap()]).await);
+    wait_until("the revocation", async || call().await.contains("is revoked")).await;
+    for _ in 0..5 {
+        ranch.node(1).unwrap().stop(LIMIT).await.unwrap();
+        ranch.node(1).unwrap().start().unwrap();
+        // The node reads its revocations within milliseconds, so the pauses must be short.
+        let refused = async {
+            let mut answer = String::new();
+            while !answer.contains("is revoked") {
+                answer = call().await;
+                assert_ne!(answer, "admitted");
+                tokio::time::sleep(Duration::from_millis(1)).await;
+            }
+        };
+        tokio::time::timeout(LIMIT, refused).await.expect("the node starts");
+    }
 }

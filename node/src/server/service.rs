@@ -103,13 +103,36 @@ impl Service {
         Ok(role)
     }
 
+    /// False from the start of a node until it has read its cluster metadata. Without TLS, there is
+    /// nothing to revoke.
+    fn knows_revocations(&self, caller: &Caller) -> bool {
+        let has_data = self.identity.read().incarnation != 0;
+        caller.certificate.is_none() || !has_data || self.groups.meta().is_some()
+    }
+
+    /// As [`Self::admit`], for calls that can change something.
+    fn admit_when_informed(&self, caller: &Caller) -> Result<CallerRole, Status> {
+        if !self.knows_revocations(caller) {
+            self.check_address_confirmed()?;
+            return Err(Status::unavailable("this node is still starting"));
+        }
+        self.admit(caller)
+    }
+
+    fn check_address_confirmed(&self) -> Result<(), Status> {
+        if self.locator.is_waiting() {
+            return Err(Status::unavailable("this node has not confirmed its address"));
+        }
+        Ok(())
+    }
+
     /// Receives the head of a snapshot, checks its sender, and finds its replica.
     async fn admit_snapshot(
         &self,
         request: Request<Streaming<SnapshotPart>>,
     ) -> Result<(IncomingSnapshot, GroupCore), Status> {
         let caller = caller(&request);
-        let role = self.admit(&caller)?;
+        let role = self.admit_when_informed(&caller)?;
         let snapshot = IncomingSnapshot::begin(request.into_inner()).await?;
         let head = &snapshot.head;
         let authorized = role.authorize_replica(head.from, head.vote.as_ref());
@@ -200,7 +223,7 @@ impl Service {
         mut inbound: Inbound,
         out: FrameSender,
     ) -> Result<(), Status> {
-        let role = self.admit(caller)?;
+        let role = self.admit_when_informed(caller)?;
         let hello = self.receive_hello(&mut inbound).await?;
         role.authorize_id(hello.node).map_err(|why| Self::refuse(caller, why))?;
         self.check_not_lost(NodeId(hello.node))?;
@@ -253,9 +276,7 @@ impl Service {
             )));
         }
         self.check_cluster(&hello.cluster_id)?;
-        if self.locator.is_waiting() {
-            return Err(Status::unavailable("this node has not confirmed its address"));
-        }
+        self.check_address_confirmed()?;
         if self.cluster.links.options().is_superseded(&hello) {
             return Err(Status::failed_precondition("your node has moved to another machine"));
         }
@@ -289,7 +310,7 @@ impl Ranch for Service {
         request: Request<WatchRequest>,
     ) -> Result<Response<Self::WatchStream>, Status> {
         let caller = caller(&request);
-        self.admit(&caller)?;
+        self.admit_when_informed(&caller)?;
         // Unlike its links, a removed node's watch ends immediately.
         let peer = Peer { role: CallerRole::Router, certificate: caller.certificate };
         let request = request.into_inner();
@@ -340,7 +361,7 @@ impl Ranch for Service {
 
     async fn join(&self, request: Request<JoinRequest>) -> Result<Response<JoinReply>, Status> {
         let caller = caller(&request);
-        let role = self.admit(&caller)?;
+        let role = self.admit_when_informed(&caller)?;
         let request = request.into_inner();
         let id = request.node.as_ref().map_or(0, |node| node.id);
         role.authorize_id(id).map_err(|why| Self::refuse(&caller, why))?;
@@ -368,6 +389,8 @@ impl Ranch for Service {
         let caller = caller(&request);
         let request = request.into_inner();
         let node = NodeId(request.node);
+        // Probes are answered from the start, because other starting nodes wait for them.
+        let is_informed = self.knows_revocations(&caller);
         let role = match self.role(&caller) {
             // A replaced machine's key is revoked, but the machine must still learn of its removal.
             Err(_) if self.is_removed_machine(&caller, node) => {
@@ -383,7 +406,7 @@ impl Ranch for Service {
         };
         let members = if request.wants_members { self.members() } else { String::new() };
         let lost = self.fence.contains(node);
-        if lost {
+        if lost && is_informed {
             self.witness.note_lost_node(request);
         }
         let age_ms = |at_ms: u64| now_ms().saturating_sub(at_ms);
