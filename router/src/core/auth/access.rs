@@ -17,9 +17,9 @@ use http::{HeaderMap, StatusCode};
 use ranch_proto::Shards;
 
 use crate::core::app::App;
-use crate::core::auth::{self, Caller, Identity};
+use crate::core::auth::{self, Caller, Identity, confirmations};
 use crate::core::error::ApiError;
-use crate::core::forward::RequestKey;
+use crate::core::forward::{ForwardError, RequestKey};
 use crate::core::request::context;
 use crate::http::date;
 use crate::http::response::{self, BodyError, EVENTS, Response, TEXT};
@@ -64,11 +64,18 @@ impl Access<'_> {
             tokio::time::sleep(OUTCOME_TIMEOUT).await;
             Ok(no_response(&error))
         };
-        tokio::select! {
+        let outcome = tokio::select! {
             biased;
             outcome = served => outcome.map(|response| self.limit_body(response)),
             outcome = lost => outcome,
+        };
+        if !matches!(outcome, Err(ApiError::TenantDisabled)) {
+            return outcome;
         }
+        // A directory that catches up also passes through changes that have since been undone.
+        Box::pin(confirmations::confirm(self.app)).await?;
+        self.check()?;
+        Err(ForwardError::Unavailable.into())
     }
 
     fn limit_body(&self, mut response: Response) -> Response {

@@ -211,6 +211,23 @@ fn leaders_refuse_a_key_whose_revocation_the_router_has_missed() {
     });
 }
 
+/// A router that catches up also passes through changes that were undone before a request began.
+#[test]
+fn a_running_request_hears_of_a_disabled_tenant_only_from_a_current_directory() {
+    simulate_with_keys(async |ranch| {
+        let router = Host::from(others_than(ranch.wait_for_leader(&NODES, GroupId::META).await)[0]);
+        ranch.cluster.lose_requests(move |from, _, request| {
+            from == router && matches!(request.body, Some(Body::Members(_)))
+        });
+        let mut client = Client::new(router.http_addr(), Some("of-disabled"));
+        let (polled, ()) = tokio::join!(client.get("/api/v2/watch?wait=20"), async {
+            sleep(PROMISED).await;
+            end_credentials(ranch).await;
+        });
+        assert_eq!(polled.unwrap().status, 503);
+    });
+}
+
 #[test]
 fn a_key_works_again_if_its_revocation_is_never_committed() {
     simulate_with_keys(async |ranch| {

@@ -125,6 +125,8 @@ pub async fn recent_changes(
     };
     outcome.map_err(|error| match error {
         ApiError::ChangesGone { .. } => ToolError::ChangesGone,
+        // The directory may still be catching up. A retry gets a confirmed answer.
+        ApiError::TenantDisabled => ApiError::from(ForwardError::Unavailable).into(),
         error => error.into(),
     })
 }
