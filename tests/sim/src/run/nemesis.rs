@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use fastrand::Rng;
 use futures_util::future::try_join_all;
+use ranch_proto::limit::Limit;
 use tokio::time::{sleep, timeout};
 
 use super::admin;
@@ -45,8 +46,9 @@ pub struct Nemesis<'a> {
     links: Links<'a>,
     /// The members at the beginning of the episode.
     initial_ids: Vec<u32>,
-    /// Whether this episode or an earlier one fills a disk.
-    has_had_full_disk: bool,
+    /// Whether the copy of a rejected write can do harm: a disk has been full, or the shard may
+    /// forget the copy's request id before the router's retry arrives.
+    are_copies_harmful: bool,
     may_lose_data: AtomicBool,
     may_remove_node: AtomicBool,
 }
@@ -79,7 +81,8 @@ impl<'a> Nemesis<'a> {
             counts,
             links: Links::new(cluster),
             initial_ids: machines.member_ids(),
-            has_had_full_disk: so_far.any(|planned| planned.fault == Fault::FullDisk),
+            are_copies_harmful: so_far.any(|planned| planned.fault == Fault::FullDisk)
+                || plan.limits.iter().any(|(limit, _)| *limit == Limit::RequestIdBytes),
             may_lose_data: is_redundant.into(),
             may_remove_node: is_redundant.into(),
         }
@@ -149,9 +152,9 @@ impl<'a> Nemesis<'a> {
             Fault::Split => return Ok(self.split(injection).await),
             Fault::SlowReturn => return self.return_slowly(injection).await,
             Fault::Resets => self.disturb_links(injection, Cluster::reset_connections).await,
-            // Only an attacker on a link without TLS can repeat a write that a full disk has
-            // rejected: routers never do, and TCP delivers no bytes to another connection.
-            Fault::Duplicates if self.has_had_full_disk => return Ok(false),
+            // Only an attacker on a link without TLS can repeat a rejected write without its
+            // router's knowledge, because TCP delivers no bytes to another connection.
+            Fault::Duplicates if self.are_copies_harmful => return Ok(false),
             Fault::Duplicates => self.disturb_links(injection, Cluster::duplicate).await,
             Fault::SlowFsync => self.slow_fsync(injection).await,
             Fault::StalledFsync => self.stall_fsync(injection).await,
