@@ -11,14 +11,19 @@ import { promisify } from 'node:util';
 
 const START_MS_MAX = 120_000;
 
-/** A port that was free a moment ago. */
+/** Below the ports that the system assigns to connections, and different for each test process. */
+let nextPort = 10_000 + (process.pid % 50) * 100;
+
+/** A port that was free a moment ago, and that no earlier call has returned. */
 async function port() {
-  const server = createServer().listen(0, '127.0.0.1');
-  await once(server, 'listening');
-  const address = server.address();
-  server.close();
-  await once(server, 'close');
-  return address && typeof address === 'object' ? address.port : 0;
+  for (;;) {
+    const candidate = nextPort++;
+    const server = createServer().listen(candidate, '127.0.0.1');
+    if (await once(server, 'listening').catch(() => false)) {
+      await once(server.close(), 'close');
+      return candidate;
+    }
+  }
 }
 
 /** @param {() => Promise<boolean>} condition */
@@ -67,7 +72,11 @@ export class Ranch {
     await writeFile(config, `[cluster]\nshards = ${shards}\n${router}${nodes.join('')}`);
     const flags = isOpen ? ['--open'] : [];
     const child = spawn(binary, ['up', ...flags, '--config', config, '--data-dir', folder], {
-      stdio: ['ignore', 'pipe', 'ignore'],
+      stdio: ['ignore', 'pipe', 'pipe'],
+    });
+    let log = '';
+    child.stderr.on('data', (text) => {
+      log = (log + text).slice(-2_000);
     });
     const ranch = new Ranch(child, folder, `http://127.0.0.1:${listen}/`);
     const timer = setTimeout(() => child.kill(), START_MS_MAX);
@@ -79,7 +88,7 @@ export class Ranch {
     clearTimeout(timer);
     if (!isUp) {
       await ranch.stop();
-      throw new Error('the ranch did not start');
+      throw new Error(`the ranch did not start: ${log}`);
     }
     const key = async (/** @type {string} */ name) =>
       (await readFile(join(folder, `${name}.key`), 'utf8')).trim();

@@ -25,8 +25,10 @@ const errors = [];
  */
 export function setUp(shards, options) {
   before(async () => {
-    if (binary)
-      [ranch, browser] = await Promise.all([Ranch.start(binary, shards, options), launch()]);
+    if (!binary) return;
+    // One after the other, so that `after` ends the first if the second fails.
+    ranch = await Ranch.start(binary, shards, options);
+    browser = await launch();
   });
   afterEach(async () => {
     for (const context of browser?.contexts() ?? []) await context.close();
