@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
 use ranch_config::NodeConfig;
-use ranch_net::link::{Lane, Links};
+use ranch_net::link::{Lane, Links, clock_us};
 use ranch_platform::round_trip::stretch;
 use ranch_platform::{agreed_time, host};
 use ranch_proto::schema::{Gossip, NeededLog, Request, reply, request};
@@ -72,8 +72,8 @@ impl Gossiper {
     }
 
     /// Merges the gossip of another node, and replies with that of this node.
-    pub(crate) fn receive(&self, received: &Gossip) -> Gossip {
-        let known_log_end = self.merge(received);
+    pub(crate) fn receive(&self, received: &Gossip, expires: Option<Instant>) -> Gossip {
+        let known_log_end = self.merge(received, expires);
         Gossip { known_log_end, ..self.own_gossip() }
     }
 
@@ -105,8 +105,9 @@ impl Gossiper {
         }
     }
 
-    /// Returns the highest log position that the sender had reported before.
-    fn merge(&self, received: &Gossip) -> u64 {
+    /// Returns the highest log position that the sender had reported before. `expires` is the
+    /// deadline of the exchange, which releases before 0.8.0 do not send.
+    fn merge(&self, received: &Gossip, expires: Option<Instant>) -> u64 {
         if self.reports.admission.merge(received) {
             self.shortages.update();
         }
@@ -122,7 +123,10 @@ impl Gossiper {
             self.cluster.links.learn_address(node, &received.addr);
             self.reports.claims.merge(node, received);
         }
-        if let Some(clock) = received.clock {
+        // A late reading would look like a clock that has stopped, and so delay every expiry.
+        if let Some(clock) = received.clock
+            && expires.is_none_or(|expires| Instant::now() < expires)
+        {
             self.storage.store.clocks().observe(clock);
         }
         self.reports.wall_clocks.merge(node, received.steady_time_ms);
@@ -138,12 +142,12 @@ impl Gossiper {
         let links = &self.cluster.links;
         let answers = peers.iter().map(|&node| async move {
             let body = Some(request::Body::Gossip(self.own_gossip()));
-            let request = Request { body, ..Request::default() };
             let deadline = Instant::now() + links.timeout(node, REPLY_TIMEOUT);
+            let request = Request { body, expires_at_us: clock_us(deadline), ..Request::default() };
             let asked_ms = host::uptime_ms();
             let reply = links.get(node, Lane::Control)?.call(request, deadline).await.ok()?;
             let reply::Body::Gossip(received) = reply.body? else { return None };
-            self.merge(&received);
+            self.merge(&received, Some(deadline));
             self.reports.wall_clocks.measure(node, received.time, asked_ms);
             Some(*received)
         });

@@ -228,7 +228,7 @@ impl RequestHandler {
                 Ok(reply::Body::TenantLoads(self.tenant_load.snapshot()))
             }
             request::Body::Gossip(gossip) => {
-                Ok(reply::Body::Gossip(Box::new(self.gossiper.receive(&gossip))))
+                Ok(reply::Body::Gossip(Box::new(self.gossiper.receive(&gossip, expires))))
             }
             request::Body::Confirm(_) => {
                 let core = self.groups.core(group).ok_or(ShardError::NoReplica)?;

@@ -1,15 +1,19 @@
-//! R27: a wrong clock lets nobody in, ends no key, and is reported.
+//! R27: a wrong clock lets nobody in, ends no key, and is reported. R17: a late reading of a clock
+//! does not delay an expiry.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use ranch_platform::host;
-use ranch_proto::GroupId;
 use ranch_proto::schema::{KeyRecord, Role, meta_command::Action};
+use ranch_proto::{GroupId, NodeId};
 use ranch_sim::cluster::{Host, node_config};
 use tokio::time::sleep;
 
 use crate::metadata_pages::status;
-use crate::ranch::{BRIEFLY, NODES, Ranch, embed_routers, findings, simulate_with, wait_until};
+use crate::ranch::{
+    BRIEFLY, NODES, Ranch, embed_routers, findings, others_than, simulate, simulate_with,
+    wait_until,
+};
 
 const DAY_MS: i64 = 86_400_000;
 
@@ -85,5 +89,39 @@ fn a_single_server_that_boots_in_1970_continues_from_its_last_write() {
         sleep(BRIEFLY).await;
         assert_eq!(findings(&mut admin, "clock_wrong").await.len(), 1);
         assert_keys_are_judged_rightly(NODES[0].into()).await;
+    });
+}
+
+/// `hold_back` makes the leader's last gossip reach a follower four seconds late.
+async fn assert_next_leader_expires_on_time(ranch: &Ranch, hold_back: impl Fn(NodeId)) {
+    const TTL: Duration = Duration::from_secs(10);
+    let (tenant, leader) = ranch.first_tenant().await;
+    let (followers, written) = (others_than(leader), Instant::now());
+    ranch.call(tenant.append_with_ttl("second;", Some(TTL.as_millis() as u64))).await;
+    followers.iter().copied().for_each(hold_back);
+    sleep(Duration::from_secs(4)).await;
+    ranch.kill(leader);
+    ranch.cluster.heal();
+    for node in &followers {
+        ranch.cluster.resume(Host::from(*node));
+    }
+    let next = ranch.wait_for_leader(&followers, tenant.group).await;
+    let is_gone = async || ranch.status(next, tenant.group).await.scrolls == 0;
+    wait_until("the scroll expires", is_gone).await;
+    let lifetime = written.elapsed();
+    assert!(TTL <= lifetime && lifetime < TTL + Duration::from_secs(1), "it lasted {lifetime:?}");
+}
+
+#[test]
+fn gossip_from_before_a_partition_does_not_delay_an_expiry() {
+    simulate(async |ranch| {
+        assert_next_leader_expires_on_time(ranch, |node| ranch.isolate(node)).await;
+    });
+}
+
+#[test]
+fn gossip_from_before_a_pause_does_not_delay_an_expiry() {
+    simulate(async |ranch| {
+        assert_next_leader_expires_on_time(ranch, |node| ranch.cluster.pause(node.into())).await;
     });
 }
