@@ -6,6 +6,7 @@ use std::time::Duration;
 use http::Method;
 use ranch_chaos::wait::until;
 use ranch_node::OfflineRecovery;
+use ranch_proto::limit::Limit;
 use tokio::time::sleep;
 
 use super::Operator;
@@ -150,6 +151,8 @@ impl Operator<'_> {
             machines.cluster.kill(host);
             machines.cluster.wipe(host);
         }
+        // With a commit for each scroll, even the smallest request could miss a short deadline.
+        machines.cluster.set_limit(Limit::StepWork, u64::MAX);
         sleep(SILENCE).await;
         machines.servers().into_iter().for_each(|host| machines.start_process(host));
         wait_until_healthy(machines, None).await?;
