@@ -35,6 +35,10 @@ const START_INTERVAL: Duration = Duration::from_millis(20);
 const START_MAX: Duration = Duration::from_millis(250);
 /// Maximum wait for a peer's answer.
 const REPLY_TIMEOUT: Duration = Duration::from_millis(300);
+/// Time after a sender's deadline in which its clock reading still counts. A later one would look
+/// like a clock that has stopped, and so delay every expiry. But if the sender's clock did stop,
+/// its first gossip seems late by that pause. This covers the pauses that a link survives.
+const LATENESS_MAX: Duration = Duration::from_millis(300);
 /// Rounds between two writes of the known log positions to disk.
 const SAVE_ROUNDS: u32 = 10;
 
@@ -123,9 +127,8 @@ impl Gossiper {
             self.cluster.links.learn_address(node, &received.addr);
             self.reports.claims.merge(node, received);
         }
-        // A late reading would look like a clock that has stopped, and so delay every expiry.
         if let Some(clock) = received.clock
-            && expires.is_none_or(|expires| Instant::now() < expires)
+            && expires.is_none_or(|expires| Instant::now() < expires + LATENESS_MAX)
         {
             self.storage.store.clocks().observe(clock);
         }

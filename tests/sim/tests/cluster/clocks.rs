@@ -3,8 +3,11 @@
 
 use std::time::{Duration, Instant};
 
+use ranch_net::link::{Lane, clock_us};
 use ranch_platform::host;
-use ranch_proto::schema::{KeyRecord, Role, meta_command::Action};
+use ranch_proto::schema::{
+    Gossip, KeyRecord, Request, Role, meta_command::Action, reply, request::Body,
+};
 use ranch_proto::{GroupId, NodeId};
 use ranch_sim::cluster::{Host, node_config};
 use tokio::time::sleep;
@@ -92,14 +95,18 @@ fn a_single_server_that_boots_in_1970_continues_from_its_last_write() {
     });
 }
 
-/// `hold_back` makes the leader's last gossip reach a follower four seconds late.
-async fn assert_next_leader_expires_on_time(ranch: &Ranch, hold_back: impl Fn(NodeId)) {
+/// Writes a scroll that expires, and ends its leader after `disturb`. Checks that the next leader
+/// deletes the scroll within a second after `delay`.
+async fn assert_expiry_is_delayed_by(
+    ranch: &Ranch,
+    delay: Duration,
+    disturb: impl AsyncFnOnce(NodeId),
+) {
     const TTL: Duration = Duration::from_secs(10);
     let (tenant, leader) = ranch.first_tenant().await;
     let (followers, written) = (others_than(leader), Instant::now());
     ranch.call(tenant.append_with_ttl("second;", Some(TTL.as_millis() as u64))).await;
-    followers.iter().copied().for_each(hold_back);
-    sleep(Duration::from_secs(4)).await;
+    disturb(leader).await;
     ranch.kill(leader);
     ranch.cluster.heal();
     for node in &followers {
@@ -108,20 +115,58 @@ async fn assert_next_leader_expires_on_time(ranch: &Ranch, hold_back: impl Fn(No
     let next = ranch.wait_for_leader(&followers, tenant.group).await;
     let is_gone = async || ranch.status(next, tenant.group).await.scrolls == 0;
     wait_until("the scroll expires", is_gone).await;
-    let lifetime = written.elapsed();
-    assert!(TTL <= lifetime && lifetime < TTL + Duration::from_secs(1), "it lasted {lifetime:?}");
+    let (lifetime, due) = (written.elapsed(), TTL + delay);
+    assert!(due <= lifetime && lifetime < due + Duration::from_secs(1), "it lasted {lifetime:?}");
 }
 
 #[test]
 fn gossip_from_before_a_partition_does_not_delay_an_expiry() {
     simulate(async |ranch| {
-        assert_next_leader_expires_on_time(ranch, |node| ranch.isolate(node)).await;
+        let partition = async |leader| {
+            others_than(leader).into_iter().for_each(|node| ranch.isolate(node));
+            sleep(2 * BRIEFLY).await;
+        };
+        assert_expiry_is_delayed_by(ranch, Duration::ZERO, partition).await;
     });
 }
 
 #[test]
-fn gossip_from_before_a_pause_does_not_delay_an_expiry() {
+fn gossip_from_before_a_stall_does_not_delay_an_expiry() {
     simulate(async |ranch| {
-        assert_next_leader_expires_on_time(ranch, |node| ranch.cluster.pause(node.into())).await;
+        let stall = async |leader| {
+            others_than(leader).into_iter().for_each(|node| ranch.cluster.pause(node.into()));
+            sleep(2 * BRIEFLY).await;
+        };
+        assert_expiry_is_delayed_by(ranch, Duration::ZERO, stall).await;
+    });
+}
+
+/// A simulated machine's clock cannot stop, so the test sends the leader's last gossip itself.
+#[test]
+fn timely_gossip_reports_a_clock_that_has_stopped() {
+    simulate(async |ranch| {
+        let report_stop = async |leader| {
+            let links = ranch.router_links();
+            let exchange = async |node, gossip| {
+                let link = links.get(node, Lane::Control).unwrap();
+                link.connected().await;
+                let (body, expires_at_us) = (Some(Body::Gossip(gossip)), clock_us(Instant::now()));
+                let request = Request { body, expires_at_us, ..Request::default() };
+                match link.call(request, Instant::now() + BRIEFLY).await.unwrap().body {
+                    Some(reply::Body::Gossip(gossip)) => *gossip,
+                    other => panic!("{other:?}"),
+                }
+            };
+            ranch.cluster.lose_requests(|from, _, it| {
+                from != Host::Clients && matches!(it.body, Some(Body::Gossip(_)))
+            });
+            sleep(2 * BRIEFLY).await;
+            let mut gossip = exchange(leader, Gossip::default()).await;
+            gossip.clock.as_mut().unwrap().ms -= BRIEFLY.as_millis() as u64;
+            for node in others_than(leader) {
+                exchange(node, gossip.clone()).await;
+            }
+        };
+        assert_expiry_is_delayed_by(ranch, BRIEFLY, report_stop).await;
     });
 }
