@@ -37,7 +37,7 @@ const START_MAX: Duration = Duration::from_millis(250);
 const REPLY_TIMEOUT: Duration = Duration::from_millis(300);
 /// Time after a sender's deadline in which its clock reading still counts. A later one would look
 /// like a clock that has stopped, and so delay every expiry. But if the sender's clock did stop,
-/// its first gossip seems late by that pause. This covers the pauses that a link survives.
+/// its first gossip seems late by that pause. This covers pauses of about half a second.
 const LATENESS_MAX: Duration = Duration::from_millis(300);
 /// Rounds between two writes of the known log positions to disk.
 const SAVE_ROUNDS: u32 = 10;

@@ -151,7 +151,8 @@ impl Operator<'_> {
             machines.cluster.kill(host);
             machines.cluster.wipe(host);
         }
-        // With a commit for each scroll, even the smallest request could miss a short deadline.
+        // Returns to the built-in size. With a commit for each scroll, even the smallest request
+        // of a restore could miss a short deadline.
         machines.cluster.set_limit(Limit::StepWork, u64::MAX);
         sleep(SILENCE).await;
         machines.servers().into_iter().for_each(|host| machines.start_process(host));
