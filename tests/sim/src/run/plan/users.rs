@@ -57,7 +57,9 @@ pub struct UserPlan {
     /// Whether a shard may have its majority on another side of a split than the meta group. No
     /// router can then serve a new key.
     pub may_split_groups: bool,
-    /// Whether the cluster version records refusals, and their records outlast every fault.
+    /// Whether the cluster version records refusals from the start of the run.
+    pub records_refusals: bool,
+    /// Whether such records outlast every fault.
     pub keeps_refusals: bool,
 }
 
@@ -84,6 +86,7 @@ impl Plan {
             idle_timeout: if has_hangs { SHORT_IDLE_TIMEOUT } else { IDLE_TIMEOUT },
             has_lone_faults: true,
             may_split_groups: nodes > config.cluster.replicas,
+            records_refusals: true,
             keeps_refusals: !has_hangs,
         };
         // These clients would repeat a request after its idempotency key has expired.
@@ -132,7 +135,8 @@ impl Plan {
             idle_timeout: IDLE_TIMEOUT,
             has_lone_faults: false,
             may_split_groups: true,
-            keeps_refusals: !self.is_upgraded,
+            records_refusals: !self.is_upgraded,
+            keeps_refusals: true,
         });
         self.load.rate_per_s = self.load.rate_per_s * 2 / 3;
         self.enlarge_transfers();

@@ -78,11 +78,11 @@ impl Writer {
         use Change::{Append, Exchange, Take, Write};
 
         while self.session.next_turn().await? {
-            let rng = &mut self.session.rng;
+            let (rng, plan) = (&mut self.session.rng, &self.session.laptop.plan);
             let index = rng.usize(..SCROLLS);
             match self.scrolls[index].text.certain().filter(|_| chance(rng, 80)).cloned() {
-                Some(old @ Some(_)) if chance(rng, REFUSED_PERCENT) => {
-                    if self.session.laptop.plan.keeps_refusals && chance(rng, LATE_PERCENT) {
+                Some(old @ Some(_)) if plan.records_refusals && chance(rng, REFUSED_PERCENT) => {
+                    if plan.keeps_refusals && chance(rng, LATE_PERCENT) {
                         self.changes += 1;
                         let name = format!("late-{}-{}", self.number, self.changes);
                         late_attempt::run(&mut self.session, &name).await?;
