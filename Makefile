@@ -213,6 +213,7 @@ campaign: build tools ## Run every scenario with many seeds, and print a summary
 	@scripts/campaign $(ARGS)
 
 bugs: deps tools ## Apply the seeded bugs, and check that a test catches each: make bugs ARGS="03 07".
+	@scripts/deps ssh
 	cargo build --workspace --locked --quiet --bin ranch-chaos --test tidy
 	RUSTC_WRAPPER=$(CURDIR)/scripts/rustc-for-tests $(CARGO_TARGET_DIR)/debug/ranch-chaos bugs --scratch $(CARGO_TARGET_DIR)/bugs $(ARGS)
 
