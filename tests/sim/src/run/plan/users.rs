@@ -57,10 +57,17 @@ pub struct UserPlan {
     /// Whether a shard may have its majority on another side of a split than the meta group. No
     /// router can then serve a new key.
     pub may_split_groups: bool,
-    /// Whether the cluster version records refusals from the start of the run.
-    pub records_refusals: bool,
-    /// Whether such records outlast every fault.
-    pub keeps_refusals: bool,
+    pub refusals: Refusals,
+}
+
+/// What the shards remember of a refused request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Refusals {
+    /// The run begins with a cluster version that has no such records.
+    Unrecorded,
+    /// A fault may outlast the records.
+    Expiring,
+    Kept,
 }
 
 impl Plan {
@@ -86,8 +93,7 @@ impl Plan {
             idle_timeout: if has_hangs { SHORT_IDLE_TIMEOUT } else { IDLE_TIMEOUT },
             has_lone_faults: true,
             may_split_groups: nodes > config.cluster.replicas,
-            records_refusals: true,
-            keeps_refusals: !has_hangs,
+            refusals: if has_hangs { Refusals::Expiring } else { Refusals::Kept },
         };
         // These clients would repeat a request after its idempotency key has expired.
         let load = LoadPlan {
@@ -135,8 +141,7 @@ impl Plan {
             idle_timeout: IDLE_TIMEOUT,
             has_lone_faults: false,
             may_split_groups: true,
-            records_refusals: !self.is_upgraded,
-            keeps_refusals: true,
+            refusals: if self.is_upgraded { Refusals::Unrecorded } else { Refusals::Kept },
         });
         self.load.rate_per_s = self.load.rate_per_s * 2 / 3;
         self.enlarge_transfers();
