@@ -123,7 +123,9 @@ async fn assert_expiry_is_delayed_by(
 fn gossip_from_before_a_partition_does_not_delay_an_expiry() {
     simulate(async |ranch| {
         let partition = async |leader| {
-            others_than(leader).into_iter().for_each(|node| ranch.isolate(node));
+            for node in others_than(leader) {
+                ranch.isolate(node);
+            }
             sleep(2 * BRIEFLY).await;
         };
         assert_expiry_is_delayed_by(ranch, Duration::ZERO, partition).await;
@@ -134,7 +136,9 @@ fn gossip_from_before_a_partition_does_not_delay_an_expiry() {
 fn gossip_from_before_a_stall_does_not_delay_an_expiry() {
     simulate(async |ranch| {
         let stall = async |leader| {
-            others_than(leader).into_iter().for_each(|node| ranch.cluster.pause(node.into()));
+            for node in others_than(leader) {
+                ranch.cluster.pause(node.into());
+            }
             sleep(2 * BRIEFLY).await;
         };
         assert_expiry_is_delayed_by(ranch, Duration::ZERO, stall).await;
