@@ -3,28 +3,13 @@
 import { execFile, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { mkdtemp, readFile, rm, writeFile } from 'node:fs/promises';
-import { createServer } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { promisify } from 'node:util';
+import { reservePort } from './ports.mjs';
 
 const START_MS_MAX = 120_000;
-
-/** Below the ports that the system assigns to connections, and different for each test process. */
-let nextPort = 10_000 + (process.pid % 50) * 100;
-
-/** A port that was free a moment ago, and that no earlier call has returned. */
-async function port() {
-  for (;;) {
-    const candidate = nextPort++;
-    const server = createServer().listen(candidate, '127.0.0.1');
-    if (await once(server, 'listening').catch(() => false)) {
-      await once(server.close(), 'close');
-      return candidate;
-    }
-  }
-}
 
 /** @param {() => Promise<boolean>} condition */
 export async function until(condition) {
@@ -59,10 +44,10 @@ export class Ranch {
    */
   static async start(binary, shards = 1, { nodes: count = 3, isOpen = false } = {}) {
     const folder = await mkdtemp(join(tmpdir(), 'explorer-'));
-    const listen = await port();
+    const listen = await reservePort();
     const nodes = [];
     for (let id = 1; id <= count; id += 1) {
-      const addr = `127.0.0.1:${await port()}`;
+      const addr = `127.0.0.1:${await reservePort()}`;
       nodes.push(
         `[[node]]\nid = ${id}\nname = "node${id}"\naddr = "${addr}"\ndata_dir = "node${id}"\n`,
       );

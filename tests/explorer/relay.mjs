@@ -3,6 +3,7 @@
 import { once } from 'node:events';
 import { createServer, request as send } from 'node:http';
 import { pipeline } from 'node:stream';
+import { reservePort } from './ports.mjs';
 
 /** @typedef {import('node:http').IncomingMessage} Request */
 /** @typedef {(request: Request) => [number, string, Record<string, string>?] | null} Intercept */
@@ -29,9 +30,8 @@ export class Relay {
 
   /** After `stop`, it listens on the same port again. */
   async start() {
+    this.#port ||= await reservePort();
     await once(this.#server.listen(this.#port, '127.0.0.1'), 'listening');
-    const address = this.#server.address();
-    if (address && typeof address === 'object') this.#port = address.port;
   }
 
   async stop() {

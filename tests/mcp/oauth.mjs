@@ -6,10 +6,10 @@ import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { createRequire } from 'node:module';
-import { createServer } from 'node:net';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { test } from 'node:test';
+import { reservePort } from '../explorer/ports.mjs';
 import { command } from './program.mjs';
 
 const require = createRequire(join(process.cwd(), 'package.json'));
@@ -100,10 +100,7 @@ for (const [version, sdk] of Object.entries(SDKS)) {
 }
 
 test('the conformance scenarios pass', async () => {
-  const probe = createServer().listen(0, '127.0.0.1');
-  await once(probe, 'listening');
-  const { port } = probe.address();
-  await once(probe.close(), 'close');
+  const port = await reservePort();
   const options = ['--url', url, '--client-id', 'conformance', '--resource', `${url}/mcp`];
   const run = spawn(process.execPath, [...command, 'authorization', ...options, '--port', port], {
     stdio: ['ignore', 'pipe', 'inherit'],

@@ -37,16 +37,22 @@ def parse_arguments() -> argparse.Namespace:
     return parser.parse_args()
 
 
+def reserve_address() -> str:
+    """Returns a free address, whose port the system assigns to nothing else during this run."""
+    holder = socket.socket()
+    holder.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+    holder.bind(("127.0.0.1", 0))
+    port = holder.getsockname()[1]
+    holder.detach()
+    return f"127.0.0.1:{port}"
+
+
 @contextlib.contextmanager
 def running_server(binary: Path, home: Path) -> Iterator[tuple[str, str]]:
     """Runs a ranch of one node, and yields its address and its admin key."""
-    with (
-        socket.create_server(("127.0.0.1", 0)) as one,
-        socket.create_server(("127.0.0.1", 0)) as two,
-    ):
-        router, node = (f"127.0.0.1:{listener.getsockname()[1]}" for listener in (one, two))
     home.mkdir()
     log = home / "up.log"
+    router, node = reserve_address(), reserve_address()
     variables = {"RANCH_ROUTER_LISTEN": router, "RANCH_NODE_1_ADDR": node}
     with log.open("wb") as output:
         server = subprocess.Popen(

@@ -12,7 +12,8 @@ from typing import TYPE_CHECKING
 
 import httpx
 import pytest
-from test_proxies import caddy, documented, free_port, nginx, program, running
+from ports import reserve_port
+from test_proxies import caddy, documented, nginx, program, running
 
 from ranch_client import Ranch
 
@@ -51,7 +52,7 @@ def command(name: str, folder: Path, port: int, router: str) -> list[str]:
 
 @contextmanager
 def behind(name: str, folder: Path) -> Iterator[httpx.Client]:
-    port, router = free_port(), os.environ["RANCH_URL"].removeprefix("http://")
+    port, router = reserve_port(), os.environ["RANCH_URL"].removeprefix("http://")
     with (
         running(command(name, folder, port, router), folder, port),
         httpx.Client(

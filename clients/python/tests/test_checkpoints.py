@@ -5,7 +5,6 @@ from __future__ import annotations
 import operator
 import os
 import signal
-import socket
 import subprocess
 import sys
 from pathlib import Path
@@ -19,6 +18,7 @@ from langgraph.checkpoint.conformance.capabilities import BASE_CAPABILITIES
 from langgraph.checkpoint.memory import InMemorySaver
 from langgraph.graph import START, StateGraph
 from langgraph.types import Command, interrupt
+from ports import reserve_port
 
 from ranch_client.langgraph import RanchSaver
 
@@ -89,15 +89,12 @@ def test_a_state_may_be_larger_than_a_batch(ranch: Ranch) -> None:
 @pytest.fixture
 def three_nodes(tmp_path: Path) -> Iterator[str]:
     """Start a ranch whose nodes may be killed, and return its address."""
-    sockets = [socket.create_server(("127.0.0.1", 0)) for _ in range(4)]
-    router, *peers = (f"127.0.0.1:{one.getsockname()[1]}" for one in sockets)
+    router, *peers = (f"127.0.0.1:{reserve_port()}" for _ in range(4))
     config = f"[cluster]\nshards = 1\n[router]\nlisten = '{router}'\n"
     for number, peer in enumerate(peers, 1):
         name = f"'node{number}'"
         config += f"[[node]]\nid = {number}\nname = {name}\naddr = '{peer}'\ndata_dir = {name}\n"
     (tmp_path / "ranch.toml").write_text(config)
-    for one in sockets:
-        one.close()
     binary = Path(os.environ["RANCH_BINARY"]).resolve()
     command: list[str | Path] = [binary, "up"]
     command += ["--config", tmp_path / "ranch.toml", "--data-dir", tmp_path]

@@ -6,7 +6,6 @@ import json
 import os
 import random
 import re
-import socket
 import subprocess
 import time
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
@@ -18,6 +17,7 @@ import chats
 import pytest
 from langgraph.store.base import PutOp, get_text_at_path
 from langgraph.store.memory import InMemoryStore
+from ports import reserve_port
 from server import Server, json_answer
 
 from ranch_client import Meaning, Passage, Ranch, RanchError, Write
@@ -63,8 +63,7 @@ class Model(BaseHTTPRequestHandler):
 
 @pytest.fixture
 def client(tmp_path: Path) -> Iterator[Ranch]:
-    with socket.create_server(("127.0.0.1", 0)) as a, socket.create_server(("127.0.0.1", 0)) as b:
-        router, node = (f"127.0.0.1:{free.getsockname()[1]}" for free in (a, b))
+    router, node = (f"127.0.0.1:{reserve_port()}" for _ in range(2))
     model = ThreadingHTTPServer(("127.0.0.1", 0), Model)
     Thread(target=model.serve_forever, daemon=True).start()
     (tmp_path / "ranch.toml").write_text(

@@ -19,6 +19,7 @@ from typing import TYPE_CHECKING
 
 import httpx
 import pytest
+from ports import reserve_port
 from server import Server, json_answer
 
 from ranch_client import Ranch
@@ -40,11 +41,6 @@ def program(name: str) -> str:
     found = shutil.which(name, path=f"{os.environ['PATH']}:/usr/sbin")
     assert found, f"{name} is missing: run scripts/deps proxies"
     return found
-
-
-def free_port() -> int:
-    with socket.create_server(("127.0.0.1", 0)) as listener:
-        return int(listener.getsockname()[1])
 
 
 def is_listening(port: int) -> bool:
@@ -116,7 +112,7 @@ class Proxy:
     @contextmanager
     def before(self, router_url: str) -> Iterator[httpx.Client]:
         """Run in front of a router, and return a client with a tenant's key."""
-        port, router = free_port(), router_url.removeprefix("http://")
+        port, router = reserve_port(), router_url.removeprefix("http://")
         command = (self._nginx if self.name == "nginx" else self._caddy)(port, router)
         headers = {"Authorization": f"Bearer {os.environ['RANCH_KEY']}"}
         url = f"https://localhost:{port}"
@@ -188,7 +184,7 @@ def check_asks_to_reconnect(response: httpx.Response) -> None:
 
 
 def test_event_sources_reconnect_while_the_router_is_down(proxy: Proxy) -> None:
-    with proxy.before(f"http://127.0.0.1:{free_port()}") as http:
+    with proxy.before(f"http://127.0.0.1:{reserve_port()}") as http:
         check_asks_to_reconnect(http.get("/api/v2/watch", headers=EVENTS))
         assert http.get("/api/v2/watch?wait=1").status_code == 502
         assert http.get("/api/v2/update?s=x", headers=EVENTS).status_code == 502

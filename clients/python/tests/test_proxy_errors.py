@@ -4,19 +4,15 @@ from __future__ import annotations
 
 import asyncio
 import os
-import socket
 import traceback
-from typing import TYPE_CHECKING
 
 import httpx
 import pytest
+from ports import reserve_port
 from server import Server
 from test_contexts import NO_PHEXTS
 
 from ranch_client import AsyncRanch, Ranch, UnavailableError
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
 
 Kind = type[Ranch | AsyncRanch]
 pytestmark = pytest.mark.parametrize("kind", [Ranch, AsyncRanch])
@@ -33,11 +29,9 @@ def _no_proxies(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 @pytest.fixture
-def port() -> Iterator[int]:
-    """Reserve a port that refuses connections."""
-    with socket.socket() as reserved:
-        reserved.bind(("127.0.0.1", 0))
-        yield reserved.getsockname()[1]
+def port() -> int:
+    """Return a port that refuses connections."""
+    return reserve_port()
 
 
 def call(kind: Kind, url: str) -> None:

@@ -205,7 +205,10 @@ async fn too_many_connections_are_told_to_come_back() {
 
 #[tokio::test]
 async fn stopping_lets_running_requests_finish() {
-    let mut router = Router::start().await;
+    // The router closes the idle connection first, so TIME_WAIT keeps its port from other tests.
+    let (mut router, idle) = Router::with_client(WILL).await;
+    idle.get("/api/v2/select").await.is(200, "");
+    router.shards.take_calls();
     router.shards.fail_next(&[Fault::Hang]);
     let client = router.client(WILL);
     let write = tokio::spawn(async move { client.post("/api/v2/insert", "late").await });

@@ -2,7 +2,6 @@
 
 import json
 import os
-import random
 import shutil
 import signal
 import socket
@@ -10,7 +9,7 @@ import subprocess
 import sys
 import time
 from collections.abc import Iterator, Mapping, Sequence
-from contextlib import AbstractContextManager, contextmanager, suppress
+from contextlib import AbstractContextManager, contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 from tempfile import TemporaryDirectory, TemporaryFile
@@ -24,19 +23,18 @@ BINARY = os.environ.get("RANCH", f"{TARGET}/release/ranch")
 CHAOS = os.environ.get("RANCH_CHAOS", f"{BINARY}-chaos")
 # Connections with which many tenants are added.
 CONNECTIONS = 200
-# Below Linux's ephemeral ports, one of which a relay or a client could take before the server does.
-PORTS = range(8_000, 10_000)
 
 
 def free_ports(count: int) -> list[int]:
-    """Find ports that are not in use."""
+    """Find free ports, which the system assigns to nothing else until this process ends."""
     ports: list[int] = []
-    for port in random.SystemRandom().sample(PORTS, len(PORTS)):
-        with suppress(OSError), socket.create_server((LOOPBACK, port)):
-            ports.append(port)
-        if len(ports) == count:
-            return ports
-    raise RuntimeError("too few ports are free")
+    for _ in range(count):
+        holder = socket.socket()
+        holder.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        holder.bind((LOOPBACK, 0))
+        ports.append(holder.getsockname()[1])
+        holder.detach()
+    return ports
 
 
 def urls(scheme: str, ports: list[int]) -> str:

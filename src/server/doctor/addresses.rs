@@ -221,8 +221,8 @@ mod tests {
 
     #[tokio::test]
     async fn the_process_at_an_address_is_identified() {
-        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let addr = listener.local_addr().unwrap().to_string();
+        let addr = ranch_chaos::layout::free_ports(1).unwrap()[0].to_string();
+        let listener = tokio::net::TcpListener::bind(&addr).await.unwrap();
         let closing = tokio::spawn(async move { while listener.accept().await.is_ok() {} });
         assert!(matches!(probe_router(&addr, None).await, RouterProbe::OtherProcess(_)));
         closing.abort();

@@ -325,6 +325,7 @@ fn now_us() -> u64 {
 mod tests {
     use super::super::finding::Level;
     use super::*;
+    use ranch_chaos::layout::free_ports;
     use ranch_cli::build::VERSION;
 
     fn answer(way_ms: u64) -> NodeAnswer {
@@ -399,10 +400,8 @@ mod tests {
     #[tokio::test]
     async fn distinguishes_refused_connections_from_other_processes() {
         let mut config = Config::default();
-        let closed = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         config.nodes.truncate(2);
-        config.nodes[0].addr = closed.local_addr().unwrap().to_string();
-        drop(closed);
+        config.nodes[0].addr = free_ports(1).unwrap()[0].to_string();
         let stranger = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         config.nodes[1].addr = stranger.local_addr().unwrap().to_string();
         // Closes every connection.
