@@ -31,9 +31,9 @@ use crate::refusal::ShardError;
 use crate::schema::{Recover, Versions};
 
 /// Formats that this binary opens and replays.
-pub const FORMATS: VersionRange = VersionRange { min: 1, max: 9 };
+pub const FORMATS: VersionRange = VersionRange { min: 1, max: 10 };
 /// The oldest cluster version at which this binary serves clients: that of the previous release.
-pub const SERVED_MIN: u32 = 8;
+pub const SERVED_MIN: u32 = 9;
 /// Protocols that this binary supports.
 pub const PROTOCOLS: VersionRange = VersionRange { min: 4, max: 4 };
 

@@ -18,9 +18,9 @@ use crate::lifecycle::{LIMIT, TENANT, load};
 use crate::support::{cli, judge_without_failures, metric_values, stdout, wait_until};
 
 /// Formats and protocols of the previous release.
-pub const OLD: &str = "7-8/4-4";
+pub const OLD: &str = "8-9/4-4";
 /// Newest format of that release.
-pub const OLD_FORMAT: u32 = 8;
+pub const OLD_FORMAT: u32 = 9;
 /// Environment variable that sets them, only in test builds.
 pub const VERSIONS: &str = "RANCH_TEST_VERSIONS";
 const NODES: u32 = 3;
