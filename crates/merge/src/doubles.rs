@@ -3,8 +3,9 @@
 
 use std::collections::HashSet;
 
+use super::alignment::{is_similar, words};
 use super::outline::{Kind, Line};
-use super::sequence::{Piece, is_similar, words};
+use super::sequence::Piece;
 use super::{BASE, LOCAL, REMOTE};
 
 /// Maximum lines per side that are compared in pairs. The time is quadratic.
@@ -26,9 +27,13 @@ struct Added<'a> {
     line: Line,
 }
 
-/// `lines` is the outline of the merged text.
-pub fn exist(pieces: &[Piece<'_>], lines: &[Line]) -> bool {
-    let [ours, theirs] = [LOCAL, REMOTE].map(|side| added_by(side, pieces, lines));
+/// `lines` is the outline of the merged text. A line that `is_recurring` is meant to occur often.
+pub fn exist(pieces: &[Piece<'_>], lines: &[Line], is_recurring: impl Fn(&str) -> bool) -> bool {
+    let [ours, theirs] = [LOCAL, REMOTE].map(|side| {
+        let mut added = added_by(side, pieces, lines);
+        added.retain(|it| !is_recurring(it.text));
+        added
+    });
     have_twin_siblings(&ours, &theirs)
         || share_lines(&ours, &theirs)
         || share_phrases(&ours, &theirs)

@@ -1,7 +1,7 @@
 //! Merges line endings, the final line break and the byte order mark separately from the text, so
 //! that they never cause a conflict.
 
-use super::sequence::Alignment;
+use super::alignment::Alignment;
 use super::{lines, pick};
 
 /// The byte order mark.

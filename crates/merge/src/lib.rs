@@ -7,6 +7,8 @@
 //!
 //! A merge changes no byte that neither side has changed.
 
+mod alignment;
+mod anchors;
 mod commented_json;
 mod doubles;
 pub mod endings;
@@ -15,6 +17,7 @@ mod members;
 mod note;
 mod outline;
 mod sequence;
+mod stretches;
 mod yaml;
 
 use std::path::Path;
@@ -77,7 +80,7 @@ pub fn merge(path: &str, versions: [&str; 3]) -> Option<String> {
 pub fn merge_strictly(path: &str, versions: [&str; 3]) -> Option<String> {
     let normalized = versions.map(endings::normalized);
     let [base, local, remote] = normalized.each_ref().map(|text| lines(text));
-    let [ours, theirs] = [&local, &remote].map(|it| sequence::Alignment::of(&base, it).insertions);
+    let [ours, theirs] = [&local, &remote].map(|it| alignment::Alignment::of(&base, it).insertions);
     let includes = |all: &[&str], part: &[&str]| all.starts_with(part) || all.ends_with(part);
     let agree = ours.into_iter().zip(theirs).all(|(here, there)| {
         let (here, there) = (&local[here], &remote[there]);
@@ -120,7 +123,8 @@ fn is_list_without_extension(path: &str, text: &str) -> bool {
 fn merge_lines(versions: [&str; 3]) -> Option<String> {
     // Lines that both sides have added at one place could break the syntax of the file.
     let texts = versions.map(lines);
-    let pieces = sequence::merge(texts.each_ref().map(Vec::as_slice), |_, _, _| None)?;
+    let pieces =
+        sequence::merge(texts.each_ref().map(Vec::as_slice), |_, _| Some(""), |_, _, _| None)?;
     Some(pieces.iter().filter_map(|piece| piece.text).collect())
 }
 

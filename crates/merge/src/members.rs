@@ -4,7 +4,8 @@
 
 use std::collections::HashMap;
 
-use super::sequence::{self, Alignment, Fate, Join};
+use super::alignment::{Alignment, Fate};
+use super::sequence::{self, Join};
 use super::{BASE, LOCAL, PIECES_MAX, REMOTE, all, pick};
 
 /// Maximum levels that are split. Each level reads its text again.
@@ -178,13 +179,16 @@ fn match_by_position<'a>(members: [&'a [Member<'a>]; 3], shape: Shape) -> Option
     // The position of a number usually has a meaning, as in a point or a colour.
     let has_numbers = values.iter().flatten().any(|value| value.trim().parse::<f64>().is_ok());
     let join = |_, _, shared| (!has_numbers).then_some(Join { shared, is_local_first: false });
-    let mut pieces = sequence::merge(values.each_ref().map(Vec::as_slice), join)?;
-    // Lists of properties are sets, so a tag that both sides have added is kept once.
+    let mut pieces = sequence::merge(values.each_ref().map(Vec::as_slice), |_, _| Some(""), join)?;
+    // Lists of properties are sets, so a tag that both sides have added at one place is kept once.
     if shape != Shape::Array && !has_numbers {
         let mut authors = HashMap::new();
         pieces.retain(|piece| {
-            piece.origins[BASE].is_some()
-                || *authors.entry(piece.text).or_insert(piece.authors) == piece.authors
+            if piece.origins[BASE].is_some() {
+                authors = HashMap::new();
+                return true;
+            }
+            *authors.entry(piece.text).or_insert(piece.authors) == piece.authors
         });
     }
     let matches = pieces.iter().map(|piece| {

@@ -10,9 +10,10 @@ use std::ops::Range;
 
 use ranch_front_matter::Note;
 
+use super::alignment::{is_similar, words};
 use super::outline::{Kind, Line, outline};
-use super::sequence::{self, Join, Piece, is_similar, words};
-use super::{BASE, LOCAL, REMOTE, doubles, lines, pick, yaml};
+use super::sequence::{self, Join, Piece};
+use super::{BASE, LOCAL, REMOTE, anchors, doubles, lines, pick, yaml};
 
 pub fn merge(versions: [&str; 3]) -> Option<String> {
     let notes = versions.map(Note::split);
@@ -64,12 +65,38 @@ fn merge_bodies(versions: [&str; 3]) -> Option<String> {
     }
     let bodies = versions.map(|body| Body::new(lines(body)));
     let texts = bodies.each_ref().map(|body| body.texts.as_slice());
-    let pieces = sequence::merge(texts, |local: Range<usize>, remote: Range<usize>, common| {
-        join(&bodies[LOCAL].lines[local], &bodies[REMOTE].lines[remote], common)
-    })?;
+    let repeats = texts.map(|texts| anchors::repeats(texts.iter().copied()));
+    let contexts = contexts(&bodies, &repeats);
+    let context = |version: usize, index: usize| contexts[version][index];
+    let pieces =
+        sequence::merge(texts, context, |local: Range<usize>, remote: Range<usize>, common| {
+            join(&bodies[LOCAL].lines[local], &bodies[REMOTE].lines[remote], common)
+        })?;
     let merged = Body::new(pieces.iter().filter_map(|piece| piece.text).collect());
-    let has_doubles = has_label_twice(&pieces) || doubles::exist(&pieces, &merged.lines);
+    let is_recurring = |text: &str| repeats[BASE].get(text) == Some(&true);
+    let has_doubles =
+        has_label_twice(&pieces) || doubles::exist(&pieces, &merged.lines, is_recurring);
     (!has_doubles && keeps_places(&bodies, &pieces, &merged)).then(|| merged.texts.concat())
+}
+
+/// What tells each line from equal ones, such as one task under several days: its closest ancestor
+/// that every version has exactly once. `None` for the lines that only separate others.
+fn contexts<'a>(
+    bodies: &[Body<'a>; 3],
+    repeats: &[HashMap<&str, bool>; 3],
+) -> [Vec<Option<&'a str>>; 3] {
+    bodies.each_ref().map(|body| {
+        // The context of each line's children.
+        let mut passed_on: Vec<&str> = Vec::with_capacity(body.lines.len());
+        let contexts = body.lines.iter().zip(&body.texts).map(|(line, &text)| {
+            let inherited = line.parent.map_or("", |parent| passed_on[parent]);
+            let found = repeats.each_ref().map(|it| it.get(text).copied());
+            passed_on.push(if found == [Some(false); 3] { text } else { inherited });
+            let is_layout = matches!(line.kind, Kind::Blank | Kind::Rule) || text == "```\n";
+            (!is_layout).then_some(if found.contains(&Some(true)) { inherited } else { "" })
+        });
+        contexts.collect()
+    })
 }
 
 /// Orders two insertions at one place, so that each continues what its author has continued.

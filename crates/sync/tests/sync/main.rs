@@ -11,6 +11,7 @@ mod disk;
 mod folders;
 #[cfg(unix)]
 mod in_use;
+mod lists;
 mod merges;
 mod notes;
 mod privacy;

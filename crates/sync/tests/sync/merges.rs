@@ -9,7 +9,7 @@ use crate::notes::{Author, canvas, expected, markdown, tokens};
 
 const CASES: usize = 3_000;
 
-fn merged(path: &str, versions: [&str; 3]) -> Option<String> {
+pub fn merged(path: &str, versions: [&str; 3]) -> Option<String> {
     let [base, local, remote] = versions.map(str::as_bytes);
     merge(path, Some(base), local, remote).map(|text| String::from_utf8(text).unwrap())
 }
@@ -57,6 +57,24 @@ fn changes_of_different_lines_are_merged() {
     }
     assert_merges("a.txt", &[["a", "a\nlocal", "a\nremote", "a\nremote\nlocal"]]);
     assert_conflicts("a.py", &[["a", "a\nlocal", "a\nremote"]]);
+}
+
+#[test]
+fn repeated_values_are_not_mistaken_for_each_other() {
+    assert_conflicts("a.json", &[["[5,3,0,0]", "[5,3,3,0]", "[5,0,0,0]"]]);
+    assert_conflicts("a.csv", &[["0\n0\n0\n", "0\n0\n", "0\n5\n0\n"]]);
+    // The new line belongs either before or after the one that has replaced two.
+    assert_conflicts("a.md", &[["a\nb\n", "c\n", "a\nnew\nb\n"]]);
+    let doses = |ticked: &[usize]| {
+        let line = |day| if ticked.contains(&day) { "- [x] Pill\n" } else { "- [ ] Pill\n" };
+        (0..100).map(line).collect::<String>()
+    };
+    let far_apart = [&[][..], &[10, 12], &[90], &[10, 12, 90]].map(doses);
+    assert_merges("a.md", &[far_apart.each_ref().map(String::as_str)]);
+    // The heading tells equal tasks apart.
+    let day = |name, mark| format!("## {name}\n- [ ] Feed\n- [{mark}] Water\n");
+    let [open, done, next] = [day("Mon", ' '), day("Mon", 'x'), day("Tue", ' ')];
+    assert_merges("a.md", &[[&open, &done, &(open.clone() + &next), &(done.clone() + &next)]]);
 }
 
 #[test]

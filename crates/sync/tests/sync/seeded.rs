@@ -46,7 +46,7 @@ fn nothing_that_real_git_does_releases_a_private_note() {
     }
 }
 
-fn seeds(default: Range<u64>) -> Range<u64> {
+pub fn seeds(default: Range<u64>) -> Range<u64> {
     std::env::var("RANCH_SYNC_SEEDS").map_or(default, |text| {
         let (first, end) = text.split_once("..").expect("a range such as 0..10000");
         first.parse().unwrap()..end.parse().unwrap()
