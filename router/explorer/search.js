@@ -103,7 +103,8 @@ export class SearchView {
 		// The last word is complete once a space follows it.
 		const words = {q, match: params.case ? 'all' : 'auto', prefix: /[\p{L}\p{N}]$/u.test(q)};
 		const query = params.re === 'true' ? {re: q} : tag ? {re: tagPattern(tag)} : words;
-		const isRanked = query === words && !params.case && !order;
+		// A search by similarity takes plain text, and so would look for the excluded words.
+		const isRanked = query === words && !params.case && !order && !/(^|\s)-[^\s-]/.test(q);
 		const similar = isRanked && least ? {match: 'any', min_similarity: least} : {};
 		if (!isRanked || least) this.similar.hidden = !isRanked;
 		await this.#load(

@@ -76,7 +76,7 @@ pub use index::{
 };
 pub use json::json_member;
 pub use language::{Language, UnknownLanguage};
-pub use parse::with_prefix;
+pub use parse::{has_exclusion, with_prefix};
 pub use passages::{
     EMBEDDED_BYTES_MAX, ITEM_FIELD, ModelInput, PASSAGE_BYTES_MAX, Passage, RULES_VERSION, passages,
 };

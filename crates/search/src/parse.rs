@@ -29,9 +29,27 @@ pub(crate) fn terms(query: &str, case: Case) -> Result<(Vec<Term>, Vec<Term>), Q
 /// Makes the last word of a query a prefix, unless that word is excluded.
 pub fn with_prefix(query: &str) -> String {
     let last = query.rsplit(char::is_whitespace).next().unwrap_or_default();
-    let is_excluded = last.starts_with('-') && !last.starts_with("--");
-    let is_incomplete = last.ends_with(chars::is_word_char) && !is_excluded;
+    let is_incomplete = last.ends_with(chars::is_word_char) && after_minus(last).is_none();
     [query, if is_incomplete { "*" } else { "" }].concat()
+}
+
+/// For each item of a query, whether it is excluded. The query may be too long, or end within a
+/// phrase.
+pub(crate) fn exclusions(query: &str) -> impl Iterator<Item = bool> {
+    let mut rest = query;
+    std::iter::from_fn(move || {
+        rest = Some(rest.trim_start()).filter(|rest| !rest.is_empty())?;
+        let is_excluded = after_minus(rest).is_some();
+        if Item::take(&mut rest, 0).is_err() {
+            rest = "";
+        }
+        Some(is_excluded)
+    })
+}
+
+/// Whether a query has an `-exclusion`.
+pub fn has_exclusion(query: &str) -> bool {
+    exclusions(query).any(|is_excluded| is_excluded)
 }
 
 /// Whether a valid query has a phrase in quotation marks.
@@ -54,10 +72,7 @@ struct Item<'a> {
 impl<'a> Item<'a> {
     /// Takes the first item off a text that does not begin with a space.
     fn take(rest: &mut &'a str, position: usize) -> Result<Self, QueryError> {
-        let excluded = rest.strip_prefix('-').filter(|item| !item.trim_start().is_empty());
-        let excluded = excluded.filter(|item| !item.starts_with(char::is_whitespace));
-        // `--force` is a word.
-        let excluded = excluded.filter(|item| !item.starts_with('-'));
+        let excluded = after_minus(rest);
         let (start, is_excluded) = (excluded.unwrap_or(rest), excluded.is_some());
         let (text, is_prefix) = if let Some(phrase) = start.strip_prefix(is_quote) {
             let Some((text, after)) = phrase.split_once(is_quote) else {
@@ -73,6 +88,13 @@ impl<'a> Item<'a> {
         };
         Ok(Self { text, is_excluded, is_prefix })
     }
+}
+
+/// The text after its first character, if it begins with an exclusion. `--force` and `->` are none.
+fn after_minus(text: &str) -> Option<&str> {
+    let rest = text.strip_prefix('-').filter(|rest| !rest.starts_with('-'))?;
+    let mut item = rest.chars().take_while(|c| !c.is_whitespace());
+    (rest.starts_with(is_quote) || item.any(|c| !c.is_ascii_punctuation())).then_some(rest)
 }
 
 /// Keyboards of phones write typographic quotation marks.

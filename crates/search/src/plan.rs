@@ -22,7 +22,8 @@ pub enum Mode {
     /// As plain text, of which any word may match.
     Any,
     /// The results of `All`, and then the other results of `Any`. A valid query with a phrase or an
-    /// exclusion has only the former, and an invalid one only the latter.
+    /// exclusion has only the former, and an invalid one only the latter. An exclusion makes an
+    /// unclosed phrase an error.
     Auto,
 }
 
@@ -50,7 +51,7 @@ impl Plan {
     /// Plans the first page.
     ///
     /// # Errors
-    /// If the query is invalid. Plain text can only be too long.
+    /// If the query is invalid. Plain text can only be too long, or consist of exclusions.
     pub fn new(request: &Request<'_>) -> Result<Self, QueryError> {
         let Request { text, mode, language, is_prefix, order, limit, names } = *request;
         let search = |query| Search::new(query, order, limit);
@@ -68,6 +69,20 @@ impl Plan {
             Mode::Any | Mode::Auto => {}
         }
         let words = if is_prefix { parse::with_prefix(text) } else { text.to_owned() };
+        // As plain text, these queries would find exactly the texts that they exclude. Only the
+        // query language takes a number such as `-5` for an exclusion.
+        if parse::has_exclusion(text) {
+            let has_syntax = mode == Mode::Auto || text.contains(char::is_alphabetic);
+            if has_syntax && parse::exclusions(text).all(|is_excluded| is_excluded) {
+                return Err(QueryError::OnlyExclusions);
+            }
+            if mode == Mode::Auto
+                && let Err(error @ QueryError::UnclosedQuote { .. }) =
+                    Query::words(&words, Case::Ignore)
+            {
+                return Err(error);
+            }
+        }
         let query = || Query::words(&words, Case::Ignore).ok();
         let question = Question::new(text, language, is_prefix);
         // A question has only words. Symbols such as emoji need a query.

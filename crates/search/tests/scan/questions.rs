@@ -1,6 +1,8 @@
 //! Searches for any word: ranking, pages, and equal results from scans and the index.
 
-use ranch_search::{AnySearch, Index, Language, Mode, Plan, QUESTION_BYTES_MAX, Request, Scope};
+use ranch_search::{
+    AnySearch, Index, Language, Mode, Plan, QUESTION_BYTES_MAX, QueryError, Request, Scope,
+};
 
 use super::index::{add, index_of, odd_text};
 use super::*;
@@ -175,11 +177,31 @@ fn a_long_question_keeps_its_rarest_words() {
 fn plain_text_is_never_a_syntax_error() {
     let texts = notes(&[("n1", "minus 5 🎉"), ("n2", "hay")]);
     for mode in [Mode::Any, Mode::Auto] {
-        for (text, expected) in [("", 0), ("\"", 0), ("-5", 1), ("\"hay", 1), ("🎉", 1), ("*?", 0)]
+        for (text, expected) in
+            [("", 0), ("\"", 0), ("- hay", 1), ("\"hay", 1), ("🎉", 1), ("*?", 0)]
         {
             assert_eq!(found(&Request { mode, ..request(text) }, &texts).len(), expected, "{text}");
         }
     }
+}
+
+#[test]
+fn an_excluded_word_is_never_searched_for() {
+    let error = |mode, text| Plan::new(&Request { mode, ..request(text) }).err();
+    let many = "-hay ".repeat(300);
+    for text in ["-hay", " -hay -oat* ", "-\"fresh hay\"", "-“fresh ha", &many] {
+        for mode in [Mode::Any, Mode::Auto] {
+            assert_eq!(error(mode, text), Some(QueryError::OnlyExclusions), "{text}");
+        }
+    }
+    assert_eq!(error(Mode::Auto, "-5"), Some(QueryError::OnlyExclusions));
+    assert_eq!(error(Mode::Auto, "-hay \"a"), Some(QueryError::UnclosedQuote { position: 6 }));
+    let texts = notes(&[("n1", "minus 5"), ("n2", "a -> b"), ("n3", "a b")]);
+    assert_eq!(found(&request("-5"), &texts), ["n1"]);
+    assert_eq!(
+        found(&Request { mode: Mode::All(Case::Ignore), ..request("a ->") }, &texts),
+        ["n2"]
+    );
 }
 
 #[test]

@@ -152,7 +152,7 @@ fn check_minimum(minimum: f32, uses_vectors: bool, has_meaning: bool) -> Result<
          it, or ask the operator to enable embeddings"
     } else if !has_meaning {
         "min_similarity needs a ranking of plain text: words with match=any, in the order rank or \
-         similarity"
+         similarity; omit it to use exclusions"
     } else {
         return Ok(());
     };

@@ -2,7 +2,7 @@
 
 use ranch_api::meaning::{Meaning, Passage};
 use ranch_proto::schema::{SearchHit, SearchReply, SearchScrolls, search_scrolls};
-use ranch_search::QUESTION_BYTES_MAX;
+use ranch_search::{QUESTION_BYTES_MAX, has_exclusion};
 use rmcp::model::{CallToolResult, ContentBlock};
 use serde::{Deserialize, Serialize};
 
@@ -76,8 +76,9 @@ pub async fn search_scrolls(
     // Models that must send every argument send 0 for one that they do not need.
     let min_similarity = min_similarity.filter(|minimum| *minimum != 0.0);
     let (query, no_result) = match min_similarity {
-        Some(_) => (search_scrolls::Query::Any(query), NOT_SIMILAR_HINT),
-        None => (search_scrolls::Query::Auto(query), NO_RESULT_HINT),
+        // As plain text, an excluded word would be searched for.
+        Some(_) if !has_exclusion(&query) => (search_scrolls::Query::Any(query), NOT_SIMILAR_HINT),
+        _ => (search_scrolls::Query::Auto(query), NO_RESULT_HINT),
     };
     let request = SearchScrolls {
         query: Some(query),
