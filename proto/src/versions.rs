@@ -40,6 +40,8 @@ pub const PROTOCOLS: VersionRange = VersionRange { min: 4, max: 4 };
 /// A feature that requires a minimum cluster version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Feature {
+    /// An erasure can select its scrolls by a pattern.
+    RecursiveErasure,
     /// Changes record their key's ancestors. An undo by key reverses expiries, and merges texts.
     CompleteUndo,
     /// Keys can have successors, a revocation names its descendants, and old revoked child keys are
@@ -138,6 +140,7 @@ impl Feature {
     #[must_use]
     pub const fn since(self) -> u32 {
         match self {
+            Self::RecursiveErasure => 10,
             Self::LateKeyPruning
             | Self::CompleteUndo
             | Self::KeySuccessors

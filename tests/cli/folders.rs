@@ -24,6 +24,13 @@ async fn an_erasure_follows_a_move_and_names_a_copy() {
     assert_eq!(stdout(&erasure), "erased 2 earlier versions of note\n");
     assert_contains(&text(&erasure.stderr), &["draft: 1 erased", "not erased: spare has a copy"]);
     refusal(&run("read draft --at 1").await);
+
+    for line in ["write users/7/a secret", "delete -r users/7"] {
+        stdout(&run(line).await);
+    }
+    assert!(refusal(&run("history users/7 --erase").await).contains("is a folder"));
+    let erasure = run("history users/7 --erase -r").await;
+    assert_eq!(stdout(&erasure), "erased 1 earlier version of users/7\n");
 }
 
 #[tokio::test]

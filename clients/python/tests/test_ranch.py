@@ -192,6 +192,17 @@ def test_folders_are_moved_deleted_and_restored(ranch: Ranch, phext: str) -> Non
     assert list(ranch.history("old/a")) == []
 
 
+def test_the_history_of_a_folder_is_erased(ranch: Ranch) -> None:
+    for path in ("users/103", "users/103/a", "users/103/b", "users/1030/a"):
+        ranch.write(path, "secret")
+    ranch.delete_all("users")
+    with pytest.raises(RanchError, match="is a folder"):
+        ranch.erase_versions("users/103")
+    assert ranch.erase_history("users/103", recursive=False) == 1
+    assert ranch.erase_history("users/103", recursive=True) == len(["a", "b"])
+    assert [one.path for one in ranch.list(deleted=True)] == ["users/1030/a"]
+
+
 def test_a_move_updates_links_and_is_undone(ranch: Ranch) -> None:
     ranch.write("Plan.md", "hay")
     ranch.write("Home.md", "[[Plan]]")

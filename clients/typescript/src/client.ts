@@ -625,13 +625,24 @@ export class Ranch {
   /**
    * Erases the earlier versions of a scroll permanently, also under its other names. `erasure` of the
    * result names these addresses, and the copies that stay.
+   *
+   * With `recursive: true`, `path` is a folder or pattern as for `deleteAll`, and its deleted scrolls
+   * are erased too. Otherwise, a folder is an error. If a scroll and a folder share a name,
+   * `recursive: false` names the scroll.
    */
-  async eraseVersions(path: string, options: Options = {}): Promise<Report> {
-    return this.#range('DELETE', `history/${encode(path)}`, options, {});
+  async eraseVersions(
+    path: string,
+    options: Options & { recursive?: boolean } = {},
+  ): Promise<Report> {
+    const more = { recursive: options.recursive };
+    return this.#range('DELETE', `history/${encode(path)}`, options, more);
   }
 
   /** Erases as `eraseVersions` does, and returns only the number of versions. */
-  async eraseHistory(path: string, options: Options = {}): Promise<number> {
+  async eraseHistory(
+    path: string,
+    options: Options & { recursive?: boolean } = {},
+  ): Promise<number> {
     return (await this.eraseVersions(path, options)).scrolls;
   }
 

@@ -151,6 +151,17 @@ test('folders are moved, deleted and restored', async () => {
   assert.equal(await ranch.eraseHistory('notes/a'), 1);
 });
 
+test('the history of a folder is erased', async () => {
+  for (const path of ['users/103', 'users/103/a', 'users/103/b', 'users/1030/a']) {
+    await ranch.write(path, 'secret');
+  }
+  await ranch.deleteAll('users');
+  await assert.rejects(ranch.eraseVersions('users/103'), /is a folder/);
+  assert.equal(await ranch.eraseHistory('users/103', { recursive: false }), 1);
+  assert.equal(await ranch.eraseHistory('users/103', { recursive: true }), 2);
+  assert.equal(await ranch.eraseHistory('users/1030/a'), 1);
+});
+
 test('a move updates links, and is undone', async () => {
   await ranch.write('links/Plan.md', 'hay');
   await ranch.write('links/Home.md', '[[Plan]]');

@@ -19,7 +19,7 @@ pub struct Operation {
     pub state: OperationState,
     /// The phext; `*` for a restore of all phexts.
     pub p: String,
-    /// The source of a move or copy, the pattern of a deletion or restore, or the erased scroll.
+    /// The source of a move or copy, or the pattern or scroll of any other operation.
     pub from: String,
     /// The phext of the targets of a move or copy.
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -113,7 +113,7 @@ pub struct ErasureReport {
     pub erased: Vec<ErasedVersions>,
     /// The first 100 addresses that the key may read.
     pub kept: Vec<KeptText>,
-    /// False if further addresses are affected.
+    /// False if further addresses are affected, apart from those that the pattern selects.
     pub complete: bool,
 }
 

@@ -275,6 +275,12 @@ pub enum ApiError {
          whole phext; nothing was changed"
     )]
     NoPattern,
+    #[error(
+        "{given:?} is a folder or a pattern; nothing was erased. To erase the history of all its \
+         scrolls, add recursive=true (-r). For only a scroll with exactly this name, add \
+         recursive=false (--no-recursive)"
+    )]
+    NotOneScroll { given: String },
     #[error("no scroll at or below {from:?}")]
     NoSource { from: String },
     #[error(

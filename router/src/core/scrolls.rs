@@ -3,6 +3,7 @@
 
 pub(crate) mod attributes;
 pub(crate) mod authors;
+mod erasure;
 pub(crate) mod exclusions;
 pub(crate) mod expiry;
 mod feed_reader;

@@ -111,7 +111,7 @@ syntax::routes! {
         POST     Writes rest::RESTORE    => rest::restore(call, caller, c);
     "history/{*c}"      [Call(History), Strict,              Rejected,      Always(PAGE / 8)]
         GET|HEAD Reads  history::LIST    => history::history(call, caller, address(call, c)?);
-        DELETE   Writes ranges::ERASE    => ranges::erase_history(call, caller, address(call, c)?);
+        DELETE   Writes ranges::ERASE    => ranges::erase_history(call, caller, c);
     "touch/{*c}"        [Call(Write),   Strict,              Handled,       Zero]
         POST     Writes touch::TOUCH     => touch::respond(call, caller, address(call, c)?);
     "files/{*c}"        [Files,         Strict,              Handled,       ByHandler]

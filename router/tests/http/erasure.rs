@@ -230,3 +230,71 @@ async fn an_erasure_after_the_upgrade_completes_one_from_before() {
     router.shards.state.lock().entry_version = None;
     assert_eq!(erase(&owner, "b").await, "a 1");
 }
+
+const USERS: &str = "write users/103 secret; write users/103 own; write users/103/a secret; \
+    write users/103/a public; write users/103/deep/b secret; rm users/103/deep/b; \
+    write draft secret; mv draft users/103/c; cp users/103/c spare; cp users/103/c users/103/d; \
+    mv users/103/c out; write out public; rm users/103/d; \
+    write users/1030/1 old; rm users/1030/1; write users/103/a?p=other old; rm users/103/a?p=other";
+
+#[tokio::test]
+async fn a_folder_is_erased_with_its_deleted_and_moved_scrolls() {
+    let below = "draft 1, out 1, out current, spare copy, users/103/a 1, users/103/c 1, \
+                 users/103/d 1, users/103/deep/b 1";
+    for limits in [&[][..], &[(Limit::StepWork, 1), (Limit::ReadSlice, 1)]] {
+        lower_on_this_thread(limits);
+        let (_router, client) = after(USERS).await;
+        assert_eq!(erase(&client, "users/103/?recursive=true").await, below);
+        let rest = "out current, spare copy, users/103 1";
+        assert_eq!(erase(&client, "users/103?recursive=true").await, rest);
+        assert_gone(&client, &["users/103", "users/103/a", "users/103/deep/b", "draft", "out"])
+            .await;
+        assert_eq!(texts(&client, "users/103/a").await, "public");
+        assert_eq!(texts(&client, "users/1030/1").await, "old");
+        assert_eq!(texts(&client, "users/103/a?p=other").await, "old");
+    }
+}
+
+#[tokio::test]
+async fn a_folder_with_more_scrolls_than_the_report_lists_is_erased_completely() {
+    let writes: Vec<_> = (0..300).map(|n| format!("write u/{n}.md secret")).collect();
+    let script = format!("{}; DELETE delete/u?recursive=true", writes.join(";"));
+    let (_router, client) = after(&script).await;
+    let report = succeed(&client, "DELETE history/*/*.md?recursive=true").await.json();
+    assert_eq!((&report["scrolls"], &report["erasure"]["complete"]), (&json!(300), &json!(true)));
+    succeed(&client, "GET list?deleted=true").await.is(200, "");
+}
+
+#[tokio::test]
+async fn an_erasure_that_may_mean_something_else_is_refused() {
+    let script = format!("{USERS}; write 2.1/a x; write 2.1.1/1.1.1/1.1.1 x; rm 2.1/a");
+    let (router, client) = after(&script).await;
+    for (target, status, words) in [
+        ("users/103", 409, "recursive=true"),
+        ("users/1030", 409, "is a folder"),
+        ("users/1030?recursive=false", 409, "is a folder"),
+        ("users/10*", 409, "or a pattern"),
+        ("users/103/", 400, "true for a folder"),
+        ("users/10?recursive=true", 404, "no scroll at or below"),
+        ("2.1?recursive=true", 409, "both paths and coordinates"),
+        ("%20?recursive=true", 400, "a scroll, a folder"),
+        ("/?recursive=true", 400, "a scroll, a folder"),
+        ("users//?recursive=true", 400, "malformed"),
+    ] {
+        send(&client, &format!("DELETE history/{target}")).await.says(status, words);
+    }
+    let scope = json!([{"in": "users/103/deep/"}, {"in": "users/103/a", "role": "ro"}]);
+    let (scoped, _) = add_key(&router, scope).await;
+    for target in ["users/103", "users/1030"] {
+        let request = format!("DELETE history/{target}?recursive=true");
+        send(&scoped, &request).await.says(403, "scope");
+    }
+    let version = Feature::RecursiveErasure.since();
+    router.set_version(version - 1);
+    send(&client, "DELETE history/users?recursive=true").await.says(409, "cluster version 10");
+    send(&client, "DELETE history/users/103").await.says(409, "is a folder");
+    router.set_version(version);
+    assert_eq!(erase(&client, "users/103?recursive=false").await, "users/103 1");
+    assert_eq!(erase(&scoped, "users/103/deep?recursive=true").await, "users/103/deep/b 1");
+    assert_eq!(texts(&client, "users/103/a").await, "public secret");
+}

@@ -120,6 +120,7 @@ fn of_request(op: &Op) -> impl Iterator<Item = Feature> {
         Action::History(_) => (Some(Feature::History), None),
         Action::Upload(..) | Action::Parts { .. } | Action::Usage => (Some(Feature::Uploads), None),
         Action::Erase(_) => (Some(Feature::Erasure), None),
+        Action::EraseAll { pattern, .. } => (Some(Feature::FolderErasures), Some(pattern)),
         Action::Export { .. } => (Some(Feature::Exports), None),
         Action::List { pattern, .. } => (None, Some(pattern)),
         Action::Diff { selection, .. } => (None, Some(&selection.pattern)),

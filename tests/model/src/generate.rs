@@ -46,7 +46,8 @@ const KINDS: &[Kind] = &[
     (Some(History), 5, |draw| Action::History(draw.place())),
     (Some(History), 4, |draw| draw.diff()),
     (Some(Merges), 3, |draw| draw.merge()),
-    (Some(Erasure), 2, |draw| Action::Erase(draw.moved_place())),
+    (Some(Erasure), 2, |draw| draw.erase()),
+    (Some(Feature::FolderErasures), 1, |draw| draw.erase_folder()),
     (Some(Exports), 3, |draw| draw.export()),
     (Some(Watches), 4, |draw| draw.watch()),
     (Some(Search), 3, |draw| draw.search()),
@@ -436,6 +437,22 @@ impl Draw<'_> {
             overwrites,
             updates_links,
         }))
+    }
+
+    fn erase(&mut self) -> Action {
+        let place = self.moved_place();
+        let start = place.address.name().split('*').next().unwrap_or_default();
+        let may_be_folder =
+            self.tenant.places().any(|it| *it != place && it.address.name().starts_with(start));
+        if may_be_folder && !self.uses(Feature::FolderErasures, 100) {
+            return Action::History(place);
+        }
+        Action::Erase(place)
+    }
+
+    fn erase_folder(&mut self) -> Action {
+        let (phext, pattern) = self.pattern();
+        Action::EraseAll { phext, pattern }
     }
 
     fn delete_folder(&mut self) -> Action {

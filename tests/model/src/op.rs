@@ -111,6 +111,10 @@ pub enum Action {
     Usage,
     History(Place),
     Erase(Place),
+    EraseAll {
+        phext: Phext,
+        pattern: String,
+    },
     List {
         phext: Phext,
         pattern: String,
@@ -383,6 +387,7 @@ impl Action {
             | Self::Merge { .. }
             | Self::Restore { .. }
             | Self::Folder { .. }
+            | Self::EraseAll { .. }
             | Self::Erase(_) => true,
             _ => false,
         }

@@ -211,7 +211,7 @@ impl Tenant {
             self.displace_uploads(peak);
         }
         match &op.action {
-            Action::Erase(_) => self.forget_reads(),
+            Action::Erase(_) | Action::EraseAll { .. } => self.forget_reads(),
             Action::Admin(Admin::AddKey { number, grant }) => self.add_key(*number, grant),
             Action::OwnKeys(OwnKeys::Add { number, grant, manages_keys }) => {
                 self.add_child_key(op.key, *number, grant, *manages_keys);
@@ -373,7 +373,10 @@ impl<'a> Call<'a> {
             Action::Parts { place, at } => self.parts(place, *at),
             Action::Usage => self.usage(),
             Action::History(place) => self.history(place),
-            Action::Erase(place) => self.erase(place),
+            Action::Erase(place) => self.erase_one(place),
+            Action::EraseAll { phext, pattern } => {
+                self.erase_all(&Selection { phext: Some(phext), pattern: pattern.clone() })
+            }
             Action::List { phext, pattern, at, listing } => {
                 let selection = Selection { phext: Some(phext), pattern: pattern.clone() };
                 self.list(&selection, *at, *listing)

@@ -444,9 +444,12 @@ class Operations:
         request = Request("POST", f"restore/{encode(pattern)}", params)
         return _ranges.run(request, self.patience, on_progress)
 
-    def erase_versions(self, path: str, phext: str | None) -> Steps[Report]:
-        """Erase the earlier versions of a scroll."""
-        request = Request("DELETE", f"history/{encode(path)}", self.params(phext))
+    def erase_versions(
+        self, path: str, phext: str | None, *, recursive: bool | None
+    ) -> Steps[Report]:
+        """Erase the earlier versions of a scroll, or of the scrolls of a pattern."""
+        flag = None if recursive is None else str(recursive).lower()
+        request = Request("DELETE", f"history/{encode(path)}", self.params(phext, recursive=flag))
         return _ranges.run(request, self.patience, None)
 
     def diff(

@@ -531,16 +531,24 @@ class Ranch:
         """End an operation after its current step; `None` if it is unknown."""
         return self._run(_ranges.cancel(operation_id, self._operations.patience))
 
-    def erase_versions(self, path: str, *, phext: str | None = None) -> Report:
+    def erase_versions(
+        self, path: str, *, phext: str | None = None, recursive: bool | None = None
+    ) -> Report:
         """Erase the earlier versions of a scroll permanently, also under its other names.
 
         `erasure` of the result names these addresses, and the copies that stay.
-        """
-        return self._run(self._operations.erase_versions(path, phext))
 
-    def erase_history(self, path: str, *, phext: str | None = None) -> int:
+        With `recursive=True`, `path` is a folder or pattern as for `delete_all`, and its deleted
+        scrolls are erased too. Otherwise, a folder is an error. If a scroll and a folder share a
+        name, `recursive=False` names the scroll.
+        """
+        return self._run(self._operations.erase_versions(path, phext, recursive=recursive))
+
+    def erase_history(
+        self, path: str, *, phext: str | None = None, recursive: bool | None = None
+    ) -> int:
         """Erase as `erase_versions` does, and return only the number of versions."""
-        report = self.erase_versions(path, phext=phext)
+        report = self.erase_versions(path, phext=phext, recursive=recursive)
         return report.scrolls
 
     def diff(

@@ -5,7 +5,6 @@ use http::{Method, StatusCode};
 use ranch_api::history::History;
 use ranch_http_client::ClientError;
 use ranch_http_client::api::{PhextClient, RangeRequest};
-use ranch_proto::Coordinate;
 use ranch_proto::phext::DEFAULT_PHEXT;
 
 use super::ranges::{self, RangeError, ReportArgs};
@@ -27,11 +26,14 @@ const DETAILS: [&str; 3] = ["cause", "key_id", "key_label"];
   ranch history notes/todo          list revisions, changes, sizes and times
   ranch read notes/todo --at 17     print a revision's content
   ranch revert notes/todo --at 17   write it again
-  ranch history notes/todo --erase  erase all earlier versions, for example of a secret")]
+  ranch history notes/todo --erase  erase all earlier versions, for example of a secret
+  ranch history users/7 --erase -r  the same for a folder, including its deleted scrolls")]
+#[allow(clippy::struct_excessive_bools)] // They are flags.
 pub struct HistoryArgs {
-    /// Path or coordinate of the scroll, which may be deleted.
-    #[arg(value_name = "PATH", value_parser = super::address::parse_scroll)]
-    at: Coordinate,
+    /// Path or coordinate of the scroll, which may be deleted; with -r, a pattern as for `ranch
+    /// list`.
+    #[arg(value_name = "PATH", value_parser = ranges::parse_selection)]
+    at: String,
     /// Maximum number of versions [default: all].
     #[arg(long, value_name = "N")]
     limit: Option<u64>,
@@ -42,6 +44,12 @@ pub struct HistoryArgs {
     /// its copies. The current content is kept.
     #[arg(long, conflicts_with = "limit")]
     erase: bool,
+    /// Erase the earlier versions of all matching scrolls, including deleted ones.
+    #[arg(long, short, requires = "erase")]
+    recursive: bool,
+    /// Erase only the scroll's versions, although a folder has the same name.
+    #[arg(long, requires = "erase", conflicts_with = "recursive")]
+    no_recursive: bool,
     #[command(flatten)]
     client: ClientArgs,
 }
@@ -103,14 +111,17 @@ struct ExtentArgs {
 
 /// Prints the versions of a scroll, newest first.
 pub async fn history(args: HistoryArgs) -> Result<(), CliError> {
-    let mut client = phext_client(args.client)?;
     if args.erase {
-        return ranges::erase_history(&client, &args.at).await;
+        let recursive = (args.recursive || args.no_recursive).then_some(args.recursive);
+        return ranges::erase_history(args.client, args.at, recursive).await;
     }
+    let at = super::address::parse_scroll(&args.at)
+        .map_err(|reason| RangeError::NotOneScroll { given: args.at, reason })?;
+    let mut client = phext_client(args.client)?;
     let mut left = args.limit.unwrap_or(u64::MAX);
     let mut found = History::default();
     while left > 0 {
-        let mut page = client.history(&args.at, left.min(PAGE), found.next.as_deref()).await?;
+        let mut page = client.history(&at, left.min(PAGE), found.next.as_deref()).await?;
         left = left.saturating_sub(page.results.len() as u64);
         found.results.append(&mut page.results);
         found.next = page.next;
@@ -134,7 +145,7 @@ pub async fn history(args: HistoryArgs) -> Result<(), CliError> {
         output::line(&columns.join("\t"))?;
     }
     if found.results.is_empty() {
-        output::notice(&format!("{} has no versions{}", args.at, phext_clause("in", &client)));
+        output::notice(&format!("{at} has no versions{}", phext_clause("in", &client)));
     }
     // The list is right without this notice, and older ranches cannot give it.
     client.http = client.http.without_retries();

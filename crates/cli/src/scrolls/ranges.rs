@@ -84,6 +84,8 @@ pub struct ReportArgs {
 pub enum RangeError {
     #[error("{reason}; for a folder or a pattern, add -r")]
     NotRecursive { reason: String },
+    #[error("invalid path {given:?}: {reason}")]
+    NotOneScroll { given: String, reason: String },
     #[error("--dry-run needs -r")]
     ReportWithoutRecursive,
     #[error("no scroll matches {pattern}{place}; nothing was deleted")]
@@ -104,7 +106,9 @@ pub enum RangeError {
 impl CommandError for RangeError {
     fn exit_status(&self) -> u8 {
         match self {
-            Self::NotRecursive { .. } | Self::ReportWithoutRecursive => USAGE,
+            Self::NotRecursive { .. }
+            | Self::NotOneScroll { .. }
+            | Self::ReportWithoutRecursive => USAGE,
             Self::NoMatch { .. } => crate::error::FAILURE,
             Self::IncompleteUndo | Self::ForgottenChanges => INCOMPLETE_UNDO,
         }
@@ -222,11 +226,20 @@ pub async fn revert(
     Ok(done)
 }
 
-/// Erases the earlier versions of a scroll.
-pub async fn erase_history(client: &PhextClient, at: &Coordinate) -> Result<(), CliError> {
-    let (argument, endpoint, verb) = (Some(at.to_string()), "history", "erasing the history of");
-    let request = RangeRequest { method: Method::DELETE, endpoint, argument, pairs: vec![], verb };
-    let done = client.run_range(request).await?;
+/// Erases the earlier versions of a scroll, or of all that match a pattern.
+pub async fn erase_history(
+    client: ClientArgs,
+    at: String,
+    recursive: Option<bool>,
+) -> Result<(), CliError> {
+    if recursive != Some(true) {
+        one_scroll(&at, &ReportArgs { dry_run: false })?;
+    }
+    let (argument, endpoint, verb) = (Some(at.clone()), "history", "erasing the history of");
+    let flag = recursive.map(|it| ("recursive", if it { "true" } else { "false" }));
+    let pairs = flag.into_iter().collect();
+    let request = RangeRequest { method: Method::DELETE, endpoint, argument, pairs, verb };
+    let done = phext_client(client)?.run_range(request).await?;
     if output::is_json() {
         return output::json(&done);
     }
@@ -237,7 +250,12 @@ pub async fn erase_history(client: &PhextClient, at: &Coordinate) -> Result<(), 
             "versions from before or after a move stay; upgrade all nodes, and run this again",
         ),
     }
-    output::notice("the current text and backups are not affected");
+    output::notice(if recursive == Some(true) {
+        "current scrolls and backups are not affected; run `ranch delete -r` first to erase a \
+         whole folder"
+    } else {
+        "the current text and backups are not affected"
+    });
     Ok(())
 }
 

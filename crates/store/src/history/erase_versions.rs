@@ -12,7 +12,7 @@ use crate::history::change_rows::{ChangeRow, VersionRow, VersionText};
 use crate::history::earlier_versions::{EarlierVersion, TextPlace};
 use crate::history::journal_rows::{Record, page_of};
 use crate::history::kept_texts::KeptTexts;
-use crate::history::past::Past;
+use crate::history::past::{Past, Selection};
 use crate::keys::{self, Kind};
 
 /// Maximum pages of the journal that one step rewrites, which is about 4 MiB.
@@ -141,6 +141,13 @@ impl Past<'_> {
         // These rows outlive a move under the old address, which the history may have forgotten.
         for kind in [BodyPart, Version, AppendedChunk, Staged, Copy] {
             batch.mark_for_erasure(keys::tenant_bounds(kind, self.group, self.tenant));
+        }
+    }
+
+    /// Marks the rows of all addresses that a selection may have had.
+    pub(crate) fn erase_selection_from_files(&self, of: Selection<'_>, batch: &mut ApplyBatch) {
+        for range in self.bounds(of).iter().flat_map(|(low, high)| keys::scroll_rows(low, high)) {
+            batch.mark_for_erasure(range);
         }
     }
 

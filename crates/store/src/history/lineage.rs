@@ -37,7 +37,10 @@ pub(crate) enum Continuation {
 
 /// How far a search for copies has come.
 pub(crate) enum CopySearch {
-    Found(VersionId),
+    Found {
+        original: u64,
+        copy: VersionId,
+    },
     /// The slice of work has ended after the change with this revision.
     Paused(u64),
     Done,
@@ -58,11 +61,7 @@ impl Past<'_> {
         revision: u64,
         cause: Cause,
     ) -> Result<Option<VersionId>, StateError> {
-        let origin = origin_of(self.changes.details(revision)?, cause);
-        Ok(origin.map(|Origin { phext, coordinate, revision }| VersionId {
-            scroll: keys::header(self.group, self.tenant, &phext, &coordinate),
-            revision,
-        }))
+        Ok(origin_of(self.changes.details(revision)?, cause).map(|it| self.version_id(&it)))
     }
 
     /// The version that a move has made of this one.
@@ -76,7 +75,8 @@ impl Past<'_> {
             return Ok(None);
         }
         let Some((change, _)) = self.changes.load(revision)? else { return Ok(None) };
-        self.made_from(version.revision, Cause::Move, revision, &change)
+        let moved = self.made_by(Cause::Move, revision, &change)?;
+        Ok(moved.filter(|(from, _)| from.revision == version.revision).map(|(_, to)| to))
     }
 
     /// The next version at the same address, which may belong to another scroll.
@@ -139,11 +139,11 @@ impl Past<'_> {
         Ok(is_one)
     }
 
-    /// Searches the changes between two revisions for the first copy of the version `original`,
+    /// Searches the changes between two revisions for the first copy of a wanted version,
     /// until the meter reaches `work_max`. No index leads from a version to its copies.
     pub(crate) fn next_copy(
         &self,
-        original: u64,
+        is_wanted: impl Fn(&VersionId) -> Result<bool, StateError>,
         (after, before): (u64, u64),
         work_max: u64,
     ) -> Result<CopySearch, StateError> {
@@ -154,28 +154,34 @@ impl Past<'_> {
                 return Ok(false);
             }
             meter.charge_bytes(CHANGE_WORK);
-            search = match self.made_from(original, Cause::Copy, record.revision, record.change)? {
-                Some(copy) => CopySearch::Found(copy),
-                None if meter.work() >= work_max => CopySearch::Paused(record.revision),
-                None => return Ok(true),
+            search = match self.made_by(Cause::Copy, record.revision, record.change)? {
+                Some((from, copy)) if is_wanted(&from)? => {
+                    CopySearch::Found { original: from.revision, copy }
+                }
+                _ if meter.work() >= work_max => CopySearch::Paused(record.revision),
+                _ => return Ok(true),
             };
             Ok(false)
         })?;
         Ok(search)
     }
 
-    /// The version that an encoded change has written, if it has moved or copied `original`.
-    fn made_from(
+    /// The origin and the version that an encoded change has written, if it has this cause.
+    fn made_by(
         &self,
-        original: u64,
         cause: Cause,
         revision: u64,
         change: &[u8],
-    ) -> Result<Option<VersionId>, StateError> {
+    ) -> Result<Option<(VersionId, VersionId)>, StateError> {
         let change = ChangeRow::decode(change)?;
         let origin = origin_of(change.details.decode()?, cause);
-        let origin = origin.filter(|origin| origin.revision == original);
-        Ok(origin.map(|_| VersionId { scroll: self.key_of_part(change.scroll), revision }))
+        let made = || VersionId { scroll: self.key_of_part(change.scroll), revision };
+        Ok(origin.map(|origin| (self.version_id(&origin), made())))
+    }
+
+    fn version_id(&self, origin: &Origin) -> VersionId {
+        let scroll = keys::header(self.group, self.tenant, &origin.phext, &origin.coordinate);
+        VersionId { scroll, revision: origin.revision }
     }
 }
 

@@ -282,7 +282,10 @@ impl RangeHandler<'_> {
         let op = &op;
         let step = Step { command, op, past, writable, is_first, expiry_ms, is_complete };
         if op.kind() == Kind::EraseHistory {
-            if !scope.is_all() && !self.executor.format().has(Feature::ErasureAcrossMoves) {
+            let format = self.executor.format();
+            if (!scope.is_all() && !format.has(Feature::ErasureAcrossMoves))
+                || (op.recursive && !format.has(Feature::RecursiveErasure))
+            {
                 return Ok(None);
             }
             erasure::erase(self.executor, &step, &mut progress, batch)?;

@@ -310,6 +310,21 @@ fn an_erasure_follows_many_moves_in_short_steps_and_leaves_no_text_in_any_row() 
     assert_no_secret(&mut shard);
 }
 
+#[test]
+fn a_new_erasure_of_a_folder_completes_an_interrupted_one() {
+    let mut shard = Shard::new();
+    let paths = || (0..40).map(|n| format!("u/{n}"));
+    shard.change(paths().map(|path| write(&path, &"secret".repeat(1_000))).collect());
+    shard.finish(&transfer(Kind::Move, "u/7", "moved"));
+    shard.change(paths().chain(["moved".into()]).map(|path| write(&path, "public")).collect());
+    let erasure = || range(Kind::EraseHistory, "*", |op| op.recursive = true);
+    let first = shard.step(&erasure(), ATOMIC_SCROLLS_MAX);
+    assert!(first.is_running());
+    let rest = shard.finish(&erasure());
+    assert_eq!(first.done.unwrap().deleted + rest.done.unwrap().deleted, 41);
+    assert_no_secret(&mut shard);
+}
+
 fn assert_no_secret(shard: &mut Shard) {
     shard.replica.edit_database(|database| {
         for row in database.iterator(rocksdb::IteratorMode::Start) {

@@ -205,10 +205,12 @@ impl Permissions {
         let (scope, sources) = match range.kind() {
             Kind::Copy => (&self.read, of_prefix()),
             Kind::Move => (&self.write, of_prefix()),
-            Kind::Delete | Kind::Restore => (&self.write, Pattern::from_wire(&range.from).ok()),
-            Kind::EraseHistory => {
+            Kind::EraseHistory if !range.recursive => {
                 let named = Coordinate::parse(&range.from);
                 return named.is_ok_and(|named| self.write.contains(&range.phext, &named.to_key()));
+            }
+            Kind::Delete | Kind::Restore | Kind::EraseHistory => {
+                (&self.write, Pattern::from_wire(&range.from).ok())
             }
             Kind::Unspecified => return false,
         };

@@ -17,6 +17,7 @@ use ranch_proto::schema::get_version::At;
 use ranch_proto::schema::range_op::Kind;
 use ranch_proto::schema::range_progress::State;
 use ranch_proto::schema::{Command, Idempotency, OpStatus, RangeOp, RangeProgress};
+use ranch_proto::versions::Feature;
 use ranch_proto::{Coordinate, Pattern, RequestId};
 use tokio::time::Instant;
 
@@ -24,6 +25,7 @@ use crate::core::auth::Caller;
 use crate::core::error::ApiError;
 use crate::core::forward::{ForwardError, waits_for_conflict};
 use crate::core::request::call::Call;
+use crate::core::scrolls::erasure::OtherReading;
 use crate::core::scrolls::links::{self, LinkPlanner};
 use crate::core::scrolls::source::Source;
 use crate::core::scrolls::{self, authors, exclusions, history, operations, range_report};
@@ -51,6 +53,8 @@ pub struct Operation {
     moment: String,
     /// The `until` of a restore, also as the client gave it.
     until: Option<String>,
+    /// What else the path of an erasure may mean.
+    other_reading: Option<OtherReading>,
 }
 
 impl Operation {
@@ -96,8 +100,35 @@ impl Operation {
         Ok(Self { moment: at.to_owned(), ..restore.with(|op| RangeOp { skip_lost, ..op }) })
     }
 
-    pub fn erase_history(phext: String, coordinate: &Coordinate) -> Self {
-        Self::new(Kind::EraseHistory, phext, coordinate.to_string())
+    /// Erases the history of a pattern or of one scroll. Unless the client says which, `target`
+    /// must not select any other scroll.
+    pub fn erase_history(
+        phext: String,
+        target: &str,
+        recursive: Option<bool>,
+    ) -> Result<Self, ApiError> {
+        if target.trim().trim_matches('/').is_empty() {
+            let expected = "a scroll, a folder, or * with recursive=true for the whole phext";
+            return Err(ApiError::BadParameter { field: "c", expected });
+        }
+        if recursive == Some(true) {
+            let erasure = Self::new(Kind::EraseHistory, phext, Pattern::parse(target)?.to_wire());
+            return Ok(erasure.with(|op| RangeOp { recursive: true, ..op }));
+        }
+        let pattern = Pattern::parse(target).ok();
+        let coordinate = match Coordinate::parse(target) {
+            Err(_) if pattern.is_some() && target.ends_with('/') => {
+                return Err(ApiError::BadParameter {
+                    field: "recursive",
+                    expected: "true for a folder",
+                });
+            }
+            parsed => parsed?,
+        };
+        let pattern = pattern.filter(|_| coordinate.path().is_some());
+        let other_reading =
+            pattern.map(|pattern| OtherReading { pattern, is_ruled_out: recursive.is_some() });
+        Ok(Self { other_reading, ..Self::new(Kind::EraseHistory, phext, coordinate.to_string()) })
     }
 
     /// Lets a move update the links of notes.
@@ -141,11 +172,11 @@ impl Operation {
 
     fn new(kind: Kind, phext: String, from: String) -> Self {
         let op = RangeOp { kind: kind.into(), phext, from, ..RangeOp::default() };
-        Self { op, moment: String::new(), until: None }
+        Self { op, moment: String::new(), until: None, other_reading: None }
     }
 
     fn with(self, change: impl FnOnce(RangeOp) -> RangeOp) -> Self {
-        Self { op: change(self.op), moment: self.moment, until: self.until }
+        Self { op: change(self.op), ..self }
     }
 
     /// Runs the operation to its end, or for about a second if the caller `reports_progress`.
@@ -155,6 +186,11 @@ impl Operation {
         caller: &Caller,
         reports_progress: bool,
     ) -> Result<RangeReport, ApiError> {
+        if self.op.recursive && !call.app.directory().read().allows(Feature::RecursiveErasure) {
+            let reason = "a recursive erasure needs cluster version 10; nothing was erased. \
+                          Upgrade all nodes first, or erase each scroll";
+            return Err(ApiError::NotNow { reason: reason.to_owned() });
+        }
         let idempotency = self.idempotency(call, caller)?;
         if let Err(error) = self.prepare(call, caller).await {
             let mut progress = self.make_final(call, caller, &idempotency, error).await?;
@@ -167,6 +203,12 @@ impl Operation {
         let until = reports_progress.then(|| Instant::now() + interval);
         let mut progress = self.follow(call, caller, idempotency, planner.as_mut(), until).await?;
         operations::check_retention(call, caller, &mut progress);
+        if let Some(other) = self.other_reading.as_ref().filter(|it| it.is_ruled_out)
+            && !progress.is_running()
+            && progress.done.unwrap_or_default().scrolls() == 0
+        {
+            Box::pin(other.check(call, caller, &self.op)).await?;
+        }
         let (dry_run, mut links) = (self.op.dry_run, None);
         if let Some(planner) = planner {
             links = Some(Box::pin(planner.finish(call, caller, &mut progress, dry_run)).await);
@@ -176,6 +218,9 @@ impl Operation {
 
     async fn prepare(&mut self, call: &Call<'_>, caller: &Caller) -> Result<(), ApiError> {
         self.check_exclusions(call, caller).await?;
+        if let Some(other) = self.other_reading.as_ref().filter(|it| !it.is_ruled_out) {
+            Box::pin(other.check(call, caller, &self.op)).await?;
+        }
         if let Some(author) = self.op.authors.pop() {
             self.op.authors = authors::key_ids(call, caller, &author)?;
             self.op.follows_moves = true;
@@ -419,6 +464,6 @@ fn has_advanced(last: &RangeProgress, now: &RangeProgress) -> bool {
     // While an operation waits, `pending_bytes` is 0 as long as the conflicting one advances.
     let is_conflict_advancing = last.pending_bytes == 0 || now.pending_bytes == 0;
     (last.state, &last.after, last.done) != (now.state, &now.after, now.done)
-        || last.operation != now.operation
+        || (&last.operation, &last.erasure) != (&now.operation, &now.erasure)
         || (now.operation.is_none() && is_conflict_advancing)
 }

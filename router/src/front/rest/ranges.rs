@@ -12,9 +12,9 @@ use crate::core::describe::{
 };
 use crate::core::error::ApiError;
 use crate::core::request::call::Call;
-use crate::core::request::params::Query;
+use crate::core::request::params::{Query, path_argument};
 use crate::core::scrolls::steps::{Operation, Transfer};
-use crate::core::scrolls::{self, REVISION, ScrollAddress, past, preconditions};
+use crate::core::scrolls::{self, REVISION, past, preconditions};
 use crate::http::response::{self, Response};
 
 /// `move` and `copy`.
@@ -65,10 +65,12 @@ pub async fn restore(
 pub async fn erase_history(
     call: &Call<'_>,
     caller: &Caller,
-    address: ScrollAddress,
+    argument: &str,
 ) -> Result<Response, ApiError> {
-    let ScrollAddress { phext, coordinate } = address;
-    respond(call, caller, Operation::erase_history(phext, &coordinate)).await
+    let recursive =
+        call.query.get("recursive").map(|_| call.query.flag("recursive")).transpose()?;
+    let (target, phext) = (path_argument(argument)?, scrolls::phext(call.query)?);
+    respond(call, caller, Operation::erase_history(phext, &target, recursive)?).await
 }
 
 /// Whether a deletion or restore is recursive. If it is not, parameters such as `dry_run` are
@@ -134,6 +136,11 @@ const TO_P: Parameter =
 const OVERWRITE: Parameter = query("overwrite", FLAG, "Replace existing scrolls.");
 const UPDATE_LINKS: Parameter =
     query("update_links", FLAG, "Also change the Markdown links to the moved notes and in them.");
+const ERASE_ALL: Parameter = query(
+    "recursive",
+    FLAG,
+    "True for a pattern, false for one scroll. Required if the argument is also a folder.",
+);
 
 pub const MOVE: Description = Description::new(
     "Move or rename scrolls",
@@ -148,7 +155,7 @@ pub const COPY: Description = Description::new(
 );
 
 pub const ERASE: Description = Description::new(
-    "Erase the earlier versions of a scroll",
-    &[AT, P, PROGRESS, IDEMPOTENCY_KEY],
+    "Erase the earlier versions of a scroll, or of all that match a pattern",
+    &[AT, P, ERASE_ALL, PROGRESS, IDEMPOTENCY_KEY],
     REPORT,
 );

@@ -64,6 +64,8 @@ features! {
     Authors,
     /// Writes that name their base.
     Merges,
+    /// Erasures of patterns, and of paths that may also be folders or patterns.
+    FolderErasures,
 }
 
 /// A set of features.

@@ -54,6 +54,9 @@ pub(super) fn request(context: &Context<'_>, op: &Op) -> Option<Request> {
         Action::Usage => Request::new("GET", "usage", &[]),
         Action::History(place) => by_path(op, "GET", "history/{}", place),
         Action::Erase(place) => by_path(op, "DELETE", "history/{}", place),
+        Action::EraseAll { phext, pattern } => Request::new("DELETE", "history/{}", &[pattern])
+            .with("p", phext)
+            .with("recursive", true),
         Action::List { phext, pattern, at, listing } => {
             let group =
                 if let Listing::Groups(components) = listing { Some(components) } else { None };

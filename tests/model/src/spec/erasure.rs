@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Answer, Call, Change, Stop};
-use crate::op::{Place, Revision};
+use crate::op::{Place, Revision, Selection};
 use crate::shape::{Certainty, Order, Shape, fields};
 
 /// Versions that the product examines to find out which scroll a restore continues.
@@ -21,11 +21,58 @@ enum Reach {
 }
 
 impl<'a> Call<'a> {
-    pub(super) fn erase(&mut self, named: &Place) -> Answer {
+    /// A path that also selects other scrolls is refused.
+    pub(super) fn erase_one(&mut self, named: &Place) -> Answer {
+        let (tenant, address) = (self.tenant, &named.address);
+        if address.is_path() {
+            let pattern = if self.op.is_respelled {
+                format!("./{}", address.name())
+            } else {
+                address.spelled()
+            };
+            let selected = self.select(&Selection { phext: Some(named.phext), pattern })?;
+            for other in selected.into_iter().filter(|it| *it != named) {
+                let last = tenant.changes_of(other).next_back();
+                self.may_refuse_if(true, 409);
+                self.refuse_if(last.is_some_and(|it| tenant.lists(it) == Certainty::Yes), 409);
+            }
+        }
         self.stop_if(!self.key.may_write(named), 403)?;
-        let (tenant, reached) = (self.tenant, self.reached_by_erasure(named)?);
-        let earlier: Vec<&Change> =
-            reached.into_iter().filter(|it| tenant.successor(it).is_some()).collect();
+        self.erase(&[named])
+    }
+
+    /// Erases each selected address that the history still knows.
+    pub(super) fn erase_all(&mut self, selection: &Selection) -> Answer {
+        let (tenant, places) = (self.tenant, self.select(selection)?);
+        let is_known = |place: &Place| {
+            let mut versions = tenant.changes_of(place).filter(|it| it.content.is_some());
+            versions.any(|it| tenant.stores(it) == Certainty::Yes)
+        };
+        let known: Vec<_> = places.iter().copied().filter(|it| is_known(it)).collect();
+        let refusals = |places: &[&Place]| {
+            let has = |is_path| places.iter().any(|it| it.address.is_path() == is_path);
+            let is_mixed = has(true) && has(false) && selection.pattern != "*";
+            [(places.iter().any(|it| !self.key.may_write(it)), 403), (is_mixed, 409)]
+        };
+        for ((must, status), (may, _)) in refusals(&known).into_iter().zip(refusals(&places)) {
+            self.may_refuse_if(may, status);
+            self.refuse_if(must, status);
+        }
+        // The pattern may be entirely outside the scope.
+        self.may_refuse_if(known.is_empty() && self.key.is_scoped(), 403);
+        self.may_refuse_if(known.is_empty(), 404);
+        self.stop_if(places.is_empty(), 404)?;
+        self.erase(&places)
+    }
+
+    fn erase(&mut self, named: &[&Place]) -> Answer {
+        let (tenant, mut earlier) = (self.tenant, Vec::new());
+        for place in named {
+            earlier.extend(self.reached_by_erasure(place)?);
+        }
+        earlier.retain(|it| tenant.successor(it).is_some());
+        earlier.sort_unstable_by_key(|it| it.revision);
+        earlier.dedup_by_key(|it| it.revision);
         // For each place, the least and the greatest number of erased versions.
         let mut counts: BTreeMap<&Place, (u64, u64)> = BTreeMap::new();
         for version in earlier.iter().filter(|it| self.key.may_write(&it.place)) {
@@ -49,10 +96,10 @@ impl<'a> Call<'a> {
 
     /// The report must name the current copies of the versions, and those of the versions that the
     /// key may not erase. It may name other places that the key can read.
-    fn kept_by_erasure(&self, named: &Place, versions: &[&Change]) -> Shape {
+    fn kept_by_erasure(&self, named: &[&Place], versions: &[&Change]) -> Shape {
         let (tenant, mut entries) = (self.tenant, Vec::new());
         let stored = || versions.iter().filter(|it| tenant.stores(it) == Certainty::Yes);
-        for place in tenant.places().filter(|it| *it != named && self.key.may_read(it)) {
+        for place in tenant.places().filter(|it| !named.contains(it) && self.key.may_read(it)) {
             let now = tenant.current(place);
             let is_made_by = |cause| {
                 let origin = now.filter(|now| now.cause == Some(cause)).and_then(|now| now.origin);

@@ -25,7 +25,9 @@ impl Tenant {
     pub fn note_refusal(&mut self, op: &Op, time: Span) {
         self.drop_corrupt_upload(op);
         self.retention.promised_from = None;
-        if matches!(op.action, Action::Folder { .. }) && self.limits.atomic_scrolls.is_some() {
+        let is_split =
+            matches!(op.action, Action::Folder { .. }) && self.limits.atomic_scrolls.is_some();
+        if is_split || matches!(op.action, Action::EraseAll { .. }) {
             self.remember(op, time, None);
         }
     }

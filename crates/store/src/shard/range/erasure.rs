@@ -3,13 +3,16 @@
 //! A [walk] finds the versions. It also passes through versions that are erased already, so a new
 //! erasure completes an interrupted one.
 
+mod folder;
 mod walk;
 
 use std::collections::BTreeSet;
 
+use folder::Folder;
 use ranch_proto::coordinate::Coordinate;
+use ranch_proto::pattern::Pattern;
 use ranch_proto::schema::range_progress::State;
-use ranch_proto::schema::{RangeCounts, RangeProgress};
+use ranch_proto::schema::{Erasure, RangeCounts, RangeProgress};
 use ranch_proto::versions::Feature;
 use walk::Walk;
 
@@ -19,6 +22,7 @@ use crate::compat::ranges::erase_at_address;
 use crate::db::write::batch::ApplyBatch;
 use crate::error::StateError;
 use crate::history::erase_versions::Eraser;
+use crate::history::past::{Past, Selection};
 use crate::scrolls::vector_rows::VectorRows;
 use crate::shard::scroll_executor::ScrollExecutor;
 use crate::shard::vectors;
@@ -31,6 +35,13 @@ pub(crate) struct Found {
     pub(crate) is_last: bool,
 }
 
+/// What the client has named.
+enum Target<'a> {
+    /// The key of a header.
+    Scroll(Vec<u8>),
+    Folder(Selection<'a>),
+}
+
 /// Takes the next step of an erasure.
 pub(super) fn erase(
     executor: &mut ScrollExecutor,
@@ -39,18 +50,60 @@ pub(super) fn erase(
     batch: &mut ApplyBatch,
 ) -> Result<(), StateError> {
     let Step { op, past, is_first, .. } = *step;
+    if op.recursive {
+        return erase_folder(executor, step, progress, batch);
+    }
     let Ok(coordinate) = Coordinate::parse(&op.from) else {
         progress.set_state(State::NoSource);
         return Ok(());
     };
     let named = past.history_key(&op.phext, &coordinate.to_key())?;
     if is_first && executor.format().has(Feature::ErasureAcrossMoves) {
-        progress.erasure = Some(Box::new(walk::begin(past, &named)?));
+        let pending = walk::begin(past, &named, u64::MAX)?;
+        progress.erasure = Some(Box::new(Erasure { pending, ..Erasure::default() }));
     }
-    let Found { eraser, mut scrolls, is_last } = match &mut progress.erasure {
-        Some(erasure) => Walk::new(step, &named, progress.undo_at, erasure).advance(batch)?,
+    let found = match &mut progress.erasure {
+        Some(erasure) => {
+            Walk::new(step, named.clone(), None, progress.undo_at, erasure).advance(batch)?
+        }
         None => erase_at_address(step, &named, &mut progress.after, batch)?,
     };
+    remove(executor, past, found, Target::Scroll(named), progress, batch)
+}
+
+fn erase_folder(
+    executor: &mut ScrollExecutor,
+    step: &Step<'_>,
+    progress: &mut RangeProgress,
+    batch: &mut ApplyBatch,
+) -> Result<(), StateError> {
+    let Ok(pattern) = Pattern::from_wire(&step.op.from) else {
+        progress.set_state(State::NoSource);
+        return Ok(());
+    };
+    if progress.state() == State::Checking {
+        Folder::read(step, &pattern, progress.after.clone())?.check(progress)?;
+    }
+    if progress.state() != State::Changing {
+        return Ok(());
+    }
+    let mut folder = Folder::read(step, &pattern, progress.after.clone())?;
+    let (named, began) = (step.past.key_of_part(&progress.after), progress.undo_at);
+    let erasure = progress.erasure.get_or_insert_default();
+    let found = Walk::new(step, named, Some(&mut folder), began, erasure).advance(batch)?;
+    progress.after = folder.after.clone();
+    remove(executor, step.past, found, Target::Folder(folder.selection()), progress, batch)
+}
+
+/// Removes the texts that a step has found, from the rows and later from the files.
+fn remove(
+    executor: &mut ScrollExecutor,
+    past: &Past<'_>,
+    Found { eraser, mut scrolls, is_last }: Found,
+    target: Target<'_>,
+    progress: &mut RangeProgress,
+    batch: &mut ApplyBatch,
+) -> Result<(), StateError> {
     let (deleted, slot) = (eraser.versions(), executor.tenants.slot(past.tenant)?);
     let bytes =
         executor.with_history((slot, past.tenant), batch, |_, texts| eraser.finish(past, texts))?;
@@ -62,9 +115,15 @@ pub(super) fn erase(
     let is_done = is_last
         && (!cleans_up || copies::delete_if(past.view, past.group, past.tenant, |_| true, batch)?);
     progress.set_state(if is_done { State::Done } else { State::Changing });
-    scrolls.extend((is_done && cleans_up).then_some(named));
+    // The files may have texts that the history has dropped.
+    let target = (is_done && cleans_up).then_some(target);
     // The client may leave after any step.
-    if !scrolls.is_empty() {
+    if target.is_some() || !scrolls.is_empty() {
+        match target {
+            Some(Target::Scroll(named)) => scrolls.extend([named]),
+            Some(Target::Folder(selection)) => past.erase_selection_from_files(selection, batch),
+            None => {}
+        }
         past.erase_from_files(&scrolls, batch);
         executor.move_sources(past.tenant).erase(batch)?;
         executor.erase_kept_reads(past.tenant, batch)?;

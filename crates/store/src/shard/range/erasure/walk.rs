@@ -7,6 +7,9 @@
 //! - all other versions at that address, and their ancestors;
 //! - what moves and appends have made of these versions, because that contains the same text.
 //!
+//! A recursive erasure does this for each address of its [`Folder`], and reports none of them
+//! as kept.
+//!
 //! The journal's start cuts the trees, so the report also names the protected deletions before it.
 //!
 //! Addresses outside the scope of the key are dead ends, so no result depends on them.
@@ -21,6 +24,7 @@ use ranch_proto::schema::erasure::{Erased, Kept, Visit};
 use ranch_proto::schema::{Cause, Erasure};
 
 use super::Found;
+use super::folder::Folder;
 use crate::db::write::batch::ApplyBatch;
 use crate::error::StateError;
 use crate::history::earlier_versions::EarlierVersion;
@@ -38,23 +42,25 @@ const PENDING_MAX: usize = 256;
 const STEP_ADDRESSES_MAX: usize = 16;
 /// Maximum protected deletions that the last step examines.
 const UNTRACED_MAX: usize = 1_000;
+/// Maximum searches for copies of versions outside a folder. Each may read the whole journal.
+const SEARCHES_MAX: u32 = 1_000;
 
-/// The state of a walk that has not begun. `named` is the key of a header.
-pub(super) fn begin(past: &Past<'_>, named: &[u8]) -> Result<Erasure, StateError> {
+/// The first visits for the versions before a revision. `named` is the key of a header.
+pub(super) fn begin(past: &Past<'_>, named: &[u8], before: u64) -> Result<Vec<Visit>, StateError> {
     let versions = past.versions(named);
-    let newest = match versions.current()? {
+    let newest = match versions.current()?.filter(|header| header.revision < before) {
         Some(header) => Some(header.revision),
-        None => versions.last_before(u64::MAX)?.map(|version| version.revision),
+        None => versions.last_before(before)?.map(|version| version.revision),
     };
-    let mut erasure = Erasure::default();
+    let mut pending = Vec::new();
     if let Some(newest) = newest
         && past.is_in_scope(named)?
     {
         let id = |revision| VersionId { scroll: named.to_vec(), revision };
-        erasure.pending.push(visit_of(past, Kind::Address, &id(newest + 1), 0));
-        erasure.pending.push(visit_of(past, Kind::Scroll, &id(newest), 0));
+        pending.push(visit_of(past, Kind::Address, &id(newest + 1), 0));
+        pending.push(visit_of(past, Kind::Scroll, &id(newest), 0));
     }
-    Ok(erasure)
+    Ok(pending)
 }
 
 fn visit_of(past: &Past<'_>, kind: Kind, id: &VersionId, from: u64) -> Visit {
@@ -63,11 +69,13 @@ fn visit_of(past: &Past<'_>, kind: Kind, id: &VersionId, from: u64) -> Visit {
 }
 
 /// One step of a walk.
-pub(super) struct Walk<'a> {
+pub(super) struct Walk<'a, 'f> {
     step: &'a Step<'a>,
     past: &'a Past<'a>,
     /// Key of the header at the named address.
-    named: &'a [u8],
+    named: Vec<u8>,
+    /// The further addresses of a recursive erasure.
+    folder: Option<&'a mut Folder<'f>>,
     /// The tenant's revision when the erasure began. Later changes are ignored, so the walk ends.
     began: u64,
     erasure: &'a mut Erasure,
@@ -84,21 +92,28 @@ struct At<'a> {
     version: Version,
 }
 
-impl<'a> Walk<'a> {
+impl<'a, 'f> Walk<'a, 'f> {
     pub(super) fn new(
         step: &'a Step<'a>,
-        named: &'a [u8],
+        named: Vec<u8>,
+        folder: Option<&'a mut Folder<'f>>,
         began: u64,
         erasure: &'a mut Erasure,
     ) -> Self {
         let (past, eraser, scrolls) = (step.past, Eraser::default(), BTreeSet::new());
         let work_max = past.view.meter().work() + step_work();
-        Self { step, past, named, began, erasure, work_max, eraser, scrolls }
+        Self { step, past, named, folder, began, erasure, work_max, eraser, scrolls }
     }
 
     /// Makes the next visits, at least one.
     pub(super) fn advance(mut self, batch: &mut ApplyBatch) -> Result<Found, StateError> {
         for _ in 0..self.step.op.limit {
+            while self.erasure.pending.is_empty()
+                && let Some(next) = self.folder.as_deref_mut().and_then(Folder::take)
+            {
+                self.erasure.pending = begin(self.past, &next, self.began + 1)?;
+                self.named = next;
+            }
             let Some(visit) = self.erasure.pending.pop() else { break };
             if !erases(visit.kind()) && self.erasure.kept.len() == REPORTED_MAX {
                 // Each copy needs a search of its own, whose result the report has no room for.
@@ -115,11 +130,16 @@ impl<'a> Walk<'a> {
                 break;
             }
         }
-        let is_last = self.erasure.pending.is_empty();
+        let is_last =
+            self.erasure.pending.is_empty() && self.folder.as_deref().is_none_or(Folder::has_ended);
         if is_last {
             self.keep_untraced()?;
         }
         Ok(Found { eraser: self.eraser, scrolls: self.scrolls, is_last })
+    }
+
+    fn is_in_folder(&self, scroll: &[u8]) -> Result<bool, StateError> {
+        self.folder.as_deref().map_or(Ok(false), |folder| folder.contains(scroll))
     }
 
     /// Reports the deleted versions that a forgotten move may link to the erased ones.
@@ -263,9 +283,21 @@ impl<'a> Walk<'a> {
         earlier: Option<EarlierVersion>,
     ) -> Result<(), StateError> {
         let (revision, until) = (at.id.revision, earlier.map_or(self.began + 1, |it| it.until));
-        if until > revision + 1 {
-            let kind = Kind::Search.into();
-            self.push_visit(Visit { kind, revision, from: revision, until, ..Visit::default() });
+        // The first search has found the copies of the folder's own versions.
+        if until > revision + 1 && !self.is_in_folder(&at.id.scroll)? {
+            if self.erasure.searches < SEARCHES_MAX {
+                self.erasure.searches += u32::from(self.folder.is_some());
+                let kind = Kind::Search.into();
+                self.push_visit(Visit {
+                    kind,
+                    revision,
+                    from: revision,
+                    until,
+                    ..Visit::default()
+                });
+            } else {
+                self.erasure.is_incomplete = true;
+            }
         }
         if erases(at.visit.kind())
             && let Some(original) = self.past.origin(revision, Cause::Copy)?
@@ -276,9 +308,13 @@ impl<'a> Walk<'a> {
     }
 
     fn search(&mut self, visit: Visit) -> Result<(), StateError> {
-        let (past, original) = (self.past, visit.from);
-        match past.next_copy(original, (visit.revision, visit.until), self.work_max)? {
-            CopySearch::Found(copy) => {
+        let past = self.past;
+        let is_wanted = |it: &VersionId| match visit.from {
+            0 => self.is_in_folder(&it.scroll),
+            original => Ok(it.revision == original),
+        };
+        match past.next_copy(is_wanted, (visit.revision, visit.until), self.work_max)? {
+            CopySearch::Found { original, copy } => {
                 self.erasure.pending.push(Visit { revision: copy.revision, ..visit });
                 if copy.scroll != self.named && past.is_in_scope(&copy.scroll)? {
                     self.push_visit(visit_of(past, Kind::Copy, &copy, original));
@@ -326,6 +362,7 @@ impl<'a> Walk<'a> {
         }
         self.eraser.erase(&id.scroll, version, batch);
         self.scrolls.insert(id.scroll.clone());
+        let is_in_folder = self.is_in_folder(&id.scroll)?;
         let Erasure { erased, kept, is_incomplete, .. } = &mut *self.erasure;
         kept.retain(|kept| kept.revision != id.revision);
         let known = erased.iter().position(|it| it.phext == phext && it.coordinate == coordinate);
@@ -334,7 +371,7 @@ impl<'a> Walk<'a> {
         } else if erased.len() < REPORTED_MAX {
             let (phext, coordinate) = (phext.to_owned(), Bytes::copy_from_slice(coordinate));
             erased.push(Erased { phext, coordinate, versions: 1 });
-        } else {
+        } else if !is_in_folder {
             *is_incomplete = true;
         }
         Ok(())
@@ -351,6 +388,9 @@ impl<'a> Walk<'a> {
 
     /// Reports a version that stays, unless a later visit erases it.
     fn keep(&mut self, id: &VersionId, reason: Reason) -> Result<(), StateError> {
+        if self.is_in_folder(&id.scroll)? {
+            return Ok(());
+        }
         let (phext, coordinate) = self.past.split(&id.scroll)?;
         let Erasure { kept, is_incomplete, .. } = &mut *self.erasure;
         let is_same =

@@ -1,0 +1,52 @@
+//! Keeps the erasure of one scroll from passing for that of a folder or a pattern.
+
+use ranch_proto::schema::{RangeOp, ScanScrolls};
+use ranch_proto::{Coordinate, Pattern};
+
+use crate::core::auth::Caller;
+use crate::core::error::ApiError;
+use crate::core::request::call::Call;
+use crate::core::scrolls::pages::Pages;
+
+/// The path of a scroll, read as a pattern.
+pub struct OtherReading {
+    pub pattern: Pattern,
+    /// Whether the client has said that it means only the scroll.
+    pub is_ruled_out: bool,
+}
+
+impl OtherReading {
+    /// Fails if the pattern selects a current or deleted scroll besides the one that `op` names.
+    pub async fn check(
+        &self,
+        call: &Call<'_>,
+        caller: &Caller,
+        op: &RangeOp,
+    ) -> Result<(), ApiError> {
+        let own = Coordinate::parse(&op.from)?.to_key();
+        // Earlier releases stored some paths with padding.
+        let own =
+            [Coordinate::legacy_key(&own).filter(|it| Coordinate::is_padded_key(it)), Some(own)];
+        for deleted in [false, true] {
+            let (phext, pattern) = (op.phext.clone(), self.pattern.to_wire());
+            let scan = ScanScrolls {
+                phext,
+                pattern,
+                deleted,
+                hashes: Some(false),
+                ..ScanScrolls::default()
+            };
+            let mut pages = Pages::new(call, caller, scan, Some(own.len() as u64 + 1))?;
+            loop {
+                let page = pages.next().await?;
+                if page.scrolls.iter().any(|it| !own.contains(&Some(it.coordinate.to_vec()))) {
+                    return Err(ApiError::NotOneScroll { given: self.pattern.to_string() });
+                }
+                if page.last {
+                    break;
+                }
+            }
+        }
+        Ok(())
+    }
+}
