@@ -10,6 +10,7 @@ from __future__ import annotations
 import json
 import os
 import sys
+from keyword import iskeyword
 from pathlib import Path
 from typing import Any
 from urllib.request import Request, urlopen
@@ -64,15 +65,23 @@ class Types:
         return SIMPLE[kind]
 
     def _define(self, schema: Schema, name: str, about: str) -> None:
-        python, typescript = "", ""
+        members, typescript = {}, ""
         for field, inner in schema["properties"].items():
             article = "One of the" if inner["type"] == "array" else "The"
             inner_about = f"{article} `{field}` of {about[0].lower()}{about[1:]}"
-            types = self.name(inner, name + field.removesuffix("s").capitalize(), inner_about)
+            inner_name = name + field.removesuffix("s").title().replace("_", "")
+            types = self.name(inner, inner_name, inner_about)
             is_required = field in schema.get("required", ())
-            python += f"    {field}: {types[0] if is_required else f'NotRequired[{types[0]}]'}\n"
+            members[field] = types[0] if is_required else f"NotRequired[{types[0]}]"
             typescript += f"  {field}{'' if is_required else '?'}: {types[1]};\n"
-        self.python += f'\n\nclass {name}(TypedDict):\n    """{about}"""\n\n{python}'
+        if any(map(iskeyword, members)):
+            # A class cannot have a member such as `from`.
+            python = "".join(f'        "{field}": {kind},\n' for field, kind in members.items())
+            arguments = f'    "{name}",\n    {{\n{python}    }},\n'
+            self.python += f"\n\n# {about}\n{name} = TypedDict(\n{arguments})\n"
+        else:
+            python = "".join(f"    {field}: {kind}\n" for field, kind in members.items())
+            self.python += f'\n\nclass {name}(TypedDict):\n    """{about}"""\n\n{python}'
         self.typescript += f"\n/** {about} */\nexport interface {name} {{\n{typescript}}}\n"
 
 

@@ -25,6 +25,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     config.boxed(".ranch.v1.Operation.ancestors");
     config.boxed(".ranch.v1.Op.undone").boxed(".ranch.v1.ChangeDetails.undone");
     config.boxed(".ranch.v1.Op.origin").boxed(".ranch.v1.ChangeDetails.origin");
+    config.boxed(".ranch.v1.Op.folder_move").boxed(".ranch.v1.ChangeDetails.folder_move");
     config.boxed(".ranch.v1.Command.add_parts").boxed(".ranch.v1.CommandResult.upload");
     config.boxed(".ranch.v1.Op.uploaded");
     config.boxed(".ranch.v1.Command.order").boxed(".ranch.v1.CommandResult.overtaken");

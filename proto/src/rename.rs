@@ -7,6 +7,7 @@ use std::fmt;
 use crate::compat::OldPrefix;
 use crate::coordinate::{self, Coordinate, PATH_MARK};
 use crate::pattern::{Pattern, PatternError, WIRE_MARK};
+use crate::schema::FolderMove;
 
 /// Work to make a target besides that for its bytes, in the unit of [`Pattern::work`].
 const TARGET_WORK: u64 = 1_000;
@@ -187,6 +188,14 @@ impl Rename {
         let is_path = to.kind == Kind::Paths || (to.kind == Kind::Any && !to.may_be_coordinate());
         let folder = Prefix { name: to.name.clone(), is_folder: true, kind: Kind::Paths };
         (is_path && !to.is_folder && !to.name.is_empty()).then(|| folder.pattern().ok())?
+    }
+
+    /// The old and the new folder of the paths below the source; `None` if either is a whole phext.
+    #[must_use]
+    pub fn folders(&self) -> Option<FolderMove> {
+        let Prefixes::Literal { from, to } = &self.prefixes else { return None };
+        let (from, to) = (from.name.clone(), to.as_target_of(from).name);
+        (!from.is_empty() && !to.is_empty()).then_some(FolderMove { from, to })
     }
 
     /// Takes the target for a folder, in which the source keeps its last word.

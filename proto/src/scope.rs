@@ -10,9 +10,9 @@
 use std::sync::Arc;
 
 use crate::coordinate::Coordinate;
-use crate::pattern::{self, KeyRange, Pattern, PatternError};
+use crate::pattern::{self, FolderOverlap, KeyRange, Pattern, PatternError};
 use crate::schema::scope_rule::Access;
-use crate::schema::{Change, KeyRecord, RangeOp, Role, ScopeRule};
+use crate::schema::{Change, FolderMove, KeyRecord, RangeOp, Role, ScopeRule};
 
 /// Maximum rules of a scope. They are parsed for every request.
 pub const RULES_MAX: usize = 64;
@@ -118,6 +118,11 @@ impl Change {
     pub fn key_id(&self) -> Option<&str> {
         self.details.as_ref().map(|details| details.key_id.as_str()).filter(|id| !id.is_empty())
     }
+
+    /// The folder move that the change is part of, if the shard has recorded one.
+    pub fn folder_move(&self) -> Option<&FolderMove> {
+        self.details.as_ref()?.folder_move.as_deref()
+    }
 }
 
 impl RangeOp {
@@ -195,6 +200,22 @@ impl Scope {
     /// Whether all scrolls of a phext are in the scope.
     pub fn contains_phext(&self, phext: &str) -> bool {
         self.is_all() || self.rules(phext).any(|rule| rule.pattern == Pattern::ALL)
+    }
+
+    /// Whether everything in both folders of a move is in the scope.
+    pub fn contains_folders(&self, phext: &str, moved: &FolderMove) -> bool {
+        let contains = |folder: &str| {
+            self.rules(phext).any(|rule| {
+                rule.old.is_none()
+                    && rule.pattern.overlap_with_folder(folder) == FolderOverlap::Whole
+            })
+        };
+        self.contains_phext(phext) || (contains(&moved.from) && contains(&moved.to))
+    }
+
+    /// Whether a change names a folder that a key with this scope must not learn of.
+    pub fn hides_folder_move(&self, change: &Change) -> bool {
+        change.folder_move().is_some_and(|moved| !self.contains_folders(&change.phext, moved))
     }
 
     /// Whether a path may lead to a scroll outside the scope, because earlier versions stored

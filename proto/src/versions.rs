@@ -42,6 +42,8 @@ pub const PROTOCOLS: VersionRange = VersionRange { min: 4, max: 4 };
 pub enum Feature {
     /// An erasure can select its scrolls by a pattern.
     RecursiveErasure,
+    /// The changes of a folder move record the folder's old and new path.
+    FolderMoves,
     /// Changes record their key's ancestors. An undo by key reverses expiries, and merges texts.
     CompleteUndo,
     /// Keys can have successors, a revocation names its descendants, and old revoked child keys are
@@ -140,7 +142,7 @@ impl Feature {
     #[must_use]
     pub const fn since(self) -> u32 {
         match self {
-            Self::RecursiveErasure => 10,
+            Self::RecursiveErasure | Self::FolderMoves => 10,
             Self::LateKeyPruning
             | Self::CompleteUndo
             | Self::KeySuccessors

@@ -171,6 +171,7 @@ def test_folders_are_moved_deleted_and_restored(ranch: Ranch, phext: str) -> Non
         ("notes/b ü.md", "old/b ü.md"),
     ]
     assert ranch.move("notes/", "old/").undo_at >= before
+    assert next(ranch.watch("old/", phext=phext, since=before)).folder_move == ("notes/", "old/")
     assert [version.path for version in ranch.history("old/a")] == [None, "notes/a"]
     assert ranch.copy("old/", to_phext=f"{phext}-copy").size == len("hayoats")
     with pytest.raises(RanchError, match="exists"):

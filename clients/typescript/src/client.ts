@@ -992,6 +992,7 @@ function toChange({ p, coordinate, bytes, modified, text, ...change }: WatchChan
     ...(text !== undefined && { text }),
     ...(change.cursor !== undefined && { cursor: change.cursor }),
     ...(change.cause && { cause: change.cause }),
+    ...(change.folder_move && { folderMove: change.folder_move }),
     ...(change.key_id && { keyId: change.key_id }),
     ...mediaType(change.media_type),
     ...attributes(change),

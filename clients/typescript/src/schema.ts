@@ -130,6 +130,12 @@ export interface Search {
   revision: number;
 }
 
+/** The `folder_move` of one of the `changes` of the answer of `watch`. */
+export interface WatchChangeFolderMove {
+  from: string;
+  to: string;
+}
+
 /** One of the `changes` of the answer of `watch`. */
 export interface WatchChange {
   bytes: number;
@@ -138,6 +144,7 @@ export interface WatchChange {
   cursor?: string;
   executable?: boolean;
   expires?: boolean;
+  folder_move?: WatchChangeFolderMove;
   hash?: string;
   key_id?: string;
   media_type?: string;

@@ -254,6 +254,8 @@ export interface Change extends Attributes {
   /** A new watch continues after this change with `since: change.cursor ?? change.revision`. */
   cursor?: string;
   cause?: Cause;
+  /** Given if the scroll was moved with its folder, and the key may read both folders. */
+  folderMove?: { from: string; to: string };
   /** The key that made the change. */
   keyId?: string;
   /** Given for a file, which never has a `text`. */

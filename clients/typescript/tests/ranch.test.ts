@@ -130,6 +130,10 @@ test('folders are moved, deleted and restored', async () => {
     ['notes/a old/a', 'notes/b ü.md old/b ü.md'],
   );
   assert.equal((await ranch.move('notes/', 'old/')).created, 2);
+  for await (const change of ranch.watch('old/', { since: before })) {
+    assert.deepEqual(change.folderMove, { from: 'notes/', to: 'old/' });
+    break;
+  }
   await assert.rejects(ranch.copy('old/a', 'old/b ü.md'), /exists/);
   assert.equal((await ranch.deleteAll('old/')).deleted, 2);
   assert.deepEqual(await paths('old/', { deleted: true }), ['old/a', 'old/b ü.md']);

@@ -42,6 +42,10 @@ pub struct Change<'a> {
     #[serde(default, deserialize_with = "known_cause", skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub cause: Option<ChangeCause>,
+    /// Present if the scroll was moved with its folder, and the key may read both folders.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub folder_move: Option<FolderMove>,
     /// The id of the key that made the change.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
@@ -53,6 +57,19 @@ pub struct Change<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub text: Option<Cow<'a, str>>,
+}
+
+/// The old and the new path of a folder. Both end with a slash.
+#[derive(Debug, Deserialize, Serialize, ToSchema)]
+pub struct FolderMove {
+    pub from: String,
+    pub to: String,
+}
+
+impl From<&schema::FolderMove> for FolderMove {
+    fn from(moved: &schema::FolderMove) -> Self {
+        Self { from: format!("{}/", moved.from), to: format!("{}/", moved.to) }
+    }
 }
 
 #[derive(Debug, Deserialize, Serialize, PartialEq, Eq, ToSchema)]

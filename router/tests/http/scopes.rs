@@ -235,3 +235,39 @@ async fn a_tenants_file_never_widens_a_scoped_key() {
     succeed(&anna, "PUT write/agents/anna/a x").await;
     assert_eq!(send(&anna, "PUT write/other/a x").await.status, 403);
 }
+
+#[tokio::test]
+async fn a_folder_move_is_recorded_and_shown_only_for_keys_with_both_folders() {
+    let router = Router::start().await;
+    let rules = json!([{"in": "a/"}, {"in": "b/"}, {"in": "c/x"}]);
+    let (will, (anna, _)) = (router.client(WILL), add_key(&router, rules).await);
+    send(&will, "PUT write/z/x hay").await;
+    // The key, the folders, and whether the changes name them for the owner and for Anna.
+    for (version, client, from, to, is_shown) in [
+        (Feature::FolderMoves.since() - 1, &will, "z/", "a/", [false, false]),
+        (Feature::FolderMoves.since(), &anna, "a/", "b/", [true, true]),
+        (Feature::FolderMoves.since(), &anna, "b/", "c/", [false, false]),
+        (Feature::FolderMoves.since(), &will, "c/", "a/", [true, false]),
+        (Feature::FolderMoves.since(), &will, "a/x", "b/x", [false, false]),
+        (Feature::FolderMoves.since(), &will, "b/", "secret/", [true, false]),
+    ] {
+        router.set_version(version);
+        let revision = will.get("/api/v2/watch?from=0&wait=0").await.json()["revision"].clone();
+        let target = format!("/api/v2/watch?from={revision}&wait=10");
+        // Waiting watchers share a feed, and later ones read from the shard.
+        let request = format!("POST move?from={from}&to={to}");
+        let moving = async {
+            tokio::time::sleep(Duration::from_millis(50)).await;
+            send(client, &request).await.with_status(200)
+        };
+        let (of_will, of_anna, _) = tokio::join!(will.get(&target), anna.get(&target), moving);
+        let polls = [of_will, of_anna, will.get(&target).await, anna.get(&target).await];
+        for (poll, is_shown) in polls.iter().zip(is_shown.repeat(2)) {
+            let expected = if is_shown { json!({"from": from, "to": to}) } else { Value::Null };
+            let mut found =
+                each(&poll.json()["changes"], "folder_move").as_array().unwrap().clone();
+            found.dedup();
+            assert_eq!(found, [expected], "{request}");
+        }
+    }
+}

@@ -56,6 +56,8 @@ pub struct Change {
     /// Whether the product must know the hash of the content while the version is current.
     pub has_hash: bool,
     pub cause: Option<&'static str>,
+    /// The old and the new path of the folder with which the scroll was moved.
+    pub folders: Option<[String; 2]>,
     /// The version from which the content was moved or copied, or restored across a move.
     pub origin: Option<Revision>,
     /// The version at the same place that a restore has brought back.
@@ -87,6 +89,8 @@ pub struct Tenant {
     /// Bytes that count towards the quota.
     used: u64,
     has_memory_profile: bool,
+    /// Whether folder moves are recorded. A cluster under faults may have the previous version.
+    records_folders: Certainty,
     limits: Limits,
     /// Milliseconds by which the product's time may lag.
     lateness_ms: u64,
@@ -157,6 +161,7 @@ impl Tenant {
             quota: None,
             used: 0,
             has_memory_profile: setup.has_memory_profile,
+            records_folders: Certainty::yes_or(!environment.has_faults, Certainty::Maybe),
             limits: setup.limits,
             lateness_ms: environment.lateness_ms,
         }
@@ -315,6 +320,7 @@ impl Change {
             is_append: false,
             has_hash: false,
             cause,
+            folders: None,
             origin,
             reverts_to,
             undone: Vec::new(),

@@ -96,6 +96,7 @@ class Follower:
         if name != "change":
             return None
         change: WatchChange = data
+        moved = change.get("folder_move")
         return Change(
             revision=change["revision"],
             op=change["op"],
@@ -111,4 +112,5 @@ class Follower:
             mtime=from_ms(change.get("mtime_ms")),
             executable=change.get("executable", False),
             hash=change.get("hash"),
+            folder_move=(moved["from"], moved["to"]) if moved else None,
         )

@@ -148,6 +148,16 @@ class Search(TypedDict):
     revision: int
 
 
+# The `folder_move` of one of the `changes` of the answer of `watch`.
+WatchChangeFolderMove = TypedDict(
+    "WatchChangeFolderMove",
+    {
+        "from": str,
+        "to": str,
+    },
+)
+
+
 class WatchChange(TypedDict):
     """One of the `changes` of the answer of `watch`."""
 
@@ -157,6 +167,7 @@ class WatchChange(TypedDict):
     cursor: NotRequired[str]
     executable: NotRequired[bool]
     expires: NotRequired[bool]
+    folder_move: NotRequired[WatchChangeFolderMove]
     hash: NotRequired[str]
     key_id: NotRequired[str]
     media_type: NotRequired[str]

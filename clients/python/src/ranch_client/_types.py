@@ -306,6 +306,8 @@ class Change:
     executable: bool = False
     # The XXH3-128 of the contents in hexadecimal, if the server knows it.
     hash: str | None = field(default=None, compare=False)
+    # The old and the new folder, if the scroll was moved with its folder and the key may read both.
+    folder_move: tuple[str, str] | None = None
 
 
 @dataclass(frozen=True, slots=True)

@@ -135,6 +135,7 @@ impl<'a> Details<'a> {
             operation: command.range.as_ref().map_or(0, |range| range.mark),
             ancestors: command.ancestors.clone(),
             undone: op.undone.clone(),
+            folder_move: op.folder_move.clone(),
         };
         let encoded = details.encode_to_vec();
         // Drop details that are too long to store. Valid names never are.

@@ -61,6 +61,7 @@ impl SharedChange {
             bytes: change.length,
             modified: date::rfc3339(change.modified_ms),
             cause,
+            folder_move: change.folder_move().map(Into::into),
             media_type: change.media_type().map(Into::into),
             hash: hash.clone(),
             mtime_ms: attributes.mtime_ms,

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use ranch_proto::schema::{Change, ChangeKind};
+use ranch_proto::schema::{Change, ChangeKind, FolderMove};
 use ranch_proto::scope::Scope;
 use ranch_proto::{Coordinate, Pattern};
 
@@ -75,7 +75,9 @@ impl Filter {
     /// The most work that [`Filter::test`] takes.
     pub(super) fn work(&self, change: &Change) -> u64 {
         let bytes = change.coordinate.len();
-        TEST_WORK + self.pattern.work(bytes) + self.scope.work(bytes)
+        let of_folders = |it: &FolderMove| self.scope.work(it.from.len() + it.to.len());
+        let of_scope = self.scope.work(bytes) + change.folder_move().map_or(0, of_folders);
+        TEST_WORK + self.pattern.work(bytes) + of_scope
     }
 
     /// Tests a change that has one of the prefixes. `at` is its decoded coordinate.
@@ -83,7 +85,8 @@ impl Filter {
         if !self.scope.contains(&change.phext, &change.coordinate) {
             Verdict::Unrelated
         } else if self.pattern.matches(at) {
-            Verdict::Selected
+            // All watchers share the formatted change, so this one needs its own from the shard.
+            if self.scope.hides_folder_move(change) { Verdict::Unknown } else { Verdict::Selected }
         } else if change.kind() == ChangeKind::ChangeDelete && self.pattern.matches_legacy(at) {
             // A scroll that was stored before exact paths can have several paths.
             Verdict::Unknown

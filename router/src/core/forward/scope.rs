@@ -244,14 +244,16 @@ impl Permissions {
         }
     }
 
-    /// Whether a reply lists only scrolls of the scope. Removes the origins of moves and copies
+    /// Whether a reply lists only scrolls of the scope. Removes the origins and the moved folders
     /// that are outside it. `phext` is that of a scan or count.
     fn may_receive(&self, phext: &str, reply: &mut ReadReply) -> bool {
         use read_reply::Kind;
         let has = |phext: &str, coordinate: &Bytes| self.read.contains(phext, coordinate);
         let is_hidden = |origin: &Origin| !has(&origin.phext, &origin.coordinate);
         let hide_origin = |change: &mut Change| {
+            let hides_folders = self.read.hides_folder_move(change);
             if let Some(details) = &mut change.details {
+                details.folder_move.take_if(|_| hides_folders);
                 details.origin.take_if(|origin| is_hidden(origin));
             }
         };

@@ -67,7 +67,14 @@ impl<'a> Call<'a> {
                 None if source.is_none() => (None, revision),
                 moved_at => (revision, moved_at.copied()),
             };
+            let folders = match (change, source) {
+                (FolderChange::Transfer(it), Some(source)) => {
+                    self.folders(it, &source.place, place)
+                }
+                _ => None,
+            };
             self.push(Change {
+                folders: folders.clone(),
                 has_hash: source.is_some_and(|it| it.has_hash),
                 cause,
                 origin,
@@ -77,7 +84,7 @@ impl<'a> Call<'a> {
                 ..self.new_change(place, content)
             });
             if let Some(source) = source.filter(|_| cause == Some("move")) {
-                self.push(Change { cause, ..self.new_change(&source.place, None) });
+                self.push(Change { cause, folders, ..self.new_change(&source.place, None) });
             }
             let kind = kind_of_change(before, *version);
             kinds.push(kind);
@@ -133,6 +140,17 @@ impl<'a> Call<'a> {
             "undo_at": self.tenant.revision(),
             "revision": self.revision(),
         })
+    }
+
+    /// The folders that a scroll's move records: both in one phext, and wholly writable by the key.
+    fn folders(&self, transfer: &Transfer, source: &Place, target: &Place) -> Option<[String; 2]> {
+        let from = Prefix::parse(&transfer.from).ok()?.name;
+        let rest = source.address.name().strip_prefix(from)?.strip_prefix('/')?;
+        let to = target.address.name().strip_suffix(rest).filter(|to| !to.is_empty())?;
+        let folders = [format!("{from}/"), to.to_owned()];
+        let is_within =
+            transfer.is_move && source.phext == target.phext && source.address.is_path();
+        (is_within && self.key.covers(source.phext, &folders, true)).then_some(folders)
     }
 
     /// In several steps, a move or copy needs room for its largest intermediate state, and a

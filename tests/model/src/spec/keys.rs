@@ -1,6 +1,6 @@
 //! What a key may do: `docs/how-to/scopes.md`.
 
-use super::names::Pattern;
+use super::names::{Address, Pattern};
 use super::{Answer, Call, Change, Stop, Tenant};
 use crate::op::{Grant, OwnKeys, Phext, Place, Rule};
 use crate::shape::{Shape, fields};
@@ -71,6 +71,12 @@ impl Key {
 
     pub fn may_write(&self, place: &Place) -> bool {
         self.may_write && self.allows(place, true)
+    }
+
+    /// Whether the key may read or write everything in some folders. No pattern names a NUL.
+    pub(super) fn covers(&self, phext: Phext, folders: &[String], is_write: bool) -> bool {
+        let any_path = |folder| Place { phext, address: Address::Path(format!("{folder}\0")) };
+        folders.iter().all(|folder| self.allows(&any_path(folder), is_write))
     }
 
     /// A key may do what any of its rules allows.

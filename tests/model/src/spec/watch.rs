@@ -47,6 +47,10 @@ impl Call<'_> {
             .content
             .as_ref()
             .filter(|it| texts && !it.is_file() && it.size() <= TEXT_BYTES_MAX);
+        let folders = change.folders.as_ref();
+        let folders = folders.filter(|it| self.key.covers(change.place.phext, *it, false));
+        let folders =
+            folders.map(|[from, to]| fields! { "from": from.as_str(), "to": to.as_str() });
         let fields = fields! {
             "revision": change.revision,
             "hash": change.hash(self.knows_hash(change)),
@@ -56,6 +60,7 @@ impl Call<'_> {
             "bytes": change.size(),
             "media_type": change.media_type(),
             "cause": change.cause,
+            "folder_move": Shape::from(folders).when(self.tenant.records_folders, Shape::null()),
             "key_id": self.tenant.key_id(change),
             "text": Shape::from(text).when(self.tenant.has_content(change), Shape::null()),
         };

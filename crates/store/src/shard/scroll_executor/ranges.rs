@@ -3,8 +3,9 @@
 use bytes::Bytes;
 use ranch_proto::Coordinate;
 use ranch_proto::parts::FILE_BYTES_MAX;
+use ranch_proto::rename::Rename;
 use ranch_proto::schema::{
-    Attributes, Cause, Command, MergedText, Op, OpStatus, Origin, RangeOp, op, range_op,
+    Attributes, Cause, Command, FolderMove, MergedText, Op, OpStatus, Origin, RangeOp, op, range_op,
 };
 use ranch_proto::scope::Scope;
 use ranch_proto::sizes::INLINE_MAX;
@@ -131,9 +132,17 @@ impl ScrollExecutor {
         cause: Cause,
     ) -> Result<Vec<Op>, StateError> {
         let mut ops = Vec::with_capacity(2 * plan.items.len() + plan.edits.len());
+        let moved = folder_move(range).filter(|_| self.format().has(Feature::FolderMoves));
         for item in &plan.items {
             let first = ops.len();
             ops.extend(ops_of(item, &range.phext, cause));
+            // The source may also name a scroll, which is not in the folder.
+            if let Some(moved) = moved.as_ref().filter(|it| is_below(&item.change.source, &it.from))
+            {
+                for op in &mut ops[first..] {
+                    op.folder_move = Some(Box::new(moved.clone()));
+                }
+            }
             let (write, Some((key, version))) = (&mut ops[first], &item.source) else { continue };
             write.media_type = past.media_type(key, *version)?;
             if cause == Cause::Restore && self.format().has(Feature::ErasureAcrossMoves) {
@@ -209,6 +218,23 @@ impl ScrollExecutor {
         }
         self.move_sources(past.tenant).add(past.scroll_part(&first), past.scroll_part(&last), batch)
     }
+}
+
+/// The folders of a move within a phext. A key that may write only a part of either folder moves
+/// single scrolls, because it must not decide where other clients' new scrolls go.
+fn folder_move(range: &RangeOp) -> Option<FolderMove> {
+    if range.kind() != range_op::Kind::Move || range.phext != range.to_phext {
+        return None;
+    }
+    let moved = Rename::from_wire(&range.from, &range.to).ok()?.folders()?;
+    let (_, writable) = range.scopes().ok()?;
+    writable.contains_folders(&range.phext, &moved).then_some(moved)
+}
+
+/// Whether an encoded coordinate is a path in a folder.
+fn is_below(coordinate: &[u8], folder: &str) -> bool {
+    let is_inside = |path: &str| path.strip_prefix(folder).is_some_and(|it| it.starts_with('/'));
+    Coordinate::from_key(coordinate).is_ok_and(|at| at.path().is_some_and(|path| is_inside(&path)))
 }
 
 /// The text of a version that is short, or that an earlier release has left in a single row.
