@@ -394,6 +394,14 @@ impl Local for Disk {
             && (!self.naming.ignores_case || self.has_case_of(path))
     }
 
+    fn folder_id(&self, path: &str) -> Option<u64> {
+        let (dir, name) = self.locate(path).ok()?;
+        let folder = dir.open_file(&name, Mode::Read).ok()?.metadata().ok()?;
+        // Without a time of birth, a new folder could have the id of a deleted one.
+        let is_unique = folder.created().is_ok_and(|born| born > SystemTime::UNIX_EPOCH);
+        Some(stamp::stat(&folder, false).id).filter(|id| is_unique && *id != 0)
+    }
+
     fn remove_folder(&mut self, path: &str) {
         if let Some((dir, name)) = self.locate(path).ok().filter(|_| self.has_folder(path)) {
             // A folder stays if it has a file, such as an ignored one.

@@ -282,6 +282,7 @@ impl<L: Local, R: Remote> Engine<L, R> {
                 }
             }
         }
+        self.plan_conflicts(&mut steps).await?;
         self.plan_local_folders(&mut steps).await?;
         self.plan_remote_folders(&mut steps).await?;
         if self.local.naming().ignores_case && !self.options.dry_run {
@@ -393,6 +394,11 @@ impl<L: Local, R: Remote> Engine<L, R> {
         let paths: Vec<_> = steps.iter().map(|(_, path)| path.as_str()).collect();
         let Some((action, path)) = steps.first() else { return Ok(()) };
         match action {
+            Action::ReportConflict { copy } => {
+                for path in paths {
+                    self.reporter.event(Event::Conflict { path, copy });
+                }
+            }
             Action::Forget => paths.iter().for_each(|path| self.forget(path)),
             Action::Suspend(is_suspended) => self.suspend(&paths, *is_suspended),
             Action::Overrule(side) => self.overrule(*side, &paths),
@@ -400,12 +406,12 @@ impl<L: Local, R: Remote> Engine<L, R> {
             Action::RemoveLocal => self.remove_local(&paths)?,
             Action::Evict => self.evict(&paths)?,
             Action::SetAside => self.set_aside(&paths)?,
-            Action::Announce { is_kept } => self.announce(&paths, *is_kept).await?,
+            Action::AnnounceRemoval => self.announce_removals(&paths).await?,
             Action::DeleteRemote => self.delete_remote(&paths).await?,
             Action::MoveRemote { folders, .. } => {
-                self.move_remote(folders.as_deref(), steps).await?;
+                self.move_remote(folders.as_ref().map(|it| &it.0), steps).await?;
             }
-            Action::Follow { from } => self.follow(from, path),
+            Action::Follow { from } => self.follow(from, path)?,
             Action::MoveLocal { .. } => self.move_local(steps)?,
             Action::RemoveFolder => paths.iter().for_each(|path| self.remove_folder(path)),
             Action::SetExecutable(bit) => paths.iter().for_each(|it| self.set_executable(it, *bit)),

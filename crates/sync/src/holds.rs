@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::plan::folders::FolderMove;
+use crate::remote::FolderMove;
 use crate::report::Problem;
 use crate::trees::{Digest, Row};
 

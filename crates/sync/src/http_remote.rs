@@ -22,8 +22,8 @@ use crate::contents::Checksum;
 use crate::error::SyncError;
 use crate::local::Failure;
 use crate::remote::{
-    Arrived, Change, Changes, Identity, LargeRead, LargeWrite, Remote, Scroll, ScrollWrite, Sizes,
-    Transfer, Version,
+    Arrived, Change, Changes, FolderMove, Identity, LargeRead, LargeWrite, Remote, Scroll,
+    ScrollWrite, Sizes, Transfer, Version,
 };
 use crate::report::Problem;
 use crate::state::Location;
@@ -53,10 +53,12 @@ impl From<changes::Change<'_>> for Polled {
     fn from(change: changes::Change<'_>) -> Self {
         let scroll = RemoteFile { revision: change.revision, size: change.bytes };
         Self(Change {
+            revision: change.revision,
             path: change.coordinate,
             scroll: (change.op != ChangeOp::Delete).then_some(scroll),
             is_expiry: change.cause == Some(ChangeCause::Expiry),
             is_move: change.cause == Some(ChangeCause::Move),
+            folder_move: change.folder_move.map(|it| Box::new(FolderMove::new(&it.from, &it.to))),
             reverted_by: (change.cause == Some(ChangeCause::Restore))
                 .then(|| change.key_id.unwrap_or_default().into_owned()),
             modified: change.modified,
@@ -109,7 +111,10 @@ impl HttpRemote {
 
     fn changes_in(&self, Poll { changes, revision }: Poll) -> Changes {
         let changes = changes.into_iter().filter_map(|Polled(change)| {
-            Some(Change { path: self.path_of(&change.path)?, ..change })
+            let folder_move = change.folder_move.and_then(|it| {
+                Some(Box::new(FolderMove::new(self.folder_of(&it.from)?, self.folder_of(&it.to)?)))
+            });
+            Some(Change { path: self.path_of(&change.path)?, folder_move, ..change })
         });
         Changes { changes: changes.collect(), revision }
     }
@@ -132,6 +137,11 @@ impl HttpRemote {
     fn path_of(&self, address: &str) -> Option<String> {
         let at = Coordinate::parse(address).ok()?;
         at.path()?.strip_prefix(&self.location.prefix).map(str::to_owned)
+    }
+
+    /// The path in the synced folder of a folder of scrolls, unless that is elsewhere.
+    fn folder_of<'a>(&self, folder: &'a str) -> Option<&'a str> {
+        folder.strip_prefix(&self.location.prefix)?.strip_suffix('/')
     }
 
     async fn request_move(&self, from: &str, to: &str, dry_run: bool) -> Result<(), ClientError> {

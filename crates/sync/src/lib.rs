@@ -11,6 +11,7 @@
 //!   folder (`disk/swap.rs`, `disk/dir_unix.rs`).
 //! - A held path stops no other path, and a watch never exits over a question. A mass change stays
 //!   held until it is answered or reversed (`holds.rs`, `engine/guard.rs`).
+//! - A file moves only if somebody has moved it or its folder (`engine/folders.rs`).
 //! - A file that is open for writing stays in place (`in_use.rs`).
 //! - A file that is left out stays out until a `!` rule releases it (`privacy.rs`).
 //! - An answer covers only the paths of the question that was shown (`engine/guard.rs`).

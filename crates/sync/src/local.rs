@@ -180,6 +180,9 @@ pub trait Local {
     /// Whether a folder exists, in this spelling.
     fn has_folder(&self, path: &str) -> bool;
 
+    /// Identifies a folder across renames. `None` if it is missing, or the file system cannot.
+    fn folder_id(&self, path: &str) -> Option<u64>;
+
     /// Removes a folder and the folders in it, as far as they are empty.
     fn remove_folder(&mut self, path: &str);
 

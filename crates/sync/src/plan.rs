@@ -12,14 +12,16 @@ mod places;
 mod protected;
 mod step;
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::holds::Holds;
 use crate::names::{self, Naming};
 use crate::protection::Protection;
+use crate::remote::FolderMove;
 use crate::report::{Problem, Side};
 use crate::trees::{Digest, Row, Trees};
-pub(crate) use moves::is_single_move;
+pub(crate) use moves::{is_single_move, renamed_without_scroll};
 pub(crate) use places::postpone_case_changes;
 pub use step::Step;
 
@@ -50,6 +52,10 @@ pub struct Origin {
 /// what is written.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Action {
+    /// Report that the other side has given the name of this step to what is `copy` here.
+    ReportConflict {
+        copy: String,
+    },
     /// Drop the synced version.
     Forget,
     /// Set [`is_suspended`](crate::trees::Synced::is_suspended).
@@ -65,14 +71,12 @@ pub enum Action {
     Evict,
     /// Rename the file to a conflict copy.
     SetAside,
-    /// Tell the other computers whether a folder that loses its last file still exists.
-    Announce {
-        is_kept: bool,
-    },
+    /// Tell the other computers that a folder was deleted or renamed, and not just emptied.
+    AnnounceRemoval,
     DeleteRemote,
-    /// With `folders`, the move is part of the move of one whole folder to another.
+    /// With `folders`, the move is part of a folder's rename. Inner folders move first.
     MoveRemote {
-        folders: Option<Box<(String, String)>>,
+        folders: Option<Box<Reverse<FolderMove>>>,
         from: String,
     },
     /// Move a new file into the folder that the other side has renamed.

@@ -14,6 +14,7 @@ pub use ranch_http_client::api::{Attributes, Metadata, Source};
 
 use crate::contents::Checksum;
 use crate::local::Failure;
+use crate::names::is_inside;
 use crate::trees::RemoteFile;
 
 /// Moves bytes while it is polled, and changes neither a scroll nor a file of the folder. If it
@@ -78,18 +79,41 @@ pub struct Changes {
 
 #[derive(Clone, Debug)]
 pub struct Change {
+    pub revision: u64,
     pub path: String,
     /// `None` for a deletion.
     pub scroll: Option<RemoteFile>,
     /// Whether the scroll was deleted because it has expired.
     pub is_expiry: bool,
     pub is_move: bool,
+    /// Present if the scroll was moved with its folder, and both paths are in the synced folder.
+    pub folder_move: Option<Box<FolderMove>>,
     /// If the change is part of a revert: the id of the key that has made it.
     pub reverted_by: Option<String>,
     pub modified: String,
     /// `None` if the ranch does not know it.
     pub checksum: Option<Checksum>,
     pub is_executable: bool,
+}
+
+/// The old and the new path of a folder.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, prost::Message)]
+pub struct FolderMove {
+    #[prost(string, tag = "1")]
+    pub from: String,
+    #[prost(string, tag = "2")]
+    pub to: String,
+}
+
+impl FolderMove {
+    pub fn new(from: &str, to: &str) -> Self {
+        Self { from: from.to_owned(), to: to.to_owned() }
+    }
+
+    /// The new path of something in the folder.
+    pub fn target(&self, path: &str) -> Option<String> {
+        is_inside(path, &self.from).then(|| format!("{}{}", self.to, &path[self.from.len()..]))
+    }
 }
 
 #[derive(Clone, Debug)]
@@ -191,7 +215,8 @@ pub trait Remote {
     /// Drops what was sent, because it counts against the quota.
     async fn abandon(&mut self, path: &str, checksum: Checksum);
 
-    /// Moves a scroll, or a folder if both paths end with `/`, unless a target exists.
+    /// Moves a scroll, or a folder if both paths end with `/`, unless a target exists. The new
+    /// files of other computers follow a folder.
     async fn rename(&mut self, from: &str, to: &str) -> Result<Result<(), Failure>, ClientError>;
 
     /// Whether the move of a folder would end its exclusion from the search by meaning.

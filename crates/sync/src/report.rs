@@ -27,7 +27,8 @@ pub enum Event<'a> {
     /// The file now has the changes of both sides. An upload follows.
     #[serde(rename = "merge")]
     Merged { path: &'a str },
-    /// The file was renamed to `copy`, because it could not stay at its path.
+    /// The file was renamed to `copy`, because it could not stay at its path. Or a file or folder
+    /// was renamed to `copy` here, and to `path` in the ranch. Folders end with a slash.
     Conflict { path: &'a str, copy: &'a str },
     #[serde(rename = "delete")]
     Deleted { side: Side, path: &'a str },

@@ -4,7 +4,7 @@
 //! and each later one has the rows that changed. So a commit costs what has changed, and a crash
 //! loses at most the last one.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use prost::Message;
@@ -15,8 +15,9 @@ use xxhash_rust::xxh3::xxh3_64;
 use crate::earlier::EarlierVersions;
 use crate::error::SyncError;
 use crate::local::Local;
+use crate::names;
 use crate::privacy::memory::{self, Memory};
-use crate::remote::Identity;
+use crate::remote::{FolderMove, Identity};
 use crate::report::Problem;
 use crate::trees::{Digest, LocalFile, Row, Synced, Trees};
 
@@ -88,6 +89,9 @@ pub(crate) struct Head {
     /// Whether it also covers all of git's configuration. Releases up to 0.7.0 drop this flag.
     #[prost(bool, tag = "15")]
     pub knows_git_config: bool,
+    /// The folder moves among the changes that no plan has dealt with yet, by revision.
+    #[prost(btree_map = "uint64, message", tag = "20")]
+    pub folder_moves: BTreeMap<u64, FolderMove>,
 }
 
 /// A large file of which the ranch may have parts.
@@ -153,6 +157,8 @@ impl Intent {
     }
 }
 
+type FolderIds = BTreeMap<String, u64>;
+
 #[derive(Message)]
 struct Commit {
     #[prost(uint32, tag = "1")]
@@ -167,6 +173,9 @@ struct Commit {
     /// Releases up to 0.6.0 neither write nor read this.
     #[prost(message, optional, tag = "5")]
     memory: Option<memory::Changes>,
+    /// The ids that the previous commits lack. Releases up to 0.8.0 neither write nor read them.
+    #[prost(btree_map = "string, fixed64", tag = "10")]
+    folder_ids: FolderIds,
 }
 
 #[derive(Message)]
@@ -184,6 +193,11 @@ pub struct State {
     pub(crate) earlier: EarlierVersions,
     /// As it was loaded. The engine takes it.
     pub(crate) memory: Memory,
+    /// The [id](Local::folder_id) of the last folder with files at each path. It stays when the
+    /// folder is gone, so that the folder is recognized under a new name.
+    pub(crate) folder_ids: FolderIds,
+    /// Whether this process has asked for the ids that an earlier release has not stored.
+    has_completed_ids: bool,
     stored_head: Head,
     /// Number of earlier versions in the journal.
     stored_earlier: usize,
@@ -233,7 +247,9 @@ impl State {
 
     fn replay(&mut self, commit: &[u8]) -> Result<(), SyncError> {
         let commit = Commit::decode(commit).ok().filter(|commit| commit.format == FORMAT);
-        let Commit { head, entries, earlier, memory, .. } = commit.ok_or(SyncError::NewerState)?;
+        let Commit { head, entries, earlier, memory, folder_ids, .. } =
+            commit.ok_or(SyncError::NewerState)?;
+        self.folder_ids.extend(folder_ids);
         let mut count = self.stored_entries.unwrap_or(0) + entries.len() + 1;
         if let Some(changes) = memory {
             count += changes.marks.len();
@@ -280,14 +296,33 @@ impl State {
         std::mem::replace(&mut self.head.named, named) == named
     }
 
+    /// Updates the ids of the folders whose files have changed, and returns the new ones.
+    fn read_folder_ids(&mut self, local: &impl Local) -> FolderIds {
+        let Self { trees, folder_ids, has_completed_ids, .. } = self;
+        let changed = trees.unsaved.iter().filter(|path| trees.get(path).local.is_some());
+        let mut folders: BTreeSet<_> = changed.flat_map(|path| names::folders_of(path)).collect();
+        if !std::mem::replace(has_completed_ids, true) {
+            let files = trees.iter().filter(|(_, row)| row.local.is_some());
+            let all = files.flat_map(|(path, _)| names::folders_of(path));
+            folders.extend(all.filter(|folder| !folder_ids.contains_key(*folder)));
+        }
+        let ids = folders.into_iter().filter_map(|it| Some((it.to_owned(), local.folder_id(it)?)));
+        ids.filter(|(folder, id)| folder_ids.insert(folder.clone(), *id) != Some(*id)).collect()
+    }
+
     /// Stores all changes durably.
     pub(crate) fn save(
         &mut self,
         local: &mut impl Local,
         memory: &mut Memory,
     ) -> Result<(), SyncError> {
+        let ids = self.read_folder_ids(&*local);
         let Trees { unsaved, .. } = &self.trees;
-        if unsaved.is_empty() && self.head == self.stored_head && memory.is_saved() {
+        if unsaved.is_empty()
+            && ids.is_empty()
+            && self.head == self.stored_head
+            && memory.is_saved()
+        {
             return Ok(());
         }
         let (rows, changes) = (self.trees.iter().len() + memory.count(), memory.changes(false));
@@ -299,11 +334,19 @@ impl State {
         let entries = entries.filter(|entries| *entries <= 2 * rows + SPARE_ENTRIES);
         let commit = if entries.is_some() {
             let edited = unsaved.iter().map(|path| (path.as_str(), self.trees.get(path)));
-            encode(&self.head, &self.earlier.as_slice()[self.stored_earlier..], changes, edited)
+            encode(
+                &self.head,
+                &self.earlier.as_slice()[self.stored_earlier..],
+                changes,
+                ids,
+                edited,
+            )
         } else {
             self.earlier.trim(rows);
+            self.folder_ids.retain(|folder, _| self.trees.below(folder).next().is_some());
+            let ids = self.folder_ids.clone();
             let all = self.trees.iter().map(|(path, row)| (path, *row));
-            encode(&self.head, self.earlier.as_slice(), memory.changes(true), all)
+            encode(&self.head, self.earlier.as_slice(), memory.changes(true), ids, all)
         };
         local.write_state(&commit, entries.is_some())?;
         self.trees.unsaved.clear();
@@ -319,11 +362,13 @@ fn encode<'a>(
     head: &Head,
     earlier: &[u64],
     memory: memory::Changes,
+    folder_ids: FolderIds,
     rows: impl Iterator<Item = (&'a str, Row)>,
 ) -> Vec<u8> {
     let mut bytes = vec![0; HEADER_BYTES];
     let (head, earlier, memory) = (head.clone(), earlier.to_vec(), Some(memory));
-    bytes.extend(Commit { format: FORMAT, head, entries: vec![], earlier, memory }.encode_to_vec());
+    let commit = Commit { format: FORMAT, head, entries: vec![], earlier, memory, folder_ids };
+    bytes.extend(commit.encode_to_vec());
     // One entry at a time, so that no second copy of the trees is in memory.
     for (path, row) in rows {
         prost::encoding::message::encode(3, &Entry { path: path.to_owned(), row }, &mut bytes);

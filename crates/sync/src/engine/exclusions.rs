@@ -3,7 +3,7 @@
 //! The ranch refuses to move such a folder to a place that is not excluded. But it accepts the
 //! single moves and the uploads into which a sync may divide a rename, so the sync asks first.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::HashMap;
 
 use bytes::Bytes;
 
@@ -13,8 +13,8 @@ use crate::error::SyncError;
 use crate::local::Local;
 use crate::names::{self, is_inside};
 use crate::plan::Action;
-use crate::plan::folders::{self, FolderMove};
-use crate::remote::Remote;
+use crate::plan::folders::{self, Renames};
+use crate::remote::{FolderMove, Remote};
 use crate::report::{Problem, Side};
 use crate::trees::RemoteFile;
 
@@ -24,12 +24,10 @@ const PLACEHOLDER: &str = ".ranch-placeholder.md";
 impl<L: Local, R: Remote> Engine<L, R> {
     /// Returns whether the steps are outdated, because a folder must be held back.
     pub(super) async fn hold_excluded(&mut self, steps: &Steps) -> Result<bool, SyncError> {
-        let (mut asked, held) = (BTreeMap::<String, FolderMove>::new(), self.holds.folders.len());
+        let (mut asked, held) = (Renames::new(), self.holds.folders.len());
         for (from, moved) in self.possible_renames(steps) {
             let covers = |outer: &FolderMove| outer.target(&from).as_ref() == Some(&moved.to);
-            let is_covered = names::folders_of(&from).filter_map(|it| asked.get(it)).any(covers);
-            // A single note may leave an excluded folder.
-            if is_covered || (moved.files == 1 && self.local.has_folder(&from)) {
+            if names::folders_of(&from).filter_map(|it| asked.get(it)).any(covers) {
                 continue;
             }
             if self.remote.would_expose(&from, &moved.to).await? {
@@ -40,8 +38,8 @@ impl<L: Local, R: Remote> Engine<L, R> {
         Ok(self.holds.folders.len() > held)
     }
 
-    /// Whether new notes would lose their exclusion by following a folder. What looks like its
-    /// rename may have been the deliberate move of its last note.
+    /// Whether new notes would lose their exclusion by following a folder. The ranch has
+    /// allowed its move, but an exclusion may cover only some kinds of files.
     pub(super) async fn would_expose_new_notes(
         &mut self,
         moved: &FolderMove,
@@ -61,7 +59,7 @@ impl<L: Local, R: Remote> Engine<L, R> {
         Ok(exposes?)
     }
 
-    fn possible_renames(&self, steps: &Steps) -> BTreeMap<String, FolderMove> {
+    fn possible_renames(&self, steps: &Steps) -> Renames {
         let (trees, mut moves) = (&self.state.trees, folders::remote_moves(steps));
         // A file that an editor has replaced after the rename keeps only its name.
         let deleted = paths_of(steps, &Action::DeleteRemote);
@@ -70,12 +68,16 @@ impl<L: Local, R: Remote> Engine<L, R> {
             .filter_map(|to| Some((*deleted.get(names::file_name(to))?, to)));
         moves.extend(new.filter(|(_, to)| trees.get(to).synced.is_none()));
         let emptied = folders::emptied(trees, Side::Local, moves.iter().map(|(from, _)| *from));
-        folders::moved(trees, &emptied, &moves)
+        let mut targets = folders::main_targets(&emptied, &moves);
+        // A single note may leave an excluded folder.
+        targets.retain(|(moved, files)| *files > 1 || !self.local.has_folder(&moved.from));
+        let targets = targets.into_iter().map(|(moved, _)| (moved.from.clone(), moved));
+        targets.chain(self.local_renames(steps)).collect()
     }
 
     /// Why a step waits, if it is part of a rename that is held back.
     pub(super) fn held_back(&self, action: &Action, path: &str) -> Option<Problem> {
-        let FolderMove { from, to, .. } = self.holds.folders.iter().find(|held| match action {
+        let FolderMove { from, to } = self.holds.folders.iter().find(|held| match action {
             Action::Upload | Action::MoveRemote { .. } => {
                 is_inside(path, &held.to) && self.state.trees.get(path).synced.is_none()
             }

@@ -1,10 +1,11 @@
 //! Repeats the rename or deletion of a folder, and keeps a folder that has only become empty.
 //!
-//! The changes of a tenant do not tell these cases apart. So an emptied folder stays, unless its
-//! files have moved to a new folder. Where that rule would be wrong, the computer that has made the
-//! change announces the truth first, in a scroll that it deletes at once.
+//! A file moves only if somebody has moved it or its folder. A folder's id shows a rename on this
+//! computer, and the changes record one in the ranch. Without these, files move one by one, and new
+//! ones stay where they are. The changes do not show that a folder was deleted, so the computer
+//! announces that first, in a scroll that it deletes immediately.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use prost::Message;
 
@@ -12,9 +13,9 @@ use super::{Engine, Steps};
 use crate::error::SyncError;
 use crate::local::Local;
 use crate::names::{self, Spellings};
-use crate::plan::folders::{self, FolderMove};
-use crate::plan::{Action, is_single_move};
-use crate::remote::Remote;
+use crate::plan::folders::{self, Renames};
+use crate::plan::{Action, is_single_move, renamed_without_scroll};
+use crate::remote::{FolderMove, Remote};
 use crate::report::Side;
 
 /// No version of Ranch downloads a scroll with this reserved path.
@@ -26,40 +27,65 @@ const ANNOUNCED_MAX: usize = 1_000;
 struct Announcement {
     #[prost(string, repeated, tag = "1")]
     folders: Vec<String>,
+    /// Only releases up to 0.8.0 announce folders that still exist.
     #[prost(bool, tag = "2")]
     is_kept: bool,
 }
 
-type Renames = BTreeMap<String, FolderMove>;
-
 impl<L: Local, R: Remote> Engine<L, R> {
-    /// Adds the steps for the folders that were renamed, deleted or emptied on this computer.
+    /// Adds the steps for the folders that were renamed or deleted on this computer.
     pub(super) async fn plan_local_folders(&mut self, steps: &mut Steps) -> Result<(), SyncError> {
-        let (trees, moves) = (&self.state.trees, folders::remote_moves(steps));
-        let leaving = paths_of(steps, &Action::DeleteRemote).chain(moves.iter().map(|it| it.0));
-        let emptied = folders::emptied(trees, Side::Local, leaving);
-        let mut renames = folders::moved(trees, &emptied, &moves);
-        let (kept, gone): (Vec<_>, Vec<_>) =
-            emptied.into_iter().map(str::to_owned).partition(|it| self.local.has_folder(it));
-        renames.retain(|_, it| it.looks_renamed);
-        for folder in kept {
-            if renames.remove(&folder).is_some() {
-                steps.push((Action::Announce { is_kept: true }, folder));
-            }
-        }
+        let renames = self.local_renames(steps);
+        let gone = self.emptied_here(steps).into_iter().filter(|it| !self.local.has_folder(it));
+        let gone: Steps = gone.map(|it| (Action::AnnounceRemoval, it.to_owned())).collect();
+        steps.extend(gone);
         self.move_new_scrolls(steps, &renames).await?;
-        folders::join_moves(&self.state.trees, steps);
-        let joined = steps.iter().filter_map(|(action, _)| match action {
-            Action::MoveRemote { folders: Some(folders), .. } => Some(folders.0.as_str()),
-            _ => None,
+        folders::join_moves(&renames, steps);
+        Ok(())
+    }
+
+    fn emptied_here<'a>(&self, steps: &'a Steps) -> BTreeSet<&'a str> {
+        let moved = folders::remote_moves(steps).into_iter().map(|(from, _)| from);
+        let leaving = paths_of(steps, &Action::DeleteRemote).chain(moved);
+        folders::emptied(&self.state.trees, Side::Local, leaving)
+    }
+
+    /// The folders whose ids have turned up under new names.
+    pub(super) fn local_renames(&self, steps: &Steps) -> Renames {
+        let emptied = self.emptied_here(steps).into_iter();
+        let by_id: HashMap<_, _> =
+            emptied.filter_map(|it| Some((*self.state.folder_ids.get(it)?, it))).collect();
+        if by_id.is_empty() {
+            return Renames::new();
+        }
+        let moved = folders::remote_moves(steps).into_iter().map(|(_, to)| to);
+        let arriving = paths_of(steps, &Action::Upload).chain(moved);
+        let targets: BTreeSet<_> = arriving.flat_map(names::folders_of).collect();
+        let find = |to: &str| folders::rename(by_id.get(&self.local.folder_id(to)?)?, to);
+        targets.into_iter().filter_map(find).collect()
+    }
+
+    /// Adds a report for each folder or file that both sides have renamed differently. As in any
+    /// conflict, both versions are kept.
+    pub(super) async fn plan_conflicts(&mut self, steps: &mut Steps) -> Result<(), SyncError> {
+        let trees = &self.state.trees;
+        let mut ours = renamed_without_scroll(trees, steps);
+        let emptied = folders::emptied(trees, Side::Remote, ours.keys().copied());
+        let theirs = folders::recorded(trees, &self.state.head.folder_moves, &emptied);
+        let mut conflicts = BTreeSet::new();
+        ours.retain(|from, to| {
+            let found = names::folders_of(from).find_map(|folder| {
+                let (rename, own) = (theirs.get(folder)?, to.strip_suffix(&from[folder.len()..])?);
+                trees.get(&rename.target(from)?).remote?;
+                Some((format!("{}/", rename.to), format!("{own}/")))
+            });
+            found.map(|conflict| conflicts.insert(conflict)).is_none()
         });
-        let evident: BTreeSet<_> = joined.filter(|from| renames.contains_key(*from)).collect();
-        let is_evident = |folder: &str| {
-            names::prefixes_of(folder).any(|it| evident.contains(it))
-                || renames.get(folder).is_some_and(|it| it.files == 1)
-        };
-        let removed: Vec<_> = gone.into_iter().filter(|folder| !is_evident(folder)).collect();
-        steps.extend(removed.into_iter().map(|it| (Action::Announce { is_kept: false }, it)));
+        for (path, origin) in self.find_moved_scrolls(steps, &ours).await? {
+            conflicts.extend(ours.get(origin.path.as_str()).map(|own| (path, (*own).to_owned())));
+        }
+        let reports = conflicts.into_iter();
+        steps.extend(reports.map(|(path, copy)| (Action::ReportConflict { copy }, path)));
         Ok(())
     }
 
@@ -92,13 +118,27 @@ impl<L: Local, R: Remote> Engine<L, R> {
         let moves: Vec<_> =
             moves.filter_map(|(action, to)| Some((action.source()?, to.as_str()))).collect();
         let leaving = paths_of(steps, &Action::RemoveLocal).chain(moves.iter().map(|it| it.0));
-        let emptied = folders::emptied(&self.state.trees, Side::Remote, leaving);
-        let mut renames = folders::moved(&self.state.trees, &emptied, &moves);
-        let announced = self.read_announcements(&emptied).await?;
-        renames.retain(|from, it| it.looks_renamed && announced.get(from) != Some(&true));
-        for FolderMove { from, to, .. } in renames.values() {
-            self.protection.privacy.extend_rules(&self.local, from, to);
+        let trees = &self.state.trees;
+        let emptied = folders::emptied(trees, Side::Remote, leaving);
+        let mut renames = folders::recorded(trees, &self.state.head.folder_moves, &emptied);
+        // Rules only hold files back, so they also cover a rename that the ranch has not recorded.
+        let is_new = |it: &FolderMove| trees.below(&it.to).all(|(_, row)| row.synced.is_none());
+        let possible = folders::main_targets(&emptied, &moves).into_iter().map(|(it, _)| it);
+        for FolderMove { from, to } in possible.filter(is_new).chain(renames.values().cloned()) {
+            self.protection.privacy.extend_rules(&self.local, &from, &to);
         }
+        // Later changes can hide that a folder has moved on, so one of its files must be there.
+        let targets: HashMap<_, _> = moves.iter().copied().collect();
+        renames.retain(|from, rename| {
+            trees.below(from).any(|(path, row)| match targets.get(path) {
+                Some(to) if names::is_inside(to, &rename.to) => true,
+                _ => {
+                    let target = rename.target(path).filter(|_| row.synced.is_some());
+                    target.is_some_and(|it| trees.get(&it).remote.is_some())
+                }
+            })
+        });
+        let removed = self.read_removals(&emptied).await?;
         let mut answers = BTreeMap::new();
         let mut followers = self.find_followers(steps, &Action::Upload, &renames);
         let paths: Vec<_> = followers.iter().map(|(at, ..)| steps[*at].1.as_str()).collect();
@@ -115,8 +155,12 @@ impl<L: Local, R: Remote> Engine<L, R> {
                 steps[at].0 = Action::Follow { from };
             }
         }
-        let removed = announced.into_iter().filter(|(_, is_kept)| !is_kept).map(|(path, _)| path);
-        steps.extend(removed.chain(renames.into_keys()).map(|it| (Action::RemoveFolder, it)));
+        if !steps.iter().any(|(action, _)| matches!(action, Action::Follow { .. })) {
+            self.state.head.folder_moves.clear();
+        }
+        steps.extend(
+            removed.into_iter().chain(renames.into_keys()).map(|it| (Action::RemoveFolder, it)),
+        );
         Ok(())
     }
 
@@ -163,38 +207,28 @@ impl<L: Local, R: Remote> Engine<L, R> {
             && !(self.local.naming().ignores_case && has_other_case())
     }
 
-    pub(super) async fn announce(
-        &mut self,
-        paths: &[&str],
-        is_kept: bool,
-    ) -> Result<(), SyncError> {
+    pub(super) async fn announce_removals(&mut self, paths: &[&str]) -> Result<(), SyncError> {
         for chunk in paths.chunks(ANNOUNCED_MAX).filter(|_| !self.options.dry_run) {
             let folders = chunk.iter().map(|path| (*path).to_owned()).collect();
-            let contents = Announcement { folders, is_kept }.encode_to_vec();
+            let contents = Announcement { folders, is_kept: false }.encode_to_vec();
             self.remote.publish(ANNOUNCEMENTS_PATH, contents.into()).await?;
         }
         Ok(())
     }
 
-    /// Whether these folders are kept, if that was announced after the last write of their files.
-    async fn read_announcements(
-        &mut self,
-        folders: &BTreeSet<&str>,
-    ) -> Result<BTreeMap<String, bool>, SyncError> {
-        let last_write = |folder: &str| {
-            let synced = self.state.trees.below(folder).filter_map(|(_, row)| row.synced);
-            synced.map(|it| it.revision).max().unwrap_or(0)
-        };
-        let writes: BTreeMap<_, _> = folders.iter().map(|it| (*it, last_write(it))).collect();
-        let mut announced = BTreeMap::new();
-        let Some(&after) = writes.values().min() else { return Ok(announced) };
+    /// Those of these folders whose removal was announced after the last write of their files.
+    async fn read_removals(&mut self, paths: &BTreeSet<&str>) -> Result<Vec<String>, SyncError> {
+        let writes: BTreeMap<_, _> =
+            paths.iter().map(|it| (*it, folders::last_write(&self.state.trees, it))).collect();
+        let mut removed = Vec::new();
+        let Some(&after) = writes.values().min() else { return Ok(removed) };
         for (revision, contents) in self.read_published(ANNOUNCEMENTS_PATH, after).await? {
-            let Announcement { mut folders, is_kept } =
+            let Announcement { folders, is_kept } =
                 Announcement::decode(contents).unwrap_or_default();
-            folders.retain(|it| writes.get(it.as_str()).is_some_and(|last| *last < revision));
-            announced.extend(folders.into_iter().map(|folder| (folder, is_kept)));
+            let is_later = |it: &String| writes.get(it.as_str()).is_some_and(|at| *at < revision);
+            removed.extend(folders.into_iter().filter(|folder| !is_kept && is_later(folder)));
         }
-        Ok(announced)
+        Ok(removed)
     }
 }
 

@@ -25,9 +25,9 @@ struct Search<'a> {
 }
 
 impl<'a> Search<'a> {
-    fn new(trees: &Trees, steps: &'a Steps) -> Self {
+    fn new(trees: &Trees, steps: &'a Steps, is_gone: impl Fn(&str, &Row) -> bool) -> Self {
         let rows = || steps.iter().map(|(action, path)| (action, path.as_str(), trees.get(path)));
-        let gone = rows().filter(|(.., row)| row.has_lost_scroll());
+        let gone = rows().filter(|(_, path, row)| is_gone(path, row));
         let gone: BTreeMap<_, _> = gone.map(|(_, path, row)| (path, row)).collect();
         let new = rows().take_while(|_| !gone.is_empty()).filter(|(action, _, row)| {
             **action == Action::Download && row.local.is_none() && row.synced.is_none()
@@ -96,13 +96,24 @@ impl<L: Local, R: Remote> Engine<L, R> {
         &mut self,
         steps: &Steps,
     ) -> Result<BTreeMap<String, Origin>, SyncError> {
-        let mut search = Search::new(&self.state.trees, steps);
+        let mut search = Search::new(&self.state.trees, steps, |_, row| row.has_lost_scroll());
         if !search.gone.is_empty() {
             self.disown_replaced(steps, &search.gone).await?;
             self.match_contents(&mut search).await?;
             search.follow_reverts(&mut self.remote).await?;
             search.follow_moves(&mut self.remote).await?;
         }
+        Ok(search.origins)
+    }
+
+    /// As [`Self::find_origins`], for the scrolls that have left the old paths of renamed files.
+    pub(super) async fn find_moved_scrolls(
+        &mut self,
+        steps: &Steps,
+        renamed: &BTreeMap<&str, &str>,
+    ) -> Result<BTreeMap<String, Origin>, SyncError> {
+        let mut search = Search::new(&self.state.trees, steps, |it, _| renamed.contains_key(it));
+        search.follow_moves(&mut self.remote).await?;
         Ok(search.origins)
     }
 

@@ -114,6 +114,13 @@ impl<L: Local, R: Remote> Engine<L, R> {
             if (head.cursor > 0 || is_large) && !is_synced(trees, &change) {
                 self.hints.add(&change);
             }
+            if let Some(moved) = change.folder_move.filter(|_| head.cursor > 0) {
+                // Each scroll of a folder repeats the move.
+                if head.folder_moves.values().next_back() == Some(&*moved) {
+                    head.folder_moves.pop_last();
+                }
+                head.folder_moves.insert(change.revision, *moved);
+            }
             trees.update(&change.path, |row| {
                 row.remote = change.scroll;
                 row.is_revert_own =

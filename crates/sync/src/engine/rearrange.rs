@@ -6,7 +6,7 @@ use crate::error::SyncError;
 use crate::local::{Failure, Local};
 use crate::names;
 use crate::plan::{Action, Origin};
-use crate::remote::{Attributes, Remote, ScrollWrite};
+use crate::remote::{Attributes, FolderMove, Remote, ScrollWrite};
 use crate::report::{Event, Side};
 use crate::state::Intent;
 use crate::trees::{LocalFile, Row, Synced};
@@ -119,10 +119,15 @@ impl<L: Local, R: Remote> Engine<L, R> {
         Ok(())
     }
 
-    pub(super) fn follow(&mut self, from: &str, to: &str) {
+    pub(super) fn follow(&mut self, from: &str, to: &str) -> Result<(), SyncError> {
+        // After a crash, the file must not follow the folder that was at its new place before.
+        if !std::mem::take(&mut self.state.head.folder_moves).is_empty() {
+            self.save()?;
+        }
         if self.rename_file(from, to, to) {
             self.reporter.event(Event::Moved { side: Side::Local, from, to });
         }
+        Ok(())
     }
 
     pub(super) fn remove_folder(&mut self, path: &str) {
@@ -171,11 +176,30 @@ impl<L: Local, R: Remote> Engine<L, R> {
         Ok(())
     }
 
-    /// Moves one scroll, or all scrolls of a folder. A move has no condition: it takes along what
-    /// others have written meanwhile, and the next round downloads that.
+    /// Moves a renamed folder as a whole, unless it still has other scrolls: locks, ignored ones,
+    /// or those that an earlier step has failed to remove or has moved in.
     pub(super) async fn move_remote(
         &mut self,
-        folders: Option<&(String, String)>,
+        folders: Option<&FolderMove>,
+        steps: &[(Action, String)],
+    ) -> Result<(), SyncError> {
+        let has_scroll =
+            |row: &Row| row.remote.is_some() || row.synced.is_some_and(|it| it.revision == 0);
+        let scrolls = |from| self.state.trees.below(from).filter(|it| has_scroll(it.1)).count();
+        if folders.is_some_and(|it| scrolls(&it.from) == steps.len()) {
+            return self.request_move(folders, steps).await;
+        }
+        for step in steps.chunks(1) {
+            self.request_move(None, step).await?;
+        }
+        Ok(())
+    }
+
+    /// Moves one scroll, or all scrolls of a folder. A move has no condition: it takes along what
+    /// others have written meanwhile, and the next round downloads that.
+    async fn request_move(
+        &mut self,
+        folders: Option<&FolderMove>,
         steps: &[(Action, String)],
     ) -> Result<(), SyncError> {
         let moves = steps.iter().filter_map(|(action, to)| Some((action.source()?, to.as_str())));
@@ -186,7 +210,7 @@ impl<L: Local, R: Remote> Engine<L, R> {
         self.begin_intents(moves.clone().map(intent).collect())?;
         let result = match (folders, moves.clone().next()) {
             _ if self.options.dry_run => Ok(()),
-            (Some((from, to)), _) => {
+            (Some(FolderMove { from, to }), _) => {
                 self.remote.rename(&format!("{from}/"), &format!("{to}/")).await?
             }
             (None, Some((from, to))) => self.remote.rename(from, to).await?,

@@ -1,28 +1,17 @@
-//! Finds what the moves and deletions of files mean for their folders. The trees have no folders.
+//! Finds the folders that have lost their files, and where they have gone. The trees have no
+//! folders, and the moves of files never show that their folder was moved.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use super::Action;
 use crate::names::{self, is_inside};
+use crate::remote::FolderMove;
 use crate::report::Side;
 use crate::trees::{Row, Trees};
 
-/// An emptied folder, and the folder to which most of its moved files go under their old names.
-#[derive(Clone, Debug)]
-pub struct FolderMove {
-    pub from: String,
-    pub to: String,
-    pub files: usize,
-    /// Whether the target is new, and gets at least half of the files.
-    pub looks_renamed: bool,
-}
-
-impl FolderMove {
-    /// The new path of something in the folder.
-    pub fn target(&self, path: &str) -> Option<String> {
-        is_inside(path, &self.from).then(|| format!("{}{}", self.to, &path[self.from.len()..]))
-    }
-}
+/// Moved folders, by their old paths.
+pub type Renames = BTreeMap<String, FolderMove>;
 
 /// The folders of some paths in which one side has no synced file left.
 pub fn emptied<'a>(
@@ -38,12 +27,43 @@ pub fn emptied<'a>(
     folders
 }
 
-/// The moves of the emptied folders, by their old paths.
-pub fn moved(
+/// The revision at which a synced file in a folder was last written.
+pub fn last_write(trees: &Trees, folder: &str) -> u64 {
+    trees.below(folder).filter_map(|(_, row)| Some(row.synced?.revision)).max().unwrap_or(0)
+}
+
+/// Where the ranch's folder moves, given by revision, have taken some folders.
+pub fn recorded(
     trees: &Trees,
-    emptied: &BTreeSet<&str>,
-    moves: &[(&str, &str)],
-) -> BTreeMap<String, FolderMove> {
+    records: &BTreeMap<u64, FolderMove>,
+    folders: &BTreeSet<&str>,
+) -> Renames {
+    let mut by_source = HashMap::<_, BTreeMap<_, _>>::new();
+    for (revision, moved) in records {
+        by_source.entry(moved.from.as_str()).or_default().insert(*revision, moved);
+    }
+    let next_move = |path: &str, after: u64| {
+        let moves = names::prefixes_of(path).filter_map(|folder| by_source.get(folder));
+        moves.filter_map(|moves| moves.range(after + 1..).next()).min()
+    };
+    let follow = |from: &&str| {
+        let (mut to, mut after) = ((*from).to_owned(), last_write(trees, from));
+        while let Some((revision, moved)) = next_move(&to, after) {
+            (to, after) = (moved.target(&to).unwrap_or_else(|| moved.to.clone()), *revision);
+        }
+        rename(from, &to)
+    };
+    folders.iter().filter_map(follow).collect()
+}
+
+/// An entry of [`Renames`], unless the folder ends up at or in its old path.
+pub fn rename(from: &str, to: &str) -> Option<(String, FolderMove)> {
+    (from != to && !is_inside(to, from)).then(|| (from.to_owned(), FolderMove::new(from, to)))
+}
+
+/// For each emptied folder, the one that gets most of its files, and their number. This may be no
+/// rename, so it is a reason to hold files back, but never to move one.
+pub fn main_targets(emptied: &BTreeSet<&str>, moves: &[(&str, &str)]) -> Vec<(FolderMove, usize)> {
     let mut targets = BTreeMap::new();
     for ((from, to), files) in count_folders(moves) {
         if emptied.contains(from) && !is_inside(to, from) {
@@ -51,34 +71,16 @@ pub fn moved(
             *best = (*best).max((files, to));
         }
     }
-    let synced = |folder: &str| trees.below(folder).filter(|(_, row)| row.synced.is_some());
-    let found = targets.into_iter().map(|(from, (files, to))| {
-        let looks_renamed = synced(to).next().is_none() && 2 * files >= synced(from).count();
-        let (from, to) = (from.to_owned(), to.to_owned());
-        (from.clone(), FolderMove { from, to, files, looks_renamed })
-    });
-    found.collect()
+    targets.into_iter().map(|(from, (files, to))| (FolderMove::new(from, to), files)).collect()
 }
 
-/// Joins the moves of all scrolls of a folder, so that one request carries them out.
-pub fn join_moves(trees: &Trees, steps: &mut [(Action, String)]) {
-    let moves = remote_moves(steps);
-    // Another move into the source folder could be carried out first, and then be moved along.
-    let filled: BTreeSet<_> = moves.iter().flat_map(|(_, to)| names::folders_of(to)).collect();
-    let mut whole = count_folders(&moves);
-    whole.retain(|(from, _), count| {
-        *count > 1
-            && !filled.contains(from)
-            && scrolls_below(trees, from).take(*count + 1).count() == *count
-    });
-    let outermost = |&(from, to)| {
-        let (from, to) = changed_folders(from, to).filter(|it| whole.contains_key(it)).last()?;
-        Some(Box::new((from.to_owned(), to.to_owned())))
-    };
-    let mut joined = moves.iter().map(outermost).collect::<Vec<_>>().into_iter();
-    for (action, _) in steps {
-        if let Action::MoveRemote { folders, .. } = action {
-            *folders = joined.next().flatten();
+/// Marks the moves that the rename of a folder has caused, so that one request carries them out.
+pub fn join_moves(renames: &Renames, steps: &mut [(Action, String)]) {
+    for (action, to) in steps {
+        if let Action::MoveRemote { folders, from } = action {
+            let mut outer = names::folders_of(from).filter_map(|folder| renames.get(folder));
+            let found = outer.find(|it| it.target(from).as_ref() == Some(&*to));
+            *folders = found.map(|it| Box::new(Reverse(it.clone())));
         }
     }
 }

@@ -75,6 +75,28 @@ pub fn find_local_renames<'a>(input: Input<'a>, plan: &mut Plan<'a>) {
     }
 }
 
+/// The old and the new path of each renamed file whose scroll is gone, so that it is uploaded.
+pub fn renamed_without_scroll<'a>(
+    trees: &Trees,
+    steps: &'a [(Action, String)],
+) -> BTreeMap<&'a str, &'a str> {
+    let rows = |wanted: Action| {
+        let paths = steps.iter().filter(move |(action, _)| *action == wanted);
+        let rows = paths.map(|(_, path)| (path.as_str(), trees.get(path)));
+        rows.filter(|(_, row)| row.remote.is_none())
+    };
+    let gone = rows(Action::Forget).filter(|(_, row)| row.local.is_none()).collect::<Vec<_>>();
+    let mut targets = BTreeMap::new();
+    for (to, row) in rows(Action::Upload).filter(|it| !gone.is_empty() && it.1.synced.is_none()) {
+        targets.extend(likenesses(to, &row).into_iter().flatten().map(|it| (it, to)));
+    }
+    let pair = |(from, row): (&'a str, Row)| {
+        let mut likenesses = likenesses(from, &row).into_iter().flatten();
+        Some((from, *likenesses.find_map(|it| targets.get(&it))?))
+    };
+    gone.into_iter().filter_map(pair).collect()
+}
+
 /// Whether the ranch would move just this scroll to just this path. It also moves the scrolls below
 /// the source, and takes a target with scrolls below it for a folder.
 pub fn is_single_move(trees: &Trees, from: &str, to: &str) -> bool {

@@ -36,7 +36,16 @@ impl Setup {
     /// Renames a file or folder in the first folder, and leaves its parent in place.
     fn rename(&self, from: &str, to: &str) {
         fs::create_dir_all(self.path(0, to).parent().unwrap()).unwrap();
+        self.0.renamed_folders.borrow_mut()[0] |= self.path(0, from).is_dir();
         fs::rename(self.path(0, from), self.path(0, to)).unwrap();
+    }
+
+    fn move_in_ranch(&self, from: &str, to: &str) {
+        self.0.tenant.borrow_mut().rename(from, to).unwrap();
+    }
+
+    fn conflicts(&self) -> Vec<String> {
+        self.0.log.borrow().iter().filter(|line| line.contains("Conflict")).cloned().collect()
     }
 
     fn scrolls(&self) -> Vec<String> {
@@ -99,6 +108,127 @@ fn a_new_note_follows_neither_single_notes_nor_into_a_place_for_programs() {
     setup.sync(&[0, 1]);
     let expected = [".tools/a.md", "done/a.md", "done/b.md", "inbox/new.md", "tools/hooks/run"];
     setup.assert_everywhere(&expected);
+}
+
+#[test]
+fn a_new_note_stays_if_all_notes_of_its_folder_were_moved() {
+    for names in [&["a.md"][..], &["a.md", "b.md"]] {
+        for (who, order) in [(CLIENT, [1, 0, 1]), (0, [0, 1, 0]), (0, [1, 0, 1])] {
+            let paths = |folder| names.iter().map(move |name| format!("{folder}/{name}"));
+            let drafts: Vec<_> = paths("drafts").collect();
+            let setup = Setup::new(&drafts.iter().map(String::as_str).collect::<Vec<_>>());
+            for (from, to) in drafts.iter().zip(paths("public")) {
+                if who == CLIENT {
+                    setup.move_in_ranch(from, &to);
+                } else {
+                    // The emptied folder is deleted too.
+                    assert!(setup.0.machines[0].folder.move_file(from, &to));
+                }
+            }
+            setup.0.write(1, "drafts/new.md", b"new");
+            setup.sync(&order);
+            assert_eq!(setup.scrolls()[0], "drafts/new.md", "{who} {order:?}");
+        }
+    }
+}
+
+#[test]
+fn a_new_note_follows_the_recorded_moves_of_its_folder() {
+    for (moves, expected) in [
+        (&[("a/", "old/")][..], "old/s/new.md"),
+        (&[("a", "b"), ("b/", "c/")], "c/s/new.md"),
+        (&[("a/", "b/"), ("b/", "a/")], "a/s/new.md"),
+        (&[("a/s/", "t/"), ("a/", "b/")], "t/new.md"),
+        (&[("a/", "b/"), ("b/s/", "t/")], "t/new.md"),
+        (&[("old/", "older/"), ("a/", "old/")], "old/s/new.md"),
+        (&[("a/", "b/"), ("b/s/y.md", "b/s/z.md"), ("b/x.md", "x.md")], "b/s/new.md"),
+        (&[("a/", "b/"), ("b/s/y.md", "y.md"), ("b/x.md", "x.md")], "a/s/new.md"),
+    ] {
+        let setup = Setup::new(&["a/x.md", "a/s/y.md", "old/o.md"]);
+        setup.0.write(0, "a/s/new.md", b"new");
+        for (from, to) in moves {
+            setup.move_in_ranch(from, to);
+        }
+        // Only the deletions still show the moves.
+        for path in setup.scrolls() {
+            setup.0.write(CLIENT, &path, b"edited");
+        }
+        setup.sync(&[0]);
+        assert!(setup.scrolls().contains(&expected.to_owned()), "{moves:?}: {:?}", setup.scrolls());
+    }
+}
+
+#[test]
+fn a_new_note_stays_after_an_undone_unrecorded_or_earlier_move() {
+    let situations: [fn(&Setup); 3] = [
+        |setup| {
+            setup.move_in_ranch("a/", "b/");
+            setup.0.write(CLIENT, "a/x.md", b"a/x.md");
+            setup.0.tenant.borrow_mut().put("b/x.md", None);
+        },
+        |setup| {
+            setup.0.tenant.borrow_mut().records_folders = false;
+            setup.move_in_ranch("a/", "b/");
+        },
+        |setup| {
+            setup.move_in_ranch("a/", "b/");
+            setup.0.write(CLIENT, "a/y.md", b"later");
+            setup.sync(&[0]);
+            setup.move_in_ranch("a/y.md", "b/y.md");
+        },
+    ];
+    for situation in situations {
+        let setup = Setup::new(&["a/x.md"]);
+        situation(&setup);
+        setup.0.write(0, "a/new.md", b"new");
+        setup.sync(&[0]);
+        assert_eq!(setup.scrolls()[0], "a/new.md");
+    }
+}
+
+#[test]
+fn a_renamed_folder_takes_along_only_what_is_still_in_it() {
+    for is_refused in [false, true] {
+        let setup = Setup::new(&["a/x.md", "a/deleted.md", "a/own.md", "a/s/y.md"]);
+        fs::remove_file(setup.path(0, "a/deleted.md")).unwrap();
+        for (from, to) in [("a/own.md", "own.md"), ("a/s", "t"), ("a", "b")] {
+            setup.rename(from, to);
+        }
+        setup.0.tenant.borrow_mut().read_only.extend(is_refused.then(|| "own.md".to_owned()));
+        setup.0.write(1, "a/new.md", b"new");
+        setup.0.write(1, "a/s/new.md", b"new too");
+        setup.sync(&[0, 1]);
+        let expected = if is_refused {
+            ["a/new.md", "a/own.md", "b/x.md", "t/new.md", "t/y.md"]
+        } else {
+            ["b/new.md", "b/x.md", "own.md", "t/new.md", "t/y.md"]
+        };
+        assert_eq!(setup.scrolls(), expected);
+    }
+}
+
+#[test]
+fn two_different_renames_are_a_conflict() {
+    for (records_folders, expected) in [
+        (true, &[r#"1:   Conflict { path: "b/", copy: "c/" }"#][..]),
+        (
+            false,
+            &[
+                r#"1:   Conflict { path: "b/s/y.md", copy: "c/s/y.md" }"#,
+                r#"1:   Conflict { path: "b/x.md", copy: "c/x.md" }"#,
+            ],
+        ),
+    ] {
+        let setup = Setup::new(&["a/x.md", "a/s/y.md", "same/z.md"]);
+        setup.0.tenant.borrow_mut().records_folders = records_folders;
+        for (who, to) in [(0, "b"), (1, "c")] {
+            setup.0.move_folder(who, "a", to);
+            setup.0.move_folder(who, "same", "z");
+        }
+        setup.sync(&[0, 1, 0, 1]);
+        setup.assert_everywhere(&["b/s/y.md", "b/x.md", "c/s/y.md", "c/x.md", "z/z.md"]);
+        assert_eq!(setup.conflicts(), expected);
+    }
 }
 
 #[test]

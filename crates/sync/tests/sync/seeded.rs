@@ -79,6 +79,7 @@ fn run_seeds<F: Syncable>(default: Range<u64>) {
         world.has_one_author.set(seed % 5 == 0);
         if seed % 7 == 0 {
             // A ranch of release 0.4.0.
+            world.tenant.borrow_mut().records_folders = false;
             world.tenant.borrow_mut().identity.file_bytes_max = None;
         }
         if seed % 3 != 0 {

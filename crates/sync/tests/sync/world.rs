@@ -93,6 +93,8 @@ pub struct World<F: Syncable> {
     /// Whether only the first folder is edited.
     pub has_one_author: Cell<bool>,
     has_secrets: Cell<bool>,
+    /// Whether each computer's user has renamed a folder, and not just its files.
+    pub renamed_folders: RefCell<[bool; 2]>,
     /// Tokens that somebody has written, and that nobody has deleted or overwritten.
     pub live_tokens: RefCell<Tokens>,
     /// Where the tokens of structured notes were written.
@@ -119,6 +121,7 @@ impl<F: Syncable> World<F> {
             chances: Cell::default(),
             has_one_author: Cell::new(false),
             has_secrets: Cell::new(false),
+            renamed_folders: RefCell::default(),
             live_tokens: RefCell::default(),
             places: RefCell::default(),
             author: RefCell::new(Author::new(!seed)),

@@ -187,6 +187,8 @@ impl<F: Syncable> Remote for FaultyRemote<F> {
     }
 
     async fn rename(&mut self, from: &str, to: &str) -> Result<Result<(), Failure>, ClientError> {
+        let is_renamed = self.world().renamed_folders.borrow()[self.who];
+        assert!(is_renamed || !from.ends_with('/'), "nobody has renamed the folder {from}");
         self.request(|tenant| tenant.rename(from, to))
     }
 
@@ -307,6 +309,10 @@ impl<F: Syncable> Local for FaultyLocal<F> {
 
     fn has_folder(&self, path: &str) -> bool {
         self.inner.has_folder(path)
+    }
+
+    fn folder_id(&self, path: &str) -> Option<u64> {
+        self.inner.folder_id(path)
     }
 
     fn remove_folder(&mut self, path: &str) {

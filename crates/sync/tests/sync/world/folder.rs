@@ -22,6 +22,8 @@ pub trait Folder {
     fn delete(&self, path: &str);
     /// Renames a file. Returns false if the target exists or is impossible.
     fn move_file(&self, from: &str, to: &str) -> bool;
+    /// As [`Folder::move_file`], for a folder.
+    fn move_folder(&self, from: &str, to: &str) -> bool;
     fn attributes(&self, path: &str) -> Attributes;
     fn set_attributes(&self, path: &str, attributes: Attributes);
 }
@@ -102,6 +104,10 @@ impl Folder for DiskFolder {
             self.remove_empty_folders(from);
         }
         can_move
+    }
+
+    fn move_folder(&self, from: &str, to: &str) -> bool {
+        self.path().join(from).is_dir() && self.move_file(from, to)
     }
 
     fn attributes(&self, path: &str) -> Attributes {

@@ -9,7 +9,7 @@ use std::{fs, io};
 use bytes::Bytes;
 use ranch_sync::local::{Failure, FileWrite, Pieces, RuleSource, Scan, Stat};
 use ranch_sync::names::{self, Naming};
-use ranch_sync::remote::{Attributes, Source};
+use ranch_sync::remote::{Attributes, FolderMove, Source};
 use ranch_sync::trees::Digest;
 use ranch_sync::{Checksum, Ignore, Local, Selection, SyncError};
 
@@ -25,10 +25,13 @@ pub struct MemoryFolder(Rc<RefCell<Contents>>);
 struct Contents {
     naming: Naming,
     files: BTreeMap<String, File>,
+    /// The ids of all folders that have existed.
+    folder_ids: BTreeMap<String, u64>,
     /// The id of the file that a program has open for writing.
     open: Option<u64>,
     /// The path of a file that cannot be removed.
     immutable: Option<String>,
+    last_folder_id: u64,
     operations: u64,
     reads: usize,
     waited: Duration,
@@ -183,6 +186,25 @@ impl Folder for MemoryFolder {
         from != to && self.0.borrow_mut().rename(from, to, false)
     }
 
+    fn move_folder(&self, from: &str, to: &str) -> bool {
+        let mut this = self.0.borrow_mut();
+        let renamed = FolderMove::new(from, to);
+        let files = this.files.keys().filter_map(|it| Some((it.clone(), renamed.target(it)?)));
+        let files: Vec<_> = files.collect();
+        if files.is_empty() || !this.is_free(to) {
+            return false;
+        }
+        for (old, new) in files {
+            let file = this.files.remove(&old).unwrap();
+            this.files.insert(new, file);
+        }
+        let target = |it: &str| renamed.target(it).or((it == from).then(|| to.to_owned()));
+        let ids = this.folder_ids.extract_if(.., |it, _| target(it).is_some());
+        let ids: Vec<_> = ids.filter_map(|(folder, id)| Some((target(&folder)?, id))).collect();
+        this.folder_ids.extend(ids);
+        true
+    }
+
     fn attributes(&self, path: &str) -> Attributes {
         let File { modified_ms, is_executable, .. } = self.0.borrow().files[path];
         Attributes { mtime_ms: Some(modified_ms), executable: Some(is_executable) }
@@ -310,6 +332,14 @@ impl Local for MemoryFolder {
 
     fn has_folder(&self, path: &str) -> bool {
         self.0.borrow().files.keys().any(|file| names::is_inside(file, path))
+    }
+
+    fn folder_id(&self, path: &str) -> Option<u64> {
+        let has_id = self.has_folder(path) && !self.naming().is_windows;
+        let mut this = self.0.borrow_mut();
+        this.last_folder_id += 1;
+        let next = this.last_folder_id;
+        has_id.then(|| *this.folder_ids.entry(path.to_owned()).or_insert(next))
     }
 
     fn remove_folder(&mut self, _: &str) {}

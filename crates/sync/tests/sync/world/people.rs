@@ -89,6 +89,9 @@ impl<F: Syncable> World<F> {
             16 | 17 => self.rename(who, path, name),
             18 => {
                 let (from, to) = (self.pick(FOLDERS).unwrap(), self.pick(FOLDERS).unwrap());
+                if self.happens(600) {
+                    return self.move_folder(who, from, to);
+                }
                 let inside = |path: &&String| names::folders_of(path).any(|it| it == from);
                 for path in files.keys().filter(inside) {
                     self.rename(who, path, &format!("{to}{}", &path[from.len()..]));
@@ -204,6 +207,21 @@ impl<F: Syncable> World<F> {
         };
         if is_done {
             self.note(format!("{who}: rename {from} to {to}"));
+            self.touch(who, from);
+            self.touch(who, to);
+        }
+    }
+
+    pub fn move_folder(&self, who: usize, from: &str, to: &str) {
+        let is_done = match self.machines.get(who) {
+            Some(machine) => machine.folder.move_folder(from, to),
+            None => self.tenant.borrow_mut().rename(&format!("{from}/"), &format!("{to}/")).is_ok(),
+        };
+        if is_done {
+            self.note(format!("{who}: rename the folder {from} to {to}"));
+            if let Some(has_renamed) = self.renamed_folders.borrow_mut().get_mut(who) {
+                *has_renamed = true;
+            }
             self.touch(who, from);
             self.touch(who, to);
         }

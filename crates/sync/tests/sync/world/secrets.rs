@@ -198,6 +198,9 @@ impl<F: Syncable> World<F> {
 
     fn rename_folder(&self, who: usize, files: &Files) {
         let [from, to] = [(); 2].map(|()| self.pick(["e/", "p/", "r/"]).unwrap());
+        if self.happens(500) {
+            return self.move_folder(who, &from[..1], &to[..1]);
+        }
         for (path, inner) in files.keys().filter_map(|it| Some((it, it.strip_prefix(from)?))) {
             self.rename(who, path, &format!("{to}{inner}"));
         }

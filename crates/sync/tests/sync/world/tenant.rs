@@ -7,7 +7,8 @@ use bytes::Bytes;
 use ranch_sync::local::Failure;
 use ranch_sync::names::is_inside;
 use ranch_sync::remote::{
-    Attributes, Change, Changes, Identity, LargeWrite, Metadata, Scroll, ScrollWrite, Version,
+    Attributes, Change, Changes, FolderMove, Identity, LargeWrite, Metadata, Scroll, ScrollWrite,
+    Version,
 };
 use ranch_sync::trees::RemoteFile;
 use ranch_sync::{Checksum, Problem};
@@ -21,6 +22,7 @@ struct Entry {
     path: String,
     contents: Option<Bytes>,
     moved_from: Option<(String, u64)>,
+    folder_move: Option<Box<FolderMove>>,
     reverted_by: Option<String>,
     mtime_ms: Option<i64>,
     is_executable: bool,
@@ -45,6 +47,8 @@ pub struct Tenant {
     pub secrets: Vec<Vec<u8>>,
     /// The id of the key with which the next changes are reverts.
     pub reverting_key: Option<String>,
+    /// False for a cluster at version 9.
+    pub records_folders: bool,
     /// The changes up to this revision are incomplete.
     forgotten: u64,
     log: Vec<Entry>,
@@ -69,6 +73,7 @@ impl Default for Tenant {
             transferred: 0,
             secrets: Vec::new(),
             reverting_key: None,
+            records_folders: true,
             forgotten: 0,
             log: Vec::new(),
         }
@@ -132,6 +137,7 @@ impl Tenant {
             path: path.to_owned(),
             contents: contents.map(Bytes::copy_from_slice),
             moved_from: None,
+            folder_move: None,
             reverted_by: self.reverting_key.clone(),
             mtime_ms: attributes.mtime_ms,
             is_executable: attributes.executable.unwrap_or_else(|| self.is_executable(path)),
@@ -184,11 +190,19 @@ impl Tenant {
         if sources.is_empty() || is_taken || is_source(&&to) {
             return Err(Failure::Changed);
         }
+        let moved = FolderMove::new(from.trim_end_matches('/'), to.trim_end_matches('/'));
+        let is_whole =
+            !self.read_only.iter().any(|it| is_inside(it, &moved.from) || is_inside(it, &moved.to));
         for source in sources {
             let Scroll { attributes, revision, .. } = self.read(source).unwrap();
             self.put_with(&target(source), Some(&files[source]), attributes);
             self.log.last_mut().unwrap().moved_from = Some((source.clone(), revision));
             self.put(source, None);
+            if self.records_folders && is_whole && source != from {
+                for entry in self.log.iter_mut().rev().take(2) {
+                    entry.folder_move = Some(Box::new(moved.clone()));
+                }
+            }
         }
         Ok(())
     }
@@ -216,12 +230,14 @@ impl Tenant {
         let mut entries: Vec<_> = self.latest().into_values().filter(is_wanted).collect();
         entries.sort_by_key(|entry| entry.revision);
         let change = |entry @ Entry { revision, time, path, contents, .. }: &Entry| Change {
+            revision: *revision,
             path: path.clone(),
             scroll: contents
                 .as_ref()
                 .map(|it| RemoteFile { revision: *revision, size: it.len() as u64 }),
             is_expiry: contents.is_none() && self.ttl_s.contains_key(path),
             is_move: entry.moved_from.is_some(),
+            folder_move: entry.folder_move.clone(),
             reverted_by: entry.reverted_by.clone(),
             modified: time.to_string(),
             checksum: contents.as_ref().and_then(|it| self.checksum(it)),
