@@ -104,7 +104,8 @@ async fn snapshot(client: &mut Client, phext: &str) -> Option<Snapshot> {
         coord: String,
         scroll: String,
     }
-    let now = format!("/api/v2/list?p={phext}&limit=1&at={}", u64::MAX);
+    // A future time is the present, whatever the clocks say.
+    let now = format!("/api/v2/list?p={phext}&limit=1&at=2200-01-01T00:00:00Z");
     let revision = client.get(&now).await.ok()?.revision()?;
     let export = client.get(&format!("/api/v2/json-export?p={phext}&at={revision}")).await.ok()?;
     let scrolls: Vec<Exported> = serde_json::from_slice(&export.body).ok()?;

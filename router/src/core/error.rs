@@ -242,6 +242,11 @@ pub enum ApiError {
         /// Applied index of a stale read.
         applied: Option<u64>,
     },
+    #[error(
+        "revision {revision} does not exist yet; the latest is {last}. Write a time like \
+         2026-01-02T03:04:05Z, or an age like 10m"
+    )]
+    FutureRevision { field: &'static str, revision: u64, last: u64 },
     /// There was no scroll at the requested revision or time.
     #[error("{coordinate} had no text at {at}; `history` lists its versions")]
     NoVersion {

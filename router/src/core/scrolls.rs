@@ -84,6 +84,13 @@ pub fn phext(query: &Query<'_>) -> Result<String, ApiError> {
     Ok(name.unwrap_or_default().into_string())
 }
 
+/// Refuses an empty phext name in a request that deletes, moves or restores. It may be an unset
+/// variable, and must not select the default phext.
+pub fn reject_empty_phext(field: &'static str, name: Option<&str>) -> Result<(), ApiError> {
+    let expected = "a phext's name or omitted, but it is empty; nothing was changed";
+    if name == Some("") { Err(ApiError::BadParameter { field, expected }) } else { Ok(()) }
+}
+
 impl ScrollAddress {
     /// The encoded coordinate.
     pub fn key(&self) -> Bytes {
@@ -114,10 +121,9 @@ pub async fn update(
     call: &Call<'_>,
     caller: &Caller,
     address: ScrollAddress,
-    body: Incoming,
+    text: Bytes,
 ) -> Result<Response, ApiError> {
     let attributes = attributes::of_query(call)?;
-    let text = self::text(call, caller, body).await?;
     let length = text.len();
     let sentence = |_| format!("Updated {length} bytes");
     let write = Change { attributes, ..Change::new(Kind::Write, text) };

@@ -66,7 +66,11 @@ pub async fn write(
     if call.query.get("merge_base").is_some() {
         return Box::pin(merge::respond(call, caller, address, body)).await;
     }
-    scrolls::update(call, caller, address, body).await
+    let text = scrolls::text(call, caller, body).await?;
+    if text.is_empty() {
+        scrolls::reject_empty_phext("p", call.query.get("p"))?;
+    }
+    scrolls::update(call, caller, address, text).await
 }
 
 pub async fn delete(
@@ -78,6 +82,7 @@ pub async fn delete(
     if ranges::is_recursive(call.query)? {
         return Box::pin(ranges::delete(call, caller, &argument)).await;
     }
+    scrolls::reject_empty_phext("p", call.query.get("p"))?;
     scrolls::delete(call, caller, decoded_address(call, &argument)?).await
 }
 
@@ -90,6 +95,7 @@ pub async fn restore(
     if ranges::is_recursive(call.query)? {
         return Box::pin(ranges::restore(call, caller, &argument)).await;
     }
+    scrolls::reject_empty_phext("p", call.query.get("p"))?;
     history::restore(call, caller, decoded_address(call, &argument)?).await
 }
 

@@ -91,7 +91,9 @@ pub async fn update(
     caller: &Caller,
     body: Incoming,
 ) -> Result<Response, ApiError> {
-    scrolls::update(call, caller, ScrollAddress::of_query(call.query)?, body).await
+    let address = ScrollAddress::of_query(call.query)?;
+    let text = scrolls::text(call, caller, body).await?;
+    scrolls::update(call, caller, address, text).await
 }
 
 pub async fn delete(call: &Call<'_>, caller: &Caller) -> Result<Response, ApiError> {

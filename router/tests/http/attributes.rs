@@ -16,7 +16,7 @@ async fn has(client: &Client, path: &str, expected: (Option<i64>, Option<bool>))
     let read = format!(r#"{{"op":"read","c":"{path}"}}"#);
     for (request, member) in [
         (format!("GET list/{folder}"), "results"),
-        (format!("GET list/{folder}?at=99"), "results"),
+        (format!("GET list/{folder}?at=2200-01-01T00:00:00Z"), "results"),
         (format!("GET history/{path}"), "results"),
         (format!("GET watch?from=0&wait=0&in={folder}"), "changes"),
         (format!(r#"POST batch {{"ops":[{read}]}}"#), "results"),

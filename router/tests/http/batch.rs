@@ -45,7 +45,7 @@ async fn results_come_in_order_with_revisions_and_texts() {
 }
 
 #[tokio::test]
-async fn a_blank_phext_is_absent() {
+async fn a_write_takes_an_empty_phext_as_absent() {
     let (_router, client) = Router::with_client(WILL).await;
     for (query, phext) in [("", "index"), ("?p=", "index"), ("?p=notes", "notes")] {
         let text = format!("by {query}");

@@ -2,7 +2,8 @@
 
 use serde_json::json;
 
-use crate::support::{Client, READER, Router, WILL};
+use crate::mcp::refusal_of;
+use crate::support::{Client, READER, Router, WILL, send, succeed};
 
 /// A router with a scroll that was written, extended and deleted.
 async fn edited() -> (Router, Client) {
@@ -142,4 +143,70 @@ async fn a_scroll_that_was_replaced_by_its_copy_has_the_same_versions_in_pages_o
         }
         assert_eq!(revisions, [4, 1], "pages of {limit}");
     }
+}
+
+#[tokio::test]
+async fn a_future_revision_is_refused() {
+    let (_router, client) = edited().await;
+    for request in [
+        "GET read/notes/other?at=#",
+        "GET select?c=notes/other&at=#",
+        "GET files/notes/other?at=#",
+        "GET parts/notes/other?at=#",
+        "GET list?at=#",
+        "GET list?at=#&consistency=stale",
+        "GET list?at=#&deleted=true",
+        "GET list?at=#&group=3",
+        "GET phexts?at=#",
+        "GET get?at=#",
+        "GET json-export?at=#",
+        "GET diff?at=#",
+        "GET diff?at=1&until=#",
+        r#"POST batch?at=# {"ops":[{"op":"read","c":"notes/other"}]}"#,
+        "POST restore/*?recursive=true&dry_run=true&at=#",
+        "POST restore/*?recursive=true&at=#&by=k-01",
+        "POST restore/*?recursive=true&at=4&until=#",
+        "POST restore/notes/other?at=#",
+    ] {
+        let retrying = client.with("idempotency-key", &request.replace(' ', "-"));
+        for (client, revision) in [(&client, 5), (&retrying, 1_799_121_056), (&client, u64::MAX)] {
+            let reply = send(client, &request.replace('#', &revision.to_string())).await;
+            let said = format!("revision {revision} does not exist yet; the latest is 4. Write a");
+            assert!(reply.status == 400 && reply.text().contains(&said), "{request}: {revision}");
+        }
+        succeed(&client, &request.replace('#', "4")).await;
+    }
+    let now = client.get(&format!("/api/v2/diff?at={}&limit=0", u64::MAX)).await.json();
+    assert_eq!(now["at"], 5);
+    for (tool, arguments) in [
+        ("read_scroll", json!({"coordinate": "notes/other", "revision": 6})),
+        ("restore_scrolls", json!({"pattern": "*", "at": 6})),
+        ("restore_scrolls", json!({"pattern": "*", "at": 1, "until": "6"})),
+    ] {
+        assert!(refusal_of(&client, tool, arguments).await.contains("does not exist yet"));
+    }
+}
+
+#[tokio::test]
+async fn an_empty_phext_or_pattern_destroys_nothing() {
+    let (_router, client) = edited().await;
+    for request in [
+        "DELETE delete/notes/other?p=",
+        "DELETE delete/*?recursive=true&p=",
+        "DELETE history/notes/todo?p=",
+        "PUT write/notes/other?p=",
+        "POST touch/notes/other?ttl_s=1&p=",
+        "POST restore/notes/todo?at=1&p=",
+        "POST restore/*?recursive=true&at=1&p=",
+        "POST restore/%20?recursive=true&at=1",
+        "POST move?from=notes/&to=old/&p=",
+        "POST copy?from=notes/&to=old/&to_p=",
+        r#"POST batch?p= {"ops":[{"op":"delete","c":"notes/other"}]}"#,
+        r#"POST batch?p=index {"ops":[{"op":"write","p":"","c":"notes/other","text":""}]}"#,
+    ] {
+        assert_eq!(send(&client, request).await.status, 400, "{request}");
+    }
+    refusal_of(&client, "restore_scrolls", json!({"pattern": " ", "at": 1})).await;
+    client.get("/api/v2/read/notes/other").await.is(200, "x");
+    client.get("/api/v2/delete?p=&c=notes/other").await.is(200, "Removed 1 bytes");
 }

@@ -131,8 +131,8 @@ async fn undoing_a_move_keeps_later_changes_or_changes_nothing() {
 async fn a_repeated_restore_gets_its_first_response_although_at_has_passed_until() {
     let (_router, client) = filled().await;
     let keyed = client.with("idempotency-key", "restore");
-    // A future revision means the current one, which is 4 at first.
-    let request = "/api/v2/restore/*?recursive=true&at=5&until=4";
+    // An age moves on. This one means revision 4 at first.
+    let request = "/api/v2/restore/*?recursive=true&at=0s&until=4";
     let first = ok(&keyed.post(request, "").await);
     write(&client, [("Later.md", "new")]).await;
     assert_eq!(ok(&keyed.post(request, "").await), first);

@@ -296,7 +296,8 @@ impl Tenant {
         self.changes_of(&change.place).find(|it| it.revision > change.revision)
     }
 
-    /// The tenant's revision at a moment. A future revision means the present.
+    /// The tenant's revision at a moment. A future revision is refused; resolving it to the present
+    /// finds the other reasons for a refusal.
     fn resolve(&self, moment: Moment) -> Result<Revision, Stop> {
         match moment {
             Moment::Revision(revision) => Ok(revision.min(self.revision())),
@@ -363,6 +364,10 @@ fn name_cost(place: &Place) -> u64 {
 
 impl<'a> Call<'a> {
     fn answer(&mut self) -> Answer {
+        let last = self.tenant.revision();
+        for moment in self.op.action.clone().moments_mut() {
+            self.refuse_if(matches!(*moment, Moment::Revision(it) if it > last), 400);
+        }
         match &self.op.action {
             Action::Change(access) => self.change_one(access),
             Action::Edit { place, old, new } => self.edit(place, old, new),

@@ -79,6 +79,7 @@ impl ApiError {
             Self::ExportTooLarge { .. } => (S::PAYLOAD_TOO_LARGE, "export-too-large", Some("p")),
             Self::NotFound => (S::NOT_FOUND, "not-found", None),
             Self::NoScroll { .. } => (S::NOT_FOUND, "no-scroll", Some("c")),
+            Self::FutureRevision { field, .. } => (S::BAD_REQUEST, "future-revision", Some(field)),
             Self::NoVersion { .. } => (S::NOT_FOUND, "no-scroll", Some("at")),
             Self::VersionDropped { .. } | Self::TextLost { .. } | Self::PastUnknown { .. } => {
                 (S::GONE, "version-dropped", Some("at"))

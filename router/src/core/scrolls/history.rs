@@ -21,7 +21,7 @@ use crate::core::request::call::Call;
 use crate::core::request::params::Query;
 use crate::core::response::version_info;
 use crate::core::scrolls::source::Source;
-use crate::core::scrolls::{ScrollAddress, authors};
+use crate::core::scrolls::{ScrollAddress, authors, past};
 use crate::http::date;
 
 /// Maximum versions in a response.
@@ -156,7 +156,7 @@ pub async fn find(
     address: &ScrollAddress,
     follows_moves: bool,
 ) -> Result<CompleteVersion, ApiError> {
-    let at = moment("at", call.query.get("at").unwrap_or_default())?;
+    let at = past::parse(call, caller, "at", call.query.get("at").unwrap_or_default()).await?;
     let first = if follows_moves {
         part(call, caller, address, at, 0).await?
     } else {
@@ -265,7 +265,7 @@ pub fn reject_moment(query: &Query<'_>) -> Result<(), ApiError> {
     Err(ApiError::BadParameter { field: "at", expected })
 }
 
-/// Parses the revision, time or age in the parameter `field`.
+/// Checks only the syntax of a revision, time or age. [`past::parse`] gives a moment to read at.
 pub fn moment(field: &'static str, given: &str) -> Result<At, ApiError> {
     let expected = "a revision, like 17, or a time, like 2026-01-02T03:04:05Z, or an age, like 10m";
     if let Ok(revision) = given.parse() {

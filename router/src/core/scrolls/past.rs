@@ -1,13 +1,16 @@
-//! Earlier states of a tenant: the parameter `at` for reads of many scrolls.
+//! Earlier states of a tenant: the parameters `at` and `until`.
 //!
 //! A time is converted to a revision once. All pages are then read at this revision, so they show
 //! one state while the tenant keeps changing.
+//!
+//! Shards read a future revision as the present. But such a number is usually a Unix time or a
+//! date, so every moment from a client passes [`check_reached`] first.
 
 use bytes::Bytes;
 use ranch_api::ranges::Effect;
 use ranch_proto::Coordinate;
 use ranch_proto::schema::get_version::At;
-use ranch_proto::schema::{Difference, ResolveMoment, read_reply, read_request};
+use ranch_proto::schema::{Difference, ListChanges, ResolveMoment, read_reply, read_request};
 
 use crate::core::auth::Caller;
 use crate::core::describe::{Parameter, query};
@@ -16,15 +19,15 @@ use crate::core::forward::ForwardError;
 use crate::core::request::call::Call;
 use crate::core::request::params::Query;
 use crate::core::scrolls;
-use crate::core::scrolls::history;
 use crate::core::scrolls::source::Source;
+use crate::core::scrolls::{history, watcher};
 
 impl Source {
     /// A reader for the tenant's state at the moment in `at`, or for its current state if there is
     /// no `at`.
     pub async fn as_of(call: &Call<'_>, caller: &Caller) -> Result<Self, ApiError> {
         let source = Self::new(call, caller)?;
-        let Some(moment) = moment(call)? else { return Ok(source) };
+        let Some(moment) = moment(call, caller).await? else { return Ok(source) };
         let revision = source.resolve(moment).await?.ok_or(ForwardError::HistoryDropped)?;
         Ok(source.pinned(revision))
     }
@@ -35,7 +38,9 @@ impl Source {
             At::Revision(revision) => ResolveMoment { revision, time_ms: None },
             At::TimeMs(time_ms) => ResolveMoment { revision: 0, time_ms: Some(time_ms) },
         };
-        match self.ask(read_request::Kind::Moment(moment)).await {
+        // A replica that lags would answer with its own last revision.
+        let leader = self.clone().pinned(0);
+        match leader.ask(read_request::Kind::Moment(moment)).await {
             Ok((Some(read_reply::Kind::Revision(revision)), _)) => Ok(Some(revision)),
             Ok(_) => Err(ForwardError::InvalidReply),
             Err(ForwardError::HistoryDropped) => Ok(None),
@@ -45,9 +50,38 @@ impl Source {
 }
 
 /// The moment in `at`, if there is one.
-pub fn moment(call: &Call<'_>) -> Result<Option<At>, ApiError> {
-    let given = call.query.get("at").filter(|at| !at.is_empty());
-    given.map(|given| history::moment("at", given)).transpose()
+pub async fn moment(call: &Call<'_>, caller: &Caller) -> Result<Option<At>, ApiError> {
+    let Some(given) = call.query.get("at").filter(|at| !at.is_empty()) else { return Ok(None) };
+    parse(call, caller, "at", given).await.map(Some)
+}
+
+/// Parses the revision, time or age in the parameter `field`, and refuses a future revision.
+pub async fn parse(
+    call: &Call<'_>,
+    caller: &Caller,
+    field: &'static str,
+    given: &str,
+) -> Result<At, ApiError> {
+    let at = history::moment(field, given)?;
+    if let At::Revision(revision) = at {
+        Box::pin(check_reached(call, caller, field, revision)).await?;
+    }
+    Ok(at)
+}
+
+/// Refuses a revision that the tenant has not reached. The leader decides even for a stale read,
+/// because only it knows every revision that a client may have received.
+pub async fn check_reached(
+    call: &Call<'_>,
+    caller: &Caller,
+    field: &'static str,
+    revision: u64,
+) -> Result<(), ApiError> {
+    // The reply has no changes. With `marks_unfinished`, the read does not wait for a job.
+    let list =
+        ListChanges { after: u64::MAX, limit: 1, marks_unfinished: true, ..ListChanges::default() };
+    let last = watcher::read_changes(call.app, caller, list).await?.revision;
+    if revision > last { Err(ApiError::FutureRevision { field, revision, last }) } else { Ok(()) }
 }
 
 /// The phext in `p`; empty for `*`, which stands for all phexts.

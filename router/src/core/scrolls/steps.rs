@@ -28,7 +28,7 @@ use crate::core::request::call::Call;
 use crate::core::scrolls::erasure::OtherReading;
 use crate::core::scrolls::links::{self, LinkPlanner};
 use crate::core::scrolls::source::Source;
-use crate::core::scrolls::{self, authors, exclusions, history, operations, range_report};
+use crate::core::scrolls::{self, authors, exclusions, history, operations, past, range_report};
 
 /// Time after which a request that asks for progress is answered.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
@@ -96,6 +96,10 @@ impl Operation {
         skip_lost: bool,
     ) -> Result<Self, ApiError> {
         history::moment("at", at)?;
+        if pattern.trim().is_empty() {
+            let expected = "a folder, or * for the whole phext, but it is empty";
+            return Err(ApiError::BadParameter { field: "pattern", expected });
+        }
         let restore = Self::new(Kind::Restore, phext, Pattern::parse(pattern)?.to_wire());
         Ok(Self { moment: at.to_owned(), ..restore.with(|op| RangeOp { skip_lost, ..op }) })
     }
@@ -386,7 +390,7 @@ impl Operation {
 
     async fn resolve_moments(&mut self, call: &Call<'_>, caller: &Caller) -> Result<(), ApiError> {
         let source = Source::new(call, caller)?;
-        let moment = history::moment("at", &self.moment)?;
+        let moment = past::parse(call, caller, "at", &self.moment).await?;
         let resolved = source.resolve(moment).await?;
         match (resolved, moment) {
             (Some(revision), _) => self.op.at = revision,
@@ -397,8 +401,8 @@ impl Operation {
             (None, At::TimeMs(time_ms)) => self.op.at_ms = Some(time_ms),
         }
         if let Some(until) = &self.until {
-            let until = source.resolve(history::moment("until", until)?).await?.unwrap_or(0);
-            self.op.until = Some(until);
+            let until = past::parse(call, caller, "until", until).await?;
+            self.op.until = Some(source.resolve(until).await?.unwrap_or(0));
         }
         Ok(())
     }

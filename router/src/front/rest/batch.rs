@@ -135,7 +135,7 @@ impl Checker {
     }
 
     fn op(&self, mut given: RequestedOp, reads_files: bool) -> Result<Op, ApiError> {
-        // A blank name counts as absent, as in a query.
+        // As in a query, an empty name counts as absent unless the operation deletes.
         let phext = given
             .p
             .as_deref()
@@ -171,6 +171,9 @@ impl Checker {
         }
         // Writing an empty text deletes the scroll.
         let removes = given.kind == Kind::Write && text.is_empty() && media_type.is_none();
+        if removes || matches!(given.kind, Kind::Delete | Kind::Touch) {
+            scrolls::reject_empty_phext("p", given.p.as_deref().or(self.phext.as_deref()))?;
+        }
         Ok(Op {
             kind: if removes { Kind::Delete } else { given.kind }.into(),
             phext: phext.unwrap_or_default().into_string(),

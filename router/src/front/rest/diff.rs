@@ -14,14 +14,15 @@ use crate::core::error::ApiError;
 use crate::core::forward::ForwardError;
 use crate::core::request::call::Call;
 use crate::core::scrolls::authors::{self, BY};
-use crate::core::scrolls::history;
-use crate::core::scrolls::past::{MOMENT, effect, phext_or_all, printed};
+use crate::core::scrolls::past::{self, MOMENT, effect, phext_or_all, printed};
 use crate::core::scrolls::source::Source;
 use crate::http::date;
 use crate::http::response::{self, Response};
 
 /// Maximum differences in a response.
 const DIFFERENCES_MAX: u64 = 1_000;
+/// A shard resolves this to the tenant's last revision.
+const NOW: At = At::Revision(u64::MAX);
 
 /// Lists the scrolls whose texts differ between two moments.
 pub async fn respond(
@@ -30,18 +31,24 @@ pub async fn respond(
     pattern: &str,
 ) -> Result<Response, ApiError> {
     let (phext, pattern) = (phext_or_all(call.query)?, Pattern::parse(pattern)?.to_wire());
-    let at = history::moment("at", call.query.get("at").unwrap_or_default())?;
-    let until = call.query.get("until").map(|until| history::moment("until", until)).transpose()?;
     let limit = call.query.number("limit")?.unwrap_or(DIFFERENCES_MAX).min(DIFFERENCES_MAX);
     let after = URL_SAFE_NO_PAD.decode(call.query.get("after").unwrap_or_default());
     let expected = "the `next` of the previous page";
     let after = after.map_err(|_| ApiError::BadParameter { field: "after", expected })?.into();
     let authors = call.query.get("by").map(|by| authors::key_ids(call, caller, by));
     let authors = authors.transpose()?.unwrap_or_default();
+    let at = match call.query.get("at").unwrap_or_default() {
+        // This is how the commands ask for the latest revision.
+        at if limit == 0 && at.parse() == Ok(u64::MAX) => NOW,
+        at => past::parse(call, caller, "at", at).await?,
+    };
+    let until = match call.query.get("until") {
+        Some(until) => past::parse(call, caller, "until", until).await?,
+        None => NOW,
+    };
     let source = Source::new(call, caller)?;
     let at = source.resolve(at).await?.ok_or(ForwardError::HistoryDropped)?;
-    let until = source.resolve(until.unwrap_or(At::Revision(u64::MAX))).await?;
-    let until = until.ok_or(ForwardError::HistoryDropped)?;
+    let until = source.resolve(until).await?.ok_or(ForwardError::HistoryDropped)?;
     let undoes_completely = authors::undoes_completely(call);
     let list =
         ListDifferences { phext, pattern, at, until, after, limit: 0, authors, undoes_completely };

@@ -23,9 +23,9 @@ use crate::core::response::version_info;
 use crate::core::scrolls::attributes::{self, EXECUTABLE, MTIME_MS};
 use crate::core::scrolls::expiry::{self, KEEP_TTL, TTL_S};
 use crate::core::scrolls::files::{self, Download};
-use crate::core::scrolls::past::AS_OF;
+use crate::core::scrolls::past::{self, AS_OF};
 use crate::core::scrolls::uploads::{self, Upload};
-use crate::core::scrolls::{self, Change, REVISION, ScrollAddress, history, preconditions};
+use crate::core::scrolls::{self, Change, REVISION, ScrollAddress, preconditions};
 use crate::http::body::Incoming;
 use crate::http::date;
 use crate::http::range::{self, Requested};
@@ -183,7 +183,10 @@ pub async fn download(
     caller: &Caller,
     address: &ScrollAddress,
 ) -> Result<Response, ApiError> {
-    let at = call.query.get("at").map(|at| history::moment("at", at)).transpose()?;
+    let at = match call.query.get("at") {
+        Some(at) => Some(past::parse(call, caller, "at", at).await?),
+        None => None,
+    };
     let found = Download::open(call, caller, address, at).await?;
     let (revision, length) = (found.scroll.revision, found.scroll.length);
     let modified_ms = found.scroll.modified_ms;

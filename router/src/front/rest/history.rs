@@ -5,7 +5,7 @@ use http::StatusCode;
 use http::header::{ETAG, HeaderValue, LAST_MODIFIED};
 use ranch_api::history::History;
 use ranch_proto::ScrollType;
-use ranch_proto::schema::{Attributes, get_version::At, op::Kind};
+use ranch_proto::schema::{Attributes, op::Kind};
 
 use crate::core::auth::Caller;
 use crate::core::describe::{AT, Description, NUMBER, P, json, query};
@@ -17,7 +17,7 @@ use crate::core::scrolls::files::Download;
 use crate::core::scrolls::history::{self, CompleteVersion, VERSIONS_MAX};
 use crate::core::scrolls::source::Source;
 use crate::core::scrolls::uploads::Upload;
-use crate::core::scrolls::{self, Change, REVISION, ScrollAddress, preconditions};
+use crate::core::scrolls::{self, Change, REVISION, ScrollAddress, past, preconditions};
 use crate::http::response::{self, Response};
 use crate::http::{SMALL_BYTES, date};
 
@@ -72,12 +72,12 @@ pub async fn restore(
     address: ScrollAddress,
 ) -> Result<Response, ApiError> {
     let moment = call.query.get("at").unwrap_or_default();
-    let at = history::moment("at", moment)?;
-    match write_again(call, caller, &address, at, moment).await {
+    match write_again(call, caller, &address, moment).await {
         // The first attempt of a retry may itself have pushed the version out of the history.
         Err(
             gone @ (ApiError::NoVersion { .. }
             | ApiError::VersionDropped { .. }
+            | ApiError::FutureRevision { .. }
             | ApiError::Forward(ForwardError::HistoryDropped)),
         ) => scrolls::repeat(call, caller, &address, moment, gone, restored).await,
         // The client knows nothing about this upload.
@@ -91,9 +91,9 @@ async fn write_again(
     call: &Call<'_>,
     caller: &Caller,
     address: &ScrollAddress,
-    at: At,
     moment: &str,
 ) -> Result<Response, ApiError> {
+    let at = past::parse(call, caller, "at", moment).await?;
     let first = history::part(call, caller, address, at, 0).await?;
     let media_type = first.version.media_type().map(str::to_owned);
     // The scroll may have been moved from a path to a numeric coordinate.

@@ -76,7 +76,7 @@ async fn deleted_since(
     caller: &Caller,
 ) -> Result<(Source, Option<u64>), ApiError> {
     let source = Source::new(call, caller)?;
-    let Some(moment) = past::moment(call)? else { return Ok((source, None)) };
+    let Some(moment) = past::moment(call, caller).await? else { return Ok((source, None)) };
     Ok(match (source.resolve(moment).await?, moment) {
         (Some(revision), _) | (None, At::Revision(revision)) => (source.pinned(revision), None),
         (None, At::TimeMs(time_ms)) => (source.pinned(0), Some(time_ms)),

@@ -36,7 +36,8 @@ pub async fn respond(
             return Err(ApiError::BadParameter { field: "digest", expected: "blake3 or sha256" });
         }
     };
-    let version = Download::open(call, caller, &address, past::moment(call)?).await?;
+    let at = past::moment(call, caller).await?;
+    let version = Download::open(call, caller, &address, at).await?;
     let (revision, size) = (version.scroll.revision, version.scroll.length);
     let (app, owner) = (Arc::clone(call.app), caller.owner());
     let list = List { app, owner, version, algorithm, offset: 0, cut: None };

@@ -86,9 +86,6 @@ pub async fn restore_scrolls(
     caller: &Caller,
     given: Restore,
 ) -> Result<CallToolResult, ToolError> {
-    if given.pattern.is_empty() {
-        return Err(ToolError::Arguments { detail: "`pattern` is empty".to_owned() });
-    }
     let text = |moment| match moment {
         Moment::Text(text) => text,
         Moment::Revision(revision) => revision.to_string(),

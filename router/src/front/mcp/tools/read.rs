@@ -8,6 +8,7 @@ use super::{Excerpt, Items, ToolError};
 use crate::core::auth::Caller;
 use crate::core::error::ApiError;
 use crate::core::request::call::Call;
+use crate::core::scrolls::past;
 use crate::core::scrolls::phexts::{self, Phext, PhextPages};
 use crate::core::scrolls::source::Source;
 
@@ -69,7 +70,10 @@ pub async fn read_scroll(
     let none = || ApiError::NoScroll { coordinate: address.coordinate.to_string(), applied: None };
     let after = after.as_deref();
     let found = match revision {
-        Some(revision) => Excerpt::read_version(call, caller, &address, revision, after).await?,
+        Some(revision) => {
+            past::check_reached(call, caller, "revision", revision).await?;
+            Excerpt::read_version(call, caller, &address, revision, after).await?
+        }
         None => Excerpt::read(call, caller, &address, after).await?.ok_or_else(none)?,
     };
     let essence = found.media_type().map(media_type::essence);

@@ -107,7 +107,7 @@ impl Member {
         let last = last.filter(|((_, verb), _)| *verb != Verb::Delete);
         let written = last.and_then(|(_, result)| result["revision"].as_u64());
         let listed = match written.filter(|_| chance(&mut self.rng, 40)) {
-            Some(revision) => self.list_at(revision).await.map(|(_, scrolls)| scrolls),
+            Some(revision) => self.list_at(&revision.to_string()).await.map(|(_, scrolls)| scrolls),
             None => None,
         };
         let (start, effect) = (Start::Sent(self.sent_us), Effect::Batch(accesses, listed));
@@ -223,15 +223,16 @@ impl Member {
     }
 
     async fn take_snapshot(&mut self) {
-        if let Some((revision, scrolls)) = self.list_at(u64::MAX).await {
+        // A future time is the present, whatever the clocks say.
+        if let Some((revision, scrolls)) = self.list_at("2200-01-01T00:00:00Z").await {
             self.snapshot = Some((revision, scrolls));
             self.record(Effect::Show(0..SLOTS, scrolls));
         }
     }
 
-    /// All scrolls at a revision, and that revision or the last one.
-    async fn list_at(&mut self, revision: u64) -> Option<(u64, Scrolls)> {
-        let (response, results) = self.list(&format!("?at={revision}&")).await?;
+    /// All scrolls at a moment, and its revision.
+    async fn list_at(&mut self, moment: &str) -> Option<(u64, Scrolls)> {
+        let (response, results) = self.list(&format!("?at={moment}&")).await?;
         Some((response.revision()?, listed(&results, false)))
     }
 
