@@ -1,7 +1,7 @@
-//! Rules for the arguments of all commands: the flags `--json` and `--context`, and texts that
-//! begin with `-`.
+//! Rules for the arguments of all commands: the flags `--json` and `--context`, empty values, and
+//! texts that begin with `-`.
 
-use std::ffi::OsString;
+use std::ffi::{OsStr, OsString};
 
 use clap::error::{ContextKind, ErrorKind};
 use clap::parser::ValueSource;
@@ -13,6 +13,10 @@ const WITHOUT_JSON: [&str; 7] =
     ["up", "router", "join", "mcp", "lock", "completions", "supervise-sync"];
 /// The id of the argument with the text of a scroll.
 const TEXT: &str = "text";
+/// The ids of the arguments that may be empty: texts, descriptions, and the filters of reads.
+const MAY_BE_EMPTY: [&str; 7] = [TEXT, "query", "pattern", "after", "label", "email", "zone"];
+/// The only variable that chooses a key and has no flag.
+const CONFIG_DIR: &str = "RANCH_CONFIG_DIR";
 
 const CONTEXT: &str = "context";
 /// The ids of the arguments whose values a context has.
@@ -39,11 +43,43 @@ pub fn asks_for_json(arguments: &ArgMatches) -> bool {
 
 /// Parses a command line. Flags win over variables, so `--context` hides those that it replaces.
 pub fn parse(parser: Command, words: &[OsString]) -> Result<ArgMatches, clap::Error> {
-    let arguments = parse_with_texts(&parser, words)?;
+    let mut arguments = parse_with_texts(&parser, words)?;
     if has_context_flag(&arguments) {
-        return parse_with_texts(&without_variables_of_context(parser), words);
+        arguments = parse_with_texts(&without_variables_of_context(parser.clone()), words)?;
     }
-    Ok(arguments)
+    let variable = std::env::var_os(CONFIG_DIR).filter(|value| is_blank(value));
+    match empty_argument(&parser, &arguments).or(variable.map(|_| CONFIG_DIR.to_owned())) {
+        Some(name) => {
+            let message = format!("{name} is empty: give it a value, or leave it out\n");
+            Err(clap::Error::raw(ErrorKind::InvalidValue, message))
+        }
+        None => Ok(arguments),
+    }
+}
+
+/// The name of a flag, argument or variable with a blank value. An unset shell variable produces
+/// one, so it must not select a default such as the stored login or the default phext.
+fn empty_argument(command: &Command, arguments: &ArgMatches) -> Option<String> {
+    if let Some((name, arguments)) = arguments.subcommand() {
+        return empty_argument(command.find_subcommand(name)?, arguments);
+    }
+    command.get_arguments().find_map(|argument| {
+        let id = argument.get_id().as_str();
+        // The words after `--` belong to another program.
+        if MAY_BE_EMPTY.contains(&id) || argument.is_last_set() {
+            return None;
+        }
+        arguments.get_raw(id)?.find(|value| is_blank(value))?;
+        Some(match (arguments.value_source(id)?, argument.get_long()) {
+            (ValueSource::EnvVariable, _) => argument.get_env()?.to_string_lossy().into_owned(),
+            (_, Some(flag)) => format!("--{flag}"),
+            (_, None) => format!("<{}>", argument.get_value_names()?.first()?),
+        })
+    })
+}
+
+fn is_blank(value: &OsStr) -> bool {
+    value.to_string_lossy().trim().is_empty()
 }
 
 fn has_context_flag(arguments: &ArgMatches) -> bool {
@@ -109,6 +145,25 @@ mod tests {
         let words: Vec<_> = ["ranch"].into_iter().chain(line.split('|')).map(Into::into).collect();
         let parsed = parse(Cli::command(), &words).map_err(|error| error.to_string())?;
         Ok(parsed.subcommand().unwrap().1.get_one::<String>(TEXT).unwrap().clone())
+    }
+
+    #[test]
+    fn an_empty_value_is_not_absent() {
+        for (line, name) in [
+            ("delete|-r|*|--phext|{}", "--phext"),
+            ("mv|a|b|--to-phext|{}", "--to-phext"),
+            ("read|a|--context|{}", "--context"),
+            ("list|--at|{}", "--at"),
+            ("revert|--at|1|--by|{}", "--by"),
+            ("restore|backups|--tenant|{}", "--tenant"),
+            ("tenant|key|revoke|will|{}", "<KEY_ID"),
+        ] {
+            for blank in ["", " "] {
+                let error = text_of(&line.replace("{}", blank)).unwrap_err();
+                assert!(error.contains(name) && error.contains("is empty"), "{line}: {error}");
+            }
+        }
+        assert_eq!(text_of("write|a.md|").as_deref(), Ok(""));
     }
 
     #[test]

@@ -134,10 +134,13 @@ impl Request<'_> {
             return Ok(access.with_context(name, context, self.args));
         }
         let may_use_file = self.may_send_local_key(&local, access.router.url());
-        let local_key = if may_use_file { key_file::read(&key_file) } else { Ok(None) };
-        if let Ok(Some(key)) = local_key {
-            return Ok(Access { key: Some(key), key_file: Some(key_file), ..access });
-        }
+        let unreadable = match if may_use_file { key_file::read(&key_file) } else { Ok(None) } {
+            Ok(Some(key)) => {
+                return Ok(Access { key: Some(key), key_file: Some(key_file), ..access });
+            }
+            Err(empty @ CliError::EmptyKeyFile { .. }) => return Err(empty),
+            other => other.err(),
+        };
         // Among several contexts, only the user can choose.
         let mut fitting: Vec<_> = contexts.by_name.iter().filter(fits).collect();
         if let (2.., Trust::Pem { text, .. }) = (fitting.len(), access.router.trust()) {
@@ -148,7 +151,7 @@ impl Request<'_> {
             ([(name, context)], _) => Ok(access.with_context(name, context, self.args)),
             (_, Role::Tenant) => Ok(access),
             (_, Role::Admin) => {
-                Err(local_key.err().unwrap_or(CliError::NoAdminKey { looked_at: local.root }))
+                Err(unreadable.unwrap_or(CliError::NoAdminKey { looked_at: local.root }))
             }
         }
     }
@@ -186,7 +189,7 @@ impl Request<'_> {
     /// uses this ranch must not reach another one because somebody has logged in there.
     fn is_for(self, local: &LocalConfig, key_file: &Path) -> bool {
         self.local.is_given()
-            || key_file::read(key_file).is_ok_and(|key| key.is_some())
+            || matches!(key_file::read(key_file), Ok(Some(_)) | Err(CliError::EmptyKeyFile { .. }))
             || (self.key.is_some() && is_listening(self.args.or_local(local).url()))
     }
 

@@ -7,11 +7,10 @@ use http::StatusCode;
 use ranch_http_client::api::{Page, PhextClient};
 use ranch_http_client::{ClientError, Http};
 use ranch_proto::Pattern;
-use ranch_proto::api_key::Secret;
 
 use super::access::{Request, Role};
 use super::local::{ADMIN_KEY_FILE, LocalConfig};
-use super::options::AdminArgs;
+use super::options::{AdminArgs, parse_secret};
 use super::whoami::tenant_of_key;
 
 /// Whether this machine has neither a server's configuration nor its data.
@@ -29,8 +28,7 @@ pub fn tenant_client(args: &AdminArgs) -> Option<Http> {
     if !is_client_machine(args) || args.http().is_ok() {
         return None;
     }
-    let key = env::var("RANCH_KEY").ok().filter(|key| !key.trim().is_empty());
-    let key = key.map(|key| Secret::new(key.trim()));
+    let key = env::var("RANCH_KEY").ok().map(|key| parse_secret(&key)).transpose().ok()?;
     let request =
         Request { args: &args.url, key: key.as_ref(), role: Role::Tenant, local: &args.local };
     request.resolve().ok().filter(|access| access.key.is_some())?.http().ok()

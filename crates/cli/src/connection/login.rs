@@ -276,9 +276,9 @@ pub fn to_pem(certificates: &[Certificate]) -> String {
 
 /// The key in `RANCH_KEY`, unless `RANCH_URL` shows that it belongs to another ranch.
 fn key_in_variable(urls: &Addresses) -> Result<Option<Secret>, LoginError> {
-    let variable = |name: &str| std::env::var(name).ok().filter(|value| !value.is_empty());
-    let Some(key) = variable("RANCH_KEY") else { return Ok(None) };
-    let own = variable("RANCH_URL").map(|own| Addresses::parse(&own, parse_address));
+    let Ok(key) = std::env::var("RANCH_KEY") else { return Ok(None) };
+    let own = std::env::var("RANCH_URL").ok().filter(|value| !value.is_empty());
+    let own = own.map(|own| Addresses::parse(&own, parse_address));
     if own.is_some_and(|own| !own.is_ok_and(|own| urls.overlaps(&own.to_string()))) {
         output::notice("ignoring RANCH_KEY, because RANCH_URL names another address");
         return Ok(None);

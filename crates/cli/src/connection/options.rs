@@ -80,9 +80,9 @@ impl UrlArgs {
         self.ca.clone().map(Trust::Ca).or_else(|| self.stored_trust.clone()).unwrap_or_default()
     }
 
-    /// The context that was named. An empty variable names none.
+    /// The context that was named.
     pub fn context_name(&self) -> Option<&str> {
-        self.context.as_deref().filter(|name| !name.is_empty())
+        self.context.as_deref()
     }
 
     /// Whether an address was given.

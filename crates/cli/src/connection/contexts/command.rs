@@ -39,7 +39,7 @@ pub struct LogoutArgs {
 
 pub async fn logout(args: LogoutArgs) -> Result<(), CliError> {
     let Contexts { current, by_name, .. } = Contexts::load()?;
-    let name = args.context.filter(|name| !name.is_empty()).or(current);
+    let name = args.context.or(current);
     let known = by_name.into_keys().collect();
     remove(&name.ok_or(ContextError::NoCurrent { known })?).await
 }
