@@ -1,5 +1,6 @@
 // The client.
 
+import { checkedText, checkOptions } from './arguments.js';
 import { fromBase64, toBase64 } from './base64.js';
 import { type ConnectionSettings, connection } from './connection.js';
 import { type Answer, ChangedError, documentOf, RanchError } from './errors.js';
@@ -79,6 +80,15 @@ const WAIT_S_MAX = 20;
 /** The pause between the requests of a watch or a wait that cannot hold a connection. */
 const POLL_MS = 1_000;
 
+// The names of options that several methods share.
+const COMMON = ['phext', 'signal'] as const;
+const READ = [...COMMON, 'at', 'stale'] as const;
+const WRITE = ['ifRevision', 'ttlS', 'keepTtl'] as const;
+const CONTENTS = [...WRITE, 'mediaType', 'mtime', 'executable'] as const;
+const FILE = [...COMMON, ...CONTENTS] as const;
+const RANGE = [...COMMON, 'dryRun', 'onProgress'] as const;
+const TRANSFER = [...RANGE, 'toPhext', 'overwrite'] as const;
+
 /** Settings of a client. */
 export interface Settings extends ConnectionSettings {
   /** Phext for methods that are given none. */
@@ -107,6 +117,7 @@ export class Ranch {
   readonly #phext: string | undefined;
 
   constructor(settings: Settings = {}) {
+    checkOptions(settings, ['url', 'key', 'context', 'phext', 'patience', 'timeout']);
     const { patience = 60_000, timeout = 60_000 } = settings;
     if (!(patience >= 0 && patience <= PATIENCE_MS_MAX)) {
       throw new RangeError(`patience must be from 0 to ${PATIENCE_MS_MAX} ms`);
@@ -120,12 +131,14 @@ export class Ranch {
    * was at a revision or time. With `stale`, any replica may answer, which may lack the latest writes.
    */
   async read(path: string, options: ReadOptions = {}): Promise<Scroll | null> {
+    checkOptions(options, READ);
     const answer = await this.#find('read', path, options);
     return answer && { path, text: answer.text, ...properties(answer) };
   }
 
   /** Reads the bytes of a file or a text. The options are those of `read`. */
   async readFile(path: string, options: ReadOptions = {}): Promise<StoredFile | null> {
+    checkOptions(options, READ);
     const answer = await this.#find('files', path, options);
     if (!answer) return null;
     return { path, data: answer.bytes ?? new Uint8Array(), ...fileProperties(answer) };
@@ -140,11 +153,11 @@ export class Ranch {
     text: string,
     options: Options & Condition & Expiry = {},
   ): Promise<number> {
-    // A request without a body would delete the scroll.
-    if (text === undefined || text === null) throw new TypeError(`the text is ${text}`);
+    checkOptions(options, [...COMMON, ...WRITE]);
+    const body = (text as unknown) instanceof Blob ? text : checkedText(text);
     const request = this.#request('PUT', `write/${encode(path)}`, options, expiry(options));
     const headers = { ...condition(options), 'Content-Type': 'text/plain; charset=utf-8' };
-    return revision(await this.#once({ ...request, headers, body: text }, options));
+    return revision(await this.#once({ ...request, headers, body }, options));
   }
 
   /**
@@ -158,13 +171,15 @@ export class Ranch {
     base: number,
     options: Options = {},
   ): Promise<Pick<Scroll, 'path' | 'text' | 'revision'>> {
-    if (typeof text !== 'string') throw new TypeError(`the text is ${text}`);
+    checkOptions(options, COMMON);
+    const body = checkedText(text);
     // As a string, a missing base is rejected. It must not make the write unconditional.
     const more = { merge_base: String(base), keep_ttl: true };
     const request = this.#request('PUT', `write/${encode(path)}`, options, more);
     const headers = { 'Content-Type': 'text/plain; charset=utf-8' };
-    const answer = await this.#once({ ...request, headers, body: text }, options);
-    if (!answer.headers.has('x-ranch-merged')) return { path, text, revision: revision(answer) };
+    const answer = await this.#once({ ...request, headers, body }, options);
+    if (!answer.headers.has('x-ranch-merged'))
+      return { path, text: body, revision: revision(answer) };
     return (await this.read(path, options)) ?? { path, text: '', revision: 0 };
   }
 
@@ -178,6 +193,7 @@ export class Ranch {
     data: Uint8Array | Blob,
     options: FileOptions = {},
   ): Promise<number> {
+    checkOptions(options, FILE);
     const body = data instanceof Blob ? data : checkedBytes(data);
     return revision(await this.#once({ ...this.#putFile(path, options), body }, options));
   }
@@ -192,6 +208,7 @@ export class Ranch {
     data: Uint8Array | Blob,
     options: FileOptions & { onProgress?: OnBytes } = {},
   ): Promise<number> {
+    checkOptions(options, [...FILE, 'onProgress']);
     const blob = data instanceof Blob ? data : new Blob([checkedBytes(data) as BlobPart]);
     const asked = { method: 'GET', path: 'identity' };
     const identity = await this.#transport.unless('not-found', asked, options.signal);
@@ -227,6 +244,7 @@ export class Ranch {
     path: string,
     options: Options & { at?: At; base?: Blob; onProgress?: OnBytes } = {},
   ): Promise<Download | null> {
+    checkOptions(options, [...COMMON, 'at', 'base', 'onProgress']);
     const transfer = new Transfer(this.#transport, path, this.#p(options), options);
     return transfer.download(moment(options.at), options.base);
   }
@@ -240,14 +258,16 @@ export class Ranch {
     text: string,
     options: Options & Expiry & { newLine?: boolean } = {},
   ): Promise<number> {
-    const { ttlS, newLine } = options;
+    checkOptions(options, [...COMMON, 'ttlS', 'keepTtl', 'newLine']);
+    const { ttlS, keepTtl, newLine, ...rest } = options;
     // `insert` replaces the scroll for tenants with the profile `memory`.
-    const [result] = await this.batch([{ op: 'append', path, text, ttlS, newLine }], options);
+    const [result] = await this.batch([{ op: 'append', path, text, ttlS, keepTtl, newLine }], rest);
     return result?.revision ?? 0;
   }
 
   /** Lets a scroll expire in `ttlS` seconds, or never with 0. Returns whether there is one. */
   async touch(path: string, ttlS: number, options: Options & Condition = {}): Promise<boolean> {
+    checkOptions(options, [...COMMON, 'ifRevision']);
     const request = this.#request('POST', `touch/${encode(path)}`, options, { ttl_s: ttlS });
     const headers = condition(options);
     const touch = { ...request, headers, isWrite: true };
@@ -266,6 +286,7 @@ export class Ranch {
     work: (lock: Lock) => T | Promise<T>,
     options: LockOptions = {},
   ): Promise<T> {
+    checkOptions(options, [...COMMON, 'ttlS', 'waitS']);
     const lease = new Lease(this, path, options);
     await lease.acquire(options);
     return lease.hold(work);
@@ -281,6 +302,7 @@ export class Ranch {
     change: (text: string) => string | Promise<string>,
     options: Options = {},
   ): Promise<number> {
+    checkOptions(options, COMMON);
     const deadline = performance.now() + this.#transport.patience;
     for (let pause = 0; ; pause = Math.min(pause * 2 + 10, EDIT_PAUSE_MS_MAX)) {
       const scroll = await this.#readEditable(path, options);
@@ -305,6 +327,7 @@ export class Ranch {
 
   /** Deletes a scroll. Returns whether there was one. */
   async delete(path: string, options: Options & Condition = {}): Promise<boolean> {
+    checkOptions(options, [...COMMON, 'ifRevision']);
     const request = this.#request('DELETE', `delete/${encode(path)}`, options);
     const answer = await this.#once({ ...request, headers: condition(options) }, options);
     revision(answer);
@@ -328,6 +351,7 @@ export class Ranch {
       hashes?: boolean;
     } = {},
   ): AsyncGenerator<Entry> {
+    checkOptions(options, [...COMMON, 'limit', 'after', 'at', 'deleted', 'hashes']);
     const path = pattern ? `list/${encode(pattern)}` : 'list';
     const convert = (item: Required<ListResult>) => ({
       path: item.coordinate,
@@ -355,12 +379,15 @@ export class Ranch {
     ops: Op[],
     options: Options & { atomic?: boolean; at?: At; files?: boolean } = {},
   ): Promise<Result[]> {
+    checkOptions(options, [...COMMON, 'atomic', 'at', 'files']);
     const { atomic = true, signal } = options;
+    for (const op of ops)
+      checkOptions(op, ['op', 'path', 'phext', 'text', 'data', 'newLine', ...CONTENTS]);
     const items = ops.map((op) => ({
       op: op.op,
       p: op.phext ?? this.#p(options),
       c: op.path,
-      text: 'text' in op ? op.text : undefined,
+      text: 'text' in op && op.text !== undefined ? checkedText(op.text) : undefined,
       if_rev: checked(op.ifRevision),
       ttl_s: 'ttlS' in op ? checked(op.ttlS, 'ttlS must be a number of seconds') : undefined,
       keep_ttl: ('keepTtl' in op && op.keepTtl) || undefined,
@@ -422,6 +449,22 @@ export class Ranch {
       limit?: number;
     } = {},
   ): AsyncGenerator<Hit> {
+    checkOptions(options, [
+      ...COMMON,
+      'match',
+      'language',
+      'prefix',
+      'field',
+      'titles',
+      'meaning',
+      'onMeaning',
+      'minSimilarity',
+      'regex',
+      'case',
+      'pattern',
+      'order',
+      'limit',
+    ]);
     const match = options.match === 'all' ? undefined : options.match;
     const isPosted = match && !options.regex && query.length > QUESTION_URL_LENGTH_MAX;
     const request = this.#request(isPosted ? 'POST' : 'GET', 'search', options, {
@@ -470,6 +513,7 @@ export class Ranch {
       onReady?: (revision: number) => void;
     } = {},
   ): AsyncGenerator<Change> {
+    checkOptions(options, [...COMMON, 'since', 'texts', 'every', 'onReady']);
     const retry = new Retry(this.#transport.patience);
     let { since, onReady } = options;
     for (;;) {
@@ -526,6 +570,7 @@ export class Ranch {
 
   /** Lists the versions of a scroll, newest first, for `read` and `restore`. */
   history(path: string, options: Options & { limit?: number } = {}): AsyncGenerator<Version> {
+    checkOptions(options, [...COMMON, 'limit']);
     const request = this.#request('GET', `history/${encode(path)}`, options);
     const convert = (item: HistoryResult) => ({
       revision: item.revision,
@@ -545,6 +590,7 @@ export class Ranch {
 
   /** Writes the version that a scroll had at a revision or time again. Returns the new revision. */
   async restore(path: string, at: At, options: Options = {}): Promise<number> {
+    checkOptions(options, COMMON);
     const more = { at: moment(at) };
     const request = this.#request('POST', `restore/${encode(path)}`, options, more);
     return revision(await this.#once(request, options));
@@ -555,17 +601,20 @@ export class Ranch {
    * `target` that ends with a slash is a folder to move into; `/` is a whole phext. Up to 10,000
    * scrolls move atomically.
    */
-  move(source: string, target: string, options: MoveOptions = {}): Promise<Report> {
+  async move(source: string, target: string, options: MoveOptions = {}): Promise<Report> {
+    checkOptions(options, [...TRANSFER, 'updateLinks']);
     return this.#transfer('move', source, target, options);
   }
 
   /** Copies scrolls. The arguments are those of `move`, except for `updateLinks`. */
-  copy(source: string, target: string, options: TransferOptions = {}): Promise<Report> {
+  async copy(source: string, target: string, options: TransferOptions = {}): Promise<Report> {
+    checkOptions(options, TRANSFER);
     return this.#transfer('copy', source, target, options);
   }
 
   /** Deletes all scrolls that `list` shows for a pattern; `*` is the whole phext. */
   async deleteAll(pattern: string, options: RangeOptions = {}): Promise<Report> {
+    checkOptions(options, RANGE);
     return this.#range('DELETE', `delete/${encode(pattern)}`, options, { recursive: true });
   }
 
@@ -586,6 +635,7 @@ export class Ranch {
       by?: string;
     } = {},
   ): Promise<Report> {
+    checkOptions(options, [...RANGE, 'skipLost', 'until', 'operation', 'by']);
     const more = { recursive: true, at: moment(at), skip_lost: options.skipLost || undefined };
     return this.#range('POST', `restore/${encode(pattern)}`, options, {
       ...more,
@@ -596,7 +646,9 @@ export class Ranch {
   }
 
   /** Lists the moves, copies, deletions, restores and erasures that are running. */
-  async operations({ signal }: Pick<Options, 'signal'> = {}): Promise<Operation[]> {
+  async operations(options: Pick<Options, 'signal'> = {}): Promise<Operation[]> {
+    checkOptions(options, ['signal']);
+    const { signal } = options;
     const answer = await this.#transport.success({ method: 'GET', path: 'operations' }, signal);
     return documentOf(answer, 'operations').operations.map(toOperation);
   }
@@ -606,6 +658,7 @@ export class Ranch {
     id: string,
     options: Pick<Options, 'signal'> & { timeoutS?: number } = {},
   ): Promise<Operation | null> {
+    checkOptions(options, ['signal', 'timeoutS']);
     const deadline = performance.now() + 1_000 * (options.timeoutS ?? Number.POSITIVE_INFINITY);
     for (;;) {
       const left = Math.max(0, Math.ceil((deadline - performance.now()) / 1_000));
@@ -618,7 +671,9 @@ export class Ranch {
   }
 
   /** Ends an operation after its current step; null if it is unknown. */
-  cancel(id: string, { signal }: Pick<Options, 'signal'> = {}): Promise<Operation | null> {
+  async cancel(id: string, options: Pick<Options, 'signal'> = {}): Promise<Operation | null> {
+    checkOptions(options, ['signal']);
+    const { signal } = options;
     return this.#operation(id, { method: 'DELETE', isWrite: true }, signal);
   }
 
@@ -634,6 +689,7 @@ export class Ranch {
     path: string,
     options: Options & { recursive?: boolean } = {},
   ): Promise<Report> {
+    checkOptions(options, [...COMMON, 'recursive']);
     const more = { recursive: options.recursive };
     return this.#range('DELETE', `history/${encode(path)}`, options, more);
   }
@@ -655,6 +711,7 @@ export class Ranch {
     at: At,
     options: Options & { until?: At; by?: string } = {},
   ): AsyncGenerator<Difference> {
+    checkOptions(options, [...COMMON, 'until', 'by']);
     const path = pattern ? `diff/${encode(pattern)}` : 'diff';
     const more = { at: moment(at), until: moment(options.until), by: options.by };
     return this.#pages(this.#request('GET', path, options, more), LIST_PAGE, options, toDifference);
@@ -662,6 +719,7 @@ export class Ranch {
 
   /** Lists the phexts of the tenant. */
   phexts(options: Pick<Options, 'signal'> = {}): AsyncGenerator<Phext> {
+    checkOptions(options, ['signal']);
     const convert = (item: PhextsResult) => ({
       name: item.p,
       scrolls: item.scrolls,
@@ -673,7 +731,9 @@ export class Ranch {
   }
 
   /** Returns the storage of the tenant, and how far back its history is complete. */
-  async usage({ signal }: Pick<Options, 'signal'> = {}): Promise<Usage> {
+  async usage(options: Pick<Options, 'signal'> = {}): Promise<Usage> {
+    checkOptions(options, ['signal']);
+    const { signal } = options;
     const answer = await this.#transport.success({ method: 'GET', path: 'usage' }, signal);
     const body = documentOf(answer, 'history_complete_from');
     const { storage, history_complete_since: since } = body;
@@ -695,6 +755,7 @@ export class Ranch {
     tenant: string,
     options: KeyOptions & Pick<Options, 'signal'> = {},
   ): Promise<Key & { secret: string }> {
+    checkOptions(options, ['signal', 'role', 'scope', 'label', 'expiresAt']);
     // The client chooses the secret, so that a retry cannot create a second key. That matters below
     // cluster version 8, where admin requests ignore idempotency keys.
     const secret = `pmb-v1-${randomHex(20)}`;
@@ -719,7 +780,9 @@ export class Ranch {
   }
 
   /** Lists the keys of a tenant. The client needs an admin key. */
-  async keys(tenant: string, { signal }: Pick<Options, 'signal'> = {}): Promise<Key[]> {
+  async keys(tenant: string, options: Pick<Options, 'signal'> = {}): Promise<Key[]> {
+    checkOptions(options, ['signal']);
+    const { signal } = options;
     const answer = await this.#transport.success({ method: 'GET', path: keysPath(tenant) }, signal);
     const keys: KeyJson[] = documentOf(answer, 'keys').keys;
     return keys.map(keyOf);
@@ -729,8 +792,10 @@ export class Ranch {
   async revokeKey(
     tenant: string,
     keyId: string,
-    { signal }: Pick<Options, 'signal'> = {},
+    options: Pick<Options, 'signal'> = {},
   ): Promise<boolean> {
+    checkOptions(options, ['signal']);
+    const { signal } = options;
     // A retry finds no key, so a list shows beforehand whether there is one.
     const keys = await this.keys(tenant, { signal });
     const path = `${keysPath(tenant)}/${encodeURIComponent(keyId)}`;
@@ -787,7 +852,7 @@ export class Ranch {
 
   #transfer(verb: string, from: string, to: string, options: MoveOptions): Promise<Report> {
     // Without `from`, the whole phext would move.
-    if (!from) return Promise.reject(new TypeError(`the source is ${JSON.stringify(from)}`));
+    if (!from) throw new TypeError(`the source is ${JSON.stringify(from)}`);
     const more = { from, to, to_p: options.toPhext, overwrite: options.overwrite || undefined };
     const update_links = options.updateLinks || undefined;
     return this.#range('POST', verb, options, { ...more, update_links });

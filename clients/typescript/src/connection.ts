@@ -1,5 +1,6 @@
 // Finds the address, the key and the CA: in settings, variables, or a context of `ranch login`.
 
+import { named } from './arguments.js';
 import { builtin, currentProcess } from './node.js';
 
 const DEFAULT_URL = 'http://127.0.0.1:1337';
@@ -38,7 +39,7 @@ interface Context {
 
 /** Combines the settings. They win over variables, and these over the context. */
 export function connection(settings: ConnectionSettings): Connection {
-  const variable = (name: string) => (settings.context ? undefined : environment(name));
+  const variable = (name: string) => (settings.context ? undefined : ownVariable(name));
   const name = settings.context || variable('RANCH_CONTEXT');
   const key = settings.key ?? variable('RANCH_KEY');
   // A program that has its own key is not redirected because somebody has logged in.
@@ -78,13 +79,13 @@ function checkAddress(url: string): void {
 
 /** Removes the line break of a key from a file. `fetch` would quote an invalid key in its error. */
 function sendable(key: string | undefined): string | undefined {
-  if (!key) return undefined;
-  if (/^[ -~]+$/.test(key.trim())) return key.trim();
+  if (key === undefined) return undefined;
+  if (typeof key === 'string' && /^[ -~]+$/.test(key.trim())) return key.trim();
   throw new TypeError('invalid key: it must be one line of printable ASCII characters');
 }
 
-function environment(name: string): string | undefined {
-  return currentProcess().env?.[name] || undefined;
+function ownVariable(name: string): string | undefined {
+  return named(`$${name}`, currentProcess().env?.[name]);
 }
 
 function canonical(url: string): string {
@@ -131,7 +132,7 @@ function readContexts(): { current: string; contexts: Map<string, Context> } {
 function fileOfContexts(): string | undefined {
   const path = builtin('path');
   const below = (variable: string, ...names: string[]) => {
-    const base = environment(variable);
+    const base = currentProcess().env?.[variable];
     return base && path?.isAbsolute(base) ? path.join(base, ...names, 'ranch') : undefined;
   };
   const usual = () => {
@@ -140,7 +141,7 @@ function fileOfContexts(): string | undefined {
     if (platform === 'darwin') return below('HOME', 'Library', 'Application Support');
     return below('XDG_CONFIG_HOME') ?? below('HOME', '.config');
   };
-  const directory = environment('RANCH_CONFIG_DIR') ?? usual();
+  const directory = ownVariable('RANCH_CONFIG_DIR') ?? usual();
   return directory && path?.join(directory, 'contexts.json');
 }
 

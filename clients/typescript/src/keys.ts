@@ -1,5 +1,7 @@
 // The keys of tenants, and their JSON.
 
+import { checkOptions } from './arguments.js';
+
 /** Allows access to the scrolls that `pattern` selects in `phext`. Without either, to all. */
 export interface Rule {
   pattern?: string;
@@ -39,6 +41,7 @@ export function keysPath(tenant: string): string {
 }
 
 export function keyRequest({ role, scope, label, expiresAt }: KeyOptions, key: string): string {
+  for (const rule of scope ?? []) checkOptions(rule, ['pattern', 'phext', 'role']);
   // The server refuses null, which must not become a key without a scope.
   const rules = scope
     ? scope.map((rule) => ({ p: rule.phext, in: rule.pattern, role: rule.role }))

@@ -17,11 +17,12 @@ from langgraph.checkpoint.base import (
     get_checkpoint_metadata,
 )
 
+from ._arguments import named
 from ._cache import Cache
 from ._checkpoint_reader import KINDS, Namespace, Node, Reader, descending
 from ._checkpoint_writer import Writer
 from ._errors import ChangedError
-from ._many import OPS_MAX, folder_prefix, read_many
+from ._many import OPS_MAX, read_many, root_prefix
 from ._types import Delete
 from ._values import Log, Stored, Values, pack, unpack
 from ._words import to_word
@@ -68,8 +69,8 @@ class RanchSaver(BaseCheckpointSaver[str]):
     ) -> None:
         super().__init__(serde=serde)
         self._ranch = ranch
-        self._prefix = folder_prefix(folder)
-        self._phext = phext
+        self._prefix = root_prefix(folder)
+        self._phext = named("the phext", phext)
         # The keys are paths:
         # - a checkpoint: its `Node`
         # - the folder of a log: its records

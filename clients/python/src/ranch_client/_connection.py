@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING
 
 import httpx
 
+from ._arguments import named
 from ._trust import Trust
 
 if TYPE_CHECKING:
@@ -50,11 +51,16 @@ def connection(
 ) -> Connection:
     """Combine the settings. Arguments win over variables, and these over the context."""
     variables: Mapping[str, str] = {} if name else os.environ
-    url, key = url or variables.get("RANCH_URL"), key or variables.get("RANCH_KEY")
-    name = name or variables.get("RANCH_CONTEXT")
+
+    def variable(name: str) -> str | None:
+        return named(f"${name}", variables.get(name))
+
+    url = variable("RANCH_URL") if url is None else url
+    key = named("the key", key) or variable("RANCH_KEY")
+    name = named("the context", name) or variable("RANCH_CONTEXT")
     # A program that has its own key is not redirected because somebody has logged in.
     context = _context(name) if name or not key else None
-    urls = _split(url or (context.urls if context else _DEFAULT_URL))
+    urls = _split((context.urls if context else _DEFAULT_URL) if url is None else url)
     stored = context.urls if context else []
     own = [it for it in urls if _canonical(it) in map(_canonical, stored)]
     only_for = f"is only for {','.join(stored)}, not {','.join(it for it in urls if it not in own)}"
@@ -67,9 +73,10 @@ def connection(
         urls = own
     # Without HTTPS, no CAs are loaded. No redirect can lead to another scheme.
     verify = any(it.startswith("https://") for it in urls) and verify
-    trust = Trust(variables.get("RANCH_CA"), context.ca if context else None, given=verify)
+    ca_file = variable("RANCH_CA") if verify is True else None
+    trust = Trust(ca_file, context.ca if context else None, given=verify)
     key = key or (context.key if context else None)
-    authorization = {"Authorization": f"Bearer {_sendable(key)}"} if key else {}
+    authorization = {"Authorization": f"Bearer {_sendable(key)}"} if key is not None else {}
     headers = {"Accept": "application/json", "User-Agent": "ranch-client", **authorization}
     return Connection(urls, headers, trust)
 
@@ -78,7 +85,7 @@ def _split(given: str | Sequence[str]) -> list[str]:
     """Split a list of URLs. A path may contain commas, so only one before a scheme separates."""
     items = re.split(r",(?=[^,]*://)", given) if isinstance(given, str) else given
     urls = [it.strip(", \t\r\n").rstrip("/") for it in items]
-    if not all(re.match(r"https?://([^/]*@)?[^/,]+(/|$)", it) for it in urls):
+    if not urls or not all(re.match(r"https?://([^/]*@)?[^/,]+(/|$)", it) for it in urls):
         # It is not quoted, because it may be a key in the wrong place.
         raise ValueError(
             "invalid address in `url` or $RANCH_URL: begin it with http:// or https://"
@@ -145,7 +152,7 @@ def _directory() -> Path | None:
         path = Path(os.environ.get(variable, ""), *names)
         return path if path.is_absolute() else None
 
-    if chosen := os.environ.get("RANCH_CONFIG_DIR"):
+    if chosen := named("$RANCH_CONFIG_DIR", os.environ.get("RANCH_CONFIG_DIR")):
         return Path(chosen)
     usual = {
         "win32": absolute("APPDATA", "ranch"),

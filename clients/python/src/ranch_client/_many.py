@@ -21,6 +21,7 @@ OPS_MAX = 1000
 _BATCH_OPS_MAX = 10_000
 _BATCH_BYTES_MAX = (16 << 20) - 100
 _TOO_LARGE = 413
+_DEFAULT_PHEXT = "index"
 # The greatest character. As a word, it sorts behind the other words of a folder.
 LAST_WORD = "\U0010ffff"
 
@@ -31,10 +32,16 @@ def folder_prefix(folder: str) -> str:
     return f"{name}/" if name else ""
 
 
+def root_prefix(folder: str) -> str:
+    """As `folder_prefix`, for the folder of an adapter, which must not be empty by mistake."""
+    if not folder.strip():
+        raise ValueError('the folder is empty: name one, or pass "/" for the whole phext')
+    return folder_prefix(folder)
+
+
 def one_phext(ranch: Ranch, phext: str | None) -> str:
     """Return the phext that reads use. Without a name, searches and watches would use all."""
-    # An empty name stands for the default phext.
-    return ranch._operations.params(phext).get("p", "")
+    return ranch._operations.phext_or_own(phext) or _DEFAULT_PHEXT
 
 
 def children(ranch: Ranch, folder: str, phext: str | None) -> dict[str, int]:

@@ -12,6 +12,7 @@ from email.utils import parsedate_to_datetime
 from typing import TYPE_CHECKING, Any, Generic, Literal, TypeVar
 
 from . import _ranges
+from ._arguments import named
 from ._errors import ChangedError, RanchError, document, not_ranch
 from ._events import parse_time
 from ._paths import encode
@@ -138,12 +139,16 @@ class Operations:
     def __init__(self, phext: str | None, patience: float) -> None:
         if not 0 <= patience <= PATIENCE_MAX_S:
             raise ValueError(f"patience must be from 0 to {PATIENCE_MAX_S:g} seconds")
-        self.phext = phext
+        self.phext = named("the phext", phext)
         self.patience = patience
+
+    def phext_or_own(self, phext: str | None) -> str | None:
+        """Return the phext that a call names, or else the client's."""
+        return named("the phext", phext) or self.phext
 
     def params(self, phext: str | None, **more: str | None) -> dict[str, str]:
         """Return the parameters that are given, with the phext."""
-        given = {"p": self.phext if phext is None else phext, **more}
+        given = {"p": self.phext_or_own(phext), **more}
         return {name: value for name, value in given.items() if value is not None}
 
     def params_at(self, phext: str | None, at: At | None) -> dict[str, str]:
@@ -376,7 +381,7 @@ class Operations:
     def _op(self, op: Op) -> dict[str, Any]:
         given = {
             "op": _NAMES[type(op)],
-            "p": self.phext if op.phext is None else op.phext,
+            "p": self.phext_or_own(op.phext),
             "c": op.path,
             "text": getattr(op, "text", None),
             "if_rev": op.if_revision,
@@ -411,8 +416,11 @@ class Operations:
     ) -> Steps[Report]:
         """Move or copy scrolls."""
         flags = _ranges.flags(overwrite=overwrite, dry_run=dry_run, update_links=update_links)
+        # Without `from`, the whole phext would move.
+        if not isinstance(source, str):
+            raise TypeError(f"the source must be a string, not {type(source).__name__}")
         more = {"from": source, **flags}
-        params = self.params(phext, to=target, to_p=to_phext, **more)
+        params = self.params(phext, to=target, to_p=named("`to_phext`", to_phext), **more)
         return _ranges.run(Request("POST", verb, params), self.patience, on_progress)
 
     def delete_all(
@@ -655,4 +663,4 @@ def _moment(at: At | None) -> str | None:
         return f"{round(at.total_seconds())}s"
     if isinstance(at, datetime):
         return at.astimezone(timezone.utc).isoformat(timespec="milliseconds")[:-6] + "Z"
-    return None if at is None else str(at)
+    return None if at is None else named("the revision or time", str(at))

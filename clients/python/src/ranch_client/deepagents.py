@@ -43,7 +43,7 @@ from deepagents.backends.utils import (
 from langgraph.runtime import get_runtime
 
 from ._errors import ChangedError, RanchError, UnavailableError
-from ._many import children, folder_prefix, one_phext, read_many, write_many
+from ._many import children, folder_prefix, one_phext, read_many, root_prefix, write_many
 from ._types import Delete, File
 
 if TYPE_CHECKING:
@@ -106,7 +106,7 @@ class RanchBackend(BackendProtocol):
         phext: str | None = None,
     ) -> None:
         self._ranch = ranch
-        self._folder = folder
+        self._folder = root_prefix(folder) if isinstance(folder, str) else folder
         self._phext = one_phext(ranch, phext)
 
     @_reporting(LsResult)
@@ -228,7 +228,7 @@ class RanchBackend(BackendProtocol):
 
     def _prefix(self) -> str:
         if isinstance(self._folder, str):
-            return folder_prefix(self._folder)
+            return self._folder
         folder = self._folder(get_runtime())
         # With a missing user id, `users/{id}` would be the folder of all users.
         if any(word in ("", ".", "..") for word in folder.split("/")):

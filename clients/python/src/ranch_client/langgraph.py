@@ -37,10 +37,11 @@ from langgraph.store.base import (
     validate_op_namespace,
 )
 
+from ._arguments import named
 from ._checkpoints import RanchSaver
 from ._errors import RanchError
 from ._index import check_cluster, pointers
-from ._many import LAST_WORD, OPS_MAX, folder_prefix, one_phext, read_scrolls, write_many
+from ._many import LAST_WORD, OPS_MAX, one_phext, read_scrolls, root_prefix, write_many
 from ._paths import PATH_BYTES_MAX, WORD_BYTES_MAX
 from ._ranking import ranking
 from ._types import Delete, Touch, Write
@@ -126,8 +127,8 @@ class RanchStore(BaseStore):
         self._swept: int | None = None
         self._written_at = -math.inf
         self._ranch = ranch
-        self._prefix = folder_prefix(folder)
-        self._phext = phext
+        self._prefix = root_prefix(folder)
+        self._phext = named("the phext", phext)
 
     def batch(self, ops: Iterable[Op]) -> list[Result]:
         """Carry out operations. Reads come first, then all writes.

@@ -10,8 +10,9 @@ from __future__ import annotations
 import unicodedata
 from typing import TYPE_CHECKING, Any
 
+from ._arguments import named
 from ._errors import ChangedError, RanchError
-from ._many import OPS_MAX, folder_prefix
+from ._many import OPS_MAX, folder_prefix, root_prefix
 from ._paths import literal
 from ._types import Delete, Entry
 
@@ -42,8 +43,8 @@ class MemoryFiles:
 
     def __init__(self, ranch: Ranch, *, folder: str = "memories", phext: str | None = None) -> None:
         self._ranch = ranch
-        self._prefix = folder_prefix(folder)
-        self._phext = phext
+        self._prefix = root_prefix(folder)
+        self._phext = named("the phext", phext)
 
     def run(self, command: Mapping[str, Any]) -> str:
         """Carry out the input of a `tool_use` block and return the content of its result.

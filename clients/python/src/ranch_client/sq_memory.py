@@ -11,6 +11,7 @@ import os
 import re
 import sys
 
+from ._arguments import named
 from ._errors import RanchError
 from ._paths import canonical
 from ._sync import Ranch
@@ -37,7 +38,7 @@ class Memory:
             )
         self._ranch = ranch
         self._namespace = namespace
-        self._phext = phext
+        self._phext = named("the phext", phext)
 
     def remember(self, key: str, text: str) -> None:
         """Store a text, replacing the one that the key had. Raises `ValueError` if it is empty."""
@@ -75,6 +76,8 @@ class Memory:
         if _NINE_NUMBERS.fullmatch(key):
             return key
         key = key.strip("/")
+        if not key.strip():
+            raise ValueError("the memory's key is empty")
         try:
             coordinate = canonical(f"{self._namespace}.1.1/{key.replace('/', '.')}/1.1.1")
         except ValueError:
