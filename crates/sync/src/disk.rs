@@ -50,7 +50,7 @@ use crate::selection::Selection;
 use crate::trees::Digest;
 use bases::Bases;
 use dir::Dir;
-use repository::ExcludesFiles;
+use repository::GitSettings;
 pub(crate) use stamp::stat;
 use writers::Writers;
 
@@ -113,7 +113,7 @@ pub struct Disk {
     writer_checks: Duration,
     /// The day on which the trash was last emptied.
     emptied_on: String,
-    excludes_files: ExcludesFiles,
+    git_settings: GitSettings,
 }
 
 impl Disk {
@@ -135,7 +135,7 @@ impl Disk {
             bases: None,
             writer_checks: Duration::ZERO,
             emptied_on: String::new(),
-            excludes_files: ExcludesFiles::default(),
+            git_settings: GitSettings::default(),
         })
     }
 
@@ -191,7 +191,8 @@ impl Disk {
     pub(crate) fn ruling_folder(folder: &Path) -> Option<&Path> {
         let synced = folder.ancestors().find(|it| is_synced(it));
         let synced = synced.or_else(|| folder.ancestors().find(|it| Self::was_synced(it)));
-        synced.or_else(|| folder.join(IGNORE_FILE).exists().then_some(folder))
+        let has_misnamed = || Self::inspect(folder).is_ok_and(|it| !it.other_rules("").is_empty());
+        synced.or_else(|| (folder.join(IGNORE_FILE).exists() || has_misnamed()).then_some(folder))
     }
 
     /// Whether a sync has left its state or its spare journal for this folder.
@@ -296,8 +297,8 @@ impl Local for Disk {
         self.git_rules(folder)
     }
 
-    fn read_inner_ignore_file(&self, folder: &str) -> Option<RuleSource> {
-        self.inner_ignore_file(folder)
+    fn read_other_rules(&self, folder: &str) -> Vec<RuleSource> {
+        self.other_rules(folder)
     }
 
     fn name(&self) -> String {

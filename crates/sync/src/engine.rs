@@ -450,7 +450,7 @@ impl<L: Local, R: Remote> Engine<L, R> {
     fn outcome(&mut self, is_settled: bool) -> Outcome {
         let mut problems = self.problems();
         let repeats_last_run = self.state.remember_named(&problems);
-        let (mut files, mut withheld) = (0, self.protection.count_stopped(&self.state.trees));
+        let (mut files, mut withheld) = (0, self.protection.stopped(&self.state.trees).count());
         for (path, row) in self.state.trees.iter() {
             if row.synced.is_some_and(|synced| synced.is_hidden && !synced.is_suspended) {
                 problems.entry(path.to_owned()).or_insert(Problem::OutsideOfScope);

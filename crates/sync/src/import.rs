@@ -74,7 +74,7 @@ impl ImportRules {
         }
         protection.privacy.git.load(&disk, &way);
         for path in paths {
-            protection.privacy.git.load(&disk, path);
+            protection.privacy.git.note_file(&disk, path);
         }
         protection.privacy.remember_inner_rules(&disk);
         Ok(Self { privacy: protection.privacy, way, place, inner: Vec::new() })
@@ -111,6 +111,11 @@ impl ImportRules {
                 let advice = "To import it anyway, use a copy outside the folder that ignores it";
                 return Some(format!("it is ignored ({}{rule}). {advice}", self.place));
             }
+            Reason::Mistyped { rule, typo, .. } => {
+                let (place, advice) = (&self.place, self.advice(name));
+                return Some(format!("`{place}{rule}` seems to mean it, but {typo}. {advice}"));
+            }
+            Reason::Misnamed => "it is a misnamed ignore file",
             Reason::Remembered => "it was left out earlier",
             Reason::Copy(_) => "it may be a copy of a private file",
             Reason::Name => "it may hold secrets",
@@ -129,7 +134,8 @@ impl ImportRules {
     fn reason(&self, path: &str, facts: Facts, allows_secrets: bool) -> Option<Reason> {
         let reason = self.privacy.decide(path, facts).filter(|it| it.is_private)?.reason;
         let is_firm =
-            matches!(reason, Reason::IgnoreFile(_) | Reason::Remembered | Reason::Copy(_));
+            matches!(reason, Reason::IgnoreFile(_) | Reason::Remembered | Reason::Copy(_))
+                || matches!(reason, Reason::Mistyped { is_git: false, .. } | Reason::Misnamed);
         (is_firm || !allows_secrets).then_some(reason)
     }
 

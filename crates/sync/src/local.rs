@@ -11,7 +11,7 @@ use ranch_http_client::api::{Attributes, Source};
 use crate::contents::{Checksum, Contents};
 use crate::error::SyncError;
 use crate::ignore::Ignore;
-use crate::names::{GITIGNORE_FILE, Naming};
+use crate::names::{GITIGNORE_FILE, Naming, file_name};
 use crate::report::Problem;
 use crate::selection::Selection;
 use crate::trees::Digest;
@@ -59,7 +59,7 @@ pub struct FileWrite<'a> {
 }
 
 /// A file with ignore rules.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RuleSource {
     /// Its path, for messages.
     pub name: String,
@@ -68,6 +68,12 @@ pub struct RuleSource {
     pub way: String,
     /// False for a `.gitignore` in the synced folder.
     pub is_outer: bool,
+    /// The name of the folder that is the base of its patterns.
+    pub base: String,
+    /// Whether git's setting `core.ignorecase` applies.
+    pub ignores_case: bool,
+    /// The name that the file needs, if it has a wrong one such as `.gitignore.txt`.
+    pub meant_name: Option<&'static str>,
     /// `None` if the file is unreadable.
     pub contents: Option<Vec<u8>>,
 }
@@ -76,7 +82,8 @@ impl RuleSource {
     /// The `.gitignore` of an inner folder, whose path is empty or ends with `/`.
     pub fn gitignore(folder: &str, contents: Option<Vec<u8>>) -> Self {
         let name = format!("{folder}{GITIGNORE_FILE}");
-        Self { name, way: String::new(), is_outer: false, contents }
+        let base = file_name(folder.trim_end_matches('/')).to_owned();
+        Self { name, base, contents, ..Self::default() }
     }
 }
 
@@ -139,8 +146,9 @@ pub trait Local {
     /// ends with `/`. The folder's `.gitignore` has the highest precedence, and comes last.
     fn read_git_rules(&self, folder: &str) -> Vec<RuleSource>;
 
-    /// The ignore file of an inner folder, whose path ends with `/`.
-    fn read_inner_ignore_file(&self, folder: &str) -> Option<RuleSource>;
+    /// The other files with rules in such a folder: its ignore file, unless it is the top one, and
+    /// then the [misnamed](RuleSource::meant_name) ones.
+    fn read_other_rules(&self, folder: &str) -> Vec<RuleSource>;
 
     /// The last name in the folder's own path.
     fn name(&self) -> String;

@@ -11,6 +11,17 @@ use crate::names::{self, Naming};
 
 /// Maximum characters of an [`Alphabet`]. Each needs two of the 31 control characters.
 const ALPHABET_MAX: usize = 15;
+/// Git's named classes of characters, which the crate lacks.
+const CLASSES: [(&str, &str); 8] = [
+    ("[:alnum:]", "0-9A-Za-z"),
+    ("[:alpha:]", "A-Za-z"),
+    ("[:blank:]", " \t"),
+    ("[:digit:]", "0-9"),
+    ("[:lower:]", "a-z"),
+    ("[:space:]", " \t\r"),
+    ("[:upper:]", "A-Z"),
+    ("[:xdigit:]", "0-9A-Fa-f"),
+];
 
 #[derive(Debug)]
 pub struct Patterns {
@@ -89,6 +100,23 @@ pub fn is_pattern(line: &str) -> bool {
     !line.trim_end().is_empty() && !line.starts_with('#')
 }
 
+/// Whether a line is a rule without `!`.
+pub fn is_exclusion(line: &str) -> bool {
+    is_pattern(line) && !line.starts_with('!')
+}
+
+/// What a rule says about the contents of a folder, as a rule that begins there with `/`.
+pub fn within<'a>(rule: &'a str, folder: &str) -> Option<&'a str> {
+    let path = rule.trim_start_matches("./").trim_start_matches('/');
+    let (path, has_any_depth) = path.strip_prefix("**/").map_or((path, false), |it| (it, true));
+    let folder = format!("/{}", names::folded(folder));
+    let is_folder = |head: &&str| {
+        let head = format!("/{}", names::folded(&names::normalized(head)).replace('\\', ""));
+        folder == head || (has_any_depth && folder.ends_with(&head))
+    };
+    Some(&path[names::folders_of(path).find(is_folder)?.len()..]).filter(|rest| *rest != "/")
+}
+
 /// The rule with `!` that matches only this entry.
 pub fn exception_for(path: &str, is_folder: bool) -> String {
     let is_anchored = path.contains('/') && !path.starts_with(['#', '!']);
@@ -114,7 +142,10 @@ fn comparable(text: &str, ignores_case: bool) -> Cow<'_, str> {
 
 /// Converts a line to the dialect of the crate. A leading `./` means the same as `/`.
 fn translated(line: &str) -> String {
-    let line = line.trim_end();
+    let mut line = line.trim_end().to_owned();
+    if line.contains("[:") {
+        line = CLASSES.iter().fold(line, |line, (name, range)| line.replace(name, range));
+    }
     let (mark, pattern) = line.split_at(usize::from(line.starts_with('!')));
     let mut translated = mark.to_owned();
     let mut characters = pattern[usize::from(pattern.starts_with("./"))..].chars();

@@ -2,22 +2,24 @@
 //!
 //! [`Privacy::decide`] is pure. It asks the ignore files, then git's [rules](git) and the built-in
 //! names, and then the [memory]. A copy shares the verdict of its original. Only the owner's `!`
-//! rule in the ignore file, which is never synced, releases a file.
+//! rule in the ignore file, which is never synced, releases a file. A [mistyped](typos) rule holds
+//! back what it evidently means.
 //! See docs/decisions/083-privacy.md.
 
 pub(crate) mod git;
 pub(crate) mod memory;
 pub(crate) mod rule_file;
+pub(crate) mod typos;
 
 use std::sync::LazyLock;
 
 use crate::ignore::Ignore;
 use crate::local::{Local, RuleSource};
-use crate::names::{self, GITIGNORE_FILE};
+use crate::names::{self, GITIGNORE_FILE, IGNORE_FILE};
 use crate::patterns::{Patterns, exception_for};
 use crate::report::Problem;
 use git::{GitRules, Listing, Query};
-use memory::{Kind, Memory};
+use memory::{Kind, Memory, Withdrawal};
 use rule_file::RuleFile;
 
 /// Files and folders that commonly hold secrets.
@@ -71,6 +73,14 @@ pub(crate) enum Reason {
     ForeignCatchAll(String),
     /// The rule's file is too large or unreadable, so it may list anything.
     UnusableRules(String),
+    /// The rule does not list the file as it is written. See [`RuleFile::typo`].
+    Mistyped {
+        rule: String,
+        typo: String,
+        is_git: bool,
+    },
+    /// The file is meant to be an ignore file, so it names what is private.
+    Misnamed,
     Remembered,
     /// The file is named like a [copy](names::copied_from) of this one.
     Copy(String),
@@ -108,7 +118,8 @@ impl Privacy {
     pub fn new(local: &impl Local, ignore: Ignore, memory: Memory, follows_git: bool) -> Self {
         let name = local.name();
         let hidden_root = if names::is_hidden(&name) { name + "/" } else { String::new() };
-        let git = GitRules::new(local.naming());
+        let mut git = GitRules::new(local.naming());
+        git.set_top(local, ignore.text());
         let (inner_rules, lost_rules) = (Vec::new(), None);
         let mut privacy =
             Self { ignore, git, memory, inner_rules, lost_rules, hidden_root, follows_git };
@@ -118,6 +129,7 @@ impl Privacy {
     }
 
     pub fn set_ignore(&mut self, local: &impl Local, ignore: Ignore) {
+        self.git.set_top(local, ignore.text());
         self.ignore = ignore;
         self.remember_rules(local);
     }
@@ -134,16 +146,21 @@ impl Privacy {
     /// Makes the rules for a folder's contents apply under its new name too. If the ranch renames
     /// the folder, its ignore file stays behind.
     pub fn extend_rules(&mut self, local: &impl Local, from: &str, to: &str) {
-        let [old, new] = [from, to].map(|folder| exception_for(folder, true));
-        let (old, new) = (old[1..].trim_start_matches('/'), &new[1..]);
+        let (new, base) = (exception_for(to, true), local.name());
         let renamed = |rule: &String| {
-            let rest = rule.trim_start_matches("./").trim_start_matches('/').strip_prefix(old)?;
-            (!rest.is_empty()).then(|| format!("{new}{rest}"))
+            Some(format!("{}{}", &new[1..], &typos::within(rule, &base, from)?[1..]))
         };
         let mut rules: Vec<_> = self.memory.rules.iter().filter_map(renamed).collect();
         rules.retain(|rule| !self.memory.rules.contains(rule));
-        if !rules.is_empty() {
+        let earlier = self.memory.withdrawals.iter().filter_map(|it| {
+            let inner = it.folder.strip_prefix(from).filter(|it| it.starts_with('/'))?;
+            Some(Withdrawal { folder: format!("{to}{inner}"), ..it.clone() })
+        });
+        let mut withdrawals: Vec<_> = earlier.chain(self.git.renamed(from, to)).collect();
+        withdrawals.retain(|it| !self.memory.withdrawals.contains(it));
+        if !rules.is_empty() || !withdrawals.is_empty() {
             self.memory.rules.extend(rules);
+            self.memory.withdrawals.extend(withdrawals);
             self.remember_rules(local);
         }
     }
@@ -190,12 +207,11 @@ impl Privacy {
     }
 
     fn decide_alone(&self, path: &str, file: Facts) -> Option<Verdict> {
-        let listing = self.ignore.listing(path).or_else(|| self.git.inner_listing(path));
-        let (entry, reason, kind) = match listing {
-            Some((entry, rule)) => {
+        let (entry, reason, kind) = match self.ask_ignore_files(path) {
+            Some((entry, reason)) => {
                 let is_overruled = self.ignore.rule_for(path).is_some();
                 let kind = if is_overruled { Kind::Strict } else { Kind::Private };
-                (entry, Reason::IgnoreFile(rule), kind)
+                (entry, reason, kind)
             }
             None => self.ask_rules(path, file).or_else(|| self.ask_memory(path, file))?,
         };
@@ -206,6 +222,25 @@ impl Privacy {
             _ => file.earlier.max(Some(kind)),
         };
         Some(Verdict { entry_bytes: entry.len(), reason, is_private, kind })
+    }
+
+    fn ask_ignore_files<'a>(&self, path: &'a str) -> Option<(&'a str, Reason)> {
+        if let Some((entry, rule)) = self.ignore.listing(path) {
+            return Some((entry, Reason::IgnoreFile(rule)));
+        }
+        let is_held = |entry| !self.is_released(path, entry, Kind::Strict);
+        let listings = self.git.listings(path).into_iter();
+        let listings = listings.filter(|(entry, it)| it.typo.is_none() || is_held(*entry));
+        let Some((entry, listing)) = listings.min_by_key(|(_, it)| it.typo.is_some()) else {
+            let meant = typos::meant_name(names::file_name(path), self.git.naming);
+            return (meant == Some(IGNORE_FILE) && is_held(path))
+                .then_some((path, Reason::Misnamed));
+        };
+        let rule = listing.file.cite(listing.index);
+        Some(match listing.typo {
+            Some(typo) => (entry, Reason::Mistyped { rule, typo, is_git: false }),
+            None => (entry, Reason::IgnoreFile(rule)),
+        })
     }
 
     /// What git's rules and the built-in names say.
@@ -286,10 +321,10 @@ impl Privacy {
         self.is_guarded(entry) && self.is_in(&PRIVATE_NAMES, entry)
     }
 
-    /// The git rule or the built-in name behind a verdict.
+    /// The rule or the built-in name behind a verdict.
     pub fn cite(&self, path: &str, verdict: &Verdict) -> Option<String> {
         if verdict.reason != Reason::Name {
-            return verdict.git_rule().map(Into::into);
+            return verdict.rule().map(Into::into);
         }
         let (_, index) = PRIVATE_NAMES.find(&self.canonical(verdict.entry(path)), false)?;
         Some(format!("built in:{}", PRIVATE.split_whitespace().nth(index)?))
@@ -309,9 +344,13 @@ impl Privacy {
         let narrow = Query { is_private, own_catch_alls, outer_catch_alls: false };
         let wide = Query { is_private, own_catch_alls: true, outer_catch_alls: is_suspect };
         [(narrow, false), (wide, true)].into_iter().find_map(|(query, is_catch_all)| {
-            let (entry, Listing { file, index, is_withdrawn }) = names::prefixes_of(path)
+            let (entry, Listing { file, index, is_withdrawn, typo }) = names::prefixes_of(path)
                 .filter_map(|entry| Some((entry, self.git.find(entry, entry != path, query)?)))
                 .find(|(entry, _)| !self.ignore.releases(path, entry))?;
+            if let Some(typo) = typo {
+                let rule = file.cite(index);
+                return Some((entry, Reason::Mistyped { rule, typo, is_git: true }));
+            }
             let reason = match () {
                 () if !file.is_usable() => Reason::UnusableRules,
                 () if file.source.is_outer => Reason::OuterRule,
@@ -360,7 +399,7 @@ impl Verdict {
     pub fn folder<'a>(&self, path: &'a str) -> Option<&'a str> {
         let entry = self.entry(path);
         let covers_all = match self.reason {
-            Reason::IgnoreFile(_) => true,
+            Reason::IgnoreFile(_) | Reason::Mistyped { is_git: false, .. } => true,
             Reason::ForeignCatchAll(_)
             | Reason::UnusableRules(_)
             | Reason::Remembered
@@ -374,13 +413,17 @@ impl Verdict {
         matches!(self.reason, Reason::IgnoreFile(_))
     }
 
-    /// The git rule that has decided, if one has.
-    pub fn git_rule(&self) -> Option<&str> {
+    /// The git rule or the mistyped rule that has decided, if one has.
+    pub fn rule(&self) -> Option<&str> {
         use Reason::{ForeignCatchAll, Gitignore, OuterRule, UnusableRules, WithdrawnRule};
         match &self.reason {
-            Gitignore(it) | OuterRule(it) | WithdrawnRule(it) | ForeignCatchAll(it)
-            | UnusableRules(it) => Some(it),
-            Reason::Name | Reason::Remembered | Reason::IgnoreFile(_) | Reason::Copy(_) => None,
+            Gitignore(it)
+            | OuterRule(it)
+            | WithdrawnRule(it)
+            | ForeignCatchAll(it)
+            | UnusableRules(it)
+            | Reason::Mistyped { rule: it, .. } => Some(it),
+            _ => None,
         }
     }
 
@@ -390,6 +433,14 @@ impl Verdict {
         let cause = match &self.reason {
             Reason::IgnoreFile(it) => return Problem::Ignored { rule: it.clone() },
             Reason::Remembered => return Problem::Remembered { rule },
+            Reason::Mistyped { rule: line, typo, .. } => {
+                let cause = format!("`{line}` seems to mean it, but {typo}");
+                return Problem::Mistyped { cause, rule };
+            }
+            Reason::Misnamed => {
+                let cause = format!("rename it to {IGNORE_FILE}, so that its rules apply");
+                return Problem::Mistyped { cause, rule };
+            }
             Reason::Copy(it) => format!("it may be a copy of {it}, which is left out"),
             Reason::WithdrawnRule(it) => format!("{it} listed it until a change from the ranch"),
             Reason::ForeignCatchAll(it) => format!("a rule from the ranch lists it ({it})"),

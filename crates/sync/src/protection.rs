@@ -91,7 +91,7 @@ impl Protection {
         privacy.memory.has_foreign_catch_all &= privacy.git.has_catch_all();
         privacy.memory.note_missing(scanned, &scan.files, local.now().as_secs());
         for path in scan.files.iter().map(|it| &it.0).chain(scan.skipped.iter().map(|it| &it.0)) {
-            privacy.git.load(local, path);
+            privacy.git.note_file(local, path);
         }
         privacy.remember_inner_rules(local);
         let mut verdicts = recognition::decide_all(privacy, local, trees, &scan.files).into_iter();

@@ -56,7 +56,7 @@ pub struct Outcome {
     /// The git-ignored files that the run has uploaded or created, with the rules that list them.
     pub despite_git: BTreeMap<String, String>,
     /// Number of files that wait without an error: they have a secret, a change lacks consent,
-    /// or a git rule has stopped them unexpectedly.
+    /// or no current rule names them, or a git rule has stopped them unexpectedly.
     pub withheld: usize,
     /// The mass changes that a watching sync holds.
     pub questions: Vec<SyncError>,
@@ -113,6 +113,8 @@ pub enum Problem {
     PossibleSecret { finding: Finding, rule: String },
     #[error("{cause}. To sync it, add this line to {IGNORE_FILE}: {rule}")]
     Gitignored { cause: String, rule: String },
+    #[error("{cause}. To sync it instead, add this line to {IGNORE_FILE}: {rule}")]
+    Mistyped { cause: String, rule: String },
     #[error(
         "it was left out earlier, under this or another name. To sync it, add this line to \
          {IGNORE_FILE}: {rule}"
@@ -205,11 +207,12 @@ impl Problem {
     pub fn lacks_consent(&self) -> bool {
         matches!(self, Self::Private { .. } | Self::Program { .. } | Self::Uncovers { .. })
             || matches!(self, Self::Gitignored { .. } | Self::Remembered { .. })
+            || matches!(self, Self::Mistyped { .. })
     }
 
     /// Whether a sync names the path only in the first run that has the problem.
     pub fn is_named_once(&self) -> bool {
-        self.lacks_consent()
+        (self.lacks_consent() && !matches!(self, Self::Mistyped { .. }))
             || matches!(self, Self::Exposed(it) if matches!(**it, Self::Ignored { .. }))
     }
 

@@ -199,6 +199,27 @@ async fn a_sync_and_an_import_follow_the_repository_and_say_why() {
 }
 
 #[tokio::test]
+async fn a_mistyped_rule_is_named_and_the_status_lists_each_file() {
+    let setup = Setup::new().await;
+    for path in ["a.md", "Work/Private/b.md", "Work/Private/c.md"] {
+        save(&setup.a, path, path);
+    }
+    save(&setup.a, ".ranchignore", "Work\\Private\\");
+    for command in ["import . --at i/ --allow-secrets", "sync . s/", "sync ."] {
+        let notices = setup.notices(&format!("ranch {command}")).await;
+        assert!(notices.contains("Private\\` seems to mean it"), "{command}: {notices}");
+    }
+    for (rules, is_named) in [("", false), ("Work/Private/", true)] {
+        save(&setup.a, ".ranchignore", rules);
+        let status = stdout(&setup.shell("ranch sync . --status").await);
+        let lists = |name: &&str| status.contains(&format!("left out: Work/Private/{name}: "));
+        assert_eq!(status.starts_with("in step"), is_named, "{status}");
+        assert_eq!(["b.md", "c.md"].iter().all(lists), !is_named, "{status}");
+    }
+    assert_eq!(setup.paths().await, ["i/a.md", "s/a.md"]);
+}
+
+#[tokio::test]
 async fn the_first_run_names_what_needs_consent() {
     let setup = Setup::new().await;
     let Setup { a, b, .. } = &setup;

@@ -4,12 +4,13 @@ use std::fs::File;
 use std::io::{self, ErrorKind, Read as _, Write as _};
 use std::path::{MAIN_SEPARATOR, Path, PathBuf};
 
-use super::repository::{self, ExcludesFiles, GIT};
+use super::repository::{self, GIT, GitSettings};
 use super::{Dir, Disk, Mode, replace_file};
 use crate::error::SyncError;
-use crate::local::RuleSource;
+use crate::local::{Local as _, RuleSource};
 use crate::names::{self, GITIGNORE_FILE, IGNORE_FILE};
 use crate::privacy::rule_file::BYTES_MAX;
+use crate::privacy::typos::meant_name;
 use crate::state::State;
 
 impl Disk {
@@ -20,13 +21,21 @@ impl Disk {
         };
         let mut sources = Vec::new();
         if folder.is_empty() || dir.has(GIT) {
-            sources = outer_rules(&self.path.join(folder), &self.excludes_files);
+            sources = outer_rules(&self.path.join(folder), &self.git_settings);
             for source in sources.iter_mut().filter(|it| Path::new(&it.name).is_relative()) {
                 source.name.insert_str(0, folder);
             }
         }
         let own = read(dir.open_file(&name, Mode::Read));
-        sources.extend(own.map(|contents| RuleSource::gitignore(folder, contents.ok())));
+        sources.extend(own.map(|contents| self.source(folder, GITIGNORE_FILE, contents.ok())));
+        if !sources.is_empty()
+            && let Some(top) = repository::top_of(&self.path.join(folder))
+            && self.git_settings.of(top).ignores_case
+        {
+            for source in &mut sources {
+                source.ignores_case = true;
+            }
+        }
         sources
     }
 
@@ -53,20 +62,39 @@ impl Disk {
         Ok(())
     }
 
-    pub(super) fn inner_ignore_file(&self, folder: &str) -> Option<RuleSource> {
+    pub(super) fn other_rules(&self, folder: &str) -> Vec<RuleSource> {
         // A reserved name cannot be located.
-        let (dir, _) = self.locate(&format!("{folder}{GITIGNORE_FILE}")).ok()?;
-        let contents = read(dir.open_file(IGNORE_FILE, Mode::Read))?.ok();
-        let name = format!("{folder}{IGNORE_FILE}");
-        Some(RuleSource { name, ..RuleSource::gitignore(folder, contents) })
+        let path = format!("{folder}{GITIGNORE_FILE}");
+        let Ok((dir, _)) = self.locate(&path) else { return Vec::new() };
+        let entries = self.list_parent(&path).into_iter().flatten().flatten();
+        let files = entries.filter(|entry| entry.file_type().is_ok_and(|it| it.is_file()));
+        let names = files.filter_map(|entry| entry.file_name().into_string().ok());
+        let mut names: Vec<_> = names.filter(|it| meant_name(it, self.naming).is_some()).collect();
+        names.sort_unstable();
+        let own = (!folder.is_empty()).then_some(IGNORE_FILE);
+        let source = |name: &str| {
+            Some(self.source(folder, name, read(dir.open_file(name, Mode::Read))?.ok()))
+        };
+        own.into_iter().chain(names.iter().map(String::as_str)).filter_map(source).collect()
+    }
+
+    fn source(&self, folder: &str, name: &str, contents: Option<Vec<u8>>) -> RuleSource {
+        let source = RuleSource::gitignore(folder, contents);
+        RuleSource {
+            name: format!("{folder}{name}"),
+            base: if folder.is_empty() { self.name() } else { source.base.clone() },
+            meant_name: meant_name(name, self.naming),
+            ..source
+        }
     }
 }
 
 /// The rules that a folder gets from its repository and from the folders above it.
-fn outer_rules(folder: &Path, excludes: &ExcludesFiles) -> Vec<RuleSource> {
+fn outer_rules(folder: &Path, settings: &GitSettings) -> Vec<RuleSource> {
     let Some(top) = repository::top_of(folder) else { return Vec::new() };
     let git = repository::common_dir(top);
-    let mut files: Vec<_> = excludes.of(top).into_iter().map(|file| (file, top)).collect();
+    let mut files: Vec<_> =
+        settings.of(top).excludes_file.into_iter().map(|file| (file, top)).collect();
     files.push((git.join("info").join("exclude"), top));
     let parents: Vec<_> = folder.ancestors().skip(1).take_while(|it| it.starts_with(top)).collect();
     files.extend(parents.into_iter().rev().map(|parent| (parent.join(GITIGNORE_FILE), parent)));
@@ -81,7 +109,9 @@ fn outer_rules(folder: &Path, excludes: &ExcludesFiles) -> Vec<RuleSource> {
             Ok(inner) => "../".repeat(way.matches('/').count()) + &inner.to_string_lossy(),
             Err(_) => file.display().to_string(),
         };
-        Some(RuleSource { name: name.replace(MAIN_SEPARATOR, "/"), way, is_outer: true, contents })
+        let name = name.replace(MAIN_SEPARATOR, "/");
+        let base = base.file_name().unwrap_or_default().to_string_lossy().into_owned();
+        Some(RuleSource { name, way, is_outer: true, base, contents, ..RuleSource::default() })
     };
     files.into_iter().filter_map(source).collect()
 }

@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::io::{self, ErrorKind};
+use std::path::PathBuf;
 
 use super::{Dir, Disk};
 use crate::local::Failure;
@@ -92,8 +93,9 @@ impl Disk {
         Ok(())
     }
 
-    fn list_parent(&self, path: &str) -> io::Result<fs::ReadDir> {
-        fs::read_dir(self.path.join(names::folders_of(path).next_back().unwrap_or_default()))
+    pub(super) fn list_parent(&self, path: &str) -> io::Result<fs::ReadDir> {
+        let parent: PathBuf = names::folders_of(path).map(|it| self.spelling(it)).collect();
+        fs::read_dir(self.path.join(parent))
     }
 
     /// Whether the names on the disk have the case of a path.

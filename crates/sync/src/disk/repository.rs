@@ -19,19 +19,29 @@ pub const GIT: &str = ".git";
 /// Time for which git's answer is used, so that not every scan starts a process.
 const ANSWER_AGE_MAX: Duration = Duration::from_secs(1);
 
-/// The setting `core.excludesFile` of each repository, by its top folder.
-#[derive(Default)]
-pub struct ExcludesFiles(RefCell<HashMap<PathBuf, (Instant, Option<PathBuf>)>>);
+/// The settings `core.excludesFile` and `core.ignorecase`.
+#[derive(Clone)]
+pub struct Settings {
+    pub excludes_file: Option<PathBuf>,
+    pub ignores_case: bool,
+}
 
-impl ExcludesFiles {
-    pub fn of(&self, top: &Path) -> Option<PathBuf> {
+/// The settings of each repository, by its top folder.
+#[derive(Default)]
+pub struct GitSettings(RefCell<HashMap<PathBuf, (Instant, Settings)>>);
+
+impl GitSettings {
+    pub fn of(&self, top: &Path) -> Settings {
         let mut answers = self.0.borrow_mut();
         answers.retain(|_, (time, _)| time.elapsed() < ANSWER_AGE_MAX);
         let ask = || {
             let setting = git(top, &["config", "--path", "--get", "core.excludesFile"]);
             let file = setting.map(|line| top.join(line.trim_end_matches('\n')));
             // The crate knows git's default, and finds a plain setting if git is not installed.
-            (Instant::now(), file.or_else(ignore::gitignore::gitconfig_excludes_path))
+            let excludes_file = file.or_else(ignore::gitignore::gitconfig_excludes_path);
+            let case = git(top, &["config", "--bool", "--get", "core.ignorecase"]);
+            let ignores_case = case.is_some_and(|it| it.trim_end() == "true");
+            (Instant::now(), Settings { excludes_file, ignores_case })
         };
         answers.entry(top.to_owned()).or_insert_with(ask).1.clone()
     }

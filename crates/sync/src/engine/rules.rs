@@ -9,7 +9,7 @@ use crate::local::{Failure, Local};
 use crate::names;
 use crate::privacy::rule_file::BYTES_MAX;
 use crate::remote::Remote;
-use crate::report::Explanation;
+use crate::report::{Explanation, Problem};
 use crate::selection::Selection;
 use crate::trees::RemoteFile;
 
@@ -89,6 +89,13 @@ impl<L: Local, R: Remote> Engine<L, R> {
     /// The files that are synced although git ignores them, with the rules that list them.
     pub fn synced_despite_git(&self) -> BTreeMap<String, String> {
         self.protection.synced_despite_git(&self.state.trees)
+    }
+
+    /// Each file that stays behind unexpectedly. The [problems](Self::problems) may only have its
+    /// folder.
+    pub fn stopped_files(&self) -> BTreeMap<String, Problem> {
+        let stopped = self.protection.stopped(&self.state.trees);
+        stopped.map(|(path, verdict)| (path.clone(), verdict.problem(path))).collect()
     }
 
     /// Why a file is or is not synced, as of the last run. The file need not exist.

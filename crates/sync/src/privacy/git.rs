@@ -8,8 +8,9 @@ use std::collections::BTreeMap;
 
 use super::memory::Withdrawal;
 use super::rule_file::{RuleFile, exclusions, is_weakened};
+use super::typos;
 use crate::local::{Local, RuleSource};
-use crate::names::{self, Naming};
+use crate::names::{self, GITIGNORE_FILE, IGNORE_FILE, Naming};
 use crate::patterns::exception_for;
 use crate::selection::Selection;
 
@@ -32,12 +33,14 @@ impl Query {
 }
 
 /// The rule that lists an entry.
-#[derive(Clone, Copy, Debug)]
+#[derive(Debug)]
 pub struct Listing<'a> {
     pub file: &'a RuleFile,
     pub index: usize,
     /// Whether git no longer lists the entry, because of a change from the ranch.
     pub is_withdrawn: bool,
+    /// See [`RuleFile::typo`].
+    pub typo: Option<String>,
 }
 
 /// All maps are by the path of a folder, which is empty or ends with `/`.
@@ -46,8 +49,10 @@ pub struct GitRules {
     pub naming: Naming,
     /// The files on this computer. The last one has the highest precedence.
     local: BTreeMap<String, Vec<RuleFile>>,
-    /// The ignore files of inner folders.
-    inner: BTreeMap<String, RuleFile>,
+    /// The ignore files of inner folders, and the misnamed files.
+    inner: BTreeMap<String, Vec<RuleFile>>,
+    /// The top ignore file, for its mistyped rules.
+    top: Option<RuleFile>,
     /// The scrolls that are not downloaded yet, with their revisions.
     incoming: BTreeMap<String, (u64, RuleFile)>,
     /// The versions before and after each withdrawal, by [`GitRules::key`].
@@ -57,6 +62,26 @@ pub struct GitRules {
 impl GitRules {
     pub fn new(naming: Naming) -> Self {
         Self { naming, ..Self::default() }
+    }
+
+    pub fn set_top(&mut self, local: &impl Local, text: &str) {
+        let (name, contents) = (IGNORE_FILE.to_owned(), Some(text.as_bytes().to_vec()));
+        let source = RuleSource { name, base: local.name(), contents, ..RuleSource::default() };
+        self.top = Some(RuleFile::parse(source, self.naming, false)).filter(RuleFile::is_usable);
+    }
+
+    /// Loads the rules for a file that exists, and [tells](RuleFile::note_entry) them about it.
+    pub fn note_file(&mut self, local: &impl Local, path: &str) {
+        self.load(local, path);
+        for folder in folders_with_slash(path) {
+            let files = [self.local.get_mut(folder), self.inner.get_mut(folder)];
+            let incoming = self.incoming.get_mut(folder).map(|it| &mut it.1);
+            let top = self.top.as_mut().filter(|_| folder.is_empty());
+            let inner = &path[folder.len()..];
+            for file in files.into_iter().flatten().flatten().chain(incoming).chain(top) {
+                names::prefixes_of(inner).for_each(|it| file.note_entry(it, it != inner));
+            }
+        }
     }
 
     pub fn set_withdrawals<'a>(&mut self, withdrawals: impl Iterator<Item = &'a Withdrawal>) {
@@ -90,38 +115,52 @@ impl GitRules {
 
     /// Reads the files of one folder, and returns whether one has changed.
     fn read(&mut self, local: &impl Local, folder: &str) -> bool {
-        let sources = local.read_git_rules(folder);
-        let inner = if folder.is_empty() { None } else { local.read_inner_ignore_file(folder) };
+        let others = local.read_other_rules(folder).into_iter();
+        let (mut sources, inner): (Vec<_>, Vec<_>) =
+            others.partition(|it| it.meant_name == Some(GITIGNORE_FILE));
+        sources.extend(local.read_git_rules(folder));
         let known = self.local.entry(folder.to_owned()).or_default();
         if sources.iter().eq(known.iter().map(|file| &file.source))
-            && inner.as_ref() == self.inner.get(folder).map(|file| &file.source)
+            && inner.iter().eq(self.inner.get(folder).into_iter().flatten().map(|it| &it.source))
         {
             return false;
         }
         let parse = |source| RuleFile::parse(source, self.naming, folder.is_empty());
         *known = sources.into_iter().map(parse).collect();
         self.inner.remove(folder);
-        self.inner.extend(inner.map(|source| (folder.to_owned(), parse(source))));
+        if !inner.is_empty() {
+            self.inner.insert(folder.to_owned(), inner.into_iter().map(parse).collect());
+        }
         true
     }
 
-    /// The entry of a path that an inner ignore file lists, with its rule. An unusable file lists
-    /// everything.
-    pub fn inner_listing<'a>(&self, path: &'a str) -> Option<(&'a str, String)> {
-        folders_with_slash(path).find_map(|folder| {
-            let file = self.inner.get(folder)?;
-            names::prefixes_of(path).filter(|it| it.len() > folder.len()).find_map(|entry| {
-                let unusable = (!file.is_usable()).then_some((true, usize::MAX));
-                let found = file.find(&entry[folder.len()..], entry != path, true).or(unusable);
-                found.filter(|it| it.0).map(|(_, index)| (entry, file.cite(index)))
-            })
-        })
+    /// The entries of a path that an inner ignore file lists, or that a mistyped rule of any ignore
+    /// file means. An unusable file lists everything.
+    pub fn listings<'a>(&self, path: &'a str) -> Vec<(&'a str, Listing<'_>)> {
+        let mut listings = Vec::new();
+        for folder in folders_with_slash(path) {
+            let top = self.top.as_ref().filter(|_| folder.is_empty());
+            for file in top.into_iter().chain(self.inner.get(folder).into_iter().flatten()) {
+                for entry in names::prefixes_of(path).filter(|it| it.len() > folder.len()) {
+                    let (inner, is_folder) = (&entry[folder.len()..], entry != path);
+                    let unusable = (!file.is_usable()).then_some((true, usize::MAX));
+                    if let Some((true, index)) = file.find(inner, is_folder, true).or(unusable) {
+                        let typo = file.typo(inner, is_folder);
+                        listings.push((entry, Listing { file, index, is_withdrawn: false, typo }));
+                    }
+                }
+            }
+        }
+        listings
     }
 
     /// The rules without `!` of the inner ignore files, as the top one would have to write them.
     pub fn inner_rules(&self) -> Vec<String> {
         let mut rules = Vec::new();
-        for (folder, file) in &self.inner {
+        for (folder, files) in &self.inner {
+            let Some(file) = files.iter().find(|it| it.source.meant_name.is_none()) else {
+                continue;
+            };
             let start = exception_for(folder.trim_end_matches('/'), true);
             for rule in exclusions(file.source.contents.as_deref().unwrap_or_default()) {
                 let depth = if rule.trim_end_matches('/').contains('/') { "" } else { "**/" };
@@ -150,12 +189,18 @@ impl GitRules {
 
     /// Parses the `.gitignore` of a folder.
     pub fn parse(&self, folder: &str, contents: Option<Vec<u8>>) -> RuleFile {
-        RuleFile::parse(RuleSource::gitignore(folder, contents), self.naming, folder.is_empty())
+        let ignores_case =
+            self.local.get("").into_iter().flatten().any(|it| it.source.ignores_case);
+        let source = RuleSource { ignores_case, ..RuleSource::gitignore(folder, contents) };
+        RuleFile::parse(source, self.naming, folder.is_empty())
     }
 
     /// The `.gitignore` of a folder on this computer.
     pub fn own_file(&self, folder: &str) -> Option<&RuleFile> {
-        self.local.get(folder)?.last().filter(|file| !file.source.is_outer)
+        self.local
+            .get(folder)?
+            .last()
+            .filter(|it| !it.source.is_outer && it.source.meant_name.is_none())
     }
 
     /// Whether the top `.gitignore` has a catch-all rule on either side.
@@ -174,16 +219,43 @@ impl GitRules {
         let old = self.own_file(folder).map(|file| file.lines(catches_all)).unwrap_or_default();
         let new = new.lines(catches_all);
         let (folder, before, after) = (folder.to_owned(), old.join("\n"), new.join("\n"));
-        is_weakened(old, new).then_some(Withdrawal { folder, before, after })
+        is_weakened(old, new).then_some(Withdrawal { folder, before, after, origin: None })
+    }
+
+    /// What to remember so that the rules for a folder's contents also apply under its new name.
+    /// The rules of its own `.gitignore` files move with it.
+    pub fn renamed(&self, from: &str, to: &str) -> Vec<Withdrawal> {
+        let mut withdrawals = Vec::new();
+        for folder in folders_with_slash(from) {
+            let removed = self.withdrawals(folder).iter().map(|[old, new]| (old, new.lines(true)));
+            let present = self.local.get(folder).into_iter().flatten().map(|it| (it, &[][..]));
+            for (file, kept) in present.chain(removed) {
+                let RuleSource { name, way, base, .. } = &file.source;
+                let old = format!("{way}{}", &from[folder.len()..]);
+                let moved = |line: &String| {
+                    let rule = typos::within(line, base, &old).filter(|_| !kept.contains(line));
+                    rule.unwrap_or_default()
+                };
+                // The empty lines keep the numbers of the others.
+                let before = file.lines(true).iter().map(moved).collect::<Vec<_>>().join("\n");
+                if !exclusions(before.as_bytes()).is_empty() {
+                    let origin = Some(format!("{name} (for {from}/)"));
+                    let (folder, after) = (format!("{to}/"), String::new());
+                    withdrawals.push(Withdrawal { folder, before, after, origin });
+                }
+            }
+        }
+        withdrawals
     }
 
     pub fn has_room_for_withdrawal(&self, folder: &str) -> bool {
         self.withdrawals(folder).len() < WITHDRAWALS_MAX
     }
 
-    pub fn add_withdrawal(&mut self, Withdrawal { folder, before, after }: &Withdrawal) {
+    pub fn add_withdrawal(&mut self, Withdrawal { folder, before, after, origin }: &Withdrawal) {
         let parse = |text: &String| {
-            let source = RuleSource::gitignore(folder, Some(text.clone().into_bytes()));
+            let mut source = RuleSource::gitignore(folder, Some(text.clone().into_bytes()));
+            source.name = origin.clone().unwrap_or(source.name);
             RuleFile::parse(source, self.naming, false)
         };
         let (key, versions) = (self.key(folder), [before, after].map(parse));
@@ -196,7 +268,7 @@ impl GitRules {
             self.withdrawals(folder).iter().find_map(|versions| {
                 let [before, after] = find_in_both(versions, &entry[folder.len()..], is_folder);
                 let (_, index) = before.filter(|it| it.0 && !after.is_some_and(|it| it.0))?;
-                Some(Listing { file: &versions[0], index, is_withdrawn: true })
+                Some(Listing { file: &versions[0], index, is_withdrawn: true, typo: None })
             })
         };
         let after_download = || self.find_as_git(entry, is_folder, query, true);
@@ -228,9 +300,12 @@ impl GitRules {
                 let catches_all =
                     if is_outer { query.outer_catch_alls } else { query.own_catch_alls };
                 match file.find(inner, is_folder, catches_all) {
-                    Some((true, index)) => return Some(Listing { file, index, is_withdrawn }),
+                    Some((true, index)) => {
+                        let typo = file.typo(inner, is_folder);
+                        return Some(Listing { file, index, is_withdrawn, typo });
+                    }
                     None if file.is_too_large() || (query.is_private && !file.is_usable()) => {
-                        return Some(Listing { file, index: usize::MAX, is_withdrawn });
+                        return Some(Listing { file, index: usize::MAX, is_withdrawn, typo: None });
                     }
                     None => {}
                     Some(_) if query.is_private => {}

@@ -66,6 +66,9 @@ pub struct Withdrawal {
     pub before: String,
     #[prost(string, tag = "3")]
     pub after: String,
+    /// The file that had the rules, if they have followed a renamed folder.
+    #[prost(string, optional, tag = "4")]
+    pub origin: Option<String>,
 }
 
 /// The part of a commit that changes the [`Memory`].
@@ -115,8 +118,8 @@ pub struct Memory {
 #[derive(Default)]
 pub struct Missing<'a> {
     samples: HashMap<u64, Kind>,
-    /// The notes and private files that have just vanished.
-    excerpts: HashMap<u64, Kind>,
+    /// The notes and private files that have just vanished, and whether each is a plain note.
+    excerpts: HashMap<u64, (Kind, bool)>,
     /// The same files, because an edit may leave no excerpt, and all missing secrets.
     names: HashMap<&'a str, Kind>,
 }
@@ -167,7 +170,7 @@ impl Memory {
             }
             let has_vanished = (is_private || is_note) && self.vanished.contains(path);
             if has_vanished && mark.excerpt != 0 {
-                missing.excerpts.insert(mark.excerpt, kind);
+                missing.excerpts.insert(mark.excerpt, (kind, is_note && !is_secret(path)));
             }
             // The trash and git-ignored folders are emptied in bulk, and have common names.
             let is_bulk =
@@ -325,6 +328,8 @@ impl Missing<'_> {
         let start = local.read_start(path, SAMPLE_BYTES * if may_be_edit { 4 } else { 1 });
         let windows = start.windows(EXCERPT_BYTES).take_while(|_| may_be_edit);
         let edited = windows.filter_map(|it| self.excerpts.get(&xxh3_64(it)));
+        // Notes that share a line usually come from one template.
+        let edited = edited.filter(|it| !(it.1 && names::is_document(path))).map(|it| &it.0);
         edited.chain(named).chain(self.samples.get(&sample(&start, file.size))).copied().max()
     }
 }

@@ -2,9 +2,10 @@
 
 use ranch_platform::text_file;
 
+use super::typos::Typos;
 use crate::local::RuleSource;
 use crate::names::{self, Naming};
-use crate::patterns::{self, Patterns};
+use crate::patterns::{self, Patterns, is_exclusion};
 
 /// Maximum bytes of a `.gitignore`, which anybody who may write scrolls can create.
 pub const BYTES_MAX: u64 = 1 << 20;
@@ -21,18 +22,20 @@ pub struct RuleFile {
     all: Option<Patterns>,
     /// The lines and patterns without catch-all rules such as `*`, if the file has any.
     specific: Option<(Vec<String>, Patterns)>,
+    typos: Option<Typos>,
 }
 
 impl RuleFile {
     /// Only a file that applies to the whole synced folder (`is_top`) can have catch-all rules.
     pub fn parse(source: RuleSource, naming: Naming, is_top: bool) -> Self {
         let contents = source.contents.as_deref().filter(|it| it.len() as u64 <= BYTES_MAX);
+        let naming = Naming { ignores_case: naming.ignores_case || source.ignores_case, ..naming };
         let compile = |lines: &[String]| {
             Patterns::parse(lines.iter().map(String::as_str), naming, |_, _| {}).ok()
         };
         let lines = contents.map(lines_of).unwrap_or_default();
         let all = contents.and_then(|_| compile(&lines));
-        let mut file = Self { source, lines, all, specific: None };
+        let mut file = Self { source, lines, all, specific: None, typos: None };
         for (probe, is_folder) in PROBES.repeat(if is_top { CATCH_ALLS_MAX } else { 0 }) {
             if let Some((true, index)) = file.find(probe, is_folder, false) {
                 let mut rest = file.lines(false).to_vec();
@@ -40,7 +43,17 @@ impl RuleFile {
                 file.specific = compile(&rest).map(|patterns| (rest, patterns));
             }
         }
+        file.typos = Typos::of(&file.lines, &file.source.base);
         file
+    }
+
+    /// Records that an entry exists, so that the rule that lists it counts as correct.
+    pub fn note_entry(&mut self, entry: &str, is_folder: bool) {
+        if let Some((true, index)) = self.find_exact(entry, is_folder, true)
+            && let Some(typos) = &mut self.typos
+        {
+            typos.working.insert(index);
+        }
     }
 
     pub fn is_usable(&self) -> bool {
@@ -65,7 +78,38 @@ impl RuleFile {
     }
 
     /// Whether the last rule that matches an entry lists it, and the index of that rule's line.
+    /// A [mistyped](Self::typo) rule counts too, and a misnamed file releases nothing.
     pub fn find(&self, entry: &str, is_folder: bool, catches_all: bool) -> Option<(bool, usize)> {
+        let exact = self.find_exact(entry, is_folder, catches_all);
+        if let Some((true, _)) = exact {
+            return exact;
+        }
+        let lists_probe = |index: usize| {
+            PROBES.iter().any(|it| self.find_typo(it.0, it.1).is_some_and(|it| it.0 == index))
+        };
+        let meant = self.find_typo(entry, is_folder).map(|it| (true, it.0)).filter(|(_, index)| {
+            exact.is_none_or(|it| it.1 <= *index) && (catches_all || !lists_probe(*index))
+        });
+        meant.or(exact.filter(|_| self.source.meant_name.is_none()))
+    }
+
+    /// What is wrong with the rule that [lists](Self::find) an entry, if anything.
+    pub fn typo(&self, entry: &str, is_folder: bool) -> Option<String> {
+        if let Some(name) = self.source.meant_name {
+            return Some(format!("the file with that rule needs the name {name}"));
+        }
+        let is_exact = self.find_exact(entry, is_folder, true).is_some_and(|it| it.0);
+        Some(match &self.find_typo(entry, is_folder).filter(|_| !is_exact)?.1 {
+            Some(rule) => format!("the rule for that is `{rule}`"),
+            None => "it differs in upper and lower case".to_owned(),
+        })
+    }
+
+    fn find_typo(&self, entry: &str, is_folder: bool) -> Option<&(usize, Option<String>)> {
+        self.typos.as_ref()?.find(&format!("{}{entry}", self.source.way), is_folder)
+    }
+
+    fn find_exact(&self, entry: &str, is_folder: bool, catches_all: bool) -> Option<(bool, usize)> {
         let specific = self.specific.as_ref().filter(|_| !catches_all).map(|(_, it)| it);
         let patterns = specific.or(self.all.as_ref())?;
         if self.source.way.is_empty() {
@@ -139,10 +183,6 @@ fn may_list(rule: &str, path: &str) -> bool {
 /// The rules without `!` in a file.
 pub fn exclusions(file: &[u8]) -> Vec<String> {
     lines_of(file).into_iter().filter(|line| is_exclusion(line)).collect()
-}
-
-fn is_exclusion(line: &str) -> bool {
-    patterns::is_pattern(line) && !line.starts_with('!')
 }
 
 /// A comment in another encoding does not spoil the rules.

@@ -10,22 +10,28 @@ use crate::report::{Explanation, Problem};
 use crate::trees::{Row, Trees};
 
 impl Protection {
-    /// The number of files that a rule has stopped, although their owner may expect an upload:
-    /// synced files, notes beside synced ones, and notes without a visible rule of the owner's.
-    pub fn count_stopped(&self, trees: &Trees) -> usize {
-        let is_stopped = |(path, verdict): &(&String, &Verdict)| {
+    /// The files that stay behind, although their owner may expect an upload: those that no current
+    /// rule names, synced files, notes beside synced ones, and notes without a rule of the owner's.
+    pub fn stopped<'a>(
+        &'a self,
+        trees: &'a Trees,
+    ) -> impl Iterator<Item = (&'a String, &'a Verdict)> {
+        let is_stopped = move |(path, verdict): &(&String, &Verdict)| {
             let is_note = names::is_document(path) && !verdict.is_private;
             match verdict.reason {
                 Reason::Name => false,
                 _ if trees.get(path).synced.is_some() => true,
-                Reason::Remembered | Reason::Copy(_) => false,
-                Reason::ForeignCatchAll(_)
+                Reason::Remembered
+                | Reason::Copy(_)
                 | Reason::WithdrawnRule(_)
-                | Reason::UnusableRules(_) => is_note,
+                | Reason::UnusableRules(_)
+                | Reason::Mistyped { .. }
+                | Reason::Misnamed => true,
+                Reason::ForeignCatchAll(_) => is_note,
                 _ => is_note && trees.below(verdict.entry(path)).any(|it| it.1.synced.is_some()),
             }
         };
-        self.left_out.iter().filter(is_stopped).count()
+        self.left_out.iter().filter(is_stopped)
     }
 
     /// The paths that are held or left out.
@@ -96,7 +102,7 @@ impl Protection {
             return Explanation::Held { problem, rule: None };
         }
         let if_new = privacy.decide(path, Facts::default());
-        let despite = if_new.as_ref().and_then(Verdict::git_rule).map(Into::into);
+        let despite = if_new.as_ref().and_then(Verdict::rule).map(Into::into);
         Explanation::Synced { exists, consent: privacy.ignore.rule_for(path), despite }
     }
 }

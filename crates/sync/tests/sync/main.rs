@@ -20,4 +20,5 @@ mod rules;
 mod scenarios;
 mod seeded;
 mod transfers;
+mod typos;
 mod world;

@@ -106,24 +106,35 @@ fn a_rule_that_an_inner_ignore_file_loses_keeps_applying() {
 
 #[test]
 fn rules_follow_a_folder_that_the_ranch_renames() {
-    for (file, rule) in [("d/.ranchignore", "my-*"), (".ranchignore", "d/my-*")] {
+    for (file, rule) in [
+        ("d/.ranchignore", "my-*"),
+        (".ranchignore", "d/my-*"),
+        (".ranchignore", "d\\my-*"),
+        (".gitignore", "d/my-*"),
+        (".gitignore", "**/d/*\n!/d/a.md"),
+        (".git/info/exclude", "/d/my-*"),
+    ] {
         let world = World::<DiskFolder>::new(0, Naming::default());
         let sync = || world.sync_with(0, Options::default()).unwrap();
         world.write(0, file, rule.as_bytes());
         world.write(0, "d/a.md", b"public");
         sync();
-        world.tenant.borrow_mut().rename("d/", "e/").unwrap();
-        sync();
+        for (from, to) in [("d/", "between/"), ("between/", "e/")] {
+            world.tenant.borrow_mut().rename(from, to).unwrap();
+            sync();
+        }
         world.write(0, "e/my-diary.md", b"private");
-        assert_eq!(suggested(&sync()), "!e/my-diary.md\n");
-        assert!(world.tenant.borrow().files().keys().eq(["e/a.md"]));
+        assert_eq!(suggested(&sync()), "!e/my-diary.md\n", "{rule}");
+        assert!(world.tenant.borrow().files().keys().filter(|it| *it != file).eq(["e/a.md"]));
     }
 }
 
 #[test]
 fn a_note_is_recognized_if_git_or_an_editor_writes_it_elsewhere() {
     let text = "# Monday\nDear diary, this line is nobody's business.\n";
-    for (to, addition) in [("synced.md", ""), ("journal.md", "more"), ("Journal/a.md", "")] {
+    for (to, addition) in
+        [("synced.md", ""), ("journal.md", ""), ("a.md", "more"), ("Journal/a.md", "")]
+    {
         let setup = Setup::new(&[("Diary/a.md", text), ("synced.md", "public")]);
         setup.folder.set_ignore_file("Diary/");
         setup.sync();
@@ -136,6 +147,17 @@ fn a_note_is_recognized_if_git_or_an_editor_writes_it_elsewhere() {
         assert_eq!(setup.scrolls(), ["synced.md"], "{to}");
         assert_eq!(setup.scroll("synced.md").unwrap(), "public");
     }
+}
+
+#[test]
+fn a_new_note_may_resemble_a_deleted_private_one() {
+    let template = "# Day\nWhat has happened today, and what comes next?\n";
+    let setup = Setup::new(&[("template.md", template)]);
+    setup.folder.set_ignore_file("template.md");
+    setup.sync();
+    setup.folder.delete("template.md");
+    setup.save("monday.md", &format!("{template}Bought hay\n"));
+    assert_eq!((setup.sync().held(), setup.scrolls().len()), (0, 1));
 }
 
 #[test]
@@ -295,7 +317,7 @@ fn a_secret_is_recognized_after_a_rename_and_a_new_version() {
 #[test]
 fn a_vanished_file_is_recognized_by_its_contents_or_name_and_not_by_its_size() {
     let secret = "token = 0123456789abcdef0123456789abcdef\n";
-    for from in ["credentials.json", ".env", "note.md"] {
+    for from in ["credentials.json", ".env", "passwords.md"] {
         let setup = Setup::new(&[(".gitignore", &format!("/{from}")), (from, secret)]);
         setup.sync();
         setup.folder.delete(from);
@@ -577,7 +599,7 @@ fn a_rule_that_the_ranch_removes_keeps_applying() {
         [".gitignore", "a.md", "mine.md", "new.md"],
         "a scroll exposes a file"
     );
-    assert_eq!((suggested(&outcome).as_str(), outcome.held()), ("!/.token\n!/diary/\n", 1));
+    assert_eq!((suggested(&outcome).as_str(), outcome.held()), ("!/.token\n!/diary/\n", 2));
 }
 
 #[test]
@@ -595,7 +617,8 @@ fn a_catch_all_from_the_ranch_is_reported_and_can_be_undone() {
     setup.put(".gitignore", None);
     setup.sync();
     setup.save("Tomorrow.md", "newer");
-    assert_eq!(suggested(&setup.sync()), "!/Today.md\n!d/photo.png\n");
+    let outcome = setup.sync();
+    assert_eq!((suggested(&outcome).as_str(), outcome.held()), ("!/Today.md\n!d/photo.png\n", 2));
     setup.folder.set_ignore_file("!/Today.md\n!d/photo.png");
     assert!(setup.sync().problems.is_empty());
     assert_eq!(setup.folder.files(), setup.world.tenant.borrow().files());

@@ -67,6 +67,7 @@ impl Printer {
                     "a .gitignore lists them; --status names all".to_owned()
                 }
                 Problem::Remembered { .. } => "left out earlier; --status names all".to_owned(),
+                Problem::Mistyped { .. } => "a rule is mistyped; --status names all".to_owned(),
                 _ => problem.to_string(),
             };
             let count = counts.entry(group).or_default();

@@ -36,7 +36,8 @@ pub async fn run(args: &SyncArgs) -> Result<(), CliError> {
     };
     asked::record(&args.folder, stop.as_slice());
     let (waiting, mut lines): (Vec<Value>, Vec<String>) = changes.take().into_iter().unzip();
-    let problems = outcome.as_ref().map_or_else(|| engine.problems(), |it| it.problems.clone());
+    let mut problems = engine.stopped_files();
+    problems.extend(outcome.as_ref().map_or_else(|| engine.problems(), |it| it.problems.clone()));
     let copies: Vec<_> = engine.conflict_copies().collect();
     let despite_git = engine.synced_despite_git();
     let location = &engine.options.location;

@@ -252,8 +252,8 @@ impl<F: Syncable> Local for FaultyLocal<F> {
         self.inner.read_git_rules(folder)
     }
 
-    fn read_inner_ignore_file(&self, folder: &str) -> Option<RuleSource> {
-        self.inner.read_inner_ignore_file(folder)
+    fn read_other_rules(&self, folder: &str) -> Vec<RuleSource> {
+        self.inner.read_other_rules(folder)
     }
 
     fn name(&self) -> String {

@@ -242,8 +242,8 @@ impl Local for MemoryFolder {
         file.iter().map(|it| RuleSource::gitignore(folder, Some(it.contents.to_vec()))).collect()
     }
 
-    fn read_inner_ignore_file(&self, _: &str) -> Option<RuleSource> {
-        None
+    fn read_other_rules(&self, _: &str) -> Vec<RuleSource> {
+        Vec::new()
     }
 
     fn name(&self) -> String {
