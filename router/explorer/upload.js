@@ -40,8 +40,8 @@ export async function drop(app, p, folder, dropped) {
 				entry.fullPath.slice(1),
 				await new Promise((done, fail) => entry.file(done, fail))
 			]);
-		} else if (!entry.name.startsWith('.')) {
-			// A reader returns a folder in parts.
+		} else if (!/\/\./.test(entry.fullPath.replace(/\/\.git(\/info)?$/, ''))) {
+			// Git's folder has rules. A reader returns a folder in parts.
 			const reader = entry.createReader();
 			const read = () => new Promise((done, fail) => reader.readEntries(done, fail));
 			for (let part = await read(); part.length; part = await read()) entries.push(...part);

@@ -4,6 +4,7 @@ import {literal, unmarked} from './address.js';
 import {Refusal} from './client.js';
 import {ask} from './dialogs.js';
 import {bytes, count, h, plural} from './dom.js';
+import {ignored} from './ignores.js';
 import {fileBytesMax, store} from './transfer.js';
 
 /** Limits of one batch. A larger file is sent by itself. */
@@ -29,7 +30,7 @@ export function upload(app, p, folder, chosen) {
 		title: `Upload ${plural(visible.length, 'file')}, ${bytes(size)}`,
 		text:
 			visible.length < chosen.length
-				? 'Hidden files and folders are left out. Ignore files have no effect here.'
+				? 'Hidden files and folders are left out, and so is what .ranchignore or .gitignore lists.'
 				: '',
 		fields: [
 			{
@@ -46,8 +47,16 @@ export function upload(app, p, folder, chosen) {
 			const secrets = await app.client.secrets();
 			const bytesMax = await fileBytesMax(app.client);
 			const own = [...(await secrets.folders(visible))];
-			for (const [inner, what] of own) skipped.set(inner || '/', what);
-			const files = visible.filter(([path]) => !own.some(([inner]) => path.startsWith(inner)));
+			const typos = await (await fetch('typos.json')).json();
+			const listed = await ignored(chosen, typos, !/Linux/.test(navigator.platform));
+			/** @type {Map<string, string>} */
+			const leftOut = new Map(own.map(([inner, what]) => [inner || '/', what]));
+			const files = visible.filter(([path]) => {
+				if (own.some(([inner]) => path.startsWith(inner))) return false;
+				const reason = listed.get(path);
+				if (reason) leftOut.set(path, reason);
+				return !reason;
+			});
 			while (done < files.length) {
 				if (scope !== app.client.scope) return app.say('The upload was stopped.');
 				const counted = `${count(done)} of ${plural(files.length, 'file')}`;
@@ -66,10 +75,10 @@ export function upload(app, p, folder, chosen) {
 				);
 				done += batch.length;
 			}
-			const stored = files.length + own.length - skipped.size;
+			const stored = files.length - skipped.size;
 			const title = `Uploaded ${count(stored)} of ${plural(visible.length, 'file')}`;
-			if (!skipped.size) return app.say(`${title}.`);
-			const rows = [...skipped]
+			if (!skipped.size && !leftOut.size) return app.say(`${title}.`);
+			const rows = [...skipped, ...leftOut]
 				.slice(0, 500)
 				.map(([path, why]) => h('li', {}, h('bdi', {}, path), h('span', {}, why)));
 			const list = h('ul', {class: 'rows', tabindex: 0, 'aria-label': 'Skipped files'}, ...rows);

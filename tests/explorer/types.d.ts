@@ -363,6 +363,12 @@ interface Overview {
   };
 }
 
+/** The contents of typos.json. A repair has a description, an expression and its replacement. */
+interface Typos {
+  file_name: string;
+  repairs: [string, string, string][];
+}
+
 /** The contents of secrets.json. */
 interface SecretRules {
   placeholder: string;

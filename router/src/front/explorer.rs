@@ -56,7 +56,7 @@ static FILES: &[File] = files! {
     HTML: "index.html";
     STYLE: "console.css" "cubes.css" "phext.css" "space.css" "style.css";
     IMAGE: "icon.svg";
-    JSON: "secrets.json";
+    JSON: "secrets.json" "typos.json";
     SCRIPT: "address.js" "attach.js" "backlinks.js" "canvas.js" "charts.js" "client.js" "cluster.js"
         "completion.js" "conflicts.js" "contents.js" "cubes.js" "dialogs.js" "diff.js" "dom.js"
         "editor.js" "excerpt.js" "files.js" "footnotes.js" "formula.js" "main.js" "markdown.js"
@@ -64,7 +64,7 @@ static FILES: &[File] = files! {
         "permissions.js" "phext.js" "position.js" "properties.js" "reader.js" "route.js" "search.js"
         "secrets.js" "session.js" "sha256.js" "shards.js" "start.js" "tenant.js" "tenants.js"
         "text.js" "transfer.js" "tree.js" "undo.js" "upload.js" "uploader.js" "watch.js"
-        "xxh3.js" "gestures.js" "region.js" "scene.js" "space.js" "keys.js";
+        "xxh3.js" "gestures.js" "region.js" "scene.js" "space.js" "keys.js" "ignores.js";
 };
 
 impl File {
