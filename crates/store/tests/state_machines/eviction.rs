@@ -271,7 +271,7 @@ fn a_protected_deletion_keeps_the_contents_that_an_evicted_version_shares() {
     assert_restores_album(&mut leader, &undo(before), "shared contents");
 }
 
-/// Model seed 42609158. The target of a move copies the end of an appended text.
+/// The target of a move copies the end of an appended text.
 #[test]
 fn moving_an_appended_text_evicts_no_small_version() {
     let mut leader = Leader::with_quota(200_000);
@@ -287,7 +287,7 @@ fn moving_an_appended_text_evicts_no_small_version() {
     leader.assert_all_is_freed();
 }
 
-/// Model seed 168. The record of a move can outlive the moved version, and so can a deletion.
+/// The record of a move can outlive the moved version, and so can a deletion.
 #[test]
 fn the_history_does_not_follow_a_move_whose_source_it_has_dropped() {
     let mut leader = Leader::with_quota(10_000);
@@ -307,7 +307,7 @@ fn the_history_does_not_follow_a_move_whose_source_it_has_dropped() {
     assert_eq!(origins(&leader), []);
 }
 
-/// Model seed 42609044. A text that exceeds the budget fits because a scroll has most of its parts.
+/// A text that exceeds the budget fits because a scroll has most of its parts.
 #[test]
 fn a_large_version_that_shares_its_parts_takes_up_to_half() {
     lower_on_this_thread(&[(Limit::HistoryBytes, 10_000), (Limit::PartBytes, 256)]);
