@@ -52,13 +52,11 @@ def _limit_until(hour: str) -> Answer:
 
 
 _DONE = Answer(200, "Updated", {"x-request-id": "1", "x-ranch-revision": "7"})
-_KEY = {"key_id": "k1", "role": "rw", "label": None, "expires_at": None}
 _SERVING = _of_ranch({"status": "serving"})
 ANSWERS = {
     "done": _DONE,
     "slowly done": replace(_DONE, delay_s=7),
     "text": replace(_DONE, body="hay " * PACKET_BYTES),
-    "keys": _of_ranch({"keys": [{**_KEY, "created": "2026-01-02T03:04:05Z"}]}),
     "revoked": _of_ranch({"tenant_id": "ann", "key_id": "k1", "status": "revoked"}),
     "dropped": Answer(),
     "silent": Answer(stays_open=True),
@@ -70,7 +68,6 @@ ANSWERS = {
     "rate limited": _problem(429, "rate-limited", "Too Many Requests", retry_after="1"),
     "no calls left": _problem(429, "calls-exhausted", "Too Many Requests", retry_after="7200"),
     "unauthorized": Answer(401, "Unauthorized", {"x-request-id": "1"}),
-    "no key": _problem(404, "no-key", "no such key"),
     "changed": _problem(412, "changed", "the scroll has changed"),
     "damaged body": _problem(422, "body-hash", "the body has another hash; nothing was changed"),
     "cut body": _problem(400, "broken-body", "the body ended early"),
@@ -82,7 +79,6 @@ ANSWERS = {
     "login page": _page(200),
     "redirect": _page(302, {"location": "/login"}),
     "serving": _SERVING,
-    "serving without padding": _SERVING,
     "slowly serving": replace(_SERVING, delay_s=3),
     "not serving": _of_ranch({"status": "not serving"}, 503),
 }

@@ -64,9 +64,8 @@ export async function attach({client, names: namesOf}, {area, draft}, file) {
 		const secret = await (await client.secrets()).inBlob(file.name, file);
 		if (secret) throw new Error(`It ${secret}.`);
 		const address = (await folderFor(client, draft, vault)) + name;
-		const {fileBytesMax, store} = await import('./transfer.js');
-		const hasParts = (await fileBytesMax(client)) > 0;
-		await store(client, {p, tenant, address: literal(address)}, file, {hasParts});
+		const {store} = await import('./transfer.js');
+		await store(client, {p, tenant, address: literal(address)}, file, {});
 		names.set(vault + name, false);
 		names.set(address, true);
 	} catch (error) {

@@ -21,13 +21,14 @@ export class Refusal extends Error {
 	/**
 	 * @param {number} status
 	 * @param {string} message
-	 * @param {{ retryAfter?: number, revision?: number }} [more]
+	 * @param {{ retryAfter?: number, revision?: number, code?: string }} [more]
 	 */
-	constructor(status, message, {retryAfter = 0, revision} = {}) {
+	constructor(status, message, {retryAfter = 0, revision, code = ''} = {}) {
 		super(message);
 		this.status = status;
 		this.retryAfter = retryAfter;
 		this.revision = revision;
+		this.code = code;
 	}
 
 	/** Whether the same request may succeed later. */
@@ -84,7 +85,8 @@ async function verified(response) {
 /** @param {Response} response */
 async function refusal(response) {
 	const text = await response.text().catch(() => '');
-	if (response.status === 422 && text.includes(HASH)) return damaged();
+	const code = response.headers.get('x-ranch-error') ?? '';
+	if (code === 'body-hash') return damaged();
 	const retryAfter = Number(response.headers.get('retry-after')) || 0;
 	let message = text.trim().split('\n', 1)[0] ?? '';
 	let revision;
@@ -92,14 +94,13 @@ async function refusal(response) {
 		try {
 			const problem = JSON.parse(text);
 			message = problem.detail ?? problem.title ?? '';
-			if (problem.outcome && !/outcome/.test(message)) message += '; the outcome is unknown';
 			revision = problem.revision;
 		} catch {
 			// The body is truncated, but the status identifies the error.
 		}
 	}
 	if (!message || message.startsWith('<')) message = `The server answered ${response.status}`;
-	return new Refusal(response.status, sentence(message), {retryAfter, revision});
+	return new Refusal(response.status, sentence(message), {retryAfter, revision, code});
 }
 
 export class Client {
@@ -237,17 +238,15 @@ export class Client {
 
 	/**
 	 * Changes something, and repeats the request while the cluster is unavailable. An idempotency key
-	 * makes it apply once. Older clusters ignore it on admin endpoints, so their POST is repeated only
-	 * after a response that says that it had no effect.
+	 * makes it apply once.
 	 * @param {string} method
 	 * @param {string} path
-	 * @param {RequestOptions & { json?: unknown, isRepeatable?: boolean }} [options]
+	 * @param {RequestOptions & { json?: unknown }} [options]
 	 * @returns {Promise<any>} the JSON of the response, if any, with its `revision`
 	 */
-	async act(method, path, {json, isRepeatable, ...options} = {}) {
+	async act(method, path, {json, ...options} = {}) {
 		const request = this.once({body: JSON.stringify(json), ...options, method});
 		if (path.startsWith('admin/')) request.params = options.params;
-		const isSafe = isRepeatable || method !== 'POST' || !path.startsWith('admin/');
 		const {applied = {}} = request;
 		for (let attempt = 1; ; attempt += 1) {
 			const began = Date.now();
@@ -259,10 +258,9 @@ export class Client {
 				return {revision, ...(isJson && (await response.json().catch(interrupted)))};
 			} catch (error) {
 				if (!(error instanceof Refusal) || !error.isTemporary) throw error;
-				const hadNoEffect = error.status === 503 && !/outcome/i.test(error.message);
+				const hadNoEffect = error.status === 503 && !['', 'outcome-unknown'].includes(error.code);
 				if (!hadNoEffect) applied.since ??= began;
-				if (attempt === ATTEMPTS_MAX || error.retryAfter > 5 || !(isSafe || hadNoEffect))
-					throw error;
+				if (attempt === ATTEMPTS_MAX || error.retryAfter > 5) throw error;
 				await new Promise(resolve => setTimeout(resolve, 1000 * (error.retryAfter || 1)));
 			}
 		}

@@ -134,8 +134,7 @@ function drainButton(view, {id, name, duty}) {
 	const run = async () => {
 		const {leads} = await view.client.act(
 			'POST',
-			`admin/cluster/nodes/${id}/${verb.toLowerCase()}`,
-			{isRepeatable: true}
+			`admin/cluster/nodes/${id}/${verb.toLowerCase()}`
 		);
 		view.say(
 			verb === 'Undrain'

@@ -167,7 +167,6 @@ export class StartView {
 		update(this.list, table, this.#hasMore && button('More phexts', more));
 	}
 
-	/** Older servers do not list the keys. */
 	async #loadAuthors() {
 		const {client} = this.#app;
 		const {scope} = client;

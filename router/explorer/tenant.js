@@ -216,7 +216,7 @@ export class TenantPage {
 					: this.#action(
 							'Enable',
 							() => ({title: `Enable ${id}`}),
-							() => ['POST', '/restore', {isRepeatable: true}]
+							() => ['POST', '/restore']
 						),
 				this.#action(
 					'Delete',

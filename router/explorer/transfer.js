@@ -22,14 +22,6 @@ const ATTEMPTS = 3;
 /** @typedef {ByteRange & { shift?: number }} Span The present version has it at `start + shift`. */
 /** @typedef {{ p: string, tenant: string, address: string }} Target */
 
-/** The largest file that may be uploaded in parts; 0 for an older server. @param {Client} client */
-export async function fileBytesMax(client) {
-	const identity = await client.json('identity').catch(error => {
-		if (!(error instanceof Refusal) || error.isTemporary) throw error;
-	});
-	return Number(identity?.file_max_bytes ?? 0);
-}
-
 /**
  * Verifies a download that has no hash, such as an appended text or an earlier version.
  * @param {Client} client
@@ -56,15 +48,15 @@ export async function verifyParts(client, address, params, blob) {
  * @param {Client} client
  * @param {Target} target
  * @param {File} file
- * @param {{ hasParts: boolean, overwrite?: boolean, progress?: (bytes: number) => void }} options
+ * @param {{ overwrite?: boolean, progress?: (bytes: number) => void }} options
  */
-export async function store(client, target, file, {hasParts, overwrite, progress}) {
+export async function store(client, target, file, {overwrite, progress}) {
 	const {p, tenant} = target;
 	const path = encode(target.address);
-	const params = {p, tenant, mtime_ms: hasParts ? file.lastModified : undefined};
+	const params = {p, tenant, mtime_ms: file.lastModified};
 	/** @type {Record<string, string>} */
 	const headers = overwrite ? {} : {'If-None-Match': '*'};
-	if (!hasParts || file.size <= SMALL_BYTES)
+	if (file.size <= SMALL_BYTES)
 		return client.act('PUT', `files/${path}`, {params, headers, body: file});
 	const stored = await client
 		.json(`parts/${path}`, {params: {p, tenant, digest: 'sha256'}})

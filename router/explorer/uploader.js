@@ -5,7 +5,7 @@ import {Refusal} from './client.js';
 import {ask} from './dialogs.js';
 import {bytes, count, h, plural} from './dom.js';
 import {ignored} from './ignores.js';
-import {fileBytesMax, store} from './transfer.js';
+import {store} from './transfer.js';
 
 /** Limits of one batch. A larger file is sent by itself. */
 const [BATCH_FILES, BATCH_BYTES] = [200, 1 << 20];
@@ -45,7 +45,7 @@ export function upload(app, p, folder, chosen) {
 		run: async ({folder: typed = '', overwrite}, progress) => {
 			const into = typed.replace(/^\/+/, '').replace(/([^/])$/, '$1/');
 			const secrets = await app.client.secrets();
-			const bytesMax = await fileBytesMax(app.client);
+			const {file_max_bytes: bytesMax} = await app.client.json('identity');
 			const own = [...(await secrets.folders(visible))];
 			const typos = await (await fetch('typos.json')).json();
 			const listed = await ignored(chosen, typos, !/Linux/.test(navigator.platform));
@@ -95,7 +95,7 @@ export function upload(app, p, folder, chosen) {
  * @param {Progress} tell
  */
 async function send({client}, p, files, {overwrite, secrets, skipped, bytesMax}, tell) {
-	const [params, hasParts] = [{tenant: client.tenant}, bytesMax > 0];
+	const params = {tenant: client.tenant};
 	/** @type {(path: string, status: number, error: string) => unknown} */
 	const skip = (path, status, error) =>
 		skipped.set(path, status === 412 ? 'already exists' : error);
@@ -109,11 +109,11 @@ async function send({client}, p, files, {overwrite, secrets, skipped, bytesMax},
 			else if (file.size > BATCH_BYTES) {
 				const progress = (/** @type {number} */ sent) =>
 					tell(`${bytes(sent)} of ${bytes(file.size)}`);
-				await store(client, {...params, p, address}, file, {hasParts, overwrite, progress});
+				await store(client, {...params, p, address}, file, {overwrite, progress});
 			} else {
 				const content = new Uint8Array(await file.arrayBuffer());
 				const base64 = btoa(Array.from(content, byte => String.fromCharCode(byte)).join(''));
-				const mtime_ms = hasParts ? file.lastModified : undefined;
+				const mtime_ms = file.lastModified;
 				ops.push({op: 'write', p, c: address, base64, mtime_ms, if_rev: overwrite ? undefined : 0});
 			}
 		} catch (error) {

@@ -8,11 +8,10 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 import pytest
-from server import Answer, Server, json_answer
 from test_network import connect, start_relay
 from test_transfers import VIDEO, stop_in_the_middle
 
-from ranch_client import AsyncRanch, Ranch, RanchError, Read, Write, _hashes
+from ranch_client import AsyncRanch, Ranch, RanchError, Read, Write
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -78,20 +77,6 @@ def test_damaged_writes_and_reads_are_repeated(phext: str) -> None:
             relay.set(f"flip-response={MARK}")
             assert read() == text
             assert relay.set("none") > 1
-
-
-def test_a_small_upload_to_an_older_router_is_verified_afterwards() -> None:
-    identity = json_answer({"tenant_id": "demo", "file_max_bytes": 1 << 30})
-    written = Answer(200, b"Updated", {"X-Ranch-Revision": "7"})
-    found = [Answer(headers={"X-Ranch-Hash": _hashes.of_bytes(it)}) for it in (b"hay", b"hax")]
-    with (
-        Server(identity, written, found[0], identity, written, found[1]) as server,
-        Ranch(server.url) as ranch,
-    ):
-        assert ranch.upload("a", b"hay") == 7
-        with pytest.raises(RanchError, match=r"damaged.*revision 7"):
-            ranch.upload("a", b"hay")
-    assert (server.received[2].method, server.received[2].params) == ("HEAD", {"at": "7"})
 
 
 @pytest.mark.parametrize("kind", ["small", "large", "appended"])

@@ -236,7 +236,6 @@ def test_checkpoints_never_reach_the_model(client: Ranch) -> None:
 
 def test_a_cluster_that_would_ignore_the_index_gets_no_item() -> None:
     unread = json_answer({"type": "urn:ranch:error:no-scroll"}, 404)
-    page: Any = {"results": [], "next": None, "meaning": {"used": True, "pending": 0}}
-    answers = unread, json_answer({"cluster_version": 5}), json_answer(page)
+    answers = unread, json_answer({"cluster_version": 5})
     with Server(*answers) as server, pytest.raises(RanchError, match="upgrade all nodes"):
         RanchStore(Ranch(server.url, key="key")).put(("ann",), "a", {"pin": 1}, index=False)

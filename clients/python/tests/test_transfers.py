@@ -9,7 +9,7 @@ from datetime import datetime, timezone
 from typing import TYPE_CHECKING
 
 import pytest
-from server import Answer, Server, json_answer
+from server import Answer, Server
 from test_network import connect, start_relay
 
 from ranch_client import AsyncRanch, ChangedError, Ranch, RanchError, Read, Write, _parts
@@ -129,15 +129,15 @@ def test_a_file_that_changes_is_not_stored(ranch: Ranch, tmp_path: Path) -> None
     assert not list(ranch.list())
 
 
-def test_an_older_server_gets_one_request_without_attributes() -> None:
+def test_a_small_pipe_is_sent_in_one_request() -> None:
     written = Answer(200, b"Updated", {"X-Ranch-Revision": "7"})
     read_end, write_end = os.pipe()
     os.write(write_end, b"hay")
     os.close(write_end)
     with (
-        Server(json_answer({"tenant_id": "demo"}), written) as server,
+        Server(written) as server,
         Ranch(server.url) as ranch,
         os.fdopen(read_end, "rb") as pipe,
     ):
-        assert ranch.upload("todo", pipe, mtime=MTIME) == 7
-    assert (server.received[1].params, server.received[1].body) == ({}, b"hay")
+        assert ranch.upload("todo", pipe) == 7
+    assert [request.body for request in server.received] == [b"hay"]

@@ -11,11 +11,6 @@ function ownOrigin(): string | undefined {
   return (globalThis as { location?: { origin?: string } }).location?.origin;
 }
 
-/** Whether requests to this address need the server's consent to their headers. */
-export function isCrossOrigin(url: URL): boolean {
-  return (ownOrigin() ?? url.origin) !== url.origin;
-}
-
 /**
  * Reserves a connection for a long time, and returns the function that releases it. Returns
  * undefined if other calls would starve. With HTTPS, browsers use HTTP/2, which needs no limit.

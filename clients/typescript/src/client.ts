@@ -5,7 +5,6 @@ import { fromBase64, toBase64 } from './base64.js';
 import { type ConnectionSettings, connection } from './connection.js';
 import { type Answer, ChangedError, documentOf, RanchError } from './errors.js';
 import { EventParser, type ServerEvent } from './events.js';
-import { HASH, hashOf } from './hashes.js';
 import { type Key, type KeyJson, type KeyOptions, keyOf, keyRequest, keysPath } from './keys.js';
 import { Lease, type Lock, type LockOptions } from './lock.js';
 import {
@@ -210,19 +209,12 @@ export class Ranch {
   ): Promise<number> {
     checkOptions(options, [...FILE, 'onProgress']);
     const blob = data instanceof Blob ? data : new Blob([checkedBytes(data) as BlobPart]);
-    const asked = { method: 'GET', path: 'identity' };
-    const identity = await this.#transport.unless('not-found', asked, options.signal);
-    const hasParts = identity && 'file_max_bytes' in documentOf(identity, 'tenant_id');
     const modified = 'lastModified' in blob ? new Date(Number(blob.lastModified)) : undefined;
-    const all = hasParts
-      ? { ...options, mtime: options.mtime ?? modified }
-      : { ...options, mtime: undefined, executable: undefined };
+    const all = { ...options, mtime: options.mtime ?? modified };
     const transfer = new Transfer(this.#transport, path, this.#p(options), options);
-    if (!hasParts || blob.size <= SMALL_BYTES) {
-      const expected = await hashOf(blob);
+    if (blob.size <= SMALL_BYTES) {
       const answer = await this.#once({ ...this.#putFile(path, all), body: blob }, options);
       const written = revision(answer);
-      if (hasParts && !answer.headers.has(HASH)) await transfer.verify(written, expected);
       options.onProgress?.(blob.size, blob.size);
       return written;
     }
@@ -756,27 +748,10 @@ export class Ranch {
     options: KeyOptions & Pick<Options, 'signal'> = {},
   ): Promise<Key & { secret: string }> {
     checkOptions(options, ['signal', 'role', 'scope', 'label', 'expiresAt']);
-    // The client chooses the secret, so that a retry cannot create a second key. That matters below
-    // cluster version 8, where admin requests ignore idempotency keys.
-    const secret = `pmb-v1-${randomHex(20)}`;
-    const body = keyRequest(options, secret);
+    const body = keyRequest(options);
     const request = withIdempotencyKey({ method: 'POST', path: keysPath(tenant), body });
-    const answer = await this.#transport.unless('key-taken', request, options.signal);
-    if (answer) return { ...keyOf(documentOf(answer, 'api_key')), secret };
-    // An attempt whose answer was lost has created the key.
-    const { role = 'rw', label, signal } = options;
-    let keys = await this.keys(tenant, { signal });
-    keys = keys.filter((key) => key.role === role && key.label === (label || undefined));
-    if (role !== 'metrics') {
-      const headers = { Authorization: `Bearer ${secret}` };
-      const own = { method: 'GET', path: 'identity', headers };
-      const identity = documentOf(await this.#transport.success(own, signal), 'key_id');
-      keys = keys.filter((key) => key.id === identity.key_id);
-    }
-    if (keys[0] && keys.length === 1) return { ...keys[0], secret };
-    throw new RanchError(
-      'the key was created, but its answer was lost: revoke it, and add another',
-    );
+    const key = documentOf(await this.#transport.success(request, options.signal), 'api_key');
+    return { ...keyOf(key), secret: key.api_key };
   }
 
   /** Lists the keys of a tenant. The client needs an admin key. */
@@ -796,13 +771,11 @@ export class Ranch {
   ): Promise<boolean> {
     checkOptions(options, ['signal']);
     const { signal } = options;
-    // A retry finds no key, so a list shows beforehand whether there is one.
-    const keys = await this.keys(tenant, { signal });
     const path = `${keysPath(tenant)}/${encodeURIComponent(keyId)}`;
     const request = withIdempotencyKey({ method: 'DELETE', path });
     const answer = await this.#transport.unless('no-key', request, signal);
     if (answer) documentOf(answer, 'key_id');
-    return answer !== null || keys.some((key) => key.id === keyId);
+    return answer !== null;
   }
 
   #p(options: Options): string | undefined {
@@ -927,7 +900,7 @@ function randomHex(bytes: number): string {
 function pinned({ headers }: Answer, page: { at?: number; until?: number }): Request['params'] {
   const at = page.at ?? headers.get('x-ranch-revision');
   if (at === null)
-    throw new RanchError('the server is too old to list scrolls of the past: upgrade it');
+    throw new RanchError('the server is too old for this request: upgrade all nodes and routers');
   return { at, until: page.until };
 }
 

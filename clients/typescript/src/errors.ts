@@ -132,22 +132,23 @@ export function refusal(answer: Answer): RanchError {
   let problem: Problem = objectOf(text);
   if (!String(problem.type).startsWith(PROBLEM)) {
     if (!isPlainError(answer)) return notRanch(answer);
-    problem = { detail: text.trim() };
+    const code = answer.headers.get('x-ranch-error');
+    problem = { detail: text.trim(), ...(code && { type: `${PROBLEM}${code}` }) };
   }
   let message = problem.detail || problem.title || 'the server gave no reason';
   let Kind = status === 410 ? GoneError : status === 412 ? ChangedError : RanchError;
   if (problem.type === `${PROBLEM}out-of-scope`) Kind = OutOfScopeError;
-  if (problem.type === `${PROBLEM}not-found` || message === 'Not Found') {
+  if (problem.type === `${PROBLEM}not-found`) {
     message = `no such route: ${CHECK_URL}, without /api/v2 or /mcp, or upgrade the server`;
   }
   return new Kind(`${message} (HTTP ${status})`, status, problem);
 }
 
 /** Whether an error is one of Ranch in plain text, as a watch gets it. */
-function isPlainError({ status, headers, text }: Answer): boolean {
+function isPlainError({ status, headers }: Answer): boolean {
   const isText = headers.get('content-type')?.startsWith('text/plain') ?? false;
   // Proxies also add request ids.
-  const isForeign = status === 404 && text !== 'Not Found';
+  const isForeign = status === 404 && !headers.has('x-ranch-error');
   return isText && status >= 400 && headers.has('x-request-id') && !isForeign;
 }
 

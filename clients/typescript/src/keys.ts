@@ -40,13 +40,13 @@ export function keysPath(tenant: string): string {
   return `admin/tenants/${encodeURIComponent(tenant)}/keys`;
 }
 
-export function keyRequest({ role, scope, label, expiresAt }: KeyOptions, key: string): string {
+export function keyRequest({ role, scope, label, expiresAt }: KeyOptions): string {
   for (const rule of scope ?? []) checkOptions(rule, ['pattern', 'phext', 'role']);
   // The server refuses null, which must not become a key without a scope.
   const rules = scope
     ? scope.map((rule) => ({ p: rule.phext, in: rule.pattern, role: rule.role }))
     : scope;
-  return JSON.stringify({ role, scope: rules, label, expires_at: expiresAt?.toISOString(), key });
+  return JSON.stringify({ role, scope: rules, label, expires_at: expiresAt?.toISOString() });
 }
 
 export function keyOf(key: KeyJson): Key {

@@ -2,7 +2,7 @@
 
 import { changed, read } from './blobs.js';
 import { type Answer, documentOf, notRanch, RanchError, UnavailableError } from './errors.js';
-import { Check, damaged, HASH } from './hashes.js';
+import { Check, damaged } from './hashes.js';
 import { Link } from './link.js';
 import { fileProperties } from './metadata.js';
 import { cut, digest, hex, type Part } from './parts.js';
@@ -94,17 +94,6 @@ export class Transfer {
         else if (error.kind !== 'upload-hash') throw error;
       }
     }
-  }
-
-  /** Compares the hash of a write whose body the router has not verified. */
-  async verify(revision: number, expected: string): Promise<void> {
-    const request = this.#request('HEAD', 'files', { at: revision });
-    const answer = await this.#transport.success(request, this.#options.signal).catch((error) => {
-      // The write has succeeded, but its version may be gone already.
-      if (!(error instanceof RanchError)) throw error;
-    });
-    if ((answer?.headers.get(HASH) ?? expected) === expected) return;
-    throw damaged(this.#path, `revision ${revision} has them, so upload it again`);
   }
 
   async #send(blob: Blob, upload: string, planned: Span[], revision: number): Promise<void> {

@@ -1,6 +1,6 @@
 // Sends requests, and repeats them while the server cannot be reached or asks to come back later.
 
-import { holdConnection, isCrossOrigin } from './browser.js';
+import { holdConnection } from './browser.js';
 import { compressed } from './compression.js';
 import type { Connection } from './connection.js';
 import { type Answer, isWebPage, RanchError, refusal, UnavailableError } from './errors.js';
@@ -28,8 +28,6 @@ const NOT_SENT =
 const BAD_CERTIFICATE = /CERT|SIGNATURE/;
 /** The kinds of errors that another router may not have. */
 const OF_ONE_ROUTER = new Set(['not-ranch', 'unavailable', 'outcome-unknown']);
-/** How the last two begin in plain text, as a watch gets them. */
-const NO_LEADER = /^(the ranch cannot answer|outcome: unknown)/;
 /** A shorter key could be a word of a message. */
 const HIDDEN_LENGTH_MIN = 8;
 
@@ -204,8 +202,7 @@ function isOutcomeUnknown(failure: Failure): boolean {
 function blamesRouter(reply: Failure): boolean {
   if (reply instanceof ConnectionError) return true;
   if (reply.status >= 200 && reply.status < 300) return isWebPage(reply.headers);
-  const { kind, message } = refusal(reply);
-  return kind ? OF_ONE_ROUTER.has(kind) : NO_LEADER.test(message);
+  return OF_ONE_ROUTER.has(refusal(reply).kind);
 }
 
 /** The requested pause. A date counts from the sender's clock. */
@@ -360,12 +357,12 @@ export class Transport {
     request: Request,
     signal: AbortSignal | undefined,
   ): Promise<Failure> {
-    // The commit verifies the parts of an upload. Routers of 0.5.0 refuse the header in a preflight.
-    const hasHash = !request.path.startsWith('uploads/') && !isCrossOrigin(route.base);
+    // The commit verifies the parts of an upload.
+    const hasHash = !request.path.startsWith('uploads/');
     const headers = { ...request.headers, ...(hasHash && { [HASH]: await hashOf(request.body) }) };
     // Admin requests may contain keys.
     const mayCompress = this.#offersGzip.has(route) && !request.path.startsWith('admin/');
-    const gzip = mayCompress && !isCrossOrigin(route.base) && (await compressed(request.body));
+    const gzip = mayCompress && (await compressed(request.body));
     if (gzip) {
       const packed = { ...request, body: gzip.body, headers: { ...headers, ...gzip.headers } };
       const reply = await this.#exchange(route, packed, signal);
@@ -418,10 +415,8 @@ export class Transport {
     for (const [name, value] of Object.entries(request.params ?? {})) {
       if (value !== undefined) url.searchParams.set(name, String(value));
     }
-    // After a refusal, the server stops the earlier attempts, however late they arrive. Routers
-    // before 0.8.0 refuse the header in a preflight.
-    const isNumbered = request.isWrite && !isCrossOrigin(route.base);
-    const attempt = isNumbered ? { 'X-Ranch-Attempt': String(++this.#attempts) } : undefined;
+    // After a refusal, the server stops the earlier attempts, however late they arrive.
+    const attempt = request.isWrite ? { 'X-Ranch-Attempt': String(++this.#attempts) } : undefined;
     const response = await route.send(url, {
       ...body,
       method: request.method,

@@ -79,7 +79,6 @@ export interface Hit {
   path: string;
   score: number;
   revision: number;
-  /** Absent if a server of 0.5.0 has answered. */
   modified?: Date;
   /** Offset of the first match, in bytes of the UTF-8 text. */
   offset: number;
@@ -170,11 +169,11 @@ export interface Report {
   revision: number;
   /** `restoreAll` at this revision undoes the operation. */
   undoAt: number;
-  /** Whether the history has all that an undo needs, from cluster version 6 on. */
+  /** Whether the history has all that an undo needs. */
   undoable?: boolean;
   /** Given while the operation runs, for `wait` and `cancel`. */
   id?: string;
-  /** Given for an erasure, from cluster version 6 on. */
+  /** Given for an erasure. */
   erasure?: Erasure;
   /** For a restore with `by`: the first 100 scrolls in which the key's changes remain. */
   kept?: { phext: string; path: string; reason: NonNullable<Difference['kept']> }[];

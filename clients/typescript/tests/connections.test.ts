@@ -36,8 +36,7 @@ test('a web page holds only some of its six connections', async (t) => {
     const opened = headers().filter((it) => it.get('accept') === 'text/event-stream');
     assert.equal(opened.length, streams);
   }
-  // Routers of 0.5.0 would refuse the preflight.
-  assert.ok(!headers().some((it) => it.has('x-ranch-hash')));
+  assert.ok(headers().some((it) => it.has('x-ranch-hash')));
 });
 
 test('a key from a file is accepted', async () => {

@@ -9,7 +9,6 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 import { type Download, Ranch } from 'ranch-client';
 import { withRelay } from './relay.js';
-import { json, serve } from './server.js';
 
 /** The relay changes a bit of this text. It is repeated, because the relay reads in pieces. */
 const MARK = 'QQQQ';
@@ -17,7 +16,7 @@ const SMALL = Buffer.from(MARK.repeat(3));
 const LARGE = Buffer.concat([randomBytes(2 << 20), SMALL, randomBytes(1 << 20)]);
 const OTHER = Buffer.from(LARGE).reverse();
 
-const { Hasher, hash } = await import(new URL('xxh3.js', import.meta.resolve('ranch-client')).href);
+const { Hasher } = await import(new URL('xxh3.js', import.meta.resolve('ranch-client')).href);
 
 const connect = (url?: string) => new Ranch({ url, phext: `typescript-${randomUUID()}` });
 const bytesOf = async (download: Download | null) =>
@@ -93,17 +92,6 @@ test('damaged writes and reads are repeated', () =>
       assert.ok((await relay.set('none')) > 1);
     }
   }));
-
-test('a small upload to an older router is verified afterwards', async () => {
-  const identity = json({ tenant_id: 'demo', file_max_bytes: 1 << 30 });
-  const written = { body: 'Updated', headers: { 'X-Ranch-Revision': '7' } };
-  const found = (bytes: Buffer) => ({ headers: { 'X-Ranch-Hash': hash(bytes) } });
-  const replies = [identity, written, found(SMALL), identity, written, found(Buffer.from('hay'))];
-  await serve(replies, async (url) => {
-    assert.equal(await connect(url).upload('a', SMALL), 7);
-    await assert.rejects(connect(url).upload('a', SMALL), /damaged.*revision 7/);
-  });
-});
 
 test('a damaged download fails, even without a hash and crypto.subtle', (t) =>
   withRelay(async (relay) => {

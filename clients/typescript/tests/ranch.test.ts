@@ -108,6 +108,7 @@ test('refusals are explained', async () => {
 test('web pages may send all headers of the client', async () => {
   const url = `${process.env.RANCH_URL}/api/v2/write/a`;
   const asked = ['authorization', 'content-type', 'idempotency-key', 'if-match', 'if-none-match'];
+  asked.push('content-encoding', 'x-ranch-attempt', 'x-ranch-hash', 'x-ranch-size');
   const { headers } = await fetch(url, {
     method: 'OPTIONS',
     headers: { Origin: 'https://example.org', 'Access-Control-Request-Method': 'PUT' },

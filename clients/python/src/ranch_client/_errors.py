@@ -95,6 +95,11 @@ def not_ranch(response: httpx.Response) -> RanchError:
     return UnavailableError(f"{message} (HTTP {status})", status=status, problem=problem)
 
 
+def too_old() -> RanchError:
+    """Make the error for a server whose release is before the previous one."""
+    return RanchError("the server is too old for this request: upgrade all nodes and routers")
+
+
 def document(response: httpx.Response, member: str) -> Any:
     """Return the JSON object of a success. Ranch's answer has this member."""
     body = _json(response)
@@ -113,12 +118,14 @@ def refusal(response: httpx.Response) -> RanchError:
         if not _is_plain_error(response):
             return not_ranch(response)
         problem = {"detail": _without_key(response.text.strip(), response)}
+        if code := response.headers.get("x-ranch-error"):
+            problem["type"] = f"{_PROBLEM}{code}"
     message = problem.get("detail") or problem.get("title") or "the server gave no reason"
     kinds = {410: GoneError, 412: ChangedError}
     kind = kinds.get(status, RanchError)
     if problem.get("type") == f"{_PROBLEM}out-of-scope":
         kind = OutOfScopeError
-    elif problem.get("type") == f"{_PROBLEM}not-found" or message == "Not Found":
+    elif problem.get("type") == f"{_PROBLEM}not-found":
         message = f"no such route: {_CHECK_URL}, without /api/v2 or /mcp, or upgrade the server"
     return kind(f"{message} (HTTP {status})", status=status, problem=problem)
 
@@ -133,7 +140,7 @@ def _is_plain_error(response: httpx.Response) -> bool:
     """Whether an error is one of Ranch in plain text, as a watch gets it."""
     is_text = response.headers.get("content-type", "").startswith("text/plain")
     # Proxies also add request ids.
-    is_foreign = response.status_code == _NOT_FOUND and response.text != "Not Found"
+    is_foreign = response.status_code == _NOT_FOUND and "x-ranch-error" not in response.headers
     return is_text and response.is_error and "x-request-id" in response.headers and not is_foreign
 
 

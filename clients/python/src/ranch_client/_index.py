@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any
 
 from langgraph.store.base import tokenize_path
 
-from ._errors import RanchError, document
+from ._errors import document, too_old
 from ._steps import Request, success
 
 if TYPE_CHECKING:
@@ -16,9 +16,8 @@ if TYPE_CHECKING:
 
     from ._sync import Ranch
 
-# The first cluster version whose nodes all obey `ranch_embed`.
-_CLUSTER_VERSION = 6
-_NOT_FOUND = 404
+# The oldest cluster version that the previous release serves.
+_CLUSTER_VERSION_MIN = 8
 
 
 def pointers(value: dict[str, Any], fields: Iterable[str]) -> list[str]:
@@ -64,28 +63,8 @@ def _children(value: Any, token: str) -> Iterable[str | int]:
         return []
 
 
-def check_cluster(ranch: Ranch, folder: str, phext: str) -> bool:
-    """Raise an error if the ranch would embed what an item excludes.
-
-    Return whether it is safe for good. An older cluster is safe only while it embeds nothing.
-    """
-    try:
-        response = ranch._run(success(Request("GET", "identity"), ranch._operations.patience))
-    except RanchError as error:
-        if error.status != _NOT_FOUND or error.kind == "not-ranch":
-            raise
-        # Releases without this endpoint cannot embed.
-        return False
-    if document(response, "cluster_version")["cluster_version"] >= _CLUSTER_VERSION:
-        return True
-    meanings: list[object] = []
-    hits = ranch.search(
-        "index", match="auto", pattern=folder, phext=phext, limit=1, on_meaning=meanings.append
-    )
-    next(hits, None)
-    if meanings:
-        raise RanchError(
-            "the ranch would send the whole item to its model, although `index` excludes parts of "
-            "it: upgrade all nodes to 0.5, or turn off the embeddings of the tenant"
-        )
-    return False
+def check_cluster(ranch: Ranch) -> None:
+    """Refuse a server that is too old, because it could embed what an item excludes."""
+    response = ranch._run(success(Request("GET", "identity"), ranch._operations.patience))
+    if document(response, "cluster_version")["cluster_version"] < _CLUSTER_VERSION_MIN:
+        raise too_old()

@@ -3,13 +3,12 @@
 from __future__ import annotations
 
 import json
-import secrets
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from datetime import timezone
 from typing import TYPE_CHECKING, Any, Literal
 from urllib.parse import quote
 
-from ._errors import RanchError, document
+from ._errors import document
 from ._events import parse_time
 from ._steps import Request, Steps, success, unless
 
@@ -54,12 +53,8 @@ def add(
     expires_at: datetime | None,
     patience: float,
 ) -> Steps[Key]:
-    """Create a key. The client chooses the secret, so that a retry cannot create a second key.
-
-    That matters below cluster version 8, where admin requests ignore idempotency keys.
-    """
-    secret = f"pmb-v1-{secrets.token_hex(20)}"
-    body: dict[str, Any] = {"role": role, "label": label, "key": secret}
+    """Create a key."""
+    body: dict[str, Any] = {"role": role, "label": label}
     if scope is not None:
         rules = ({"p": rule.phext, "in": rule.pattern, "role": rule.role} for rule in scope)
         body["scope"] = [
@@ -68,19 +63,7 @@ def add(
     if expires_at is not None:
         body["expires_at"] = expires_at.astimezone(timezone.utc).isoformat()
     request = Request("POST", _path(tenant), content=json.dumps(body).encode()).once()
-    response = yield from unless("key-taken", request, patience)
-    if response is not None:
-        return _key(document(response, "api_key"))
-    # An attempt whose answer was lost has created the key.
-    keys = yield from list_all(tenant, patience)
-    keys = [key for key in keys if (key.role, key.label) == (role, label or None)]
-    if role != "metrics":
-        request = Request("GET", "identity", headers={"Authorization": f"Bearer {secret}"})
-        identity = document((yield from success(request, patience)), "key_id")
-        keys = [key for key in keys if key.id == identity["key_id"]]
-    if len(keys) != 1:
-        raise RanchError("the key was created, but its answer was lost: revoke it, and add another")
-    return replace(keys[0], secret=secret)
+    return _key(document((yield from success(request, patience)), "api_key"))
 
 
 def list_all(tenant: str, patience: float) -> Steps[list[Key]]:
@@ -90,12 +73,11 @@ def list_all(tenant: str, patience: float) -> Steps[list[Key]]:
 
 
 def revoke(tenant: str, key_id: str, patience: float) -> Steps[bool]:
-    """Revoke a key. A retry finds no key, so a list shows beforehand whether there is one."""
-    keys = yield from list_all(tenant, patience)
+    """Revoke a key, and return whether the tenant had it."""
     request = Request("DELETE", f"{_path(tenant)}/{quote(key_id, safe='')}").once()
     response = yield from unless("no-key", request, patience)
     if response is None:
-        return any(key.id == key_id for key in keys)
+        return False
     document(response, "key_id")
     return True
 

@@ -32,8 +32,6 @@ _HEARTBEAT_S = 10.0
 _RESET_ON_CLOSE = struct.pack("HH" if sys.platform == "win32" else "ii", 1, 0)
 # The kinds of errors that another router may not have.
 _OF_ONE_ROUTER = frozenset({"not-ranch", "unavailable", "outcome-unknown"})
-# How the last two begin in plain text, as a watch gets them.
-_NO_LEADER = ("the ranch cannot answer", "outcome: unknown")
 
 
 class Attempt:
@@ -177,5 +175,4 @@ def _blames_router(reply: Reply) -> bool:
         return not isinstance(reply, httpx.PoolTimeout)
     if reply.is_success:
         return is_web_page(reply)
-    error = refusal(reply)
-    return error.kind in _OF_ONE_ROUTER or (not error.kind and str(error).startswith(_NO_LEADER))
+    return refusal(reply).kind in _OF_ONE_ROUTER

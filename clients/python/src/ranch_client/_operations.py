@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any, Generic, Literal, TypeVar
 
 from . import _ranges
 from ._arguments import named
-from ._errors import ChangedError, RanchError, document, not_ranch
+from ._errors import ChangedError, RanchError, document, not_ranch, too_old
 from ._events import parse_time
 from ._paths import encode
 from ._steps import PATIENCE_MAX_S, Call, Pause, Request, Steps, jitter, success, unless
@@ -129,7 +129,7 @@ class Pages(Generic[T]):
         if revision := response.headers.get("x-ranch-revision"):
             revisions["at"] = revision
         if not revisions:
-            raise RanchError("the server is too old to list scrolls of the past: upgrade it")
+            raise too_old()
         self._request.params.update(revisions)
 
 

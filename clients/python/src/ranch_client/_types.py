@@ -232,13 +232,13 @@ class Report:
     changes: tuple[Difference, ...] = ()
     links: int = 0
     link_changes: tuple[LinkChange, ...] = ()
-    # Given for an erasure, from cluster version 6 on.
+    # Given for an erasure.
     erasure: Erasure | None = None
     # Given if links that were written during a move could not be updated.
     link_warning: str | None = None
     # Given while the operation runs, for `wait` and `cancel`.
     id: str | None = field(default=None, compare=False)
-    # Whether the history has all that an undo needs, from cluster version 6 on.
+    # Whether the history has all that an undo needs.
     undoable: bool | None = field(default=None, compare=False)
     # For a restore with `by`: the first 100 such scrolls. `diff` lists all.
     kept: tuple[KeptChange, ...] = ()

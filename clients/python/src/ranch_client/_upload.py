@@ -25,7 +25,7 @@ from ._link import SMALL_BYTES, Link, OnBytes, stored_parts
 from ._operations import revision_of
 from ._parts import Part, last_cut, match, read_at
 from ._paths import encode
-from ._steps import Request, Steps, Work, success, unless
+from ._steps import Request, Steps, Work, success
 from ._times import from_ms
 
 if TYPE_CHECKING:
@@ -50,36 +50,18 @@ def upload(
         if isinstance(source, (str, os.PathLike)):
             op = _with_attributes(op, os.fstat(file.fileno()))
         start = file.tell()
-        identity = yield from unless("not-found", Request("GET", "identity"), operations.patience)
-        has_parts = identity is not None and "file_max_bytes" in document(identity, "tenant_id")
         expected, size = yield Work(partial(_hashes.of_file, file, start))
-        if has_parts and size > SMALL_BYTES:
+        if size > SMALL_BYTES:
             transfer = _Upload(operations, op, file, start, size, expected, expected, on_progress)
             return (yield from transfer.run())
-        if not has_parts:
-            op = replace(op, mtime=None, executable=None)
         data = yield Work(partial(read_at, file, start, size + 1))
         if _hashes.of_bytes(data) != expected:
             raise RanchError(_CHANGED)
         response = yield from operations.send_put("files", replace(op, data=data))
         revision = revision_of(response)
-        if has_parts and _hashes.HEADER not in response.headers:
-            yield from _verify(operations, op, revision, expected)
         if on_progress:
             on_progress(size, size)
         return revision
-
-
-def _verify(operations: Operations, op: WriteFile, revision: int, expected: str) -> Steps[None]:
-    """Compare the stored hash, because a router of 0.5.0 does not verify the body of a write."""
-    request = Request("HEAD", f"files/{encode(op.path)}", operations.params_at(op.phext, revision))
-    try:
-        response = yield from success(request, operations.patience)
-    except RanchError:
-        # The write has succeeded, but its version may be gone already.
-        return
-    if response.headers.get(_hashes.HEADER, expected) != expected:
-        raise _hashes.damaged(op.path, f"revision {revision} has them, so upload it again")
 
 
 def _open(source: Source, stack: ExitStack) -> BinaryIO:

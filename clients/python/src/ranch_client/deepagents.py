@@ -253,7 +253,6 @@ class RanchBackend(BackendProtocol):
 
     def _read(self, file_path: str) -> File | None:
         path = self._own_path(file_path)
-        # Servers of earlier releases only have the methods for texts.
         try:
             text = self._ranch.read(path, phext=self._phext)
         except RanchError as error:

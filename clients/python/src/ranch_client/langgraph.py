@@ -227,8 +227,8 @@ class RanchStore(BaseStore):
     def _check_index(self, puts: Iterable[PutOp]) -> None:
         excludes = any(op.value is not None and self._index(op) is not None for op in puts)
         if excludes and not self._obeys_index:
-            phext = one_phext(self._ranch, self._phext)
-            self._obeys_index = check_cluster(self._ranch, self._prefix, phext)
+            check_cluster(self._ranch)
+            self._obeys_index = True
 
     def _folder(self, namespace: Namespace) -> str:
         return self._prefix + "".join(f"{to_word(label)}/" for label in namespace)
