@@ -58,6 +58,9 @@ pub enum OperatorCommand {
     /// Print the versions that this binary supports, for `ranch upgrade`.
     #[command(hide = true)]
     Versions,
+    /// Load the configuration and exit, for `ranch upgrade`.
+    #[command(hide = true)]
+    CheckConfig(upgrade::configuration::CheckConfigArgs),
     /// Show nodes, shards and problems.
     Status(StatusArgs),
     /// Send problems to ntfy, Slack or another webhook.
@@ -114,6 +117,7 @@ impl OperatorCommand {
             }
             Self::Upgrade(args) => runtime::run(Box::pin(upgrade::run(args))),
             Self::Versions => upgrade::print_versions(),
+            Self::CheckConfig(args) => upgrade::configuration::load(&args),
             Self::Status(args) => Shared::Status(args).run(),
             Self::Notify(args) => Shared::Notify(args).run(),
             Self::Cluster(command) => Shared::Cluster(command).run(),

@@ -100,7 +100,6 @@ pub async fn run_until(
     startup_file: Option<PathBuf>,
     stopping: impl Future<Output = ()>,
 ) -> Result<(), CliError> {
-    config.warn_of_ineffective();
     system_limits::warn_if_low(&config, Role::of_node(node.listen.is_some()));
     let config = Arc::new(config);
     tls::warn_if_unencrypted(&config);

@@ -69,7 +69,6 @@ pub async fn run(args: RouterArgs) -> Result<(), CliError> {
     let key = if args.listen.is_some() { "--listen" } else { "[router] listen" };
     apply_flags(&mut config, args.listen, args.tenants, args.open_tenant)?;
     let _log = logging::start(&config.log);
-    config.warn_of_ineffective();
     system_limits::warn_if_low(&config, Role::Router);
     let stop = StopSignals::new().map_err(|source| CliError::Signals { source })?;
     let listener = if args.inherit {

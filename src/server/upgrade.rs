@@ -3,6 +3,7 @@
 //! that is held back.
 
 mod binary;
+pub mod configuration;
 mod remote;
 mod restarter;
 mod rollout;
@@ -101,6 +102,16 @@ pub enum UpgradeError {
          version between them first; nothing was changed"
     )]
     Protocol { version: String, ours: VersionRange, name: String, theirs: VersionRange },
+    #[error("the new binary rejects the configuration of {name}: {reason}; nothing was changed")]
+    Configuration { name: String, reason: String },
+    /// This is the new binary, and the command that has started it adds the context.
+    #[error("{reason}")]
+    Rejected { reason: String },
+    #[error(
+        "{name} was started with {setting}, which no longer exists: remove that line from its \
+         configuration, and restart it with `ranch node restart`; nothing was changed"
+    )]
+    RemovedSetting { name: String, setting: String },
     #[error(
         "no `ranch up` is running in {}: pass its data directory with --data-dir, or a command \
          that restarts a node with --restart, or use --ssh", looked_at.display()
@@ -177,6 +188,10 @@ pub async fn run(args: UpgradeArgs) -> Result<(), CliError> {
         is_single: status.nodes.len() == 1,
     };
     let nodes = rolling.plan(&ours).await?;
+    if matches!(method, Method::Restart(_)) {
+        // Otherwise, each machine does this once it has the binary.
+        Box::pin(configuration::check_nodes(&binary, &nodes)).await?;
+    }
     print_plan(&args, &binary, &status, &nodes)?;
     if args.dry_run {
         let names: Vec<_> = nodes.iter().map(|node| &node.name).collect();
@@ -314,6 +329,7 @@ async fn report(
 
 /// Prints the versions that this binary supports, for [`Binary::inspect`].
 pub fn print_versions() -> Result<(), CliError> {
+    configuration::check_processes()?;
     output::json(&BinaryVersions::ours())
 }
 
@@ -343,8 +359,7 @@ mod tests {
         let new = BinaryVersions { commit: Some("abc".to_owned()), ..BinaryVersions::ours() };
         let (version, commit) = (new.version.clone(), new.commit.clone());
         let node = Node { version, commit, formats: new.formats, ..Node::default() };
-        let behind_old_router = Node { version: node.build(), commit: None, ..node.clone() };
-        assert!(new.runs_on(&node) && new.runs_on(&behind_old_router));
+        assert!(new.runs_on(&node));
         for other in [
             Node { version: "0.1.0".to_owned(), ..node.clone() },
             Node { commit: None, ..node.clone() },

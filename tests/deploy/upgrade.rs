@@ -45,6 +45,10 @@ pub fn goes_forward_and_back(machines: &Machines) {
     output_of(machines, "desk", MAKE_BINARIES);
     let plan = output_of(machines, "desk", &format!("{UPGRADE} /tmp/new --dry-run"));
     assert!(plan.contains("3. ranch3, from"), "{plan}");
+    let edit = |script| format!("ssh root@ranch3 \"sed -i '{script}' /etc/ranch/ranch.toml\"");
+    output_of(machines, "desk", &edit("/^.cluster.$/a read_mode = 1"));
+    assert_fails(machines, "desk", &format!("{UPGRADE} /tmp/new"), "remove this line");
+    output_of(machines, "desk", &edit("/^read_mode/d"));
     all_run(machines, "~/ranch-binary");
 
     output_of(

@@ -170,6 +170,24 @@ async fn an_impossible_upgrade_is_refused_or_stops_at_the_first_node() {
     assert!(status["nodes"].as_array().unwrap().iter().all(serving), "{status:#}");
 }
 
+/// A line that the new binary rejects would keep the first node from starting again.
+#[tokio::test]
+async fn a_rejected_configuration_stops_no_process() {
+    let up = RunningUp::start(&Layout::default()).await;
+    let pids = async || {
+        let nodes = up.status().await.unwrap()["nodes"].take();
+        [0, 1, 2].map(|node| nodes[node]["pid"].as_u64().unwrap())
+    };
+    let (before, file) = (pids().await, &up.deployment.config);
+    let valid = fs::read_to_string(file).unwrap();
+    fs::write(file, valid.replace("[cluster]", "[cluster]\nread_mode = \"index\"")).unwrap();
+    let words = ["of node1", file.to_str().unwrap(), "`read_mode`", "remove this line"];
+    assert_refused(&up.cli(&["upgrade", "--binary", BINARY]).await, &words);
+    assert_eq!(pids().await, before);
+    fs::write(file, valid).unwrap();
+    stdout(&up.cli(&["upgrade", "--binary", BINARY, "--dry-run"]).await);
+}
+
 /// A removed node is not restarted, and does not prevent the start of the others.
 #[tokio::test]
 async fn ranch_up_does_not_restart_a_removed_node() {

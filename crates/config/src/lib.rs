@@ -31,7 +31,7 @@ pub use error::ConfigError;
 use ranch_platform::text_file;
 pub use sections::{
     ClusterConfig, EmbeddingsConfig, LimitsConfig, LogConfig, LogFormat, LogLevel, NodeConfig,
-    OauthConfig, PlacementConfig, ReadMode, RouterConfig, StorageConfig, TlsConfig,
+    OauthConfig, PlacementConfig, RouterConfig, StorageConfig, TlsConfig,
 };
 use serde::{Deserialize, Serialize};
 pub use shared::SharedSettings;
@@ -87,6 +87,9 @@ pub const SECTIONS: [(&str, &[&str]); 10] = [
     ("log", LogConfig::KEYS),
     ("node", NodeConfig::KEYS),
 ];
+
+/// Sections and keys that no longer exist.
+pub const REMOVED: [(&str, &str); 1] = [("cluster", "read_mode")];
 
 impl Default for Config {
     fn default() -> Self {
@@ -149,13 +152,6 @@ impl Config {
     fn parse_unchecked(text: &str) -> Result<Self, ConfigError> {
         unknown::check(text)?;
         toml::from_str(text).map_err(|error| ConfigError::from_toml(text, &error))
-    }
-
-    /// Logs a warning for each setting that has no effect.
-    pub fn warn_of_ineffective(&self) {
-        if self.cluster.read_mode.is_some() {
-            tracing::warn!("[cluster] read_mode has no effect; remove it from the configuration");
-        }
     }
 
     /// The settings that a node uses, as pairs such as `[cluster] replicas` and `3`. Unset keys

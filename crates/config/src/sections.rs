@@ -53,20 +53,10 @@ section! {
         /// Maximum of this election timeout, in milliseconds. Each follower chooses a random time
         /// in between.
         election_max_ms: u64 = 600,
-        /// Has no effect. Accepted because configuration files of earlier versions have it.
-        read_mode: Option<ReadMode> = None,
         /// Whether to keep the current cluster version when all nodes could write newer formats,
         /// until `ranch upgrade --finish`. Until then, nodes can return to the previous release.
         hold_version: bool = false,
     }
-}
-
-/// `[cluster] read_mode`, which has no effect.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub enum ReadMode {
-    /// The only value that was ever accepted.
-    Index,
 }
 
 section! {

@@ -39,11 +39,16 @@ fn the_shipped_file_mentions_every_key() {
 }
 
 #[test]
+fn a_removed_key_is_refused_with_its_line() {
+    let error = Config::parse("[cluster]\nread_mode = \"index\"").unwrap_err().to_string();
+    assert!(error.contains("line 2") && error.ends_with("remove this line"), "{error}");
+}
+
+#[test]
 fn the_lists_of_keys_are_complete() {
     let mut config = Config::default();
     config.cluster.shards = Some(3);
     config.storage.log_keep_entries = Some(1);
-    config.cluster.read_mode = Some(ReadMode::Index);
     config.router.tenants = Some("t".into());
     config.router.open_tenant = Some("o".into());
     config.router.tls_cert = Some("c".into());

@@ -2,7 +2,7 @@
 
 use std::io;
 use std::path::{Path, PathBuf};
-use std::process::Stdio;
+use std::process::{Output, Stdio};
 use std::time::Duration;
 
 use ranch_api::admin::{Node, Versions, build_name};
@@ -42,8 +42,7 @@ impl BinaryVersions {
         build_name(&self.version, self.commit.as_deref())
     }
 
-    /// Whether a node runs this build. The supported formats are compared, too, because release
-    /// 0.2.0 reports its version as 0.1.0.
+    /// Whether a node runs this build. Builds without a commit may differ only in their formats.
     pub fn runs_on(&self, node: &Node) -> bool {
         let protocols_match = node.protocols.is_none_or(|protocols| protocols == self.protocols);
         node.build() == self.build() && node.formats == self.formats && protocols_match
@@ -72,18 +71,17 @@ impl Binary {
         let unpacked = is_package.then(|| unpack(&path)).transpose();
         let unpacked = unpacked.map_err(|error| unusable(error.to_string()))?;
         let program = unpacked.as_ref().map(|(dir, inside)| dir.path().join(inside));
-        let output = tokio::process::Command::new(program.as_ref().unwrap_or(&path))
-            .arg("versions")
-            .stdin(Stdio::null())
-            .kill_on_drop(true)
-            .output();
-        let output = tokio::time::timeout(VERSIONS_TIMEOUT, output)
-            .await
-            .map_err(|_| unusable("it did not print its versions in time".to_owned()))?
-            .map_err(|error| unusable(error.to_string()))?;
+        let output =
+            run_versions(program.as_ref().unwrap_or(&path), None).await.map_err(unusable)?;
         let versions = serde_json::from_slice(&output.stdout)
             .map_err(|_| unusable("it does not print the versions that it supports".to_owned()))?;
         Ok(Self { path, bytes, in_package: unpacked.map(|(_, inside)| inside), versions })
+    }
+
+    /// Runs `ranch versions` again, with an environment variable. Not for a package.
+    pub async fn run_versions(&self, variable: (&str, String)) -> Result<Output, UpgradeError> {
+        let unusable = |reason| UpgradeError::Unusable { path: self.path.clone(), reason };
+        run_versions(&self.path, Some(variable)).await.map_err(unusable)
     }
 
     /// Refuses a binary that is not compatible with the running ranch.
@@ -107,6 +105,15 @@ impl Binary {
         }
         Ok(())
     }
+}
+
+async fn run_versions(program: &Path, variable: Option<(&str, String)>) -> Result<Output, String> {
+    let mut command = tokio::process::Command::new(program);
+    let output = command.arg("versions").envs(variable).stdin(Stdio::null()).kill_on_drop(true);
+    tokio::time::timeout(VERSIONS_TIMEOUT, output.output())
+        .await
+        .map_err(|_| "it did not print its versions in time".to_owned())?
+        .map_err(|error| error.to_string())
 }
 
 /// Unpacks a Debian package, and returns the binary's path within it.

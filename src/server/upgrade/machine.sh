@@ -32,7 +32,7 @@ prepare() {
     mkdir "$RUN"
 }
 
-# Proves that the new binary runs here, and saves what a rollback needs.
+# Proves that the new binary runs here and accepts the configuration, and saves what a rollback needs.
 inspect() {
     lock
     [ "$(wc -c <upload)" = "$UPLOAD_BYTES" ] || fail "the upload is incomplete"
@@ -43,6 +43,8 @@ inspect() {
     fi
     chmod 755 new
     ./new versions
+    error=$(RANCH_CHECK_PIDS="$NODE_PID $(main_pid ranch-router)" ./new versions 2>&1 >/dev/null) ||
+        fail "the new binary rejects the configuration: ${error#ranch: }; nothing was changed"
 
     # The file on disk may already be newer than the running process.
     pid=${NODE_PID:-$(main_pid ranch-router)}
