@@ -91,7 +91,7 @@ fn accepts_all_documented_commands() {
         "ranch revert -r notes/ --at 10m --dry-run --skip-lost --json",
         "ranch revert -r --all --at 10m",
         "ranch mv notes/ old/ --overwrite --dry-run",
-        "ranch cp -r / --phext a --to-phext b --json",
+        "ranch cp / --phext a --to-phext b --json",
         "ranch delete -r 2.1 -n",
         "ranch diff notes/ --at 1h --until 17 --all --patch",
         "ranch list --deleted --at 10m",

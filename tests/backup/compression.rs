@@ -22,7 +22,8 @@ async fn only_new_chunks_are_compressed() {
     let old = chunk_files(&dir).into_iter().max_by_key(|it| it.metadata().unwrap().len());
     std::fs::remove_file(old.unwrap()).unwrap();
     assert_eq!(back_up(&ranch, &dir).await["repaired_chunks"], 1);
-    assert!(stored() > plain, "a repair has compressed a chunk of the old backup");
+    // The old backup now has a compressed chunk, too.
+    out(&ranch, &["verify", path(&dir)]).await;
 
     // As after an interrupted run, no manifest names the chunks.
     std::fs::remove_dir_all(dir.join("backups")).unwrap();

@@ -47,7 +47,7 @@ async fn moved_and_copied_files_are_not_stored_again() {
     back_up(&ranch, &dir).await;
     let before: u64 = chunk_sizes(&dir).sum();
     stdout(&cli(&ranch, &key, ["mv", "a/", "b/"]).await);
-    stdout(&cli(&ranch, &key, ["cp", "-r", "b/", "c/"]).await);
+    stdout(&cli(&ranch, &key, ["cp", "b/", "c/"]).await);
     out(&ranch, &["backup", path(&dir), "--keep=2", "--rate-mb-s=0"]).await;
     assert!(chunk_sizes(&dir).sum::<u64>() < before + before / 100);
     assert!(chunk_sizes(&dir).all(|bytes| bytes < 5 << 20));

@@ -120,11 +120,12 @@ async fn tenants_and_status_from_the_shell() {
 
 #[tokio::test]
 async fn a_retrying_append_states_its_outcome_after_ctrl_c() {
-    let head = "HTTP/1.1 503 Busy\r\nconnection: close\r\nretry-after: 0\r\n\r\n";
-    for (detail, outcome) in [("busy", "changed nothing"), ("outcome: unknown", "been applied")] {
+    let head = "HTTP/1.1 503 Busy\r\nconnection: close\r\nretry-after: 0\r\n";
+    for (code, outcome) in [("overloaded", "changed nothing"), ("outcome-unknown", "been applied")]
+    {
         // A rate limit makes the command wait, so that the signal arrives between two attempts.
-        let limit = head.replace("503", "429").replace(": 0", ": 500");
-        let answers = vec![&*format!("{head}{detail}").leak(), &*limit.leak()];
+        let limit = head.replace("503", "429").replace(": 0", ": 500") + "\r\n";
+        let answers = vec![&*format!("{head}x-ranch-error: {code}\r\n\r\n").leak(), &*limit.leak()];
         let router = test_server::start(answers).await;
         let mut append = tokio::process::Command::from(binary());
         append.args(["append", "a.md", "hay", "--key", "k", "--url", router.base()]);

@@ -55,7 +55,7 @@ pub struct Version {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub coordinate: Option<String>,
-    /// The same as `coordinate`. Routers up to 0.4.0 send only this name.
+    /// The same as `coordinate`.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub c: Option<String>,
@@ -71,7 +71,7 @@ pub struct VersionOrigin {
     #[serde(default, skip_serializing_if = "String::is_empty")]
     #[schema(required)]
     pub coordinate: String,
-    /// The same as `coordinate`. Routers up to 0.4.0 send only this name.
+    /// The same as `coordinate`.
     pub c: String,
     pub revision: u64,
 }

@@ -17,10 +17,10 @@ pub struct TenantIdentity {
     /// Whether the key may write any scroll.
     pub may_write: bool,
     pub scroll_max_bytes: u64,
-    /// Maximum size of a file that is uploaded in parts. Present from cluster version 6 on.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
-    pub file_max_bytes: Option<u64>,
+    /// Maximum size of a file that is uploaded in parts.
+    #[serde(default)]
+    #[schema(required)]
+    pub file_max_bytes: u64,
     pub cluster_version: u32,
 }
 

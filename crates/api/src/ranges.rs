@@ -10,7 +10,7 @@ use utoipa::ToSchema;
 pub struct RangeReport {
     /// False if the operation is not complete. Repeat the request to wait for it.
     pub done: bool,
-    /// Its id in `operations`. Present since cluster version 6, unless the operation is done, or
+    /// Its id in `operations`. Present unless the operation is done, or
     /// still waits for another one on the same scrolls.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
@@ -35,7 +35,7 @@ pub struct RangeReport {
     /// operation.
     pub undo_at: u64,
     /// Whether a restore to `undo_at` with `operation=true` undoes all changes: the history has the
-    /// versions that it needs. Present from cluster version 6 on, once scrolls have been changed.
+    /// versions that it needs. Present once scrolls have been changed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub undoable: Option<bool>,
@@ -45,7 +45,7 @@ pub struct RangeReport {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub links: Option<LinkReport>,
-    /// Present for an erasure, from cluster version 6 on.
+    /// Present for an erasure.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub erasure: Option<ErasureReport>,
@@ -165,7 +165,7 @@ pub struct LinkChange {
     #[serde(default, skip_serializing_if = "String::is_empty")]
     #[schema(required)]
     pub coordinate: String,
-    /// The same as `coordinate`. Routers up to 0.4.0 send only this name.
+    /// The same as `coordinate`.
     pub c: String,
     /// The path in the link, as it is written before and after the move.
     pub old: String,
@@ -179,7 +179,7 @@ pub struct PlannedChange {
     #[serde(default, skip_serializing_if = "String::is_empty")]
     #[schema(required)]
     pub coordinate: String,
-    /// The same as `coordinate`. Routers up to 0.4.0 send only this name.
+    /// The same as `coordinate`.
     pub c: String,
     pub change: Effect,
     /// The coordinate from which the text is moved or copied.
@@ -226,7 +226,7 @@ pub struct ScrollDifference {
     #[serde(default, skip_serializing_if = "String::is_empty")]
     #[schema(required)]
     pub coordinate: String,
-    /// The same as `coordinate`. Routers up to 0.4.0 send only this name.
+    /// The same as `coordinate`.
     pub c: String,
     pub change: Effect,
     /// The version at `at`, if there was a scroll.
@@ -247,7 +247,7 @@ pub struct ComparedVersion {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(required, nullable = false)]
     pub bytes: Option<u64>,
-    /// The same as `bytes`. Routers up to 0.4.0 send only this name.
+    /// The same as `bytes`.
     pub size: u64,
     pub modified: String,
     /// Present if the version is a file.

@@ -30,7 +30,7 @@ pub struct Hit {
     #[schema(nullable = false)]
     pub similarity: Option<f32>,
     pub revision: u64,
-    /// The time of the last write. Absent if a server of 0.5.0 has answered.
+    /// The time of the last write.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub modified: Option<String>,

@@ -18,7 +18,7 @@ use ranch_http_client::api::{PhextClient, admin};
 use ranch_http_client::{Attempts, Call, ClientError, Http};
 use ranch_proto::backup::Digest;
 use ranch_proto::hex;
-use ranch_proto::schema::{ExportBase, RestoreTenant};
+use ranch_proto::schema::{ExportBase, RecordPiece, RecordPieces, RestoreTenant};
 
 use crate::console::Console;
 use crate::names;
@@ -80,12 +80,6 @@ impl Api {
         parse_time(&info.now).ok_or_else(malformed)
     }
 
-    /// Whether the ranch accepts [`Api::put_slice`].
-    pub(crate) async fn accepts_slices(&self) -> Result<bool, ClientError> {
-        let call = call(Method::GET, "backup", "reading the version of the ranch");
-        Ok(self.http.ask_json::<BackupInfo>(&call).await?.accepts_slices)
-    }
-
     pub(crate) async fn forbid_child_keys(&self) -> Result<(), ClientError> {
         let call = call(Method::PATCH, "cluster", "turning off child keys");
         let call = call.with_json(&serde_json::json!({"child_keys": false}));
@@ -104,7 +98,7 @@ impl Api {
     }
 
     /// Records that a restore in place begins from the backup with this digest, or has ended. Does
-    /// nothing if the ranch is too old for that, or the tenant is gone.
+    /// nothing if the tenant is gone.
     pub(crate) async fn record_in_place(
         &self,
         tenant: &str,
@@ -118,23 +112,18 @@ impl Api {
         };
         match self.http.ask_bytes(&call).await {
             Err(error) if error.is_conflict() || error.is_not_found() => Ok(()),
-            response => if_supported(response).map(drop),
+            response => response.map(drop),
         }
     }
 
-    /// Opens an export of a shard, with slices if the ranch has them.
+    /// Opens an export of a shard, with slices.
     pub(crate) async fn open(&self, shard: u32) -> Result<ShardExport, ClientError> {
         let what = format!("opening an export of shard {shard}");
         let call = call(Method::POST, &format!("backup/copies?shard={shard}"), &what);
-        let call = Call { changes: false, ..call };
-        match if_supported(self.http.ask_json(&call.clone().with("slices", true)).await)? {
-            Some(export) => Ok(export),
-            // Routers of version 0.4.0 reject the parameter.
-            None => self.http.ask_json(&call).await,
-        }
+        self.http.ask_json(&Call { changes: false, ..call.with("slices", true) }).await
     }
 
-    /// Lists the tenants of an export, or their groups if it has many tenants and is recent enough.
+    /// Lists the tenants of an export, or their groups if it has many tenants.
     pub(crate) async fn exported_groups(
         &self,
         export: &ShardExport,
@@ -143,12 +132,7 @@ impl Api {
         loop {
             let grouped: usize = groups.iter().map(|group| group.tenants as usize).sum();
             let call = listing_call(export, tenants.len() + grouped);
-            // Plain tenants and groups must not mix, even if another router answers.
-            let call = call.with_some("groups", tenants.is_empty().then_some(true));
-            let page: ExportedTenants = self.once.ask_json(&call).await?;
-            if !groups.is_empty() && page.groups.is_empty() {
-                return Ok((self.exported_tenants(export, 0..usize::MAX).await?, Vec::new()));
-            }
+            let page: ExportedTenants = self.once.ask_json(&call.with("groups", true)).await?;
             tenants.extend(page.tenants);
             groups.extend(page.groups);
             if !page.more {
@@ -176,20 +160,19 @@ impl Api {
         }
     }
 
-    /// Limits an export to the tenants at these positions in its list. Returns whether the ranch
-    /// supports this.
+    /// Limits an export to the tenants at these positions in its list.
     pub(crate) async fn select(
         &self,
         export: &ShardExport,
         positions: &[usize],
-    ) -> Result<bool, ClientError> {
+    ) -> Result<(), ClientError> {
         let mut bits = vec![0_u8; positions.iter().max().map_or(0, |last| last / 8 + 1)];
         for position in positions {
             bits[position / 8] |= 1 << (position % 8);
         }
         let what = format!("selecting tenants of shard {}", export.shard);
         let call = call(Method::POST, &format!("backup/copies/{}/tenants", export.name), &what);
-        Ok(if_supported(self.once.ask_bytes(&call.with_body(bits)).await)?.is_some())
+        self.once.ask_bytes(&call.with_body(bits)).await.map(drop)
     }
 
     /// Offers an export the chunks of a tenant in an earlier backup. The export may ignore them.
@@ -200,7 +183,11 @@ impl Api {
     ) -> Result<(), ClientError> {
         let what = format!("offering earlier chunks to shard {}", export.shard);
         let call = call(Method::POST, &format!("backup/copies/{}/bases", export.name), &what);
-        if_supported(self.once.ask_bytes(&call.with_body(base.encode_to_vec())).await).map(drop)
+        match self.once.ask_bytes(&call.with_body(base.encode_to_vec())).await {
+            // A proxy limits the size of requests.
+            Err(error) if error.is_too_large() => Ok(()),
+            response => response.map(drop),
+        }
     }
 
     /// Reads one piece of an export, and its bytes if it is a chunk of scrolls.
@@ -268,12 +255,22 @@ impl Api {
         let _ = self.once.ask(&call(Method::DELETE, &path, "closing an export")).await;
     }
 
-    /// Lists the pieces of the records, with about `bytes` of those that are not `known`. A router
-    /// of 0.6.0 returns the whole records instead.
-    pub(crate) async fn records(&self, known: &[u8], bytes: usize) -> Result<Bytes, ClientError> {
+    /// Lists the pieces of the records, with about `bytes` of those that are not `known`.
+    pub(crate) async fn records(
+        &self,
+        known: &[u8],
+        bytes: usize,
+    ) -> Result<Vec<RecordPiece>, ClientError> {
         let call = call(Method::GET, "backup/records", "reading the tenants").with("bytes", bytes);
-        let known = (!known.is_empty()).then(|| hex::encode(known));
-        self.http.ask_bytes(&call.with_some("known", known)).await
+        let call = call.with_some("known", (!known.is_empty()).then(|| hex::encode(known)));
+        match RecordPieces::decode(self.http.ask_bytes(&call).await?) {
+            // Even a cluster without tenants has a piece, so these are the whole records.
+            Ok(listed) if listed.pieces.is_empty() => {
+                Err(ClientError::Unsupported { what: call.what })
+            }
+            Ok(listed) => Ok(listed.pieces),
+            Err(error) => Err(self.http.malformed(&call.what, error.to_string())),
+        }
     }
 
     /// Reports the result of a run. A failed run is reported without retries, because an
@@ -281,26 +278,27 @@ impl Api {
     pub(crate) async fn report(&self, result: &BackupResult) -> Result<(), ClientError> {
         let call = call(Method::POST, "backup/result", "reporting the result of the backup");
         let http = if result.failure.is_some() { &self.once } else { &self.http };
+        let mut result = result.clone();
         if let Some((name, trigger)) = self.subject.clone() {
             let known = self.once.ask_json::<LastBackup>(&repositories_call()).await;
             let name =
                 names::among(&known.map(|it| it.repositories).unwrap_or_default(), name).await;
-            let mut named = BackupResult { repository: Some(name), trigger, ..result.clone() };
-            if let (Some(machine), Some(failure)) = (&self.machine, &mut named.failure) {
-                *failure = format!("on {machine}: {failure}");
-            }
-            // Routers up to version 0.6.0 reject these members.
-            if if_supported(http.ask_bytes(&call.clone().with_json(&named)).await)?.is_some() {
-                return Ok(());
-            }
+            (result.repository, result.trigger) = (Some(name), trigger);
         }
-        http.ask_bytes(&call.with_json(result)).await.map(drop)
+        if let (Some(machine), Some(failure)) = (&self.machine, &mut result.failure) {
+            *failure = format!("on {machine}: {failure}");
+        }
+        if let Err(error) = http.ask_bytes(&call.clone().with_json(&result)).await {
+            // A directory's path may be no valid name.
+            result.repository.take().filter(|_| error.has_code("parameter")).ok_or(error)?;
+            http.ask_bytes(&call.with_json(&result)).await?;
+        }
+        Ok(())
     }
 
-    /// The repositories that the ranch knows; `None` if the router is too old for that.
-    pub(crate) async fn repositories(&self) -> Result<Option<Vec<BackupRepository>>, ClientError> {
-        let call = repositories_call();
-        Ok(if_supported(self.http.ask_json::<LastBackup>(&call).await)?.map(|it| it.repositories))
+    /// The repositories that the ranch knows.
+    pub(crate) async fn repositories(&self) -> Result<Vec<BackupRepository>, ClientError> {
+        Ok(self.http.ask_json::<LastBackup>(&repositories_call()).await?.repositories)
     }
 
     pub(crate) async fn set_schedule(
@@ -421,17 +419,6 @@ impl Api {
     /// A client for the scrolls of a tenant.
     pub(crate) fn scrolls(&self, tenant: &str) -> PhextClient {
         PhextClient { http: self.http.clone(), phext: None, tenant: Some(tenant.to_owned()) }
-    }
-}
-
-/// Returns `None` if the ranch does not support the request or rejects it as too large.
-fn if_supported<T>(response: Result<T, ClientError>) -> Result<Option<T>, ClientError> {
-    match response {
-        Err(error) if error.is_unsupported() || error.is_too_large() => Ok(None),
-        Err(ClientError::Refused { status, .. }) if matches!(status.as_u16(), 400 | 405) => {
-            Ok(None)
-        }
-        response => response.map(Some),
     }
 }
 

@@ -83,8 +83,6 @@ pub enum BackupError {
          AWS_SECRET_ACCESS_KEY without AWS_SESSION_TOKEN, or run `ranch backup DIR` from a timer"
     )]
     TemporaryCredentials,
-    #[error("schedules need nodes and routers of this version: upgrade them, see `ranch status`")]
-    NoSchedules,
     #[error(
         "the schedule's settings are missing or unreadable: set them again with `ranch backup DIR \
          --every 1h`"
@@ -222,25 +220,12 @@ pub enum BackupError {
     TenantDisabled { tenant: String },
     #[error("tenant {tenant} has just been moved, recovered or deleted: run this command again")]
     TenantMoved { tenant: String },
-    #[error("--in-place needs nodes and routers of this version: upgrade them, see `ranch status`")]
-    OldRanch,
-    #[error(
-        "tenant {tenant} has a file over 64 MiB, which needs cluster version 6: upgrade the ranch, \
-         then run this command again"
-    )]
-    FileTooLarge { tenant: String },
     #[error(
         "tenant {tenant} would have {}, but its quota is {quota}: raise it with \
          `ranch tenant quota`; nothing was changed",
         counted(*bytes, "byte")
     )]
     Quota { tenant: String, bytes: u64, quota: u64 },
-    #[error(
-        "unfinished uploads of tenant {tenant} have reserved {} that the restore needs: raise the \
-         quota with `ranch tenant quota`, or wait until they expire; nothing was changed",
-        counted(*bytes, "byte")
-    )]
-    Reserved { tenant: String, bytes: u64 },
     #[error(
         "{scroll} has {} in the backup, but [limits] {setting} is {limit}: raise it; nothing was \
          changed",

@@ -241,9 +241,7 @@ async fn compare(
     let Some((position, current)) = listed.iter().enumerate().find(is_it) else {
         return Ok((planner.finish().await?, 0));
     };
-    if !api.with_retries(async || api.select(export, &[position]).await).await? {
-        return Err(BackupError::OldRanch);
-    }
+    api.with_retries(async || api.select(export, &[position]).await).await?;
     let bar = api.console.progress(current.storage_bytes, "compare");
     let mut number = 0;
     while let (ExportPiece::Chunk { is_slice, .. }, bytes) =
@@ -381,9 +379,6 @@ impl Writer<'_> {
         let media_type = scroll.is_file().then(|| scroll.media_type.clone());
         let write = Action::Write(Contents { bytes: scroll.text.clone(), media_type });
         let op = Op { ttl_s, ..op_at(write, &Address::of(scroll)?, if_rev) };
-        if !self.transfers.has_parts() {
-            return Ok(op);
-        }
         let (mtime_ms, executable) = attributes_of(scroll);
         Ok(Op { mtime_ms, executable: Some(executable), ..op })
     }

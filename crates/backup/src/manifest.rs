@@ -9,8 +9,7 @@
 //! A large manifest is cut into pieces, which are stored as chunks. A list of these chunks takes
 //! its place, with the version `1.1`. Backups share the pieces, so each has a second copy.
 //!
-//! A manifest has version `1.2` if its chunks may be compressed. Release 0.5.0 then prunes nothing,
-//! instead of taking the backup for a damaged one, and still restores earlier backups.
+//! A manifest has version `1.2` if its chunks may be compressed.
 //!
 //! A manifest lists every object that its backup needs, including the slices of large scrolls. So
 //! pruning keeps them, whichever release does it.
@@ -25,9 +24,9 @@ use serde::{Deserialize, Serialize};
 /// Maximum size of a manifest that is stored as one object, in bytes.
 pub const WHOLE_BYTES_MAX: usize = 256 << 10;
 /// Beginning of the first line, with the version of the format.
-const HEAD: &str = "ranch-backup 1 ";
-/// The same if chunks may be compressed.
-const COMPRESSED_HEAD: &str = "ranch-backup 1.2 ";
+const HEAD: &str = "ranch-backup 1.2 ";
+/// The same in backups from before chunks were compressed.
+const PLAIN_HEAD: &str = "ranch-backup 1 ";
 /// The same for the list of the pieces of a manifest.
 const PIECES_HEAD: &str = "ranch-backup 1.1 ";
 /// Beginning of the first line in every version of the format.
@@ -45,7 +44,7 @@ pub struct Manifest {
     pub cluster_name: String,
     /// Chunk with the records of all tenants and keys.
     pub records: ChunkRef,
-    /// Further pieces of the records, if they are large. Version 0.4.0 rejects this field.
+    /// Further pieces of the records, if they are large.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub more_records: Vec<ChunkRef>,
     /// Log index of each shard's export. A shard that was not read keeps its index from the
@@ -57,13 +56,9 @@ pub struct Manifest {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub missing: Vec<MissingTenant>,
     /// Sorted ids of the stored tenants whose copies are incomplete, because of a loss or an
-    /// unfinished restore in place. Versions before 0.4.0 reject this field, and so do not restore
-    /// such a copy.
+    /// unfinished restore in place.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub marked: Vec<String>,
-    /// Whether chunks may be compressed, which the first line records.
-    #[serde(skip)]
-    pub is_compressed: bool,
 }
 
 #[derive(Clone, Debug, Deserialize, PartialEq, Eq, Serialize)]
@@ -178,18 +173,16 @@ impl Manifest {
 
     /// Encodes the file.
     pub fn encode(&self) -> Result<Vec<u8>, serde_json::Error> {
-        let head = if self.is_compressed { COMPRESSED_HEAD } else { HEAD };
-        serde_json::to_vec(self).map(|json| with_head(head, &json))
+        serde_json::to_vec(self).map(|json| with_head(HEAD, &json))
     }
 
     /// Decodes a file. Returns the manifest with its digest, or a description of the damage.
     pub fn decode(stored: &[u8]) -> Result<(Self, Digest), String> {
-        let is_compressed = stored.starts_with(COMPRESSED_HEAD.as_bytes());
-        let head = if is_compressed { COMPRESSED_HEAD } else { HEAD };
+        let head = if stored.starts_with(PLAIN_HEAD.as_bytes()) { PLAIN_HEAD } else { HEAD };
         let (json, found) = without_head(head, stored)?;
         let manifest: Self = serde_json::from_slice(json).map_err(|error| error.to_string())?;
         check_digests(manifest.chunks())?;
-        Ok((Self { is_compressed, ..manifest }, found))
+        Ok((manifest, found))
     }
 }
 
@@ -299,13 +292,11 @@ mod tests {
              \"chunks\":[{{\"digest\":\"{hex}\",\"bytes\":9}}]}}]}}"
         );
         let stored = manifest().encode().unwrap();
-        let head = format!("ranch-backup 1 {}\n", hex::encode(&digest(json.as_bytes())));
+        let head = format!("ranch-backup 1.2 {}\n", hex::encode(&digest(json.as_bytes())));
         assert_eq!(String::from_utf8(stored.clone()).unwrap(), format!("{head}{json}\n"));
         assert_eq!(Manifest::decode(&stored).unwrap().0, manifest());
-        let compressed = Manifest { is_compressed: true, ..manifest() };
-        let stored = compressed.encode().unwrap();
-        assert_eq!(stored, (head.replacen('1', "1.2", 1) + &json + "\n").as_bytes());
-        assert_eq!(Manifest::decode(&stored).unwrap().0, compressed);
+        let plain = head.replacen("1.2", "1", 1) + &json + "\n";
+        assert_eq!(Manifest::decode(plain.as_bytes()).unwrap().0, manifest());
         assert_eq!(manifest().totals(), (4, 5));
     }
 

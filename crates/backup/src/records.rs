@@ -7,9 +7,7 @@ use std::collections::{BTreeSet, HashMap};
 
 use bytes::Bytes;
 use futures_util::{StreamExt, stream};
-use prost::Message as _;
 use ranch_proto::backup::{DIGEST_PREFIX_BYTES, Digest, PIECE_BYTES, digest};
-use ranch_proto::schema::RecordPieces;
 
 use crate::api::Api;
 use crate::error::BackupError;
@@ -39,13 +37,9 @@ pub async fn download(api: &Api) -> Result<Bytes, BackupError> {
     let mut have = api.record_pieces.lock().clone();
     let (mut bytes, mut missing) = (PIECE_BYTES, Vec::new());
     while bytes <= RESPONSE_BYTES_MAX {
-        let response = api.records(&known_prefixes(&have, &missing), bytes).await?;
-        let listed = RecordPieces::decode(response.clone()).map_err(|_| BackupError::Transfer)?;
-        if listed.pieces.is_empty() {
-            return Ok(response);
-        }
+        let pieces = api.records(&known_prefixes(&have, &missing), bytes).await?;
         let mut order = Vec::new();
-        for piece in listed.pieces {
+        for piece in pieces {
             order.push(Digest::try_from(&piece.digest[..]).map_err(|_| BackupError::Transfer)?);
             if !piece.bytes.is_empty() {
                 have.insert(digest(&piece.bytes), piece.bytes);

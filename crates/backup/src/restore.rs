@@ -143,7 +143,6 @@ async fn restore_from(
         source: &source,
         include_expiring: options.include_expiring,
         now_ms: api.now_ms().await?,
-        accepts_slices: api.accepts_slices().await?,
         limiter: TransferRate::new(options.rate_mb_s),
         pace: Pace::new(),
     };
@@ -176,7 +175,6 @@ struct Restore<'a> {
     include_expiring: bool,
     /// The time of the ranch.
     now_ms: u64,
-    accepts_slices: bool,
     limiter: TransferRate,
     pace: Pace,
 }
@@ -314,7 +312,6 @@ impl Restore<'_> {
             bar,
             tenant: name,
             shared_paths: self.source.records.shared_paths,
-            accepts_slices: self.accepts_slices,
         };
         let chunks = stream::iter(&tenant.chunks).map(|chunk| async move {
             let mut scrolls = read_scrolls(self.repository, chunk).await?;

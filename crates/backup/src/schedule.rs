@@ -78,7 +78,7 @@ pub async fn current_schedule(
     api: &Api,
     location: &Location,
 ) -> Result<(String, Option<Retention>), BackupError> {
-    let known = api.repositories().await?.ok_or(BackupError::NoSchedules)?;
+    let known = api.repositories().await?;
     let name = names::among(&known, location.name()).await;
     let settings = Settings::read(api, &name).await?;
     Ok((name, settings.map(|(settings, _)| settings.retention)))
@@ -89,7 +89,7 @@ pub async fn is_namesake(api: &Api, repository: &RepositoryOptions) -> Result<bo
     let Some((name, None | Some(BackupTrigger::Timer))) = api.subject.clone() else {
         return Ok(false);
     };
-    let known = api.repositories().await?.unwrap_or_default();
+    let known = api.repositories().await?;
     let name = names::among(&known, name).await;
     if !known.iter().any(|it| it.name == name && it.every_s.is_some()) {
         return Ok(false);
@@ -106,7 +106,7 @@ pub async fn schedule(
     every_s: u64,
 ) -> Result<(), BackupError> {
     let BackupOptions { repository, retention, rate_mb_s } = options;
-    let known = api.repositories().await?.ok_or(BackupError::NoSchedules)?;
+    let known = api.repositories().await?;
     let s3 = match &repository.location {
         Location::S3(s3) => Some(Bucket { url: s3.to_string(), access: s3.own_access()? }),
         Location::Directory(_) => None,
@@ -140,7 +140,7 @@ pub async fn schedule(
 
 /// Removes a repository's schedule, settings and health. Its backups stay.
 pub async fn forget(api: &Api, name: &str) -> Result<(), BackupError> {
-    let all = api.repositories().await?.ok_or(BackupError::NoSchedules)?;
+    let all = api.repositories().await?;
     let as_path = names::among(&all, names::of_directory(Path::new(name))).await;
     let all: Vec<_> = all.into_iter().map(|it| it.name).collect();
     let exact = all.iter().find(|known| *known == name || **known == as_path);
@@ -170,7 +170,7 @@ impl Runner<'_> {
     /// Takes the backups that are due, concurrently. Returns when none is running. Until then it
     /// keeps looking, so that a long or hung run does not delay other schedules.
     pub(crate) async fn run(&self) -> Result<(), BackupError> {
-        let mut all = self.api.repositories().await?.unwrap_or_default();
+        let mut all = self.api.repositories().await?;
         let (mut runs, mut running) = (FuturesUnordered::new(), HashSet::<String>::new());
         loop {
             all.retain(|it| (it.due || self.should_compare(it)) && running.insert(it.name.clone()));
@@ -186,7 +186,7 @@ impl Runner<'_> {
                         running.remove(&name);
                     }
                     // An outage must not end the runs, and the next look follows soon.
-                    listed = &mut look => break listed.ok().flatten().unwrap_or_default(),
+                    listed = &mut look => break listed.unwrap_or_default(),
                 }
             };
         }

@@ -185,8 +185,7 @@ pub async fn take(
     if let Some(previous) = base.previous {
         crate::records::reuse(api, repository, previous).await?;
     }
-    let (uploads, uploading) =
-        Uploads::start(repository, base.chunks, base.index, base.intact, info.allows_compression);
+    let (uploads, uploading) = Uploads::start(repository, base.chunks, base.intact);
     let reading = async {
         let reader = ShardReader::new(api, limiter, &uploads, base.previous, base.index);
         let manifest = read_tenants(api, &reader, &uploads, info, base.previous).await?;
@@ -292,7 +291,6 @@ async fn read_tenants(
         tenants,
         missing,
         marked,
-        is_compressed: info.allows_compression,
     })
 }
 

@@ -14,6 +14,7 @@ mod transfer;
 use http::Method;
 use ranch_api::identity::TenantIdentity;
 use ranch_proto::coordinate::PATH_MARK;
+use ranch_proto::versions::SERVED_MIN;
 
 pub use attributes::Attributes;
 pub use list::{PAGE, Page};
@@ -60,7 +61,16 @@ impl PhextClient {
 
 /// Asks whose scrolls the key of a client opens.
 pub async fn identity(http: &Http) -> Result<TenantIdentity, ClientError> {
-    http.ask_json(&Call::get("/api/v2/identity", "checking the key")).await
+    ask_identity(http, &Call::get("/api/v2/identity", "checking the key")).await
+}
+
+async fn ask_identity(http: &Http, call: &Call) -> Result<TenantIdentity, ClientError> {
+    let identity: TenantIdentity = http.ask_json(call).await?;
+    // The previous release also serves the cluster version before its own.
+    if identity.cluster_version + 1 < SERVED_MIN {
+        return Err(ClientError::Unsupported { what: call.what.clone() });
+    }
+    Ok(identity)
 }
 
 /// The request for a [`RouterList`](ranch_api::logins::RouterList). A current one needs a majority.

@@ -1,5 +1,4 @@
-//! `X-Ranch-Hash`, by which both sides detect a body that was damaged on the way. Routers before
-//! release 0.6.0 ignore it in requests, and send it only with downloads.
+//! `X-Ranch-Hash`, by which both sides detect a body that was damaged on the way.
 
 use http::response::Parts;
 use http::{Method, StatusCode};

@@ -1,7 +1,6 @@
 //! Decides which bodies travel as gzip.
 //!
-//! A request is compressed only if the route's last response has offered that (RFC 7694). Behind a
-//! load balancer, it may still reach an older router, which refuses it without changing anything.
+//! A request is compressed only if the route's last response has offered that (RFC 7694).
 
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;

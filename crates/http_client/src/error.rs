@@ -5,7 +5,7 @@ use std::time::Duration;
 use http::StatusCode;
 
 use crate::InvalidProxy;
-use crate::origin::{OUTCOME_UNKNOWN, UNAVAILABLE, code_of_text};
+use crate::origin::{OUTCOME_UNKNOWN, UNAVAILABLE};
 
 /// The remedy for a ranch that is busy.
 pub(crate) const TRY_AGAIN: &str = ": try again in a moment";
@@ -35,8 +35,8 @@ pub enum ClientError {
     Broken { url: String, what: String, reason: String },
     #[error("{url} did not answer within {seconds} s while {what}")]
     TimedOut { url: String, what: String, seconds: u64 },
-    /// An error response of Ranch itself. `code` ends the `type` of its problem document. It is
-    /// empty for most errors in plain text.
+    /// An error response of Ranch itself. `code` is its `X-Ranch-Error`, and is empty for an
+    /// operation of a batch.
     #[error("{what}: {}{}", StatusAndDetail(*.status, .detail), remedy(*.status, .detail))]
     Refused { what: String, status: StatusCode, detail: String, code: String },
     #[error("{what}: unexpected response ({reason}); check that {url} is a ranch of this version")]
@@ -44,8 +44,8 @@ pub enum ClientError {
     /// The tenant has reached its rate or its calls per day.
     #[error("{what}: 429 {detail}{}", remedy(StatusCode::TOO_MANY_REQUESTS, .detail))]
     RateLimited { what: String, detail: String, wait: Duration },
-    /// The router does not have the endpoint.
-    #[error("{what}: 404 Not Found: the router is too old for this request; upgrade it")]
+    /// The router lacks the endpoint, or its response shows a release before the previous one.
+    #[error("{what}: the router is too old for this request; upgrade it")]
     Unsupported { what: String },
     /// A response of a proxy or another server. `detail` is its title, its first line, or the
     /// target of a redirect.
@@ -75,8 +75,7 @@ pub enum Effect {
 impl ClientError {
     /// A refusal that has only a text.
     pub fn refused(what: String, status: StatusCode, detail: String) -> Self {
-        let code = code_of_text(&detail).to_owned();
-        Self::Refused { what, status, detail, code }
+        Self::Refused { what, status, detail, code: String::new() }
     }
 
     /// Whether Ranch has refused the request with this code.
@@ -105,11 +104,6 @@ impl ClientError {
     /// Whether a version does not exist, or the history has dropped it.
     pub fn is_gone(&self) -> bool {
         matches!(self, Self::Refused { status, .. } if matches!(status.as_u16(), 404 | 410))
-    }
-
-    /// Whether the router is of a release without this endpoint.
-    pub fn is_unsupported(&self) -> bool {
-        matches!(self, Self::Unsupported { .. })
     }
 
     /// Whether the object does not exist any more, or is not in the expected state.
@@ -176,7 +170,11 @@ impl ClientError {
     pub(crate) fn may_have_applied(&self) -> bool {
         match self {
             Self::Broken { .. } | Self::TimedOut { .. } | Self::Unexpected { .. } => true,
-            Self::Refused { code, .. } => code == OUTCOME_UNKNOWN,
+            // Only its code shows that an outage has left the request without effect.
+            Self::Refused { status, code, .. } => {
+                code == OUTCOME_UNKNOWN
+                    || (code.is_empty() && *status == StatusCode::SERVICE_UNAVAILABLE)
+            }
             // A success may be that of Ranch, behind a proxy that removes its headers.
             Self::Foreign { status, is_page, .. } => {
                 status.is_server_error() || (status.is_success() && !is_page)

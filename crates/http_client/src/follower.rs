@@ -163,7 +163,7 @@ impl Http {
         Ok(())
     }
 
-    /// `None` if the router refuses, as those before 0.7.0 do.
+    /// `None` if the router refuses.
     async fn router_list(
         &self,
         route: &Arc<Route>,

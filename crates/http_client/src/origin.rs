@@ -1,7 +1,7 @@
 //! Tells the responses of Ranch from those of proxies, login pages and other servers.
 //!
 //! Every release sends `X-Request-Id`. Some proxies add this header to their own responses, so the
-//! status and the body count, too. Routers of all releases must pass these tests.
+//! status and the body count, too.
 //!
 //! Only a response from Ranch counts as success, or as "missing".
 
@@ -20,8 +20,6 @@ const PROBLEM_TYPE: &str = "urn:ranch:error:";
 const DETAIL_CHARS_MAX: usize = 400;
 /// The code of a write that may have been applied.
 pub const OUTCOME_UNKNOWN: &str = "outcome-unknown";
-/// The start of its message. Advice for programs follows it.
-const OUTCOME_UNKNOWN_TEXT: &str = "outcome: unknown";
 /// The code with which a router says that it reaches no leader.
 pub const UNAVAILABLE: &str = "unavailable";
 
@@ -50,15 +48,16 @@ pub fn error_of(url: &str, call: &Call, head: &Parts, body: &[u8]) -> ClientErro
     let mut detail = printable(problem["detail"].as_str().unwrap_or(first_line));
     let retry_after_s = header(headers, RETRY_AFTER.as_str()).trim().parse::<u32>().ok();
     let is_page = is_html(headers);
+    let is_marked = header(headers, "cache-control") == "no-store";
     let is_of_ranch = name.is_some()
         || match status.as_u16() {
             ..400 | 502 | 504 | 508.. => false,
             // The router sends these before it has a request to give an id to.
             400 | 408 | 414 | 431 => {
-                let is_marked = header(headers, "cache-control") == "no-store";
                 has_headers_of_ranch(headers) || (!is_page && (is_marked || body.is_empty()))
             }
-            404 => has_headers_of_ranch(headers) && is_text_of_404(&detail),
+            // Only a release that is too old sends this without a code.
+            404 => has_headers_of_ranch(headers) && is_marked && problem.is_null(),
             429 | 503 => has_headers_of_ranch(headers) && retry_after_s.is_some(),
             _ => has_headers_of_ranch(headers),
         };
@@ -73,37 +72,21 @@ pub fn error_of(url: &str, call: &Call, head: &Parts, body: &[u8]) -> ClientErro
         let retry_after_s = pause.as_secs().try_into().unwrap_or(u32::MAX);
         return ClientError::Foreign { what, url, status, detail, is_page, retry_after_s };
     }
-    let code = name.unwrap_or_else(|| code_of_text(&detail)).to_owned();
+    let code = name.unwrap_or_default().to_owned();
     match status {
-        StatusCode::NOT_FOUND if code == "not-found" => ClientError::Unsupported { what },
+        StatusCode::NOT_FOUND if name.is_none_or(|name| name == "not-found") => {
+            ClientError::Unsupported { what }
+        }
         StatusCode::TOO_MANY_REQUESTS => {
             let wait = Duration::from_secs(retry_after_s.unwrap_or(1).max(1).into());
             ClientError::RateLimited { what, detail, wait }
         }
         // The user of a command has no idempotency key, so the advice to use it is omitted.
         _ if code == OUTCOME_UNKNOWN => {
-            ClientError::refused(what, status, OUTCOME_UNKNOWN_TEXT.to_owned())
+            ClientError::Refused { what, status, detail: "outcome: unknown".to_owned(), code }
         }
         _ => ClientError::Refused { what, status, detail, code },
     }
-}
-
-/// The code of an error that comes only as text: in a batch, from an MCP tool, or from a router
-/// before 0.8.0.
-pub fn code_of_text(text: &str) -> &'static str {
-    let codes = [(OUTCOME_UNKNOWN_TEXT, OUTCOME_UNKNOWN), ("the ranch cannot answer", UNAVAILABLE)];
-    if text == "Not Found" {
-        return "not-found";
-    }
-    codes.into_iter().find(|(start, _)| text.starts_with(start)).map_or("", |(_, code)| code)
-}
-
-/// Whether routers before 0.8.0, which lack `X-Ranch-Error`, send this plain text with 404.
-fn is_text_of_404(text: &str) -> bool {
-    text == "Not Found"
-        || text.starts_with("no scroll at ")
-        || text.starts_with("no tenant \"")
-        || text.contains(" had no text at ")
 }
 
 /// The address to use instead of the router's. It has no query, which may hold a secret.
@@ -141,11 +124,11 @@ mod tests {
     fn only_a_404_of_ranch_means_that_something_is_missing() {
         let problem = r#"{"type":"urn:ranch:error:no-key","detail":"no such key"}"#;
         assert!(error(404, &[], problem).is_not_found());
-        assert!(error(404, &[ID], "no scroll at x").is_not_found());
         assert!(error(404, &[("x-ranch-error", "no-scroll")], "any text").is_not_found());
         let no_route = r#"{"type":"urn:ranch:error:not-found","detail":"Not Found"}"#;
-        for body in ["Not Found", no_route] {
-            assert!(error(404, &[ID], body).is_unsupported(), "{body}");
+        for body in ["no scroll at x", no_route] {
+            let error = error(404, &[ID, ("cache-control", "no-store")], body);
+            assert!(matches!(error, ClientError::Unsupported { .. }), "{error}");
         }
         for (headers, body) in [
             (&[][..], "no scroll at x"),
@@ -176,11 +159,12 @@ mod tests {
     #[test]
     fn errors_of_ranch_become_one_sentence() {
         let refused = |status, body| error(status, &[ID, LATER], body).to_string();
-        assert_eq!(refused(404, "no scroll at x\nmore"), "reading x: 404 no scroll at x");
+        assert_eq!(refused(412, "it has changed\nmore"), "reading x: 412 it has changed");
         assert_eq!(refused(409, r#"{"detail":"taken"}"#), "reading x: 409 taken");
         assert!(refused(401, "Unauthorized").contains("key is not valid"));
         assert_eq!(refused(413, ""), "reading x: 413 Payload Too Large");
-        assert!(!refused(503, "outcome: unknown; retry with the Idempotency-Key").contains("Key"));
+        let unknown = error(503, &[("x-ranch-error", OUTCOME_UNKNOWN)], "use the Idempotency-Key");
+        assert!(unknown.may_have_applied() && !unknown.to_string().contains("Key"));
     }
 
     #[test]

@@ -141,7 +141,7 @@ mod tests {
     const NO_CALLS_LEFT: &str = "HTTP/1.1 429 Slow\r\nconnection: close\r\nretry-after: 7200\r\n\
                                  content-length: 4\r\n\r\nslow";
     const BUSY: &str = "HTTP/1.1 503 Busy\r\nconnection: close\r\nretry-after: 1\r\n\
-                        content-length: 4\r\n\r\nbusy";
+                        x-ranch-error: overloaded\r\ncontent-length: 4\r\n\r\nbusy";
     const TOO_SLOW: &str = "HTTP/1.1 408 Slow\r\nconnection: close\r\ncontent-length: 0\r\n\r\n";
     const MOVED: &str = "HTTP/1.1 301 Moved\r\nconnection: close\r\ncontent-length: 0\r\n\r\n";
     const CUT: &str = "HTTP/1.1 200 OK\r\nconnection: close\r\ncontent-length: 2\r\n\r\no";

@@ -343,7 +343,6 @@ impl<L: Local, R: Remote> Engine<L, R> {
             holds: &self.holds,
             origins,
             naming: self.local.naming(),
-            has_attributes: self.identity.has_parts(),
             may_move,
         });
         let mut steps: Steps =

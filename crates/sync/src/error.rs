@@ -37,8 +37,6 @@ pub enum SyncError {
     DamagedState,
     #[error("a newer version of Ranch has synced this folder: use that version")]
     NewerState,
-    #[error("a sync needs cluster version 5: upgrade all nodes and routers to Ranch 0.4 or later")]
-    OldCluster,
     #[error("the folder is synced with {synced}, not with {given}. To change that, {RECONNECT}")]
     OtherLocation { synced: Location, given: Location },
     #[error(

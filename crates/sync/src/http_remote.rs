@@ -19,7 +19,6 @@ use serde::Deserialize;
 
 use crate::batches::batches;
 use crate::contents::Checksum;
-use crate::error::SyncError;
 use crate::local::Failure;
 use crate::remote::{
     Arrived, Change, Changes, FolderMove, Identity, LargeRead, LargeWrite, Remote, Scroll,
@@ -29,8 +28,6 @@ use crate::report::Problem;
 use crate::state::Location;
 use crate::trees::RemoteFile;
 
-/// The first cluster version that stores files, and gives each path a scroll of its own.
-const CLUSTER_VERSION_MIN: u32 = 5;
 /// Duration of a long poll. Proxies end a silent request after a minute.
 const POLL: Duration = Duration::from_secs(50);
 /// Maximum batches that are sent at once to a distant ranch.
@@ -72,7 +69,7 @@ impl From<changes::Change<'_>> for Polled {
 pub struct HttpRemote {
     client: PhextClient,
     /// As of the last request for the identity.
-    file_max_bytes: Option<u64>,
+    file_max_bytes: u64,
     /// For the first request of a run.
     first: Http,
     location: Location,
@@ -85,16 +82,7 @@ impl HttpRemote {
         let first = if is_watching { http.without_retries() } else { http.clone() };
         let client = PhextClient { http, phext: Some(location.phext.clone()), tenant: None };
         let window = Window::new(1, BATCHES_IN_FLIGHT_MAX);
-        Self { client, file_max_bytes: None, first, location, window }
-    }
-
-    /// Checks the address, the key and the version of the cluster.
-    pub async fn check(http: &Http) -> Result<(), SyncError> {
-        match api::identity(http).await {
-            Ok(identity) if identity.cluster_version >= CLUSTER_VERSION_MIN => Ok(()),
-            Err(error) if !error.is_unsupported() => Err(error.into()),
-            _ => Err(SyncError::OldCluster),
-        }
+        Self { client, file_max_bytes: 0, first, location, window }
     }
 
     /// Waits until scrolls of the folder have changed after a revision.

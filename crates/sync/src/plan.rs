@@ -34,8 +34,6 @@ pub(crate) struct Input<'a> {
     /// New scrolls that are known to be moved ones, by their new paths.
     pub origins: &'a BTreeMap<String, Origin>,
     pub naming: Naming,
-    /// Whether the ranch stores executable bits.
-    pub has_attributes: bool,
     /// Whether the ranch may accept the move of a scroll to this path.
     pub may_move: &'a dyn Fn(&str) -> bool,
 }
@@ -139,7 +137,7 @@ pub(crate) fn plan(input: Input<'_>) -> Plan<'_> {
     for (path, row) in input.trees.iter() {
         let is_suspended = row.synced.is_some_and(|synced| synced.is_suspended);
         if !row.has_change() && !is_suspended {
-            plan.actions.extend(action_for_bit(input, row).map(|action| (path, action)));
+            plan.actions.extend(action_for_bit(row).map(|action| (path, action)));
             continue;
         }
         let is_ignored = input.leaves_out(path);
@@ -168,10 +166,10 @@ pub(crate) fn plan(input: Input<'_>) -> Plan<'_> {
 }
 
 /// The action for a row whose contents are in step.
-fn action_for_bit(input: Input<'_>, row: &Row) -> Option<Action> {
+fn action_for_bit(row: &Row) -> Option<Action> {
     match row.outdated_bit()? {
         Side::Local => Some(Action::SetExecutable(row.synced?.is_executable)),
-        Side::Remote => input.has_attributes.then_some(Action::Upload),
+        Side::Remote => Some(Action::Upload),
     }
 }
 

@@ -53,19 +53,14 @@ pub struct Identity {
     pub may_write: bool,
     #[prost(uint64, tag = "6")]
     pub scroll_bytes_max: u64,
-    /// `None` if the ranch knows neither uploads in parts nor attributes.
-    #[prost(uint64, optional, tag = "7")]
-    pub file_bytes_max: Option<u64>,
+    #[prost(uint64, tag = "7")]
+    pub file_bytes_max: u64,
 }
 
 impl Identity {
-    pub(crate) fn has_parts(&self) -> bool {
-        self.file_bytes_max.is_some()
-    }
-
     /// The size of the largest file that can be uploaded.
     pub(crate) fn bytes_max(&self) -> u64 {
-        self.scroll_bytes_max.max(self.file_bytes_max.unwrap_or(0))
+        self.scroll_bytes_max.max(self.file_bytes_max)
     }
 }
 

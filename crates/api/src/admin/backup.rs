@@ -19,10 +19,10 @@ pub struct BackupInfo {
     /// The restores that have begun and not ended; absent if there are none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub unfinished_restores: Vec<UnfinishedRestore>,
-    /// Whether a restore may upload slices; absent below cluster version 6.
+    /// Always true: a restore may upload slices.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub accepts_slices: bool,
-    /// Whether a backup may compress its chunks; absent below cluster version 7.
+    /// Always true: a backup may compress its chunks.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub allows_compression: bool,
 }
@@ -169,7 +169,7 @@ pub struct BackupResult {
     pub failure: Option<String>,
     /// Damaged chunks whose data the cluster no longer has.
     pub damaged_chunks: u64,
-    /// The repository's name. Ignored below cluster version 8.
+    /// The repository's name.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub repository: Option<String>,

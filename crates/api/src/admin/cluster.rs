@@ -179,7 +179,7 @@ pub struct Node {
     /// The settings with which the node was started, for example `"[cluster] shards": "12"`.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub settings: BTreeMap<String, String>,
-    /// Its round trips to the nodes to which it is connected; absent for 0.4.0 and older.
+    /// Its round trips to the nodes to which it is connected.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub round_trips: Vec<RoundTrip>,
 }
@@ -189,13 +189,13 @@ pub struct Node {
 pub struct Router {
     /// The IP address from which it connects.
     pub host: String,
-    /// The port on which it serves; absent for 0.7.0 and older.
+    /// The port on which it serves.
     pub port: Option<u32>,
-    /// The version of its binary; absent for 0.2.0 and older.
+    /// The version of its binary.
     pub version: Option<String>,
     /// The commit that its binary was built from, if that is known.
     pub commit: Option<String>,
-    /// The newest cluster version that it supports; absent for 0.2.0 and older.
+    /// The newest cluster version that it supports.
     pub format_max: Option<u32>,
     /// The id of its certificate; absent without TLS.
     pub certificate: Option<String>,
@@ -235,7 +235,7 @@ impl Router {
     /// The [`build_name`] of its binary.
     #[must_use]
     pub fn build(&self) -> String {
-        build_name(self.version.as_deref().unwrap_or("0.2.0 or older"), self.commit.as_deref())
+        build_name(self.version.as_deref().unwrap_or("unknown"), self.commit.as_deref())
     }
 
     /// Whether it is known to support a cluster version.
@@ -367,7 +367,7 @@ pub struct LastBackup {
     pub failure: Option<String>,
     /// Number of stored chunks that the last runs found damaged and could not fetch again.
     pub damaged_chunks: u64,
-    /// Each repository's schedule and health, from cluster version 8 on.
+    /// Each repository's schedule and health.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub repositories: Vec<BackupRepository>,
 }
@@ -490,7 +490,7 @@ mod tests {
         assert_eq!(serde_json::to_value(&response).unwrap(), golden());
     }
 
-    /// The first release has no `backup`. Members of newer routers are ignored.
+    /// `backup` is optional. Members of newer routers are ignored.
     #[test]
     fn reads_responses_of_other_versions() {
         let mut response = golden();

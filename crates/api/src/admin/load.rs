@@ -10,7 +10,7 @@ pub struct LoadResponse {
     pub seconds: f64,
     /// The tenants that were active, highest load first.
     pub tenants: Vec<TenantRates>,
-    /// Nodes whose load is missing, because they did not respond or run an older version.
+    /// Nodes whose load is missing, because they did not respond.
     pub nodes_missing: Vec<u32>,
 }
 

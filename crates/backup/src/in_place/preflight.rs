@@ -5,7 +5,6 @@ use std::io::{self, Read as _};
 
 use ranch_http_client::api::{SMALL_BYTES, Transfers};
 use ranch_proto::schema::TenantRecord;
-use ranch_proto::versions::Feature;
 
 use super::plan::Plan;
 use crate::api::Api;
@@ -30,7 +29,7 @@ pub async fn check(
     let client = api.scrolls(&tenant).in_phext(Some(&address.phext));
     let identity = client.identity().await?;
     let of_texts = ("scroll_max_bytes", identity.scroll_max_bytes);
-    let of_files = identity.file_max_bytes.map_or(of_texts, |limit| ("file_max_bytes", limit));
+    let of_files = ("file_max_bytes", identity.file_max_bytes);
     for (largest, (setting, limit)) in
         [(&plan.largest_text, of_texts), (&plan.largest_file, of_files)]
     {
@@ -40,13 +39,6 @@ pub async fn check(
         }
     }
     let transfers = Transfers { client, file_max_bytes: identity.file_max_bytes };
-    let has_uploads = transfers.has_parts() && *size > SMALL_BYTES;
-    if has_uploads && identity.cluster_version < Feature::UploadEviction.since() {
-        let bytes = transfers.client.usage().await?.storage.map_or(0, |it| it.upload_bytes);
-        if plan.storage_bytes + bytes > quota {
-            return Err(BackupError::Reserved { tenant, bytes });
-        }
-    }
     if is_dry_run || plan.deletions.is_empty() {
         return Ok(());
     }
@@ -55,9 +47,7 @@ pub async fn check(
             .and_then(|mut file| io::copy(&mut io::repeat(0).take(*size), &mut file))
             .map_err(BackupError::file("write a temporary file in", &std::env::temp_dir()))?;
     }
-    if transfers.has_parts() {
-        // Full disks accept deletions, and even drop their history, but refuse the writes.
-        transfers.check_writable(&address.coordinate).await?;
-    }
+    // Full disks accept deletions, and even drop their history, but refuse the writes.
+    transfers.check_writable(&address.coordinate).await?;
     Ok(())
 }

@@ -8,7 +8,6 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 use indicatif::ProgressBar;
 use ranch_proto::backup::{self, SLICE_BYTES_MAX};
 use ranch_proto::schema::BackupScroll;
-use ranch_proto::sizes::SCROLL_MAX;
 
 use super::pace::Pace;
 use crate::api::Api;
@@ -34,8 +33,6 @@ pub struct Sender<'a> {
     pub tenant: &'a str,
     /// As in the records of the backup.
     pub shared_paths: bool,
-    /// Whether the ranch accepts uploads of slices.
-    pub accepts_slices: bool,
 }
 
 impl Sender<'_> {
@@ -44,12 +41,9 @@ impl Sender<'_> {
         for scroll in scrolls {
             let length = scroll.length();
             let is_large = length > self.pace.request_bytes().max(INLINED_BYTES);
-            if self.accepts_slices && !scroll.slices.is_empty() && is_large {
+            if !scroll.slices.is_empty() && is_large {
                 self.send_large(&scroll).await?;
                 continue;
-            }
-            if length > SCROLL_MAX {
-                return Err(BackupError::FileTooLarge { tenant: self.tenant.to_owned() });
             }
             let size = prost::Message::encoded_len(&scroll) as u64 - scroll.text.len() as u64;
             if bytes + size + length > REQUEST_BYTES_MAX {

@@ -2,7 +2,7 @@
 //! their scrolls.
 //!
 //! A tenant's list of chunks has each chunk of scrolls after its slices. The index has the outlines
-//! of these chunks, unless it was rebuilt or the ranch is too old. Nothing is offered then.
+//! of these chunks, unless it was rebuilt. Nothing is offered then.
 
 use prost::Message as _;
 use ranch_proto::backup::BASE_BYTES_MAX;

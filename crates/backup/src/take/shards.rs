@@ -257,14 +257,11 @@ impl<'a> ShardReader<'a> {
             export.step = Step::Done;
             return Ok(());
         }
-        // If the selection fails, the export contains all tenants, which is slower but still
-        // correct.
-        let accepts_bases =
-            self.api.select(&export.about, &positions).await? && export.about.slices;
+        self.api.select(&export.about, &positions).await?;
         let (mut selected, mut bases) = (VecDeque::new(), Vec::new());
         for (position, ExportedTenant { tenant_id: id, .. }) in &listed {
             let is_doubtful = selected.is_empty() && shard.lost_exports >= EXPORTS_WITH_BASE_MAX;
-            let previous = self.previous.get(id.as_str()).filter(|_| accepts_bases && !is_doubtful);
+            let previous = self.previous.get(id.as_str()).filter(|_| !is_doubtful);
             let is_intact = |chunk: &ChunkRef| self.uploads.is_intact(chunk);
             let offer = previous.and_then(|it| Offer::new(it, *position, self.index, is_intact));
             let (base, chunks) = offer.map(|offer| (offer.base, offer.chunks)).unzip();
@@ -385,7 +382,6 @@ impl<'a> ShardReader<'a> {
             if part.is_empty() {
                 return Err(BackupError::Transfer);
             }
-            // Routers of earlier versions return the whole chunk.
             whole.extend_from_slice(&part);
         }
         Ok(whole.into())

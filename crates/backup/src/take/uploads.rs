@@ -12,7 +12,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 
 use crate::compression::pack;
 use crate::error::BackupError;
-use crate::index::{Contents, unless_damaged};
+use crate::index::unless_damaged;
 use crate::manifest::ChunkRef;
 use crate::repository::{CONCURRENT_OBJECTS, ChunkListing, ListedChunk, Repository};
 
@@ -27,14 +27,12 @@ type Uploaded = Result<Vec<(ChunkRef, Result<u64, BackupError>)>, BackupError>;
 pub struct Uploads<'a> {
     repository: &'a Repository,
     listing: &'a ChunkListing,
-    index: &'a Contents,
     /// Digests of the chunks that are intact, or are being stored.
     intact: RefCell<HashSet<String>>,
     /// Stamps of the chunks of interrupted runs that were found intact, by digest.
     verified: RefCell<HashMap<String, u64>>,
     queue: mpsc::Sender<Upload>,
     budget: Arc<Semaphore>,
-    may_compress: bool,
 }
 
 impl<'a> Uploads<'a> {
@@ -42,17 +40,8 @@ impl<'a> Uploads<'a> {
     pub fn start(
         repository: &'a Repository,
         listing: &'a ChunkListing,
-        index: &'a Contents,
-        mut intact: HashSet<String>,
-        may_compress: bool,
+        intact: HashSet<String>,
     ) -> (Self, impl Future<Output = Uploaded>) {
-        if !may_compress {
-            // The previous release must read this backup, so compressed chunks are stored again.
-            intact.retain(|digest| {
-                let stored = listing.entries.get(&repository.name_of(digest)).map(|it| it.bytes);
-                stored == index.chunks.get(digest).map(|it| it.bytes)
-            });
-        }
         let (queue, mut queued) = mpsc::channel::<Upload>(1);
         let storing = stream::poll_fn(move |context| queued.poll_recv(context)).map(
             move |(chunk, bytes, compress, permit)| async move {
@@ -68,11 +57,9 @@ impl<'a> Uploads<'a> {
         let uploads = Self {
             repository,
             listing,
-            index,
             intact: RefCell::new(intact),
             verified: RefCell::default(),
             queue,
-            may_compress,
             budget: Arc::new(Semaphore::new(BYTES_MAX as usize)),
         };
         (uploads, storing.buffer_unordered(CONCURRENT_OBJECTS).try_collect::<Vec<_>>())
@@ -96,8 +83,8 @@ impl<'a> Uploads<'a> {
         if self.is_intact(chunk) {
             return Ok(true);
         }
-        let sizes = if self.may_compress { 1..=chunk.bytes } else { chunk.bytes..=chunk.bytes };
-        let Some(listed) = self.listed(chunk).filter(|it| sizes.contains(&it.bytes)) else {
+        let Some(listed) = self.listed(chunk).filter(|it| (1..=chunk.bytes).contains(&it.bytes))
+        else {
             return Ok(false);
         };
         // Check the stored chunk: no backup refers to it, so a crash may have left it damaged.
@@ -111,9 +98,7 @@ impl<'a> Uploads<'a> {
 
     /// Verifies a fetched chunk, and queues it.
     pub async fn store(&self, chunk: &ChunkRef, bytes: Bytes) -> Result<(), BackupError> {
-        // A repaired chunk may belong to a backup that the previous release can restore.
-        let is_new = !self.index.chunks.contains_key(&chunk.digest);
-        self.enqueue(chunk, bytes, self.may_compress && is_new).await
+        self.enqueue(chunk, bytes, true).await
     }
 
     async fn enqueue(

@@ -3,11 +3,10 @@
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
-use ranch_api::admin::{Cluster, ClusterResponse, Node, NodeResponse};
+use ranch_api::admin::{Cluster, NodeResponse};
 use ranch_http_client::Http;
 use ranch_http_client::api::admin;
-use serde::Deserialize as _;
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use super::cluster::wait_for_moves;
 use super::restart::{self, RestartArgs};
@@ -163,13 +162,7 @@ async fn request_removal(
 ) -> Result<(Value, NodeResponse), CliError> {
     let call = admin::node_action(&named.name, "remove", format!("removing node {}", named.name));
     let call = call.with_some("force", force.then_some(true));
-    let removed = |cluster: &Value| {
-        let ClusterResponse { cluster, .. } = ClusterResponse::deserialize(cluster).ok()?;
-        let is_named = |node: &Node| node.name == named.name || node.id.to_string() == named.name;
-        let Node { id, name, .. } = cluster.nodes.into_iter().find(is_named)?;
-        Some(json!(NodeResponse { id, name, draining: true, leaving: true, leads: 0 }))
-    };
-    let answer = admin::remove(http, call.clone(), admin::BRIEF_CLUSTER, removed).await?;
+    let answer: Value = http.ask_json(&call).await?;
     let node: NodeResponse = http.parse_json(&call.what, answer.clone())?;
     if wait {
         let is_removed = |cluster: &Cluster| cluster.nodes.iter().all(|it| it.id != node.id);

@@ -123,7 +123,7 @@ fn text(response: &ClusterResponse) -> String {
 
 fn tasks_text(tasks: &[Task]) -> String {
     if tasks.is_empty() {
-        return "no tasks: only routers and nodes from version 0.4.0 on report them".to_owned();
+        return "no tasks".to_owned();
     }
     let seconds = |ms: u64| format!("{:.1} s", ms as f64 / 1e3);
     let row = |task: &Task| {
@@ -355,7 +355,7 @@ mod tests {
             "1      a       a,b       3     7    1        88,-",
             "2      none    b         4     -    0        -",
             "10.0.0.7  0.3.0+1cc1e75   ab           1337",
-            "10.0.0.8  0.2.0 or older  -            -",
+            "10.0.0.8  unknown         -            -",
             "cluster version 2",
             "1 tenant",
             "last backup: 2 h ago; the run that ended at 2026-11-27T00:49:11.000Z FAILED: no room",

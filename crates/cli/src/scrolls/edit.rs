@@ -8,7 +8,6 @@ use std::{env, fs, io};
 
 use bytes::Bytes;
 use clap::Args;
-use http::StatusCode;
 use ranch_http_client::ClientError;
 use ranch_http_client::api::{PhextClient, Precondition, Reply};
 use ranch_platform::text_file;
@@ -201,23 +200,15 @@ async fn save(
     if text.is_empty() {
         return Err(EditError::Empty { at: at.clone() });
     }
-    // Check the expiry now, because it can be set without a new revision. Send `keep_ttl` only if
-    // necessary, because older routers reject it.
-    let expires = client.read_current(at).await?.is_some_and(|scroll| scroll.ttl_s.is_some());
-    let keep_ttl = expires.then_some(("keep_ttl", "true"));
+    let keep_ttl = ("keep_ttl", "true");
     let unchanged = revision.map_or(Precondition::Absent, Precondition::Revision);
-    match client.write(at, text.clone(), Some(unchanged), keep_ttl.as_slice()).await {
+    match client.write(at, text.clone(), Some(unchanged), &[keep_ttl]).await {
         Err(error) if error.is_precondition() => {}
         response => return Ok(response?),
     }
     let base = revision.unwrap_or(0).to_string();
-    match client.write(at, text, None, &[("merge_base", &base), ("keep_ttl", "true")]).await {
-        // A router of 0.5.0 rejects the parameter.
-        Err(error)
-            if error.is_precondition() || error.status() == Some(StatusCode::BAD_REQUEST) =>
-        {
-            Err(EditError::Conflict { at: at.clone() })
-        }
+    match client.write(at, text, None, &[("merge_base", &base), keep_ttl]).await {
+        Err(error) if error.is_precondition() => Err(EditError::Conflict { at: at.clone() }),
         Err(error) => Err(error.into()),
         Ok(reply) => {
             output::notice(&format!("{at} has changed while you edited it; merged both changes"));

@@ -147,7 +147,7 @@ pub async fn history(args: HistoryArgs) -> Result<(), CliError> {
     if found.results.is_empty() {
         output::notice(&format!("{at} has no versions{}", phext_clause("in", &client)));
     }
-    // The list is right without this notice, and older ranches cannot give it.
+    // The list is right without this notice.
     client.http = client.http.without_retries();
     if let Some(usage) = client.usage().await.ok().filter(|it| it.history_complete_from > 0) {
         output::notice(&format!("the history is complete {}", usage::completeness(&usage)));

@@ -281,12 +281,15 @@ async fn read_answer(
     }
 }
 
-/// A tool reports an outage as its result. Returns a failed result in the form of such an outage.
+/// The outage that a tool reports as its result. Such a result has only a text.
 fn tool_error(answer: &Value) -> Option<ClientError> {
+    const OUTAGES: [(&str, &str); 2] =
+        [("outcome: unknown", "outcome-unknown"), ("the ranch cannot answer", "unavailable")];
     let result = &answer["result"];
     let detail = result["content"][0]["text"].as_str().filter(|_| result["isError"] == true)?;
+    let (_, code) = OUTAGES.into_iter().find(|(start, _)| detail.starts_with(start))?;
     let (what, status) = (WHAT.to_owned(), StatusCode::SERVICE_UNAVAILABLE);
-    Some(ClientError::refused(what, status, detail.to_owned()))
+    Some(ClientError::Refused { what, status, detail: detail.to_owned(), code: code.to_owned() })
 }
 
 /// Encodes a text that a header cannot contain.

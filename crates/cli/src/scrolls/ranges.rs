@@ -64,9 +64,6 @@ pub struct TransferArgs {
     /// Replace existing scrolls.
     #[arg(long, short = 'f')]
     overwrite: bool,
-    /// No effect: folders are always included.
-    #[arg(long, short, hide = true)]
-    recursive: bool,
     #[command(flatten)]
     report: ReportArgs,
     #[command(flatten)]

@@ -311,10 +311,7 @@ pub async fn list(args: ListArgs) -> Result<(), CliError> {
     let mut left = args.limit.unwrap_or(u64::MAX);
     let mut after = args.after.map(|at| at.to_string());
     let (mut at, deleted) = (args.at, args.deleted);
-    if deleted {
-        // An older router would list the existing scrolls instead.
-        client.revision_at(None).await?;
-    } else if let Some(moment) = &at {
+    if !deleted && let Some(moment) = &at {
         at = Some(client.revision_at(Some(moment)).await?.to_string());
     }
     let first = Page { long: args.long, json: output::is_json(), at, deleted, ..Page::default() };
@@ -358,13 +355,12 @@ async fn list_json(
 /// [`CliError::NoPhext`] with the tenant's phexts, those with similar names first.
 pub async fn check_phext(client: &PhextClient) -> Result<(), CliError> {
     let Some(phext) = &client.phext else { return Ok(()) };
-    match client.phexts().await? {
-        Some(mut known) if !known.contains(phext) => {
-            known.sort_by_cached_key(|name| strsim::osa_distance(name, phext));
-            Err(CliError::NoPhext { phext: phext.clone(), known })
-        }
-        _ => Ok(()),
+    let mut known = client.phexts().await?;
+    if known.contains(phext) {
+        return Ok(());
     }
+    known.sort_by_cached_key(|name| strsim::osa_distance(name, phext));
+    Err(CliError::NoPhext { phext: phext.clone(), known })
 }
 
 /// Extracts the coordinate from a line of a list. In a long list, a tab and more columns follow it.

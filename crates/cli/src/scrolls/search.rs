@@ -122,11 +122,8 @@ pub async fn run(args: SearchArgs) -> Result<(), CliError> {
             client.search_any(&query, &pairs).await?
         } else {
             pairs.push((if args.regex { "re" } else { "q" }, &query));
-            if args.regex || args.no_titles {
-                client.search(&pairs).await?
-            } else {
-                client.search_with_titles(&pairs).await?
-            }
+            pairs.extend((!args.regex && !args.no_titles).then_some(("titles", "true")));
+            client.search(&pairs).await?
         };
         if page.results.is_empty() && page.next.is_some() {
             without_results += 1;

@@ -187,7 +187,7 @@ pub async fn run(args: ExportArgs) -> Result<(), CliError> {
         }
         if let Some(moment) = &args.as_of {
             // An import of an earlier state is meant to undo later changes.
-            return export.finish(Some(format!("as of {moment}")));
+            return export.finish(format!("as of {moment}"));
         }
         export.update_outdated().await?;
         let source = export_record::source(&scrolls, Scope::new(below, true).below()).await?;

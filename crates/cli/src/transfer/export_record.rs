@@ -196,12 +196,9 @@ fn spellings<'a>(names: impl Iterator<Item = &'a str>) -> HashMap<String, String
     unusual.map(|(usual, name)| (usual.into_owned(), name.to_owned())).collect()
 }
 
-/// Identifies the scrolls below a path; `None` if the ranch is too old to identify the tenant.
-pub async fn source(scrolls: &PhextClient, below: &str) -> Result<Option<String>, ClientError> {
-    let TenantIdentity { tenant_id, created, .. } = match api::identity(&scrolls.http).await {
-        Err(error) if error.is_unsupported() => return Ok(None),
-        identity => identity?,
-    };
+/// Identifies the scrolls below a path.
+pub async fn source(scrolls: &PhextClient, below: &str) -> Result<String, ClientError> {
+    let TenantIdentity { tenant_id, created, .. } = api::identity(&scrolls.http).await?;
     let phext = scrolls.phext.as_deref().unwrap_or(DEFAULT_PHEXT);
-    Ok(Some(format!("{tenant_id} {created} {phext}:{below}")))
+    Ok(format!("{tenant_id} {created} {phext}:{below}"))
 }

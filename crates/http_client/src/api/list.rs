@@ -55,15 +55,11 @@ impl PhextClient {
         self.http.ask_json(&call).await
     }
 
-    /// Names of the tenant's phexts; `None` if the ranch is too old to list them.
-    pub async fn phexts(&self) -> Result<Option<Vec<String>>, ClientError> {
+    /// Names of the tenant's phexts.
+    pub async fn phexts(&self) -> Result<Vec<String>, ClientError> {
         let call = Call::get("/api/v2/phexts", "listing phexts");
-        match self.http.ask_bytes(&call.with_some("tenant", self.tenant.as_ref())).await {
-            Err(error) if error.is_unsupported() => Ok(None),
-            names => {
-                Ok(Some(String::from_utf8_lossy(&names?).lines().map(str::to_owned).collect()))
-            }
-        }
+        let names = self.http.ask_bytes(&call.with_some("tenant", self.tenant.as_ref())).await?;
+        Ok(String::from_utf8_lossy(&names).lines().map(str::to_owned).collect())
     }
 
     /// Whether any scroll of the phext expires.

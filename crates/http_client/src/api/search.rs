@@ -15,17 +15,6 @@ impl PhextClient {
         self.http.ask_json(&self.call(Method::GET, "search", "searching").with_all(pairs)).await
     }
 
-    /// As [`PhextClient::search`], and includes titles unless the router is too old for that.
-    pub async fn search_with_titles(
-        &self,
-        pairs: &[(&str, &str)],
-    ) -> Result<SearchPage, ClientError> {
-        match self.search(&[pairs, &[("titles", "true")]].concat()).await {
-            Err(error) if error.has_code("unknown-parameter") => self.search(pairs).await,
-            page => page,
-        }
-    }
-
     /// Searches for any word of a text.
     pub async fn search_any(
         &self,

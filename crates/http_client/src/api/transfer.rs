@@ -47,23 +47,24 @@ pub enum TransferError {
     Local(#[from] io::Error),
 }
 
-/// Transfers the scrolls of one phext, in the best way that its ranch supports.
+/// Transfers the scrolls of one phext.
 #[derive(Clone)]
 pub struct Transfers {
     pub client: PhextClient,
-    /// As in [`TenantIdentity`]. `None` if the ranch knows neither parts nor attributes.
-    pub file_max_bytes: Option<u64>,
+    /// As in [`TenantIdentity`].
+    pub file_max_bytes: u64,
 }
 
 impl PhextClient {
     /// The client's tenant, and the limits of its ranch.
     pub async fn identity(&self) -> Result<TenantIdentity, ClientError> {
-        self.http.ask_json(&self.call(Method::GET, "identity", "checking the key")).await
+        super::ask_identity(&self.http, &self.call(Method::GET, "identity", "checking the key"))
+            .await
     }
 }
 
 impl Transfers {
-    /// Asks the ranch what it supports.
+    /// Asks the ranch for its limits.
     pub async fn new(client: &PhextClient) -> Result<Self, ClientError> {
         let TenantIdentity { file_max_bytes, .. } = client.identity().await?;
         Ok(Self { client: client.clone(), file_max_bytes })
@@ -72,11 +73,6 @@ impl Transfers {
     /// The size above which the ranch accepts nothing. Its limit for texts may exceed that for
     /// files.
     pub fn size_max(&self) -> u64 {
-        self.file_max_bytes.unwrap_or(0).max(SCROLL_BYTES_MAX as u64)
-    }
-
-    /// Whether the ranch accepts uploads in parts, and attributes.
-    pub fn has_parts(&self) -> bool {
-        self.file_max_bytes.is_some()
+        self.file_max_bytes.max(SCROLL_BYTES_MAX as u64)
     }
 }

@@ -1,6 +1,4 @@
 //! Asks a router whether it serves the client's tenant.
-//!
-//! Routers before 0.7.0 ignore the key and the padding, and say whether they serve any tenant.
 
 use std::iter::repeat_with;
 use std::time::Duration;

@@ -131,7 +131,7 @@ impl<L: Local, R: Remote> Engine<L, R> {
     /// Whether a file is uploaded in parts.
     pub(super) fn needs_parts(&self, path: &str) -> bool {
         let size = self.state.trees.get(path).local.map_or(0, |file| file.size);
-        self.identity.has_parts() && size > R::SIZES.batched.min(self.identity.scroll_bytes_max)
+        size > R::SIZES.batched.min(self.identity.scroll_bytes_max)
     }
 
     /// Whether a step still applies. If it does not, the next plan replaces it.

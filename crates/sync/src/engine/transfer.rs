@@ -121,7 +121,6 @@ impl<L: Local, R: Remote> Engine<L, R> {
             mtime_ms: Some(stat.modified_ms).filter(|time| TIMES_MS.contains(time)),
             executable: stat.is_executable.filter(is_news),
         };
-        let attributes = if self.identity.has_parts() { attributes } else { Attributes::default() };
         self.keep_base(contents);
         let synced = Synced {
             digest: contents.digest,

@@ -83,12 +83,12 @@ fn a_new_bit_and_an_edit_on_the_other_side_are_both_kept() {
 #[test]
 fn files_that_were_synced_without_their_bits_keep_them_and_are_not_uploaded_again() {
     let world = world();
-    let limit = world.tenant.borrow_mut().identity.file_bytes_max.take();
+    world.tenant.borrow_mut().put("run.sh", Some(b"old"));
     world.write(0, "run.sh", b"old");
     set_bit(&world, 0, "run.sh", true);
-    sync_both(&world);
-    world.tenant.borrow_mut().identity.file_bytes_max = limit;
-    sync_both(&world);
+    for _ in 0..2 {
+        sync_both(&world);
+    }
     assert_eq!(world.tenant.borrow().revision, 1);
     world.write(1, "run.sh", b"theirs");
     for _ in 0..2 {

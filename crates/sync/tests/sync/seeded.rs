@@ -77,11 +77,7 @@ fn run_seeds<F: Syncable>(default: Range<u64>) {
         let naming = Naming { ignores_case: seed % 2 == 1, is_windows: seed % 4 == 3 };
         let world = World::<F>::new(seed, naming);
         world.has_one_author.set(seed % 5 == 0);
-        if seed % 7 == 0 {
-            // A ranch of release 0.4.0.
-            world.tenant.borrow_mut().records_folders = false;
-            world.tenant.borrow_mut().identity.file_bytes_max = None;
-        }
+        world.tenant.borrow_mut().records_folders = seed % 7 != 0;
         if seed % 3 != 0 {
             world.enable_secrets();
         }

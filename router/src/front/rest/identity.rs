@@ -29,7 +29,7 @@ pub fn respond(call: &Call<'_>, caller: &Caller) -> Result<Response, ApiError> {
         key_id: key.map(|key| key.key_id.clone()),
         may_write: caller.may_write,
         scroll_max_bytes: call.app.options.scroll_max_bytes,
-        file_max_bytes: Some(call.app.options.file_max_bytes),
+        file_max_bytes: call.app.options.file_max_bytes,
         cluster_version: directory.version(),
     };
     Ok(response::json(StatusCode::OK, &identity))

@@ -53,8 +53,7 @@ pub fn blocking_reason(cluster: &Cluster) -> Option<String> {
 }
 
 /// Like [`blocking_reason`], but accepts that the `skipped` nodes are down, as long as every group
-/// keeps its majority when one more node stops. Each drain checks that too, but not in a dry run,
-/// and not while version 0.7.0 leads the meta group.
+/// keeps its majority when one more node stops. Each drain checks that too, but not in a dry run.
 pub(super) fn blocking_reason_without(cluster: &Cluster, skipped: &[u32]) -> Option<String> {
     let mut down = cluster.nodes.iter().filter(|node| node.state != "up");
     if down.clone().next().is_none() || skipped.is_empty() {

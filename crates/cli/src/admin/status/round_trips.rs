@@ -12,7 +12,7 @@ const DISTANT: Duration = Duration::from_millis(5);
 /// Maximum nodes in the table, which has a column for each.
 const TABLE_NODES_MAX: usize = 8;
 
-/// Empty if no node reports a round trip, as in a cluster of one node or of 0.4.0.
+/// Empty if no node reports a round trip, as in a cluster of one node.
 pub(super) fn text(nodes: &[Node]) -> String {
     let all = nodes.iter().flat_map(|node| &node.round_trips);
     let all = all.map(|trip| Duration::from_micros(trip.min_us));

@@ -155,7 +155,7 @@ pub async fn set(args: SetArgs) -> Result<(), CliError> {
     patch(&args.id, &Value::Object(body), &args.admin).await
 }
 
-/// The rules in the JSON of a tenant. Older routers know none.
+/// The rules in the JSON of a tenant.
 pub(super) fn excluded(tenant: &Value) -> Vec<ScopeRule> {
     Vec::deserialize(&tenant[EXCLUDED]).unwrap_or_default()
 }
@@ -176,7 +176,7 @@ pub async fn purge(args: PurgeArgs) -> Result<(), CliError> {
     if !args.yes {
         return Err(CliError::NotConfirmed { tenant: args.id });
     }
-    print(&admin::purge_tenant(&args.admin.http()?.0, &args.id).await?)
+    print(&args.admin.http()?.0.ask_json(&admin::purge_call(&args.id)).await?)
 }
 
 #[cfg(test)]

@@ -2,7 +2,7 @@
 
 use clap::Args;
 use ranch_api::admin::TenantMoveResponse;
-use ranch_http_client::{Call, ClientError, Http};
+use ranch_http_client::{Call, Http};
 
 use super::parse_tenant_id;
 use crate::admin::cluster::POLL_INTERVAL;
@@ -51,7 +51,7 @@ pub async fn run(args: MoveArgs) -> Result<(), CliError> {
         Some(to) => {
             http.ask_json(&Call::post(&path, format!("moving {id}")).with("shard", to)).await?
         }
-        None => cancel(&http, &path, id).await?,
+        None => http.ask_json(&Call::delete(&path, format!("cancelling the move of {id}"))).await?,
     };
     if args.wait {
         state = wait(&http, &Call::get(path, "reading the progress of the move"), state).await?;
@@ -66,19 +66,6 @@ pub async fn run(args: MoveArgs) -> Result<(), CliError> {
     output::report(&state, &text)?;
     output::advice("`ranch status` shows the progress");
     Ok(())
-}
-
-/// After a lost response, the router refuses the retry, because the tenant is no longer moving.
-async fn cancel(http: &Http, path: &str, id: &str) -> Result<TenantMoveResponse, ClientError> {
-    let question = Call::get(path, format!("cancelling the move of {id}"));
-    let before: TenantMoveResponse = http.ask_json(&question).await?;
-    let error = match http.ask_json(&Call::delete(path, &question.what)).await {
-        Err(error) if error.is_conflict() => error,
-        cancelled => return cancelled,
-    };
-    let after: TenantMoveResponse = http.ask_json(&question).await?;
-    let has_stayed = before.moving.is_some_and(|moving| moving.from == after.shard);
-    if has_stayed && after.moving.is_none() { Ok(after) } else { Err(error) }
 }
 
 async fn wait(

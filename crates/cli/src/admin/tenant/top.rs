@@ -41,9 +41,7 @@ pub async fn run(args: TopArgs) -> Result<(), CliError> {
         output::notice(&format!("{tenants} active; raise --limit to see all"));
     }
     for node in load.nodes_missing {
-        output::notice(&format!(
-            "node {node} is not included: it is down or runs an older version"
-        ));
+        output::notice(&format!("node {node} is not included: it does not respond"));
     }
     Ok(())
 }

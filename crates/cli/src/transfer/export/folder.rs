@@ -252,7 +252,7 @@ impl<'a> FolderExport<'a> {
     /// # Errors
     /// [`ExportError::Edited`] if files were kept, [`ExportError::NoFile`] if scrolls were left
     /// out.
-    pub fn finish(mut self, source: Option<String>) -> Result<(), CliError> {
+    pub fn finish(mut self, source: String) -> Result<(), CliError> {
         fs::create_dir_all(self.folder).map_err(CliError::file("create", self.folder))?;
         download::remove_unfinished(self.folder);
         let present = list(self.folder)?.into_iter().filter(|entry| entry.is_file);
@@ -263,7 +263,7 @@ impl<'a> FolderExport<'a> {
         for KeptFile { at, digest, .. } in self.kept.values().filter(|_| self.is_first) {
             self.record.set(at, Some(digest.clone()));
         }
-        if let Some(source) = source.filter(|_| !self.record.is_empty()) {
+        if !self.record.is_empty() {
             self.record.set_source(source);
         }
         self.record.store()?;

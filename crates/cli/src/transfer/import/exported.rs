@@ -68,9 +68,7 @@ async fn describes(
     scrolls: &PhextClient,
 ) -> Result<bool, ClientError> {
     if let Some(source) = record.source() {
-        return Ok(
-            export_record::source(scrolls, record.scope.below()).await?.as_ref() == Some(source)
-        );
+        return Ok(export_record::source(scrolls, record.scope.below()).await? == *source);
     }
     // Releases up to 0.3.0 did not record the tenant, but a digest includes the address.
     let is_unchanged = |file: &FolderFile| {

@@ -123,12 +123,9 @@ impl TenantSettings {
             key: None,
             rate_per_s: self.rate_per_s,
             calls_per_day: self.calls_per_day,
-            // Older routers reject these fields.
-            weight: self.weight.filter(|weight| *weight != 1),
-            language: self.language.filter(|language| language != "english"),
-            history_s: self
-                .history_s
-                .filter(|it| *it != ranch_proto::history_retention::HISTORY_S_DEFAULT),
+            weight: self.weight,
+            language: self.language,
+            history_s: self.history_s,
             // The archive may come from a cluster with other zones.
             home_zone: None,
             embeddings_exclude: self.embeddings_exclude,

@@ -32,7 +32,6 @@ impl Listed {
         count: u64,
     ) -> Result<Self, ClientError> {
         let pattern = match &source.form {
-            _ if !transfers.has_parts() => None,
             SourceFormat::Folder(folder) if !folder.coverage.scope.below().is_empty() => {
                 Pattern::parse(&format!("{PATH_MARK}{}", folder.coverage.scope.below())).ok()
             }

@@ -47,7 +47,7 @@ pub struct Migration<'a> {
     /// Present if `--update` or `--replace` imports a folder into the scrolls that it came from.
     exported: Option<Record>,
     /// As in [`Transfers`].
-    file_max_bytes: Option<u64>,
+    file_max_bytes: u64,
 }
 
 /// Shows the totals of all files.
@@ -74,7 +74,7 @@ impl<'a> Migration<'a> {
         policy: Policy,
         report: &'a mut Report,
     ) -> Self {
-        Self { http, in_flight, policy, report, exported: None, file_max_bytes: None }
+        Self { http, in_flight, policy, report, exported: None, file_max_bytes: 0 }
     }
 
     /// Stores everything that can be imported, and adds the rest to the problems of the report.

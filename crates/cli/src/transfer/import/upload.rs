@@ -173,15 +173,12 @@ impl Upload<'_> {
     }
 
     /// Gives a scroll the outcome that is to be expected without a request.
-    fn item(&self, mut scroll: Scroll) -> Result<Item, RequestFailure> {
+    fn item(&self, scroll: Scroll) -> Result<Item, RequestFailure> {
         let failure = |error: io::Error| RequestFailure {
             at: scroll.at.clone(),
             source: Box::new(error.into()),
         };
         let contents = Fingerprint::of(&scroll.payload.source).map_err(failure)?;
-        if !self.transfers.has_parts() {
-            scroll.payload.attributes = Attributes::default();
-        }
         let is_same = |listed: &Metadata| {
             listed.hash.as_ref().is_some_and(|hash| *hash == contents.hash())
                 && self.has_same_metadata(&scroll.payload, listed)
@@ -273,9 +270,6 @@ impl Upload<'_> {
     async fn read_large(&self, item: &Item) -> Result<Found, ClientError> {
         let (client, at) =
             (self.transfers.client.in_phext(Some(&item.scroll.phext)), &item.scroll.at);
-        if !self.transfers.has_parts() {
-            return Ok(client.read_current(at).await?.map_or(Found::Missing, Found::of));
-        }
         let address = at.to_string();
         let Some(version) = client.metadata(&address).await? else { return Ok(Found::Missing) };
         let contents = match self.exported {
@@ -362,7 +356,7 @@ mod tests {
         let done = |scroll: Scroll, _: &Fingerprint, outcome| {
             outcomes.push((scroll.at.to_string(), format!("{outcome:?}")));
         };
-        let transfers = &Transfers { client, file_max_bytes: None };
+        let transfers = &Transfers { client, file_max_bytes: 0 };
         let (listed, source, bar) = (&Listed::default(), &source, &bar);
         Upload { transfers, listed, source, bar, replace, dry_run: false, exported: None }
             .run(1, done)

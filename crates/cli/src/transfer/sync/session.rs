@@ -5,7 +5,7 @@ use std::fs;
 use std::path::PathBuf;
 use std::rc::Rc;
 
-use ranch_http_client::Http;
+use ranch_http_client::{Http, api};
 use ranch_proto::phext::{DEFAULT_PHEXT, PhextName};
 use ranch_sync::{Deletions, Disk, Engine, Event, HttpRemote, Location, Options, State, SyncError};
 
@@ -50,10 +50,9 @@ impl Session {
         let http = access.http()?;
         // A service may start before the network. The folder shows that the address has been right.
         let may_wait = args.watch && is_synced_folder(&args.folder);
-        match HttpRemote::check(&if may_wait { http.without_retries() } else { http.clone() }).await
-        {
+        match api::identity(&if may_wait { http.without_retries() } else { http.clone() }).await {
             Err(error) if may_wait && error.is_transient() => {}
-            checked => checked?,
+            checked => drop(checked.map_err(SyncError::from)?),
         }
         if !args.dry_run && !args.folder.exists() {
             fs::create_dir_all(&args.folder).map_err(CliError::file("create", &args.folder))?;

@@ -81,7 +81,7 @@ fn background(folder: &Path) -> (&'static str, &'static str) {
     match () {
         () if Signal::Watching.is_raised(folder) => ("running", "background sync: running"),
         () if Signal::Syncing.is_raised(folder) => {
-            ("busy", "background sync: a single sync or an older release is running")
+            ("busy", "background sync: a single sync is running")
         }
         () if service::is_installed(folder) => {
             ("stopped", "background sync: installed, but not running; --install restarts it")

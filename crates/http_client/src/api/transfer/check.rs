@@ -19,7 +19,7 @@ pub(super) enum Check {
         left: Option<VecDeque<(usize, Digest)>>,
         bytes: Vec<u8>,
     },
-    /// The ranch is too old to list parts, or the range is not the whole version.
+    /// The ranch does not list the parts, or the range is not the whole version.
     Nothing,
 }
 

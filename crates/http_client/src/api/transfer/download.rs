@@ -65,7 +65,7 @@ impl Transfers {
         let Download { at, revision, size, mut into, base, .. } = download;
         let has_local = base.is_some() || into.metadata()?.len() > 0;
         let stored = if has_local && size > SMALL_BYTES {
-            self.stored_parts(at, Some(revision)).await?
+            self.client.stored_parts(at, Some(revision)).await?
         } else {
             None
         };

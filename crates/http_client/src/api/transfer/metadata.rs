@@ -1,6 +1,6 @@
 //! What a ranch knows about a version besides its bytes.
 
-use http::{HeaderMap, Method, StatusCode};
+use http::{HeaderMap, Method};
 
 use super::super::scrolls::{MEDIA_TYPE, header, revision_in};
 use super::super::{Attributes, Entry, PhextClient, resource};
@@ -62,8 +62,7 @@ impl PhextClient {
         let call = self.call(Method::HEAD, &resource("files", at), format!("reading {at}"));
         let call = Call { changes: false, ..call.with_some("at", moment) };
         match self.http.ask(&call).await {
-            // Without a body, the 404 of Ranch looks like that of any other server.
-            Err(error) if error.status() == Some(StatusCode::NOT_FOUND) => Ok(None),
+            Err(error) if error.is_not_found() => Ok(None),
             response => {
                 let missing = || self.http.malformed(&call.what, "the revision or size is missing");
                 Metadata::of(response?.headers()).map(Some).ok_or_else(missing)

@@ -8,8 +8,8 @@ use ranch_api::uploads::{DIGEST_BYTES, PartList};
 use ranch_proto::{hex, parts};
 
 use super::super::{PhextClient, resource};
+use super::Source;
 use super::source::PIECE_BYTES;
-use super::{Source, Transfers};
 use crate::ClientError;
 
 /// The beginning of the hash of a part.
@@ -54,17 +54,6 @@ impl StoredParts {
         });
         let parts = parts.collect::<Option<_>>()?;
         (end == list.size).then_some(Self { revision: list.revision, parts })
-    }
-}
-
-impl Transfers {
-    /// As [`PhextClient::stored_parts`], without a request to a ranch that has no parts.
-    pub(super) async fn stored_parts(
-        &self,
-        at: &str,
-        revision: Option<u64>,
-    ) -> Result<Option<StoredParts>, ClientError> {
-        if self.has_parts() { self.client.stored_parts(at, revision).await } else { Ok(None) }
     }
 }
 

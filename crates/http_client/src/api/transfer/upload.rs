@@ -11,7 +11,6 @@ use http::{Method, StatusCode};
 use ranch_api::Contents;
 use ranch_api::uploads::UploadState;
 use ranch_platform::plural::counted;
-use ranch_proto::phext::SCROLL_BYTES_MAX;
 use ranch_proto::{RequestId, hex};
 use tokio::time::Instant;
 
@@ -39,7 +38,6 @@ pub struct Upload<'a> {
     pub source: &'a Source,
     /// As in [`Contents`].
     pub media_type: Option<&'a str>,
-    /// They are left out if the ranch cannot store them.
     pub attributes: Attributes,
     pub only_if: Option<Precondition>,
     /// Further parameters of the write, such as `ttl_s`.
@@ -67,7 +65,7 @@ impl Transfers {
         upload: Upload<'_>,
         progress: impl Fn(u64),
     ) -> Result<Reply, TransferError> {
-        let reply = if self.has_parts() && upload.source.size() > SMALL_BYTES {
+        let reply = if upload.source.size() > SMALL_BYTES {
             Box::pin(self.upload_in_parts(upload, &progress)).await?
         } else {
             Box::pin(self.upload_whole(upload)).await?
@@ -77,14 +75,9 @@ impl Transfers {
     }
 
     async fn upload_whole(&self, upload: Upload<'_>) -> Result<Reply, TransferError> {
-        let Upload { at, source, media_type, only_if, pairs, .. } = upload;
-        if source.size() > SCROLL_BYTES_MAX as u64 {
-            let detail = "it is larger than 64 MiB, which needs cluster version 6";
-            return Err(upload.refusal(StatusCode::PAYLOAD_TOO_LARGE, detail));
-        }
+        let Upload { at, source, media_type, attributes, only_if, pairs, .. } = upload;
         let bytes = source.read(0..source.size())?;
         let contents = Contents { bytes, media_type: media_type.map(str::to_owned) };
-        let attributes = if self.has_parts() { upload.attributes } else { Attributes::default() };
         let call = self.client.write_call(&at, &contents, only_if).with_attributes(attributes);
         Ok(self.client.change(&call.with_all(pairs)).await?)
     }
@@ -115,7 +108,7 @@ impl Transfers {
     }
 
     /// Sends the bytes of an upload, and returns their hash for [`Transfers::commit`]. Its requests
-    /// are short, so that few bytes wait in the buffers of a slow link. Needs a ranch with parts.
+    /// are short, so that few bytes wait in the buffers of a slow link.
     pub async fn send(
         &self,
         upload: Upload<'_>,
@@ -242,13 +235,12 @@ struct Sender<'a> {
 impl<'a> Sender<'a> {
     /// Cuts the contents, and finds their parts in the base.
     async fn plan(transfers: &'a Transfers, upload: Upload<'a>) -> Result<Self, TransferError> {
-        if let Some(limit) = transfers.file_max_bytes
-            && upload.source.size() > transfers.size_max()
-        {
-            let detail = format!("it exceeds the limit of {} for a file", counted(limit, "byte"));
+        if upload.source.size() > transfers.size_max() {
+            let limit = counted(transfers.file_max_bytes, "byte");
+            let detail = format!("it exceeds the limit of {limit} for a file");
             return Err(upload.refusal(StatusCode::PAYLOAD_TOO_LARGE, &detail));
         }
-        let base = transfers.stored_parts(upload.base.unwrap_or(upload.at), None).await?;
+        let base = transfers.client.stored_parts(upload.base.unwrap_or(upload.at), None).await?;
         // The commit would fail, after all bytes were sent in vain.
         if let (Some(condition), Some(current), None) = (upload.only_if, &base, upload.base)
             && condition != Precondition::Revision(current.revision)

@@ -153,7 +153,6 @@ impl<F: Syncable> Remote for FaultyRemote<F> {
 
     fn send(&mut self, write: LargeWrite, arrived: Arrived) -> Transfer {
         let (link, LargeWrite { path, source, checksum, .. }) = (self.link(), write);
-        assert!(self.world().tenant.borrow().identity.file_bytes_max.is_some());
         Box::pin(async move {
             let contents = source.read(0..source.size()).ok();
             let Some(contents) = contents.filter(|it| Checksum::of(it) == checksum) else {

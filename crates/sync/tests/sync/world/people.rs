@@ -168,9 +168,6 @@ impl<F: Syncable> World<F> {
 
     fn set_bit(&self, who: usize, path: &str, contents: &[u8]) {
         let attributes = Attributes { mtime_ms: None, executable: Some(self.happens(600)) };
-        if self.tenant.borrow().identity.file_bytes_max.is_none() {
-            return;
-        }
         match self.machines.get(who) {
             Some(machine) => machine.folder.set_attributes(path, attributes),
             None => drop(self.tenant.borrow_mut().put_with(path, Some(contents), attributes)),

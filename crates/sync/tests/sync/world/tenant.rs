@@ -59,7 +59,7 @@ impl Default for Tenant {
         let identity = Identity {
             may_write: true,
             scroll_bytes_max: 1 << 20,
-            file_bytes_max: Some(1 << 30),
+            file_bytes_max: 1 << 30,
             ..Identity::default()
         };
         Self {
@@ -104,13 +104,8 @@ impl Tenant {
 
     pub fn describe(&self, path: &str) -> Option<Metadata> {
         let Scroll { revision, contents, ttl_s, attributes } = self.read(path)?;
-        let (size, hash) =
-            (contents.len() as u64, self.checksum(&contents).map(|it| it.to_string()));
+        let (size, hash) = (contents.len() as u64, Some(Checksum::of(&contents).to_string()));
         Some(Metadata { revision, size, hash, media_type: None, attributes, ttl_s })
-    }
-
-    fn checksum(&self, contents: &[u8]) -> Option<Checksum> {
-        self.identity.file_bytes_max.map(|_| Checksum::of(contents))
     }
 
     pub fn is_executable(&self, path: &str) -> bool {
@@ -128,7 +123,6 @@ impl Tenant {
     }
 
     pub fn put_with(&mut self, path: &str, contents: Option<&[u8]>, attributes: Attributes) -> u64 {
-        assert!(self.identity.file_bytes_max.is_some() || attributes == Attributes::default());
         self.assert_public(contents.unwrap_or_default());
         (self.revision, self.time) = (self.revision + 1, self.time + 1);
         self.log.push(Entry {
@@ -240,7 +234,7 @@ impl Tenant {
             folder_move: entry.folder_move.clone(),
             reverted_by: entry.reverted_by.clone(),
             modified: time.to_string(),
-            checksum: contents.as_ref().and_then(|it| self.checksum(it)),
+            checksum: contents.as_ref().map(|it| Checksum::of(it)),
             is_executable: entry.is_executable,
         };
         Some(Changes {
