@@ -12,8 +12,6 @@ use serde::{Deserialize, Serialize};
 
 use crate::error::HarnessError;
 
-/// Status of requests that the cluster version does not support yet.
-pub const NOT_SUPPORTED: u16 = 501;
 /// Status of requests for changes or versions that the ranch has dropped.
 pub const GONE: u16 = 410;
 
@@ -59,16 +57,15 @@ impl Operation {
         }
     }
 
-    /// Whether a valid request failed. Refusals that follow from stored data, from limits or from
-    /// an older cluster version are not failures.
+    /// Whether a valid request failed. Refusals that follow from stored data or from limits
+    /// are not failures.
     #[must_use]
     pub fn has_failed(&self) -> bool {
         match self.outcome {
             Outcome::Refused { status } => {
                 let expected = match self.action {
                     Action::Malformed(_) => status >= 400,
-                    Action::PastRead { .. } => matches!(status, NOT_SUPPORTED | GONE),
-                    Action::Search(_) | Action::Watch => status == NOT_SUPPORTED,
+                    Action::PastRead { .. } => status == GONE,
                     _ => false,
                 };
                 !(expected || matches!(status, 412 | 424 | 429 | 507))
@@ -361,10 +358,10 @@ mod tests {
             Operation { action, outcome, ..acked(0, 5, 0) }.has_failed()
         };
         let past = || Action::PastRead { at: 1 };
-        assert!(!failed(past(), GONE) && !failed(past(), NOT_SUPPORTED) && failed(past(), 503));
+        assert!(!failed(past(), GONE) && failed(past(), 503));
         // A watcher that keeps up must always be able to continue, so 410 is a failure.
-        assert!(failed(Action::Watch, GONE) && !failed(Action::Watch, NOT_SUPPORTED));
-        assert!(failed(Action::Read, NOT_SUPPORTED) && !failed(Action::Read, 429));
+        assert!(failed(Action::Watch, GONE));
+        assert!(failed(Action::Read, 501) && !failed(Action::Read, 429));
     }
 
     #[test]

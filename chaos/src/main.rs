@@ -82,9 +82,6 @@ struct BugsArgs {
     /// Directory for the logs, the copy and its build; below TMPDIR if omitted.
     #[arg(long, value_name = "DIR")]
     scratch: Option<PathBuf>,
-    /// Accepted for compatibility; has no effect.
-    #[arg(long = "in-place", hide = true)]
-    _in_place: bool,
     /// Number of tests that run concurrently.
     #[arg(long, value_name = "COUNT", default_value = "4")]
     jobs: NonZero<usize>,

@@ -202,18 +202,12 @@ pub fn upload_name(scroll: &BackupScroll) -> String {
 pub fn encode_records(records: impl IntoIterator<Item = Record>) -> Bytes {
     // Concatenated messages are the encoding of one message with all their fields.
     let mut bytes = BackupRecords { version: VERSION, ..<_>::default() }.encode_to_vec();
-    let (mut one, mut last) = (BackupRecords::default(), BackupRecords::default());
+    let mut one = BackupRecords::default();
     for record in records {
         one.records.clear();
         one.records.push(record);
-        for tenant in tenants(&mut one.records).filter(|it| !it.embeddings_exclude.is_empty()) {
-            if std::mem::take(&mut tenant.embeddings) {
-                last.embeddings_with_exclusions.push(tenant.id.clone());
-            }
-        }
         bytes.extend(one.encode_to_vec());
     }
-    bytes.extend(last.encode_to_vec());
     bytes.into()
 }
 
@@ -247,14 +241,14 @@ mod tests {
 
     /// R20.
     #[test]
-    fn a_release_without_exclusions_restores_no_embeddings() {
-        let embeddings_exclude = vec![crate::schema::ScopeRule::default()];
-        let tenant = TenantRecord { embeddings: true, embeddings_exclude, ..Default::default() };
-        let records = vec![Record { entity: Some(record::Entity::Tenant(tenant)), removed: false }];
-        let bytes = encode_records(records.clone());
-        let mut stored = BackupRecords::decode(bytes.clone()).unwrap();
-        assert!(!tenants(&mut stored.records).next().unwrap().embeddings);
-        assert_eq!(decode_records(bytes), Ok(records));
+    fn embeddings_that_a_backup_lists_separately_are_restored() {
+        let record = |embeddings| {
+            let tenant = TenantRecord { id: "ann".into(), embeddings, ..Default::default() };
+            Record { entity: Some(record::Entity::Tenant(tenant)), removed: false }
+        };
+        let (records, embeddings_with_exclusions) = (vec![record(false)], vec!["ann".into()]);
+        let stored = BackupRecords { version: VERSION, records, embeddings_with_exclusions };
+        assert_eq!(decode_records(stored.encode_to_vec().into()), Ok(vec![record(true)]));
     }
 
     fn scroll(number: u32, text: &str) -> BackupScroll {

@@ -44,19 +44,17 @@ pub enum Feature {
     RecursiveErasure,
     /// The changes of a folder move record the folder's old and new path.
     FolderMoves,
+
+    // Every served cluster has these. They remain to replay older entries and read older data.
     /// Changes record their key's ancestors. An undo by key reverses expiries, and merges texts.
     CompleteUndo,
     /// Keys can have successors, a revocation names its descendants, and old revoked child keys are
     /// forgotten. A key's mark from a tenants file can be set later, and survives a restore.
     KeySuccessors,
-    /// Once an attempt under an idempotency key was refused, no earlier attempt takes effect.
-    AttemptOrder,
     /// A backup schedule records the machines that have tried its due run.
     BackupTurns,
     /// Expired child keys are revoked only when their tenant has many.
     LateKeyPruning,
-
-    // Every served cluster has these. They remain to replay older entries and read older data.
     /// Shards keep the texts that a batch with writes has read, for its retries.
     KeptReads,
     /// Tenants create and revoke keys.
@@ -143,11 +141,9 @@ impl Feature {
     pub const fn since(self) -> u32 {
         match self {
             Self::RecursiveErasure | Self::FolderMoves => 10,
-            Self::LateKeyPruning
-            | Self::CompleteUndo
-            | Self::KeySuccessors
-            | Self::AttemptOrder
-            | Self::BackupTurns => 9,
+            Self::LateKeyPruning | Self::CompleteUndo | Self::KeySuccessors | Self::BackupTurns => {
+                9
+            }
             Self::KeptReads
             | Self::ChildKeys
             | Self::ReusedAddresses

@@ -75,7 +75,7 @@ fn summarize(directory: &Directory, replies: &StatusReplies, distrust: &Distrust
             revoked: directory.is_revoked_machine(&record.machine_key),
             version,
             commit,
-            boot_id: reply.and_then(versions::boot_id),
+            boot_id: reply.map(versions::boot_id),
             settings: reply.iter().flat_map(|reply| reply.settings.clone()).collect(),
             formats: versions::formats(record, reply),
             protocols: versions::protocols(reply),

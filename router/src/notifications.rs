@@ -18,7 +18,6 @@ use std::time::Duration;
 use ranch_api::admin::{Check, Finding, Severity};
 use ranch_platform::{atomic_file, host};
 use ranch_proto::schema::{MetaCommand, MetaStatus, SetSecret, meta_command::Action};
-use ranch_proto::versions::Feature;
 use ranch_proto::{Directory, RequestId};
 use tokio::time::Instant;
 
@@ -207,10 +206,6 @@ impl<'a> Sender<'a> {
             let failure =
                 error.map(|it| format!("{name} cannot send heartbeats: the service {it}"));
             new.record(identity.id, failure);
-            if !self.app.directory().read().allows(Feature::BackupTurns) {
-                // A router of the previous release would not take its turn.
-                new.tried.clear();
-            }
         }
         if new != old {
             // After a conflict or an error, this router keeps its turn.

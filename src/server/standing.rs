@@ -128,8 +128,6 @@ async fn probe(
         match client.probe(request).await {
             Ok(reply) => Ok(reply.into_inner()),
             Err(refusal) if refusal.metadata().contains_key(REVOKED) => Err(Standing::Revoked),
-            // Nodes before 0.8.0 send only the text.
-            Err(refusal) if refusal.message().contains("is revoked") => Err(Standing::Revoked),
             Err(_) => Err(Standing::Unknown),
         }
     };

@@ -113,9 +113,9 @@ pub async fn run(args: UpArgs) -> Result<(), CliError> {
     let plan = Plan::new(args)?;
     plan.check_certificates()?;
     if let Err(error) = plan.check_ports() {
-        return Err(lock::running(plan.root()).await.map_or(error, CliError::from));
+        return Err(lock::running(plan.root()).map_or(error, CliError::from));
     }
-    let _lock = lock::acquire(plan.root()).await?;
+    let _lock = lock::acquire(plan.root())?;
     plan.prepare()?;
     let admin_key = plan.admin_key()?;
     welcome::prepare(&plan)?;

@@ -105,10 +105,9 @@ async fn an_upgrade_agrees_with_the_model() {
     let status = ranch.client(Some(ADMIN_KEY)).get("/api/v2/admin/cluster").await.unwrap().text();
     assert!(status.contains(&format!(r#""cluster_version":{OLD_FORMAT}"#)), "{status}");
 
-    // The old version's undo by key neither merges texts nor reverses expiries. It also erases no
-    // folders.
+    // The old version erases no folders.
     let all = environment().features;
-    let features = all.without(&[Feature::Authors, Feature::FolderErasures]);
+    let features = all.without(&[Feature::FolderErasures]);
     let environment = Environment { has_faults: true, features, ..environment() };
     let mut sessions = Vec::new();
     for seed in 100..104 {

@@ -10,11 +10,14 @@ const REMAINING: &[(&str, &[&str])] = &[
     ("history/clock.rs", &["ConfirmedTime", "ConfirmedTime"]),
     ("meta.rs", &["AdminIdempotency"]),
     ("meta/first_results.rs", &["AdminIdempotency"]),
-    ("meta/plan/keys.rs", &["Revocations"]),
+    ("meta/plan.rs", &["KeySuccessors"]),
+    ("meta/plan/backups.rs", &["BackupTurns"]),
+    ("meta/plan/child_keys.rs", &["LateKeyPruning"]),
+    ("meta/plan/keys.rs", &["KeySuccessors", "KeySuccessors", "Revocations"]),
     ("meta/plan/leaving.rs", &["MachineKeys"]),
     ("meta/plan/nodes.rs", &["MachineKeys", "ExchangedAddresses", "ReusedAddresses", "JoinTokens"]),
     ("meta/plan/recovery.rs", &["LossMarks", "LossMarks"]),
-    ("meta/plan/restore.rs", &["ChildKeys", "Revocations"]),
+    ("meta/plan/restore.rs", &["ChildKeys", "Revocations", "KeySuccessors"]),
     ("meta/plan/secrets.rs", &["SecretSettings"]),
     ("meta/plan/tenants.rs", &["Revocations"]),
     ("shard/dedup.rs", &["CommandAge", "RememberedCommandAge", "ShortCleanups"]),
@@ -25,7 +28,7 @@ const REMAINING: &[(&str, &[&str])] = &[
     ("shard/range/erasure.rs", &["ErasureAcrossMoves"]),
     ("shard/recovery.rs", &["LossMarks", "SetAside"]),
     ("shard/scroll_executor.rs", &["PhextChanges", "Parts"]),
-    ("shard/scroll_executor/expiry.rs", &["TextRows"]),
+    ("shard/scroll_executor/expiry.rs", &["TextRows", "CompleteUndo"]),
     (
         "shard/scroll_executor/ranges.rs",
         &["LiteralPaths", "ErasureAcrossMoves", "Parts", "MoveSources"],
@@ -54,11 +57,15 @@ fn words_after<'a>(code: &'a str, prefix: &'a str) -> impl Iterator<Item = &'a s
 
 /// Whether every served cluster has a feature, according to the source of `Feature::since`.
 fn is_old(feature: &str, versions: &str) -> bool {
-    let number = |code, prefix| words_after(code, prefix).next().unwrap().parse::<u32>().unwrap();
-    let mut arms = versions.split_once("fn since").unwrap().1.split(',');
-    let arm = arms.find(|arm| words_after(arm, "Self::").any(|name| name == feature));
+    let number = |code: &str, prefix: &str| {
+        let mut numbers = code.split_once(prefix).unwrap().1.split(|c: char| !c.is_ascii_digit());
+        numbers.find_map(|digits| digits.parse::<u32>().ok()).unwrap()
+    };
+    let arms = versions.split_once("fn since").unwrap().1;
+    let mut rests = arms.match_indices("Self::").map(|(at, _)| &arms[at..]);
+    let arm = rests.find(|rest| words_after(rest, "Self::").next() == Some(feature));
     let arm = arm.expect("features are written as `Feature::Name`");
-    number(arm, "=> ") <= number(versions, "SERVED_MIN: u32 = ")
+    number(arm, "=>") <= number(versions, "SERVED_MIN: u32 =")
 }
 
 #[test]

@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, HashMap};
 
 use super::index::{Index, Position, Scroll};
 use super::violation::Violation;
-use crate::history::{Action, NOT_SUPPORTED, Operation, Outcome};
+use crate::history::{Action, Operation, Outcome};
 
 /// Checks all watchers.
 pub fn check(index: &Index<'_>, violations: &mut Vec<Violation>) {
@@ -30,10 +30,8 @@ pub fn check(index: &Index<'_>, violations: &mut Vec<Violation>) {
             let missing = watcher.missing_change(index, effects, name, scroll);
             violations.extend(missing.or_else(|| watcher.missing_deletion(index, name, scroll)));
         }
-        if watcher.is_supported {
-            // Later watchers of a tenant have higher numbers.
-            reached.insert(tenant, watcher.reached());
-        }
+        // Later watchers of a tenant have higher numbers.
+        reached.insert(tenant, watcher.reached());
     }
     let last = |tenant| effects.get(tenant).map_or(0, Effects::last_revision);
     let unwatched = reached.into_iter().filter(|&(tenant, reached)| last(tenant) > reached);
@@ -88,8 +86,6 @@ struct Watcher<'a> {
     changes: HashMap<&'a str, BTreeMap<u64, Change>>,
     /// When the watcher sent the last request that brought it fully up to date.
     complete_since_us: u64,
-    /// Whether the cluster version supported watches.
-    is_supported: bool,
 }
 
 #[derive(Clone, Copy)]
@@ -106,7 +102,6 @@ impl<'a> Watcher<'a> {
             steps: Vec::new(),
             changes: HashMap::new(),
             complete_since_us: 0,
-            is_supported: false,
         }
     }
 
@@ -120,7 +115,6 @@ impl<'a> Watcher<'a> {
         operation: &'a Operation,
         violations: &mut Vec<Violation>,
     ) {
-        self.is_supported |= operation.outcome != Outcome::Refused { status: NOT_SUPPORTED };
         let Some(revision) = index.shown(operation) else { return };
         let before = self.reached();
         let received_us = operation.returned_us.unwrap_or(operation.invoked_us);

@@ -366,13 +366,10 @@ fn a_write_of_unknown_outcome_excuses_a_watcher_only_if_it_took_effect() {
 }
 
 #[test]
-fn watchers_of_an_older_cluster_version_prove_nothing() {
-    let refused = |status| {
-        let builder = HistoryBuilder::default().append(0, "a", 1).read(20, 1, &["a"]);
-        builder.watch(30, Action::Watch, Outcome::Refused { status })
-    };
-    refused(501).passes();
-    assert_fails!(refused(503), Violation::NoFinalWatch { revision: 0, .. });
+fn a_refused_watch_is_a_violation() {
+    let builder = HistoryBuilder::default().append(0, "a", 1).read(20, 1, &["a"]);
+    let refused = builder.watch(30, Action::Watch, Outcome::Refused { status: 503 });
+    assert_fails!(refused, Violation::NoFinalWatch { revision: 0, .. });
 }
 
 #[test]

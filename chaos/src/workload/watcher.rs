@@ -16,7 +16,7 @@ use tokio::sync::watch;
 use super::outcome;
 use super::{FINAL_READ_LIMIT, PHEXT, Shared, Workload};
 use crate::client::{Client, ClientError, Response};
-use crate::history::{Action, GONE, NOT_SUPPORTED, Operation, Outcome};
+use crate::history::{Action, GONE, Operation, Outcome};
 use crate::token;
 use crate::wait::until;
 
@@ -97,9 +97,8 @@ impl Watcher {
         let caught_up = until("the last changes", limit, async || match self.poll(0).await {
             Ok(()) => Some(()),
             Err(failed) => {
-                let is_supported = failed.outcome != Outcome::Refused { status: NOT_SUPPORTED };
                 self.refused(failed);
-                (!is_supported).then_some(())
+                None
             }
         });
         caught_up.await.is_ok()

@@ -217,14 +217,12 @@ pub async fn tenant_loads_of<S: Shards>(shards: &S, node: NodeId) -> Option<Tena
     }
 }
 
-/// Prefers the brief status on the existing link. Nodes up to 0.5.0 have only the full one.
+/// A node's brief status; `None` if it does not respond.
 async fn status_of<S: Shards>(shards: &S, node: NodeId) -> Option<NodeStatusReply> {
-    let brief = ask(shards, node, GroupId::META, request::Body::Status(false)).await;
-    if let Some(reply::Body::Status(status)) = brief {
-        return Some(*status);
+    match ask(shards, node, GroupId::META, request::Body::Status(false)).await? {
+        reply::Body::Status(status) => Some(*status),
+        _ => None,
     }
-    let limit = stretch(RESPONSE_TIMEOUT, shards.round_trip_max(node).unwrap_or_default());
-    tokio::time::timeout(limit, shards.node_status(node, Instant::now() + limit)).await.ok()?.ok()
 }
 
 async fn ask<S: Shards>(
@@ -233,7 +231,8 @@ async fn ask<S: Shards>(
     GroupId(group): GroupId,
     body: request::Body,
 ) -> Option<reply::Body> {
-    let deadline_ms = RESPONSE_TIMEOUT.as_millis() as u32;
+    let limit = stretch(RESPONSE_TIMEOUT, shards.round_trip_max(node).unwrap_or_default());
+    let deadline_ms = limit.as_millis() as u32;
     let request = Request { group, body: Some(body), deadline_ms, ..Request::default() };
-    shards.call(node, request, Instant::now() + RESPONSE_TIMEOUT).await.ok()?.body
+    shards.call(node, request, Instant::now() + limit).await.ok()?.body
 }

@@ -220,9 +220,6 @@ pub enum ReadError {
     /// The request expects a text; see `ReadRequest.files`.
     #[error("the scroll is a file, and the request expects a text")]
     IsFile,
-    /// The tenant has more phexts than fit into one reply.
-    #[error("too many phexts for one reply: upgrade the router")]
-    TooManyPhexts,
     /// Some scrolls were stored before changes were recorded, and have no change rows yet.
     #[error("the change feed is being prepared: try again soon")]
     NotPrepared,

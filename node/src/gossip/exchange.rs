@@ -110,7 +110,7 @@ impl Gossiper {
     }
 
     /// Returns the highest log position that the sender had reported before. `expires` is the
-    /// deadline of the exchange, which releases before 0.8.0 do not send.
+    /// deadline of the exchange.
     fn merge(&self, received: &Gossip, expires: Option<Instant>) -> u64 {
         if self.reports.admission.merge(received) {
             self.shortages.update();

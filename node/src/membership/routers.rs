@@ -99,7 +99,6 @@ impl Routers {
     }
 }
 
-/// 0 for routers that do not report their formats.
 fn format_max(router: &RouterStatus) -> u32 {
     router.process.as_ref().map_or(0, |process| process.format_max)
 }

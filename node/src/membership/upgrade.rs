@@ -44,7 +44,7 @@ fn router_blocking_reason(
         "the router at {} runs version {}, which does not support cluster version {version}: \
          upgrade it, or stop it",
         router.host,
-        router.process.as_ref().map_or("0.2.0 or older", |process| process.version.as_str())
+        router.process.as_ref().map_or("unknown", |process| process.version.as_str())
     ))
 }
 

@@ -58,7 +58,9 @@ impl FollowerState {
     /// Records what a follower's reply to an append says about it.
     pub(super) fn record_reply(&self, from: ReplicaId, reply: &Reply) {
         let Some(reply::Body::Append(append)) = &reply.body else { return };
-        self.backlogs.record_progress(from, append.progress, Instant::now());
+        if let Some(progress) = append.progress {
+            self.backlogs.record_progress(from, progress, Instant::now());
+        }
         if append.apply_lagging {
             self.apply_lagging.lock().insert(from);
         } else {

@@ -154,7 +154,7 @@ impl RequestHandler {
         }
         let request = Request { body: Some(request::Body::ExpectStop(true)), ..Request::default() };
         let deadline = Instant::now() + self.cluster.links.timeout(node, REPLY_TIMEOUT);
-        // Version 0.7.0 refuses the request.
+        // A node that misses this is down, or is about to be.
         let _ = self.reads.call(node, request, deadline).await;
     }
 }

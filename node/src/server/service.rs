@@ -17,7 +17,7 @@ use ranch_proto::schema::{
     Padding, ProbeReply, ProbeRequest, RouterStatus, SnapshotPart, SnapshotRequest, WatchEvent,
     WatchRequest, frame,
 };
-use ranch_proto::versions::SupportedVersions;
+use ranch_proto::versions::{SupportedVersions, VersionRange};
 use ranch_proto::{GroupId, NodeId, ReplicaId};
 use ranch_raft::GroupCore;
 use tokio::sync::mpsc;
@@ -264,8 +264,7 @@ impl Service {
             return Err(Status::invalid_argument("a link begins with a hello"));
         };
         let support = SupportedVersions::from_wire(hello.versions.as_ref());
-        let agreed = SupportedVersions::ours().check_peer(support, &hello.version);
-        agreed.map_err(|error| Status::failed_precondition(error.to_string()))?;
+        check_peer(support, &hello.version)?;
         let at = self.cluster.feed.version().get();
         // Routers write no formats, so one that is a release behind may stay.
         if hello.node != 0 && support.formats.max < at {
@@ -282,6 +281,12 @@ impl Service {
         }
         Ok(hello)
     }
+}
+
+/// Refuses a node or router whose release is too far from this one.
+fn check_peer(support: SupportedVersions, version: &str) -> Result<(), Status> {
+    let agreed = SupportedVersions::ours().check_peer(support, version);
+    agreed.map_err(|error| Status::failed_precondition(error.to_string()))
 }
 
 /// The process that made the connection of a request.
@@ -316,9 +321,10 @@ impl Ranch for Service {
         let request = request.into_inner();
         self.check_cluster(&request.cluster_id)?;
         self.witness.note_router(&request);
-        if !request.accepts_pages {
-            return Err(Status::failed_precondition("the caller runs 0.6.0 or older; upgrade it"));
-        }
+        // A watch has no hello, and does not depend on the links' protocol.
+        let process = request.caller.clone().unwrap_or_default();
+        let formats = VersionRange { min: 1, max: process.format_max };
+        check_peer(SupportedVersions { formats, ..SupportedVersions::ours() }, &process.version)?;
         let position = self.cluster.feed.position(&request);
         let registration = self.register_router(&caller, request);
         let feed = Arc::clone(&self.cluster.feed);

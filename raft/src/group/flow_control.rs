@@ -82,10 +82,9 @@ impl Entries {
 }
 
 impl Backlogs {
-    /// Records what a follower reports. Without a report, it counts as having applied everything.
-    pub fn record_progress(&self, from: ReplicaId, progress: Option<ApplyProgress>, now: Instant) {
-        let ApplyProgress { applied, unapplied } =
-            progress.unwrap_or(ApplyProgress { applied: u64::MAX, unapplied: 0 });
+    /// Records what a follower reports.
+    pub fn record_progress(&self, from: ReplicaId, progress: ApplyProgress, now: Instant) {
+        let ApplyProgress { applied, unapplied } = progress;
         let State { entries, followers, .. } = &mut *self.0.lock();
         let follower = followers.entry(from).or_default();
         // A restarted follower applies entries again, and a reply may overtake an earlier one.
@@ -195,7 +194,7 @@ mod tests {
                     *applied = self.last.min(*applied + pace);
                     let progress =
                         ApplyProgress { applied: *applied, unapplied: self.last - *applied };
-                    self.backlogs.record_progress(ReplicaId(id), Some(progress), Instant::now());
+                    self.backlogs.record_progress(ReplicaId(id), progress, Instant::now());
                 }
             }
             self.last - first
@@ -244,8 +243,6 @@ mod tests {
             group.backlogs.record_entry(index, Class::Bulk, Duration::from_secs(2));
             assert!((BULK_BACKLOG_MAX..SMALL_BACKLOG_MAX).contains(&group.backlog()));
         }
-        group.backlogs.record_progress(ReplicaId(2), None, Instant::now());
-        assert_eq!(group.backlog(), Duration::ZERO, "an older follower never slows a leader down");
     }
 
     #[test]

@@ -9,7 +9,7 @@ use ranch_proto::schema::GroupStatus;
 /// milliseconds. The number of entries would be a poor measure, because entries differ in size.
 const LATE_MS_MAX: u64 = 3_000;
 
-/// The backlog of a replica; `None` if its node is too old to report it.
+/// The backlog of a replica, if its node reports one.
 pub(super) fn of_replica((node, status): (NodeId, &GroupStatus)) -> Option<Backlog> {
     Some(Backlog { node: node.0, entries: status.backlog?, late_ms: status.late_ms })
 }

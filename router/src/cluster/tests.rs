@@ -289,7 +289,8 @@ fn moves_are_reported_and_are_no_problem() {
 fn notes_say_what_prevents_the_next_version() {
     use ranch_proto::versions::{SupportedVersions, VersionRange};
 
-    let (one, ours) = (VersionRange { min: 1, max: 1 }, VersionRange { min: 8, max: 9 });
+    let (at, next) = (SERVED_MIN, SERVED_MIN + 1);
+    let (one, ours) = (VersionRange { min: 1, max: 1 }, VersionRange { min: at, max: next });
     let cluster_at = |at: u32, formats: [Option<VersionRange>; 3]| {
         let mut directory = directory();
         let cluster = ClusterRecord { version: at, ..directory.cluster.clone().unwrap() };
@@ -302,20 +303,21 @@ fn notes_say_what_prevents_the_next_version() {
         });
         summarize(&directory, &replies.collect())
     };
-    let old = cluster_at(7, [Some(ours), Some(VersionRange { min: 1, max: 7 }), Some(ours)]);
+    let old = cluster_at(at - 1, [Some(ours), Some(one), Some(ours)]);
     let pending = old.checks.iter().find(|it| it.code == Check::UPGRADE_PENDING.code).unwrap();
-    assert!(pending.message.ends_with("from 8 on: it waits for node2"), "{pending:?}");
-    let mixed = cluster_at(8, [Some(ours), None, Some(ours)]);
-    assert_eq!((mixed.cluster_version, mixed.next_version), (8, None));
-    assert_eq!(mixed.nodes[1].formats, Versions { min: 1, max: 1 }, "one that says nothing");
-    assert_eq!(mixed.notes, ["the ranch stays at cluster version 8 until node2 supports 9, too"]);
-    let ready = cluster_at(8, [Some(ours); 3]);
-    assert_eq!(ready.next_version, Some(9));
+    assert!(pending.message.ends_with(&format!("from {at} on: it waits for node2")), "{pending:?}");
+    let mixed = cluster_at(at, [Some(ours), Some(VersionRange { max: at, ..ours }), Some(ours)]);
+    assert_eq!((mixed.cluster_version, mixed.next_version), (at, None));
+    assert_eq!(mixed.nodes[1].formats, Versions { min: at, max: at });
+    let note = format!("the ranch stays at cluster version {at} until node2 supports {next}, too");
+    assert_eq!(mixed.notes, [note]);
+    let ready = cluster_at(at, [Some(ours); 3]);
+    assert_eq!(ready.next_version, Some(next));
     assert!(ready.notes[0].contains("upgrade --finish"), "{:?}", ready.notes);
-    let done = cluster_at(9, [Some(ours); 3]);
-    assert_eq!((done.cluster_version, done.next_version, done.notes.len()), (9, None, 0));
+    let done = cluster_at(next, [Some(ours); 3]);
+    assert_eq!((done.cluster_version, done.next_version, done.notes.len()), (next, None, 0));
     let shown = serde_json::to_value(&done).unwrap();
-    assert_eq!(shown["cluster_version"], 9);
+    assert_eq!(shown["cluster_version"], next);
     assert_eq!(shown["nodes"][0]["protocols"], serde_json::json!({"min": 1, "max": 1}));
 }
 
@@ -377,15 +379,18 @@ fn routers_are_listed_and_old_ones_delay_the_next_version() {
 
     let (version, format_max) = ("9+abc".into(), FORMATS.max);
     let new = Watcher { node: 0, version, boot: 7, format_max, http_port: 1337 };
-    let router =
-        |host: &str, process| RouterStatus { host: host.into(), process, ..Default::default() };
+    let old = Watcher { version: "8".into(), boot: 8, format_max: format_max - 1, ..new.clone() };
+    let router = |host: &str, process: &Watcher| RouterStatus {
+        host: host.into(),
+        process: Some(process.clone()),
+        ..Default::default()
+    };
     let cluster_at = |version: u32| {
         let mut directory = directory();
         directory.cluster.as_mut().unwrap().version = version;
         let replies = (1..=3).map(|id| {
             let (node, reply) = status_reply(id, Vec::new());
-            let routers =
-                vec![if id == 3 { router("b", None) } else { router("a", Some(new.clone())) }];
+            let routers = vec![if id == 3 { router("b", &old) } else { router("a", &new) }];
             let versions = Some(SupportedVersions::ours().to_wire());
             (node, reply.map(|reply| NodeStatusReply { routers, versions, ..reply }))
         });
@@ -393,8 +398,8 @@ fn routers_are_listed_and_old_ones_delay_the_next_version() {
     };
     let waiting = cluster_at(FORMATS.max - 1);
     let builds: Vec<_> = waiting.routers.iter().map(ranch_api::admin::Router::build).collect();
-    assert_eq!(builds, ["9+abc", "0.2.0 or older"]);
-    assert_eq!((waiting.routers[0].port, waiting.routers[1].port), (Some(1337), None));
+    assert_eq!(builds, ["9+abc", "8"]);
+    assert_eq!(waiting.routers[0].port, Some(1337));
     assert_eq!((waiting.next_version, waiting.notes.len()), (None, 1), "{:?}", waiting.notes);
     assert!(waiting.notes[0].contains("until the router at b"), "{:?}", waiting.notes);
     let notes = cluster_at(FORMATS.max).notes;

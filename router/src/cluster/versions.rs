@@ -9,10 +9,9 @@ use ranch_proto::versions::{SERVED_MIN, SupportedVersions};
 
 use super::{StatusReplies, listed};
 
-/// Identifies one run of a node's process. Older nodes report only their start time.
-pub(super) fn boot_id(reply: &NodeStatusReply) -> Option<String> {
-    let id = [reply.boot, reply.started_ms].into_iter().find(|id| *id != 0)?;
-    Some(format!("{id:016x}"))
+/// Identifies one run of a node's process.
+pub(super) fn boot_id(reply: &NodeStatusReply) -> String {
+    format!("{:016x}", reply.boot)
 }
 
 /// The routers that follow any of the nodes.

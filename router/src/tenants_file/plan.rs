@@ -9,7 +9,6 @@ use ranch_proto::schema::patch_tenant::Field;
 use ranch_proto::schema::{
     KeyRecord, PatchTenant, PutTenant, RemoveKey, Role, TenantRecord, meta_command::Action,
 };
-use ranch_proto::versions::Feature;
 
 use super::TenantsFileError;
 use super::edits::{Edit, Edits, Listing};
@@ -239,7 +238,8 @@ pub(super) fn patch(id: &str, fields: &[Field], values: TenantRecord) -> Action 
 /// Marks the listed keys that came from elsewhere, so that they end when the file drops them. An
 /// admin key from a node's configuration belongs to that node.
 pub(super) fn key_marks(directory: &Directory, contents: &FileContents) -> Vec<Change> {
-    if !directory.allows(Feature::KeySuccessors) {
+    // Routers follow the file while an old cluster waits for its upgrade.
+    if directory.awaits_upgrade() {
         return Vec::new();
     }
     let entries = contents.tenants.iter().map(|entry| (&*entry.id, &entry.keys[..]));

@@ -1,6 +1,5 @@
 //! Differences and restores of one key's changes. The model covers their combinations.
 
-use ranch_proto::versions::Feature;
 use serde_json::{Value, json};
 
 use crate::child_keys;
@@ -208,29 +207,14 @@ async fn a_merged_note_moves_back_without_a_second_copy() {
 }
 
 #[tokio::test]
-async fn an_undo_merges_nothing_before_the_upgrade_or_into_another_note() {
-    let (router, will, anna) = with_anna().await;
-    router.set_version(Feature::CompleteUndo.since() - 1);
-    let (laptop, _) =
-        child_keys::create(&router, &will, json!({"label": "laptop", "manages_keys": true})).await;
-    let (job, _) = child_keys::create(&router, &laptop, json!({"label": "job"})).await;
-    for (client, request) in [
-        (&will, "PUT write/a.md one\ntwo\n"),
-        (&anna, "PUT write/a.md one\n"),
-        (&will, "PUT write/a.md zero\none\n"),
-        (&job, "PUT write/b.md hay"),
-    ] {
-        succeed(client, request).await;
-    }
-    let undo = async |by: &str| {
-        succeed(&will, &format!("POST restore/*?recursive=true&at=1&by={by}")).await.json()
-    };
-    assert_eq!(undo("Anna").await["kept"]["total"], 1);
-    router.set_version(Feature::CompleteUndo.since());
-    assert_eq!(undo("laptop").await["deleted"], 1, "the undo has missed a descendant");
+async fn an_undo_merges_nothing_into_another_note() {
+    let (_router, will, anna) = with_anna().await;
+    succeed(&will, "PUT write/a.md one\ntwo\n").await;
+    succeed(&anna, "PUT write/a.md one\n").await;
     succeed(&will, "DELETE delete/a.md").await;
     succeed(&will, "PUT write/a.md zero\none\n").await;
-    assert_eq!(undo("Anna").await["kept"]["total"], 1);
+    let report = succeed(&will, "POST restore/*?recursive=true&at=1&by=Anna").await.json();
+    assert_eq!(report["kept"]["total"], 1);
 }
 
 #[tokio::test]

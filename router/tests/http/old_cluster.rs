@@ -58,7 +58,7 @@ async fn an_old_cluster_refuses_clients_and_says_what_it_waits_for() {
         admin.post("/api/v2/admin/cluster/tokens/revoke", "").await,
     ] {
         assert_eq!((refused.status.as_u16(), refused.header("retry-after")), (503, "1"));
-        assert!(refused.text().contains("from cluster version 7"), "{}", refused.text());
+        refused.says(503, &format!("from cluster version {}", SERVED_MIN - 1));
     }
     assert!(router.shards.take_calls().is_empty());
     for path in ["/health", "/health/ready", "/health/serving"] {

@@ -5,7 +5,7 @@ use std::net::Shutdown;
 
 use http::Method;
 use ranch_proto::Shards as _;
-use ranch_proto::versions::Feature;
+use ranch_proto::versions::SERVED_MIN;
 use serde_json::json;
 
 use crate::support::client::read_to_end;
@@ -82,7 +82,7 @@ async fn an_idempotency_key_belongs_to_one_request_of_one_administrator() {
     let created = send(&admin, "POST admin/keys {}").await.json();
     let second = router.client(created["api_key"].as_str().unwrap());
     assert_eq!(send(&second.with("idempotency-key", "1"), &add("bob")).await.status, 409);
-    router.set_version(Feature::AdminIdempotency.since() - 1);
+    router.set_version(SERVED_MIN - 1);
     let change = r#"PATCH admin/cluster {"balance_tenants":true}"#;
     assert_eq!(send(&keyed, change).await.status, 200, "older nodes would drop the key");
 }

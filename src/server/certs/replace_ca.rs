@@ -146,7 +146,7 @@ async fn recipients(http: &Http, dir: &Path) -> Result<(Vec<ListedMachine>, Vec<
         if let Some(node) = others.iter().find(|node| node.duty == "leaving") {
             return Err(ReplaceError::Leaving { name: node.name.clone() }.into());
         }
-        // Nodes disconnect a moment after a revocation, but not those before 0.8.0.
+        // Nodes disconnect a moment after a revocation.
         let is_reached = |id| others.iter().any(|other| other.round_trip_to(id).is_some());
         match revoked.iter().find(|node| node.state != "down" || is_reached(node.id)) {
             None => return Ok((list.members, cluster.nodes.clone())),

@@ -23,9 +23,6 @@ use serde_json::json;
 
 use super::replace_ca;
 
-/// The cluster version of the first release that shuts out and reports a stolen machine.
-const REPORTED_SINCE: u32 = 9;
-
 #[derive(Debug, thiserror::Error)]
 #[error(
     "{id} is revoked, but its admin key and the HTTPS CA still work: repeat this command as root \
@@ -135,13 +132,6 @@ fn reported_tasks(cluster: &Cluster, machine: Option<&Member>) -> Vec<String> {
             "replace the machine: add one with `ranch node token`, and run `ranch node remove \
              {name} --wait`"
         ));
-    }
-    if cluster.next_version.unwrap_or(cluster.cluster_version) < REPORTED_SINCE {
-        tasks.push(
-            "block the machine in your firewall, upgrade all others, and repeat this command: \
-             older releases keep sending it data, and leave this list incomplete"
-                .to_owned(),
-        );
     }
     tasks
 }

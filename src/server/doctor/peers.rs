@@ -394,7 +394,7 @@ mod tests {
     fn clock_offsets_account_for_the_round_trip() {
         assert_eq!(clock_offset_us(2_000, 1_000, Duration::from_micros(200)), Some(900));
         assert_eq!(clock_offset_us(500, 1_000, Duration::from_micros(200)), Some(-600));
-        assert_eq!(clock_offset_us(0, 1_000, Duration::ZERO), None, "a version that does not say");
+        assert_eq!(clock_offset_us(0, 1_000, Duration::ZERO), None, "a reply without a time");
     }
 
     #[tokio::test]

@@ -19,8 +19,6 @@ struct RanchReport {
     #[serde(default)]
     checks: Vec<admin::Finding>,
     #[serde(default)]
-    problems: Vec<String>,
-    #[serde(default)]
     notes: Vec<String>,
     #[serde(default)]
     nodes: Vec<Node>,
@@ -70,7 +68,7 @@ pub async fn ask_as_client(args: &AdminArgs) -> Option<Vec<Finding>> {
 }
 
 fn judge(report: &RanchReport) -> Vec<Finding> {
-    if report.checks.is_empty() && report.problems.is_empty() && report.notes.is_empty() {
+    if report.checks.is_empty() && report.notes.is_empty() {
         return vec![Finding::ok(CHECK, "it reports no problems")];
     }
     let remedy = "see `ranch status` and docs/how-to/troubleshooting.md";
@@ -78,11 +76,8 @@ fn judge(report: &RanchReport) -> Vec<Finding> {
         Severity::Problem => Finding::problem(CHECK, &it.message, it.remedy.as_str()),
         Severity::Warning => Finding::warning(CHECK, &it.message, it.remedy.as_str()),
     });
-    // Routers of 0.3.0 and older send only the messages of problems.
-    let problems = report.problems.iter().filter(|_| report.checks.is_empty());
-    let problems = problems.map(|says| Finding::problem(CHECK, says, remedy));
     let notes = report.notes.iter().map(|says| Finding::warning(CHECK, says, remedy));
-    checks.chain(problems).chain(notes).collect()
+    checks.chain(notes).collect()
 }
 
 /// Finding for a failed request.
@@ -127,7 +122,7 @@ mod tests {
     fn problems_are_problems_and_notes_are_warnings() {
         assert_eq!(judge(&RanchReport::default())[0].level, Level::Ok);
         let report = RanchReport {
-            problems: vec!["shard 2 has no leader".to_owned()],
+            checks: vec![admin::Check::NO_LEADER.finding("shard 2 has no leader".to_owned())],
             notes: vec!["node 3 came back".to_owned()],
             ..RanchReport::default()
         };

@@ -10,29 +10,27 @@ use ranch_cli::options::LocalArgs;
 use ranch_platform::atomic_file::create_private_dir;
 
 use super::UpError;
-use super::control::ControlClient;
 
 const FILE: &str = "up.lock";
 
 /// Locks a data directory until the result is dropped.
-pub async fn acquire(root: &Path) -> Result<File, CliError> {
+pub fn acquire(root: &Path) -> Result<File, CliError> {
     create_private_dir(root).map_err(CliError::file("create", root))?;
     let path = root.join(FILE);
     let file = File::create(&path).map_err(CliError::file("create", &path))?;
     match file.try_lock() {
-        // Releases up to 0.4.0 take no lock, but answer on their control socket.
-        Ok(()) if ControlClient::find(root).await.is_none() => Ok(file),
-        Ok(()) | Err(TryLockError::WouldBlock) => Err(already_running(root).into()),
+        Ok(()) => Ok(file),
+        Err(TryLockError::WouldBlock) => Err(already_running(root).into()),
         Err(TryLockError::Error(error)) => Err(CliError::file("lock", &path)(error)),
     }
 }
 
 /// Finds the `ranch up` that explains a port in use: one with this data directory, or one that
 /// runs above the working directory.
-pub async fn running(root: &Path) -> Option<UpError> {
+pub fn running(root: &Path) -> Option<UpError> {
     let is_locked = File::open(root.join(FILE))
         .is_ok_and(|file| matches!(file.try_lock_shared(), Err(TryLockError::WouldBlock)));
-    if is_locked || ControlClient::find(root).await.is_some() {
+    if is_locked {
         return Some(already_running(root));
     }
     let above = LocalConfig::find(&LocalArgs::default()).ok().filter(|it| it.is_of_parent)?;

@@ -143,8 +143,6 @@ impl<D: Driver> Session<D> {
     /// Changes the features that further operations use.
     pub fn set_features(&mut self, features: Features) {
         self.generator.features = features;
-        // The cluster version before an upgrade has not recorded these.
-        self.tenant.dooming_touches.clear();
     }
 
     pub fn driver(&mut self) -> &mut D {

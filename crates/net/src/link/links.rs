@@ -16,7 +16,6 @@ use ranch_proto::schema::{
 };
 use rustc_hash::FxHashMap;
 use tokio::sync::Notify;
-use tonic::Code;
 use tonic::transport::Channel;
 
 use super::addresses::Addresses;
@@ -163,13 +162,9 @@ impl Links {
         let mut client = self.client(node).await?;
         let bytes = padding(ECHO_BYTES);
         let sent = Instant::now();
-        match client.echo(Padding { bytes }).await {
-            // Nodes up to 0.5.0 lack the method, so their links are assumed to work.
-            Err(status) if status.code() != Code::Unimplemented => {
-                Err(ShardError::unavailable(status.message()))
-            }
-            _ => Ok(sent.elapsed()),
-        }
+        let echoed = client.echo(Padding { bytes }).await;
+        echoed.map_err(|status| ShardError::unavailable(status.message()))?;
+        Ok(sent.elapsed())
     }
 
     /// [`Link::round_trip`] to a peer. Starts no link.

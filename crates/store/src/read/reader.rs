@@ -49,9 +49,8 @@ use crate::value::{BodyRow, ScrollHeader};
 
 /// Bytes of texts after which an answer with several scrolls omits further texts.
 const MANY_BYTES_MAX: u64 = 4 << 20;
-/// Maximum bytes of a page of phexts, and of a list that an older router requests in one reply.
+/// Maximum bytes of a page of phexts.
 const PHEXT_PAGE_BYTES: usize = 256 << 10;
-const PHEXT_LIST_BYTES_MAX: usize = 7 << 20;
 
 impl ReadError {
     /// Whether the request is at fault, so that a retry is pointless.
@@ -597,12 +596,13 @@ impl ShardReader {
         Ok(inventory::page(&self.store, self.group(), after, limit)?)
     }
 
-    /// The phexts of a tenant, by name.
+    /// The first page of a tenant's phexts, by name.
     ///
     /// # Errors
     /// As [`ShardReader::read`].
     pub fn phexts(&self, tenant: &str) -> Result<PhextsReply, ReadError> {
-        self.read_past(tenant, None, |it| self.phext_page(it, &ListPhexts::default()))
+        let list = ListPhexts { limit: u32::MAX, ..ListPhexts::default() };
+        self.read_past(tenant, None, |it| self.phext_page(it, &list))
     }
 
     fn phext_page(&self, past: &Past<'_>, list: &ListPhexts) -> Result<PhextsReply, ReadError> {
@@ -615,10 +615,6 @@ impl ShardReader {
         } else {
             (key_of(&list.name), key_after(&list.name))
         };
-        let (limit, bytes_max) = match list.limit {
-            0 => (usize::MAX, PHEXT_LIST_BYTES_MAX),
-            limit => (limit as usize, PHEXT_PAGE_BYTES),
-        };
         let (mut page, mut bytes) = (PhextsReply::default(), 0);
         past.view.for_each(bounds, |key, value| {
             let (_, name) = keys::read_phext(key)
@@ -630,7 +626,7 @@ impl ShardReader {
             } else {
                 return Ok(filter.paused_at.is_none());
             };
-            page.more = page.phexts.len() == limit || bytes >= bytes_max;
+            page.more = page.phexts.len() == list.limit as usize || bytes >= PHEXT_PAGE_BYTES;
             if !page.more {
                 // Protobuf adds a field tag and a length to each entry.
                 bytes += 3 + info.encoded_len();
@@ -638,9 +634,6 @@ impl ShardReader {
             }
             Ok(!page.more)
         })?;
-        if page.more && list.limit == 0 {
-            return Err(ReadError::TooManyPhexts);
-        }
         Ok(PhextsReply { paused_at: filter.paused_at, ..page })
     }
 

@@ -11,7 +11,6 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 use ranch_net::link::clock_us;
 use ranch_proto::schema::{Attempt, AttemptOrder, Overtaken, Request, reply, request};
-use ranch_proto::versions::Feature;
 use ranch_proto::{RequestId, Shards};
 
 use super::Forward;
@@ -53,11 +52,7 @@ impl Arrivals {
 impl<S: Shards> Forward<S> {
     /// Adds the client's attempt to a command with an idempotency key.
     pub(super) fn add_order(&self, request: &mut Request, follows: Option<Attempt>) {
-        let order = || {
-            let own = self.own_attempt()?;
-            let is_allowed = self.shards.directory().read().allows(Feature::AttemptOrder);
-            is_allowed.then_some(AttemptOrder { own: Some(own), follows })
-        };
+        let order = || self.own_attempt().map(|own| AttemptOrder { own: Some(own), follows });
         match &mut request.body {
             Some(request::Body::Command(command)) if command.idempotency.is_some() => {
                 command.order = order().map(Box::new);

@@ -17,7 +17,6 @@ use ranch_proto::schema::{
     op, range_op, read_reply, read_request,
 };
 use ranch_proto::scope::Scope;
-use ranch_proto::versions::Feature;
 use ranch_proto::{Coordinate, Pattern, Shards};
 
 use super::{Forward, ForwardError, TenantLocation};
@@ -108,7 +107,7 @@ impl<S: Shards> Forward<S> {
         let directory = self.shards.directory().read();
         if let Some(record) = directory.key_by_hash(&key.hash) {
             command.key_id.clone_from(&record.key_id);
-            if record.parent_hash().is_some() && directory.allows(Feature::CompleteUndo) {
+            if record.parent_hash().is_some() {
                 let key_ids = directory.ancestors(record).map(|it| it.key_id.clone()).collect();
                 command.ancestors = Some(Box::new(KeyAncestors { key_ids }));
             }

@@ -6,7 +6,6 @@ use ranch_api::identity::Author;
 use ranch_api::ranges::Obstacle;
 use ranch_proto::Directory;
 use ranch_proto::schema::{self, Difference, KeyRecord};
-use ranch_proto::versions::Feature;
 
 use crate::core::auth::Caller;
 use crate::core::describe::{Parameter, STRING, query};
@@ -55,11 +54,6 @@ pub fn key_ids(call: &Call<'_>, caller: &Caller, by: &str) -> Result<Vec<String>
         return Err(ApiError::BadParameter { field: "by", expected });
     }
     Ok(ids.into_iter().collect())
-}
-
-/// Whether shards may reverse an author's expiries, and merge texts.
-pub fn undoes_completely(call: &Call<'_>) -> bool {
-    call.app.directory().read().allows(Feature::CompleteUndo)
 }
 
 /// A tenant's keys, without the revoked ones of an earlier tenant with its id.

@@ -85,7 +85,6 @@ pub async fn check_transfer(
         let sources = sources(call, caller, &range.phext, rename.pattern(), rule).await?;
         if let Some(source) = sources.iter().find(|source| is_exposed(source)) {
             // A sync recognizes this refusal by its code, which no other dry run of a move may get.
-            // Before 0.8.0, it looks for the first words.
             let reason = format!(
                 "{source} is excluded from the search by meaning, and the model would get it at \
                  its new address; have an administrator exclude that address too, or move single \

@@ -228,7 +228,7 @@ impl Operation {
         if let Some(author) = self.op.authors.pop() {
             self.op.authors = authors::key_ids(call, caller, &author)?;
             self.op.follows_moves = true;
-            self.op.undoes_completely = authors::undoes_completely(call);
+            self.op.undoes_completely = true;
         }
         if self.op.kind() == Kind::Restore {
             self.resolve_moments(call, caller).await?;

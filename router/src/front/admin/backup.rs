@@ -162,12 +162,7 @@ async fn ask_about_tenants(
             ))
         }
         Some(Content::Selected(_)) => Ok(response::empty(StatusCode::NO_CONTENT)),
-        _ => Err(ApiError::Refused {
-            reason: format!(
-                "node {} cannot list the tenants of an export: upgrade it",
-                export.node
-            ),
-        }),
+        _ => Err(ApiError::InvalidReply),
     }
 }
 
@@ -252,11 +247,9 @@ async fn part_of_bytes(
 ) -> Result<Response, ApiError> {
     let share = call.app.budget.text(Owner::Admin, length).await?;
     let request = ExportRequest { piece, offset: Some(offset), length, ..ExportRequest::default() };
-    let Some(Content::Bytes(mut part)) = export.request(call, request).await?.content else {
+    let Some(Content::Bytes(part)) = export.request(call, request).await?.content else {
         return Err(ApiError::InvalidReply);
     };
-    // A node of an earlier version ignores the length, and sends as much as fits in a reply.
-    part.truncate(length as usize);
     Ok(response::of(BYTES, share.attach(part)))
 }
 

@@ -8,7 +8,6 @@ use http::Uri;
 use ranch_proto::api_key::Secret;
 use ranch_proto::retry_key::RetryKey;
 use ranch_proto::schema::{MetaCommand, MetaResult, MetaStatus, meta_command::Action};
-use ranch_proto::versions::Feature;
 use ranch_proto::{Directory, RequestId};
 
 use crate::core::auth;
@@ -51,8 +50,8 @@ impl From<Action> for Change<'_> {
 /// Identifies a request across its retries, if it has an idempotency key that the cluster honours.
 pub fn retry_key(call: &Call<'_>, uri: &Uri, body: &[u8]) -> Result<Option<RetryKey>, ApiError> {
     let directory = call.app.directory().read();
-    // An old cluster accepts some changes, such as a drain, while it waits for its upgrade.
-    if call.method.is_safe() || !directory.allows(Feature::AdminIdempotency) {
+    // An old cluster accepts some changes, such as a drain. Its nodes may not know these fields.
+    if call.method.is_safe() || directory.awaits_upgrade() {
         return Ok(None);
     }
     let Some(idempotency_key) = call.idempotency_key()? else { return Ok(None) };

@@ -15,7 +15,6 @@ use ranch_proto::{GroupId, ReplicaId, hex};
 
 use crate::core::describe::{Description, NUMBER, Parameter, json, query};
 use crate::core::error::ApiError;
-use crate::core::forward::ForwardError;
 use crate::core::request::call::Call;
 use crate::http::date;
 use crate::http::response::{self, Response};
@@ -50,8 +49,7 @@ pub async fn respond(call: &Call<'_>) -> Result<Response, ApiError> {
                 Ok(None) => None,
                 Err(error) => Some(error),
             };
-            // A leader of an older version does not know this request.
-            if Instant::now() >= until || error == Some(ForwardError::Invalid) {
+            if Instant::now() >= until {
                 return without_result(group, error.map(ApiError::from));
             }
             tokio::time::sleep(PAUSE).await;

@@ -49,9 +49,16 @@ pub async fn respond(
     let source = Source::new(call, caller)?;
     let at = source.resolve(at).await?.ok_or(ForwardError::HistoryDropped)?;
     let until = source.resolve(until).await?.ok_or(ForwardError::HistoryDropped)?;
-    let undoes_completely = authors::undoes_completely(call);
-    let list =
-        ListDifferences { phext, pattern, at, until, after, limit: 0, authors, undoes_completely };
+    let list = ListDifferences {
+        phext,
+        pattern,
+        at,
+        until,
+        after,
+        limit: 0,
+        authors,
+        undoes_completely: true,
+    };
     let mut found = differences(&source, list, limit as usize).await?;
     let is_cut = found.len() as u64 > limit;
     found.truncate(limit as usize);

@@ -21,7 +21,7 @@ use super::operator::ERASE_WITHIN_S;
 use super::pairs;
 use super::sites::Sites;
 use crate::cluster::{ADMIN_KEY, Host, base_config, node_config};
-pub use users::{Refusals, UserPlan};
+pub use users::UserPlan;
 
 /// Minimum size of a piece of a move or snapshot in runs with large tenants, in bytes.
 const FOLDER_TRANSFER_BYTES_MIN: u64 = 8_000;

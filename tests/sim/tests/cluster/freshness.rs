@@ -7,9 +7,7 @@ use http::Method;
 use ranch_chaos::Client;
 use ranch_net::link::RemoteShards;
 use ranch_proto::directory::Freshness;
-use ranch_proto::schema::{
-    KeyRecord, Role, WatchRequest, meta_command::Action, reply, request::Body::Members,
-};
+use ranch_proto::schema::{KeyRecord, Role, meta_command::Action, reply, request::Body::Members};
 use ranch_proto::{Directory, GroupId, NodeId, Shards as _};
 use ranch_sim::cluster::{ADMIN_KEY, Host, router_link_options};
 
@@ -21,7 +19,7 @@ fn is_current(directory: &Directory) -> bool {
 
 async fn accepts_routers(ranch: &Ranch, node: NodeId) -> bool {
     let mut client = ranch.router_links().client(node).await.unwrap();
-    let request = WatchRequest { accepts_pages: true, ..WatchRequest::default() };
+    let request = ranch.router_links().options().watch_request(0);
     client.watch(request).await.is_ok()
 }
 

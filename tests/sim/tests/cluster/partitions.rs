@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use ranch_net::link::{KEEPALIVE_INTERVAL, KEEPALIVE_TIMEOUT};
-use ranch_proto::schema::WatchRequest;
 use ranch_proto::{NodeId, ShardError};
 use ranch_sim::cluster::Host;
 use tokio::time::{sleep, timeout};
@@ -103,7 +102,7 @@ fn both_ends_detect_a_silent_peer() {
     simulate(async |ranch| {
         let (cluster, node) = (&ranch.cluster, Host::from(NODES[0]));
         let mut client = ranch.router_links().client(NODES[0]).await.unwrap();
-        let request = WatchRequest { accepts_pages: true, ..WatchRequest::default() };
+        let request = ranch.router_links().options().watch_request(0);
         let mut events = client.watch(request).await.unwrap().into_inner();
         assert!(events.message().await.unwrap().is_some());
         assert!(cluster.is_connected(node, Host::Clients));

@@ -47,8 +47,7 @@ impl LargestTenants {
             }
         }
         let mut calls = BTreeMap::new();
-        // A node of an earlier version may report several methods that it does not know, all as
-        // `other`.
+        // During an upgrade, a node reports all methods that it does not know as `other`.
         for MethodCalls { method, count } in &usage.calls {
             *calls.entry(*method).or_default() += count;
         }

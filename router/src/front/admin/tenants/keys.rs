@@ -11,7 +11,6 @@ use ranch_api::tenants_file::HASH_PREFIX;
 use ranch_proto::Directory;
 use ranch_proto::api_key::{self, CHOSEN_KEY_MIN, Secret};
 use ranch_proto::schema::{KeyRecord, RemoveKey, ReplaceKey, Role, meta_command::Action, record};
-use ranch_proto::versions::Feature;
 
 use super::{TENANT_ID, input, propose, record_of};
 use crate::core::describe::{Description, Parameter, STRING, argument, json, query};
@@ -138,13 +137,7 @@ pub(crate) async fn remove(
     let (tenant, key_id) = (owner.to_owned(), key_id.to_owned());
     let action = match call.query.get("successor").map(str::to_owned) {
         None => Action::RemoveKey(RemoveKey { tenant, key_id, forget: false }),
-        Some(successor) if call.app.directory().read().allows(Feature::KeySuccessors) => {
-            Action::ReplaceKey(ReplaceKey { tenant, key_id, successor })
-        }
-        Some(_) => {
-            let reason = "a successor needs cluster version 9; upgrade all nodes first".to_owned();
-            return Err(ApiError::NotNow { reason });
-        }
+        Some(successor) => Action::ReplaceKey(ReplaceKey { tenant, key_id, successor }),
     };
     let result = change_directory(call, action.into(), audit_name, owner).await?;
     let descendants = result.descendants.clone();

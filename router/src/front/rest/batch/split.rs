@@ -54,10 +54,8 @@ pub async fn execute(
     command: Command,
 ) -> Result<Vec<Outcome>, ForwardError> {
     let parts = plan(&command);
-    if parts.len() > 1
-        && let Some(outcomes) = execute_parts(call, caller, &command, &parts).await?
-    {
-        return Ok(outcomes);
+    if parts.len() > 1 {
+        return execute_parts(call, caller, &command, &parts).await;
     }
     Ok(call.forward().command(caller.shard, command).await?.results.into_iter().map(Ok).collect())
 }
@@ -96,14 +94,12 @@ fn plan(command: &Command) -> Vec<Part> {
     parts
 }
 
-/// Executes the parts. Returns `None` if an older router has used the idempotency key for the whole
-/// batch.
 async fn execute_parts(
     call: &Call<'_>,
     caller: &Caller,
     whole: &Command,
     parts: &[Part],
-) -> Result<Option<Vec<Outcome>>, ForwardError> {
+) -> Result<Vec<Outcome>, ForwardError> {
     let (app, forward) = (call.app, &call.forward());
     let time = app.options.request_deadline + TIME_PER_COMMAND * parts.len() as u32;
     let deadline = Instant::now() + time;
@@ -116,12 +112,9 @@ async fn execute_parts(
     // The first command runs alone: it checks the call limits and the idempotency key for the whole
     // batch.
     let first = send(0).await.1?;
-    match first.first().map(OpResult::status) {
-        Some(OpStatus::OpInvalid) if whole.idempotency.is_some() => return Ok(None),
-        Some(OpStatus::OpKeyReused | OpStatus::OpTenantGone) => {
-            return Ok(Some(first.into_iter().map(Ok).collect()));
-        }
-        _ => {}
+    let status = first.first().map(OpResult::status);
+    if matches!(status, Some(OpStatus::OpKeyReused | OpStatus::OpTenantGone)) {
+        return Ok(first.into_iter().map(Ok).collect());
     }
     let mut outcomes: Vec<Outcome> = first.into_iter().map(Ok).collect();
     let is_pipelined = parts.len() > 2 && fits_quota(app, caller, &whole.ops).await;
@@ -159,7 +152,7 @@ async fn execute_parts(
     if whole.idempotency.is_some() && is_temporary && outcomes.iter().any(Result::is_err) {
         return Err(ForwardError::OutcomeUnknown);
     }
-    Ok(Some(outcomes))
+    Ok(outcomes)
 }
 
 fn part_of(whole: &Command, number: usize, ops: Range<usize>) -> Command {

@@ -57,17 +57,8 @@ pub struct UserPlan {
     /// Whether a shard may have its majority on another side of a split than the meta group. No
     /// router can then serve a new key.
     pub may_split_groups: bool,
-    pub refusals: Refusals,
-}
-
-/// What the shards remember of a refused request.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Refusals {
-    /// The run begins with a cluster version that has no such records.
-    Unrecorded,
-    /// A fault may outlast the records.
-    Expiring,
-    Kept,
+    /// Whether the shards' records of refused requests outlast every fault.
+    pub keeps_refusals: bool,
 }
 
 impl Plan {
@@ -93,7 +84,7 @@ impl Plan {
             idle_timeout: if has_hangs { SHORT_IDLE_TIMEOUT } else { IDLE_TIMEOUT },
             has_lone_faults: true,
             may_split_groups: nodes > config.cluster.replicas,
-            refusals: if has_hangs { Refusals::Expiring } else { Refusals::Kept },
+            keeps_refusals: !has_hangs,
         };
         // These clients would repeat a request after its idempotency key has expired.
         let load = LoadPlan {
@@ -141,7 +132,7 @@ impl Plan {
             idle_timeout: IDLE_TIMEOUT,
             has_lone_faults: false,
             may_split_groups: true,
-            refusals: if self.is_upgraded { Refusals::Unrecorded } else { Refusals::Kept },
+            keeps_refusals: true,
         });
         self.load.rate_per_s = self.load.rate_per_s * 2 / 3;
         self.enlarge_transfers();

@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use super::possible::Possible;
 use super::{Session, TAKEN, late_attempt};
 use crate::run::failure::{Failure, ensure};
-use crate::run::plan::{Refusals, chance, pick};
+use crate::run::plan::{chance, pick};
 
 const SCROLLS: usize = 3;
 /// Size of a large text, in bytes. The client compresses it, and it still needs several packets.
@@ -78,13 +78,11 @@ impl Writer {
         use Change::{Append, Exchange, Take, Write};
 
         while self.session.next_turn().await? {
-            let (rng, refusals) = (&mut self.session.rng, self.session.laptop.plan.refusals);
+            let rng = &mut self.session.rng;
             let index = rng.usize(..SCROLLS);
             match self.scrolls[index].text.certain().filter(|_| chance(rng, 80)).cloned() {
-                Some(old @ Some(_))
-                    if refusals != Refusals::Unrecorded && chance(rng, REFUSED_PERCENT) =>
-                {
-                    if refusals == Refusals::Kept && chance(rng, LATE_PERCENT) {
+                Some(old @ Some(_)) if chance(rng, REFUSED_PERCENT) => {
+                    if self.session.laptop.plan.keeps_refusals && chance(rng, LATE_PERCENT) {
                         self.changes += 1;
                         let name = format!("late-{}-{}", self.number, self.changes);
                         late_attempt::run(&mut self.session, &name).await?;
