@@ -21,6 +21,7 @@ jobs:
       RANCH_SKIP_NO_TESTS: "1"
     steps:
       - uses: actions/checkout@v6
+      - run: scripts/previous-release --fetch
       - uses: actions/setup-node@v6
         with: { node-version: 20 }
       - uses: mamba-org/setup-micromamba@v2

@@ -14,9 +14,8 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 120
     steps:
-      # The tests come from the release's commit.
       - uses: actions/checkout@v6
-        with: { fetch-depth: 0 }
+      - run: scripts/previous-release --fetch
       - uses: actions/setup-node@v6
         with: { node-version: 20 }
       - run: make test-released-clients

@@ -23,18 +23,20 @@ jobs:
     timeout-minutes: 180
     steps:
       - uses: actions/checkout@v6
+      - run: scripts/previous-release --fetch
       - uses: actions/setup-node@v6
         with: { node-version: 20 }
       - uses: mamba-org/setup-micromamba@v2
       - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal --component clippy,rustfmt
       - uses: Swatinem/rust-cache@v2
         with:
-          key: ${{ hashFiles('scripts/rocksdb', 'scripts/check-processor.h') }}
+          key: ${{ hashFiles('scripts/rocksdb', 'scripts/check-processor.h', 'scripts/previous-release') }}
           # The action keeps only dependencies in this directory, whose path must be relative to the checkout.
           workspaces: . -> ../../../.cache/ranch/target
           # That cleanup also damages the tools beside `debug`, so they must not be restored.
           cache-targets: false
           cache-directories: |
+            ~/.cache/ranch/previous
             ~/.cache/ranch/rocksdb
             ~/.cache/ranch/target/debug
       # Only root can mount the small disks and create the machines that some tests need.
