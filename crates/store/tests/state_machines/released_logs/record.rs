@@ -4,7 +4,7 @@ use std::process;
 
 use prost::Message as _;
 use ranch_proto::schema::range_op::Kind;
-use ranch_proto::schema::{Command, OpStatus};
+use ranch_proto::schema::{Attempt, AttemptOrder, Command, KeyAncestors, Op, OpStatus, op};
 
 use super::{FOLDER, Log, Section, answer_hash, leader_after, sections};
 use crate::parts_support::{Leader, MIB, adding, cut};
@@ -15,7 +15,7 @@ use crate::support::*;
 type Workload = fn(&mut Leader);
 
 /// Each workload becomes a section. Repetitive contents keep the file small.
-const WORKLOADS: [(&str, Workload); 9] = [
+const WORKLOADS: [(&str, Workload); 12] = [
     ("writes, appends and deletions", change_scrolls),
     ("bulk operations", run_bulk_operations),
     ("the history budget", exceed_the_budget),
@@ -25,6 +25,9 @@ const WORKLOADS: [(&str, Workload); 9] = [
     ("an undo across a move", undo_across_a_move),
     ("the kept reads of a batch", repeat_a_batch),
     ("a protected deletion", protect_a_deletion),
+    ("a merged undo of a key's descendants", undo_descendants),
+    ("an undo of expiries", undo_expiries),
+    ("a refusal that stops earlier attempts", refuse_an_attempt),
 ];
 
 fn change_scrolls(leader: &mut Leader) {
@@ -120,6 +123,54 @@ fn protect_a_deletion(leader: &mut Leader) {
         leader.change(write("scratch", &format!("{number:02}").repeat(20_000)));
     }
     assert!(leader.is_dropped("scratch", first) && !leader.is_dropped("deed", at));
+}
+
+/// A command of the key `k-child`, whose parent is `k-parent`.
+fn by_child(op: Op) -> Command {
+    let ancestors = Some(Box::new(KeyAncestors { key_ids: vec!["k-parent".into()] }));
+    Command { key_id: "k-child".into(), ancestors, ..command(vec![op]) }
+}
+
+fn undo_parent(leader: &mut Leader, folder: &str, at: u64) {
+    leader.finish(&range(Kind::Restore, folder, |op| {
+        (op.at, op.authors) = (at, vec!["k-parent".into()]);
+        (op.follows_moves, op.undoes_completely) = (true, true);
+    }));
+}
+
+fn undo_descendants(leader: &mut Leader) {
+    leader.quota_bytes = None;
+    let at = leader.change(write("orchard/rows", "apple\npear\nplum\ncherry\n"));
+    leader.propose(&by_child(write("orchard/rows", "weed\npear\nplum\ncherry\n")));
+    leader.change(write("orchard/rows", "weed\npear\nplum\nquince\n"));
+    undo_parent(leader, "orchard/", at);
+    assert_eq!(leader.replica.text("orchard/rows").unwrap(), "apple\npear\nplum\nquince\n");
+}
+
+fn undo_expiries(leader: &mut Leader) {
+    leader.change(write("cellar/cider", "sweet"));
+    let at = leader.change(write("cellar/jam", "sweet"));
+    let expiring = |op| Op { ttl_ms: Some(3_600_000), ..op };
+    leader.propose(&by_child(expiring(write("cellar/cider", "sour"))));
+    leader.propose(&by_child(expiring(Op { kind: op::Kind::Touch.into(), ..read("cellar/jam") })));
+    undo_parent(leader, "cellar/", at);
+    assert_eq!(leader.replica.text("cellar/cider").unwrap(), "sweet");
+}
+
+fn refuse_an_attempt(leader: &mut Leader) {
+    let claim = keyed(150 + leader.version as u8, 1, vec![at_revision(0, write("ladder", "mine"))]);
+    let attempt = |number| {
+        let own = Some(Attempt { number, ..Attempt::default() });
+        Command {
+            order: Some(Box::new(AttemptOrder { own, follows: None })),
+            ..with_new_id(&claim)
+        }
+    };
+    leader.change(write("ladder", "taken"));
+    assert_eq!(leader.propose(&attempt(2)).results[0].status(), OpStatus::OpPreconditionFailed);
+    leader.change(delete("ladder"));
+    assert!(leader.propose(&attempt(1)).overtaken.is_some());
+    assert_eq!(leader.propose(&attempt(3)).results[0].status(), OpStatus::OpOk);
 }
 
 #[test]
