@@ -52,17 +52,18 @@ CHOSEN = $(if $(ARGS),--no-tests warn $(ARGS))
 TEST_BINARY = $(CARGO_TARGET_DIR)/debug/ranch
 
 test: test-build ## Run the unit tests, the model, the simulation, and clusters of real processes.
-	@echo 'Left to `make test-all`: lints, most process tests, deployments, proxies, S3, TLS, clients, the explorer and the manual.'
+	@echo 'Left to `make test-all`: lints, most process tests, deployments, proxies, S3, TLS, the previous release, clients, the explorer and the manual.'
 	@echo 'Left to `make test-long`: the long tests. The summary counts the omitted Rust tests as skipped.'
 	@scripts/nextest --cargo-quiet --status-level slow --filterset '$(BASIC_TESTS)' $(CHOSEN)
 
 # These stages have no deadlines, so they use the CPU time that the process tests leave.
-UNTIMED_STAGES = test-dependencies test-workflows test-site test-release-scripts test-examples test-reference test-lints
-.PHONY: $(UNTIMED_STAGES) test-build test-untimed test-rust test-some-with-tls test-portable test-clients test-explorer
+UNTIMED_STAGES = test-dependencies test-workflows test-site test-release-scripts test-examples test-reference test-lints previous-release
+.PHONY: $(UNTIMED_STAGES) test-build test-untimed test-rust test-previous-release test-some-with-tls test-portable test-clients test-explorer
 STAGES = $(MAKE) --no-print-directory --assume-old=deps --assume-old=test-build
 
 test-all: test ## Run `make test`, and then every other check of CI.
 	@$(STAGES) --jobs test-rust test-untimed
+	@$(STAGES) test-previous-release
 	@$(STAGES) --jobs --output-sync test-some-with-tls test-portable
 	@$(STAGES) --jobs --output-sync test-clients test-explorer
 
@@ -83,6 +84,13 @@ test-rust: test-build
 
 test-untimed:
 	@nice $(STAGES) $(UNTIMED_STAGES)
+
+# It copies the dependencies that test-build has compiled.
+previous-release: test-build
+	@scripts/previous-release >/dev/null
+
+test-previous-release: previous-release
+	RANCH_PREVIOUS_BINARY=$$(scripts/previous-release) NEXTEST_PROFILE=previous-release scripts/nextest --run-ignored only $(CHOSEN)
 
 test-some-with-tls: test-build
 	NEXTEST_PROFILE=tls RANCH_TEST_TLS=1 scripts/nextest $(CHOSEN)
@@ -215,6 +223,7 @@ campaign: build tools ## Run every scenario with many seeds, and print a summary
 bugs: deps tools ## Apply the seeded bugs, and check that a test catches each: make bugs ARGS="03 07".
 	@scripts/deps ssh
 	cargo build --workspace --locked --quiet --bin ranch-chaos --test tidy
+	RANCH_PREVIOUS_BINARY=$$(scripts/previous-release) && export RANCH_PREVIOUS_BINARY && \
 	RUSTC_WRAPPER=$(CURDIR)/scripts/rustc-for-tests $(CARGO_TARGET_DIR)/debug/ranch-chaos bugs --scratch $(CARGO_TARGET_DIR)/bugs $(ARGS)
 
 deny: ## Check licences, advisories and banned crates of all dependencies.

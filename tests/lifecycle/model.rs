@@ -1,6 +1,6 @@
 //! Compares real processes with the model: through all APIs, and during an upgrade.
 //!
-//! `RANCH_RELEASED_BINARY` names `ranch` of the last release. Without it, this binary imitates
+//! `RANCH_PREVIOUS_BINARY` names `ranch` of the last release. Without it, this binary imitates
 //! that release.
 
 use std::cell::Cell;
@@ -16,6 +16,7 @@ use ranch_model::{
 };
 
 use crate::lifecycle::LIMIT;
+use crate::lifecycle::released::PREVIOUS_BINARY;
 use crate::lifecycle::versions::{OLD, OLD_FORMAT, VERSIONS};
 use crate::support::{BINARY, start_and_wait};
 
@@ -92,7 +93,7 @@ async fn all_apis_agree_with_the_model() {
 /// Each session keeps its tenant from the old version through the restarts to the new version.
 #[tokio::test]
 async fn an_upgrade_agrees_with_the_model() {
-    let released = std::env::var_os("RANCH_RELEASED_BINARY");
+    let released = std::env::var_os(PREVIOUS_BINARY);
     let layout = Layout { hold_version: true, ..Layout::default() };
     let mut ranch = Ranch::prepare(BINARY, &layout).unwrap();
     for id in ranch.node_ids() {

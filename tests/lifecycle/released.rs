@@ -3,18 +3,21 @@
 
 mod authors;
 mod child_keys;
+mod command_kinds;
 mod contexts;
 mod features;
 mod interface;
 mod machine;
 mod old_clusters;
 mod parts;
+mod previous;
 mod snapshot;
 mod unfinished;
 mod vault;
+mod version_9;
 
+use std::collections::BTreeSet;
 use std::fs;
-use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -24,28 +27,27 @@ use ranch_chaos::client::endpoint;
 use ranch_chaos::process::Process;
 use ranch_chaos::ranch::ADMIN_KEY;
 use ranch_chaos::workload::RunningWorkload;
-use ranch_chaos::{Client, Cluster, Layout, Ranch, Response, Workload};
+use ranch_chaos::{Client, Cluster, Layout, Ranch, Response};
 use ranch_proto::versions::FORMATS;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
+use crate::lifecycle::LIMIT;
 use crate::lifecycle::growing_ranch::GrowingRanch;
-use crate::lifecycle::versions::{OLD, OLD_FORMAT, VERSIONS};
-use crate::lifecycle::{LIMIT, judge};
-use crate::support;
+use crate::lifecycle::versions::VERSIONS;
 use crate::support::embedding_model::{Fault, Model};
-use crate::support::{
-    BINARY, cli, extra_router, path, refusal, start_and_wait, stdout, wait_for_status,
-};
+use crate::support::{BINARY, cli, path, start_and_wait, stdout};
 
-/// Binary of a release, to create its data or to upgrade from it. Without it, this binary imitates
-/// the previous release.
+/// Binary of the previous release, which `scripts/previous-release` builds.
+pub const PREVIOUS_BINARY: &str = "RANCH_PREVIOUS_BINARY";
+/// Binary of the release that is being recorded.
 const RELEASED_BINARY: &str = "RANCH_RELEASED_BINARY";
 /// Checkout of the commit of that binary.
 const RELEASED_SOURCES: &str = "RANCH_RELEASED_SOURCES";
 /// Directory for the data of that binary.
 const RELEASED_DIR: &str = "RANCH_RELEASED_DIR";
 
+const RELEASES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/lifecycle/released");
 const CONTENTS: &str = "contents.json";
 const NODES: &str = "nodes.tar.gz";
 const BACKUP: &str = "backup.tar.gz";
@@ -77,6 +79,8 @@ struct Contents {
     machine: Option<machine::Machine>,
     /// Absent before release 0.7.0.
     child_keys: Option<child_keys::ChildKeys>,
+    /// Absent before release 0.8.0.
+    version_9: Option<version_9::Version9>,
 }
 
 #[derive(Debug, Deserialize, Serialize)]
@@ -264,6 +268,7 @@ async fn add() {
         (tenant.record, tenant.usage) = (record(&ranch, id).await, usage(&ranch, id).await);
         contents.tenants.push(tenant);
     }
+    contents.version_9 = Some(version_9::add(&ranch).await);
     // These leave a setting in the metadata, and checkpoints on the nodes.
     stdout(&cli(&ranch, "", ["cluster", "set", "--auto-shards", "off"]).await);
     stdout(&cli(&ranch, "", ["verify-state"]).await);
@@ -289,16 +294,26 @@ async fn add() {
     fs::write(into.join(interface::FILE), interface::list(&binary, &sources).await).unwrap();
 }
 
+/// The lines of a file in `released/`, without comments and empty lines.
+fn read_list(name: &str) -> BTreeSet<String> {
+    let text = fs::read_to_string(Path::new(RELEASES).join(name)).unwrap();
+    text.lines().filter(|it| !it.is_empty() && !it.starts_with('#')).map(str::to_owned).collect()
+}
+
 /// Data of all releases.
 fn releases() -> Vec<(PathBuf, Contents)> {
-    let all = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/lifecycle/released");
-    let dirs = fs::read_dir(all).unwrap().map(|entry| entry.unwrap().path());
+    let dirs = fs::read_dir(RELEASES).unwrap().map(|entry| entry.unwrap().path());
     let dirs: Vec<_> = dirs.filter(|path| path.is_dir()).collect();
     assert!(!dirs.is_empty(), "no release was found");
     let contents = |dir: &PathBuf| fs::read_to_string(dir.join(CONTENTS)).unwrap();
     dirs.iter()
         .map(|dir| (dir.clone(), serde_json::from_str(&contents(dir)).expect("good contents")))
         .collect()
+}
+
+/// Data of the previous release.
+fn last_release() -> (PathBuf, Contents) {
+    releases().into_iter().max_by_key(|(dir, _)| dir.clone()).unwrap()
 }
 
 /// Data of the release with this name.
@@ -414,6 +429,7 @@ async fn the_data_and_the_backup_of_every_release_are_opened() {
         if let Some(vault) = &contents.vault {
             vault.assert_vectors(&growing.ranch).await;
             unpack(&release, FOLDER, growing.ranch.dir());
+            vault.assert_private_file_stays_out(&growing.ranch).await;
             if release.join(contexts::FILE).exists() {
                 contexts::assert_usable(&release, &growing.ranch).await;
             }
@@ -424,6 +440,10 @@ async fn the_data_and_the_backup_of_every_release_are_opened() {
         }
         if let Some(keys) = &contents.child_keys {
             keys.assert_revocable(&growing.ranch).await;
+        }
+        if let Some(data) = &contents.version_9 {
+            data.assert_continues(&growing.ranch).await;
+            data.assert_keys_end(&growing.ranch).await;
         }
         drop(growing);
 
@@ -436,6 +456,9 @@ async fn the_data_and_the_backup_of_every_release_are_opened() {
         if let Some(keys) = &contents.child_keys {
             keys.assert_revocable(&other).await;
         }
+        if let Some(data) = &contents.version_9 {
+            data.assert_keys_end(&other).await;
+        }
     }
 }
 
@@ -445,10 +468,9 @@ enum Release {
     Imitated(&'static str),
 }
 
-/// The previous release's binary if there is one, or else its imitation.
-fn previous_release() -> Release {
-    let binary = std::env::var_os(RELEASED_BINARY);
-    binary.map_or(Release::Imitated(OLD), |path| Release::Binary(path.into()))
+fn previous_binary() -> PathBuf {
+    let missing = "run this test with `make test-previous-release`";
+    std::env::var_os(PREVIOUS_BINARY).expect(missing).into()
 }
 
 /// Makes a process run a release from its next start on, or this binary.
@@ -460,18 +482,6 @@ fn install(process: &mut Process, release: Option<&Release>) {
     };
     process.set_program(program);
     process.set_env(VERSIONS, versions);
-}
-
-/// Starts nodes with the data and the binary of a release.
-fn start_nodes(data: &Path, release: &Release) -> GrowingRanch {
-    let mut growing = GrowingRanch::prepare(&layout());
-    unpack(data, NODES, growing.ranch.dir());
-    for id in 1..=3 {
-        let node = growing.ranch.node(id).unwrap();
-        install(node, Some(release));
-        node.start().unwrap();
-    }
-    growing
 }
 
 /// Whether another node may be stopped. Under load, some replica is always a few entries behind.
@@ -495,60 +505,4 @@ async fn roll(ranch: &mut Ranch, release: Option<&Release>, loads: &[&RunningWor
             assert_eq!(running.failed(), 0, "no request failed until node {id} was restarted");
         }
     }
-}
-
-/// Starts a second stand-alone router, which runs a release. Returns it and its address.
-async fn start_router(ranch: &Ranch, release: &Release) -> (Process, SocketAddr) {
-    let (mut router, addr) = extra_router(ranch, &[]);
-    install(&mut router, Some(release));
-    router.start().unwrap();
-    wait_for_status(Client::new(addr, None), "/health/ready", 200, LIMIT).await;
-    (router, addr)
-}
-
-/// R7, R12: upgrades the nodes, rolls them back and upgrades them again, with load through an old
-/// and a new router. The old router holds the cluster version back.
-#[tokio::test]
-async fn the_newest_release_is_upgraded_and_rolled_back() {
-    let (data, contents) = releases().into_iter().max_by_key(|(dir, _)| dir.clone()).unwrap();
-    let release = previous_release();
-    let mut growing = start_nodes(&data, &release);
-    growing.ranch.router().start().unwrap();
-    growing.ranch.wait_ready().await.unwrap();
-    let old_key = growing.ranch.add_tenant("old").await.unwrap();
-    let new_key = growing.ranch.add_tenant("new").await.unwrap();
-    let (mut old_router, addr) = start_router(&growing.ranch, &release).await;
-    // Without a limit, a node of a debug build could not keep up with those of a release.
-    let load = |router, tenant: &str, key: &str, seed| {
-        let workload = Workload::new(router, tenant, key);
-        support::start_workload(Workload { seed, rate_per_s: Some(50.0), ..workload })
-    };
-    let old = load(addr, "old", &old_key, 92).await;
-    let new = load(growing.ranch.addr(), "new", &new_key, 93).await;
-
-    roll(&mut growing.ranch, None, &[&old, &new]).await;
-    let has_both = |now: &Value| now["routers"].as_array().is_some_and(|all| all.len() == 2);
-    growing.wait("both routers", has_both).await;
-    let names_router = |now: &Value| {
-        has_both(now) && now["notes"].to_string().contains("until the router at 127.0.0.1")
-    };
-    growing.wait("a note about the old router", names_router).await;
-    let refused = refusal(&cli(&growing.ranch, "", ["upgrade", "--finish"]).await);
-    assert!(refused.contains("the router at 127.0.0.1 runs version"), "{refused}");
-
-    roll(&mut growing.ranch, Some(&release), &[&old, &new]).await;
-    assert_unchanged(&growing.ranch, &contents).await;
-    roll(&mut growing.ranch, None, &[&old, &new]).await;
-    assert_eq!(growing.status().await.unwrap()["cluster_version"], OLD_FORMAT);
-    judge(&growing.ranch, old).await;
-    assert!(old_router.stop(LIMIT).await.unwrap().success(), "{}", old_router.log());
-
-    growing.wait("the newest version", |now| now["cluster_version"] == FORMATS.max).await;
-    new.progress(50, LIMIT).await.expect("requests succeed");
-    assert_eq!(new.failed(), 0, "no request failed");
-    assert_remembered(&growing.ranch, &contents).await;
-    assert_unchanged(&growing.ranch, &contents).await;
-    judge(&growing.ranch, new).await;
-    stdout(&cli(&growing.ranch, "", ["verify-state"]).await);
-    assert_eq!(growing.ranch.restarted_empty(""), 0, "a node has discarded its data");
 }

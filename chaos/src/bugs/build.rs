@@ -100,7 +100,9 @@ impl Build {
         let log = self.scratch.join(format!("{}-{}{suffix}.log", bug.name, catcher.layer()));
         let campaign = |seeds| [format!("--seeds={seeds}"), "--fail-fast".to_owned()];
         let step = match catcher {
-            Catcher::Test { suite, name } => self.program(suite)?.args([name.as_str(), "--exact"]),
+            Catcher::Test { suite, name } => {
+                self.program(suite)?.args([name.as_str(), "--exact", "--include-ignored"])
+            }
             Catcher::Scenario { name, seed, minutes } => self
                 .program("ranch-chaos")?
                 .args(["run", name, "--seed", &seed.to_string(), "--minutes", &minutes.to_string()])

@@ -1,5 +1,5 @@
-//! R13: every name that programs can use with a release still exists. `scripts/interface.py` lists
-//! these names, for a release and for this build.
+//! R13: every name that programs can use with the previous release still exists, unless
+//! `removed-interfaces.txt` lists it. `scripts/interface.py` lists the names of a build.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -8,12 +8,13 @@ use ranch_chaos::ranch::ADMIN_KEY;
 use ranch_chaos::{Layout, Ranch};
 use tokio::process::Command;
 
-use super::releases;
+use super::{last_release, read_list};
 use crate::lifecycle::LIMIT;
 use crate::support::{BINARY, stdout};
 
-/// The list in the directory of a release.
+/// The list in the previous release's directory.
 pub const FILE: &str = "interface.txt";
+const REMOVED: &str = "removed-interfaces.txt";
 
 /// Lists the interfaces of a binary and its sources.
 pub async fn list(binary: &str, sources: &str) -> String {
@@ -49,10 +50,18 @@ fn items(list: &str) -> BTreeSet<String> {
 #[tokio::test]
 async fn no_interface_of_a_release_has_disappeared() {
     let present = items(&list(BINARY, env!("CARGO_MANIFEST_DIR")).await);
-    for (release, _) in releases() {
-        let released = items(&fs::read_to_string(release.join(FILE)).unwrap());
-        assert!(!released.is_empty(), "{} has an empty list", release.display());
-        let missing: Vec<_> = released.difference(&present).map(String::as_str).collect();
-        assert!(missing.is_empty(), "{} had:\n{}", release.display(), missing.join("\n"));
-    }
+    let released = items(&fs::read_to_string(last_release().0.join(FILE)).unwrap());
+    assert!(!released.is_empty(), "the release has an empty list");
+    let (gone, removed) = (&released - &present, read_list(REMOVED));
+    let is_listed = |item: &str| {
+        removed.contains(item) || item.split_once(": ").is_some_and(|it| removed.contains(it.0))
+    };
+    let missing: Vec<_> = gone.iter().map(String::as_str).filter(|it| !is_listed(it)).collect();
+    assert!(
+        missing.is_empty(),
+        "restore these, or list them in {REMOVED}:\n{}",
+        missing.join("\n")
+    );
+    let needless = &removed - &gone;
+    assert!(needless.is_empty(), "{REMOVED} lists what was not removed: {needless:?}");
 }

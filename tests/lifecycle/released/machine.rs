@@ -1,6 +1,6 @@
 //! R12: a machine that `ranch init` of a release has set up runs with this version, and admits
 //! another one. Since 0.7.0, it has also moved, replaced its CA, and got a webhook and a backup
-//! schedule.
+//! schedule. Since 0.8.0, the schedule's last run has failed.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -121,6 +121,21 @@ impl Site {
         until("a scheduled backup", LIMIT, has_stored).await.unwrap();
     }
 
+    /// Leaves a due run that this machine has tried.
+    async fn fail_scheduled_backup(&self) {
+        let (repository, aside) = (self.file("ranch1/backups"), self.file("aside"));
+        fs::rename(&repository, &aside).unwrap();
+        fs::write(&repository, "not a directory").unwrap();
+        let has_failed = async || {
+            let due = self.try_run("ranch1", "backup --due --json --machine ranch1").await;
+            let runs: Vec<Value> = serde_json::from_slice(&due.stdout).ok()?;
+            runs.first()?["failure"].as_str().map(drop)
+        };
+        until("a failed backup", LIMIT, has_failed).await.unwrap();
+        fs::remove_file(&repository).unwrap();
+        fs::rename(aside, repository).unwrap();
+    }
+
     /// Asserts that a run finds the stored encryption key, and ends the schedule.
     async fn assert_schedule_continues(&self) {
         self.take_scheduled_backup().await;
@@ -201,6 +216,7 @@ pub async fn add(binary: &str, into: &Path) -> Machine {
     let options = "--every 1s --machine ranch1 --encryption-key-file backup.key";
     site.run("ranch1", &format!("backup {REPOSITORY} {options}")).await;
     site.take_scheduled_backup().await;
+    site.fail_scheduled_backup().await;
     stop(processes).await;
 
     assert_eq!(site.moves(), 1);

@@ -1,7 +1,5 @@
 //! Clusters below the oldest version that is served: they wait for their nodes, and then rise.
 
-use std::path::PathBuf;
-
 use http::Method;
 use ranch_chaos::wait::until;
 use ranch_chaos::{Layout, Ranch};
@@ -10,7 +8,7 @@ use serde_json::{Value, json};
 
 use super::snapshot::PURGED;
 use super::{
-    Contents, NODES, RELEASED_BINARY, Release, assert_unchanged, install, layout, release_named,
+    Contents, NODES, Release, assert_unchanged, install, layout, previous_binary, release_named,
     roll, unpack,
 };
 use crate::lifecycle::growing_ranch::GrowingRanch;
@@ -21,7 +19,7 @@ use crate::support::{assert_contains, cli, stdout};
 const NEW_ADMIN_KEY: &str = "pmb-v1-0123456789abcdef0123456789abcdef";
 
 /// A release that runs together with no node of this one.
-const TOO_OLD: Release = Release::Imitated("6-7/4-4");
+const TOO_OLD: Release = Release::Imitated("7-8/4-4");
 
 /// The stopped nodes of a release, with `hold_version`.
 fn prepare(release: &str) -> (GrowingRanch, Contents) {
@@ -61,7 +59,7 @@ async fn assert_served(growing: &GrowingRanch, contents: &Contents) {
 /// R12.
 #[tokio::test]
 async fn an_old_cluster_is_served_once_its_last_node_is_upgraded() {
-    let (mut growing, contents) = prepare("0.6.0");
+    let (mut growing, contents) = prepare("0.7.0");
     for (id, release) in [(1, None), (2, None), (3, Some(&TOO_OLD))] {
         start(&mut growing.ranch, id, release);
     }
@@ -110,12 +108,11 @@ async fn an_old_cluster_is_recovered_from_one_node() {
     assert_served(&growing, &contents).await;
 }
 
-/// Starts a cluster of 0.6.0. The nodes `upgraded` run this binary. The nodes `old` and the router
+/// Starts a cluster of 0.7.0. The nodes `upgraded` run this binary. The nodes `old` and the router
 /// run the previous release.
 async fn start_beside_release(upgraded: &[u32], old: &[u32]) -> (GrowingRanch, Contents, Release) {
-    let binary = std::env::var_os(RELEASED_BINARY).expect("the binary of the release");
-    let release = Release::Binary(PathBuf::from(binary));
-    let (mut growing, contents) = prepare("0.6.0");
+    let release = Release::Binary(previous_binary());
+    let (mut growing, contents) = prepare("0.7.0");
     for id in upgraded.iter().chain(old) {
         start(&mut growing.ranch, *id, old.contains(id).then_some(&release));
     }
@@ -127,7 +124,7 @@ async fn start_beside_release(upgraded: &[u32], old: &[u32]) -> (GrowingRanch, C
 
 /// R7, R12: the first upgraded node raises the version, and the upgrade can still be undone.
 #[tokio::test]
-#[ignore = "needs the binary of a release; run by tests/lifecycle/released/upgrade"]
+#[ignore = "needs the previous release's binary; run by `make test-previous-release`"]
 async fn the_previous_release_is_upgraded_from_a_version_that_it_held_back() {
     let (mut growing, contents, release) = start_beside_release(&[], &[1, 2, 3]).await;
     let key = growing.ranch.add_tenant("busy").await.unwrap();
@@ -142,7 +139,7 @@ async fn the_previous_release_is_upgraded_from_a_version_that_it_held_back() {
 /// R7, R12: the previous release keeps serving while a node is missing. Then its first upgraded
 /// node raises the version, and the upgrade can be undone.
 #[tokio::test]
-#[ignore = "needs the binary of a release; run by tests/lifecycle/released/upgrade"]
+#[ignore = "needs the previous release's binary; run by `make test-previous-release`"]
 async fn the_previous_release_serves_its_version_while_a_node_is_missing() {
     let (mut growing, contents, release) = start_beside_release(&[1], &[2]).await;
     let key = growing.ranch.add_tenant("busy").await.unwrap();
@@ -165,7 +162,7 @@ async fn the_previous_release_serves_its_version_while_a_node_is_missing() {
 /// R12: a node cannot announce its binary before it has the metadata, and the version cannot rise
 /// before that.
 #[tokio::test]
-#[ignore = "needs the binary of a release; run by tests/lifecycle/released/upgrade"]
+#[ignore = "needs the previous release's binary; run by `make test-previous-release`"]
 async fn the_previous_release_leaves_a_node_that_needs_a_snapshot_to_rise() {
     let (mut growing, contents, _) = start_beside_release(&[], &[1, 2]).await;
     // Enough entries for the meta group to purge its log.

@@ -11,7 +11,9 @@ use ranch_chaos::wait::until;
 use ranch_chaos::{Layout, Ranch};
 use serde::{Deserialize, Serialize};
 
-use super::{NODE_DIRS, Release, install, pack, previous_release, releases, succeeded, unpack};
+use super::{
+    NODE_DIRS, Release, install, last_release, pack, previous_binary, releases, succeeded, unpack,
+};
 use crate::lifecycle::LIMIT;
 use crate::support::{BINARY, cli, kill, start_and_wait, stdout, wait_for_log, wait_until_applied};
 
@@ -119,10 +121,10 @@ async fn the_snapshot_of_a_release_continues() {
 }
 
 #[tokio::test]
-#[ignore = "needs the binary of a release; run by tests/lifecycle/released/upgrade"]
+#[ignore = "needs the previous release's binary; run by `make test-previous-release`"]
 async fn the_previous_release_sends_and_receives_snapshots() {
-    let (data, contents) = releases().into_iter().max_by_key(|(dir, _)| dir.clone()).unwrap();
-    let (snapshot, release) = (contents.snapshot.unwrap(), previous_release());
+    let (data, contents) = last_release();
+    let (snapshot, release) = (contents.snapshot.unwrap(), Release::Binary(previous_binary()));
     snapshot.assert_resumes(&data, [Some(&release), None]).await;
     snapshot.assert_resumes(&data, [None, Some(&release)]).await;
 }

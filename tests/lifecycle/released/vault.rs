@@ -22,6 +22,8 @@ pub const NAME: &str = "vault";
 
 const LIST: &str = "lists/chores.md";
 const CONSENT: &str = "!/.env\n!/.obsidian/plugins/\n!/.obsidian/plugins/tasks/data.json\n";
+/// A file that a rule has left out. The folder remembers it since release 0.8.0.
+const PRIVATE: &str = "diary.md";
 const CALLBACK: &str = "http://127.0.0.1/callback";
 /// The example of RFC 7636.
 const VERIFIER: &str = "dBjftJeZ4CVP-mB92K27uhbUJU1p1r_wW1gFWFOEjXk";
@@ -58,8 +60,9 @@ pub fn configure(ranch: &mut Ranch, model: SocketAddr) {
     let (url, clients) = (ranch.url(), format!("{{ wiki = ['{CALLBACK}'] }}"));
     ranch.router().set_env("RANCH_OAUTH_URL", Some(&url));
     ranch.router().set_env("RANCH_OAUTH_CLIENTS", Some(&clients));
-    for id in ranch.node_ids() {
-        let node = ranch.node(id).unwrap();
+    // This includes the machines that may join later.
+    for id in 1.. {
+        let Ok(node) = ranch.node(id) else { break };
         node.set_env("RANCH_EMBEDDINGS_URL", Some(&format!("http://{model}/v1/embeddings")));
         node.set_env("RANCH_EMBEDDINGS_MODEL", Some("words"));
         node.set_env("RANCH_EMBEDDINGS_QUERY_PREFIX", Some("query: "));
@@ -74,7 +77,8 @@ pub async fn add(ranch: &Ranch, tenant: &Tenant) -> Vault {
         save(&folder(ranch), name, contents);
     }
     let folder = folder(ranch);
-    fs::write(folder.join(".ranchignore"), CONSENT).unwrap();
+    save(&folder, PRIVATE, "dear diary\n");
+    save(&folder, ".ranchignore", format!("{CONSENT}{PRIVATE}\n"));
     let sync = ["sync", path(&folder), "--phext", NAME];
     contexts::run(ranch, &sync).await;
     vault.run(ranch, &["mv", "Plan.md", "Roadmap.md", "--update-links", "--phext", NAME]).await;
@@ -122,6 +126,15 @@ impl Vault {
             async || search(&mut client, &query).await.filter(|it| it["meaning"]["used"] == true);
         let page = until("a search by meaning", LIMIT, with_meaning).await.unwrap();
         assert_eq!(page["results"][0]["coordinate"], "Roadmap.md", "{page}");
+    }
+
+    /// Asserts that a file which the release has left out stays out without its rule.
+    pub async fn assert_private_file_stays_out(&self, ranch: &Ranch) {
+        if folder(ranch).join(PRIVATE).exists() {
+            save(&folder(ranch), ".ranchignore", CONSENT);
+            self.run(ranch, &["sync", NAME]).await;
+            assert_eq!(self.client(ranch).read(NAME, PRIVATE).await.unwrap().status, 404);
+        }
     }
 
     /// Asserts that a sync continues without a question, deletes nothing, and merges with the base
