@@ -12,6 +12,7 @@
 
 mod apply;
 mod edits;
+mod namesakes;
 mod plan;
 mod render;
 mod service;

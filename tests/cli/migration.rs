@@ -4,15 +4,16 @@
 use std::path::{Path, PathBuf};
 
 use ranch_chaos::ranch::ADMIN_KEY;
+use serde_json::json;
 
-use crate::support::{as_admin, empty, refusal, save, stdout};
+use crate::support::{as_admin, assert_contains, cli, empty, refusal, save, stdout};
 
 const ANN_KEY: &str = "pmb-v1-0123456789abcdef0123456789abcdef";
 
 /// Creates an installation of two tenants. One has a valid key; the other has a key that is too
 /// short, a quota, and is disabled.
 fn installation(dir: &Path) -> PathBuf {
-    let tenants = serde_json::json!({"tenants": [
+    let tenants = json!({"tenants": [
         {"id": "ann", "api_key": ANN_KEY, "data_dir": "/var/lib/sq/ann"},
         {"id": "bob", "api_key": "short", "data_dir": "bob", "quota_mb": 0.5, "enabled": false},
     ]});
@@ -66,6 +67,71 @@ async fn an_installation_can_be_imported_repeatedly() {
     assert_eq!(edited, "edited", "later changes are kept");
     let kept = ann.select("notes", "2.1.1/1.1.1/1.1.1").await.unwrap().text();
     assert_eq!(kept, "new");
+}
+
+#[tokio::test]
+async fn customers_of_two_hosts_stay_apart() {
+    let ranch = empty(1, 2).await;
+    let import = async |dir: &str, more: &[&str]| {
+        let dir = ranch.dir().join(dir);
+        as_admin(&ranch, [&["import", dir.to_str().unwrap()], more].concat()).await
+    };
+    let key = |host: &str, name: &str| format!("{ANN_KEY}-{host}-{name}");
+    let read = async |key: &str| stdout(&cli(&ranch, key, ["read", "1.1.1/1.1.1/1.1.1"]).await);
+    for host in ["a", "b"] {
+        let entry = |name: &str, dir: &str| json!({"name": name, "data_dir": format!("/sq/{dir}")});
+        let tenants = json!({"tenants": {
+            key(host, "ann"): entry("ann", "tenants/ann"),
+            key(host, "anna"): entry("anna", "tenants/ann/"),
+            "short": entry("bob", "bob"),
+        }});
+        save(ranch.dir(), &format!("{host}/tenants/ann/.phext"), host);
+        save(ranch.dir(), &format!("{host}/bob/.phext"), host);
+        assert_contains(&refusal(&import(host, &[]).await), &["no tenants file", "*.json"]);
+        save(ranch.dir(), &format!("{host}/config.json"), tenants.to_string());
+    }
+    stdout(&import("a", &[]).await);
+    for more in ["--dry-run", "--replace"] {
+        assert_contains(&refusal(&import("b", &[more]).await), &["ann=NEW", "bob=NEW"]);
+    }
+    assert_contains(&refusal(&import("b", &["--into=ann=c", "--into=bob=c"]).await), &["become c"]);
+    for _ in 0..2 {
+        stdout(&import("b", &["--into=ann=ann-b", "--into=bob=bob-b"]).await);
+    }
+    save(ranch.dir(), "a/bob/later.phext", "hay");
+    stdout(&import("a", &[]).await);
+    for (host, name) in [("a", "ann"), ("a", "anna"), ("b", "ann"), ("b", "anna")] {
+        assert_eq!(read(&key(host, name)).await, host);
+    }
+
+    stdout(&import("a/bob", &[]).await);
+    assert_contains(&refusal(&import("b/bob", &["--update"]).await), &["default=NEW"]);
+    stdout(&import("b/bob", &["--update", "--into=default"]).await);
+    let archive = ranch.dir().join("ann.tar");
+    stdout(&as_admin(&ranch, ["tenant", "archive", "ann", archive.to_str().unwrap()]).await);
+    stdout(&import("ann.tar", &[]).await);
+    stdout(&as_admin(&ranch, ["tenant", "purge", "ann", "--yes"]).await);
+    stdout(&as_admin(&ranch, ["tenant", "add", "ann"]).await);
+    assert_contains(&refusal(&import("ann.tar", &[]).await), &["ann=NEW"]);
+}
+
+#[tokio::test]
+async fn disabled_and_full_tenants_stop_no_others() {
+    let ranch = empty(1, 2).await;
+    let dir = ranch.dir().join("sq");
+    let entry = |id: &str| json!({"id": id, "api_key": format!("{ANN_KEY}-{id}")});
+    let mut tenants = ["off", "full", "last"].map(entry);
+    (tenants[0]["enabled"], tenants[1]["quota_mb"]) = (json!(false), json!(0.001));
+    save(&dir, "tenants.json", json!(tenants).to_string());
+    for (round, left_out) in [("one", "tenant full"), ("two", "tenant off")] {
+        for id in ["off", "full", "last"] {
+            save(&dir, &format!("{id}/{round}.phext"), "hay".repeat(1_000));
+        }
+        let message = refusal(&as_admin(&ranch, ["import", dir.to_str().unwrap()]).await);
+        assert_contains(&message, &[&format!("not imported: {left_out}"), "full/one.phext"]);
+        let mut last = ranch.client(Some(&format!("{ANN_KEY}-last")));
+        assert_eq!(last.get(&format!("/api/v2/get?p={round}")).await.unwrap().body.len(), 3_000);
+    }
 }
 
 #[tokio::test]

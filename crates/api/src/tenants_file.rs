@@ -8,7 +8,7 @@ pub mod syntax;
 use ranch_proto::api_key::{KeyHash, Secret};
 use ranch_proto::{Directory, hex};
 
-pub use shapes::{Fault, FileError, parse, read};
+pub use shapes::{Fault, FileError, parse, parse_with, read};
 
 /// Prefix of the hash of a key in a tenants file. 64 hex digits follow.
 pub const HASH_PREFIX: &str = "blake3:";
@@ -26,12 +26,14 @@ pub enum FileKey {
 pub struct FileTenant {
     /// A valid id.
     pub id: String,
+    /// Whether the id comes from a name or a directory, which other customers may have too.
+    pub is_id_derived: bool,
     pub keys: Vec<FileKey>,
     pub quota: Option<Quota>,
     /// Whether the tenant has access; `None` if the file does not say.
     pub enabled: Option<bool>,
     pub home_zone: Option<String>,
-    /// Where SQ stored its phexts. Only needed to migrate them.
+    /// Where SQ stored its phexts, and thus which of SQ's customers this is.
     pub data_dir: Option<String>,
 }
 
@@ -61,7 +63,7 @@ pub struct FileContents {
 }
 
 /// An entry that is ignored because it may be meant to restrict access in a way that Ranch does not
-/// understand.
+/// understand, or because it would open another customer's tenant.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RejectedEntry {
     /// Its tenant.

@@ -6,10 +6,9 @@ use std::collections::{HashMap, HashSet};
 
 use ranch_api::MB;
 use ranch_api::tenants_file::shapes::{
-    ACCESS, CONFIRMATION, HOME_ZONE, KEYS, confirmation, file_key, is_ambiguous, last_component,
-    list_id, sq_id,
+    ACCESS, CONFIRMATION, HOME_ZONE, KEYS, confirmation, file_key, last_component, list_id, sq_id,
 };
-use ranch_api::tenants_file::{FileKey, hash_text};
+use ranch_api::tenants_file::{FileKey, RejectedEntry, hash_text};
 use ranch_proto::Directory;
 use ranch_proto::api_key::KeyHash;
 use ranch_proto::schema::{Role, TenantRecord};
@@ -21,9 +20,17 @@ use crate::core::metadata::tenant_records::data_dir;
 /// Generations of the tenants when a file and the directory last agreed.
 pub(super) type Generations = HashMap<String, u64>;
 
-/// Updates a parsed file to agree with the directory. Returns whether anything differed.
-pub(super) fn render(file: &mut Value, directory: &Directory, before: &Generations) -> bool {
-    let mut render = Render { directory, before, listed: HashSet::new(), changed: false };
+/// Updates a parsed file to agree with the directory, except for its rejected entries. Returns
+/// whether anything differed.
+pub(super) fn render(
+    file: &mut Value,
+    directory: &Directory,
+    before: &Generations,
+    rejected: &[RejectedEntry],
+) -> bool {
+    let rejected: HashSet<_> = rejected.iter().map(|entry| entry.id.clone()).collect();
+    let listed = rejected.clone();
+    let mut render = Render { directory, before, rejected, listed, changed: false };
     match file {
         Value::Array(list) => render.update_list(list, true),
         Value::Object(object) => {
@@ -50,6 +57,7 @@ fn is_of_router(element: &Value) -> bool {
 struct Render<'a> {
     directory: &'a Directory,
     before: &'a Generations,
+    rejected: HashSet<String>,
     /// Ids of the tenants in the file.
     listed: HashSet<String>,
     changed: bool,
@@ -62,8 +70,7 @@ impl<'a> Render<'a> {
             Value::Object(element) if confirmation(element).is_some() => false,
             Value::Object(element) => {
                 let id = list_id(element).unwrap_or_default().to_owned();
-                if is_ambiguous(element) {
-                    self.listed.insert(id);
+                if self.rejected.contains(&id) {
                     return true;
                 }
                 self.must_keep(&id, || keys_of(element)) && {
@@ -96,8 +103,7 @@ impl<'a> Render<'a> {
             };
             let directory = text(element, "data_dir").and_then(last_component);
             let id = sq_id(text(element, "name"), directory).unwrap_or_default().to_owned();
-            if is_ambiguous(element) {
-                self.listed.insert(id);
+            if self.rejected.contains(&id) {
                 by_key.insert(key, value);
                 continue;
             }

@@ -20,6 +20,7 @@ use xxhash_rust::xxh3::xxh3_128;
 
 use super::TenantsFileError;
 use super::edits::States;
+use super::namesakes::DataDirs;
 
 /// Maximum wait for another router.
 const LOCK_TIMEOUT: Duration = Duration::from_secs(30);
@@ -44,6 +45,7 @@ pub(super) struct Sidecar {
     /// versions.
     #[serde(skip_serializing_if = "Option::is_none")]
     entries: Option<BTreeMap<String, String>>,
+    pub(super) data_dirs: DataDirs,
 }
 
 impl Sidecar {
@@ -52,7 +54,7 @@ impl Sidecar {
         let entry =
             |(id, state): (&String, &FileState)| (id.clone(), hex::encode(&state.encode_to_vec()));
         let entries = Some(states.iter().map(entry).collect());
-        Self { cluster, digest, epoch, writing: String::new(), entries }
+        Self { cluster, digest, epoch, entries, ..Self::default() }
     }
 
     /// A copy of this sidecar that also records the digest of a text that is about to be written.
@@ -62,9 +64,9 @@ impl Sidecar {
 
     /// Whether both describe the same contents of the file.
     pub(super) fn agrees_with(&self, other: &Self) -> bool {
-        let Self { cluster, digest, writing, entries, epoch: _ } = self;
-        (cluster, digest, writing, entries)
-            == (&other.cluster, &other.digest, &other.writing, &other.entries)
+        let Self { cluster, digest, writing, entries, data_dirs, epoch: _ } = self;
+        (cluster, digest, writing, entries, data_dirs)
+            == (&other.cluster, &other.digest, &other.writing, &other.entries, &other.data_dirs)
     }
 
     /// Whether a router has read or written the text with this digest.

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use ranch_api::tenants_file::{FileContents, shapes, syntax};
+use ranch_api::tenants_file::{Fault, FileContents, RejectedEntry, shapes, syntax};
 use ranch_platform::atomic_file::{self, AtomicFile};
 use ranch_proto::schema::patch_tenant::Field;
 use ranch_proto::schema::{FileEntry, FileState, TenantRecord};
@@ -18,6 +18,7 @@ use super::apply::{apply, execute_all, record};
 use super::edits::{
     Edits, States, after_edit, after_restore, after_write_back, edits, is_newly_restored, states,
 };
+use super::namesakes::{self, DataDirs};
 use super::plan::{Change, Kind, key_marks, patch};
 use super::render::{Generations, render};
 use super::sidecar::{LockedSidecar, Sidecar, digest, hidden_sibling};
@@ -67,6 +68,7 @@ struct ReadFile {
     edited: bool,
     states: States,
     edits: Edits,
+    data_dirs: DataDirs,
 }
 
 impl ReadFile {
@@ -128,7 +130,7 @@ impl<S: Shards> Synchronizer<S> {
         if edited && self.by_hand && trigger == Trigger::Changed {
             return Ok(Summary::default());
         }
-        let contents =
+        let mut contents =
             shapes::read(&text).map_err(|source| TenantsFileError::Contents { source })?;
         if edited {
             // An edit that matches an outdated directory would count as applied.
@@ -138,8 +140,11 @@ impl<S: Shards> Synchronizer<S> {
         let read = {
             let directory = self.shards.directory().read();
             let before = sidecar.contents.states();
-            let states = states(&directory, &contents, before.as_ref());
-            let edited = edited || before.as_ref().is_some_and(|it| has_new_zones(it, &states));
+            let mut data_dirs = sidecar.contents.data_dirs.clone();
+            namesakes::reject(&directory, &mut contents, &mut data_dirs);
+            let states = listed_states(&directory, &contents, before.as_ref());
+            let edited =
+                edited || before.as_ref().is_some_and(|it| was_ignored(it, &states, &contents));
             let edits = edited.then(|| edits(&directory, before.as_ref(), &states, changed_ms));
             let mut edits = edits.unwrap_or_default();
             for entry in &contents.tenants {
@@ -152,7 +157,7 @@ impl<S: Shards> Synchronizer<S> {
                     after_restore(&directory, entry, edits.by_id.entry(id.clone()).or_default());
                 }
             }
-            ReadFile { text, changed_ms, edited, states, edits }
+            ReadFile { text, changed_ms, edited, states, edits, data_dirs }
         };
         let mut summary = if read.edited || !read.edits.by_id.is_empty() {
             apply(&self.shards, &self.forward, &contents, &read.edits).await?
@@ -163,7 +168,7 @@ impl<S: Shards> Synchronizer<S> {
         summary.made = created;
         summary.warnings.extend(outdated(&read.edits.outdated));
         self.by_hand = contents.by_hand;
-        self.write_back(&mut sidecar, read, &mut summary).await?;
+        self.write_back(&mut sidecar, read, &contents.rejected, &mut summary).await?;
         summary.warnings.extend(contents.warnings);
         let rejected = contents.rejected.iter().map(|rejected| rejected.error.to_string());
         summary.rejected.extend(rejected);
@@ -202,6 +207,7 @@ impl<S: Shards> Synchronizer<S> {
         &mut self,
         sidecar: &mut LockedSidecar,
         read: ReadFile,
+        rejected: &[RejectedEntry],
         summary: &mut Summary,
     ) -> Result<(), TenantsFileError> {
         let (entries, new_text, generations, epoch) = {
@@ -215,7 +221,7 @@ impl<S: Shards> Synchronizer<S> {
             // For an edited file, the known generations are outdated.
             let none = Generations::new();
             let before = if read.edited { &none } else { &self.generations };
-            let new_text = rendered_text(&read.text, &directory, before);
+            let new_text = rendered_text(&read.text, &directory, before, rejected);
             let generations =
                 directory.tenants.values().map(|known| (known.id.clone(), known.generation));
             (
@@ -250,7 +256,8 @@ impl<S: Shards> Synchronizer<S> {
         self.generations = generations;
         self.generations.retain(|id, _| states.contains_key(id));
         let cluster = cluster(&self.shards.directory().read());
-        let contents = Sidecar::new(cluster, digest(&text), epoch, &states);
+        let mut contents = Sidecar::new(cluster, digest(&text), epoch, &states);
+        contents.data_dirs = read.data_dirs;
         self.last_sidecar = contents.clone();
         if !sidecar.contents.agrees_with(&contents)
             && let Err(error) = sidecar.store(contents)
@@ -324,11 +331,28 @@ fn latest<'a>(directory: &'a Directory, id: &str) -> Option<&'a FileState> {
     directory.file_entries.get(id)?.states.last()
 }
 
-/// Whether a file has home zones that were ignored when it was last read, before an upgrade.
-fn has_new_zones(before: &States, now: &States) -> bool {
-    now.iter().any(|(id, state)| {
-        !state.home_zone.is_empty() && before.get(id).is_some_and(|it| it.home_zone.is_empty())
-    })
+/// As [`states`], but a namesake's entry does not list a removed tenant again.
+fn listed_states(
+    directory: &Directory,
+    contents: &FileContents,
+    before: Option<&States>,
+) -> States {
+    let mut states = states(directory, contents, before);
+    for entry in contents.rejected.iter().filter(|it| it.error.fault == Fault::Namesake) {
+        if directory.tenants.get(&entry.id).is_some_and(|it| !it.enabled && it.disabled_by_file) {
+            states.remove(&entry.id);
+        }
+    }
+    states
+}
+
+/// Whether a part of the file was ignored when it was last read: a namesake's entry, or home zones
+/// before an upgrade.
+fn was_ignored(before: &States, now: &States, contents: &FileContents) -> bool {
+    contents.tenants.iter().any(|it| namesakes::adds_keys(it) && !before.contains_key(&it.id))
+        || now.iter().any(|(id, state)| {
+            !state.home_zone.is_empty() && before.get(id).is_some_and(|it| it.home_zone.is_empty())
+        })
 }
 
 /// Identifies the cluster in a sidecar. A recovery may lose edits, so it makes the sidecar invalid.
@@ -372,10 +396,15 @@ fn changed_ms(path: &Path) -> u64 {
 }
 
 /// The text of the file updated to match the directory; `None` if it already matches.
-fn rendered_text(text: &[u8], directory: &Directory, generations: &Generations) -> Option<Vec<u8>> {
+fn rendered_text(
+    text: &[u8],
+    directory: &Directory,
+    generations: &Generations,
+    rejected: &[RejectedEntry],
+) -> Option<Vec<u8>> {
     let file = syntax::parse(text).ok()?;
     let mut new = file.clone();
-    if !render(&mut new, directory, generations) {
+    if !render(&mut new, directory, generations, rejected) {
         return None;
     }
     syntax::rewrite(text, &file, &new)

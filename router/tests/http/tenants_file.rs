@@ -274,6 +274,38 @@ async fn a_key_replaced_in_the_file_is_revoked() {
     router.client("first-key-of-new").get("/api/v2/select").await.is(200, "");
 }
 
+#[tokio::test]
+async fn a_namesake_from_sq_gets_no_access_and_keeps_its_entry() {
+    let place = FileDirectory::with(r#"{"tenants":{}}"#);
+    let shards = new_shards();
+    let entry = |name: &str, dir: &str| json!({"name": name, "data_dir": dir});
+    let save = |tenants: Value| place.write(&json!({"tenants": tenants}).to_string());
+    let has = |key: &str| shards.directory().read().find_key(key).is_some();
+    // The tenant `will` exists, and no file has listed it.
+    let (first, second) = (entry("eve", "1"), entry("eve", "2"));
+    save(json!({"other": entry("will", "w"), "first": first, "too": entry("eve", "./1/")}));
+    let file = follow(&shards, &place.path()).await;
+    assert!(!has("other") && has("first") && has("too") && has(WILL));
+    for (tenants, rejected) in [
+        (json!({"first": first, "second": second}), 1),
+        (json!({"second": second}), 1),
+        (json!({}), 0),
+        // The removed customer's directory may have been given to a new one.
+        (json!({"second": first}), 1),
+    ] {
+        save(tenants);
+        for _ in 0..2 {
+            assert_eq!(file.reload().await.unwrap().rejected.len(), rejected);
+        }
+        assert!(!has("second") && has("first"));
+        assert_eq!(place.json()["tenants"]["second"].is_object(), rejected > 0);
+    }
+    assert!(!shards.directory().read().tenants["eve"].enabled);
+    save(json!({"first": first, "second": entry("eve-2", "2")}));
+    assert!(file.reload().await.unwrap().rejected.is_empty());
+    assert!(has("second") && shards.directory().read().tenants["eve"].enabled);
+}
+
 fn run_action(shards: &MemoryShards, action: Action) {
     let result = apply_to_directory(&mut shards.directory().write(), Some(action), 1);
     assert_eq!(result.reason, "");

@@ -14,10 +14,14 @@
 //! `"confirm_removals": true` goes next to `tenants`, or in an element of its own if the file is a
 //! list.
 //!
+//! SQ identifies a customer by its directory. Entries that lead to one id therefore become one
+//! tenant only if they have the same directory. An id never depends on other entries.
+//!
 //! Every key can be replaced by its hash: `blake3:` and 64 hex digits. In the first shape, the
 //! field is usually called `api_key_hash`.
 
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{HashMap, HashSet};
+use std::path::{Path, PathBuf};
 
 use ranch_platform::text_file::TextFileError;
 use ranch_proto::api_key::{KeyHash, Secret};
@@ -87,8 +91,22 @@ pub enum Fault {
         value: String,
     },
     /// The id occurs twice.
-    #[error("the id {id:?} is given twice; remove one")]
+    #[error("the id {id:?} is given twice; add another \"id\" to one entry, or remove it")]
     Twice { id: String },
+    /// Two customers of SQ have one name.
+    #[error(
+        "an entry with another data_dir also leads to the id {id:?}, so both are ignored; give \
+         one of them another \"name\" of a-z, 0-9, _ and -, or both the same data_dir if they are \
+         one customer"
+    )]
+    TwoDirectories { id: String },
+    /// A customer of SQ has the name of an unrelated tenant. Only a router can tell.
+    #[error(
+        "this tenant exists with other keys and may be another customer's, so the entry is \
+         ignored; give the entry another \"name\" (in a list, an \"id\"). For the same customer, \
+         first add the entry's key with `ranch tenant key add ID --tenant-key KEY`"
+    )]
+    Namesake,
     /// Another tenant has the same key.
     #[error("another tenant has the same key; give it its own")]
     KeyTwice,
@@ -113,7 +131,15 @@ pub enum Fault {
 /// # Errors
 /// The first error in the file.
 pub fn parse(text: &[u8]) -> Result<FileContents, FileError> {
-    let contents = read(text)?;
+    parse_with(text, &as_spelt)
+}
+
+/// As [`parse`], for a caller that can `locate` a `data_dir` on its disk.
+///
+/// # Errors
+/// The first error in the file.
+pub fn parse_with(text: &[u8], locate: &Locate<'_>) -> Result<FileContents, FileError> {
+    let contents = read_with(text, locate)?;
     match contents.rejected.first() {
         Some(rejected) => Err(rejected.error.clone()),
         None => Ok(contents),
@@ -125,28 +151,46 @@ pub fn parse(text: &[u8]) -> Result<FileContents, FileError> {
 /// # Errors
 /// The first error that concerns the whole file.
 pub fn read(text: &[u8]) -> Result<FileContents, FileError> {
-    let mut reader = Reader::default();
+    read_with(text, &as_spelt)
+}
+
+/// Maps a `data_dir` to a path that is equal for all spellings of the directory.
+type Locate<'a> = dyn Fn(&str) -> PathBuf + 'a;
+
+/// A `data_dir` as far as it can be compared without the disk: `./` and extra slashes do not count.
+#[must_use]
+pub fn as_spelt(data_dir: &str) -> PathBuf {
+    Path::new(".").join(data_dir.replace('\\', "/"))
+}
+
+fn read_with(text: &[u8], locate: &Locate<'_>) -> Result<FileContents, FileError> {
+    let (contents, owners, positions) = <_>::default();
+    let mut reader = Reader { contents, locate, owners, positions };
     match syntax::parse(text)? {
         Value::Array(list) => reader.list(&list, "")?,
         Value::Object(object) => reader.object(&object)?,
         _ => return Err(error("the file", Fault::Shape)),
     }
-    Ok(reader.contents)
+    let mut contents = reader.contents;
+    let rejected: HashSet<_> = contents.rejected.iter().map(|rejected| &rejected.id).collect();
+    contents.tenants.retain(|tenant| !rejected.contains(&tenant.id));
+    Ok(contents)
 }
 
 fn error(at: impl Into<String>, fault: Fault) -> FileError {
     FileError { at: at.into(), fault }
 }
 
-#[derive(Default)]
-struct Reader {
+struct Reader<'a> {
     contents: FileContents,
+    locate: &'a Locate<'a>,
     /// The tenant of each key, to find keys that belong to two.
     owners: HashMap<String, String>,
-    ids: HashSet<String>,
+    /// The position of each id in `contents.tenants`.
+    positions: HashMap<String, usize>,
 }
 
-impl Reader {
+impl Reader<'_> {
     fn object(&mut self, object: &Map<String, Value>) -> Result<(), FileError> {
         if !object.get("tenants").is_some_and(|all| all.is_array() || all.is_object()) {
             return Err(error("the file", Fault::Shape));
@@ -186,16 +230,40 @@ impl Reader {
                 continue;
             }
             let tenant = self.element(element, &at)?;
-            if !self.ids.insert(tenant.id.clone()) {
-                return Err(error(at, Fault::Twice { id: tenant.id }));
-            }
-            self.claim_keys(&tenant.keys, &tenant.id, &at)?;
-            let latest = self.contents.rejected.last();
-            if latest.is_none_or(|rejected| rejected.id != tenant.id) {
-                self.contents.tenants.push(tenant);
+            let id = tenant.id.clone();
+            // Without a directory, as in SQ's gateway, each entry is a separate customer.
+            let known = self.positions.get(&id).map(|position| &self.contents.tenants[*position]);
+            let agrees =
+                |it: &FileTenant| it.enabled.unwrap_or(true) == tenant.enabled.unwrap_or(true);
+            let may_join =
+                tenant.is_id_derived && tenant.data_dir.is_some() && known.is_some_and(agrees);
+            if !self.add(tenant, may_join, &at)? {
+                return Err(error(at, Fault::Twice { id }));
             }
         }
         Ok(())
+    }
+
+    /// Adds a tenant, or joins it to an earlier entry with the same id and directory. Returns false
+    /// if the id is taken.
+    fn add(&mut self, tenant: FileTenant, may_join: bool, at: &str) -> Result<bool, FileError> {
+        self.claim_keys(&tenant.keys, &tenant.id, at)?;
+        let tenants = &mut self.contents.tenants;
+        let position = *self.positions.entry(tenant.id.clone()).or_insert(tenants.len());
+        let Some(known) = tenants.get_mut(position) else {
+            tenants.push(tenant);
+            return Ok(true);
+        };
+        let directory = |tenant: &FileTenant| tenant.data_dir.as_deref().map(self.locate);
+        if !may_join || directory(known) != directory(&tenant) {
+            return Ok(false);
+        }
+        known.keys.extend(tenant.keys);
+        known.quota = known.quota.or(tenant.quota);
+        // The key of a disabled entry must not work, wherever the entry stands.
+        known.enabled = known.enabled.into_iter().chain(tenant.enabled).min();
+        known.home_zone = known.home_zone.take().or(tenant.home_zone);
+        Ok(true)
     }
 
     fn element(&mut self, element: &Map<String, Value>, at: &str) -> Result<FileTenant, FileError> {
@@ -225,13 +293,21 @@ impl Reader {
         let (quota, enabled) = (quota(element, at)?, self.enabled(element, id, at)?);
         let data_dir = text(element, at, "data_dir")?.map(str::to_owned);
         let home_zone = text(element, at, HOME_ZONE)?.map(str::to_owned);
-        Ok(FileTenant { id: id.to_owned(), keys, quota, enabled, home_zone, data_dir })
+        let is_id_derived = element.get("id").is_none_or(Value::is_null);
+        Ok(FileTenant {
+            id: id.to_owned(),
+            is_id_derived,
+            keys,
+            quota,
+            enabled,
+            home_zone,
+            data_dir,
+        })
     }
 
     /// SQ 0.6: the names of the fields are keys, so errors identify elements by their `name`.
     /// Several keys may belong to one tenant.
     fn by_key(&mut self, by_key: &Map<String, Value>) -> Result<(), FileError> {
-        let mut tenants = BTreeMap::<String, FileTenant>::new();
         for (key, element) in by_key {
             let Value::Object(element) = element else {
                 return Err(error("tenants", Fault::Type { expected: "objects under keys" }));
@@ -246,25 +322,24 @@ impl Reader {
                 None => error("a tenant", Fault::Missing { field: "name" }),
             })?;
             let keys = vec![file_key(key, &at)?];
-            self.claim_keys(&keys, id, &at)?;
             self.unknown_of(element, &["name", "data_dir", "port"], id, &at);
             let (quota, enabled) = (quota(element, &at)?, self.enabled(element, id, &at)?);
             let home_zone = text(element, &at, HOME_ZONE)?.map(str::to_owned);
-            if let Some(known) = tenants.get_mut(id) {
-                known.keys.extend(keys);
-                known.quota = known.quota.or(quota);
-                known.enabled = known.enabled.or(enabled);
-                known.home_zone = known.home_zone.take().or(home_zone);
-                continue;
+            let (is_id_derived, data_dir) = (true, data_dir.map(str::to_owned));
+            let tenant = FileTenant {
+                id: id.to_owned(),
+                is_id_derived,
+                keys,
+                quota,
+                enabled,
+                home_zone,
+                data_dir,
+            };
+            if !self.add(tenant, true, &at)? {
+                self.reject(id, error(at, Fault::TwoDirectories { id: id.to_owned() }));
             }
-            let (id, data_dir) = (id.to_owned(), data_dir.map(str::to_owned));
-            tenants
-                .insert(id.clone(), FileTenant { id, keys, quota, enabled, home_zone, data_dir });
         }
-        for rejected in &self.contents.rejected {
-            tenants.remove(&rejected.id);
-        }
-        self.contents.tenants = tenants.into_values().collect();
+        self.contents.tenants.sort_by(|one, other| one.id.cmp(&other.id));
         Ok(())
     }
 
@@ -348,17 +423,6 @@ fn field((name, value): (&str, &Value), at: &str) -> String {
 
 fn unknown(value: (&str, &Value), at: &str) -> String {
     format!("{} is not known and ignored", field(value, at))
-}
-
-/// Whether an entry has an unknown field that may concern access, or fields that contradict each
-/// other. Routers never change such an entry.
-pub fn is_ambiguous(element: &Map<String, Value>) -> bool {
-    const KNOWN: [&str; 8] =
-        ["id", "api_key", "api_key_hash", "token", "port", "data_dir", "name", QUOTA];
-    let is_known = |name: &str| KNOWN.contains(&name) || ACCESS.contains(&name);
-    let access = ACCESS.map(|name| element.get(name).filter(|value| !value.is_null()));
-    let contradicts = matches!(access, [Some(one), Some(other)] if one != other);
-    contradicts || element.keys().any(|name| !is_known(name) && concerns_access(name))
 }
 
 /// The value of a list element that is not a tenant but confirms removals.

@@ -12,11 +12,13 @@ mod filter;
 mod find;
 mod folder;
 mod installation;
+mod layout;
 mod listed;
 mod migrate;
 mod reconcile;
 mod report;
 mod source;
+mod targets;
 mod upload;
 
 use std::path::PathBuf;
@@ -60,7 +62,9 @@ use report::Report;
 With the admin key, whole tenants are imported; a stopped import can be repeated:
   ranch import will.tar          the tenant with its settings and a new key
   ranch import tenants.json      an SQ installation: tenants, keys, quotas and phexts; also in TOML
-  ranch import data/             phexts without a tenants file go to tenant `default`")]
+  ranch import data/             phexts without a tenants file go to tenant `default`
+  ranch import tenants.json --into ann=ann-2
+                                 the file's ann becomes the tenant ann-2")]
 pub struct ImportArgs {
     /// Phext file, archive, directory of such files, notes folder, SQ tenants file, or `-` for
     /// phext text from standard input.
@@ -79,6 +83,10 @@ pub struct ImportArgs {
     /// Store files and scrolls even if they contain a Ranch key or a private key.
     #[arg(long)]
     allow_secrets: bool,
+    /// Import the tenant ID into TENANT, which is added if necessary. An existing TENANT gets the
+    /// keys of ID, even if it has another origin. Repeatable; omit `ID=` if there is only one.
+    #[arg(long, value_name = "[ID=]TENANT")]
+    into: Vec<String>,
     #[command(flatten)]
     policy: Policy,
     /// Number of concurrent requests, each with up to 2,000 scrolls.
@@ -158,8 +166,35 @@ pub enum ImportError {
         path.display()
     )]
     Packed { path: PathBuf },
-    #[error("nothing to import in {}: it has no phexts and no visible file", path.display())]
+    #[error(
+        "nothing to import in {}: looked for *.phext, a folder of notes, and a tenants file \
+         (*.json or *.toml) whose data directories have phexts",
+        path.display()
+    )]
     NoFiles { path: PathBuf },
+    #[error(
+        "{} has the directories of SQ's customers, such as {}, but no tenants file with their \
+         keys: looked for *.json and *.toml in it. Copy the file of SQ's --config there. \
+         Otherwise, import each directory with `--into TENANT`, or add --texts if these are notes",
+        path.display(), first.display()
+    )]
+    NoTenantsFile { path: PathBuf, first: PathBuf },
+    #[error(
+        "the data directory {given} may be {} or {}: set data_dir to a path relative to the \
+         tenants file; nothing was imported",
+        one.display(), other.display()
+    )]
+    UnclearDirectory { given: String, one: PathBuf, other: PathBuf },
+    #[error(
+        "tenants {one} and {other} have different data directories, but only {} was found for \
+         both: correct data_dir; nothing was imported",
+        path.display()
+    )]
+    SharedDirectory { one: String, other: String, path: PathBuf },
+    #[error("--into {argument}: {reason}")]
+    Into { argument: String, reason: &'static str },
+    #[error("nothing was imported, to keep customers apart:\n{}", conflicts.join("\n"))]
+    Conflicts { conflicts: Vec<String> },
     #[error(
         "--phext and --at apply to a single file, but {} contains several: import them one by one",
         path.display()
@@ -228,9 +263,12 @@ pub async fn run(args: ImportArgs) -> Result<(), CliError> {
     let is_told = args.at.is_some() || args.format.is_some() || args.texts;
     let tenants_file =
         if is_told { None } else { Installation::tenants_file(&args.path, !has_owner)? };
-    let installation = if let Some(file) = tenants_file {
+    let mut installation = if let Some(file) = tenants_file {
         Installation::read(&args.path, &file)?
     } else {
+        if !is_told {
+            layout::refuse_customers(&args.path)?;
+        }
         let mut found = find::in_path(&args.path, selection)?;
         // Like a tenants file, an archive with its settings returns scrolls to their own tenant.
         if has_owner || found.settings.is_none() {
@@ -245,6 +283,7 @@ pub async fn run(args: ImportArgs) -> Result<(), CliError> {
             Installation::of_archive(&args.path, found)?
         }
     };
+    targets::rename(&mut installation.tenants, &args.into)?;
     for remark in &installation.remarks {
         output::notice(&output::escaped(remark));
     }
@@ -252,7 +291,7 @@ pub async fn run(args: ImportArgs) -> Result<(), CliError> {
 }
 
 /// Stores what was found, and reports the result.
-async fn store(args: ImportArgs, installation: Installation) -> Result<(), CliError> {
+async fn store(args: ImportArgs, mut installation: Installation) -> Result<(), CliError> {
     let ImportArgs { path, client, admin_key, local, in_flight, policy, .. } = args;
     if policy.dry_run && !output::is_json() {
         migrate::show_files(&installation)?;
@@ -262,6 +301,7 @@ async fn store(args: ImportArgs, installation: Installation) -> Result<(), CliEr
     }
     let (started, scrolls) = (Instant::now(), installation.extent().scrolls);
     let mut report = Report { dry_run: policy.dry_run, scrolls, ..Report::default() };
+    let mut is_refused = false;
     let migrated = async {
         let http = if installation.needs_admin() {
             AdminArgs { url: client.url, key: admin_key, local }.http()?.0
@@ -270,6 +310,13 @@ async fn store(args: ImportArgs, installation: Installation) -> Result<(), CliEr
         };
         if policy.dry_run && !policy.overwrites() {
             check_connection(&http, installation.needs_admin()).await?;
+        }
+        if installation.needs_admin() {
+            let conflicts = targets::choose(&http, &mut installation.tenants).await?;
+            is_refused = !conflicts.is_empty();
+            if is_refused {
+                return Err(ImportError::Conflicts { conflicts }.into());
+            }
         }
         Migration::new(http, in_flight.into(), policy, &mut report).run(&installation).await
     };
@@ -285,7 +332,7 @@ async fn store(args: ImportArgs, installation: Installation) -> Result<(), CliEr
     }
     match migrated {
         // The files can be checked without a ranch, if the import would only add scrolls.
-        Err(error) if policy.dry_run && !policy.overwrites() => {
+        Err(error) if policy.dry_run && !policy.overwrites() && !is_refused => {
             output::notice(&format!("the files were not compared with the ranch: {error}"));
         }
         migrated => migrated?,

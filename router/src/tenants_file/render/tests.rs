@@ -36,9 +36,9 @@ fn tenant(id: &str, quota_bytes: Option<u64>) -> TenantRecord {
 
 fn rendered(file: &Value, directory: &Directory, before: &Generations) -> Value {
     let mut file = file.clone();
-    render(&mut file, directory, before);
+    render(&mut file, directory, before, &[]);
     let mut again = file.clone();
-    assert!(!render(&mut again, directory, before), "a second time changes nothing");
+    assert!(!render(&mut again, directory, before, &[]), "a second time changes nothing");
     file
 }
 
@@ -127,7 +127,7 @@ fn purged_tenants_are_removed_and_unknown_ones_stay() {
 /// Like [`rendered`], for changes that depend on the generations.
 fn rendered_with(file: &Value, directory: &Directory, before: &Generations) -> Value {
     let mut file = file.clone();
-    assert!(render(&mut file, directory, before));
+    assert!(render(&mut file, directory, before, &[]));
     file
 }
 

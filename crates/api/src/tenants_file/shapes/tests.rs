@@ -179,6 +179,16 @@ fn errors_contain_the_place_and_the_remedy_and_no_key() {
             "[1]",
             "another tenant has the same key",
         ),
+        (
+            r#"[{"token":"SECRET","data_dir":"bo/sq"},{"token":"SECRET2","data_dir":"ed/sq"}]"#,
+            "[1]",
+            "the id \"sq\" is given twice",
+        ),
+        (
+            r#"{"tenants":{"SECRET":{"name":"a","data_dir":"x"},"SECRET2":{"name":"a"}}}"#,
+            "named \"a\"",
+            "another data_dir",
+        ),
         (r#"{"tenants":{"SECRET":7}}"#, "tenants", "objects under keys"),
         (r#"{"tenants":{"SECRET":{}}}"#, "a tenant", "name is missing"),
         (r#"{"tenants":{"SECRET":{"name":"A B"}}}"#, "named \"A B\"", "cannot be an id"),

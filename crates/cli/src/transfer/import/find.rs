@@ -95,8 +95,10 @@ impl Selection<'_> {
 /// The settings of an archived tenant.
 #[derive(Debug, Deserialize)]
 pub struct TenantSettings {
-    tenant_id: String,
+    pub tenant_id: String,
     status: String,
+    /// Tells the tenant from its namesakes in other ranches.
+    pub created: Option<String>,
     quota_mb: Option<f64>,
     rate_per_s: Option<f64>,
     calls_per_day: Option<u64>,

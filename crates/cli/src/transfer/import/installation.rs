@@ -4,6 +4,7 @@
 //! A file that cannot be imported, because of its contents or its name, is reported as a
 //! [`Problem`], and the rest is imported.
 
+use std::collections::HashMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -11,11 +12,12 @@ use ranch_api::MB;
 use ranch_api::tenants_file::{self, FileKey, FileTenant, Quota};
 use ranch_http_client::api::NewTenant;
 use ranch_platform::plural::counted_as;
-use ranch_proto::api_key::Secret;
+use ranch_proto::api_key::{CHOSEN_KEY_MIN, Secret};
 
 use super::find::{self, FoundFiles, TenantSettings};
 use super::source::Source;
-use super::{ImportError, Problem, Totals};
+use super::targets::{Origin, Target};
+use super::{ImportError, Problem, Totals, layout};
 use crate::error::CliError;
 use crate::output;
 
@@ -27,8 +29,15 @@ const TENANTS_FILE: &str = "tenants";
 pub struct TenantData {
     /// Request to add the tenant; `None` for the tenant whose key is used.
     pub new: Option<NewTenant>,
+    /// Its id in the source, if the operator has named its tenant.
+    pub renamed_from: Option<String>,
+    pub target: Target,
     /// Its keys in SQ.
     pub keys: Vec<Secret>,
+    /// Present if it has no usable key, by which a later import could recognize its tenant.
+    pub origin: Option<Origin>,
+    /// Its directory, if that identifies it because its entry has no `id`.
+    pub customer: Option<PathBuf>,
     pub enabled: bool,
     /// Its files, with the totals of each.
     pub files: Vec<(Source, Totals)>,
@@ -91,17 +100,25 @@ impl Installation {
     pub fn read(path: &Path, file: &Path) -> Result<Self, CliError> {
         let file = file.to_owned();
         let text = fs::read(&file).map_err(CliError::file("read", &file))?;
-        let contents = tenants_file::parse(&text).map_err(|source| {
+        let base = file.parent().filter(|dir| !dir.as_os_str().is_empty());
+        let base = base.unwrap_or(Path::new("."));
+        let locate = |given: &str| layout::locate(base, given);
+        let contents = tenants_file::parse_with(&text, &locate).map_err(|source| {
             let (path, reason) = (file.clone(), source.to_string());
             ImportError::TenantsFile { path, reason }
         })?;
         let mut read = Self { remarks: contents.warnings, ..Self::default() };
-        let base = file.parent().filter(|dir| !dir.as_os_str().is_empty());
-        let base = base.unwrap_or(Path::new("."));
-        let mut owned = vec![file.clone()];
+        let mut owners = HashMap::new();
         for tenant in contents.tenants {
-            owned.extend(read.tenant(base, tenant)?);
+            let (other, place) = (tenant.id.clone(), locate(given_directory(&tenant)));
+            let Some(path) = read.tenant(base, tenant)? else { continue };
+            if let Some((one, first)) = owners.insert(path.clone(), (other.clone(), place.clone()))
+                && first != place
+            {
+                return Err(ImportError::SharedDirectory { one, other, path }.into());
+            }
         }
+        let owned: Vec<_> = owners.into_keys().chain([file.clone()]).collect();
         // Files without a tenant matter only if the whole directory was given.
         if path.is_dir() {
             read.report_unowned_files(path, &owned)?;
@@ -139,7 +156,14 @@ impl Installation {
     pub fn of_archive(path: &Path, mut found: FoundFiles) -> Result<Self, CliError> {
         let settings =
             found.settings.take().map(|settings| settings.json::<TenantSettings>()).transpose()?;
+        let origin = match &settings {
+            Some(it) => {
+                it.created.as_ref().map(|created| Origin::of_archive(&it.tenant_id, created))
+            }
+            None => Origin::of_directory(path, &[]),
+        };
         let mut data = TenantData {
+            origin,
             enabled: settings.as_ref().is_none_or(TenantSettings::is_enabled),
             new: Some(settings.map_or_else(|| named(DEFAULT_TENANT), TenantSettings::into_new)),
             ..TenantData::default()
@@ -161,7 +185,7 @@ impl Installation {
 
     /// Reads the files of a tenant and returns their directory.
     fn tenant(&mut self, base: &Path, tenant: FileTenant) -> Result<Option<PathBuf>, CliError> {
-        let given = tenant.data_dir.as_deref().unwrap_or(&tenant.id);
+        let given = given_directory(&tenant).to_owned();
         // Hashes of keys are valid only in the ranch that made them.
         let keys = tenant.keys.into_iter().filter_map(FileKey::into_plain);
         let quota_mb = match tenant.quota {
@@ -174,14 +198,19 @@ impl Installation {
             enabled: tenant.enabled != Some(false),
             ..TenantData::default()
         };
-        let dir = directory(base, given);
+        let dir = layout::find(base, &given)?;
         if let Some(dir) = &dir {
+            data.customer = tenant.is_id_derived.then(|| dir.clone());
+            if data.usable_keys().next().is_none() {
+                data.origin = Origin::of_directory(dir, &data.keys);
+            }
             self.files(find::in_directory(dir)?, &mut data);
         } else {
             let problem = format!(
                 "tenant {}: its data directory {given} does not exist, and there is none of that \
-                 name beside the tenants file; copy it there, or correct data_dir",
-                tenant.id
+                 name beside the tenants file or in {}/; copy it there, or correct data_dir",
+                tenant.id,
+                layout::CUSTOMERS
             );
             // SQ also lists tenants that were never enabled, and so have no data.
             let list = if data.enabled { &mut self.problems } else { &mut self.remarks };
@@ -261,7 +290,11 @@ impl Default for TenantData {
     fn default() -> Self {
         Self {
             new: None,
+            renamed_from: None,
+            target: Target::Existing,
             keys: Vec::new(),
+            origin: None,
+            customer: None,
             enabled: true,
             files: Vec::new(),
             complete: false,
@@ -274,6 +307,15 @@ impl TenantData {
     /// Id of the tenant; `None` for the tenant whose key is used.
     pub fn id(&self) -> Option<&str> {
         self.new.as_ref().map(|new| new.tenant_id.as_str())
+    }
+
+    pub fn scrolls(&self) -> u64 {
+        self.files.iter().map(|(_, totals)| totals.scrolls).sum()
+    }
+
+    /// The keys that are long enough for the admin API.
+    pub fn usable_keys(&self) -> impl Iterator<Item = &Secret> {
+        self.keys.iter().filter(|key| key.expose().len() >= CHOSEN_KEY_MIN)
     }
 }
 
@@ -292,12 +334,8 @@ fn is_tenants_file(path: &Path) -> bool {
     is("json") || is("toml")
 }
 
-/// Finds a tenant's data directory: the path that the tenants file gives or, if the installation
-/// was copied from another machine, the directory of the same name beside the file.
-fn directory(base: &Path, given: &str) -> Option<PathBuf> {
-    let name = given.trim_end_matches(['/', '\\']).rsplit(['/', '\\']).next()?;
-    let candidates = [base.join(given), PathBuf::from(given), base.join(name)];
-    candidates.into_iter().find(|candidate| candidate.is_dir())
+fn given_directory(tenant: &FileTenant) -> &str {
+    tenant.data_dir.as_deref().unwrap_or(&tenant.id)
 }
 
 #[cfg(test)]

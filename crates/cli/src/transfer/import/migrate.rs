@@ -3,21 +3,21 @@
 //!
 //! An interrupted import can be repeated: an existing tenant keeps its settings, a phext whose
 //! checksum is the same is skipped, and a scroll that has been changed since is kept unless
-//! `--update` or `--replace` is given.
+//! `--update` or `--replace` is given. A disabled or full tenant is reported, and stops no other.
 //!
 //! `--replace` deletes a scroll only if the files were read completely, are not empty, and all
 //! their scrolls were stored.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use indicatif::ProgressBar;
-use ranch_http_client::api::{self, Entry, NewTenant, PhextClient, Transfers};
+use ranch_http_client::api::{self, Entry, NewTenant, PhextClient, TransferError, Transfers};
 use ranch_http_client::{Call, ClientError, Http};
 use ranch_platform::plural::{counted, counted_as};
 use ranch_proto::Coordinate;
-use ranch_proto::api_key::CHOSEN_KEY_MIN;
+use ranch_proto::api_key::{CHOSEN_KEY_MIN, Secret};
 use ranch_proto::phext::{DEFAULT_PHEXT, checksum_hex};
 
 use super::installation::{Installation, TenantData};
@@ -25,6 +25,7 @@ use super::listed::Listed;
 use super::reconcile::{self, Differences, FileContents};
 use super::report::{NewKey, Report};
 use super::source::{Source, SourceFormat};
+use super::targets::Target;
 use super::upload::{Outcome, Upload};
 use super::{ImportError, Policy, Problem, Totals, exported};
 use crate::error::CliError;
@@ -82,52 +83,98 @@ impl<'a> Migration<'a> {
     /// # Errors
     /// When the ranch cannot be reached or rejects the key.
     pub async fn run(mut self, installation: &Installation) -> Result<(), CliError> {
-        let adds_tenants = installation.needs_admin();
-        let known = if adds_tenants { self.tenants().await? } else { BTreeSet::new() };
         let bar = output::progress(installation.extent().scrolls, "importing");
         // Shows that the import goes on while a request waits.
         bar.enable_steady_tick(TICK);
         for tenant in &installation.tenants {
-            self.tenant(tenant, &known, &bar).await?;
+            let imported = self.tenant(tenant, &bar).await;
+            self.go_on(tenant, imported)?;
         }
         bar.finish_and_clear();
         Ok(())
     }
 
-    /// Ids of the tenants in the ranch.
-    async fn tenants(&self) -> Result<BTreeSet<String>, ClientError> {
-        let list = api::admin::tenants(&self.http).await?;
-        let ids = list["tenants"].as_array().into_iter().flatten();
-        Ok(ids.filter_map(|tenant| tenant["tenant_id"].as_str()).map(str::to_owned).collect())
-    }
-
-    async fn tenant(
+    /// Turns an error that concerns only this tenant into a problem. Returns whether all went well.
+    fn go_on(
         &mut self,
         tenant: &TenantData,
-        known: &BTreeSet<String>,
-        bar: &ProgressBar,
-    ) -> Result<(), CliError> {
-        match &tenant.new {
-            Some(new) if !known.contains(&new.tenant_id) && self.policy.dry_run => {
-                let scrolls = tenant.files.iter().map(|(_, totals)| totals.scrolls);
-                self.report.new += scrolls.sum::<u64>();
+        result: Result<(), CliError>,
+    ) -> Result<bool, CliError> {
+        match (result, tenant.id()) {
+            (Err(error), Some(id)) if is_about_tenant(&error) => {
+                self.report.problems.push(format!("tenant {id}: {error}"));
+                Ok(false)
+            }
+            (result, _) => result.map(|()| true),
+        }
+    }
+
+    async fn tenant(&mut self, tenant: &TenantData, bar: &ProgressBar) -> Result<(), CliError> {
+        let Some(new) = &tenant.new else { return self.files(tenant, bar).await };
+        let (id, dry_run) = (&new.tenant_id, self.policy.dry_run);
+        match tenant.target {
+            Target::New if dry_run => {
+                self.report.new += tenant.scrolls();
                 return Ok(());
             }
-            Some(new) if !known.contains(&new.tenant_id) => self.add(new, tenant).await?,
-            // In another ranch, the same id may belong to a different tenant.
-            Some(new) if tenant.complete => output::notice(&format!(
-                "tenant {} already exists: it keeps its keys and settings, and gets the scrolls of \
-                 the archive",
-                new.tenant_id
-            )),
-            _ => {}
+            Target::New => self.add(new, tenant).await?,
+            Target::Existing if dry_run => {}
+            Target::Existing => self.add_keys(id, tenant, tenant.usable_keys()).await?,
+            Target::Disabled => return self.leave_out(id, tenant).await,
+            Target::UpToDate => {
+                output::notice(&format!("tenant {id} exists, and already has these phexts"));
+                self.report.unchanged_phexts += tenant.files.len() as u64;
+                return Ok(());
+            }
         }
+        self.files(tenant, bar).await?;
+        // An archive does not change the settings of a tenant that existed before.
+        let is_settled = tenant.complete && tenant.target == Target::Existing;
+        if !tenant.enabled && !is_settled && !dry_run {
+            let call = Call::delete(api::admin::tenant_path(id), format!("disabling tenant {id}"));
+            self.http.ask_bytes(&call).await?;
+        }
+        Ok(())
+    }
+
+    /// Reports a disabled tenant. That is no problem if its source disables it too, and its scrolls
+    /// have arrived earlier.
+    async fn leave_out(&mut self, id: &str, tenant: &TenantData) -> Result<(), CliError> {
+        if !tenant.enabled && tenant.files.is_empty() {
+            return Ok(());
+        }
+        let path = format!("{}/stats", api::admin::tenant_path(id));
+        let stats =
+            self.http.ask_json::<serde_json::Value>(&Call::get(path, "counting scrolls")).await;
+        let stored = match stats {
+            Err(error) if !error.is_transient() => None,
+            stats => stats?["scrolls"].as_u64(),
+        };
+        let files =
+            tenant.files.iter().map(|(source, _)| &*source.name).collect::<Vec<_>>().join(", ");
+        let files = if files.is_empty() { "no files" } else { &files };
+        let text = format!("tenant {id} ({files}): its tenant in the ranch is disabled");
+        if !tenant.enabled && stored.is_some_and(|stored| stored >= tenant.scrolls()) {
+            output::notice(&output::escaped(&format!("left out: {text}")));
+        } else {
+            self.report.problems.push(format!("{text}; `ranch tenant enable ID` enables it"));
+        }
+        Ok(())
+    }
+
+    async fn files(&mut self, tenant: &TenantData, bar: &ProgressBar) -> Result<(), CliError> {
         let mut phexts = described_phexts(tenant);
         if !tenant.files.is_empty() {
             self.file_max_bytes = Transfers::new(&self.scrolls(tenant, None)).await?.file_max_bytes;
         }
+        let mut is_whole = true;
         for (source, extent) in &tenant.files {
-            Box::pin(self.file(tenant, source, extent, &mut phexts, bar)).await?;
+            let stored = Box::pin(self.file(tenant, source, extent, &mut phexts, bar)).await;
+            is_whole &= self.go_on(tenant, stored)?;
+        }
+        if !is_whole {
+            // The scrolls that were not reached would seem to be missing from the files.
+            return Ok(());
         }
         if !phexts.is_empty() {
             bar.set_prefix("checking");
@@ -136,23 +183,12 @@ impl<'a> Migration<'a> {
             self.compare(tenant, &phext, contents).await?;
         }
         bar.set_prefix("importing");
-        // A tenant that existed before keeps its settings.
-        let is_settled = tenant.complete && tenant.id().is_some_and(|id| known.contains(id));
-        if let Some(id) = tenant.id()
-            && !tenant.enabled
-            && !is_settled
-            && !self.policy.dry_run
-        {
-            let call = Call::delete(api::admin::tenant_path(id), format!("disabling tenant {id}"));
-            self.http.ask_bytes(&call).await?;
-        }
         Ok(())
     }
 
     /// Adds a tenant with those of its previous keys that the ranch accepts.
     async fn add(&mut self, new: &NewTenant, tenant: &TenantData) -> Result<(), CliError> {
-        let fits = |key: &&ranch_proto::api_key::Secret| key.expose().len() >= CHOSEN_KEY_MIN;
-        let mut keys = tenant.keys.iter().filter(fits);
+        let mut keys = tenant.usable_keys();
         let first = keys.next();
         let new = NewTenant { key: first.map(|key| key.expose().to_owned()), ..new.clone() };
         let id = &new.tenant_id;
@@ -164,15 +200,38 @@ impl<'a> Migration<'a> {
             }
             self.report.keys.push(NewKey { tenant_id: id.clone(), api_key: key.to_owned() });
         }
-        if has_only_short_keys(tenant) {
+        if first.is_none() && !tenant.keys.is_empty() {
             output::notice(&format!(
                 "tenant {id}: its key is shorter than {CHOSEN_KEY_MIN} characters, which is \
                  allowed only in a tenants file; the new key on standard output replaces it"
             ));
         }
+        self.add_keys(id, tenant, keys).await
+    }
+
+    /// Adds keys from SQ, or else the origin, by which the next import recognizes the tenant.
+    async fn add_keys(
+        &self,
+        id: &str,
+        tenant: &TenantData,
+        keys: impl Iterator<Item = &Secret>,
+    ) -> Result<(), CliError> {
         for key in keys {
             let body = serde_json::json!({"key": key.expose(), "label": "from SQ"});
-            api::admin::add_key(&self.http, Some(id), body).await?;
+            match api::admin::add_key(&self.http, Some(id), body).await {
+                Err(error) if error.has_code("key-taken") => output::notice(&format!(
+                    "tenant {id}: one of its keys is revoked or otherwise in use, and is left out"
+                )),
+                Err(error) => return Err(error.into()),
+                Ok(_) if tenant.target == Target::New => {}
+                Ok(_) => output::notice(&format!(
+                    "tenant {id} has got a key from SQ; its earlier keys stay valid until you \
+                     revoke them"
+                )),
+            }
+        }
+        if let Some(origin) = &tenant.origin {
+            origin.record(&self.http, id).await?;
         }
         Ok(())
     }
@@ -442,8 +501,21 @@ fn holder(phext: &str) -> String {
     if phext == DEFAULT_PHEXT { "the ranch".to_owned() } else { format!("phext {phext}") }
 }
 
-fn has_only_short_keys(tenant: &TenantData) -> bool {
-    !tenant.keys.is_empty() && tenant.keys.iter().all(|key| key.expose().len() < CHOSEN_KEY_MIN)
+/// Whether a tenant is full or disabled, or cannot have its key.
+fn is_about_tenant(error: &CliError) -> bool {
+    let error = match error {
+        CliError::Client(error) => error,
+        CliError::Command { error, .. } => match error.downcast_ref::<ImportError>() {
+            Some(ImportError::Stopped { source, .. }) => match &**source {
+                TransferError::Client(error) => error,
+                TransferError::Local(_) => return false,
+            },
+            _ => return false,
+        },
+        _ => return false,
+    };
+    error.status() == Some(http::StatusCode::INSUFFICIENT_STORAGE)
+        || ["tenant-disabled", "key-taken"].iter().any(|code| error.has_code(code))
 }
 
 fn report(refused: &[ClientError]) {
