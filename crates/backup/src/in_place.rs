@@ -322,12 +322,12 @@ impl Writer<'_> {
         let last = scrolls.len().saturating_sub(1);
         for (position, (scroll, replaces)) in scrolls.into_iter().enumerate() {
             if !scroll.slices.is_empty() && scroll.length() > SMALL_BYTES {
-                let op = self.op_of(scroll, clock_ms, replaces)?;
+                let op = op_of(scroll, clock_ms, replaces)?;
                 self.upload(repository, scroll, &op).await?;
             } else {
                 let scroll = slices::inlined(repository, scroll.clone()).await?;
                 bytes += scroll.text.len();
-                ops.push(self.op_of(&scroll, clock_ms, replaces)?);
+                ops.push(op_of(&scroll, clock_ms, replaces)?);
             }
             if bytes >= PENDING_BYTES_MAX || position == last {
                 bytes = 0;
@@ -371,18 +371,6 @@ impl Writer<'_> {
         }
     }
 
-    /// The write that restores a scroll. The scroll gets the time to live that it had left when the
-    /// backup was taken, at `clock_ms` on the tenant's clock.
-    fn op_of(&self, scroll: &BackupScroll, clock_ms: u64, if_rev: u64) -> Result<Op, BackupError> {
-        let ttl_s = (scroll.expires_ms > 0)
-            .then(|| scroll.expires_ms.saturating_sub(clock_ms).div_ceil(1_000).max(1));
-        let media_type = scroll.is_file().then(|| scroll.media_type.clone());
-        let write = Action::Write(Contents { bytes: scroll.text.clone(), media_type });
-        let op = Op { ttl_s, ..op_at(write, &Address::of(scroll)?, if_rev) };
-        let (mtime_ms, executable) = attributes_of(scroll);
-        Ok(Op { mtime_ms, executable: Some(executable), ..op })
-    }
-
     async fn send(&mut self, ops: &[Op]) -> Result<(), ClientError> {
         self.limiter.wait(ops.iter().map(size_of_op).sum::<usize>() as u64).await;
         let what = format!("changing scrolls of tenant {}", self.tenant);
@@ -406,6 +394,18 @@ impl Writer<'_> {
         }
         Ok(())
     }
+}
+
+/// The write that restores a scroll. The scroll gets the time to live that it had left when the
+/// backup was taken, at `clock_ms` on the tenant's clock.
+fn op_of(scroll: &BackupScroll, clock_ms: u64, if_rev: u64) -> Result<Op, BackupError> {
+    let ttl_s = (scroll.expires_ms > 0)
+        .then(|| scroll.expires_ms.saturating_sub(clock_ms).div_ceil(1_000).max(1));
+    let media_type = scroll.is_file().then(|| scroll.media_type.clone());
+    let write = Action::Write(Contents { bytes: scroll.text.clone(), media_type });
+    let op = Op { ttl_s, ..op_at(write, &Address::of(scroll)?, if_rev) };
+    let (mtime_ms, executable) = attributes_of(scroll);
+    Ok(Op { mtime_ms, executable: Some(executable), ..op })
 }
 
 fn op_at(action: Action, at: &Address, if_rev: u64) -> Op {

@@ -6,7 +6,7 @@ use clap::{Args, Subcommand};
 use ranch_api::admin::{Cluster, NodeResponse};
 use ranch_http_client::Http;
 use ranch_http_client::api::admin;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::cluster::wait_for_moves;
 use super::restart::{self, RestartArgs};

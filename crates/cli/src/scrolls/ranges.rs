@@ -149,8 +149,7 @@ async fn transfer(
     [endpoint, verb, past]: [&'static str; 3],
     update_links: bool,
 ) -> Result<(), CliError> {
-    let TransferArgs { from, to, to_phext, overwrite, recursive: _recursive, report, client } =
-        args;
+    let TransferArgs { from, to, to_phext, overwrite, report, client } = args;
     let mut pairs = vec![("from", from.as_str())];
     pairs.extend(to.as_deref().map(|to| ("to", to)));
     pairs.extend(to_phext.as_deref().map(|phext| ("to_p", phext)));

@@ -422,7 +422,7 @@ mod tests {
             Exported::new(at.parse().unwrap(), Payload::of_bytes((*text).to_owned()))
         };
         export.scrolls(&texts.iter().map(scroll).collect::<Vec<_>>()).unwrap();
-        export.finish(None).map_err(|error| error.to_string())
+        export.finish("demo".to_owned()).map_err(|error| error.to_string())
     }
 
     #[tokio::test]
