@@ -49,7 +49,7 @@ pub fn main(commit: Option<&'static str>) -> ExitCode {
     }
     let words: Vec<_> = std::env::args_os().collect();
     let arguments =
-        arguments::parse(help::grouped(parser), &words).unwrap_or_else(|error| error.exit());
+        arguments::parse(&help::grouped(parser), &words).unwrap_or_else(|error| error.exit());
     output::set_json(arguments::asks_for_json(&arguments));
     let command = Cli::from_arg_matches(&arguments).unwrap_or_else(|error| error.exit()).command;
     let needs_output = command.needs_output();

@@ -42,13 +42,13 @@ pub fn asks_for_json(arguments: &ArgMatches) -> bool {
 }
 
 /// Parses a command line. Flags win over variables, so `--context` hides those that it replaces.
-pub fn parse(parser: Command, words: &[OsString]) -> Result<ArgMatches, clap::Error> {
-    let mut arguments = parse_with_texts(&parser, words)?;
+pub fn parse(parser: &Command, words: &[OsString]) -> Result<ArgMatches, clap::Error> {
+    let mut arguments = parse_with_texts(parser, words)?;
     if has_context_flag(&arguments) {
         arguments = parse_with_texts(&without_variables_of_context(parser.clone()), words)?;
     }
     let variable = std::env::var_os(CONFIG_DIR).filter(|value| is_blank(value));
-    match empty_argument(&parser, &arguments).or(variable.map(|_| CONFIG_DIR.to_owned())) {
+    match empty_argument(parser, &arguments).or(variable.map(|_| CONFIG_DIR.to_owned())) {
         Some(name) => {
             let message = format!("{name} is empty: give it a value, or leave it out\n");
             Err(clap::Error::raw(ErrorKind::InvalidValue, message))
@@ -143,7 +143,7 @@ mod tests {
     /// The text of a command line whose words are separated by `|`, or the error.
     fn text_of(line: &str) -> Result<String, String> {
         let words: Vec<_> = ["ranch"].into_iter().chain(line.split('|')).map(Into::into).collect();
-        let parsed = parse(Cli::command(), &words).map_err(|error| error.to_string())?;
+        let parsed = parse(&Cli::command(), &words).map_err(|error| error.to_string())?;
         Ok(parsed.subcommand().unwrap().1.get_one::<String>(TEXT).unwrap().clone())
     }
 

@@ -168,7 +168,7 @@ fn fault(parser: &mut Command, Mention { words, is_example }: &Mention) -> Optio
     if error.kind() == ErrorKind::UnknownArgument {
         // It may be a text that begins with `-`. This parser is too slow for all commands.
         let line: Vec<_> = line.map(Into::into).collect();
-        error = crate::cli::arguments::parse(with_any_values(Cli::command()), &line).err()?;
+        error = crate::cli::arguments::parse(&with_any_values(Cli::command()), &line).err()?;
     }
     let is_fine = match error.kind() {
         ErrorKind::DisplayHelp | ErrorKind::DisplayVersion => true,

@@ -193,7 +193,7 @@ pub async fn revert(args: RevertArgs) -> Result<(), CliError> {
     } else if result.is_ok() && args.extent.skip_lost {
         // The report cannot count the scrolls that the history has forgotten.
         client.http = client.http.without_retries();
-        if client.revision_at(Some(args.moment.as_str())).await.is_err_and(|it| it.is_gone()) {
+        if client.revision_at(&args.moment).await.is_err_and(|it| it.is_gone()) {
             output::notice(
                 "the history is incomplete at that point, so more scrolls may be missing; `ranch \
                  list --deleted` shows the deleted ones that it has",

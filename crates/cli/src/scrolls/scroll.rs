@@ -312,7 +312,7 @@ pub async fn list(args: ListArgs) -> Result<(), CliError> {
     let mut after = args.after.map(|at| at.to_string());
     let (mut at, deleted) = (args.at, args.deleted);
     if !deleted && let Some(moment) = &at {
-        at = Some(client.revision_at(Some(moment)).await?.to_string());
+        at = Some(client.revision_at(moment).await?.to_string());
     }
     let first = Page { long: args.long, json: output::is_json(), at, deleted, ..Page::default() };
     if output::is_json() {

@@ -165,7 +165,7 @@ pub async fn run(args: ExportArgs) -> Result<(), CliError> {
     }
     let mut reader = ScrollReader::new(&scrolls);
     if let Some(moment) = &args.as_of {
-        reader.as_of = Some(scrolls.revision_at(Some(moment)).await?.to_string());
+        reader.as_of = Some(scrolls.revision_at(moment).await?.to_string());
     }
     if !args.allow_empty && reader.is_empty().await? {
         check_empty_source(&scrolls, &args.file).await?;

@@ -107,10 +107,8 @@ impl PhextClient {
         self.http.ask_json(&call.with_all(pairs)).await
     }
 
-    /// The tenant's revision at a moment, or now. Fails if the router is so old that it would
-    /// ignore `at`.
-    pub async fn revision_at(&self, moment: Option<&str>) -> Result<u64, ClientError> {
-        let now = u64::MAX.to_string();
-        Ok(self.diff("*", &[("at", moment.unwrap_or(&now)), ("limit", "0")]).await?.at)
+    /// The tenant's revision at a moment.
+    pub async fn revision_at(&self, moment: &str) -> Result<u64, ClientError> {
+        Ok(self.diff("*", &[("at", moment), ("limit", "0")]).await?.at)
     }
 }

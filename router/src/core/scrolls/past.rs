@@ -78,9 +78,9 @@ pub async fn check_reached(
     revision: u64,
 ) -> Result<(), ApiError> {
     // The reply has no changes. With `marks_unfinished`, the read does not wait for a job.
-    let list =
+    let request =
         ListChanges { after: u64::MAX, limit: 1, marks_unfinished: true, ..ListChanges::default() };
-    let last = watcher::read_changes(call.app, caller, list).await?.revision;
+    let last = watcher::read_changes(call.app, caller, request).await?.revision;
     if revision > last { Err(ApiError::FutureRevision { field, revision, last }) } else { Ok(()) }
 }
 
