@@ -286,6 +286,8 @@ pub enum ApiError {
          recursive=false (--no-recursive)"
     )]
     NotOneScroll { given: String },
+    #[error("the scroll {given:?} has no version to erase; the folder with its name is unchanged")]
+    OnlyFolderHasHistory { given: String },
     #[error("no scroll at or below {from:?}")]
     NoSource { from: String },
     #[error(

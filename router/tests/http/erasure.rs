@@ -272,7 +272,7 @@ async fn an_erasure_that_may_mean_something_else_is_refused() {
     for (target, status, words) in [
         ("users/103", 409, "recursive=true"),
         ("users/1030", 409, "is a folder"),
-        ("users/1030?recursive=false", 409, "is a folder"),
+        ("users/1030?recursive=false", 409, "has no version to erase"),
         ("users/10*", 409, "or a pattern"),
         ("users/103/", 400, "true for a folder"),
         ("users/10?recursive=true", 404, "no scroll at or below"),
@@ -297,4 +297,23 @@ async fn an_erasure_that_may_mean_something_else_is_refused() {
     assert_eq!(erase(&client, "users/103?recursive=false").await, "users/103 1");
     assert_eq!(erase(&scoped, "users/103/deep?recursive=true").await, "users/103/deep/b 1");
     assert_eq!(texts(&client, "users/103/a").await, "public secret");
+}
+
+#[tokio::test]
+async fn a_folder_is_noticed_although_its_last_version_is_erased() {
+    let script = "write u/a secret; rm u/a; write u/a other; mv u/a out; write out new";
+    let (_router, client) = after(script).await;
+    assert_eq!(erase(&client, "out").await, "out 1, u/a 1");
+    send(&client, "DELETE history/u").await.says(409, "is a folder");
+}
+
+#[tokio::test]
+async fn a_retried_erasure_gets_its_first_answer_although_a_folder_has_appeared() {
+    let (_router, client) = after("write u secret; write u public").await;
+    let retrying = client.with("idempotency-key", "k");
+    assert_eq!(erase(&retrying, "u").await, "u 1");
+    run(&client, "write u/a new").await;
+    assert_eq!(erase(&retrying, "u").await, "u 1");
+    send(&client.with("idempotency-key", "other"), "DELETE history/u").await.says(409, "a folder");
+    assert_eq!(texts(&client, "u/a").await, "new");
 }

@@ -70,8 +70,9 @@ pub(crate) fn scan(past: &Past<'_>, scan: &ScanScrolls, files: bool) -> Result<R
         let version = match at.newest {
             _ if !past.matches(&pattern, &at)? => None,
             _ if !scan.deleted => past.version_at(&at, revision)?,
-            Some(last) if at.header.is_none() && last.place != TextPlace::Erased => {
-                (last.until > revision).then_some(Version::Earlier(last))
+            Some(last) if at.header.is_none() => {
+                let is_listed = scan.with_erased || last.place != TextPlace::Erased;
+                (is_listed && last.until > revision).then_some(Version::Earlier(last))
             }
             _ => None,
         };

@@ -85,7 +85,9 @@ impl ApiError {
                 (S::GONE, "version-dropped", Some("at"))
             }
             Self::NoPattern => (S::BAD_REQUEST, "no-pattern", Some("prefix")),
-            Self::NotOneScroll { .. } => (S::CONFLICT, "not-one-scroll", Some("recursive")),
+            Self::NotOneScroll { .. } | Self::OnlyFolderHasHistory { .. } => {
+                (S::CONFLICT, "not-one-scroll", Some("recursive"))
+            }
             Self::NoSource { .. } => (S::NOT_FOUND, "no-scroll", Some("from")),
             Self::Ambiguous { .. } => (S::CONFLICT, "ambiguous", None),
             Self::IntoItself { .. } => (S::BAD_REQUEST, "into-itself", Some("to")),

@@ -33,6 +33,7 @@ impl OtherReading {
                 phext,
                 pattern,
                 deleted,
+                with_erased: true,
                 hashes: Some(false),
                 ..ScanScrolls::default()
             };
@@ -40,7 +41,12 @@ impl OtherReading {
             loop {
                 let page = pages.next().await?;
                 if page.scrolls.iter().any(|it| !own.contains(&Some(it.coordinate.to_vec()))) {
-                    return Err(ApiError::NotOneScroll { given: self.pattern.to_string() });
+                    let given = self.pattern.to_string();
+                    return Err(if self.is_ruled_out {
+                        ApiError::OnlyFolderHasHistory { given }
+                    } else {
+                        ApiError::NotOneScroll { given }
+                    });
                 }
                 if page.last {
                     break;

@@ -250,7 +250,11 @@ impl Operation {
             return Err(refusal);
         }
         // A dry run waits for no other operation, and takes no step with the limit 0.
-        let probe = RangeOp { dry_run: true, limit: 0, ..self.op.clone() };
+        let mut probe = RangeOp { dry_run: true, limit: 0, ..self.op.clone() };
+        if let Some(other) = &self.other_reading {
+            // An erasure has no dry run. Only the idempotency key identifies the earlier attempts.
+            (probe.kind, probe.from) = (Kind::Delete.into(), other.pattern.to_wire());
+        }
         let command = Command::range(&caller.tenant, probe, idempotency.clone());
         let progress = match Box::pin(call.forward().command(caller.shard, command)).await {
             Ok(result) => *result.range.ok_or(refusal)?,
