@@ -26,7 +26,7 @@ pub struct Coverage {
     /// Sessions that have stopped early, by reason.
     pub abandoned: BTreeMap<&'static str, u64>,
     /// For each feature, those that one operation has used together with it.
-    partners: [Features; Feature::ALL.len()],
+    partners: BTreeMap<Feature, Features>,
 }
 
 impl Coverage {
@@ -36,8 +36,8 @@ impl Coverage {
         self.requests += other.requests;
         self.routes.extend(&other.routes);
         self.statuses.extend(&other.statuses);
-        for (all, more) in self.partners.iter_mut().zip(other.partners) {
-            *all = all.union(more);
+        for (one, more) in &other.partners {
+            self.add_partners(*one, *more);
         }
         for (all, more) in
             [(&mut self.skipped, &other.skipped), (&mut self.abandoned, &other.abandoned)]
@@ -67,13 +67,18 @@ impl Coverage {
         self.statuses.insert(status);
         let features: Features = of_request(op).chain(of_state(tenant)).collect();
         for one in features.iter() {
-            self.partners[one as usize] = self.partners[one as usize].union(features);
+            self.add_partners(one, features);
         }
+    }
+
+    fn add_partners(&mut self, one: Feature, more: Features) {
+        let all = self.partners.entry(one).or_default();
+        *all = all.union(more);
     }
 
     /// The pairs of features that one operation has used, the lesser one first.
     pub fn pairs(&self) -> BTreeSet<(Feature, Feature)> {
-        let pairs = Feature::ALL.iter().zip(self.partners).flat_map(|(one, partners)| {
+        let pairs = self.partners.iter().flat_map(|(one, partners)| {
             partners.iter().filter(move |other| one < other).map(move |other| (*one, other))
         });
         pairs.collect()
@@ -84,7 +89,7 @@ impl Coverage {
         let rows = Feature::ALL.iter().enumerate().map(|(number, one)| {
             let marks = Feature::ALL.iter().map(|other| match other {
                 _ if one == other => "  \\",
-                _ if self.partners[number].has(*other) => "  x",
+                _ if self.partners.get(one).is_some_and(|it| it.has(*other)) => "  x",
                 _ => "  .",
             });
             format!("{number:2} {:16}{}", format!("{one:?}"), marks.collect::<String>())
