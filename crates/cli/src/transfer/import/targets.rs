@@ -137,7 +137,7 @@ fn join_labels(tenants: &mut Vec<TenantData>, exists: impl Fn(&str) -> bool) {
         let first = customer.map(|customer| *positions.entry(customer).or_insert(tenants.len()));
         match first.and_then(|first| tenants.get_mut(first)) {
             Some(first) if !is_settled(&tenant) || first.id() == tenant.id() => {
-                first.keys.extend(tenant.keys)
+                first.keys.extend(tenant.keys);
             }
             _ => tenants.push(tenant),
         }
