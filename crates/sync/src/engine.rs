@@ -337,6 +337,7 @@ impl<L: Local, R: Remote> Engine<L, R> {
         self.protection.prepare(&self.local, trees, &self.holds);
         let may_move =
             &|to: &str| self.identity.may_write && !self.holds.refused_moves.contains(to);
+        let folder_id = &|path: &str| self.folder_id(path);
         let plan = plan::plan(plan::Input {
             trees,
             protection: &self.protection,
@@ -344,6 +345,7 @@ impl<L: Local, R: Remote> Engine<L, R> {
             origins,
             naming: self.local.naming(),
             may_move,
+            folder_id,
         });
         let mut steps: Steps =
             plan.actions.into_iter().map(|(path, it)| (it, path.to_owned())).collect();

@@ -25,6 +25,9 @@ pub(crate) use moves::{is_single_move, renamed_without_scroll};
 pub(crate) use places::postpone_case_changes;
 pub use step::Step;
 
+/// Gives the id of the folder that is or was at a path.
+pub(crate) type FolderId<'a> = &'a dyn Fn(&str) -> Option<u64>;
+
 /// Everything that a plan depends on.
 #[derive(Clone, Copy)]
 pub(crate) struct Input<'a> {
@@ -36,6 +39,7 @@ pub(crate) struct Input<'a> {
     pub naming: Naming,
     /// Whether the ranch may accept the move of a scroll to this path.
     pub may_move: &'a dyn Fn(&str) -> bool,
+    pub folder_id: FolderId<'a>,
 }
 
 /// Where a moved scroll comes from.

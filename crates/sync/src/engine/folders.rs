@@ -50,6 +50,11 @@ impl<L: Local, R: Remote> Engine<L, R> {
         folders::emptied(&self.state.trees, Side::Local, leaving)
     }
 
+    /// The id of the folder that is at a path, or else of the last one that was there.
+    pub(super) fn folder_id(&self, path: &str) -> Option<u64> {
+        self.local.folder_id(path).or_else(|| self.state.folder_ids.get(path).copied())
+    }
+
     /// The folders whose ids have turned up under new names.
     pub(super) fn local_renames(&self, steps: &Steps) -> Renames {
         let emptied = self.emptied_here(steps).into_iter();
@@ -69,7 +74,7 @@ impl<L: Local, R: Remote> Engine<L, R> {
     /// conflict, both versions are kept.
     pub(super) async fn plan_conflicts(&mut self, steps: &mut Steps) -> Result<(), SyncError> {
         let trees = &self.state.trees;
-        let mut ours = renamed_without_scroll(trees, steps);
+        let mut ours = renamed_without_scroll(trees, steps, &|path| self.folder_id(path));
         let emptied = folders::emptied(trees, Side::Remote, ours.keys().copied());
         let theirs = folders::recorded(trees, &self.state.head.folder_moves, &emptied);
         let mut conflicts = BTreeSet::new();

@@ -2,9 +2,10 @@
 //! the history of another one, and its contents are compared afterwards like those of any scroll.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 use super::folders::scrolls_below;
-use super::{Action, Input, Plan};
+use super::{Action, FolderId, Input, Plan};
 use crate::names;
 use crate::trees::{Digest, Row, Trees};
 
@@ -14,23 +15,33 @@ enum Likeness<'a> {
     Id(u64),
     ContentsAndName(Digest, &'a str),
     Contents(Digest),
+    /// An editor has replaced the file, and its folder was renamed.
+    FolderAndName(u64, &'a str),
 }
 
-/// The likenesses of a file, strongest first.
-fn likenesses<'a>(path: &'a str, row: &Row) -> [Option<Likeness<'a>>; 3] {
+/// From the strongest likeness to the weakest.
+const STRENGTHS: Range<usize> = 0..4;
+
+fn likeness<'a>(
+    strength: usize,
+    (path, row): (&'a str, &Row),
+    folder_id: FolderId<'_>,
+) -> Option<Likeness<'a>> {
     let local = row.local.map(|file| (file.digest, file.size));
     let contents = local.or(row.synced.map(|synced| (synced.digest, synced.size)));
     // All empty files look alike.
     let digest = contents.filter(|(_, size)| *size > 0).map(|(digest, _)| digest);
-    [
-        (row.file_id != 0).then_some(Likeness::Id(row.file_id)),
-        digest.map(|digest| Likeness::ContentsAndName(digest, names::file_name(path))),
-        digest.map(Likeness::Contents),
-    ]
+    let name = names::file_name(path);
+    match strength {
+        0 => (row.file_id != 0).then_some(Likeness::Id(row.file_id)),
+        1 => Some(Likeness::ContentsAndName(digest?, name)),
+        2 => digest.map(Likeness::Contents),
+        _ => Some(Likeness::FolderAndName(folder_id(names::folders_of(path).next_back()?)?, name)),
+    }
 }
 
 pub fn find_local_renames<'a>(input: Input<'a>, plan: &mut Plan<'a>) {
-    let Input { trees, may_move, .. } = input;
+    let Input { trees, may_move, folder_id, .. } = input;
     let rows = || plan.actions.keys().map(|path| (*path, trees.get(path)));
     let is_missing =
         |row: &Row| row.local.is_none() && row.synced.is_some_and(|it| !it.is_suspended);
@@ -41,9 +52,11 @@ pub fn find_local_renames<'a>(input: Input<'a>, plan: &mut Plan<'a>) {
     let mut new: Vec<_> =
         rows().filter(|(_, row)| row.local.is_some() && row.synced.is_none()).collect();
     let mut moves = Vec::new();
-    for strength in 0..3 {
-        let likeness =
-            |path: &'a str, row: &Row| likenesses(path, row).into_iter().nth(strength)?;
+    for strength in STRENGTHS {
+        if new.is_empty() || missing.is_empty() {
+            break;
+        }
+        let likeness = |path: &'a str, row: &Row| likeness(strength, (path, row), folder_id);
         let mut sources = BTreeMap::<_, Vec<_>>::new();
         for (&path, row) in &missing {
             sources.entry(likeness(path, row)).or_default().push((path, row.remote.is_some()));
@@ -79,6 +92,7 @@ pub fn find_local_renames<'a>(input: Input<'a>, plan: &mut Plan<'a>) {
 pub fn renamed_without_scroll<'a>(
     trees: &Trees,
     steps: &'a [(Action, String)],
+    folder_id: FolderId<'_>,
 ) -> BTreeMap<&'a str, &'a str> {
     let rows = |wanted: Action| {
         let paths = steps.iter().filter(move |(action, _)| *action == wanted);
@@ -86,14 +100,14 @@ pub fn renamed_without_scroll<'a>(
         rows.filter(|(_, row)| row.remote.is_none())
     };
     let gone = rows(Action::Forget).filter(|(_, row)| row.local.is_none()).collect::<Vec<_>>();
+    let likenesses = |path: &'a str, row: Row| {
+        STRENGTHS.filter_map(move |strength| likeness(strength, (path, &row), folder_id))
+    };
     let mut targets = BTreeMap::new();
     for (to, row) in rows(Action::Upload).filter(|it| !gone.is_empty() && it.1.synced.is_none()) {
-        targets.extend(likenesses(to, &row).into_iter().flatten().map(|it| (it, to)));
+        targets.extend(likenesses(to, row).map(|it| (it, to)));
     }
-    let pair = |(from, row): (&'a str, Row)| {
-        let mut likenesses = likenesses(from, &row).into_iter().flatten();
-        Some((from, *likenesses.find_map(|it| targets.get(&it))?))
-    };
+    let pair = |(from, row)| Some((from, *likenesses(from, row).find_map(|it| targets.get(&it))?));
     gone.into_iter().filter_map(pair).collect()
 }
 

@@ -208,6 +208,21 @@ fn a_renamed_folder_takes_along_only_what_is_still_in_it() {
 }
 
 #[test]
+fn a_folder_is_renamed_even_if_an_editor_has_replaced_its_only_note() {
+    let setup = Setup::new(&["a/x.md", "d/y.md"]);
+    for (who, from, to, note) in
+        [(0, "a", "b", "b/x.md"), (0, "d", "e", "e/y.md"), (1, "d", "f", "f/y.md")]
+    {
+        setup.0.move_folder(who, from, to);
+        assert!(setup.0.machines[who].folder.save(note, note.as_bytes(), false));
+    }
+    setup.0.write(1, "a/new.md", b"new");
+    setup.sync(&[0, 1, 0]);
+    setup.assert_everywhere(&["b/new.md", "b/x.md", "e/y.md", "f/y.md"]);
+    assert_eq!(setup.conflicts(), [r#"1:   Conflict { path: "e/", copy: "f/" }"#]);
+}
+
+#[test]
 fn two_different_renames_are_a_conflict() {
     for (records_folders, expected) in [
         (true, &[r#"1:   Conflict { path: "b/", copy: "c/" }"#][..]),
