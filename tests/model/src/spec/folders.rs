@@ -67,12 +67,7 @@ impl<'a> Call<'a> {
                 None if source.is_none() => (None, revision),
                 moved_at => (revision, moved_at.copied()),
             };
-            let folders = match (change, source) {
-                (FolderChange::Transfer(it), Some(source)) => {
-                    self.folders(it, &source.place, place)
-                }
-                _ => None,
-            };
+            let folders = source.and_then(|it| self.folders(change, &it.place, place));
             self.push(Change {
                 folders: folders.clone(),
                 has_hash: source.is_some_and(|it| it.has_hash),
@@ -143,7 +138,13 @@ impl<'a> Call<'a> {
     }
 
     /// The folders that a scroll's move records: both in one phext, and wholly writable by the key.
-    fn folders(&self, transfer: &Transfer, source: &Place, target: &Place) -> Option<[String; 2]> {
+    fn folders(
+        &self,
+        change: &FolderChange,
+        source: &Place,
+        target: &Place,
+    ) -> Option<[String; 2]> {
+        let FolderChange::Transfer(transfer) = change else { return None };
         let from = Prefix::parse(&transfer.from).ok()?.name;
         let rest = source.address.name().strip_prefix(from)?.strip_prefix('/')?;
         let to = target.address.name().strip_suffix(rest).filter(|to| !to.is_empty())?;
