@@ -422,7 +422,7 @@ async fn a_restore_refers_to_the_parts_of_its_version() {
     send(&will.with("if-match", "1"), "POST restore/v/film.mp4?at=1").await.with_status(412);
     router.shards.take_calls();
     send(&will, "POST restore/v/film.mp4?at=1").await.is(200, "Restored 4194304 bytes");
-    assert_eq!(router.shards.take_calls().len(), 5, "the version, its list, and three commands");
+    assert_eq!(router.shards.take_calls().len(), 6, "the revision, version, list, and 3 commands");
     is_stored(&will, FILM, &film).await;
     let head = succeed(&will, "HEAD files/v/film.mp4").await;
     assert_eq!((head.header("x-ranch-mtime-ms"), head.header("x-ranch-executable")), ("5", "true"));
