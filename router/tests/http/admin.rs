@@ -105,7 +105,7 @@ async fn the_cluster_status_has_nodes_shards_and_problems() {
     let node = serde_json::json!({
         "id": 1, "name": "node1", "addr": "127.0.0.1:7101", "pid": 101, "state": "up",
         "duty": "serving", "version": "0.1.0", "formats": {"min": 1, "max": 1},
-        "protocols": {"min": 1, "max": 1},
+        "protocols": {"min": 1, "max": 1}, "boot_id": "0000000000000000",
     });
     assert_eq!(cluster["nodes"][0], node);
     let backlog =
