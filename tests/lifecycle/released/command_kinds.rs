@@ -91,15 +91,19 @@ impl Log {
         found
     }
 
-    /// The kinds that other nodes than `follower` have proposed since a time of day.
-    pub fn kinds(&self, follower: u32, since_ms: u64) -> BTreeSet<String> {
+    /// Keeps the entries that other nodes than `follower` have proposed since a time of day.
+    pub fn received(mut self, follower: u32, since_ms: u64) -> Self {
         let own = format!("{follower}.");
-        let is_selected = |entry: &&Value| {
+        self.0.retain(|entry| {
             entry["stamp_ms"].as_u64() >= Some(since_ms)
                 && !entry["leader"].as_str().unwrap().starts_with(&own)
-        };
+        });
+        self
+    }
+
+    pub fn kinds(&self) -> BTreeSet<String> {
         let mut kinds = BTreeSet::new();
-        for entry in self.0.iter().filter(is_selected) {
+        for entry in &self.0 {
             let message = if entry["shard"] == 0 { "MetaCommand" } else { "Command" };
             for command in items(&entry["commands"]) {
                 let fields = command.as_object().unwrap().keys();

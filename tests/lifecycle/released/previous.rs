@@ -182,7 +182,7 @@ impl Upgrade {
             assert!(self.ranch.node(follower).unwrap().stop(LIMIT).await.unwrap().success());
             let log = Log::read(&dir).await;
             self.ranch.node(follower).unwrap().start().unwrap();
-            missing = &missing - &log.kinds(follower, since_ms);
+            missing = &missing - &log.received(follower, since_ms).kinds();
             self.wait("the follower", has_caught_up).await;
             self.passed(&format!("node {follower} lacks the kinds {missing:?}"));
         }
@@ -258,7 +258,16 @@ async fn a_cluster_is_upgraded_rolled_back_and_upgraded_again() {
     let previous = previous_binary();
     let (previous, new) = (previous.as_path(), Path::new(BINARY));
     let ((data, contents), model) = (last_release(), Model::start());
-    let layout = Layout { spare: 2, zones: 3, tls: true, replace_dead_after_s: 10, ..layout() };
+    let layout = Layout {
+        spare: 2,
+        zones: 3,
+        tls: true,
+        replace_dead_after_s: 10,
+        // A busy machine must cause neither elections nor timeouts. Clients wait for 20 s.
+        election_ms: Some([1_500, 3_000]),
+        limits: "request_deadline_ms = 18000".to_owned(),
+        ..layout()
+    };
     let mut ranch = Ranch::prepare(previous, &layout).unwrap();
     vault::configure(&mut ranch, model.addr);
     unpack(&data, NODES, ranch.dir());
@@ -267,11 +276,11 @@ async fn a_cluster_is_upgraded_rolled_back_and_upgraded_again() {
     old_router.set_program(previous);
     old_router.start().unwrap();
     wait_for_status(Client::new(addr, None), "/health/ready", 200, LIMIT).await;
+    ranch.wait_cluster("all replicas", LIMIT, has_caught_up).await.unwrap();
     let steady_load = start_load(&ranch, addr, "steady").await;
     let mut upgrade = Upgrade { ranch, load: None, steady_load, began: Instant::now() };
 
     // What an operator does with the new command line before anything is upgraded.
-    upgrade.wait("all replicas", has_caught_up).await;
     for line in ["status", "backup backups", "verify backups", "verify-state"] {
         run(&upgrade.ranch, new, line).await;
     }
@@ -349,7 +358,7 @@ async fn a_shard_is_recovered_by_the_other_version() {
         compare_replicas(&ranch).await;
 
         ranch.node(survivor).unwrap().stop(LIMIT).await.unwrap();
-        let kinds = Log::read(&ranch.node_config(survivor).unwrap().data_dir).await.kinds(0, 0);
+        let kinds = Log::read(&ranch.node_config(survivor).unwrap().data_dir).await.kinds();
         let missing = &command_kinds::of_recovery() - &kinds;
         assert!(missing.is_empty(), "the recovery has not sent {missing:?}");
     }
