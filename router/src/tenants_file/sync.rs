@@ -239,7 +239,7 @@ impl<S: Shards> Synchronizer<S> {
                 // Somebody has just saved the file. That edit takes precedence.
                 Ok(false) => return Ok(()),
                 Ok(true) => {
-                    states = self.record_written(&states, &new_text).await?;
+                    states = self.record_written(&states, &new_text, rejected).await?;
                     text = new_text;
                     summary.written_back = true;
                 }
@@ -285,12 +285,17 @@ impl<S: Shards> Synchronizer<S> {
         &self,
         before: &States,
         text: &[u8],
+        rejected: &[RejectedEntry],
     ) -> Result<States, TenantsFileError> {
-        let contents =
+        let mut contents =
             shapes::read(text).map_err(|source| TenantsFileError::Contents { source })?;
+        // The parser alone does not recognize namesakes.
+        let ids: BTreeSet<&String> = rejected.iter().map(|entry| &entry.id).collect();
+        contents.tenants.retain(|entry| !ids.contains(&entry.id));
+        contents.rejected = rejected.to_vec();
         let (states, entries) = {
             let directory = self.shards.directory().read();
-            let states = states(&directory, &contents, Some(before));
+            let states = listed_states(&directory, &contents, Some(before));
             let ids: BTreeSet<&String> = before.keys().chain(states.keys()).collect();
             let changed = ids.into_iter().filter(|id| before.get(*id) != states.get(*id));
             let entry = |id: &String| after_write_back(&directory, id, states.get(id));

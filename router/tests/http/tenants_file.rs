@@ -279,12 +279,15 @@ async fn a_namesake_from_sq_gets_no_access_and_keeps_its_entry() {
     let place = FileDirectory::with(r#"{"tenants":{}}"#);
     let shards = new_shards();
     let entry = |name: &str, dir: &str| json!({"name": name, "data_dir": dir});
-    let save = |tenants: Value| place.write(&json!({"tenants": tenants}).to_string());
+    let save = |tenants: Value| {
+        place.write(&json!({"tenants": tenants, "confirm_removals": true}).to_string());
+    };
     let has = |key: &str| shards.directory().read().find_key(key).is_some();
     // The tenant `will` exists, and no file has listed it.
     let (first, second) = (entry("eve", "1"), entry("eve", "2"));
     save(json!({"other": entry("will", "w"), "first": first, "too": entry("eve", "./1/")}));
     let file = follow(&shards, &place.path()).await;
+    assert_eq!(file.reload().await.unwrap().rejected.len(), 1, "even after a write-back");
     assert!(!has("other") && has("first") && has("too") && has(WILL));
     for (tenants, rejected) in [
         (json!({"first": first, "second": second}), 1),
