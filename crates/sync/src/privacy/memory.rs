@@ -120,6 +120,8 @@ pub struct Missing<'a> {
     samples: HashMap<u64, Kind>,
     /// The notes and private files that have just vanished, and whether each is a plain note.
     excerpts: HashMap<u64, (Kind, bool)>,
+    /// The same excerpts, with the names of their files.
+    named_excerpts: HashSet<(u64, &'a str)>,
     /// The same files, because an edit may leave no excerpt, and all missing secrets.
     names: HashMap<&'a str, Kind>,
 }
@@ -171,6 +173,7 @@ impl Memory {
             let has_vanished = (is_private || is_note) && self.vanished.contains(path);
             if has_vanished && mark.excerpt != 0 {
                 missing.excerpts.insert(mark.excerpt, (kind, is_note && !is_secret(path)));
+                missing.named_excerpts.insert((mark.excerpt, name));
             }
             // The trash and git-ignored folders are emptied in bulk, and have common names.
             let is_bulk =
@@ -327,9 +330,13 @@ impl Missing<'_> {
         // An edit may have added text above the excerpt.
         let start = local.read_start(path, SAMPLE_BYTES * if may_be_edit { 4 } else { 1 });
         let windows = start.windows(EXCERPT_BYTES).take_while(|_| may_be_edit);
-        let edited = windows.filter_map(|it| self.excerpts.get(&xxh3_64(it)));
-        // Notes that share a line usually come from one template.
-        let edited = edited.filter(|it| !(it.1 && names::is_document(path))).map(|it| &it.0);
+        // Notes with different names that share a line usually come from one template.
+        let may_be_new_note = names::is_document(path) && !names::is_in_trash(path);
+        let edited = windows.map(xxh3_64).filter_map(|excerpt| {
+            let (kind, was_note) = self.excerpts.get(&excerpt)?;
+            let has_same_name = self.named_excerpts.contains(&(excerpt, names::file_name(path)));
+            (has_same_name || !(*was_note && may_be_new_note)).then_some(kind)
+        });
         edited.chain(named).chain(self.samples.get(&sample(&start, file.size))).copied().max()
     }
 }

@@ -150,6 +150,18 @@ fn a_note_is_recognized_if_git_or_an_editor_writes_it_elsewhere() {
 }
 
 #[test]
+fn an_edited_note_stays_out_if_it_leaves_a_folder_that_git_ignores() {
+    let text = "Dear diary, this line is nobody's business.\n";
+    for to in ["a.md", ".trash/a-1.md"] {
+        let setup = Setup::new(&[(".gitignore", "Diary/"), ("Diary/a.md", text)]);
+        setup.sync();
+        setup.folder.delete("Diary/a.md");
+        setup.save(to, &format!("{text}more"));
+        assert_eq!((setup.sync().held(), setup.scrolls().len()), (1, 1), "{to}");
+    }
+}
+
+#[test]
 fn a_new_note_may_resemble_a_deleted_private_one() {
     let template = "# Day\nWhat has happened today, and what comes next?\n";
     let setup = Setup::new(&[("template.md", template)]);
