@@ -10,7 +10,7 @@ const DONE: &str = "200 OK\r\n\r\ndone";
 const SERVING: &str = "200 OK\r\n\r\n{\"status\":\"serving\"}";
 const NOT_SERVING: &str = "503 No\r\n\r\n{\"status\":\"not serving\"}";
 const SILENT: &str = "";
-const UNAVAILABLE: &str = "503 No\r\nretry-after: 1\r\n\r\nthe ranch cannot answer at the moment";
+const UNAVAILABLE: &str = "503 No\r\nretry-after: 1\r\nx-ranch-error: unavailable\r\n\r\n";
 /// Only detects hangs.
 const LIMIT: Duration = Duration::from_secs(30);
 
