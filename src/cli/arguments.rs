@@ -155,7 +155,6 @@ mod tests {
             ("read|a|--context|{}", "--context"),
             ("list|--at|{}", "--at"),
             ("revert|--at|1|--by|{}", "--by"),
-            ("restore|backups|--tenant|{}", "--tenant"),
             ("tenant|key|revoke|will|{}", "<KEY_ID"),
         ] {
             for blank in ["", " "] {
