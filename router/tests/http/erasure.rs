@@ -303,7 +303,7 @@ async fn an_erasure_that_may_mean_something_else_is_refused() {
 async fn a_folder_is_noticed_although_its_last_version_is_erased() {
     let script = "write u/a secret; rm u/a; write u/a other; mv u/a out; write out new";
     let (_router, client) = after(script).await;
-    assert_eq!(erase(&client, "out").await, "out 1, u/a 1");
+    assert_eq!(erase(&client, "out").await, "out 1, u/a 1, u/a other-versions");
     send(&client, "DELETE history/u").await.says(409, "is a folder");
 }
 

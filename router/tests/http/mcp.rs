@@ -261,11 +261,13 @@ async fn scrolls_are_found_by_their_text() {
     let rest = answer_of(&client, "search_scrolls", rest).await;
     assert_eq!(rest["results"][0]["coordinate"], "c");
     assert_eq!((&rest["next"], &rest["complete"]), (&Value::Null, &json!(true)));
-    for query in ["Where can we buy hay?", "\"hay", "-hay", &"hay é".repeat(20_000)] {
+    for query in ["Where can we buy hay?", "\"hay", &"hay é".repeat(20_000)] {
         let found = answer_of(&client, "search_scrolls", json!({"query": query})).await;
         let first = &found["results"][0];
         assert_eq!((&first["coordinate"], &first["match"]), (&json!("b"), &json!("any")));
     }
+    let excluded = refusal_of(&client, "search_scrolls", json!({"query": "-hay"})).await;
+    assert!(excluded.contains("only excludes"), "{excluded}");
     let phrase = answer_of(&client, "search_scrolls", json!({"query": "\"hay buy\""})).await;
     assert_eq!(phrase["results"], json!([]));
     assert!(phrase["hint"].as_str().unwrap().contains("quotation marks"));

@@ -253,7 +253,8 @@ fn pages_with_an_index_are_those_of_a_scan() {
             let key = [key, odd_text(&mut random, 3).into_bytes()].concat();
             texts.insert(key.clone(), (revision, odd_text(&mut random, 80)));
             add(&mut index, &texts, &[&key], 1 << 20);
-            let text = odd_text(&mut random, 8);
+            // The dash keeps the question from consisting of exclusions.
+            let text = format!("- {}", odd_text(&mut random, 8));
             let request = Request {
                 language: Language::parse(random.choice(["en", "de", "ru", "none"]).unwrap())
                     .unwrap(),
