@@ -429,11 +429,11 @@ async fn the_data_and_the_backup_of_every_release_are_opened() {
         if let Some(vault) = &contents.vault {
             vault.assert_vectors(&growing.ranch).await;
             unpack(&release, FOLDER, growing.ranch.dir());
-            vault.assert_private_file_stays_out(&growing.ranch).await;
             if release.join(contexts::FILE).exists() {
                 contexts::assert_usable(&release, &growing.ranch).await;
             }
             vault.assert_sync_continues(&growing.ranch).await;
+            vault.assert_private_file_stays_out(&growing.ranch).await;
         }
         if let Some(authors) = &contents.authors {
             authors.assert_undo_continues(&growing.ranch).await;
