@@ -74,7 +74,7 @@ impl<F: Syncable> World<F> {
             CLIENT => self.tenant.borrow().files(),
             _ => self.machines[who].folder.files(),
         };
-        files.retain(|path, _| !is_special(path));
+        let special: Files = files.extract_if(.., |path, _| is_special(path)).collect();
         let name = self.pick(NAMES).unwrap();
         let path = self.pick(files.keys()).map_or(name, String::as_str);
         match self.pick(0..21).unwrap() {
@@ -89,7 +89,8 @@ impl<F: Syncable> World<F> {
             16 | 17 => self.rename(who, path, name),
             18 => {
                 let (from, to) = (self.pick(FOLDERS).unwrap(), self.pick(FOLDERS).unwrap());
-                if self.happens(600) {
+                // Only `endanger_secrets` knows when a sync has seen a secret, so that it may move.
+                if !special.keys().any(|it| names::is_inside(it, from)) && self.happens(600) {
                     return self.move_folder(who, from, to);
                 }
                 let inside = |path: &&String| names::folders_of(path).any(|it| it == from);
