@@ -139,7 +139,7 @@ pub(super) fn finish(action: &Action, mut value: Value) -> Value {
     let (renamed, unreported): (&[_], &[_]) = match action {
         Action::List { .. } => (&[], &["size", "modified", "ttl_s", "media_type"]),
         Action::Watch { .. } | Action::Phexts { .. } | Action::Search { .. } => {
-            (&[("phext", "p")], &["media_type"])
+            (&[("phext", "p")], &["media_type", "folder_move"])
         }
         _ => (&[], &[]),
     };
