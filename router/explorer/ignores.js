@@ -2,9 +2,9 @@
 // holds back what it evidently means. The tests share their examples with crates/sync/src/privacy.
 
 /**
- * `reading` says what is wrong with a mistyped line.
- * @typedef {{ line: number, isNegated: boolean, reading?: string, matches: (entry: string) => boolean }} Rule
- * @typedef {{ path: string, isGit: boolean, meant: string, lines: string[] | null, exact: Rule[], typos: Rule[], working: Set<number> }} RuleFile
+ * `reading` says what is wrong with a mistyped line. It is void if the folder `head` exists.
+ * @typedef {{ line: number, isNegated: boolean, reading?: string, head?: string, matches: (entry: string) => boolean }} Rule
+ * @typedef {{ path: string, isGit: boolean, meant: string, lines: string[] | null, exact: Rule[], typos: Rule[], working: Set<number>, folders: Set<string> }} RuleFile
  */
 
 /** Maximum length of a line that is repaired, and maximum times that one repair applies to it. */
@@ -51,7 +51,7 @@ export async function ignored(files, table, diskIgnoresCase) {
 		const base = folder.split('/').at(-2) ?? '';
 		const rules = parse(lines ?? [], table, base, ignoresCase);
 		const known = byFolder.get(folder) ?? [];
-		const parsed = {path, isGit, meant, lines, ...rules, working: new Set()};
+		const parsed = {path, isGit, meant, lines, ...rules, working: new Set(), folders: new Set()};
 		byFolder.set(folder, name === right ? [parsed, ...known] : [...known, parsed]);
 	}
 	if (!byFolder.size) return reasons;
@@ -69,8 +69,10 @@ export async function ignored(files, table, diskIgnoresCase) {
 		});
 	};
 	for (const [path] of files) {
-		for (const {file, exact} of entries(path).flat())
+		for (const {file, entry, exact} of entries(path).flat()) {
 			if (exact && !exact.isNegated) file.working.add(exact.line);
+			if (entry.endsWith('/')) file.folders.add(entry);
+		}
 	}
 	for (const [path] of files) {
 		const reason = entries(path).map(objection).find(Boolean);
@@ -94,7 +96,9 @@ function objection(matches) {
 		if (file.isGit && isReleased) continue;
 		// `[Private]*` lists `todo.md` only by accident.
 		const counts = (/** @type {Rule} */ it) =>
-			it.line >= (exact?.line ?? 0) && (!file.working.has(it.line) || it.reading?.includes('\\['));
+			it.line >= (exact?.line ?? 0) &&
+			!(it.head && file.folders.has(it.head)) &&
+			(!file.working.has(it.line) || it.reading?.includes('\\['));
 		const rule =
 			exact && !exact.isNegated
 				? exact
@@ -118,9 +122,12 @@ function parse(lines, table, base, ignoresCase) {
 		...(isRule(text) && !/^!|\[/.test(text)
 			? compile(text, line, true, 'it differs in upper and lower case')
 			: []),
-		...repairs(text, table, base).flatMap(it =>
-			compile(it, line, true, `the rule for that is “${it}”`)
-		)
+		...repairs(text, table, base).flatMap(it => {
+			const isInner = it.startsWith('/') && text.endsWith(it);
+			const head = isInner ? `${text.slice(0, -it.length).replace(/^\/+/, '')}/` : '';
+			const rules = compile(it, line, true, `the rule for that is “${it}”`);
+			return rules.map(rule => ({...rule, head}));
+		})
 	]);
 	return {exact, typos};
 }

@@ -54,6 +54,12 @@ impl RuleFile {
         {
             typos.working.insert(index);
         }
+        if is_folder
+            && names::file_name(entry).eq_ignore_ascii_case(&self.source.base)
+            && let Some(typos) = &mut self.typos
+        {
+            typos.namesakes.insert(format!("{}{entry}", self.source.way));
+        }
     }
 
     pub fn is_usable(&self) -> bool {
@@ -106,7 +112,12 @@ impl RuleFile {
     }
 
     fn find_typo(&self, entry: &str, is_folder: bool) -> Option<&(usize, Option<String>)> {
-        self.typos.as_ref()?.find(&format!("{}{entry}", self.source.way), is_folder)
+        let typos = self.typos.as_ref()?;
+        let reading = typos.find(&format!("{}{entry}", self.source.way), is_folder)?;
+        let head = reading.1.as_deref().and_then(|rule| self.lines[reading.0].strip_suffix(rule));
+        let is_correct =
+            head.is_some_and(|it| typos.namesakes.contains(it.trim_start_matches('/')));
+        (!is_correct).then_some(reading)
     }
 
     fn find_exact(&self, entry: &str, is_folder: bool, catches_all: bool) -> Option<(bool, usize)> {

@@ -40,6 +40,8 @@ pub struct Typos {
     patterns: Patterns,
     /// The lines that list a file as they are. Their authors have meant what they have written.
     pub working: HashSet<usize>,
+    /// The inner folders that are named like the base. A rule that leads through one means it.
+    pub namesakes: HashSet<String>,
 }
 
 impl Typos {
@@ -54,7 +56,8 @@ impl Typos {
         let texts = readings.iter().map(|(at, it)| it.as_ref().unwrap_or(&lines[*at]).as_str());
         let naming = Naming { ignores_case: true, is_windows: false };
         let patterns = Patterns::parse(texts, naming, |_, _| {}).ok()?;
-        (!readings.is_empty()).then(|| Self { readings, patterns, working: HashSet::new() })
+        let (working, namesakes) = (HashSet::new(), HashSet::new());
+        (!readings.is_empty()).then_some(Self { readings, patterns, working, namesakes })
     }
 
     /// The reading that lists an entry.
