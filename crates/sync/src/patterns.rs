@@ -109,12 +109,23 @@ pub fn is_exclusion(line: &str) -> bool {
 pub fn within<'a>(rule: &'a str, folder: &str) -> Option<&'a str> {
     let path = rule.trim_start_matches("./").trim_start_matches('/');
     let (path, has_any_depth) = path.strip_prefix("**/").map_or((path, false), |it| (it, true));
+    let matches_wildcards = |head: &str| {
+        let pattern = format!("{}/{head}", if has_any_depth { "**" } else { "" });
+        let naming = Naming { ignores_case: true, is_windows: false };
+        Patterns::parse([pattern.as_str()], naming, |_, _| {})
+            .is_ok_and(|it| it.lists(folder, true))
+    };
     let folder = format!("/{}", names::folded(folder));
     let is_folder = |head: &&str| {
+        if head.contains(['*', '?', '[']) && matches_wildcards(head) {
+            return true;
+        }
         let head = format!("/{}", names::folded(&names::normalized(head)).replace('\\', ""));
         folder == head || (has_any_depth && folder.ends_with(&head))
     };
-    Some(&path[names::folders_of(path).find(is_folder)?.len()..]).filter(|rest| *rest != "/")
+    let head = names::folders_of(path).rfind(is_folder)?;
+    // A `**` also stands for the folders further down.
+    Some(&path[head.strip_suffix("/**").unwrap_or(head).len()..]).filter(|rest| *rest != "/")
 }
 
 /// The rule with `!` that matches only this entry.

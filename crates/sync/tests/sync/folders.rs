@@ -247,6 +247,27 @@ fn two_different_renames_are_a_conflict() {
 }
 
 #[test]
+fn a_rule_with_wildcards_follows_a_moved_folder() {
+    for name in [".gitignore", ".ranchignore"] {
+        for (rule, note) in
+            [("p/*/own.md", "own.md"), ("*/[a-c]/own*", "own.md"), ("p/**/own.md", "d/own.md")]
+        {
+            let setup = Setup::new(&["p/a/x.md", "p/b/y.md"]);
+            setup.0.write(0, name, rule.as_bytes());
+            setup.sync(&[0]);
+            setup.move_in_ranch("p/a/", "old/q/a/");
+            setup.sync(&[0]);
+            let private = format!("old/q/a/{note}");
+            setup.0.write(0, &private, b"private");
+            setup.0.write(0, "old/q/a/new.md", b"new");
+            setup.sync(&[0]);
+            assert!(!setup.scrolls().contains(&private), "{name}: {rule}");
+            assert!(setup.scrolls().contains(&"old/q/a/new.md".to_owned()), "{name}: {rule}");
+        }
+    }
+}
+
+#[test]
 fn a_lock_stays_when_its_folder_is_renamed() {
     let setup = Setup::new(&["old/a.md", "old/b.md"]);
     setup.0.tenant.borrow_mut().ttl_s.insert("old/lock".to_owned(), 300);
