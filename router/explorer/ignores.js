@@ -9,6 +9,7 @@
 
 /** Maximum length of a line that is repaired, and maximum times that one repair applies to it. */
 const [LINE_LENGTH_MAX, REPEATS_MAX] = [1024, 16];
+const OTHER_CASE = 'it differs in upper and lower case';
 /** @type {Record<string, string>} */
 const CLASSES = {
 	alnum: '0-9A-Za-z',
@@ -33,10 +34,12 @@ export async function ignored(files, table, diskIgnoresCase) {
 	const byFolder = new Map();
 	/** @type {Map<string, string>} */
 	const reasons = new Map();
-	const caseless = [];
+	const [repositories, caseless] = /** @type {[string[], string[]]} */ ([[], []]);
 	for (const [path, file] of files.filter(([path]) => /(^|\/)\.git\/config$/.test(path))) {
+		const top = path.slice(0, -'.git/config'.length);
+		repositories.push(top);
 		if (/^\s*ignorecase\s*(=\s*"?(true|yes|on|1)|$)/im.test((await textOf(file)) ?? ''))
-			caseless.push(path.slice(0, -'.git/config'.length));
+			caseless.push(top);
 	}
 	for (const [path, file] of files) {
 		const [, folder = '', name = ''] = path.match(/^(.*?)(\.git\/info\/exclude|[^/]*)$/s) ?? [];
@@ -50,6 +53,9 @@ export async function ignored(files, table, diskIgnoresCase) {
 		const ignoresCase = diskIgnoresCase || (isGit && caseless.some(it => folder.startsWith(it)));
 		const base = folder.split('/').at(-2) ?? '';
 		const rules = parse(lines ?? [], table, base, ignoresCase);
+		// In a repository, git's setting decides about case: `core` does not mean `Core/`.
+		if (isGit && !meant && repositories.some(it => folder.startsWith(it)))
+			rules.typos = rules.typos.filter(it => it.reading !== OTHER_CASE);
 		const known = byFolder.get(folder) ?? [];
 		const parsed = {path, isGit, meant, lines, ...rules, working: new Set(), folders: new Set()};
 		byFolder.set(folder, name === right ? [parsed, ...known] : [...known, parsed]);
@@ -120,7 +126,7 @@ function parse(lines, table, base, ignoresCase) {
 	const typos = lines.flatMap((text, line) => [
 		// The author of `[A-Z]*` has thought about case.
 		...(isRule(text) && !/^!|\[/.test(text)
-			? compile(text, line, true, 'it differs in upper and lower case')
+			? compile(text, line, true, OTHER_CASE)
 			: []),
 		...repairs(text, table, base).flatMap(it => {
 			const isInner = it.startsWith('/') && text.endsWith(it);

@@ -57,6 +57,7 @@ test('only git lets an inner file take a rule back, and it may ignore case', asy
   await check(overruled, ['c.md'], ['a.md', 'b.md']);
   const config = '[core]\n\tignorecase = true\n';
   await check({ '.gitignore': '*.md', '.git/config': config }, ['a.md', 'B.MD'], []);
+  await check({ '.gitignore': 'core', '.git/config': '' }, [], ['Core/a.c']);
 });
 
 test('rules may be saved as on Windows or an old Mac', async () => {

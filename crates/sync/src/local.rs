@@ -70,8 +70,8 @@ pub struct RuleSource {
     pub is_outer: bool,
     /// The name of the folder that is the base of its patterns.
     pub base: String,
-    /// Whether git's setting `core.ignorecase` applies.
-    pub ignores_case: bool,
+    /// Git's setting `core.ignorecase`; `None` if the rules are not those of a repository.
+    pub ignores_case: Option<bool>,
     /// The name that the file needs, if it has a wrong one such as `.gitignore.txt`.
     pub meant_name: Option<&'static str>,
     /// `None` if the file is unreadable.

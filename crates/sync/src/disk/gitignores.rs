@@ -30,10 +30,10 @@ impl Disk {
         sources.extend(own.map(|contents| self.source(folder, GITIGNORE_FILE, contents.ok())));
         if !sources.is_empty()
             && let Some(top) = repository::top_of(&self.path.join(folder))
-            && self.git_settings.of(top).ignores_case
         {
+            let ignores_case = Some(self.git_settings.of(top).ignores_case);
             for source in &mut sources {
-                source.ignores_case = true;
+                source.ignores_case = ignores_case;
             }
         }
         sources

@@ -190,7 +190,7 @@ impl GitRules {
     /// Parses the `.gitignore` of a folder.
     pub fn parse(&self, folder: &str, contents: Option<Vec<u8>>) -> RuleFile {
         let ignores_case =
-            self.local.get("").into_iter().flatten().any(|it| it.source.ignores_case);
+            self.local.get("").into_iter().flatten().find_map(|it| it.source.ignores_case);
         let source = RuleSource { ignores_case, ..RuleSource::gitignore(folder, contents) };
         RuleFile::parse(source, self.naming, folder.is_empty())
     }

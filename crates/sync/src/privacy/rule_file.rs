@@ -29,7 +29,8 @@ impl RuleFile {
     /// Only a file that applies to the whole synced folder (`is_top`) can have catch-all rules.
     pub fn parse(source: RuleSource, naming: Naming, is_top: bool) -> Self {
         let contents = source.contents.as_deref().filter(|it| it.len() as u64 <= BYTES_MAX);
-        let naming = Naming { ignores_case: naming.ignores_case || source.ignores_case, ..naming };
+        let ignores_case = naming.ignores_case || source.ignores_case == Some(true);
+        let naming = Naming { ignores_case, ..naming };
         let compile = |lines: &[String]| {
             Patterns::parse(lines.iter().map(String::as_str), naming, |_, _| {}).ok()
         };
@@ -43,7 +44,7 @@ impl RuleFile {
                 file.specific = compile(&rest).map(|patterns| (rest, patterns));
             }
         }
-        file.typos = Typos::of(&file.lines, &file.source.base);
+        file.typos = Typos::of(&file.lines, &file.source.base, file.source.ignores_case.is_some());
         file
     }
 

@@ -45,11 +45,13 @@ pub struct Typos {
 }
 
 impl Typos {
-    /// `base` is the name of the folder at which the patterns begin.
-    pub fn of(lines: &[String], base: &str) -> Option<Self> {
+    /// `base` is the name of the folder at which the patterns begin. In a repository, git's
+    /// setting decides about case, because a usual rule such as `core` does not mean `Core/`.
+    pub fn of(lines: &[String], base: &str, is_in_repository: bool) -> Option<Self> {
         let numbered = || lines.iter().enumerate();
         // The author of `[A-Z]*` has thought about case.
-        let plain = numbered().filter(|(_, it)| patterns::is_exclusion(it) && !it.contains('['));
+        let plain = numbered()
+            .filter(|(_, it)| !is_in_repository && patterns::is_exclusion(it) && !it.contains('['));
         let repaired = numbered()
             .flat_map(|(at, line)| repairs(line, base).into_iter().map(move |it| (at, Some(it))));
         let readings: Vec<_> = plain.map(|(at, _)| (at, None)).chain(repaired).collect();

@@ -105,3 +105,15 @@ fn git_may_ignore_case_on_any_disk() {
     assert_eq!(world.sync(0).unwrap().held(), 0);
     assert!(world.tenant.borrow().files().keys().eq(["d/.gitignore", "d/e.md"]));
 }
+
+#[test]
+fn a_repository_that_minds_case_has_no_typos_of_case() {
+    let world = World::<DiskFolder>::new(0, Naming::default());
+    assert!(git(world.machines[0].folder.path(), "init; config core.ignorecase false"));
+    for path in ["BUILD", "Core/a.c", "Diary/a.md"] {
+        world.write(0, path, path.as_bytes());
+    }
+    world.write(0, ".gitignore", b"build\ncore\nDiary/ # private");
+    assert_eq!(world.sync(0).unwrap().held(), 1);
+    assert!(world.tenant.borrow().files().keys().eq([".gitignore", "BUILD", "Core/a.c"]));
+}
