@@ -10,11 +10,9 @@ use std::hash::Hash;
 use similar::DiffTag;
 use similar::algorithms::{Capture, Compact, Replace, myers};
 
-/// Maximum pieces that are removed or added between two distinct passages. With more, that part has
-/// no anchors. Each piece of the base costs this many steps and bytes.
+/// Maximum pieces that are removed or added between two distinct passages. With more, only the ends
+/// of that part have anchors. Each piece of the base costs this many steps and bytes.
 const CHANGES_MAX: usize = 256;
-/// Pieces in a row that are recognized together, in a long list of few values.
-const LONG_ROW: usize = 24;
 
 /// The steps of a reading, as bits.
 const PAIR: u8 = 1;
@@ -41,14 +39,16 @@ pub fn find(base: &[Option<u32>], changed: &[Option<u32>]) -> Vec<Pair> {
         known.unzip::<_, _, Vec<_>, Vec<_>>()
     });
     let equal = equal_pairs(&base, &changed);
-    let has_many_changes = base.len() + changed.len() - 2 * equal.len() > CHANGES_MAX;
-    let mut ends = distinct_passages([&base, &changed], &equal, 1);
-    if has_many_changes {
-        ends.extend(distinct_passages([&base, &changed], &equal, LONG_ROW));
-        ends.sort_unstable();
-        ends.dedup();
-    }
-    let ends = ends.into_iter().map(|index| (index, equal[index]));
+    // Three distinct pieces in a row are no coincidence, however much has changed around them. A
+    // single one must do if there are too many changes to compare their readings.
+    let row = if base.len() + changed.len() - 2 * equal.len() > CHANGES_MAX { 1 } else { 3 };
+    let repeats = [&base, &changed].map(|ids| repeats(ids.iter().copied()));
+    let is_distinct = |&(old, _): &Pair| repeats.iter().all(|it| !it[&base[old]]);
+    let passages = equal.windows(row).enumerate().filter(|(_, pairs)| {
+        pairs[row - 1] == (pairs[0].0 + row - 1, pairs[0].1 + row - 1)
+            && pairs.iter().all(is_distinct)
+    });
+    let ends = passages.map(|(index, pairs)| (index + row / 2, pairs[row / 2]));
     let (mut anchors, mut start, mut first) = (Vec::new(), (0, 0), 0);
     for (index, end) in ends.chain([(equal.len(), (base.len(), changed.len()))]) {
         let found = undisputed(&base[start.0..end.0], &changed[start.1..end.1], index - first);
@@ -58,19 +58,6 @@ pub fn find(base: &[Option<u32>], changed: &[Option<u32>]) -> Vec<Pair> {
     }
     anchors.pop();
     anchors.into_iter().map(|(old, new)| (old_places[old], new_places[new])).collect()
-}
-
-/// The indexes of the `equal` pairs that are in the middle of three kept rows of `length` pieces,
-/// each of which occurs once. That is no coincidence, however much has changed around them.
-fn distinct_passages(versions: [&[u32]; 2], equal: &[Pair], length: usize) -> Vec<usize> {
-    let repeats = versions.map(|ids| repeats(ids.windows(length)));
-    let is_distinct = |row: &[u32]| repeats.iter().all(|it| !it[row]);
-    let passages = equal.windows(3 * length).enumerate().filter(|(_, pairs)| {
-        let ((old, new), last) = (pairs[0], pairs.len() - 1);
-        pairs[last] == (old + last, new + last)
-            && versions[0][old..=old + last].chunks(length).all(is_distinct)
-    });
-    passages.map(|(index, pairs)| index + pairs.len() / 2).collect()
 }
 
 /// For each of the values, whether it occurs more than once.
@@ -86,7 +73,7 @@ pub fn repeats<T: Eq + Hash>(values: impl Iterator<Item = T>) -> HashMap<T, bool
 fn undisputed(base: &[u32], changed: &[u32], equal: usize) -> Vec<Pair> {
     let (removed, added) = (base.len() - equal, changed.len() - equal);
     if equal == 0 || removed + added > CHANGES_MAX {
-        return Vec::new();
+        return equal_ends(base, changed);
     }
     // To a person, a replacement is one edit.
     let mut pairs = shared_pairs(base, changed, removed, 1);
@@ -100,6 +87,15 @@ fn undisputed(base: &[u32], changed: &[u32], equal: usize) -> Vec<Pair> {
             || middle.binary_search(&(old - head, new - head)).is_ok()
     });
     pairs
+}
+
+/// The pairs of the equal beginning and the equal end, except for those that could belong to both.
+fn equal_ends(base: &[u32], changed: &[u32]) -> Vec<Pair> {
+    let head = base.iter().zip(changed).take_while(|it| it.0 == it.1).count();
+    let tail = base.iter().rev().zip(changed.iter().rev()).take_while(|it| it.0 == it.1).count();
+    let shorter = base.len().min(changed.len());
+    let last = (1..=tail.min(shorter - head)).rev().map(|it| (base.len() - it, changed.len() - it));
+    (0..head.min(shorter - tail)).map(|it| (it, it)).chain(last).collect()
 }
 
 /// The number of pieces before the first replacement and after the last one. If several pieces are

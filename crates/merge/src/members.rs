@@ -6,7 +6,7 @@ use std::collections::HashMap;
 
 use super::alignment::{Alignment, Fate};
 use super::sequence::{self, Join};
-use super::{BASE, LOCAL, PIECES_MAX, REMOTE, all, pick};
+use super::{BASE, LOCAL, PIECES_MAX, REMOTE, all, pick, stretches};
 
 /// Maximum levels that are split. Each level reads its text again.
 const DEPTH_MAX: usize = 32;
@@ -147,6 +147,13 @@ fn match_by_key<'a>(members: [&'a [Member<'a>]; 3], shape: Shape) -> Option<Vec<
         let found: HashMap<_, _> = keys[version].iter().copied().zip(members[version]).collect();
         (found.len() == keys[version].len()).then_some(found)
     }))?;
+    if shape == Shape::Array {
+        let is_shared = |key: &&str| by_key.iter().all(|members| members.contains_key(key));
+        let orders: [Vec<_>; 3] =
+            keys.each_ref().map(|it| it.iter().copied().filter(is_shared).collect());
+        // Two swaps of neighbours can look like two moves that cancel each other.
+        stretches::align(orders.each_ref().map(Vec::as_slice), |_, _| Some(""))?;
+    }
     let sides = [REMOTE, LOCAL].map(|side| (side, Alignment::of(&keys[BASE], &keys[side])));
     let (mut matches, mut gaps) = (Vec::new(), HashMap::new());
     for gap in 0..=keys[BASE].len() {

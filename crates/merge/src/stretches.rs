@@ -87,16 +87,19 @@ impl Versions<'_> {
         let [here, there] =
             [(ours, local), (theirs, remote)].map(|(side, range)| side.new_ids(range));
         let is_clear = |old: usize| {
-            let is_kept = |side: &Side<'_>| side.alignment.fates[old].is_kept();
-            let is_certain = |side: &Side<'_>| side.anchor(old).is_some() || !is_kept(side);
-            match self.base[old] {
-                Some(id) if self.is_repetitive || self.repeats[&id] => false,
-                Some(_) => self.sides.iter().all(is_certain),
-                // Two removed paragraphs must not take the same blank line with them.
-                None => self.sides.iter().any(is_kept),
-            }
+            let is_certain = |side: &Side<'_>| {
+                side.anchor(old).is_some() || !side.alignment.fates[old].is_kept()
+            };
+            self.base[old].is_none_or(|id| {
+                !self.is_repetitive && !self.repeats[&id] && self.sides.iter().all(is_certain)
+            })
+        };
+        // If both sides remove blank lines, nothing says whether these are the same ones.
+        let keeps_layout = |side: &Side<'_>| {
+            side.kept(&base).zip(&self.base[base.clone()]).all(|(kept, id)| kept || id.is_some())
         };
         base.clone().all(is_clear)
+            && self.sides.iter().any(keeps_layout)
             && !here.iter().chain(&there).any(|id| self.repeats.contains_key(id))
             && (!self.is_repetitive || here.is_disjoint(&there))
             && ours.is_alone_in_rewrites(theirs, &base)

@@ -65,6 +65,16 @@ fn repeated_values_are_not_mistaken_for_each_other() {
     assert_conflicts("a.csv", &[["0\n0\n0\n", "0\n0\n", "0\n5\n0\n"]]);
     // The new line belongs either before or after the one that has replaced two.
     assert_conflicts("a.md", &[["a\nb\n", "c\n", "a\nnew\nb\n"]]);
+    assert_conflicts("a.md", &[["a\n\nb\n\nc\n", "a\n\nc\n", "a too\n\nc\n"]]);
+    let swapped = [[1, 2, 3], [2, 1, 3], [1, 3, 2]]
+        .map(|[a, b, c]| format!(r#"[{{"id":{a}}},{{"id":{b}}},{{"id":{c}}}]"#));
+    assert_conflicts("a.json", &[swapped.each_ref().map(String::as_str)]);
+    let records = |first: &str, done: usize| -> String {
+        let record = |n| format!("name {n}\nsize 1\ndone {}\n", (5..done).contains(&n));
+        [first.to_owned()].into_iter().chain((0..300).map(record)).collect()
+    };
+    let many = [("a\n", 0), ("b\n", 0), ("a\n", 300), ("b\n", 300)].map(|it| records(it.0, it.1));
+    assert_merges("a.conf", &[many.each_ref().map(String::as_str)]);
     let doses = |ticked: &[usize]| {
         let line = |day| if ticked.contains(&day) { "- [x] Pill\n" } else { "- [ ] Pill\n" };
         (0..100).map(line).collect::<String>()
