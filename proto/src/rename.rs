@@ -41,6 +41,8 @@ struct Prefix {
     name: String,
     /// Whether it ends with a slash, and so excludes the scroll at `name`.
     is_folder: bool,
+    /// Whether it ends with `/*`, and so means a folder's scrolls, but not the folder itself.
+    is_starred: bool,
     kind: Kind,
 }
 
@@ -79,6 +81,11 @@ impl Rename {
     #[must_use]
     pub fn to_wire(&self) -> (String, String) {
         match &self.prefixes {
+            Prefixes::Literal { from, to } if from.is_starred => {
+                // After the mark of a path, the star would be a name.
+                let mark = if from.kind == Kind::Paths { "/" } else { "" };
+                (format!("{WIRE_MARK}{mark}{}/*", from.name), to.to_string())
+            }
             Prefixes::Literal { from, to } => (format!("{WIRE_MARK}{from}"), to.to_string()),
             Prefixes::Old { from, to } => (from.to_string(), to.to_string()),
         }
@@ -95,7 +102,7 @@ impl Rename {
     pub fn target_patterns(&self) -> Vec<Pattern> {
         let Prefixes::Literal { from, to } = &self.prefixes else { return vec![Pattern::ALL] };
         let name = to.as_target_of(from).name;
-        let of_kind = |kind| Prefix { name: name.clone(), is_folder: false, kind }.pattern();
+        let of_kind = |kind| Prefix { name: name.clone(), kind, ..Prefix::default() }.pattern();
         let paths = of_kind(Kind::Paths).unwrap_or(Pattern::ALL);
         std::iter::once(paths).chain(of_kind(Kind::Coordinates)).collect()
     }
@@ -186,16 +193,17 @@ impl Rename {
     pub fn target_folder(&self) -> Option<Pattern> {
         let Prefixes::Literal { to, .. } = &self.prefixes else { return None };
         let is_path = to.kind == Kind::Paths || (to.kind == Kind::Any && !to.may_be_coordinate());
-        let folder = Prefix { name: to.name.clone(), is_folder: true, kind: Kind::Paths };
+        let folder = Prefix { is_folder: true, kind: Kind::Paths, ..to.clone() };
         (is_path && !to.is_folder && !to.name.is_empty()).then(|| folder.pattern().ok())?
     }
 
-    /// The old and the new folder of the paths below the source; `None` if either is a whole phext.
+    /// The old and the new folder of the paths below the source; `None` if either is a whole phext,
+    /// or if only the folder's scrolls move.
     #[must_use]
     pub fn folders(&self) -> Option<FolderMove> {
         let Prefixes::Literal { from, to } = &self.prefixes else { return None };
-        let (from, to) = (from.name.clone(), to.as_target_of(from).name);
-        (!from.is_empty() && !to.is_empty()).then_some(FolderMove { from, to })
+        let moved = FolderMove { from: from.name.clone(), to: to.as_target_of(from).name };
+        (!from.is_starred && !moved.from.is_empty() && !moved.to.is_empty()).then_some(moved)
     }
 
     /// Takes the target for a folder, in which the source keeps its last word.
@@ -229,7 +237,8 @@ impl Prefix {
         };
         let is_wildcard =
             kind != Kind::Paths && coordinate::looks_numeric(&name) && name.contains('*');
-        let prefix = Self { name, is_folder: folder.is_some(), kind };
+        let prefix =
+            Self { name, is_folder: folder.is_some(), is_starred: starred.is_some(), kind };
         let is_valid = coordinate::check_path(&prefix.name).is_ok() && prefix.pattern().is_ok();
         (is_valid && !is_wildcard).then_some(prefix)
     }
@@ -273,7 +282,7 @@ impl Prefix {
             (true, folder) => format!("{folder}/{word}"),
             (false, name) => name.to_owned(),
         };
-        Self { name, is_folder: keeps_word, kind: self.kind }
+        Self { name, is_folder: keeps_word, ..*self }
     }
 
     /// The new address of `source`, given its `rest` after the old prefix. Only a scroll that the

@@ -249,6 +249,8 @@ async fn a_folder_move_is_recorded_and_shown_only_for_keys_with_both_folders() {
         (Feature::FolderMoves.since(), &anna, "b/", "c/", [false, false]),
         (Feature::FolderMoves.since(), &will, "c/", "a/", [true, false]),
         (Feature::FolderMoves.since(), &will, "a/x", "b/x", [false, false]),
+        (Feature::FolderMoves.since(), &will, "b/*", "a/", [false, false]),
+        (Feature::FolderMoves.since(), &will, "/a/*", "b/", [false, false]),
         (Feature::FolderMoves.since(), &will, "b/", "secret/", [true, false]),
     ] {
         router.set_version(version);
