@@ -3,7 +3,7 @@
 //! An entry with an `id` names its tenant. Any other entry must show that the tenant is its own:
 //! the tenant has one of its keys, or the file already lists the tenant with the same directory.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
 
 use ranch_api::tenants_file::shapes::as_spelt;
 use ranch_api::tenants_file::{Fault, FileContents, FileError, FileKey, FileTenant, RejectedEntry};
@@ -17,6 +17,13 @@ pub(super) fn reject(directory: &Directory, contents: &mut FileContents, data_di
     let namesakes = contents.tenants.extract_if(.., |it| is_namesake(directory, it, data_dirs));
     contents.rejected.extend(namesakes.map(|FileTenant { id, .. }| {
         let error = FileError { at: format!("the entry for {id:?}"), fault: Fault::Namesake };
+        RejectedEntry { id, error }
+    }));
+    // The other entry gives up the key first, and the next synchronisation adds the new tenant.
+    let listed: HashSet<_> = contents.tenants.iter().map(|it| it.id.clone()).collect();
+    let waiting = contents.tenants.extract_if(.., |it| awaits_key(directory, it, &listed));
+    contents.rejected.extend(waiting.map(|FileTenant { id, .. }| {
+        let error = FileError { at: format!("the entry for {id:?}"), fault: Fault::KeyTwice };
         RejectedEntry { id, error }
     }));
     data_dirs.retain(|id, _| directory.tenants.contains_key(id));
@@ -38,6 +45,15 @@ fn is_namesake(directory: &Directory, entry: &FileTenant, data_dirs: &DataDirs) 
     let is_removed = !tenant.enabled && tenant.disabled_by_file;
     let spellings = data_dirs.get(&entry.id).zip(entry.data_dir.as_ref());
     !was_listed || is_removed || spellings.is_some_and(|(old, new)| as_spelt(old) != as_spelt(new))
+}
+
+/// Whether a new entry has a key that the file takes away from a tenant that stays `listed`. This
+/// separates two customers who share a tenant.
+fn awaits_key(directory: &Directory, entry: &FileTenant, listed: &HashSet<String>) -> bool {
+    let mut records =
+        entry.keys.iter().filter_map(|key| directory.key_by_hash(&key.hash(directory)?));
+    !directory.tenants.contains_key(&entry.id)
+        && records.any(|key| key.from_file && !key.revoked && listed.contains(&key.tenant))
 }
 
 /// Whether an entry can add a key. A hash only refers to an existing one.

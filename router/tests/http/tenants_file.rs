@@ -309,6 +309,27 @@ async fn a_namesake_from_sq_gets_no_access_and_keeps_its_entry() {
     assert!(has("second") && shards.directory().read().tenants["eve"].enabled);
 }
 
+#[tokio::test]
+async fn renaming_an_entry_separates_two_customers_of_one_tenant() {
+    let place = FileDirectory::with(r#"{"tenants":{}}"#);
+    let shards = new_shards();
+    let save = |name: &str, dir: &str| {
+        let first = json!({"name": "eve", "data_dir": "1"});
+        let tenants = json!({"first": first, "second": {"name": name, "data_dir": dir}});
+        place.write(&json!({"tenants": tenants, "confirm_removals": true}).to_string());
+    };
+    let owner = |key: &str| shards.directory().read().find_key(key).map(|it| it.tenant.clone());
+    save("eve", "1");
+    let file = follow(&shards, &place.path()).await;
+    assert_eq!(owner("second").as_deref(), Some("eve"));
+    save("eve-2", "2");
+    file.reload().await.unwrap();
+    assert_ne!(owner("second").as_deref(), Some("eve"));
+    assert!(file.reload().await.unwrap().rejected.is_empty());
+    assert_eq!(owner("second").as_deref(), Some("eve-2"));
+    assert_eq!(owner("first").as_deref(), Some("eve"));
+}
+
 fn run_action(shards: &MemoryShards, action: Action) {
     let result = apply_to_directory(&mut shards.directory().write(), Some(action), 1);
     assert_eq!(result.reason, "");
