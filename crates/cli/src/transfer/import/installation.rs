@@ -109,9 +109,16 @@ impl Installation {
         })?;
         let mut read = Self { remarks: contents.warnings, ..Self::default() };
         let mut owners = HashMap::new();
+        let is_original =
+            contents.tenants.iter().any(|it| layout::is_in_place(base, given_directory(it)));
         for tenant in contents.tenants {
-            let (other, place) = (tenant.id.clone(), locate(given_directory(&tenant)));
+            let given = given_directory(&tenant).to_owned();
+            let (other, place) = (tenant.id.clone(), locate(&given));
             let Some(path) = read.tenant(base, tenant)? else { continue };
+            // Outside a copy, a directory with the same name may be a former customer's.
+            if is_original && Path::new(&given).is_absolute() && path != place {
+                return Err(ImportError::UnclearDirectory { given, one: place, other: path }.into());
+            }
             if let Some((one, first)) = owners.insert(path.clone(), (other.clone(), place.clone()))
                 && first != place
             {
@@ -379,6 +386,21 @@ mod tests {
             assert!(problems.contains("tenant gone: its data directory gone"), "{problems}");
             assert_eq!(found.problems.len(), 2);
         }
+    }
+
+    #[test]
+    fn a_missing_directory_is_not_replaced_by_a_namesake() {
+        let dir = tempfile::tempdir().unwrap();
+        write(dir.path().join("tenants/ann/a.phext"), b"hay");
+        write(dir.path().join("tenants/bob/a.phext"), b"of a former customer");
+        let tenants = serde_json::json!({"tenants": {
+            "key-1": {"name": "ann", "data_dir": dir.path().join("tenants/ann")},
+            "key-2": {"name": "bob", "data_dir": dir.path().join("unmounted/bob")},
+        }});
+        let file = dir.path().join("tenants.json");
+        write(file.clone(), tenants.to_string().as_bytes());
+        let error = Installation::read(&file, &file).map(|_| ()).unwrap_err().to_string();
+        assert!(error.contains("unmounted") && error.contains("nothing was imported"), "{error}");
     }
 
     #[test]

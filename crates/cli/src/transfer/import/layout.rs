@@ -16,6 +16,12 @@ pub fn locate(base: &Path, given: &str) -> PathBuf {
     fs::canonicalize(&path).unwrap_or(path)
 }
 
+/// Whether an absolute `data_dir` exists below `base`, which shows that `base` is not a copy.
+pub fn is_in_place(base: &Path, given: &str) -> bool {
+    Path::new(given).is_absolute()
+        && fs::canonicalize(given).is_ok_and(|path| path.starts_with(locate(base, ".")))
+}
+
 /// Finds a data directory: the given path, or its longest end below `base` or `base/tenants`.
 ///
 /// # Errors
