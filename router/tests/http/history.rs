@@ -188,6 +188,15 @@ async fn a_future_revision_is_refused() {
 }
 
 #[tokio::test]
+async fn a_restore_to_a_future_time_is_refused() {
+    let (_router, client) = edited().await;
+    for target in ["notes/other?", "*?recursive=true&"] {
+        let reply = send(&client, &format!("POST restore/{target}at=2200-01-01T00:00:00Z")).await;
+        assert!(reply.status == 400 && reply.text().contains("in the past"), "{target}");
+    }
+}
+
+#[tokio::test]
 async fn an_empty_phext_or_pattern_destroys_nothing() {
     let (_router, client) = edited().await;
     for request in [

@@ -21,6 +21,10 @@ use crate::core::request::params::Query;
 use crate::core::scrolls;
 use crate::core::scrolls::source::Source;
 use crate::core::scrolls::{history, watcher};
+use crate::http::date;
+
+/// Maximum lead of a client's clock over the router's, in milliseconds.
+const CLOCK_LEAD_MS_MAX: u64 = 300_000;
 
 impl Source {
     /// A reader for the tenant's state at the moment in `at`, or for its current state if there is
@@ -67,6 +71,16 @@ pub async fn parse(
         Box::pin(check_reached(call, caller, field, revision)).await?;
     }
     Ok(at)
+}
+
+/// Refuses a restore to a future time, which would change nothing. Such a time is usually a local
+/// time without its offset.
+pub fn check_restorable(at: At) -> Result<(), ApiError> {
+    if matches!(at, At::TimeMs(ms) if ms > date::now_ms().saturating_add(CLOCK_LEAD_MS_MAX)) {
+        let expected = "in the past: check the time's offset from UTC, or write an age like 10m";
+        return Err(ApiError::BadParameter { field: "at", expected });
+    }
+    Ok(())
 }
 
 /// Refuses a revision that the tenant has not reached. The leader decides even for a stale read,

@@ -395,6 +395,7 @@ impl Operation {
     async fn resolve_moments(&mut self, call: &Call<'_>, caller: &Caller) -> Result<(), ApiError> {
         let source = Source::new(call, caller)?;
         let moment = past::parse(call, caller, "at", &self.moment).await?;
+        past::check_restorable(moment)?;
         let resolved = source.resolve(moment).await?;
         match (resolved, moment) {
             (Some(revision), _) => self.op.at = revision,

@@ -94,6 +94,7 @@ async fn write_again(
     moment: &str,
 ) -> Result<Response, ApiError> {
     let at = past::parse(call, caller, "at", moment).await?;
+    past::check_restorable(at)?;
     let first = history::part(call, caller, address, at, 0).await?;
     let media_type = first.version.media_type().map(str::to_owned);
     // The scroll may have been moved from a path to a numeric coordinate.
