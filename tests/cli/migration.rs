@@ -98,6 +98,8 @@ async fn customers_of_two_hosts_stay_apart() {
     for _ in 0..2 {
         stdout(&import("b", &["--into=ann=ann-b", "--into=bob=bob-b"]).await);
     }
+    let taken = refusal(&import("a", &["--into=ann=ann-c"]).await);
+    assert_contains(&taken, &["belongs to tenant ann", "revoke the key"]);
     save(ranch.dir(), "a/bob/later.phext", "hay");
     stdout(&import("a", &[]).await);
     for (host, name) in [("a", "ann"), ("a", "anna"), ("b", "ann"), ("b", "anna")] {

@@ -118,7 +118,8 @@ pub async fn choose(
             )),
             Err(Conflict::KeyOf(holder)) => conflicts.push(format!(
                 "a key of {from} belongs to tenant {holder}. For the same customer, add `--into \
-                 {from}={holder}`; otherwise, give {from} another key"
+                 {from}={holder}`; otherwise, {from} can read that tenant: revoke the key there, \
+                 and give {from} another key"
             )),
         }
     }
