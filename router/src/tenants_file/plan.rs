@@ -2,7 +2,7 @@
 
 use std::collections::HashSet;
 
-use ranch_api::tenants_file::{FileContents, FileKey, FileTenant, Quota};
+use ranch_api::tenants_file::{Fault, FileContents, FileKey, FileTenant, Quota};
 use ranch_proto::Directory;
 use ranch_proto::api_key::KeyHash;
 use ranch_proto::schema::patch_tenant::Field;
@@ -62,6 +62,14 @@ pub(super) fn plan(
         match edits.by_id.get(&tenant.id) {
             Some(edit) => plan.tenant(directory, tenant, edit)?,
             None => plan.unchanged += 1,
+        }
+    }
+    // A namesake's entry has none of its tenant's keys, so the file has dropped those it had.
+    for entry in contents.rejected.iter().filter(|it| it.error.fault == Fault::Namesake) {
+        if directory.tenants.get(&entry.id).is_some_and(|it| it.from_file && it.enabled) {
+            let commands = keys(directory, &entry.id, &[], Role::ReadWrite, &mut plan.warnings)?;
+            let change = Change { tenant: entry.id.clone(), commands, kind: Kind::Changes };
+            plan.changes.extend(Some(change).filter(|it| !it.commands.is_empty()));
         }
     }
     let removed = edits.by_id.iter().filter(|(_, edit)| edit.listing == Listing::Removed);

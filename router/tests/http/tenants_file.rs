@@ -291,7 +291,6 @@ async fn a_namesake_from_sq_gets_no_access_and_keeps_its_entry() {
     assert!(!has("other") && has("first") && has("too") && has(WILL));
     for (tenants, rejected) in [
         (json!({"first": first, "second": second}), 1),
-        (json!({"second": second}), 1),
         (json!({}), 0),
         // The removed customer's directory may have been given to a new one.
         (json!({"second": first}), 1),
@@ -307,6 +306,21 @@ async fn a_namesake_from_sq_gets_no_access_and_keeps_its_entry() {
     save(json!({"first": first, "second": entry("eve-2", "2")}));
     assert!(file.reload().await.unwrap().rejected.is_empty());
     assert!(has("second") && shards.directory().read().tenants["eve"].enabled);
+}
+
+#[tokio::test]
+async fn a_dropped_key_ends_although_its_entry_is_rejected() {
+    let entry = |key: &str, dir: &str| json!({"tenants": {key: {"name": "eve", "data_dir": dir}}});
+    let place = FileDirectory::with(&entry("first", "1").to_string());
+    let shards = new_shards();
+    let has = |key: &str| shards.directory().read().find_key(key).is_some();
+    let file = follow(&shards, &place.path()).await;
+    assert!(has("first"));
+    place.write(&entry("second", "2").to_string());
+    for _ in 0..2 {
+        assert_eq!(file.reload().await.unwrap().rejected.len(), 1);
+        assert!(!has("first") && !has("second"));
+    }
 }
 
 #[tokio::test]
