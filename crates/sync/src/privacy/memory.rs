@@ -167,10 +167,13 @@ impl Memory {
                 continue;
             }
             let (is_private, is_note) = (kind >= Kind::Private, names::is_document(name));
+            // A backup such as `diary.md.orig` has a note's text.
+            let is_backup =
+                name.match_indices(['.', '~']).any(|it| names::is_document(&name[..it.0]));
             if mark.sample != 0 && (mark.id == 0 || self.path_of(mark.id) == Some(path.as_str())) {
                 missing.samples.insert(mark.sample, kind);
             }
-            let has_vanished = (is_private || is_note) && self.vanished.contains(path);
+            let has_vanished = (is_private || is_note || is_backup) && self.vanished.contains(path);
             if has_vanished && mark.excerpt != 0 {
                 missing.excerpts.insert(mark.excerpt, (kind, is_note && !is_secret(path)));
                 missing.named_excerpts.insert((mark.excerpt, name));
