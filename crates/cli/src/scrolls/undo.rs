@@ -11,8 +11,7 @@ pub struct Undo {
     /// `*` for all phexts.
     phext: String,
     pattern: String,
-    /// Number of revisions that the operation uses for each scroll.
-    revisions: u64,
+    is_move: bool,
     /// The changes of an earlier run of the command, which has ended just before the operation.
     earlier: Option<RangeReport>,
 }
@@ -21,7 +20,7 @@ impl Undo {
     /// For a deletion or restore.
     pub fn of_pattern(phext: Option<&str>, pattern: &str) -> Self {
         let phext = phext.unwrap_or(DEFAULT_PHEXT).to_owned();
-        Self { phext, pattern: pattern.to_owned(), revisions: 1, earlier: None }
+        Self { phext, pattern: pattern.to_owned(), is_move: false, earlier: None }
     }
 
     /// For a move or copy. Links are edited anywhere in a phext.
@@ -29,7 +28,7 @@ impl Undo {
         let phext = phext.unwrap_or(DEFAULT_PHEXT);
         let to_phext = to_phext.unwrap_or(phext);
         let changed = if is_move && phext != to_phext { "*" } else { to_phext };
-        Self { revisions: if is_move { 2 } else { 1 }, ..Self::of_pattern(Some(changed), "*") }
+        Self { is_move, ..Self::of_pattern(Some(changed), "*") }
     }
 
     /// `None` for an erasure.
@@ -65,33 +64,24 @@ impl Undo {
 
     fn text(&self, report: &RangeReport) -> String {
         let (at, until) = (report.undo_at, report.revision);
-        let edited = report.links.as_ref().map_or(0, |links| links.notes);
         let mut purpose = "to undo this";
         let extent = match report.undoable {
-            Some(true) => "--operation".to_owned(),
+            Some(true) => "--operation",
             // A partial undo of anything else could remove a scroll's only copy.
             Some(false) if report.deleted == report.scrolls => {
                 purpose =
                     "the history is too full to promise an undo; to restore what it still has";
-                "--operation --skip-lost".to_owned()
+                "--operation --skip-lost"
             }
             Some(false) => {
-                let links =
-                    if self.revisions > 1 { ", or links were updated afterwards" } else { "" };
+                let links = if self.is_move { ", or links were updated afterwards" } else { "" };
                 return format!(
                     "this cannot be undone with `ranch revert -r`: the history is too small for \
                      it{links}"
                 );
             }
-            // An older cluster has not marked the changes.
-            None if until.saturating_sub(at) <= self.revisions * report.scrolls + edited => {
-                format!("--until {until}")
-            }
             None => {
-                return format!(
-                    "others have written meanwhile, and a revert may undo that too; see `ranch \
-                     diff --at {at} --until {until}`"
-                );
+                return format!("to see the changes, run: ranch diff --at {at} --until {until}");
             }
         };
         let phext = match self.phext.as_str() {
@@ -117,8 +107,7 @@ mod tests {
             undo.text(&RangeReport { revision, undoable, ..report })
         };
         assert!(text(Some(true), 99).ends_with("ranch revert -r --at 10 --operation --all '*'"));
-        assert!(text(None, 16).ends_with("ranch revert -r --at 10 --until 16 --all '*'"));
-        assert!(!text(None, 17).contains("to undo") && !text(Some(false), 16).contains("to undo"));
+        assert!(!text(None, 16).contains("to undo") && !text(Some(false), 16).contains("to undo"));
     }
 
     #[test]
