@@ -240,11 +240,8 @@ pub async fn erase_history(
         return output::json(&done);
     }
     output::line(&format!("erased {} of {at}", counted(done.scrolls, "earlier version")))?;
-    match &done.erasure {
-        Some(erasure) => show_erasure(erasure),
-        None => output::notice(
-            "versions from before or after a move stay; upgrade all nodes, and run this again",
-        ),
+    if let Some(erasure) = &done.erasure {
+        show_erasure(erasure);
     }
     output::notice(if recursive == Some(true) {
         "current scrolls and backups are not affected; run `ranch delete -r` first to erase a \
