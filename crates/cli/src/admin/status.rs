@@ -110,7 +110,7 @@ fn text(response: &ClusterResponse) -> String {
     let shards = output::table(&shard_rows(response));
     let count = response.count_tenants(None);
     let version = cluster.cluster_version;
-    // Routers of the first versions do not send the cluster version.
+    // A router without the directory does not know the cluster version.
     let version = if version > 0 { format!("cluster version {version}\n") } else { String::new() };
     let tenants = format!("{version}{}\n", counted(count, "tenant"));
     let moves = cluster.moves.as_ref().map(moves_text).unwrap_or_default();
@@ -235,8 +235,7 @@ fn moves_text(moves: &Moves) -> String {
     format!("{bar}moving: {running}, {waiting} waiting, {left} to go{eta}\n")
 }
 
-/// A line that shows how many replicas are in place; `None` if the router does not report the
-/// target number.
+/// A line that shows how many replicas are in place; `None` if none is wanted.
 fn moves_bar(moves: &Moves) -> Option<String> {
     let placed = moves.placed.min(moves.wanted);
     let done = (placed * BAR).checked_div(moves.wanted)?;

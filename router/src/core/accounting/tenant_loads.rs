@@ -20,7 +20,7 @@ pub fn charge(work: Duration, waited: Duration) {
 /// The counters of all processes at one moment, without those of purged tenants.
 #[derive(Debug, Default)]
 pub struct LoadSample {
-    /// `None` for a node that did not respond, or whose version has no such counters.
+    /// `None` for a node that did not respond.
     pub nodes: BTreeMap<NodeId, Option<TenantLoads>>,
     pub router: TenantLoads,
 }

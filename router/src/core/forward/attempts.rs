@@ -206,7 +206,7 @@ impl<S: Shards> Forward<S> {
             self.applied.forget(group);
         }
         match reply {
-            // Older nodes send 0.
+            // A result without a log entry has the index 0.
             reply::Body::Command(result) if result.index != 0 => {
                 self.applied.learn(group, result.index, Instant::now());
             }
