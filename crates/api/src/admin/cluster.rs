@@ -119,7 +119,7 @@ pub struct Cluster {
     /// Whether the cluster moves tenants off overloaded shards.
     #[serde(default)]
     pub balance_tenants: bool,
-    /// Result of the last backup; absent until the cluster version allows it to be stored.
+    /// Result of the last backup.
     pub backup: Option<LastBackup>,
     /// The findings of all checks that fail: problems and warnings.
     #[serde(default)]

@@ -110,9 +110,7 @@ fn text(response: &ClusterResponse) -> String {
     let shards = output::table(&shard_rows(response));
     let count = response.count_tenants(None);
     let version = cluster.cluster_version;
-    // A router without the directory does not know the cluster version.
-    let version = if version > 0 { format!("cluster version {version}\n") } else { String::new() };
-    let tenants = format!("{version}{}\n", counted(count, "tenant"));
+    let tenants = format!("cluster version {version}\n{}\n", counted(count, "tenant"));
     let moves = cluster.moves.as_ref().map(moves_text).unwrap_or_default();
     let moves = moves + &super::cluster::progress_text(cluster) + &operations_text(cluster);
     let messages = [prefixed("NOTE", &cluster.notes), findings_text(cluster)].concat();
