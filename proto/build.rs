@@ -27,7 +27,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     config.boxed(".ranch.v1.Op.origin").boxed(".ranch.v1.ChangeDetails.origin");
     config.boxed(".ranch.v1.Op.folder_move").boxed(".ranch.v1.ChangeDetails.folder_move");
     config.boxed(".ranch.v1.Command.add_parts").boxed(".ranch.v1.CommandResult.upload");
-    config.boxed(".ranch.v1.Op.uploaded");
+    config.boxed(".ranch.v1.Op.uploaded").boxed(".ranch.v1.ReadReply.kind.version");
     config.boxed(".ranch.v1.Command.order").boxed(".ranch.v1.CommandResult.overtaken");
     config.boxed(".ranch.v1.Command.cancel").boxed(".ranch.v1.RangeProgress.operation");
     config.boxed(".ranch.v1.Reply.body.status").boxed(".ranch.v1.Reply.body.gossip");

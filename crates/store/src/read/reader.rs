@@ -204,7 +204,7 @@ impl ShardReader {
                 read_reply::Kind::Versions(self.versions(tenant, list)?)
             }
             Some(read_request::Kind::Version(get)) => {
-                read_reply::Kind::Version(self.version(tenant, get)?)
+                read_reply::Kind::Version(Box::new(self.version(tenant, get)?))
             }
             Some(read_request::Kind::Search(search)) => {
                 read_reply::Kind::Search(self.search(tenant, search, 0, &|| true)?)

@@ -228,7 +228,7 @@ async fn part_at(
     let Some(read_reply::Kind::Version(reply)) = ask(call, caller, kind).await? else {
         return Err(ApiError::InvalidReply);
     };
-    let VersionReply { version, text, parts, dropped } = reply;
+    let VersionReply { version, text, parts, dropped } = *reply;
     // The first part pinned the revision. The history may drop that version, but never changes it.
     let version = version.filter(|found| part == 0 || at == At::Revision(found.revision));
     version.map(|version| Part { address: address.clone(), version, text, parts }).ok_or_else(

@@ -327,7 +327,7 @@ impl State {
             }
             (read_request::Kind::Version(get), read_reply::Kind::Version(version)) => {
                 if matches!(get.at, Some(At::Revision(at)) if at < self.dropped_until) {
-                    *version = VersionReply { dropped: true, ..VersionReply::default() };
+                    **version = VersionReply { dropped: true, ..VersionReply::default() };
                 }
             }
             _ => {}
