@@ -118,6 +118,6 @@ async fn a_repeated_purge_spares_a_new_tenant_with_the_same_id() {
         relay.set("none".parse().unwrap()).await.unwrap();
     };
     let (output, ()) = tokio::join!(purge.output(), add_again);
-    assert!(refusal(&output.unwrap()).contains("another tenant has this id now"));
+    assert!(stdout(&output.unwrap()).contains("purged"), "the retry gets the first answer");
     assert!(stdout(&as_admin(&ranch, ["tenant", "show", "will"]).await).contains("active"));
 }
