@@ -39,7 +39,8 @@ fn a_reused_path_releases_no_secret() {
 
 #[test]
 fn nothing_that_real_git_does_releases_a_private_note() {
-    for seed in seeds(0..40) {
+    // In seed 522, an edited backup of an ignored note moves to the trash.
+    for seed in seeds(0..40).chain([522]) {
         let world = World::<DiskFolder>::new(seed, Naming::default());
         let result = catch_unwind(AssertUnwindSafe(|| world.work_with_git(TURNS)));
         assert!(result.is_ok(), "{}\nseed {seed} has failed", world.log.borrow().join("\n"));
