@@ -125,9 +125,7 @@ function parse(lines, table, base, ignoresCase) {
 	);
 	const typos = lines.flatMap((text, line) => [
 		// The author of `[A-Z]*` has thought about case.
-		...(isRule(text) && !/^!|\[/.test(text)
-			? compile(text, line, true, OTHER_CASE)
-			: []),
+		...(isRule(text) && !/^!|\[/.test(text) ? compile(text, line, true, OTHER_CASE) : []),
 		...repairs(text, table, base).flatMap(it => {
 			const isInner = it.startsWith('/') && text.endsWith(it);
 			const head = isInner ? `${text.slice(0, -it.length).replace(/^\/+/, '')}/` : '';
