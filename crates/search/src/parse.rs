@@ -52,6 +52,11 @@ pub fn has_exclusion(query: &str) -> bool {
     exclusions(query).any(|is_excluded| is_excluded)
 }
 
+/// Whether a plain text looks like a query that only excludes. `-5` is a number there.
+pub(crate) fn only_excludes_words(text: &str) -> bool {
+    text.contains(char::is_alphabetic) && exclusions(text).all(|is_excluded| is_excluded)
+}
+
 /// Whether a valid query has a phrase in quotation marks.
 pub(crate) fn has_phrase(query: &str) -> bool {
     query.split_whitespace().any(|item| item.starts_with(is_quote))

@@ -51,7 +51,7 @@ impl Plan {
     /// Plans the first page.
     ///
     /// # Errors
-    /// If the query is invalid. Plain text can only be too long, or consist of exclusions.
+    /// If the query is invalid. Plain text can only be too long.
     pub fn new(request: &Request<'_>) -> Result<Self, QueryError> {
         let Request { text, mode, language, is_prefix, order, limit, names } = *request;
         let search = |query| Search::new(query, order, limit);
@@ -69,16 +69,16 @@ impl Plan {
             Mode::Any | Mode::Auto => {}
         }
         let words = if is_prefix { parse::with_prefix(text) } else { text.to_owned() };
-        // As plain text, these queries would find exactly the texts that they exclude. Only the
-        // query language takes a number such as `-5` for an exclusion.
-        if parse::has_exclusion(text) {
-            let has_syntax = mode == Mode::Auto || text.contains(char::is_alphabetic);
-            if has_syntax && parse::exclusions(text).all(|is_excluded| is_excluded) {
+        // As plain text, these queries would find exactly the texts that they exclude.
+        if mode == Mode::Any && parse::only_excludes_words(text) {
+            return Ok(Self { all: None, any: None });
+        }
+        if mode == Mode::Auto && parse::has_exclusion(text) {
+            if parse::exclusions(text).all(|is_excluded| is_excluded) {
                 return Err(QueryError::OnlyExclusions);
             }
-            if mode == Mode::Auto
-                && let Err(error @ QueryError::UnclosedQuote { .. }) =
-                    Query::words(&words, Case::Ignore)
+            if let Err(error @ QueryError::UnclosedQuote { .. }) =
+                Query::words(&words, Case::Ignore)
             {
                 return Err(error);
             }

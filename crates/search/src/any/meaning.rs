@@ -125,7 +125,7 @@ impl MeaningSearch {
     pub fn new(request: &Request<'_>) -> Option<Self> {
         let Request { text, mode, language, is_prefix, order, limit, names } = *request;
         let is_question = matches!(mode, Mode::Any | Mode::Auto) && order == Order::Rank;
-        if !is_question || text.len() > QUESTION_BYTES_MAX {
+        if !is_question || text.len() > QUESTION_BYTES_MAX || parse::only_excludes_words(text) {
             return None;
         }
         let typed = if is_prefix { parse::with_prefix(text) } else { text.to_owned() };

@@ -190,9 +190,10 @@ fn an_excluded_word_is_never_searched_for() {
     let error = |mode, text| Plan::new(&Request { mode, ..request(text) }).err();
     let many = "-hay ".repeat(300);
     for text in ["-hay", " -hay -oat* ", "-\"fresh hay\"", "-“fresh ha", &many] {
-        for mode in [Mode::Any, Mode::Auto] {
-            assert_eq!(error(mode, text), Some(QueryError::OnlyExclusions), "{text}");
-        }
+        assert_eq!(error(Mode::Auto, text), Some(QueryError::OnlyExclusions), "{text}");
+        // Programs pass on their users' messages, so plain text is never an error.
+        let plain = Request { mode: Mode::Any, ..request(text) };
+        assert!(found(&plain, &notes(&[("n1", "fresh hay")])).is_empty(), "{text}");
     }
     assert_eq!(error(Mode::Auto, "-5"), Some(QueryError::OnlyExclusions));
     assert_eq!(error(Mode::Auto, "-hay \"a"), Some(QueryError::UnclosedQuote { position: 6 }));
