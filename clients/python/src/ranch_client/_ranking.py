@@ -12,7 +12,6 @@ from functools import partial
 from itertools import chain, islice
 from typing import TYPE_CHECKING
 
-from ._errors import RanchError
 from ._many import one_phext
 
 if TYPE_CHECKING:
@@ -24,8 +23,6 @@ if TYPE_CHECKING:
     Search = Callable[..., Iterator[Hit]]
 
 _QUERY_BYTES_MAX = 64 << 10
-# How a server rejects a kind of search that it does not have.
-_OLDER_SERVER = (400, 405, 409)
 # Pauses in which a model can load, or the vectors of new items can arrive, in seconds.
 _PAUSES_S = (0.05, 0.1, 0.2, 0.4, 0.75, 1.5)
 
@@ -42,12 +39,7 @@ def ranking(
         ranch.search, query, pattern=pattern, phext=one_phext(ranch, phext), limit=limit
     )
     in_values = partial(search, match="any", field="value")
-    try:
-        hits, meaning = _most_similar(in_values, waits=waits)
-    except RanchError as error:
-        if error.status not in _OLDER_SERVER:
-            raise
-        hits, meaning = _on_older_server(in_values, search), None
+    hits, meaning = _most_similar(in_values, waits=waits)
     if meaning is None:
         return ((hit.path, hit.score) for hit in hits)
     if not meaning.used:
@@ -75,19 +67,6 @@ def _most_similar(search: Search, *, waits: bool) -> tuple[Iterator[Hit], Meanin
         if not (is_catching_up or is_loading) or (pause := next(pauses, None)) is None:
             return chain(first, hits), meaning
         time.sleep(pause)
-
-
-def _on_older_server(any_word: Search, all_words: Search) -> Iterator[Hit]:
-    try:
-        yield from any_word()
-    except RanchError as error:
-        if error.status not in _OLDER_SERVER:
-            raise
-        try:
-            yield from all_words()
-        except RanchError as error:
-            if error.field != "q":
-                raise
 
 
 def _without_repeats(
