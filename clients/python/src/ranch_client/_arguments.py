@@ -10,5 +10,5 @@ def named(what: str, value: str | None) -> str | None:
     if not isinstance(value, str):
         raise TypeError(f"{what} must be a string, not {type(value).__name__}")
     if not value.strip():
-        raise ValueError(f"{what} is empty: give it a value, or leave it out")
+        raise ValueError(f"{what} is empty, which is invalid: give it a value, or leave it out")
     return value
