@@ -52,7 +52,7 @@ async fn invalid_searches_are_refused_by_name() {
         ("q=%22a", "q", "character 1 is not closed"),
         ("q=-a", "q", "only excludes"),
         ("q=-a&match=auto&prefix=true", "q", "only excludes"),
-        ("q=-a+-%22b+c%22&match=any&order=similarity", "q", "only excludes"),
+        ("q=-a+-%22b+c%22&match=auto&order=similarity", "q", "only excludes"),
         ("re=a(", "re", "character 2"),
         ("re=(%5Cw%7B100%7D)%7B100%7D", "re", "too large"),
         ("q=a&in=1.1.1/1.1.1/1.1.1/1", "in", "malformed pattern"),

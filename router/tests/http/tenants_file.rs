@@ -310,7 +310,10 @@ async fn a_namesake_from_sq_gets_no_access_and_keeps_its_entry() {
 
 #[tokio::test]
 async fn a_dropped_key_ends_although_its_entry_is_rejected() {
-    let entry = |key: &str, dir: &str| json!({"tenants": {key: {"name": "eve", "data_dir": dir}}, "confirm_removals": true});
+    let entry = |key: &str, dir: &str| {
+        let tenants = json!({key: {"name": "eve", "data_dir": dir}});
+        json!({"tenants": tenants, "confirm_removals": true})
+    };
     let place = FileDirectory::with(&entry("first", "1").to_string());
     let shards = new_shards();
     let has = |key: &str| shards.directory().read().find_key(key).is_some();
