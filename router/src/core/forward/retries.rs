@@ -34,7 +34,6 @@ pub(super) struct Retries {
 
 /// What to do after an attempt.
 #[derive(Debug, PartialEq)]
-#[expect(clippy::large_enum_variant, reason = "a box would allocate for every request")]
 pub(super) enum Step {
     Done(reply::Body),
     /// Fail; with an unknown outcome, only after the deadline.
