@@ -49,6 +49,8 @@ pub enum ChildKeyError {
          was created with --manage-keys on"
     )]
     NotManager,
+    #[error("this key may not erase history, so it cannot give that right to a new key")]
+    CannotErase,
     #[error("keys can be nested {DEPTH_MAX} levels deep, so the new key cannot manage keys")]
     TooDeep,
     #[error("this key may only read the requested scrolls; create the new key with --role ro")]
@@ -88,6 +90,11 @@ impl KeyRecord {
     /// restriction may, because agents get the others.
     pub fn is_manager(&self) -> bool {
         self.manages_keys.unwrap_or(self.role() == Role::ReadWrite && self.parent_hash().is_none())
+    }
+
+    /// Whether the key may erase history, if it may write. By default, only an operator's key may.
+    pub fn may_erase(&self) -> bool {
+        self.erases_history.unwrap_or(self.parent_hash().is_none())
     }
 
     pub fn into_entity(self) -> Entity {
@@ -138,6 +145,9 @@ pub fn add<'a>(
     if request.is_manager() && directory.ancestors(parent).count() + 1 >= DEPTH_MAX {
         return Err(ChildKeyError::TooDeep);
     }
+    if request.may_erase() && !parent.may_erase() {
+        return Err(ChildKeyError::CannotErase);
+    }
     let (role, scope) = access(parent, request)?;
     let key = KeyRecord {
         hash: request.hash.clone(),
@@ -150,6 +160,7 @@ pub fn add<'a>(
         scope,
         parent: request.parent.clone(),
         manages_keys: request.manages_keys,
+        erases_history: request.erases_history,
         ..KeyRecord::default()
     };
     let others = || directory.all_keys_of(&parent.tenant);

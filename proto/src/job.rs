@@ -37,6 +37,12 @@ impl Command {
         self.ops.first().is_some_and(|op| op.kind() == op::Kind::Expire)
     }
 
+    /// The account that pays for the versions that the command replaces; 0 if it has none.
+    #[must_use]
+    pub fn undo_account(&self) -> u64 {
+        self.ancestors.as_ref().map_or(0, |ancestors| ancestors.undo_account)
+    }
+
     /// Whether the leader should set `begins_job`, if the cluster version allows it.
     #[must_use]
     pub fn needs_job(&self) -> bool {

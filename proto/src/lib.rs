@@ -19,6 +19,7 @@ pub mod hex;
 pub mod history_retention;
 pub mod ids;
 pub mod job;
+pub mod join_secret;
 pub mod join_token;
 mod key_error;
 pub mod limit;

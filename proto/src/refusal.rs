@@ -53,6 +53,9 @@ pub enum ShardError {
     /// The disk of a node that is needed for a majority is full.
     #[error("the disk of node {node} is full")]
     DiskFull { node: NodeId },
+    /// The rest of such a disk is kept for smaller tenants.
+    #[error("the tenant has used its share of the disk of node {node}")]
+    DiskShareUsed { node: NodeId },
     /// The tenant exceeds its rate limit.
     #[error("the tenant exceeds its rate limit; try again in {retry_after_ms} ms")]
     RateLimited {
@@ -99,6 +102,9 @@ impl From<Refusal> for ShardError {
             Ok(Reason::Overloaded) => Self::Overloaded { detail },
             Ok(Reason::Invalid) => Self::Invalid { detail },
             Ok(Reason::KeyRevoked) => Self::KeyRevoked,
+            Ok(Reason::DiskFull) if refusal.is_disk_share => {
+                Self::DiskShareUsed { node: NodeId(refusal.node) }
+            }
             Ok(Reason::DiskFull) => Self::DiskFull { node: NodeId(refusal.node) },
             Ok(Reason::RateLimited) => Self::RateLimited { retry_after_ms: refusal.retry_after_ms },
             Ok(Reason::CallsExhausted) => {
@@ -135,6 +141,9 @@ impl From<ShardError> for Refusal {
                 let reason = Reason::DiskFull.into();
                 return Self { reason, node: node.0, ..Self::default() };
             }
+            ShardError::DiskShareUsed { node } => {
+                return Self { is_disk_share: true, ..ShardError::DiskFull { node }.into() };
+            }
             ShardError::RateLimited { retry_after_ms } => {
                 let reason = Reason::RateLimited.into();
                 return Self { reason, retry_after_ms, ..Self::default() };
@@ -165,6 +174,7 @@ mod tests {
             ShardError::Overloaded { detail: detail() },
             ShardError::Invalid { detail: detail() },
             ShardError::DiskFull { node: NodeId(3) },
+            ShardError::DiskShareUsed { node: NodeId(3) },
             ShardError::RateLimited { retry_after_ms: 250 },
             ShardError::CallsExhausted { retry_after_ms: 86_400_000 },
             ShardError::Moving { is_final: false },

@@ -40,10 +40,16 @@ pub const PROTOCOLS: VersionRange = VersionRange { min: 4, max: 4 };
 /// A feature that requires a minimum cluster version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Feature {
+    /// Erasing is a right. Shards keep what keys without it replace, and refuse them otherwise.
+    ErasureRights,
     /// An erasure can select its scrolls by a pattern.
     RecursiveErasure,
     /// The changes of a folder move record the folder's old and new path.
     FolderMoves,
+    /// The processes of a cluster on loopback accept only their account's key.
+    PrivateLoopback,
+    /// A listed node can get its first machine key from a member, and another after a readmission.
+    Readmission,
 
     // Every served cluster has these. They remain to replay older entries and read older data.
     /// Changes record their key's ancestors. An undo by key reverses expiries, and merges texts.
@@ -140,7 +146,11 @@ impl Feature {
     #[must_use]
     pub const fn since(self) -> u32 {
         match self {
-            Self::RecursiveErasure | Self::FolderMoves => 10,
+            Self::ErasureRights
+            | Self::RecursiveErasure
+            | Self::FolderMoves
+            | Self::PrivateLoopback
+            | Self::Readmission => 10,
             Self::LateKeyPruning | Self::CompleteUndo | Self::KeySuccessors | Self::BackupTurns => {
                 9
             }

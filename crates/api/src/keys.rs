@@ -91,6 +91,10 @@ pub struct NewKey {
     #[serde(default, deserialize_with = "not_null")]
     #[schema(nullable = false)]
     pub manages_keys: Option<bool>,
+    /// Whether the key may erase history. By default, an `rw` key may.
+    #[serde(default, deserialize_with = "not_null")]
+    #[schema(nullable = false)]
+    pub erases_history: Option<bool>,
 }
 
 /// A tenant's request for a key. The key gets at most the access and lifetime of its parent.
@@ -112,6 +116,9 @@ pub struct NewChildKey {
     /// Whether the key may create keys.
     #[serde(default)]
     pub manages_keys: bool,
+    /// Whether the key may erase history.
+    #[serde(default)]
+    pub erases_history: bool,
 }
 
 /// The request for an admin key.
@@ -149,6 +156,9 @@ pub struct Key {
     /// Whether the key may create keys.
     #[serde(default)]
     pub manages_keys: bool,
+    /// Whether the key may erase history.
+    #[serde(default)]
+    pub erases_history: bool,
     /// The id of the key that has created this one. Absent if an operator has.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]

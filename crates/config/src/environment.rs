@@ -35,10 +35,12 @@ impl Config {
             log,
             nodes,
             own_address,
+            key_dir,
         } = self;
         let overrides = Overrides { lookup };
         Ok(Self {
             own_address,
+            key_dir,
             cluster: overrides.apply("CLUSTER", ClusterConfig::KEYS, cluster)?,
             storage: overrides.apply("STORAGE", StorageConfig::KEYS, storage)?,
             placement: overrides.apply("PLACEMENT", PlacementConfig::KEYS, placement)?,

@@ -25,7 +25,7 @@ pub mod web_url;
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 pub use error::ConfigError;
 use ranch_platform::text_file;
@@ -65,6 +65,9 @@ pub struct Config {
     /// Set if the loaded file describes only this machine, whose node is then the first.
     #[serde(skip)]
     pub own_address: Option<own_address::OwnAddress>,
+    /// The directory with `admin.key`; see [`Config::place_keys`].
+    #[serde(skip)]
+    pub key_dir: PathBuf,
 }
 
 /// File name without extension of the trusted CA certificates, and of the key that signs new ones.
@@ -105,6 +108,7 @@ impl Default for Config {
             log: LogConfig::default(),
             nodes: (1..=3).map(NodeConfig::local).collect(),
             own_address: None,
+            key_dir: PathBuf::new(),
         }
     }
 }

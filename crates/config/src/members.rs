@@ -12,6 +12,11 @@ use crate::{Config, NodeConfig, host_and_port, is_loopback};
 pub const MEMBERS_FILE: &str = "members.toml";
 /// The HTTPS certificate in `identity_dir` that the router renews by itself.
 pub const HTTPS_CERT_FILE: &str = "https.crt";
+pub const HTTPS_KEY_FILE: &str = "https.key";
+/// The signatures of the HTTPS CA's predecessors, once it has been replaced.
+pub const CA_LINKS_FILE: &str = "ca-links.crt";
+/// The default `identity_dir`, beside `admin.key`.
+pub const IDENTITY_DIR: &str = "identity";
 /// Marks the `identity_dir` of a machine that has left its cluster. The backup units name it too.
 pub const REMOVED_FILE: &str = "removed.txt";
 const HEADER: &str = "# The cluster's machines. The node rewrites this file; do not edit it.\n\n";
@@ -30,6 +35,8 @@ pub struct Member {
     /// Shuts the machine out in processes that have not loaded the cluster metadata.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub revoked: bool,
+    /// How often `ranch node readmit` has led to another key.
+    pub generation: u32,
 }
 
 /// Whether revoked nodes count as down. Under 0.7.0, a group of one or two could depend on one, and
@@ -41,7 +48,8 @@ pub fn shuts_out_revoked(directory: &Directory) -> bool {
 impl From<&NodeRecord> for Member {
     fn from(node: &NodeRecord) -> Self {
         let NodeRecord { id, name, addr, machine_key, router_url, .. } = node.clone();
-        Self { id, name, addr, key: machine_key, router_url, removed: false, revoked: false }
+        let generation = node.key_generation;
+        Self { id, name, addr, key: machine_key, router_url, generation, ..Self::default() }
     }
 }
 
@@ -92,8 +100,14 @@ impl Members {
         self.all.iter().filter(|member| !member.removed)
     }
 
-    /// Adds what another list knows. Either may be the older one, so this never replaces a key or
-    /// undoes a removal or a revocation.
+    /// The id of the node with this key.
+    #[must_use]
+    pub fn owner(&self, key: &str) -> Option<u32> {
+        self.all.iter().find(|member| member.key == key).map(|member| member.id)
+    }
+
+    /// Adds what another list knows. Either may be the older one, so this never undoes a removal or
+    /// a revocation, and only a later generation replaces a key.
     pub fn merge(&mut self, others: impl IntoIterator<Item = Member>) {
         for other in others {
             let Some(known) = self.all.iter_mut().find(|known| known.id == other.id) else {
@@ -101,9 +115,13 @@ impl Members {
                 continue;
             };
             known.removed |= other.removed;
-            known.revoked |= other.revoked;
-            if known.key.is_empty() {
-                known.key = other.key;
+            if other.generation > known.generation {
+                *known = Member { removed: known.removed, ..other };
+            } else if other.generation == known.generation {
+                known.revoked |= other.revoked;
+                if known.key.is_empty() {
+                    known.key = other.key;
+                }
             }
         }
         self.all.sort_by_key(|member| member.id);
@@ -111,10 +129,39 @@ impl Members {
 }
 
 impl Config {
-    /// Whether nodes and routers use TLS between each other.
+    /// Whether nodes and routers use certificates or machine keys between each other.
     #[must_use]
     pub fn encrypts_links(&self) -> bool {
-        self.tls.dir.is_some() || self.tls.identity_dir.is_some()
+        self.tls.dir.is_some() || self.uses_machine_keys()
+    }
+
+    /// Whether links use only machine keys.
+    #[must_use]
+    pub fn uses_machine_keys(&self) -> bool {
+        let is_default =
+            !self.tls.allow_plaintext && self.nodes.iter().any(|node| !is_loopback(&node.addr));
+        self.tls.dir.is_none() && (self.tls.identity_dir.is_some() || is_default)
+    }
+
+    /// Whether all nodes are on loopback, and links use their account's key.
+    #[must_use]
+    pub fn uses_loopback_key(&self) -> bool {
+        !self.encrypts_links() && !self.tls.allow_plaintext
+    }
+
+    /// Sets the paths whose defaults are in `dir`, the directory with `admin.key`. Call it again
+    /// after changing an address.
+    pub fn place_keys(&mut self, dir: &Path) {
+        dir.clone_into(&mut self.key_dir);
+        if !self.uses_machine_keys() {
+            return;
+        }
+        let dir = self.tls.identity_dir.get_or_insert_with(|| dir.join(IDENTITY_DIR)).clone();
+        let is_public = self.http_listeners().any(|(_, addr)| !is_loopback(addr));
+        if is_public && self.router.tls_cert.is_none() && !self.tls.allow_plaintext {
+            self.router.tls_cert = Some(dir.join(HTTPS_CERT_FILE));
+            self.router.tls_key = Some(dir.join(HTTPS_KEY_FILE));
+        }
     }
 
     /// Whether this machine knows that it has left its cluster, and has no other certificates.
@@ -195,5 +242,15 @@ mod tests {
         ours.merge(Members::parse(theirs.to_toml().as_bytes()).unwrap().all);
         let merged = members(&[(1, "a", true), (2, "b", true), (3, "c", false), (4, "d", false)]);
         assert_eq!(ours, merged);
+    }
+
+    #[test]
+    fn a_readmitted_key_replaces_the_revoked_one_in_either_order() {
+        let (mut old, mut new) = (members(&[(1, "a", false)]), members(&[(1, "b", false)]));
+        (old.all[0].revoked, new.all[0].generation) = (true, 1);
+        for (mut ours, theirs) in [(old.clone(), new.clone()), (new.clone(), old)] {
+            ours.merge(theirs.all);
+            assert_eq!(ours, new);
+        }
     }
 }

@@ -36,6 +36,11 @@ pub struct OwnAddress {
 }
 
 impl OwnAddress {
+    /// Whether `ranch init` or a join has written the file.
+    pub const fn is_generated(&self) -> bool {
+        self.is_generated
+    }
+
     pub fn is_guessed(&self) -> bool {
         let Ok(addr) = self.configured.parse::<SocketAddr>() else { return false };
         match std::fs::read_to_string(self.dir.join(GUESS_FILE)) {

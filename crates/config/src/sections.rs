@@ -126,6 +126,8 @@ section! {
         tls_cert: Option<PathBuf> = None,
         /// Private key of `tls_cert` (PEM).
         tls_key: Option<PathBuf> = None,
+        /// Further host names and IP addresses for a certificate that the router issues itself.
+        tls_names: Vec<String> = Vec::new(),
         /// Tenants file (JSON or TOML) to follow.
         tenants: Option<PathBuf> = None,
         /// Tenant of requests without a key, which must come from this machine. A proxy on this
@@ -170,7 +172,7 @@ section! {
         /// Time after which a request ends with 503, including retries during elections, in
         /// milliseconds.
         request_deadline_ms: u64 = 10_000,
-        /// Maximum number of client connections of a router.
+        /// Maximum number of client connections of a router; at most 8 per MiB of its memory limit.
         max_connections: u32 = 4_096,
         /// Timeout for receiving the head of a request, in milliseconds. The router then returns
         /// 408.
@@ -218,9 +220,9 @@ section! {
         /// TLS and authenticate each other.
         dir: Option<PathBuf> = None,
         /// Directory with this machine's key and the member list. With it, nodes and routers use
-        /// TLS without a CA.
+        /// TLS without a CA. It is the default for nodes beyond loopback.
         identity_dir: Option<PathBuf> = None,
-        /// Whether to allow unencrypted connections to other machines. Loopback is always allowed.
+        /// Whether to do without TLS where no certificate or key is configured.
         allow_plaintext: bool = false,
     }
 }

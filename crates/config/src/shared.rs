@@ -3,6 +3,8 @@
 //! They decide how the cluster behaves. Addresses, paths, logging, and the sizes that depend on the
 //! hardware stay with each machine.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 use toml::{Table, Value};
 
@@ -29,6 +31,32 @@ fn is_shared(section: &str, key: &str) -> bool {
         "router" => key == "cors_origins",
         "storage" => matches!(key, "erase_within_s" | "verify_interval_s"),
         _ => false,
+    }
+}
+
+impl Config {
+    /// The settings that all machines should have in common, as in [`Self::node_settings`].
+    #[must_use]
+    pub fn common_settings(&self) -> BTreeMap<String, String> {
+        let all = Table::try_from(self).unwrap_or_default();
+        let settings = SECTIONS.iter().flat_map(|(section, keys)| {
+            let values = all.get(*section);
+            keys.iter().filter_map(move |key| {
+                Some((format!("[{section}] {key}"), values?.get(key)?.to_string()))
+            })
+        });
+        settings.filter(|(name, _)| Self::is_common(name)).collect()
+    }
+
+    /// Whether all machines should have the same value for a setting such as `[oauth] url`.
+    #[must_use]
+    pub fn is_common(setting: &str) -> bool {
+        match setting.trim_start_matches('[').split_once("] ") {
+            Some(("cluster", "heartbeat_ms" | "election_min_ms" | "election_max_ms")) => true,
+            // Each machine may run the model itself.
+            Some(("embeddings", "url")) | None => false,
+            Some((section, key)) => is_shared(section, key),
+        }
     }
 }
 

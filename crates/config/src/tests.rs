@@ -123,7 +123,6 @@ fn values_that_break_a_rule_are_rejected() {
         (at(1, 1) + &at(2, 1), "[[node]] n1 addr has the same value"),
         (at(1, 1337), "[router] listen has the same value"),
         (node(1, "addr='127.0.0.1'\ndata_dir='d'"), "an address is host:port"),
-        (node(1, "addr='10.0.0.1:7101'\ndata_dir='d'"), "allow_plaintext = true"),
         (at(1, 1) + "bind='0.0.0.0'", "an address is host:port"),
         (at(1, 1) + "bind='0.0.0.0:1'", "allow_plaintext = true"),
         ("[router]\nlisten = '0.0.0.0:1337'".to_owned(), "allow_plaintext = true"),
@@ -183,12 +182,14 @@ fn encrypted_connections_are_allowed_outside_of_loopback() {
     // TLS between processes does not replace HTTPS, nor the other way round.
     let error = error_of(&format!("{dir}{https}{}", node("far")));
     assert!(error.contains("tls_cert") && error.contains("[router] listen"), "{error}");
-    let error = error_of(&format!("{https}{both}{}", node("far")));
-    assert!(error.contains("certs init") && error.contains("far addr"), "{error}");
+    let mut config = Config::parse(&format!("{https}{}", node("far"))).unwrap();
+    config.place_keys(Path::new("keys"));
+    assert_eq!(config.automatic_https_dir(), Some(Path::new("keys/identity")));
     for half in ["tls_cert = 'a.crt'\n", "tls_key = 'a.key'\n"] {
         let error = error_of(&format!("{https}{half}"));
         assert!(error.contains("both tls_cert and tls_key"), "{error}");
     }
+    assert!(error_of("[router]\ntls_names = ['a:1']\n").contains("tls_names"));
     assert!(error_of("[tls]\ndir = ''\n").contains("[tls] dir"));
     for reserved in ["router", "ca"] {
         let error = error_of(&format!("{dir}{}", node(reserved)));

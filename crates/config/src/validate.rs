@@ -57,6 +57,12 @@ impl Config {
             let rule = "HTTPS needs both tls_cert and tls_key";
             ensure(other.is_some(), key, path.display(), rule)?;
         }
+        let is_plain = |it: char| it.is_ascii_alphanumeric() || ".-_*".contains(it);
+        for name in &router.tls_names {
+            let is_host = (1..254).contains(&name.len()) && name.chars().all(is_plain);
+            let is_valid = is_host || name.parse::<std::net::IpAddr>().is_ok();
+            ensure(is_valid, "[router] tls_names", name, "it must be a host name or IP address")?;
+        }
         let is_set = self.tls.identity_dir.as_ref().is_none_or(|dir| !dir.as_os_str().is_empty());
         ensure(is_set, "[tls] identity_dir", "empty", "it must name a directory")?;
         let Some(dir) = &self.tls.dir else { return Ok(()) };
@@ -110,7 +116,7 @@ impl Config {
                 }
             }
         }
-        if self.router.tls_cert.is_none() {
+        if self.router.tls_cert.is_none() && !self.uses_machine_keys() {
             let rule = "plain HTTP works on loopback only: set `tls_cert` and `tls_key` in \
                         [router], use a loopback address, or set `allow_plaintext = true` in \
                         [tls] if the network itself is protected";
@@ -122,7 +128,7 @@ impl Config {
     }
 
     /// The addresses of all routers, with the names of their configuration keys.
-    fn http_listeners(&self) -> impl Iterator<Item = (String, &str)> {
+    pub(crate) fn http_listeners(&self) -> impl Iterator<Item = (String, &str)> {
         let embedded = self
             .nodes
             .iter()

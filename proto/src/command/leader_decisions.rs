@@ -19,7 +19,7 @@ pub struct LeaderDecisions {
     pub scroll_max_bytes: u64,
     /// How long earlier versions are kept; `None` means the default.
     pub history_ms: Option<u64>,
-    /// The disks are full, so a deletion also drops earlier versions.
+    /// The tenant has filled the disks, so a deletion also drops earlier versions.
     pub drop_history: bool,
 }
 

@@ -98,6 +98,10 @@ checks! {
     );
     LINK_SLOW = warning("link_slow", "check the link's bandwidth, packet loss and other traffic");
     DISK_FULL = blocking("disk_full", "free space on that disk, delete scrolls, or add a node");
+    DISK_SHARE_USED = problem(
+        "disk_share_used",
+        "add disk space or a node, or delete scrolls of the tenant and erase their history",
+    );
     DISK_LOW = warning("disk_low", "free space on that disk, or add a node");
     CERTIFICATE = blocking(
         "certificate",
@@ -165,6 +169,11 @@ checks! {
     TIMEOUT_SHORT = warning(
         "timeout_short",
         "raise the timeout in ranch.toml on all machines, and restart the nodes and routers one \
+         after the other",
+    );
+    SETTINGS_DIFFER = warning(
+        "settings_differ",
+        "give all machines the same value in ranch.toml, and restart their nodes and routers one \
          after the other",
     );
     META_VOTERS_MISSING = blocking(
