@@ -11,6 +11,32 @@ import {quote} from './properties.js';
 const RESULTS_MAX = 500;
 /** A node without an index searches for two seconds at a time, so a page may have no results. */
 const PAGES_MAX = 100;
+/** Bytes of the expression for a name or a folder. A whole expression may have 1,024. */
+const PART_BYTES_MAX = 400;
+/** Characters at each end of a longer name that are searched for. */
+const END_LENGTH = 8;
+/** Characters at which a search cuts off a match. */
+const MATCH_LENGTH_MAX = 200;
+
+/** A regular expression for a text as it is, or as in a URL. @param {string} text */
+function spellings(text) {
+	const words = text.split(' ').map(word => {
+		const encoded = encodeURIComponent(word);
+		return encoded === word ? quote(word) : `(?:${quote(word)}|${quote(encoded)})`;
+	});
+	return words.join('(?: |%20)');
+}
+
+/**
+ * The expression for a text, or only for its ends if it would be too long.
+ * @param {string} text @param {(text: string) => string} express
+ */
+function shortened(text, express) {
+	const [whole, letters] = [express(text), [...text]];
+	if (new TextEncoder().encode(whole).length <= PART_BYTES_MAX) return whole;
+	const ends = [letters.slice(0, END_LENGTH), letters.slice(-END_LENGTH)];
+	return ends.map(end => express(end.join(''))).join('[^\\]|#\\n]*');
+}
 
 /**
  * A regular expression for the beginning of links to an address, up to the end of their path.
@@ -18,24 +44,20 @@ const PAGES_MAX = 100;
  */
 export function linkPattern(address) {
 	if (coordinate(address)) return `\\b${quote(address).replaceAll('/', '[/;]')}\\b`;
-	const words = titleOf(address).split(' ');
-	const name = words.map(word => {
-		const encoded = encodeURIComponent(word);
-		return encoded === word || address.length > 100
-			? quote(word)
-			: `(?:${quote(word)}|${quote(encoded)})`;
-	});
 	const opening = '(?:\\[\\[|\\]\\(<?|\\]: <?)(?:[^\\]\\[)\\n]*/)?';
-	const folder = folderOf(address);
+	const folder = shortened(folderOf(address), quote);
+	const name = shortened(titleOf(address), spellings);
 	const inCanvas = '"file": ?"(?:[^"\\n]*/)?';
-	const start = `(?:${[opening, inCanvas, quote(folder)].filter(Boolean).join('|')})`;
-	return `${start}${name.join('(?: |%20)')}(?:\\.md)?(?:[\\]|#\\\\)>,;"]|\\.?\\s|\\.?$)`;
+	const start = `(?:${[opening, inCanvas, folder].filter(Boolean).join('|')})`;
+	return `${start}${name}(?:\\.md)?(?:[\\]|#\\\\)>,;"]|\\.?\\s|\\.?$)`;
 }
 
 /** @param {App} app @param {string} p @param {string} address @returns {Promise<HTMLElement>} */
 export async function backlinks(app, p, address) {
 	const names = app.names(p);
 	const leadsHere = (/** @type {string} */ match, /** @type {string} */ from) => {
+		// Such a match is rarely another note's link, and its path is incomplete.
+		if ([...match].length >= MATCH_LENGTH_MAX) return true;
 		const [, file] = /^"file": ?"(.*)"$/.exec(match) ?? [];
 		if (file) return isCanvas(from) && names.fromRoot(file, from) === address;
 		const [, opening, target = ''] =

@@ -235,6 +235,17 @@ H<sub onclick="x">2</sub>O
   assert.equal(await page.evaluate(() => 'hit' in window), false);
 });
 
+test('notes with long titles have their backlinks', { skip }, async () => {
+  const folder = `${'深'.repeat(80)}/`.repeat(3);
+  const titles = ['how to keep a horse '.repeat(8), 'a '.repeat(125), '馬'.repeat(80)];
+  for (const title of titles.map((it) => it.trim())) {
+    const address = `${folder}${title}.md`;
+    await ranch.write('long', { [address]: 'Hay', 'Index.md': `[[${title}]]` });
+    const page = await open(`#long/${encodeURI(address)}`);
+    await page.locator('.backlinks').getByText('Index').waitFor();
+  }
+});
+
 test('a canvas lists the notes of its own vault, and is their backlink', { skip }, async () => {
   const box = { x: 0, y: 0, width: 9, height: 9 };
   const nodes = [

@@ -103,11 +103,13 @@ const DEPENDENCIES: &[(&str, &[&str])] = &[
             "router",
         ],
     ),
+    ("costs", &[]),
     ("tidy", &[]),
 ];
 /// Further dependencies of tests.
 const TEST_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("ranch", &["chaos", "model", "placement", "store", "sync"]),
+    ("costs", &["api", "compression", "markdown", "merge", "proto", "search"]),
     ("router", &["memory-shards"]),
     ("sim", &["placement", "raft"]),
 ];

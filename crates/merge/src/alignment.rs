@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use super::anchors::{self, Pair};
+use super::diff::{self, Pair};
 
 /// Maximum pieces of a replaced part that are searched for edited pieces. The time is quadratic.
 const SEARCHED_MAX: usize = 32;
@@ -44,16 +44,16 @@ pub struct Alignment {
 }
 
 impl Alignment {
-    pub fn of(base: &[&str], changed: &[&str]) -> Self {
+    pub fn of(base: &[&str], changed: &[&str]) -> Option<Self> {
         Self::through(base, changed, &[])
     }
 
-    /// The alignment that keeps these anchors.
-    pub fn through(base: &[&str], changed: &[&str], anchors: &[Pair]) -> Self {
+    /// The alignment that keeps these anchors; `None` if its diff exceeds the budget.
+    pub fn through(base: &[&str], changed: &[&str], anchors: &[Pair]) -> Option<Self> {
         let (mut equal, mut start) = (Vec::new(), (0, 0));
         for &end in anchors.iter().chain([&(base.len(), changed.len())]) {
             if start.0 < end.0 && start.1 < end.1 {
-                let found = anchors::equal_pairs(&base[start.0..end.0], &changed[start.1..end.1]);
+                let found = diff::equal_pairs(&base[start.0..end.0], &changed[start.1..end.1])?;
                 equal.extend(found.into_iter().map(|(old, new)| (start.0 + old, start.1 + new)));
             }
             equal.push(end);
@@ -79,7 +79,7 @@ impl Alignment {
                 next = new + 1;
             }
         }
-        alignment
+        Some(alignment)
     }
 
     fn push(&mut self, insertion: Range<usize>, fate: Fate) {

@@ -7,8 +7,7 @@
 use std::collections::HashMap;
 use std::hash::Hash;
 
-use similar::DiffTag;
-use similar::algorithms::{Capture, Compact, Replace, myers};
+use super::diff::{self, Pair};
 
 /// Maximum pieces that are removed or added between two distinct passages. With more, only the ends
 /// of that part have anchors. Each piece of the base costs this many steps and bytes.
@@ -19,26 +18,13 @@ const PAIR: u8 = 1;
 const REMOVE: u8 = 2;
 const ADD: u8 = 4;
 
-/// The indexes of a piece in the base and in a changed version.
-pub type Pair = (usize, usize);
-
-/// The equal pieces according to one diff.
-pub fn equal_pairs<T: Eq + Hash>(base: &[T], changed: &[T]) -> Vec<Pair> {
-    // `capture_diff_slices` would instantiate every algorithm.
-    let mut edits = Compact::new(Replace::new(Capture::new()), base, changed);
-    let Ok(()) = myers::diff(&mut edits, base, 0..base.len(), changed, 0..changed.len());
-    let ops = edits.into_inner().into_inner().into_ops();
-    let equal = ops.iter().filter(|op| op.tag() == DiffTag::Equal);
-    equal.flat_map(|op| op.old_range().zip(op.new_range())).collect()
-}
-
 /// The anchors, in order. A piece without an identity is layout, and never an anchor.
-pub fn find(base: &[Option<u32>], changed: &[Option<u32>]) -> Vec<Pair> {
+pub fn find(base: &[Option<u32>], changed: &[Option<u32>]) -> Option<Vec<Pair>> {
     let [(old_places, base), (new_places, changed)] = [base, changed].map(|all| {
         let known = all.iter().enumerate().filter_map(|(place, id)| Some((place, (*id)?)));
         known.unzip::<_, _, Vec<_>, Vec<_>>()
     });
-    let equal = equal_pairs(&base, &changed);
+    let equal = diff::equal_pairs(&base, &changed)?;
     // Three distinct pieces in a row are no coincidence, however much has changed around them. A
     // single one must do if there are too many changes to compare their readings.
     let row = if base.len() + changed.len() - 2 * equal.len() > CHANGES_MAX { 1 } else { 3 };
@@ -57,7 +43,7 @@ pub fn find(base: &[Option<u32>], changed: &[Option<u32>]) -> Vec<Pair> {
         (start, first) = ((end.0 + 1, end.1 + 1), index + 1);
     }
     anchors.pop();
-    anchors.into_iter().map(|(old, new)| (old_places[old], new_places[new])).collect()
+    Some(anchors.into_iter().map(|(old, new)| (old_places[old], new_places[new])).collect())
 }
 
 /// For each of the values, whether it occurs more than once.
@@ -73,7 +59,7 @@ pub fn repeats<T: Eq + Hash>(values: impl Iterator<Item = T>) -> HashMap<T, bool
 fn undisputed(base: &[u32], changed: &[u32], equal: usize) -> Vec<Pair> {
     let (removed, added) = (base.len() - equal, changed.len() - equal);
     if equal == 0 || removed + added > CHANGES_MAX {
-        return equal_ends(base, changed);
+        return pairs_at_ends(base, changed);
     }
     // To a person, a replacement is one edit.
     let mut pairs = shared_pairs(base, changed, removed, 1);
@@ -90,9 +76,8 @@ fn undisputed(base: &[u32], changed: &[u32], equal: usize) -> Vec<Pair> {
 }
 
 /// The pairs of the equal beginning and the equal end, except for those that could belong to both.
-fn equal_ends(base: &[u32], changed: &[u32]) -> Vec<Pair> {
-    let head = base.iter().zip(changed).take_while(|it| it.0 == it.1).count();
-    let tail = base.iter().rev().zip(changed.iter().rev()).take_while(|it| it.0 == it.1).count();
+fn pairs_at_ends(base: &[u32], changed: &[u32]) -> Vec<Pair> {
+    let (head, tail) = diff::equal_ends(base, changed);
     let shorter = base.len().min(changed.len());
     let last = (1..=tail.min(shorter - head)).rev().map(|it| (base.len() - it, changed.len() - it));
     (0..head.min(shorter - tail)).map(|it| (it, it)).chain(last).collect()

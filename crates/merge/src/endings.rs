@@ -2,7 +2,7 @@
 //! that they never cause a conflict.
 
 use super::alignment::Alignment;
-use super::{lines, pick};
+use super::{all, lines, pick};
 
 /// The byte order mark.
 pub const MARK: &str = "\u{feff}";
@@ -44,7 +44,7 @@ pub(crate) fn normalized(text: &str) -> String {
 }
 
 /// Reverts [`normalized`] for the merge of three versions.
-pub(crate) fn restored(merged: &str, versions: [&str; 3]) -> String {
+pub(crate) fn restored(merged: &str, versions: [&str; 3]) -> Option<String> {
     let has_mark = pick(versions.map(|text| text.starts_with(MARK))) == Some(true);
     let is_open = pick(versions.map(lacks_final_break)) == Some(true);
     let merged = merged.strip_suffix('\n').filter(|_| is_open).unwrap_or(merged);
@@ -56,19 +56,19 @@ pub(crate) fn restored(merged: &str, versions: [&str; 3]) -> String {
         {
             merged.replace('\n', ending)
         }
-        _ => restored_by_line(merged, versions.map(unmarked)),
+        _ => restored_by_line(merged, versions.map(unmarked))?,
     };
-    if has_mark { format!("{MARK}{text}") } else { text }
+    Some(if has_mark { format!("{MARK}{text}") } else { text })
 }
 
 /// Gives each line the ending that it has in the versions.
-fn restored_by_line(merged: &str, versions: [&str; 3]) -> String {
+fn restored_by_line(merged: &str, versions: [&str; 3]) -> Option<String> {
     let (texts, breaks) = split_endings(merged);
-    let endings = versions.map(|version| {
+    let endings = all(versions.map(|version| {
         let (own_texts, own_endings) = split_endings(version);
-        let fates = Alignment::of(&texts, &own_texts).fates;
-        fates.iter().map(|fate| own_endings[fate.index()?]).collect::<Vec<_>>()
-    });
+        let fates = Alignment::of(&texts, &own_texts)?.fates;
+        Some(fates.iter().map(|fate| own_endings[fate.index()?]).collect::<Vec<_>>())
+    }))?;
     let mut restored = String::with_capacity(merged.len());
     for (index, (text, plain)) in texts.into_iter().zip(breaks).enumerate() {
         let known @ [base, local, remote] = endings.each_ref().map(|endings| endings[index]);
@@ -76,7 +76,7 @@ fn restored_by_line(merged: &str, versions: [&str; 3]) -> String {
         restored.push_str(text);
         restored.extend(plain.map(|plain| ending.unwrap_or(plain)));
     }
-    restored
+    Some(restored)
 }
 
 /// The lines of a text without their endings, and these endings.

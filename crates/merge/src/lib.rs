@@ -10,6 +10,7 @@
 mod alignment;
 mod anchors;
 mod commented_json;
+mod diff;
 mod doubles;
 pub mod endings;
 mod json;
@@ -72,7 +73,7 @@ pub fn merge(path: &str, versions: [&str; 3]) -> Option<String> {
     }
     let normalized = versions.map(endings::normalized);
     let merged = merge_texts(path, normalized.each_ref().map(String::as_str))?;
-    Some(endings::restored(&merged, versions))
+    endings::restored(&merged, versions)
 }
 
 /// As [`merge`], but different insertions at one place are a conflict, because one may replace the
@@ -80,9 +81,9 @@ pub fn merge(path: &str, versions: [&str; 3]) -> Option<String> {
 pub fn merge_strictly(path: &str, versions: [&str; 3]) -> Option<String> {
     let normalized = versions.map(endings::normalized);
     let [base, local, remote] = normalized.each_ref().map(|text| lines(text));
-    let [ours, theirs] = [&local, &remote].map(|it| alignment::Alignment::of(&base, it).insertions);
+    let [ours, theirs] = [&local, &remote].map(|it| alignment::Alignment::of(&base, it));
     let includes = |all: &[&str], part: &[&str]| all.starts_with(part) || all.ends_with(part);
-    let agree = ours.into_iter().zip(theirs).all(|(here, there)| {
+    let agree = ours?.insertions.into_iter().zip(theirs?.insertions).all(|(here, there)| {
         let (here, there) = (&local[here], &remote[there]);
         includes(here, there) || includes(there, here)
     });
@@ -124,7 +125,7 @@ fn merge_lines(versions: [&str; 3]) -> Option<String> {
     // Lines that both sides have added at one place could break the syntax of the file.
     let texts = versions.map(lines);
     let pieces =
-        sequence::merge(texts.each_ref().map(Vec::as_slice), |_, _| Some(""), |_, _, _| None)?;
+        sequence::merge(texts.each_ref().map(Vec::as_slice), |_, _| Some(0), |_, _, _| None)?;
     Some(pieces.iter().filter_map(|piece| piece.text).collect())
 }
 

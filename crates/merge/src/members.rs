@@ -152,9 +152,10 @@ fn match_by_key<'a>(members: [&'a [Member<'a>]; 3], shape: Shape) -> Option<Vec<
         let orders: [Vec<_>; 3] =
             keys.each_ref().map(|it| it.iter().copied().filter(is_shared).collect());
         // Two swaps of neighbours can look like two moves that cancel each other.
-        stretches::align(orders.each_ref().map(Vec::as_slice), |_, _| Some(""))?;
+        stretches::align(orders.each_ref().map(Vec::as_slice), |_, _| Some(0))?;
     }
-    let sides = [REMOTE, LOCAL].map(|side| (side, Alignment::of(&keys[BASE], &keys[side])));
+    let aligned = |side: usize| Some((side, Alignment::of(&keys[BASE], &keys[side])?));
+    let sides = [aligned(REMOTE)?, aligned(LOCAL)?];
     let (mut matches, mut gaps) = (Vec::new(), HashMap::new());
     for gap in 0..=keys[BASE].len() {
         let (mut placed, mut staying) = (Vec::new(), keys[BASE].get(gap).copied());
@@ -186,7 +187,7 @@ fn match_by_position<'a>(members: [&'a [Member<'a>]; 3], shape: Shape) -> Option
     // The position of a number usually has a meaning, as in a point or a colour.
     let has_numbers = values.iter().flatten().any(|value| value.trim().parse::<f64>().is_ok());
     let join = |_, _, shared| (!has_numbers).then_some(Join { shared, is_local_first: false });
-    let mut pieces = sequence::merge(values.each_ref().map(Vec::as_slice), |_, _| Some(""), join)?;
+    let mut pieces = sequence::merge(values.each_ref().map(Vec::as_slice), |_, _| Some(0), join)?;
     // Lists of properties are sets, so a tag that both sides have added at one place is kept once.
     if shape != Shape::Array && !has_numbers {
         let mut authors = HashMap::new();

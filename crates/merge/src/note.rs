@@ -49,9 +49,14 @@ impl<'a> Body<'a> {
         places
     }
 
-    fn headings(&self) -> HashSet<&'a str> {
-        let lines = self.lines.iter().zip(&self.texts);
-        lines.filter(|(line, _)| line.kind == Kind::Heading).map(|(_, text)| *text).collect()
+    /// The indexes of the headings that another version lacks.
+    fn own_headings(&self, other: &Self) -> HashSet<usize> {
+        let known: HashSet<_> = other.headings().map(|index| other.texts[index]).collect();
+        self.headings().filter(|index| !known.contains(self.texts[*index])).collect()
+    }
+
+    fn headings(&self) -> impl Iterator<Item = usize> {
+        (0..self.lines.len()).filter(|index| self.lines[*index].kind == Kind::Heading)
     }
 }
 
@@ -80,20 +85,19 @@ fn merge_bodies(versions: [&str; 3]) -> Option<String> {
 }
 
 /// What tells each line from equal ones, such as one task under several days: its closest ancestor
-/// that every version has exactly once. `None` for the lines that only separate others.
-fn contexts<'a>(
-    bodies: &[Body<'a>; 3],
-    repeats: &[HashMap<&str, bool>; 3],
-) -> [Vec<Option<&'a str>>; 3] {
+/// that every version has exactly once. `None` for the lines that only separate others. Ancestors
+/// are numbered from 1, because a long one would otherwise be hashed for each of its children.
+fn contexts(bodies: &[Body<'_>; 3], repeats: &[HashMap<&str, bool>; 3]) -> [Vec<Option<usize>>; 3] {
+    let numbers: HashMap<&str, usize> = bodies[BASE].texts.iter().copied().zip(1..).collect();
     bodies.each_ref().map(|body| {
         // The context of each line's children.
-        let mut passed_on: Vec<&str> = Vec::with_capacity(body.lines.len());
+        let mut passed_on: Vec<usize> = Vec::with_capacity(body.lines.len());
         let contexts = body.lines.iter().zip(&body.texts).map(|(line, &text)| {
-            let inherited = line.parent.map_or("", |parent| passed_on[parent]);
+            let inherited = line.parent.map_or(0, |parent| passed_on[parent]);
             let found = repeats.each_ref().map(|it| it.get(text).copied());
-            passed_on.push(if found == [Some(false); 3] { text } else { inherited });
+            passed_on.push(if found == [Some(false); 3] { numbers[text] } else { inherited });
             let is_layout = matches!(line.kind, Kind::Blank | Kind::Rule) || text == "```\n";
-            (!is_layout).then_some(if found.contains(&Some(true)) { inherited } else { "" })
+            (!is_layout).then_some(if found.contains(&Some(true)) { inherited } else { 0 })
         });
         contexts.collect()
     })
@@ -178,16 +182,11 @@ fn renamed_headings(
     side: usize,
 ) -> HashSet<(usize, usize)> {
     let (base, changed) = (&bodies[BASE], &bodies[side]);
-    let (before, after) = (base.headings(), changed.headings());
-    let (gone, added) = (&before - &after, &after - &before);
+    let (gone, added) = (base.own_headings(changed), changed.own_headings(base));
     let parents = pieces.iter().filter(|piece| !piece.authors[side]).filter_map(|piece| {
         base.lines[piece.origins[BASE]?].parent.zip(changed.lines[piece.origins[side]?].parent)
     });
-    let mut parents: HashSet<_> = parents.collect();
-    parents.retain(|(old, new)| {
-        gone.contains(base.texts[*old]) && added.contains(changed.texts[*new])
-    });
-    parents
+    parents.filter(|(old, new)| gone.contains(old) && added.contains(new)).collect()
 }
 
 /// Whether the two sides have defined the same footnote or link label.

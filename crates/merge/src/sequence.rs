@@ -45,7 +45,7 @@ pub struct Join {
 /// the number of equal pieces with which they begin. It returns `None` for a conflict.
 pub fn merge<'a>(
     versions: [&[&'a str]; 3],
-    context: impl Fn(usize, usize) -> Option<&'a str>,
+    context: impl Fn(usize, usize) -> Option<usize>,
     join: impl Fn(Range<usize>, Range<usize>, usize) -> Option<Join>,
 ) -> Option<Vec<Piece<'a>>> {
     let [base, local, remote] = versions;

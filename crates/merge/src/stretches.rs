@@ -9,8 +9,8 @@ use std::collections::{HashMap, HashSet};
 use std::ops::Range;
 
 use super::alignment::Alignment;
-use super::anchors::{self, Pair};
-use super::{BASE, LOCAL, REMOTE};
+use super::diff::Pair;
+use super::{BASE, LOCAL, REMOTE, anchors};
 
 /// Pieces with the same id can be mistaken for each other. Layout has no id.
 type Id = Option<u32>;
@@ -33,16 +33,17 @@ struct Versions<'a> {
 
 /// Aligns the local and the remote version with the base. Returns `None` if their merge would
 /// depend on a choice between alignments. See [`super::sequence::merge`] for `context`.
-pub fn align<'a>(
-    texts: [&[&'a str]; 3],
-    context: impl Fn(usize, usize) -> Option<&'a str>,
+pub fn align(
+    texts: [&[&str]; 3],
+    context: impl Fn(usize, usize) -> Option<usize>,
 ) -> Option<[Alignment; 2]> {
     let ids = identify(texts, context);
-    let sides = [LOCAL, REMOTE].map(|side| {
-        let anchors = anchors::find(&ids[BASE], &ids[side]);
-        let alignment = Alignment::through(texts[BASE], texts[side], &anchors);
-        Side { ids: &ids[side], anchors, alignment }
+    let [ours, theirs] = [LOCAL, REMOTE].map(|side| {
+        let anchors = anchors::find(&ids[BASE], &ids[side])?;
+        let alignment = Alignment::through(texts[BASE], texts[side], &anchors)?;
+        Some(Side { ids: &ids[side], anchors, alignment })
     });
+    let sides = [ours?, theirs?];
     let repeats = anchors::repeats(ids[BASE].iter().flatten().copied());
     let is_repetitive = ids.iter().any(|ids| {
         let known = || ids.iter().flatten().copied();
@@ -66,10 +67,7 @@ pub fn align<'a>(
     Some(versions.sides.map(|side| side.alignment))
 }
 
-fn identify<'a>(
-    texts: [&[&'a str]; 3],
-    context: impl Fn(usize, usize) -> Option<&'a str>,
-) -> [Vec<Id>; 3] {
+fn identify(texts: [&[&str]; 3], context: impl Fn(usize, usize) -> Option<usize>) -> [Vec<Id>; 3] {
     let mut known = HashMap::new();
     [BASE, LOCAL, REMOTE].map(|version| {
         let ids = texts[version].iter().enumerate().map(|(index, text)| {

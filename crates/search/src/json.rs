@@ -3,6 +3,9 @@
 
 use std::iter;
 
+/// Maximum levels of a value that are normalized. Each level reads its text again.
+const DEPTH_MAX: usize = 16;
+
 /// The value of the member with this name; the whole text if the text is not an object with such a
 /// member.
 pub fn json_member<'a>(text: &'a [u8], name: &str) -> &'a [u8] {
@@ -64,12 +67,17 @@ pub(crate) fn unescape(text: &str) -> String {
 
 /// A short value on one line and with sorted members, as Python's `json.dumps` writes it.
 pub(crate) fn normalized(value: &str) -> String {
+    normalized_levels(value, DEPTH_MAX)
+}
+
+fn normalized_levels(value: &str, levels: usize) -> String {
+    let normalized = |value: &str| normalized_levels(value, levels - 1);
     let mut children: Vec<_> = children(value).collect();
-    let text = if value.starts_with('{') {
+    let text = if levels > 0 && value.starts_with('{') {
         children.sort_by_key(|(name, _)| *name);
         let member = |(name, value): &(&str, &str)| format!("\"{name}\": {}", normalized(value));
         format!("{{{}}}", children.iter().map(member).collect::<Vec<_>>().join(", "))
-    } else if value.starts_with('[') {
+    } else if levels > 0 && value.starts_with('[') {
         let elements: Vec<_> = children.iter().map(|(_, value)| normalized(value)).collect();
         format!("[{}]", elements.join(", "))
     } else {

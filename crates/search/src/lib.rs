@@ -60,6 +60,7 @@ mod term;
 mod text_state;
 mod tokens;
 mod vector;
+mod wide_classes;
 mod window;
 mod words;
 

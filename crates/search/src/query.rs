@@ -7,8 +7,8 @@ use regex_syntax::hir::{Hir, HirKind};
 
 use crate::chars::Case;
 use crate::index::filter_of_regex;
-use crate::parse;
 use crate::term::{Pattern, Term};
+use crate::{parse, wide_classes};
 
 /// Maximum length of a query in bytes.
 pub const QUERY_BYTES_MAX: usize = 1_024;
@@ -26,6 +26,8 @@ const REGEX_BYTES_MAX: usize = 1 << 20;
 const REGEX_CACHE_BYTES: usize = 4 << 20;
 /// Maximum nesting of groups in a regular expression.
 const REGEX_DEPTH_MAX: u32 = 50;
+/// Maximum [`wide_classes`] of a regular expression. Each takes milliseconds.
+const WIDE_CLASSES_MAX: usize = 64;
 
 /// Why a query cannot be searched for. Positions count characters from 1.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -118,6 +120,9 @@ impl Query {
         check_length(expression)?;
         if expression.is_empty() {
             return Err(QueryError::Empty);
+        }
+        if wide_classes::count(expression) > WIDE_CLASSES_MAX {
+            return Err(QueryError::RegexTooLarge);
         }
         let parsed = ParserBuilder::new()
             .case_insensitive(case == Case::Ignore)
@@ -238,6 +243,8 @@ mod tests {
         assert!(matches!(unknown, QueryError::InvalidRegex { position: 2, .. }), "{unknown}");
         assert_eq!(regex_error(r"(\w{100}){100}"), QueryError::RegexTooLarge);
         assert_eq!(regex_error("a[ab]{5000}c"), QueryError::RegexTooLarge);
+        assert_eq!(regex_error(&r"[\W_]".repeat(65)), QueryError::RegexTooLarge);
+        assert_eq!(regex_error(&r"[[[\S]a]a]".repeat(22)), QueryError::RegexTooLarge);
         assert_eq!(regex_error(""), QueryError::Empty);
     }
 

@@ -28,6 +28,19 @@ pub(crate) enum Tokens {
 }
 
 impl Filter {
+    /// The filters that a text must all fulfil.
+    pub(super) fn parts(&self) -> &[Self] {
+        if let Self::All(parts) = self { parts } else { std::slice::from_ref(self) }
+    }
+
+    /// The number of its conditions, including nested ones.
+    pub(super) fn size(&self) -> usize {
+        match self {
+            Self::Tokens(_) => 1,
+            Self::All(parts) | Self::Any(parts) => 1 + parts.iter().map(Self::size).sum::<usize>(),
+        }
+    }
+
     pub(super) fn of_term(term: &Term, case: Case) -> Self {
         match term {
             Term::Symbols(_) => Self::All(Vec::new()),

@@ -14,6 +14,9 @@ use crate::window::Windows;
 /// Stands for the number of matches if the index cannot tell it.
 pub(super) const UNKNOWN: u32 = u32::MAX;
 
+/// Counts that take as long to combine as one byte of the index takes to read.
+const TEXTS_PER_BYTE: usize = 4;
+
 /// How the titles with a match do match, by the numbers of their texts.
 pub(super) type Titles = HashMap<usize, MatchDetails>;
 
@@ -66,6 +69,10 @@ impl<'a> Lookup<'a> {
         };
         let mut counts = vec![if needs_all { UNKNOWN } else { 0 }; self.segment.texts.len()];
         for filter in filters {
+            if *self.budget == 0 {
+                return Ok(Counts::new(vec![UNKNOWN; counts.len()]));
+            }
+            *self.budget = self.budget.saturating_sub(counts.len() / TEXTS_PER_BYTE);
             for (total, count) in counts.iter_mut().zip(self.count(term, filter)?.matches) {
                 let count = if count > 0 { UNKNOWN } else { 0 };
                 *total = if needs_all { count.min(*total) } else { count.max(*total) };

@@ -3,6 +3,9 @@
 //! The expression is multiplied out to a few outlines, one of which each match has. A word between
 //! two separators is a whole token, which the index finds at once. Of other words, it only knows
 //! that some token contains their ASCII letters, so it must read its whole dictionary.
+//!
+//! Parts of the expression that would exceed [`SIZE_MAX`] count as any text. The filter then lets
+//! more texts through, and the scan rejects them.
 
 use regex_syntax::hir::{Class, Hir, HirKind, Look};
 
@@ -14,6 +17,8 @@ use crate::window::Window;
 
 /// Number of outlines beyond which a sequence is not multiplied out further.
 const OUTLINES_MAX: usize = 16;
+/// Maximum [`size`] of the outlines of a sequence or an alternation.
+const SIZE_MAX: usize = 2_048;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Piece {
@@ -57,7 +62,10 @@ fn outlines(expression: &Hir) -> Vec<Outline> {
         HirKind::Concat(parts) => {
             parts.iter().fold(vec![Vec::new()], |before, part| sequence(before, &outlines(part)))
         }
-        HirKind::Alternation(all) => distinct(all.iter().flat_map(outlines)),
+        HirKind::Alternation(all) => {
+            let all: Vec<_> = all.iter().flat_map(outlines).collect();
+            if size(&all) > SIZE_MAX { vec![vec![ANYTHING]] } else { distinct(all) }
+        }
     }
 }
 
@@ -84,18 +92,28 @@ fn is_same(one: &Piece, other: &Piece) -> bool {
 
 /// The outlines of one expression that is followed by another.
 fn sequence(mut before: Vec<Outline>, after: &[Outline]) -> Vec<Outline> {
-    if before.len() > 1 && before.len() * after.len() > OUTLINES_MAX {
+    let fits =
+        |before: &[Outline]| size(before) * after.len() + size(after) * before.len() <= SIZE_MAX;
+    if before.len() > 1 && (before.len() * after.len() > OUTLINES_MAX || !fits(&before)) {
         // The separator at the end of all outlines still begins the next word.
         let is_separated = before.iter().all(|it| it.last() == Some(&Piece::Separator));
         let summary = [Piece::Text(filter_of(&before))].into_iter();
         before = vec![summary.chain(is_separated.then_some(Piece::Separator)).collect()];
     }
+    let anything = [vec![ANYTHING]];
+    let after = if fits(&before) { after } else { &anything };
     let join = |first: &Outline, second: &Outline| {
         let mut both = [&first[..], second].concat();
         both.dedup_by(|one, other| one == other && !matches!(one, Piece::Letter(_)));
         both
     };
     distinct(before.iter().flat_map(|first| after.iter().map(move |second| join(first, second))))
+}
+
+/// The number of outlines, of their pieces, and of the conditions in these.
+fn size(outlines: &[Outline]) -> usize {
+    let of_piece = |piece: &Piece| if let Piece::Text(filter) = piece { filter.size() } else { 1 };
+    outlines.len() + outlines.iter().flatten().map(of_piece).sum::<usize>()
 }
 
 fn distinct<T: PartialEq>(items: impl IntoIterator<Item = T>) -> Vec<T> {
@@ -118,7 +136,18 @@ fn filter_of(outlines: &[Outline]) -> Filter {
             weakest.push(next);
         }
     }
-    Filter::Any(weakest.into_iter().map(Filter::All).collect())
+    // What all outlines demand is kept once. Otherwise each further alternation would multiply it.
+    let mut common = weakest.first().cloned().unwrap_or_default();
+    common.retain(|filter| weakest.iter().all(|conditions| conditions.contains(filter)));
+    for conditions in &mut weakest {
+        conditions.retain(|filter| !common.contains(filter));
+    }
+    if weakest.len() > 1 {
+        let choice = Filter::Any(weakest.into_iter().map(Filter::All).collect());
+        common
+            .insert(common.iter().take_while(|it| matches!(it, Filter::Tokens(_))).count(), choice);
+    }
+    Filter::All(common)
 }
 
 /// What a text with an outline fulfils. Whole tokens come first.
@@ -135,7 +164,7 @@ fn conditions(outline: &[Piece]) -> Vec<Filter> {
             Piece::Separator => others.extend(infixes(word.as_bytes())),
             Piece::Text(filter) => {
                 others.extend(infixes(word.as_bytes()));
-                others.extend((*piece != ANYTHING).then(|| filter.clone()));
+                others.extend_from_slice(filter.parts());
             }
         }
         word.clear();

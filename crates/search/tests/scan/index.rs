@@ -167,6 +167,20 @@ fn only_texts_that_can_be_results_are_read() {
     assert_eq!(selected(Query::regex(r"(777|888)\w", Case::Ignore)), 6);
 }
 
+#[test]
+fn the_links_to_a_title_of_any_length_are_selected() {
+    let words: Vec<_> = (0..70).map(|number| format!("w{number}")).collect();
+    for count in 2..=words.len() {
+        let links = [" ", "%20", "x"].map(|it| format!("[[{}]]", words[..count].join(it)));
+        let index =
+            index_of(&(1..).zip(links).map(|(n, it)| (vec![n], (1, it))).collect(), 1 << 17);
+        let link = format!(r"(?:\[\[|\]\(){}(?:\.md)?\]", words[..count].join("(?: |%20)"));
+        let search = Search::new(Query::regex(&link, Case::Ignore).unwrap(), Order::Coordinate, 9);
+        let selection = index.select(&search, None).unwrap().unwrap();
+        assert!(selection.texts().map(|it| it.key[0]).eq([1, 2]), "{count} words");
+    }
+}
+
 /// Storage that counts the bytes that are read.
 #[derive(Debug)]
 struct Counted(Vec<u8>, Arc<AtomicUsize>);

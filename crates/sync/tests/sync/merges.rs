@@ -328,6 +328,20 @@ fn check_merges(
 }
 
 #[test]
+fn a_long_text_is_merged_unless_most_of_its_lines_repeat_and_have_moved() {
+    let lines: Vec<_> = (0..8_000).map(|number| format!("line {number}\n")).collect();
+    let framed = |body: &str, last| format!("{body}a\nb\nc\nd\n{last}\n");
+    let [base, remote] = ["old", "new"].map(|last| framed(&lines.concat(), last));
+    let moved = [&lines[1_000..], &lines[..1_000]].concat().concat();
+    let reversed: String = lines.iter().rev().map(String::as_str).collect();
+    for body in [moved, reversed.clone(), lines.concat().replace("line", "row")] {
+        assert_merges("a.txt", &[[&base, &framed(&body, "old"), &remote, &framed(&body, "new")]]);
+    }
+    let [base, remote] = ["old", "new"].map(|last| framed(&lines.concat().repeat(3), last));
+    assert_conflicts("a.txt", &[[&base, &framed(&reversed.repeat(3), "old"), &remote]]);
+}
+
+#[test]
 fn merged_notes_have_every_edit_in_its_place() {
     // Two edits of a list in brackets result in a third line.
     let lines = |text: &str| -> BTreeSet<String> {
