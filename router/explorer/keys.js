@@ -41,10 +41,11 @@ export function keyForm(isChild) {
 			hint: `Leave it empty for a key that ${isChild ? 'lasts as long as yours' : 'does not expire'}.`
 		},
 		...(isChild ? [{name: 'manages', label: 'May create keys', type: 'checkbox'}] : []),
+		...(isChild ? [{name: 'erases', label: 'May erase history', type: 'checkbox'}] : []),
 		add
 	];
 	/** @param {Values} values */
-	const json = ({label, role, days, manages, ...values}) => {
+	const json = ({label, role, days, manages, erases, ...values}) => {
 		const scope = Array.from({length: parts}, (_, i) =>
 			Object.fromEntries(
 				['p', 'in', 'role'].map(name => [name, values[name + (i + 1)] || undefined])
@@ -59,7 +60,8 @@ export function keyForm(isChild) {
 			role,
 			expires_at: days ? new Date(Date.now() + ms) : undefined,
 			scope: parts ? given : undefined,
-			manages_keys: manages ? true : undefined
+			manages_keys: manages ? true : undefined,
+			erases_history: erases ? true : undefined
 		};
 	};
 	return {fields, json};

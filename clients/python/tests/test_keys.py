@@ -15,7 +15,7 @@ def test_a_key_is_limited_to_its_scope(ranch: Ranch, phext: str) -> None:
         ranch.write(path, "hay")
     scope = (Rule("agents/anna/", phext), Rule("shared/", phext, "ro"))
     with Ranch(key=os.environ["RANCH_ADMIN_KEY"]) as admin:
-        key = admin.add_key("demo", scope=scope, label="anna")
+        key = admin.add_key("demo", scope=scope, label="anna", erases_history=False)
         assert key.secret not in repr(key)
         with Ranch(key=key.secret, phext=phext) as anna:
             anna.write("agents/anna/plan", "oats")
@@ -27,6 +27,8 @@ def test_a_key_is_limited_to_its_scope(ranch: Ranch, phext: str) -> None:
             with pytest.raises(OutOfScopeError) as refused:
                 anna.batch([Write("agents/anna/x", "x"), Write("shared/rules", "x")])
             assert refused.value.failed == 1
+            with pytest.raises(RanchError, match="may not erase"):
+                anna.erase_history("agents/anna/plan")
         (version,) = ranch.history("agents/anna/plan")
         assert (version.key_id, version.key_label) == (key.id, "anna")
         assert [one.scope for one in admin.keys("demo") if one.id == key.id] == [scope]

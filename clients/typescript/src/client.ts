@@ -747,7 +747,7 @@ export class Ranch {
     tenant: string,
     options: KeyOptions & Pick<Options, 'signal'> = {},
   ): Promise<Key & { secret: string }> {
-    checkOptions(options, ['signal', 'role', 'scope', 'label', 'expiresAt']);
+    checkOptions(options, ['signal', 'role', 'scope', 'label', 'expiresAt', 'erasesHistory']);
     const body = keyRequest(options);
     const request = withIdempotencyKey({ method: 'POST', path: keysPath(tenant), body });
     const key = documentOf(await this.#transport.success(request, options.signal), 'api_key');

@@ -18,6 +18,8 @@ export interface KeyOptions {
   scope?: Rule[];
   label?: string;
   expiresAt?: Date;
+  /** An `rw` key may erase by default. With `false`, its changes can always be undone. */
+  erasesHistory?: boolean;
 }
 
 /** A key of a tenant, without its secret. */
@@ -34,19 +36,26 @@ export interface KeyJson {
   label: string | null;
   expires_at: string | null;
   created: string;
+  erases_history?: boolean;
 }
 
 export function keysPath(tenant: string): string {
   return `admin/tenants/${encodeURIComponent(tenant)}/keys`;
 }
 
-export function keyRequest({ role, scope, label, expiresAt }: KeyOptions): string {
+export function keyRequest({ role, scope, label, expiresAt, erasesHistory }: KeyOptions): string {
   for (const rule of scope ?? []) checkOptions(rule, ['pattern', 'phext', 'role']);
   // The server refuses null, which must not become a key without a scope.
   const rules = scope
     ? scope.map((rule) => ({ p: rule.phext, in: rule.pattern, role: rule.role }))
     : scope;
-  return JSON.stringify({ role, scope: rules, label, expires_at: expiresAt?.toISOString() });
+  return JSON.stringify({
+    role,
+    scope: rules,
+    label,
+    expires_at: expiresAt?.toISOString(),
+    erases_history: erasesHistory,
+  });
 }
 
 export function keyOf(key: KeyJson): Key {
@@ -59,6 +68,7 @@ export function keyOf(key: KeyJson): Key {
     id: key.key_id,
     role: key.role,
     created: new Date(key.created),
+    ...(key.erases_history && { erasesHistory: true }),
     ...(scope && { scope }),
     ...(key.label && { label: key.label }),
     ...(key.expires_at && { expiresAt: new Date(key.expires_at) }),

@@ -20,13 +20,14 @@ test('a key is limited to its scope', async () => {
     { pattern: 'agents/anna/', phext },
     { pattern: 'shared/', phext, role: 'ro' },
   ];
-  const key = await admin.addKey('demo', { scope, label: 'anna' });
+  const key = await admin.addKey('demo', { scope, label: 'anna', erasesHistory: false });
   const anna = new Ranch({ key: key.secret, phext });
   await anna.write('agents/anna/plan', 'oats');
   const paths = (await all(anna.list())).map((entry) => entry.path);
   assert.deepEqual(paths, ['agents/anna/plan', 'shared/rules']);
   await assert.rejects(anna.read('agents/bob/plan'), OutOfScopeError);
   await assert.rejects(anna.write('shared/rules', 'x'), OutOfScopeError);
+  await assert.rejects(anna.eraseHistory('agents/anna/plan'), /may not erase/);
   const [version] = await all(ranch.history('agents/anna/plan'));
   assert.deepEqual([version?.keyId, version?.keyLabel], [key.id, 'anna']);
   assert.deepEqual((await admin.keys('demo')).find((one) => one.id === key.id)?.scope, scope);

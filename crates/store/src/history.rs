@@ -23,5 +23,6 @@ pub(crate) mod lineage;
 pub(crate) mod past;
 pub(crate) mod protection;
 pub(crate) mod recorder;
+pub(crate) mod undo_accounts;
 pub(crate) mod version_index;
 pub(crate) mod version_text;

@@ -532,7 +532,7 @@ impl ShardMachine {
         time: EntryTime,
         batch: &mut ApplyBatch,
     ) -> Result<Vec<OpResult>, StateError> {
-        if let Some(refusal) = refuse_unkept_reads(&mut self.executor, command)? {
+        if let Some(refusal) = refuse_unkept(&mut self.executor, command)? {
             return Ok(refusal.results);
         }
         let results = self.executor.run(command, time, batch)?;
@@ -708,11 +708,15 @@ fn writes(command: &Command) -> bool {
     command.ops.iter().any(|op| !matches!(op.kind(), OpKind::Read | OpKind::Expire))
 }
 
-/// The refusal of a command that reads and writes, if its texts could not be kept for a retry.
-fn refuse_unkept_reads(
+/// The refusal of a command whose changes could not be kept for an undo, or whose read texts could
+/// not be kept for a retry.
+fn refuse_unkept(
     executor: &mut ScrollExecutor,
     command: &Command,
 ) -> Result<Option<CommandResult>, StateError> {
+    if command.undo_account() > 0 && writes(command) && executor.is_undo_full(command)? {
+        return Ok(Some(refuse(command, OpStatus::OpUndoFull)));
+    }
     let is_refused = command.ops.iter().any(|op| op.kind() == OpKind::Read)
         && writes(command)
         && executor.kept_reads(&command.tenant).is_full(command.quota_bytes)?;

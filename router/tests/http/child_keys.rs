@@ -194,3 +194,76 @@ async fn the_operator_can_turn_creation_off() {
     router.set_version(Feature::ChildKeys.since() - 1);
     switch(false).await.says(409, "cluster version 8");
 }
+
+#[tokio::test]
+async fn erasing_is_a_right_that_a_parent_gives() {
+    let (router, will) = Router::with_client(WILL).await;
+    let (agent, key) = create(&router, &will, json!({"label": "a", "manages_keys": true})).await;
+    let trusted = json!({"label": "b", "erases_history": true});
+    let (eraser, erasing) = create(&router, &will, trusted.clone()).await;
+    assert_eq!([&key["erases_history"], &erasing["erases_history"]], [false, true]);
+    request(&agent, &trusted).await.says(403, "may not erase");
+    let reader = json!({"label": "c", "role": "ro", "erases_history": true});
+    request(&will, &reader).await.says(400, "erases_history");
+    let limited = r#"POST admin/tenants/will/keys {"erases_history":false}"#;
+    let limited = send(&router.client(ADMIN), limited).await.json();
+    let limited = router.client(limited["api_key"].as_str().unwrap());
+    succeed(&will, "PUT write/note old").await;
+    succeed(&agent, "PUT write/note new").await;
+    for client in [&agent, &limited, &will.with("x-ranch-agent", "mcp")] {
+        for erasure in ["DELETE history/note", "DELETE history/*?recursive=true"] {
+            send(client, erasure).await.says(403, "--erase-history on");
+        }
+    }
+    send(&will, "GET read/note?at=1").await.is(200, "old");
+    succeed(&eraser, "DELETE history/note").await;
+
+    router.set_version(Feature::ErasureRights.since() - 1);
+    request(&will, &trusted).await.says(409, "cluster version 10");
+    succeed(&agent, "DELETE history/note").await;
+}
+
+#[tokio::test]
+async fn a_key_and_its_children_share_their_room_in_the_history() {
+    let (router, will) = Router::with_client(WILL).await;
+    router.patch_tenant("will", json!({"quota_mb": 1})).await.with_status(200);
+    let (agent, _) = create(&router, &will, json!({"label": "a", "manages_keys": true})).await;
+    let (child, _) = create(&router, &agent, json!({"label": "b"})).await;
+    let (other, _) = create(&router, &will, json!({"label": "c"})).await;
+    succeed(&will, "PUT write/note original").await;
+    // Each key overwrites the other one's version, which its own undo needs.
+    let mut random = fastrand::Rng::with_seed(1);
+    for client in [&agent, &child].repeat(4) {
+        let text: String = std::iter::repeat_with(|| random.alphanumeric()).take(200_000).collect();
+        succeed(client, &format!("PUT write/note {text}")).await;
+    }
+    let batch = r#"POST batch {"atomic":false,"ops":[{"op":"delete","c":"note"}]}"#;
+    for request in ["PUT write/note x", "POST move?from=note&to=away", batch] {
+        send(&child, request).await.says(507, "can keep for an undo");
+    }
+    succeed(&child, "GET read/note").await;
+    for client in [&other, &will] {
+        succeed(client, "PUT write/diary hay").await;
+    }
+    succeed(&will, "POST restore/*?recursive=true&at=1&by=a").await;
+    send(&will, "GET read/note").await.is(200, "original");
+}
+
+#[tokio::test]
+async fn an_agent_with_a_login_has_its_own_identity_at_every_version() {
+    for version in [Feature::CompleteUndo.since(), Feature::ErasureRights.since()] {
+        let (router, will) = Router::with_client(WILL).await;
+        router.set_version(version);
+        let (laptop, _) = create(&router, &will, json!({"label": "laptop"})).await;
+        for (login, by) in [(&will, "mcp"), (&laptop, "laptop"), (&laptop, "id")] {
+            succeed(&will, "PUT write/mine hay").await;
+            succeed(&login.with("x-ranch-agent", "mcp"), "PUT write/note wrong").await;
+            let version = &succeed(&will, "GET history/note").await.json()["results"][0];
+            assert_eq!(version["key_label"], "mcp");
+            let by = if by == "id" { version["key_id"].as_str().unwrap() } else { by };
+            succeed(&will, &format!("POST restore/*?recursive=true&at=0&by={by}")).await;
+            assert_eq!(send(&will, "GET read/note").await.status, 404);
+            send(&will, "GET read/mine").await.is(200, "hay");
+        }
+    }
+}

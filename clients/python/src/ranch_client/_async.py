@@ -589,10 +589,12 @@ class AsyncRanch:
         scope: Iterable[Rule] | None = None,
         label: str | None = None,
         expires_at: datetime | None = None,
+        erases_history: bool | None = None,
     ) -> Key:
         """Create a key of a tenant. The client needs an admin key.
 
-        With `scope`, the key may only do what one of these rules allows.
+        With `scope`, the key may only do what one of these rules allows. With
+        `erases_history=False`, its changes can always be undone.
         """
         steps = _keys.add(
             tenant,
@@ -600,6 +602,7 @@ class AsyncRanch:
             scope=scope,
             label=label,
             expires_at=expires_at,
+            erases_history=erases_history,
             patience=self._operations.patience,
         )
         return await self._run(steps)

@@ -42,6 +42,7 @@ class Key:
     expires_at: datetime | None
     created: datetime
     secret: str = field(default="", repr=False)
+    erases_history: bool = False
 
 
 def add(
@@ -51,6 +52,7 @@ def add(
     scope: Iterable[Rule] | None,
     label: str | None,
     expires_at: datetime | None,
+    erases_history: bool | None,
     patience: float,
 ) -> Steps[Key]:
     """Create a key."""
@@ -62,6 +64,8 @@ def add(
         ]
     if expires_at is not None:
         body["expires_at"] = expires_at.astimezone(timezone.utc).isoformat()
+    if erases_history is not None:
+        body["erases_history"] = erases_history
     request = Request("POST", _path(tenant), content=json.dumps(body).encode()).once()
     return _key(document((yield from success(request, patience)), "api_key"))
 
@@ -96,4 +100,5 @@ def _key(key: dict[str, Any]) -> Key:
         expires_at=parse_time(key["expires_at"]) if key["expires_at"] else None,
         created=parse_time(key["created"]),
         secret=key.get("api_key", ""),
+        erases_history=key.get("erases_history", key["role"] == "rw"),
     )

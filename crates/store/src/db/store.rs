@@ -260,10 +260,15 @@ impl StateStore {
         self.writer.status(&self.db)
     }
 
+    /// Bytes that the next flush writes, approximately.
+    pub fn unflushed_bytes(&self) -> u64 {
+        self.property("rocksdb.cur-size-all-mem-tables")
+    }
+
     /// Whether the disk has space for a flush. Without it, a flush stops the database. Blocks on
     /// the disk.
     pub fn has_space_to_flush(&self) -> bool {
-        let needed = self.property("rocksdb.cur-size-all-mem-tables") + FLUSH_OVERHEAD_BYTES;
+        let needed = self.unflushed_bytes() + FLUSH_OVERHEAD_BYTES;
         let disk = rustix::fs::statvfs(self.db.path()).ok();
         disk.is_none_or(|disk| disk.f_bavail * disk.f_frsize >= needed)
     }

@@ -1,6 +1,6 @@
 //! What a tenant's history may keep, and how much of it one command may drop.
 //!
-//! The history never rejects a write, and does not count towards a quota.
+//! The budget never rejects a write, and the history does not count towards a quota.
 
 use ranch_proto::limit::Limit;
 use ranch_proto::schema::Command;
@@ -85,6 +85,11 @@ pub(crate) struct TrimCost {
     pub(crate) work: u64,
 }
 
+/// The budget of a tenant without a quota, which has recently used up to `peak_bytes`.
+pub(super) fn bytes_without_quota(peak_bytes: u64) -> u64 {
+    (peak_bytes + peak_bytes / HISTORY_QUOTA_DIVISOR).max(HISTORY_BYTES_MIN)
+}
+
 impl Budget {
     /// Drops all versions and the whole journal, however long that takes.
     pub(crate) const NONE: Self = Self {
@@ -114,7 +119,7 @@ impl Budget {
             (quota / HISTORY_QUOTA_DIVISOR).max(if quota < ROWS_QUOTA_MIN { 0 } else { for_rows })
         };
         let bytes = command.quota_bytes.map_or_else(
-            || (peak_bytes + peak_bytes / HISTORY_QUOTA_DIVISOR).max(HISTORY_BYTES_MIN),
+            || bytes_without_quota(peak_bytes),
             |quota| quota.saturating_sub(used_bytes).saturating_add(margin(quota)),
         );
         Self::of_command(command, Limit::HistoryBytes.of(bytes), expiry, false)
@@ -218,6 +223,11 @@ impl Budget {
     /// The time since a change. A stamp from a clock that was far ahead counts as old.
     pub(crate) fn age_ms(self, stamp_ms: u64) -> u64 {
         self.expiry.stamp_ms.abs_diff(stamp_ms)
+    }
+
+    /// Adds room for what [accounts](super::undo_accounts) pay for, unless nothing may be kept.
+    pub(crate) fn enlarged_by(self, bytes: u64) -> Self {
+        Self { bytes: if self.bytes == 0 { 0 } else { self.bytes.saturating_add(bytes) }, ..self }
     }
 
     /// The same rules, but with room for all versions.

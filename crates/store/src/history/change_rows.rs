@@ -134,6 +134,8 @@ impl<'a> Details<'a> {
             attributes: attributes.to_wire(),
             operation: command.range.as_ref().map_or(0, |range| range.mark),
             ancestors: command.ancestors.clone(),
+            shared_bytes: 0,
+            unshared_bytes: 0,
             undone: op.undone.clone(),
             folder_move: op.folder_move.clone(),
         };

@@ -116,7 +116,12 @@ impl Past<'_> {
     ) -> Result<u64, StateError> {
         let row = ChangeRow::decode(change)?;
         texts.erase_protected_text(revision)?;
-        ChangeRow { kept_bytes: 0, ..row }.encode(out);
+        let erased = ChangeRow { kept_bytes: 0, ..row };
+        erased.encode(out);
+        if revision > texts.totals.history_start {
+            texts.count_charge(&row, -1)?;
+            texts.count_charge(&erased, 1)?;
+        }
         let Some(rows) = row.rows else {
             texts.totals.history_bytes -= u64::from(row.kept_bytes);
             return Ok(row.kept_bytes.into());

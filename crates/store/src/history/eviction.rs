@@ -6,6 +6,8 @@
 //!    first, followed by the earliest deletions. A newcomer was created after a protected deletion.
 //! 3. Unprotected versions go oldest first, with the start of the journal. But large ones go first
 //!    while they take more than half of the room that the protected ones leave.
+//!
+//! Only keys that may erase fill this budget. The others have [accounts](super::undo_accounts).
 
 use crate::compat::shares::Share;
 use crate::error::StateError;

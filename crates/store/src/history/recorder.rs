@@ -23,6 +23,7 @@ use std::sync::Arc;
 use ranch_platform::host;
 use ranch_proto::ids::GroupId;
 use ranch_proto::limit::Limit;
+use ranch_proto::schema::Cause;
 use ranch_proto::sizes::parts_of;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
@@ -43,6 +44,7 @@ use crate::history::journal_rows::{Record, TEXT_BYTES_MAX};
 use crate::history::journal_writer::JournalWriter;
 use crate::history::kept_texts::KeptTexts;
 use crate::history::protection::{Deletion, Protection};
+use crate::history::undo_accounts::{RecentChanges, WholeShare};
 use crate::history::version_index::{IndexEntry, IndexedVersion, is_large};
 use crate::keys::{self, ContentsKeys};
 use crate::scrolls::batch_scrolls::{OldText, ScrollMeta};
@@ -87,8 +89,9 @@ pub(crate) struct Change {
     pub(crate) added: Option<NewText>,
     /// The number of the existing contents that the scroll now holds; 0 if there are none.
     pub(crate) adopted: u64,
-    /// Whether the change deletes the source of a move.
-    pub(crate) is_moved: bool,
+    pub(crate) cause: Cause,
+    /// The [account](super::undo_accounts) that pays for the replaced version; 0 if none does.
+    pub(crate) account: u64,
     /// Bytes by which contents have changed the size of the history. [`History::write`] sets it.
     pub(crate) contents_growth: i64,
     /// A version that a restored scroll replaces, and whether its text has rows of its own. It is
@@ -104,17 +107,17 @@ pub(crate) struct Change {
 
 impl Change {
     /// Bytes of the replaced text that belong to this change.
-    fn kept_bytes(&self) -> u32 {
+    pub(super) fn kept_bytes(&self) -> u32 {
         match &self.old {
             // The cast is safe, because a length is at most FILE_BYTES_MAX.
             Some((old, OldText::Whole(_) | OldText::InParts(_))) => old.length as u32,
             Some((_, OldText::Dropped(kept_bytes))) => *kept_bytes,
-            Some((_, OldText::Shared | OldText::Beginning)) | None => 0,
+            Some((_, OldText::Shared | OldText::Beginning | OldText::Thinned)) | None => 0,
         }
     }
 
     /// The rows that are deleted with the replaced version.
-    fn kept_rows(&self) -> Option<TextRows> {
+    pub(super) fn kept_rows(&self) -> Option<TextRows> {
         match &self.old {
             Some((old, OldText::InParts(_) | OldText::Dropped(_))) => Some(old.rows()),
             _ => None,
@@ -278,6 +281,7 @@ pub(crate) struct History {
     changes: Vec<Change>,
     journal: JournalWriter,
     shared: SharedVersions,
+    recent: RecentChanges,
     key: Vec<u8>,
     row: Vec<u8>,
 }
@@ -290,6 +294,7 @@ impl History {
             changes: Vec::new(),
             journal: JournalWriter::new(group),
             shared: SharedVersions::default(),
+            recent: RecentChanges::default(),
             key: Vec::with_capacity(128),
             row: Vec::new(),
         }
@@ -316,6 +321,7 @@ impl History {
         &mut self,
         texts: &mut KeptTexts<'_>,
         budget: Budget,
+        whole_share: WholeShare,
     ) -> Result<usize, StateError> {
         let (name, mut changes) = (texts.contents.keys.tenant, std::mem::take(&mut self.changes));
         // The size of the history is right only after the counts of all changes.
@@ -326,7 +332,10 @@ impl History {
         for mut change in changes.drain(..) {
             // A move writes its target before it deletes its source, whose bytes the target keeps.
             adopted = if change.adopted > 0 { change.adopted } else { adopted };
-            let target = if change.is_moved { std::mem::take(&mut adopted) } else { 0 };
+            let is_moved = change.kind == ChangeKind::Delete && change.cause == Cause::Move;
+            let target = if is_moved { std::mem::take(&mut adopted) } else { 0 };
+            deleted_bytes += self.recent.prepare(&self.store, &mut change, texts, whole_share)?;
+            let budget = if change.account > 0 { budget.without_limit() } else { budget };
             let is_protected = change.protect(texts, budget)?;
             if target == 0
                 && !is_protected
@@ -341,7 +350,7 @@ impl History {
             }
             // Skip the group and the kind (5 bytes), the tenant, and its terminator.
             let scroll = &change.scroll[5 + name.len() + 1..];
-            if budget.uses_index() && !is_protected {
+            if budget.uses_index() && !is_protected && change.account == 0 {
                 change.index(scroll, target, budget.order(), &mut texts.contents)?;
             }
             let batch = &mut *texts.contents.batch;
@@ -365,6 +374,9 @@ impl History {
                 let length = Some(change.length);
                 let record = Record { revision, change: &self.row, text, length, replaced_ms };
                 self.journal.append(name, record);
+                if change.account > 0 {
+                    self.recent.add(&change, &self.row);
+                }
             } else {
                 keys::change_into(&mut self.key, self.group, name, revision);
                 batch.put(&self.key, &self.row);
@@ -375,6 +387,9 @@ impl History {
                 if let Some(oldest) = number.checked_sub(deletions_kept()) {
                     batch.delete(keys::deletion(self.group, name, oldest));
                 }
+            }
+            if change.account > 0 && revision > texts.totals.history_start {
+                texts.count_charge(&row, 1)?;
             }
         }
         if let Some(protected) = &mut texts.contents.totals.protected {
@@ -476,6 +491,7 @@ impl History {
                 VersionText::InParts(meta.rows())
             }
             OldText::Beginning => VersionText::Beginning,
+            OldText::Thinned => VersionText::Erased,
         };
         // The cast is safe, because a length is at most FILE_BYTES_MAX.
         let length = meta.length as u32;
@@ -533,6 +549,7 @@ impl Component for History {
 
     fn finish_batch(&mut self, batch: &mut ApplyBatch) -> Result<(), StateError> {
         self.shared.clear();
+        self.recent.clear();
         self.journal.finish_batch(batch)
     }
 }
@@ -587,6 +604,7 @@ impl Trimming<'_, '_> {
         self.cost.work += RECORD_WORK + (record.change.len() + record.text.len()) as u64;
         self.last_ms = Some(row.stamp_ms);
         self.texts.totals.history_start = record.revision;
+        self.texts.count_charge(&row, -1)?;
         if row.kind == ChangeKind::Delete {
             if self.texts.protection(record.revision)?.is_some() {
                 self.count_row(record.change.len());

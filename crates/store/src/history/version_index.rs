@@ -2,7 +2,8 @@
 //!
 //! Its rows are ordered by rank, and then by age. Each [`Queue`] has a rank. Cluster version 6
 //! indexes only large versions, and ranks them by size instead, the largest first. Two further
-//! ranks have the rows of [protected deletions](super::protection).
+//! ranks have the rows of [protected deletions](super::protection), and one has the
+//! [accounts of keys](super::undo_accounts).
 //!
 //! ```text
 //! indexed version = 0x01, then the message IndexedVersion
@@ -26,6 +27,7 @@ use crate::value::TextRows;
 const MOVED_RANK: u8 = u8::MAX;
 pub(crate) const PROTECTED_RANK: u8 = 0x84;
 pub(crate) const OPERATION_RANK: u8 = 0x85;
+pub(crate) const ACCOUNT_RANK: u8 = 0x86;
 
 /// Versions of one kind, which are dropped oldest first. The discriminant is the rank.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -131,6 +131,7 @@ pub(super) fn plan(
         Request::TenantPurged(purged) => tenants::purged(directory, &purged),
         Request::DrainNode(drain) => leaving::drain(directory, drain),
         Request::RemoveNode(id) => leaving::remove(directory, id),
+        Request::ReadmitNode(id) => leaving::readmit(directory, id, stamp_ms),
         Request::ForgetNode(id) => leaving::forget(directory, id, stamp_ms),
         Request::MarkNodeLost(lose) => leaving::mark_lost(directory, lose),
         Request::AddToken(token) => leaving::add_token(directory, token, stamp_ms),

@@ -124,6 +124,21 @@ impl ShardReader {
         self.totals.history_bytes()
     }
 
+    /// The approximate size of a tenant's scrolls, history and uploads, in bytes.
+    pub fn tenant_bytes(&self, tenant: &str) -> u64 {
+        self.totals.tenant_bytes.read().get(tenant).copied().unwrap_or(0)
+    }
+
+    /// Up to `count` tenants with the most [`Self::tenant_bytes`], in any order.
+    pub fn largest_tenants(&self, count: usize) -> Vec<(String, u64)> {
+        let sizes = self.totals.tenant_bytes.read();
+        let mut all: Vec<_> = sizes.iter().collect();
+        if count < all.len() {
+            all.select_nth_unstable_by(count, |a, b| b.1.cmp(a.1));
+        }
+        all.into_iter().take(count).map(|(tenant, bytes)| (tenant.clone(), *bytes)).collect()
+    }
+
     /// Parts of dropped contents that are still to be freed, of all tenants.
     pub fn unfreed_parts(&self) -> u64 {
         self.totals.unfreed_parts.load(Relaxed)

@@ -87,6 +87,8 @@ pub(crate) enum OldText {
     Shared,
     /// Too large for the history, which keeps only this many bytes for earlier versions.
     Dropped(u32),
+    /// A short text for which its key's account has no room. It is stored like an erased one.
+    Thinned,
     /// A prefix of the new text.
     Beginning,
 }

@@ -82,6 +82,16 @@ impl Contents<'_> {
         })
     }
 
+    /// Returns [`ContentsRow::reused_bytes`], and 0 from then on.
+    pub(crate) fn take_reused_bytes(&mut self, number: u64) -> Result<u64, StateError> {
+        let mut bytes = 0;
+        self.update(number, |row| {
+            bytes = std::mem::take(&mut row.reused_bytes);
+            Some(())
+        })?;
+        Ok(bytes)
+    }
+
     /// Counts one protected deletion more or less.
     pub(crate) fn count_protected(&mut self, number: u64, sign: i64) -> Result<(), StateError> {
         self.update(number, |row| {
@@ -150,16 +160,19 @@ impl Contents<'_> {
         offset: u64,
         parts: impl Iterator<Item = NewPart>,
     ) -> Result<(), StateError> {
-        let (mut end, mut added) = (offset, 0);
+        let (mut end, mut added, mut reused) = (offset, 0, 0);
+        let has_accounts = self.totals.undo.is_some();
         for (part, bytes) in parts {
             let count = self.count_or_store(&part, bytes)?;
             self.put_count(&part.name, PartCount { lists: count.lists + 1, ..count });
+            reused += if has_accounts && count.lists > 0 { part.length } else { 0 };
             (end, added) = (end + part.length, added + 1);
             self.rows.put(self.keys.listed_part(number, end), encode_row(&part), self.batch);
             self.totals.stored_bytes += LIST_ROW_COST;
         }
         self.update(number, |row| {
             (row.bytes, row.parts) = (row.bytes + end - offset, row.parts + added);
+            row.reused_bytes += reused;
             Some(())
         })
     }

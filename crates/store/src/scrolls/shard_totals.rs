@@ -1,14 +1,18 @@
 //! Totals over all tenants of a shard, kept in memory for status reports and for the leader.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering::{Relaxed, SeqCst};
 use std::sync::atomic::{AtomicBool, AtomicU64};
 
-use parking_lot::Mutex;
+use parking_lot::{Mutex, RwLock};
 
 use crate::db::totals::totals_rows::UsageRow;
+use crate::keys;
 use crate::scrolls::expiry_schedule::ExpirySchedule;
 use crate::scrolls::open_jobs::OpenJobs;
+
+/// Tenants' sizes are rounded down to a multiple of these bytes, so that few writes change them.
+const SIZE_STEP: u64 = 64 << 10;
 
 /// What a shard stores in total.
 #[derive(Debug, Default)]
@@ -17,6 +21,8 @@ pub(crate) struct ShardTotals {
     bytes: AtomicU64,
     history_bytes: AtomicU64,
     last_write_ms: AtomicU64,
+    /// The size of each tenant's scrolls, history and uploads, unless it rounds to 0.
+    pub(crate) tenant_bytes: RwLock<BTreeMap<String, u64>>,
     /// Parts of dropped contents that are still to be freed.
     pub(crate) unfreed_parts: AtomicU64,
     /// Number of tenants with a `ContentsTotals::trim_budget`.
@@ -57,6 +63,24 @@ impl ShardTotals {
         self.last_write_ms.fetch_max(after.last_write_ms, Relaxed);
         if after.generation != before.generation {
             self.add_generation(after.generation);
+        }
+    }
+
+    /// Updates the size of the tenant whose totals have this key.
+    pub(crate) fn resize_tenant(&self, key: &[u8], before: &UsageRow, after: &UsageRow) {
+        let [was, is] = [before, after].map(|it| {
+            let bytes = it.used_bytes() + it.history_bytes() + it.contents.upload_bytes;
+            bytes - bytes % SIZE_STEP
+        });
+        if is != was
+            && let Ok(tenant) = keys::read_usage(key)
+        {
+            let mut sizes = self.tenant_bytes.write();
+            if is == 0 {
+                sizes.remove(tenant);
+            } else {
+                sizes.insert(tenant.to_owned(), is);
+            }
         }
     }
 

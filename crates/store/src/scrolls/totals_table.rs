@@ -117,11 +117,12 @@ impl<T: TotalsRow> TotalsTable<T> {
         self.slot_of.retain(|key, _| !(low.as_slice()..high).contains(&&**key));
     }
 
-    /// Adds the changed rows to the batch. `on_change` receives each row before and after.
+    /// Adds the changed rows to the batch. `on_change` receives each key, and its row before and
+    /// after.
     pub(crate) fn finish_batch(
         &mut self,
         batch: &mut ApplyBatch,
-        mut on_change: impl FnMut(&T, &T),
+        mut on_change: impl FnMut(&[u8], &T, &T),
     ) {
         self.changed.clear();
         for at in self.dirty.drain(..) {
@@ -135,7 +136,7 @@ impl<T: TotalsRow> TotalsTable<T> {
             } else {
                 batch.put(&slot.key, slot.row.encode());
             }
-            on_change(&slot.stored, &slot.row);
+            on_change(&slot.key, &slot.stored, &slot.row);
             slot.stored = slot.row;
             self.changed.push(at);
         }

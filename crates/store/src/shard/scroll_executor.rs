@@ -190,8 +190,10 @@ impl ScrollExecutor {
     ) -> Result<Self, StateError> {
         let (mut scrolls, mut bytes, mut history_bytes, mut last_write_ms) = (0, 0, 0, 0);
         let (mut unfreed_parts, mut open_trims) = (0, 0);
-        store.for_each(keys::kind_bounds(group, RowKind::Usage), |_, row| {
+        shard_totals.tenant_bytes.write().clear();
+        store.for_each(keys::kind_bounds(group, RowKind::Usage), |key, row| {
             let usage = UsageRow::decode(row)?;
+            shard_totals.resize_tenant(key, &UsageRow::default(), &usage);
             scrolls += usage.scrolls;
             bytes += usage.used_bytes();
             history_bytes += usage.history_bytes();
@@ -571,7 +573,7 @@ impl Component for ScrollExecutor {
         self.history.finish_batch(batch)?;
         self.clocks.finish_batch(batch)?;
         self.scrolls.finish_batch(&self.store, batch)?;
-        self.phexts.finish_batch(batch, |_, _| ());
+        self.phexts.finish_batch(batch, |_, _, _| ());
         self.tenants.finish_batch(&self.shard_totals, batch);
         Ok(())
     }

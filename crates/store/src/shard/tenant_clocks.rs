@@ -175,7 +175,7 @@ impl Component for TenantClocks {
     }
 
     fn finish_batch(&mut self, batch: &mut ApplyBatch) -> Result<(), StateError> {
-        self.rows.finish_batch(batch, |_, _| ());
+        self.rows.finish_batch(batch, |_, _, _| ());
         Ok(())
     }
 }

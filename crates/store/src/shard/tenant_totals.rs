@@ -107,7 +107,10 @@ impl TenantTotals {
 
     /// Adds the changed rows to the batch, and their changes to the totals of the shard.
     pub(super) fn finish_batch(&mut self, shard: &ShardTotals, batch: &mut ApplyBatch) {
-        self.rows.finish_batch(batch, |before, now| shard.add_change(before, now));
+        self.rows.finish_batch(batch, |key, before, now| {
+            shard.add_change(before, now);
+            shard.resize_tenant(key, before, now);
+        });
     }
 
     /// Wakes the requests that wait for a tenant that the written batch has changed.

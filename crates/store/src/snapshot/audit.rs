@@ -24,8 +24,8 @@ use crate::error::StateError;
 use crate::history::change_rows::{ChangeKind, ChangeRow};
 use crate::history::journal_rows::Record;
 use crate::history::protection::Protection;
-use crate::history::version_index::{OPERATION_RANK, PROTECTED_RANK};
-use crate::history::{kept_texts, version_index};
+use crate::history::version_index::{ACCOUNT_RANK, OPERATION_RANK, PROTECTED_RANK};
+use crate::history::{kept_texts, undo_accounts, version_index};
 use crate::keys::{self, Bounds, ContentsKeys, Kind};
 use crate::scrolls::contents::rows::{
     ContentsRow, LIST_ROW_COST, ListedPart, MISCOUNTED, PartCount, UploadRow, decode_row,
@@ -103,6 +103,7 @@ struct Tally {
     stored: UsageRow,
     found: ContentsTotals,
     history_bytes: u64,
+    charged_bytes: u64,
     /// Versions of the history that the version index has.
     indexed_versions: u64,
     scrolls: Wrapping<u64>,
@@ -230,7 +231,7 @@ impl Tally {
                     self.protected_versions +=
                         Wrapping(u64::from(contents > 0)) * hash_of_contents(contents, 0);
                 }
-                Some(&OPERATION_RANK) => {}
+                Some(&(OPERATION_RANK | ACCOUNT_RANK)) => {}
                 _ => self.found.indexed_versions += 1,
             },
             Kind::PartUpload => {
@@ -258,6 +259,9 @@ impl Tally {
                 || Protection::find(view, keys, revision)?.is_none())
         {
             return Ok(());
+        }
+        if revision > self.stored.change_totals().history_start {
+            self.charged_bytes += undo_accounts::charge_of(&change)?.1;
         }
         if let Some(rows) = change.rows {
             let scroll = &keys.header(change.scroll);
@@ -350,6 +354,7 @@ impl Tally {
             large_replaced_from: stored.large_replaced_from,
             large_deleted_from: stored.large_deleted_from,
             protected: stored.protected,
+            undo: stored.undo,
             ..self.found
         };
         let sizes = |it: ProtectedTotals| (it.count, it.own_bytes, it.contents_bytes);
@@ -369,6 +374,7 @@ impl Tally {
             (is_stacked, "dropped contents are not on the stack"),
             (found == stored, "the totals of its parts are wrong"),
             (self.history_bytes == history_bytes, "the size of its history is wrong"),
+            (self.charged_bytes == stored.undo().bytes, "the accounts of its keys are miscounted"),
         ];
         let failed = checks.into_iter().filter(|(is_right, _)| !is_right);
         failed.map(|(_, problem)| problem.to_owned()).chain(self.error.clone()).collect()

@@ -5,8 +5,8 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use ranch_platform::boot_clock::BootClocks;
 use ranch_proto::schema::{
-    Cause, Command, GetScroll, ListChanges, ListVersions, Op, OpResult, OpStatus, Origin,
-    ReadRequest, Scroll, ShardEntry, op::Kind, read_reply, read_request,
+    Cause, Command, GetScroll, KeyAncestors, ListChanges, ListVersions, Op, OpResult, OpStatus,
+    Origin, ReadRequest, Scroll, ShardEntry, op::Kind, read_reply, read_request,
 };
 use ranch_store::{
     ApplyResult, EXPIRY_GRACE_MS, ShardReader, StateMachine, StateStore, is_postponed,
@@ -307,4 +307,32 @@ fn a_deadline_is_postponed_until_the_leader_sends_its_clock() {
     let mut replica = crate::support::Replica::new();
     assert!(is_postponed(&replica.run(1_000, command(vec![expiring(1_000, write("a", "x"))]))));
     assert_eq!(replica.text("a"), None);
+}
+
+#[test]
+fn an_expiry_keeps_the_version_if_another_key_has_set_the_deadline() {
+    let by = |undo_account: u64, op: Op| Command {
+        key_id: format!("k-{undo_account}"),
+        ancestors: Some(Box::new(KeyAncestors { key_ids: Vec::new(), undo_account })),
+        quota_bytes: Some(1 << 20),
+        ..command(vec![op])
+    };
+    for (touchers, is_kept) in [([1, 1], false), ([2, 2], true), ([2, 1], true)] {
+        let mut node = Node::new();
+        node.propose(by(1, write("note", &"x".repeat(9_000))));
+        // Key 1 uses up its share.
+        for _ in 0..140 {
+            node.propose(by(1, write("scratch", &"y".repeat(8_000))));
+            node.propose(by(1, delete("scratch")));
+        }
+        node.propose(by(touchers[0], touch("note", 2_000)));
+        node.propose(by(touchers[1], touch("note", 1_000)));
+        node.pass(1_000 + EXPIRY_GRACE_MS);
+        let history_bytes = |node: &Node| node.reader.usage(TENANT).unwrap().history_bytes;
+        let before = history_bytes(&node);
+        let ops = node.reader.expiry().take_due().unwrap().operations().unwrap();
+        node.propose(Command { quota_bytes: Some(1 << 20), independent: true, ..command(ops) });
+        assert!(node.scroll("note").is_none());
+        assert_eq!(history_bytes(&node) > before + 4_000, is_kept, "{touchers:?}");
+    }
 }

@@ -64,5 +64,6 @@ mod staging;
 mod support;
 mod tenant_moves;
 mod text_rows;
+mod undo_accounts;
 mod value;
 mod vectors;

@@ -2,7 +2,7 @@
 
 use super::names::{Address, Pattern};
 use super::{Answer, Call, Change, Stop, Tenant};
-use crate::op::{Grant, OwnKeys, Phext, Place, Rule};
+use crate::op::{Action, Grant, OwnKeys, Phext, Place, Rule};
 use crate::shape::{Shape, fields};
 
 /// Ancestors from which on a key cannot manage keys.
@@ -154,6 +154,9 @@ impl Tenant {
 impl Call<'_> {
     pub(super) fn authorize(&mut self) -> Result<(), Stop> {
         self.stop_if(self.key.is_revoked, 401)?;
+        // No generated child key has the right to erase.
+        let erases = matches!(self.op.action, Action::Erase(_) | Action::EraseAll { .. });
+        self.refuse_if(erases && !self.key.ancestors.is_empty(), 403);
         self.stop_if(self.op.action.is_write() && !self.key.may_write, 403)
     }
 

@@ -68,6 +68,41 @@ pub(crate) struct ContentsTotals {
     /// `None` until the first protected deletion.
     #[prost(message, optional, tag = "26")]
     pub(crate) protected: Option<ProtectedTotals>,
+    /// `None` until the first change by a key without the right to erase.
+    #[prost(message, optional, tag = "30")]
+    pub(crate) undo: Option<UndoTotals>,
+}
+
+/// The totals of a tenant's [accounts](crate::history::undo_accounts).
+#[derive(Clone, Copy, PartialEq, Eq, Message)]
+pub(crate) struct UndoTotals {
+    /// The sum of all accounts.
+    #[prost(uint64, tag = "1")]
+    pub(crate) bytes: u64,
+    /// The account that has changed last, and its bytes. It has no row, so a busy key writes none.
+    #[prost(fixed64, tag = "2")]
+    pub(crate) account: u64,
+    #[prost(uint64, tag = "3")]
+    pub(crate) account_bytes: u64,
+    /// Bytes that keys with accounts have added to the scrolls. They do not shrink the budget.
+    #[prost(uint64, tag = "4")]
+    pub(crate) growth_bytes: u64,
+    /// The last account whose touch has shortened a scroll's life, and the tenant's revision then.
+    /// No change records a touch, so this account pays for the expiry of all older versions.
+    #[prost(fixed64, tag = "5")]
+    pub(crate) toucher: u64,
+    #[prost(uint64, tag = "6")]
+    pub(crate) touched_at: u64,
+    /// A hash of the id of that touch's key, and the revision at the last touch by another key.
+    #[prost(fixed64, tag = "7")]
+    pub(crate) touching_key: u64,
+    #[prost(uint64, tag = "8")]
+    pub(crate) earlier_touched_at: u64,
+    /// The parts of `bytes` and of `account_bytes` that are the overhead of versions.
+    #[prost(uint64, tag = "9")]
+    pub(crate) overhead: u64,
+    #[prost(uint64, tag = "10")]
+    pub(crate) account_overhead: u64,
 }
 
 /// The totals of a tenant's [protected deletions](crate::history::protection).
@@ -135,6 +170,10 @@ impl ProtectedTotals {
 impl ContentsTotals {
     pub(crate) fn protected(&self) -> ProtectedTotals {
         self.protected.unwrap_or_default()
+    }
+
+    pub(crate) fn undo(&self) -> UndoTotals {
+        self.undo.unwrap_or_default()
     }
 
     /// The time of the earliest protected deletion, or an earlier one; 0 if there is none.

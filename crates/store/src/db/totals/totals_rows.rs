@@ -335,6 +335,12 @@ impl UsageRow {
         self.storage_bytes + self.sizes.map_or(0, |sizes| sizes.name_bytes)
     }
 
+    /// The highest [`UsageRow::used_bytes`] in this period and the previous one.
+    pub(crate) fn peak_bytes(&self) -> u64 {
+        let recorded = self.sizes.map_or(0, |it| it.peak_bytes.max(it.previous_peak_bytes));
+        recorded.max(self.used_bytes())
+    }
+
     /// Whether [`SizeTotals::name_bytes`] includes the address and the phext name of a scroll that
     /// was written at this revision.
     pub(crate) fn counts_names(&self, revision: u64) -> bool {

@@ -93,7 +93,8 @@ pub(super) fn replace_key(
     let heir = find_key(directory, tenant, successor).ok().filter(|heir| {
         let is_equal = (heir.role, &heir.scope) == (key.role, &key.scope);
         let is_other = heir.hash != key.hash && heir.parent_hash().is_none();
-        let may_manage = heir.is_manager() || !key.is_manager();
+        let may_manage =
+            (heir.is_manager() || !key.is_manager()) && (heir.may_erase() || !key.may_erase());
         !tenant.is_empty() && is_other && may_manage && (is_equal || heir.role() == Role::ReadWrite)
     });
     let heir = heir.filter(|heir| heir.is_valid_at(stamp_ms)).ok_or_else(|| {

@@ -47,12 +47,34 @@ pub(super) fn remove(directory: &Directory, id: u32) -> Result<Plan, Refusal> {
 /// because moving its shards can take hours.
 pub(super) fn replace(directory: &Directory, old: &NodeRecord, stamp_ms: u64) -> Vec<Record> {
     let name = format!("{}-old{}", old.name, old.id);
+    let mut records = revoke_keys(directory, old, stamp_ms);
+    records.push(put(Entity::Node(NodeRecord { name, leaving: true, ..old.clone() })));
+    records
+}
+
+/// Ends a dead node's access, and lets a machine with another key take its id.
+pub(super) fn readmit(directory: &Directory, id: u32, stamp_ms: u64) -> Result<Plan, Refusal> {
+    if !directory.allows(Feature::Readmission) {
+        return Err(Refusal::invalid(super::NO_ACTION));
+    }
+    let node = find_node(directory, id)?;
+    if node.machine_key.is_empty() || node.leaving {
+        let state = if node.leaving { "is leaving" } else { "has no machine key" };
+        return Err(Refusal::exists(format!("{} {state}, so nothing was changed", node.name)));
+    }
+    let answer = put(Entity::Node(NodeRecord { readmitted: true, ..node.clone() }));
+    let mut records = revoke_keys(directory, node, stamp_ms);
+    records.push(answer.clone());
+    Ok(Plan { records, answer: Some(answer) })
+}
+
+/// Revokes a machine's key and its own admin keys.
+fn revoke_keys(directory: &Directory, old: &NodeRecord, stamp_ms: u64) -> Vec<Record> {
     let mut records = keys::revoke_of_machines(directory, &[old.id]);
     let revocation = |id: Vec<u8>| Revocation { id: id.into(), revoked_ms: stamp_ms };
     records.extend(
         hex::decode(&old.machine_key).map(revocation).map(Entity::RevokedCertificate).map(put),
     );
-    records.push(put(Entity::Node(NodeRecord { name, leaving: true, ..old.clone() })));
     records
 }
 

@@ -136,6 +136,7 @@ pub(super) fn join(directory: &Directory, join: JoinNode, stamp_ms: u64) -> Resu
         // Replicas of the previous release drop these fields.
         (requested.machine_key, requested.router_url) = Default::default();
     }
+    (requested.readmitted, requested.key_generation) = Default::default();
     let used = by_token(directory, &mut requested, &join.token, stamp_ms)?;
     if let Some(removed) = directory.removed_nodes.get(&NodeId(requested.id)) {
         return Err(Refusal::exists(format!(
@@ -167,6 +168,7 @@ pub(super) fn join(directory: &Directory, join: JoinNode, stamp_ms: u64) -> Resu
     // Bootstrap lists nodes that have not started yet. They have no nonce, so any nonce is
     // accepted.
     let has_its_data = known.boot_nonce == requested.boot_nonce || known.boot_nonce.is_empty();
+    let has_new_key = known.readmitted && known.machine_key != requested.machine_key;
     // The node decides its address and version; everything else in its record stays.
     let mut node = NodeRecord {
         incarnation: known.incarnation,
@@ -176,6 +178,8 @@ pub(super) fn join(directory: &Directory, join: JoinNode, stamp_ms: u64) -> Resu
         highest_number: known.highest_number,
         data_loss: known.data_loss.clone(),
         returned_ms: known.returned_ms,
+        readmitted: known.readmitted && !has_new_key,
+        key_generation: known.key_generation + u32::from(has_new_key),
         ..requested.clone()
     };
     if !has_its_data {
@@ -225,9 +229,16 @@ fn by_token(
         return Ok(None);
     }
     let used = use_token(directory, token, stamp_ms)?;
+    // Only a member that has checked the join secret sends both an id and a machine key.
+    let may_register = |known: &NodeRecord| {
+        directory.allows(Feature::Readmission)
+            && !requested.machine_key.is_empty()
+            && (known.readmitted || known.machine_key.is_empty())
+    };
+    let holder = directory.nodes.get(&NodeId(requested.id)).filter(|known| !may_register(known));
     if !chosen {
         requested.id = next_id(directory)?;
-    } else if let Some(known) = directory.nodes.get(&NodeId(requested.id)) {
+    } else if let Some(known) = holder {
         return Err(Refusal::exists(format!(
             "the id {} is taken by node {} at {}: a token lets in new machines, with a \
              certificate for an id no machine has had; a machine that has lost its data comes \

@@ -55,6 +55,11 @@ pub(super) fn begin(
             key.manages_keys = None;
         }
     }
+    if !directory.allows(Feature::ErasureRights) {
+        for key in &mut listed {
+            key.erases_history = None;
+        }
+    }
     revoke_forgotten(&mut listed, |mark| Some(directory.withdrawn_keys.get(mark)?.revoked_ms));
     let keys = match keys(directory, &tenant.id, &listed) {
         Err(Refusal { status, .. })

@@ -57,6 +57,10 @@ pub(crate) struct ContentsRow {
     /// Number of the versions that are protected deletions.
     #[prost(uint64, tag = "11")]
     pub(crate) protected: u64,
+    /// Bytes of the parts that were stored before these contents listed them, until an undo account
+    /// has been credited with them. Only tenants with such accounts count them.
+    #[prost(uint64, tag = "12")]
+    pub(crate) reused_bytes: u64,
 }
 
 /// A row of a list. Its key has the offset at which the part ends.
@@ -248,6 +252,7 @@ mod tests {
             next_to_free: 9,
             source_until: 10,
             protected: 11,
+            reused_bytes: 0,
         };
         let golden = b"\x01\x08\x01\x10\x02\x18\x03\x20\x04\x2A\x01h\
                        \x30\x06\x38\x01\x40\x08\x48\x09\x50\x0A\x58\x0B";

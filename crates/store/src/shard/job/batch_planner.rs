@@ -19,7 +19,7 @@ use crate::error::StateError;
 use crate::shard::idempotency_keys::{IdempotencyKeys, Lookup, key_of};
 use crate::shard::outcome::Outcome;
 use crate::shard::scroll_executor::ScrollExecutor;
-use crate::shard::{Clock, first_answer, refuse, refuse_unkept_reads, repeat_answer, writes};
+use crate::shard::{Clock, first_answer, refuse, refuse_unkept, repeat_answer, writes};
 
 pub(super) struct BatchPlanner {
     /// Without its operations.
@@ -127,7 +127,7 @@ fn check(
     if let Some(first) = first {
         return repeat_answer(&mut executor, command, &first).map(Err);
     }
-    match refuse_unkept_reads(&mut executor, command)? {
+    match refuse_unkept(&mut executor, command)? {
         Some(refusal) => Ok(Err(refusal)),
         None => Ok(executor.check(command, job.stamp_ms)?.map_err(first_answer)),
     }

@@ -14,7 +14,8 @@ use ranch_proto::schema::get_version::At;
 use ranch_proto::schema::range_op::Kind;
 use ranch_proto::schema::range_progress::State;
 use ranch_proto::schema::{
-    Cause, Difference, MergedText, Obstacle, Op, RangeCounts, RangeOp, RangeProgress, VersionInfo,
+    Cause, Command, Difference, MergedText, Obstacle, Op, RangeCounts, RangeOp, RangeProgress,
+    VersionInfo,
 };
 use ranch_proto::scope::Scope;
 use ranch_proto::sizes::{CHUNK_BYTES, INLINE_MAX, name_cost, scroll_cost};
@@ -28,6 +29,7 @@ use crate::history::authorship::{Authorship, Undo};
 use crate::history::deleted_scrolls::Remembered;
 use crate::history::past::{Address, Past, Selection, Version};
 use crate::history::protection::Protection;
+use crate::history::undo_accounts;
 use crate::keys::{self, ContentsKeys};
 use crate::scrolls::tenant_clock::TenantClock;
 
@@ -147,6 +149,7 @@ enum Decision {
 }
 
 pub(crate) struct Planner<'a> {
+    command: &'a Command,
     past: &'a Past<'a>,
     writable: &'a Scope,
     op: &'a RangeOp,
@@ -171,6 +174,7 @@ impl<'a> Planner<'a> {
     pub(crate) fn new(step: &Step<'a>, progress: &'a RangeProgress, slice: Slice<'a>) -> Self {
         let Step { past, writable, op, expiry_ms, is_complete: restores_completely, .. } = *step;
         Self {
+            command: step.command,
             past,
             writable,
             op,
@@ -198,6 +202,12 @@ impl<'a> Planner<'a> {
         let (past, op, progress) = (self.past, self.op, self.progress);
         let is_restore = op.kind() == Kind::Restore;
         let is_checked = matches!(self.slice, Slice::Changing { .. });
+        if !is_checked
+            && progress.state() == State::Checking
+            && undo_accounts::is_full(past.view, past.group, self.command, &past.usage)?
+        {
+            return Ok(Err((State::UndoFull, None)));
+        }
         if is_restore && !past.covers(progress.at)? {
             let moment = op.at_ms.map_or(At::Revision(progress.at), At::TimeMs);
             if !is_checked && !self.can_restore_deletions(moment)? {

@@ -63,6 +63,12 @@ impl ScrollExecutor {
             if shortens && self.format().has(Feature::CompleteUndo) {
                 self.clocks.add_touch(run.command, self.tenants.get(run.tenant).revision)?;
             }
+            if shortens && run.command.undo_account() > 0 {
+                self.tenants.update(tenant, |usage| {
+                    let undo = usage.contents.undo.get_or_insert_default();
+                    undo.add_touch(run.command, usage.revision);
+                })?;
+            }
             let after = ScrollMeta { expires_ms, ..before };
             let scroll = self.scrolls.append(slot, after, &Bytes::new());
             if let Some(undo) = &mut run.undo {

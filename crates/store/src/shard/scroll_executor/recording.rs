@@ -20,6 +20,7 @@ use crate::history::eviction::Victim;
 use crate::history::kept_texts::KeptTexts;
 use crate::history::protection::{Deletion, Protection};
 use crate::history::recorder::{Change, History};
+use crate::history::undo_accounts;
 use crate::keys::ContentsKeys;
 use crate::scrolls::batch_scrolls::OldText;
 use crate::scrolls::contents::Contents;
@@ -81,7 +82,8 @@ impl ScrollExecutor {
                 bytes: bytes.clone(),
             }),
             adopted: if let TextChange::Adopt(text) = text { text.rows.contents } else { 0 },
-            is_moved: kind == ChangeKind::Delete && op.cause() == Cause::Move,
+            cause: op.cause(),
+            account: command.undo_account(),
             contents_growth: 0,
             discarded: None,
             deletion: None,
@@ -104,6 +106,10 @@ impl ScrollExecutor {
             let old = match text {
                 _ if needs_copy => self.scrolls.old_text(slot, None)?,
                 TextChange::Delete | TextChange::Adopt(_) => self.scrolls.old_text(slot, None)?,
+                // Nor may it depend on a text that can be thinned out.
+                TextChange::Replace(_) if change.account > 0 => {
+                    self.scrolls.old_text(slot, None)?
+                }
                 TextChange::Replace(new) => self.scrolls.old_text(slot, Some(new))?,
                 _ if is_in_rows => OldText::Shared,
                 _ => OldText::Beginning,
@@ -164,14 +170,29 @@ impl ScrollExecutor {
             return Ok(());
         }
         let (name, budget) = (&*command.tenant, self.budget(command, tenant, used_before, expiry));
+        // On a full disk, the owner may be deleting an agent's flood to make room for its undo.
+        let has_charges = self.tenants.get(tenant).contents.undo().bytes > 0;
+        let budget =
+            if command.drop_history && has_charges { budget.without_limit() } else { budget };
         let keeps_history = self.keeps_history();
         // Versions share contents, so even a version that is too large must stay for later steps.
         let keeps_all = keeps_history && budget.uses_index();
         let recording = if keeps_all { budget.without_limit() } else { budget };
-        let write =
-            |history: &mut History, texts: &mut KeptTexts<'_>| history.write(texts, recording);
-        let deleted_bytes = self.with_history((tenant, name), batch, write)?;
+        let (usage, has_account) = (self.tenants.get(tenant), command.undo_account() > 0);
+        let whole_share = undo_accounts::whole_share(command, &usage);
+        let write = |history: &mut History, texts: &mut KeptTexts<'_>| {
+            if has_account {
+                let undo = texts.contents.totals.undo.get_or_insert_default();
+                let growth = (undo.growth_bytes + usage.used_bytes()).saturating_sub(used_before);
+                undo.growth_bytes = growth.min(usage.used_bytes());
+            }
+            let deleted_bytes = history.write(texts, recording, whole_share)?;
+            Ok((deleted_bytes, texts.contents.totals.undo().bytes > usage.contents.undo().bytes))
+        };
+        let (deleted_bytes, is_charged) = self.with_history((tenant, name), batch, write)?;
         self.entry_bytes += deleted_bytes as u64;
+        // Neither a key without the right to erase nor an expiry of its scrolls evicts anything.
+        let budget = if has_account || is_charged { budget.without_limit() } else { budget };
         if !keeps_history {
             self.enforce_budget(tenant, name, budget, batch)?;
         } else if self.tenants.get(tenant).contents.trim_budget.is_some() {
@@ -182,6 +203,12 @@ impl ScrollExecutor {
             step.needs_trim = budget.is_exceeded(&usage.change_totals(), &usage.contents);
         }
         Ok(())
+    }
+
+    /// Whether the key of a command may change nothing, because its account is full.
+    pub(in crate::shard) fn is_undo_full(&mut self, command: &Command) -> Result<bool, StateError> {
+        let usage = self.tenants.usage(&command.tenant)?;
+        undo_accounts::is_full(&self.pending, self.group, command, &usage)
     }
 
     /// Marks the results of a command's deletions that cannot be undone. Before the command, the
@@ -317,6 +344,9 @@ impl ScrollExecutor {
             None => budgets::of_version_3(command, used, expiry),
         };
         self.tenants.set(tenant, UsageRow { changes: Some(usage.change_totals()), ..usage });
+        let undo = usage.contents.undo();
+        let growth = command.quota_bytes.map_or(0, |_| undo.growth_bytes.min(used));
+        let budget = budget.enlarged_by(undo.bytes + growth);
         let budget = budget.keeping_prefixes(self.format().has(Feature::KeptPrefixes));
         let order = if uses_parts { self.order(&usage) } else { Order::OldestFirst };
         budget.in_order(order).after_work(self.trim_work())

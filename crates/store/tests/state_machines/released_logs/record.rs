@@ -127,7 +127,8 @@ fn protect_a_deletion(leader: &mut Leader) {
 
 /// A command of the key `k-child`, whose parent is `k-parent`.
 fn by_child(op: Op) -> Command {
-    let ancestors = Some(Box::new(KeyAncestors { key_ids: vec!["k-parent".into()] }));
+    let ancestors =
+        Some(Box::new(KeyAncestors { key_ids: vec!["k-parent".into()], undo_account: 0 }));
     Command { key_id: "k-child".into(), ancestors, ..command(vec![op]) }
 }
 

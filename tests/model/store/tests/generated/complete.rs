@@ -94,6 +94,7 @@ const COMMANDS_NOT_GENERATED: &[(&str, &[&str])] = &[
             "meta MarkNodeLost",
             "meta AddToken",
             "meta RevokeTokens",
+            "meta ReadmitNode",
             "meta RevokeCertificate",
             "meta RaiseVersion",
             "meta MoveTenant",
