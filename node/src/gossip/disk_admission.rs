@@ -1,20 +1,22 @@
 //! Decides whether a write is admitted, depending on which disks are full. Nodes tell each other
 //! whether their disks are full (`exchange.rs`). A leader immediately rejects writes that a
 //! majority cannot store, and a leader whose own disk is full transfers its leadership
-//! (`shortages.rs`).
+//! (`shortages.rs`). Before that, `disk_shares.rs` rejects the writes of the largest tenants.
 //!
 //! While no disk is full, admission costs two relaxed atomic loads.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
 use parking_lot::RwLock;
 use prost::Message as _;
 use ranch_proto::CommandKind;
 use ranch_proto::schema::meta_command::Action;
-use ranch_proto::schema::{AppendRequest, Command, DiskStatus, Gossip, Op, op, range_op};
+use ranch_proto::schema::{
+    AppendRequest, Command, DiskStatus, Gossip, Op, op, patch_tenant, range_op,
+};
 use ranch_proto::{GroupId, NodeId, ShardError};
 use ranch_raft::log::LogStore;
 use ranch_store::StateStore;
@@ -29,6 +31,10 @@ pub(crate) const TRANSFER_MAX: Duration = Duration::from_millis(700);
 const LOG_SPACE_KEPT: u64 = 2 << 20;
 /// Size of a backlog that may always use the reserve: deletions that a majority has stored first.
 const BACKLOG_BYTES_MIN: u64 = 256 << 10;
+/// Room that no flood can use up between two measurements, in bytes.
+pub(crate) const AMPLE_BYTES: u64 = 4 << 30;
+/// Significant bits of the room in gossip. An exact number would be news in every round.
+const ROOM_BITS: u32 = 5;
 
 /// The disks of all nodes, as far as this node knows.
 pub(crate) struct DiskAdmission {
@@ -39,6 +45,9 @@ pub(crate) struct DiskAdmission {
     /// Whether any disk is full, this node's or another's.
     any_full: AtomicBool,
     full: RwLock<BTreeSet<NodeId>>,
+    /// The room of each node that reports it, and the least of these.
+    rooms: RwLock<HashMap<NodeId, u64>>,
+    least_room: AtomicU64,
     /// While any disk is full: the groups that this node leads, and how they are affected.
     shortages: RwLock<HashMap<GroupId, Option<Shortage>>>,
 }
@@ -60,8 +69,11 @@ impl DiskAdmission {
         log: LogStore,
         store: Arc<StateStore>,
     ) -> Self {
-        let (full, shortages) = (RwLock::default(), RwLock::default());
-        Self { node, disk, log, store, any_full: AtomicBool::new(false), full, shortages }
+        let (full, rooms, shortages) = (RwLock::default(), RwLock::default(), RwLock::default());
+        let (any_full, least_room) = (AtomicBool::new(false), AtomicU64::new(0));
+        let this = Self { node, disk, log, store, any_full, full, rooms, least_room, shortages };
+        this.update_own_room();
+        this
     }
 
     /// This node's disk.
@@ -123,11 +135,38 @@ impl DiskAdmission {
                 && self.store.has_room_in_memory())
     }
 
-    /// Whether a command must free space at once, because its group cannot write otherwise. If the
-    /// group can write, freeing space would not help a full disk, because its replica receives no
-    /// entries.
-    pub(crate) fn must_free_space(&self, group: GroupId, command: &Command) -> bool {
-        self.needs_full_replicas(group) && frees_space(command)
+    /// A node's free bytes above its reserve. A node of an older release reports none, and is
+    /// assumed to have a disk like this node's.
+    pub(crate) fn room_of(&self, node: NodeId) -> u64 {
+        if self.is_full(node) {
+            return 0;
+        }
+        let rooms = self.rooms.read();
+        let own = || rooms.get(&self.node).filter(|_| !self.disk.is_full());
+        rooms.get(&node).or_else(own).copied().unwrap_or(u64::MAX)
+    }
+
+    /// The least room of any node.
+    pub(super) fn least_room(&self) -> u64 {
+        if self.any_full.load(Relaxed) { 0 } else { self.least_room.load(Relaxed) }
+    }
+
+    fn set_room(&self, node: NodeId, room: Option<u64>) {
+        let mut rooms = self.rooms.write();
+        match room {
+            Some(room) => rooms.insert(node, room),
+            None => rooms.remove(&node),
+        };
+        self.least_room.store(rooms.values().copied().min().unwrap_or(0), Relaxed);
+    }
+
+    fn update_own_room(&self) {
+        let mut room = self.disk.room_bytes();
+        if room < AMPLE_BYTES {
+            room = room.saturating_sub(self.store.unflushed_bytes());
+        }
+        let dropped_bits = (u64::BITS - room.leading_zeros()).saturating_sub(ROOM_BITS);
+        self.set_room(self.node, Some(room >> dropped_bits << dropped_bits));
     }
 
     /// Whether a group that this node leads needs replicas with full disks to reach a majority.
@@ -140,9 +179,10 @@ impl DiskAdmission {
         self.any_full.load(Relaxed) && self.full.read().contains(&node)
     }
 
-    /// Merges the disk status that a node reports. Returns whether that changes anything.
+    /// Merges a node's disk status. Returns whether its disk has become full or free.
     pub(crate) fn merge(&self, gossip: &Gossip) -> bool {
         let node = NodeId(gossip.node);
+        self.set_room(node, gossip.disk_room_bytes);
         let changed = self.full.read().contains(&node) != gossip.disk_full;
         if changed {
             self.set_full(node, gossip.disk_full);
@@ -150,8 +190,9 @@ impl DiskAdmission {
         changed
     }
 
-    /// Updates whether this node's own disk counts as full.
+    /// Updates whether this node's own disk counts as full, and its room.
     pub(crate) fn update_own_disk(&self) {
+        self.update_own_room();
         self.set_full(self.node, self.disk.is_full());
     }
 
@@ -249,8 +290,11 @@ pub(crate) fn frees_space(command: &Command) -> bool {
 }
 
 /// Whether the meta group accepts a command while disks are full: everything except commands that
-/// add or change the records of tenants.
+/// add tenants or keys, or that mark a restore. A patch can disable or limit a tenant.
 pub(crate) fn is_admitted_when_full(action: Option<&Action>) -> bool {
+    if let Some(Action::PatchTenant(patch)) = action {
+        return !patch.fields.contains(&patch_tenant::Field::InPlace.into());
+    }
     !matches!(
         action,
         Some(
@@ -260,7 +304,6 @@ pub(crate) fn is_admitted_when_full(action: Option<&Action>) -> bool {
                 | Action::AddKey(_)
                 | Action::AddGrant(_)
                 | Action::AddChildKey(_)
-                | Action::PatchTenant(_)
         )
     )
 }

@@ -91,6 +91,7 @@ impl Gossiper {
         Gossip {
             node: self.cluster.node.0,
             disk_full: self.storage.disk.is_full(),
+            disk_room_bytes: Some(self.reports.admission.room_of(self.cluster.node)),
             incarnation: replica.map_or(0, ReplicaId::incarnation),
             log_end: self.storage.log.durable_sequence(),
             known_log_end: 0,

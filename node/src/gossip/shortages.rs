@@ -5,14 +5,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use ranch_net::link::Links;
 use ranch_platform::round_trip::stretch;
 use ranch_proto::{GroupId, ReplicaId, ShardError};
 use ranch_raft::GroupCore;
 use ranch_raft::group::Urgency;
 use tokio::time::Interval;
 
+use crate::cluster::Cluster;
 use crate::gossip::disk_admission::{DiskAdmission, TRANSFER_MAX};
+use crate::gossip::disk_shares::DiskShares;
 use crate::replicas::groups::Groups;
 use crate::replication::transfer_leadership::{Leaderships, Successors};
 use crate::tasks::{Outcome, Task};
@@ -24,16 +25,18 @@ pub(crate) const INTERVAL: Duration = Duration::from_millis(200);
 pub(crate) struct Shortages {
     admission: Arc<DiskAdmission>,
     groups: Arc<Groups>,
-    links: Arc<Links>,
+    cluster: Arc<Cluster>,
+    pub(crate) shares: DiskShares,
 }
 
 impl Shortages {
     pub(crate) fn new(
         admission: Arc<DiskAdmission>,
         groups: Arc<Groups>,
-        links: Arc<Links>,
+        cluster: Arc<Cluster>,
     ) -> Self {
-        Self { admission, groups, links }
+        let shares = DiskShares::new(admission.clone(), cluster.clone());
+        Self { admission, groups, cluster, shares }
     }
 
     /// Checks that a group that this node leads may accept a write. Writes that free space may use
@@ -57,7 +60,7 @@ impl Shortages {
             let led = self.groups.cores().into_iter().filter(GroupCore::is_leader);
             led.map(|core| (core.group(), voters(&core).map(ReplicaId::node).collect())).collect()
         };
-        self.admission.update_shortages(led_groups, |node| self.links.is_connected(node));
+        self.admission.update_shortages(led_groups, |node| self.cluster.is_connected(node));
     }
 }
 
@@ -78,6 +81,7 @@ impl Task for CheckDisks {
     async fn run(&mut self) -> Outcome {
         self.shortages.admission.update_own_disk();
         self.shortages.update();
+        self.shortages.shares.fade();
         if self.shortages.admission.disk().is_full() {
             self.transfer_leaderships().await;
         }

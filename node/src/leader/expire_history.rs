@@ -111,7 +111,7 @@ impl Task for ExpireHistory {
                     && (last.is_confirmed || !time.is_confirmed)
             };
             if checked.get(&group).is_some_and(is_recent)
-                || shortages.admit(group, || false).is_err()
+                || shortages.admit(group, || true).is_err()
             {
                 continue;
             }

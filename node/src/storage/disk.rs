@@ -73,6 +73,7 @@ pub(crate) struct Disk {
     has_stopped_database: AtomicBool,
     is_filling: AtomicBool,
     free: AtomicU64,
+    used: AtomicU64,
     reserve: AtomicU64,
     changed: Notify,
 }
@@ -155,6 +156,16 @@ impl Disk {
         self.free.load(Relaxed)
     }
 
+    /// Bytes that all programs together use.
+    pub(crate) fn used_bytes(&self) -> u64 {
+        self.used.load(Relaxed)
+    }
+
+    /// Free bytes above the reserve.
+    pub(crate) fn room_bytes(&self) -> u64 {
+        self.free_bytes().saturating_sub(self.reserve_bytes())
+    }
+
     /// Free bytes below which the disk counts as full.
     pub(crate) fn reserve_bytes(&self) -> u64 {
         self.reserve.load(Relaxed)
@@ -235,6 +246,7 @@ impl Watcher {
         self.while_full = if level == Level::Free { 0 } else { self.while_full.saturating_add(1) };
         disk.is_filling.store((1..=FILLING_FOR).contains(&self.while_full), Relaxed);
         disk.free.store(usage.free + usage.allocated, Relaxed);
+        disk.used.store(usage.used, Relaxed);
         disk.reserve.store(usage.reserve, Relaxed);
         match action {
             FileAction::Remove => fs::remove_file(&self.file)?,
@@ -268,7 +280,8 @@ impl Watcher {
             let reserve = self.reserve_max.min(size / 10);
             let file_bytes = file_bytes(self.data, reserve);
             let has_recovered = self.above_reserve >= RECOVERED_AFTER;
-            let usage = DiskUsage { free, allocated, reserve, file_bytes, has_recovered };
+            let used = size.saturating_sub(free);
+            let usage = DiskUsage { free, used, allocated, reserve, file_bytes, has_recovered };
             if fullest.as_ref().is_none_or(|fullest| usage.free < fullest.free) {
                 fullest = Some(usage);
             }
@@ -337,6 +350,7 @@ fn allocate(path: &Path, bytes: u64) -> Result<(), Errno> {
 /// One measurement, in bytes.
 struct DiskUsage {
     free: u64,
+    used: u64,
     /// Occupied by the reserve file, in addition to `free`.
     allocated: u64,
     reserve: u64,
@@ -359,7 +373,7 @@ impl DiskUsage {
     /// once only when its free space exceeds the reserve by a quarter, so that the level does not
     /// flap with every write.
     fn assess(&self, before: Level) -> (Level, FileAction) {
-        let Self { free, allocated, reserve, file_bytes, has_recovered } = *self;
+        let Self { free, allocated, reserve, file_bytes, has_recovered, .. } = *self;
         let total = free + allocated;
         let is_plenty = total >= reserve + reserve / 4;
         let remove_below = (reserve / REMOVE_PART).max(BURST).min(file_bytes);
@@ -388,7 +402,7 @@ mod tests {
     fn usage(free_mb: u64, allocated_mb: u64, reserve_mb: u64, data_mb: u64) -> DiskUsage {
         let (free, allocated, reserve) = (free_mb << 20, allocated_mb << 20, reserve_mb << 20);
         let file_bytes = file_bytes(data_mb << 20, reserve);
-        DiskUsage { free, allocated, reserve, file_bytes, has_recovered: false }
+        DiskUsage { free, used: 0, allocated, reserve, file_bytes, has_recovered: false }
     }
 
     /// With a reserve of 800 MiB and much data.

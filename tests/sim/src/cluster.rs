@@ -115,6 +115,7 @@ pub fn router_link_options() -> LinkOptions {
         version,
         boot,
         http_port: 0,
+        settings: BTreeMap::new(),
         cluster_id: Arc::default(),
         generations: Arc::default(),
         security: Security::Plain,
@@ -173,8 +174,10 @@ impl Cluster {
         let own = own.ok_or_else(|| io::Error::other("the configuration lacks this node"))?;
         own.data_dir = self.world.machine(id.into()).next_data_dir()?;
         Ok(NodeOptions {
+            join_secret: None,
             config_file: None,
             node: own.clone(),
+            record: ranch_node::MembershipRecord::default(),
             config: Arc::new(config),
             admin_key: Some(Secret::new(ADMIN_KEY)),
             version: VERSION.to_owned(),

@@ -1,12 +1,24 @@
-//! What a node does when another process fills its disk.
+//! What a node does when tenants or another process fill its disk.
 
+use std::cell::Cell;
 use std::time::Duration;
 
+use futures_util::future::join_all;
+use http::Method;
 use ranch_config::Config;
-use ranch_proto::ShardError;
+use ranch_proto::schema::{KeyAncestors, Request, op, request::Body};
+use ranch_proto::{GroupId, ShardError};
 use tokio::time::sleep;
 
-use crate::ranch::{BRIEFLY, NODES, others_than, simulate, simulate_with, wait_until};
+use crate::ranch::{
+    BRIEFLY, NODES, Ranch, findings, others_than, simulate, simulate_with, wait_until,
+};
+use crate::tenant::{Tenant, usage_of};
+
+const MIB: u64 = 1 << 20;
+const RESERVE_MB: u64 = 16;
+/// Bytes of a flooding tenant's writes.
+const PIECE: u64 = 64 << 10;
 
 /// R8: a flush that loses the race for the last bytes would stop the state database.
 #[test]
@@ -51,4 +63,88 @@ fn a_new_leader_accepts_no_write_on_full_disks() {
             ranch.start(leader).await;
         }
     });
+}
+
+/// R14: two tenants flood the disks from different shards. Ann is larger than both, and idle.
+#[test]
+fn flooding_tenants_leave_others_their_room_and_history() {
+    let tune = |config: &mut Config| config.storage.disk_reserve_mb = RESERVE_MB;
+    simulate_with(tune, async |ranch| {
+        let add = async |name, group| ranch.add_tenant(name, GroupId(group), "first;").await;
+        let (ann, bob, cat) = (add("ann", 1).await, add("bob", 2).await, add("cat", 2).await);
+        let (dan, mut admin) = (add("dan", 3).await, ranch.start_router().await);
+        for _ in 0..8 * MIB / PIECE {
+            ranch.call(ann.append(&"a".repeat(PIECE as usize))).await;
+        }
+        // The reserve file counts as free, and takes half of the reserve.
+        let free = Cell::new((RESERVE_MB / 2 + 12) * MIB);
+        take_space(ranch, &free, 0);
+        // Until a flush, leaders also expect the accepted bytes to take more space.
+        for _ in 0..4 {
+            sleep(BRIEFLY).await;
+            join_all([&bob, &dan].repeat(32).into_iter().map(|it| flood(ranch, it, &free))).await;
+        }
+        sleep(BRIEFLY).await;
+        let room = free.get().saturating_sub(RESERVE_MB / 2 * MIB);
+        assert!((MIB..4 * MIB).contains(&room), "the floods have left {room} bytes");
+        flood(ranch, &ann, &free).await;
+        ranch.call(cat.append("second;")).await;
+
+        assert_eq!(findings(&mut admin, "disk_full").await, [""; 0]);
+        let refused = findings(&mut admin, "disk_share_used").await.concat();
+        assert!(refused.contains(&bob.id) && !refused.contains(&cat.id), "{refused}");
+        let low = findings(&mut admin, "disk_low").await.concat();
+        assert!(low.contains(&format!("largest tenants are {} (8 MiB)", ann.id)), "{low}");
+
+        let history_after_deletion = async |tenant: &Tenant, undo_account| {
+            ranch.call(deletion(tenant, undo_account)).await;
+            usage_of(ranch.call(tenant.usage(false)).await).history_bytes
+        };
+        assert!(
+            history_after_deletion(&ann, 0).await >= 8 * MIB,
+            "others have cost Ann her history"
+        );
+        assert!(history_after_deletion(&bob, 0).await < MIB, "the deletion has freed nothing");
+        assert!(history_after_deletion(&dan, 1).await > MIB, "an agent has erased the history");
+
+        // Another program takes the rest, and a part of the reserve.
+        take_space(ranch, &free, room + 4 * MIB);
+        sleep(BRIEFLY).await;
+        assert_eq!(findings(&mut admin, "disk_full").await.len(), NODES.len());
+        assert!(history_after_deletion(&cat, 0).await > 0, "others have cost Cat her history");
+        let target = format!("/api/v2/admin/tenants/{}", bob.id);
+        for patch in [r#"{"quota_mb": 1}"#, r#"{"enabled": false}"#] {
+            let patched = admin.send(Method::PATCH, &target, &[], patch).await.unwrap();
+            assert_eq!(patched.status, 200, "{}", patched.text());
+        }
+    });
+}
+
+fn take_space(ranch: &Ranch, free: &Cell<u64>, bytes: u64) {
+    free.set(free.get().saturating_sub(bytes));
+    for node in NODES {
+        ranch.cluster.set_free_bytes(node.into(), Some(free.get()));
+    }
+}
+
+/// Writes without a pause until the tenant has used its share. Each write takes disk space.
+async fn flood(ranch: &Ranch, tenant: &Tenant, free: &Cell<u64>) {
+    let leader = ranch.wait_for_leader(&NODES, tenant.group).await;
+    loop {
+        match ranch.ask(leader, tenant.append(&"x".repeat(PIECE as usize))).await {
+            Ok(_) => take_space(ranch, free, PIECE),
+            Err(ShardError::Overloaded { .. }) => sleep(Duration::from_millis(50)).await,
+            Err(ShardError::DiskShareUsed { .. }) => return,
+            Err(error) => panic!("a flood has filled the disks: {error}"),
+        }
+    }
+}
+
+/// A key with an `undo_account` may not erase history.
+fn deletion(tenant: &Tenant, undo_account: u64) -> Request {
+    let mut request = tenant.append("");
+    let Some(Body::Command(command)) = &mut request.body else { panic!("not a command") };
+    command.ops[0].set_kind(op::Kind::Delete);
+    command.ancestors = Some(Box::new(KeyAncestors { undo_account, key_ids: Vec::new() }));
+    request
 }

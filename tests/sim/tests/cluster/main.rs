@@ -9,6 +9,7 @@
 mod absences;
 mod admission;
 mod bad_links;
+mod busy_agents;
 mod catch_up;
 mod clocks;
 mod costs;
