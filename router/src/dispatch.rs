@@ -15,6 +15,7 @@ use http::header::{
 use http::request::Parts;
 use http::{HeaderMap, Method, Request, StatusCode, Uri, Version};
 use ranch_platform::shares::Owner;
+use ranch_proto::schema::CallMethod;
 use ranch_proto::shards::AnyShards;
 use ranch_proto::{Directory, hex};
 
@@ -40,6 +41,7 @@ use crate::http::connection_limit::Slot;
 use crate::http::request_log::{self, REQUEST_ID, RequestLine};
 use crate::http::response::{Response, ResponseBody};
 use crate::http::{cors, negotiate};
+use crate::metrics::RouteLabel;
 use crate::options::Options;
 use crate::paths;
 use crate::routes::handler::{self, Handler, Metadata, Outcome};
@@ -102,7 +104,7 @@ async fn respond(router: &Router, peer: Peer, slot: &Slot, request: Request<Inco
     let route = target.route;
     let mut caller = None;
     let mut admission = RequestCharge::new(slot);
-    let (outcome, key_id) = {
+    let (outcome, (key_id, is_long_poll)) = {
         let served = pin!(async {
             if parts.method == Method::OPTIONS {
                 Ok(cors::preflight())
@@ -155,7 +157,8 @@ async fn respond(router: &Router, peer: Peer, slot: &Slot, request: Request<Inco
         headers.insert(ACCEPT_ENCODING, negotiate::GZIP);
     }
     headers.extend(HeaderValue::from_maybe_shared(id.clone()).ok().map(|id| (REQUEST_ID, id)));
-    app.metrics.request(target.label, response.status(), started.elapsed());
+    let label = if is_long_poll { RouteLabel::Call(CallMethod::Watch) } else { target.label };
+    app.metrics.request(label, response.status(), started.elapsed());
     if app.options.log_requests {
         let (method, uri, status) = (parts.method, parts.uri, response.status().as_u16());
         let tenant = caller.map(|caller| caller.tenant);
@@ -530,7 +533,10 @@ async fn tenant(
             Ok(caller)
         }
         (Identity::Tenant(caller), Some(id)) if id != caller.tenant => Err(ApiError::OtherTenant),
-        (Identity::Tenant(caller), _) => Ok(caller),
+        (Identity::Tenant(mut caller), _) => {
+            caller.shard.is_agent = headers.contains_key("x-ranch-agent");
+            Ok(caller)
+        }
     }
 }
 

@@ -18,7 +18,9 @@ pub(crate) mod range;
 pub(crate) mod request_log;
 pub(crate) mod response;
 pub(crate) mod sender;
+pub(crate) mod stalls;
 pub(crate) mod wakeups;
+pub(crate) mod watched_body;
 
 /// Maximum size of a text or parsed body that needs no share and is processed directly on an async
 /// worker, in bytes.

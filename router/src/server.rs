@@ -111,6 +111,8 @@ async fn accept_until(
     let mut connections = JoinSet::new();
     let counting = tokio::spawn(call_accounting::run(Arc::clone(&app)));
     let confirming = tokio::spawn(confirmations::run(Arc::clone(&app)));
+    let resources = [app.budget.essentials(), vec![limit.identified.clone()]].concat();
+    let relieving = tokio::spawn(app.budget.stalls.clone().run(resources));
     let sending = Arc::new(tokio::sync::Mutex::new(()));
     let notifying = tokio::spawn(notify(Arc::clone(&router), Arc::clone(&sending)));
     let (stopping, stop) = watch::channel(());
@@ -168,6 +170,7 @@ async fn accept_until(
     connections.shutdown().await;
     counting.abort();
     confirming.abort();
+    relieving.abort();
     let _idle = tokio::time::timeout(NOTIFICATION_TIME, sending.lock()).await;
     notifying.abort();
     call_accounting::send_pending(&app).await;
@@ -190,7 +193,7 @@ fn protocol(app: &App, pauses: Arc<Pauses>) -> Protocol {
         too_slow: slow_head_response(&app.cors),
     };
     let https = app.options.https.as_ref().map(|https| Arc::clone(&https.0));
-    Protocol::new(timeouts, https, Arc::clone(&app.metrics), pauses)
+    Protocol::new(timeouts, https, Arc::clone(&app.metrics), pauses, app.budget.stalls.clone())
 }
 
 fn report(ended: &Result<(), tokio::task::JoinError>) {

@@ -1,10 +1,13 @@
 //! The system's limits on open files and threads of a node or router. A server raises its soft
-//! limits to the hard ones, as the runtime of Go does, and then stays within them.
+//! limits to the hard ones, as the runtime of Go does, and then stays within them. Its memory limit
+//! also bounds its threads and connections.
 
 use std::num::NonZero;
 
-use ranch_config::Config;
+use ranch_cli::local::LocalConfig;
+use ranch_cli::options::LocalArgs;
 use ranch_config::open_files::{self, FileBudget, Role};
+use ranch_config::{Config, LimitsConfig, memory};
 use ranch_platform::cgroup;
 use ranch_platform::plural::counted;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
@@ -21,6 +24,13 @@ const THREADS_PER_PROCESSOR: u64 = 3;
 const BLOCKING_THREADS: u64 = 512;
 /// Threads for blocking work, however low the limit is.
 const BLOCKING_THREADS_MIN: u64 = 8;
+/// The part of the memory limit that allows one worker, one blocking thread and one connection, in
+/// bytes. Each has its own stack or buffers, which no budget counts.
+const WORKER_BYTES: u64 = 32 << 20;
+const BLOCKING_THREAD_BYTES: u64 = 2 << 20;
+const CONNECTION_BYTES: u64 = 128 << 10;
+/// A stand-alone router with less memory than this, in bytes, allows half as many connections.
+const ROUTER_FULL_BYTES: u64 = 384 << 20;
 
 /// The threads of a server's runtime.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -43,23 +53,36 @@ impl Threads {
     }
 }
 
-/// Raises the soft limits of this process, and fits the threads of its runtime to them.
-pub fn prepare(runtime: &mut tokio::runtime::Builder) {
+/// The limits that a server will load, for the time before its runtime starts. The server itself
+/// reports an invalid file. A pipe can be read only once, so it is left to the server, too.
+pub fn configured(local: &LocalArgs) -> LimitsConfig {
+    let is_file = local.config.as_ref().is_none_or(|path| path.is_file());
+    let loaded = is_file.then(|| LocalConfig::load(local).ok()).flatten();
+    loaded.map(|local| local.config.limits).unwrap_or_default()
+}
+
+/// Raises the soft limits of this process, and fits its threads to them and to its memory.
+pub fn prepare(runtime: &mut tokio::runtime::Builder, memory_bytes: u64) {
     for resource in [Resource::Nofile, Resource::Nproc] {
         let maximum = getrlimit(resource).maximum;
         // After an error, the previous limit applies, and the process stays within that.
         let _ = setrlimit(resource, Rlimit { current: maximum, maximum });
     }
-    let threads = Threads::within(thread_limit(), processors());
-    runtime.max_blocking_threads(threads.blocking as usize);
-    // Otherwise the runtime decides, so that `TOKIO_WORKER_THREADS` keeps its effect.
-    if threads.workers < processors() {
-        runtime.worker_threads(threads.workers as usize);
-    }
+    let asked = std::env::var("TOKIO_WORKER_THREADS").ok().and_then(|it| it.parse().ok());
+    let workers = asked.map_or_else(processors, NonZero::get).min(memory_bytes / WORKER_BYTES);
+    let threads = Threads::within(thread_limit(), workers.max(1));
+    runtime.worker_threads(threads.workers as usize);
+    runtime
+        .max_blocking_threads(threads.blocking.min(memory_bytes / BLOCKING_THREAD_BYTES) as usize);
 }
 
 /// Logs the limits that keep this process from doing what its configuration asks for.
 pub fn warn_if_low(config: &Config, role: Role) {
+    let (wanted, allowed) = (config.limits.max_connections, connections_in_memory(config, role));
+    let is_raised = wanted > LimitsConfig::default().max_connections;
+    if role != Role::Node && is_raised && allowed < u64::from(wanted) {
+        tracing::warn!("the memory limit lowers max_connections to {allowed}: raise memory_mb");
+    }
     if let Some(effect) = effect_of_file_limit(config, role, open_files::soft_limit()) {
         tracing::warn!("this process {effect}: {MORE_FILES}");
     }
@@ -73,6 +96,19 @@ pub fn warn_if_low(config: &Config, role: Role) {
             threads.workers
         );
     }
+}
+
+/// The most connections that a router's open files and memory allow.
+pub fn connections_max(config: &Config, role: Role) -> u32 {
+    let of_files = FileBudget::of_this_process(config, role).connections;
+    of_files.min(connections_in_memory(config, role)) as u32
+}
+
+fn connections_in_memory(config: &Config, role: Role) -> u64 {
+    let bytes = memory::router_bytes(&config.limits, role == Role::NodeWithRouter);
+    // The program itself takes a large part of a small limit, unless a node accounts for it.
+    let is_small = role == Role::Router && bytes < ROUTER_FULL_BYTES;
+    bytes / CONNECTION_BYTES / if is_small { 2 } else { 1 }
 }
 
 /// Describes what a process gives up under a limit of open files, if anything.

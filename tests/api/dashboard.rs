@@ -164,6 +164,20 @@ async fn every_expression_finds_metrics_and_labels() {
         faults.extend(missing.map(|label| format!("{owner}: no label {label} in {expr}")));
     }
     assert!(faults.is_empty(), "{}\n{found}", faults.join("\n"));
+
+    // As above, promtool prints the alert because none is expected.
+    let name = metrics.lines().find(|line| line.starts_with("ranch_node_info{node=\"2\""));
+    let input = [(name.unwrap(), "1x9"), ("ranch_up{node=\"2\"} 0", "0x9")];
+    let input = input.map(|(line, values)| json!({"series": series(line), "values": values}));
+    let alerts = json!([{"alertname": "RanchNodeDown", "eval_time": "5m"}]);
+    let tests = json!([{"interval": "1m", "input_series": input, "alert_rule_test": alerts}]);
+    let file = ranch.dir().join("alerts.json");
+    fs::write(ranch.dir().join("rules.yml"), ALERTS).unwrap();
+    fs::write(&file, json!({"rule_files": ["rules.yml"], "tests": tests}).to_string()).unwrap();
+    let output = promtool(&["test", "rules"], &file).unwrap();
+    let fired = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+    assert!(fired.contains("Node 2 (node2) does not answer"), "{fired}");
+    assert_eq!(ALERTS.matches("{{ $labels.node }}").count(), ALERTS.matches("node_info").count());
 }
 
 #[test]

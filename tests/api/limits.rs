@@ -1,4 +1,7 @@
-//! Call limits and quotas. `tests/sim/tests/cluster/limits.rs` checks exact rates and counts.
+//! Call limits, quotas and abandoned searches.
+//! `tests/sim/tests/cluster/limits.rs` checks exact rates and counts.
+
+use std::time::Duration;
 
 use http::Method;
 use ranch_chaos::wait::until;
@@ -6,7 +9,7 @@ use ranch_chaos::{Client, Layout, Ranch};
 use serde_json::{Value, json};
 use tokio::task::JoinSet;
 
-use crate::support::{LIMIT, admin, admin_get, launch, ranch_with, routers};
+use crate::support::{LIMIT, admin, admin_get, launch, metric_values, ranch_with, routers};
 
 const AT: &str = "1.1.1/1.1.1/1.1.1";
 
@@ -73,4 +76,29 @@ async fn fifty_writers_do_not_exceed_a_quota() {
         assert_eq!(again.status, 200, "{}", again.text());
     }
     assert_eq!(admin_get(&ranch, "tenants/edge/stats").await["storage_used_bytes"], most * COST);
+}
+
+/// R14: without its client, this search would take all of its two seconds.
+#[tokio::test]
+async fn a_search_stops_when_its_client_leaves() {
+    for embedded in [false, true] {
+        let layout = Layout { nodes: 1, shards: 1, replicas: 1, embedded, ..Layout::default() };
+        let (ranch, key) = launch(&layout, "ann").await;
+        let text: String = (0..4 << 20).map(|_| fastrand::char('a'..='b')).collect();
+        assert_eq!(ranch.client(Some(&key)).write("q", AT, text).await.unwrap().status, 200);
+        let router = routers(&ranch)[0];
+        let metric = "ranch_tenant_work_seconds_total";
+        let work_s = async || metric_values(&ranch, metric).await.iter().sum::<f64>();
+        // On a busy machine, a client may leave before its search begins, or be noticed too late.
+        let stops_early = async || {
+            let before = work_s().await;
+            let client = Client::new(router, Some(&key));
+            let mut client = client.with_limit(Duration::from_millis(300));
+            client.get("/api/v2/search?p=q&re=a%5Bab%5D%7B900%7D%5Bcd%5D").await.unwrap_err();
+            let ended = async || Some(work_s().await - before).filter(|took| *took > 0.1);
+            let took = until("the search to end", Duration::from_secs(5), ended).await;
+            took.ok().filter(|took| *took < 1.5)
+        };
+        until("a search to stop early", LIMIT, stops_early).await.unwrap();
+    }
 }

@@ -7,7 +7,7 @@ use ranch_chaos::{Client, Layout, Ranch};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-use crate::support::{BINARY, LIMIT, start_and_wait, wait_until};
+use crate::support::{BINARY, LIMIT, binary, start_and_wait, wait_until};
 
 /// Starts one node with an embedded router, and a stand-alone router, with these limits of open
 /// files. Returns the addresses of both routers.
@@ -50,6 +50,28 @@ async fn watches_beyond_the_limit_of_open_files_are_refused_and_others_are_serve
         assert!(log.contains("may open 1024 files, but needs"), "{name}: {log}");
         assert!(!log.contains("Too many open files"), "{name}: {log}");
     }
+}
+
+#[test]
+fn the_allocator_has_the_same_arenas_on_any_machine() {
+    let run = binary().arg("--version").env("_RJEM_MALLOC_CONF", "confirm_conf:true").output();
+    let options = String::from_utf8(run.unwrap().stderr).unwrap();
+    assert!(options.contains("Set conf value: narenas:4"), "{options}");
+}
+
+#[tokio::test]
+async fn the_memory_limit_bounds_threads_and_connections() {
+    let limits = "memory_mb = 256\nmax_connections = 5000".to_owned();
+    let layout = Layout { nodes: 1, shards: 1, replicas: 1, limits, ..Layout::default() };
+    let mut ranch = Ranch::prepare(BINARY, &layout).unwrap();
+    ranch.node(1).unwrap().set_env("TOKIO_WORKER_THREADS", Some("256"));
+    ranch.router().set_env("TOKIO_WORKER_THREADS", Some("256"));
+    start_and_wait(&mut ranch).await;
+    for pid in [ranch.node(1).unwrap().pid(), ranch.router().pid()] {
+        let threads = std::fs::read_dir(format!("/proc/{}/task", pid.unwrap())).unwrap().count();
+        assert!(threads < 200, "{threads}");
+    }
+    assert!(ranch.router().log().contains("lowers max_connections to 1024"));
 }
 
 #[tokio::test]

@@ -1,30 +1,35 @@
 //! Divides a limited resource, such as memory or connections, among owners by dynamic thresholds.
 //!
 //! An owner may hold at most a multiple of what remains free. So an owner that is alone gets most
-//! of the resource, and any number of greedy owners leave some of the resource free. If an owner
-//! holds only one share, that share is exempt from the threshold, so that one large request can
-//! proceed beside a greedy owner. When space is released, the waiting owner that holds least is
-//! served first.
+//! of the resource, and greedy owners leave some of it free. The last sixteenth is for owners that
+//! hold little. An owner's only request is exempt from the threshold, so that it can proceed beside
+//! a greedy owner, and never waits for its own shares. When space is released, the waiting owner
+//! that holds least is served first.
 //!
 //! A share that grows step by step declares its final size, and grows only while the whole
 //! remainder would fit. So growing shares never deadlock, although only their current size is
 //! reserved.
 
-use std::collections::{HashSet, VecDeque};
+mod shortage;
+
+use std::cmp::Reverse;
+use std::collections::{BinaryHeap, VecDeque};
 use std::sync::Arc;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use rustc_hash::FxHashMap;
+use rustc_hash::{FxHashMap, FxHashSet};
 use tokio::sync::oneshot;
 use xxhash_rust::xxh3::xxh3_64;
 
-/// A share that is exempt from the threshold must leave at least the free amount divided by this
-/// number.
+pub use self::shortage::Shortage;
+
+/// Divides the capacity into the part for owners that hold little, the free amount into what such
+/// an owner may hold, and the free amount into what an exempt request must leave.
 const SPARED_DIVISOR: u64 = 16;
 
 /// The party that a share is counted for.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Owner {
     /// A tenant, by the hash of its id.
     Tenant(u64),
@@ -49,17 +54,26 @@ pub struct Shares(Arc<Mutex<State>>);
 #[derive(Debug)]
 pub struct Share {
     shares: Shares,
-    owner: Owner,
+    holder: Holder,
     amount: u64,
 }
+
+/// An owner and the number of its request. With 0, the share is a request by itself.
+type Holder = (Owner, u64);
 
 #[derive(Debug)]
 struct State {
     rule: Rule,
     used: u64,
     held: FxHashMap<Owner, u64>,
+    held_by_requests: FxHashMap<Holder, u64>,
+    current_request: fn() -> u64,
     waiting: FxHashMap<Owner, VecDeque<Waiter>>,
     next_ticket: u64,
+    /// The ticket of the last [`Shortage`], and how many checks have found it before.
+    shortage: (u64, u32),
+    /// Owners whose new requests wait until that shortage has ended.
+    passed_over: FxHashSet<Owner>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -72,6 +86,7 @@ struct Rule {
 /// A request to grow a share.
 #[derive(Clone, Copy, Debug)]
 struct Growth {
+    holder: Holder,
     from: u64,
     to: u64,
     /// The size that the share will reach.
@@ -94,9 +109,21 @@ impl Shares {
             rule: Rule { capacity, reserve, factor },
             used: 0,
             held: FxHashMap::default(),
+            held_by_requests: FxHashMap::default(),
+            current_request: || 0,
             waiting: FxHashMap::default(),
             next_ticket: 0,
+            shortage: (0, 0),
+            passed_over: FxHashSet::default(),
         })))
+    }
+
+    /// Counts the shares of one request together. `current` returns the number of the request that
+    /// takes a share, or 0 outside a request.
+    #[must_use]
+    pub fn with_requests(self, current: fn() -> u64) -> Self {
+        self.0.lock().current_request = current;
+        self
     }
 
     /// The amount that all owners hold.
@@ -111,15 +138,15 @@ impl Shares {
 
     /// An empty share, which can grow later.
     pub fn empty(&self, owner: Owner) -> Share {
-        Share { shares: self.clone(), owner, amount: 0 }
+        Share { shares: self.clone(), holder: (owner, 0), amount: 0 }
     }
 
     /// Takes a share if the owner may have it now.
     pub fn try_take(&self, owner: Owner, amount: u64) -> Option<Share> {
         let mut state = self.0.lock();
-        let growth = state.rule.growth(0, amount, amount);
-        let is_granted = state.try_grant(owner, growth);
-        is_granted.then(|| Share { shares: self.clone(), owner, amount: growth.to })
+        let growth = state.growth((owner, 0), 0, amount, amount);
+        let is_granted = state.try_grant(growth);
+        is_granted.then(|| Share { shares: self.clone(), holder: growth.holder, amount: growth.to })
     }
 
     /// Waits for a share. The caller limits the time and the number of waits. Cancel-safe.
@@ -129,21 +156,25 @@ impl Shares {
         share
     }
 
-    fn release(&self, owner: Owner, amount: u64) {
+    fn release(&self, holder: Holder, amount: u64) {
         let mut state = self.0.lock();
         state.used -= amount;
-        if let Some(held) = state.held.get_mut(&owner) {
-            *held -= amount;
-            if *held == 0 {
-                state.held.remove(&owner);
-            }
-        }
+        subtract(&mut state.held, &holder.0, amount);
+        subtract(&mut state.held_by_requests, &holder, amount);
         let granted = state.grant_to_waiters();
         // Dropping a share that cannot be delivered takes the lock, so release the lock first.
         drop(state);
-        for (owner, Waiter { growth, grant, .. }) in granted {
-            let amount = growth.to - growth.from;
-            let _ = grant.send(Share { shares: self.clone(), owner, amount });
+        for Waiter { growth: Growth { holder, from, to, .. }, grant, .. } in granted {
+            let _ = grant.send(Share { shares: self.clone(), holder, amount: to - from });
+        }
+    }
+}
+
+fn subtract<K: Eq + std::hash::Hash>(amounts: &mut FxHashMap<K, u64>, key: &K, amount: u64) {
+    if let Some(held) = amounts.get_mut(key) {
+        *held -= amount;
+        if *held == 0 {
+            amounts.remove(key);
         }
     }
 }
@@ -151,7 +182,16 @@ impl Shares {
 impl Share {
     /// The party that this share is counted for.
     pub fn owner(&self) -> Owner {
-        self.owner
+        self.holder.0
+    }
+
+    /// If growing to `amount` would wait for the request's other shares forever: what the request
+    /// needs in total, and the most that a request can get.
+    pub fn excess(&self, amount: u64) -> Option<(u64, u64)> {
+        let state = self.shares.0.lock();
+        let growth = state.growth(self.holder, self.amount, amount, amount);
+        let (others, largest) = (state.own(growth) - growth.from, state.rule.largest());
+        (others + growth.to > largest).then_some((others + amount, largest))
     }
 
     /// Waits until the share has grown to `amount`; `goal` is its final size. Both are capped at
@@ -159,15 +199,16 @@ impl Share {
     pub async fn grow(&mut self, amount: u64, goal: u64) {
         let granted = {
             let mut state = self.shares.0.lock();
-            let growth = state.rule.growth(self.amount, amount, goal);
+            let growth = state.growth(self.holder, self.amount, amount, goal);
+            self.holder = growth.holder;
             if growth.to <= growth.from {
                 return;
             }
-            if state.try_grant(self.owner, growth) {
+            if state.try_grant(growth) {
                 self.amount = growth.to;
                 return;
             }
-            state.enqueue(self.owner, growth)
+            state.enqueue(growth)
         };
         // The sender is dropped only after it has sent, or after this receiver is dropped.
         if let Ok(mut added) = granted.await {
@@ -178,7 +219,7 @@ impl Share {
     /// Releases what the share has beyond `amount`.
     pub fn shrink_to(&mut self, amount: u64) {
         if amount < self.amount {
-            self.shares.release(self.owner, self.amount - amount);
+            self.shares.release(self.holder, self.amount - amount);
             self.amount = amount;
         }
     }
@@ -207,20 +248,9 @@ impl AsRef<[u8]> for CountedBytes {
 }
 
 impl Rule {
-    fn growth(self, from: u64, to: u64, goal: u64) -> Growth {
-        let largest = self.capacity - self.capacity / 4;
-        Growth { from, to: to.min(largest), goal: goal.max(to).min(largest) }
-    }
-
-    /// Whether an owner that holds `held` could grow one of its shares to its goal.
-    fn allows(self, used: u64, owner: Owner, held: u64, growth: Growth) -> bool {
-        let reserve = if matches!(owner, Owner::Tenant(_)) { 0 } else { self.reserve };
-        let free = (self.capacity + reserve).saturating_sub(used);
-        let needed = growth.goal - growth.from;
-        let Some(left) = free.checked_sub(needed) else { return false };
-        let is_only_share = held == growth.from;
-        held + needed <= left.saturating_mul(self.factor)
-            || (is_only_share && left >= free / SPARED_DIVISOR)
+    /// The most that one request can hold.
+    fn largest(self) -> u64 {
+        self.capacity - self.capacity / 4
     }
 }
 
@@ -229,63 +259,84 @@ impl State {
         self.held.get(&owner).copied().unwrap_or(0)
     }
 
-    fn try_grant(&mut self, owner: Owner, growth: Growth) -> bool {
-        let is_allowed = self.rule.allows(self.used, owner, self.held_by(owner), growth);
-        if is_allowed && growth.to > growth.from {
-            self.used += growth.to - growth.from;
-            *self.held.entry(owner).or_default() += growth.to - growth.from;
+    /// What the request of a growing share holds, including that share.
+    fn own(&self, growth: Growth) -> u64 {
+        self.held_by_requests.get(&growth.holder).copied().unwrap_or(growth.from)
+    }
+
+    fn growth(&self, holder: Holder, from: u64, to: u64, goal: u64) -> Growth {
+        let holder = if from == 0 { (holder.0, (self.current_request)()) } else { holder };
+        let largest = self.rule.largest();
+        let growth = Growth { holder, from, to: to.min(largest), goal };
+        // A goal is only an estimate, so the request's other shares lower it.
+        let room = largest.saturating_sub(self.own(growth) - from);
+        Growth { goal: goal.min(room).max(growth.to), ..growth }
+    }
+
+    /// Whether a share could grow to its goal.
+    fn allows(&self, growth: Growth) -> bool {
+        let (Rule { capacity, reserve, factor }, owner) = (self.rule, growth.holder.0);
+        let is_tenant = matches!(owner, Owner::Tenant(_));
+        let free = (capacity + if is_tenant { 0 } else { reserve }).saturating_sub(self.used);
+        let needed = growth.goal - growth.from;
+        let Some(left) = free.checked_sub(needed) else { return false };
+        let (held, own) = (self.held_by(owner), self.own(growth));
+        if own == 0 && self.passed_over.contains(&owner) {
+            return false;
+        }
+        let is_scarce = is_tenant && left < capacity / SPARED_DIVISOR;
+        let threshold = if is_scarce { left / SPARED_DIVISOR } else { left.saturating_mul(factor) };
+        let is_exempt = held == own && own + needed <= self.rule.largest();
+        held + needed <= threshold || (is_exempt && left >= free / SPARED_DIVISOR)
+    }
+
+    fn try_grant(&mut self, growth: Growth) -> bool {
+        let (is_allowed, added) = (self.allows(growth), growth.to - growth.from);
+        if is_allowed && added > 0 {
+            self.used += added;
+            *self.held.entry(growth.holder.0).or_default() += added;
+            if growth.holder.1 != 0 {
+                *self.held_by_requests.entry(growth.holder).or_default() += added;
+            }
         }
         is_allowed
     }
 
-    fn enqueue(&mut self, owner: Owner, growth: Growth) -> oneshot::Receiver<Share> {
+    fn enqueue(&mut self, growth: Growth) -> oneshot::Receiver<Share> {
         let (grant, granted) = oneshot::channel();
         self.next_ticket += 1;
-        let queue = self.waiting.entry(owner).or_default();
+        let queue = self.waiting.entry(growth.holder.0).or_default();
         // Waiters mostly give up in the order of their arrival.
-        while queue.front().is_some_and(|waiter| waiter.grant.is_closed()) {
-            queue.pop_front();
-        }
+        while queue.pop_front_if(|waiter| waiter.grant.is_closed()).is_some() {}
         queue.push_back(Waiter { growth, ticket: self.next_ticket, grant });
         granted
     }
 
     /// Serves all waiters whose requests fit, always beginning with the owner that holds least.
-    fn grant_to_waiters(&mut self) -> Vec<(Owner, Waiter)> {
+    /// Owners that hold the same take turns.
+    fn grant_to_waiters(&mut self) -> Vec<Waiter> {
         let mut granted = Vec::new();
-        if self.waiting.is_empty() {
-            return granted;
-        }
-        let mut blocked = HashSet::new();
-        while let Some(owner) = self.neediest(&blocked) {
-            let (rule, used, held) = (self.rule, self.used, self.held_by(owner));
-            let Some(queue) = self.waiting.get_mut(&owner) else { break };
-            let fits = |waiter: &Waiter| rule.allows(used, owner, held, waiter.growth);
-            let waiter = queue.iter().position(fits).and_then(|at| queue.remove(at));
-            if queue.is_empty() {
-                self.waiting.remove(&owner);
+        let ranks = self.waiting.keys().filter_map(|owner| self.rank(*owner));
+        let mut owners: BinaryHeap<_> = ranks.collect();
+        while let Some(Reverse((_, _, owner))) = owners.pop() {
+            let Some(mut queue) = self.waiting.remove(&owner) else { continue };
+            while queue.pop_front_if(|waiter| waiter.grant.is_closed()).is_some() {}
+            let position =
+                queue.iter().position(|it| !it.grant.is_closed() && self.try_grant(it.growth));
+            granted.extend(position.and_then(|at| queue.remove(at)));
+            let Some(next) = queue.front_mut() else { continue };
+            if position.is_some() {
+                self.next_ticket += 1;
+                next.ticket = self.next_ticket;
             }
-            match waiter {
-                Some(waiter) if waiter.grant.is_closed() => {}
-                Some(waiter) => {
-                    self.try_grant(owner, waiter.growth);
-                    granted.push((owner, waiter));
-                }
-                None => {
-                    blocked.insert(owner);
-                }
-            }
+            self.waiting.insert(owner, queue);
+            owners.extend(position.and_then(|_| self.rank(owner)));
         }
         granted
     }
 
-    /// The waiting owner that holds least. Ties go to the owner that has waited longest.
-    fn neediest(&self, except: &HashSet<Owner>) -> Option<Owner> {
-        let owners = self.waiting.iter().filter(|(owner, _)| !except.contains(*owner));
-        let neediest = owners.min_by_key(|(owner, queue)| {
-            (self.held_by(**owner), queue.front().map(|waiter| waiter.ticket))
-        });
-        neediest.map(|(owner, _)| *owner)
+    fn rank(&self, owner: Owner) -> Option<Reverse<(u64, u64, Owner)>> {
+        Some(Reverse((self.held_by(owner), self.waiting.get(&owner)?.front()?.ticket, owner)))
     }
 }
 
@@ -309,7 +360,7 @@ mod tests {
     fn greedy_owners_leave_room_for_others() {
         let shares = Shares::new(256, 8, 3);
         let held: Vec<_> = (1..=3).map(|id| take_all(&shares, Owner::Tenant(id))).collect();
-        assert_eq!(held.iter().map(Vec::len).collect::<Vec<_>>(), [192, 48, 12]);
+        assert_eq!(held.iter().map(Vec::len).collect::<Vec<_>>(), [192, 48, 1]);
         let rest: Vec<_> = (4..20).map(|id| take_all(&shares, Owner::Tenant(id))).collect();
         assert_eq!(shares.used(), 256);
         assert_eq!(take_all(&shares, Owner::Admin).len(), 6);
@@ -337,6 +388,25 @@ mod tests {
         assert!((&mut loud).now_or_never().is_none());
         drop(quiet.now_or_never().unwrap());
         assert!(loud.now_or_never().is_some());
+    }
+
+    #[test]
+    fn dozens_of_greedy_owners_leave_room_for_another() {
+        let shares = Shares::new(4_096, 0, 7);
+        let _held: Vec<_> = (10..60).map(|id| take_all(&shares, Owner::Tenant(id))).collect();
+        assert!(shares.try_take(QUIET, 1).is_some());
+    }
+
+    #[test]
+    fn a_request_never_waits_for_its_own_shares() {
+        let shares = Shares::new(100, 0, 2).with_requests(|| 1);
+        for first in 1..=75 {
+            let (_first, mut second) = (shares.try_take(LOUD, first), shares.empty(LOUD));
+            assert_eq!(second.excess(76 - first), Some((76, 75)));
+            assert_eq!(second.excess(75 - first), None);
+            assert!(second.grow(75 - first, 100).now_or_never().is_some());
+        }
+        assert!(shares.0.lock().held_by_requests.is_empty());
     }
 
     #[test]

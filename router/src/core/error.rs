@@ -419,6 +419,17 @@ pub enum ApiError {
     /// Over the tenant's quota.
     #[error("the storage quota of this tenant would be exceeded; nothing was stored")]
     QuotaExceeded,
+    #[error(
+        "this key has overwritten or deleted as much as the history can keep for an undo; nothing \
+         was changed. It can write again when these versions expire. Ask the owner to review its \
+         changes, and to allow a larger quota or create another key"
+    )]
+    UndoFull,
+    #[error(
+        "this key may not erase history; use the key that the tenant was created with, or one that \
+         was created with --erase-history on"
+    )]
+    CannotErase,
     /// The cluster version is below the oldest one that this binary serves.
     #[error(
         "the cluster is being upgraded from cluster version {at}, and serves requests from version \

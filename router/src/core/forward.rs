@@ -28,7 +28,7 @@ mod uploads;
 
 pub use error::ForwardError;
 pub use nearby::ReadSeries;
-pub use scope::{Permissions, RequestKey};
+pub use scope::{AGENT, Permissions, RequestKey};
 pub use uploads::UploadId;
 pub(crate) use uploads::text_of_upload;
 
@@ -101,18 +101,20 @@ pub struct TenantLocation {
     pub generation: u64,
     /// The key whose scope applies; `None` for the router's own requests.
     pub key: Option<RequestKey>,
+    /// Whether an agent uses its owner's login, and so writes as [`AGENT`].
+    pub is_agent: bool,
 }
 
 impl TenantLocation {
     /// For a request to a group that concerns no tenant.
     pub fn of_group(shard: GroupId) -> Self {
-        Self { shard, generation: 0, key: None }
+        Self { shard, generation: 0, key: None, is_agent: false }
     }
 }
 
 impl From<&TenantRecord> for TenantLocation {
     fn from(tenant: &TenantRecord) -> Self {
-        Self { shard: GroupId(tenant.shard), generation: tenant.generation, key: None }
+        Self { generation: tenant.generation, ..Self::of_group(GroupId(tenant.shard)) }
     }
 }
 

@@ -412,6 +412,7 @@ pub fn check(result: &OpResult) -> Result<(), ApiError> {
         OpStatus::OpOk => Ok(()),
         OpStatus::OpPreconditionFailed => Err(ApiError::Changed { found: result.revision }),
         OpStatus::OpQuotaExceeded => Err(ApiError::QuotaExceeded),
+        OpStatus::OpUndoFull => Err(ApiError::UndoFull),
         OpStatus::OpTooLarge => Err(ApiError::ScrollFull),
         OpStatus::OpIsFile => Err(ApiError::IsFile),
         OpStatus::OpNotStaged => Err(ApiError::UploadEnded),

@@ -13,7 +13,7 @@ use bytes::Bytes;
 use http::header::{CONNECTION, EXPECT, HeaderValue};
 use http::{Request, Version};
 use hyper::service::service_fn;
-use hyper_util::rt::{TokioExecutor, TokioTimer};
+use hyper_util::rt::TokioTimer;
 use hyper_util::server::conn::auto::Builder;
 use hyper_util::server::graceful::Watcher;
 use ranch_net::tls::{Stream, plain_stream, tcp_of};
@@ -28,7 +28,9 @@ use crate::http::https::HttpsFiles;
 use crate::http::pauses::Pauses;
 use crate::http::response::{self, Response};
 use crate::http::sender::{self, Sender};
+use crate::http::stalls::Stalls;
 use crate::http::wakeups;
+use crate::http::watched_body::{StreamExecutor, WatchedBody};
 use crate::metrics::Metrics;
 
 /// Maximum bytes of a request's head, and of a body read at once.
@@ -65,11 +67,12 @@ pub trait Handler: Send + Sync + 'static {
 
 /// Serves connections. There is one for the whole router.
 pub struct Protocol {
-    builder: Builder<TokioExecutor>,
+    builder: Builder<StreamExecutor>,
     timeouts: Timeouts,
     https: Option<Arc<HttpsFiles>>,
     metrics: Arc<Metrics>,
     pauses: Arc<Pauses>,
+    stalls: Stalls,
     /// Connections close after their next response.
     ending: Arc<AtomicBool>,
 }
@@ -87,8 +90,9 @@ impl Protocol {
         https: Option<Arc<HttpsFiles>>,
         metrics: Arc<Metrics>,
         pauses: Arc<Pauses>,
+        stalls: Stalls,
     ) -> Self {
-        let mut builder = Builder::new(TokioExecutor::new());
+        let mut builder = Builder::new(StreamExecutor);
         builder
             .http1()
             .timer(TokioTimer::new())
@@ -106,7 +110,7 @@ impl Protocol {
             .max_header_list_size(BUFFER_MAX as u32)
             .initial_stream_window_size(STREAM_WINDOW)
             .initial_connection_window_size(CONNECTION_WINDOW);
-        Self { builder, timeouts, https, metrics, pauses, ending: Arc::default() }
+        Self { builder, timeouts, https, metrics, pauses, stalls, ending: Arc::default() }
     }
 
     /// From now on, each connection closes after its next response.
@@ -160,6 +164,7 @@ impl Protocol {
             earlier_pauses,
         });
         let (slot_of_requests, ending) = (Arc::clone(&slot), Arc::clone(&self.ending));
+        let stalls = self.stalls.clone();
         let service = service_fn(move |request: Request<hyper::body::Incoming>| {
             let multiplexed = request.version() == Version::HTTP_2;
             let in_flight = client.activity.begin(multiplexed);
@@ -167,6 +172,7 @@ impl Protocol {
                 Sender { connection: Arc::clone(&client), arrived: std::time::Instant::now() };
             let (handler, activity) = (Arc::clone(&handler), Arc::clone(&client.activity));
             let (slot, ending) = (Arc::clone(&slot_of_requests), Arc::clone(&ending));
+            let stalls = stalls.clone();
             async move {
                 if multiplexed {
                     // Lets hyper drop a request whose reset has arrived together with it.
@@ -188,7 +194,7 @@ impl Protocol {
                     response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
                 }
                 response::begin(&mut response, in_flight);
-                Ok::<_, Infallible>(response)
+                Ok::<_, Infallible>(response.map(|body| WatchedBody::new(body, &stalls, &slot)))
             }
         });
         let guarded =

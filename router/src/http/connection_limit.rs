@@ -27,7 +27,7 @@ const READ_BUFFER_BYTES: u64 = 160 << 10;
 
 pub struct ConnectionLimit {
     sockets: Arc<Semaphore>,
-    identified: Shares,
+    pub identified: Shares,
     read_buffers: Shares,
     /// Ordered by connection number, so the oldest is first.
     anonymous: Mutex<BTreeMap<u64, (Instant, Arc<Notify>)>>,
@@ -117,7 +117,12 @@ impl Slot {
         buffer.is_some()
     }
 
-    /// Ready when the connection must make room for a new one.
+    /// The signal for [`Slot::evicted`].
+    pub fn eviction(&self) -> Arc<Notify> {
+        Arc::clone(&self.evicted)
+    }
+
+    /// Ready when the connection must make room for others.
     pub async fn evicted(&self) {
         self.evicted.notified().await;
     }

@@ -7,7 +7,7 @@ use ranch_router::Options;
 use serde_json::{Value, json};
 
 use crate::support::client::{EventStream, Reply};
-use crate::support::{Client, Fault, READER, Router, TINY, Trigger, WILL};
+use crate::support::{ADMIN, Client, Fault, READER, Router, TINY, Trigger, WILL};
 
 const PATH: &str = "/mcp";
 
@@ -400,6 +400,9 @@ async fn agents_follow_what_others_change() {
         }
     };
     assert_eq!(tokio::join!(waiting, changing).0, [63]);
+    let metrics = router.client(ADMIN).get("/api/v2/metrics").await;
+    let long_polls = "ranch_http_request_seconds_count{endpoint=\"watch\",status=\"2xx\"} 1\n";
+    assert!(metrics.text().contains(long_polls), "the wait would count as latency");
     let refusal = refusal_of(&client, "recent_changes", json!({"wait": 51})).await;
     assert!(refusal.contains("at most 50 seconds"), "{refusal}");
     router.shards.state.lock().dropped_until = 60;

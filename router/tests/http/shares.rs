@@ -4,17 +4,21 @@
 use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
+use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use http::Method;
+use http_body_util::BodyExt;
 use hyper_util::client::legacy::Client as Pool;
 use hyper_util::rt::TokioExecutor;
 use ranch_proto::Shards as _;
+use ranch_proto::schema::{Role, TenantRecord, record::Entity};
 use ranch_router::Options;
 use serde_json::json;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
+use crate::mcp::{answer_of, refusal_of};
 use crate::support::client::read_to_end;
-use crate::support::{ADMIN, ANN, Client, Router, WILL};
+use crate::support::{ADMIN, ANN, Client, LIMIT, NEVER, Router, WILL};
 
 /// Shorter than the interval of bookmarks, because a failed bookmark would also end a watch.
 const SOON: Duration = Duration::from_secs(8);
@@ -213,6 +217,89 @@ async fn stalled_downloads_leave_pages_for_others() {
     assert_others_are_served(&router).await;
     drop(stalled);
     wait_for_status(&router, "/api/v2/toc", 200).await;
+}
+
+/// A router on which only the tested event can end a wait for memory in time.
+async fn router_with_mb(mb: u64) -> Router {
+    let (memory_bytes, request_deadline, body_timeout) = (mb << 20, LIMIT, NEVER);
+    Router::with(Options { memory_bytes, request_deadline, body_timeout, ..Router::options() })
+        .await
+}
+
+/// Adds a tenant, and returns its key.
+fn add_tenant(router: &Router, number: u32) -> String {
+    let (id, key) = (format!("t{number}"), format!("pmb-v1-a{number:039}"));
+    let tenant = TenantRecord { id: id.clone(), shard: 1, enabled: true, ..Default::default() };
+    router.shards.put(Entity::Tenant(tenant));
+    router.shards.add_key(&key, &id, Role::ReadWrite);
+    key
+}
+
+#[tokio::test]
+async fn stalled_readers_of_many_tenants_make_room() {
+    for http2 in [false, true] {
+        // It has memory for six exports. Like a proxy, the client shares an HTTP/2 connection.
+        let router = router_with_mb(64).await;
+        let mut builder = Pool::builder(TokioExecutor::new());
+        let client = builder.http2_only(http2).http2_initial_stream_window_size(9_000).build_http();
+        let get = async |key: &str, path: &str| {
+            let request = http::Request::get(format!("http://{}/api/v2/{path}", router.addr));
+            let request = request.header("authorization", key).body(String::new()).unwrap();
+            client.request(request).await.unwrap()
+        };
+        let (mut watch, mut stalled) = (get(ANN, "watch").await, Vec::new());
+        for key in (0..8).map(|number| add_tenant(&router, number)) {
+            router.client(&key).post("/api/v2/update?c=1.1.1/1.1.1/1.1.900000000", "far").await;
+            stalled.push(get(&key, "get").await);
+        }
+        assert!(stalled.iter().all(|export| export.status() == 200));
+        assert_others_are_served(&router).await;
+        let mut bodies: FuturesUnordered<_> = stalled.into_iter().map(BodyExt::collect).collect();
+        assert!(bodies.next().await.unwrap().is_err(), "an export seems complete");
+        drop(bodies);
+        router.client(ANN).post("/api/v2/update", "hay").await;
+        let mut event = Vec::new();
+        while !String::from_utf8_lossy(&event).contains("event: change") {
+            event.extend(watch.frame().await.unwrap().unwrap().into_data().unwrap());
+        }
+    }
+}
+
+#[tokio::test]
+async fn stalled_writers_of_many_tenants_make_room_for_a_large_read() {
+    let router = router_with_mb(32).await;
+    router.client(ANN).post("/api/v2/update", "x".repeat(5 << 20)).await.with_status(200);
+    let mut stalled = Vec::new();
+    for key in (0..30).map(|number| add_tenant(&router, number % 10)) {
+        let head = format!("host: r\r\nauthorization: {key}\r\ncontent-length: 400000\r\n");
+        let start = format!("POST /api/v2/where HTTP/1.1\r\n{head}\r\n{}", "x".repeat(110_000));
+        let mut upload = TcpStream::connect(router.addr).await.unwrap();
+        upload.write_all(start.as_bytes()).await.unwrap();
+        stalled.push(upload);
+    }
+    assert_others_are_served(&router).await;
+    assert_eq!(router.client(ANN).get("/api/v2/select").await.body.len(), 5 << 20);
+    let mut answers: FuturesUnordered<_> =
+        stalled.iter_mut().map(|it| read_until(it, "\r\n")).collect();
+    assert!(answers.next().await.unwrap().contains("408"));
+}
+
+#[tokio::test]
+async fn large_edits_take_turns_or_name_the_memory_that_they_need() {
+    let prepare = async |client: &Client, name: &str, mb: usize| {
+        let text = "DRAFT".to_owned() + &"x".repeat((mb << 20) - 10);
+        client.send(Method::PUT, &format!("/api/v2/write/{name}"), text).await.with_status(200);
+        json!({"coordinate": name, "old_text": "DRAFT", "new_text": "FINAL"})
+    };
+    let router = router_with_mb(32).await;
+    let client = router.client(WILL);
+    let edits = join_all(["a.md", "b.md", "c.md", "d.md"].map(|it| prepare(&client, it, 2))).await;
+    join_all(edits.into_iter().map(|edit| answer_of(&client, "edit_scroll", edit))).await;
+    let refusal = refusal_of(&client, "edit_scroll", prepare(&client, "e.md", 5).await).await;
+    assert!(refusal.contains("at least 43 MiB") && !refusal.contains("again"), "{refusal}");
+    let router = router_with_mb(43).await;
+    let client = router.client(WILL);
+    answer_of(&client, "edit_scroll", prepare(&client, "e.md", 5).await).await;
 }
 
 #[tokio::test]

@@ -94,15 +94,15 @@ async fn ranges_arrive_in_any_order_and_at_any_router() {
 
 #[tokio::test]
 async fn a_file_may_exceed_the_memory_of_the_router_and_is_not_read_back() {
-    let (memory_bytes, scroll_max_bytes) = (8 << 20, 1_000);
+    let (memory_bytes, scroll_max_bytes) = (20 << 20, 1_000);
     let router =
         Router::with(Options { memory_bytes, scroll_max_bytes, ..Router::options() }).await;
-    let (will, film) = (router.client(WILL), noise(9 << 20));
+    let (will, film) = (router.client(WILL), noise(21 << 20));
     router.learn_leaders().await;
     add(&will, FILM, &film, 0..1 << 20).await;
-    has(&add(&will, FILM, &film, 1 << 20..9 << 20).await, 9 << 20, &[(0, 9 << 20)]);
+    has(&add(&will, FILM, &film, 1 << 20..21 << 20).await, 21 << 20, &[(0, 21 << 20)]);
     router.shards.take_calls();
-    send(&will, "PUT files/v/film.mp4?upload=u").await.is(200, "Updated 9437184 bytes");
+    send(&will, "PUT files/v/film.mp4?upload=u").await.is(200, "Updated 22020096 bytes");
     assert_eq!(router.shards.take_calls().len(), 2, "the state of the upload, and the write");
     is_stored(&will, FILM, &film).await;
 }

@@ -17,8 +17,10 @@ use tokio::task::JoinSet;
 
 use crate::core::accounting::tenant_loads;
 use crate::core::forward::ForwardError;
+use crate::core::request::context::{self, RequestContext};
 use crate::core::request::trace;
 use crate::http::SMALL_BYTES;
+use crate::http::stalls::Stalls;
 use crate::options::Options;
 
 /// Memory for reading and rendering one page of a shard, in bytes.
@@ -27,6 +29,8 @@ pub const PAGE_MEMORY_BYTES: u64 = 2 << 20;
 const REQUESTS_RESERVE_BYTES: u64 = 4 << 20;
 /// Maximum responses in temporary files, of all tenants. Slow clients could fill the disk.
 const FILES_MAX: u64 = 12;
+/// Memory of the router for each thread that computes, in bytes.
+const THREAD_MEMORY_BYTES: u64 = 64 << 20;
 
 /// The resources that all requests share.
 #[derive(Debug)]
@@ -49,6 +53,9 @@ pub struct Budget {
     pages: Shares,
     /// Threads for computations that take more than a fraction of a millisecond.
     threads: Shares,
+    /// The clients for which requests wait while they hold these resources.
+    pub stalls: Stalls,
+    memory_mb: u64,
     wait_max: Duration,
 }
 
@@ -63,25 +70,36 @@ impl Budget {
     pub fn new(options: &Options) -> Self {
         let sixteenths = |count: u64| options.memory_bytes / 16 * count;
         let processors = std::thread::available_parallelism().map_or(1, NonZero::get) as u64;
+        let processors = processors.min(options.memory_bytes / THREAD_MEMORY_BYTES);
+        let request = || context::with(RequestContext::number).unwrap_or(0);
         Self {
             requests: Shares::new(sixteenths(2), REQUESTS_RESERVE_BYTES, 7),
             read_buffers: Shares::new(sixteenths(3) / 2, 0, 7),
             changes: Shares::new(sixteenths(1) / 2, 0, 3),
             // A tenant may take two thirds. With 512 MiB, the remaining third has room for the
             // largest scroll.
-            texts: Shares::new(sixteenths(7), 0, 2),
+            texts: Shares::new(sixteenths(7), 0, 2).with_requests(request),
             spare_bytes: sixteenths(7) / 4,
             compression: Shares::new(sixteenths(1) / 2, 0, 3),
             files: Shares::new(FILES_MAX, 0, 2),
-            pages: Shares::new(sixteenths(3), PAGE_MEMORY_BYTES, 3),
+            pages: Shares::new(sixteenths(3), PAGE_MEMORY_BYTES, 3).with_requests(request),
             threads: Shares::new(processors.max(2), 1, 7),
+            stalls: Stalls::default(),
+            memory_mb: options.memory_bytes >> 20,
             wait_max: options.request_deadline,
         }
     }
 
+    /// The resources without which a request fails, and which stalled clients can hold.
+    pub fn essentials(&self) -> Vec<Shares> {
+        [&self.requests, &self.texts, &self.files, &self.pages].map(Shares::clone).into()
+    }
+
     /// Takes memory for a text.
-    pub async fn text(&self, owner: Owner, bytes: u64) -> Result<Share, BudgetExhausted> {
-        self.in_time(self.texts.take(owner, bytes)).await
+    pub async fn text(&self, owner: Owner, bytes: u64) -> Result<Share, ForwardError> {
+        let mut share = self.texts.empty(owner);
+        self.grow(&mut share, bytes, bytes).await?;
+        Ok(share)
     }
 
     /// Returns a function that takes memory for one more part in flight, as long as most memory
@@ -92,8 +110,10 @@ impl Budget {
     }
 
     /// Takes memory for the pages of a response.
-    pub async fn pages(&self, owner: Owner, bytes: u64) -> Result<Share, BudgetExhausted> {
-        self.in_time(self.pages.take(owner, bytes)).await
+    pub async fn pages(&self, owner: Owner, bytes: u64) -> Result<Share, ForwardError> {
+        let mut share = self.pages.empty(owner);
+        self.grow(&mut share, bytes, bytes).await?;
+        Ok(share)
     }
 
     /// As [`Budget::pages`], but returns `None` instead of waiting.
@@ -106,14 +126,13 @@ impl Budget {
         self.requests.try_take(owner, bytes as u64).ok_or(ForwardError::Overloaded)
     }
 
-    /// Grows a share, see [`Share::grow`].
-    pub async fn grow(
-        &self,
-        share: &mut Share,
-        bytes: u64,
-        goal: u64,
-    ) -> Result<(), BudgetExhausted> {
-        self.in_time(share.grow(bytes, goal)).await
+    /// Grows a share, see [`Share::grow`]. Refuses a request whose shares can never fit together.
+    pub async fn grow(&self, share: &mut Share, bytes: u64, goal: u64) -> Result<(), ForwardError> {
+        if let Some((needed, largest)) = share.excess(bytes) {
+            let needed_mb = (self.memory_mb * needed).div_ceil(largest) as u32;
+            return Err(ForwardError::TooLittleMemory { needed_mb });
+        }
+        Ok(self.in_time(share.grow(bytes, goal)).await?)
     }
 
     /// Processes `bytes` of input: inline if the input is small, otherwise with

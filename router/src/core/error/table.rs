@@ -124,6 +124,8 @@ impl ApiError {
             Self::Exists { .. } => (S::CONFLICT, "exists", None),
             Self::Refused { .. } => (S::BAD_REQUEST, "refused", None),
             Self::QuotaExceeded => (S::INSUFFICIENT_STORAGE, "quota-exceeded", None),
+            Self::UndoFull => (S::INSUFFICIENT_STORAGE, "undo-full", None),
+            Self::CannotErase => (S::FORBIDDEN, "cannot-erase", None),
             Self::UpgradePending { .. } => (S::SERVICE_UNAVAILABLE, "upgrade-pending", None),
             Self::Forward(error) => forward_row(*error),
             Self::NoSimilarity { .. } => (S::SERVICE_UNAVAILABLE, "no-similarity", None),
@@ -151,6 +153,7 @@ fn child_key_row(error: ChildKeyError) -> Row {
         E::Version | E::IdTaken => (S::CONFLICT, "not-now", None),
         E::TurnedOff | E::InvalidKey | E::NotManager => (S::FORBIDDEN, "cannot-manage-keys", None),
         E::TooDeep => (S::FORBIDDEN, "cannot-manage-keys", Some("manages_keys")),
+        E::CannotErase => (S::FORBIDDEN, "cannot-erase", Some("erases_history")),
         E::ReadOnly => (S::FORBIDDEN, "read-only-key", Some("role")),
         E::OutOfScope { .. } => (S::FORBIDDEN, "out-of-scope", Some("scope")),
         E::ScopeTooLarge => (S::BAD_REQUEST, "scope", Some("scope")),
@@ -166,10 +169,13 @@ fn forward_row(error: ForwardError) -> Row {
     match error {
         ForwardError::Unavailable => (S::SERVICE_UNAVAILABLE, "unavailable", None),
         ForwardError::Overloaded => (S::SERVICE_UNAVAILABLE, "overloaded", None),
+        ForwardError::TooLittleMemory { .. } => (S::PAYLOAD_TOO_LARGE, "too-little-memory", None),
         ForwardError::OutcomeUnknown => (S::SERVICE_UNAVAILABLE, "outcome-unknown", None),
         ForwardError::Invalid => (S::BAD_REQUEST, "invalid", None),
         ForwardError::OutOfScope => (S::FORBIDDEN, "out-of-scope", None),
-        ForwardError::DiskFull { .. } => (S::INSUFFICIENT_STORAGE, "disk-full", None),
+        ForwardError::DiskFull { .. } | ForwardError::DiskShareUsed { .. } => {
+            (S::INSUFFICIENT_STORAGE, "disk-full", None)
+        }
         ForwardError::HistoryDropped => (S::GONE, "version-dropped", Some("at")),
         ForwardError::InvalidReply => (S::INTERNAL_SERVER_ERROR, "garbled", None),
         ForwardError::RateLimited { .. } => (S::TOO_MANY_REQUESTS, "rate-limited", None),

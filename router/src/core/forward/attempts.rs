@@ -236,6 +236,7 @@ impl<S: Shards> Forward<S> {
             ShardError::Overloaded { .. }
             | ShardError::Moving { .. }
             | ShardError::DiskFull { .. }
+            | ShardError::DiskShareUsed { .. }
             | ShardError::Invalid { .. }
             | ShardError::KeyRevoked
             | ShardError::RateLimited { .. }

@@ -15,6 +15,15 @@ pub enum ForwardError {
     /// Too many requests are waiting; nothing was done.
     #[error("too many requests are waiting; nothing was done, try again in a moment")]
     Overloaded,
+    /// The request would not fit into the router even if it were alone; nothing was done.
+    #[error(
+        "this request needs a router with at least {needed_mb} MiB of memory; nothing was done. \
+         Raise [limits] memory_mb, of which an embedded router gets a quarter"
+    )]
+    TooLittleMemory {
+        /// The memory limit that the router needs, in MiB.
+        needed_mb: u32,
+    },
     /// A write that may or may not have taken effect.
     #[error(
         "outcome: unknown; the write may or may not take effect: \
@@ -37,6 +46,12 @@ pub enum ForwardError {
         /// The node; 0 for this router's own machine.
         node: u32,
     },
+    /// The rest of a required node's disk is kept for smaller tenants; nothing was done.
+    #[error(
+        "the disk of node {node} is full for a tenant of this size; nothing was stored. Delete \
+         scrolls and erase their history, or try again when there is room"
+    )]
+    DiskShareUsed { node: u32 },
     /// A read or restore of an earlier state that the history no longer has completely.
     #[error(
         "the history does not have all scrolls as they were then; nothing was changed. Choose a \
@@ -92,7 +107,7 @@ impl ForwardError {
                 Some(seconds(*retry_after_ms))
             }
             Self::TooManyRefusals => Some(1),
-            Self::DiskFull { .. } => Some(DISK_FULL_S),
+            Self::DiskFull { .. } | Self::DiskShareUsed { .. } => Some(DISK_FULL_S),
             _ => None,
         }
     }

@@ -124,6 +124,9 @@ impl RetryPolicy {
             }
             ShardError::Overloaded { .. } => self.back_off(),
             ShardError::DiskFull { node } => self.stop(ForwardError::DiskFull { node: node.0 }),
+            ShardError::DiskShareUsed { node } => {
+                self.stop(ForwardError::DiskShareUsed { node: node.0 })
+            }
             ShardError::Invalid { .. } => self.stop(ForwardError::Invalid),
             // As for a suspended key: only this router's directory gives the final answer.
             ShardError::KeyRevoked => self.stop(ForwardError::Unavailable),

@@ -7,6 +7,7 @@
 //! - A key sees and cancels only the operations that it has begun.
 //! - Any other request is refused, including kinds of requests that are added later.
 
+use std::iter::once;
 use std::mem::take;
 
 use bytes::Bytes;
@@ -17,7 +18,9 @@ use ranch_proto::schema::{
     op, range_op, read_reply, read_request,
 };
 use ranch_proto::scope::Scope;
-use ranch_proto::{Coordinate, Pattern, Shards};
+use ranch_proto::versions::Feature;
+use ranch_proto::{Coordinate, Directory, Pattern, Shards};
+use xxhash_rust::xxh3::xxh3_64;
 
 use super::{Forward, ForwardError, TenantLocation};
 use crate::core::request::hash::hash;
@@ -26,6 +29,10 @@ use crate::core::request::hash::hash;
 /// parsed for reads and for writes, and is sent to the shard.
 const RULE_BYTES: usize = 2 << 10;
 const BYTES_PER_RULE_BYTE: usize = 20;
+
+/// The label of all agents that use their owners' logins. Such an agent writes like a child key
+/// with the id `KEY_ID.mcp`, which has no record. The history lists the label among its ancestors.
+pub const AGENT: &str = "mcp";
 
 /// The key with which a request is made.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -66,6 +73,24 @@ impl TenantLocation {
     pub fn scoped_key(&self) -> Option<KeyHash> {
         self.key.filter(|key| key.is_scoped).map(|key| key.hash)
     }
+
+    /// The account that pays for what the request replaces; 0 if its key may erase history.
+    pub fn undo_account(&self, directory: &Directory) -> u64 {
+        // A key must not gain room by creating further keys.
+        let key = self.key.and_then(|key| directory.key_by_hash(&key.hash));
+        let lineage = key.into_iter().flat_map(|key| once(key).chain(directory.ancestors(key)));
+        let payer = lineage.take_while(|key| !key.may_erase()).last();
+        if (payer.is_none() && !self.is_agent) || !directory.allows(Feature::ErasureRights) {
+            return 0;
+        }
+        let id = self.author_id(payer.or(key).map_or("", |key| &key.key_id));
+        xxh3_64(id.as_bytes()).max(1)
+    }
+
+    /// The id under which the history records the changes that this request makes with a key.
+    fn author_id(&self, key_id: &str) -> String {
+        if self.is_agent { format!("{key_id}.{AGENT}") } else { key_id.to_owned() }
+    }
 }
 
 /// What a key with a scope may do.
@@ -87,6 +112,7 @@ impl<S: Shards> Forward<S> {
         let Some(hash) = location.scoped_key() else { return Ok(None) };
         let mut key = self.shards.directory().read().key_by_hash(&hash).cloned();
         key.iter_mut().flat_map(|key| &mut key.scope).for_each(ScopeRule::upgrade);
+        let key = key.map(|key| KeyRecord { key_id: location.author_id(&key.key_id), ..key });
         key.and_then(Permissions::of).map(Some).ok_or(ForwardError::OutOfScope)
     }
 
@@ -96,8 +122,10 @@ impl<S: Shards> Forward<S> {
         location: TenantLocation,
         command: &mut Command,
     ) -> Result<(), ForwardError> {
-        let Some(key) = location.key else { return Ok(()) };
-        if let Some(permissions) = self.permissions(location)? {
+        if location.key.is_none() && !location.is_agent {
+            return Ok(());
+        }
+        if let Some((permissions, key)) = self.permissions(location)?.zip(location.key) {
             permissions.restrict_command(command)?;
             // Otherwise, a key could find out which idempotency keys others have used.
             if let Some(idempotency) = &mut command.idempotency {
@@ -105,12 +133,19 @@ impl<S: Shards> Forward<S> {
             }
         }
         let directory = self.shards.directory().read();
-        if let Some(record) = directory.key_by_hash(&key.hash) {
-            command.key_id.clone_from(&record.key_id);
-            if record.parent_hash().is_some() {
-                let key_ids = directory.ancestors(record).map(|it| it.key_id.clone()).collect();
-                command.ancestors = Some(Box::new(KeyAncestors { key_ids }));
-            }
+        let key = location.key.and_then(|key| directory.key_by_hash(&key.hash));
+        if key.is_none() && location.key.is_some() {
+            // Without its record, the key's changes would have neither an author nor an account.
+            return Err(ForwardError::Unavailable);
+        }
+        command.key_id = location.author_id(key.map_or("", |key| &key.key_id));
+        let ancestors = key.into_iter().flat_map(|key| directory.ancestors(key));
+        let ancestors = key.filter(|_| location.is_agent).into_iter().chain(ancestors);
+        let mut key_ids: Vec<_> = ancestors.map(|key| key.key_id.clone()).collect();
+        key_ids.extend(location.is_agent.then(|| AGENT.to_owned()));
+        let undo_account = location.undo_account(&directory);
+        if undo_account > 0 || !key_ids.is_empty() {
+            command.ancestors = Some(Box::new(KeyAncestors { key_ids, undo_account }));
         }
         Ok(())
     }

@@ -175,7 +175,12 @@ impl<S: Shards> Forward<S> {
         let (length, hashed) = (text.len() as u64, text.clone());
         command.ops[0].text = text_of_upload(&text, length);
         let hash = host::spawn_blocking(move || xxh3_128(&hashed).to_be_bytes());
-        let last = self.send_contents(&upload, text).await?;
+        let last = self.send_contents(&upload, text).await;
+        if matches!(last, Err(ForwardError::DiskShareUsed { .. })) {
+            // Until they expire, the stored parts would take the room for a retry.
+            let _ = self.abandon(&upload, 0).await;
+        }
+        let last = last?;
         if !is(&last, OpStatus::OpOk) {
             return Ok(last);
         }

@@ -3,6 +3,8 @@
 
 mod gzip;
 
+use std::pin::pin;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -19,6 +21,7 @@ use crate::core::request::body_hash;
 use crate::core::request::call::Call;
 use crate::http::SMALL_BYTES;
 use crate::http::body::Incoming;
+use crate::http::stalls::Client;
 
 /// Minimum average rate of a body after the first timeout, in bytes per second.
 const RATE_MIN: u64 = 1024;
@@ -176,17 +179,32 @@ pub async fn refuse(
 struct Contents {
     body: Incoming,
     gzip: Option<Box<Gzip>>,
+    /// Absent for a small body, which holds no share.
+    client: Option<Arc<Client>>,
 }
 
 impl Contents {
     fn new(call: &Call<'_>, owner: Owner, body: Incoming) -> Self {
-        Self { gzip: body.is_gzip().then(|| Box::new(Gzip::new(call.app, owner))), body }
+        let is_large = body.size_hint().exact().is_none_or(|length| length > SMALL_BYTES);
+        let client =
+            is_large.then(|| call.app.budget.stalls.add(owner, Arc::default(), Arc::default()));
+        Self { gzip: body.is_gzip().then(|| Box::new(Gzip::new(call.app, owner))), body, client }
     }
 
     /// The next bytes, which may be empty; `None` at the end.
     async fn next(&mut self, wait_max: Duration) -> Result<Option<Bytes>, ApiError> {
-        let Some(gzip) = &mut self.gzip else { return next_data(&mut self.body, wait_max).await };
-        Box::pin(gzip.next(&mut self.body, wait_max)).await
+        let Self { body, gzip, client } = self;
+        let data = pin!(async {
+            let Some(gzip) = gzip else { return next_data(body, wait_max).await };
+            Box::pin(gzip.next(body, wait_max)).await
+        });
+        let Some(client) = client else { return data.await };
+        let _waiting = client.wait();
+        tokio::select! {
+            biased;
+            data = data => data,
+            () = client.ended() => Err(ApiError::SlowBody),
+        }
     }
 }
 

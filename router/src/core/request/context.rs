@@ -2,6 +2,7 @@
 //! that no endpoint can forget to pass it on. A background task has none.
 
 use std::cell::RefCell;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use ranch_proto::tenant_load::TenantLoad;
 use tokio::task::futures::TaskLocalFuture;
@@ -22,9 +23,20 @@ pub struct RequestContext {
     pub account: Option<(TenantLoad, String)>,
     /// Whether the request has sent a command.
     pub has_written: bool,
+    /// See [`RequestContext::number`]; 0 until it is needed.
+    pub number: u64,
 }
 
 impl RequestContext {
+    /// Distinguishes this request's shares of memory from those of other requests.
+    pub fn number(&mut self) -> u64 {
+        static LAST: AtomicU64 = AtomicU64::new(0);
+        if self.number == 0 {
+            self.number = LAST.fetch_add(1, Relaxed) + 1;
+        }
+        self.number
+    }
+
     /// Makes this the current context while `future` runs.
     pub fn scope<F: Future>(self, future: F) -> TaskLocalFuture<RefCell<Self>, F> {
         CURRENT.scope(RefCell::new(self), future)

@@ -30,6 +30,8 @@ pub struct RequestTrace {
     access: (Bytes, String, u64),
     /// False for an event stream, which is slow by design.
     is_logged: bool,
+    /// Whether the client has asked to wait for an event.
+    is_long_poll: bool,
     /// Disabled, unless the level is `debug`: a span costs about as much as a line.
     span: Span,
     timeline: Timeline,
@@ -46,12 +48,12 @@ pub struct RequestTrace {
 }
 
 /// Runs a request in a new [context], beginning with its admission. Also returns the id of its key,
-/// which is empty if there is no valid key.
+/// which is empty if there is no valid key, and whether it was a long poll.
 pub async fn follow(
     id: Bytes,
     started: Instant,
     served: impl Future<Output = Result<Response, ApiError>>,
-) -> (Result<Response, ApiError>, Bytes) {
+) -> (Result<Response, ApiError>, (Bytes, bool)) {
     let span = if tracing::enabled!(Level::DEBUG) { span_of(&id) } else { Span::none() };
     let trace = RequestTrace::new(id, span.clone(), started);
     let mut scoped = pin!(trace.into_context().scope(served));
@@ -60,21 +62,23 @@ pub async fn follow(
     } else {
         scoped.as_mut().instrument(span).await
     };
-    let key_id = scoped.take_value().and_then(|mut context| {
-        let trace = context.get_mut().trace.as_mut()?;
+    let summary = scoped.take_value().and_then(|mut context| {
+        let context = context.get_mut();
         if let Ok(response) = &mut outcome
             && response.body().whole().is_none()
         {
             let is_logged = response.headers().get(CONTENT_TYPE).is_none_or(|name| *name != EVENTS);
-            response.body_mut().wrap_pieces(|pages| follow_pages(trace, pages, is_logged));
+            let (number, trace) = (context.number(), context.trace.as_ref()?);
+            response.body_mut().wrap_pieces(|pages| follow_pages(trace, number, pages, is_logged));
         }
-        Some(trace.finish(outcome.as_ref().err()))
+        let trace = context.trace.as_mut()?;
+        Some((trace.finish(outcome.as_ref().err()), trace.is_long_poll))
     });
-    (outcome, key_id.unwrap_or_default())
+    (outcome, summary.unwrap_or_default())
 }
 
 /// Gives each page its own timeline, so that length alone does not make a response slow.
-fn follow_pages(request: &RequestTrace, pages: Pieces, is_logged: bool) -> Pieces {
+fn follow_pages(request: &RequestTrace, number: u64, pages: Pieces, is_logged: bool) -> Pieces {
     let id = request.id.clone();
     let sender = (request.tenant.clone(), request.key_id.clone(), request.access.clone());
     let followed = stream::unfold(pages, move |mut pages| {
@@ -82,7 +86,7 @@ fn follow_pages(request: &RequestTrace, pages: Pieces, is_logged: bool) -> Piece
         (trace.tenant, trace.key_id, trace.access) = sender.clone();
         trace.is_logged = is_logged;
         trace.count(Phase::Admission, -1);
-        trace.into_context().scope(async move {
+        RequestContext { number, ..trace.into_context() }.scope(async move {
             let page = pages.next().await;
             let has_failed = matches!(page, Some(Err(_)));
             let outcome = if has_failed { "the response was cut short" } else { "sent a page" };
@@ -107,6 +111,11 @@ pub fn identify(tenant: &str, key: Option<&KeyRecord>, epoch: u64) {
             trace.record_sender(&trace.span);
         }
     });
+}
+
+/// Records that the client has asked to wait for an event, so that a late response is not slow.
+pub fn expect_wait(seconds: u64) {
+    with(|trace| trace.is_long_poll = seconds > 0);
 }
 
 /// Ends the admission with which the request began.
@@ -173,6 +182,7 @@ impl RequestTrace {
             key_id: Bytes::new(),
             access: (Bytes::new(), String::new(), 0),
             is_logged: true,
+            is_long_poll: false,
             span,
             timeline: Timeline::new(started),
             admissions: 1,

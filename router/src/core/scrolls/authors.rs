@@ -10,6 +10,7 @@ use ranch_proto::schema::{self, Difference, KeyRecord};
 use crate::core::auth::Caller;
 use crate::core::describe::{Parameter, STRING, query};
 use crate::core::error::ApiError;
+use crate::core::forward::AGENT;
 use crate::core::request::call::Call;
 
 pub const BY: Parameter = query(
@@ -20,6 +21,9 @@ pub const BY: Parameter = query(
 
 /// The label of one of the tenant's keys, even a revoked one.
 pub fn label(call: &Call<'_>, caller: &Caller, key_id: &str) -> Option<String> {
+    if is_agent_id(key_id) {
+        return Some(AGENT.to_owned());
+    }
     let directory = call.app.directory().read();
     let key = directory.all_keys_of(&caller.tenant).find(|key| key.key_id == key_id)?;
     (!key.label.is_empty()).then(|| key.label.clone())
@@ -47,7 +51,8 @@ pub fn key_ids(call: &Call<'_>, caller: &Caller, by: &str) -> Result<Vec<String>
     let is_named = |key: &KeyRecord| by == if is_id { &key.key_id } else { &key.label };
     let keys = keys_of(&directory, &caller.tenant);
     let keys = keys.filter(|key| is_named(key) || directory.ancestors(key).any(is_named));
-    let ids = keys.map(|key| key.key_id.clone()).chain(is_id.then(|| by.to_owned()));
+    let ids =
+        keys.map(|key| key.key_id.clone()).chain((is_id || by == AGENT).then(|| by.to_owned()));
     let ids: BTreeSet<_> = ids.collect();
     if by.is_empty() || ids.is_empty() {
         let expected = "the id or label of a key, as `ranch history PATH --long` shows them";
@@ -71,6 +76,12 @@ pub fn is_key_id(directory: &Directory, tenant: &str, text: &str) -> bool {
     let mut keys = keys_of(directory, tenant).chain(directory.all_keys_of(""));
     digits.is_some_and(|digits| digits.bytes().all(|it| it.is_ascii_hexdigit()))
         || keys.any(|key| key.key_id == text)
+        || is_agent_id(text)
+}
+
+fn is_agent_id(text: &str) -> bool {
+    let login = text.strip_suffix(AGENT).and_then(|rest| rest.strip_suffix('.'));
+    login.is_some_and(|id| id.is_empty() || id.starts_with("k-"))
 }
 
 pub fn obstacle(scroll: &Difference) -> Option<Obstacle> {

@@ -196,8 +196,7 @@ impl Source {
                 // A large file has replaced the text. The next request will find the file at once.
                 break;
             }
-            let in_flight = if known.parts == 0 { 0 } else { (IN_FLIGHT * PIECE_BYTES) as u64 };
-            let bytes = known.length + in_flight.min(known.length);
+            let bytes = if known.parts == 0 { known.length } else { reading_bytes(known.length) };
             let mut share = if let Some(share) = self.budget().texts.try_take(self.owner(), bytes) {
                 share
             } else {
@@ -279,4 +278,9 @@ impl Source {
 fn without_text(scroll: Scroll) -> Scroll {
     let [coordinate, hash] = [&scroll.coordinate, &scroll.hash].map(|bytes| bytes.to_vec().into());
     Scroll { coordinate, hash, text: None, parts: scroll.parts.max(1), ..scroll }
+}
+
+/// The memory for reading a text of this length in parts, in bytes.
+pub fn reading_bytes(length: u64) -> u64 {
+    length + length.min((IN_FLIGHT * PIECE_BYTES) as u64)
 }

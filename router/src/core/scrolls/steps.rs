@@ -21,7 +21,7 @@ use ranch_proto::versions::Feature;
 use ranch_proto::{Coordinate, Pattern, RequestId};
 use tokio::time::Instant;
 
-use crate::core::auth::Caller;
+use crate::core::auth::{Caller, audit};
 use crate::core::error::ApiError;
 use crate::core::forward::{ForwardError, waits_for_conflict};
 use crate::core::request::call::Call;
@@ -195,11 +195,19 @@ impl Operation {
                           Upgrade all nodes first, or erase each scroll";
             return Err(ApiError::NotNow { reason: reason.to_owned() });
         }
+        let is_erasure = self.op.kind() == Kind::EraseHistory;
+        if is_erasure && caller.shard.undo_account(&call.app.directory().read()) > 0 {
+            return Err(ApiError::CannotErase);
+        }
         let idempotency = self.idempotency(call, caller)?;
         if let Err(error) = self.prepare(call, caller).await {
             let mut progress = self.make_final(call, caller, &idempotency, error).await?;
             operations::check_retention(call, caller, &mut progress);
             return Ok(range_report::report(&progress, false)?);
+        }
+        if is_erasure {
+            // The line comes first, because the erasure goes on without its client and this router.
+            audit::change(call, "erase history", &caller.tenant, &audit::Details::default());
         }
         let mut planner = self.link_planner(call, caller)?;
         // The request that continues a move with links must plan it again, so it is answered late.

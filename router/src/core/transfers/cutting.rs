@@ -13,8 +13,8 @@ use ranch_proto::parts::{self, COMMAND_PARTS_MAX, PART_BYTES_MAX};
 use ranch_proto::stage::COMMAND_BYTES_MAX;
 use tokio::time::Instant;
 
-use crate::core::accounting::budget::BudgetExhausted;
 use crate::core::app::App;
+use crate::core::forward::ForwardError;
 
 /// Maximum size of a group, in bytes.
 pub const GROUP_BYTES_MAX: usize = 448 << 10;
@@ -59,7 +59,7 @@ pub fn groups<'a, T, E>(
 ) -> BoxStream<'a, Result<Vec<T>, E>>
 where
     T: Send + 'static,
-    E: From<BudgetExhausted> + Send + 'static,
+    E: From<ForwardError> + Send + 'static,
 {
     let cutter = Cutter {
         app: Arc::clone(app),
@@ -89,7 +89,7 @@ struct Cutter<'a, E> {
     end: Option<Result<(), E>>,
 }
 
-impl<E: From<BudgetExhausted>> Cutter<'_, E> {
+impl<E: From<ForwardError>> Cutter<'_, E> {
     async fn next<T: Send + 'static>(
         &mut self,
         describe: fn(Bytes) -> T,
@@ -104,7 +104,8 @@ impl<E: From<BudgetExhausted>> Cutter<'_, E> {
                 (group.into_iter().map(describe).collect::<Vec<_>>(), uncut)
             };
             let (owner, length) = (self.memory.owner(), self.uncut.len());
-            let (group, rest) = self.app.budget.compute(owner, length, cut).await?;
+            let (group, rest) =
+                self.app.budget.compute(owner, length, cut).await.map_err(ForwardError::from)?;
             self.uncut = rest;
             if !group.is_empty() {
                 return Ok(Some(group));
@@ -116,7 +117,7 @@ impl<E: From<BudgetExhausted>> Cutter<'_, E> {
     }
 
     /// Waits for a piece, and adds it to the uncut bytes together with those that follow soon.
-    async fn collect(&mut self) -> Result<(), BudgetExhausted> {
+    async fn collect(&mut self) -> Result<(), ForwardError> {
         let mut collected = vec![std::mem::take(&mut self.uncut)];
         let full = self.received + COLLECTED_BYTES as u64;
         let mut next = self.pieces.next().await;
