@@ -10,7 +10,7 @@ use ranch_net::tls::{CertFiles, CertificateHealth, Identity, Material, ROUTER_ST
 use ranch_proto::NodeId;
 use ranch_router::{Https, HttpsKey, WatchedCertificates};
 
-use super::certs::machine;
+use super::certs::{loopback, machine};
 use super::process::ServerError;
 
 /// Certificates of a router.
@@ -25,11 +25,22 @@ pub struct RouterTls {
 /// Loads the certificates for the links of a node, or of a router if `node` is `None`. They are not
 /// reloaded.
 pub fn load(config: &Config, node: Option<&NodeConfig>) -> Result<Security, ServerError> {
+    open(config, node, false)
+}
+
+fn open(
+    config: &Config,
+    node: Option<&NodeConfig>,
+    may_be_expired: bool,
+) -> Result<Security, ServerError> {
     let cluster = &config.cluster.name;
     let (stem, identity) = match node {
         Some(node) => (node.name.as_str(), Identity::node(cluster, NodeId(node.id))),
         None => (ROUTER_STEM, Identity::router(cluster)),
     };
+    if config.uses_loopback_key() {
+        return Ok(loopback::load(config)?);
+    }
     if !config.encrypts_links() {
         return Ok(Security::Plain);
     }
@@ -37,7 +48,8 @@ pub fn load(config: &Config, node: Option<&NodeConfig>) -> Result<Security, Serv
     // A machine that is switching from a CA creates its key when it next starts.
     let dir = config.tls.identity_dir.as_ref().filter(|dir| files.is_none() || dir.exists());
     let key = dir.map(|dir| machine::load(dir, Some(&identity))).transpose()?;
-    Ok(Security::Tls(Material::open_with(files.as_ref().zip(Some(stem)), key, &identity)?))
+    let ca = files.as_ref().zip(Some(stem));
+    Ok(Security::Tls(Material::open_with(ca, key, &identity, may_be_expired)?))
 }
 
 /// Like [`load`], for a node whose id is determined by the certificate `name` in `dir`.
@@ -51,7 +63,14 @@ pub fn load_and_watch(config: &Config, node: Option<&NodeConfig>) -> Result<Secu
     if let (Some(_), Some(dir)) = (&config.tls.dir, &config.tls.identity_dir) {
         machine::create(dir)?;
     }
-    let security = load(config, node)?;
+    if config.uses_loopback_key() {
+        loopback::create(config, node.map(|node| node.data_dir.as_path()))?;
+    }
+    // A router reports the expiry until the files are renewed. A machine key does not need them.
+    let security = open(config, node, node.is_none() || config.tls.identity_dir.is_some())?;
+    for problem in security.problems() {
+        tracing::warn!("{problem}");
+    }
     if let Some(credentials) = security.credentials() {
         credentials.follow();
     }

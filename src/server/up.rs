@@ -65,7 +65,7 @@ pub struct UpArgs {
     #[command(flatten)]
     admin: AdminKeyArg,
     #[command(flatten)]
-    local: LocalArgs,
+    pub local: LocalArgs,
 }
 
 /// Errors that prevent `ranch up` from starting, or end it.
@@ -111,6 +111,7 @@ impl CommandError for UpError {}
 pub async fn run(args: UpArgs) -> Result<(), CliError> {
     let mut stop = StopSignals::new().map_err(|source| CliError::Signals { source })?;
     let plan = Plan::new(args)?;
+    plan.check_volumes()?;
     plan.check_certificates()?;
     if let Err(error) = plan.check_ports() {
         return Err(lock::running(plan.root()).map_or(error, CliError::from));

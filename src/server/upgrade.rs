@@ -2,11 +2,11 @@
 //! that does not become healthy or returns with another binary. It can also raise a cluster version
 //! that is held back.
 
-mod binary;
+pub mod binary;
 pub mod configuration;
-mod remote;
+pub mod remote;
 mod restarter;
-mod rollout;
+pub mod rollout;
 
 use std::path::PathBuf;
 
@@ -130,6 +130,11 @@ pub enum UpgradeError {
         counted_as(*all, "machine is", "machines are")
     )]
     RolledBack { done: usize, all: usize },
+    #[error(
+        "the deployment has stopped after {done} of {all}, and that machine runs as before: \
+         correct the file or the machine, and run this command again"
+    )]
+    DeploymentUndone { done: usize, all: usize },
     #[error("the upgrade has stopped, and that machine could not go back either: {reason}")]
     NotRolledBack { reason: String },
     #[error("the cluster version has risen, so the previous binary would not start")]
@@ -182,7 +187,7 @@ pub async fn run(args: UpgradeArgs) -> Result<(), CliError> {
     };
     let ours = |node: &Node| names.as_ref().is_none_or(|names| names.contains(&node.name));
     let rolling = Rolling {
-        http: &http,
+        admin: &http,
         wait_s: args.wait_s,
         skipped: &skipped,
         is_single: status.nodes.len() == 1,

@@ -124,6 +124,28 @@ async fn an_incomplete_undo_names_its_scrolls_and_fails() {
 }
 
 #[tokio::test]
+async fn an_agent_without_a_key_is_undone_alone_and_erasures_are_audited() {
+    let shell = Shell::start().await;
+    let arguments = json!({"coordinate": "new", "text": "wrong"});
+    let params = json!({"name": "write_scroll", "arguments": arguments});
+    let call = json!({"jsonrpc": "2.0", "id": 1, "method": "tools/call", "params": params});
+    shell.save("call", call.to_string());
+    let login = "export RANCH_CONFIG_DIR=$PWD; key=$RANCH_KEY; unset RANCH_KEY RANCH_ADMIN_KEY;
+                 echo $key | ranch login $RANCH_URL && ranch write mine hay && ranch mcp <call";
+    assert_contains(&shell.out(login).await, &[r#""isError":false"#]);
+    shell.out("ranch revert --by mcp --all --at 0").await;
+    shell.fails("ranch read new", "new").await;
+    assert_eq!(shell.out("ranch read mine").await, "hay");
+
+    let erase = "ranch history new --erase --key $(ranch key add agent";
+    shell.fails(&format!("{erase})"), "may not erase").await;
+    shell.out(&format!("{erase} --erase-history on)")).await;
+    let log = std::fs::read_to_string(shell.ranch.dir().join("router.log")).unwrap();
+    let is_audit = |line: &&str| line.contains("erase history") && line.contains("by_key");
+    assert_eq!(log.lines().filter(is_audit).count(), 1, "{log}");
+}
+
+#[tokio::test]
 async fn the_printed_undo_spares_the_writes_of_others() {
     let shell = Shell::start().await;
     shell.out("ranch write notes/todo hay").await;

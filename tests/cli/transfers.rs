@@ -50,13 +50,17 @@ async fn attributes_and_chosen_media_types_survive_export_and_import() {
     shell.out("ranch write plan.txt hay --media-type text/x-plan").await;
     for (phext, target) in [("folder", "out/"), ("lines", "out.jsonl")] {
         shell.out(&format!("ranch export {target} && ranch import {target} --phext {phext}")).await;
-        shell.out(&format!("umask 027 && ranch export {phext}/ --phext {phext}")).await;
+        shell.out(&format!("umask 022 && ranch export {phext}/ --phext {phext}")).await;
         let found = shell.out(&format!("cd {phext} && stat -c '%a %Y' run.sh ride.mp4")).await;
-        assert_eq!(found, "750 1557126489\n640 1557126489\n", "{target}");
+        assert_eq!(found, "700 1557126489\n600 1557126489\n", "{target}");
+        let readable = shell.out(&format!("find {target} {phext} -perm /077")).await;
+        assert_eq!(readable, "", "other accounts can read the export");
         assert!(fs::read(shell.dir.join(phext).join("ride.mp4")).unwrap() == noise(1, SIZE));
         let plan = shell.out(&format!("ranch read plan.txt --json --phext {phext}")).await;
         assert!(plan.contains("text/x-plan"), "{target}: {plan}");
     }
+    let archive = "umask 022 && ranch tenant archive will will.tar && stat -c %a will.tar";
+    assert_eq!(shell.out(archive).await.lines().last(), Some("600"));
     // Another time alone makes no new version, but another executable bit does.
     let update = "ranch import in/ --update --json";
     assert!(shell.out(&format!("touch in/* && {update}")).await.contains("\"changed\": 0"));

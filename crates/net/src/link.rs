@@ -57,7 +57,7 @@ pub use clock::{clock_us, expiry};
 pub use confirmed_reads::ConfirmedReads;
 pub use connection::{Accepted, Caller, Connection};
 pub use dial::warn_refused;
-pub use enrolment::{Enrolment, enrol};
+pub use enrolment::{Enrolment, enrol, introduce};
 pub use envelope::Envelope;
 pub use flow::{Flow, FlowShares};
 pub use frame_queue::{
@@ -119,6 +119,8 @@ pub struct LinkOptions {
     pub boot: u64,
     /// Port on which a stand-alone router serves; 0 for other processes.
     pub http_port: u16,
+    /// The settings of a stand-alone router that the status compares; empty for other processes.
+    pub settings: BTreeMap<String, String>,
     /// Empty until the process knows the id of its cluster.
     pub cluster_id: Arc<RwLock<bytes::Bytes>>,
     /// The newest known generation of each node that has moved; see [`Links::learn_moves`].
@@ -159,7 +161,8 @@ impl LinkOptions {
         let (node, version, boot) = (self.node, self.version.clone(), self.boot);
         let format_max = SupportedVersions::ours().formats.max;
         let http_port = self.http_port.into();
-        let caller = Some(Watcher { node, version, boot, format_max, http_port });
+        let settings = self.settings.clone().into_iter().collect();
+        let caller = Some(Watcher { node, version, boot, format_max, http_port, settings });
         let cluster_id = self.cluster_id.read().clone();
         WatchRequest { epoch, cluster_id, caller, accepts_pages: true, ..WatchRequest::default() }
     }

@@ -5,7 +5,7 @@
 //! change. Invariants:
 //!
 //! - Both sides of a connection must have a certificate from the cluster's CA, or a [`MachineKey`]
-//!   in its member list.
+//!   in its member list, or the same [`LoopbackKey`].
 //! - The side that connects checks that it has reached the intended node.
 //! - Only TLS 1.3 is used.
 //! - Sessions are not resumed, because they could outlive the certificates.
@@ -16,6 +16,7 @@ mod error;
 mod explain;
 mod files;
 mod identity;
+mod loopback;
 pub(crate) mod machine;
 mod material;
 mod reloadable;
@@ -27,6 +28,7 @@ pub use error::TlsError;
 pub use explain::{explain, explain_io, is_untrusted, lacks_tls};
 pub use files::CertFiles;
 pub use identity::{Identity, Role};
+pub use loopback::LoopbackKey;
 pub use machine::MachineKey;
 pub use material::{Material, provider};
 pub use ranch_config::{CA_STEM, ROUTER_STEM};
@@ -51,14 +53,16 @@ pub enum Security {
     Plain,
     /// With TLS, authenticating both sides.
     Tls(Arc<Credentials>),
+    /// With TLS, and one key for all processes.
+    Loopback(Arc<LoopbackKey>),
 }
 
 impl Security {
-    /// The certificates, if TLS is used.
+    /// The certificates that name this process, if it has any.
     #[must_use]
     pub fn credentials(&self) -> Option<&Arc<Credentials>> {
         match self {
-            Self::Plain => None,
+            Self::Plain | Self::Loopback(_) => None,
             Self::Tls(credentials) => Some(credentials),
         }
     }
@@ -81,6 +85,7 @@ impl std::fmt::Debug for Security {
         f.write_str(match self {
             Self::Plain => "Plain",
             Self::Tls(_) => "Tls",
+            Self::Loopback(_) => "Loopback",
         })
     }
 }

@@ -55,6 +55,8 @@ pub(crate) use stamp::stat;
 use writers::Writers;
 
 const EXECUTABLE_FILE: &str = "executable";
+/// Exists if other accounts may read what the sync downloads.
+const SHARED_FILE: &str = "shared";
 const DOWNLOADS: &str = "downloads";
 /// Time in which an editor replaces a file that it has renamed or deleted.
 const EDITOR_PAUSE: Duration = Duration::from_millis(300);
@@ -100,6 +102,8 @@ pub struct Disk {
     naming: Naming,
     /// Whether files can be executable or not. On FAT, for example, all files have the same mode.
     has_executable_bit: bool,
+    /// See [`Disk::set_shared`].
+    is_shared: bool,
     /// The names on the disk of the files and folders whose names are not in the form NFC.
     spellings: HashMap<String, String>,
     /// Folders that are known to have the case of their path, since the last scan.
@@ -125,6 +129,7 @@ impl Disk {
         Ok(Self {
             path,
             has_executable_bit: has_executable_bit(&root),
+            is_shared: root.child(STATE_FOLDER).is_ok_and(|home| home.has(SHARED_FILE)),
             root,
             lock: None,
             naming,
@@ -198,6 +203,19 @@ impl Disk {
     /// Whether a sync has left its state or its spare journal for this folder.
     pub(crate) fn was_synced(folder: &Path) -> bool {
         is_synced(folder) || Self::inspect(folder).is_ok_and(|disk| disk.open_spare().is_ok())
+    }
+
+    /// Records whether new files and folders get the permissions that the umask allows. Otherwise
+    /// they are private, because a scroll does not say who may read its original.
+    pub fn set_shared(&mut self, is_shared: bool) -> Result<(), SyncError> {
+        let change = |home: Dir| match (self.is_shared, is_shared) {
+            (false, true) => home.open_file(SHARED_FILE, Mode::Create).and_then(|_| home.sync()),
+            (true, false) => home.remove_file(SHARED_FILE).and_then(|()| home.sync()),
+            _ => Ok(()),
+        };
+        self.home().and_then(change).map_err(self.error("write", SHARED_FILE))?;
+        self.is_shared = is_shared;
+        Ok(())
     }
 
     /// The absolute path of the folder, without links.

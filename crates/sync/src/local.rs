@@ -54,7 +54,7 @@ pub struct FileWrite<'a> {
     pub attributes: Attributes,
     /// The digest that the file must have; `None` if there must be no file.
     pub replaces: Option<Digest>,
-    /// Whether only its owner may read a new file.
+    /// Whether only its owner may read a new file, even in a shared folder.
     pub is_private: bool,
 }
 

@@ -138,6 +138,9 @@ pub struct Row {
     /// not stop it, even if it looks like a secret.
     #[prost(bool, tag = "7")]
     pub is_exempt: bool,
+    /// Whether the sync itself has made the file private. Its mode is then no sign of a secret.
+    #[prost(bool, tag = "8")]
+    pub has_arrived_private: bool,
 }
 
 impl Row {

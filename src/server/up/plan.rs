@@ -19,7 +19,7 @@ use super::child::ChildSpec;
 use super::control::ROUTER;
 use super::welcome::DEMO;
 use super::{UpArgs, UpError};
-use crate::server::{new_keys, process, router, tls};
+use crate::server::{memberships, new_keys, process, router, tls};
 
 /// The file with the address of the running router, which is removed when this is dropped.
 pub struct UrlFile {
@@ -139,6 +139,21 @@ impl Plan {
         }
         tls::load(config, None)?;
         Ok(tls::for_router(config, &Security::Plain).map(drop)?)
+    }
+
+    /// Refuses to wait for nodes that all lack their data.
+    pub fn check_volumes(&self) -> Result<(), CliError> {
+        let mut advice = Vec::new();
+        for node in self.local.nodes() {
+            let record = memberships::of_node(&self.local, node, true)?;
+            advice.push(record.misses_data().then_some(record.advice));
+        }
+        match advice.into_iter().collect::<Option<Vec<_>>>().and_then(|mut all| all.pop()) {
+            Some(advice) if self.runs_all_nodes => {
+                Err(process::ServerError::NoData { advice }.into())
+            }
+            _ => Ok(()),
+        }
     }
 
     /// Describes the processes.

@@ -18,7 +18,7 @@ use super::child::{self, LOG_CHECK_INTERVAL, LOG_MAX};
 use super::control::ControlResponse;
 use super::plan::Plan;
 use super::{listen_for_requests, next_request, wait_until_ready};
-use crate::server::node;
+use crate::server::{memberships, node};
 
 /// The response to `ranch upgrade`.
 const NO_RESTARTS: &str =
@@ -38,7 +38,9 @@ pub async fn run(
     let (stop, stopped) = oneshot::channel::<()>();
     let startup_file = Some(plan.root().join(NEW_DEMO_KEY_FILE));
     let stopped = async { drop(stopped.await) };
-    let mut node = pin!(node::run_until(config, None, node, admin_key, startup_file, stopped));
+    let record = memberships::of_node(plan.local(), &node, true)?;
+    let mut node =
+        pin!(node::run_until(config, None, node, record, admin_key, startup_file, stopped));
     let result = tokio::select! {
         failed = &mut node => return failed,
         failed = attend(plan, http, &log) => failed,

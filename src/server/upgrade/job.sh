@@ -4,6 +4,8 @@
 # It runs in the directory that machine.sh has prepared, and starts over after a power cut. It is a
 # script, because the new binary may be broken and the previous one may be any release. It does not
 # exit on errors, so that it also rolls back if it cannot write its own files.
+#
+# For `ranch deploy`, `files` has the units and the configuration, and `saved` those that they replace.
 
 # Seconds for which a new process must listen.
 STABLE_S=2
@@ -30,30 +32,12 @@ listens() { ss -Hltnp | grep -q "pid=$(main_pid "$1"),"; }
 
 runs() { cmp -s "$2" "/proc/$(main_pid "$1")/exe" && listens "$1"; }
 
-ranch() { env -i timeout 20 ./previous "$@" 2>/dev/null; }
+# The previous binary may not know the settings of a deployment.
+if [ -d files ]; then client=new; else client=previous; fi
+ranch() { env -i timeout 20 ./$client "$@" 2>/dev/null; }
 
-# Prints `node STATE DUTY` for this machine's node, and `check CODE` for each finding. Servers may
-# lack jq, so awk follows the JSON's strings and punctuation, in any layout and order.
-status() {
-    ranch status --json | awk -v name="$(cat name)" '{
-        for (rest = $0; match(rest, /"([^"\\]|\\.)*"|[][{}:,]/); last = token) {
-            token = substr(rest, RSTART, RLENGTH)
-            text = substr(token, 2, RLENGTH - 2)
-            rest = substr(rest, RSTART + RLENGTH)
-            if (token == "{" || token == "[") {
-                if (++depth == 3) split("", item)
-            } else if (token == "}" || token == "]") {
-                if (depth-- != 3) continue
-                if (key[1] == "checks") print "check", item["code"]
-                if (key[1] == "nodes" && item["name"] == name)
-                    print "node", item["state"], item["duty"]
-            } else if (token ~ /^"/) {
-                if (last != ":") key[depth] = text
-                else if (depth == 3) item[key[3]] = text
-            }
-        }
-    }'
-}
+# Prints `node STATE DUTY` for this machine's node, and `check CODE` for each finding.
+status() { ranch status --json | ./reader step read-status "$(cat name)" 2>/dev/null; }
 
 is_up() { status | grep -q '^node up '; }
 
@@ -98,6 +82,24 @@ replace_binary() {
     return 1
 }
 
+# Copies the tree $1 over the root directory.
+copy_files() {
+    for file in $([ ! -d "$1" ] || find "$1" -type f); do
+        target=$(readlink -m "${file#"$1"}")
+        error=$({
+            (umask 022 && mkdir -p "${target%/*}") && cp -p "$file" "$target.new" &&
+                sync "$target.new" && mv "$target.new" "$target" && sync "${target%/*}"
+        } 2>&1) || return
+    done
+}
+
+replace_files() {
+    [ -d "$1" ] || return 0
+    copy_files "$1" && error=$({
+        systemd-sysusers ranch.conf && systemd-tmpfiles --create ranch.conf && systemctl daemon-reload
+    } 2>&1)
+}
+
 # Installs the package $1, and waits up to $2 seconds for dpkg's lock.
 install_package() {
     deadline=$(($(now) + $2))
@@ -113,13 +115,15 @@ install_package() {
 }
 
 install_new() {
-    if cmp -s upload new; then replace_binary new; else install_package upload "$WAIT_S"; fi
+    if cmp -s upload new; then replace_binary new; else install_package upload "$WAIT_S"; fi &&
+        replace_files files
 }
 
 # Runs at a boot, before the services. They would start the new node together with an unproven
 # router, and so could raise the cluster version.
 rewind() {
-    [ -e has-new-node ] || cmp -s previous "$program" || replace_binary previous ||
+    [ ! -e has-new-node ] || return 0
+    { cmp -s previous "$program" || replace_binary previous; } && copy_files saved ||
         echo "cannot put the previous binary back: $error"
 }
 
@@ -147,8 +151,11 @@ go_forward() {
     done
 }
 
+# Whether the service $1 may have started with a deployment's files.
+has_new_files() { [ -d files ] && { [ "$1" != "$node" ] || [ -e has-new-node ]; }; }
+
 go_back() {
-    say "returning to its previous binary"
+    say "returning to its previous binary$([ ! -d files ] || echo " and settings")"
     is_package_due=
     if [ -e previous.deb ]; then
         # The services must not stay down because the package manager is busy.
@@ -156,7 +163,10 @@ go_back() {
             install_package previous.deb 0 || is_package_due=yes
     fi
     cmp -s previous "$program" || replace_binary previous || return
-    for unit in $node $router; do runs "$unit" previous || systemctl restart "$unit"; done
+    replace_files saved || return
+    for unit in $node $router; do
+        runs "$unit" previous && ! has_new_files "$unit" || systemctl restart "$unit"
+    done
     is_back=yes
     for unit in $node $router; do await "$unit" is_serving || { is_back=; break; }; done
     [ -z "$is_package_due" ] || install_package previous.deb "$WAIT_S" || return
@@ -201,7 +211,11 @@ undrain() {
     done
 }
 
-if [ "$1" = rewind ]; then rewind; exit; fi
+case $1 in
+    rewind) rewind; exit ;;
+    # A machine whose node does not serve has nothing to return to.
+    install) install_new && exit; echo "$error" >&2; exit 1 ;;
+esac
 reason=$(cat reason 2>/dev/null)
 "$TASK"
 case $outcome in upgraded:* | undone:*) undrain ;; esac

@@ -1,6 +1,6 @@
 #!/bin/sh
-# The steps that `ranch upgrade` runs on a machine. $STEP names the function. Every step can be
-# repeated or cut off, because only the job in job.sh changes what the machine runs.
+# The steps that `ranch upgrade` and `ranch deploy` run on a machine. $STEP names the function. Every
+# step can be repeated or cut off, because only the job in job.sh changes a machine that serves.
 #
 #   $STAGE/job    exists while a job is pending, and runs it
 #   $STAGE/lock   is held while that job runs
@@ -23,7 +23,7 @@ lock() {
 prepare() {
     [ -z "$NODE_PID" ] || [ "$NODE_PID" = "$(main_pid ranch-node)" ] ||
         fail "the node does not run as the service ranch-node: use --restart instead"
-    for tool in awk cmp flock; do
+    for tool in cmp flock; do
         command -v $tool >/dev/null || fail "$tool is missing: install it"
     done
     install -d -m 700 "$STAGE"
@@ -35,6 +35,14 @@ prepare() {
 # Proves that the new binary runs here and accepts the configuration, and saves what a rollback needs.
 inspect() {
     lock
+    unpack
+    error=$(RANCH_CHECK_PIDS="$NODE_PID $(main_pid ranch-router)" ./new versions 2>&1 >/dev/null) ||
+        fail "the new binary rejects the configuration: ${error#ranch: }; nothing was changed"
+    save_previous
+    write_job
+}
+
+unpack() {
     [ "$(wc -c <upload)" = "$UPLOAD_BYTES" ] || fail "the upload is incomplete"
     if [ -n "$IN_PACKAGE" ]; then
         dpkg-deb --fsys-tarfile upload | tar -xO "./$IN_PACKAGE" >new
@@ -42,10 +50,10 @@ inspect() {
         [ -e new ] || ln upload new
     fi
     chmod 755 new
-    ./new versions
-    error=$(RANCH_CHECK_PIDS="$NODE_PID $(main_pid ranch-router)" ./new versions 2>&1 >/dev/null) ||
-        fail "the new binary rejects the configuration: ${error#ranch: }; nothing was changed"
+    ./new versions >/dev/null
+}
 
+save_previous() {
     # The file on disk may already be newer than the running process.
     pid=${NODE_PID:-$(main_pid ranch-router)}
     if [ "$pid" != 0 ]; then
@@ -58,12 +66,26 @@ inspect() {
     if [ -n "$IN_PACKAGE" ] && dpkg-query -s ranch 2>&1 | grep -q '^Status:.* installed'; then
         repack
     fi
+}
+
+write_job() {
     if systemctl is-active ranch-router >/dev/null; then echo ranch-router; fi >router-unit
     echo "$NODE_UNIT" >node-unit
     printf '%s' "$JOB" >job.sh
     echo "$program" >program
     echo "$NODE_NAME" >name
+    find_reader 2>/dev/null || echo "no reader"
     sync ./* . "$STAGE" "$STAGE/.."
+}
+
+# Chooses the binary that reads the status for the job. If neither can, the command sends its own.
+find_reader() {
+    [ ! -e own ] || chmod 755 own
+    for binary in previous new own; do
+        facts=$(echo '{"checks": [{"code": "x"}]}' | timeout 20 "./$binary" step read-status x) || true
+        if [ "$facts" = "check x" ]; then ln -f "$binary" reader; return; fi
+    done
+    false
 }
 
 # Rebuilds the installed package, of which dpkg keeps no copy.
@@ -165,7 +187,7 @@ clean_up() {
 }
 
 case $STEP in
-    settle | prepare | clean_up) ;;
+    settle | prepare | clean_up | deploy_*) ;;
     *) cd "$RUN" 2>/dev/null || fail "another upgrade has taken over this machine" ;;
 esac
 "$STEP"

@@ -1,4 +1,4 @@
-//! Upgrades machines whose node and router are systemd services.
+//! Changes machines whose node and router are systemd services, for an upgrade or a deployment.
 //!
 //! The steps in `machine.sh` prepare a job on the machine, and then only watch it. The job
 //! (`job.sh`) finishes or undoes the upgrade there, whatever happens to this process.
@@ -19,8 +19,10 @@ use super::binary::Binary;
 const STAGE: &str = "/var/cache/ranch-upgrade";
 /// The unit that runs the job. It exists only while a job is pending.
 const UNIT_FILE: &str = "/etc/systemd/system/ranch-upgrade.service";
+/// Precedes a step's output, because a login script may print something first.
+const BEGIN_MARK: &str = "ranch: step begins";
 /// Maximum time for one step, except the upload.
-const STEP_TIMEOUT: Duration = Duration::from_mins(5);
+pub const STEP_TIMEOUT: Duration = Duration::from_mins(5);
 /// Maximum time for a step that watches a job, and so reports every 20 s.
 const FOLLOW_TIMEOUT: Duration = Duration::from_mins(1);
 
@@ -31,6 +33,8 @@ pub struct Remote<'a> {
     wait_s: u64,
     /// This command's directory on each machine.
     run_dir: String,
+    /// Shell functions that add the steps of `ranch deploy`; empty in an upgrade.
+    deployment: String,
 }
 
 /// How a job has ended.
@@ -54,7 +58,22 @@ impl<'a> Remote<'a> {
     pub fn new(ssh: Ssh, binary: &'a Binary, wait_s: u64) -> Self {
         let run_dir = format!("{STAGE}/run-{:016x}", fastrand::u64(..));
         // Larger numbers would overflow in the shell.
-        Self { ssh, binary, wait_s: wait_s.min(u32::MAX.into()), run_dir }
+        Self {
+            ssh,
+            binary,
+            wait_s: wait_s.min(u32::MAX.into()),
+            run_dir,
+            deployment: String::new(),
+        }
+    }
+
+    #[must_use]
+    pub fn with_deployment(self, deployment: String) -> Self {
+        Self { deployment, ..self }
+    }
+
+    pub fn is_deployment(&self) -> bool {
+        !self.deployment.is_empty()
     }
 
     /// Waits for the job that an interrupted command has left on a machine, if any.
@@ -64,18 +83,39 @@ impl<'a> Remote<'a> {
 
     /// Copies the binary or package to a machine, without changing what it runs.
     pub async fn stage(&self, machine: &Node, has_node: bool) -> Result<(), CliError> {
-        output::line(&format!("{}: copying {}", machine.name, self.binary.path.display()))?;
         self.step(machine, "prepare", &[], STEP_TIMEOUT).await?;
+        self.upload(machine).await?;
+        let variables = [("NODE_UNIT", if has_node { "ranch-node" } else { "" })];
+        if self.inspect(machine, "inspect", &variables).await?.ends_with("no reader") {
+            let own =
+                std::env::current_exe().map_err(CliError::file("find", Path::new("ranch")))?;
+            let reader = format!("{}/own", self.run_dir);
+            with_retries(|| self.ssh.upload(machine, &own, &reader)).await?;
+            self.inspect(machine, "inspect", &variables).await?;
+        }
+        Ok(())
+    }
+
+    pub async fn upload(&self, machine: &Node) -> Result<(), CliError> {
+        output::line(&format!("{}: copying {}", machine.name, self.binary.path.display()))?;
         let upload = format!("{}/upload", self.run_dir);
         with_retries(|| self.ssh.upload(machine, &self.binary.path, &upload)).await?;
-        let variables = [
+        Ok(())
+    }
+
+    /// Runs a step that checks the upload, and prepares the job.
+    pub async fn inspect(
+        &self,
+        machine: &Node,
+        step: &str,
+        variables: &[(&str, &str)],
+    ) -> Result<String, SshError> {
+        let common = [
             ("UPLOAD_BYTES", &*self.binary.bytes.to_string()),
             ("IN_PACKAGE", self.binary.in_package.unwrap_or_default()),
-            ("NODE_UNIT", if has_node { "ranch-node" } else { "" }),
             ("JOB", include_str!("job.sh")),
         ];
-        self.step(machine, "inspect", &variables, STEP_TIMEOUT).await?;
-        Ok(())
+        self.step(machine, step, &[variables, &common].concat(), STEP_TIMEOUT).await
     }
 
     pub async fn hold_version(&self, node: &Node, version: u32) -> Result<(), SshError> {
@@ -134,7 +174,6 @@ impl<'a> Remote<'a> {
         // Each stage of a job waits at most four times.
         while since.elapsed() < STEP_TIMEOUT + 4 * Duration::from_secs(self.wait_s) {
             let printed = self.step(&machine, step, &[("SEEN", &seen)], FOLLOW_TIMEOUT).await?;
-            // A login script may print something first.
             let last = printed.lines().last().unwrap_or_default();
             let Some(progress) = last.strip_prefix("running:") else { return Ok(last.to_owned()) };
             if progress.trim() != seen {
@@ -146,7 +185,18 @@ impl<'a> Remote<'a> {
         Err(UpgradeError::JobHangs { name: machine.name }.into())
     }
 
-    async fn step(
+    /// Runs a step, and repeats it while the machine cannot be reached.
+    pub async fn step(
+        &self,
+        machine: &Node,
+        step: &str,
+        variables: &[(&str, &str)],
+        limit: Duration,
+    ) -> Result<String, SshError> {
+        with_retries(|| self.step_once(machine, step, variables, limit)).await
+    }
+
+    pub async fn step_once(
         &self,
         machine: &Node,
         step: &str,
@@ -160,12 +210,14 @@ impl<'a> Remote<'a> {
             ("UNIT_FILE", UNIT_FILE),
             ("WAIT_S", &self.wait_s.to_string()),
         ];
-        let variables = [variables, &common].concat();
-        with_retries(|| self.ssh.run(machine, include_str!("machine.sh"), &variables, limit)).await
+        let steps = include_str!("machine.sh");
+        let script = format!("echo '{BEGIN_MARK}'\n{}{steps}", self.deployment);
+        let printed = self.ssh.run(machine, &script, &[variables, &common].concat(), limit).await?;
+        Ok(printed.split_once(BEGIN_MARK).map_or(printed.as_str(), |it| it.1).trim().to_owned())
     }
 }
 
 /// A job restarts the node, so its process id no longer identifies the machine.
-fn without_pid(machine: &Node) -> Node {
+pub fn without_pid(machine: &Node) -> Node {
     Node { pid: None, ..machine.clone() }
 }

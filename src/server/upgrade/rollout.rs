@@ -3,7 +3,7 @@
 use ranch_cli::error::CliError;
 use ranch_cli::output;
 use ranch_cli::restart::Rolling;
-use ranch_cli::restart::status::{ClusterStatus, Node};
+use ranch_cli::restart::status::Node;
 use ranch_platform::plural::counted;
 use ranch_proto::versions::VersionRange;
 
@@ -45,8 +45,7 @@ impl Rollout<'_> {
         routers: &[Node],
         holds: bool,
     ) -> Result<(), CliError> {
-        let machines = || self.nodes.iter().chain(routers).enumerate();
-        for (index, machine) in machines() {
+        for (index, machine) in self.nodes.iter().chain(routers).enumerate() {
             remote.stage(machine, index < self.nodes.len()).await?;
         }
         for node in self.nodes.iter().filter(|node| holds && node.pid.is_some()) {
@@ -54,6 +53,12 @@ impl Rollout<'_> {
         }
         // Copying can take long enough for something to fail meanwhile.
         self.rolling.plan(&|node| self.nodes.first().is_some_and(|it| it.id == node.id)).await?;
+        self.run_jobs(remote, routers).await
+    }
+
+    /// Runs the jobs that the machines have prepared, one at a time.
+    pub async fn run_jobs(&self, remote: &Remote<'_>, routers: &[Node]) -> Result<(), CliError> {
+        let machines = || self.nodes.iter().chain(routers).enumerate();
         output::advice("if this command ends early, the current machine finishes or rolls back");
         for (done, machine) in machines() {
             let outcome = if done < self.nodes.len() {
@@ -71,6 +76,9 @@ impl Rollout<'_> {
                         remote.clean_up(machine).await;
                     }
                     let all = self.nodes.len() + routers.len();
+                    if remote.is_deployment() {
+                        return Err(UpgradeError::DeploymentUndone { done, all }.into());
+                    }
                     return Err(UpgradeError::RolledBack { done, all }.into());
                 }
                 Outcome::Stuck { reason } => {
@@ -107,12 +115,12 @@ impl Rollout<'_> {
         if !matches!(outcome, Outcome::Upgraded) {
             return Ok(outcome);
         }
-        let back = self.rolling.await_return(machine, "it gets its previous binary back").await;
+        let back = self.rolling.await_return(machine, "it is rolled back").await;
         match back.and_then(|back| self.check_build(done, back)) {
             Ok(back) => return self.report(done, &back).map(|()| outcome),
             Err(error) => output::notice(&error.to_string()),
         }
-        let status = ClusterStatus::ask(&self.rolling.http.without_retries()).await;
+        let status = self.rolling.admin.ask_status(false).await;
         if status.is_ok_and(|status| status.cluster_version > self.cluster_version) {
             return Ok(Outcome::Stuck { reason: UpgradeError::VersionHasRisen.to_string() });
         }

@@ -72,7 +72,7 @@ async fn large_files_arrive_on_a_link_that_breaks_and_only_changed_parts_travel(
 }
 
 #[tokio::test]
-async fn files_arrive_with_their_time_and_bit_within_the_umask() {
+async fn files_arrive_in_a_shared_folder_with_their_time_and_bit_within_the_umask() {
     let setup = Setup::new().await;
     let Setup { a, b, .. } = &setup;
     let time = UNIX_EPOCH + Duration::from_millis(1_550_000_000_123);
@@ -84,7 +84,7 @@ async fn files_arrive_with_their_time_and_bit_within_the_umask() {
     }
     setup.sync(a).await;
     let mut masked = Command::new("sh");
-    masked.env_clear().args(["-c", r#"umask 027; exec "$0" sync "$@" notes/"#, BINARY]);
+    masked.env_clear().args(["-c", r#"umask 027; exec "$0" sync "$@" notes/ --shared"#, BINARY]);
     masked.args(["--url", &setup.ranch.url(), "--key", &setup.key]).arg(b);
     stdout(&masked.output().await.unwrap());
     for (path, _, mode) in modes {
@@ -95,6 +95,11 @@ async fn files_arrive_with_their_time_and_bit_within_the_umask() {
     assert_eq!(setup.sync(b).await, ["upload large"]);
     assert_eq!(setup.sync(a).await, ["download large"]);
     assert_eq!(a.join("large").metadata().unwrap().permissions().mode() & 0o777, 0o644);
+    for (options, path, mode) in [("", "later.md", 0o044), ("--shared=false", "last.md", 0)] {
+        setup.run(&format!("write notes/{path} hay")).await;
+        setup.sync_with(b, options).await;
+        assert_eq!(b.join(path).metadata().unwrap().permissions().mode() & 0o044, mode);
+    }
 }
 
 #[tokio::test]

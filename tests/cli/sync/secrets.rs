@@ -108,6 +108,30 @@ async fn sync_and_import_leave_out_keys_and_data_under_any_name() {
 }
 
 #[tokio::test]
+async fn downloads_are_private_and_keep_syncing_if_git_ignores_them() {
+    let setup = Setup::new().await;
+    let Setup { a, b, .. } = &setup;
+    for path in ["farm/herd.csv", "farm/feed.csv"] {
+        save(a, path, path);
+    }
+    setup.sync(a).await;
+    setup.sync(b).await;
+    assert_eq!((mode(&b.join("farm")), mode(&b.join("farm/herd.csv"))), (0o700, 0o600));
+    save(b, ".gitignore", "*.csv");
+    setup.sync(b).await;
+    fs::rename(b.join("farm/herd.csv"), b.join("farm/cows.csv")).unwrap();
+    setup.sync(b).await;
+    save(b, "farm/cows.csv", "12");
+    assert_eq!(setup.sync(b).await, ["upload farm/cows.csv"]);
+
+    // A file that its owner makes private still stops.
+    setup.sync(a).await;
+    save(a, "farm/feed.csv", "a password");
+    fs::set_permissions(a.join("farm/feed.csv"), fs::Permissions::from_mode(0o600)).unwrap();
+    assert_eq!(setup.sync(a).await, [""; 0]);
+}
+
+#[tokio::test]
 async fn an_import_leaves_out_ignored_files_only_if_they_look_sensitive() {
     let setup = Setup::new().await;
     save(&setup.a, "d/.gitignore", "*.txt\n*.json");
@@ -243,7 +267,6 @@ async fn the_first_run_names_what_needs_consent() {
     save(b, ".ranchignore", "!/.env");
     assert_eq!(setup.sync(b).await, ["download .env"]);
     assert_eq!(mode(&b.join(".env")), 0o600);
-    assert_eq!(mode(&b.join(".obsidian/app.json")), mode(&b.join(".ranchignore")));
 
     let settings = setup.notices("ranch sync ../.obsidian notes/.obsidian/ --init").await;
     assert!(settings.contains(": !plugins/x/main.js\n"), "{settings}");

@@ -145,7 +145,7 @@ impl Target {
             // The file may have contents already, as in `ranch export /dev/stdout >> all.phext`.
             return Self::through(OpenOptions::new().append(true), path);
         };
-        let new = AtomicFile::create(&path, atomic_file::SHARED)?;
+        let new = AtomicFile::create(&path, atomic_file::PRIVATE)?;
         if let Some(permissions) = permissions {
             new.file().set_permissions(permissions)?;
         }

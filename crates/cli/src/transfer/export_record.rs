@@ -72,7 +72,7 @@ impl Record {
             if is_stored {
                 Ok(())
             } else {
-                atomic_file::write(&self.path, &json, atomic_file::SHARED)
+                atomic_file::write(&self.path, &json, atomic_file::PRIVATE)
             }
         });
         stored.map_err(CliError::file("write", &self.path))

@@ -106,6 +106,12 @@ pub struct SyncArgs {
     /// and keeps both versions of files that differ.
     #[arg(long)]
     reconnect: bool,
+    /// Let other accounts read new files, as far as the umask allows. The folder remembers this
+    /// [default: only you can read them].
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true)]
+    #[arg(default_missing_value = "true")]
+    #[arg(conflicts_with_all = ["dry_run", "status", "why", "uninstall"])]
+    shared: Option<bool>,
     #[command(flatten)]
     client: ClientArgs,
 }

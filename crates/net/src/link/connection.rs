@@ -15,6 +15,7 @@ use ranch_platform::round_trip::stretch;
 use ranch_proto::ids::NodeId;
 use rustls::pki_types::ServerName;
 use rustls::server::Acceptor;
+use rustls::{ClientConfig, ServerConfig};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, ReadBuf};
 use tokio_rustls::{LazyConfigAcceptor, TlsConnector, TlsStream};
 use tonic::transport::server::Connected;
@@ -24,9 +25,9 @@ use super::enrolment::Enrolment;
 use super::framed::PREFACE;
 use super::task::LinkError;
 use super::{Pace, host_names};
-use crate::tls::machine::{JOIN_NAME, MEMBER_NAME};
+use crate::tls::machine::{JOIN_NAME, MEMBER_NAME, Rejection};
 use crate::tls::{
-    Certificate, CertificateId, Identity, Material, Security, Stream, explain_io, is_untrusted,
+    Certificate, CertificateId, Identity, LoopbackKey, Security, Stream, explain_io, is_untrusted,
     lacks_tls, peek, plain_stream, tcp_of, tls_stream,
 };
 
@@ -42,6 +43,9 @@ const DRAIN_BYTES_MAX: u64 = 64 << 10;
 /// the record types of a handshake and of an alert.
 const TLS_HANDSHAKE: u8 = 0x16;
 const TLS_ALERT: u8 = 0x15;
+/// Why a process with the loopback key refuses a peer without TLS.
+const NO_LOOPBACK_KEY: &str = "it does not use loopback.key: upgrade it, or give both processes \
+                               the same [tls] settings";
 
 /// The process at the other end of an accepted connection.
 #[derive(Clone, Debug, Default)]
@@ -73,6 +77,8 @@ pub struct Connection {
     faults: FaultReporter,
     /// Present on an outgoing connection. A node checks its callers itself, and tells them why.
     revocations: Option<Revocations>,
+    /// Present on a plain connection that must end when this key allows none.
+    tolerated_by: Option<Arc<LoopbackKey>>,
     /// Present on a framed link.
     pub(super) pace: Option<Arc<Mutex<Pace>>>,
 }
@@ -105,7 +111,7 @@ pub(super) enum FaultKind {
 
 impl FaultKind {
     fn of(error: &io::Error) -> Self {
-        if lacks_tls(error) {
+        if lacks_tls(error) || Rejection::is_mismatch(error) {
             Self::TlsMismatch
         } else if is_untrusted(error) {
             Self::Untrusted
@@ -167,7 +173,49 @@ async fn with_timeout<T>(
 
 impl Connection {
     fn new(stream: Stream, caller: Caller, tls_byte: Option<u8>, faults: FaultReporter) -> Self {
-        Self { stream, caller, first_tls_byte: tls_byte, faults, revocations: None, pace: None }
+        let (revocations, tolerated_by, pace) = (None, None, None);
+        Self { stream, caller, first_tls_byte: tls_byte, faults, revocations, tolerated_by, pace }
+    }
+
+    /// Connects with the loopback key, or in plain text if the peer has no TLS and that is allowed.
+    async fn dial_loopback(
+        addr: &str,
+        key: &Arc<LoopbackKey>,
+        round_trip: Duration,
+        faults: FaultReporter,
+    ) -> io::Result<Self> {
+        let stream = connect(addr, round_trip).await?;
+        let caller = Caller { addr: stream.peer_addr().ok(), ..Caller::default() };
+        let error = match client_handshake(stream, key.client(), round_trip).await {
+            Ok(stream) => return Ok(Self::new(tls_stream(stream), caller, None, faults)),
+            Err(error) => error,
+        };
+        // A node without TLS may close the connection before it sends anything.
+        let is_closed = explain_io(&error).is_none() && error.kind() != io::ErrorKind::TimedOut;
+        if !key.allows_plain() || !(is_closed || lacks_tls(&error)) {
+            let error = if lacks_tls(&error) { peer_fault(NO_LOOPBACK_KEY) } else { error };
+            return Err(faults.report(error));
+        }
+        let stream = plain_stream(connect(addr, round_trip).await?);
+        key.note_plain();
+        Ok(Self { tolerated_by: Some(Arc::clone(key)), ..Self::new(stream, caller, None, faults) })
+    }
+
+    async fn accept_loopback(
+        stream: TcpStream,
+        key: &Arc<LoopbackKey>,
+        faults: FaultReporter,
+    ) -> io::Result<Self> {
+        let caller = Caller { addr: stream.peer_addr().ok(), ..Caller::default() };
+        if stream.peek().await?.ok_or(io::ErrorKind::UnexpectedEof)? == TLS_HANDSHAKE {
+            let (stream, _) = server_handshake(stream, |_| key.server(), &faults).await?;
+            return Ok(Self::new(tls_stream(stream), caller, None, faults));
+        }
+        if !key.allows_plain() {
+            return Err(faults.report(peer_fault(NO_LOOPBACK_KEY)));
+        }
+        let plain = Self::new(plain_stream(stream), caller, None, faults);
+        Ok(Self { tolerated_by: Some(Arc::clone(key)), ..plain })
     }
 
     /// Connects to `addr`. With TLS, it checks that the peer is `node`, or any node of the ranch if
@@ -178,10 +226,10 @@ impl Connection {
         Dialer { security, revocations, round_trip }: &Dialer,
         faults: FaultReporter,
     ) -> io::Result<Self> {
-        let connecting = host_names::connect(addr);
-        let timeout = stretch(CONNECT_TIMEOUT, *round_trip);
-        let stream = with_timeout(timeout, "connecting", connecting).await?;
-        configure(&stream)?;
+        if let Security::Loopback(key) = security {
+            return Box::pin(Self::dial_loopback(addr, key, *round_trip, faults)).await;
+        }
+        let stream = connect(addr, *round_trip).await?;
         let peer = stream.peer_addr().ok();
         let Security::Tls(credentials) = security else {
             let caller = Caller { addr: peer, ..Caller::default() };
@@ -194,16 +242,11 @@ impl Connection {
             Some(expected) => material.client(expected.clone()),
             None => material.client_of_any_node(),
         };
-        let config = config.map_err(io::Error::other)?;
-        // The name only selects machine keys. The verifier checks the identity instead.
-        let name = ServerName::try_from(MEMBER_NAME).map_err(io::Error::other)?;
-        let handshake = TlsConnector::from(config).connect(name, stream);
-        let timeout = stretch(CLIENT_HANDSHAKE_TIMEOUT, *round_trip);
-        let stream = with_timeout(timeout, "the TLS handshake", handshake).await;
+        let stream = client_handshake(stream, config, *round_trip).await;
         if stream.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::InvalidData) {
             host_names::RESOLVER.skip_latest(addr);
         }
-        let stream = TlsStream::from(stream.map_err(|error| faults.report(error))?);
+        let stream = stream.map_err(|error| faults.report(error))?;
         let certificate = Some(certificate_of(&stream)?.id);
         let caller = Caller { addr: peer, identity: expected, certificate };
         let mut connection = Self::new(tls_stream(stream), caller, None, faults);
@@ -214,6 +257,9 @@ impl Connection {
 
     /// Precedes every read and write, so that a revocation also ends open streams and transfers.
     fn check_revocations(&self) -> io::Result<()> {
+        if self.tolerated_by.as_ref().is_some_and(|key| !key.allows_plain()) {
+            return Err(peer_fault(NO_LOOPBACK_KEY));
+        }
         match (&self.revocations, self.caller.certificate) {
             (Some(all), Some(id)) if all.read().contains(&id.0[..]) => {
                 // Not logged as a fault, because it needs no remedy.
@@ -237,6 +283,11 @@ impl Connection {
         let host = addr.map_or_else(|| "?".to_owned(), |addr| addr.ip().to_string());
         let peer = format!("a connection from {host} is refused");
         let faults = FaultReporter::new(peer);
+        if let Security::Loopback(key) = security {
+            let accepting = Box::pin(Self::accept_loopback(stream, key, faults));
+            let accepted = with_timeout(SERVER_HANDSHAKE_TIMEOUT, "the TLS handshake", accepting);
+            return Ok(Accepted::Member(Box::new(accepted.await?)));
+        }
         let Security::Tls(credentials) = security else {
             let caller = Caller { addr, ..Caller::default() };
             let first_tls_byte = Some(TLS_HANDSHAKE);
@@ -244,7 +295,7 @@ impl Connection {
             return Ok(Accepted::Member(Box::new(connection)));
         };
         let material = credentials.current();
-        let handshake = server_handshake(stream, &material, &faults);
+        let handshake = server_handshake(stream, |name| material.server(name), &faults);
         let (stream, is_joining) =
             with_timeout(SERVER_HANDSHAKE_TIMEOUT, "the TLS handshake", handshake).await?;
         let certificate = certificate_of(&stream).map_err(|error| faults.report(error))?;
@@ -298,17 +349,35 @@ impl Connection {
     }
 }
 
+async fn connect(addr: &str, round_trip: Duration) -> io::Result<TcpStream> {
+    let timeout = stretch(CONNECT_TIMEOUT, round_trip);
+    let stream = with_timeout(timeout, "connecting", host_names::connect(addr)).await?;
+    configure(&stream).map(|()| stream)
+}
+
+async fn client_handshake(
+    stream: TcpStream,
+    config: Result<Arc<ClientConfig>, rustls::Error>,
+    round_trip: Duration,
+) -> io::Result<TlsStream<TcpStream>> {
+    // The name only selects machine keys. The verifier checks the identity instead.
+    let name = ServerName::try_from(MEMBER_NAME).map_err(io::Error::other)?;
+    let handshake = TlsConnector::from(config.map_err(io::Error::other)?).connect(name, stream);
+    let timeout = stretch(CLIENT_HANDSHAKE_TIMEOUT, round_trip);
+    with_timeout(timeout, "the TLS handshake", handshake).await.map(TlsStream::from)
+}
+
 /// Returns the stream, and whether the caller asks to join.
 async fn server_handshake(
     stream: TcpStream,
-    material: &Material,
+    config: impl FnOnce(Option<&str>) -> Result<Arc<ServerConfig>, rustls::Error>,
     faults: &FaultReporter,
 ) -> io::Result<(TlsStream<TcpStream>, bool)> {
     let mut acceptor = LazyConfigAcceptor::new(Acceptor::default(), stream);
     let (error, stream) = match (&mut acceptor).await {
         Ok(start) => {
             let name = start.client_hello().server_name().map(str::to_owned);
-            let config = material.server(name.as_deref()).map_err(io::Error::other)?;
+            let config = config(name.as_deref()).map_err(io::Error::other)?;
             match start.into_stream(config).into_fallible().await {
                 Ok(stream) => return Ok((stream.into(), name.as_deref() == Some(JOIN_NAME))),
                 Err((error, stream)) => (error, Some(stream)),
@@ -334,7 +403,7 @@ async fn close_refused(mut stream: TcpStream) {
     let _ = tokio::time::timeout(DRAIN_TIMEOUT, drain).await;
 }
 
-fn certificate_of(stream: &TlsStream<TcpStream>) -> io::Result<Certificate> {
+pub(super) fn certificate_of(stream: &TlsStream<TcpStream>) -> io::Result<Certificate> {
     let (_, connection) = stream.get_ref();
     if connection.alpn_protocol() != Some(b"h2") {
         return Err(peer_fault("it is not a process of a ranch: it does not use HTTP/2"));

@@ -13,6 +13,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::time::timeout;
 use tokio_rustls::{TlsConnector, TlsStream};
 
+use super::connection::certificate_of;
 use super::{JoinCallError, host_names};
 use crate::tls::machine::{AcceptedKeys, JOIN_NAME};
 use crate::tls::{CertificateId, MachineKey, explain_io};
@@ -51,13 +52,33 @@ pub async fn enrol(
     request: &JoinRequest,
 ) -> Result<JoinReply, JoinCallError> {
     let pinned = join_token::pinned_keys(&request.token).map(str::to_owned).collect();
+    let answer = exchange(addr, key, AcceptedKeys::Pinned(pinned), |_| request.clone()).await;
+    answer.map(|(_, reply)| reply)
+}
+
+/// Sends the peer at `addr` a request that is made for its key. Returns that key and the reply.
+pub async fn introduce(
+    addr: &str,
+    key: &MachineKey,
+    request: impl FnOnce(&str) -> JoinRequest,
+) -> Result<(String, JoinReply), JoinCallError> {
+    exchange(addr, key, AcceptedKeys::Joiners, request).await
+}
+
+async fn exchange(
+    addr: &str,
+    key: &MachineKey,
+    accepted: AcceptedKeys,
+    request: impl FnOnce(&str) -> JoinRequest,
+) -> Result<(String, JoinReply), JoinCallError> {
     let exchange = async {
-        let config = key.client(AcceptedKeys::Pinned(pinned)).map_err(io::Error::other)?;
+        let config = key.client(accepted).map_err(io::Error::other)?;
         let name = ServerName::try_from(JOIN_NAME).map_err(io::Error::other)?;
         let stream = TlsConnector::from(config).connect(name, connect(addr).await?).await?;
-        let mut stream = stream.into();
-        send(&mut stream, request).await?;
-        receive(&mut stream, REPLY_BYTES_MAX).await
+        let mut stream = TlsStream::from(stream);
+        let theirs = certificate_of(&stream)?.id.to_string();
+        send(&mut stream, &request(&theirs)).await?;
+        receive(&mut stream, REPLY_BYTES_MAX).await.map(|reply| (theirs, reply))
     };
     exchange.await.map_err(|error| match explain_io(&error) {
         Some(reason) => JoinCallError::Refused { reason },

@@ -378,6 +378,7 @@ mod tests {
             version: String::new(),
             boot: 0,
             http_port: 0,
+            settings: std::collections::BTreeMap::new(),
             cluster_id: Arc::default(),
             generations: Arc::default(),
             security: Security::Plain,

@@ -15,8 +15,9 @@ pub enum TlsError {
     )]
     Missing { path: PathBuf },
     #[error(
-        "{} does not exist: `ranch init` and `ranch node join` create it. A machine that has lost \
-         its disk joins again with --replace, after you move its ranch.toml away",
+        "{} does not exist: `ranch node` creates it for a listed node. A machine from `ranch init` \
+         or `ranch node join` that has lost its disk joins again with --replace, after you move \
+         its ranch.toml away",
         path.display()
     )]
     NoMachineKey { path: PathBuf },

@@ -69,12 +69,14 @@ pub(crate) enum AcceptedKeys {
     Callers(Arc<Members>),
     /// The nodes that a join token names.
     Pinned(Vec<String>),
-    /// Any machine, which then needs a join token.
+    /// Processes with this one's key.
+    Own(String),
+    /// Any machine, which then needs a join token or the join secret.
     Joiners,
 }
 
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
-enum Rejection {
+pub(crate) enum Rejection {
     #[error("its key is not listed for node {0}: unless it has just joined, check its address")]
     OtherNode(NodeId),
     #[error("its key is not a member's: it was removed, or has not joined with `ranch node join`")]
@@ -84,6 +86,26 @@ enum Rejection {
          that `ranch node token` prints"
     )]
     NotPinned,
+    #[error(
+        "it has another loopback.key: if it belongs to this cluster, give both processes the same \
+         file beside admin.key"
+    )]
+    OtherAccount,
+    #[error("it uses TLS, but this process does not: set `dir` in [tls] of the ranch.toml here")]
+    HasCertificate,
+    #[error("it has no certificate from a CA: set `dir` in [tls] of its ranch.toml")]
+    HasLoopbackKey,
+}
+
+impl Rejection {
+    /// Whether a handshake has failed because only one side uses the loopback key.
+    pub(crate) fn is_mismatch(error: &std::io::Error) -> bool {
+        let error = error.get_ref().and_then(|inner| inner.downcast_ref::<Error>());
+        let Some(Error::InvalidCertificate(CertificateError::Other(other))) = error else {
+            return false;
+        };
+        matches!(other.0.downcast_ref::<Self>(), Some(Self::HasCertificate | Self::HasLoopbackKey))
+    }
 }
 
 impl AcceptedKeys {
@@ -105,6 +127,8 @@ impl AcceptedKeys {
                 (is_own_role, Rejection::NoMember)
             }
             Self::Pinned(keys) => (keys.iter().any(|it| it == key), Rejection::NotPinned),
+            Self::Own(_) if role.is_some() => (false, Rejection::HasCertificate),
+            Self::Own(own) => (own == key, Rejection::OtherAccount),
             Self::Joiners => return Ok(()),
         };
         if is_accepted { Ok(()) } else { Err(rejection) }

@@ -2,6 +2,7 @@
 
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 use ranch_config::CA_STEM;
 use ranch_config::members::{MEMBERS_FILE, Members};
@@ -47,6 +48,8 @@ struct CaMaterial {
     own: Arc<CertifiedKey>,
     server: Arc<ServerConfig>,
     expiries: [Expiry; 2],
+    /// Whether it had expired when it was loaded.
+    is_expired: bool,
 }
 
 /// The files of a process.
@@ -67,14 +70,16 @@ impl Material {
         stem: &str,
         identity: &Identity,
     ) -> Result<Arc<Reloadable<Self>>, TlsError> {
-        Self::open_with(Some((files, stem)), None, identity)
+        Self::open_with(Some((files, stem)), None, identity, false)
     }
 
-    /// As [`Material::open`], with certificates from a CA, a machine key, or both.
+    /// As [`Material::open`], with certificates from a CA, a machine key, or both. With
+    /// `may_be_expired`, the process starts as if its certificate had expired while it was running.
     pub fn open_with(
         ca: Option<(&CertFiles, &str)>,
         machine: Option<MachineKey>,
         identity: &Identity,
+        may_be_expired: bool,
     ) -> Result<Arc<Reloadable<Self>>, TlsError> {
         let paths = ca.map(|(files, stem)| Paths {
             ca: files.cert(CA_STEM),
@@ -84,8 +89,13 @@ impl Material {
         let list = paths.iter().flat_map(|it| [&it.ca, &it.cert, &it.key]).cloned();
         let list = list.chain(machine.iter().map(|key| key.dir.join(MEMBERS_FILE))).collect();
         let identity = identity.clone();
+        let may_be_expired = AtomicBool::new(may_be_expired);
         let load = move |texts: &[Vec<u8>]| {
-            let ca = paths.as_ref().map(|it| CaMaterial::load(it, &identity, texts)).transpose()?;
+            // Later, an expired certificate must not replace a valid one.
+            let tolerant = may_be_expired.load(Relaxed);
+            let ca = paths.as_ref().map(|it| CaMaterial::load(it, &identity, texts, tolerant));
+            let ca = ca.transpose()?;
+            may_be_expired.store(tolerant && ca.as_ref().is_some_and(|it| it.is_expired), Relaxed);
             let machine = machine.as_ref().zip(texts.last()).map(|(key, text)| {
                 let malformed =
                     |detail| TlsError::Malformed { path: key.dir.join(MEMBERS_FILE), detail };
@@ -188,7 +198,12 @@ impl HasExpiry for Material {
 
 impl CaMaterial {
     /// Checks and loads the contents of the three files.
-    fn load(paths: &Paths, identity: &Identity, texts: &[Vec<u8>]) -> Result<Self, TlsError> {
+    fn load(
+        paths: &Paths,
+        identity: &Identity,
+        texts: &[Vec<u8>],
+        may_be_expired: bool,
+    ) -> Result<Self, TlsError> {
         let [ca, cert, key, ..] = texts else {
             let detail = "expected the contents of three files".to_owned();
             return Err(TlsError::Unusable { path: paths.cert.clone(), detail });
@@ -201,7 +216,10 @@ impl CaMaterial {
             let (expected, found) = (identity.clone(), leaf.owner());
             return Err(TlsError::WrongIdentity { path: paths.cert.clone(), expected, found });
         }
-        leaf.check_validity(&paths.cert)?;
+        let is_expired = may_be_expired && leaf.not_after_s < super::now_s();
+        if !is_expired {
+            leaf.check_validity(&paths.cert)?;
+        }
         let (roots, ca_not_after_s) = roots(paths, &cas)?;
         let provider = provider();
         let ders = chain.iter().map(|certificate| certificate.der.clone()).collect();
@@ -215,14 +233,16 @@ impl CaMaterial {
         let verifier =
             WebPkiClientVerifier::builder_with_provider(Arc::clone(&roots), Arc::clone(&provider));
         let verifier = verifier.build().map_err(|error| unusable(&paths.ca, error))?;
-        check_chain(paths, &chain, &verifier)?;
+        if !is_expired {
+            check_chain(paths, &chain, &verifier)?;
+        }
         let server = server_config(&own, verifier);
         let server = Arc::new(server.map_err(|error| unusable(&paths.cert, error))?);
         let expiries = [
             Expiry { of: "links", not_after_s: leaf.not_after_s },
             Expiry { of: "ca", not_after_s: ca_not_after_s },
         ];
-        Ok(Self { id: leaf.id, roots, own, server, expiries })
+        Ok(Self { id: leaf.id, roots, own, server, expiries, is_expired })
     }
 
     fn client(&self, expected: ExpectedPeer) -> Result<Arc<ClientConfig>, Error> {

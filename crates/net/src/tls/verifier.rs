@@ -18,6 +18,7 @@ use rustls::{
 
 use super::certificate::Certificate;
 use super::identity::{Identity, Role};
+use super::machine::Rejection;
 
 /// The processes that may be at the other end of a connection.
 #[derive(Clone, Debug)]
@@ -99,10 +100,14 @@ impl ServerCertVerifier for PeerVerifier {
         _ocsp: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
+        let certificate = Certificate::parse(leaf.clone().into_owned());
+        if certificate.as_ref().is_ok_and(|it| it.identity.is_none() && it.subject == it.issuer) {
+            let rejection = OtherError(Arc::new(Rejection::HasLoopbackKey));
+            return Err(CertificateError::Other(rejection).into());
+        }
         let parsed = ParsedCertificate::try_from(leaf)?;
         let algorithms = self.algorithms.all;
         verify_server_cert_signed_by_trust_anchor(&parsed, &self.roots, more, now, algorithms)?;
-        let certificate = Certificate::parse(leaf.clone().into_owned());
         let identity = certificate.as_ref().ok().and_then(|read| read.identity.as_ref());
         if identity.is_some_and(|identity| self.expected.includes(identity)) {
             return Ok(ServerCertVerified::assertion());

@@ -47,7 +47,7 @@ impl Disk {
             if self.naming.ignores_case && self.checked_folders.insert(folder.to_owned()) {
                 self.correct_case(&dir, folder)?;
             }
-            dir = dir.create_child(self.spelling(folder), false)?;
+            dir = dir.create_child(self.spelling(folder), !self.is_shared)?;
         }
         self.mark_unflushed(path);
         let name = self.spelling(path).to_owned();

@@ -94,7 +94,7 @@ impl Disk {
             swap_dir.open_file(name, Mode::Create)?
         };
         let old = file.replaces.and_then(|_| Some(self.open_file(file.path).ok()?.1));
-        let private = file.is_private.then(Dir::private_permissions).flatten();
+        let private = (file.is_private || !self.is_shared).then(Dir::private_permissions).flatten();
         // Not every file system has permissions.
         if let Some(permissions) = old.as_ref().map(Dir::inherited_permissions).or(private) {
             let _ = prepared.set_permissions(permissions);

@@ -29,9 +29,12 @@ impl<L: Local, R: Remote> Engine<L, R> {
     }
 
     pub(super) fn move_synced(&mut self, from: &str, to: &str, revision: u64) {
-        let Row { synced, is_exempt, .. } = self.state.trees.get(from);
+        let Row { synced, is_exempt, has_arrived_private, .. } = self.state.trees.get(from);
         let synced = synced.map(|it| Synced { revision, ..it });
-        self.state.trees.update(to, |row| (row.synced, row.is_exempt) = (synced, is_exempt));
+        self.state.trees.update(to, |row| {
+            (row.synced, row.is_exempt) = (synced, is_exempt);
+            row.has_arrived_private = has_arrived_private;
+        });
         self.forget(from);
     }
 

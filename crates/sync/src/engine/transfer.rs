@@ -372,6 +372,8 @@ impl<L: Local, R: Remote> Engine<L, R> {
                     if self.state.trees.get(path).local.is_none() {
                         self.count_creation(Side::Local);
                         self.protection.note_transfer(&self.state.trees, path);
+                        let is_plain = stat.is_owner_only && !write.is_private;
+                        self.state.trees.update(path, |row| row.has_arrived_private = is_plain);
                     }
                     if write.is_private || self.protection.secrets.contains_key(path) {
                         let secrets =

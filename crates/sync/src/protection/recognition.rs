@@ -71,7 +71,8 @@ pub fn decide_all(
             // The owner has not written that rule for this file.
             earlier = Some(Kind::Strict);
         }
-        let facts = Facts { is_owner_only: stat.is_owner_only, earlier, ..facts_of(&row) };
+        let is_owner_only = stat.is_owner_only && !row.has_arrived_private;
+        let facts = Facts { is_owner_only, earlier, ..facts_of(&row) };
         let verdict = privacy.decide(path, facts)?;
         // A row may still have the id of a left-out file whose place a synced one has taken.
         let mark = privacy.memory.path_of(stat.id).and_then(|it| privacy.memory.kind_at(it));
@@ -88,7 +89,8 @@ pub fn decide_all(
         let earlier = earlier.filter(|kind| *kind >= Kind::Private).or(Some(Kind::Shared));
         let is_synced = facts.is_synced || was_listed;
         let is_exempt = trees.get(old).is_exempt && names::is_hidden(old) == names::is_hidden(path);
-        privacy.decide(path, Facts { is_synced, is_exempt, earlier, ..facts })
+        let is_owner_only = is_owner_only && !trees.get(old).has_arrived_private;
+        privacy.decide(path, Facts { is_synced, is_exempt, is_owner_only, earlier })
     };
     files.iter().map(decide).collect()
 }

@@ -41,7 +41,7 @@ impl ResumableDownload<'_> {
         let Metadata { revision, size, hash, media_type, attributes, .. } = version;
         let name = hex::encode(&backup::digest(key.as_bytes())[..8]);
         let path = folder.join(format!("{PREFIX}{name}{SUFFIX}"));
-        let (file, temporary) = claim(&path, base).map_err(CliError::file("write", &path))?;
+        let (file, temporary) = claim(&path).map_err(CliError::file("write", &path))?;
         let path = temporary.as_deref().map_or(path, Path::to_owned);
         let base = base.and_then(|base| File::open(base).and_then(Source::file).ok());
         let (hash, base) = (hash.as_deref(), base.as_ref());
@@ -54,15 +54,15 @@ impl ResumableDownload<'_> {
 }
 
 /// Locks the hidden file. If another download has it, creates a temporary file instead.
-fn claim(path: &Path, base: Option<&Path>) -> io::Result<(File, Option<TempPath>)> {
-    let file = open(path, base)?;
+fn claim(path: &Path) -> io::Result<(File, Option<TempPath>)> {
+    let file = open(path)?;
     // On a file system without locks, the verification detects a second writer.
     let is_taken = matches!(file.try_lock(), Err(TryLockError::WouldBlock));
     // Another download may have completed and renamed the file since it was opened.
     if !is_taken && has_name(&file, path)? {
         return Ok((file, None));
     }
-    let (file, path) = under_random_name(path, |other| open(other, base))?.into_parts();
+    let (file, path) = under_random_name(path, open)?.into_parts();
     Ok((file, Some(path)))
 }
 
@@ -89,17 +89,11 @@ fn under_random_name<T>(
 }
 
 /// Opens the hidden file. Its name is predictable, so a link or another user's file is refused.
-#[cfg_attr(not(unix), expect(unused_variables))]
-fn open(path: &Path, base: Option<&Path>) -> io::Result<File> {
+fn open(path: &Path) -> io::Result<File> {
     let exists = platform::is_own(path) && path.symlink_metadata()?.is_file();
     let mut options = File::options();
-    // The new version of a private file is private from its first byte.
     #[cfg(unix)]
-    if let Some(base) = base.and_then(|base| base.metadata().ok()) {
-        use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _};
-
-        options.mode((base.mode() & 0o666) | 0o600);
-    }
+    std::os::unix::fs::OpenOptionsExt::mode(&mut options, ranch_platform::atomic_file::PRIVATE);
     options.read(true).write(true).create_new(!exists).open(path)
 }
 

@@ -253,7 +253,8 @@ impl<'a> FolderExport<'a> {
     /// [`ExportError::Edited`] if files were kept, [`ExportError::NoFile`] if scrolls were left
     /// out.
     pub fn finish(mut self, source: String) -> Result<(), CliError> {
-        fs::create_dir_all(self.folder).map_err(CliError::file("create", self.folder))?;
+        atomic_file::create_private_dir(self.folder)
+            .map_err(CliError::file("create", self.folder))?;
         download::remove_unfinished(self.folder);
         let present = list(self.folder)?.into_iter().filter(|entry| entry.is_file);
         let present: BTreeSet<_> = present.filter_map(|entry| entry.name).collect();
@@ -389,7 +390,7 @@ fn read(path: &Path) -> Local {
 fn write(path: &Path, scroll: &Exported) -> Result<bool, CliError> {
     let parent = atomic_file::parent(path);
     let complete = if let Place::Downloaded(file) = &scroll.place { Some(&**file) } else { None };
-    let written = fs::create_dir_all(parent).map_err(CliError::file("create", parent));
+    let written = atomic_file::create_private_dir(parent).map_err(CliError::file("create", parent));
     let written = written.and_then(|()| download::store(path, &scroll.payload, complete));
     match written {
         Ok(()) => Ok(true),

@@ -65,7 +65,8 @@ impl LocalFiles {
         at: &Coordinate,
         entry: &Entry,
     ) -> Result<Exported, CliError> {
-        fs::create_dir_all(&self.folder).map_err(CliError::file("create", &self.folder))?;
+        ranch_platform::atomic_file::create_private_dir(&self.folder)
+            .map_err(CliError::file("create", &self.folder))?;
         let similar = || self.by_size.get_or_init(|| self.sizes()).get(&entry.size).cloned();
         let base = self.file_of(entry).map(|(path, _)| path).or_else(similar);
         let download = ResumableDownload {

@@ -57,10 +57,10 @@ impl UnnamedFile {
         }
         let folder = atomic_file::parent(path);
         let flags = OFlags::TMPFILE | OFlags::WRONLY | OFlags::CLOEXEC;
-        let open = || rustix::fs::open(folder, flags, Mode::from_raw_mode(atomic_file::SHARED));
+        let open = || rustix::fs::open(folder, flags, Mode::from_raw_mode(atomic_file::PRIVATE));
         let mut file = File::from(match open() {
             Err(rustix::io::Errno::NOENT) => {
-                std::fs::create_dir_all(folder)?;
+                atomic_file::create_private_dir(folder)?;
                 open()?
             }
             opened => opened?,

@@ -62,6 +62,9 @@ impl Session {
         } else {
             turns::open(&args.folder, has_asked).await?
         };
+        if let Some(is_shared) = args.shared {
+            disk.set_shared(is_shared)?;
+        }
         let state = match State::load(&mut disk) {
             Err(SyncError::DamagedState) if args.reconnect && args.prefix.is_some() => {
                 State::recover(&disk)
