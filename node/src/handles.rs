@@ -138,10 +138,10 @@ impl Handles {
         );
 
         let snapshot_bytes_per_s = mib(config.storage.snapshot_rate_mb_s);
-        let snapshots =
-            Arc::new(SnapshotSender::new(links.clone(), store.clone(), snapshot_bytes_per_s));
+        let snapshots = Arc::new(SnapshotSender::new(links, store.clone(), snapshot_bytes_per_s));
         let reports = Arc::new(peer_reports(node, &storage, &identity.cluster_id, witness.clone()));
-        let shortages = Arc::new(Shortages::new(reports.admission.clone(), groups.clone(), links));
+        let shortages =
+            Arc::new(Shortages::new(reports.admission.clone(), groups.clone(), cluster.clone()));
         let locator = Locator::new(options, cluster.clone(), reports.log_positions.clone());
         let gossiper = Gossiper::new(
             options.node.clone(),

@@ -38,6 +38,7 @@ pub use error::NodeError;
 pub use membership::host_names::check_reachable;
 pub use membership::join_client::{AcceptedJoin, Joiner, has_identity, join, request_admission};
 pub use membership::joined_config::{JOINED_FILE, JoinedConfig};
+pub use membership::record::MembershipRecord;
 pub use membership::removed_node::is_marked_lost;
 pub use membership::version_hold::HOLD_FILE;
 pub use node::Node;

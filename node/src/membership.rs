@@ -4,6 +4,7 @@
 pub(crate) mod announce;
 pub(crate) mod bootstrap;
 pub(crate) mod claims;
+pub(crate) mod enrol_listed;
 pub(crate) mod follow_addresses;
 pub(crate) mod host_names;
 pub(crate) mod join_client;
@@ -12,6 +13,7 @@ pub(crate) mod joined_config;
 pub(crate) mod locator;
 pub(crate) mod member_list;
 pub(crate) mod old_cluster;
+pub(crate) mod record;
 mod relocation;
 pub(crate) mod removed_node;
 pub(crate) mod routers;

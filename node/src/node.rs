@@ -7,6 +7,7 @@ use futures_util::future::BoxFuture;
 use parking_lot::RwLock;
 use ranch_net::link::{LinkOptions, Links};
 use ranch_platform::host;
+use ranch_proto::join_secret::JoinKey;
 use ranch_proto::shards::AnyShards;
 use ranch_proto::{GroupId, NodeId, ReplicaId};
 use ranch_raft::GroupCore;
@@ -19,7 +20,7 @@ use crate::gossip::exchange;
 use crate::handles::Handles;
 use crate::membership::announce::announce;
 use crate::membership::bootstrap::{Bootstrapper, StartMode};
-use crate::membership::{follow_addresses, host_names, old_cluster, removed_node};
+use crate::membership::{enrol_listed, follow_addresses, host_names, old_cluster, removed_node};
 use crate::options::{NodeOptions, mib};
 use crate::placement::addresses;
 use crate::replication::suspensions::AskPeers;
@@ -174,6 +175,7 @@ pub(crate) fn links(options: &NodeOptions) -> Arc<Links> {
         version: options.version.clone(),
         boot: fastrand::u64(1..),
         http_port: 0,
+        settings: std::collections::BTreeMap::new(),
         cluster_id: Arc::default(),
         generations: Arc::default(),
         security: options.security.clone(),
@@ -201,6 +203,7 @@ impl BackgroundTasks {
         let bootstrapper = Bootstrapper {
             config: &config,
             node: &self.options.node,
+            record: &self.options.record,
             version: &self.options.version,
             links: &cluster.links,
             data_loss: recovery::data_loss(&self.options.node.data_dir),
@@ -209,8 +212,11 @@ impl BackgroundTasks {
         let log_end = handles.storage.log.durable_sequence();
         follow_addresses::settle(&handles.locator, &self.options, identity.incarnation, log_end)
             .await?;
+        let record = bootstrapper.application(&identity);
+        Box::pin(enrol_listed::obtain_members(&self.options, &record)).await?;
         let mode = bootstrapper.join_or_bootstrap(&mut identity).await?;
         self.save_identity(&identity)?;
+        self.options.record.store();
         let own_replica = ReplicaId::new(NodeId(identity.node), identity.incarnation);
         // An embedded router need not wait until the shards of this node are open.
         let mut confirmation = JoinSet::new();
@@ -238,6 +244,9 @@ impl BackgroundTasks {
             &self.loopback,
             own_replica,
         );
+        if let Some(key) = self.options.join_secret.as_ref().map(JoinKey::of) {
+            confirmation.spawn(enrol_listed::offer_secret(cluster.clone(), proposer.clone(), key));
+        }
         let refused = announce(cluster, &reports.claims, proposer, announcement);
         let serve = async {
             tokio::select! {

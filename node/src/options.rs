@@ -9,6 +9,8 @@ use ranch_config::{Config, NodeConfig};
 use ranch_net::tls::Security;
 use ranch_proto::api_key::Secret;
 
+use crate::membership::record::MembershipRecord;
+
 /// Options of [`crate::Node::start`].
 #[derive(Clone, Debug)]
 pub struct NodeOptions {
@@ -18,9 +20,13 @@ pub struct NodeOptions {
     pub config_file: Option<PathBuf>,
     /// This node's entry in the configuration.
     pub node: NodeConfig,
+    /// Whether its data directory has belonged to a cluster.
+    pub record: MembershipRecord,
     /// Key for the admin API. The node adds it to the directory, unless it is revoked. The node
     /// that bootstraps the ranch needs one.
     pub admin_key: Option<Secret>,
+    /// The join secret, which the node needs until its machine key is registered.
+    pub join_secret: Option<Secret>,
     /// Version of the binary, with its commit if that is known.
     pub version: String,
     /// Whether connections use TLS, and with which certificate.

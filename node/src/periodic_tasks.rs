@@ -20,6 +20,9 @@ use crate::storage::Storage;
 use crate::storage::disk::Level;
 use crate::tasks::{Outcome, Task, TaskError};
 
+/// Minimum bytes of log for which a nearly full disk causes an early flush.
+const EARLY_FLUSH_BYTES: u64 = 4 << 20;
+
 /// Sends the heartbeats of all groups that this node leads together, so that they share messages on
 /// the links.
 pub(crate) struct Heartbeats {
@@ -85,7 +88,9 @@ impl Task for FlushState {
         // On a full disk, an early flush lets the log be purged, which frees space.
         let is_due = last_flush.elapsed() >= self.interval || disk.is_full();
         let written = log_bytes - flushed_bytes;
-        if written == 0 || disk.is_filling() || !(is_due || written >= self.log_bytes_max) {
+        // Until a flush, the log holds a second copy, which must not take the tenants' room.
+        let written_max = self.log_bytes_max.min((disk.room_bytes() / 4).max(EARLY_FLUSH_BYTES));
+        if written == 0 || disk.is_filling() || !(is_due || written >= written_max) {
             return Ok(());
         }
         if !flush_if_possible(storage).await {

@@ -105,6 +105,7 @@ fn summarize(directory: &Directory, replies: &StatusReplies, distrust: &Distrust
     recovery::check(directory, replies, &mut cluster);
     backup::check(directory, now_ms, &mut cluster);
     scopes::check(directory, now_ms, &mut cluster);
+    settings::check(replies, &mut cluster);
     timeouts::check(&mut cluster);
     maintenance::check(&mut cluster);
     thefts::check(directory, &mut cluster);
@@ -152,18 +153,34 @@ fn check_node(
     }
     if let Some(DiskStatus { free_bytes, reserve_bytes, full }) = reply.disk {
         let (free, reserve) = (free_bytes >> 20, reserve_bytes >> 20);
-        let space = format!("{free} MiB are free and {reserve} MiB are reserved");
+        let users = reply.disk_users.iter();
+        let users: Vec<_> =
+            users.map(|it| format!("{} ({} MiB)", it.tenant, it.bytes >> 20)).collect();
+        let mut space = format!("{free} MiB are free and {reserve} MiB are reserved");
+        if !users.is_empty() {
+            space = format!("{space}; its largest tenants are {}", users.join(", "));
+        }
         if full {
             let effect = "it rejects writes until more space is free";
             let message = format!("the disk of {node} is full: {space}; {effect}");
             cluster.report_about(Check::DISK_FULL, &node, message);
-        } else if free_bytes / 2 < reserve_bytes {
+        } else if free_bytes / 2 < reserve_bytes
+            || reply.disk_users.iter().any(|it| it.is_near_limit)
+        {
             cluster.report_about(
                 Check::DISK_LOW,
                 &node,
                 format!("the disk of {node} is nearly full: {space}"),
             );
         }
+    }
+    for user in reply.disk_users.iter().filter(|it| it.is_refused) {
+        let (tenant, size) = (format!("tenant {}", user.tenant), user.bytes >> 20);
+        let message = format!(
+            "{node} rejects writes of {tenant}, which uses {size} MiB; the rest of the disk space \
+             is kept for smaller tenants"
+        );
+        cluster.report_about(Check::DISK_SHARE_USED, &tenant, message);
     }
     if !reply.embedding_problem.is_empty() {
         let message = format!("{node} cannot embed passages of {}", reply.embedding_problem);
@@ -385,7 +402,7 @@ mod settings;
 mod shard_count;
 pub mod shared_query;
 pub mod tenant_moves;
-mod thefts;
+pub(crate) mod thefts;
 mod timeouts;
 mod verified;
 mod versions;

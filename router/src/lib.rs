@@ -40,6 +40,7 @@ mod truncate;
 #[doc(hidden)]
 pub use crate::core::change_feeds;
 pub use crate::core::{error, forward};
+pub use cluster::thefts::readmission_message;
 pub use http::https::{Https, HttpsFiles};
 pub use options::{HttpsKey, Options, RouterIdentity, WatchedCertificates};
 pub use server::{RouterError, serve, serve_any};

@@ -7,6 +7,8 @@
 mod authority;
 mod files;
 pub mod https_ca;
+pub mod join_secret;
+pub mod loopback;
 pub mod machine;
 mod replace_ca;
 mod revoke;
@@ -48,6 +50,8 @@ pub enum CertsCommand {
     Revoke(revoke::RevokeArgs),
     /// List certificates with their ids, owners and expiry dates.
     Show(LocationArgs),
+    /// Print ca.crt, with which clients verify this machine's router.
+    Ca(LocalArgs),
 }
 
 /// The directory of the certificates, and the configuration of the ranch.
@@ -225,6 +229,7 @@ pub async fn run(command: &CertsCommand) -> Result<(), CliError> {
             let (config, certs) = location.open()?;
             show::run(&config, &certs)
         }
+        CertsCommand::Ca(local) => show::ca(&LocalConfig::load(local)?.config),
     }
 }
 

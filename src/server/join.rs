@@ -19,6 +19,7 @@ use ranch_node::{JOINED_FILE, Joiner};
 use ranch_proto::api_key::Secret;
 use ranch_proto::join_token::{self, TokenError};
 
+use super::certs::loopback;
 use super::process::{ServerError, host_name};
 use super::setup::{self, MachineArgs, SetupError};
 use super::{node, tls};
@@ -57,7 +58,7 @@ pub struct JoinArgs {
     #[command(flatten)]
     key: AdminKeyArg,
     #[command(flatten)]
-    machine: MachineArgs,
+    pub machine: MachineArgs,
 }
 
 /// Joins, and runs the node unless `--no-start` is given.
@@ -90,11 +91,14 @@ pub async fn join(args: JoinArgs) -> Result<(), CliError> {
         listen: None,
     };
     validate(&own, tls_dir.as_ref())?;
-    let mut security = Security::Plain;
-    if let Some(dir) = &tls_dir {
+    let security = if let Some(dir) = &tls_dir {
         let (by_certificate, id) = tls::load_and_identify(dir, &own.name)?;
-        (security, own.id) = (by_certificate, id.0);
-    }
+        own.id = id.0;
+        by_certificate
+    } else {
+        // Only its answer shows whether the cluster uses plain links.
+        Security::Loopback(loopback::load_with(&local.root, true).map_err(ServerError::from)?)
+    };
     let request = Joiner {
         at,
         token,
@@ -107,6 +111,9 @@ pub async fn join(args: JoinArgs) -> Result<(), CliError> {
         version: build::name().to_owned(),
     };
     let joined = ranch_node::join(&request).await.map_err(ServerError::from)?;
+    if matches!(&request.security, Security::Loopback(key) if !key.has_met_plain()) {
+        loopback::mark(&own.data_dir);
+    }
     let (id, name) = (joined.id, own.name);
     output::line(&format!(
         "{name} is node {id} of {}; to start it again, run: ranch node --data-dir {} --name {name}",
@@ -165,6 +172,7 @@ pub fn load_joined(
     own.data_dir = local.root.join(&name);
     let own = own.clone();
     if local.config_file.is_none() {
+        joined.place_keys(&local.root);
         return Ok(Some((joined, name)));
     }
     let mut config = local.config.clone();

@@ -5,30 +5,35 @@ use std::sync::Arc;
 
 use clap::{Args, Subcommand};
 use ranch_cli::error::CliError;
-use ranch_cli::local::{ADMIN_KEY_FILE, LocalConfig};
+use ranch_cli::local::{ADMIN_KEY_FILE, LocalConfig, is_this_machine};
 use ranch_cli::options::{AdminKeyArg, LocalArgs};
 use ranch_cli::shutdown::StopSignals;
 use ranch_cli::{NodeAction, build};
 use ranch_config::open_files::Role;
-use ranch_config::{Config, NodeConfig};
+use ranch_config::{Config, NodeConfig, is_loopback};
 use ranch_net::tls::Security;
-use ranch_node::{Node, NodeError, NodeOptions};
+use ranch_node::{MembershipRecord, Node, NodeError, NodeOptions};
 use ranch_platform::atomic_file::create_private_dir;
-use ranch_proto::NodeId;
 use ranch_proto::api_key::Secret;
+use ranch_proto::shards::AnyShards;
+use ranch_proto::{NodeId, Shards as _};
 use ranch_server_runtime::logging;
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 
+use super::certs::{join_secret, loopback};
 use super::process::{self, ServerError, host_name};
-use super::{addresses, join, new_keys, router, standing, system_limits, tls};
+use super::{addresses, join, memberships, new_keys, router, standing, system_limits, tls};
 
 /// Arguments of `ranch node`.
 #[derive(Debug, Args)]
 #[command(args_conflicts_with_subcommands = true)]
 #[command(after_help = "Examples:
   ranch node --name node1 --config /etc/ranch.toml
-  ranch node drain node1")]
+  ranch node drain node1
+
+A machine that has not registered its key needs the join secret, in RANCH_JOIN_SECRET or in
+join.secret beside admin.key.")]
 #[command(mut_arg("admin_key", AdminKeyArg::of_server))]
 pub struct NodeArgs {
     #[command(subcommand)]
@@ -45,7 +50,7 @@ pub struct NodeArgs {
     #[command(flatten)]
     admin: AdminKeyArg,
     #[command(flatten)]
-    local: LocalArgs,
+    pub local: LocalArgs,
 }
 
 #[derive(Debug, Subcommand)]
@@ -56,6 +61,8 @@ pub enum Action {
     Join(join::JoinArgs),
     /// Reconnect the machines after all their addresses have changed.
     Reconnect(addresses::ReconnectArgs),
+    /// Let a new cluster start in data directories that have belonged to another.
+    ForgetCluster(memberships::ForgetArgs),
 }
 
 /// Runs a node until it is asked to stop or fails.
@@ -79,6 +86,12 @@ pub async fn serve(
     }
     let _log = logging::start(&local.config.log);
     let stop = StopSignals::new().map_err(|source| CliError::Signals { source })?;
+    let record = memberships::of_node(&local, &node, follow_parent)?;
+    // New keys could land beside the mount point, where they would override those on the volume.
+    let has_keys = admin.admin_key.is_some() || local.root.join(ADMIN_KEY_FILE).exists();
+    if record.misses_volume() && !has_keys {
+        return Err(ServerError::NoData { advice: record.advice }.into());
+    }
     for dir in [&local.root, &node.data_dir] {
         create_private_dir(dir).map_err(CliError::file("create", dir))?;
     }
@@ -87,7 +100,7 @@ pub async fn serve(
         None => new_keys::read_or_create(&local.root.join(ADMIN_KEY_FILE))?,
     };
     let stopping = stop.next_or_parent_exit(follow_parent);
-    run_until(local.config, local.config_file, node, admin_key, None, stopping).await
+    run_until(local.config, local.config_file, node, record, admin_key, None, stopping).await
 }
 
 /// Runs a node until `stopping` or a failure. Its embedded router is not ready while `startup_file`
@@ -96,6 +109,7 @@ pub async fn run_until(
     config: Config,
     config_file: Option<PathBuf>,
     node: NodeConfig,
+    record: MembershipRecord,
     admin_key: Secret,
     startup_file: Option<PathBuf>,
     stopping: impl Future<Output = ()>,
@@ -103,13 +117,21 @@ pub async fn run_until(
     system_limits::warn_if_low(&config, Role::of_node(node.listen.is_some()));
     let config = Arc::new(config);
     tls::warn_if_unencrypted(&config);
+    let is_empty = record.misses_data();
+    if is_empty {
+        tracing::warn!("{}", record.advice);
+    }
+    let secret = join_secret::prepare(&config, &node)?;
+    let security = tls::load_and_watch(&config, Some(&node))?;
     let options = NodeOptions {
+        join_secret: secret,
         config: Arc::clone(&config),
         config_file,
         node: node.clone(),
+        record,
         admin_key: Some(admin_key),
         version: build::name().to_owned(),
-        security: tls::load_and_watch(&config, Some(&node))?,
+        security: security.clone(),
     };
     let mut stopping = std::pin::pin!(stopping);
     let mut running = tokio::select! {
@@ -118,14 +140,24 @@ pub async fn run_until(
         () = &mut stopping => return Ok(()),
     };
     tracing::info!(node = node.id, name = %node.name, addr = %node.addr, "the node has started");
-    let mut embedded = EmbeddedRouter::start(&running, &node, &config, startup_file).await?;
+    let (shards, data_dir) = (running.any_shards(), Some(node.data_dir.clone()));
+    let directory = Arc::clone(shards.directory());
+    tokio::spawn(loopback::follow(Arc::clone(&config), security, directory, data_dir));
+    let mut embedded = None;
+    let routing = async {
+        let router = EmbeddedRouter::start(shards, &node, &config, startup_file).await?;
+        embedded.insert(router).wait_for_error().await
+    };
     let end = tokio::select! {
         () = stopping => Ok(()),
         fault = running.fault() => Err(ServerError::from(fault)),
-        result = embedded.wait_for_error() => result,
+        result = routing => result,
+        mounted = memberships::until_mounted_over(&node.data_dir), if is_empty => Err(mounted),
         change = addresses::until_changed(&config, &node) => Err(change),
     };
-    embedded.stop().await;
+    if let Some(router) = embedded {
+        router.stop().await;
+    }
     if let Err(error) = end {
         if matches!(error, ServerError::Node(NodeError::Removed { .. })) {
             standing::remember_removal(&config);
@@ -149,10 +181,18 @@ pub fn select(local: &mut LocalConfig, mut name: Option<String>) -> Result<NodeC
     Ok(node)
 }
 
-/// Finds a node by name or id, or by the host name.
-fn find_node(config: &Config, name: Option<String>) -> Result<&NodeConfig, ServerError> {
+/// Finds a node by name or id, or else by the host name, or as the only one with an address here.
+pub fn find_node(config: &Config, name: Option<String>) -> Result<&NodeConfig, ServerError> {
     let host = host_name();
-    let found = name.as_ref().map_or_else(|| config.node_of_host(&host), |name| config.node(name));
+    let by_address = || {
+        let is_here = |it: &&NodeConfig| !is_loopback(&it.addr) && is_this_machine(&it.addr);
+        let mut here = config.nodes.iter().filter(is_here);
+        here.next().filter(|_| here.next().is_none())
+    };
+    let found = match &name {
+        Some(name) => config.node(name),
+        None => config.node_of_host(&host).or_else(by_address),
+    };
     if let Some(node) = found {
         return Ok(node);
     }
@@ -169,16 +209,17 @@ struct EmbeddedRouter {
 
 impl EmbeddedRouter {
     async fn start(
-        running: &Node,
+        shards: AnyShards,
         node: &NodeConfig,
         config: &Arc<Config>,
         startup_file: Option<PathBuf>,
     ) -> Result<Self, ServerError> {
         let (stop, stopped) = oneshot::channel();
         let Some(addr) = &node.listen else { return Ok(Self { task: None, stop }) };
+        join_secret::until_registered(config).await;
         let key = format!("[[node]] {} listen", node.name);
         let listener = process::listen(addr, &key, config.router.tls_cert.is_some()).await?;
-        let (shards, config) = (running.any_shards(), Arc::clone(config));
+        let config = Arc::clone(config);
         let router_tls = tls::for_router(&config, &Security::Plain)?;
         let identity = router::identity(node.id.into(), node.data_dir.join("notifications.json"));
         let place = router::Place { role: Role::NodeWithRouter, identity, startup_file };

@@ -15,7 +15,7 @@ use ranch_cli::options::LocalArgs;
 use ranch_cli::shutdown::StopSignals;
 use ranch_config::Config;
 use ranch_config::memory;
-use ranch_config::open_files::{FileBudget, Role};
+use ranch_config::open_files::Role;
 use ranch_net::link::{LinkOptions, Listener, RemoteShards};
 use ranch_net::tls::Security;
 use ranch_platform::host;
@@ -25,7 +25,7 @@ use ranch_router::{Options, RouterIdentity};
 use ranch_server_runtime::logging;
 use tokio::net::TcpListener;
 
-use super::certs::https_ca;
+use super::certs::{https_ca, join_secret, loopback};
 use super::process::{self, ServerError, host_name};
 use super::tls::{self, RouterTls};
 use super::{socket_passing, standing, system_limits};
@@ -57,7 +57,7 @@ pub struct RouterArgs {
     #[arg(long, hide = true)]
     relieve: bool,
     #[command(flatten)]
-    local: LocalArgs,
+    pub local: LocalArgs,
 }
 
 /// Runs a router until it is asked to stop.
@@ -71,6 +71,12 @@ pub async fn run(args: RouterArgs) -> Result<(), CliError> {
     let _log = logging::start(&config.log);
     system_limits::warn_if_low(&config, Role::Router);
     let stop = StopSignals::new().map_err(|source| CliError::Signals { source })?;
+    let mut signalled = std::pin::pin!(stop.next_or_parent_exit(args.follow_parent));
+    tokio::select! {
+        biased;
+        () = join_secret::until_registered(&config) => {}
+        () = &mut signalled => return Ok(()),
+    }
     let listener = if args.inherit {
         let inherited =
             socket_passing::receive().and_then(TcpListener::from_std).map(Listener::from);
@@ -84,15 +90,21 @@ pub async fn run(args: RouterArgs) -> Result<(), CliError> {
     config.add_members();
     // Routers can share a data directory, but not a port.
     let port = listener.local_addr().map_or(0, |addr| addr.port());
-    let links = LinkOptions { http_port: port, ..link_options(security) };
+    let links = LinkOptions {
+        http_port: port,
+        settings: config.common_settings(),
+        ..link_options(security.clone())
+    };
     let identity = identity(links.boot, root.join(format!("notifications-{port}.json")));
     let shards = RemoteShards::start(&addresses(&config), links);
     let (links, shards) = (shards.links(), shards.into_any());
     tokio::spawn(super::addresses::follow(config.clone(), Arc::downgrade(&links)));
+    let directory = Arc::clone(shards.directory());
+    tokio::spawn(loopback::follow(Arc::new(config.clone()), security, directory, None));
     let is_excluded = AtomicBool::new(false);
     let stopped = async {
         tokio::select! {
-            () = stop.next_or_parent_exit(args.follow_parent) => {}
+            () = signalled => {}
             () = standing::until_excluded(&config, &links) => is_excluded.store(true, Relaxed),
         }
     };
@@ -165,7 +177,7 @@ pub async fn serve(
         startup_file,
         oauth: config.oauth.clone(),
         memory_bytes: memory::router_bytes(&config.limits, role == Role::NodeWithRouter),
-        max_connections: FileBudget::of_this_process(config, role).connections as u32,
+        max_connections: system_limits::connections_max(config, role),
         ..Options::from_config(&config.router, &config.limits)
     };
     tokio::spawn(https_ca::follow(config.clone(), Arc::clone(shards.directory())));
@@ -198,6 +210,8 @@ pub fn apply_flags(
     if open_tenant.is_some() {
         config.router.open_tenant = open_tenant;
     }
+    let dir = config.key_dir.clone();
+    config.place_keys(&dir);
     Ok(config.validate()?)
 }
 
@@ -212,6 +226,7 @@ pub fn link_options(security: Security) -> LinkOptions {
         // Older routers come first, so that one that keeps crashing is not left to send alarms.
         boot: (host::unix_time().as_secs() << 32) | u64::from(fastrand::u32(1..)),
         http_port: 0,
+        settings: std::collections::BTreeMap::new(),
         cluster_id: Arc::default(),
         generations: Arc::default(),
         security,

@@ -25,9 +25,9 @@ use ranch_proto::api_key::Secret;
 use ranch_proto::join_token;
 
 use super::certs::machine as keys;
-use super::doctor;
 use super::process::ServerError;
 use super::standing::{self, Standing};
+use super::{doctor, memberships};
 use machine::Machine;
 pub use machine::with_default_port;
 
@@ -139,6 +139,9 @@ pub async fn init(args: InitArgs) -> Result<(), CliError> {
         }
         let dir = machine.identity_dir();
         prepare(&machine, &args.machine).await?;
+        // Without its ranch.toml, the machine has left any earlier cluster.
+        let record = memberships::find(Some(&machine.config_file), &machine.node().data_dir);
+        record.forget().map_err(ServerError::from)?;
         keys::create_https_ca(&dir, &args.cluster)?;
         let key = keys::load(&dir, None).map_err(ServerError::from)?.id.to_string();
         let node = machine.node().clone();

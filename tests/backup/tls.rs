@@ -1,4 +1,4 @@
-//! Backups with TLS as in docs/how-to/declarative.md: through a separate router with its own
+//! Backups with TLS as in docs/how-to/tls.md: through a separate router with its own
 //! certificate, and through the routers of nodes.
 
 use ranch_chaos::ranch::ADMIN_KEY;

@@ -1,12 +1,13 @@
 //! Data directories that are lost, or replaced by an old copy, while their node is stopped.
 
 use std::fs;
+use std::path::PathBuf;
 
 use ranch_chaos::Cluster;
 use ranch_chaos::cluster::Shard;
 
 use crate::failover::{LIMIT, TENANT, judge, leader_and_follower, load, wait_until_healthy};
-use crate::support::ranch_with;
+use crate::support::{binary, ranch_with, stdout, wait_for_log};
 
 /// Number of log entries after which a shard purges the first ones.
 const ENTRIES: usize = 400;
@@ -79,4 +80,53 @@ async fn an_old_copy_of_a_data_directory_is_detected() {
     noted.await.unwrap();
     running.progress(100, LIMIT).await.expect("requests succeed");
     judge(&ranch, running).await;
+}
+
+/// R9: nodes whose volumes are all missing wait for them, or for the operator.
+#[tokio::test]
+async fn nodes_without_their_volumes_found_no_cluster_until_they_forget_theirs() {
+    let (mut ranch, key) = ranch_with(TENANT).await;
+    let mut client = ranch.client(Some(&key)).with_limit(LIMIT);
+    assert_eq!(client.write("log", "a", "hay").await.unwrap().status, 200);
+    let dirs = [1, 2, 3].map(|id| ranch.node_config(id).unwrap().data_dir.clone());
+    let config = ranch.config().to_owned();
+    let forget = |dirs: &[PathBuf]| {
+        let mut command = binary();
+        command.args(["node", "forget-cluster", "--config"]).arg(&config).args(dirs);
+        stdout(&command.output().unwrap())
+    };
+    assert!(forget(&[]).starts_with("Nothing was changed"), "members keep their records");
+
+    ranch.kill_all_nodes().unwrap();
+    for dir in &dirs {
+        fs::rename(dir, dir.with_extension("volume")).unwrap();
+    }
+    // The founder is a new machine, so only the others remember.
+    assert!(forget(&dirs[..1]).starts_with("A new cluster may now start"));
+    ranch.start_all().unwrap();
+    wait_for_log(&mut ranch, &[2], "run `ranch node forget-cluster /").await;
+    wait_for_log(&mut ranch, &[1], "waiting for the other nodes").await;
+    let identity = fs::read_to_string(dirs[0].join("identity.toml")).unwrap();
+    assert!(identity.contains("incarnation = 0"), "{identity}");
+
+    ranch.node(1).unwrap().kill().unwrap();
+    for (id, dir) in (1..).zip(&dirs) {
+        fs::rename(dir, dir.with_extension("hidden")).unwrap();
+        fs::rename(dir.with_extension("volume"), dir).unwrap();
+        if id != 1 {
+            let ended = ranch.node(id).unwrap().wait_exit(LIMIT).await.unwrap();
+            assert_eq!(ended.code(), Some(1), "a service manager restarts it");
+        }
+    }
+    ranch.start_all().unwrap();
+    wait_until_healthy(&ranch).await;
+    assert_eq!(client.read("log", "a").await.unwrap().text(), "hay");
+
+    ranch.kill_all_nodes().unwrap();
+    ranch.router().kill().unwrap();
+    dirs.iter().try_for_each(fs::remove_dir_all).unwrap();
+    ranch.start_all().unwrap();
+    forget(&[]);
+    ranch.wait_ready().await.unwrap();
+    assert_eq!(ranch.client(Some(&key)).read("log", "a").await.unwrap().status, 401);
 }

@@ -136,3 +136,45 @@ async fn a_revoked_certificate_is_not_admitted_while_a_node_starts() {
         tokio::time::timeout(LIMIT, refused).await.expect("the node starts");
     }
 }
+
+#[tokio::test]
+async fn a_stolen_certificate_leaves_the_shared_admin_key_reported_until_it_is_revoked() {
+    let (growing, _) = GrowingRanch::launch(&secure(), 3).await;
+    let ranch = &growing.ranch;
+    let file = ranch.certs().unwrap().join("node3.crt");
+    let left = stdout(&certs(ranch, &["revoke", file.to_str().unwrap(), "--stolen"]).await);
+    assert!(left.contains("may have the admin key first"), "{left}");
+    let new = stdout(&cli(ranch, "", ["admin-key", "add"]).await);
+    let is_reported = async || {
+        let status = cli(ranch, "", ["status", "--admin-key", new.trim()]).await.stdout;
+        let status = String::from_utf8(status).unwrap();
+        assert!(status.contains("node3"), "{status}");
+        status.contains("[theft_unfinished]")
+    };
+    assert!(is_reported().await);
+    stdout(&cli(ranch, "", ["admin-key", "revoke", "first"]).await);
+    wait_until("the finding to end", async || !is_reported().await).await;
+}
+
+/// R26: a shard that has lost its majority needs the nodes that are down.
+#[tokio::test]
+async fn the_certificate_of_a_node_that_is_down_passes_the_majority_check() {
+    let (mut growing, _) = GrowingRanch::launch(&Layout { nodes: 5, ..secure() }, 5).await;
+    let ranch = &mut growing.ranch;
+    let down = ranch.cluster().await.unwrap().shards[0].replicas[..2].to_vec();
+    for id in &down {
+        ranch.node(*id).unwrap().stop(LIMIT).await.unwrap();
+    }
+    let file = |stem: &str| format!("{}/{stem}.crt", ranch.certs().unwrap().display());
+    let refused = refusal(&certs(ranch, &["revoke", &file(&format!("node{}", down[0]))]).await);
+    assert!(refused.contains("would have no majority") && refused.contains("--force"), "{refused}");
+    assert!(ranch.cluster().await.unwrap().revoked_certificates.is_empty());
+
+    // A router's certificate is known while it is in use.
+    let old = ranch.dir().join("old.crt");
+    std::fs::copy(file("router"), &old).unwrap();
+    stdout(&certs(ranch, &["rotate", "router"]).await);
+    wait_until("the router to load its certificate", async || ranch.certificate_reloads() > 0)
+        .await;
+    stdout(&certs(ranch, &["revoke", old.to_str().unwrap()]).await);
+}

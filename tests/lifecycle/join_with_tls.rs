@@ -192,10 +192,10 @@ async fn ask(at: SocketAddr, security: &Security, claimed: u32, token: &str) -> 
         ..NodeRecord::default()
     };
     let request = JoinRequest {
-        replace: false,
         token: token.to_owned(),
         node: Some(record),
         versions: Some(SupportedVersions::ours().to_wire()),
+        ..JoinRequest::default()
     };
     match ask_to_join(&at.to_string(), security, request).await {
         Err(JoinCallError::Refused { reason }) => reason,

@@ -35,6 +35,7 @@ pub fn links(claimed: u32, security: Security, addr: SocketAddr) -> Links {
         version: "test".to_owned(),
         boot: 1,
         http_port: 0,
+        settings: std::collections::BTreeMap::new(),
         cluster_id: Arc::default(),
         generations: Arc::default(),
         security,
@@ -218,6 +219,22 @@ async fn the_status_names_certificates_that_expire_while_the_ranch_runs() {
         assert!(!status.contains(wrong), "{status}");
     }
     stdout(&certs(ranch, &["rotate"]).await);
+    growing.wait_until_without_problems().await;
+}
+
+#[tokio::test]
+async fn a_router_with_an_expired_certificate_starts_and_serves_once_that_is_renewed() {
+    let (mut growing, _key) = GrowingRanch::launch(&secure(), 3).await;
+    let ranch = &mut growing.ranch;
+    ranch.router().stop(LIMIT).await.unwrap();
+    expire(ranch.certs().unwrap(), "router", "ranch://test/router");
+    ranch.router().start().unwrap();
+    let health = async || ranch.client(None).get("/health/ready").await.ok();
+    assert_eq!(until("the router to answer", LIMIT, health).await.unwrap().status, 503);
+    let status = as_admin(ranch, ["status", "--config", ranch.config().to_str().unwrap()]).await;
+    let status = text(&[status.stdout, status.stderr].concat());
+    assert!(status.contains("expired") && status.contains("ranch certs rotate"), "{status}");
+    stdout(&certs(ranch, &["rotate", "router"]).await);
     growing.wait_until_without_problems().await;
 }
 

@@ -3,7 +3,8 @@
 //!
 //! Invariant: a ranch is bootstrapped once. The node with the lowest id does so, and only after
 //! every other node has said that it holds no data. If that node loses its disk later, it finds the
-//! ranch that the others hold, and joins it under a new incarnation.
+//! ranch that the others hold, and joins it under a new incarnation. If all nodes lose their
+//! disks, their [`MembershipRecord`]s keep them waiting.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,6 +12,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use futures_util::future::join_all;
+use ranch_config::members::Members;
 use ranch_config::{Config, NodeConfig, SHARDS_MAX};
 use ranch_net::link::Links;
 use ranch_placement::place_replicas;
@@ -26,6 +28,7 @@ use ranch_store::MetaFeed;
 use crate::error::NodeError;
 use crate::leader::admin_key::admin_key_record;
 use crate::membership::announce::node_record;
+use crate::membership::record::MembershipRecord;
 use crate::replicas::groups::Groups;
 use crate::replicas::proposals::{meta_command, propose_over_link};
 use crate::storage::identity::Identity;
@@ -53,6 +56,7 @@ const LEADERS_MAX: usize = 4;
 pub(crate) struct Bootstrapper<'a> {
     pub(crate) config: &'a Config,
     pub(crate) node: &'a NodeConfig,
+    pub(crate) record: &'a MembershipRecord,
     pub(crate) version: &'a str,
     pub(crate) links: &'a Arc<Links>,
     /// Why the node lost its previous data, in the form "its log was …".
@@ -139,7 +143,7 @@ impl Bootstrapper<'_> {
                 if joined? {
                     return Ok(StartMode::Member);
                 }
-            } else if self.has_lowest_id() && probes.len() == others {
+            } else if self.has_lowest_id() && probes.len() == others && !self.record.exists() {
                 let mut id = [0; 16];
                 getrandom::fill(&mut id).map_err(|source| NodeError::Randomness { source })?;
                 identity.cluster_id = Bytes::copy_from_slice(&id);
@@ -159,6 +163,9 @@ impl Bootstrapper<'_> {
                     others,
                     "waiting for the other nodes of ranch.toml to answer"
                 );
+                if self.record.exists() {
+                    tracing::error!("{}", self.record.advice);
+                }
                 for peer in &unexpected {
                     tracing::warn!("{}", peer.message);
                 }
@@ -218,11 +225,14 @@ impl Bootstrapper<'_> {
         }
     }
 
+    /// The record with which this node asks to be admitted.
+    pub(crate) fn application(&self, identity: &Identity) -> NodeRecord {
+        NodeRecord { data_loss: self.data_loss.clone(), ..self.announcement(identity) }
+    }
+
     /// Asks the ranch to admit this node. Returns `false` if no node could answer yet.
     async fn join(&self, identity: &mut Identity) -> Result<bool, NodeError> {
-        let record =
-            NodeRecord { data_loss: self.data_loss.clone(), ..self.announcement(identity) };
-        let join = JoinNode { node: Some(record), ..JoinNode::default() };
+        let join = JoinNode { node: Some(self.application(identity)), ..JoinNode::default() };
         // All nodes get the same request id, so that the node is admitted once.
         let command = meta_command(meta_command::Action::Join(join));
         for other in self.config.nodes.iter().filter(|other| other.id != self.node.id) {
@@ -299,6 +309,8 @@ impl Bootstrapper<'_> {
             ..ClusterRecord::default()
         };
         let has_machine_key = self.config.tls.identity_dir.is_some();
+        let dir = self.config.tls.identity_dir.as_deref();
+        let members = dir.map(Members::read).unwrap_or_default();
         let nodes = self.config.nodes.iter().map(|node| {
             if has_machine_key && node.id == self.node.id {
                 return self.announcement(identity);
@@ -309,8 +321,10 @@ impl Bootstrapper<'_> {
             // The other node announces the version of its binary later, but the formats that it
             // supports must be recorded from the beginning.
             let formats = SupportedVersions::from_wire(probe.versions.as_ref()).formats;
+            let member = members.current().find(|it| it.id == node.id);
             NodeRecord {
                 format_max: formats.max,
+                machine_key: member.map(|it| it.key.clone()).unwrap_or_default(),
                 ..node_record(node, 1, probe.boot_nonce.clone(), self.version)
             }
         });

@@ -141,6 +141,7 @@ async fn ask(joiner: &Joiner, node: NodeRecord) -> Result<JoinReply, NodeError> 
         node: Some(node),
         replace: joiner.replace,
         versions: Some(SupportedVersions::ours().to_wire()),
+        ..JoinRequest::default()
     };
     let give_up = Instant::now() + RETRY_TIMEOUT;
     let timed_out = || JoinCallError::Unanswered { detail: "it does not answer".to_owned() };
@@ -179,13 +180,13 @@ async fn ask(joiner: &Joiner, node: NodeRecord) -> Result<JoinReply, NodeError> 
 /// The error for the case that only one side uses TLS.
 fn tls_mismatch(joiner: &Joiner) -> NodeError {
     let (at, name) = (&joiner.at, &joiner.node.name);
-    let reason = match joiner.security {
-        Security::Plain => format!(
+    let reason = match joiner.security.credentials() {
+        None => format!(
             "this ranch requires TLS: have a certificate issued (`ranch certs issue {name} --id \
              N`, where its CA is, with a number N no machine of it has had), copy ca.crt, \
              {name}.crt and {name}.key here, and join with --tls-dir DIR"
         ),
-        Security::Tls(_) => format!(
+        Some(_) => format!(
             "there is no TLS at {at}: if it is the intended ranch, and the network to it \
              is protected, join without --tls-dir and without [tls] dir"
         ),

@@ -2,6 +2,9 @@
 //! do this. With TLS, the machine also presents its machine key, or a certificate from the
 //! cluster's CA, which determines its id.
 
+mod listed;
+
+use std::path::Path;
 use std::sync::{Arc, Weak};
 use std::time::Instant;
 
@@ -50,7 +53,12 @@ pub(crate) async fn enrol(server: Weak<JoinServer>, mut enrolment: Enrolment) {
     let Ok(mut request) = enrolment.request().await else { return };
     let (Some(server), Some(node)) = (server.upgrade(), &mut request.node) else { return };
     node.machine_key = enrolment.key.to_string();
-    if let Some(reply) = server.admit_key(request).await {
+    let reply = if request.proof.is_empty() {
+        server.admit_key(request).await
+    } else {
+        Box::pin(server.admit_listed(request)).await
+    };
+    if let Some(reply) = reply {
         // The machine repeats its request if the reply is lost.
         let _ = enrolment.reply(&reply).await;
     }
@@ -78,14 +86,12 @@ impl JoinServer {
 
     async fn admit_key(&self, request: JoinRequest) -> Option<JoinReply> {
         let node = request.node.as_ref()?;
-        let certs = CertFiles::new(self.cluster.links.options().security.machine_key()?.dir);
+        let dir = self.options.security.machine_key()?.dir;
         let refusal = |refused| Some(JoinReply { refused, ..JoinReply::default() });
         // This node may not have applied a new token yet.
         self.freshness.catch_up().await.ok()?;
         // Read before the checks, so that they see a revocation that has preceded this CA.
-        let read = |path| std::fs::read_to_string(path).ok();
-        let ca = stored_ca(&self.cluster.directory());
-        let ca = ca.or_else(|| read(certs.cert(CA_STEM)).zip(read(certs.key(CA_STEM))));
+        let ca = self.https_ca(&dir);
         let checked = check_enrolment(&self.cluster.directory(), node, &request.token);
         if let Err(reason) = self.check_key(node).and(checked) {
             return refusal(reason);
@@ -113,6 +119,13 @@ impl JoinServer {
             (reply.https_ca, reply.https_ca_key) = ca.unwrap_or_default();
         }
         Some(reply)
+    }
+
+    /// The HTTPS CA's certificate and key. `dir` is `[tls] identity_dir`.
+    fn https_ca(&self, dir: &Path) -> Option<(String, String)> {
+        let (certs, ca) = (CertFiles::new(dir), stored_ca(&self.cluster.directory()));
+        let read = |path| std::fs::read_to_string(path).ok();
+        ca.or_else(|| read(certs.cert(CA_STEM)).zip(read(certs.key(CA_STEM))))
     }
 
     /// Admits a machine, or returns the reason for its refusal. After an `Err`, the machine may

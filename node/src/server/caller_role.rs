@@ -1,6 +1,6 @@
 //! Authorizes callers by their certificates: a node may send messages only in its own name, and a
-//! router may not act as a node. Without TLS the caller is unknown and may do everything; see
-//! `[tls]`.
+//! router may not act as a node. Without TLS, or with the loopback key, the caller is unknown and
+//! may do everything; see `[tls]`.
 
 use ranch_net::tls::{Identity, Role};
 use ranch_proto::schema::{JoinNode, MetaCommand, Request, Vote, meta_command, request};
@@ -9,7 +9,7 @@ use ranch_proto::{NodeId, ReplicaId, ShardError};
 /// The role of a caller, by its certificate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum CallerRole {
-    /// The connection does not use TLS.
+    /// The connection does not use TLS, or uses the loopback key.
     Unknown,
     Router,
     Node(NodeId),
@@ -189,6 +189,7 @@ fn is_command_for_nodes(action: &meta_command::Action) -> bool {
         | Action::SetSecret(_)
         | Action::DrainNode(_)
         | Action::RemoveNode(_)
+        | Action::ReadmitNode(_)
         | Action::AddToken(_)
         | Action::RevokeTokens(_)
         | Action::RestoreTenant(_)

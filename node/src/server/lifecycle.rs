@@ -83,6 +83,7 @@ impl Server {
             locator: handles.locator.clone(),
             joins: Arc::new(joins),
             identity,
+            record: options.record.clone(),
             cluster_name: options.config.cluster.name.clone(),
             link_budget: Arc::new(LinkBudget::new(options.memory().links_bytes as usize)),
         });
@@ -139,6 +140,7 @@ fn request_handler(options: &NodeOptions, handles: &Handles) -> RequestHandler {
         storage: handles.storage.clone(),
         snapshots: handles.snapshots.clone(),
         reports: handles.reports.clone(),
+        shortages: handles.shortages.clone(),
         catch_ups: handles.catch_ups.clone(),
         verifier: handles.verifier.clone(),
         embeddings: handles.embeddings.clone(),

@@ -59,6 +59,7 @@ impl RequestHandler {
             {
                 (Exit::Revocation, "`ranch certs revoke`")
             }
+            Some(Action::ReadmitNode(_)) => (Exit::Revocation, "`ranch node readmit`"),
             Some(Action::Join(join)) if join.replaces != 0 => {
                 (Exit::Revocation, "`ranch certs revoke` on the old machine's name")
             }
@@ -75,10 +76,13 @@ impl RequestHandler {
         let statuses = self.statuses().await;
         let reason = {
             let survey = Survey { directory: &self.cluster.directory(), statuses: &statuses };
-            survey.target(command.action.as_ref()).and_then(|node| {
+            survey.targets(command.action.as_ref()).into_iter().find_map(|node| {
                 let mut links = statuses.values().flat_map(|status| &status.round_trips);
                 let is_down = !self.cluster.is_reachable(node) && links.all(|it| it.node != node.0);
                 let lacks_nodes = why_not_remove(survey.directory, node.0);
+                if matches!(command.action, Some(Action::ReadmitNode(_))) && !is_down {
+                    return Some(format!("node {node} is running, so it keeps its key"));
+                }
                 lacks_nodes.filter(|_| exit == Exit::Removal).or_else(|| {
                     let objection = survey.objection(node, is_down, exit).filter(|_| !is_forced)?;
                     Some(format!(
@@ -130,7 +134,7 @@ impl RequestHandler {
     async fn targets_node(&self, action: &Action) -> bool {
         let statuses = self.statuses().await;
         let survey = Survey { directory: &self.cluster.directory(), statuses: &statuses };
-        survey.target(Some(action)).is_some()
+        !survey.targets(Some(action)).is_empty()
     }
 
     /// The statuses of the nodes that answer. A node that is known to be down causes no delay.
@@ -166,10 +170,28 @@ struct Survey<'a> {
 }
 
 impl Survey<'_> {
-    /// The node that a command takes out. `None` for a router's certificate.
+    /// The nodes that a command may take out. Only a node itself knows its current certificate, so
+    /// one that no process has reported may belong to any node that is down.
+    fn targets(&self, action: Option<&Action>) -> Vec<NodeId> {
+        match (self.target(action), action) {
+            (None, Some(Action::RevokeCertificate(id))) => {
+                let mut routers = self.statuses.values().flat_map(|status| &status.routers);
+                let is_unknown = routers.all(|router| router.certificate != *id);
+                let down = self.directory.nodes.iter().filter(|(node, record)| {
+                    is_unknown && record.machine_key.is_empty() && !self.statuses.contains_key(node)
+                });
+                down.map(|(node, _)| *node).collect()
+            }
+            (known, _) => known.into_iter().collect(),
+        }
+    }
+
+    /// The node that a command is known to take out.
     fn target(&self, action: Option<&Action>) -> Option<NodeId> {
         match action? {
-            Action::DrainNode(DrainNode { id, .. }) | Action::RemoveNode(id) => Some(NodeId(*id)),
+            Action::DrainNode(DrainNode { id, .. })
+            | Action::RemoveNode(id)
+            | Action::ReadmitNode(id) => Some(NodeId(*id)),
             Action::Join(join) => Some(NodeId(join.replaces)),
             Action::RevokeCertificate(id) => {
                 let holder = self.statuses.iter().find(|(_, status)| status.certificate == *id);

@@ -39,7 +39,7 @@ impl Refusals {
             ShardError::Overloaded { .. } => &self.overloaded,
             ShardError::Unknown { .. } => &self.unknown,
             ShardError::Invalid { .. } | ShardError::KeyRevoked => &self.invalid,
-            ShardError::DiskFull { .. } => &self.disk_full,
+            ShardError::DiskFull { .. } | ShardError::DiskShareUsed { .. } => &self.disk_full,
             ShardError::RateLimited { .. } => &self.rate,
             ShardError::CallsExhausted { .. } => &self.day,
         };

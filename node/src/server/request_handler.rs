@@ -340,6 +340,8 @@ impl RequestHandler {
             purge: generation.purge,
         };
         let admission = self.admit(tenant)?;
+        let permit = self.shortages.shares.admit(&shard, &command);
+        let permit = permit.inspect_err(|_| self.tenant_load.reject(&command.tenant))?;
         if generation.purge {
             // The purged tenant's last calls must not count for the next tenant with this id.
             self.calls.shard(group).remove(&command.tenant);
@@ -358,7 +360,7 @@ impl RequestHandler {
             quota_bytes: admission.quota_bytes.filter(|_| !admission.restoring),
             scroll_max_bytes: if admission.restoring { highest } else { configured },
             history_ms: admission.history_ms,
-            drop_history: self.admission.must_free_space(group, &command),
+            drop_history: permit.drops_history,
         };
         decisions.write_to(&mut command);
         let recorded = match call {

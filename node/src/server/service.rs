@@ -33,6 +33,7 @@ use crate::disaster_recovery::witness::Witness;
 use crate::disaster_recovery::{Recovery, objection};
 use crate::membership::join_server::JoinServer;
 use crate::membership::locator::Locator;
+use crate::membership::record::MembershipRecord;
 use crate::membership::routers::{Registration, Routers};
 use crate::replicas::groups::Groups;
 use crate::replication::freshness::MetaFreshness;
@@ -64,6 +65,7 @@ pub(super) struct Service {
     pub(super) locator: Arc<Locator>,
     pub(super) joins: Arc<JoinServer>,
     pub(super) identity: Arc<RwLock<Identity>>,
+    pub(super) record: MembershipRecord,
     pub(super) cluster_name: String,
     pub(super) link_budget: Arc<LinkBudget>,
 }
@@ -425,7 +427,7 @@ impl Ranch for Service {
         let identity = self.identity.read();
         Ok(Response::new(ProbeReply {
             node: identity.node,
-            has_data: identity.incarnation != 0,
+            has_data: identity.incarnation != 0 || self.record.exists(),
             meta_leader: meta_leader.map_or(0, |node| node.0),
             cluster_id: identity.cluster_id.clone(),
             cluster_name: self.cluster_name.clone(),

@@ -17,6 +17,7 @@ use crate::disaster_recovery::set_aside::SetAside;
 use crate::disaster_recovery::{Recovery, reconcile};
 use crate::embeddings::Embeddings;
 use crate::gossip::PeerReports;
+use crate::gossip::shortages::Shortages;
 use crate::leader::run_operations;
 use crate::placement::tenant_moves::MoveReports;
 use crate::replicas::groups::Groups;
@@ -36,6 +37,7 @@ pub(super) struct StatusReporter {
     pub(super) storage: Arc<Storage>,
     pub(super) snapshots: Arc<SnapshotSender>,
     pub(super) reports: Arc<PeerReports>,
+    pub(super) shortages: Arc<Shortages>,
     pub(super) catch_ups: Arc<CatchUps>,
     pub(super) verifier: Arc<Verifier>,
     pub(super) embeddings: Arc<Embeddings>,
@@ -100,6 +102,7 @@ impl StatusReporter {
             groups,
             metrics,
             disk: Some(self.reports.admission.status()),
+            disk_users: self.shortages.shares.status(&shards),
             tls_problems: self.cluster.links.options().security.problems(),
             versions: Some(SupportedVersions::ours().to_wire()),
             starting: self.groups.is_starting(),

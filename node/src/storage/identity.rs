@@ -78,6 +78,11 @@ impl Identity {
         dir.join(FILE).exists()
     }
 
+    /// Whether `dir` has an identity that a cluster has accepted, or a damaged one.
+    pub(crate) fn is_of_member(dir: &Path) -> bool {
+        Self::is_in(dir) && !Self::read(dir.join(FILE)).is_ok_and(|it| it.incarnation == 0)
+    }
+
     /// Reads the identity in `dir` of a machine that has no id yet, or creates one.
     pub(crate) fn open_unnumbered(dir: &Path) -> Result<Self, NodeError> {
         match Self::open(dir, 0) {

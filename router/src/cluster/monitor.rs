@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 
 use parking_lot::Mutex;
 use ranch_api::admin::{Check, Cluster};
@@ -19,6 +20,8 @@ pub struct Monitor {
     pub notification_failure: Mutex<Option<String>>,
     /// Why the last heartbeat has failed.
     pub heartbeat_failure: Mutex<Option<String>>,
+    /// Whether a pod's probe has succeeded without an excuse since this process started.
+    pub pod_was_ready: AtomicBool,
     query: SharedQuery<Cluster>,
     probes: Mutex<BTreeMap<GroupId, Arc<SharedQuery<bool>>>>,
 }
@@ -29,6 +32,7 @@ impl Monitor {
             tenants_file,
             notification_failure: Mutex::default(),
             heartbeat_failure: Mutex::default(),
+            pod_was_ready: AtomicBool::default(),
             query: SharedQuery::default(),
             probes: Mutex::default(),
         }

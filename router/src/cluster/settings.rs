@@ -1,29 +1,57 @@
-//! Settings of nodes that differ from those in effect.
+//! Settings that differ between processes, or from those in effect.
 //!
-//! These are notes and not problems: the cluster serves as before, and a problem would stop an
-//! upgrade.
+//! Neither is a problem that would stop a rolling restart, which is how an operator changes them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ranch_api::admin::Node;
+use ranch_api::admin::{Check, Cluster, Node};
+use ranch_config::Config;
 use ranch_placement::available_nodes;
-use ranch_proto::Directory;
+use ranch_proto::{Directory, NodeId};
 
-/// Prefixes of the settings that should be equal on all nodes: either the value on a group's leader
-/// applies to the whole group, or the group's nodes must agree.
-const SHARED: [&str; 6] = [
-    "[cluster] heartbeat_",
-    "[cluster] election_",
-    "[cluster] hold_version",
-    "[placement] ",
-    "[limits] scroll_max_bytes",
-    "[limits] file_max_bytes",
-];
+use super::{StatusReplies, listed};
+
+/// Settings by name.
+type Settings = BTreeMap<String, String>;
+
+/// Compares only processes of one build, because releases differ in their settings and defaults.
+pub(super) fn check(replies: &StatusReplies, cluster: &mut Cluster) {
+    let mut peers: BTreeMap<_, Vec<(String, Settings)>> = BTreeMap::new();
+    for node in &cluster.nodes {
+        let Some(Some(reply)) = replies.get(&NodeId(node.id)) else { continue };
+        let own = (node.name.clone(), node.settings.clone());
+        peers.entry(("nodes", &reply.version)).or_default().push(own);
+        for router in &reply.routers {
+            let Some(process) = &router.process else { continue };
+            let mut settings: Settings = process.settings.clone().into_iter().collect();
+            // The other sections are for nodes.
+            let used = ["[limits]", "[oauth]", "[router]"];
+            settings.retain(|name, _| used.iter().any(|section| name.starts_with(section)));
+            let name = format!("{}:{}", router.host, process.http_port);
+            peers.entry(("routers", &process.version)).or_default().push((name, settings));
+        }
+    }
+    for ((kind, _), processes) in peers {
+        let all: BTreeSet<_> = processes.iter().flat_map(|(_, it)| it.keys()).collect();
+        for setting in all.into_iter().filter(|name| Config::is_common(name)) {
+            let values = values(processes.iter().map(|(name, settings)| {
+                (name, settings.get(setting).map_or("unset", String::as_str))
+            }));
+            if values.len() > 1 {
+                let each = values.iter().map(|(value, names)| format!("{value} on {names}"));
+                let each = each.collect::<Vec<_>>().join("; ");
+                let message = format!("{setting} differs between {kind} ({each})");
+                cluster.report(Check::SETTINGS_DIFFER, message);
+            }
+        }
+    }
+}
 
 pub(super) fn notes(directory: &Directory, nodes: &[Node]) -> Vec<String> {
     let mut found = Vec::new();
     for (setting, in_effect) in fixed(directory) {
-        let others = values(nodes, setting).into_iter().filter(|(value, _)| *value != in_effect);
+        let each = nodes.iter().filter_map(|it| Some((&it.name, &it.settings.get(setting)?[..])));
+        let others = values(each).into_iter().filter(|(value, _)| *value != in_effect);
         found.extend(others.map(|(value, names)| {
             let remedy = remedy(directory, setting, value, &in_effect);
             format!(
@@ -31,18 +59,6 @@ pub(super) fn notes(directory: &Directory, nodes: &[Node]) -> Vec<String> {
                  because the file only applies to its first start; {remedy}"
             )
         }));
-    }
-    let all: BTreeSet<&String> = nodes.iter().flat_map(|node| node.settings.keys()).collect();
-    for setting in all.into_iter().filter(|name| SHARED.iter().any(|of| name.starts_with(of))) {
-        let values = values(nodes, setting);
-        if values.len() > 1 {
-            let each = values.iter().map(|(value, names)| format!("{value} on {names}"));
-            let each = each.collect::<Vec<_>>().join("; ");
-            found.push(format!(
-                "{setting} differs between nodes ({each}), so its effect depends on which node \
-                 leads: give all nodes the same value"
-            ));
-        }
     }
     found
 }
@@ -79,13 +95,11 @@ fn fixed(directory: &Directory) -> Vec<(&'static str, String)> {
     fixed
 }
 
-/// The values of a setting, each with the names of the nodes that have it.
-fn values<'a>(nodes: &'a [Node], setting: &str) -> Vec<(&'a str, String)> {
-    let mut names: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
-    for node in nodes {
-        if let Some(value) = node.settings.get(setting) {
-            names.entry(value).or_default().push(&node.name);
-        }
+/// The values of a setting, each with the names of the processes that have it.
+fn values<'a>(each: impl Iterator<Item = (&'a String, &'a str)>) -> Vec<(&'a str, String)> {
+    let mut names: BTreeMap<&str, Vec<&String>> = BTreeMap::new();
+    for (name, value) in each {
+        names.entry(value).or_default().push(name);
     }
-    names.into_iter().map(|(value, names)| (value, names.join(", "))).collect()
+    names.into_iter().map(|(value, names)| (value, listed(&names))).collect()
 }

@@ -378,7 +378,8 @@ fn routers_are_listed_and_old_ones_delay_the_next_version() {
     use ranch_proto::versions::{FORMATS, SupportedVersions};
 
     let (version, format_max) = ("9+abc".into(), FORMATS.max);
-    let new = Watcher { node: 0, version, boot: 7, format_max, http_port: 1337 };
+    let new =
+        Watcher { node: 0, version, boot: 7, format_max, http_port: 1337, ..Watcher::default() };
     let old = Watcher { version: "8".into(), boot: 8, format_max: format_max - 1, ..new.clone() };
     let router = |host: &str, process: &Watcher| RouterStatus {
         host: host.into(),
@@ -429,16 +430,42 @@ fn settings_that_are_not_in_effect_are_noted() {
     other.cluster.shards = Some(directory.shards.len() as u32);
     assert!(notes([&config, &other, &other]).is_empty());
     (other.cluster.name, other.cluster.shards, other.cluster.replicas) = ("x".into(), Some(99), 3);
-    other.placement.moves_at_once = 5;
     let found = notes([&config, &other, &other]);
     let expected = [
         "[cluster] name = \"x\" on node2, node3 has no effect",
         "[cluster] shards = 99 on node2, node3 has no effect",
         "[cluster] replicas = 3 on node2, node3 has no effect: the ranch keeps 1",
-        "[placement] moves_at_once differs between nodes (2 on node1; 5 on node2, node3)",
     ];
     assert_eq!(found.len(), expected.len(), "{found:?}");
     assert!(found.iter().zip(expected).all(|(note, start)| note.starts_with(start)), "{found:?}");
+}
+
+#[test]
+fn settings_that_differ_within_a_release_are_a_warning() {
+    use ranch_proto::schema::{RouterStatus, Watcher};
+
+    let found = |version: &str, text: &str| {
+        let replies = [(1, "1", ""), (2, version, text)].map(|(id, version, text)| {
+            let config = ranch_config::Config::parse(text).unwrap();
+            let (version, settings) = (version.to_owned(), config.common_settings());
+            let (settings, own) = (settings.into_iter().collect(), version.clone());
+            let process = Watcher { version: own, settings, http_port: 80, ..Watcher::default() };
+            let (host, process) = (format!("h{id}"), Some(process));
+            let routers = vec![RouterStatus { host, process, ..RouterStatus::default() }];
+            let settings = config.node_settings().into_iter().collect();
+            let (node, reply) = status_reply(id, Vec::new());
+            (node, reply.map(|reply| NodeStatusReply { version, settings, routers, ..reply }))
+        });
+        let mut checks = summarize(&directory(), &replies.into()).checks;
+        checks.retain(|it| it.code == "settings_differ" && !it.blocks_upgrade);
+        checks.into_iter().map(|it| it.message).collect::<Vec<_>>()
+    };
+    let timers = "[cluster]\nheartbeat_ms = 50";
+    let expected = "[cluster] heartbeat_ms differs between nodes (100 on node1; 50 on node2)";
+    assert_eq!(found("1", timers), [expected]);
+    let expected = "[oauth] url differs between routers (\"https://a\" on h2:80; unset on h1:80)";
+    assert_eq!(found("1", "[oauth]\nurl = 'https://a'"), [expected]);
+    assert!(found("2", timers).is_empty() && found("1", "[limits]\nmemory_mb = 999").is_empty());
 }
 
 #[test]

@@ -7,11 +7,20 @@ use ranch_proto::secret_setting::{NOTIFICATIONS, schedule_name};
 
 use super::node_subject;
 
+/// The finding about a readmitted node. `ranch deploy` gives a join secret to no other revoked one.
+pub fn readmission_message(id: u32, name: &str) -> String {
+    format!("{} is readmitted, but has not joined with a new key", node_subject(id, name))
+}
+
 pub(super) fn check(directory: &Directory, cluster: &mut Cluster) {
     for record in directory.nodes.values() {
         if !record.leaving && directory.is_revoked_machine(&record.machine_key) {
             let node = node_subject(record.id, &record.name);
-            let message = format!("{node} is revoked, but has not been replaced or removed");
+            let message = if record.readmitted {
+                readmission_message(record.id, &record.name)
+            } else {
+                format!("{node} is revoked, but has not been replaced or removed")
+            };
             cluster.report_about(Check::NODE_REVOKED, &node, message);
         }
     }
@@ -34,8 +43,8 @@ fn tasks(directory: &Directory, id: &str, theft: &Theft) -> Vec<String> {
     for key in &theft.admin_keys {
         if directory.keys_of("").any(|valid| valid.key_id == *key) {
             tasks.push(format!(
-                "has the admin key {key}, which other machines share: install a key from `ranch \
-                 admin-key add` as their admin.key, and run `ranch admin-key revoke {key}`"
+                "may have the admin key {key}: replace it with a key from `ranch admin-key add`, \
+                 also in the machines' admin.key, and run `ranch admin-key revoke {key}`"
             ));
         }
     }

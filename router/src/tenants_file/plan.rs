@@ -319,7 +319,10 @@ fn keys(
             continue;
         }
         // The file must not add a restricted key again, because it would lose its restrictions.
-        let is_limited = key.expires_ms.is_some() || key.parent.is_some() || !key.is_manager();
+        let is_limited = key.expires_ms.is_some()
+            || key.parent.is_some()
+            || !key.is_manager()
+            || !key.may_erase();
         let forget = key.role() == role && !is_limited;
         let remove = RemoveKey { tenant: owner.to_owned(), key_id: key_id.clone(), forget };
         commands.push(Action::RemoveKey(remove));

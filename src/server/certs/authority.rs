@@ -76,7 +76,13 @@ impl<'a> Authority<'a> {
     ) -> Result<(), CliError> {
         let stem = subject.stem();
         let key = KeyPair::generate().map_err(|error| creation_error("a key", &error))?;
-        let cert = self.sign(config, subject, options, &key)?;
+        let mut options = CertOptions { days: options.days, sans: options.sans.clone() };
+        if *subject == Subject::Router {
+            // Every node's machine may run a router with this certificate.
+            let nodes = config.nodes.iter().cloned().map(Subject::Node);
+            options.sans.extend(nodes.flat_map(|node| node.hosts(config)));
+        }
+        let cert = self.sign(config, subject, &options, &key)?;
         self.verify(config, subject, &cert, &key)?;
         files::write(&self.certs.key(stem), &key_text(&key), KEY_MODE)?;
         files::write(&self.certs.cert(stem), &cert, CERT_MODE)

@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use ranch_cli::error::CliError;
 use ranch_config::Config;
+use ranch_config::members::CA_LINKS_FILE;
 use ranch_net::tls::{CA_STEM, CertFiles, Certificate, TlsError, certificates};
 use ranch_proto::directory::SharedDirectory;
 use ranch_proto::secret_setting::HTTPS_CA_SETTING;
@@ -20,7 +21,6 @@ use serde::{Deserialize, Serialize};
 use super::files::{self, CERT_MODE, KEY_MODE};
 use super::{CertsError, authority, machine};
 
-const LINKS_FILE: &str = "ca-links.crt";
 /// Maximum number of links. Clients with rustls accept no longer chain.
 const LINKS_MAX: usize = 6;
 /// Time between two comparisons of the files with the cluster metadata.
@@ -45,14 +45,14 @@ impl HttpsCa {
             text => text.map_err(CliError::file("read", path)),
         };
         let certs = CertFiles::new(dir);
-        let (cert, links) = (read(&certs.cert(CA_STEM))?, read(&dir.join(LINKS_FILE))?);
+        let (cert, links) = (read(&certs.cert(CA_STEM))?, read(&dir.join(CA_LINKS_FILE))?);
         Ok(Self { cert, links, key: read(&certs.key(CA_STEM))? })
     }
 
     fn write(&self, dir: &Path) -> Result<(), CliError> {
         let certs = CertFiles::new(dir);
         files::write(&certs.key(CA_STEM), &self.key, KEY_MODE)?;
-        files::write(&dir.join(LINKS_FILE), &self.links, CERT_MODE)?;
+        files::write(&dir.join(CA_LINKS_FILE), &self.links, CERT_MODE)?;
         files::write(&certs.cert(CA_STEM), &self.cert, CERT_MODE)
     }
 

@@ -9,7 +9,7 @@ use std::time::Duration;
 use ranch_cli::error::CliError;
 use ranch_cli::local::is_this_machine;
 use ranch_config::Config;
-use ranch_config::members::{HTTPS_CERT_FILE, MEMBERS_FILE};
+use ranch_config::members::{HTTPS_CERT_FILE, HTTPS_KEY_FILE, MEMBERS_FILE};
 use ranch_net::tls::{CA_STEM, CertFiles, Identity, MachineKey, TlsError, now_s};
 use ranch_platform::agreed_time::{self, PLAUSIBLE_FROM_MS};
 use ranch_platform::atomic_file;
@@ -23,7 +23,6 @@ use super::{CertsError, DAYS};
 use crate::server::process::host_name;
 
 pub const MACHINE_KEY_FILE: &str = "machine.key";
-pub const HTTPS_KEY_FILE: &str = "https.key";
 /// Lifetime of the HTTPS CA, in days.
 const CA_DAYS: u32 = 36_500;
 /// Remaining validity at which the HTTPS certificate is renewed.
@@ -42,16 +41,23 @@ pub fn create(dir: &Path) -> Result<(), CliError> {
 
 /// Loads the machine key. A machine that has not joined yet has no identity.
 pub fn load(dir: &Path, identity: Option<&Identity>) -> Result<MachineKey, TlsError> {
-    let path = dir.join(MACHINE_KEY_FILE);
-    let key = read_key(&path)?;
+    certify(dir, &read_key(&dir.join(MACHINE_KEY_FILE))?, identity)
+}
+
+/// Wraps a key from `dir` in a self-signed certificate.
+pub(super) fn certify(
+    dir: &Path,
+    key: &KeyPair,
+    identity: Option<&Identity>,
+) -> Result<MachineKey, TlsError> {
     let unusable =
-        |error: rcgen::Error| TlsError::Unusable { path: path.clone(), detail: error.to_string() };
+        |error: rcgen::Error| TlsError::Unusable { path: dir.into(), detail: error.to_string() };
     let mut params = CertificateParams::default();
     if let Some(identity) = identity {
         let uri = identity.to_string().try_into().map_err(unusable)?;
         params.subject_alt_names.push(SanType::URI(uri));
     }
-    let cert = params.self_signed(&key).map_err(unusable)?;
+    let cert = params.self_signed(key).map_err(unusable)?;
     MachineKey::new(dir.to_owned(), cert.der().clone(), key.serialize_der())
 }
 
@@ -98,10 +104,13 @@ pub fn renew_https(config: &Config, more_names: &[String]) -> Result<(), CliErro
     files::write(&path, &(cert + &chain), CERT_MODE)
 }
 
-/// This machine's host name, and the hosts in its nodes' addresses.
+/// This machine's host name, the hosts in its nodes' addresses, and `[router] tls_names`.
 pub fn own_names(config: &Config) -> Vec<String> {
-    let own = config.nodes.iter().filter(|node| is_this_machine(&node.addr));
+    // Behind NAT, only the key shows which node is this machine's.
+    let owner = config.tls.identity_dir.as_deref().and_then(super::join_secret::key_owner);
+    let own = config.nodes.iter().filter(|it| Some(it.id) == owner || is_this_machine(&it.addr));
     let hosts = own.flat_map(|node| Subject::Node(node.clone()).hosts(config));
+    let hosts = hosts.chain(config.router.tls_names.iter().cloned());
     hosts.chain([host_name()]).filter(|host| check_name(host).is_ok()).collect()
 }
 
@@ -135,13 +144,13 @@ pub fn keep_https_renewed(config: &Config) {
     });
 }
 
-fn create_key(path: &Path) -> Result<(), CliError> {
+pub(super) fn create_key(path: &Path) -> Result<(), CliError> {
     let key = KeyPair::generate().map_err(|error| authority::creation_error("a key", &error))?;
     create_once(path, &authority::key_text(&key), KEY_MODE)
 }
 
 /// A node and its router may create the file concurrently.
-fn create_once(path: &Path, text: &str, mode: u32) -> Result<(), CliError> {
+pub(super) fn create_once(path: &Path, text: &str, mode: u32) -> Result<(), CliError> {
     if path.exists() {
         return Ok(());
     }
@@ -151,7 +160,7 @@ fn create_once(path: &Path, text: &str, mode: u32) -> Result<(), CliError> {
     }
 }
 
-fn read_key(path: &Path) -> Result<KeyPair, TlsError> {
+pub(super) fn read_key(path: &Path) -> Result<KeyPair, TlsError> {
     let text = fs::read_to_string(path).map_err(|source| match source.kind() {
         ErrorKind::NotFound => TlsError::NoMachineKey { path: path.to_owned() },
         _ => TlsError::Read { path: path.to_owned(), source },

@@ -10,7 +10,7 @@ use ranch_cli::options::AdminArgs;
 use ranch_cli::output;
 use ranch_config::members::{Member, Members};
 use ranch_http_client::Call;
-use ranch_net::tls::{CertFiles, CertificateId, certificates};
+use ranch_net::tls::{CertFiles, CertificateId, Role, certificates};
 use serde_json::Value;
 
 use super::subject::Subject;
@@ -30,8 +30,8 @@ pub struct RevokeArgs {
     /// Certificate file or id. On a machine from `ranch init`, also a member's name or machine key.
     #[arg(value_name = "FILE|ID")]
     certificate: String,
-    /// Also revoke the machine's admin key and all join tokens, replace the HTTPS CA, and list the
-    /// secrets that you must replace.
+    /// Also revoke the machine's admin key, the join secret and all join tokens, replace the HTTPS
+    /// CA, and list the secrets that you must replace.
     #[arg(long)]
     stolen: bool,
     /// Proceed even if a group would lose its majority.
@@ -74,7 +74,10 @@ pub async fn run(args: &RevokeArgs) -> Result<(), CliError> {
     let machines = known_machines(&args.admin);
     let named = find_machine(&machines, &args.certificate)?;
     let given = named.map_or(&args.certificate, |machine| &machine.key);
-    let id = CertificateId::parse(given).map_or_else(|| read_id(Path::new(given)), Ok)?;
+    let (id, node) = match CertificateId::parse(given) {
+        Some(id) => (id, None),
+        None => read_id(Path::new(given))?,
+    };
     let machine = machines.all.iter().find(|it| it.key == id.to_string());
     let is_typed = CertificateId::parse(given).is_some();
     if is_typed && machine.is_none() && !machines.all.is_empty() {
@@ -90,7 +93,7 @@ pub async fn run(args: &RevokeArgs) -> Result<(), CliError> {
     let call = call.with_some("force", args.force.then_some(true));
     let answer: Value = http.ask_json(&call).await?;
     if args.stolen {
-        return theft::secure(&args.admin, id, machine).await;
+        return theft::secure(&args.admin, id, machine, node).await;
     }
     output::report(&answer, &format!("the certificate {id} is revoked"))?;
     if let Some(Member { name, removed: false, .. }) = machine {
@@ -124,7 +127,8 @@ fn known_machines(admin: &AdminArgs) -> Members {
     tls.identity_dir.as_deref().filter(|_| applies).map(Members::read).unwrap_or_default()
 }
 
-fn read_id(path: &Path) -> Result<CertificateId, CliError> {
+/// The id of a certificate, and that of its node unless it is a router's.
+fn read_id(path: &Path) -> Result<(CertificateId, Option<u32>), CliError> {
     let text = fs::read(path).map_err(|error| match error.kind() {
         ErrorKind::NotFound => {
             CertsError::NoCertificate { given: path.display().to_string() }.into()
@@ -132,8 +136,11 @@ fn read_id(path: &Path) -> Result<CertificateId, CliError> {
         _ => CliError::file("read", path)(error),
     })?;
     let all = certificates(path, &text).map_err(CertsError::from)?;
-    let leaf = all.first().filter(|leaf| leaf.identity.is_some());
-    Ok(leaf.ok_or_else(|| CertsError::NotOfProcess { path: path.to_owned() })?.id)
+    match all.first().and_then(|leaf| Some((leaf.id, &leaf.identity.as_ref()?.role))) {
+        Some((id, Role::Node(node))) => Ok((id, Some(node.0))),
+        Some((id, _)) => Ok((id, None)),
+        None => Err(CertsError::NotOfProcess { path: path.to_owned() }.into()),
+    }
 }
 
 /// The names and ids of the certificates of `subjects`, whose files are about to be replaced.
@@ -142,5 +149,5 @@ pub fn current_ids<'a>(
     subjects: &'a [Subject],
 ) -> Vec<(&'a str, CertificateId)> {
     let stems = subjects.iter().map(Subject::stem);
-    stems.filter_map(|stem| Some((stem, read_id(&certs.cert(stem)).ok()?))).collect()
+    stems.filter_map(|stem| Some((stem, read_id(&certs.cert(stem)).ok()?.0))).collect()
 }

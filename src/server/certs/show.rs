@@ -57,6 +57,14 @@ pub fn run(config: &Config, certs: &CertFiles) -> Result<(), CliError> {
     output::report(&lines, &text)
 }
 
+/// Prints the CA's certificate. A container has no other program that could.
+pub fn ca(config: &Config) -> Result<(), CliError> {
+    let dir = config.automatic_https_dir().or(config.tls.dir.as_deref());
+    let path = CertFiles::new(dir.unwrap_or(Path::new(super::DIR))).cert(CA_STEM);
+    let pem = fs::read_to_string(&path).map_err(CliError::file("read", &path))?;
+    output::report(&json!({"ca": pem}), pem.trim_end())
+}
+
 fn ca_rows(certs: &CertFiles) -> Vec<CertRow> {
     let path = certs.cert(CA_STEM);
     read(&path, |name| name.common_name.clone().unwrap_or_else(|| name.subject.clone()))

@@ -19,7 +19,9 @@ struct Words {
 /// Runs `ranch certs` with these arguments, for a ranch with default settings in `dir`.
 fn say(dir: &Path, words: &[&str]) -> Result<(), String> {
     let config = dir.join("ranch.toml");
-    fs::write(&config, "[cluster]\nname = 'the farm'\n").unwrap();
+    if !config.exists() {
+        fs::write(&config, "[cluster]\nname = 'the farm'\n").unwrap();
+    }
     let (config, certs) = (config.display().to_string(), dir.join("certs").display().to_string());
     let words = ["certs"].iter().chain(words).copied();
     let words = words.chain(["--config", &config, "--dir", &certs]);
@@ -41,6 +43,22 @@ fn opens(dir: &Path, stem: &str, identity: &str) -> Result<(), String> {
     let files = CertFiles::new(dir.join("certs"));
     let identity: Identity = identity.parse().unwrap();
     Material::open(&files, stem, &identity).map(drop).map_err(|error| error.to_string())
+}
+
+#[test]
+fn the_routers_certificate_covers_the_addresses_of_all_nodes() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut text = String::new();
+    for (id, addr, host, command) in
+        [(1, "a.test:1", "a.test", &["init"][..]), (2, "[fd00::2]:1", "fd00::2", &["rotate"])]
+    {
+        let node = format!("id = {id}\nname = 'n{id}'\naddr = '{addr}'\ndata_dir = 'n{id}'");
+        text = format!("{text}[[node]]\n{node}\n");
+        fs::write(dir.path().join("ranch.toml"), &text).unwrap();
+        say(dir.path(), command).unwrap();
+        let names = &authority::read(&dir.path().join("certs/router.crt")).unwrap()[0].names;
+        assert!(names.iter().any(|name| name == host), "{names:?}");
+    }
 }
 
 #[test]

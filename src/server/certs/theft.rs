@@ -18,10 +18,14 @@ use ranch_config::members::Member;
 use ranch_http_client::api::{self, admin};
 use ranch_http_client::{Call, Http};
 use ranch_net::tls::CertificateId;
+use ranch_proto::join_secret;
 use ranch_proto::secret_setting::{NOTIFICATIONS, schedule_name};
 use serde_json::json;
 
 use super::replace_ca;
+
+/// Id of the admin key with which a cluster is founded.
+const FIRST_KEY: &str = "first";
 
 #[derive(Debug, thiserror::Error)]
 #[error(
@@ -34,11 +38,13 @@ struct NotOnMember {
 
 impl CommandError for NotOnMember {}
 
-/// Follows the revocation of `id`. `machine` is unknown in a cluster with its own CA.
+/// Follows the revocation of `id`. `machine` is unknown in a cluster with its own CA, where only a
+/// certificate's file tells its `node`.
 pub async fn secure(
     args: &AdminArgs,
     id: CertificateId,
     machine: Option<&Member>,
+    node: Option<u32>,
 ) -> Result<(), CliError> {
     let (http, local) = args.http()?;
     let has_ca = !http.ask_json::<RouterList>(&api::list_routers(true)).await?.ca.is_empty();
@@ -47,9 +53,10 @@ pub async fn secure(
     }
     let mut lines = vec![format!("the certificate {id} is revoked")];
     let mut keys = admin_keys(&http).await?;
-    keys.retain(|key| machine.is_some_and(|it| may_hold(it, &key.nodes)));
+    keys.retain(|key| may_hold(machine, node, &key.key_id, &key.nodes));
     // Revoking a shared key would lock the operator out.
-    let (own, shared): (Vec<_>, Vec<_>) = keys.into_iter().partition(|key| key.nodes.len() == 1);
+    let is_own = |key: &AdminKey| machine.is_some() && key.nodes.len() == 1;
+    let (own, shared): (Vec<_>, Vec<_>) = keys.into_iter().partition(is_own);
     for key in &own {
         admin::revoke_key(&http, None, &key.key_id).await?;
         lines.push(format!("its admin key {} is revoked", key.key_id));
@@ -61,6 +68,8 @@ pub async fn secure(
     let mut theft = if let Some(theft) = stored {
         theft
     } else {
+        join_tokens::set_secret(&http, join_secret::ENDED.to_owned()).await?;
+        lines.push("the join secret has ended".to_owned());
         join_tokens::revoke_all(&http).await?;
         lines.push("all join tokens are revoked".to_owned());
         let theft = Theft {
@@ -93,9 +102,15 @@ pub async fn secure(
     Ok(())
 }
 
-/// Whether a machine may have the admin key of these nodes. A removal takes it off that list.
-fn may_hold(machine: &Member, nodes: &[u32]) -> bool {
-    nodes.contains(&machine.id) || (machine.removed && nodes.len() > 1)
+/// Whether the stolen machine may have the admin key of these `holders`. A removal takes it off
+/// that list. A cluster with a CA records no holders for the keys that the operator has copied.
+fn may_hold(machine: Option<&Member>, node: Option<u32>, key_id: &str, holders: &[u32]) -> bool {
+    match (machine, holders) {
+        (Some(_), []) => key_id == FIRST_KEY,
+        (Some(it), _) => holders.contains(&it.id) || (it.removed && holders.len() > 1),
+        (None, [holder]) => node.is_none_or(|node| node == *holder),
+        (None, _) => true,
+    }
 }
 
 async fn store(http: &Http, setting: &str, theft: &Theft) -> Result<u64, CliError> {
@@ -143,7 +158,7 @@ fn unseen_tasks(
     machine: Option<&Member>,
     has_ca: bool,
 ) -> Vec<String> {
-    let keys = keys.iter().filter(|key| machine.is_none() || key.nodes.is_empty());
+    let keys = keys.iter().filter(|key| machine.is_some() && key.nodes.is_empty());
     let keys = keys.map(|key| &key.key_id[..]).collect::<Vec<_>>().join(", ");
     let admin_keys = format!(
         "run `ranch admin-key revoke ID` for those admin keys that it may have had: {keys}"
@@ -178,8 +193,10 @@ mod tests {
     #[test]
     fn a_removal_does_not_hide_a_shared_admin_key() {
         let machine = |removed| Member { id: 3, removed, ..Member::default() };
-        assert!(may_hold(&machine(false), &[1, 3]) && !may_hold(&machine(false), &[1, 2]));
-        assert!(may_hold(&machine(true), &[1, 2]) && !may_hold(&machine(true), &[1]));
+        let holds = |removed, holders| may_hold(Some(&machine(removed)), None, "k", holders);
+        assert!(holds(false, &[1, 3][..]) && !holds(false, &[1, 2]) && !holds(false, &[]));
+        assert!(holds(true, &[1, 2]) && !holds(true, &[1]));
+        assert!(may_hold(Some(&machine(false)), None, FIRST_KEY, &[]), "it is from the CA's time");
         for removed in [false, true] {
             let tasks = unseen_tasks(&Config::default(), &[], Some(&machine(removed)), true);
             assert_eq!(tasks.concat().contains("admin.key"), removed);

@@ -4,12 +4,25 @@
 use ranch_config::{Config, NodeConfig, is_loopback};
 
 use super::finding::Finding;
+use crate::server::certs::join_secret;
 use crate::server::tls;
 
 const CHECK: &str = "links";
 
 /// Judges the configured encryption, for the node `me` or for a router.
 pub fn judge(config: &Config, me: Option<&NodeConfig>) -> Vec<Finding> {
+    if join_secret::is_unregistered(config) {
+        let says = "this machine has not registered a key yet";
+        let remedy = "give it the join secret as join.secret or RANCH_JOIN_SECRET, start the node, \
+                      and see its log";
+        return vec![Finding::warning(CHECK, says, remedy)];
+    }
+    if config.uses_loopback_key() {
+        return vec![match tls::load(config, me) {
+            Ok(_) => Finding::ok(CHECK, "on this machine only, with this account's key"),
+            Err(error) => Finding::problem(CHECK, error.to_string(), "run as the cluster's owner"),
+        }];
+    }
     if config.encrypts_links() {
         return certificates(config, me);
     }
@@ -52,6 +65,7 @@ mod tests {
     #[test]
     fn unencrypted_connections_to_other_machines_are_a_warning() {
         let mut config = Config::default();
+        config.tls.allow_plaintext = true;
         assert_eq!(judge(&config, None)[0].level, Level::Ok);
         config.nodes[1].addr = "192.0.2.7:7100".to_owned();
         let finding = &judge(&config, None)[0];

@@ -176,7 +176,7 @@ fn read_ahead(state: &DirState) -> Option<Finding> {
         return Some(Finding::ok(CHECK, says));
     }
     let remedy = "run `blockdev --setra 1024 DISK`, which is 512 KiB, add a udev rule to make it \
-                  permanent (docs/how-to/declarative.md), and restart the node, because open \
+                  permanent (docs/how-to/sizing.md), and restart the node, because open \
                   files keep the old value: such large reads of a compaction delay writes";
     Some(Finding::warning(CHECK, says, remedy))
 }

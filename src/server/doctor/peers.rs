@@ -104,6 +104,7 @@ impl Peers {
             version: build::name().to_owned(),
             boot: fastrand::u64(1..),
             http_port: 0,
+            settings: BTreeMap::new(),
             cluster_id: Arc::default(),
             generations: Arc::default(),
             security,

@@ -10,7 +10,8 @@ use ranch_cli::error::CliError;
 use ranch_cli::local::{LocalConfig, is_this_machine};
 use ranch_cli::options::LocalArgs;
 use ranch_config::address_book::{ADDRESSES_FILE, AddressBook};
-use ranch_config::members::{HTTPS_CERT_FILE, MEMBERS_FILE, Members, REMOVED_FILE};
+pub use ranch_config::members::IDENTITY_DIR;
+use ranch_config::members::{HTTPS_CERT_FILE, HTTPS_KEY_FILE, MEMBERS_FILE, Members, REMOVED_FILE};
 use ranch_config::networks::source_towards;
 use ranch_config::own_address::{GUESS_FILE, NODE_PORT};
 use ranch_config::{
@@ -21,13 +22,11 @@ use ranch_platform::atomic_file;
 use serde_json::{Value, json};
 
 use super::{MachineArgs, SetupError, services};
-use crate::server::certs::machine::HTTPS_KEY_FILE;
 use crate::server::process::{ServerError, host_name};
 
 /// The locations that the systemd units use.
 pub const CONFIG_FILE: &str = "/etc/ranch/ranch.toml";
 pub const DATA_ROOT: &str = "/var/lib/ranch";
-pub const IDENTITY_DIR: &str = "identity";
 
 pub struct Machine {
     /// Lists only this machine's node.

@@ -1,4 +1,4 @@
-//! `ranch reset` undoes `ranch init` or a join, so that the machine can join again.
+//! `ranch reset` undoes `ranch init`, a join or a deployment, so that the machine can join again.
 //!
 //! It deletes only what those commands and the services have created. The removal marker is written
 //! first and deleted last. After an interruption, no service starts, and a repetition can finish
@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use ranch_cli::error::{CliError, CommandError};
-use ranch_cli::local::ADMIN_KEY_FILE;
+use ranch_cli::local::{ADMIN_KEY_FILE, JOIN_SECRET_FILE};
 use ranch_cli::options::LocalArgs;
 use ranch_cli::{output, prompt};
 use ranch_config::Config;
@@ -20,6 +20,8 @@ use serde_json::json;
 
 use super::machine::{CONFIG_FILE, DATA_ROOT, IDENTITY_DIR, has_data};
 use super::{keys, services};
+use crate::server::memberships;
+use crate::server::node::find_node;
 use crate::server::standing::{self, Standing};
 
 /// Arguments of `ranch reset`.
@@ -45,8 +47,8 @@ enum ResetError {
     #[error("resetting this machine requires root: use sudo")]
     NotRoot,
     #[error(
-        "{} does not describe a machine that `ranch init` or a join has set up in this data \
-         directory: delete its files yourself",
+        "{} does not describe a node with machine keys in this data directory: pass the \
+         directory with admin.key as --data-dir, or delete its files yourself",
         path.display()
     )]
     OtherLayout { path: PathBuf },
@@ -119,7 +121,14 @@ impl Installation {
             let node_dirs = unconfigured_node_dirs(&root)?;
             return Ok(Self { config_file, config: None, root, node_dirs });
         }
-        let config = Config::load(Some(&config_file))?;
+        let mut config = Config::load(Some(&config_file))?;
+        config.place_keys(&root);
+        // A file for all machines describes this one like the file of a join.
+        if config.uses_machine_keys()
+            && let Ok(own) = find_node(&config, None)
+        {
+            config.nodes = vec![own.clone()];
+        }
         let has_own_keys = config.tls.identity_dir == Some(root.join(IDENTITY_DIR));
         // A directory that the operator has chosen may contain other files.
         let node = config.own_node().filter(|it| it.data_dir.parent() == Some(root.as_path()));
@@ -142,7 +151,8 @@ impl Installation {
         };
         let mut paths = self.node_dirs.clone();
         paths.extend(entries(&self.root)?.into_iter().filter(is_router_state));
-        paths.extend([self.root.join(ADMIN_KEY_FILE), self.config_file.clone(), identity]);
+        paths.extend([ADMIN_KEY_FILE, JOIN_SECRET_FILE].map(|name| self.root.join(name)));
+        paths.extend([self.config_file.clone(), identity]);
         paths.retain(|path| path.exists());
         Ok(paths)
     }
@@ -179,6 +189,9 @@ impl Installation {
             paths.pop();
             paths.extend(entries(&identity)?.into_iter().filter(|it| !it.ends_with(REMOVED_FILE)));
             paths.push(identity);
+        }
+        for dir in &self.node_dirs {
+            memberships::find(Some(&self.config_file), dir).forget().map_err(CliError::failure)?;
         }
         paths.iter().try_for_each(|path| remove(path).map_err(CliError::file("delete", path)))
     }

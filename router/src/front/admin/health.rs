@@ -4,15 +4,17 @@
 use std::collections::HashSet;
 use std::iter::repeat_with;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 
 use http::header::DATE;
 use http::{HeaderValue, StatusCode};
-use ranch_api::admin::{Backlog, Check, Cluster, Severity};
+use ranch_api::admin::{Backlog, Check, Cluster, Finding, Node, Severity};
 use ranch_proto::GroupId;
 use serde::Serialize;
 use utoipa::ToSchema;
 
 use crate::cluster::monitor::Monitor;
+use crate::cluster::node_subject;
 use crate::core::app::App;
 use crate::core::auth::Identity;
 use crate::core::describe::{Description, schema};
@@ -113,7 +115,13 @@ pub async fn ready(
     monitor: &Monitor,
     query: Option<&str>,
 ) -> Result<Response, ApiError> {
-    let (ready, _) = readiness(app, monitor, must_be_settled(query)?).await;
+    let (mut ready, cluster) = readiness(app, monitor, must_be_settled(query)?).await;
+    if params::is_given(query, "pod") && Query::parse(query)?.flag("pod")? {
+        let was_ready = monitor.pod_was_ready.fetch_or(ready, Relaxed);
+        let is_own = |node: &&Node| u64::from(node.id) == app.options.identity.id;
+        let is_serving = !is_starting(app) && serves_a_tenant(app, &cluster);
+        ready |= is_serving && ready_pods(&cluster, was_ready).iter().any(is_own);
+    }
     let status = if ready { "ready" } else { "not ready" };
     let reason = app.directory().read().outdated.clone();
     Ok(response::json(status_code(ready), &State { status, reason }))
@@ -190,11 +198,34 @@ fn named_shard(app: &App, query: Option<&str>) -> Option<GroupId> {
     Some(GroupId(app.tenant(Query::parse(query).ok()?.get("tenant")?).ok()?.shard))
 }
 
-/// Whether all nodes are up and have caught up, so that one of them may stop. A certificate that
-/// expires soon does not count, because Kubernetes could not drain a machine for weeks.
+/// Whether all nodes are up and have caught up, so that one of them may stop.
 fn is_settled(cluster: &Cluster) -> bool {
-    let mut findings = cluster.checks.iter().filter(|it| it.code != Check::CERTIFICATE.code);
-    cluster.nodes.iter().all(|node| node.state == "up") && !findings.any(|it| it.blocks_upgrade)
+    cluster.nodes.iter().all(|node| node.state == "up") && obstacles(cluster).next().is_none()
+}
+
+/// The findings that forbid stopping a node. A certificate that expires soon does not count,
+/// because Kubernetes could not drain a machine for weeks.
+fn obstacles(cluster: &Cluster) -> impl Iterator<Item = &Finding> {
+    cluster.checks.iter().filter(|it| it.blocks_upgrade && it.code != Check::CERTIFICATE.code)
+}
+
+/// The nodes whose pods stay ready in an unsettled cluster: those that are not at fault. The others
+/// use up the disruption budget. If no single node is at fault, all are. A restarted pod waits for
+/// a settled cluster, which halts a rollout. One pod always keeps the service reachable: the one
+/// that a rollout reaches last.
+fn ready_pods(cluster: &Cluster, was_ready: bool) -> Vec<&Node> {
+    let mut up: Vec<_> = cluster.nodes.iter().filter(|node| node.state == "up").collect();
+    up.sort_by_key(|node| (node.name.len(), &node.name));
+    let mut sound = up.clone();
+    sound.retain(|node| {
+        obstacles(cluster).all(|it| it.subject != node_subject(node.id, &node.name))
+    });
+    let has_culprits = (1..cluster.nodes.len()).contains(&sound.len());
+    let mut ready = if has_culprits { sound } else { up };
+    if !(has_culprits && was_ready) {
+        ready.truncate(1);
+    }
+    ready
 }
 
 fn failed_checks(cluster: &Cluster) -> Vec<FailedCheck> {
@@ -225,6 +256,7 @@ fn statuses() -> utoipa::openapi::Object {
 
 const SETTLED: Parameter =
     query("settled", FLAG, "Also require that all nodes are up and have caught up.");
+const POD: Parameter = query("pod", FLAG, "For an embedded router: excuse other nodes' faults.");
 const TENANT: Parameter = query("tenant", STRING, "With an admin key: the tenant to ask about.");
 const PADDING: Parameter =
     query("padding", STRING, "Any text. The response is then larger than a packet, too.");
@@ -239,11 +271,36 @@ pub const SUMMARY: Description = Description::new(
 
 pub const LIVE: Description = Description::new("Whether this process is running", &[], &[HEALTHY]);
 
-pub const READY: Description =
-    Description::new("Whether every shard can be written to", &[SETTLED], &[HEALTHY, NOT_READY]);
+pub const READY: Description = Description::new(
+    "Whether every shard can be written to",
+    &[SETTLED, POD],
+    &[HEALTHY, NOT_READY],
+);
 
 pub const SERVING: Description = Description::new(
     "Whether this router can serve the key's tenant, or else any tenant",
     &[TENANT, PADDING],
     &[json::<Serving>(200, "Healthy."), json::<Serving>(503, "Not ready.")],
 );
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_unsettled_cluster_has_ready_and_unready_pods() {
+        let ready = |full: &[u32], was_ready| {
+            let name = |id| format!("ranch-{id}");
+            let node = |id| Node { id, name: name(id), state: "up".to_owned(), ..Node::default() };
+            let mut cluster = Cluster { nodes: [10, 9, 8].map(node).into(), ..Cluster::default() };
+            for &id in full {
+                cluster.report_about(Check::DISK_FULL, &node_subject(id, &name(id)), String::new());
+            }
+            ready_pods(&cluster, was_ready).iter().map(|node| node.id).collect::<Vec<_>>()
+        };
+        assert_eq!(ready(&[8], true), [9, 10]);
+        assert_eq!(ready(&[8], false), [9], "a restarted pod waits");
+        assert_eq!(ready(&[8, 9, 10], true), [8]);
+        assert_eq!(ready(&[], true), [8]);
+    }
+}

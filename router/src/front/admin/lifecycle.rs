@@ -14,6 +14,7 @@ use ranch_api::admin::{NodeResponse, TransferResponse};
 use ranch_proto::schema::{
     DrainNode, MetaStatus, NodeRecord, Record, meta_command::Action, record,
 };
+use ranch_proto::versions::Feature;
 use ranch_proto::{GroupId, NodeId};
 use serde::Deserialize;
 
@@ -73,6 +74,16 @@ pub async fn remove(call: &Call<'_>, id: &str) -> Result<Response, ApiError> {
         proposed => proposed?,
     };
     Ok(response::json(StatusCode::ACCEPTED, &node_response(call, node)))
+}
+
+/// Lets the join secret admit a dead node once more.
+pub async fn readmit(call: &Call<'_>, id: &str) -> Result<Response, ApiError> {
+    if !call.app.directory().read().allows(Feature::Readmission) {
+        let reason = "a readmission needs cluster version 10: finish the upgrade".to_owned();
+        return Err(ApiError::NotNow { reason });
+    }
+    let node = propose_for_node(call, Action::ReadmitNode, "readmit node", id).await?;
+    Ok(response::json(StatusCode::OK, &node_response(call, node)))
 }
 
 fn find_removed(call: &Call<'_>, id: &str) -> Option<NodeRecord> {
@@ -194,6 +205,12 @@ pub const REMOVE: Description = Description::new(
     "Move all replicas off a node and remove it; `undrain` cancels this",
     &[NODE, FORCE],
     &[json::<NodeResponse>(202, "Started; `admin/cluster` shows the progress.")],
+);
+
+pub const READMIT: Description = Description::new(
+    "Revoke a dead node's keys, and let the join secret admit it with a new one",
+    &[NODE, FORCE],
+    NEW_STATE,
 );
 
 pub const TRANSFER: Description = Description::new(

@@ -38,6 +38,11 @@ pub async fn respond(call: &Call<'_>, monitor: &Monitor) -> Response {
         up.push(&[("node", &node.to_string())], value);
     }
     page.add(up);
+    let mut names = MetricFamily::gauge("ranch_node_info", "1, with the name of a node.");
+    for (id, node) in &call.app.directory().read().nodes {
+        names.push(&[("node", &id.to_string()), ("name", &node.name)], 1.0);
+    }
+    page.add(names);
     let help = "1 while every shard can be written to, as /health/ready says; 0 otherwise.";
     let cluster = monitor.recent_cluster(call.app).await;
     let ready = cluster.is_ready();

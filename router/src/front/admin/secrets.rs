@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use http::StatusCode;
 use ranch_api::admin::{SecretChange, SecretRevision, SecretValue};
+use ranch_proto::join_secret;
 use ranch_proto::schema::{SetSecret, meta_command::Action, record::Entity};
 use ranch_proto::secret_setting::{HTTPS_CA_SETTING, is_valid_name};
 
@@ -25,6 +26,10 @@ pub async fn show(call: &Call<'_>, name: &str) -> Result<Response, ApiError> {
         // Its private key would outlast the revocation of the admin key that has read it.
         let ca: serde_json::Value = serde_json::from_str(&value).unwrap_or_default();
         value = serde_json::json!({"cert": ca["cert"], "links": ca["links"]}).to_string();
+    }
+    if name == join_secret::SETTING && value != join_secret::ENDED {
+        // So would the join secret.
+        value.clear();
     }
     Ok(response::json(StatusCode::OK, &SecretValue { value, revision: setting.revision }))
 }

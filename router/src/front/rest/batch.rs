@@ -331,6 +331,7 @@ async fn execute_writes(
         Some(OpStatus::OpKeyReused) => return Err(ApiError::KeyReused),
         Some(OpStatus::OpTenantGone) => return Err(ApiError::Unauthorized),
         Some(OpStatus::OpKeptReadsFull) => return Err(ApiError::KeptReadsFull),
+        Some(OpStatus::OpUndoFull) => return Err(ApiError::UndoFull),
         _ => {}
     }
     let failed = first_failure(&results);

@@ -12,6 +12,7 @@ use crate::core::auth::Caller;
 use crate::core::describe::{Description, NUMBER, Parameter, STRING, argument, json, query};
 use crate::core::error::ApiError;
 use crate::core::request::call::Call;
+use crate::core::request::trace;
 use crate::core::scrolls::{operations, range_report};
 use crate::http::response::{self, Response};
 
@@ -31,6 +32,7 @@ pub async fn show(call: &Call<'_>, caller: &Caller, id: &str) -> Result<Response
     if wait_s > WAIT_S_MAX {
         return Err(ApiError::BadParameter { field: "wait", expected: "0 to 25 seconds" });
     }
+    trace::expect_wait(wait_s);
     report(call, caller, operations::wait(call, caller, id, Duration::from_secs(wait_s)).await?)
 }
 

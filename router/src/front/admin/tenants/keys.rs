@@ -11,6 +11,7 @@ use ranch_api::tenants_file::HASH_PREFIX;
 use ranch_proto::Directory;
 use ranch_proto::api_key::{self, CHOSEN_KEY_MIN, Secret};
 use ranch_proto::schema::{KeyRecord, RemoveKey, ReplaceKey, Role, meta_command::Action, record};
+use ranch_proto::versions::Feature;
 
 use super::{TENANT_ID, input, propose, record_of};
 use crate::core::describe::{Description, Parameter, STRING, argument, json, query};
@@ -80,8 +81,27 @@ fn addition(
         label: new.label.map(label).transpose()?.unwrap_or_default(),
         expires_ms: new.expires_at.as_deref().map(expiry).transpose()?,
         manages_keys: new.manages_keys,
+        erases_history: erasure_right(call, new.erases_history, new.role)?,
         ..new_key(call, tenant, secret, role)?
     }))
+}
+
+/// Checks a request that overrides whether a new key may erase history.
+pub(super) fn erasure_right(
+    call: &Call<'_>,
+    wanted: Option<bool>,
+    role: KeyRole,
+) -> Result<Option<bool>, ApiError> {
+    if wanted == Some(true) && role != KeyRole::Rw {
+        let expected = "false for a key that may not write";
+        return Err(ApiError::BadParameter { field: "erases_history", expected });
+    }
+    if wanted.is_some() && !call.app.directory().read().allows(Feature::ErasureRights) {
+        let reason = "all keys that write may erase history until cluster version 10; upgrade all \
+                      nodes first, or omit this right";
+        return Err(ApiError::NotNow { reason: reason.to_owned() });
+    }
+    Ok(wanted)
 }
 
 /// Lists the keys of a tenant.
@@ -166,6 +186,8 @@ pub(super) fn key_info(directory: &Directory, key: &KeyRecord) -> Key {
         expires_at: key.expires_ms.map(date::rfc3339),
         created: date::rfc3339(key.created_ms),
         manages_keys: key.is_manager(),
+        erases_history: matches!(key.role(), Role::ReadWrite | Role::ScopedReadWrite)
+            && (key.may_erase() || !directory.allows(Feature::ErasureRights)),
         parent: directory.ancestors(key).next().map(|parent| parent.key_id.clone()),
     }
 }

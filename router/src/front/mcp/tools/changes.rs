@@ -16,6 +16,7 @@ use crate::core::change_feeds::{Cursor, SharedChange};
 use crate::core::error::ApiError;
 use crate::core::forward::ForwardError;
 use crate::core::request::call::Call;
+use crate::core::request::trace;
 use crate::core::scrolls::watcher::{self, Waited, Watcher};
 use crate::core::scrolls::{authors, history};
 use crate::http::date;
@@ -119,6 +120,7 @@ pub async fn recent_changes(
     let outcome = match after {
         Some(after) => {
             let watcher = Watcher::new(call, caller, after, list, pattern)?;
+            trace::expect_wait(wait);
             following(call, caller, watcher, Duration::from_secs(wait)).await
         }
         None => latest(call, caller, list).await,

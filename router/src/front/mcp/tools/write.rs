@@ -2,6 +2,7 @@
 //! any.
 
 use bytes::Bytes;
+use futures_util::FutureExt as _;
 use ranch_api::secrets::Secrets;
 use ranch_proto::api_key::Secret;
 use ranch_proto::schema::{GetScroll, Op, OpResult, op::Kind};
@@ -18,7 +19,7 @@ use crate::core::request::hash::hash;
 use crate::core::scrolls::expiry::{self, Lifetime};
 use crate::core::scrolls::merge::{self, Written};
 use crate::core::scrolls::preconditions::Alternatives;
-use crate::core::scrolls::source::Source;
+use crate::core::scrolls::source::{Source, reading_bytes};
 use crate::core::scrolls::{self, ScrollAddress, history};
 use crate::http::SMALL_BYTES;
 
@@ -169,6 +170,8 @@ async fn apply_edit(
     let is_alias = address.coordinate.is_alias();
     let stored = address.key();
     let deadline = Instant::now() + call.app.options.request_deadline;
+    let budget = &call.app.budget;
+    let (mut copy, mut has_waited) = (budget.texts.empty(caller.owner()), false);
     loop {
         let get = GetScroll { phext: address.phext.clone(), coordinate: stored.clone() };
         let found = match source.scroll(get).await?.0 {
@@ -181,18 +184,25 @@ async fn apply_edit(
             let changed = Err(ApiError::Changed { found: revision });
             return respond(call, caller, address, Kind::Write, changed).await;
         }
-        let Some(found) = found.filter(|found| !found.is_file()) else {
+        let Some(text) = found.filter(|found| !found.is_file()).map(|found| found.text) else {
             let coordinate = address.coordinate.to_string();
             return Err(ApiError::NoScroll { coordinate, applied: None }.into());
         };
-        let text = found.text.unwrap_or_default();
-        let text = std::str::from_utf8(&text).map_err(|_| ForwardError::InvalidReply)?;
+        let text = text.unwrap_or_default();
         let length = (text.len() + new_text.len()) as u64;
-        let _copy = if length > SMALL_BYTES {
-            Some(call.app.budget.text(caller.owner(), length).await.map_err(ApiError::from)?)
-        } else {
-            None
-        };
+        if length > SMALL_BYTES {
+            // An edit needs the same total memory, whether or not it has to read the text again.
+            let bytes = if has_waited { length } else { reading_bytes(length) };
+            let Some(grown) = budget.grow(&mut copy, bytes, bytes).now_or_never() else {
+                // Edits that kept their texts while they wait could all wait for each other.
+                drop(text);
+                budget.grow(&mut copy, length, length + reading_bytes(length)).await?;
+                has_waited = true;
+                continue;
+            };
+            grown?;
+        }
+        let text = std::str::from_utf8(&text).map_err(|_| ForwardError::InvalidReply)?;
         let edited = replace(text, old_text, new_text)?;
         let kind = if edited.is_empty() { Kind::Delete } else { Kind::Write };
         let op = op(call, address, kind, edited, Some(revision), Lifetime::KEPT)?;
