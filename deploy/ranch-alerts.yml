@@ -1,6 +1,7 @@
 # Prometheus alerts for a Ranch cluster. The severity `page` needs immediate attention, `ticket` can
 # wait until the next day. docs/reference/metrics.md describes the metrics, docs/reference/checks.md the checks.
 # An alert with the label `code` reports the check of `ranch status` that has this code.
+# Summaries look up a node's name, because a join would lose the alert if that series were missing.
 #
 # Load this file with `rule_files: [ranch-alerts.yml]`. Scrape all routers with one job, `ranch`.
 #
@@ -36,7 +37,7 @@ groups:
         for: 1m
         labels: { severity: page, code: node_down }
         annotations:
-          summary: "Node {{ $labels.node }} does not answer: another failure may interrupt service"
+          summary: "Node {{ $labels.node }}{{ range printf `topk(1, ranch_node_info{node='%s'})` $labels.node | query }} ({{ .Labels.name }}){{ end }} does not answer: another failure may interrupt service"
           remedy: "start the node or repair its network; `ranch doctor` on its machine finds the cause. If all addresses have changed, run `ranch node reconnect HOST`. If the machine is lost, add another and run `ranch node remove NAME`"
           panel: "{{ $externalLabels.grafana }}/d/ranch/ranch?viewPanel=2"
 
@@ -85,7 +86,7 @@ groups:
         expr: max by (node, group) (ranch_raft_apply_late_seconds) > 300
         labels: { severity: ticket, code: replica_late }
         annotations:
-          summary: "Node {{ $labels.node }} applies the log of group {{ $labels.group }} late"
+          summary: "Node {{ $labels.node }}{{ range printf `topk(1, ranch_node_info{node='%s'})` $labels.node | query }} ({{ .Labels.name }}){{ end }} applies the log of group {{ $labels.group }} late"
           remedy: "check the node's disk and processors with `ranch doctor`, and the load with `ranch tenant top`"
           panel: "{{ $externalLabels.grafana }}/d/ranch/ranch?viewPanel=27"
 
@@ -102,7 +103,7 @@ groups:
         expr: max by (node) (ranch_disk_full) == 1
         labels: { severity: page, code: disk_full }
         annotations:
-          summary: "The disk of node {{ $labels.node }} is full: writes that need it fail with 507"
+          summary: "The disk of node {{ $labels.node }}{{ range printf `topk(1, ranch_node_info{node='%s'})` $labels.node | query }} ({{ .Labels.name }}){{ end }} is full: writes that need it fail with 507"
           remedy: "free space on that disk, delete scrolls, or add a node"
           panel: "{{ $externalLabels.grafana }}/d/ranch/ranch?viewPanel=6"
 
@@ -112,7 +113,7 @@ groups:
         for: 5m
         labels: { severity: ticket, code: disk_low }
         annotations:
-          summary: "The disk of node {{ $labels.node }} is nearly full"
+          summary: "The disk of node {{ $labels.node }}{{ range printf `topk(1, ranch_node_info{node='%s'})` $labels.node | query }} ({{ .Labels.name }}){{ end }} is nearly full"
           remedy: "free space on that disk, or add a node"
           panel: "{{ $externalLabels.grafana }}/d/ranch/ranch?viewPanel=30"
 
@@ -124,7 +125,7 @@ groups:
         for: 10m
         labels: { severity: ticket }
         annotations:
-          summary: "Slow fsyncs on node {{ $labels.node }}: p99 {{ $value | humanizeDuration }}"
+          summary: "Slow fsyncs on node {{ $labels.node }}{{ range printf `topk(1, ranch_node_info{node='%s'})` $labels.node | query }} ({{ .Labels.name }}){{ end }}: p99 {{ $value | humanizeDuration }}"
           remedy: "run `ranch doctor` there; check which other processes write to that disk"
           panel: "{{ $externalLabels.grafana }}/d/ranch/ranch?viewPanel=31"
 
@@ -135,7 +136,7 @@ groups:
         for: 2m
         labels: { severity: page }
         annotations:
-          summary: "The {{ $labels.db }} database of node {{ $labels.node }} does not accept writes"
+          summary: "The {{ $labels.db }} database of node {{ $labels.node }}{{ range printf `topk(1, ranch_node_info{node='%s'})` $labels.node | query }} ({{ .Labels.name }}){{ end }} does not accept writes"
           remedy: "the journal has the reason; to replace a failing disk, see docs/how-to/nodes.md"
           panel: "{{ $externalLabels.grafana }}/d/ranch/ranch?viewPanel=33"
 
@@ -144,7 +145,7 @@ groups:
         for: 10m
         labels: { severity: ticket }
         annotations:
-          summary: "Node {{ $labels.node }} slows down writes until compactions catch up"
+          summary: "Node {{ $labels.node }}{{ range printf `topk(1, ranch_node_info{node='%s'})` $labels.node | query }} ({{ .Labels.name }}){{ end }} slows down writes until compactions catch up"
           remedy: "raise [storage] compaction_rate_mb_s, or add a machine"
           panel: "{{ $externalLabels.grafana }}/d/ranch/ranch?viewPanel=34"
 
@@ -161,10 +162,10 @@ groups:
           panel: "{{ $externalLabels.grafana }}/d/ranch/ranch?viewPanel=11"
 
       - alert: RanchSlow
-        # Without long polling, whose requests wait for changes.
+        # Without long polling, whose requests wait for changes, and administration.
         expr: >-
           histogram_quantile(0.95,
-          sum by (le) (rate(ranch_http_request_seconds_bucket{endpoint!="watch"}[5m]))) > 0.5
+          sum by (le) (rate(ranch_http_request_seconds_bucket{endpoint!~"watch|admin"}[5m]))) > 0.5
         for: 10m
         labels: { severity: ticket }
         annotations:
@@ -223,7 +224,7 @@ groups:
         for: 10m
         labels: { severity: ticket }
         annotations:
-          summary: "The {{ $labels.certificate }} certificate of {{ $labels.node }} expires in {{ $value | humanizeDuration }}"
+          summary: "The {{ $labels.certificate }} certificate of {{ if $labels.node }}node {{ $labels.node }}{{ range printf `topk(1, ranch_node_info{node='%s'})` $labels.node | query }} ({{ .Labels.name }}){{ end }}{{ else }}{{ $labels.instance }}{{ end }} expires in {{ $value | humanizeDuration }}"
           remedy: "run `ranch certs rotate` and copy the files, see docs/how-to/tls.md"
           panel: "{{ $externalLabels.grafana }}/d/ranch/ranch?viewPanel=64"
 
@@ -231,7 +232,7 @@ groups:
         expr: increase(ranch_state_mismatches_total[1h]) > 0
         labels: { severity: ticket }
         annotations:
-          summary: "Replicas of a shard differed, as node {{ $labels.node }} reports"
+          summary: "Replicas of a shard differed, as node {{ $labels.node }}{{ range printf `topk(1, ranch_node_info{node='%s'})` $labels.node | query }} ({{ .Labels.name }}){{ end }} reports"
           remedy: "the cluster replaces the replica that `ranch status` names; find out the cause"
           panel: "{{ $externalLabels.grafana }}/d/ranch/ranch?viewPanel=25"
 

@@ -5,8 +5,10 @@ mod addresses;
 mod certs;
 mod copies;
 mod debug;
+mod deploy;
 mod doctor;
 mod join;
+mod memberships;
 mod new_keys;
 mod node;
 mod offline_recovery;
@@ -29,8 +31,10 @@ use ranch_cli::runtime::{self, CommandFuture};
 use ranch_cli::{
     ClusterCommand, NotifyArgs, OperatorCommand as Shared, StatusArgs, VerifyStateArgs,
 };
+use ranch_config::{LimitsConfig, memory};
 
 use node::{Action, NodeArgs};
+use system_limits::configured;
 
 /// Maximum time for a node's databases to close. They must close before the process exits, or their
 /// threads abort it. Deleting large files takes a long time.
@@ -47,6 +51,8 @@ pub enum OperatorCommand {
     Up(up::UpArgs),
     /// Start a new cluster on this machine, as a service with TLS.
     Init(setup::InitArgs),
+    /// Set up or change a cluster's machines over SSH, so that they match a ranch.toml.
+    Deploy(deploy::DeployArgs),
     /// Delete this machine's data and keys, so that it can join again.
     Reset(setup::reset::ResetArgs),
     /// Run one node, or manage the nodes of a running ranch.
@@ -61,6 +67,9 @@ pub enum OperatorCommand {
     /// Load the configuration and exit, for `ranch upgrade`.
     #[command(hide = true)]
     CheckConfig(upgrade::configuration::CheckConfigArgs),
+    /// Help the scripts that `ranch deploy` and `ranch upgrade` run on a machine.
+    #[command(hide = true, subcommand)]
+    Step(deploy::steps::StepCommand),
     /// Show nodes, shards and problems.
     Status(StatusArgs),
     /// Send problems to ntfy, Slack or another webhook.
@@ -90,6 +99,7 @@ impl OperatorCommand {
                 action.needs_output()
             }
             Self::Init(_)
+            | Self::Deploy(_)
             | Self::Upgrade(_)
             | Self::Doctor(_)
             | Self::Recover(_)
@@ -101,21 +111,27 @@ impl OperatorCommand {
     #[inline(never)]
     pub fn run(self) -> Result<(), CliError> {
         let result = match self {
-            Self::Up(args) => serve(Box::pin(up::run(args))),
+            Self::Up(args) => serve(&configured(&args.local), Box::pin(up::run(args))),
             Self::Init(args) => runtime::run(Box::pin(setup::init(args))),
             Self::Reset(args) => runtime::run(Box::pin(setup::reset::run(args))),
             Self::Node(args) => match args.action {
-                None => serve(Box::pin(node::run(args))),
-                Some(Action::Join(args)) => serve(Box::pin(join::join(args))),
+                None => serve(&configured(&args.local), Box::pin(node::run(args))),
+                Some(Action::Join(args)) => {
+                    serve(&configured(&args.machine.local), Box::pin(join::join(args)))
+                }
                 Some(Action::Reconnect(args)) => runtime::run(Box::pin(addresses::reconnect(args))),
+                Some(Action::ForgetCluster(args)) => memberships::forget_cluster(args),
                 Some(Action::Manage(action)) => Shared::Node(action).run(),
             },
             Self::Router(args) => {
-                let mut builder = on_every_core();
+                let mut builder =
+                    on_every_core(memory::router_bytes(&configured(&args.local), false));
                 builder.event_interval(ROUTER_POLLS);
                 runtime::run_on(&mut builder, Box::pin(router::run(args)), Duration::ZERO)
             }
             Self::Upgrade(args) => runtime::run(Box::pin(upgrade::run(args))),
+            Self::Deploy(args) => runtime::run(Box::pin(deploy::run(args))),
+            Self::Step(command) => runtime::run(Box::pin(deploy::steps::run(command))),
             Self::Versions => upgrade::print_versions(),
             Self::CheckConfig(args) => upgrade::configuration::load(&args),
             Self::Status(args) => Shared::Status(args).run(),
@@ -138,13 +154,13 @@ impl OperatorCommand {
 }
 
 /// Runs a command that may start a node.
-fn serve(server: CommandFuture) -> Result<(), CliError> {
-    runtime::run_on(&mut on_every_core(), server, CLOSE_TIMEOUT)
+fn serve(limits: &LimitsConfig, server: CommandFuture) -> Result<(), CliError> {
+    runtime::run_on(&mut on_every_core(memory::process_bytes(limits)), server, CLOSE_TIMEOUT)
 }
 
-fn on_every_core() -> tokio::runtime::Builder {
+fn on_every_core(memory_bytes: u64) -> tokio::runtime::Builder {
     let mut builder = tokio::runtime::Builder::new_multi_thread();
-    system_limits::prepare(&mut builder);
+    system_limits::prepare(&mut builder, memory_bytes);
     builder
 }
 

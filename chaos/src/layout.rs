@@ -67,7 +67,7 @@ pub struct Layout {
     pub limits: String,
     /// Whether nodes and routers use TLS.
     pub tls: bool,
-    /// Disables TLS even if [`TLS`] is set, for tests of unencrypted connections.
+    /// Disables certificates even if [`TLS`] is set, for tests of links without them.
     pub plain: bool,
     /// Seconds after which an absent machine is replaced; 0 for never.
     pub replace_dead_after_s: u64,

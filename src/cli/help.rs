@@ -12,8 +12,8 @@ const GROUPS: [(&str, &str); 4] = [
     ("Commands for tenants and backups", "usage tenant admin-key backup verify restore"),
     (
         "Commands for operators",
-        "up init reset node router upgrade status notify cluster certs verify-state doctor recover \
-         debug bench",
+        "up init deploy reset node router upgrade status notify cluster certs verify-state doctor \
+         recover debug bench",
     ),
 ];
 /// The ids of the options that say which ranch a command uses, and how it connects.

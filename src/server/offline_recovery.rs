@@ -7,7 +7,7 @@ use ranch_cli::error::CliError;
 use ranch_cli::local::LocalConfig;
 use ranch_cli::recover::{NOT_CONFIRMED, NOTHING_TO_RECOVER, RecoverArgs, print_plan};
 use ranch_cli::{build, output};
-use ranch_node::{NodeOptions, OfflineRecovery, PLAN_LIFETIME_MINUTES};
+use ranch_node::{MembershipRecord, NodeOptions, OfflineRecovery, PLAN_LIFETIME_MINUTES};
 use ranch_proto::NodeId;
 use serde_json::json;
 
@@ -28,7 +28,9 @@ async fn prepare(args: &RecoverArgs, name: &str) -> Result<(), CliError> {
         security: tls::load(&local.config, Some(&node))?,
         config: Arc::new(local.config),
         node,
+        record: MembershipRecord::default(),
         admin_key: None,
+        join_secret: None,
         version: build::name().to_owned(),
     };
     let recovery =

@@ -34,6 +34,24 @@ pub enum ServerError {
     AddressLost { addr: String },
     #[error("this machine's address has changed: the node restarts to listen on {addr}")]
     AddressChanged { addr: String },
+    #[error(
+        "this machine has no registered key, so it needs the cluster's join secret: set \
+         RANCH_JOIN_SECRET, or write it to {}. For a new cluster, give every machine the same \
+         random text of at least 32 characters",
+        path.display()
+    )]
+    NoJoinSecret { path: PathBuf },
+    #[error("the join secret is too short: use at least 32 random characters")]
+    ShortJoinSecret,
+    #[error(
+        "{} has the key of node {owner}: give each node its own [tls] identity_dir",
+        dir.display()
+    )]
+    SharedIdentity { dir: PathBuf, owner: u32 },
+    #[error("{advice}")]
+    NoData { advice: String },
+    #[error("a volume was mounted on {}: restart this process to use it", dir.display())]
+    Mounted { dir: PathBuf },
     #[error("cannot generate a key: {reason}")]
     NoRandomness { reason: String },
     #[error(transparent)]

@@ -19,7 +19,7 @@ use ranch_proto::NodeId;
 use ranch_proto::schema::{LocateRequest, ProbeReply, ProbeRequest};
 use rustix::fs::{FlockOperation, fcntl_lock};
 
-use super::certs::machine as keys;
+use super::certs::join_secret;
 use super::process::ServerError;
 use super::{router, tls};
 
@@ -171,7 +171,6 @@ pub async fn until_excluded(config: &Config, links: &Links) {
 /// The node whose machine key the router uses. With a CA, a router has its own certificate.
 fn key_owner(config: &Config) -> Option<&NodeConfig> {
     let dir = config.tls.identity_dir.as_ref().filter(|_| config.tls.dir.is_none())?;
-    let key = keys::load(dir, None).ok()?.id.to_string();
-    let id = Members::read(dir).all.iter().find(|member| member.key == key)?.id;
+    let id = join_secret::key_owner(dir)?;
     config.nodes.iter().find(|node| node.id == id)
 }

@@ -223,7 +223,9 @@ fn a_stolen_machine_that_still_runs_does_not_block_a_recovery() {
 fn a_cluster_with_a_ca_switches_to_machine_keys() {
     after_deployment(|machines| {
         output_of(machines, "ranch2", "jq -r .api_key ~/will.json | ranch login 127.0.0.1:1337");
-        with_a_client(machines, "ranch2", || follow(machines, "docs/how-to/tls.md", 2));
+        with_a_client(machines, "ranch2", || follow(machines, "docs/how-to/tls.md", 3));
+        let keys = output_of(machines, "ranch4", "ranch admin-key list");
+        assert!(keys.matches("from ranch").count() == 4 && !keys.contains("first"), "{keys}");
         let restart = "rm -r /etc/ranch/certs; systemctl restart ranch-node ranch-router";
         output_of(machines, "ranch1", restart);
         output_of(machines, "ranch1", WAIT_UNTIL_HEALTHY);

@@ -1,4 +1,4 @@
-//! Five machines in namespaces: each has a network with its own address, a host name, and a root
+//! Machines in namespaces: each has a network with its own address, a host name, and a root
 //! directory with its own `/etc`, `/var` and `/usr/local`, on a separate disk if the kernel has
 //! loop devices. They share the programs of this machine.
 
@@ -15,6 +15,7 @@ use rustix::process::{Pid, Signal, kill_process};
 
 /// Names in the order of addresses.
 pub const NAMES: [&str; 5] = ["ranch1", "ranch2", "ranch3", "ranch4", "desk"];
+const DESK: usize = NAMES.len() - 1;
 /// Size of each disk. Its file is sparse.
 const DISK_MIB: u64 = 8 << 10;
 /// Time limit for one block of the document, in seconds.
@@ -36,6 +37,8 @@ const ETC: [&str; 9] = [
 
 /// All machines. They exist until this process exits.
 pub struct Machines {
+    /// The servers after [`NAMES`] have the next addresses, and no separate disks.
+    names: Vec<&'static str>,
     roots: Vec<PathBuf>,
     disks: Vec<Disk>,
     /// The script that runs commands on them.
@@ -44,14 +47,15 @@ pub struct Machines {
 
 impl Machines {
     /// Creates the machines in `dir`. This process must have its own namespaces.
-    pub fn build(dir: &Path) -> Self {
-        Network::build(NAMES.len() as u32).unwrap();
+    pub fn build(dir: &Path, more: &[&'static str]) -> Self {
+        let all = [&NAMES[..], more].concat();
+        Network::build(all.len() as u32).unwrap();
         for names in ["/run/uts", "/run/machines"] {
             fs::create_dir(names).unwrap();
         }
         let ssh = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/deploy/stand-ins/ssh");
-        let mut machines = Self { roots: Vec::new(), disks: Vec::new(), ssh };
-        for (id, name) in (1..).zip(NAMES) {
+        let mut machines = Self { names: all.clone(), roots: Vec::new(), disks: Vec::new(), ssh };
+        for (id, name) in (1..).zip(all) {
             machines.add(dir, id, name);
         }
         machines.set_up_desk();
@@ -59,7 +63,7 @@ impl Machines {
     }
 
     fn add(&mut self, dir: &Path, id: u32, name: &str) {
-        let root = if Path::new("/dev/loop-control").exists() {
+        let root = if NAMES.contains(&name) && Path::new("/dev/loop-control").exists() {
             let disk = Disk::make(dir, id, DISK_MIB).unwrap();
             let root = disk.mount.join("root");
             self.disks.push(disk);
@@ -79,7 +83,7 @@ impl Machines {
 
     /// Gives the administrator's machine the repository, the binary and SSH access to the others.
     fn set_up_desk(&self) {
-        let root = self.roots.last().unwrap();
+        let root = &self.roots[DESK];
         let checkout = root.join("root/ranch");
         fs::create_dir_all(&checkout).unwrap();
         run("mount", &["--bind", env!("CARGO_MANIFEST_DIR"), &text(&checkout)]);
@@ -99,7 +103,7 @@ impl Machines {
 
     /// Copies a file to the administrator's home directory.
     pub fn copy_to_desk(&self, file: &Path, name: &str) {
-        fs::copy(file, self.roots.last().unwrap().join("root").join(name)).unwrap();
+        fs::copy(file, self.roots[DESK].join("root").join(name)).unwrap();
     }
 
     /// Runs commands on a machine, as root.
@@ -135,7 +139,7 @@ impl Machines {
     /// Logs of the processes of all machines.
     pub fn logs(&self) -> String {
         let mut text = String::new();
-        for (name, root) in NAMES.iter().zip(&self.roots) {
+        for (name, root) in self.names.iter().zip(&self.roots) {
             for unit in ["ranch-node", "ranch-router"] {
                 let log = root.join(format!("var/log/{unit}.log"));
                 let Ok(log) = fs::read_to_string(log) else { continue };

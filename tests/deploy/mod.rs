@@ -1,10 +1,11 @@
-//! Follows the deployment guides on five machines: runs their blocks of commands in order, each on
-//! the machine that it names, and compares the output. A script in `stand-ins/` replaces systemd.
-//! Another replaces ssh, unless a test starts the real one.
+//! Follows the deployment guides on several machines: runs their blocks of commands in order, each
+//! on the machine that it names, and compares the output. A script in `stand-ins/` replaces
+//! systemd. Another replaces ssh, unless a test starts the real one.
 //!
 //! The machines are namespaces, which only root can create as needed here.
 
 mod addresses;
+mod declarative;
 mod drill;
 mod household;
 mod identity;
@@ -27,6 +28,8 @@ use crate::support::{document, programs, this_test_args};
 
 /// Set for the process inside the namespaces, to the directory that it may use.
 const DIR_INSIDE: &str = "RANCH_TEST_DEPLOY";
+/// The commands that set up a cluster with its own CA.
+const OWN_CA: &str = "tests/deploy/own-ca.md";
 
 #[test]
 fn three_commands_deploy_a_cluster_that_is_drilled_upgraded_and_repaired() {
@@ -44,7 +47,7 @@ fn three_commands_deploy_a_cluster_that_is_drilled_upgraded_and_repaired() {
 }
 
 #[test]
-fn the_documented_steps_set_up_a_healthy_ranch() {
+fn a_cluster_with_its_own_ca_is_healthy() {
     after_deployment(|machines| {
         // The doctor would mention that three shards cannot fill four nodes.
         let add_shard = "ranch cluster set --auto-shards off; ranch cluster set --shards 4
@@ -109,7 +112,7 @@ install -D -m 600 /tmp/key ~/.ssh/id_ed25519
 printf '%s\n' 'StrictHostKeyChecking accept-new' 'BatchMode yes' 'LogLevel ERROR' > ~/.ssh/config
 # These take a fraction of the defaults' CPU time.
 printf '%s\n' 'KexAlgorithms ecdh-sha2-nistp256' 'Ciphers aes128-gcm@openssh.com' >> ~/.ssh/config
-for machine in ranch1 ranch2 ranch3 ranch4; do
+for machine in $(cd /run/machines; echo ranch*); do
   ssh root@$machine 'mkdir -p ~/.ssh /run/sshd; cat > ~/.ssh/authorized_keys
     sed -i "s/^root:[^:]*/root:*/" /etc/shadow
     ssh-keygen -q -t ed25519 -N "" -f /etc/host_key
@@ -148,28 +151,39 @@ fn after_init(test: fn(&Machines)) {
 
 /// Calls `test` with servers that run a real sshd, and have a copy of the package.
 fn with_sshd(test: impl Fn(&Machines)) {
-    if !Path::new("/usr/sbin/sshd").exists() {
-        return programs::skip("sshd is missing; `scripts/deps ssh` installs it");
-    }
-    with_machines(|machines| {
-        output_of(machines, "desk", START_SSHD);
+    with_bare_servers(&[], |machines| {
         output_of(machines, "desk", DISTRIBUTE_PACKAGE);
         test(machines);
     });
 }
 
-/// Deploys a ranch on new machines, and calls `test`.
+/// Calls `test` with servers that run a real sshd, and have nothing of Ranch.
+fn with_bare_servers(more: &[&'static str], test: impl Fn(&Machines)) {
+    if !Path::new("/usr/sbin/sshd").exists() {
+        return programs::skip("sshd is missing; `scripts/deps ssh` installs it");
+    }
+    with_more_machines(more, |machines| {
+        output_of(machines, "desk", START_SSHD);
+        test(machines);
+    });
+}
+
+/// Sets up a cluster with its own CA on new machines, and calls `test`.
 fn after_deployment(test: fn(&Machines)) {
     with_machines(|machines| {
-        follow(machines, "docs/how-to/declarative.md", 13);
+        follow(machines, OWN_CA, 13);
         test(machines);
     });
 }
 
 /// Runs the calling test again in new namespaces. There it creates the machines, and calls `test`.
 fn with_machines(test: impl Fn(&Machines)) {
+    with_more_machines(&[], test);
+}
+
+fn with_more_machines(more: &[&'static str], test: impl Fn(&Machines)) {
     if let Some(dir) = std::env::var_os(DIR_INSIDE) {
-        return test(&Machines::build(Path::new(&dir)));
+        return test(&Machines::build(Path::new(&dir), more));
     }
     let dir = ranch_chaos::layout::scratch_dir().unwrap();
     if !rustix::process::geteuid().is_root() {

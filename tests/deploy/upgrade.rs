@@ -3,8 +3,8 @@
 use std::path::Path;
 
 use super::{
-    Machines, START_SSHD, WAIT_UNTIL_HEALTHY, assert_fails, follow, json, output_of, with_a_client,
-    with_machines,
+    Machines, OWN_CA, START_SSHD, WAIT_UNTIL_HEALTHY, assert_fails, follow, json, output_of,
+    with_a_client, with_machines,
 };
 
 pub const UPGRADE: &str = "ranch upgrade --ssh 'ssh root@{}' --binary";
@@ -85,7 +85,7 @@ fn all_run(machines: &Machines, binary: &str) {
 }
 
 /// The given services run this binary. The machines share their process list.
-fn some_run(machines: &Machines, names: &str, services: &str, binary: &str) {
+pub fn some_run(machines: &Machines, names: &str, services: &str, binary: &str) {
     let compare = format!(
         "for machine in {names}; do for service in {services}; do
           cmp {binary} /proc/$(cat /run/machines/$machine/run/units/ranch-$service.pid)/exe
@@ -110,7 +110,7 @@ fn the_previous_release_is_upgraded_and_rolled_back() {
         output_of(machines, "desk", "mv ~/ranch-binary ~/new");
         machines.copy_to_desk(Path::new(&previous), "ranch-binary");
         output_of(machines, "desk", START_SSHD);
-        follow(machines, "docs/how-to/declarative.md", 13);
+        follow(machines, OWN_CA, 13);
         output_of(machines, "desk", CONNECT);
         let version =
             || json(machines, "desk", "ranch status --json || true")["cluster_version"].take();

@@ -20,6 +20,7 @@ const FURTHER_ROWS: &[Row] = &[
     global("certs rotate", &[]).before("certs init"),
     global("certs rotate --ca", &[]).before("certs init"),
     global("certs show", &[]).before("certs init"),
+    global("certs ca", &[]).before("certs init"),
     global("backup --new-key key", &[]),
     global("node token --revoke-all", &[]),
     global("doctor --config {config}", &[]).or_verdict(" found"),
@@ -29,6 +30,8 @@ const FURTHER_ROWS: &[Row] = &[
 const NOT_RUN: &[(&[&str], &str)] = &[
     (&["up", "init", "router", "node join", "completions"], "they report nothing"),
     (&["certs replace-ca", "node reconnect"], "they need a machine from `ranch init`"),
+    (&["deploy", "node secret", "node readmit"], "they are for listed machines with own keys"),
+    (&["node forget-cluster"], "it needs a machine that has lost its data"),
     (&["debug log", "debug rows", "debug export"], "they print only JSON"),
     (&["node remove", "node restart", "reset"], "they would disturb the cluster of the other rows"),
 ];

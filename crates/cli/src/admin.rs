@@ -8,7 +8,6 @@ pub mod lifecycle;
 pub mod notify;
 pub mod recover;
 pub mod restart;
-#[cfg(target_os = "linux")]
 pub mod ssh;
 pub mod status;
 pub mod temporary_tenants;

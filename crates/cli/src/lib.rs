@@ -24,12 +24,11 @@ mod transfer;
 pub use admin::cluster::ClusterCommand;
 pub use admin::lifecycle::{NodeAction, token as join_tokens};
 pub use admin::notify::NotifyArgs;
-#[cfg(target_os = "linux")]
-pub use admin::ssh;
 pub use admin::status::StatusArgs;
 pub use admin::verify_state::VerifyStateArgs;
-pub use admin::{ineffective, recover, restart, temporary_tenants};
+pub use admin::{ineffective, recover, restart, ssh, temporary_tenants};
 pub use client_command::ClientCommand;
+pub use connection::contexts::directory as user_directory;
 pub use connection::login::{invitation, prompt};
 pub use connection::{client_check, key_file, local, options};
 pub use operator_command::OperatorCommand;

@@ -14,7 +14,8 @@ pub enum OperatorCommand {
     Node(lifecycle::NodeAction),
     /// Commands for the machine of a node or router.
     #[command(name = "up", hide = true)]
-    #[command(aliases = ["init", "reset", "router", "upgrade", "certs", "doctor", "debug"])]
+    #[command(aliases = ["init", "deploy", "reset", "router", "upgrade"])]
+    #[command(aliases = ["certs", "doctor", "debug"])]
     ServerOnly {
         #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
         arguments: Vec<std::ffi::OsString>,

@@ -139,7 +139,7 @@ pub fn quoted(word: &str) -> String {
 }
 
 /// Like [`quoted`], but leaves a plain word as it is. PowerShell splits words at commas.
-pub(crate) fn quoted_if_needed(word: &str) -> String {
+pub fn quoted_if_needed(word: &str) -> String {
     let is_plain = |it: char| it.is_ascii_alphanumeric() || "-._:/".contains(it);
     if !word.is_empty() && word.chars().all(is_plain) { word.to_owned() } else { quoted(word) }
 }

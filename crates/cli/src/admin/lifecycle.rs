@@ -1,4 +1,4 @@
-//! `ranch node drain`, `undrain`, `restart`, `remove` and `token` manage a running ranch's nodes.
+//! The subcommands of `ranch node` that manage a running ranch's nodes.
 
 use std::time::Duration;
 
@@ -34,6 +34,10 @@ pub enum NodeAction {
     Remove(RemoveArgs),
     /// Create a token that admits machines which are not in ranch.toml.
     Token(TokenArgs),
+    /// Replace the join secret, which admits the machines in ranch.toml, and print the new one.
+    Secret(AdminArgs),
+    /// Revoke a dead node's keys, so that the join secret admits it once more with an empty disk.
+    Readmit(GuardedArgs),
 }
 
 impl NodeAction {
@@ -83,6 +87,12 @@ pub async fn run(action: NodeAction) -> Result<(), CliError> {
         NodeAction::Restart(args) => restart::run(args).await,
         NodeAction::Remove(args) => remove(args).await,
         NodeAction::Token(args) => token::token(args).await,
+        NodeAction::Secret(args) => token::replace_secret(&args).await,
+        NodeAction::Readmit(GuardedArgs { force, named }) => {
+            let (answer, node) =
+                post_action(&named, force, "readmit", "readmitting node {}").await?;
+            output::report(&answer, &format!("{} may join again with a new key", node.name))
+        }
         NodeAction::Undrain(args) => {
             let (answer, node) =
                 post_action(&args, false, "undrain", "letting node {} lead again").await?;

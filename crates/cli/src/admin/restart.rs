@@ -1,5 +1,5 @@
 //! `ranch node restart` restarts nodes one after the other, and stops at the first problem.
-//! `ranch upgrade` restarts them in the same way.
+//! `ranch upgrade` and `ranch deploy` restart them in the same way.
 
 pub(crate) mod drain_note;
 pub mod status;
@@ -15,6 +15,7 @@ use ranch_http_client::api::admin::node_action;
 use ranch_platform::plural::counted;
 use serde_json::json;
 
+use super::ssh::Ssh;
 use crate::connection::options::AdminArgs;
 use crate::error::{CliError, CommandError};
 use crate::{output, time};
@@ -29,10 +30,13 @@ const PROBLEM_TIMEOUT: Duration = Duration::from_secs(3);
 /// Maximum wait for the majority check to pass. One late reply from a node makes it refuse.
 const REFUSAL_TIMEOUT: Duration = Duration::from_secs(20);
 
+/// Maximum time for systemd to restart a node. Stopping it can take a minute.
+const RESTART_TIMEOUT: Duration = Duration::from_mins(3);
+
 /// Arguments of `ranch node restart`.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
-  ranch node restart --command 'ssh {} systemctl restart ranch-node'
+  ranch node restart --ssh 'ssh root@{}'
   ranch node restart node2 node3 --command 'docker restart {}'
 
 Each node is drained, restarted, and undrained once it has caught up. The command stops at the first
@@ -41,8 +45,12 @@ pub struct RestartArgs {
     /// Names or ids of the nodes [default: all].
     names: Vec<String>,
     /// Shell command that restarts a node; {} stands for the node's name.
-    #[arg(long)]
-    command: String,
+    #[arg(long, required_unless_present = "ssh")]
+    command: Option<String>,
+    /// Command that runs its arguments as root on a machine, to restart its service `ranch-node`;
+    /// {} stands for the node's name, and {host} for the host in its address.
+    #[arg(long, value_name = "COMMAND", conflicts_with = "command")]
+    ssh: Option<Ssh>,
     /// Seconds to wait for a restarted node to become healthy.
     #[arg(long, default_value_t = 300, value_name = "SECONDS")]
     #[arg(value_parser = time::seconds(0..=u64::MAX))]
@@ -73,7 +81,8 @@ impl CommandError for RestartError {}
 
 /// Restarts the named nodes, or all of them.
 pub async fn run(args: RestartArgs) -> Result<(), CliError> {
-    let RestartArgs { names, command, wait_s, admin } = args;
+    let RestartArgs { names, command, ssh, wait_s, admin } = args;
+    let command = command.unwrap_or_default();
     let (http, _) = admin.http()?;
     let is_named = |node: &Node, name: &str| node.name == name || node.id.to_string() == name;
     let status = ClusterStatus::ask(&http).await?;
@@ -82,7 +91,8 @@ pub async fn run(args: RestartArgs) -> Result<(), CliError> {
         return Err(RestartError::UnknownNode { name: name.clone() }.into());
     }
     let is_selected = |node: &Node| names.is_empty() || names.iter().any(|it| is_named(node, it));
-    let rolling = Rolling { http: &http, wait_s, skipped: &[], is_single: status.nodes.len() == 1 };
+    let rolling =
+        Rolling { admin: &http, wait_s, skipped: &[], is_single: status.nodes.len() == 1 };
     let nodes = rolling.plan(&is_selected).await?;
     for (done, node) in nodes.iter().enumerate() {
         let (name, all) = (&node.name, nodes.len());
@@ -90,16 +100,61 @@ pub async fn run(args: RestartArgs) -> Result<(), CliError> {
             "the restart has stopped after {done} of {all}. See the log of {name}. To continue, \
              run `ranch node undrain {name}` and this command again"
         );
-        rolling.restart(node, run_command(&command, name), &consequence).await?;
+        let restart = match &ssh {
+            Some(ssh) => Box::pin(restart_service(ssh, node)),
+            None => run_command(&command, name),
+        };
+        rolling.restart(node, restart, &consequence).await?;
         output::line(&format!("{name}: is healthy ({} of {all})", done + 1))?;
     }
     let names: Vec<_> = nodes.iter().map(|node| &node.name).collect();
     output::report(&json!({"nodes": names}), &format!("restarted {}", counted(names.len(), "node")))
 }
 
+async fn restart_service(ssh: &Ssh, node: &Node) -> Result<(), RestartError> {
+    let ended = ssh.run(node, "systemctl restart ranch-node", &[], RESTART_TIMEOUT).await;
+    let name = node.name.clone();
+    ended.map(drop).map_err(|error| RestartError::NotRestarted { name, reason: error.to_string() })
+}
+
+/// An administrator's access to a cluster, as far as a rolling restart needs it.
+pub trait Admin {
+    /// The status. If `is_patient`, the request outlasts a short outage.
+    fn ask_status(&self, is_patient: bool) -> LocalBoxFuture<'_, Result<ClusterStatus, CliError>>;
+
+    /// Drains or undrains a node.
+    fn act<'a>(
+        &'a self,
+        name: &'a str,
+        action: &'a str,
+    ) -> LocalBoxFuture<'a, Result<NodeResponse, CliError>>;
+}
+
+impl Admin for Http {
+    fn ask_status(&self, is_patient: bool) -> LocalBoxFuture<'_, Result<ClusterStatus, CliError>> {
+        Box::pin(async move {
+            let hasty = self.without_retries();
+            let status = ClusterStatus::ask(if is_patient { self } else { &hasty }).await?;
+            Ok(status)
+        })
+    }
+
+    fn act<'a>(
+        &'a self,
+        name: &'a str,
+        action: &'a str,
+    ) -> LocalBoxFuture<'a, Result<NodeResponse, CliError>> {
+        Box::pin(async move {
+            let call = node_action(name, action, format!("{action}ing node {name}"));
+            let node = self.ask_json(&call).await?;
+            Ok(node)
+        })
+    }
+}
+
 /// A rolling restart.
 pub struct Rolling<'a> {
-    pub http: &'a Http,
+    pub admin: &'a dyn Admin,
     /// Seconds to wait for a restarted node.
     pub wait_s: u64,
     /// The ids of nodes that are down and are not waited for.
@@ -113,7 +168,7 @@ impl Rolling<'_> {
     pub async fn plan(&self, is_selected: &dyn Fn(&Node) -> bool) -> Result<Vec<Node>, CliError> {
         let (began, mut limit) = (Instant::now(), PROBLEM_TIMEOUT);
         loop {
-            let status = ClusterStatus::ask(self.http).await?;
+            let status = self.admin.ask_status(true).await?;
             let expected = || status.nodes.iter().filter(|node| !self.skipped.contains(&node.id));
             let mut nodes: Vec<_> = expected().filter(|it| is_selected(it)).cloned().collect();
             // The operator's command must not log in to a machine that a thief may have.
@@ -187,7 +242,7 @@ impl Rolling<'_> {
 
     /// Ends a drain, unless it is the operator's. Undraining would also cancel a removal.
     pub async fn undrain(&self, node: &Node, is_own_drain: bool) -> Result<(), CliError> {
-        let (name, status) = (&node.name, ClusterStatus::ask(self.http).await?);
+        let (name, status) = (&node.name, self.admin.ask_status(true).await?);
         if status.node(name).is_some_and(|now| stays_drained(now, is_own_drain)) {
             output::line(&format!("{name}: stays drained, as it was before"))?;
         } else if !self.is_single {
@@ -201,9 +256,9 @@ impl Rolling<'_> {
     async fn act(&self, name: &str, action: &str) -> Result<u64, CliError> {
         let began = Instant::now();
         loop {
-            let call = node_action(name, action, format!("{action}ing node {name}"));
-            match self.http.ask_json::<NodeResponse>(&call).await {
-                Err(error) if error.is_conflict() && began.elapsed() < REFUSAL_TIMEOUT => {}
+            match self.admin.act(name, action).await {
+                Err(CliError::Client(error)) if !error.is_conflict() => return Err(error.into()),
+                Err(_) if began.elapsed() < REFUSAL_TIMEOUT => {}
                 answer => return Ok(answer?.leads),
             }
             tokio::time::sleep(CHECK_INTERVAL).await;
@@ -231,7 +286,7 @@ impl Rolling<'_> {
     async fn wait_until_healthy(&self, before: &Node) -> Result<Node, String> {
         let began = Instant::now();
         loop {
-            let last = match ClusterStatus::ask(&self.http.without_retries()).await {
+            let last = match self.admin.ask_status(false).await {
                 Ok(status) => match status.node(&before.name) {
                     Some(node) if node.state == "up" && is_restarted(before, node) => {
                         let Some(trouble) = blocking_reason_without(&status, self.skipped) else {

@@ -1,4 +1,5 @@
-//! Runs shell scripts on a node's machine, through the operator's ssh command.
+//! Runs shell scripts on a node's machine, through the operator's ssh command. Restarts, upgrades,
+//! deployments and the drill all reach machines this way.
 //!
 //! Scripts travel on standard input, so any command works that runs its arguments elsewhere,
 //! whether or not it passes them through a shell: `ssh {} sudo`, or `docker exec -i {}`.
@@ -47,6 +48,13 @@ pub struct SshError {
 
 impl CommandError for SshError {}
 
+impl SshError {
+    /// Whether the login has worked, but not as root.
+    pub fn lacks_root(&self) -> bool {
+        self.reason.contains("root is required")
+    }
+}
+
 /// Repeats a call while the machine cannot be reached. The call must be safe to repeat, because a
 /// failed attempt may have run, or may still be running.
 pub async fn with_retries<T, F>(call: impl Fn() -> F) -> Result<T, SshError>
@@ -89,6 +97,12 @@ impl Ssh {
     /// Runs scripts on this machine.
     pub fn local() -> Self {
         Self("env".to_owned())
+    }
+
+    /// The same command, for a user who becomes root without a password.
+    #[must_use]
+    pub fn with_sudo(&self) -> Self {
+        Self(format!("{} sudo -n", self.0))
     }
 
     /// The command that reaches a node's machine.
@@ -155,7 +169,8 @@ impl Ssh {
         // ssh exits with 255 for its own errors, and a shell with 128 plus the signal's number.
         let is_transient = matches!(ended.status.code(), None | Some(129 | 137 | 141 | 143 | 255))
             && !REFUSALS.iter().any(|refusal| message.contains(refusal));
-        let reason = format!("{} ({})", output::escaped(message.trim()), ended.status);
+        let message = message.trim().lines().map(str::trim).collect::<Vec<_>>().join("; ");
+        let reason = format!("{} ({})", output::escaped(&message), ended.status);
         Err(SshError { is_transient, ..self.error(node, reason) })
     }
 

@@ -10,6 +10,7 @@ use ranch_api::admin::{
 use ranch_api::operations::TenantOperation;
 use ranch_http_client::Call;
 use ranch_http_client::api::admin::{BRIEF_CLUSTER, CLUSTER};
+use ranch_net::tls::{CertFiles, ROUTER_STEM, TlsError, certificates};
 use ranch_platform::plural::counted;
 use serde_json::{Value, json};
 
@@ -47,6 +48,12 @@ pub struct StatusArgs {
     admin: AdminArgs,
 }
 
+/// A router that has started with an expired certificate cannot check the admin key, or say why.
+fn invalid_router_certificate(local: &local::LocalConfig) -> Option<TlsError> {
+    let path = CertFiles::new(local.config.tls.dir.as_ref()?).cert(ROUTER_STEM);
+    certificates(&path, &std::fs::read(&path).ok()?).ok()?.first()?.check_validity(&path).err()
+}
+
 /// Asks a router and prints.
 pub async fn run(args: StatusArgs) -> Result<(), CliError> {
     if let Some(http) = client_check::tenant_client(&args.admin).filter(|_| !args.tasks) {
@@ -64,6 +71,9 @@ pub async fn run(args: StatusArgs) -> Result<(), CliError> {
     }
     if local.config.is_removed() {
         output::notice("this machine has left its cluster: `ranch reset` lets it join again");
+    }
+    if let Some(error) = invalid_router_certificate(&local) {
+        output::notice(&error.to_string());
     }
     // The JSON output has always listed the tenants.
     let path = if output::is_json() { CLUSTER } else { BRIEF_CLUSTER };

@@ -51,6 +51,10 @@ pub struct AddArgs {
     #[arg(long, value_name = "on|off", value_parser = BoolishValueParser::new(),
           hide_possible_values = true)]
     manage_keys: Option<bool>,
+    /// Let the new key erase history, even that of its own changes: on or off [default: off].
+    #[arg(long, value_name = "on|off", value_parser = BoolishValueParser::new(),
+          hide_possible_values = true)]
+    erase_history: Option<bool>,
     #[command(flatten)]
     client: ClientArgs,
 }
@@ -121,6 +125,9 @@ async fn add(args: AddArgs) -> Result<(), CliError> {
         "expires_at": expires_at,
         "manages_keys": args.manage_keys == Some(true),
     });
+    if args.erase_history == Some(true) {
+        body["erases_history"] = true.into();
+    }
     if !rules.is_empty() {
         body["scope"] = json!(rules);
     }

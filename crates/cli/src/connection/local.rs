@@ -14,6 +14,8 @@ use crate::process::platform;
 
 /// File in the data directory with the admin key.
 pub const ADMIN_KEY_FILE: &str = "admin.key";
+/// File in the data directory with the join secret.
+pub const JOIN_SECRET_FILE: &str = "join.secret";
 /// File in the data directory with the address of the router that `ranch up` runs, and the process
 /// id of that `ranch up`.
 pub const ROUTER_URL_FILE: &str = "router.url";
@@ -53,6 +55,7 @@ impl LocalConfig {
             }
         }
         let root = args.data_dir.clone().unwrap_or_else(|| default_root(&config));
+        config.place_keys(&root);
         Ok(Self { config, config_file, root, is_of_parent: false })
     }
 
@@ -89,6 +92,7 @@ impl LocalConfig {
             *path = dir.join(&*path);
         }
         let root = default_root(&config);
+        config.place_keys(&root);
         let is_own = platform::is_own(&root) && platform::is_own(&root.join(ROUTER_URL_FILE));
         let found = Self { config, config_file, root, is_of_parent: true };
         (is_own && found.running_url().is_some()).then_some(found)

@@ -9,7 +9,7 @@ use ranch_proto::api_key::Secret;
 
 use super::contexts::{Context, Contexts};
 use super::key_file;
-use super::local::{ADMIN_KEY_FILE, LocalConfig};
+use super::local::{ADMIN_KEY_FILE, JOIN_SECRET_FILE, LocalConfig};
 use super::options::LocalArgs;
 use crate::error::CommandError;
 
@@ -44,7 +44,9 @@ pub fn known(given: &[Option<&Secret>], local: &LocalArgs) -> Secrets {
     keys.extend(Contexts::load().unwrap_or_default().by_name.values().map(Context::key));
     if let Ok(local) = LocalConfig::find(local) {
         keys.extend(local.demo_key());
-        keys.extend(key_file::read(&local.root.join(ADMIN_KEY_FILE)).ok().flatten());
+        for file in [ADMIN_KEY_FILE, JOIN_SECRET_FILE] {
+            keys.extend(key_file::read(&local.root.join(file)).ok().flatten());
+        }
         let tls = &local.config.tls;
         keys.extend(tls.dir.iter().chain(&tls.identity_dir).flat_map(|dir| tls_keys(dir)));
     }

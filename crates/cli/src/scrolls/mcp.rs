@@ -50,7 +50,9 @@ const INTERNAL_ERROR: i32 = -32603;
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
   claude mcp add ranch --env RANCH_KEY=pmb-v1-... -- ranch mcp    with the agent's own key
-  claude mcp add ranch -- ranch mcp --context work                with the key of a login")]
+  claude mcp add ranch -- ranch mcp --context work                with the key of a login
+
+Without a key of its own, the agent writes under the label mcp, by which it can be undone.")]
 pub struct McpArgs {
     #[command(flatten)]
     url: UrlArgs,
@@ -62,11 +64,12 @@ pub struct McpArgs {
 /// Forwards messages until the end of standard input.
 pub async fn run(args: McpArgs) -> Result<(), CliError> {
     let http = args.url.tenant_http(args.key.as_ref(), &LocalArgs::default())?;
-    forward(&http, tokio::io::stdin(), output::raw).await
+    forward(&http, args.key.is_none(), tokio::io::stdin(), output::raw).await
 }
 
 async fn forward(
     http: &Http,
+    uses_login: bool,
     input: impl AsyncRead + Unpin,
     mut print: impl FnMut(&[u8]) -> Result<(), CliError>,
 ) -> Result<(), CliError> {
@@ -111,7 +114,7 @@ async fn forward(
                     });
                     continue;
                 }
-                let (answer, request) = abortable(message.answer(http));
+                let (answer, request) = abortable(message.answer(http, uses_login));
                 requests.push((id.clone(), request));
                 running.push(async move { (id, answer.await.ok().flatten()) });
             }
@@ -203,8 +206,8 @@ impl Message {
     }
 
     /// Sends the message, and returns the answer. Notifications have none.
-    async fn answer(self, http: &Http) -> Option<Value> {
-        let outcome = self.send(http).await;
+    async fn answer(self, http: &Http, uses_login: bool) -> Option<Value> {
+        let outcome = self.send(http, uses_login).await;
         let id = &self.json["id"];
         match outcome {
             Ok(answer) => answer,
@@ -216,10 +219,13 @@ impl Message {
         }
     }
 
-    async fn send(&self, http: &Http) -> Result<Option<Value>, ClientError> {
+    async fn send(&self, http: &Http, uses_login: bool) -> Result<Option<Value>, ClientError> {
         let wait_s = self.json["params"]["arguments"]["wait"].as_u64().unwrap_or(0);
         let http = http.held_for(Duration::from_secs(wait_s).min(WAIT_MAX));
-        let mut attempts = Attempts::new(&http, &self.call());
+        // The router then records the agent's changes apart from those of the login's owner.
+        let call = self.call();
+        let call = if uses_login { call.with_header("x-ranch-agent", "mcp") } else { call };
+        let mut attempts = Attempts::new(&http, &call);
         loop {
             let answer = match http.send(attempts.call()).await {
                 Ok(response) => read_answer(&http, attempts.call(), response).await,
@@ -313,7 +319,7 @@ mod tests {
             printed.push(serde_json::from_slice(line).unwrap());
             Ok(())
         };
-        forward(http, input.as_bytes(), print).await.unwrap();
+        forward(http, false, input.as_bytes(), print).await.unwrap();
         printed
     }
 

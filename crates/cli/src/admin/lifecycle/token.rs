@@ -1,16 +1,19 @@
 //! `ranch node token` creates a token for machines that are not in `ranch.toml`, or revokes all.
+//! `ranch node secret` replaces the join secret of those that are.
 
 use std::io::{self, IsTerminal as _};
 
 use clap::Args;
-use ranch_api::admin::{TokenRequest, TokenResponse};
+use ranch_api::admin::{SecretChange, TokenRequest, TokenResponse};
+use ranch_http_client::api::admin;
 use ranch_http_client::{Call, Http};
 use ranch_platform::plural::counted;
+use ranch_proto::join_secret::{self, JoinKey};
 use ranch_proto::join_token;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use crate::connection::options::AdminArgs;
-use crate::error::CliError;
+use crate::error::{CliError, CommandError};
 use crate::{output, time};
 
 /// Arguments of `ranch node token`.
@@ -55,6 +58,31 @@ pub async fn token(args: TokenArgs) -> Result<(), CliError> {
         join_command(&made, if is_shown { &made.token } else { "TOKEN" }),
     );
     output::secret(&answer, &made.token, &explanation)
+}
+
+#[derive(Debug, thiserror::Error)]
+#[error("cannot generate a join secret: {reason}")]
+struct NoRandomness {
+    reason: String,
+}
+
+impl CommandError for NoRandomness {}
+
+/// Replaces the join secret, and prints the new one.
+pub async fn replace_secret(args: &AdminArgs) -> Result<(), CliError> {
+    let (http, _) = args.http()?;
+    let secret =
+        join_secret::generate().map_err(|error| NoRandomness { reason: error.to_string() })?;
+    set_secret(&http, JoinKey::of(&secret).to_setting()).await?;
+    let explanation = "The previous join secret has ended, and this one is shown only once. Give \
+                       it to new machines as RANCH_JOIN_SECRET, or in join.secret.";
+    output::secret(&json!({"secret": secret.expose()}), secret.expose(), explanation)
+}
+
+/// Stores the cluster's setting for the join secret.
+pub async fn set_secret(http: &Http, value: String) -> Result<(), CliError> {
+    let change = SecretChange { value, if_revision: None };
+    Ok(admin::set_secret(http, join_secret::SETTING, &change).await.map(drop)?)
 }
 
 /// Creates a token. Returns the response as it came, and parsed.

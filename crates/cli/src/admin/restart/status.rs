@@ -25,6 +25,12 @@ impl Deref for ClusterStatus {
     }
 }
 
+impl From<Cluster> for ClusterStatus {
+    fn from(cluster: Cluster) -> Self {
+        Self(cluster)
+    }
+}
+
 impl ClusterStatus {
     /// Requests the status from a router.
     #[inline(never)]

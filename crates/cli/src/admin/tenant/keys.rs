@@ -64,6 +64,10 @@ pub struct AddArgs {
     #[arg(long, value_name = "on|off", value_parser = BoolishValueParser::new(),
           hide_possible_values = true)]
     manage_keys: Option<bool>,
+    /// Let the key erase history: on or off [default: on for an rw key].
+    #[arg(long, value_name = "on|off", value_parser = BoolishValueParser::new(),
+          hide_possible_values = true)]
+    erase_history: Option<bool>,
     #[command(flatten)]
     admin: AdminArgs,
 }
@@ -119,6 +123,9 @@ async fn add(args: AddArgs) -> Result<(), CliError> {
     let mut body = json!({"role": role, "label": args.label, "expires_at": expires_at, "key": key});
     if let Some(is_on) = args.manage_keys {
         body["manages_keys"] = is_on.into();
+    }
+    if let Some(is_on) = args.erase_history {
+        body["erases_history"] = is_on.into();
     }
     let rules: Vec<_> = args.scope.into_iter().flat_map(|rules| rules.0).collect();
     let mut limit = String::new();
@@ -176,7 +183,9 @@ pub fn key_table(answer: &Value) -> String {
         }
     }
     if keys.iter().any(|key| key.get("parent").is_some()) {
-        for (row, cells) in table.iter_mut().zip(rows(&["parent", "manages_keys"], keys)) {
+        for (row, cells) in
+            table.iter_mut().zip(rows(&["parent", "manages_keys", "erases_history"], keys))
+        {
             row.extend(cells);
         }
     }

@@ -6,7 +6,7 @@ use std::net::IpAddr;
 use std::path::Path;
 
 use ranch_config::members::Members;
-use ranch_config::{Config, RouterConfig, host_and_port};
+use ranch_config::{Config, host_and_port};
 use ranch_http_client::Trust;
 use ranch_net::tls::{CA_STEM, CertFiles, Certificate, certificates};
 
@@ -76,17 +76,21 @@ fn own_router(local: &LocalConfig, url: &Address) -> (String, bool) {
     let certificate = local
         .https_cert()
         .and_then(|path| certificates(path, &fs::read(path).ok()?).ok()?.into_iter().next());
-    let named = certificate.as_ref().and_then(|it| by_certificate(&local.config.router, it));
+    let named = certificate.as_ref().and_then(|it| by_certificate(&local.config, it));
     let needs_ca = certificate.is_some_and(|it| it.identity.is_some());
     (named.unwrap_or_else(|| url.to_string()), needs_ca)
 }
 
 /// The address with a name from the certificate, if the router accepts other machines.
-fn by_certificate(router: &RouterConfig, certificate: &Certificate) -> Option<String> {
+fn by_certificate(config: &Config, certificate: &Certificate) -> Option<String> {
     let is_loopback =
         |host: &str| host == "localhost" || host.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback());
-    let (_, port) = host_and_port(&router.listen).filter(|(host, _)| !is_loopback(host))?;
+    let (_, port) = host_and_port(&config.router.listen).filter(|(host, _)| !is_loopback(host))?;
     let names = certificate.names.iter().filter(|it| !is_loopback(it) && !it.contains(['*', ':']));
-    let name = names.min_by_key(|name| name.parse::<IpAddr>().is_ok())?;
+    // The routers of a CA share a certificate that also names each node.
+    let nodes = || config.nodes.iter().filter(|_| config.tls.dir.is_some());
+    let is_node =
+        |name: &str| nodes().any(|it| host_and_port(&it.addr).is_some_and(|it| it.0 == name));
+    let name = names.min_by_key(|name| (is_node(name), name.parse::<IpAddr>().is_ok()))?;
     Some(Address::parse(&format!("https://{name}:{port}")).ok()?.to_string())
 }

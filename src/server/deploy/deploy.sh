@@ -1,0 +1,203 @@
+#!/bin/sh
+# The steps that `ranch deploy` adds to those in ../upgrade/machine.sh. The command defines
+# `each_unit FUNCTION`, which passes each unit's path and text, and `config`, which prints the file.
+# shellcheck disable=SC3013 # dash, bash and BusyBox all have `-ef` and `-nt`.
+
+CONFIG=/etc/ranch/ranch.toml
+WANTS=/etc/systemd/system/multi-user.target.wants
+
+# Prefixes each line with the name of the fact that it belongs to.
+fact() { sed "s/^/$1 /"; echo; }
+
+listens() { ss -Hltnp | grep -q "pid=$(main_pid "$1"),"; }
+
+is_member() { grep -qs '^settled = true' "$DATA_DIR/identity.toml"; }
+
+is_ours() { [ "$(stat -c %U "$1")" = ranch ]; }
+
+# Sets $program, and $prefix, below which the units belong.
+find_program() {
+    program=$(systemctl cat ranch-node 2>/dev/null | sed -n 's/^ExecStart=\([^ ]*\) .*/\1/p' | tail -n 1)
+    program=${program:-/usr/local/bin/ranch}
+    if [ "$program" = /usr/bin/ranch ]; then prefix=/usr; else prefix=/usr/local; fi
+}
+
+# Sets $root to the directory in which the node keeps admin.key, or will keep it.
+find_root() {
+    root=$(dirname "$DATA_DIR")
+    if [ -e "$root/admin.key" ]; then return; fi
+    if [ -e "$DATA_DIR/admin.key" ] || mountpoint -q "$DATA_DIR"; then root=$DATA_DIR; fi
+    [ "$root" = /var/lib/ranch ] || [ ! -e "$root" ] || is_ours "$root" || root=$DATA_DIR
+}
+
+# Runs the installed binary with this machine's admin key, so that the key stays here.
+ranch() (
+    for name in $(env | sed -n 's/^\(RANCH_[A-Z0-9_]*\)=.*/\1/p'); do unset "$name"; done
+    pid=$(main_pid ranch-router)
+    [ "$pid" != 0 ] || pid=$(main_pid ranch-node)
+    for name in RANCH_ADMIN_KEY RANCH_ROUTER_LISTEN; do
+        line=$(grep -zs "^$name=" "/proc/$pid/environ" | tr -d '\0')
+        [ -z "$line" ] || export "${line?}"
+    done
+    RANCH_PATIENCE_S=5 exec timeout 60 "$program" "$@" --config $CONFIG
+)
+
+unit_text() { printf '%s' "$1" | sed "s|/usr/local/bin/ranch|$program|"; }
+
+compare_unit() { unit_text "$2" | cmp -s - "$prefix/$1" || echo other_units; }
+
+is_our_binary() { [ -e "$1" ] && [ "$(cksum <"$1")" = "$CHECKSUM" ]; }
+
+# Names the directory of another node on this machine. A running node keeps its database open.
+find_other_data() {
+    database=$(find "/proc/$node/fd" -lname '*/state/db' -printf %l -quit 2>/dev/null) || true
+    for dir in "${database%/state/db}" /var/lib/ranch/* "$(dirname "$DATA_DIR")"/*; do
+        if [ -e "$dir/identity.toml" ] && [ ! "$dir" -ef "$DATA_DIR" ]; then
+            echo "other_data $dir"
+            return
+        fi
+    done
+}
+
+deploy_greet() {
+    for tool in systemctl systemd-sysusers systemd-tmpfiles cmp find flock; do
+        command -v $tool >/dev/null || fail "$tool is missing: install it"
+    done
+    echo "architecture $(uname -m)"
+    [ ! -e "$STAGE/job" ] || echo job
+}
+
+# Prints what the plan depends on, and changes nothing.
+deploy_survey() {
+    find_program
+    find_root
+    identity=${IDENTITY_DIR:-$root/identity}
+    node=$(main_pid ranch-node)
+    router=$(main_pid ranch-router)
+    [ "$router" = 0 ] || echo router
+    for unit in ranch-node ranch-router; do [ ! -L $WANTS/$unit.service ] || echo "enabled $unit"; done
+    sed -n 's/^node = /id /p' "$DATA_DIR/identity.toml" 2>/dev/null || true
+    if is_member; then sed -n 's/^cluster_id = /cluster /p' "$DATA_DIR/identity.toml"; fi
+    find_other_data
+    [ ! -e "$identity/machine.key" ] || echo key
+    [ ! -e "$identity/removed.txt" ] || echo removed
+    [ ! -e "$identity/members.toml" ] || fact members <"$identity/members.toml"
+    [ ! -e "$root/join.secret" ] || fact secret <"$root/join.secret"
+    [ ! -e "$STAGE/drain" ] || echo drain
+    [ ! -e $CONFIG ] || fact config <$CONFIG
+    config | cmp -s - $CONFIG || echo other_text
+    # Somebody has edited the file since the node has read it.
+    [ "$node" = 0 ] || [ ! $CONFIG -nt "/proc/$node" ] || echo edited
+    each_unit compare_unit
+    case :$PATH: in *:"${program%/*}":*) ;; *) echo "full_path $program" ;; esac
+    if is_our_binary "$program"; then echo has_binary; else echo other_binary; fi
+    for pid in $node $router; do
+        [ "$pid" = 0 ] || [ "/proc/$pid/exe" -ef "$program" ] || is_our_binary "/proc/$pid/exe" ||
+            echo other_binary
+    done
+    "$program" versions 2>/dev/null | fact versions
+    [ "$node$router" = 00 ] || ranch status --json 2>/dev/null | fact status
+    if listens ranch-node; then echo "pid $(main_pid ranch-node)"; fi
+}
+
+deploy_ask() {
+    find_program
+    errors=$(mktemp)
+    ranch $COMMAND ${ARGUMENT:+"$ARGUMENT"} 2>"$errors" | fact output
+    fact errors <"$errors"
+    rm "$errors"
+}
+
+enter() {
+    cd "$RUN" 2>/dev/null || fail "another command has taken over this machine"
+    lock
+    find_program
+    find_root
+}
+
+# Writes standard input to `files`, as the next version of $1, and saves the current one.
+stage_file() {
+    mkdir -p "files${1%/*}" "saved${1%/*}"
+    if [ -e "$1" ]; then cp -p "$1" "saved$1"; cp -p "$1" "files$1"; fi
+    (umask 022 && cat >"files$1")
+}
+
+stage_unit() { unit_text "$2" | stage_file "$prefix/$1"; }
+
+# Proves that the binary runs here and accepts the file, and prepares the job.
+deploy_inspect() {
+    enter
+    [ -e upload ] || cp "$program" upload
+    unpack
+    config | stage_file $CONFIG
+    each_unit stage_unit
+    is_member || [ ! -d "$DATA_DIR" ] || is_ours "$DATA_DIR" ||
+        [ -z "$(find "$DATA_DIR/" -mindepth 1 -maxdepth 1 ! -name lost+found)" ] ||
+        fail "$DATA_DIR is not empty"
+    # A member's units may have drop-ins that allow such a directory.
+    is_member || ! readlink -m "$DATA_DIR" | grep -qE '^/(home|root|tmp|var/tmp|run|dev)(/|$)' ||
+        fail "the services cannot keep data in $DATA_DIR: use /var/lib/ranch/$NODE_NAME"
+    is_member || [ "$(main_pid ranch-node)$(main_pid ranch-router)" != 00 ] || is_new=yes
+    # A drop-in may give the node its name.
+    name=$(systemctl cat ranch-node 2>/dev/null | sed -n 's/^ExecStart=.*--name[ =]\([^ ]*\).*/\1/p')
+    findings=$(env -i PATH="$PATH" ./new step check "$NODE_NAME" ${is_new:+--new} \
+        ${name:+--name "$name"} --config "files$CONFIG" 2>&1) || fail "$findings"
+    printf '%s' "$findings" | fact findings
+    if [ -e "$program" ]; then save_previous; else (umask 022 && mkdir -p "${program%/*}"); fi
+    write_job
+    sync -f .
+}
+
+# The units can write only to /var/lib/ranch, and the backup units look for the admin key there.
+allow_root() {
+    for unit in node router backup backup-due; do
+        install -d -m 755 /etc/systemd/system/ranch-$unit.service.d
+        case $unit in
+            backup*) printf '[Unit]\nConditionPathExists=|%s/admin.key\n' "$root" ;;
+            *) printf '[Unit]\nRequiresMountsFor=%s\n[Service]\nReadWritePaths=%s\n' "$root" "$root" ;;
+        esac | install -m 644 /dev/stdin /etc/systemd/system/ranch-$unit.service.d/data-dir.conf
+    done
+    systemctl daemon-reload
+}
+
+# Starts the services. A node that serves is left alone, because only a job may restart it.
+deploy_start() {
+    enter
+    if is_member && listens ranch-node; then
+        verb=start
+    else
+        verb=restart
+        sh job.sh install
+        if ! is_member; then
+            for dir in "$root" "$DATA_DIR"; do install -d -m 700 -o ranch -g ranch "$dir"; done
+            case $root in /var/lib/ranch | /var/lib/ranch/*) ;; *) allow_root ;; esac
+        fi
+        if [ -n "$JOIN_SECRET" ]; then
+            echo "$JOIN_SECRET" | install -m 600 -o ranch -g ranch /dev/stdin "$root/join.secret.new"
+            mv -T "$root/join.secret.new" "$root/join.secret"
+        fi
+        sync -f "$root" /etc
+    fi
+    systemctl enable $UNITS
+    sync $WANTS
+    systemctl $verb $UNITS 9>&-
+}
+
+# Installs a file that differs only in comments and other nodes, so it needs no restart.
+deploy_rewrite() {
+    install -d -m 700 "$STAGE"
+    lock
+    file=$(readlink -f $CONFIG)
+    cp -p "$file" "$file.new"
+    config >"$file.new"
+    touch -r "$file" "$file.new"
+    sync "$file.new"
+    mv "$file.new" "$file"
+    sync "${file%/*}"
+}
+
+deploy_release_drain() { lock; release_drain; }
+
+deploy_forget_secret() { find_root; rm -f "$root/join.secret"; }
+
+deploy_disable() { systemctl disable --now ranch-router ranch-node; }

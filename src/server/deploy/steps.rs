@@ -1,0 +1,84 @@
+//! `ranch step`: the parts of the scripts in `deploy.sh` and `job.sh` that a shell cannot do.
+
+use std::io;
+
+use clap::Subcommand;
+use ranch_cli::error::CliError;
+use ranch_cli::local::LocalConfig;
+use ranch_cli::options::LocalArgs;
+use ranch_cli::{invitation, output};
+use serde_json::Value;
+
+use super::DeployError;
+use crate::server::{doctor, node};
+
+#[derive(Debug, Subcommand)]
+pub enum StepCommand {
+    /// Check that this machine can run a node of this configuration.
+    Check {
+        /// Name of the node that the service must choose.
+        node: String,
+        /// Name that the service passes to the node.
+        #[arg(long)]
+        name: Option<String>,
+        /// Also check the ports, the disk, the clock and the memory.
+        #[arg(long)]
+        new: bool,
+        #[command(flatten)]
+        local: LocalArgs,
+    },
+    /// Summarize the JSON status on standard input. Jobs of later releases rely on the output.
+    ReadStatus {
+        /// Name of the node.
+        node: String,
+    },
+    /// Print the login command, if the routers accept other machines.
+    Login(LocalArgs),
+}
+
+pub async fn run(command: StepCommand) -> Result<(), CliError> {
+    match command {
+        StepCommand::Check { node, name, new, local } => {
+            let mut local = LocalConfig::load(&local)?;
+            let found = node::select(&mut local, name)?;
+            if found.name != node {
+                return Err(DeployError::OtherNode { name: node, found: found.name }.into());
+            }
+            check_files(&local)?;
+            if new { doctor::check_new_machine(&local, &found).await } else { Ok(()) }
+        }
+        StepCommand::ReadStatus { node } => {
+            // A router that does not answer leaves the input empty.
+            let status: Value = serde_json::from_reader(io::stdin().lock()).unwrap_or_default();
+            output::line(&summary(&status, &node).join("\n"))
+        }
+        StepCommand::Login(local) => {
+            let config = LocalConfig::load(&local)?.config;
+            output::line(&invitation::for_all_routers(&config).unwrap_or_default())
+        }
+    }
+}
+
+/// Checks that the files exist which the operator must provide.
+fn check_files(local: &LocalConfig) -> Result<(), CliError> {
+    let config = &local.config;
+    let https = [&config.router.tls_cert, &config.router.tls_key];
+    let https = https.into_iter().filter(|_| config.automatic_https_dir().is_none());
+    for path in https.chain([&config.tls.dir, &config.embeddings.key_file]).flatten() {
+        // The services resolve a relative path in their own directory.
+        if path.is_absolute() {
+            path.metadata().map_err(CliError::file("find", path))?;
+        }
+    }
+    Ok(())
+}
+
+/// The status may be that of any release, so it stays untyped.
+fn summary(status: &Value, name: &str) -> Vec<String> {
+    let list = |key: &str| status[key].as_array().into_iter().flatten();
+    let text = |item: &Value, key: &str| item[key].as_str().unwrap_or_default().to_owned();
+    let own = list("nodes").filter(|node| node["name"] == name);
+    own.map(|node| format!("node {} {}", text(node, "state"), text(node, "duty")))
+        .chain(list("checks").map(|check| format!("check {}", text(check, "code"))))
+        .collect()
+}
