@@ -145,12 +145,12 @@ test-wheel: deps ## Build a wheel of the client, and test it with pipx and uvx, 
 test-released-clients: deps ## Run the previous release's client tests with this server, and with these libraries.
 	scripts/released-clients $(ARGS)
 
-test-helm: build ## Test the Helm chart with a real API server, and its pods as processes. Needs root.
+test-helm: build ## Test the Helm chart with Kubernetes' controllers, and its pods as processes. Needs root.
 	@scripts/deps kubernetes
 	RANCH=$(CARGO_TARGET_DIR)/release/ranch scripts/helm/check.py
 
 test-systemd: $(if $(RANCH_BINARY),,build) ## Test set-up, backups, upgrades and power cuts with real systemd in QEMU. Needs root or sudo.
-	@RANCH_BINARY="$(or $(RANCH_BINARY),$(CARGO_TARGET_DIR)/release/ranch)" tests/systemd/run
+	@RANCH_BINARY="$(or $(RANCH_BINARY),$(CARGO_TARGET_DIR)/release/ranch)" tests/systemd/run $(ARGS)
 
 test-tls: deps tools ## Run all tests with TLS between nodes and routers.
 	NEXTEST_PROFILE=all RANCH_TEST_TLS=1 scripts/nextest $(ARGS)

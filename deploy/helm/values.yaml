@@ -1,54 +1,71 @@
-# The image of a release, in your registry. Required.
-image: ""
-# Secret with admin.key, ca.crt, router.crt, router.key, and the certificate and key of each node.
-# By default it has the name of the release.
-secret: ""
+# The defaults are in templates/_state.tpl. A template could not tell a default in this file from
+# your choice, so it would not notice that an upgrade omits one of your values.
 
-# Number of shards and of replicas at the first start. Later, use `ranch cluster set`.
-# With null, the number of shards follows the nodes and their processors.
-shards: null
-replicas: 3
-# Further sections of ranch.toml, other than [cluster], [router], [tls] and [[node]].
-config: ""
+# The image of a release, in your registry. Required.
+image:
+# A Secret whose entry join.secret admits new nodes. By default, `helm install` creates
+# RELEASE-join. Required with `helm template`.
+joinSecret:
+# Only with your own CA: a Secret with admin.key, ca.crt, router.crt, router.key, and each node's
+# certificate and key. By default, a Secret with the release's name is used if it has ca.crt.
+secret:
+
+# Number of shards and of replicas (3) at the first start. Later, use `ranch cluster set`.
+# By default, the number of shards follows the nodes and their processors.
+shards:
+replicas:
+# With true, the cluster keeps its version until `ranch upgrade --finish`, so you can roll back.
+holdVersion:
+# Further settings of ranch.toml, other than [[node]].
+config:
+# Further host names and IP addresses for the HTTPS certificates, such as [ranch.example.org].
+tlsNames:
+# The revision of the release that may reset the values which it omits.
+resetRevision:
 
 nodes:
-  count: 3
+  # Number of nodes (3).
+  count:
   # The id of a node is its ordinal plus 1. An ordinal whose node was removed needs a new id here,
   # such as {"3": 101}.
   ids: {}
-  storage: 20Gi
-  storageClass: ""
-  # Pause between the restarts of two nodes, once all have caught up. Kubernetes before 1.34 may
-  # ignore it.
-  minReadySeconds: 30
-  # The revision of the release that may stop nodes although one is down or catching up.
-  forceRevision: 0
-  resources:
-    requests: {cpu: "1", memory: 2Gi}
-    limits: {memory: 2Gi}
+  # Size (20Gi) and class of each node's volume.
+  storage:
+  storageClass:
+  # Minimum time from a node's start until it is ready, and the next one may restart (10).
+  minReadySeconds:
+  # The revision of the release that may change the pods although one is broken.
+  forceRevision:
+  # By default, a node requests 1 CPU and 2Gi of memory, and is limited to 2Gi. "" removes an entry.
+  resources: {}
 
+# Only with your own CA. Otherwise, each node is also a router.
 routers:
-  count: 2
-  resources:
-    requests: {cpu: 500m, memory: 512Mi}
-    limits: {memory: 512Mi}
+  # Number of routers (2).
+  count:
+  # By default, a router requests 500m CPU and 512Mi of memory, and is limited to 512Mi.
+  resources: {}
 
 backup:
-  # Schedule in the format of cron, such as "0 3 * * *". Empty for no backups.
-  schedule: ""
+  # Schedule in the format of cron, such as "0 3 * * *". By default, there are no backups.
+  schedule:
+  # A Secret with the job's admin.key, and the cluster's ca.crt. Required without your own CA.
+  loginSecret:
   # A PersistentVolumeClaim for the backups. Or an address s3://BUCKET/PREFIX.
-  claim: ""
-  s3: ""
+  claim:
+  s3:
   # An existing ServiceAccount whose role may use the bucket. Or a Secret with the AWS_* variables.
-  serviceAccount: ""
-  s3Secret: ""
-  # Outside EKS: the role for which the job exchanges a token of its ServiceAccount.
+  serviceAccount:
+  s3Secret:
+  # Outside EKS: the role for which the job exchanges a token of its ServiceAccount, and the
+  # token's audience (sts.amazonaws.com).
   webIdentity:
-    roleArn: ""
-    audience: sts.amazonaws.com
+    roleArn:
+    audience:
   # Further variables, such as {AWS_REGION: eu-west-1}.
   env: {}
   # A Secret whose entry backup.key encrypts the backups. `ranch backup --new-key backup.key`
   # creates the key. Keep a copy outside the cluster, because no backup can be read without it.
-  encryptionSecret: ""
-  args: ["--keep", "30"]
+  encryptionSecret:
+  # Options of `ranch backup` (["--keep", "30"]).
+  args:

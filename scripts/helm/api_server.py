@@ -19,10 +19,16 @@ PROGRAMS = f"{Path.home()}/.cache/ranch/programs/bin:{os.environ['PATH']}"
 ENVIRONMENT = {"PATH": PROGRAMS}
 
 
+class CommandError(Exception):
+    """A command has failed. The message is its output."""
+
+
 def run(*command: object) -> str:
     """Run a command that must succeed, and return its output."""
     words = [str(word) for word in command]
-    done = subprocess.run(words, check=True, stdout=subprocess.PIPE, text=True, env=ENVIRONMENT)
+    done = subprocess.run(words, check=False, capture_output=True, text=True, env=ENVIRONMENT)
+    if done.returncode:
+        raise CommandError(done.stdout + done.stderr)
     return done.stdout
 
 
@@ -80,7 +86,8 @@ class ApiServer:
 
     def call(self, path: str, body: object = None, method: str = "POST") -> Any:
         """Send a GET, or another request with a body."""
-        headers = {"Authorization": f"Bearer {self._token}", "Content-Type": "application/json"}
+        kind = "application/merge-patch+json" if method == "PATCH" else "application/json"
+        headers = {"Authorization": f"Bearer {self._token}", "Content-Type": kind}
         data = None if body is None else json.dumps(body).encode()
         context = ssl.create_default_context(cafile=self._home / "apiserver.crt")
         connection = http.client.HTTPSConnection("127.0.0.1", 6443, context=context, timeout=30)
@@ -98,11 +105,23 @@ class ApiServer:
         """Create an object of the core group."""
         self.call(f"/api/v1/namespaces/{NAMESPACE}/{kind}", body)
 
-    def set_ready_pods(self, name: str, pods: int, ready: int) -> None:
-        """Report the status of a StatefulSet, as its controller would."""
-        path = f"/apis/apps/v1/namespaces/{NAMESPACE}/statefulsets/{name}/status"
-        status = {"replicas": pods, "readyReplicas": ready}
-        self.call(path, self.call(path) | {"status": status}, "PUT")
+    def patch(self, path: str, change: object) -> None:
+        """Merge a change into an object of the core group, such as "pods/ranch-0/status"."""
+        self.call(f"/api/v1/namespaces/{NAMESPACE}/{path}", change, "PATCH")
+
+    def delete(self, group: str, name: str, **options: object) -> None:
+        """Delete an object."""
+        self.call(f"/{group}/namespaces/{NAMESPACE}/{name}", options, "DELETE")
+
+    def start_controllers(self, *names: str) -> None:
+        """Run some of Kubernetes' own controllers."""
+        self._start(
+            "kube-controller-manager",
+            f"--kubeconfig={self._home}/kubeconfig",
+            f"--controllers={','.join(names)}",
+            "--leader-elect=false",
+            "--secure-port=0",
+        )
 
     def helm(self, *arguments: object) -> str:
         """Run Helm against this server."""

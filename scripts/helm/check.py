@@ -1,164 +1,69 @@
 #!/usr/bin/env python3
-"""Test the Helm chart: `make test-helm`. Needs root, for namespaces.
+"""Test the Helm chart: `make test-helm`, or `check.py SCENARIO`. Needs root, for namespaces.
 
-Helm installs the chart into a real API server. The pods that it describes run as processes, under
-load, through the failure of a node, a rolling restart, a scale from 3 to 5 nodes, and an encrypted
-backup. RANCH names the binary.
+Helm installs the chart into a real API server with Kubernetes' controllers, and the pods run as
+processes. The steps follow docs/how-to/kubernetes.md. RANCH names the binary. RANCH_PREVIOUS_BINARY
+may name that of the previous release, for the pods of that release's chart.
 """
 
-import http.client
+import base64
 import json
 import os
 import secrets
-import ssl
 import subprocess
 import sys
 import threading
 import time
-from concurrent.futures import ThreadPoolExecutor
+import traceback
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any
 
-from api_server import ApiServer, run, wait_until
-from pods import ADDRESSES, NODES, ROUTERS, SERVICE, Pod, build_network
+from api_server import run, wait_until
+from installation import CHART, Release, expect
+from kubelet import ZONES
+from pods import NODES, SERVICE, Pod
 
-CHART = Path(__file__).resolve().parents[2] / "deploy/helm"
 BINARY = os.environ["RANCH"]
-VALUES = ["--set", "image=ranch:test,shards=10,backup.schedule=0 3 * * *,backup.claim=backups"]
-VALUES += ["--set", "backup.encryptionSecret=encryption"]
-ZONES = ["east", "west", "south"]
+IMAGES = {
+    "ranch:0": os.environ.get("RANCH_PREVIOUS_BINARY", BINARY),
+    "ranch:1": BINARY,
+    "ranch:2": BINARY,
+}
+BASE = "shards=6,nodes.minReadySeconds=2"
+BACKUP = "backup.schedule=0 3 * * *,backup.claim=backups,backup.encryptionSecret=encryption"
+# Time in which Kubernetes would have deleted a pod, if it were going to.
+QUIET_S = 10
 
 
-def expect(condition: object, what: str) -> None:
-    """Fail unless the condition holds."""
-    if not condition:
-        raise AssertionError(what)
-    sys.stdout.write(f"ok: {what}\n")
-    sys.stdout.flush()
+def is_balanced(release: Release, count: int) -> bool:
+    """Whether all nodes have replicas, each shard is in all zones, and nothing moves."""
+    status = json.loads(release.request("admin/cluster"))
+    placed = [shard["replicas"] for shard in status["shards"]]
+    return (
+        len({node for replicas in placed for node in replicas}) == count
+        and all(len({node % len(ZONES) for node in it}) == len(ZONES) for it in placed)
+        and not (status.get("moves") or status["problems"])
+    )
 
 
-class Release:
-    """An installed chart with its pods."""
-
-    def __init__(self, home: Path) -> None:
-        self.home, self.api = home, ApiServer(home)
-        self.admin_key = f"pmb-v1-{secrets.token_hex(32)}"
-        self.pods: dict[str, Pod] = {}
-        # The routers to which the service sends requests. Each request holds the lock.
-        self.routers, self.lock = list(ROUTERS), threading.Lock()
-
-    def create_secret(self) -> None:
-        """Create the certificates as docs/how-to/kubernetes.md says, for five nodes."""
-        only_config = ["--set", "nodes.count=5", "--show-only", "templates/config.yaml"]
-        rendered = self.api.helm("template", "ranch", CHART, *VALUES, *only_config)
-        (config := self.home / "ranch.toml").write_text(rendered.split("ranch.toml: |\n")[1])
-        names = ["--san", SERVICE, *(f"--san={ADDRESSES[router]}" for router in ROUTERS)]
-        run(BINARY, "certs", "init", "--config", config, "--dir", self.home / "certs", *names)
-        files = [file for file in (self.home / "certs").iterdir() if file.name != "ca.key"]
-        data = {file.name: file.read_text() for file in files} | {"admin.key": self.admin_key}
-        self.api.create("secrets", {"metadata": {"name": "ranch"}, "stringData": data})
-        run(BINARY, "backup", "--new-key", self.home / "backup.key")
-        data = {"backup.key": (self.home / "backup.key").read_text()}
-        self.api.create("secrets", {"metadata": {"name": "encryption"}, "stringData": data})
-
-    def report_ready(self) -> int:
-        """Probe the nodes, store the result in their StatefulSet, and return how many are ready."""
-        nodes = [pod for name, pod in self.pods.items() if name in NODES]
-        ready = sum(pod.is_ready() for pod in nodes)
-        self.api.set_ready_pods("ranch", len(nodes), ready)
-        return ready
-
-    def accepts(self, *arguments: str) -> bool:
-        """Whether Helm would carry out an upgrade now."""
-        try:
-            self.api.helm("upgrade", "ranch", CHART, "--dry-run=server", *VALUES, *arguments)
-        except subprocess.CalledProcessError:
-            return False
-        return True
-
-    def start(self, name: str, template: Any) -> Pod:
-        """Start a pod. Its zone follows from its address."""
-        zone = ZONES[list(ADDRESSES).index(name) % len(ZONES)]
-        self.pods[name] = Pod(self.api, self.home / name, BINARY, template, zone)
-        return self.pods[name]
-
-    def upgrade(self, *arguments: str) -> int:
-        """Install or upgrade the chart, and act as its controllers. Return the restarted pods."""
-        self.api.helm("upgrade", "--install", "ranch", CHART, *VALUES, *arguments)
-        templates: dict[str, Any] = {}
-        for names, path in [(NODES, "statefulsets/ranch"), (ROUTERS, "deployments/ranch-router")]:
-            spec = self.api.get("apis/apps/v1", path)["spec"]
-            templates |= dict.fromkeys(names[: spec["replicas"]], spec["template"])
-        for pod in [self.start(*new) for new in templates.items() if new[0] not in self.pods]:
-            pod.wait_until_ready()
-        outdated = [name for name in templates if self.pods[name].template != templates[name]]
-        for name in reversed(outdated):
-            with self.lock:
-                self.routers = [router for router in ROUTERS if router != name]
-            self.pods[name].stop()
-            self.start(name, templates[name]).wait_until_ready()
-        self.routers = list(ROUTERS)
-        return len(outdated)
-
-    def request(self, key: str, path: str, body: str | None = None) -> str:
-        """Send a GET, or a POST with a body, through the service. It must succeed."""
-        context = ssl.create_default_context(cafile=self.home / "certs/ca.crt")
-        with self.lock:
-            address = ADDRESSES[secrets.choice(self.routers)]
-            connection = http.client.HTTPSConnection(address, 1337, context=context, timeout=30)
-            method = "GET" if body is None else "POST"
-            connection.request(method, f"/api/v2/{path}", body, {"Authorization": f"Bearer {key}"})
-            response = connection.getresponse()
-            text = response.read().decode()
-        if response.status >= http.HTTPStatus.MULTIPLE_CHOICES:
-            raise RuntimeError(f"{path}: {response.status} {text}")
-        return text
-
-    def is_settled(self, nodes: int) -> bool:
-        """Whether all nodes have replicas, each shard is in all zones, and nothing moves."""
-        status = json.loads(self.request(self.admin_key, "admin/cluster"))
-        zones = {ordinal + 1: ZONES[ordinal % len(ZONES)] for ordinal in range(nodes)}
-        placed = [shard["replicas"] for shard in status["shards"]]
-        return (
-            len({node for replicas in placed for node in replicas}) == nodes
-            and all({zones[node] for node in replicas} == set(ZONES) for replicas in placed)
-            and not (status.get("moves") or status["problems"])
-        )
-
-
-def append_until(release: Release, end: threading.Event) -> int:
-    """Append numbers to a scroll, check that it has each once, and return how many there are."""
-    added = release.request(release.admin_key, "admin/tenants/add", '{"tenant_id":"will"}')
-    key, scroll, count = json.loads(added)["api_key"], "p=index&c=1.1.1/1.1.1/1.1.1", 0
-    while not end.is_set():
-        release.request(key, f"insert?{scroll}", f"{count},")
-        count += 1
-        time.sleep(0.02)
-    expected = "".join(f"{number}," for number in range(count))
-    expect(release.request(key, f"select?{scroll}") == expected, "each write was applied once")
-    return count
-
-
-def check_failed_node(release: Release, changed: list[str]) -> None:
-    """While the first node is down, nothing may stop the others."""
-    failed = release.pods[NODES[0]]
-    failed.stop()
-    expect(release.report_ready() == 0, "no node is ready while one is down")
-    expect(not release.accepts(*changed), "an upgrade that restarts nodes is refused")
-    expect(not release.accepts("--set=nodes.count=2"), "an upgrade that removes a node is refused")
-    expect(release.accepts("--set=nodes.count=4"), "an upgrade that adds a node is accepted")
-    expect(release.accepts(*changed, "--set=nodes.forceRevision=2"), "an upgrade can be forced")
-    expect(not release.accepts(*changed, "--set=nodes.forceRevision=1"), "only for one revision")
-    release.start(failed.name, failed.template).wait_until_ready()
-    wait_until("all nodes to be ready", lambda: release.report_ready() == len(ZONES))
+def check_backup(release: Release) -> None:
+    """Run the backup job, whose repository is encrypted."""
+    job = release.api.get("apis/batch/v1", "cronjobs/ranch-backup")["spec"]["jobTemplate"]
+    pod = Pod(release.api, release.home / "backup", BINARY, job["spec"]["template"], "")
+    expect(pod.process.wait(120) == 0, "the backup job succeeds")
+    verify = [BINARY, "verify", f"{release.home}/backup/backups/ranch"]
+    without_key = subprocess.run(verify, check=False, capture_output=True, text=True)
+    expect(without_key.returncode and "encrypted" in without_key.stderr, "the backup is encrypted")
+    run(*verify, "--encryption-key-file", release.home / "backup.key")
 
 
 def check_role(release: Release) -> None:
     """Install a backup job that uses a role, and read it back."""
-    values = "backup.claim=,backup.s3=s3://bucket/ranch,backup.serviceAccount=backups"
+    values = "image=ranch:1,secret=ranch,backup.schedule=@daily,backup.s3=s3://bucket/ranch"
+    values += ",backup.serviceAccount=backups,backup.s3Secret=s3"
     values += ",backup.webIdentity.roleArn=role,backup.env.AWS_REGION=eu-west-1"
-    release.api.helm("install", "with-role", CHART, *VALUES, "--set", values)
+    release.api.helm("install", "with-role", CHART, "--set", values)
     job = release.api.get("apis/batch/v1", "cronjobs/with-role-backup")["spec"]["jobTemplate"]
     pod = job["spec"]["template"]["spec"]
     variables = {it["name"]: it.get("value") for it in pod["containers"][0]["env"]}
@@ -169,55 +74,246 @@ def check_role(release: Release) -> None:
     wanted["AWS_WEB_IDENTITY_TOKEN_FILE"] = f"{mounts[volume['name']]}/{token}"
     expect(pod["serviceAccountName"] == "backups", "the backup job has its service account")
     expect(wanted.items() <= variables.items(), "its variables name the role and the token")
+    release.api.helm("uninstall", "with-role")
 
 
-def check(home: Path) -> None:
-    """Run all steps."""
-    build_network()
-    release = Release(home)
-    release.api.helm("lint", "--strict", CHART, *VALUES)
-    s3 = ["--set", "backup.claim=,backup.s3=s3://bucket/ranch,backup.s3Secret=s3"]
-    release.api.helm("install", "with-s3", CHART, *VALUES, *s3)
+def check_omitted_values(release: Release, *names: str) -> None:
+    """An upgrade must not lose the values that the release has."""
+    for flags in [[], ["--reset-values"]]:
+        refusal = release.try_upgrade("--set=image=ranch:2", *flags)
+        expect(all(name in refusal for name in names), f"an upgrade may not omit {names} {flags}")
+    for flag in ["--reuse-values", "--reset-then-reuse-values"]:
+        expect(not release.try_upgrade("--set=image=ranch:2", flag), f"it may use {flag}")
+    explicit = release.try_upgrade("--reuse-values", "--set=backup.schedule=")
+    expect(not explicit, "it may end the backups explicitly")
+
+
+def check_repair(release: Release, more_values: str) -> None:
+    """The first node needs more memory. Nothing may stop the others while it is down."""
+
+    def is_broken(pod: Any) -> bool:
+        limit = pod["spec"]["containers"][0]["resources"]["limits"]["memory"]
+        return bool(pod["metadata"]["name"] == NODES[0] and limit == "2Gi")
+
+    release.kubelet.is_broken, deleted = is_broken, release.kubelet.deleted
+    wait_until("the failure", lambda: NODES[0] not in release.ready_nodes())
+    values, revision = f"{more_values},nodes.resources.limits.memory=4Gi", release.revision()
+    for force in [0, revision]:
+        forced = f"--set={values},nodes.forceRevision={force}"
+        refusal = release.try_upgrade("--reuse-values", forced)
+        expect(f"forceRevision={revision + 1}" in refusal, "a restart is refused while one is down")
+    values += f",nodes.forceRevision={revision + 1}"
+    shrunk = release.try_upgrade("--reuse-values", f"--set={values},nodes.count=2")
+    expect("would stop ranch-2" in shrunk, "even a forced upgrade removes no member")
+    deleted.clear()
+    if "--cascade=orphan" in release.try_upgrade("--reuse-values", f"--set={values}"):
+        release.orphan_pods()
+    expect("delete pod" in release.upgrade(values), "a forced upgrade names the next step")
+    time.sleep(QUIET_S)
+    expect(not deleted, "it restarts no node")
+    release.api.delete("api/v1", f"pods/{NODES[0]}")
+    release.wait_for_ready(NODES[:3])
+    with release.load("repair"):
+        release.upgrade(more_values)
+        release.wait_for_rollout(3)
+    expect(deleted == ["ranch-0", "ranch-2", "ranch-1"], "the next upgrade updates the others")
+
+
+def check_eviction(release: Release) -> None:
+    """Only a broken pod may be evicted, and the others keep serving."""
+    release.kubelet.is_broken = lambda pod: pod["metadata"]["name"] == NODES[1]
+    release.wait_for_ready([NODES[0], NODES[2]])
+    time.sleep(QUIET_S)
+    expect(release.add_tenant("eviction"), "the service has routers while a node is down")
+    expect(not release.evict(NODES[0]) and not release.evict(NODES[2]), "sound pods stay")
+    expect(release.evict(NODES[1]), "the broken pod can be evicted")
+    release.kubelet.is_broken = lambda _: False
+    release.wait_for_rollout(3)
+
+
+def check_failure_in_rollout(release: Release) -> None:
+    """A rollout halts if a node fails that it has not reached yet."""
+    deleted = release.kubelet.deleted
+    deleted.clear()
+    release.kubelet.is_broken = lambda pod: (
+        pod["metadata"]["name"] == NODES[0] and NODES[2] in deleted
+    )
+    release.upgrade("image=ranch:2")
+    wait_until("the first restart", lambda: NODES[2] in deleted)
+    wait_until("its return", lambda: release.request("admin/cluster").count('"state":"up"') > 1)
+    time.sleep(QUIET_S)
+    expect(NODES[1] not in deleted, "a rollout halts while a node is down")
+    release.kubelet.is_broken = lambda _: False
+    release.wait_for_rollout(3)
+
+
+def check_scaling(release: Release) -> None:
+    """Grow to five nodes, and shrink to four."""
+    release.kubelet.deleted.clear()
+    with release.load("scaling"):
+        release.upgrade("nodes.count=5")
+        release.wait_for_rollout(5)
+        wait_until("replicas on five nodes", lambda: is_balanced(release, 5))
+        check_omitted_values(release, "nodes.count")
+        insisting = f"--set=nodes.count=4,nodes.forceRevision={release.revision() + 1}"
+        expect("is a member" in release.try_upgrade("--reuse-values", insisting), "members stay")
+        renumbered = release.try_upgrade("--reuse-values", "--set=nodes.ids.3=101")
+        expect("the id of ranch-3" in renumbered, "a member keeps its id")
+        misspelled = release.try_upgrade("--reuse-values", "--set=holdversion=true")
+        expect("no value holdversion" in misspelled, "a misspelled value is refused")
+        revision = release.revision()
+        refusal = release.refusal("rollback", "ranch")
+        expect("rollback-would-stop-ranch-3" in refusal, "a rollback to fewer nodes is refused")
+        recovers = (not release.refusal("rollback", "ranch", revision) for _ in range(2))
+        expect(any(recovers), "a rollback to the deployed revision ends the pending one")
+        expect(not release.kubelet.deleted, "no pod has stopped")
+    release.ranch("node", "remove", NODES[4], "--wait")
+    release.wait_for_ready(NODES[:4])
+    release.upgrade("nodes.count=4")
+    release.wait_for_rollout(4)
+    expect(release.kubelet.deleted == [NODES[4]], "a removed node's pod can go")
+
+
+def check_volume_growth(release: Release, count: int) -> None:
+    """Follow 'Grow the volumes'."""
+    larger = ["--reuse-values", "--set=nodes.storage=40960Mi"]
+    expect("Grow the volumes" in release.try_upgrade(*larger), "a new size needs the procedure")
+    release.kubelet.deleted.clear()
+    for name in NODES[:count]:
+        size = {"spec": {"resources": {"requests": {"storage": "40Gi"}}}}
+        release.api.patch(f"persistentvolumeclaims/data-{name}", size)
+    release.orphan_pods()
+    shrunk = release.try_upgrade(*larger, "--set=nodes.count=2")
+    expect("is a member" in shrunk, "the guards work without the StatefulSet")
+    release.upgrade("nodes.storage=40960Mi")
+    release.wait_for_rollout(count)
+    expect(not release.kubelet.deleted, "the volumes grow without a restart")
+    expect(not release.try_upgrade("--reuse-values"), "the next upgrade accepts their size")
+
+
+def check_lost_volume(release: Release) -> None:
+    """Follow 'Replace a lost volume', with a join secret that has been replaced."""
+    key = release.add_tenant("volume")
+    release.request("insert?p=notes&c=1.1.1/1.1.1/1.1.1", "hay", key)
+    secret = release.ranch("node", "secret").strip()
+    release.api.patch("secrets/ranch-join", {"stringData": {"join.secret": secret}})
+    release.upgrade("image=ranch:2")
+    kept = release.api.get("api/v1", "secrets/ranch-join")["data"]["join.secret"]
+    expect(base64.b64decode(kept).decode() == secret, "an upgrade keeps the join secret")
+    machine_key = release.home / NODES[1] / "var/lib/ranch/identity/machine.key"
+    lost = machine_key.read_text()
+    release.kubelet.deleted.clear()
+    release.api.delete("api/v1", f"persistentvolumeclaims/data-{NODES[1]}")
+    release.api.delete("api/v1", f"pods/{NODES[1]}")
+    wait_until("a new key", lambda: machine_key.read_text() != lost)
+    time.sleep(QUIET_S)
+    expect(NODES[1] not in release.ready_nodes(), "the join secret alone replaces no key")
+    release.ranch("node", "readmit", NODES[1])
+    release.wait_for_rollout(4)
+    wait_until("replicas on four nodes", lambda: is_balanced(release, 4))
+    stored = release.request("select?p=notes&c=1.1.1/1.1.1/1.1.1", key=key)
+    expect(stored == "hay", "a readmitted node returns with an empty volume")
+
+
+def new_installation(release: Release) -> None:
+    """A cluster with machine keys, from its installation on."""
+    release.api.helm("lint", "--strict", CHART, f"--set=image=ranch:1,{BACKUP}")
+    release.api.helm("install", "ranch", CHART, f"--set=image=ranch:1,{BASE}")
+    release.wait_for_rollout(3)
+    (release.home / "ca.crt").write_text(ca := release.ranch("certs", "ca"))
+    release.admin_key = release.ranch("admin-key", "add", "--label=operator").strip()
+    wait_until("three nodes in three zones", lambda: is_balanced(release, 3))
+    files = ["identity/machine.key", "admin.key"]
+    keys = {
+        (release.home / it / "var/lib/ranch" / file).read_text()
+        for it in NODES[:3]
+        for file in files
+    }
+    expect(len(keys) == len(files) * 3, "each node has its own keys")
+    volumes = release.container(NODES[0]).template["spec"]["volumes"]
+    expect(not any("secret" in volume for volume in volumes), "a node mounts no Secret")
+    refusal = release.try_upgrade("--reuse-values", f"--set={BACKUP}")
+    expect("backup.loginSecret" in refusal, "a backup job without a login is refused")
+    backup_key = release.ranch("admin-key", "add", "--label=backups")
+    release.add_secret("login", {"admin.key": backup_key, "ca.crt": ca})
+    release.upgrade(f"{BACKUP},backup.loginSecret=login")
+    check_backup(release)
+    check_omitted_values(release, "backup.schedule", "shards")
+    check_eviction(release)
+    check_repair(release, "holdVersion=true")
+    nodes = json.loads(release.request("admin/cluster"))["nodes"]
+    held = {node["settings"]["[cluster] hold_version"] for node in nodes}
+    expect(held == {"true"}, "all nodes hold the cluster version")
+    check_failure_in_rollout(release)
+    check_scaling(release)
+    check_volume_growth(release, 4)
+    check_lost_volume(release)
+
+
+def own_ca(release: Release) -> None:
+    """A cluster that the previous release's chart has installed, with a Secret for all keys."""
+    home, checkout = release.home, CHART.parents[1]
+    commit = run(checkout / "scripts/previous-release", "--commit").strip()
+    run("git", "-C", checkout, "archive", f"--output={home}/old.tar", f"{commit}:deploy/helm")
+    (old_chart := home / "old").mkdir()
+    run("tar", "-C", old_chart, "-xf", home / "old.tar")
+    only_config = ["--set=image=ranch:1,nodes.count=5", "--show-only=templates/config.yaml"]
+    rendered = release.api.helm("template", "ranch", CHART, *only_config)
+    (config := home / "ranch.toml").write_text(rendered.split("ranch.toml: |\n")[1])
+    run(BINARY, "certs", "init", "--config", config, "--dir", home / "certs", "--san", SERVICE)
+    entries = {it.name: it.read_text() for it in (home / "certs").iterdir() if it.name != "ca.key"}
+    (home / "ca.crt").write_text(entries["ca.crt"])
+    release.admin_key = f"pmb-v1-{secrets.token_hex(32)}"
+    release.add_secret("ranch", entries | {"admin.key": release.admin_key})
+    stored = release.api.get("api/v1", "secrets/ranch")
     check_role(release)
-    release.create_secret()
-    release.upgrade()
-    wait_until("three nodes in three zones", lambda: release.is_settled(3))
-    with ThreadPoolExecutor() as pool:
-        end = threading.Event()
-        load = pool.submit(append_until, release, end)
-        try:
-            changed = ["--set-string", 'config=[log]\nformat = "json"']
-            check_failed_node(release, changed)
-            expect(release.upgrade(*changed) == 3 + len(ROUTERS), "new settings restart all pods")
-            expect(release.upgrade(*changed, "--set=nodes.count=5") == 0, "a scale restarts none")
-            wait_until("replicas on five nodes", lambda: release.is_settled(5))
-            job = release.api.get("apis/batch/v1", "cronjobs/ranch-backup")["spec"]["jobTemplate"]
-            backup = release.start("backup", job["spec"]["template"]).process
-            expect(backup.wait(120) == 0, "the backup job succeeds")
-        finally:
-            end.set()
-        expect(load.result(), f"none of {load.result()} writes has failed")
-    verify = [BINARY, "verify", f"{home}/backup/backups/ranch"]
-    without_key = subprocess.run(verify, check=False, capture_output=True, text=True)
-    expect(without_key.returncode and "encrypted" in without_key.stderr, "the backup is encrypted")
-    run(*verify, "--encryption-key-file", home / "backup.key")
+    values = f'image=ranch:0,{BASE},{BACKUP},config=[log]\nformat = "json"'
+    release.api.helm("install", "ranch", old_chart, f"--set={values}")
+    release.wait_for_rollout(3)
+    check_omitted_values(release, "backup.schedule", "backup.encryptionSecret", "config")
+    check_repair(release, "image=ranch:1,holdVersion=true")
+    check_backup(release)
+    check_eviction(release)
+    check_scaling(release)
+    check_volume_growth(release, 4)
+    expect(release.api.get("api/v1", "secrets/ranch") == stored, "the Secret is unchanged")
+
+
+SCENARIOS = {"new": new_installation, "own-ca": own_ca}
+
+
+def abort(failure: threading.ExceptHookArgs) -> None:
+    """End the test when the kubelet fails, instead of waiting for its pod."""
+    traceback.print_exception(failure.exc_value)
+    os._exit(1)
+
+
+def run_inside(scenario: str, home: Path) -> None:
+    """Run a scenario, and print the ends of all logs if it fails."""
+    threading.excepthook = abort
+    try:
+        release = Release(home, IMAGES)
+        run(BINARY, "backup", "--new-key", home / "backup.key")
+        release.add_secret("encryption", {"backup.key": (home / "backup.key").read_text()})
+        SCENARIOS[scenario](release)
+    except Exception:
+        for log in sorted(home.glob("*.log")):
+            lines = [line for line in log.read_text().splitlines() if "/health/" not in line]
+            sys.stderr.write("\n".join([f"== {log.name}", *lines[-8:], ""]))
+        raise
 
 
 def main() -> None:
-    """Run the test in namespaces of its own, whose end stops all its processes."""
-    if sys.argv[1:] != ["--inside"]:
-        unshare = ["unshare", "--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc"]
+    """Run each scenario in namespaces of its own, whose end stops all its processes."""
+    if sys.argv[1:2] == ["--inside"]:
+        run_inside(sys.argv[2], Path(sys.argv[3]))
+        return
+    unshare = ["unshare", "--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc"]
+    for scenario in sys.argv[1:] or SCENARIOS:
         with TemporaryDirectory() as home:
-            command = [*unshare, sys.executable, __file__, "--inside"]
-            environment = os.environ | {"HOME_INSIDE": home}
-            sys.exit(subprocess.run(command, env=environment, check=False).returncode)
-    place = Path(os.environ["HOME_INSIDE"])
-    try:
-        check(place)
-    except Exception:
-        for log in sorted(place.glob("*.log")):
-            sys.stderr.write("\n".join([f"== {log.name}", *log.read_text().splitlines()[-8:], ""]))
-        raise
+            command = [*unshare, sys.executable, __file__, "--inside", scenario, home]
+            if code := subprocess.run(command, check=False).returncode:
+                sys.exit(code)
 
 
 if __name__ == "__main__":

@@ -14,10 +14,11 @@ import subprocess
 from pathlib import Path
 from typing import Any
 
-from api_server import NAMESPACE, ApiServer, run, wait_until
+from api_server import NAMESPACE, ApiServer, run
 
 NODES = [f"ranch-{ordinal}" for ordinal in range(5)]
-ROUTERS = ["router-0", "router-1"]
+# A Deployment starts new pods before it stops the old ones.
+ROUTERS = [f"router-{number}" for number in range(4)]
 ADDRESSES = {name: f"10.77.0.{10 + n}" for n, name in enumerate([*NODES, *ROUTERS, "backup"])}
 SERVICE = f"ranch.{NAMESPACE}.svc"
 
@@ -43,13 +44,14 @@ class Pod:
     """A running pod with one container. Its root directory and volumes outlive it."""
 
     def __init__(self, api: ApiServer, root: Path, binary: str, template: Any, zone: str) -> None:
-        self.name, self.template, self._api = root.name, template, api
+        self.name, self.template, self._api, self._root = root.name, template, api, root
         spec = template["spec"]
         [self._container] = spec["containers"]
-        user = spec["securityContext"]["runAsUser"]
+        self._user = user = spec["securityContext"]["runAsUser"]
         self._check_admission()
         self._fill(root, user)
-        environment = {it["name"]: self._value(it, zone) for it in self._container.get("env", [])}
+        values = {it["name"]: self._value(it, zone) for it in self._container.get("env", [])}
+        self._environment = environment = {key: it for key, it in values.items() if it is not None}
         arguments = self._container["args"]
         for name, value in environment.items():
             arguments = [argument.replace(f"$({name})", value) for argument in arguments]
@@ -70,9 +72,7 @@ class Pod:
 
     def _check_admission(self) -> None:
         """Have the API server validate the pod, under the security standard `restricted`."""
-        spec = self.template["spec"]
-        volumes = [*spec["volumes"], {"name": "data", "emptyDir": {}}]
-        pod = {"metadata": {"name": self.name}, "spec": {**spec, "volumes": volumes}}
+        pod = {"metadata": {"name": "admission"}, "spec": self.template["spec"]}
         self._api.create("pods?dryRun=All", pod)
 
     def _fill(self, root: Path, user: int) -> None:
@@ -83,19 +83,34 @@ class Pod:
                 (root / link).symlink_to(f"usr/{link}")
         (root / "ranch").touch()
         hosts = [f"{ADDRESSES[node]} {node}.ranch-nodes.{NAMESPACE}.svc\n" for node in NODES]
-        (root / "etc/hosts").write_text("".join(hosts) + f"{ADDRESSES[ROUTERS[0]]} {SERVICE}\n")
+        selector = self._api.get("api/v1", "services/ranch")["spec"]["selector"]
+        behind_service = ROUTERS if "router" in selector.values() else NODES
+        hosts += [f"{ADDRESSES[name]} {SERVICE}\n" for name in behind_service]
+        (root / "etc/hosts").write_text("".join(hosts))
+        (root / "etc/host.conf").write_text("multi on\n")
         (root / "etc/nsswitch.conf").write_text("hosts: files\n")
-        volumes = {volume["name"]: volume for volume in self.template["spec"]["volumes"]}
         for mount in self._container["volumeMounts"]:
-            place, volume = root / mount["mountPath"][1:], volumes.get(mount["name"], {})
-            place.mkdir(parents=True, exist_ok=True)
-            source = volume.get("secret") or volume.get("configMap")
-            if not source:
-                shutil.chown(place, user, user)
-            for name, data in self._files(source).items() if source else []:
-                (place / name).write_bytes(data)
-                (place / name).chmod(source["defaultMode"])
-                shutil.chown(place / name, 0, user)
+            (root / mount["mountPath"][1:]).mkdir(parents=True, exist_ok=True)
+        projected = self.project()
+        for mount in self._container["volumeMounts"]:
+            if mount["name"] not in projected:
+                shutil.chown(root / mount["mountPath"][1:], user, user)
+
+    def project(self) -> list[str]:
+        """Bring the volumes with a Secret or ConfigMap up to date, and return their names."""
+        places = {it["name"]: it["mountPath"][1:] for it in self._container["volumeMounts"]}
+        projected = []
+        for volume in self.template["spec"]["volumes"]:
+            if source := volume.get("secret") or volume.get("configMap"):
+                projected.append(volume["name"])
+                for name, data in self._files(source).items():
+                    file = self._root / places[volume["name"]] / name
+                    if not file.exists() or file.read_bytes() != data:
+                        (draft := file.with_name(".draft")).write_bytes(data)
+                        draft.chmod(source["defaultMode"])
+                        shutil.chown(draft, 0, self._user)
+                        draft.replace(file)
+        return projected
 
     def _files(self, source: Any) -> dict[str, bytes]:
         if "secretName" not in source:
@@ -105,11 +120,16 @@ class Pod:
         items = source.get("items") or [{"key": key, "path": key} for key in data]
         return {item["path"]: base64.b64decode(data[item["key"]]) for item in items}
 
-    def _value(self, variable: Any, zone: str) -> str:
+    def _value(self, variable: Any, zone: str) -> str | None:
         if "value" in variable:
             return str(variable["value"])
         if secret := variable["valueFrom"].get("secretKeyRef"):
-            return self._files({"secretName": secret["name"]})[secret["key"]].decode()
+            try:
+                return self._files({"secretName": secret["name"]})[secret["key"]].decode()
+            except (ConnectionError, KeyError):
+                if secret.get("optional"):
+                    return None
+                raise
         return zone
 
     def _probe(self, kind: str) -> bool:
@@ -126,16 +146,18 @@ class Pod:
         return connection.getresponse().status == http.HTTPStatus.OK
 
     def is_ready(self) -> bool:
-        """Whether the pod runs and its readiness probe succeeds."""
+        """Whether the pod runs and its readiness probe succeeds. Also updates its volumes."""
+        self.project()
         return self.process.poll() is None and self._probe("readinessProbe")
 
-    def wait_until_ready(self) -> None:
-        """Wait until all probes succeed."""
-        kinds = [kind for kind in self._container if kind.endswith("Probe")]
-        wait_until(f"the probes of {self.name}", lambda: all(map(self._probe, kinds)))
+    def is_alive(self) -> bool:
+        """Whether the probes succeed that would restart the container."""
+        kinds = [kind for kind in ["startupProbe", "livenessProbe"] if kind in self._container]
+        return all(map(self._probe, kinds))
 
-    def stop(self) -> None:
-        """Stop the pod, which must exit successfully within its grace period."""
-        self.process.terminate()
-        if code := self.process.wait(self.template["spec"]["terminationGracePeriodSeconds"]):
-            raise RuntimeError(f"{self.name} has exited with {code}")
+    def execute(self, *arguments: str) -> str:
+        """Run `ranch` in the container, as `kubectl exec` does."""
+        variables = [f"{name}={value}" for name, value in self._environment.items()]
+        enter = ["nsenter", f"--target={self.process.pid}", "--net", "--uts", "--mount", "--root"]
+        user = [f"--setuid={self._user}", f"--setgid={self._user}"]
+        return run("env", *variables, *enter, "--wd", *user, "/ranch", *arguments)

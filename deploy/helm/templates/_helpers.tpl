@@ -9,22 +9,53 @@ app.kubernetes.io/component: {{ last . }}
 {{ .Values.secret | default .Release.Name }}
 {{- end }}
 
+{{- define "ranch.joinSecret" -}}
+{{ .Values.joinSecret | default (print .Release.Name "-join") }}
+{{- end }}
+
 {{/* The id of a node. Arguments: the root context and the ordinal. */}}
 {{- define "ranch.id" -}}
-{{ get (first .).Values.nodes.ids (last . | toString) | default (last . | add1) | int }}
+{{ get ((first .).Values.nodes.ids | default dict) (last . | toString) | default (last . | add1) | int }}
+{{- end }}
+
+{{/* Adds lines to a section, which TOML allows only once. Arguments: the text, section and lines. */}}
+{{- define "ranch.section" -}}
+{{- $text := first . }}
+{{- range last . }}
+{{- $key := splitList " " . | first }}
+{{- if regexMatch (printf "(?m)^\\s*%s\\s*=" $key) $text }}
+{{- fail (printf "the chart sets %s: remove it from `config`" $key) }}
+{{- end }}
+{{- end }}
+{{- $header := printf "(?m)^[ \\t]*\\[[ \\t]*%s[ \\t]*\\].*$" (index . 1) }}
+{{- $section := printf "[%s]\n%s" (index . 1) (last . | join "\n") }}
+{{- if regexMatch $header $text }}
+{{- regexReplaceAllLiteral $header $text $section }}
+{{- else }}
+{{- print $section "\n\n" $text }}
+{{- end }}
 {{- end }}
 
 {{/* The part of ranch.toml whose changes restart the pods. New nodes need no restart of others. */}}
 {{- define "ranch.settings" -}}
-[router]
-listen = "0.0.0.0:1337"
-tls_cert = "/etc/ranch/certs/router.crt"
-tls_key = "/etc/ranch/certs/router.key"
-
-[tls]
-dir = "/etc/ranch/certs"
-
-{{ .Values.config }}
+{{- $text := .Values.config }}
+{{- $router := list `listen = "0.0.0.0:1337"` }}
+{{- if .State.ownCa }}
+{{- $text = include "ranch.section" (list $text "tls" (list `dir = "/etc/ranch/certs"`)) }}
+{{- $router = append $router `tls_cert = "/etc/ranch/certs/router.crt"` }}
+{{- $router = append $router `tls_key = "/etc/ranch/certs/router.key"` }}
+{{- else }}
+{{- $service := printf "%s.%s.svc" .Release.Name .Release.Namespace }}
+{{- $names := list .Release.Name $service (print $service ".cluster.local") }}
+{{- $router = append $router (print "tls_names = " (concat $names (.Values.tlsNames | default list) | toJson)) }}
+{{- end }}
+{{- $text = include "ranch.section" (list $text "router" $router) }}
+{{- if eq (toString .Values.holdVersion) "true" }}
+{{- $text = include "ranch.section" (list $text "cluster" (list "hold_version = true")) }}
+{{- else if ne (toString .Values.holdVersion) "false" }}
+{{- fail "holdVersion must be true or false" }}
+{{- end }}
+{{- $text }}
 {{- end }}
 
 {{- define "ranch.pod" -}}
@@ -48,10 +79,18 @@ securityContext:
   capabilities: {drop: [ALL]}
 {{- end }}
 
+{{/* Argument: the name of a Secret. */}}
 {{- define "ranch.adminKey" -}}
 - name: RANCH_ADMIN_KEY
   valueFrom:
-    secretKeyRef: {name: {{ include "ranch.secret" . }}, key: admin.key}
+    secretKeyRef: {name: {{ . }}, key: admin.key}
+{{- end }}
+
+{{- define "ranch.lingering" -}}
+# The service sends new connections for a moment after the pod was told to stop.
+lifecycle:
+  preStop:
+    sleep: {seconds: 5}
 {{- end }}
 
 {{/* Spreads a component over zones and machines. Arguments as for ranch.labels. */}}

@@ -17,57 +17,62 @@ spec:
   containers:
     - name: node
       {{- include "ranch.container" . | nindent 6 }}
-      args: [node, --config, /etc/ranch/config/ranch.toml, --zone, $(ZONE)]
+      {{- /* Commands under `kubectl exec` find /etc/ranch/ranch.toml by themselves. */}}
+      {{- $configDir := .State.ownCa | ternary "/etc/ranch/config" "/etc/ranch" }}
+      args: [node, --config, {{ $configDir }}/ranch.toml, --zone, $(ZONE)]
       env:
-        {{- include "ranch.adminKey" . | nindent 8 }}
+        {{- if .State.ownCa }}
+        {{- include "ranch.adminKey" (include "ranch.secret" .) | nindent 8 }}
+        {{- else }}
+        - name: RANCH_JOIN_SECRET
+          valueFrom:
+            # A node that has joined starts without it.
+            secretKeyRef: {name: {{ include "ranch.joinSecret" . }}, key: join.secret, optional: true}
+        {{- end }}
         - name: ZONE
           valueFrom:
             fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}
       ports:
         - {name: peers, containerPort: 7100}
-        # The embedded router only answers the probes.
-        - {name: probes, containerPort: 1338}
+        # With your own CA, the embedded router only answers the probes.
+        - {name: https, containerPort: {{ .State.ownCa | ternary 1338 1337 }}}
       startupProbe:
-        httpGet: {path: /health/live, port: probes, scheme: HTTPS}
+        httpGet: {path: /health/live, port: https, scheme: HTTPS}
         periodSeconds: 5
         failureThreshold: 720
       livenessProbe:
-        httpGet: {path: /health/live, port: probes, scheme: HTTPS}
+        httpGet: {path: /health/live, port: https, scheme: HTTPS}
         timeoutSeconds: 5
         failureThreshold: 6
-      # While any node is down or catching up, no node is ready, so none is evicted or updated.
+      # While a node is down or catching up, its pod uses up the disruption budget, and a restarted
+      # pod stays unready, which halts a rollout. The pause between two restarts comes before the
+      # first probe, so that a failure during the pause halts it too.
       readinessProbe:
-        httpGet: {path: "/health/ready?settled=true", port: probes, scheme: HTTPS}
+        httpGet: {path: "/health/ready?settled=true&pod=true", port: https, scheme: HTTPS}
+        initialDelaySeconds: {{ int .Values.nodes.minReadySeconds }}
         periodSeconds: 2
         timeoutSeconds: 5
         failureThreshold: 2
+      {{- if not .State.ownCa }}
+      {{- include "ranch.lingering" . | nindent 6 }}
+      {{- end }}
       resources: {{- toYaml .Values.nodes.resources | nindent 8 }}
       volumeMounts:
-        - {name: config, mountPath: /etc/ranch/config}
+        - {name: config, mountPath: {{ $configDir }}}
+        {{- if .State.ownCa }}
         - {name: certs, mountPath: /etc/ranch/certs}
+        {{- end }}
         - {name: data, mountPath: /var/lib/ranch}
         - {name: tmp, mountPath: /tmp}
   volumes:
     - {name: config, configMap: {name: {{ .Release.Name }}}}
+    {{- if .State.ownCa }}
     - {name: certs, secret: {secretName: {{ include "ranch.secret" . }}, defaultMode: 288}} # 0440
+    {{- end }}
     - {name: tmp, emptyDir: {}}
 {{- end }}
 
-{{/*
-Fails an upgrade that would stop a node while another one is down or catching up. With the policy
-Parallel, Kubernetes stops the last pod without looking at the others. It stops each further pod
-only while the updated ones are ready.
-*/}}
-{{- define "ranch.requireSettled" -}}
-{{- $running := lookup "apps/v1" "StatefulSet" .Release.Namespace .Release.Name }}
-{{- if and $running (ne (int .Values.nodes.forceRevision) (int .Release.Revision)) }}
-{{- $checksum := dig "metadata" "annotations" "checksum/pod" "" $running }}
-{{- $restarts := ne $checksum (include "ranch.node" . | sha256sum) }}
-{{- $shrinks := lt (int .Values.nodes.count) (int $running.spec.replicas) }}
-{{- $staying := min .Values.nodes.count $running.spec.replicas | int }}
-{{- $ready := dig "status" "readyReplicas" 0 $running | int }}
-{{- if and (or $restarts $shrinks) (lt $ready $staying) }}
-{{- fail (printf "this upgrade stops nodes, but a node is down or catching up: see `ranch status`. To upgrade anyway, at the risk of an outage, add --set nodes.forceRevision=%d" .Release.Revision) }}
-{{- end }}
-{{- end }}
+{{/* Differs between two revisions if the second one restarts nodes, as it does after a repair. */}}
+{{- define "ranch.checksum" -}}
+{{ .State.repairs | ternary "repair" (include "ranch.node" . | sha256sum) }}
 {{- end }}

@@ -1,3 +1,4 @@
+{{- include "ranch.prepare" . }}
 {{- with .Values.backup }}
 {{- if .schedule }}
 {{- if eq (empty .claim) (empty .s3) }}
@@ -7,8 +8,17 @@
 {{- if .encryptionSecret }}
 {{- $args = append $args "--encryption-key-file=/etc/ranch/encryption/backup.key" }}
 {{- end }}
-{{- /* `helm upgrade --reuse-values` omits the defaults of settings that the last chart lacked. */}}
-{{- $identity := .webIdentity | default dict }}
+{{- $login := .loginSecret | default ($.State.ownCa | ternary (include "ranch.secret" $) "") }}
+{{- if not $login }}
+{{- fail "the backup job needs an admin key from the running cluster: set backup.loginSecret as 'Back up' in docs/how-to/kubernetes.md says" }}
+{{- end }}
+{{- if and .loginSecret $.State.online }}
+{{- $entries := dig "data" dict (lookup "v1" "Secret" $.Release.Namespace $login) }}
+{{- if not (and (hasKey $entries "admin.key") (hasKey $entries "ca.crt")) }}
+{{- fail (printf "backup.loginSecret: create the Secret %s with admin.key and ca.crt" $login) }}
+{{- end }}
+{{- end }}
+{{- $identity := .webIdentity }}
 apiVersion: batch/v1
 kind: CronJob
 metadata:
@@ -33,7 +43,7 @@ spec:
               {{- include "ranch.container" $ | nindent 14 }}
               args: {{ $args | toStrings | toJson }}
               env:
-                {{- include "ranch.adminKey" $ | nindent 16 }}
+                {{- include "ranch.adminKey" $login | nindent 16 }}
                 - {name: RANCH_URL, value: "https://{{ $.Release.Name }}.{{ $.Release.Namespace }}.svc:1337"}
                 - {name: RANCH_CA, value: /etc/ranch/certs/ca.crt}
                 # Marks the runs as automatic, so that `ranch status` reports when they stop.
@@ -64,7 +74,7 @@ spec:
           volumes:
             - name: certs
               secret:
-                secretName: {{ include "ranch.secret" $ }}
+                secretName: {{ $login }}
                 items:
                   - {key: ca.crt, path: ca.crt}
             - {name: tmp, emptyDir: {}}
@@ -74,7 +84,7 @@ spec:
                 sources:
                   - serviceAccountToken:
                       path: token
-                      audience: {{ $identity.audience | default "sts.amazonaws.com" | quote }}
+                      audience: {{ $identity.audience | quote }}
             {{- end }}
             {{- with .encryptionSecret }}
             - name: encryption

@@ -1,15 +1,18 @@
+{{- include "ranch.prepare" . }}
+{{- $founding := list (printf "replicas = %d" (int .Values.replicas)) }}
+{{- with .Values.shards }}
+{{- $founding = prepend $founding (printf "shards = %d" (int .)) }}
+{{- end }}
 apiVersion: v1
 kind: ConfigMap
 metadata:
   name: {{ .Release.Name }}
+  annotations:
+    ranch/values: {{ include "ranch.chosen" .State.given | quote }}
+    checksum/pod: {{ include "ranch.checksum" . | quote }}
 data:
   ranch.toml: |
-    [cluster]
-    {{- if .Values.shards }}
-    shards = {{ int .Values.shards }}
-    {{- end }}
-    replicas = {{ int .Values.replicas }}
-    {{- include "ranch.settings" . | nindent 4 }}
+    {{- include "ranch.section" (list (include "ranch.settings" .) "cluster" $founding) | trim | nindent 4 }}
     {{- range $ordinal := until (int .Values.nodes.count) }}
     {{- $name := printf "%s-%d" $.Release.Name $ordinal }}
     {{- $host := printf "%s.%s-nodes.%s.svc" $name $.Release.Name $.Release.Namespace }}
@@ -18,6 +21,6 @@ data:
     id = {{ include "ranch.id" (list $ $ordinal) }}
     name = "{{ $name }}"
     addr = "{{ $host }}:7100"
-    listen = "{{ $host }}:1338"
+    listen = "{{ $.State.ownCa | ternary (print $host ":1338") "0.0.0.0:1337" }}"
     data_dir = "/var/lib/ranch/{{ $name }}"
     {{- end }}

@@ -1,5 +1,6 @@
+{{- include "ranch.prepare" . }}
+{{- include "ranch.guards" . }}
 {{- $node := list . "node" }}
-{{- include "ranch.requireSettled" . }}
 apiVersion: v1
 kind: Service
 metadata:
@@ -26,13 +27,19 @@ kind: StatefulSet
 metadata:
   name: {{ .Release.Name }}
   annotations:
-    checksum/pod: {{ include "ranch.node" . | sha256sum }}
+    checksum/pod: {{ include "ranch.checksum" . | quote }}
+    ranch/storage: {{ .Values.nodes.storage | quote }}
 spec:
   serviceName: {{ .Release.Name }}-nodes
   replicas: {{ int .Values.nodes.count }}
   # No node is ready without the others, so OrderedReady would never start the second one.
   podManagementPolicy: Parallel
-  minReadySeconds: {{ int .Values.nodes.minReadySeconds }}
+  {{- if .State.repairs }}
+  # A rollout would begin with the last pod, and never get past it to the broken one.
+  updateStrategy: {type: OnDelete, rollingUpdate: null}
+  {{- else }}
+  updateStrategy: {type: RollingUpdate, rollingUpdate: {partition: 0}}
+  {{- end }}
   selector:
     matchLabels: {{- include "ranch.labels" $node | nindent 6 }}
   template: {{- include "ranch.node" . | nindent 4 }}

@@ -1,13 +1,6 @@
+{{- include "ranch.prepare" . }}
+{{- if .State.ownCa }}
 {{- $router := list . "router" }}
-apiVersion: v1
-kind: Service
-metadata:
-  name: {{ .Release.Name }}
-spec:
-  selector: {{- include "ranch.labels" $router | nindent 4 }}
-  ports:
-    - {name: https, port: 1337}
----
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
@@ -47,10 +40,7 @@ spec:
           readinessProbe:
             httpGet: {path: /health/serving, port: https, scheme: HTTPS}
             timeoutSeconds: 5
-          # The service sends new connections for a moment after the pod was told to stop.
-          lifecycle:
-            preStop:
-              sleep: {seconds: 5}
+          {{- include "ranch.lingering" . | nindent 10 }}
           resources: {{- toYaml .Values.routers.resources | nindent 12 }}
           volumeMounts:
             - {name: config, mountPath: /etc/ranch/config}
@@ -67,3 +57,4 @@ spec:
               - {key: router.crt, path: router.crt}
               - {key: router.key, path: router.key}
         - {name: tmp, emptyDir: {}}
+{{- end }}
