@@ -202,7 +202,7 @@ sim: deps ## Simulate clusters under load and faults: make sim ARGS="--seed 1 --
 
 # Scenarios of `make chaos`, about a minute each.
 SCENARIOS = kill-leader pause-leader deposed-leader partition-leader bridge majority-gone \
-    bad-links home-network lost-router \
+    bad-links home-network lost-router lost-zone \
     unknown-outcomes power-cut-all full-disk bit-rot-minority stale-backup rolling-restart rolling-upgrade \
     swap-addresses cert-rotation grow-shrink replace-dead kill-while-moving slow-follower \
     majority-lost big-shard-moves move-tenants add-shards flood noisy-neighbour locks folders \

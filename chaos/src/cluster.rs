@@ -89,6 +89,23 @@ impl Cluster {
         self.is_complete_on(members, replicas) && spread <= 1
     }
 
+    /// Whether only these nodes have replicas and votes, each shard has `replicas` of both, and the
+    /// meta group survives a failure.
+    #[must_use]
+    pub fn is_redundant_on(&self, living: &[u32], replicas: usize) -> bool {
+        let lives = |voter: &String| living.iter().any(|id| voter.starts_with(&format!("{id}.")));
+        let has_voters = |group: &Shard, count: usize| {
+            group.voters.len() >= count && group.voters.iter().all(lives)
+        };
+        let is_whole = |shard: &Shard| {
+            has_voters(shard, replicas)
+                && shard.replicas.len() >= replicas
+                && shard.replicas.iter().all(|id| living.contains(id))
+        };
+        self.meta.as_ref().is_some_and(|meta| has_voters(meta, replicas.min(3)))
+            && self.shards.iter().all(is_whole)
+    }
+
     /// The shard of a tenant.
     #[must_use]
     pub fn shard_of(&self, tenant: &str) -> Option<&Shard> {

@@ -138,7 +138,7 @@ pub enum FaultKind {
     Leave,
     /// `kill -9` permanently: another machine joins, and the admin API removes the dead one.
     Replace,
-    /// `kill -9`; the node returns after the ranch has replaced its replicas.
+    /// `kill -9`; the node returns after the ranch has replaced its replicas and its meta vote.
     LongDead,
     /// SIGTERM, then a start from the other of two binaries.
     Upgrade,
@@ -190,6 +190,8 @@ pub enum Target {
     Minority,
     /// The smallest majority, at random.
     Majority,
+    /// All nodes in the zone of any node.
+    Zone,
     /// All nodes, at the same moment.
     All,
 }

@@ -2,7 +2,7 @@
 //!
 //! Faults come in episodes. The faults of one episode overlap. When all are healed, the ranch gets
 //! time to recover, and the next episode begins. At most a minority of the nodes is down at any
-//! moment, unless a fault is aimed at a majority or at all nodes.
+//! moment, unless a fault is aimed at a zone, a majority or all nodes.
 
 use std::collections::{BTreeSet, HashSet};
 use std::time::{Duration, Instant};
@@ -332,6 +332,11 @@ impl Nemesis {
             .filter(|one| one.takes_down)
             .flat_map(|one| one.fault.nodes.clone())
             .collect();
+        if spec.target == Target::Zone {
+            let zone = |id: &u32| self.ranch.node_config(*id).ok().map(|node| &node.zone);
+            let chosen = all.first().and_then(zone);
+            all.retain(|id| zone(id) == chosen);
+        }
         Ok(pick(spec, &all, leader, &down))
     }
 
@@ -376,16 +381,16 @@ fn next_to_heal(faults: &[(FaultKind, usize, Instant)]) -> Option<usize> {
     })
 }
 
-/// Chooses the nodes that a fault affects. `all` is in random order. A fault that takes nodes down
-/// spares those that are down already, and at most a minority is down in total.
+/// Chooses the nodes that a fault affects. `all` has the candidates in random order. A fault that
+/// takes nodes down spares those that are down already, and at most a minority is down in total.
 fn pick(spec: &FaultSpec, all: &[u32], leader: Option<u32>, down: &BTreeSet<u32>) -> Vec<u32> {
     let may_fail = (all.len().saturating_sub(1)) / 2;
     let takes_down = spec.kind.takes_down();
     let free = || all.iter().copied().filter(|node| !takes_down || !down.contains(node));
     let room = if takes_down { may_fail.saturating_sub(down.len()) } else { all.len() };
     match spec.target {
-        Target::All | Target::Majority if takes_down && !down.is_empty() => Vec::new(),
-        Target::All => all.to_vec(),
+        Target::All | Target::Majority | Target::Zone if takes_down && !down.is_empty() => Vec::new(),
+        Target::All | Target::Zone => all.to_vec(),
         Target::Majority => all.iter().copied().take(may_fail + 1).collect(),
         Target::Leader => free().filter(|node| Some(*node) == leader).take(room.min(1)).collect(),
         Target::Follower => free().filter(|node| Some(*node) != leader).take(room.min(1)).collect(),

@@ -311,7 +311,7 @@ fn layout(plan: &Plan) -> Layout {
         embedded: has_sites
             || scenario.workload.probes
             || scenario.promises.contains(&Promise::R23),
-        zones: if has_sites { nodes } else { 0 },
+        zones: if has_sites { nodes } else { scenario.ranch.zones },
         spare: scenario.ranch.spare,
         replace_dead_after_s: scenario.ranch.replace_dead_after_s,
         shards,

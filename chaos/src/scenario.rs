@@ -20,7 +20,7 @@ use crate::world::network::NODES_MAX;
 use crate::world::relay::Relay;
 
 /// The built-in scenarios, by name.
-const CATALOG: [(&str, &str); 51] = [
+const CATALOG: [(&str, &str); 52] = [
     ("kill-leader", include_str!("../scenarios/kill-leader.toml")),
     ("kill-minority", include_str!("../scenarios/kill-minority.toml")),
     ("kill-all", include_str!("../scenarios/kill-all.toml")),
@@ -33,6 +33,7 @@ const CATALOG: [(&str, &str); 51] = [
     ("partition-leader", include_str!("../scenarios/partition-leader.toml")),
     ("one-way", include_str!("../scenarios/one-way.toml")),
     ("bridge", include_str!("../scenarios/bridge.toml")),
+    ("lost-zone", include_str!("../scenarios/lost-zone.toml")),
     ("lost-router", include_str!("../scenarios/lost-router.toml")),
     ("router-cut", include_str!("../scenarios/router-cut.toml")),
     ("unknown-outcomes", include_str!("../scenarios/unknown-outcomes.toml")),
@@ -186,6 +187,8 @@ pub struct RanchShape {
     pub spare: u32,
     /// Seconds after which the ranch replaces an absent machine; 0 for never.
     pub replace_dead_after_s: u64,
+    /// Number of zones, assigned to the nodes in turn; 0 for none.
+    pub zones: u32,
     /// Number of shards.
     pub shards: u32,
     /// Number of replicas per shard.
@@ -275,6 +278,7 @@ impl Default for RanchShape {
             nodes: 3,
             spare: 0,
             replace_dead_after_s: 0,
+            zones: 0,
             shards: 4,
             replicas: 3,
             topology: Topology::Processes,
@@ -453,12 +457,17 @@ impl Scenario {
 
     /// Checks that the ranch has the machines that its membership faults need.
     fn check_machines(&self) -> Result<(), String> {
-        let RanchShape { nodes, spare, replicas, replace_dead_after_s, .. } = self.ranch;
+        let RanchShape { nodes, spare, replicas, replace_dead_after_s, zones, .. } = self.ranch;
         if self.disasters.len() as u32 * (nodes / 2 + 1) > spare {
             return Err("each [[disaster]] needs a spare in [ranch] for each lost node".to_owned());
         }
         for fault in &self.faults {
+            let is_zone = fault.target == Target::Zone;
             let lacks = match fault.kind {
+                kind if is_zone && kind.changes_members() => {
+                    return Err(format!("{kind:?} affects one node, so its target cannot be `zone`"));
+                }
+                _ if is_zone && zones < 3 => "at least three zones",
                 FaultKind::Join | FaultKind::Replace if spare == 0 => "spare above 0",
                 FaultKind::LongDead if replace_dead_after_s == 0 => "replace_dead_after_s above 0",
                 FaultKind::LongDead if nodes <= replicas => "more nodes than replicas",

@@ -59,7 +59,8 @@ impl MembershipChange {
             FaultKind::Leave => Ok(replicas),
             FaultKind::Replace => ranch.remove(node).await.map(|()| replicas),
             _ => {
-                let replaced = |cluster: &crate::Cluster| cluster.replicas_on(node) == 0;
+                let others: Vec<_> = ranch.node_ids().into_iter().filter(|id| *id != node).collect();
+                let replaced = |it: &crate::Cluster| it.is_redundant_on(&others, it.replicas as usize);
                 let taken = ranch
                     .wait_cluster("other nodes to take over the replicas", EFFECT_TIMEOUT, replaced)
                     .await;
