@@ -389,7 +389,9 @@ fn pick(spec: &FaultSpec, all: &[u32], leader: Option<u32>, down: &BTreeSet<u32>
     let free = || all.iter().copied().filter(|node| !takes_down || !down.contains(node));
     let room = if takes_down { may_fail.saturating_sub(down.len()) } else { all.len() };
     match spec.target {
-        Target::All | Target::Majority | Target::Zone if takes_down && !down.is_empty() => Vec::new(),
+        Target::All | Target::Majority | Target::Zone if takes_down && !down.is_empty() => {
+            Vec::new()
+        }
         Target::All | Target::Zone => all.to_vec(),
         Target::Majority => all.iter().copied().take(may_fail + 1).collect(),
         Target::Leader => free().filter(|node| Some(*node) == leader).take(room.min(1)).collect(),

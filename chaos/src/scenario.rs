@@ -465,7 +465,9 @@ impl Scenario {
             let is_zone = fault.target == Target::Zone;
             let lacks = match fault.kind {
                 kind if is_zone && kind.changes_members() => {
-                    return Err(format!("{kind:?} affects one node, so its target cannot be `zone`"));
+                    return Err(format!(
+                        "{kind:?} affects one node, so its target cannot be `zone`"
+                    ));
                 }
                 _ if is_zone && zones < 3 => "at least three zones",
                 FaultKind::Join | FaultKind::Replace if spare == 0 => "spare above 0",

@@ -7,6 +7,7 @@ mod data_of_another_ranch;
 mod drain;
 mod grow;
 mod growing_ranch;
+mod healing;
 mod https;
 mod join;
 mod join_secret;

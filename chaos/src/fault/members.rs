@@ -59,8 +59,10 @@ impl MembershipChange {
             FaultKind::Leave => Ok(replicas),
             FaultKind::Replace => ranch.remove(node).await.map(|()| replicas),
             _ => {
-                let others: Vec<_> = ranch.node_ids().into_iter().filter(|id| *id != node).collect();
-                let replaced = |it: &crate::Cluster| it.is_redundant_on(&others, it.replicas as usize);
+                let others: Vec<_> =
+                    ranch.node_ids().into_iter().filter(|id| *id != node).collect();
+                let replaced =
+                    |it: &crate::Cluster| it.is_redundant_on(&others, it.replicas as usize);
                 let taken = ranch
                     .wait_cluster("other nodes to take over the replicas", EFFECT_TIMEOUT, replaced)
                     .await;

@@ -6,9 +6,10 @@
 use std::process::Command;
 
 /// Events that `make test` checks under load only in the simulation.
-const RELIED_ON: [&str; 10] = [
+const RELIED_ON: [&str; 11] = [
     "fault: PowerCutOfAll",
     "fault: LostDisk",
+    "fault: Deaths",
     "operation: Recovery",
     "a write exceeds the quota",
     "a holder loses its lock",

@@ -32,6 +32,8 @@ pub enum Failure {
     NoCommit { pause: Duration },
     #[error("R10: not recovered after {timeout:?} without faults: {state}")]
     NotRecovered { timeout: Duration, state: String },
+    #[error("R28: a group lacks its redundancy after {timeout:?}: {state}")]
+    NotHealed { timeout: Duration, state: String },
     #[error("R10: {host} ended by itself: {error}")]
     Exited { host: Host, error: String },
     #[error("R10: {host} did not stop within {timeout:?}")]

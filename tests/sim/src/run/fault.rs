@@ -60,6 +60,9 @@ faults! {
     Leave = 2,
     /// A node dies for good, another joins, and the dead one is removed.
     Replace = 2,
+    /// Nodes die for good, one after the other, and the cluster must heal by itself. Only runs with
+    /// a short delay of healing have it.
+    Deaths = 0,
     /// All processes restart with the newest format, so that the cluster version rises. Only runs
     /// that begin with an older one have it.
     Upgrade = 0,

@@ -241,7 +241,7 @@ async fn key_if_used(tenant: &str, is_used: bool) -> Result<Option<String>, Fail
 }
 
 /// The violations of a verdict. One run need not test a promise; a campaign must.
-fn broken(promise: &str, verdict: Verdict) -> Vec<String> {
+pub fn broken(promise: &str, verdict: Verdict) -> Vec<String> {
     let Verdict::Broken(violations) = verdict else { return Vec::new() };
     violations.iter().map(|violation| format!("{promise}: {violation}")).collect()
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use ranch_chaos::wait::until;
-use ranch_config::Config;
+use ranch_config::{Config, NodeConfig};
 use ranch_node::NodeOptions;
 use ranch_proto::NodeId;
 
@@ -25,6 +25,8 @@ pub struct Machines {
     sites: Option<Sites>,
     /// Whether the first nodes have zones, which may be the home zones of tenants.
     pub has_zones: bool,
+    /// Whether the nodes that join have zones, too.
+    has_zoned_spares: bool,
     state: Mutex<State>,
 }
 
@@ -57,8 +59,9 @@ impl Machines {
         };
         let (routers, sites) = (plan.routers, plan.sites.clone());
         let has_zones = plan.config.nodes.iter().any(|node| !node.zone.is_empty());
+        let (has_zoned_spares, state) = (has_zones && !plan.has_operator, Mutex::new(state));
         let machines =
-            Self { cluster: cluster.clone(), routers, sites, has_zones, state: Mutex::new(state) };
+            Self { cluster: cluster.clone(), routers, sites, has_zones, has_zoned_spares, state };
         for host in machines.servers() {
             machines.start_new(host);
         }
@@ -116,7 +119,9 @@ impl Machines {
         let mut state = self.state.lock();
         state.last_id += 1;
         let id = state.last_id;
-        state.config.nodes.push(node_config(id, false));
+        let zone =
+            if self.has_zoned_spares { format!("zone{}", id % 3 + 1) } else { String::new() };
+        state.config.nodes.push(NodeConfig { zone, ..node_config(id, false) });
         drop(state);
         self.start_new(Host::Node(id));
     }

@@ -1,6 +1,8 @@
 //! Injects the faults of one episode. They overlap freely, also on a majority of the nodes, and
-//! each ends by itself. Only one node may lose its data in an episode.
+//! each ends by itself. Only one node may lose its data in an episode, unless the cluster has
+//! healed in between.
 
+mod deaths;
 mod laptop;
 mod links;
 mod members;
@@ -130,6 +132,7 @@ impl<'a> Nemesis<'a> {
             Fault::Pause => return Ok(self.pause(injection).await),
             Fault::KillRouter => return Ok(self.kill_router(injection).await),
             Fault::LostDisk => return Ok(self.lose_disk(injection).await),
+            Fault::Deaths => self.let_nodes_die(injection).await?,
             Fault::Upgrade => self.upgrade(injection).await?,
             Fault::Partition => self.cut_off(injection, &self.machines.nodes()).await,
             Fault::LonePartition => return self.cut_off_alone(injection).await,

@@ -3,6 +3,7 @@
 //! Each run has only some of the tiny limits and some kinds of faults and requests. If all were in
 //! every run, the disruptive ones would hide the paths that need a working cluster.
 
+mod deaths;
 mod users;
 
 use std::iter::repeat_n;
@@ -55,7 +56,9 @@ const CONCENTRATED_PERCENT: u32 = 25;
 const DEPOSED_PERCENT: u32 = 10;
 /// Percentage of the others that give users of the real client one fault at a time.
 const LONE_FAULTS_PERCENT: u32 = 18;
-/// Percentage of the suitable runs that have such users among their other clients.
+/// Percentage of the rest in which nodes die for good.
+const DEATHS_PERCENT: u32 = 10;
+/// Percentage of the suitable runs that have users among their other clients.
 const USERS_PERCENT: u32 = 30;
 /// Percentage of the remaining ones that have probes and backlogs among their other faults.
 const PROBED_PERCENT: u32 = 10;
@@ -151,6 +154,10 @@ impl Plan {
         let mut users_rng = Rng::with_seed(rng.get_seed().rotate_left(32) ^ 2);
         if chance(&mut users_rng, LONE_FAULTS_PERCENT) {
             return Self::for_lone_faults(&mut users_rng);
+        }
+        let mut deaths_rng = Rng::with_seed(rng.get_seed().rotate_left(32) ^ 3);
+        if chance(&mut deaths_rng, DEATHS_PERCENT) {
+            return Self::for_deaths(&mut deaths_rng);
         }
         let mut plan = Self::with_any_faults(rng);
         if chance(&mut own_rng, PROBED_PERCENT) && plan.load.rate_per_s >= RATE_PER_S_MIN {
@@ -614,7 +621,7 @@ mod tests {
         }
         assert!(faults().any(|planned| planned.duration > Duration::from_mins(2)));
         let distant = plans.iter().filter_map(|plan| plan.sites.as_ref());
-        assert!((400..1_000).contains(&distant.clone().count()));
+        assert!((300..1_000).contains(&distant.clone().count()));
         let is_far = |sites: &&Sites| sites.round_trip_max() > Duration::from_millis(100);
         assert!(distant.filter(is_far).count() > 20);
         for (limit, range) in TINY_LIMITS {

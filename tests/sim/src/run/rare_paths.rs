@@ -74,6 +74,8 @@ pub const DISTANT: &str = "distant sites serve without an election";
 pub const PROBED: &str = "probes read right after writes";
 pub const FORMER_LEADER_RETURNS: &str = "a former leader catches up behind a slow link";
 pub const SHARD_ON_SMALLER_SIDE: &str = "the smaller side of a split has the majority of a shard";
+pub const HEALED_BY_JOIN: &str = "healing needs a machine that joins later";
+pub const REPLACED_NODE_RETURNS: &str = "a replaced node returns";
 const UNKNOWN_APPLIED: &str = "a write of unknown outcome is applied";
 const UNKNOWN_UNSEEN: &str = "a write of unknown outcome is never seen";
 const KEY_REPEATED: &str = "an idempotency key gets its first result";
@@ -85,13 +87,15 @@ const LOCK_EXPIRED: &str = "a holder loses its lock";
 const FENCED_OFF: &str = "a write with an expired lock is rejected";
 const FOLDER_RESTORED: &str = "a folder is restored";
 /// Paths that the responses to clients show.
-const IN_CLIENTS: [&str; 16] = [
+const IN_CLIENTS: [&str; 18] = [
     model::OPERATIONS,
     VERSION_RAISED,
     DISTANT,
     PROBED,
     FORMER_LEADER_RETURNS,
     SHARD_ON_SMALLER_SIDE,
+    HEALED_BY_JOIN,
+    REPLACED_NODE_RETURNS,
     UNKNOWN_APPLIED,
     UNKNOWN_UNSEEN,
     KEY_REPEATED,

@@ -1,4 +1,4 @@
-//! What must be true within a simulated deadline after the faults have ended (R9, R10).
+//! What must be true within a simulated deadline after the faults have ended (R9, R10, R28).
 
 use std::time::{Duration, Instant};
 
@@ -13,6 +13,8 @@ use super::load::Load;
 use super::machines::Machines;
 
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(30);
+/// Maximum time from a death until full redundancy. Other faults may start the delay again.
+const HEALING_TIMEOUT: Duration = Duration::from_mins(3);
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// The end of the finding for a tenant that must still move to a shard of its home zone.
 const MOVING_HOME: &str = "the move to a shard of the zone has not ended";
@@ -46,6 +48,22 @@ pub async fn wait_until_healthy(machines: &Machines, load: Option<&Load>) -> Res
         compare_replicas().await
     })
     .await
+}
+
+/// Waits until no group relies on a dead node, and each has enough voters.
+pub async fn wait_until_redundant(machines: &Machines, living: &[u32]) -> Result<(), Failure> {
+    let deadline = Instant::now() + HEALING_TIMEOUT;
+    loop {
+        let status = admin::status().await;
+        if status.as_ref().is_ok_and(|it| it.is_redundant_on(living, machines.replicas())) {
+            return Ok(());
+        }
+        if Instant::now() >= deadline {
+            let state = format!("nodes {living:?} live, and the status is {status:?}");
+            return Err(Failure::NotHealed { timeout: HEALING_TIMEOUT, state });
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
 }
 
 pub async fn wait_for_newest_version() -> Result<(), Failure> {

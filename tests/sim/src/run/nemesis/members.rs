@@ -89,7 +89,7 @@ impl Nemesis<'_> {
     }
 
     /// Requests a removal until the cluster accepts it.
-    async fn remove(&self, id: u32) -> Result<(), Failure> {
+    pub(super) async fn remove(&self, id: u32) -> Result<(), Failure> {
         self.machines.expect_removal(id);
         let path = format!("cluster/nodes/{id}/remove");
         let deadline = Instant::now() + REMOVAL_TIMEOUT;
