@@ -39,6 +39,9 @@ const LEDGER: &str = "notifications.state";
 /// The name of the secret setting with the [`Heartbeats`].
 const HEARTBEATS: &str = "notifications.heartbeats";
 
+/// Warnings that are sent like problems, because waiting for the problem costs data or service.
+const URGENT_WARNINGS: &[Check] = &[Check::DISK_LOW, Check::BACKUP_OVERDUE];
+
 /// Maximum time between two looks at the status, and between two heartbeats. By default, Uptime
 /// Kuma needs one heartbeat a minute, and healthchecks.io accepts five.
 const INTERVAL_MAX: Duration = Duration::from_secs(15);
@@ -155,13 +158,12 @@ impl<'a> Sender<'a> {
         let (cluster, routers) = self.monitor.cluster_and_routers(self.app).await;
         let now = Instant::now();
         let silent = cluster.nodes.iter().filter(|node| node.pid.is_none());
-        let expects_backups = backup::have_stopped(&self.app.directory().read(), date::now_ms());
         let waiting = backup::awaiting_result(&self.app.directory().read(), date::now_ms());
         let view = View {
             now_ms: date::now_ms(),
             elapsed: now - std::mem::replace(&mut self.last_view, now),
-            problems: problems(&cluster.checks, self.settings.warnings, expects_backups),
-            findings: problems(&cluster.checks, true, true).into_keys().collect(),
+            problems: problems(&cluster.checks, self.settings.warnings),
+            findings: problems(&cluster.checks, true).into_keys().collect(),
             silent: silent.map(|node| node_subject(node.id, &node.name)).chain(waiting).collect(),
             has_majority: cluster.meta.is_some_and(|meta| meta.leader.is_some()),
             routers,
@@ -276,16 +278,12 @@ impl<'a> Sender<'a> {
 }
 
 /// One problem for each code and subject, however many shards or tenants have a finding.
-fn problems(
-    findings: &[Finding],
-    with_warnings: bool,
-    expects_backups: bool,
-) -> BTreeMap<Key, String> {
+fn problems(findings: &[Finding], with_warnings: bool) -> BTreeMap<Key, String> {
     let mut groups = BTreeMap::new();
     for finding in findings {
         let is_wanted = with_warnings
             || finding.severity == Severity::Problem
-            || expects_backups && finding.code == Check::BACKUP_OVERDUE.code;
+            || URGENT_WARNINGS.iter().any(|check| check.code == finding.code);
         // A failed heartbeat has the same code, and a subject.
         let is_about_webhook =
             finding.code == Check::NOTIFICATION_FAILED.code && finding.subject.is_empty();
@@ -315,10 +313,10 @@ mod tests {
         let mut findings: Vec<_> = (0..100_000).map(finding).collect();
         findings.push(Check::SINGLE_COPY.finding(String::new()));
         findings.push(Check::NOTIFICATION_FAILED.finding(String::new()));
-        let texts: Vec<_> = problems(&findings, false, false).into_values().collect();
+        let texts: Vec<_> = problems(&findings, false).into_values().collect();
         assert_eq!(texts, ["tenant 0 (and 99999 more)"]);
-        assert_eq!(problems(&findings, true, false).len(), 2);
-        let overdue = [Check::BACKUP_OVERDUE.finding(String::new())];
-        assert_eq!([false, true].map(|it| problems(&overdue, false, it).len()), [0, 1]);
+        assert_eq!(problems(&findings, true).len(), 2);
+        let urgent = [Check::DISK_LOW, Check::BACKUP_OVERDUE].map(|it| it.finding(String::new()));
+        assert_eq!(problems(&urgent, false).len(), 2);
     }
 }

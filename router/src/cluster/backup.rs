@@ -12,8 +12,6 @@ use crate::http::date;
 
 /// Age at which a backup is overdue, in hours. A daily backup may be half a day late.
 const OVERDUE_H: u64 = 36;
-/// Age at which backups without a schedule have stopped, in hours. They may be weekly.
-const STOPPED_H: u64 = 8 * 24;
 
 /// The last backup at `now_ms`. No repository's success hides another's failure.
 pub fn last(directory: &Directory, now_ms: u64) -> LastBackup {
@@ -95,14 +93,6 @@ pub fn awaiting_result(directory: &Directory, now_ms: u64) -> Vec<String> {
 
 fn subject(record: &RepositoryRecord) -> String {
     format!("repository {}", record.name)
-}
-
-/// Whether overdue backups deserve an alarm: the cluster has had backups, or was restored from one.
-pub fn have_stopped(directory: &Directory, now_ms: u64) -> bool {
-    match directory.backup.as_ref().and_then(|it| age_s(it.stored_ms, now_ms)) {
-        Some(age_s) => age_s >= STOPPED_H * 3_600,
-        None => directory.tenants.values().any(|tenant| tenant.restored.is_some()),
-    }
 }
 
 /// Reports backups that have failed, have stalled, have found damage, or are overdue.

@@ -42,7 +42,7 @@ pub struct NotificationSettings {
     pub format: Option<WebhookFormat>,
     /// Seconds for which a problem must last before it is sent; 300 by default.
     pub hold_s: Option<u64>,
-    /// Whether warnings are sent too.
+    /// Whether all warnings are sent, not only urgent ones such as `disk_low`.
     #[serde(default)]
     pub warnings: bool,
     /// A URL that the cluster requests every 15 s while it works.

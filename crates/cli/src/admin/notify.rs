@@ -31,7 +31,7 @@ pub struct NotifyArgs {
     #[arg(long, value_name = "PERIOD", requires = "webhook")]
     #[arg(value_parser = time::seconds(1..=HOLD_S_MAX))]
     hold: Option<u64>,
-    /// Send warnings too.
+    /// Send all warnings, not only urgent ones such as a nearly full disk.
     #[arg(long, requires = "webhook")]
     warnings: bool,
     /// URL to request every 15 s while the cluster works; `-` reads the next line of input.

@@ -233,16 +233,6 @@ fn a_failed_backup_is_a_problem_and_an_overdue_one_a_warning() {
     assert_eq!(of(vec![weekly.clone()]), "ok");
     assert_eq!(of(vec![stalled, weekly.clone()]), "degraded backup_stalled backup_damaged");
     assert_eq!(of(vec![weekly, failing]), "degraded backup_failed backup_stalled backup_damaged");
-
-    let mut directory = Directory::default();
-    let have_stopped = |it: &Directory| backup::have_stopped(it, ago(0));
-    assert!(!have_stopped(&directory));
-    add_tenant(&mut directory, TenantRecord { restored: Some(<_>::default()), ..<_>::default() });
-    for (backup, expected) in [(None, true), (Some(stored(170)), false), (Some(stored(200)), true)]
-    {
-        directory.backup = backup;
-        assert_eq!(have_stopped(&directory), expected);
-    }
 }
 
 #[test]
