@@ -50,6 +50,8 @@ pub enum Feature {
     PrivateLoopback,
     /// A listed node can get its first machine key from a member, and another after a readmission.
     Readmission,
+    /// The meta group stores the delay after which dead nodes are replaced, and a pause.
+    Healing,
 
     // Every served cluster has these. They remain to replay older entries and read older data.
     /// Changes record their key's ancestors. An undo by key reverses expiries, and merges texts.
@@ -150,6 +152,7 @@ impl Feature {
             | Self::RecursiveErasure
             | Self::FolderMoves
             | Self::PrivateLoopback
+            | Self::Healing
             | Self::Readmission => 10,
             Self::LateKeyPruning | Self::CompleteUndo | Self::KeySuccessors | Self::BackupTurns => {
                 9

@@ -125,6 +125,7 @@ impl StatusReporter {
             bad_links,
             can_notify,
             absent_routers,
+            healing: None,
             clock_errors_ms: self.reports.wall_clocks.errors_ms().into_iter().collect(),
         }
     }

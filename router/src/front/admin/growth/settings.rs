@@ -41,6 +41,7 @@ pub async fn change(call: &Call<'_>, body: &[u8]) -> Result<Response, ApiError> 
             auto_shards,
             sizing,
             forbids_child_keys: child_keys.map(|is_on| !is_on),
+            ..ChangeCluster::default()
         })
     });
     propose(call, action, "change cluster", "").await?;
