@@ -57,6 +57,13 @@ pub fn digest(bytes: &[u8]) -> Digest {
     *blake3::hash(bytes).as_bytes()
 }
 
+/// The id of the `WithdrawnKey` record by which backups know that a restored tenant was purged.
+#[must_use]
+pub fn purge_mark(tenant: &TenantRecord) -> Bytes {
+    let identity = format!("purged {} {}", tenant.id, tenant.created_ms);
+    Bytes::copy_from_slice(&digest(identity.as_bytes()))
+}
+
 /// An encoded chunk.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Chunk {

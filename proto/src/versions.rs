@@ -42,6 +42,8 @@ pub const PROTOCOLS: VersionRange = VersionRange { min: 4, max: 4 };
 pub enum Feature {
     /// Erasing is a right. Shards keep what keys without it replace, and refuse them otherwise.
     ErasureRights,
+    /// A change of access makes scheduled backups due, and reaches restores that have begun.
+    EndedAccess,
     /// An erasure can select its scrolls by a pattern.
     RecursiveErasure,
     /// The changes of a folder move record the folder's old and new path.
@@ -149,6 +151,7 @@ impl Feature {
     pub const fn since(self) -> u32 {
         match self {
             Self::ErasureRights
+            | Self::EndedAccess
             | Self::RecursiveErasure
             | Self::FolderMoves
             | Self::PrivateLoopback

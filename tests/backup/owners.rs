@@ -1,11 +1,16 @@
-//! R4, R16: a restore gives no data to another owner, and brings back no revoked key.
+//! R4, R16: a restore gives no data to another owner, and brings back no access that has ended.
 
 use http::Method;
-use ranch_chaos::Ranch;
+use ranch_chaos::{Layout, Ranch};
 use serde_json::json;
 
-use crate::backup::{admin, at, back_up, backups, empty, fill, out, path, run};
-use crate::support::{cli, parse_json, refusal, small_ranch, stdout};
+use crate::backup::{
+    admin, at, back_up, backups, empty, fill, list_backups, out, path, run, scrolls_of,
+};
+use crate::failover::lost_majority;
+use crate::support::{
+    LIMIT, cli, kill, launch, parse_json, refusal, small_ranch, stdout, wait_until_applied,
+};
 
 async fn status(ranch: &Ranch, key: &str) -> u16 {
     ranch.client(Some(key)).read("barn", &at(0)).await.unwrap().status
@@ -31,9 +36,70 @@ async fn revocations_survive_purges_and_restores_into_other_clusters() {
 
     // Only this backup, which has no tenants, can tell another cluster about the revocation.
     back_up(&ranch, &dir).await;
-    for (cluster, options) in [(other, &[][..]), (empty(1, 1).await, &["--tenant=ann"])] {
-        out(&cluster, &[&restore[..], options].concat()).await;
-        assert_eq!((status(&cluster, &key).await, status(&cluster, leaked).await), (200, 401));
+    let third = empty(1, 1).await;
+    for (cluster, options, expected) in [(&other, &[][..], 403), (&third, &["--tenant=ann"], 200)] {
+        out(cluster, &[&restore[..], options].concat()).await;
+        assert_eq!((status(cluster, &key).await, status(cluster, leaked).await), (expected, 401));
+    }
+}
+
+#[tokio::test]
+async fn a_schedule_records_ended_access_and_a_repeated_restore_applies_it() {
+    let (ranch, ann) = small_ranch("ann").await;
+    let (bob, eve) =
+        (ranch.add_tenant("bob").await.unwrap(), ranch.add_tenant("eve").await.unwrap());
+    for key in [&ann, &bob, &eve] {
+        fill(&ranch, key, 0..1, 10).await;
+    }
+    let laptop = stdout(&cli(&ranch, &ann, ["key", "add", "laptop"]).await).trim().to_owned();
+    let dir = backups(&ranch);
+    out(&ranch, &["backup", path(&dir), "--every", "365d", "--keep", "1"]).await;
+    out(&ranch, &["backup", "--due"]).await;
+    let first = list_backups(&ranch, &dir).await[0]["backup"].clone();
+    let restore = ["restore", path(&dir), "--json", "--backup", first.as_str().unwrap()];
+    let resumed = empty(1, 1).await;
+    out(&resumed, &restore).await;
+
+    for line in ["key revoke laptop", "tenant disable bob", "tenant purge eve --yes"] {
+        stdout(&cli(&ranch, &ann, line.split(' ')).await);
+        let due = async || out(&ranch, &["backup", "--due", "--json"]).await;
+        assert!(due().await != "[]" && due().await == "[]", "{line}");
+    }
+    let listed = list_backups(&ranch, &dir).await;
+    assert!(listed.len() == 2 && listed[0]["backup"] == first, "{listed:?}");
+    for cluster in [&resumed, &empty(1, 1).await] {
+        let done = parse_json(&out(cluster, &restore).await);
+        assert_eq!(done["closed_tenants"], json!(["bob", "eve"]));
+        assert_eq!(done["closed_keys"]["ann"].as_array().unwrap().len(), 1);
+        for (key, expected) in [(&ann, 200), (&laptop, 401), (&bob, 403), (&eve, 403)] {
+            assert_eq!(status(cluster, key).await, expected);
+        }
+        assert_eq!(scrolls_of(cluster, "eve").await, 1);
+    }
+    out(&ranch, &["restore", path(&dir), "--tenant=eve"]).await;
+    assert_eq!(status(&ranch, &eve).await, 200);
+}
+
+#[tokio::test]
+async fn the_next_backup_repeats_what_a_recovery_has_lost() {
+    let (mut ranch, ann) = launch(&Layout { shards: 1, ..Layout::default() }, "ann").await;
+    let (bob, dir) = (ranch.add_tenant("bob").await.unwrap(), backups(&ranch));
+    let laptop = stdout(&cli(&ranch, &ann, ["key", "add", "laptop"]).await).trim().to_owned();
+    out(&ranch, &["backup", path(&dir), "--every", "365d"]).await;
+    out(&ranch, &["backup", "--due"]).await;
+    wait_until_applied(&ranch, 0).await;
+    ranch.node(1).unwrap().stop(LIMIT).await.unwrap();
+    for line in ["key revoke laptop", "tenant disable bob", "backup --due"] {
+        stdout(&cli(&ranch, &ann, line.split(' ')).await);
+    }
+    kill(&mut ranch, &[2, 3]);
+    stdout(&lost_majority::run(&ranch, "recover --name node1 --yes").await);
+    ranch.node(1).unwrap().start().unwrap();
+    // The key works again, because the survivor has missed its revocation.
+    lost_majority::write(&ranch, &laptop, "after the recovery").await;
+    out(&ranch, &["backup", "--due"]).await;
+    for (key, expected) in [(&ann, 404), (&laptop, 401), (&bob, 403)] {
+        assert_eq!(status(&ranch, key).await, expected);
     }
 }
 

@@ -9,7 +9,7 @@ mod full_disks;
 mod health;
 mod kills;
 mod lost_disks;
-mod lost_majority;
+pub(crate) mod lost_majority;
 pub mod notifications;
 mod paused_router;
 mod request_traces;

@@ -38,6 +38,8 @@ pub struct Api {
     pub(crate) subject: Option<(String, Option<BackupTrigger>)>,
     /// The machine that a scheduled run's failure names.
     pub(crate) machine: Option<String>,
+    /// Whether only a change of access has made the run due.
+    pub(crate) is_extra_run: bool,
 }
 
 impl Api {
@@ -52,6 +54,7 @@ impl Api {
             record_pieces: <_>::default(),
             subject: None,
             machine: None,
+            is_extra_run: false,
         }
     }
 
@@ -84,6 +87,22 @@ impl Api {
         let call = call(Method::PATCH, "cluster", "turning off child keys");
         let call = call.with_json(&serde_json::json!({"child_keys": false}));
         self.http.ask_bytes(&call).await.map(drop)
+    }
+
+    /// Does nothing if the key has already ended, for example with its parent.
+    pub(crate) async fn revoke(&self, tenant: &str, key_id: &str) -> Result<(), ClientError> {
+        match admin::revoke_key(&self.http, Some(tenant), key_id).await {
+            Err(error) if error.is_not_found() => Ok(()),
+            response => response.map(drop),
+        }
+    }
+
+    pub(crate) async fn disable(&self, tenant: &str) -> Result<(), ClientError> {
+        let what = format!("disabling tenant {tenant}");
+        self.http
+            .ask_bytes(&call(Method::DELETE, &format!("tenants/{tenant}"), &what))
+            .await
+            .map(drop)
     }
 
     /// Clears the mark that the recovery at `recovered_ms` has left on a tenant.
@@ -318,10 +337,14 @@ impl Api {
     }
 
     /// Whether a scheduled run is due, and this machine takes it.
-    pub(crate) async fn claim(&self, name: &str, machine: &str) -> Result<bool, ClientError> {
+    pub(crate) async fn claim(
+        &self,
+        name: &str,
+        machine: &str,
+    ) -> Result<BackupClaim, ClientError> {
         let call = call(Method::POST, "backup/claims", "claiming a scheduled backup");
         let call = call.with("repository", name).with("machine", machine);
-        Ok(self.http.ask_json::<BackupClaim>(&call).await?.granted)
+        self.http.ask_json(&call).await
     }
 
     pub(crate) async fn secret(&self, name: &str) -> Result<SecretValue, ClientError> {

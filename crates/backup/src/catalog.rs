@@ -12,6 +12,8 @@ use crate::manifest::Manifest;
 
 /// The beginning of each name that `ranch backup` chooses; `0` stands for any digit.
 const NAME_FORM: &str = "0000-00-00T00-00-00Z";
+/// Follows the time in the name of a backup that only a change of access has made due.
+const EXTRA: &str = "-extra";
 
 /// One backup of a repository.
 #[derive(Clone, Debug)]
@@ -97,8 +99,8 @@ pub fn name_of(moment: &str) -> String {
 }
 
 /// A name for a backup that was begun at `moment`, which no other backup has.
-pub fn unused_name(catalog: &[CatalogEntry], moment: &str) -> String {
-    let wanted = name_of(moment);
+pub fn unused_name(catalog: &[CatalogEntry], moment: &str, is_extra: bool) -> String {
+    let wanted = name_of(moment) + if is_extra { EXTRA } else { "" };
     let (mut name, mut number) = (wanted.clone(), 1);
     while catalog.iter().any(|entry| entry.name == name) {
         number += 1;
@@ -115,9 +117,14 @@ pub fn next_sequence(catalog: &[CatalogEntry]) -> u64 {
 /// get the suffix `-N`.
 pub fn is_generated(name: &str) -> bool {
     let Some((time, rest)) = name.split_at_checked(NAME_FORM.len()) else { return false };
+    let rest = rest.strip_prefix(EXTRA).unwrap_or(rest);
     let fits = |(found, form): (u8, u8)| found == form || form == b'0' && found.is_ascii_digit();
     time.bytes().zip(NAME_FORM.bytes()).all(fits)
         && (rest.is_empty() || rest.strip_prefix('-').is_some_and(|n| n.parse::<u32>().is_ok()))
+}
+
+pub fn is_extra(name: &str) -> bool {
+    is_generated(name) && name.contains(EXTRA)
 }
 
 /// Sorts backups, oldest first.

@@ -4,11 +4,13 @@
 //!
 //! A tenant that is restored under another id is a copy: a new tenant, without the keys of the
 //! original.
+//!
+//! Access that has ended since the backup stays ended, see [`crate::revocations`].
 
 mod pace;
 mod sender;
 
-use std::collections::HashSet;
+use std::collections::{BTreeMap, HashSet};
 
 use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, stream};
@@ -26,7 +28,7 @@ use crate::index::Index;
 use crate::manifest::StoredTenant;
 use crate::repository::{Repository, RepositoryOptions, StoredBackup};
 use crate::restores::{NAMING_BYTES, Restores};
-use crate::source::{BackupChoice, DamagedTenant, Source};
+use crate::source::{BackupChoice, DamagedTenant, Source, before_purge};
 use crate::transfer_rate::TransferRate;
 use crate::verify::read_scrolls;
 use pace::Pace;
@@ -107,6 +109,10 @@ pub struct RestoreSummary {
     pub keys: u64,
     /// Tenants that were not restored.
     pub damaged: Vec<DamagedTenant>,
+    /// Tenants that are disabled, because they were disabled or purged after the backup.
+    pub closed_tenants: Vec<String>,
+    /// By tenant, the ids of the keys that have ended after the backup.
+    pub closed_keys: BTreeMap<String, Vec<String>>,
 }
 
 pub async fn restore(api: &Api, options: &RestoreOptions) -> Result<RestoreSummary, BackupError> {
@@ -114,7 +120,10 @@ pub async fn restore(api: &Api, options: &RestoreOptions) -> Result<RestoreSumma
         let target = options.selection.as_ref().map(|one| one.name.as_str());
         let index = Index::open(repository).await?;
         let restores = Restores::read(api, repository).await?;
-        let backup = restores.choose(&index, &options.backup, target).await?;
+        let mut backup = restores.choose(&index, &options.backup, target).await?;
+        if let (Some(one), None) = (&options.selection, &options.backup.name) {
+            backup = before_purge(repository, &index, backup, &one.tenant).await?;
+        }
         let begun = restores.begin(&backup.name, target).await?;
         let result = Box::pin(restore_from(api, repository, &index, backup, options)).await;
         restores.end(begun, &result).await;
@@ -159,7 +168,12 @@ async fn restore_from(
     }
     let mut from_before_loss = source.marked;
     from_before_loss.retain(|id| source.backup.manifest.complete_tenant(id).is_some());
-    Ok(RestoreSummary { damaged: source.damaged, from_before_loss, ..done })
+    let keys = source.closed.keys.into_iter();
+    let closed_keys = keys
+        .filter(|(tenant, _)| source.backup.manifest.tenant(tenant).is_some())
+        .map(|(tenant, keys)| (tenant, keys.into_iter().map(|key| key.key_id).collect()))
+        .collect();
+    Ok(RestoreSummary { damaged: source.damaged, from_before_loss, closed_keys, ..done })
 }
 
 /// Whether a restore has created and completed this tenant.
@@ -228,7 +242,11 @@ impl Restore<'_> {
         }
         bar.finish_and_clear();
         let sum = |of: fn(&RestoreSummary) -> usize| done.iter().map(of).sum();
+        let mut closed_tenants: Vec<_> =
+            done.iter().flat_map(|one| &one.closed_tenants).cloned().collect();
+        closed_tenants.sort();
         Ok(RestoreSummary {
+            closed_tenants,
             restored: sum(|one| one.restored),
             already: sum(|one| one.already),
             scrolls: done.iter().map(|one| one.scrolls).sum(),
@@ -295,8 +313,16 @@ impl Restore<'_> {
     ) -> Result<RestoreSummary, BackupError> {
         let TenantRestore { tenant, name, is_single, is_resumed, .. } = restore;
         let none = RestoreSummary { keys: begun.keys, ..self.empty_summary() };
+        let is_closed = self.source.closed.tenants.contains(name);
+        let closed = |status: &str| {
+            Vec::from_iter((is_closed && status == "disabled").then(|| name.to_owned()))
+        };
         if begun.whole {
-            return Ok(RestoreSummary { already: 1, ..none });
+            return Ok(RestoreSummary {
+                already: 1,
+                closed_tenants: closed(&begun.status),
+                ..none
+            });
         }
         // An expired lock must not return. A copy under another id keeps such scrolls, because its
         // locks do not affect the clients of the original.
@@ -340,13 +366,14 @@ impl Restore<'_> {
             new_key: is_single,
         };
         let finished = self.api.finish(name, &expected).await?;
-        if finished.status == "disabled" {
+        if finished.status == "disabled" && !is_closed {
             self.api.console.notice(&format!("tenant {name} is disabled, as in the backup"));
         }
         Ok(RestoreSummary {
             restored: 1,
             scrolls: tenant.exported.scrolls - written.expired,
             expired: written.expired,
+            closed_tenants: closed(&finished.status),
             api_key: finished.api_key,
             ..none
         })
@@ -381,6 +408,7 @@ impl Restore<'_> {
         };
         let keys = records.keys.get(tenant.id()).into_iter().flatten().cloned();
         let (child_keys, keys) = keys.partition(|key| key.parent.is_some());
+        let closed = self.source.closed.keys.get(name).into_iter().flatten();
         Ok(RestoreTenant {
             tenant: Some(TenantRecord {
                 id: name.to_owned(),
@@ -393,6 +421,7 @@ impl Restore<'_> {
             }),
             keys,
             child_keys,
+            withdrawn_keys: closed.filter(|key| !key.revoked).map(|key| key.hash.clone()).collect(),
             salts: records.salts.clone(),
             all_keys_or_none: is_single,
             dead_shards: Vec::new(),

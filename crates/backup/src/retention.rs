@@ -3,6 +3,8 @@
 //! Each rule applies twice: to all backups, and to the whole ones alone. So partial and damaged
 //! backups never displace whole ones, and their own number is limited too.
 //!
+//! No rule counts the extra backups that changes of access cause, so they displace only each other.
+//!
 //! Whatever the rules say, pruning keeps the newest intact backup, every pinned one, and the last
 //! complete copy of a tenant that is missing or marked.
 
@@ -10,6 +12,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use chrono::NaiveDateTime;
 use serde::{Deserialize, Serialize};
+
+use crate::catalog::is_extra;
 
 /// Lengths of the prefixes of a backup's name that identify its hour, day and month in UTC.
 const HOUR: usize = "0000-00-00T00".len();
@@ -81,8 +85,9 @@ impl Retention {
 
     /// Decides about backups, which are sorted newest first. The newest one always stays.
     pub(crate) fn decide(self, backups: &[Candidate<'_>]) -> Decision {
-        let mut kept: BTreeSet<usize> =
-            (0..backups.len()).take(self.last.unwrap_or(1) as usize).collect();
+        let regular = (0..backups.len()).filter(|at| !is_extra(backups[*at].name));
+        let mut kept: BTreeSet<usize> = regular.take(self.last.unwrap_or(1) as usize).collect();
+        kept.extend(backups.first().map(|_| 0));
         kept.extend(self.select(backups, |_| true));
         kept.extend((0..backups.len()).filter(|at| backups[*at].is_pinned));
         let name = |at: usize| backups[at].name.to_owned();
@@ -164,7 +169,9 @@ fn best_of_periods<'a, P: Ord>(
 ) -> BTreeSet<usize> {
     let is_good = |backup: &Candidate<'_>| backup.is_intact && backup.incomplete.is_empty();
     let mut best: BTreeMap<P, usize> = BTreeMap::new();
-    for (at, backup) in backups.iter().enumerate().filter(|(_, it)| is_eligible(it)) {
+    for (at, backup) in
+        backups.iter().enumerate().filter(|(_, it)| is_eligible(it) && !is_extra(it.name))
+    {
         let period = period_of(backup.name);
         let is_better = match best.get(&period) {
             Some(&chosen) => is_good(backup) && !is_good(&backups[chosen]),

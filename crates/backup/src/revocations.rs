@@ -1,50 +1,216 @@
-//! Keys that were revoked after a backup was taken. A new cluster does not know them, but later
-//! backups do.
+//! Access that ended after a backup was taken. A new cluster does not know of it, but later backups
+//! do. So does the last backup of a cluster that a recovery has set back.
+//!
+//! Every backup has all its cluster's revocations and the state of each tenant. So pruning loses no
+//! end: it always keeps each cluster's newest backup. Backups have no admin keys or OAuth grants.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeMap, HashMap, HashSet};
 
+use bytes::Bytes;
+use ranch_proto::backup::purge_mark;
 use ranch_proto::child_key::revoke_forgotten;
+use ranch_proto::schema::KeyRecord;
 
+use crate::api::Api;
 use crate::error::BackupError;
 use crate::index::{Index, unless_damaged};
-use crate::repository::Repository;
+use crate::manifest::Manifest;
+use crate::names;
+use crate::repository::{Repository, StoredBackup};
+use crate::source::parse_time;
+use crate::take::Records;
 use crate::verify::BackupRecords;
 
-/// Applies the revocations of all backups after `name` to the keys in its records. Backups of other
-/// clusters count too, because a restored key keeps its hash.
+/// The access that some records allow, and later ones do not.
+#[derive(Default)]
+pub struct Closed {
+    pub tenants: HashSet<String>,
+    /// By tenant. Those that are not revoked were dropped from a tenants file.
+    pub keys: BTreeMap<String, Vec<KeyRecord>>,
+}
+
+#[derive(Clone, Copy, PartialEq)]
+enum State {
+    Enabled,
+    Disabled,
+    Purged,
+}
+
+/// What later backups say about the tenants and keys in earlier records.
+#[derive(Default)]
+struct Ends {
+    revoked: HashSet<Bytes>,
+    withdrawn: HashMap<Bytes, u64>,
+    /// For each cluster, the last state of the tenants that it has had.
+    states: HashMap<String, HashMap<String, State>>,
+}
+
+impl Ends {
+    /// Adds the next backup of a cluster. `is_own` says that `earlier` is from the same cluster.
+    fn add(&mut self, earlier: &BackupRecords, later: BackupRecords, cluster: &str, is_own: bool) {
+        let states = self.states.entry(cluster.to_owned()).or_default();
+        for (id, tenant) in &earlier.tenants {
+            let is_marked = || later.withdrawn_keys.contains_key(&purge_mark(tenant));
+            // Another tenant may have taken over the id.
+            let state = match later.tenants.get(id).filter(|it| it.created_ms == tenant.created_ms)
+            {
+                Some(same) if same.enabled => State::Enabled,
+                Some(_) => State::Disabled,
+                None if is_own || states.contains_key(id) || is_marked() => State::Purged,
+                None => continue,
+            };
+            states.insert(id.clone(), state);
+        }
+        // A copy of the hash does not keep the whole backup's records in memory.
+        let revoked = later.keys.values().flatten().filter(|key| key.revoked);
+        self.revoked.extend(revoked.map(|key| Bytes::copy_from_slice(&key.hash)));
+        let withdrawn = later.withdrawn_keys.into_iter();
+        self.withdrawn.extend(withdrawn.map(|(id, ms)| (Bytes::copy_from_slice(&id), ms)));
+    }
+
+    /// Ends the access in `records`. One cluster suffices to close a tenant, so that a forgotten
+    /// test cluster cannot reopen it.
+    fn apply(&self, records: &mut BackupRecords, reopens_purged: bool) -> Closed {
+        let mut closed = Closed::default();
+        let is_end = |it: &State| *it == State::Disabled || *it == State::Purged && !reopens_purged;
+        for (id, tenant) in records.tenants.iter_mut().filter(|(_, tenant)| tenant.enabled) {
+            if self.states.values().filter_map(|states| states.get(id)).any(is_end) {
+                (tenant.enabled, tenant.disabled_by_file) = (false, false);
+                closed.tenants.insert(id.clone());
+            }
+        }
+        for (tenant, keys) in &mut records.keys {
+            let were_revoked: Vec<_> = keys.iter().map(|key| key.revoked).collect();
+            for key in &mut *keys {
+                key.revoked |= self.revoked.contains(&key.hash);
+            }
+            revoke_forgotten(keys, |mark| self.withdrawn.get(mark).copied());
+            let is_withdrawn = |key: &KeyRecord| self.withdrawn.contains_key(&key.hash);
+            for (key, was_revoked) in keys.iter().zip(were_revoked) {
+                if !was_revoked && (key.revoked || is_withdrawn(key)) {
+                    closed.keys.entry(tenant.clone()).or_default().push(key.clone());
+                }
+            }
+            // Omit these keys instead of revoking them, because a tenants file may list them again.
+            keys.retain(|key| key.revoked || !is_withdrawn(key));
+        }
+        closed
+    }
+}
+
+/// Ends the access in a backup's records that later backups show as ended. Backups of other
+/// clusters count too, because a restore keeps a key's hash and a tenant's creation time.
 pub async fn apply_later(
     repository: &Repository,
     index: &Index,
-    name: &str,
+    backup: &StoredBackup,
     records: &mut BackupRecords,
-) -> Result<(), BackupError> {
-    let (mut revoked, mut withdrawn) = (HashSet::new(), HashMap::<Vec<u8>, u64>::new());
-    let mut seen = HashSet::new();
-    for entry in index.catalog().into_iter().skip_while(|entry| entry.name != name).skip(1) {
+    reopens_purged: bool,
+) -> Result<Closed, BackupError> {
+    let (mut ends, mut last) = (Ends::default(), Vec::new());
+    for entry in index.catalog().into_iter().skip_while(|entry| entry.name != backup.name).skip(1) {
         let reading = async {
             let manifest = repository.read(&entry.name).await?.manifest;
-            if seen.insert(manifest.records_pieces().cloned().collect::<Vec<_>>()) {
+            if !manifest.records_pieces().eq(&last) {
                 let later = BackupRecords::read(repository, &manifest).await?;
-                let keys = later.keys.into_values().flatten();
-                revoked.extend(keys.filter(|key| key.revoked).map(|key| key.hash.to_vec()));
-                withdrawn.extend(later.withdrawn_keys.iter().map(|(id, ms)| (id.to_vec(), *ms)));
+                let cluster = &manifest.cluster_id;
+                ends.add(records, later, cluster, *cluster == backup.manifest.cluster_id);
+                last = manifest.records_pieces().cloned().collect();
             }
             Ok(())
         };
         if unless_damaged(reading.await)?.is_none() {
             repository.console.notice(&format!(
-                "backup {} is damaged: keys that only it knows as revoked may work again",
+                "backup {} is damaged: keys that only it knows as revoked may work again, and so \
+                 may tenants that only it knows as closed",
                 entry.name
             ));
         }
     }
-    for keys in records.keys.values_mut() {
-        for key in &mut *keys {
-            key.revoked |= revoked.contains(&key.hash[..]);
-        }
-        revoke_forgotten(keys, |mark| withdrawn.get(mark).copied());
-        // Omit these keys instead of revoking them, because a tenants file may list them again.
-        keys.retain(|key| key.revoked || !withdrawn.contains_key(&key.hash[..]));
+    Ok(ends.apply(records, reopens_purged))
+}
+
+/// Repeats the ends of access that a cluster's `last` backup has, and that a recovery has lost.
+/// Call this before the next backup, which would take the place of that evidence.
+pub async fn repeat_lost(
+    api: &Api,
+    repository: &Repository,
+    last: &Manifest,
+) -> Result<(), BackupError> {
+    let Some((name, _)) = api.subject.clone() else { return Ok(()) };
+    let (known, begun_ms) = (api.repositories().await?, parse_time(&last.begun));
+    let name = names::among(&known, name).await;
+    let stored_at = known.iter().find(|it| it.name == name).and_then(|it| it.stored_at.as_deref());
+    // A cluster that remembers the backup's result also has every change that the backup saw.
+    if stored_at.and_then(parse_time) >= begun_ms {
+        return Ok(());
+    }
+    let Some(saved) = unless_damaged(BackupRecords::read(repository, last).await)? else {
+        return Ok(());
+    };
+    crate::records::reuse(api, repository, last).await?;
+    let mut live = Records::read(api).await?.into_backup_records()?;
+    if live.lost_nodes.is_subset(&saved.lost_nodes) {
+        return Ok(());
+    }
+    // The backup also lacks the tenants that were added or restored after it.
+    live.tenants.retain(|id, it| {
+        let is_saved = saved.tenants.get(id).is_some_and(|old| old.generation == it.generation);
+        is_saved || it.restored.is_none() && Some(it.created_ms) < begun_ms
+    });
+    let mut ends = Ends::default();
+    ends.add(&live, saved, &last.cluster_id, true);
+    let closed = ends.apply(&mut live, false);
+    // Routers apply the tenants file again after a recovery, which ends the other keys.
+    for KeyRecord { tenant, key_id, .. } in closed.keys.values().flatten().filter(|it| it.revoked) {
+        api.revoke(tenant, key_id).await?;
+        api.console.notice(&format!("revoked key {key_id} of {tenant} again after a recovery"));
+    }
+    for id in &closed.tenants {
+        api.disable(id).await?;
+        api.console.notice(&format!("disabled tenant {id} again after a recovery"));
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use ranch_proto::schema::TenantRecord;
+
+    use super::*;
+
+    fn ann_is(state: &str) -> BackupRecords {
+        let (enabled, created_ms) = (state != "disabled", u64::from(state == "namesake"));
+        let ann = TenantRecord { id: "ann".into(), enabled, created_ms, ..<_>::default() };
+        let mut records = BackupRecords::default();
+        records.withdrawn_keys.extend((state == "marked").then(|| (purge_mark(&ann), 1)));
+        records
+            .tenants
+            .extend((!["absent", "marked"].contains(&state)).then(|| ("ann".into(), ann)));
+        records
+    }
+
+    #[test]
+    fn a_tenant_stays_closed_if_any_cluster_has_left_it_closed() {
+        // Later backups, and whether ann is closed in a full restore and if she is named.
+        for (history, expected) in [
+            ("own:disabled", [true, true]),
+            ("own:disabled own:enabled", [false, false]),
+            ("own:disabled own:absent", [true, false]),
+            ("own:absent own:enabled", [false, false]),
+            ("own:namesake", [true, false]),
+            ("own:disabled other:enabled", [true, true]),
+            ("other:absent other:namesake", [false, false]),
+            ("other:enabled other:absent", [true, false]),
+            ("other:marked", [true, false]),
+            ("other:marked other:enabled", [false, false]),
+        ] {
+            let mut ends = Ends::default();
+            for (cluster, state) in history.split(' ').map(|it| it.split_once(':').unwrap()) {
+                ends.add(&ann_is("enabled"), ann_is(state), cluster, cluster == "own");
+            }
+            let is_closed = |named| !ends.apply(&mut ann_is("enabled"), named).tenants.is_empty();
+            assert_eq!([false, true].map(is_closed), expected, "{history}");
+        }
+    }
 }

@@ -17,6 +17,7 @@ use crate::prune::{PruneResult, prune};
 use crate::repository::{ChunkListing, Repository, RepositoryOptions};
 use crate::restores::Restores;
 use crate::retention::Retention;
+use crate::revocations;
 use crate::schedule::is_namesake;
 use crate::scrub::{self, Loss, Scrubber};
 use crate::take::{Base, Taken, take};
@@ -135,6 +136,9 @@ async fn run(
         Some(entry) => index.read_again(repository, &entry.name).await?,
         None => None,
     };
+    if let Some(previous) = &previous {
+        Box::pin(revocations::repeat_lost(api, repository, previous)).await?;
+    }
     let base = Base {
         previous: previous.as_ref(),
         intact: scrub::intact(&index),
@@ -145,7 +149,7 @@ async fn run(
     if let Some(previous) = &previous {
         forgotten::keep_last_copies(repository, &index, previous, &taken.manifest).await?;
     }
-    let name = catalog::unused_name(&catalog, &taken.manifest.begun);
+    let name = catalog::unused_name(&catalog, &taken.manifest.begun, api.is_extra_run);
     let sequence = catalog::next_sequence(&catalog);
     // If the previous manifest was unreadable, any of its pieces may be the cause.
     let reusable = previous.is_some().then_some(&chunks);

@@ -224,12 +224,15 @@ impl Runner<'_> {
         if is_absent && !had_it {
             return Ok(None);
         }
-        let has_claim = repository.due && self.api.claim(name, self.machine).await?;
+        let claim =
+            if repository.due { Some(self.api.claim(name, self.machine).await?) } else { None };
+        let has_claim = claim.is_some_and(|it| it.granted);
         if !has_claim && !self.should_compare(repository) {
             return Ok(None);
         }
         let mut api = self.api.for_repository(name, Some(BackupTrigger::Schedule));
         api.machine = Some(self.machine.to_owned());
+        api.is_extra_run = claim.is_some_and(|it| it.extra);
         let loaded = self.load_options(name, repository.every_s).await;
         if !has_claim && !matches!(loaded, Err(BackupError::OtherRepository { .. })) {
             return Ok(None);

@@ -7,12 +7,12 @@ use chrono::DateTime;
 use indicatif::ProgressBar;
 use serde::Serialize;
 
-use crate::catalog::CatalogEntry;
+use crate::catalog::{self, CatalogEntry};
 use crate::error::BackupError;
 use crate::index::{Index, unless_damaged};
 use crate::manifest::{MissingTenant, StoredTenant};
 use crate::repository::{Repository, StoredBackup};
-use crate::revocations;
+use crate::revocations::{self, Closed};
 use crate::verify::{BackupRecords, Verifier};
 
 /// Which backup to restore.
@@ -28,6 +28,8 @@ pub struct Source {
     /// intact, and their lists of chunks omit the slices.
     pub backup: StoredBackup,
     pub records: BackupRecords,
+    /// The access that was removed from `records`, because it has ended since the backup.
+    pub closed: Closed,
     pub damaged: Vec<DamagedTenant>,
     /// Tenants that are marked in the chosen backup, whichever copy is used. Sorted.
     pub marked: Vec<String>,
@@ -65,8 +67,8 @@ impl Source {
             return Err(faults.remove(0).1);
         }
         source.damaged = find_intact_copies(repository, index, &source, &faults).await?;
-        revocations::apply_later(repository, index, &source.backup.name, &mut source.records)
-            .await?;
+        let Self { backup, records, .. } = &mut source;
+        source.closed = revocations::apply_later(repository, index, backup, records, false).await?;
         Ok(source)
     }
 
@@ -108,8 +110,9 @@ impl Source {
             ));
         }
         if with_keys {
-            revocations::apply_later(repository, index, &source.backup.name, &mut source.records)
-                .await?;
+            let Self { backup, records, .. } = &mut source;
+            source.closed =
+                revocations::apply_later(repository, index, backup, records, true).await?;
         } else {
             source.records.keys.clear();
         }
@@ -177,7 +180,10 @@ impl Source {
             }
         }
         bar.finish_and_clear();
-        Ok((Self { backup, records, damaged: Vec::new(), marked, older }, faults))
+        Ok((
+            Self { backup, records, closed: Closed::default(), damaged: Vec::new(), marked, older },
+            faults,
+        ))
     }
 }
 
@@ -253,6 +259,24 @@ async fn add_last_copies(
     manifest.tenants.sort_by(|one, other| one.id().cmp(other.id()));
     manifest.marked.sort();
     Ok(copies)
+}
+
+/// Replaces an extra backup that lacks a tenant, because the tenant's purge may have caused it.
+pub async fn before_purge(
+    repository: &Repository,
+    index: &Index,
+    backup: StoredBackup,
+    id: &str,
+) -> Result<StoredBackup, BackupError> {
+    let manifest = &backup.manifest;
+    if catalog::is_extra(&backup.name)
+        && manifest.tenant(id).is_none()
+        && !manifest.missing.iter().any(|it| it.tenant_id == id)
+        && let Some(name) = newest_with(repository, index, &manifest.cluster_id, id).await?
+    {
+        return repository.read(&name).await;
+    }
+    Ok(backup)
 }
 
 /// The newest backup of a cluster that has a complete copy of a tenant, or else any copy.

@@ -28,6 +28,7 @@ use crate::index::Contents;
 use crate::manifest::{ChunkRef, Manifest, MissingTenant, StoredShard, StoredTenant};
 use crate::repository::{CONCURRENT_OBJECTS, ChunkListing, Repository};
 use crate::transfer_rate::TransferRate;
+use crate::verify::BackupRecords;
 use shards::{ShardData, ShardReader};
 use uploads::Uploads;
 
@@ -93,6 +94,10 @@ impl Records {
             _ => None,
         });
         Ok(Self { bytes, tenants: tenants.collect(), is_recovering })
+    }
+
+    pub fn into_backup_records(self) -> Result<BackupRecords, BackupError> {
+        backup::decode_records(self.bytes).map(BackupRecords::of).map_err(|_| BackupError::Transfer)
     }
 
     /// Ids and generations of the tenants that have been incomplete since an earlier reading.

@@ -125,7 +125,7 @@ impl BackupRecords {
         Ok(Self::of(records))
     }
 
-    fn of(records: Vec<Record>) -> Self {
+    pub fn of(records: Vec<Record>) -> Self {
         let mut read = Self { shared_paths: true, ..Self::default() };
         for record in records {
             match record.entity {

@@ -3,6 +3,9 @@
 //!
 //! Times are compared by their distance, so a clock that jumps in either direction causes an extra
 //! run, and never a pause.
+//!
+//! A change of access is due immediately, because a restore learns only from backups what to keep
+//! closed. If the interval already has its backup, that run is an *extra* one.
 
 use crate::schema::{BackupResult, RepositoryRecord};
 use crate::turns::take_turn;
@@ -15,8 +18,15 @@ const GRACE_MS: u64 = 5 * 60_000;
 const RUNNING_GRACE_MS: u64 = 2 * 3_600_000;
 /// Milliseconds that a machine's own timer may always be silent. Its interval is unknown.
 const TIMER_SILENCE_MS: u64 = 36 * 3_600_000;
+/// Extra runs in one interval, after which each waits for [`RETRY_MS`]. Tenants can cause them.
+const PROMPT_EXTRA_RUNS: u32 = 10;
 
 impl RepositoryRecord {
+    /// Makes a run due that begins after this change of access.
+    pub const fn note_access_change(&mut self) {
+        (self.access_changed, self.claim_covers_access) = (self.interval_s > 0, false);
+    }
+
     /// Sets the schedule. A run is due immediately, and only its success ends an earlier failure.
     pub fn schedule(&mut self, interval_s: u32, machine: String, stamp_ms: u64) {
         (self.interval_s, self.active_ms) = (interval_s, stamp_ms);
@@ -29,6 +39,10 @@ impl RepositoryRecord {
         if has_turns {
             take_turn(&mut self.tried, machine.clone());
         }
+        let interval = |ms: u64| ms.checked_div(u64::from(self.interval_s) * 1_000);
+        let has_backup = [self.claimed_ms, self.stored_ms].map(interval) == [interval(stamp_ms); 2];
+        self.extra_runs = if self.access_changed && has_backup { self.extra_runs + 1 } else { 0 };
+        self.claim_covers_access = self.access_changed;
         (self.claimed_ms, self.machine, self.running) = (stamp_ms, machine, true);
     }
 
@@ -47,6 +61,7 @@ impl RepositoryRecord {
         if result.stored {
             self.stored_ms = stamp_ms;
             self.tried.clear();
+            self.access_changed &= !(result.scheduled && self.claim_covers_access);
         }
         // A run that failed early knows nothing about damage.
         if result.stored || result.damaged_chunks > 0 {
@@ -69,7 +84,10 @@ impl RepositoryRecord {
         // A run that only failed to prune is not repeated early, which would fill the repository.
         let lacks_backup = self.running || (self.failing && self.stored_ms < self.failed_ms);
         if !lacks_backup && self.tried.is_empty() {
-            return now_ms / interval_ms != self.claimed_ms / interval_ms;
+            let may_repeat =
+                self.extra_runs < PROMPT_EXTRA_RUNS || now_ms.abs_diff(self.claimed_ms) >= RETRY_MS;
+            return now_ms / interval_ms != self.claimed_ms / interval_ms
+                || self.access_changed && may_repeat;
         }
         // The machine may be the cause, so the others get the first chance.
         let has_tried = machine == self.machine || self.tried.iter().any(|it| it == machine);

@@ -218,6 +218,9 @@ pub struct BackupRepository {
 #[derive(Clone, Copy, Debug, Deserialize, PartialEq, Eq, Serialize, ToSchema)]
 pub struct BackupClaim {
     pub granted: bool,
+    /// Whether only a change of access has made the backup due; absent if not.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub extra: bool,
 }
 
 /// `GET restore`: the tenants of the cluster that a backup is restored into.

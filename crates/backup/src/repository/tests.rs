@@ -83,7 +83,7 @@ impl Fixture {
     async fn add(&self, in_year: u32, chunks: &[&ChunkRef]) -> String {
         let manifest = manifest_of(in_year, chunks);
         let catalog = self.index().await.catalog();
-        let name = catalog::unused_name(&catalog, &manifest.begun);
+        let name = catalog::unused_name(&catalog, &manifest.begun, false);
         let sequence = catalog::next_sequence(&catalog);
         self.repository.add_backup(&name, sequence, &manifest, |_| false).await.unwrap();
         name

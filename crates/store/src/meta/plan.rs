@@ -92,6 +92,17 @@ pub(super) fn plan(
     command: Option<meta_command::Action>,
     stamp_ms: u64,
 ) -> Result<Plan, Refusal> {
+    let mut plan = plan_command(directory, ring, command, stamp_ms)?;
+    plan.records.extend(backups::after_access_change(directory, &plan.records, stamp_ms));
+    Ok(plan)
+}
+
+fn plan_command(
+    directory: &Directory,
+    ring: &ShardRing,
+    command: Option<meta_command::Action>,
+    stamp_ms: u64,
+) -> Result<Plan, Refusal> {
     use meta_command::Action as Request;
     let command = command.ok_or_else(|| Refusal::invalid(NO_ACTION))?;
     if let Request::Bootstrap(bootstrap) = command {
@@ -123,11 +134,11 @@ pub(super) fn plan(
         Request::RevokeDescendant(request) => child_keys::revoke(directory, &request, stamp_ms),
         Request::RevokeCertificate(id) => certificates::revoke(directory, id, stamp_ms),
         Request::PatchTenant(patch) => tenants::patch(directory, &patch),
-        Request::RestoreTenant(request) => restore::begin(directory, ring, request),
+        Request::RestoreTenant(request) => restore::begin(directory, ring, request, stamp_ms),
         Request::FinishRestore(request) => restore::finish(directory, &request),
         Request::BackupResult(result) => Ok(backups::record_result(directory, result, stamp_ms)),
         Request::ChangeRepository(request) => backups::change(directory, request, stamp_ms),
-        Request::PurgeTenant(id) => tenants::purge(directory, &id),
+        Request::PurgeTenant(id) => tenants::purge(directory, &id, stamp_ms),
         Request::TenantPurged(purged) => tenants::purged(directory, &purged),
         Request::DrainNode(drain) => leaving::drain(directory, drain),
         Request::RemoveNode(id) => leaving::remove(directory, id),

@@ -1,7 +1,7 @@
 //! Backups of shards and their restoration: scrolls keep their revisions and times, and tenants are
 //! disabled until they are complete.
 
-use ranch_proto::backup::{Chunk, decode};
+use ranch_proto::backup::{Chunk, decode, purge_mark};
 use ranch_proto::schema::{
     BackupScroll, Command, ExportedTenant, FinishRestore, GetVersion, KeyRecord, ListChanges,
     MetaStatus, Op, OpStatus, PatchTenant, PutTenant, RestoreTenant, Restored, RestoredFrom,
@@ -11,7 +11,7 @@ use ranch_proto::schema::{
 use ranch_proto::versions::Feature;
 use ranch_store::{ExportPiece, ShardExport};
 
-use crate::meta_support::{Meta, add, key, tenant};
+use crate::meta_support::{Meta, add, bootstrap, key, tenant};
 use crate::support::{
     GROUP, PHEXT, Replica, TENANT, append, block_on, command, delete, entry, in_parts, key as at,
     refused, write,
@@ -307,6 +307,31 @@ fn a_tenant_is_disabled_until_it_is_completely_restored() {
     meta.run(Action::RestoreTenant(from_backup("will")));
     assert_eq!(meta.directory().tenants["will"], now);
     assert_eq!(meta.run(Action::PatchTenant(enable)).status(), MetaStatus::MetaOk);
+}
+
+#[test]
+fn access_ends_during_a_restore_from_cluster_version_10_on() {
+    for (version, ends) in [(9, false), (10, true)] {
+        let (mut meta, id) = (Meta::at_version(version, bootstrap()), || "will".to_owned());
+        let withdrawn_keys = vec![vec![2; 32].into()];
+        meta.accepted(Action::RestoreTenant(from_backup("will")));
+        meta.accepted(Action::RestoreTenant(RestoreTenant {
+            withdrawn_keys,
+            ..from_backup("will")
+        }));
+        let (fields, values) = (vec![Field::Enabled.into()], Some(TenantRecord::default()));
+        meta.accepted(Action::PatchTenant(PatchTenant { id: id(), fields, values }));
+        let generation = meta.directory().tenants["will"].generation;
+        meta.accepted(Action::FinishRestore(FinishRestore { id: id(), generation }));
+        let before = meta.directory();
+        assert_eq!(
+            (before.tenants["will"].enabled, before.keys_of("will").any(|_| true)),
+            (!ends, !ends)
+        );
+        meta.purge("will");
+        let mark = purge_mark(&before.tenants["will"]);
+        assert_eq!(meta.directory().withdrawn_keys.contains_key(&mark[..]), ends);
+    }
 }
 
 #[test]

@@ -17,7 +17,7 @@ use crate::error::CliError;
 use crate::output;
 
 const REVOCATIONS: &str =
-    "if another ranch has revoked keys after its last backup, revoke them here too";
+    "if another ranch has revoked keys or closed tenants after its last backup, repeat that here";
 
 /// Arguments of `ranch restore`.
 #[derive(Debug, Args)]
@@ -130,7 +130,7 @@ pub async fn restore(args: RestoreArgs) -> Result<(), CliError> {
         counted(done.scrolls, "scroll"),
         done.backup
     ))?;
-    output::notice("the tenants' keys work as before; the admin key of this ranch has not changed");
+    output::notice("unrevoked keys work as before; the admin key of this ranch has not changed");
     output::notice(REVOCATIONS);
     if let Some(command) = invitation::pinned(&args.admin) {
         output::notice(&format!(
@@ -199,6 +199,19 @@ fn report_in_place(done: &InPlaceSummary) -> Result<(), CliError> {
 
 /// Reports what the backup has, but the restore has left out on purpose.
 fn report_omitted(done: &RestoreSummary) {
+    if !done.closed_tenants.is_empty() {
+        output::notice(&format!(
+            "kept disabled, because they were disabled or purged after the backup: {}. To enable \
+             one, run `ranch tenant restore ID`",
+            done.closed_tenants.join(", ")
+        ));
+    }
+    for (tenant, keys) in &done.closed_keys {
+        let keys = keys.join(", ");
+        output::notice(&format!(
+            "keys of {tenant} that ended after the backup stay invalid: {keys}"
+        ));
+    }
     if done.expired > 0 {
         output::notice(&format!(
             "left out {} expired since the backup; to read such scrolls, restore a copy of their \

@@ -1,9 +1,10 @@
 //! The results of backups, and the repositories' schedules.
 
+use ranch_proto::api_key::KeyHash;
 use ranch_proto::directory::Directory;
 use ranch_proto::schema::change_repository::Change;
 use ranch_proto::schema::{
-    BackupRecord, BackupResult, ChangeRepository, RepositoryRecord, record::Entity,
+    BackupRecord, BackupResult, ChangeRepository, Record, RepositoryRecord, record::Entity,
 };
 use ranch_proto::versions::Feature;
 
@@ -44,6 +45,31 @@ pub(super) fn record_result(
         find_or_add(&mut backup, &result.repository).record(result, stamp_ms);
     }
     Plan::single(put(Entity::Backup(backup)))
+}
+
+/// The record that makes all schedules due, if `records` change access that a restore could bring
+/// back. After a recovery, the run repeats the revocations that only its repository still has.
+pub(super) fn after_access_change(
+    directory: &Directory,
+    records: &[Record],
+    stamp_ms: u64,
+) -> Option<Record> {
+    let changes_access = |record: &Record| match &record.entity {
+        Some(Entity::Tenant(new)) => (directory.tenants.get(&new.id))
+            .is_some_and(|old| (old.enabled, old.purging) != (new.enabled, new.purging)),
+        // Backups have no admin keys or grants, and an expired key stays expired.
+        Some(Entity::Key(key) | Entity::Grant(key)) if key.revoked => {
+            let old = KeyHash::from_slice(&key.hash).and_then(|hash| directory.key_by_hash(&hash));
+            let is_backed_up = !key.tenant.is_empty() && key.grant.is_none();
+            is_backed_up && old.is_some_and(|old| old.is_valid_at(stamp_ms))
+        }
+        Some(Entity::RemovedNode(node)) => node.lost,
+        _ => false,
+    };
+    let known = directory.backup.as_ref().filter(|_| directory.allows(Feature::EndedAccess))?;
+    let mut backup = records.iter().any(changes_access).then(|| known.clone())?;
+    backup.repositories.iter_mut().for_each(RepositoryRecord::note_access_change);
+    (backup != *known).then(|| put(Entity::Backup(backup)))
 }
 
 /// If there are too many repositories, a new one replaces the least important.

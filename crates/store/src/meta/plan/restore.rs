@@ -7,16 +7,17 @@ use std::collections::HashSet;
 
 use bytes::Bytes;
 use ranch_placement::ShardRing;
+use ranch_proto::api_key::KeyHash;
 use ranch_proto::child_key::revoke_forgotten;
 use ranch_proto::directory::Directory;
 use ranch_proto::ids::GroupId;
 use ranch_proto::schema::{
-    ClusterRecord, FinishRestore, KeyRecord, MetaStatus, Record, RestoreTenant, RestoredFrom,
-    TenantRecord, record::Entity,
+    ClusterRecord, FinishRestore, KeyRecord, MetaStatus, Record, RemoveKey, RestoreTenant,
+    RestoredFrom, TenantRecord, record::Entity,
 };
 use ranch_proto::versions::Feature;
 
-use super::keys::check_key;
+use super::keys::{check_key, remove_key};
 use super::tenants::{check_tenant, choose_shard, find_usable};
 use super::{Plan, Refusal, child_keys, put};
 
@@ -28,13 +29,14 @@ const SALT_BYTES: usize = 32;
 const SALTS_MAX: usize = 16;
 
 /// Adds a tenant with its keys as in a backup, on the shard that the ring assigns. It is disabled
-/// until [`finish`]. A tenant that is already there from the same backup stays as it is.
+/// until [`finish`]. A tenant that is already there from the same backup can only lose access.
 pub(super) fn begin(
     directory: &Directory,
     ring: &ShardRing,
-    request: RestoreTenant,
+    mut request: RestoreTenant,
+    stamp_ms: u64,
 ) -> Result<Plan, Refusal> {
-    let (Some(tenant), Some(cluster)) = (request.tenant, &directory.cluster) else {
+    let (Some(tenant), Some(cluster)) = (request.tenant.take(), &directory.cluster) else {
         return Err(Refusal::invalid("a command without a tenant"));
     };
     check_tenant(&tenant)?;
@@ -43,7 +45,8 @@ pub(super) fn begin(
         return Err(Refusal::invalid("a restored tenant must say which backup it is from"));
     }
     if let Some(known) = directory.tenants.get(&tenant.id) {
-        return unchanged_if_same_backup(known, &from);
+        check_same_backup(known, &from)?;
+        return resume(directory, known, from.enabled, &request, stamp_ms);
     }
     let salted = with_salts(cluster, &request.salts)?;
     let mut listed = request.keys;
@@ -108,13 +111,43 @@ pub(super) fn finish(directory: &Directory, request: &FinishRestore) -> Result<P
     Ok(Plan::single(put(Entity::Tenant(TenantRecord { enabled, restored, ..known.clone() }))))
 }
 
-fn unchanged_if_same_backup(known: &TenantRecord, from: &RestoredFrom) -> Result<Plan, Refusal> {
+/// Ends the access that the repository has recorded as ended since the first attempt. A tenant is
+/// closed only once, so an administrator can enable it for good.
+fn resume(
+    directory: &Directory,
+    known: &TenantRecord,
+    enabled: bool,
+    request: &RestoreTenant,
+    stamp_ms: u64,
+) -> Result<Plan, Refusal> {
+    let mut plan = Plan::unchanged(Entity::Tenant(known.clone()));
+    if !directory.allows(Feature::EndedAccess) {
+        return Ok(plan);
+    }
+    if let Some(from) = known.restored.as_ref().filter(|from| from.enabled && !enabled) {
+        let restored = Some(RestoredFrom { enabled, ..from.clone() });
+        let closed = TenantRecord { enabled, restored, ..known.clone() };
+        plan = Plan::single(put(Entity::Tenant(closed)));
+    }
+    let revoked = request.keys.iter().chain(&request.child_keys).filter(|key| key.revoked);
+    let withdrawn = request.withdrawn_keys.iter().map(|hash| (hash, true));
+    for (hash, forget) in revoked.map(|key| (&key.hash, false)).chain(withdrawn) {
+        let key = KeyHash::from_slice(hash).and_then(|hash| directory.key_by_hash(&hash));
+        if let Some(key) = key.filter(|key| key.tenant == known.id && !key.revoked) {
+            let remove = RemoveKey { tenant: known.id.clone(), key_id: key.key_id.clone(), forget };
+            plan.records.extend(remove_key(directory, &remove, stamp_ms)?.records);
+        }
+    }
+    Ok(plan)
+}
+
+fn check_same_backup(known: &TenantRecord, from: &RestoredFrom) -> Result<(), Refusal> {
     let id = &known.id;
     if known.purging {
         return Err(Refusal::exists(format!("tenant {id} is being deleted for good")));
     }
     if known.restored.as_ref().is_some_and(|known| known.backup == from.backup) {
-        return Ok(Plan::unchanged(Entity::Tenant(known.clone())));
+        return Ok(());
     }
     Err(Refusal::exists(format!("there is a tenant {id} already")))
 }

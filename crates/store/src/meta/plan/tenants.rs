@@ -4,10 +4,13 @@
 use std::collections::HashSet;
 
 use ranch_placement::ShardRing;
+use ranch_proto::backup::purge_mark;
 use ranch_proto::directory::Directory;
 use ranch_proto::ids::{GroupId, is_tenant_id};
+use ranch_proto::schema::patch_tenant::Field;
 use ranch_proto::schema::{
-    KeyRecord, PatchTenant, PutTenant, Record, TenantPurged, TenantRecord, record::Entity,
+    KeyRecord, PatchTenant, PutTenant, Record, Revocation, TenantPurged, TenantRecord,
+    record::Entity,
 };
 use ranch_proto::versions::Feature;
 
@@ -104,6 +107,12 @@ pub(super) fn patch(directory: &Directory, patch: &PatchTenant) -> Result<Plan, 
         return Err(Refusal::invalid("a change of a field this version does not know"));
     }
     tenant.unclaimed &= !tenant.enabled;
+    if let Some(from) = tenant.restored.as_mut().filter(|from| !from.complete)
+        && directory.allows(Feature::EndedAccess)
+    {
+        // The end of the restore must not enable a tenant that was disabled meanwhile.
+        from.enabled &= !patch.fields.contains(&i32::from(Field::Enabled));
+    }
     check_tenant(&tenant)?;
     check_restored(&tenant)?;
     if tenant == before {
@@ -114,7 +123,7 @@ pub(super) fn patch(directory: &Directory, patch: &PatchTenant) -> Result<Plan, 
 
 /// Begins to delete a tenant permanently. From now on it cannot be used or changed. The leader of
 /// the meta group makes the tenant's shard delete its rows, and then sends [`purged`].
-pub(super) fn purge(directory: &Directory, id: &str) -> Result<Plan, Refusal> {
+pub(super) fn purge(directory: &Directory, id: &str, stamp_ms: u64) -> Result<Plan, Refusal> {
     let known = find_tenant(directory, id)?;
     if known.purging {
         return Ok(Plan::unchanged(Entity::Tenant(known.clone())));
@@ -122,6 +131,13 @@ pub(super) fn purge(directory: &Directory, id: &str) -> Result<Plan, Refusal> {
     let purging = TenantRecord { enabled: false, purging: true, ..known.clone() };
     let mut plan = Plan::single(put(Entity::Tenant(purging)));
     plan.records.extend(directory.tenant_moves.get(id).and_then(super::tenant_moves::cancelled));
+    // Another cluster's backups have this tenant, and ours would not show that we ever had it.
+    if known.restored.as_ref().is_some_and(|from| from.complete)
+        && directory.allows(Feature::EndedAccess)
+    {
+        let mark = Revocation { id: purge_mark(known), revoked_ms: stamp_ms };
+        plan.records.push(put(Entity::WithdrawnKey(mark)));
+    }
     Ok(plan)
 }
 

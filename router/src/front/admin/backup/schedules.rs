@@ -3,7 +3,7 @@
 use http::StatusCode;
 use ranch_api::admin::BackupClaim;
 use ranch_proto::schema::change_repository::Change;
-use ranch_proto::schema::{ChangeRepository, meta_command::Action};
+use ranch_proto::schema::{ChangeRepository, Record, meta_command::Action, record::Entity};
 
 use crate::core::describe::{Description, NUMBER, Parameter, STRING, json, query, reply};
 use crate::core::error::ApiError;
@@ -35,12 +35,20 @@ pub async fn claim(call: &Call<'_>) -> Result<Response, ApiError> {
         let mut all = backup.repositories.iter();
         all.any(|it| it.name == request.name && it.is_due(&request.machine, date::now_ms()))
     });
-    let granted = seems_due
-        && match submit(call, request, "claim a backup").await {
-            Err(ApiError::Exists { .. }) => false,
-            result => result.map(|()| true)?,
-        };
-    Ok(response::json(StatusCode::OK, &BackupClaim { granted }))
+    let (name, mut claim) = (request.name.clone(), BackupClaim { granted: false, extra: false });
+    if seems_due {
+        match submit(call, request, "claim a backup").await.map(|record| record.entity) {
+            Ok(Some(Entity::Backup(backup))) => {
+                let extra =
+                    backup.repositories.iter().any(|it| it.name == name && it.extra_runs > 0);
+                claim = BackupClaim { granted: true, extra };
+            }
+            Ok(_) => return Err(ApiError::InvalidReply),
+            Err(ApiError::Exists { .. }) => {}
+            Err(error) => return Err(error),
+        }
+    }
+    Ok(response::json(StatusCode::OK, &claim))
 }
 
 fn request(call: &Call<'_>, change: Change) -> Result<ChangeRepository, ApiError> {
@@ -56,9 +64,9 @@ async fn submit(
     call: &Call<'_>,
     request: ChangeRepository,
     audit_name: &'static str,
-) -> Result<(), ApiError> {
+) -> Result<Record, ApiError> {
     let name = request.name.clone();
-    propose(call, Action::ChangeRepository(request), audit_name, &name).await.map(drop)
+    propose(call, Action::ChangeRepository(request), audit_name, &name).await
 }
 
 pub(super) fn check_name(field: &'static str, name: Option<&str>) -> Result<String, ApiError> {

@@ -146,3 +146,24 @@ fn a_run_that_only_fails_to_prune_is_not_repeated_early() {
     it.apply(record_result(&it.0, result, START_MS + 1));
     assert!(it.all()[0].failing && !it.claim("b", START_MS + 30 * MINUTE_MS));
 }
+
+#[test]
+fn each_change_of_access_is_followed_by_a_run_but_a_flood_is_slowed() {
+    let mut it = Cluster::hourly();
+    let revoke =
+        |it: &mut Cluster| it.0.backup.as_mut().unwrap().repositories[0].note_access_change();
+    assert!(it.claim("a", START_MS));
+    for run in 1..=10 {
+        // The running backup may already have read the keys.
+        revoke(&mut it);
+        it.end("s3", "", START_MS);
+        assert!(it.claim("a", START_MS) && it.all()[0].extra_runs == run);
+    }
+    revoke(&mut it);
+    it.end("s3", "", START_MS);
+    assert!(!it.claim("a", START_MS + MINUTE_MS) && it.claim("a", START_MS + 5 * MINUTE_MS));
+    it.end("s3", "", START_MS + 5 * MINUTE_MS);
+    assert!(!it.claim("a", START_MS + 30 * MINUTE_MS));
+    revoke(&mut it);
+    assert!(it.claim("a", START_MS + HOUR_MS) && it.all()[0].extra_runs == 0);
+}
