@@ -8,6 +8,7 @@ mod debug;
 mod deploy;
 mod doctor;
 mod join;
+mod kept_port;
 mod memberships;
 mod new_keys;
 mod node;

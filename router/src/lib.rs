@@ -43,5 +43,5 @@ pub use crate::core::{error, forward};
 pub use cluster::thefts::readmission_message;
 pub use http::https::{Https, HttpsFiles};
 pub use options::{HttpsKey, Options, RouterIdentity, WatchedCertificates};
-pub use server::{RouterError, serve, serve_any};
+pub use server::{RouterError, Stop, serve, serve_any};
 pub use tenants_file::{Summary, TenantsFile, TenantsFileError};

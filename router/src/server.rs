@@ -3,9 +3,10 @@
 use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-use futures_util::future::OptionFuture;
+use futures_util::future::{FutureExt as _, OptionFuture};
 use hyper_util::server::graceful::GracefulShutdown;
 use ranch_net::link::Listener;
 use ranch_platform::host::TcpStream;
@@ -15,6 +16,7 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until};
 
+use crate::cluster::monitor::Monitor;
 use crate::core::accounting::call_accounting;
 use crate::core::app::App;
 use crate::core::auth::confirmations;
@@ -34,6 +36,15 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 /// closed.
 const CLOSE_NOTICE_TIME: Duration = Duration::from_secs(1);
 
+/// Before a restart, the maximum time for which open connections may send one more request.
+const RESTART_NOTICE_TIME: Duration = Duration::from_secs(5);
+
+/// The time for which a router serves after it has announced its stop to load balancers.
+const STOP_NOTICE_TIME: Duration = Duration::from_secs(10);
+
+/// A router is behind a load balancer if one has asked within this time.
+const BALANCER_INTERVAL_MAX: Duration = Duration::from_mins(1);
+
 /// At shutdown, the maximum wait for a notification to be sent and recorded.
 const NOTIFICATION_TIME: Duration = Duration::from_secs(2);
 
@@ -42,6 +53,34 @@ const BACKLOG_TIME: Duration = Duration::from_millis(50);
 
 /// The most connections that the kernel queues for a listener, by Linux's default.
 const BACKLOG_MAX: u32 = 4_096;
+
+/// How a router stops.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Stop {
+    /// It stops accepting connections immediately.
+    Now,
+    /// Its port stays open for the next process. Clients wait from the router's last accept until
+    /// that process serves, so the router first ends its open connections.
+    Restart,
+    /// If it is behind a load balancer, it first serves with a failing `/health/serving`.
+    Announce,
+}
+
+impl Stop {
+    /// Gives notice. Returns the maximum time for which the router still accepts connections.
+    fn give_notice(self, monitor: &Monitor) -> Option<Duration> {
+        let asked = *monitor.balancer_asked.lock();
+        match self {
+            Self::Restart => Some(RESTART_NOTICE_TIME),
+            Self::Announce if asked.is_some_and(|at| at.elapsed() < BALANCER_INTERVAL_MAX) => {
+                tracing::info!("the router stops in {STOP_NOTICE_TIME:?}, and tells its balancer");
+                monitor.is_stopping.store(true, Relaxed);
+                Some(STOP_NOTICE_TIME)
+            }
+            Self::Announce | Self::Now => None,
+        }
+    }
+}
 
 /// Why a router cannot run.
 #[derive(Debug, thiserror::Error)]
@@ -75,17 +114,18 @@ pub async fn serve(
     options: Options,
     shutdown: impl Future<Output = ()> + Send,
 ) -> Result<(), RouterError> {
+    let shutdown = shutdown.map(|()| Stop::Now);
     serve_any(listener.into(), AnyShards::new(shards), options, std::pin::pin!(shutdown)).await
 }
 
 /// Like [`serve`], without type parameters: all of it is compiled in this crate, and none in the
-/// caller's.
+/// caller's. `shutdown` says how the router stops.
 #[inline(never)]
 pub fn serve_any<'a>(
     listener: Listener,
     shards: AnyShards,
     options: Options,
-    shutdown: Pin<&'a mut (dyn Future<Output = ()> + Send + 'a)>,
+    shutdown: Pin<&'a mut (dyn Future<Output = Stop> + Send + 'a)>,
 ) -> Pin<Box<dyn Future<Output = Result<(), RouterError>> + Send + 'a>> {
     Box::pin(accept_until(listener, shards, options, shutdown))
 }
@@ -94,7 +134,7 @@ async fn accept_until(
     listener: Listener,
     shards: AnyShards,
     options: Options,
-    mut shutdown: Pin<&mut (dyn Future<Output = ()> + Send + '_)>,
+    mut shutdown: Pin<&mut (dyn Future<Output = Stop> + Send + '_)>,
 ) -> Result<(), RouterError> {
     if options.open_tenant.is_some()
         && let Ok(addr) = listener.local_addr()
@@ -119,12 +159,23 @@ async fn accept_until(
     let mut arrived = None;
     // Connections count as older than a pause until all that the kernel had queued are accepted.
     let (mut earlier_pauses, mut backlog, mut accepted) = (0, None, 0_u32);
-    loop {
+    // The kind of stop and the end of its notice, and the connections that are older than that.
+    let (mut notice, mut notified) = (None, GracefulShutdown::new());
+    while !matches!(notice, Some((Stop::Restart, _))) || notified.count() > 0 || arrived.is_some() {
+        let notice_over = OptionFuture::from(notice.map(|(_, end)| sleep_until(end)));
         let backlog_seen = OptionFuture::from(backlog.map(|(_, seen)| sleep_until(seen)));
         let may_accept = arrived.is_none() && (backlog.is_none() || accepted <= BACKLOG_MAX);
         tokio::select! {
             biased;
-            () = &mut shutdown => break,
+            kind = &mut shutdown, if notice.is_none() && arrived.is_none() => {
+                // A client that gets `Connection: close` with a response does not reuse the
+                // connection. Closing one without this notice could lose a request on its way.
+                protocol.end();
+                let Some(time) = kind.give_notice(&router.monitor) else { break };
+                notice = Some((kind, Instant::now() + time));
+                notified = std::mem::take(&mut drain);
+            }
+            Some(()) = notice_over, if arrived.is_none() => break,
             () = pauses.ended() => {
                 (backlog, accepted) = (Some((pauses.count(), Instant::now() + BACKLOG_TIME)), 0);
             }
@@ -156,13 +207,11 @@ async fn accept_until(
             Some(ended) = connections.join_next() => report(&ended),
         }
     }
-    drop((listener, arrived));
-    drop(stopping);
-    // A client that gets `Connection: close` with a response sends its next request elsewhere.
-    // Closing a connection without this notice could lose a request that the client has just sent.
-    protocol.end();
+    drop(listener);
     app.feeds.close();
+    connections.spawn(notified.shutdown());
     let _ = tokio::time::timeout(CLOSE_NOTICE_TIME, all_ended(&mut connections)).await;
+    drop(stopping);
     let drained = futures_util::future::join(drain.shutdown(), all_ended(&mut connections));
     if tokio::time::timeout(app.options.drain_timeout, drained).await.is_err() {
         tracing::warn!(connections = connections.len(), "aborted requests that were still running");

@@ -7,7 +7,7 @@ use clap::{Args, Subcommand};
 use ranch_cli::error::CliError;
 use ranch_cli::local::{ADMIN_KEY_FILE, LocalConfig, is_this_machine};
 use ranch_cli::options::{AdminKeyArg, LocalArgs};
-use ranch_cli::shutdown::StopSignals;
+use ranch_cli::shutdown::{StopCause, StopSignals};
 use ranch_cli::{NodeAction, build};
 use ranch_config::open_files::Role;
 use ranch_config::{Config, NodeConfig, is_loopback};
@@ -22,7 +22,8 @@ use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 
 use super::certs::{join_secret, loopback};
-use super::process::{self, ServerError, host_name};
+use super::kept_port::KeptPort;
+use super::process::{ServerError, host_name};
 use super::{addresses, join, memberships, new_keys, router, standing, system_limits, tls};
 
 /// Arguments of `ranch node`.
@@ -112,8 +113,9 @@ pub async fn run_until(
     record: MembershipRecord,
     admin_key: Secret,
     startup_file: Option<PathBuf>,
-    stopping: impl Future<Output = ()>,
+    stopping: impl Future<Output = StopCause>,
 ) -> Result<(), CliError> {
+    let kept = KeptPort::take();
     system_limits::warn_if_low(&config, Role::of_node(node.listen.is_some()));
     let config = Arc::new(config);
     tls::warn_if_unencrypted(&config);
@@ -137,7 +139,7 @@ pub async fn run_until(
     let mut running = tokio::select! {
         started = Node::start(options) => started.map_err(ServerError::from)?,
         // The start may wait for free disk space.
-        () = &mut stopping => return Ok(()),
+        _ = &mut stopping => return Ok(()),
     };
     tracing::info!(node = node.id, name = %node.name, addr = %node.addr, "the node has started");
     let (shards, data_dir) = (running.any_shards(), Some(node.data_dir.clone()));
@@ -145,18 +147,18 @@ pub async fn run_until(
     tokio::spawn(loopback::follow(Arc::clone(&config), security, directory, data_dir));
     let mut embedded = None;
     let routing = async {
-        let router = EmbeddedRouter::start(shards, &node, &config, startup_file).await?;
+        let router = EmbeddedRouter::start(shards, &node, &config, startup_file, kept).await?;
         embedded.insert(router).wait_for_error().await
     };
     let end = tokio::select! {
-        () = stopping => Ok(()),
+        cause = stopping => Ok(cause),
         fault = running.fault() => Err(ServerError::from(fault)),
-        result = routing => result,
+        result = routing => result.map(|()| StopCause::Other),
         mounted = memberships::until_mounted_over(&node.data_dir), if is_empty => Err(mounted),
         change = addresses::until_changed(&config, &node) => Err(change),
     };
     if let Some(router) = embedded {
-        router.stop().await;
+        router.stop(end.as_ref().copied().unwrap_or(StopCause::Other)).await;
     }
     if let Err(error) = end {
         if matches!(error, ServerError::Node(NodeError::Removed { .. })) {
@@ -204,7 +206,7 @@ pub fn find_node(config: &Config, name: Option<String>) -> Result<&NodeConfig, S
 /// The router embedded in a node, if there is one.
 struct EmbeddedRouter {
     task: Option<JoinHandle<Result<(), ServerError>>>,
-    stop: oneshot::Sender<()>,
+    stop: oneshot::Sender<StopCause>,
 }
 
 impl EmbeddedRouter {
@@ -213,19 +215,21 @@ impl EmbeddedRouter {
         node: &NodeConfig,
         config: &Arc<Config>,
         startup_file: Option<PathBuf>,
+        kept: KeptPort,
     ) -> Result<Self, ServerError> {
         let (stop, stopped) = oneshot::channel();
         let Some(addr) = &node.listen else { return Ok(Self { task: None, stop }) };
         join_secret::until_registered(config).await;
         let key = format!("[[node]] {} listen", node.name);
-        let listener = process::listen(addr, &key, config.router.tls_cert.is_some()).await?;
+        let (listener, is_awaited) =
+            kept.listen(addr, &key, config.router.tls_cert.is_some()).await?;
         let config = Arc::clone(config);
         let router_tls = tls::for_router(&config, &Security::Plain)?;
         let identity = router::identity(node.id.into(), node.data_dir.join("notifications.json"));
-        let place = router::Place { role: Role::NodeWithRouter, identity, startup_file };
+        let place =
+            router::Place { role: Role::NodeWithRouter, identity, startup_file, is_awaited };
         let task = tokio::spawn(async move {
-            // Dropping the sender has the same effect as sending.
-            let stopped = async { drop(stopped.await) };
+            let stopped = async { stopped.await.unwrap_or(StopCause::Other) };
             router::serve(listener, shards, &config, place, router_tls, stopped).await
         });
         Ok(Self { task: Some(task), stop })
@@ -243,8 +247,9 @@ impl EmbeddedRouter {
         }
     }
 
-    async fn stop(self) {
-        drop(self.stop);
+    async fn stop(self, cause: StopCause) {
+        // Sending fails if the router has ended.
+        let _ = self.stop.send(cause);
         if let Some(task) = self.task
             && let Err(error) = task.await
         {

@@ -12,7 +12,7 @@ use ranch_cli::build;
 use ranch_cli::error::CliError;
 use ranch_cli::local::{LocalConfig, NEW_DEMO_KEY_FILE};
 use ranch_cli::options::LocalArgs;
-use ranch_cli::shutdown::StopSignals;
+use ranch_cli::shutdown::{StopCause, StopSignals};
 use ranch_config::Config;
 use ranch_config::memory;
 use ranch_config::open_files::Role;
@@ -21,17 +21,23 @@ use ranch_net::tls::Security;
 use ranch_platform::host;
 use ranch_proto::shards::AnyShards;
 use ranch_proto::{GroupId, NodeId, Shards};
-use ranch_router::{Options, RouterIdentity};
+use ranch_router::{Options, RouterIdentity, Stop};
 use ranch_server_runtime::logging;
 use tokio::net::TcpListener;
+use tokio::time::{Instant, sleep, timeout};
 
 use super::certs::{https_ca, join_secret, loopback};
+use super::kept_port::{self, KeptPort};
 use super::process::{self, ServerError, host_name};
 use super::tls::{self, RouterTls};
 use super::{socket_passing, standing, system_limits};
 
 /// Interval at which the known leaders are checked.
 const LEADER_CHECK_INTERVAL: Duration = Duration::from_millis(20);
+/// After a restart, the maximum time for which connections wait until the router has the directory,
+/// and then until it knows all leaders.
+const DIRECTORY_TIMEOUT: Duration = Duration::from_secs(10);
+const LEADERS_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Arguments of `ranch router`.
 #[derive(Debug, Args)]
@@ -69,20 +75,22 @@ pub async fn run(args: RouterArgs) -> Result<(), CliError> {
     let key = if args.listen.is_some() { "--listen" } else { "[router] listen" };
     apply_flags(&mut config, args.listen, args.tenants, args.open_tenant)?;
     let _log = logging::start(&config.log);
+    let kept = KeptPort::take();
     system_limits::warn_if_low(&config, Role::Router);
     let stop = StopSignals::new().map_err(|source| CliError::Signals { source })?;
     let mut signalled = std::pin::pin!(stop.next_or_parent_exit(args.follow_parent));
     tokio::select! {
         biased;
         () = join_secret::until_registered(&config) => {}
-        () = &mut signalled => return Ok(()),
+        _ = &mut signalled => return Ok(()),
     }
-    let listener = if args.inherit {
+    let (listener, is_awaited) = if args.inherit {
         let inherited =
             socket_passing::receive().and_then(TcpListener::from_std).map(Listener::from);
-        inherited.map_err(|source| process::listen_error(&config.router.listen, key, source))?
+        let failed = |source| process::listen_error(&config.router.listen, key, source);
+        (inherited.map_err(failed)?, false)
     } else {
-        process::listen(&config.router.listen, key, config.router.tls_cert.is_some()).await?
+        kept.listen(&config.router.listen, key, config.router.tls_cert.is_some()).await?
     };
     tls::warn_if_unencrypted(&config);
     let security = tls::load_and_watch(&config, None)?;
@@ -104,22 +112,25 @@ pub async fn run(args: RouterArgs) -> Result<(), CliError> {
     let is_excluded = AtomicBool::new(false);
     let stopped = async {
         tokio::select! {
-            () = signalled => {}
-            () = standing::until_excluded(&config, &links) => is_excluded.store(true, Relaxed),
+            cause = signalled => cause,
+            () = standing::until_excluded(&config, &links) => {
+                is_excluded.store(true, Relaxed);
+                StopCause::Other
+            }
         }
     };
     let mut stopped = std::pin::pin!(stopped);
     if args.relieve {
         tokio::select! {
             () = wait_for_leaders(&shards) => {}
-            () = &mut stopped => return Ok(()),
+            _ = &mut stopped => return Ok(()),
         }
     }
     if args.inherit {
         socket_passing::notify_serving();
     }
     let startup_file = args.inherit.then(|| root.join(NEW_DEMO_KEY_FILE));
-    let place = Place { role: Role::Router, identity, startup_file };
+    let place = Place { role: Role::Router, identity, startup_file, is_awaited };
     serve(listener, shards, &config, place, router_tls, stopped).await?;
     tracing::info!("the router has stopped");
     if is_excluded.load(Relaxed) { Err(ServerError::Removed.into()) } else { Ok(()) }
@@ -136,8 +147,18 @@ async fn wait_for_leaders(shards: &AnyShards) {
         if known {
             return;
         }
-        tokio::time::sleep(LEADER_CHECK_INTERVAL).await;
+        sleep(LEADER_CHECK_INTERVAL).await;
     }
+}
+
+/// Waits for a limited time until a router would not answer with 503 only because it is new.
+async fn wait_until_informed(shards: &AnyShards) {
+    let deadline = Instant::now() + DIRECTORY_TIMEOUT;
+    while !shards.directory().read().is_served() && Instant::now() < deadline {
+        sleep(LEADER_CHECK_INTERVAL).await;
+    }
+    // A shard that is down must not hold up the other tenants for long.
+    let _ = timeout(LEADERS_TIMEOUT, wait_for_leaders(shards)).await;
 }
 
 /// Where a router runs.
@@ -146,6 +167,8 @@ pub struct Place {
     pub identity: RouterIdentity,
     /// The router is not ready while this file exists.
     pub startup_file: Option<PathBuf>,
+    /// The port has stayed open during a restart, so clients may be waiting.
+    pub is_awaited: bool,
 }
 
 /// The identity of a router on this machine.
@@ -158,12 +181,15 @@ pub async fn serve(
     listener: Listener,
     shards: AnyShards,
     config: &Config,
-    Place { role, identity, startup_file }: Place,
+    Place { role, identity, startup_file, is_awaited }: Place,
     router_tls: RouterTls,
-    stopped: impl Future<Output = ()> + Send,
+    stopped: impl Future<Output = StopCause> + Send,
 ) -> Result<(), ServerError> {
     if let Some(path) = &config.router.tenants {
         check_tenants(path)?;
+    }
+    if is_awaited {
+        wait_until_informed(&shards).await;
     }
     if let Ok(addr) = listener.local_addr() {
         let scheme = if router_tls.https.is_some() { "https" } else { "http" };
@@ -181,6 +207,17 @@ pub async fn serve(
         ..Options::from_config(&config.router, &config.limits)
     };
     tokio::spawn(https_ca::follow(config.clone(), Arc::clone(shards.directory())));
+    let port = listener.clone();
+    let stopped = async move {
+        let stop = match stopped.await {
+            StopCause::Terminate => Stop::Announce,
+            StopCause::Interrupt if kept_port::keep(&port) => Stop::Restart,
+            StopCause::Interrupt | StopCause::Other => Stop::Now,
+        };
+        // This copy would keep the port open while the last requests finish.
+        drop(port);
+        stop
+    };
     Ok(ranch_router::serve_any(listener, shards, options, std::pin::pin!(stopped)).await?)
 }
 

@@ -8,7 +8,7 @@
 use std::io::{self, IoSlice, IoSliceMut};
 use std::mem::MaybeUninit;
 use std::net::TcpListener;
-use std::os::fd::AsFd;
+use std::os::fd::{AsFd, BorrowedFd};
 use std::os::unix::net::UnixStream;
 
 use rustix::net::{
@@ -20,13 +20,17 @@ const SPACE: usize = rustix::cmsg_space!(ScmRights(1));
 
 /// Sends a listening socket to the process at the other end of `socket`.
 pub fn send(socket: &UnixStream, listener: &TcpListener) -> io::Result<()> {
+    send_message(socket, "l", &[listener.as_fd()])
+}
+
+/// Sends a text together with at most one socket.
+pub fn send_message(socket: impl AsFd, text: &str, sockets: &[BorrowedFd<'_>]) -> io::Result<()> {
     let mut space = [MaybeUninit::uninit(); SPACE];
     let mut control = SendAncillaryBuffer::new(&mut space);
-    let sockets = [listener.as_fd()];
-    if !control.push(SendAncillaryMessage::ScmRights(&sockets)) {
+    if !sockets.is_empty() && !control.push(SendAncillaryMessage::ScmRights(sockets)) {
         return Err(io::Error::other("a socket does not fit its message"));
     }
-    sendmsg(socket, &[IoSlice::new(b"l")], &mut control, SendFlags::empty())?;
+    sendmsg(socket, &[IoSlice::new(text.as_bytes())], &mut control, SendFlags::empty())?;
     Ok(())
 }
 

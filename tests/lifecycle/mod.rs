@@ -19,6 +19,7 @@ mod new_addresses;
 mod refusals;
 mod refused_certificates;
 pub(crate) mod released;
+mod router_restarts;
 mod tenant_moves;
 mod tls;
 mod upgrade;

@@ -39,6 +39,8 @@ spec:
           # A shard that is down does not take the routers away from the other tenants.
           readinessProbe:
             httpGet: {path: /health/serving, port: https, scheme: HTTPS}
+            # Three failures fit into the 10 s for which a router announces its stop.
+            periodSeconds: 2
             timeoutSeconds: 5
           {{- include "ranch.lingering" . | nindent 10 }}
           resources: {{- toYaml .Values.routers.resources | nindent 12 }}

@@ -22,6 +22,10 @@ pub struct Monitor {
     pub heartbeat_failure: Mutex<Option<String>>,
     /// Whether a pod's probe has succeeded without an excuse since this process started.
     pub pod_was_ready: AtomicBool,
+    /// When a load balancer has last asked whether this router serves.
+    pub balancer_asked: Mutex<Option<tokio::time::Instant>>,
+    /// Whether this router has announced that it stops.
+    pub is_stopping: AtomicBool,
     query: SharedQuery<Cluster>,
     probes: Mutex<BTreeMap<GroupId, Arc<SharedQuery<bool>>>>,
 }
@@ -33,6 +37,8 @@ impl Monitor {
             notification_failure: Mutex::default(),
             heartbeat_failure: Mutex::default(),
             pod_was_ready: AtomicBool::default(),
+            balancer_asked: Mutex::default(),
+            is_stopping: AtomicBool::default(),
             query: SharedQuery::default(),
             probes: Mutex::default(),
         }

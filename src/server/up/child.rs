@@ -16,10 +16,10 @@ use tokio::io::AsyncReadExt;
 use tokio::net::UnixStream;
 use tokio::process::{Child, ChildStdin, Command};
 
-use crate::server::socket_passing;
+use crate::server::{kept_port, socket_passing};
 
 /// Maximum time for a process to stop by itself, after which it is killed.
-const STOP_TIMEOUT: Duration = Duration::from_secs(15);
+const STOP_TIMEOUT: Duration = Duration::from_secs(25);
 /// Maximum bytes of a log. A longer one is renamed to NAME.log.1.
 pub const LOG_MAX: u64 = 64 << 20;
 /// Interval at which the length of logs is checked.
@@ -89,6 +89,7 @@ impl ChildSpec {
         command
             .args(&self.args)
             .env_remove("RANCH_ADMIN_KEY")
+            .env_remove(kept_port::MANAGER_VARIABLE)
             .stdin(stdin)
             .stdout(log.try_clone()?)
             .stderr(log)
@@ -135,13 +136,11 @@ impl RunningChild {
     }
 
     /// Asks the process to stop, and kills it if it does not stop in time.
-    pub async fn stop(&mut self) {
+    pub async fn stop(&mut self, signal: Signal) {
         let id = self.child.id().map(u32::cast_signed);
         let Some(pid) = id.and_then(Pid::from_raw) else { return };
         // This fails if it has just exited.
-        let _ = kill_process(pid, Signal::TERM);
-        // Closing the pipe asks it to stop as well.
-        drop(self.pipe.take());
+        let _ = kill_process(pid, signal);
         if tokio::time::timeout(STOP_TIMEOUT, self.child.wait()).await.is_err() {
             self.kill().await;
         }
@@ -251,7 +250,7 @@ mod tests {
         while last_line(&child.log, 0).unwrap().as_deref() != Some("ready") {
             tokio::task::yield_now().await;
         }
-        child.stop().await;
+        child.stop(Signal::TERM).await;
         assert_eq!(last_line(&child.log, 0).unwrap().as_deref(), Some("asked"));
     }
 

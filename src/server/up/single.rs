@@ -8,7 +8,7 @@ use std::pin::pin;
 use ranch_cli::error::CliError;
 use ranch_cli::local::NEW_DEMO_KEY_FILE;
 use ranch_cli::output;
-use ranch_cli::shutdown::StopSignals;
+use ranch_cli::shutdown::{StopCause, StopSignals};
 use ranch_http_client::Http;
 use ranch_proto::api_key::Secret;
 use ranch_server_runtime::logging;
@@ -35,24 +35,25 @@ pub async fn run(
     let log = plan.log_of(&node.name);
     let file = File::options().create(true).append(true).open(&log);
     let _log = logging::start_in(&config.log, Some(file.map_err(CliError::file("open", &log))?));
-    let (stop, stopped) = oneshot::channel::<()>();
+    let (stop, stopped) = oneshot::channel();
     let startup_file = Some(plan.root().join(NEW_DEMO_KEY_FILE));
-    let stopped = async { drop(stopped.await) };
+    let stopped = async { stopped.await.unwrap_or(StopCause::Other) };
     let record = memberships::of_node(plan.local(), &node, true)?;
     let mut node =
         pin!(node::run_until(config, None, node, record, admin_key, startup_file, stopped));
     let result = tokio::select! {
         failed = &mut node => return failed,
-        failed = attend(plan, http, &log) => failed,
-        () = signals.next() => {
+        failed = attend(plan, http, &log) => failed.map(|()| StopCause::Other),
+        cause = signals.next_cause() => {
             output::notice("stopping the ranch (interrupt again to kill it)");
-            Ok(())
+            Ok(cause)
         }
     };
-    drop(stop);
+    // The node has not ended, so it still has the receiver.
+    let _ = stop.send(result.as_ref().copied().unwrap_or(StopCause::Other));
     tokio::select! {
         stopped = node => result.and(stopped),
-        () = signals.next() => result,
+        () = signals.next() => result.map(drop),
     }
 }
 

@@ -7,6 +7,7 @@ use std::process::ExitStatus;
 use std::time::{Duration, Instant};
 
 use ranch_platform::backoff::doubled;
+use rustix::process::Signal;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinHandle;
 
@@ -282,7 +283,7 @@ impl Monitor {
     async fn end(&mut self, desired: DesiredState, mut child: RunningChild) {
         if desired == DesiredState::Stop {
             tokio::select! {
-                () = child.stop() => return,
+                () = child.stop(Signal::TERM) => return,
                 () = wait_for_state(&mut self.desired_states, &[DesiredState::Kill]) => {}
             }
         }
@@ -299,7 +300,7 @@ impl Monitor {
     ) -> (io::Result<RunningChild>, ControlResponse) {
         let mut spec = ChildSpec { program, ..self.spec.clone() };
         if spec.listener.is_none() {
-            before.stop().await;
+            before.stop(Signal::TERM).await;
             return match spec.start() {
                 Ok(child) => {
                     self.spec = spec;
@@ -321,7 +322,8 @@ impl Monitor {
         };
         match tokio::time::timeout(TAKEOVER_TIMEOUT, new_router).await {
             Ok(Ok(child)) => {
-                before.stop().await;
+                // After SIGTERM, it would tell balancers that the shared port is about to close.
+                before.stop(Signal::INT).await;
                 self.spec.program = spec.program;
                 (Ok(child), ControlResponse::Done)
             }

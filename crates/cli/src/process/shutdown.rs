@@ -15,6 +15,17 @@ use tokio::sync::oneshot;
 #[cfg(unix)]
 static ARE_CAUGHT: AtomicBool = AtomicBool::new(false);
 
+/// Why a process stops.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum StopCause {
+    /// SIGINT: Ctrl-C, or a restart by systemd.
+    Interrupt,
+    /// SIGTERM.
+    Terminate,
+    /// The parent's exit, or a failure.
+    Other,
+}
+
 /// Signals that ask this process to stop. They are caught as soon as this value is created.
 pub struct StopSignals {
     #[cfg(unix)]
@@ -36,11 +47,11 @@ impl StopSignals {
         Ok(Self { interrupt: ctrl_c()?, ctrl_break: ctrl_break()?, close: ctrl_close()? })
     }
 
-    pub async fn next(&mut self) {
+    pub async fn next_cause(&mut self) -> StopCause {
         tokio::select! {
-            _ = self.interrupt.recv() => {}
-            _ = self.ctrl_break.recv() => {}
-            _ = self.close.recv() => {}
+            _ = self.interrupt.recv() => StopCause::Interrupt,
+            _ = self.ctrl_break.recv() => StopCause::Interrupt,
+            _ = self.close.recv() => StopCause::Terminate,
         }
     }
 }
@@ -60,16 +71,21 @@ impl StopSignals {
         })
     }
 
-    /// Waits for the next signal. May be called again for another one.
-    pub async fn next(&mut self) {
+    /// As [`StopSignals::next`], and returns which signal it was.
+    pub async fn next_cause(&mut self) -> StopCause {
         tokio::select! {
-            _ = self.interrupt.recv() => {}
-            _ = self.terminate.recv() => {}
+            _ = self.interrupt.recv() => StopCause::Interrupt,
+            _ = self.terminate.recv() => StopCause::Terminate,
         }
     }
 }
 
 impl StopSignals {
+    /// Waits for the next signal. May be called again for another one.
+    pub async fn next(&mut self) {
+        self.next_cause().await;
+    }
+
     /// Whether a signal has arrived that [`StopSignals::next`] has not returned yet.
     pub async fn is_signalled(&mut self) -> bool {
         tokio::select! {
@@ -81,10 +97,10 @@ impl StopSignals {
 
     /// Waits for a signal or, with `follow_parent`, for the end of standard input, which is a pipe
     /// that `ranch up` keeps open as long as it runs.
-    pub async fn next_or_parent_exit(mut self, follow_parent: bool) {
+    pub async fn next_or_parent_exit(mut self, follow_parent: bool) -> StopCause {
         tokio::select! {
-            () = self.next() => {}
-            () = parent_exit(), if follow_parent => {}
+            cause = self.next_cause() => cause,
+            () = parent_exit(), if follow_parent => StopCause::Other,
         }
     }
 }

@@ -34,7 +34,7 @@ const PLACEHOLDERS: [IpAddr; 3] = [
 type Sockets = BTreeMap<SocketAddr, Arc<TcpListener>>;
 
 /// Accepts connections on one or more sockets.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Listener(watch::Receiver<Vec<Arc<TcpListener>>>);
 
 impl Listener {
@@ -43,7 +43,19 @@ impl Listener {
     /// # Errors
     /// If the name does not resolve, or the address is in use or belongs to another machine.
     pub async fn bind(addr: &str, may_widen: bool) -> io::Result<Self> {
-        Self::bind_with(&RESOLVER, addr, may_widen).await
+        Self::bind_with(&RESOLVER, addr, may_widen, Sockets::new()).await
+    }
+
+    /// As [`Listener::bind`], but reuses the `open` sockets that match, and closes the others.
+    pub async fn rebind(
+        addr: &str,
+        may_widen: bool,
+        open: Vec<impl Into<TcpListener>>,
+    ) -> io::Result<Self> {
+        let open = open.into_iter().map(Into::into);
+        let open = open.map(|it: TcpListener| Ok((it.local_addr()?, Arc::new(it))));
+        let open = open.collect::<io::Result<Sockets>>()?;
+        Self::bind_with(&RESOLVER, addr, may_widen, open).await
     }
 
     /// As [`Listener::bind`], but waits until a name resolves to this machine. After a restart, it
@@ -60,7 +72,7 @@ impl Listener {
         let deadline = Instant::now() + RESOLVE_TIMEOUT;
         let mut has_warned = false;
         loop {
-            let error = match Self::bind_with(resolver, addr, may_widen).await {
+            let error = match Self::bind_with(resolver, addr, may_widen, Sockets::new()).await {
                 Ok(listener) => return Ok(listener),
                 Err(error) => error,
             };
@@ -83,16 +95,26 @@ impl Listener {
         resolver: &'static Resolver,
         addr: &str,
         may_widen: bool,
+        mut open: Sockets,
     ) -> io::Result<Self> {
         let addresses = resolver.resolve(addr).await?;
-        if !is_machine_name(addr) {
+        let is_name = is_machine_name(addr);
+        let widened = placeholder(&addresses).filter(|_| may_widen && is_name);
+        open.retain(|it, _| match widened {
+            Some(placeholder) => it.ip().is_unspecified() && it.port() == placeholder.port(),
+            None => addresses.contains(it),
+        });
+        if !open.is_empty() && (widened.is_some() || !is_name) {
+            return Ok(Self(watch::channel(open.into_values().collect()).1));
+        }
+        if !is_name {
             return TcpListener::bind(&addresses).await.map(Self::from);
         }
-        if let Some(placeholder) = placeholder(&addresses).filter(|_| may_widen) {
+        if let Some(placeholder) = widened {
             tracing::info!("{addr} resolves to {placeholder} here; listening on all interfaces");
             return Self::bind_everywhere(placeholder.port()).await;
         }
-        let sockets = bind_local(&addresses, &Sockets::new()).await?;
+        let sockets = bind_local(&addresses, &open).await?;
         let (updates, current) = watch::channel(sockets.values().cloned().collect());
         tokio::spawn(follow(resolver, addr.to_owned(), sockets, updates));
         Ok(Self(current))
@@ -109,6 +131,11 @@ impl Listener {
     /// One of the addresses on which it listens.
     pub fn local_addr(&self) -> io::Result<SocketAddr> {
         self.0.borrow()[0].local_addr()
+    }
+
+    /// Its current sockets.
+    pub fn sockets(&self) -> Vec<Arc<TcpListener>> {
+        self.0.borrow().clone()
     }
 
     /// Waits for the next connection. Can be cancelled without losing one.
@@ -236,7 +263,8 @@ mod tests {
             ("localhost:0", true, false),
             ("barn.LOCALHOST:0", true, false),
         ] {
-            let listener = Listener::bind_with(&NAMES, addr, has_tls).await.unwrap();
+            let listener =
+                Listener::bind_with(&NAMES, addr, has_tls, Sockets::new()).await.unwrap();
             assert_eq!(listener.local_addr().unwrap().ip().is_unspecified(), is_widened, "{addr}");
         }
     }

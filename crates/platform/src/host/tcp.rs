@@ -152,6 +152,14 @@ impl TcpListener {
         }
     }
 
+    /// The socket of the kernel.
+    pub fn real(&self) -> Option<&tokio::net::TcpListener> {
+        match self {
+            Self::Real(listener) => Some(listener),
+            Self::Simulated(_) => None,
+        }
+    }
+
     /// The address on which it listens.
     pub fn local_addr(&self) -> io::Result<SocketAddr> {
         match self {

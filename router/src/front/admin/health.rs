@@ -102,10 +102,17 @@ pub async fn serving(
     identity: Option<Result<Identity, ApiError>>,
     query: Option<&str>,
 ) -> Response {
-    let is_serving = is_serving(app, monitor, identity, query).await && !is_starting(app);
+    // Only Ranch's own clients ask for padding, and they fail over without a notice.
+    let is_padded = params::is_given(query, "padding");
+    if !is_padded {
+        *monitor.balancer_asked.lock() = Some(tokio::time::Instant::now());
+    }
+    let is_serving = !monitor.is_stopping.load(Relaxed)
+        && is_serving(app, monitor, identity, query).await
+        && !is_starting(app);
     let status = if is_serving { "serving" } else { "not serving" };
-    let padding = params::is_given(query, "padding")
-        .then(|| repeat_with(fastrand::alphanumeric).take(PADDING_CHARS).collect());
+    let padding =
+        is_padded.then(|| repeat_with(fastrand::alphanumeric).take(PADDING_CHARS).collect());
     response::json(status_code(is_serving), &Serving { status, padding })
 }
 
