@@ -43,9 +43,9 @@ pub(crate) struct CallCounters {
 /// Calls on one shard that are not in its log yet.
 #[derive(Default)]
 pub(crate) struct ShardCounters {
-    /// Held while counts are moved from memory to rows, and while a reader adds up memory and rows,
-    /// so that every call is counted exactly once.
-    flushing: tokio::sync::Mutex<()>,
+    /// Held while counts are moved from memory to rows, so that every call is counted exactly once.
+    /// Readers that add up memory and rows share it, because each may wait for a job.
+    flushing: tokio::sync::RwLock<()>,
     tenants: Mutex<HashMap<Box<str>, TenantCounter>>,
     /// Tenants for which a quota warning was logged, until they are well below their quota again.
     warned: Mutex<HashSet<String>>,

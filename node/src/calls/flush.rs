@@ -56,7 +56,7 @@ impl CallFlusher {
             // The counts stay in memory until the disks have space.
             return;
         }
-        let flushing = counters.flushing.lock().await;
+        let flushing = counters.flushing.write().await;
         let mut calls = counters.take(now_ms());
         for (shard, calls) in self.take_moved(group, &mut calls) {
             match self.cluster.leaders.leader(shard) {

@@ -66,7 +66,7 @@ impl CallCounters {
         let counters = self.shard(shard.core().group());
         // The lock comes after the barrier, so that no read waits for the round of another.
         shard.barrier(read).await?;
-        let _flushing = counters.flushing.lock().await;
+        let _flushing = counters.flushing.read().await;
         let mut reply = shard.read_after_barrier(read, 1).await?;
         let now_ms = now_ms();
         match &mut reply.kind {

@@ -31,6 +31,8 @@ pub(super) struct JobQueue {
 pub(super) enum Purpose {
     /// It has met a job, and runs before the next one with these scrolls.
     Passes(Arc<Spans>),
+    /// The same for a read. It also runs before the first change of a job that has begun.
+    Reads(Arc<Spans>),
     /// It will begin a job with these scrolls.
     Begins(Arc<Spans>),
     /// Its client waits for the result of its job, until the deadline.
@@ -59,9 +61,15 @@ impl JobQueue {
             Purpose::Awaits { request_id, deadline } => {
                 job.has_request_id(request_id) && Instant::now() < *deadline
             }
-            Purpose::Passes(_) | Purpose::Begins(_) => false,
+            Purpose::Passes(_) | Purpose::Reads(_) | Purpose::Begins(_) => false,
         };
         self.tenants.lock().get(tenant).is_some_and(|tickets| tickets.values().any(awaits))
+    }
+
+    /// Whether a read waits for scrolls that a job changes.
+    pub(super) fn has_read_of(&self, tenant: &str, job: &OpenJob) -> bool {
+        let reads = |it: &Purpose| matches!(it, Purpose::Reads(spans) if job.changes(spans));
+        self.tenants.lock().get(tenant).is_some_and(|tickets| tickets.values().any(reads))
     }
 
     /// Keeps a scroll from expiring until its renewal has been sent again.
@@ -87,7 +95,7 @@ impl Ticket<'_> {
     /// Whether a job with this ticket and these spans has nobody to yield to.
     pub(super) fn is_next(&self, spans: &Spans) -> bool {
         let goes_first = |(number, purpose): (&u64, &Purpose)| match purpose {
-            Purpose::Passes(other) => other.overlaps(spans),
+            Purpose::Passes(other) | Purpose::Reads(other) => other.overlaps(spans),
             Purpose::Begins(other) => *number < self.number && other.overlaps(spans),
             Purpose::Awaits { .. } => false,
         };

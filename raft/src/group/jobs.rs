@@ -154,7 +154,7 @@ impl Jobs {
         ticket: &mut Option<Ticket<'a>>,
     ) -> Result<(), ShardError> {
         timeline::enter(Phase::Job);
-        let passes = || Purpose::Passes(Arc::new(Spans::of_read(request)));
+        let passes = || Purpose::Reads(Arc::new(Spans::of_read(request)));
         ticket.get_or_insert_with(|| self.queue.take(&request.tenant, passes()));
         self.wait(|| !self.hides(request, self.reader.jobs().epoch())).await
     }
@@ -165,10 +165,10 @@ impl Jobs {
         if !jobs.was_visible(request, epoch) {
             return true;
         }
-        // A job that has begun will take effect, and its client may be checking for that.
+        // An abandoned job will take effect, and its client may be checking for that.
         !request.stale && jobs.has_any(tenant) && {
             let spans = Spans::of_read(request);
-            let holds = |job: &OpenJob| job.is_holding() || self.is_abandoned(tenant, job);
+            let holds = |job: &OpenJob| job.has_taken_effect() || self.is_abandoned(tenant, job);
             jobs.of(tenant).iter().any(|job| holds(job) && job.changes(&spans))
         }
     }
@@ -179,10 +179,10 @@ impl Jobs {
             || jobs.iter().any(|job| self.is_abandoned(tenant, job) && job.overlaps(spans))
     }
 
-    /// Whether a job is still being checked, although its client may have given up. Later requests
+    /// Whether a job has yet to take effect, although its client may have given up. Later requests
     /// must run after it.
     fn is_abandoned(&self, tenant: &str, job: &OpenJob) -> bool {
-        job.is_checking() && !self.queue.is_awaited(tenant, job)
+        job.is_pending() && !self.queue.is_awaited(tenant, job)
     }
 
     async fn wait(&self, may_run: impl Fn() -> bool) -> Result<(), ShardError> {
@@ -312,10 +312,19 @@ impl Jobs {
         Ok(JobAction::Plan)
     }
 
-    /// Waits briefly until no other job of a tenant is in the middle of its changes.
+    /// Waits briefly until no other job of a tenant is in the middle of its changes, and the reads
+    /// that have waited for those changes are done.
     async fn wait_for_other_changes(&self, tenant: &str, id: u64) {
-        let is_other = |job: &OpenJob| job.is_changing() && job.id() != id;
-        let ended = self.until(|| !self.reader.jobs().of(tenant).iter().any(is_other));
+        let is_obstacle = |job: &OpenJob| {
+            if job.id() != id {
+                return job.is_changing();
+            }
+            // Reads wait for an abandoned job, so it must not wait for them.
+            job.is_pending()
+                && self.queue.is_awaited(tenant, job)
+                && self.queue.has_read_of(tenant, job)
+        };
+        let ended = self.until(|| !self.reader.jobs().of(tenant).iter().any(is_obstacle));
         // After a timeout, the next proposal finds out whether this replica still leads.
         let _ = timeout(TURN_TIMEOUT, ended).await;
     }

@@ -69,9 +69,14 @@ impl OpenJob {
         idempotency.is_some_and(|it| it.key == key)
     }
 
-    /// Whether reads and writes in the spans wait.
-    pub fn is_holding(&self) -> bool {
-        matches!(self.row.phase(), Phase::WholeTenant | Phase::Holding | Phase::Changing)
+    /// Whether the job counts as applied, so that reads of its changes wait.
+    pub fn has_taken_effect(&self) -> bool {
+        matches!(self.row.phase(), Phase::WholeTenant | Phase::Changing)
+    }
+
+    /// Whether the job has changed nothing yet, and may still change scrolls.
+    pub fn is_pending(&self) -> bool {
+        self.is_checking() || self.row.phase() == Phase::Holding
     }
 
     /// Whether the job holds nothing yet, and may still change scrolls.

@@ -265,6 +265,28 @@ fn no_replica_shows_half_of_a_batch_and_a_neighbour_writes_in_between() {
     });
 }
 
+/// The eight batches take several times as long as a read may wait.
+#[test]
+fn a_read_of_the_totals_waits_for_only_one_of_many_batches() {
+    simulate(async |ranch| {
+        let (tenant, leader) = ranch.first_tenant().await;
+        ranch.set_fsync_ms(20);
+        let write = async |number| {
+            let request = edited(&tenant, |command| {
+                let op = Op { phext: format!("flood{number}"), ..command.ops[0].clone() };
+                command.ops = vec![op; APPENDS];
+            });
+            ranch.ask(leader, request).await.unwrap();
+        };
+        let read = async {
+            tokio::time::sleep(BRIEFLY / 8).await;
+            let changes = usage_of(ranch.call(tenant.usage(false)).await).revision - 1;
+            assert!([1, 2].map(|it| it * APPENDS as u64).contains(&changes), "{changes} changes");
+        };
+        tokio::join!(futures_util::future::join_all((0..8).map(write)), read);
+    });
+}
+
 #[test]
 fn the_next_leader_finishes_a_batch_whose_client_has_left() {
     simulate(async |ranch| {
