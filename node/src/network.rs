@@ -166,6 +166,7 @@ impl Peer {
         {
             return Ok(Arc::clone(link));
         }
+        self.network.followers.backlogs.record_absence(self.target);
         tokio::time::sleep_until(end).await;
         link.and(Err(unreachable(&"there is no connection to the node")))
     }
@@ -288,7 +289,8 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         let (group, from) = (self.network.group, self.network.from);
         let last = snapshot.meta.last_log_id.map_or(0, |id| id.index);
         let transit = self.network.retention.begin_snapshot(self.target, last);
-        let sent = self.network.snapshots.send(group, from, self.target, vote);
+        let backlogs = &self.network.followers.backlogs;
+        let sent = self.network.snapshots.send(group, from, self.target, vote, backlogs);
         tokio::select! {
             sent = sent => {
                 self.refuses.store(matches!(sent, Err(SendError::Receiver { .. })), Relaxed);

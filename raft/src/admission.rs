@@ -8,6 +8,7 @@
 //! A node queues about a second of work, and a small request never queues behind bulk work. A
 //! rejected request has no effect.
 
+mod brake;
 mod fair_queue;
 mod neighbours;
 mod turns;
@@ -21,6 +22,7 @@ use ranch_platform::shares::{Owner, Share, Shares};
 use ranch_proto::ShardError;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
+pub(crate) use self::brake::Brake;
 pub(crate) use self::fair_queue::{FairQueue, Flow};
 use self::neighbours::Neighbours;
 pub(crate) use self::turns::{TURN_TIMEOUT, Turn, Turns};

@@ -29,6 +29,7 @@ mod proposer;
 mod read_rounds;
 mod readiness;
 mod reads;
+mod recovery;
 mod retention;
 mod retries;
 mod shard;

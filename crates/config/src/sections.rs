@@ -84,8 +84,8 @@ section! {
         /// Maximum write rate of a node's flushes and compactions, in MiB per second. Raise it if a
         /// node receives more than 10 MiB of small writes per second for a long time.
         compaction_rate_mb_s: u64 = 128,
-        /// Maximum rate at which a node sends snapshots, in MiB per second. Snapshots for new
-        /// replicas are slower while the CPUs are busy.
+        /// Maximum rate at which a node sends snapshots, in MiB per second. Snapshots that only
+        /// balance the cluster are slower while the CPUs are busy.
         snapshot_rate_mb_s: u64 = 32,
         /// Free disk space below which a node rejects writes with 507, in MiB. On a small disk, the
         /// reserve is at most a tenth of its size.

@@ -1,4 +1,4 @@
-//! Threads with lower priority for background work, such as reading, writing and hashing whole
+//! Threads with lower priority for background work, such as exporting and hashing whole
 //! shards, so that client requests are served first.
 
 use std::sync::{Arc, LazyLock};
@@ -37,11 +37,8 @@ pub fn spawn(name: String, work: impl FnOnce() + Send + 'static) -> io::Result<T
     })
 }
 
-/// As [`spawn`], with the usual priority, for work that requests wait for.
-pub(crate) fn spawn_urgent(
-    name: String,
-    work: impl FnOnce() + Send + 'static,
-) -> io::Result<Thread> {
+/// As [`spawn`], with the usual priority, for work that requests or a recovery wait for.
+pub fn spawn_urgent(name: String, work: impl FnOnce() + Send + 'static) -> io::Result<Thread> {
     let running = Arc::clone(&RUNNING);
     host::spawn_thread(name, move || {
         work();

@@ -18,7 +18,7 @@ use ranch_net::service::ranch_client::RanchClient;
 use ranch_proto::schema::{SnapshotHead, SnapshotMeta, SnapshotTransfer, snapshot_part::Content};
 use ranch_proto::{GroupId, ReplicaId, ShardError};
 use ranch_raft::convert::{log_id_from_wire, vote_from_wire, vote_to_wire};
-use ranch_raft::group::Retention;
+use ranch_raft::group::{Backlogs, Retention};
 use ranch_raft::types::Vote;
 use ranch_store::{StateError, StateStore};
 use tokio::sync::Semaphore;
@@ -111,6 +111,7 @@ impl Progress {
 /// One attempt to send a snapshot.
 struct Transfer<'a> {
     sender: &'a SnapshotSender,
+    backlogs: &'a Backlogs,
     receiver: Receiver,
     from: ReplicaId,
     vote: Vote,
@@ -196,24 +197,25 @@ impl SnapshotSender {
     }
 
     /// Sends the current state of a group to `target` and waits until that replica has it.
-    /// Returns the receiver's vote.
+    /// Reports the progress to `backlogs`. Returns the receiver's vote.
     pub(crate) async fn send(
         &self,
         group: GroupId,
         from: ReplicaId,
         target: ReplicaId,
         vote: Vote,
+        backlogs: &Backlogs,
     ) -> Result<Vote, SendError> {
         // Connects first, so that an unreachable replica does not hold a permit.
         let client = self.links.client(target.node()).await?;
         let receiver = (group, target);
-        let is_low_priority = self.is_low_priority(receiver);
+        let is_low_priority = self.is_low_priority(receiver, from);
         let permits = if is_low_priority { &self.low_priority_permits } else { &self.permits };
         // The semaphores are never closed, so waiting cannot fail.
         let _permit = permits.acquire().await.ok();
         let was_refused = self.list(receiver).missing_bytes > 0;
         let transfer =
-            Transfer { sender: self, receiver, from, vote, is_low_priority, was_refused };
+            Transfer { sender: self, backlogs, receiver, from, vote, is_low_priority, was_refused };
         let reply = transfer.serve(client).await?;
         transfer.update(|progress| {
             progress.missing_bytes = 0;
@@ -235,11 +237,16 @@ impl SnapshotSender {
         progress
     }
 
-    fn is_low_priority(&self, receiver: Receiver) -> bool {
+    fn is_low_priority(&self, receiver: Receiver, from: ReplicaId) -> bool {
         let (group, target) = receiver;
-        let is_voter = self.store.progress(group).is_some_and(|progress| progress.is_voter(target));
+        let voters = self.store.progress(group).map(|it| it.voters()).unwrap_or_default();
+        // A voter on the target's node is the target itself, or a replica that has lost its data.
+        let is_needed = voters.iter().any(|voter| {
+            voter.node() == target.node()
+                || (*voter != from && !self.links.is_connected(voter.node()))
+        });
         let last_installed = self.installed.lock().get(&receiver).map(Instant::elapsed);
-        is_low_priority(is_voter, last_installed)
+        is_low_priority(is_needed, last_installed)
     }
 
     fn record_installed(&self, receiver: Receiver) {
@@ -249,10 +256,10 @@ impl SnapshotSender {
     }
 }
 
-/// Whether a snapshot may be sent more slowly while requests need the processors: its replica does
-/// not vote yet, and has not installed another snapshot shortly before.
-fn is_low_priority(is_voter: bool, last_installed: Option<Duration>) -> bool {
-    !is_voter && last_installed.is_none_or(|ago| ago >= REPEAT_MAX)
+/// Whether a snapshot may be sent more slowly while requests need the processors: no voter is
+/// missing, and its replica has not installed another snapshot shortly before.
+fn is_low_priority(is_needed: bool, last_installed: Option<Duration>) -> bool {
+    !is_needed && last_installed.is_none_or(|ago| ago >= REPEAT_MAX)
 }
 
 #[cfg(test)]
@@ -262,7 +269,7 @@ mod tests {
     #[test]
     fn only_the_first_snapshot_of_a_learner_has_low_priority() {
         assert!(is_low_priority(false, None), "a new replica");
-        assert!(!is_low_priority(true, None), "a voter must catch up");
+        assert!(!is_low_priority(true, None), "a voter, or its replacement");
         assert!(!is_low_priority(false, Some(Duration::ZERO)), "the last one was too slow");
         let almost = REPEAT_MAX.saturating_sub(Duration::from_millis(1));
         assert!(!is_low_priority(false, Some(almost)));

@@ -4,9 +4,8 @@
 //! A snapshot costs more than its bytes: it is read, hashed, sent, written, and compacted with
 //! existing data. Linux reports the fraction of time in which some task waited for a processor
 //! (pressure stall information, `Documentation/accounting/psi.rst`). The higher this pressure is,
-//! the slower this node sends snapshots of low priority, but never below a quarter of the rate: a
-//! replica that replaces a lost one is needed, too. A replica that must catch up with writers gets
-//! the full rate, because otherwise it might never catch up.
+//! the slower this node sends snapshots of low priority, but never below a quarter of the rate. A
+//! voter and the replacement of a lost one get the full rate.
 
 use std::fs;
 use std::time::Duration;

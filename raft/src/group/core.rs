@@ -336,7 +336,9 @@ impl GroupCore {
         limits: &RetentionLimits,
         is_connected: impl Fn(NodeId) -> bool,
     ) {
-        let upto = retention.purge_index(&self.metrics(), limits, is_connected, Instant::now());
+        let now = Instant::now();
+        retention.excuse(|member| self.members.backlogs().is_recovering(member, now));
+        let upto = retention.purge_index(&self.metrics(), limits, is_connected, now);
         if let Some(upto) = upto {
             // Fails only if the replica has stopped, which `stopped` reports.
             let _ = self.raft.trigger().purge_log(upto).await;

@@ -9,7 +9,8 @@
 //! group must not have to wait then until this follower has applied its whole log. So its backlog
 //! counts only up to the limit, and for each entry that it applies, the leader may propose a
 //! quarter of that entry's work. While a majority makes progress without such a follower, the
-//! follower gets no further entries until it has applied some of those that it has.
+//! follower gets no further entries until it has applied some of those that it has. Bulk
+//! writes slow down for a limited time, so that it can [recover](super::recovery).
 
 use std::collections::{BTreeSet, VecDeque};
 use std::time::{Duration, Instant};
@@ -20,6 +21,7 @@ use ranch_proto::schema::ApplyProgress;
 use rustc_hash::FxHashMap;
 
 use super::command_queue::Class;
+use super::recovery::Recovery;
 
 /// Backlog from which bulk commands wait: 4 MiB, or 6,400 operations.
 pub(super) const BULK_BACKLOG_MAX: Duration = Duration::from_millis(64);
@@ -61,6 +63,7 @@ struct Follower {
     /// Committed entries in its log that it has not applied.
     unapplied: u64,
     backlog: Duration,
+    recovery: Recovery,
 }
 
 /// The work of the latest entries.
@@ -72,6 +75,10 @@ struct Entries {
 }
 
 impl Entries {
+    fn last(&self) -> u64 {
+        self.starts.back().map_or(0, |(index, _)| *index)
+    }
+
     /// The work of all entries after an index.
     fn after(&self, index: u64) -> Duration {
         let next = self.starts.partition_point(|(entry, _)| *entry <= index);
@@ -91,11 +98,36 @@ impl Backlogs {
         let before = follower.applied.replace(applied).unwrap_or(applied);
         if applied > before {
             follower.progressed = Some(now);
+            follower.recovery.record_progress(applied, entries.last(), now);
         }
         (follower.unapplied, follower.reported) = (unapplied, Some(now));
         let left = entries.after(applied);
         let progress = entries.after(before).saturating_sub(left);
         follower.backlog = follower.backlog.saturating_sub(progress / CATCH_UP_FACTOR).min(left);
+    }
+
+    /// Records that a follower works on a snapshot.
+    pub fn record_snapshot_progress(&self, to: ReplicaId, now: Instant) {
+        let State { entries, followers, .. } = &mut *self.0.lock();
+        let Follower { applied, recovery, .. } = followers.entry(to).or_default();
+        recovery.record_snapshot(applied.unwrap_or(0), entries.last(), now);
+    }
+
+    /// Records that a follower is disconnected. It may have been repaired when it returns.
+    pub fn record_absence(&self, id: ReplicaId) {
+        if let Some(follower) = self.0.lock().followers.get_mut(&id) {
+            follower.recovery = Recovery::default();
+        }
+    }
+
+    /// The factor by which bulk writes must slow down, if any follower recovers.
+    pub(super) fn slowdown(&self, now: Instant) -> Option<u32> {
+        self.0.lock().followers.values().filter_map(|it| it.recovery.slowdown(now)).max()
+    }
+
+    /// Whether bulk writes slow down for this follower.
+    pub(super) fn is_recovering(&self, id: ReplicaId, now: Instant) -> bool {
+        self.0.lock().followers.get(&id).is_some_and(|it| it.recovery.slowdown(now).is_some())
     }
 
     /// The applied index of a follower, unless its last report arrived before `since`.
@@ -131,7 +163,7 @@ impl Backlogs {
             entries.starts.pop_front();
         }
         // Results of entries may arrive out of order.
-        let index = entries.starts.back().map_or(index, |(last, _)| index.max(*last));
+        let index = index.max(entries.last());
         entries.starts.push_back((index, entries.total));
         entries.total += work;
         let limit = if class == Class::Bulk { BULK_COUNTED_MAX } else { SMALL_BACKLOG_MAX };

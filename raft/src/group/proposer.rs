@@ -33,7 +33,7 @@ use super::pending_proposals::{PendingWrite, tenant_hash};
 use super::pipeline::Pipeline;
 use super::proposal_pause::ProposalPause;
 use super::retries::{Caller, Retries};
-use crate::admission::{Admission, Flow, TURN_TIMEOUT, work};
+use crate::admission::{Admission, Brake, Flow, TURN_TIMEOUT, work};
 use crate::types::{Proposal, TypeConfig};
 
 /// Interval at which a group with waiting bulk commands or a backlog checks its pressure.
@@ -78,6 +78,14 @@ pub(super) trait EntryCodec: Send + Sync + 'static {
     }
     /// Whether a command deletes expired scrolls.
     fn is_expiry(_command: &Self::Command) -> bool {
+        false
+    }
+    /// Whether a command begins or continues a job.
+    fn is_of_job(_command: &Self::Command) -> bool {
+        false
+    }
+    /// Whether other requests may be waiting for a command, so that a [`Brake`] must not delay it.
+    fn is_awaited(_command: &Self::Command) -> bool {
         false
     }
     /// Estimated time that a node works on a command.
@@ -130,6 +138,7 @@ impl<C: EntryCodec> QueuedCommand<C> {
 pub(super) struct Proposer<C: EntryCodec> {
     queue: mpsc::Sender<Submission<C>>,
     admission: Arc<Admission>,
+    brake: Arc<Brake>,
     core: GroupCore,
     pause: Arc<ProposalPause>,
 }
@@ -139,6 +148,7 @@ impl<C: EntryCodec> Clone for Proposer<C> {
         Self {
             queue: self.queue.clone(),
             admission: Arc::clone(&self.admission),
+            brake: Arc::clone(&self.brake),
             core: self.core.clone(),
             pause: Arc::clone(&self.pause),
         }
@@ -168,7 +178,7 @@ impl<C: EntryCodec> Proposer<C> {
             pause: Arc::clone(&pause),
         };
         tokio::spawn(batcher.run(commands));
-        Self { queue, admission, core: core.clone(), pause }
+        Self { queue, admission, brake: Arc::default(), core: core.clone(), pause }
     }
 
     /// Pauses the proposals of this group.
@@ -215,9 +225,22 @@ impl<C: EntryCodec> Proposer<C> {
         if queued.is_interactive() {
             self.admission.neighbours.record(tenant.id, now);
         }
+        // Only a leader makes commands wait. Any other replica replies `NotLeader` immediately.
+        let is_bulk = queued.is_tenants_bulk() && self.core.is_leader();
+        let slowdown = if is_bulk { self.core.members().backlogs().slowdown(now) } else { None };
+        // A job leaves a long debt, for which its tenant's single commands need not wait.
+        let debtor = if C::is_of_job(&queued.command) { tenant } else { tenant.sibling() };
         let _memory = self.admission.reserve_memory(flow, size)?;
-        // Only a leader waits for a turn. Any other replica replies `NotLeader` immediately.
-        let turn = if queued.is_tenants_bulk() && self.core.is_leader() {
+        let paid = match slowdown {
+            Some(slowdown) if !C::is_awaited(&queued.command) => {
+                Box::pin(self.brake.pass(debtor, work, slowdown)).await?;
+                queued.arrived = Instant::now();
+                work
+            }
+            _ => Duration::ZERO,
+        };
+        let began = queued.arrived;
+        let turn = if is_bulk {
             Some(Box::pin(self.admission.writes.take(flow, work, pace)).await?)
         } else {
             None
@@ -244,7 +267,11 @@ impl<C: EntryCodec> Proposer<C> {
             Box::pin(tokio::time::sleep(round_trip.min(work * TURN_FACTOR))).await;
             drop(turn);
         }
-        outcome.await.unwrap_or_else(|_| Err(unknown("the replica stopped")))
+        let outcome = outcome.await.unwrap_or_else(|_| Err(unknown("the replica stopped")));
+        if let Some(slowdown) = slowdown.filter(|_| outcome.is_ok()) {
+            self.brake.settle(debtor, began, paid, slowdown);
+        }
+        outcome
     }
 }
 

@@ -14,7 +14,8 @@
 //! If a member needs more entries than there is space for, the leader stops serving it from the
 //! log: its stream ends, the log is purged, and the member receives a snapshot. A member that fell
 //! behind although it was connected is slow: more log would not let it catch up, so the leader
-//! keeps no more entries for it during and after its snapshots than for any other member.
+//! keeps no more entries for it during and after its snapshots than for any other member. That does
+//! not apply while the leader slows its writes down for the member.
 //!
 //! Erasures and low disk space override what absent members need. See decision 022.
 
@@ -175,6 +176,13 @@ impl Retention {
     /// need.
     pub fn erase_up_to(&self, index: u64) {
         self.to_erase.fetch_max(index, Relaxed);
+    }
+
+    /// Stops treating the members as slow for which the leader slows its writes down.
+    pub(super) fn excuse(&self, is_recovering: impl Fn(ReplicaId) -> bool) {
+        for (replica, member) in &mut *self.members.lock() {
+            member.is_slow &= !is_recovering(*replica);
+        }
     }
 
     /// Index of the last entry to purge now; `None` if there is nothing to purge.

@@ -71,6 +71,14 @@ impl EntryCodec for ShardCodec {
         command.is_expiry()
     }
 
+    fn is_of_job(command: &Command) -> bool {
+        command.begins_job || command.job_step.is_some()
+    }
+
+    fn is_awaited(command: &Command) -> bool {
+        command.job_step.is_some() || command.move_step.is_some() || command.is_expiry()
+    }
+
     fn work(command: &Command) -> Duration {
         work::of_command(command)
     }

@@ -1,5 +1,5 @@
-//! Pulls a snapshot that a leader offers. A thread with low priority does the work, while a task
-//! reports its progress and limits its time.
+//! Pulls a snapshot that a leader offers. A thread does the work, while a task reports its
+//! progress and limits its time.
 
 use std::cell::RefCell;
 use std::sync::Arc;
@@ -122,7 +122,7 @@ impl Pull {
             // Sending fails if the transfer has ended. The next one finds the inbox.
             let _ = done.send(pull_snapshot(store, *group, meta, &link, Arc::clone(steps)));
         };
-        background::spawn(format!("stage-{}", self.group), work).map_err(|_| LOST)?;
+        background::spawn_urgent(format!("stage-{}", self.group), work).map_err(|_| LOST)?;
         let forward = async move {
             while let Ok(Some(SnapshotPart { content: Some(Content::Answer(answer)) })) =
                 snapshot.parts.message().await

@@ -1,4 +1,4 @@
-//! Serves a replica that pulls a snapshot. A thread with low priority answers its queries.
+//! Serves a replica that pulls a snapshot. A thread answers its queries.
 
 use std::future::pending;
 use std::sync::Arc;
@@ -60,7 +60,7 @@ impl Transfer<'_> {
             }
             Err(error) => drop(opened.send(Err(error))),
         };
-        background::spawn(format!("snapshot-{group}"), answer_all).map_err(|_| LOST)?;
+        background::spawn_urgent(format!("snapshot-{group}"), answer_all).map_err(|_| LOST)?;
         let head = self.head(opening.await.map_err(|_| LOST)??)?;
         let (parts, outgoing) = mpsc::channel(2);
         let listening = async {
@@ -100,6 +100,8 @@ impl Transfer<'_> {
                     // The status must see that a receiver works even while it needs no rows.
                     if std::mem::replace(&mut steps, report.steps) != report.steps {
                         progress.bytes += report.encoded_len() as u64;
+                        let now = Instant::now().into_std();
+                        self.backlogs.record_snapshot_progress(self.receiver.1, now);
                     }
                     if report.left_bytes.is_some() {
                         (progress.left_bytes, progress.missing_bytes) = (report.left_bytes, 0);

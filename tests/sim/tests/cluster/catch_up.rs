@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::mpsc;
+use std::time::{Duration, Instant};
 
 use openraft::storage::{IOFlushed, RaftLogStorage as _};
 use openraft::{EntryPayload, RaftLogReader as _};
@@ -16,6 +17,7 @@ use crate::ranch::{
     BRIEFLY, NODES, Ranch, others_than, request, simulate, simulate_with, wait_until,
 };
 use crate::tenant::Tenant;
+use crate::transfers::dense_text;
 
 pub const SNAPSHOT: &str = "installing a snapshot";
 
@@ -67,6 +69,39 @@ fn one_snapshot_is_enough_during_writes() {
         };
         let written = ranch.write_during(&tenant, Box::pin(steps)).await;
         assert_eq!(ranch.converged_text(&tenant).await, format!("first;{written}"));
+    });
+}
+
+/// R10, R14: a flood is twice as fast as a returning replica's link. Only the flood slows down.
+#[test]
+fn a_replica_catches_up_during_a_flood() {
+    simulate(async |ranch| {
+        let (loud, leader) = ranch.first_tenant().await;
+        let quiet = ranch.add_tenant("quiet", loud.group, "").await;
+        let (follower, status) = (others_than(leader)[1], |node| ranch.status(node, loud.group));
+        ranch.kill(follower);
+        ranch.set_fsync_ms(40);
+        let flood = async {
+            loop {
+                ranch.call(loud.append(&dense_text(64 << 10))).await;
+            }
+        };
+        let steps = async {
+            tokio::time::sleep(BRIEFLY).await;
+            ranch.cluster.throttle(follower.into(), 750_000, Duration::from_millis(50));
+            ranch.start(follower).await;
+            let has_caught_up = async || {
+                for (tenant, bytes) in [(&quiet, 20 << 10), (&loud, 1)] {
+                    let began = Instant::now();
+                    ranch.call(tenant.append(&"x".repeat(bytes))).await;
+                    assert!(began.elapsed() < BRIEFLY / 8, "{} has waited", tenant.id);
+                }
+                tokio::time::sleep(BRIEFLY / 4).await;
+                status(follower).await.applied + 16 > status(leader).await.applied
+            };
+            wait_until("the follower catches up", has_caught_up).await;
+        };
+        tokio::select! { biased; () = Box::pin(steps) => {}, () = Box::pin(flood) => {} }
     });
 }
 

@@ -88,10 +88,11 @@ impl Progress {
         last_index(&self.applied.lock()) > durable
     }
 
-    /// Whether a replica is a voter in the last applied membership.
-    pub fn is_voter(&self, replica: ReplicaId) -> bool {
-        members(&self.applied.lock())
-            .is_some_and(|all| all.voters.iter().any(|set| set.replicas.contains(&replica.0)))
+    /// The voters of the last applied membership. A joint membership can list one twice.
+    pub fn voters(&self) -> Vec<ReplicaId> {
+        let applied = self.applied.lock();
+        let sets = members(&applied).into_iter().flat_map(|all| &all.voters);
+        sets.flat_map(|set| &set.replicas).copied().map(ReplicaId).collect()
     }
 
     pub(crate) fn applied_meta(&self) -> SnapshotMeta {

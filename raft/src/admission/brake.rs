@@ -1,0 +1,74 @@
+//! Limits a group's bulk writes to a share of the time while one of its members recovers.
+//!
+//! Each flow runs into debt for the time that its bulk commands take, and its next command waits
+//! until the debt is nearly paid. The flows in debt divide the share by weight, and a flow without
+//! debt never waits. The time is measured, so the share is the same on fast and slow machines.
+
+use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
+use ranch_proto::ShardError;
+use rustc_hash::FxHashMap;
+
+use super::{Flow, TURN_TIMEOUT};
+
+/// Debt up to which a flow does not wait.
+const DEBT_FREE: Duration = Duration::from_millis(500);
+
+#[derive(Debug, Default)]
+pub(crate) struct Brake(Mutex<State>);
+
+#[derive(Debug, Default)]
+struct State {
+    /// By flow: its weight, and when its debt is paid.
+    debts: FxHashMap<u64, (u32, Instant)>,
+    /// When the last command ended. Commands overlap, and each moment is charged only once.
+    charged_until: Option<Instant>,
+}
+
+impl Brake {
+    /// Waits until a flow may begin a command, and charges it for the estimated `work`.
+    pub(crate) async fn pass(
+        &self,
+        flow: Flow,
+        work: Duration,
+        slowdown: u32,
+    ) -> Result<(), ShardError> {
+        let passing = async {
+            while let Some(wait) = self.try_pass(flow, work * slowdown) {
+                tokio::time::sleep(wait).await;
+            }
+        };
+        let detail = || "large writes are slowed down while a replica catches up".to_owned();
+        let passed = tokio::time::timeout(TURN_TIMEOUT, passing).await;
+        passed.map_err(|_| ShardError::Overloaded { detail: detail() })
+    }
+
+    /// Charges a flow, or returns the time that it must wait first.
+    fn try_pass(&self, flow: Flow, time: Duration) -> Option<Duration> {
+        let (mut state, now) = (self.0.lock(), Instant::now());
+        let debt = state.debts.get(&flow.id).map_or(Duration::ZERO, |(_, paid)| *paid - now);
+        if debt > DEBT_FREE {
+            return debt.checked_sub(DEBT_FREE);
+        }
+        state.charge(flow, time, now);
+        None
+    }
+
+    /// Charges a flow for a command that `began` and has now ended, beyond the `paid` work.
+    pub(crate) fn settle(&self, flow: Flow, began: Instant, paid: Duration, slowdown: u32) {
+        let (mut state, now) = (self.0.lock(), Instant::now());
+        let took = now - state.charged_until.replace(now).unwrap_or(began).max(began);
+        state.charge(flow, took.saturating_sub(paid) * slowdown, now);
+    }
+}
+
+impl State {
+    fn charge(&mut self, flow: Flow, time: Duration, now: Instant) {
+        self.debts.retain(|id, (_, paid)| *paid > now || *id == flow.id);
+        let others = self.debts.iter().filter(|(id, _)| **id != flow.id);
+        let weights = flow.weight + others.map(|(_, (weight, _))| weight).sum::<u32>();
+        let (_, paid) = self.debts.entry(flow.id).or_insert((flow.weight, now));
+        *paid = now.max(*paid) + time * weights / flow.weight;
+    }
+}
