@@ -44,6 +44,8 @@ pub enum Feature {
     ErasureRights,
     /// A change of access makes scheduled backups due, and reaches restores that have begun.
     EndedAccess,
+    /// The meta group records the id of each backup repository.
+    RepositoryIds,
     /// An erasure can select its scrolls by a pattern.
     RecursiveErasure,
     /// The changes of a folder move record the folder's old and new path.
@@ -152,6 +154,7 @@ impl Feature {
         match self {
             Self::ErasureRights
             | Self::EndedAccess
+            | Self::RepositoryIds
             | Self::RecursiveErasure
             | Self::FolderMoves
             | Self::PrivateLoopback

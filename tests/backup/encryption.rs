@@ -46,7 +46,8 @@ async fn an_encrypted_backup_needs_its_key_and_detects_changes() {
         assert_refused(&with_key(&key_file, &[command, path(&plain)]).await, &["is not encrypted"]);
     }
     let verify = ["verify", path(&dir)];
-    for file in files_below(&dir).into_keys() {
+    // The id has no data, and only the next backup compares it.
+    for file in files_below(&dir).into_keys().filter(|file| !file.ends_with("id")) {
         let whole = fs::read(&file).unwrap();
         let mut changed = whole.clone();
         // Lock files are empty.

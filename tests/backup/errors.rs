@@ -139,6 +139,9 @@ async fn invalid_commands_are_refused_with_a_remedy() {
     {
         assert_refused(&run(&ranch, &["backup", path(&dir), "--admin-key", key]).await, &parts);
     }
+    // The refused commands have not created it.
+    fs::create_dir(&dir).unwrap();
+    fs::write(dir.join("ranch-backup"), "ranch-backup 1\n").unwrap();
     assert_refused(&run(&ranch, &["restore", path(&dir)]).await, &["no complete backup"]);
     for (command, part) in
         [("verify", "is not a backup directory"), ("backup", "contains other files")]

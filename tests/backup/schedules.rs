@@ -149,14 +149,14 @@ async fn a_directory_is_used_only_where_it_is_mounted_and_until_it_is_forgotten(
     assert!(status.contains(", every 2 s: ") && status.contains("owner finds no"), "{status}");
 
     // Another repository appears at the same path.
-    let manual = run(&ranch, &["backup", path(&dir)]).await;
-    assert!(text(&manual.stderr).contains("does not show this backup"), "{manual:?}");
+    out(&empty(1, 1).await, &["backup", path(&dir)]).await;
+    assert_refused(&run(&ranch, &["backup", path(&dir)]).await, &["is not the"]);
     assert!(!has_stored(&tick(&other).await, path(&dir)));
     let finding = health(&ranch).await.1.concat();
     assert!(finding.contains("on other: ") && finding.contains("is not the"), "{finding}");
     fs::remove_dir_all(&dir).unwrap();
     let moved = refusal(&run(&ranch, &["backup", path(&dir), EVERY[0], EVERY[1]]).await);
-    assert!(moved.contains("is not the") && !dir.join("ranch-backup").exists(), "{moved}");
+    assert!(moved.contains("finds no") && !dir.join("ranch-backup").exists(), "{moved}");
     let _ = fs::remove_dir(&dir);
 
     let restored = text(&run(&empty(1, 1).await, &["restore", path(&away)]).await.stderr);
@@ -176,6 +176,33 @@ async fn a_directory_is_used_only_where_it_is_mounted_and_until_it_is_forgotten(
     assert!(!has_stored(&tick(&other).await, path(&dir)));
     let found = health(&ranch).await.0[0].take();
     assert!(found["failing"] == true && found["stored_at"] == found["failed_at"], "{found}");
+}
+
+#[tokio::test]
+async fn a_manual_backup_needs_a_flag_where_its_repository_is_missing_or_replaced() {
+    let (ranch, _) = small_ranch("will").await;
+    let [dir, link, first, second] = ["dir", "link", "1", "2"].map(|it| ranch.dir().join(it));
+    std::os::unix::fs::symlink(&dir, &link).unwrap();
+    let backup = ["backup", path(&dir)];
+    out(&ranch, &backup).await;
+    fs::rename(&dir, &first).unwrap();
+    for spelling in [&dir, &link] {
+        let refused = run(&ranch, &["backup", path(spelling)]).await;
+        assert_refused(&refused, &["finds no repository", "--new-repository"]);
+    }
+    assert!(!dir.exists() && health(&ranch).await.1.concat().starts_with("backup_failed"));
+
+    // Afterwards, the two disks can take turns.
+    out(&ranch, &["backup", path(&dir), "--new-repository"]).await;
+    fs::rename(&dir, &second).unwrap();
+    fs::rename(&first, &dir).unwrap();
+    out(&ranch, &backup).await;
+    assert_eq!(health(&ranch).await.1, [""; 0]);
+
+    fs::remove_file(dir.join("id")).unwrap();
+    assert_refused(&run(&ranch, &backup).await, &["is not the", "--new-repository"]);
+    out(&ranch, &["backup", path(&dir), "--new-repository", EVERY[0], EVERY[1]]).await;
+    assert_eq!(fs::read(dir.join("id")).unwrap(), fs::read(second.join("id")).unwrap());
 }
 
 #[tokio::test]

@@ -6,7 +6,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use bytes::Bytes;
-use http::Method;
+use http::{Method, StatusCode};
 use parking_lot::Mutex;
 use prost::Message;
 use ranch_api::admin::{
@@ -307,10 +307,12 @@ impl Api {
         if let (Some(machine), Some(failure)) = (&self.machine, &mut result.failure) {
             *failure = format!("on {machine}: {failure}");
         }
-        if let Err(error) = http.ask_bytes(&call.clone().with_json(&result)).await {
-            // A directory's path may be no valid name.
-            result.repository.take().filter(|_| error.has_code("parameter")).ok_or(error)?;
-            http.ask_bytes(&call.with_json(&result)).await?;
+        while let Err(error) = http.ask_bytes(&call.clone().with_json(&result)).await {
+            let is_invalid =
+                matches!(error, ClientError::Refused { status: StatusCode::BAD_REQUEST, .. });
+            // Routers of release 0.8.0 know no id, and a directory's path may be no valid name.
+            let omitted = result.repository_id.take().or_else(|| result.repository.take());
+            omitted.filter(|_| is_invalid).ok_or(error)?;
         }
         Ok(())
     }
@@ -352,13 +354,8 @@ impl Api {
     }
 
     /// An empty value removes the setting.
-    pub(crate) async fn set_secret(
-        &self,
-        name: &str,
-        value: String,
-        if_revision: Option<u64>,
-    ) -> Result<(), ClientError> {
-        let change = SecretChange { value, if_revision };
+    pub(crate) async fn set_secret(&self, name: &str, value: String) -> Result<(), ClientError> {
+        let change = SecretChange { value, if_revision: None };
         admin::set_secret(&self.http, name, &change).await.map(drop)
     }
 

@@ -89,15 +89,16 @@ pub enum BackupError {
     )]
     ScheduleSettings,
     #[error(
-        "machine {machine} finds no repository in {}: {}. If the backups are lost, run `ranch \
-         backup --forget NAME`, and start again with `ranch backup DIR --every 1h`",
+        "{} finds no repository in {}: {}. If the backups are lost, or this is a new disk, run \
+         `ranch backup DIR --new-repository`",
+        machine.as_ref().map_or_else(|| "this machine".into(), |name| format!("machine {name}")),
         path.display(),
         if is_s3(path) { S3_REMEDY } else { "mount its disk, but not in /home or /tmp" }
     )]
-    NoRepository { machine: String, path: PathBuf },
+    NoRepository { machine: Option<String>, path: PathBuf },
     #[error(
-        "{} is not the repository that was scheduled: {}. To use this one instead, run `ranch \
-         backup --forget NAME`, and schedule it again on this machine",
+        "{} is not the repository that this ranch has used there: {}. To use this one too, run \
+         `ranch backup DIR --new-repository`",
         path.display(),
         if is_s3(path) { S3_REMEDY } else { "mount the right disk there" }
     )]
@@ -341,7 +342,7 @@ mod tests {
     #[test]
     fn the_advice_for_a_missing_repository_fits_its_storage() {
         for (name, advice) in [("/mnt/backups", ": mount "), ("s3://barn/a@host:9000", S3_REMEDY)] {
-            let missing = BackupError::NoRepository { machine: "one".into(), path: name.into() };
+            let missing = BackupError::NoRepository { machine: None, path: name.into() };
             for error in [missing, BackupError::OtherRepository { path: name.into() }] {
                 assert!(error.to_string().contains(advice), "{error}");
             }

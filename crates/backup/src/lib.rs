@@ -11,6 +11,7 @@ mod api;
 mod catalog;
 mod compression;
 mod console;
+mod destination;
 mod encryption;
 mod error;
 mod forgotten;

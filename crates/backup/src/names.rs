@@ -11,6 +11,8 @@ use ranch_api::admin::BackupRepository;
 
 /// Maximum time to resolve a path, so that a hung mount does not block other repositories.
 const RESOLVE_TIMEOUT: Duration = Duration::from_secs(2);
+/// Maximum nesting of symbolic links whose targets are missing.
+const LINKS_MAX: u8 = 8;
 
 /// The absolute path without `..`, which would tie the name to the working directory.
 pub fn of_directory(path: &Path) -> String {
@@ -25,7 +27,7 @@ pub fn of_directory(path: &Path) -> String {
 
 /// The known name of the same directory, or else `name`.
 pub async fn among(known: &[BackupRepository], name: String) -> String {
-    if known.iter().any(|it| it.name == name) {
+    if known.is_empty() || known.iter().any(|it| it.name == name) {
         return name;
     }
     let Some(target) = resolve(&name).await else { return name };
@@ -37,6 +39,17 @@ pub async fn among(known: &[BackupRepository], name: String) -> String {
 async fn resolve(name: &str) -> Option<PathBuf> {
     let (path, (sender, resolved)) = (PathBuf::from(name), tokio::sync::oneshot::channel());
     // A hung task in the runtime's blocking pool would keep the process from exiting.
-    std::thread::spawn(move || sender.send(path.canonicalize().ok()));
+    std::thread::spawn(move || sender.send(follow(&path, LINKS_MAX)));
     tokio::time::timeout(RESOLVE_TIMEOUT, resolved).await.ok()?.ok()?
+}
+
+/// Resolves links even if the directory is missing, so that it keeps its name without its disk.
+fn follow(path: &Path, links_max: u8) -> Option<PathBuf> {
+    path.canonicalize().ok().or_else(|| {
+        let parent = follow(path.parent()?, links_max)?;
+        match path.read_link() {
+            Ok(target) => follow(&parent.join(target), links_max.checked_sub(1)?),
+            Err(_) => Some(parent.join(path.file_name()?)),
+        }
+    })
 }

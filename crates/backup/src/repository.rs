@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! ranch-backup            the version of this format, and the id of the encryption key
-//! id                      a random id, by which a schedule recognizes its repository
+//! id                      a random id, by which a ranch recognizes the repository
 //! chunks/ab/cdef…         chunks by the hex of their digest, or of its keyed hash if encrypted
 //! chunks/ab/cdef….copy    second copy of a piece of the tenants' records or of a manifest
 //! backups/NAME/manifest   one backup, see [`crate::manifest`]
@@ -125,40 +125,51 @@ impl Repository {
     /// Opens the repository for writing, and creates it if it does not exist. Fails while another
     /// process writes to it.
     pub async fn open_or_create(options: &RepositoryOptions) -> Result<Self, BackupError> {
-        let mut repository = Self::unlocked(options)?;
-        let exists = repository.check_format().await?;
+        Self::unlocked(options)?.into_writer().await
+    }
+
+    /// As [`Self::open_or_create`], with the connections and credentials of an unlocked repository.
+    pub async fn into_writer(mut self) -> Result<Self, BackupError> {
+        let exists = self.check_format().await?;
         if !exists {
-            let names = repository.storage.top_level().await?;
+            let names = self.storage.top_level().await?;
             // Another process may just have created the repository.
             if !names.is_empty() && !names.iter().any(|name| name == FORMAT_FILE) {
-                return Err(BackupError::OtherDirectory { path: repository.path() });
+                return Err(BackupError::OtherDirectory { path: self.path() });
             }
         }
-        repository.lock = repository.storage.lock(Access::Write).await?;
-        if !exists && let Err(error) = repository.create_format().await {
-            repository.close().await;
+        self.lock = self.storage.lock(Access::Write).await?;
+        if !exists && let Err(error) = self.create_format().await {
+            self.close().await;
             return Err(error);
         }
-        Ok(repository)
+        Ok(self)
     }
 
     /// Whether the storage has a repository, with any key.
-    pub async fn exists(options: &RepositoryOptions) -> Result<bool, BackupError> {
-        Ok(Storage::new(options)?.get(FORMAT_FILE).await?.is_some())
+    pub async fn exists(&self) -> Result<bool, BackupError> {
+        Ok(self.storage.get(FORMAT_FILE).await?.is_some())
     }
 
-    /// The id of an existing repository, which gets one if it has none.
-    pub async fn identify(options: &RepositoryOptions) -> Result<Option<String>, BackupError> {
-        if Self::id(options).await?.is_none() {
-            let id = format!("{:032x}\n", fastrand::u128(..));
-            Storage::new(options)?.create(ID, id.into()).await?;
+    /// The id of an existing repository. It gets the `known` id, or a random one if it has none.
+    pub async fn identify(&self, known: Option<String>) -> Result<Option<String>, BackupError> {
+        let found = self.id().await?;
+        match known {
+            Some(id) if found.as_ref() != Some(&id) => {
+                self.storage.put(ID, format!("{id}\n").into()).await?;
+            }
+            None if found.is_none() => {
+                let id = format!("{:032x}\n", fastrand::u128(..));
+                self.storage.create(ID, id.into()).await?;
+            }
+            _ => return Ok(found),
         }
-        Self::id(options).await
+        self.id().await
     }
 
-    /// `None` if no schedule has ever used the repository.
-    pub async fn id(options: &RepositoryOptions) -> Result<Option<String>, BackupError> {
-        let id = Storage::new(options)?.get(ID).await?;
+    /// `None` if only manual backups of releases up to 0.8.0 have used the repository.
+    pub async fn id(&self) -> Result<Option<String>, BackupError> {
+        let id = self.storage.get(ID).await?;
         Ok(id.map(|id| String::from_utf8_lossy(&id).trim().to_owned()))
     }
 
@@ -191,7 +202,8 @@ impl Repository {
         self.lock.release().await;
     }
 
-    fn unlocked(options: &RepositoryOptions) -> Result<Self, BackupError> {
+    /// A handle for the checks that precede a lock. The repository need not exist.
+    pub fn unlocked(options: &RepositoryOptions) -> Result<Self, BackupError> {
         let storage = Storage::new(options)?;
         Ok(Self {
             storage,

@@ -9,6 +9,7 @@ use serde::Serialize;
 
 use crate::api::Api;
 use crate::catalog::{self, CatalogEntry};
+use crate::destination;
 use crate::error::BackupError;
 use crate::forgotten;
 use crate::index::Index;
@@ -18,7 +19,6 @@ use crate::repository::{ChunkListing, Repository, RepositoryOptions};
 use crate::restores::Restores;
 use crate::retention::Retention;
 use crate::revocations;
-use crate::schedule::is_namesake;
 use crate::scrub::{self, Loss, Scrubber};
 use crate::take::{Base, Taken, take};
 use crate::transfer_rate::TransferRate;
@@ -32,6 +32,8 @@ pub struct BackupOptions {
     pub retention: Retention,
     /// Maximum read rate; 0 for no limit.
     pub rate_mb_s: f64,
+    /// Whether the destination may lack the repository that earlier backups have used.
+    pub accepts_new_repository: bool,
 }
 
 /// A run that stored a backup.
@@ -71,6 +73,8 @@ pub struct BackupSummary {
     pub unreadable_backups: Vec<String>,
     /// Whether this backup could not be read back.
     pub is_damaged: bool,
+    #[serde(skip)]
+    pub repository_id: Option<String>,
 }
 
 impl BackupSummary {
@@ -97,23 +101,22 @@ pub async fn back_up(api: &Api, options: &BackupOptions) -> Result<RunResult, Ba
             result => break result,
         }
     };
-    // A success elsewhere must not hide the scheduled repository's age or damage.
-    if result.is_ok() && matches!(is_namesake(api, &options.repository).await, Ok(true)) {
-        let error =
-            BackupError::OtherRepository { path: options.repository.location.name().into() };
-        api.console.notice(&format!("`ranch status` does not show this backup, because {error}"));
-    } else {
-        report(api, &result).await;
-    }
+    report(api, &result).await;
     result
 }
 
 async fn attempt(api: &Api, options: &BackupOptions) -> Result<RunResult, BackupError> {
     let started = Instant::now();
-    let repository = Repository::open_or_create(&options.repository).await?;
-    let result = run(api, &repository, options).await;
+    let repository = Repository::unlocked(&options.repository)?;
+    let known_id = destination::check(api, &repository, options).await?;
+    let repository = repository.into_writer().await?;
+    let result = match repository.identify(known_id).await {
+        Ok(id) => run(api, &repository, options).await.map(|result| (id, result)),
+        Err(error) => Err(error),
+    };
     repository.close().await;
-    let mut result = result?;
+    let (id, mut result) = result?;
+    result.taken.repository_id = id;
     result.taken.seconds = started.elapsed().as_secs_f64();
     Ok(result)
 }
@@ -236,6 +239,7 @@ async fn report(api: &Api, run: &Result<RunResult, BackupError>) {
         stored: failure.is_none(),
         failure: failure.or_else(|| pruned.as_ref().err().map(ToString::to_string)),
         damaged_chunks: (chunks.len() + taken.unreadable_backups.len()) as u64,
+        repository_id: taken.repository_id.clone(),
         ..BackupResult::default()
     };
     let reported = api.report(&report).await;

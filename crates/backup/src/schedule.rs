@@ -5,8 +5,7 @@
 //!   contents, so a machine may hang or die at any moment after its claim.
 //! - The options, the encryption key and the credentials are one secret setting. A machine keeps
 //!   them only in memory, so it needs no set-up.
-//! - A scheduled run uses only the repository whose id the settings have, and never creates one.
-//!   Another repository would hide a missing disk or lost backups.
+//! - A scheduled run never creates a repository, see [`crate::destination`].
 
 use std::collections::HashSet;
 use std::path::{Path, PathBuf};
@@ -21,6 +20,7 @@ use ranch_proto::secret_setting::schedule_name;
 use serde::{Deserialize, Serialize};
 
 use crate::api::Api;
+use crate::destination;
 use crate::encryption::EncryptionKey;
 use crate::error::BackupError;
 use crate::names;
@@ -37,33 +37,28 @@ const LOOK_INTERVAL: Duration = Duration::from_secs(20);
 const COMPARE_S: u64 = 90;
 
 /// The secret setting's JSON. [`ranch_api::theft`] knows where its secrets are.
-#[derive(Default, Deserialize, Serialize)]
+#[derive(Deserialize, Serialize)]
 struct Settings {
     /// `None` for a directory, whose path is the repository's name.
     s3: Option<Bucket>,
     encryption_key: Option<String>,
     retention: Retention,
     rate_mb_s: f64,
-    /// The repository's id. Release 0.7.0 stored none, so the next successful run adds it.
+    /// The repository's id. Release 0.7.0 stored none.
     id: Option<String>,
 }
 
 impl Settings {
-    /// Returns them with their revision, or `None` if they are missing or malformed.
-    async fn read(api: &Api, name: &str) -> Result<Option<(Self, u64)>, BackupError> {
-        let SecretValue { value, revision } = api.secret(&schedule_name(name)).await?;
+    /// `None` if they are missing or malformed.
+    async fn read(api: &Api, name: &str) -> Result<Option<Self>, BackupError> {
+        let SecretValue { value, .. } = api.secret(&schedule_name(name)).await?;
         // The parser's error could quote a secret.
-        Ok(serde_json::from_str(&value).ok().map(|settings| (settings, revision)))
+        Ok(serde_json::from_str(&value).ok())
     }
 
-    async fn write(&self, api: &Api, name: &str, revision: Option<u64>) -> Result<(), BackupError> {
+    async fn write(&self, api: &Api, name: &str) -> Result<(), BackupError> {
         let text = serde_json::to_string(self).map_err(|_| BackupError::ScheduleSettings)?;
-        Ok(api.set_secret(&schedule_name(name), text, revision).await?)
-    }
-
-    /// Whether the schedule belongs to another repository than the one with this id.
-    fn rejects(&self, id: Option<&str>) -> bool {
-        self.id.is_some() && self.id.as_deref() != id
+        Ok(api.set_secret(&schedule_name(name), text).await?)
     }
 }
 
@@ -81,21 +76,12 @@ pub async fn current_schedule(
     let known = api.repositories().await?;
     let name = names::among(&known, location.name()).await;
     let settings = Settings::read(api, &name).await?;
-    Ok((name, settings.map(|(settings, _)| settings.retention)))
+    Ok((name, settings.map(|settings| settings.retention)))
 }
 
-/// Whether an unscheduled run has used another repository than the schedule of the same name.
-pub async fn is_namesake(api: &Api, repository: &RepositoryOptions) -> Result<bool, BackupError> {
-    let Some((name, None | Some(BackupTrigger::Timer))) = api.subject.clone() else {
-        return Ok(false);
-    };
-    let known = api.repositories().await?;
-    let name = names::among(&known, name).await;
-    if !known.iter().any(|it| it.name == name && it.every_s.is_some()) {
-        return Ok(false);
-    }
-    let id = Repository::id(repository).await?;
-    Ok(Settings::read(api, &name).await?.is_some_and(|(it, _)| it.rejects(id.as_deref())))
+/// The id in a schedule's settings.
+pub async fn repository_id(api: &Api, name: &str) -> Result<Option<String>, BackupError> {
+    Ok(Settings::read(api, name).await?.and_then(|settings| settings.id))
 }
 
 /// Checks or creates the repository, and then sets or replaces its schedule.
@@ -105,18 +91,15 @@ pub async fn schedule(
     machine: &str,
     every_s: u64,
 ) -> Result<(), BackupError> {
-    let BackupOptions { repository, retention, rate_mb_s } = options;
+    let BackupOptions { repository, retention, rate_mb_s, .. } = options;
     let known = api.repositories().await?;
     let s3 = match &repository.location {
         Location::S3(s3) => Some(Bucket { url: s3.to_string(), access: s3.own_access()? }),
         Location::Directory(_) => None,
     };
     let name = names::among(&known, repository.location.name()).await;
-    if let Some((old, _)) = Settings::read(api, &name).await?
-        && old.rejects(Repository::id(repository).await?.as_deref())
-    {
-        return Err(BackupError::OtherRepository { path: name.into() });
-    }
+    let unlocked = Repository::unlocked(repository)?;
+    let known_id = destination::check(api, &unlocked, options).await?;
     match Repository::open_or_create(repository).await {
         Ok(opened) => opened.close().await,
         // The credentials and the key were checked before the lock.
@@ -124,16 +107,14 @@ pub async fn schedule(
         Err(error) => return Err(error),
     }
     let encryption_key = repository.key.as_deref().map(EncryptionKey::expose);
-    let id = Repository::identify(repository).await?;
-    // A link to a new directory resolves only now.
-    let name = names::among(&known, name).await;
+    let id = unlocked.identify(known_id).await?;
     let settings =
         Settings { s3, encryption_key, retention: *retention, rate_mb_s: *rate_mb_s, id };
-    settings.write(api, &name, None).await?;
+    settings.write(api, &name).await?;
     let scheduled = api.set_schedule(&name, machine, every_s).await;
     if scheduled.is_err() && !known.iter().any(|it| it.name == name && it.every_s.is_some()) {
         // No command would list or remove these credentials. The first error matters more.
-        let _ = api.set_secret(&schedule_name(&name), String::new(), None).await;
+        let _ = api.set_secret(&schedule_name(&name), String::new()).await;
     }
     Ok(scheduled?)
 }
@@ -152,7 +133,7 @@ pub async fn forget(api: &Api, name: &str) -> Result<(), BackupError> {
         return Err(BackupError::UnknownRepository { name: name.to_owned(), known });
     };
     // In this order, an interruption leaves a schedule that fails visibly, and no unused secret.
-    api.set_secret(&schedule_name(name), String::new(), None).await?;
+    api.set_secret(&schedule_name(name), String::new()).await?;
     Ok(api.forget(name).await?)
 }
 
@@ -217,8 +198,8 @@ impl Runner<'_> {
     ) -> Result<Option<RunResult>, BackupError> {
         let name = repository.name.as_str();
         let directory = self.repository_options(Location::Directory(name.into()), None);
-        let is_absent =
-            !name.starts_with("s3://") && matches!(Repository::exists(&directory).await, Ok(false));
+        let is_absent = !name.starts_with("s3://")
+            && matches!(Repository::unlocked(&directory)?.exists().await, Ok(false));
         // Not every machine has the directory. Only the one that had it last reports its absence.
         let had_it = repository.machine.as_deref() == Some(self.machine);
         if is_absent && !had_it {
@@ -233,7 +214,13 @@ impl Runner<'_> {
         let mut api = self.api.for_repository(name, Some(BackupTrigger::Schedule));
         api.machine = Some(self.machine.to_owned());
         api.is_extra_run = claim.is_some_and(|it| it.extra);
-        let loaded = self.load_options(name, repository.every_s).await;
+        let loading = async {
+            let options = self.load_options(name, repository.every_s).await?;
+            let unlocked = Repository::unlocked(&options.repository)?;
+            destination::check(&api, &unlocked, &options).await?;
+            Ok::<_, BackupError>(options)
+        };
+        let loaded = loading.await;
         if !has_claim && !matches!(loaded, Err(BackupError::OtherRepository { .. })) {
             return Ok(None);
         }
@@ -246,23 +233,16 @@ impl Runner<'_> {
             // The caller prints the first error, which matters more.
             let _ = api.report(&result).await;
         }
-        let (options, mut settings, revision) = loaded?;
-        let run = back_up(&api, &options).await?;
-        if settings.id.is_none() {
-            // After an error, the next run tries again. The revision protects newer settings.
-            settings.id = Repository::identify(&options.repository).await.unwrap_or_default();
-            let _ = settings.write(&api, name, Some(revision)).await;
-        }
-        Ok(Some(run))
+        back_up(&api, &loaded?).await.map(Some)
     }
 
     async fn load_options(
         &self,
         name: &str,
         interval_s: Option<u32>,
-    ) -> Result<(BackupOptions, Settings, u64), BackupError> {
+    ) -> Result<BackupOptions, BackupError> {
         let settings = Settings::read(self.api, name).await?;
-        let (settings, revision) = settings.ok_or(BackupError::ScheduleSettings)?;
+        let settings = settings.ok_or(BackupError::ScheduleSettings)?;
         let location = match &settings.s3 {
             Some(Bucket { url, access }) => {
                 let parsed = url.strip_prefix("s3://").and_then(|it| S3Location::parse(it).ok());
@@ -275,19 +255,9 @@ impl Runner<'_> {
             |key: &String| EncryptionKey::decode(key.as_bytes(), Path::new("its schedule"));
         let key = settings.encryption_key.as_ref().map(decode).transpose()?;
         let repository = self.repository_options(location, key);
-        if !Repository::exists(&repository).await? {
-            let machine = self.machine.to_owned();
-            return Err(BackupError::NoRepository { machine, path: name.into() });
-        }
-        if settings.rejects(Repository::id(&repository).await?.as_deref()) {
-            return Err(BackupError::OtherRepository { path: name.into() });
-        }
         let retention = Retention { interval_s, ..settings.retention };
-        Ok((
-            BackupOptions { repository, retention, rate_mb_s: settings.rate_mb_s },
-            settings,
-            revision,
-        ))
+        let rate_mb_s = settings.rate_mb_s;
+        Ok(BackupOptions { repository, retention, rate_mb_s, accepts_new_repository: false })
     }
 
     fn repository_options(

@@ -49,6 +49,9 @@ impl RepositoryRecord {
     /// Records the result of any run.
     pub fn record(&mut self, result: BackupResult, stamp_ms: u64) {
         self.running = false;
+        if !result.repository_id.is_empty() {
+            self.id = result.repository_id;
+        }
         if !result.failure.is_empty() {
             self.failing = true;
             (self.failure, self.failed_ms) = (result.failure, stamp_ms);

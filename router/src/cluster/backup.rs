@@ -40,6 +40,7 @@ fn describe(record: &RepositoryRecord, now_ms: u64) -> BackupRepository {
     let text = |text: &String| (!text.is_empty()).then(|| text.clone());
     BackupRepository {
         name: record.name.clone(),
+        id: text(&record.id),
         every_s: (record.interval_s > 0).then_some(record.interval_s),
         machine: text(&record.machine),
         due: record.is_due("", now_ms),

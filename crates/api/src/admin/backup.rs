@@ -173,6 +173,10 @@ pub struct BackupResult {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub repository: Option<String>,
+    /// The contents of the repository's file `id`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub repository_id: Option<String>,
     /// What started the run; absent for a person or an unknown program.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
@@ -194,6 +198,8 @@ pub enum BackupTrigger {
 pub struct BackupRepository {
     /// An absolute path or `s3://BUCKET/PREFIX`, with `@HOST` for a server other than Amazon's.
     pub name: String,
+    /// The id that backups have reported; absent if none has.
+    pub id: Option<String>,
     /// The schedule's interval; absent if there is no schedule.
     pub every_s: Option<u32>,
     /// The machine that began the last scheduled run, or else set the schedule.

@@ -41,7 +41,6 @@ fn run_history(seed: u64) {
     let (interval_s, keep, machines) =
         ([7_200, 86_400][rng.usize(..2)], rng.u32(1..5), rng.usize(1..6));
     let retention = Retention { last: Some(keep), interval_s: Some(interval_s), ..<_>::default() };
-    let settings = Settings { id: Some("real".to_owned()), ..Settings::default() };
     let (mut record, mut interval) = (RepositoryRecord::default(), 30_000);
     record.schedule(interval_s, "0".to_owned(), 1);
     // Both are newest first. `promised` has the intervals that got a whole backup.
@@ -61,8 +60,8 @@ fn run_history(seed: u64) {
                 continue;
             }
             record.claim(name.to_owned(), now_ms, true);
-            let mut succeeds = found.is_some() && !settings.rejects(found);
-            if found == Some("real") {
+            let mut succeeds = found == Some("real");
+            if succeeds {
                 let time = chrono::DateTime::from_timestamp_millis(now_ms.cast_signed()).unwrap();
                 let name = format!("{}-{}", name_of(&time.to_rfc3339()), rng.u64(..));
                 let missing = (trouble == 0).then(|| "ann".to_owned()).into_iter().collect();

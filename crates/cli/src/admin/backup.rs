@@ -58,7 +58,7 @@ command to change them. A schedule without a --keep option keeps the newest 60 b
     .multiple(true))]
 #[expect(clippy::struct_excessive_bools, reason = "each is a flag")]
 pub struct BackupArgs {
-    /// Backup directory, created if it does not exist, or `s3://BUCKET/PREFIX`.
+    /// Backup directory, which the first backup creates, or `s3://BUCKET/PREFIX`.
     #[arg(value_parser = location(), required_unless_present_any = ["new_key", "due", "forget"])]
     dir: Option<Location>,
     /// Write a new encryption key to this file instead of taking a backup.
@@ -75,6 +75,9 @@ pub struct BackupArgs {
     #[arg(long, value_name = "PERIOD", conflicts_with_all = ["list", "prune", "new_key"])]
     #[arg(value_parser = time::seconds(1..=EVERY_S_MAX))]
     every: Option<u64>,
+    /// Accept a destination that lacks the repository of its earlier backups, such as a new disk.
+    #[arg(long, conflicts_with_all = ["list", "prune", "new_key", "forget", "due"])]
+    new_repository: bool,
     /// Never remove a schedule's backups.
     #[arg(long, requires = "every", conflicts_with = "retention")]
     keep_all: bool,
@@ -178,7 +181,8 @@ impl BackupArgs {
             monthly: self.keep_monthly,
             interval_s: None,
         };
-        Ok(BackupOptions { repository, retention, rate_mb_s: self.rate_mb_s })
+        let (rate_mb_s, accepts_new_repository) = (self.rate_mb_s, self.new_repository);
+        Ok(BackupOptions { repository, retention, rate_mb_s, accepts_new_repository })
     }
 }
 

@@ -39,7 +39,7 @@ fn timer() -> BackupOptions {
         console: CONSOLE,
     };
     let retention = Retention { last: Some(1), ..Retention::default() };
-    BackupOptions { repository, retention, rate_mb_s: 0.0 }
+    BackupOptions { repository, retention, rate_mb_s: 0.0, accepts_new_repository: false }
 }
 
 /// The options that restore a tenant from the newest backup.

@@ -30,6 +30,9 @@ pub(super) fn record_result(
         // The schedule was removed during the run, so no later run would clear a failure.
         return Plan::unchanged(Entity::Backup(backup));
     }
+    if !directory.allows(Feature::RepositoryIds) {
+        result.repository_id.clear();
+    }
     result.failure.truncate(result.failure.floor_char_boundary(FAILURE_BYTES_MAX));
     backup.ended_ms = stamp_ms;
     if result.stored {

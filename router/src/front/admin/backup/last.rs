@@ -16,12 +16,15 @@ use crate::http::response::{self, Response};
 
 /// Stores the result of a run in the meta group.
 pub async fn report(call: &Call<'_>, body: &Bytes) -> Result<Response, ApiError> {
-    let admin::BackupResult { stored, failure, damaged_chunks, repository, trigger } =
-        input::json(body)?;
-    let failure = failure.unwrap_or_default();
+    let given: admin::BackupResult = input::json(body)?;
+    let admin::BackupResult { stored, damaged_chunks, trigger, .. } = given;
+    let failure = given.failure.unwrap_or_default();
     let mut result = BackupResult { stored, failure, damaged_chunks, ..BackupResult::default() };
-    if let Some(name) = repository {
+    if let Some(name) = given.repository {
         result.repository = check_name("repository", Some(&name))?;
+        if let Some(id) = given.repository_id {
+            result.repository_id = check_name("repository_id", Some(&id))?;
+        }
         result.from_timer = trigger == Some(BackupTrigger::Timer);
         result.scheduled = trigger == Some(BackupTrigger::Schedule);
     }

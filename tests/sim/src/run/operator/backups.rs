@@ -31,7 +31,12 @@ impl Operator<'_> {
     pub(super) async fn back_up(&mut self) -> Result<(), Failure> {
         let keep = self.rng.u32(1..=3);
         let retention = Retention { last: Some(keep), ..Retention::default() };
-        let options = BackupOptions { repository: repository(), retention, rate_mb_s: 0.0 };
+        let options = BackupOptions {
+            repository: repository(),
+            retention,
+            rate_mb_s: 0.0,
+            accepts_new_repository: false,
+        };
         let run = repeat(async |api| {
             let run = ranch_backup::back_up(api, &options).await?;
             run.taken.failure().map_or(Ok(()), Err)?;

@@ -37,9 +37,9 @@ impl Cluster {
             repository: name.into(),
             stored: failure.is_empty(),
             failure: failure.into(),
-            damaged_chunks: 0,
             scheduled: name == "s3",
             from_timer: name == "timer",
+            ..<_>::default()
         };
         self.apply(record_result(&self.0, result, at_ms));
     }
