@@ -86,6 +86,7 @@ pub async fn prune(
     };
     let pruned = prune_locked(repository, index, chunks, &own, retention).await;
     lock.release().await;
+    repository.expire_removed().await;
     Ok(Some(PruneResult { of_other_clusters: others.len(), ..pruned? }))
 }
 

@@ -310,6 +310,10 @@ impl Repository {
         self.storage.lock(Access::Prune).await
     }
 
+    pub async fn expire_removed(&self) {
+        self.storage.expire_removed().await;
+    }
+
     /// Removes the remains of an interrupted run.
     pub async fn remove_leftover(&self, key: &str) -> Result<(), BackupError> {
         self.lock.guard(self.storage.remove_unsynced(key)).await

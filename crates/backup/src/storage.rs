@@ -156,6 +156,13 @@ impl Storage {
         }
     }
 
+    /// Makes sure that removed objects do not keep their space for ever.
+    pub async fn expire_removed(&self) {
+        if let Self::S3(s3) = self {
+            s3.expire_versions().await;
+        }
+    }
+
     /// Lists at least the objects with keys of the form `folder/*/*`.
     pub async fn list(&self, folder: &str) -> Result<Vec<Object>, BackupError> {
         match self {

@@ -7,9 +7,11 @@ mod response;
 mod role;
 mod server;
 mod settings;
+mod versions;
 
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
 use base64::Engine;
@@ -40,6 +42,8 @@ const SIGNATURE_LIFETIME: Duration = Duration::from_mins(15);
 const BRIEF_PATIENCE: Duration = Duration::from_secs(3);
 /// Minimum bytes of a credential that messages hide. A shorter one would match parts of words.
 const HIDDEN_BYTES_MIN: usize = 6;
+/// The XML namespace of Amazon S3.
+const NAMESPACE: &str = "http://s3.amazonaws.com/doc/2006-03-01/";
 
 pub struct S3 {
     location: S3Location,
@@ -49,6 +53,8 @@ pub struct S3 {
     /// How long a request is retried.
     patience: Duration,
     console: Console,
+    /// Whether a removal has shown that the provider keeps versions without being asked to.
+    keeps_versions: AtomicBool,
 }
 
 /// The source of the credentials that sign requests.
@@ -80,7 +86,8 @@ impl S3 {
             }
         };
         let server = Server::new(endpoint, &trust, console)?;
-        Ok(Self { location: location.clone(), bucket, signer, server, patience, console })
+        let (location, keeps_versions) = (location.clone(), AtomicBool::new(false));
+        Ok(Self { location, bucket, signer, server, patience, console, keeps_versions })
     }
 
     #[must_use]
@@ -115,6 +122,10 @@ impl S3 {
             is_unreadable = is_failure(&result) && is_other_served(Duration::ZERO).await;
         }
         if result.as_ref().is_ok_and(Response::is_missing_key) {
+            if !has_other {
+                // Only a listing tells an empty prefix from an endpoint that includes the bucket.
+                self.pages(&format!("{LOCKS}/"), true).await?;
+            }
             return Ok(None);
         }
         match result.and_then(|response| self.successful("read", key, response)) {
@@ -150,13 +161,17 @@ impl S3 {
             StatusCode::PRECONDITION_FAILED => {
                 Ok(self.get(key).await?.is_some_and(|found| found == bytes))
             }
-            StatusCode::NOT_IMPLEMENTED => self.put(key, bytes).await.map(|_| true),
+            // The server may not know the condition. Any other cause fails the second request too.
+            StatusCode::NOT_IMPLEMENTED | StatusCode::BAD_REQUEST => {
+                self.put(key, bytes).await.map(|_| true)
+            }
             _ => self.successful("write", key, response).map(|_| true),
         }
     }
 
     pub async fn remove(&self, key: &str) -> Result<(), BackupError> {
         let response = self.send("remove", key, |by| self.remove_call(by, key)).await?;
+        self.keeps_versions.fetch_or(versions::is_from_b2(&response), Relaxed);
         if response.is_missing_key() {
             return Ok(());
         }
@@ -208,7 +223,7 @@ impl S3 {
             };
             let response = self.send("list", folder, sign).await?;
             let body = self.successful("list", folder, response)?.body;
-            let page = ListObjectsV2::parse_response(&String::from_utf8_lossy(&body));
+            let page = ListObjectsV2::parse_response(&normalize(&String::from_utf8_lossy(&body)));
             let mut page = page.map_err(|error| {
                 self.error("list", folder, format!("the response is not a listing of S3 ({error})"))
             })?;
@@ -230,17 +245,8 @@ impl S3 {
 
     fn put_call(&self, by: &Credentials, key: &str, bytes: &Bytes, only_if_absent: bool) -> Call {
         let object = self.object(key);
-        let mut action = self.bucket.put_object(Some(by), &object);
-        // Object Lock requires a checksum. Servers that do not know the newer `x-amz-checksum-…`
-        // ignore them silently.
-        let mut headers = vec![("content-md5", BASE64_STANDARD.encode(Md5::digest(bytes)))];
-        if only_if_absent {
-            headers.push(("if-none-match", "*".to_owned()));
-        }
-        for (name, value) in &headers {
-            action.headers_mut().insert(*name, value.clone());
-        }
-        Call { headers, body: bytes.clone(), ..signed(Method::PUT, &action) }
+        let condition = only_if_absent.then(|| ("if-none-match", "*".to_owned()));
+        with_body(self.bucket.put_object(Some(by), &object), bytes, Vec::from_iter(condition))
     }
 
     fn remove_call(&self, by: &Credentials, key: &str) -> Call {
@@ -346,6 +352,32 @@ fn signed<'a>(method: Method, action: &impl S3Action<'a>) -> Call {
     let url = action.sign(SIGNATURE_LIFETIME);
     let path = format!("{}?{}", url.path(), url.query().unwrap_or_default());
     Call::new(method, path, String::new())
+}
+
+fn with_body<'a>(
+    mut action: impl S3Action<'a>,
+    bytes: &Bytes,
+    mut headers: Vec<(&'static str, String)>,
+) -> Call {
+    // Object Lock requires a checksum. Servers that do not know the newer `x-amz-checksum-…`
+    // ignore them silently.
+    headers.push(("content-md5", BASE64_STANDARD.encode(Md5::digest(bytes))));
+    for (name, value) in &headers {
+        action.headers_mut().insert(*name, value.clone());
+    }
+    Call { headers, body: bytes.clone(), ..signed(Method::PUT, &action) }
+}
+
+/// Puts a listing into Amazon's namespace, the only one that the parser accepts. Google has its
+/// own, and some servers have none. Also hides unused elements that the parser could reject.
+fn normalize(listing: &str) -> String {
+    let mut parts = listing.split("xmlns=");
+    let mut text = parts.next().unwrap_or_default().to_owned();
+    text.extend(parts.filter_map(|part| part.splitn(3, ['"', '\'']).nth(2)));
+    for tag in ["<Owner", "</Owner", "<MaxKeys", "</MaxKeys"] {
+        text = text.replace(tag, &format!("{tag}Unused"));
+    }
+    text.replacen("<ListBucketResult", &format!("<ListBucketResult xmlns=\"{NAMESPACE}\""), 1)
 }
 
 /// `version` is an entity tag, which servers send with or without quotes.

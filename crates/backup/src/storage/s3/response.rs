@@ -8,7 +8,8 @@ use indicatif::HumanBytes;
 /// Maximum characters of a server's text in an error message.
 const MESSAGE_CHARS_MAX: usize = 300;
 /// Maximum pause that an error of S3 can request. `MinIO` always asks for one or two minutes, even
-/// while it starts. That would exceed the default patience, and so prevent any retry.
+/// while it starts, and so does Cloudflare. That would exceed the default patience, and so prevent
+/// any retry.
 const PAUSE_MAX: Duration = Duration::from_secs(3);
 
 pub struct Response {
@@ -89,7 +90,9 @@ impl Response {
 
     pub fn is_transient(&self) -> bool {
         match self.status.as_u16() {
-            408 | 429 | 500 | 502 | 503 | 504 => true,
+            // Cloudflare, which also serves R2, reports its origin's outages with 520 and above.
+            // 526 is an invalid certificate.
+            408 | 429 | 500 | 502..=504 | 520..=525 | 527..=599 => true,
             // The body was damaged in transit. Garage reports this as `InvalidDigest`.
             400 if matches!(self.code(), Some("BadDigest" | "InvalidDigest")) => true,
             400 => matches!(self.code(), Some("RequestTimeout" | "IncompleteBody")),
@@ -100,7 +103,9 @@ impl Response {
 
     pub fn retry_after(&self) -> Duration {
         let pause = ranch_http_client::retry_after(&self.headers).unwrap_or_default();
-        if self.code().is_some() { pause.min(PAUSE_MAX) } else { pause }
+        let is_cloudflare = self.status.as_u16() >= 520 || self.header("cf-ray").is_some();
+        let is_fixed = self.code().is_some() || is_cloudflare && self.status.is_server_error();
+        if is_fixed { pause.min(PAUSE_MAX) } else { pause }
     }
 
     /// The status of an error, with the server's code and message.
@@ -120,6 +125,9 @@ impl Response {
         let is_malformed = code.starts_with("Authorization");
         match (self.status.as_u16(), self.region()) {
             _ if code == "NoSuchBucket" => format!("{text}; create the bucket first"),
+            _ if code == "NoSuchKey" && action == "list" => format!(
+                "{text}; AWS_ENDPOINT_URL must not include the bucket, in its path or its host name"
+            ),
             _ if code == "InvalidObjectState" => format!(
                 "{text}; the object is archived: restore it with `aws s3api restore-object`, and \
                  exclude the repository from rules that archive objects"

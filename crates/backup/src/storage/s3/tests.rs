@@ -1,7 +1,7 @@
 //! Responses of S3 that real servers rarely send, from a scripted server on loopback.
 
 use indicatif::ProgressBar;
-use ranch_http_client::test_server;
+use ranch_http_client::{Http, test_server};
 
 use super::*;
 use crate::storage::{Access, Lock};
@@ -35,7 +35,10 @@ fn page(keys: &[&str], next: Option<&str>) -> &'static str {
 
 /// A client of a server that sends these responses in turn.
 async fn client(responses: &[&'static str], patience_s: u64) -> S3 {
-    let server = test_server::start(responses.to_vec()).await;
+    client_of(&test_server::start(responses.to_vec()).await, patience_s)
+}
+
+fn client_of(server: &Http, patience_s: u64) -> S3 {
     let variable = |name: &str| match name {
         "AWS_ENDPOINT_URL" => Some(server.base().to_owned()),
         "AWS_ACCESS_KEY_ID" | "AWS_SECRET_ACCESS_KEY" => Some("test".to_owned()),
@@ -72,6 +75,60 @@ async fn the_fixed_pauses_of_minio_do_not_prevent_a_retry() {
             response(503, &format!("retry-after: {seconds}\r\n"), &body)
         });
     client(&[starting, busy, ok("")], 60).await.put("a", "hay".into()).await.unwrap();
+}
+
+#[tokio::test]
+async fn the_outages_that_cloudflare_reports_are_retried() {
+    for status in [520, 522, 524, 530] {
+        let outage = response(status, "retry-after: 0\r\n", "<html></html>");
+        client(&[outage, ok("")], 60).await.put("a", "hay".into()).await.unwrap();
+    }
+    let long = response(521, "retry-after: 120\r\n", "");
+    client(&[long, ok("")], 60).await.put("a", "hay".into()).await.unwrap();
+}
+
+#[tokio::test]
+async fn an_endpoint_that_includes_the_bucket_is_named() {
+    let error = client(&[failure(404, "NoSuchKey"); 2], 0).await.get(FORMAT_FILE).await;
+    assert!(error.unwrap_err().to_string().contains("must not include the bucket"));
+}
+
+#[tokio::test]
+async fn a_listing_may_have_any_namespace() {
+    for xmlns in ["", " xmlns=''", "\nxmlns=\"http://doc.s3.amazonaws.com/2006-03-01\""] {
+        let listing = ok(&format!(
+            "<?xml version='1.0'?><ListBucketResult{xmlns}><MaxKeys>100000</MaxKeys>\
+             <Contents{xmlns}><Key>p/c/1</Key><Generation>7</Generation><Size>3</Size>\
+             <Owner><DisplayName>ann</DisplayName></Owner></Contents></ListBucketResult>"
+        ));
+        let listed = client(&[listing], 0).await.list("c").await.unwrap();
+        assert_eq!((listed[0].key.as_str(), listed[0].bytes), ("c/1", 3), "{xmlns}");
+    }
+}
+
+#[tokio::test]
+async fn only_a_b2_bucket_without_rules_or_object_lock_gets_a_lifecycle_rule() {
+    let removed = |id: String| response(204, &format!("x-amz-version-id: {id}\r\n"), "");
+    let (amazon, b2) = (removed(format!("{:0<32}", "4_z")), removed(format!("{:0<83}", "4_z")));
+    let (none, lock) = (failure(404, "None"), ok("<ObjectLockEnabled>Enabled</ObjectLockEnabled>"));
+    for (mut responses, is_added) in [
+        (vec![b2, none, none], true),
+        (vec![b2, none, lock], false),
+        (vec![b2, ok("<Rule><Prefix>other/</Prefix></Rule>")], false),
+        (vec![b2, failure(403, "AccessDenied")], false),
+        (vec![amazon], false),
+    ] {
+        responses.push(ok(""));
+        let (server, requests) = test_server::recording(responses).await;
+        let s3 = client_of(&server, 0);
+        s3.remove("a").await.unwrap();
+        s3.expire_versions().await;
+        // This gets the last response, unless the rule has.
+        assert_eq!(s3.remove("b").await.is_err(), is_added);
+        let last = String::from_utf8(requests.await.unwrap().pop().unwrap()).unwrap();
+        let is_rule = last.starts_with("PUT /barn/?") && last.contains("<Prefix>p/</Prefix>");
+        assert_eq!(is_rule, is_added, "{last}");
+    }
 }
 
 #[tokio::test]
@@ -144,6 +201,7 @@ async fn a_conditional_write_recognizes_its_own_earlier_attempt() {
         (vec![failure(500, "InternalError"), exists, ok("mine")], true),
         (vec![failure(409, "ConditionalRequestConflict"), exists, ok("theirs")], false),
         (vec![failure(501, "NotImplemented"), ok("")], true),
+        (vec![failure(400, "NotImplemented"), ok("")], true),
     ] {
         let created = client(&responses, 60).await.create("a", "mine".into()).await;
         assert_eq!(created.unwrap(), is_created, "{responses:?}");

@@ -1,0 +1,88 @@
+//! Lets pruning free space at Backblaze B2, whose buckets always keep removed and replaced objects.
+//!
+//! Ranch never deletes a version, because versions protect against a stolen machine. Instead, it
+//! gives a bucket a lifecycle rule for the repository, unless the owner has set any rule or Object
+//! Lock. Other providers keep versions only if the owner asks for that, so their buckets stay as
+//! they are.
+
+use std::sync::atomic::Ordering::Relaxed;
+
+use bytes::Bytes;
+use http::{Method, StatusCode};
+use rusty_s3::{Credentials, S3Action};
+
+use super::response::Response;
+use super::{NAMESPACE, S3, signed, with_body};
+use crate::error::BackupError;
+
+/// Days for which an owner can still recover a removed object.
+const KEPT_DAYS: u32 = 30;
+
+/// Whether B2 has sent this response. Its version ids have the form `4_zBUCKET_fFILE_…`, and are
+/// twice as long as Amazon's random ones. A proxy could hide its host name.
+pub fn is_from_b2(response: &Response) -> bool {
+    let version = response.header("x-amz-version-id").unwrap_or_default();
+    version.starts_with("4_z") && version.len() > 64
+}
+
+impl S3 {
+    /// Makes the objects that this process has removed expire. A failure harms no backup.
+    pub async fn expire_versions(&self) {
+        if !self.keeps_versions.load(Relaxed) {
+            return;
+        }
+        let outcome = match self.add_rule().await {
+            Ok(None) => return,
+            Ok(Some(outcome)) => outcome,
+            Err(error) => format!("check that a lifecycle rule deletes them ({error})"),
+        };
+        self.console.notice(&format!("B2 keeps the objects that pruning removes; {outcome}"));
+    }
+
+    /// Returns what the operator needs to know.
+    async fn add_rule(&self) -> Result<Option<String>, BackupError> {
+        let prefix = self.location.prefix.replace('&', "&amp;").replace('<', "&lt;");
+        let found = self.setting("lifecycle").await?;
+        let text = if found.status == StatusCode::NOT_FOUND {
+            String::new()
+        } else {
+            let body = self.successful("read the lifecycle rules of", "", found)?.body;
+            String::from_utf8_lossy(&body).into_owned()
+        };
+        let rules: Vec<_> = text.split("<Rule>").skip(1).collect();
+        let expires_versions = |rule: &&str| {
+            let start = rule.split_once("<Prefix>").and_then(|it| it.1.split('<').next());
+            rule.contains("<NoncurrentDays>") && prefix.starts_with(start.unwrap_or_default())
+        };
+        if rules.iter().any(expires_versions) {
+            return Ok(None);
+        }
+        let has_lock = |setting: Response| setting.element("ObjectLockEnabled") == Some("Enabled");
+        if !rules.is_empty() || has_lock(self.setting("object-lock").await?) {
+            return Ok(Some("to free their space, add a lifecycle rule to the bucket".to_owned()));
+        }
+        let body = Bytes::from(format!(
+            "<LifecycleConfiguration xmlns=\"{NAMESPACE}\"><Rule><ID>ranch</ID>\
+             <Filter><Prefix>{prefix}</Prefix></Filter><Status>Enabled</Status>\
+             <NoncurrentVersionExpiration><NoncurrentDays>{KEPT_DAYS}</NoncurrentDays>\
+             </NoncurrentVersionExpiration></Rule></LifecycleConfiguration>"
+        ));
+        let sign = |by: &Credentials| {
+            let mut action = self.bucket.put_object(Some(by), "");
+            action.query_mut().insert("lifecycle", "");
+            with_body(action, &body, Vec::new())
+        };
+        let action = "add a lifecycle rule for";
+        self.successful(action, "", self.send(action, "", sign).await?)?;
+        Ok(Some(format!("added a lifecycle rule that deletes them after {KEPT_DAYS} days")))
+    }
+
+    async fn setting(&self, name: &'static str) -> Result<Response, BackupError> {
+        let sign = |by: &Credentials| {
+            let mut action = self.bucket.get_object(Some(by), "");
+            action.query_mut().insert(name, "");
+            signed(Method::GET, &action)
+        };
+        self.send("read the settings of", "", sign).await
+    }
+}
