@@ -46,6 +46,8 @@ pub enum Feature {
     EndedAccess,
     /// The meta group records the id of each backup repository.
     RepositoryIds,
+    /// A touch of a missing scroll leaves its idempotency key unused.
+    RefusedTouches,
     /// An erasure can select its scrolls by a pattern.
     RecursiveErasure,
     /// The changes of a folder move record the folder's old and new path.
@@ -155,6 +157,7 @@ impl Feature {
             Self::ErasureRights
             | Self::EndedAccess
             | Self::RepositoryIds
+            | Self::RefusedTouches
             | Self::RecursiveErasure
             | Self::FolderMoves
             | Self::PrivateLoopback

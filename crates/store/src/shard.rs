@@ -107,6 +107,7 @@ pub use staging::{STAGED_MS, STAGED_TENANT_MAX};
 pub(crate) use staging::{abandoned_uploads, first_upload_number};
 use vectors::VectorWriter;
 use xxhash_rust::xxh3::xxh3_128;
+use ranch_proto::versions::Feature;
 
 use crate::compat::change_backfill::ChangesState;
 use crate::compat::{entries, staged_texts};
@@ -117,6 +118,7 @@ use crate::db::disk::last_marks::LastMarks;
 use crate::db::store::StateStore;
 use crate::db::write::batch::ApplyBatch;
 use crate::error::StateError;
+use crate::format::Format;
 use crate::history::change_waiters::Waiters;
 use crate::history::clock::Expiry;
 use crate::keys;
@@ -510,7 +512,7 @@ impl ShardMachine {
             Lookup::Unknown => None,
         };
         let results = self.execute(command, time, batch)?;
-        if has_changed_something(command, &results) {
+        if has_changed_something(command, &results, self.executor.format()) {
             if let Some(expires_ms) = expired {
                 self.idempotency_keys.delete(tenant, &key, expires_ms, batch);
             }
@@ -775,9 +777,13 @@ pub(crate) fn answer_without_parts(dedup: &DedupWindow, command: &Command) -> Co
     first.map_or_else(|| single_status(OpStatus::OpNotStaged), repeated_answer_without_texts)
 }
 
-fn has_changed_something(command: &Command, results: &[OpResult]) -> bool {
-    let mut pairs = command.ops.iter().zip(results);
-    pairs.any(|(op, result)| op.kind != i32::from(OpKind::Read) && result.status == OK)
+fn has_changed_something(command: &Command, results: &[OpResult], format: Format) -> bool {
+    command.ops.iter().zip(results).any(|(op, result)| {
+        // The router answers this with 404.
+        let is_missing = op.kind == i32::from(OpKind::Touch) && result.revision == 0;
+        let is_refused = result.status != OK || is_missing && format.has(Feature::RefusedTouches);
+        op.kind != i32::from(OpKind::Read) && !is_refused
+    })
 }
 
 /// The result of an attempt that has no effect and settles nothing.

@@ -2,8 +2,9 @@
 
 use ranch_proto::limit::{Limit, lower_on_this_thread};
 use ranch_proto::schema::{
-    Attempt, AttemptOrder, Command, CommandResult, Idempotency, Op, OpStatus, ShardEntry,
+    Attempt, AttemptOrder, Command, CommandResult, Idempotency, Op, OpStatus, ShardEntry, op,
 };
+use ranch_proto::versions::Feature;
 use ranch_store::keys::Kind;
 use ranch_store::{DEDUP_WINDOW_MS, IDEMPOTENCY_MS, STEP_MAX_MS};
 
@@ -138,6 +139,21 @@ fn commands_are_refused_by_their_age_from_cluster_version_3_on() {
 pub fn keyed(key: u8, content: u8, ops: Vec<Op>) -> Command {
     let idempotency = Idempotency { key: vec![key; 16].into(), content: vec![content; 16].into() };
     Command { idempotency: Some(idempotency), ..command(ops) }
+}
+
+#[test]
+fn a_touch_of_a_missing_scroll_leaves_its_key_unused() {
+    let touch = Op { kind: op::Kind::Touch.into(), ttl_ms: Some(60_000), ..read(A) };
+    let since = Feature::RefusedTouches.since();
+    for (version, revision) in [(since - 1, 0), (since, 1)] {
+        let attempt = || keyed(1, 1, vec![touch.clone()]);
+        let commands = vec![attempt(), command(vec![write(A, "x")]), attempt()];
+        let mut replica = Replica::new();
+        let clock = Some(replica.reader().expiry().entry_clock());
+        let results = replica.apply(&[ShardEntry { version, clock, ..entry(1, commands) }]);
+        let last = &results[0][2].results[0];
+        assert_eq!((last.status(), last.revision), (OpStatus::OpOk, revision));
+    }
 }
 
 /// A numbered attempt of a conditional write.

@@ -195,7 +195,8 @@ impl Call<'_> {
             _ => None,
         };
         self.check(access, revision, old, change.as_ref(), checks_quota)?;
-        self.effect.is_accepted |= *verb != Verb::Read;
+        let is_missing = matches!(verb, Verb::Touch(_)) && before.is_none();
+        self.effect.is_accepted |= *verb != Verb::Read && !is_missing;
 
         let done = |revision: Revision, ttl_s: Shape| {
             fields! { "status": 200_u16, "revision": revision, "ttl_s": ttl_s }

@@ -100,7 +100,7 @@ impl JobHandler<'_> {
         self.executor.keep_reads(&command.tenant, &results, step.time, batch)?;
         let texts = results.iter().filter_map(|result| result.text.as_ref());
         step.job.read_bytes += texts.map(|text| text.len() as u64).sum::<u64>();
-        step.job.has_changed |= has_changed_something(command, &results);
+        step.job.has_changed |= has_changed_something(command, &results, self.executor.format());
         step.rows.add_outcome(&Outcome::of(&results), batch);
         Ok(Some(results))
     }
