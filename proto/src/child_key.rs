@@ -1,9 +1,9 @@
 //! The rules for child keys: API keys that the holder of another key creates.
 //!
 //! Child keys and [grants](crate::grant) form a tree below each key that an operator has created.
-//! No command changes a key's role, scope or expiry, and the command that revokes a key also
-//! revokes its descendants, or gives them a successor that allows as much. So a child never exceeds
-//! its parent, and authentication needs only the key's own record.
+//! No command changes a key's role or scope. The command that revokes a key also revokes its
+//! descendants, or gives them a successor that allows as much. Only an inherited expiry changes, to
+//! the successor's. So a child never exceeds its parent, and authentication needs only its record.
 //!
 //! The meta group applies these pure functions. Routers call them first, so that a refused request
 //! costs the meta group nothing.
@@ -161,6 +161,9 @@ pub fn add<'a>(
         parent: request.parent.clone(),
         manages_keys: request.manages_keys,
         erases_history: request.erases_history,
+        inherits_expiry: request.expires_ms.is_none()
+            && parent.expires_ms.is_some()
+            && directory.allows(Feature::InheritedExpiry),
         ..KeyRecord::default()
     };
     let others = || directory.all_keys_of(&parent.tenant);

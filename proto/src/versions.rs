@@ -48,6 +48,8 @@ pub enum Feature {
     RepositoryIds,
     /// A touch of a missing scroll leaves its idempotency key unused.
     RefusedTouches,
+    /// A child key that has inherited its expiry takes the expiry of its parent's successor.
+    InheritedExpiry,
     /// An erasure can select its scrolls by a pattern.
     RecursiveErasure,
     /// The changes of a folder move record the folder's old and new path.
@@ -158,6 +160,7 @@ impl Feature {
             | Self::EndedAccess
             | Self::RepositoryIds
             | Self::RefusedTouches
+            | Self::InheritedExpiry
             | Self::RecursiveErasure
             | Self::FolderMoves
             | Self::PrivateLoopback

@@ -113,3 +113,19 @@ async fn a_tenant_is_led_from_its_home_zone() {
     assert_eq!(parse_json(&out("tenant show copy --json").await)["home_zone"], "zone3");
     wait_for_leader("copy", 3).await;
 }
+
+#[tokio::test]
+async fn a_rotation_names_the_child_keys_that_still_expire_with_the_old_key() {
+    let (ranch, _) = small_ranch("will").await;
+    let run = async |key: &str, line: &str| cli(&ranch, key, line.split(' ')).await;
+    let old = parse_json(&stdout(&run("", "tenant key add will --expires-at 9d --json").await));
+    let new = parse_json(&stdout(&run("", "tenant key add will --json").await));
+    for line in ["key add heir", "key add capped --expires-at 30d", "key add brief --expires-at 1d"]
+    {
+        stdout(&run(old["api_key"].as_str().unwrap(), line).await);
+    }
+    let [old, new] = [&old, &new].map(|key| key["key_id"].as_str().unwrap());
+    let said =
+        text(&run("", &format!("tenant key revoke will {old} --successor {new}")).await.stderr);
+    assert!(said.contains("(capped) still") && said.matches("warning").count() == 1, "{said}");
+}

@@ -99,6 +99,7 @@ use ranch_proto::schema::{
     self, Command, CommandResult, OpResult, OpStatus, Overtaken, RangeOp, ShardEntry, StageCommit,
     TenantCalls, op::Kind as OpKind,
 };
+use ranch_proto::versions::Feature;
 use range::RangeHandler;
 pub use scroll_executor::{ENTRY_LOAD_BYTES_MAX, READ_BYTES_MAX};
 use scroll_executor::{ScrollExecutor, generation_of};
@@ -107,7 +108,6 @@ pub use staging::{STAGED_MS, STAGED_TENANT_MAX};
 pub(crate) use staging::{abandoned_uploads, first_upload_number};
 use vectors::VectorWriter;
 use xxhash_rust::xxh3::xxh3_128;
-use ranch_proto::versions::Feature;
 
 use crate::compat::change_backfill::ChangesState;
 use crate::compat::{entries, staged_texts};

@@ -266,6 +266,26 @@ fn a_successor_must_allow_all_that_the_descendants_may_do() {
 }
 
 #[test]
+fn only_an_inherited_expiry_follows_the_successor() {
+    let (end, since) = (Some(1 << 50), Feature::InheritedExpiry.since());
+    for (version, inherited) in [(since - 1, end), (since, None)] {
+        let mut meta = Meta::at_version(version, bootstrap());
+        let root = KeyRecord { expires_ms: end, ..numbered(ROOT) };
+        meta.accepted(add("will", vec![root, numbered(OTHER)]));
+        for (number, parent, expires_ms) in
+            [(10, ROOT, None), (11, 10, None), (20, ROOT, Some(1 << 51)), (21, 20, None)]
+        {
+            meta.accepted(Action::AddChildKey(KeyRecord { expires_ms, ..child(number, parent) }));
+        }
+        let (tenant, key_id, successor) = ("will".into(), ROOT.to_string(), OTHER.to_string());
+        meta.accepted(Action::ReplaceKey(ReplaceKey { tenant, key_id, successor }));
+        let directory = meta.directory();
+        let expiry = |id| directory.keys_of("will").find(|it| it.key_id == id).unwrap().expires_ms;
+        assert_eq!(["10", "11", "20", "21"].map(expiry), [inherited, inherited, end, end]);
+    }
+}
+
+#[test]
 fn the_largest_keys_fit_into_one_restore_command() {
     let directory = &mut family().directory();
     let pattern = Pattern::parse(&format!("{:a<54}/", "").repeat(12)).unwrap().to_wire();

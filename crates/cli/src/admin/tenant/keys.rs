@@ -194,10 +194,26 @@ pub fn key_table(answer: &Value) -> String {
 
 async fn revoke(args: RevokeArgs) -> Result<(), CliError> {
     let (http, RevokeArgs { id, key_id, successor, .. }) = (args.admin.http()?.0, &args);
-    print(&match successor {
-        Some(successor) => admin::replace_key(&http, id, key_id, successor).await?,
-        None => admin::revoke_key(&http, Some(id), key_id).await?,
-    })
+    let Some(successor) = successor else {
+        return print(&admin::revoke_key(&http, Some(id), key_id).await?);
+    };
+    let call = Call::get(admin::keys_path(Some(id)), format!("listing the keys of tenant {id}"));
+    let before: Value = http.ask_json(&call).await?;
+    print(&admin::replace_key(&http, id, key_id, successor).await?)?;
+    let after: Value = http.ask_json(&call).await?;
+    let keys = |listed: &Value| listed["keys"].as_array().cloned().unwrap_or_default();
+    let old = keys(&before).into_iter().find(|key| key["key_id"] == **key_id).unwrap_or_default();
+    let Some(end) = old["expires_at"].as_str() else { return Ok(()) };
+    for key in keys(&after) {
+        if key["parent"].is_string() && key["expires_at"] == end && key["status"] == "active" {
+            let (name, label) = (cell(key.get("key_id")), cell(key.get("label")));
+            output::notice(&format!(
+                "warning: the child key {name} ({label}) still expires at {end}, like the revoked \
+                 key; its holder needs a new key by then"
+            ));
+        }
+    }
+    Ok(())
 }
 
 /// The ids and labels of keys, on one line.

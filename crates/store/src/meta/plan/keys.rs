@@ -107,14 +107,23 @@ pub(super) fn replace_key(
     if key.from_file {
         plan.records.push(put(Entity::Key(KeyRecord { from_file: true, ..heir.clone() })));
     }
-    for child in directory.keys_of(tenant).filter(|it| it.parent_hash() == Some(&key.hash[..])) {
-        if child.expires_ms.unwrap_or(u64::MAX) > heir.expires_ms.unwrap_or(u64::MAX) {
+    for child in directory.descendants(key).filter(|it| !it.revoked) {
+        let is_direct = child.parent_hash() == Some(&key.hash[..]);
+        if is_direct && child.expires_ms.unwrap_or(u64::MAX) > heir.expires_ms.unwrap_or(u64::MAX) {
             let id = &child.key_id;
             return Err(Refusal::exists(format!(
                 "the successor expires before the child {id}; revoke that, or choose another key"
             )));
         }
-        let mut child = child.clone();
+        let mut between = directory.ancestors(child).take_while(|it| it.hash != key.hash);
+        let inherits = child.inherits_expiry && between.all(|it| it.inherits_expiry);
+        let follows = inherits && child.is_valid_at(stamp_ms);
+        let expires_ms = if follows { heir.expires_ms } else { child.expires_ms };
+        let mut child = KeyRecord { expires_ms, ..child.clone() };
+        if !is_direct {
+            plan.records.extend(follows.then(|| put(child.into_entity())));
+            continue;
+        }
         if let Some(parent) = &mut child.parent {
             parent.hash = heir.hash.clone();
         }

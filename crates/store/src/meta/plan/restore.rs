@@ -63,6 +63,9 @@ pub(super) fn begin(
             key.erases_history = None;
         }
     }
+    for key in &mut listed {
+        key.inherits_expiry &= directory.allows(Feature::InheritedExpiry);
+    }
     revoke_forgotten(&mut listed, |mark| Some(directory.withdrawn_keys.get(mark)?.revoked_ms));
     let keys = match keys(directory, &tenant.id, &listed) {
         Err(Refusal { status, .. })
