@@ -281,6 +281,14 @@ impl Directory {
         replicas.max().unwrap_or(1).max(configured.min(self.nodes.len()))
     }
 
+    /// The highest number of replicas that can be configured. A lost node counts, because it may
+    /// return: otherwise, a lower number could not be undone.
+    #[must_use]
+    pub fn nodes_for_replicas(&self) -> usize {
+        let counts_lost = self.allows(Feature::Healing);
+        self.nodes.values().filter(|node| !node.leaving && (counts_lost || !node.lost)).count()
+    }
+
     /// The nodes that have a replica of a group or are getting one. For the meta group, all nodes.
     #[must_use]
     pub fn nodes_of(&self, group: GroupId) -> Vec<NodeId> {

@@ -1,4 +1,4 @@
-//! When a cluster adds shards by itself, and when it does not.
+//! When a cluster adds shards by itself, and when it does not; changes of the number of replicas.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -80,5 +80,28 @@ fn a_cluster_that_has_not_grown_adds_no_shards() {
         assert_eq!(shards_after_a_while(ranch).await, 3, "shards were added without growth");
         let sizing = ranch.directory(NODES[0]).cluster.unwrap().sizing;
         assert_eq!(sizing.unwrap().nodes, 4);
+    });
+}
+
+#[test]
+fn a_lower_number_of_replicas_can_be_undone_while_a_node_is_down() {
+    let impatient = |config: &mut Config| config.placement.replace_dead_after_s = 30;
+    simulate_with(impatient, async |ranch| {
+        let mut admin = ranch.start_router().await;
+        let mut set = async |count: u32| {
+            let (target, body) = ("/api/v2/admin/cluster", format!(r#"{{"replicas":{count}}}"#));
+            let response = admin.send(http::Method::PATCH, target, &[], body).await.unwrap();
+            assert_eq!(response.status, 200, "{}", response.text());
+        };
+        ranch.kill(NODES[2]);
+        for is_lost in [false, true] {
+            set(1).await;
+            let is_reached = |it: &Directory| it.nodes[&NODES[2]].lost == is_lost;
+            ranch.wait_for_directory(NODES[0], "the node's mark", is_reached).await;
+            set(3).await;
+        }
+        ranch.start(NODES[2]).await;
+        let has_all = |it: &Directory| it.shards.values().all(|shard| shard.replicas.len() == 3);
+        ranch.wait_for_directory(NODES[0], "all replicas", has_all).await;
     });
 }

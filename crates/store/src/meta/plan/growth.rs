@@ -27,7 +27,7 @@ pub(super) fn change_cluster(
         )));
     }
     if let Some(replicas) = change.replicas.filter(|replicas| *replicas != cluster.replicas) {
-        let nodes = directory.nodes.values().filter(|node| !node.leaving && !node.lost).count();
+        let nodes = directory.nodes_for_replicas();
         if replicas == 0 || nodes < replicas as usize {
             return Err(Refusal::exists(format!(
                 "{replicas} replicas need as many nodes, and the cluster has {nodes}; add nodes \

@@ -89,12 +89,15 @@ fn plan_shards(
     let changes_replicas = replicas != replicas_before as usize;
     let (available, is_growing) = (available_nodes(directory), count as usize > before.len());
     // The meta group refuses more replicas than there are nodes.
-    if !(is_growing || changes_replicas) || (changes_replicas && replicas > available.len()) {
+    if !(is_growing || changes_replicas)
+        || (changes_replicas && replicas > directory.nodes_for_replicas())
+    {
         return Ok(Vec::new());
     }
     let mut running = available.clone();
     running.retain(|(node, _)| survey.statuses.contains_key(node));
-    let needed = replicas.min(available.len());
+    // Existing shards get the rest of their replicas when the other nodes return.
+    let needed = if is_growing { replicas.min(available.len()) } else { replicas / 2 + 1 };
     if running.len() < needed {
         let reason = format!(
             "the change needs {needed} running nodes, and {} answer; see `ranch status`",
