@@ -40,6 +40,11 @@ impl Cluster {
         node == self.node || self.is_connected(node)
     }
 
+    /// Whether this node has started with an empty disk, and has received no metadata since.
+    pub(crate) fn lacks_data(&self) -> bool {
+        self.links.options().cluster_id.read().is_empty()
+    }
+
     /// The release that this node runs, as opposed to the cluster version.
     pub(crate) fn binary_version(&self) -> &str {
         &self.links.options().version

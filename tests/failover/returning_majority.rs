@@ -141,7 +141,7 @@ async fn nodes_that_have_served_since_the_plan_refuse_to_stop() {
 }
 
 #[tokio::test]
-async fn only_silence_counts_as_lost() {
+async fn only_silent_and_empty_nodes_count_as_lost() {
     let layout = Layout { shards: 1, tls: true, ..Layout::default() };
     let (mut ranch, key) = launch(&layout, TENANT).await;
     write(&ranch, &key, "kept").await;
@@ -160,6 +160,10 @@ async fn only_silence_counts_as_lost() {
     std::fs::remove_dir_all(&ranch.node_config(2).unwrap().data_dir).unwrap();
     start(&mut ranch, &[2]);
     wait_for_log(&mut ranch, &[2], "waiting for the other nodes").await;
-    assert_refused(&run(&ranch, PREPARE).await, &["node2 runs without data"]);
-    stdout(&run(&ranch, "recover --name node1 --lost node2,node3").await);
+    for command in [PREPARE, "recover --name node1 --yes --lost node3"] {
+        assert_refused(&run(&ranch, command).await, &["node2 runs without data", "--lost node"]);
+    }
+    stdout(&run(&ranch, "recover --name node1 --yes --lost node2,node3").await);
+    start(&mut ranch, &[1]);
+    write(&ranch, &key, "on the survivor").await;
 }

@@ -8,7 +8,7 @@ use std::fs::{self, File};
 use std::io;
 use std::os::unix::fs::{MetadataExt, chown};
 use std::path::{Path, PathBuf};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use futures_util::future::LocalBoxFuture;
 use futures_util::future::join_all;
@@ -17,7 +17,7 @@ use ranch_net::link::{Lane, Links};
 use ranch_platform::atomic_file::sync_dir;
 use ranch_proto::directory::Directory;
 use ranch_proto::schema::{LogId, RecoveryPlan, ReplicaLog, ReplicaSet, Survey, SurveyRequest};
-use ranch_proto::{GroupId, NodeId};
+use ranch_proto::{GroupId, NodeId, ReplicaId};
 
 use super::fence::Fence;
 use super::prepared::{self, PreparedPlan};
@@ -50,10 +50,10 @@ pub enum RecoveryError {
     )]
     HasMajority { nodes: String },
     #[error(
-        "{name} runs without data. If its disk is lost, name all lost nodes with --lost; otherwise \
-         start it with its data directory"
+        "{name} runs without data. If its disk is lost, name all lost nodes: --lost {lost}. \
+         Otherwise, start it with its data directory"
     )]
-    Empty { name: String },
+    Empty { name: String, lost: String },
     #[error(
         "the recovery that has declared the nodes {lost:?} lost has taken effect on {name}, and \
          cannot be cancelled; see docs/how-to/recovery.md"
@@ -102,6 +102,7 @@ impl OfflineRecovery {
 
         let named = lost.iter().map(|name| find(&directory, name));
         let named = named.collect::<Result<Vec<u32>, _>>()?;
+        let began = Instant::now();
         let sightings = look_for_nodes(&links, &directory, &node).await?;
         let is_running = |id: &u32| matches!(sightings.get(id), Some(Sighting::Running(_)));
         let answering: Vec<u32> =
@@ -119,16 +120,25 @@ impl OfflineRecovery {
         };
         let (lost, survivors): (Vec<u32>, Vec<u32>) =
             directory.nodes.keys().map(|id| id.0).partition(is_lost);
-        let is_empty = |id: &&u32| matches!(sightings.get(id), Some(Sighting::Empty));
-        if let Some(id) = lost.iter().find(is_empty).filter(|_| named.is_empty()) {
-            return Err(RecoveryError::Empty { name: survey::names(&directory, &[*id]) });
+        // An empty node cannot take part as a survivor. But its volume may only be unmounted, so
+        // the operator must name it.
+        let is_empty = |id: &u32| matches!(sightings.get(id), Some(Sighting::Empty));
+        let mut gone = lost.clone();
+        gone.extend(survivors.iter().copied().filter(is_empty));
+        if let Some(id) = gone.iter().find(|id| is_empty(id) && !named.contains(id)) {
+            return Err(RecoveryError::Empty {
+                name: survey::names(&directory, &[*id]),
+                lost: survey::names(&directory, &gone).replace(", ", ","),
+            });
         }
 
         let (mut surveys, mut stopped_survivors) = (vec![node.survey()?], Vec::new());
         surveys[0].fenced = fence.state().lost.into_iter().collect();
         for &id in survivors.iter().filter(|id| **id != own.0) {
             if is_running(&id) {
-                surveys.push(fetch_survey(&links, &directory, id, &lost).await?);
+                let survey =
+                    fetch_survey(&links, &directory, id, &lost, &surveys[0], began).await?;
+                surveys.push(survey);
             } else {
                 surveys.push(assumed_survey(&directory, NodeId(id), &surveys[0]));
                 stopped_survivors.push(id);
@@ -221,22 +231,46 @@ async fn look_for_nodes(
     Ok(sightings)
 }
 
+/// Fails if a running survivor knows something that would make the node drop the plan. `began` is
+/// when the command began to probe.
 async fn fetch_survey(
     links: &Links,
     directory: &Directory,
     node: u32,
     lost: &[u32],
+    own: &Survey,
+    began: Instant,
 ) -> Result<Survey, RecoveryError> {
     if let Some(link) = links.get(NodeId(node), Lane::Data) {
         // Without a connection, the survey reports the error.
         let _ = tokio::time::timeout(CONNECT_TIMEOUT, link.connected()).await;
     }
-    let request = SurveyRequest { lost: lost.to_vec(), ..SurveyRequest::default() };
+    // A node behind a firewall seems silent, but its own messages may still arrive.
+    let planned_ms_ago = began.elapsed().as_millis() as u64;
+    let request = SurveyRequest { lost: lost.to_vec(), planned_ms_ago, ..SurveyRequest::default() };
     let refused = |reason| RecoveryError::Refused { reason };
     let survey = survey::fetch(links, NodeId(node), &request).await;
     let survey = survey.map_err(|error| refused(survey::failure(directory, node, &error)))?;
     survey::check_silence(directory, &survey).map_err(refused)?;
+    let sets = survey.replicas.iter().flat_map(|log| &log.voters);
+    let unknown = sets
+        .flat_map(|set| &set.replicas)
+        .map(|replica| ReplicaId(*replica).node())
+        .find(|id| !directory.nodes.contains_key(id) && !directory.removed_nodes.contains_key(id));
+    // If this node's metadata is the newer one, running the command elsewhere would not help.
+    if let Some(id) = unknown.filter(|_| meta_position(&survey) > meta_position(own)) {
+        let name = survey::names(directory, &[node]);
+        return Err(refused(format!(
+            "node {id} has joined after the last change that this node knows: start this node, \
+             stop {name}, and run the command there"
+        )));
+    }
     Ok(survey)
+}
+
+/// The end of a survivor's log of the meta group.
+fn meta_position(survey: &Survey) -> Option<(u64, u64, u64)> {
+    survey.replicas.iter().find(|log| log.group == GroupId::META.0).and_then(plan::position)
 }
 
 /// The replicas that the directory assigns to a stopped survivor, with the shortest possible logs.

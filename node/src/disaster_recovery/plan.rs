@@ -124,7 +124,7 @@ fn place_empty_shards(directory: &Directory, surveys: &[Survey], shards: &mut [G
 }
 
 /// The sort key by which Raft elections compare logs.
-fn position(log: &ReplicaLog) -> Option<(u64, u64, u64)> {
+pub(super) fn position(log: &ReplicaLog) -> Option<(u64, u64, u64)> {
     log.last.map(|last| (last.term, last.leader, last.index))
 }
 

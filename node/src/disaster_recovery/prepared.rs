@@ -10,7 +10,6 @@ use std::{fs, io};
 
 use ranch_platform::atomic_file::sync_dir;
 use ranch_platform::{agreed_time, host};
-use ranch_proto::directory::Directory;
 use ranch_proto::schema::SurveyRequest;
 use serde::{Deserialize, Serialize};
 
@@ -154,11 +153,10 @@ async fn check(recovery: &Recovery, prepared: &PreparedPlan) -> Finding {
     if let Some(why) = surveys.iter().flat_map(|survey| &survey.unclear).next() {
         return Finding::Open(why.clone());
     }
-    let has_majority = plan::plan(&Directory::default(), &request, &surveys).meta.is_none();
-    if has_majority
-        && surveys.iter().all(|it| !it.fenced.iter().any(|id| request.lost.contains(id)))
-    {
-        return Finding::Refuted("the meta group has a majority".to_owned());
+    // A survivor that was stopped may give the meta group a majority, but the shards still need the
+    // plan.
+    if plan::plan(&recovery.cluster.directory(), &request, &surveys).recover.is_none() {
+        return Finding::Refuted("every group has a majority".to_owned());
     }
     Finding::Holds
 }

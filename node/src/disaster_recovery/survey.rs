@@ -1,5 +1,6 @@
-//! Collects the logs of the survivors' replicas, and checks that the lost nodes are silent.
+//! Collects the survivors' logs, and checks that each lost node is silent or has no data.
 
+use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
@@ -50,8 +51,18 @@ pub(crate) async fn answer(
     let is_connected = |node: u32| {
         !recovery.fence.contains(NodeId(node)) && recovery.cluster.is_connected(NodeId(node))
     };
+    // A fence follows a survey that has probed all lost nodes.
+    let suspects = request.lost.iter().copied().filter(|node| {
+        if request.fence { is_connected(*node) } else { !recovery.fence.contains(NodeId(*node)) }
+    });
+    let probes =
+        suspects.map(|node| async move { (node, look_for(&recovery.cluster.links, node).await) });
+    let sightings = BTreeMap::from_iter(join_all(probes).await);
+    // A node without data accepts links too, but it has no vote.
+    let is_present =
+        |node: u32| is_connected(node) && !matches!(sightings.get(&node), Some(Sighting::Empty));
     if request.fence {
-        if let Some(node) = request.lost.iter().find(|node| is_connected(**node)) {
+        if let Some(node) = request.lost.iter().find(|node| is_present(**node)) {
             return Err(ShardError::unavailable(format!(
                 "the lost node {node} is connected to it"
             )));
@@ -61,17 +72,14 @@ pub(crate) async fn answer(
         fenced.map_err(|error| ShardError::unavailable(error.to_string()))?;
         recovery.fence.disconnect(&recovery.cluster.links);
     } else {
-        let lost = request.lost.iter().filter(|node| !recovery.fence.contains(NodeId(**node)));
-        let probes =
-            lost.map(|&node| async move { (node, look_for(&recovery.cluster.links, node).await) });
-        for (node, sighting) in join_all(probes).await {
+        for (&node, sighting) in &sightings {
             let has_run =
-                is_connected(node) || recovery.witness.has_seen(node, request.planned_ms_ago);
+                is_present(node) || recovery.witness.has_seen(node, request.planned_ms_ago);
             match sighting {
                 _ if has_run => answering.push(node),
                 Sighting::Running(_) => answering.push(node),
                 Sighting::Unclear(why) => {
-                    unclear.push(not_silent(&recovery.cluster.directory(), node, &why));
+                    unclear.push(not_silent(&recovery.cluster.directory(), node, why));
                 }
                 Sighting::Empty | Sighting::Silent => {}
             }

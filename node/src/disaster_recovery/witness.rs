@@ -3,7 +3,7 @@
 //! Times are in milliseconds since the Unix epoch. Other processes report ages, so the offsets
 //! between clocks do not matter.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
@@ -43,6 +43,8 @@ struct State {
     /// When each node last ran, by node and by the process that says so: a router's `boot`, or 0.
     /// Uses [`uptime_before`].
     seen_ms: BTreeMap<(u32, u64), i64>,
+    /// The nodes that last said that they have no data.
+    empty: BTreeSet<u32>,
     /// The lost nodes of the plan that is prepared on this node.
     prepared: Vec<u32>,
     waits_for: String,
@@ -91,9 +93,22 @@ impl Witness {
         self.wrote_ms.store(now_ms(), Relaxed);
     }
 
-    /// Records a message from a node.
+    /// Records what a node says about its data, in a hello or in gossip.
+    pub(crate) fn set_has_data(&self, node: u32, has_data: bool) {
+        let empty = &mut self.state.lock().empty;
+        if has_data {
+            empty.remove(&node);
+        } else {
+            empty.insert(node);
+        }
+    }
+
+    /// Records a message from a node. A node without data cannot serve, so it refutes no plan.
     pub(crate) fn note_node(&self, node: u32) {
-        self.state.lock().seen_ms.insert((node, 0), uptime_before(0));
+        let mut state = self.state.lock();
+        if !state.empty.contains(&node) {
+            state.seen_ms.insert((node, 0), uptime_before(0));
+        }
     }
 
     /// Records when a router last heard from the lost nodes of a prepared plan. Each request
@@ -108,7 +123,7 @@ impl Witness {
         }
     }
 
-    /// Whether a node is known to have run in the last `age_ms` milliseconds.
+    /// Whether a node is known to have run with data in the last `age_ms` milliseconds.
     pub(super) fn has_seen(&self, node: u32, age_ms: u64) -> bool {
         let after_ms = uptime_before(age_ms) + DELAY_MAX_MS;
         let state = self.state.lock();

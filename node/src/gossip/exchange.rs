@@ -93,6 +93,7 @@ impl Gossiper {
             disk_full: self.storage.disk.is_full(),
             disk_room_bytes: Some(self.reports.admission.room_of(self.cluster.node)),
             incarnation: replica.map_or(0, ReplicaId::incarnation),
+            lacks_data: self.cluster.lacks_data(),
             log_end: self.storage.log.durable_sequence(),
             known_log_end: 0,
             needed_logs: needed_logs.collect(),
@@ -138,6 +139,8 @@ impl Gossiper {
         self.reports.lagging_nodes.set(node, received.lagging_nodes.clone());
         self.reports.routers.merge(received);
         self.reports.version_hold.merge(received.held_version);
+        let has_data = received.incarnation != 0 && !received.lacks_data;
+        self.reports.witness.set_has_data(received.node, has_data);
         self.reports.witness.note_node(received.node);
         self.reports.log_positions.merge(received)
     }

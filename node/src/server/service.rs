@@ -229,6 +229,9 @@ impl Service {
         let hello = self.receive_hello(&mut inbound).await?;
         role.authorize_id(hello.node).map_err(|why| Self::refuse(caller, why))?;
         self.check_not_lost(NodeId(hello.node))?;
+        if hello.node != 0 {
+            self.witness.set_has_data(hello.node, !hello.cluster_id.is_empty());
+        }
         out.push(self.hello());
         let feed = Arc::clone(&self.cluster.feed);
         let budget = Arc::clone(&self.link_budget);

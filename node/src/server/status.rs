@@ -117,6 +117,7 @@ impl StatusReporter {
             tasks: self.tasks.statuses(),
             embedding_problem: self.embeddings.problem(),
             search_overflow: self.storage.store.search_overflow(),
+            lacks_data: self.cluster.lacks_data(),
             silence_ms: self.silences().into_iter().collect(),
             operations: run_operations::status(&shards),
             origins: self.calls.origins(),
