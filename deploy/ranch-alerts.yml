@@ -58,7 +58,7 @@ groups:
         labels: { severity: page, code: no_leader }
         annotations:
           summary: "Group {{ $labels.group }} has no leader: its tenants are not served"
-          remedy: "start the nodes that do not answer, or repair the network"
+          remedy: "bring back the group's nodes with their data, or repair the network. If their disks are lost, see the finding `majority_lost`"
           panel: "{{ $externalLabels.grafana }}/d/ranch/ranch?viewPanel=4"
 
       - alert: RanchReplicaBehind

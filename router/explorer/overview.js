@@ -87,6 +87,7 @@ export function moveProgress({
 function progress({
 	moves,
 	growth,
+	healing,
 	tenant_moves: tenants = [],
 	nodes,
 	cluster_version: version,
@@ -103,6 +104,10 @@ function progress({
 		builds.size > 1 && h('span', {}, `Upgrade: ${mixed}.`),
 		next &&
 			h('span', {}, `Upgrade: the cluster version is ${version}, and all nodes support ${next}.`),
+		healing?.paused_s && h('span', {}, `Healing is paused for another ${span(healing.paused_s)}.`),
+		...(healing?.nodes ?? []).map(({message}) =>
+			h('span', {}, ...withCode(`Healing: ${message}.`))
+		),
 		moves &&
 			meter(
 				moves.placed / moves.wanted,
@@ -121,6 +126,22 @@ function progress({
 	);
 	element.hidden = !all.length;
 	return element;
+}
+
+/** @param {Overview['cluster']} cluster */
+function toleranceFigure({tolerance, checks}) {
+	if (!tolerance) return figure('May fail', 'Unknown', '');
+	const {nodes, zones, critical_zones: critical} = tolerance;
+	const details = [
+		zones.length && `the zone ${zones.join(' or ')}`,
+		critical.length && `not the zone ${critical.join(' or ')}`
+	];
+	return figure(
+		'May fail',
+		nodes ? plural(nodes, 'node') : 'No node',
+		details.filter(Boolean).join('; ') || 'without an outage',
+		checks.some(({code}) => code === 'tolerance_lost' || code === 'no_leader')
+	);
 }
 
 /** @param {ClusterView} view @param {ClusterNode} node */
@@ -216,6 +237,7 @@ export function overview(view, traffic) {
 			{class: 'row'},
 			figure('Nodes', `${up} of ${nodes.length}`, 'are up', up < nodes.length),
 			figure('Shards', `${served} of ${shards.length}`, 'have a leader', served < shards.length),
+			toleranceFigure(cluster),
 			figure('Tenants', count(tenants), `cluster version ${cluster.cluster_version}`),
 			figure(
 				'Last backup',

@@ -71,7 +71,7 @@ fn summarize(directory: &Directory, replies: &StatusReplies, distrust: &Distrust
             addr: record.addr.clone(),
             pid: reply.map(|reply| reply.pid),
             state: state(reply, distrust.contains_key(id)).to_owned(),
-            duty: moves::duty(record).to_owned(),
+            duty: moves::duty(directory, record).to_owned(),
             revoked: directory.is_revoked_machine(&record.machine_key),
             version,
             commit,
@@ -100,6 +100,8 @@ fn summarize(directory: &Directory, replies: &StatusReplies, distrust: &Distrust
     links::check(directory, replies, &mut cluster);
     majority::check(directory, replies, now_ms, &mut cluster);
     redundancy::check(directory, replies, &mut cluster);
+    cluster.healing = healing::summarize(directory, replies, &cluster);
+    tolerance::describe(directory, replies, &mut cluster);
     routers::check(directory, replies, &mut cluster);
     home_zones::check(directory, &mut cluster);
     recovery::check(directory, replies, &mut cluster);
@@ -388,6 +390,7 @@ pub mod backup;
 mod catch_up;
 mod clocks;
 pub mod handover;
+mod healing;
 mod home_zones;
 mod links;
 mod maintenance;
@@ -404,8 +407,10 @@ pub mod shared_query;
 pub mod tenant_moves;
 pub(crate) mod thefts;
 mod timeouts;
+mod tolerance;
 mod verified;
 mod versions;
+mod voters;
 
 #[cfg(test)]
 mod tests;

@@ -4,7 +4,9 @@ use ranch_api::admin::Check;
 use ranch_chaos::ranch::{ADMIN_KEY, START_LIMIT};
 use serde_json::json;
 
-use crate::support::{cli, ranch_with, small_ranch, stdout, wait_for_status};
+use crate::support::{
+    cli, metric_values, ranch_with, small_ranch, stdout, wait_for_status, wait_until,
+};
 
 const ALERTS: &str = include_str!("../../deploy/ranch-alerts.yml");
 const MANUAL: &str = include_str!("../../docs/reference/checks.md");
@@ -60,7 +62,11 @@ async fn a_single_copy_is_a_warning_everywhere() {
 async fn a_cluster_with_a_node_down_is_ready_but_not_settled() {
     let (mut ranch, _) = ranch_with("will").await;
     wait_for_status(ranch.client(None), "/health/ready?settled=true", 200, START_LIMIT).await;
+    assert_eq!(metric_values(&ranch, "ranch_tolerated_node_failures ").await, [1.0]);
     ranch.node(2).unwrap().kill().unwrap();
+    let step = "ranch_healing_step{node=\"2\"";
+    wait_until("healing", async || metric_values(&ranch, step).await == [1.0]).await;
+    assert_eq!(metric_values(&ranch, "ranch_tolerated_node_failures ").await, [0.0]);
     wait_for_status(ranch.client(None), "/health/ready", 200, START_LIMIT).await;
     let settled = ranch.client(None).get("/health/ready?settled=true").await.unwrap();
     assert_eq!(settled.status, 503);

@@ -189,6 +189,8 @@ test('charts follow the requests; a drain ends during a failover', { skip }, asy
   try {
     await page.getByText('Node 3 (node3) does not answer.').waitFor();
     await page.getByText('Start the node or repair its network').waitFor();
+    await page.getByText('No node', { exact: true }).waitFor();
+    await page.getByText('Healing: node3 is away').waitFor();
   } finally {
     process.kill(pid, 'SIGCONT');
   }

@@ -329,6 +329,8 @@ interface Overview {
     nodes: ClusterNode[];
     meta: Shard | null;
     shards: Shard[];
+    tolerance?: { nodes: number; zones: string[]; critical_zones: string[] };
+    healing?: { paused_s: number; nodes: { message: string }[] };
     cluster_version: number;
     next_version: number | null;
     checks: Finding[];

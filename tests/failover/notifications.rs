@@ -120,6 +120,7 @@ async fn a_dead_node_gives_one_alarm_and_one_all_clear_although_webhook_and_rout
     assert!(!json!(cluster.status).to_string().contains(SECRET));
     hook.answer_with(200);
     hook.expect("node_down", "node 1", &["alarm"]).await;
+    hook.expect("tolerance_lost", "", &["alarm"]).await;
     hook.wait_for_heartbeats().await;
     assert!(stdout(&as_admin(&ranch, ["notify"]).await).contains("alarm: node 1 (node1)"));
 

@@ -15,6 +15,7 @@ mod recovery;
 mod round_trips;
 mod secret_setting;
 mod tenants;
+mod tolerance;
 mod verify;
 
 pub use backup::{
@@ -45,4 +46,5 @@ pub use recovery::{Loss, RecoverRequest, RecoverResponse, RestartedGroup};
 pub use round_trips::{RoundTrip, ShortTimeout};
 pub use secret_setting::{SecretChange, SecretRevision, SecretValue};
 pub use tenants::{NewTenant, ProfileName};
+pub use tolerance::{Healing, NodeHealing, Tolerance};
 pub use verify::{Verdict, VerifiedReplica, VerifiedShard, VerifyResponse};

@@ -7,8 +7,11 @@ use ranch_proto::{Directory, ReplicaId};
 use super::StatusReplies;
 
 /// The duty of a node.
-pub(super) fn duty(node: &NodeRecord) -> &'static str {
-    match (node.leaving, node.lost, node.draining) {
+pub(super) fn duty(directory: &Directory, node: &NodeRecord) -> &'static str {
+    // A node is marked as lost before any replica has moved, even if none can.
+    let has_replica = |shard: &ShardRecord| shard.nodes().iter().any(|it| it.0 == node.id);
+    let is_replaced = node.lost && !directory.shards.values().any(has_replica);
+    match (node.leaving, is_replaced, node.draining) {
         (true, ..) => "leaving",
         (_, true, _) => "replaced",
         (.., true) => "draining",

@@ -1,9 +1,10 @@
 //! Checks that the cluster has the replicas and voters with which it survives failures.
 
 use ranch_api::admin::{Check, Cluster};
-use ranch_proto::schema::{GroupStatus, ShardRecord};
-use ranch_proto::{Directory, GroupId};
+use ranch_proto::schema::ShardRecord;
+use ranch_proto::{Directory, GroupId, NodeId};
 
+use super::voters::Voters;
 use super::{StatusReplies, listed, statuses_of, tenant_moves};
 
 /// The smallest group that survives the loss of a member.
@@ -17,11 +18,31 @@ pub(super) fn check(directory: &Directory, replies: &StatusReplies, cluster: &mu
     }
     let configured = tenant_moves::replicas(directory) as usize;
     check_replicas(directory, configured, cluster);
-    if let Some(shards) = shards_with(directory, |shard| depends_on_a_zone(directory, shard)) {
-        let message = format!("{shards} half or more of the replicas in one zone");
-        cluster.report(Check::SHARED_ZONE, message + ", and would not survive its failure");
+    let meta = Voters::of(directory, replies, GroupId::META);
+    check_zones(directory, &meta, cluster);
+    if statuses_of(replies, GroupId::META).next().is_some() {
+        let voters = meta.newest.map_or(0, |_| meta.count());
+        check_meta_voters(directory, voters, configured, cluster);
     }
-    check_meta_voters(directory, replies, configured, cluster);
+}
+
+fn check_zones(directory: &Directory, meta: &Voters<'_>, cluster: &mut Cluster) {
+    let shards = shards_with(directory, |it| dominant_zone(directory, &it.nodes()).is_some());
+    let shards = shards.map(|shards| {
+        format!(
+            "{shards} half or more of the replicas in one zone, and would not survive its failure"
+        )
+    });
+    let is_settled = meta.newest.is_some() && meta.count() == meta.nodes.len();
+    let meta = dominant_zone(directory, &meta.nodes).filter(|_| is_settled).map(|zone| {
+        format!(
+            "the meta group has half or more of its voters in the zone {zone:?}, and would not \
+             survive its failure"
+        )
+    });
+    if let Some(message) = shards.into_iter().chain(meta).reduce(|a, b| format!("{a}; {b}")) {
+        cluster.report(Check::SHARED_ZONE, message);
+    }
 }
 
 /// A cluster that has never had enough nodes is as its operator wants it, so it gets a warning.
@@ -47,25 +68,24 @@ fn check_replicas(directory: &Directory, configured: usize, cluster: &mut Cluste
     }
 }
 
-/// Whether replicas share a zone, and the others are no majority. Five replicas in three zones
-/// share zones, but survive the failure of any of them.
-fn depends_on_a_zone(directory: &Directory, shard: &ShardRecord) -> bool {
-    let nodes = shard.nodes().into_iter().filter_map(|node| directory.nodes.get(&node));
-    let zones: Vec<_> = nodes.map(|node| &node.zone).filter(|zone| !zone.is_empty()).collect();
-    let mut shares = zones.iter().map(|zone| zones.iter().filter(|other| *other == zone).count());
-    shares.any(|share| share > 1 && share * 2 >= shard.replicas.len())
+/// A zone that several of `voters` share, and without which the others are no majority. Five
+/// replicas in three zones share zones, but survive the failure of any of them.
+fn dominant_zone<'a>(directory: &'a Directory, voters: &[NodeId]) -> Option<&'a str> {
+    let nodes = voters.iter().filter_map(|node| directory.nodes.get(node));
+    let zones: Vec<_> = nodes.map(|it| it.zone.as_str()).filter(|it| !it.is_empty()).collect();
+    zones.iter().copied().find(|zone| {
+        let share = zones.iter().filter(|other| *other == zone).count();
+        share > 1 && share * 2 >= voters.len()
+    })
 }
 
 /// The meta group should survive as many failures as a shard, and one if there are three nodes.
 fn check_meta_voters(
     directory: &Directory,
-    replies: &StatusReplies,
+    voters: usize,
     configured: usize,
     cluster: &mut Cluster,
 ) {
-    let statuses = statuses_of(replies, GroupId::META).map(|(_, status)| status);
-    let newest = statuses.max_by_key(|status| (status.term, status.state == "leader"));
-    let Some(voters) = newest.map(effective_voters) else { return };
     let staying = directory.nodes.values().filter(|node| !node.leaving).count();
     let wanted = configured.clamp(REDUNDANT, META_VOTERS_MAX).min(staying);
     if voters >= wanted {
@@ -79,10 +99,6 @@ fn check_meta_voters(
     // cluster that grows from one node has tenants, and must stay ready meanwhile.
     let is_redundant = directory.shards.values().all(|shard| shard.replicas.len() >= REDUNDANT);
     cluster.is_forming = voters <= 1 && (is_redundant || directory.tenants.is_empty());
-}
-
-fn effective_voters(status: &GroupStatus) -> usize {
-    status.effective_voters.map_or(status.voters.len(), |voters| voters as usize)
 }
 
 /// The subject and verb of a sentence about the shards that match, such as "shards 1, 2 have".

@@ -39,7 +39,10 @@ const BLINDS: [(Check, &[Check]); 7] = [
     ),
     (Check::NODE_DOWN, ROUTER_PROBLEMS),
     (Check::CLOCK_WRONG, &[Check::CLOCK_WRONG]),
-    (Check::NO_LEADER, &[Check::MAJORITY_LOST, Check::REPLICA_BEHIND, Check::REPLICA_STUCK]),
+    (
+        Check::NO_LEADER,
+        &[Check::MAJORITY_LOST, Check::REPLICA_BEHIND, Check::REPLICA_STUCK, Check::TOLERANCE_LOST],
+    ),
     (Check::REPLICAS_MISSING, &[Check::TOO_FEW_NODES, Check::SHARED_ZONE, Check::TWO_NODES]),
     (Check::BACKUP_FAILED, &[Check::BACKUP_OVERDUE]),
     (Check::BACKUP_STALLED, &[Check::BACKUP_OVERDUE]),

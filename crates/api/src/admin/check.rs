@@ -119,11 +119,15 @@ checks! {
         "search_index_full",
         "raise [storage] search_index_mb in ranch.toml, and restart the nodes one after the other",
     );
-    NO_LEADER = blocking("no_leader", "start the nodes that do not answer, or repair the network");
+    NO_LEADER = blocking(
+        "no_leader",
+        "bring back the group's nodes with their data, or repair the network. If their disks are \
+         lost, see the finding `majority_lost`",
+    );
     MAJORITY_LOST = blocking(
         "majority_lost",
-        "bring the nodes back if you can, which loses nothing. Only if their data is gone for \
-         good, run `ranch recover`; see docs/how-to/recovery.md",
+        "bring the nodes back with their data if you can, which loses nothing. Only if it is gone \
+         for good, run `ranch recover`; see docs/how-to/recovery.md",
     );
     REPLICA_BEHIND = blocking(
         "replica_behind",
@@ -165,6 +169,11 @@ checks! {
     SHARED_ZONE = warning(
         "shared_zone",
         "spread the nodes over at least three zones; the cluster then moves the replicas",
+    );
+    TOLERANCE_LOST = warning(
+        "tolerance_lost",
+        "stop no other node. Bring the failed nodes back, or add a machine so that the cluster can \
+         heal",
     );
     TIMEOUT_SHORT = warning(
         "timeout_short",

@@ -8,7 +8,9 @@ use ranch_proto::versions::VersionRange;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use super::{BackupRepository, Check, Finding, Growth, RoundTrip, Severity, TenantMove};
+use super::{
+    BackupRepository, Check, Finding, Growth, Healing, RoundTrip, Severity, TenantMove, Tolerance,
+};
 use crate::operations::TenantOperation;
 
 /// The response: the status of the cluster and the tenants on it.
@@ -98,6 +100,12 @@ pub struct Cluster {
     pub meta: Option<Shard>,
     /// All shards.
     pub shards: Vec<Shard>,
+    /// How much more may fail; absent if a node's state is `unknown`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub tolerance: Option<Tolerance>,
+    /// What the cluster does about absent nodes; absent while the meta group has no leader.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub healing: Option<Healing>,
     /// The cluster version.
     #[serde(default)]
     pub cluster_version: u32,

@@ -4,8 +4,8 @@ mod round_trips;
 
 use clap::Args;
 use ranch_api::admin::{
-    BackupRepository, Cluster, ClusterResponse, Finding, LastBackup, Moves, Node, Router, Severity,
-    Shard, Task,
+    BackupRepository, Cluster, ClusterResponse, Finding, Healing, LastBackup, Moves, Node, Router,
+    Severity, Shard, Task, Tolerance,
 };
 use ranch_api::operations::TenantOperation;
 use ranch_http_client::Call;
@@ -126,7 +126,30 @@ fn text(response: &ClusterResponse) -> String {
     let messages = [prefixed("NOTE", &cluster.notes), findings_text(cluster)].concat();
     let backup = cluster.backup.as_ref().map(backup_text).unwrap_or_default();
     let round_trips = round_trips::text(&cluster.nodes);
-    [nodes, shards, round_trips + &moves + &tenants + &backup, messages].join("\n")
+    let tolerance = cluster.tolerance.as_ref().map(tolerance_text).unwrap_or_default();
+    let tolerance = tolerance + &cluster.healing.as_ref().map(healing_text).unwrap_or_default();
+    [nodes, shards, round_trips + &moves + &tolerance + &tenants + &backup, messages].join("\n")
+}
+
+fn tolerance_text(Tolerance { nodes, zones, critical_zones }: &Tolerance) -> String {
+    let mut text = if *nodes == 0 { "no node".to_owned() } else { counted(*nodes, "node") };
+    if !zones.is_empty() {
+        text = format!("{text}; the zone {}", zones.join(" or "));
+    }
+    if !critical_zones.is_empty() {
+        text = format!("{text}; not the zone {}", critical_zones.join(" or "));
+    }
+    format!("may fail: {text}\n")
+}
+
+fn healing_text(healing: &Healing) -> String {
+    let state = match (healing.delay_s, healing.paused_s) {
+        (0, _) => "off".to_owned(),
+        (delay_s, 0) => format!("after an absence of {}", period(delay_s)),
+        (_, paused_s) => format!("paused for another {}", period(paused_s)),
+    };
+    let nodes: Vec<_> = healing.nodes.iter().map(|it| format!("  {}\n", it.message)).collect();
+    format!("healing: {state}\n{}", nodes.concat())
 }
 
 fn tasks_text(tasks: &[Task]) -> String {
@@ -337,6 +360,9 @@ mod tests {
             ],
             "tenants": [{"id": "will", "shard": 1}],
             "cluster_version": 2,
+            "tolerance": {"nodes": 1, "zones": ["b", "c"], "critical_zones": ["a"]},
+            "healing": {"delay_s": 600, "paused_s": 7200, "nodes": [
+                {"node": 2, "step": "paused", "replicas": 2, "message": "b is away"}]},
             "moves": {"running": 2, "waiting": 3, "wanted": 36, "placed": 31,
                       "bytes_left": 2048, "eta_s": 7},
             "backup": {"stored_at": "2026-11-26T22:49:11.000Z", "age_s": 7300,
@@ -363,6 +389,9 @@ mod tests {
             "2      none    b         4     -    0        -",
             "10.0.0.7  0.3.0+1cc1e75  ab           1337",
             "10.0.0.8  unknown        -            -",
+            "may fail: 1 node; the zone b or c; not the zone a",
+            "healing: paused for another 2 h",
+            "  b is away",
             "cluster version 2",
             "1 tenant",
             "last backup: 2 h ago; the run that ended at 2026-11-27T00:49:11.000Z FAILED: no room",

@@ -2,8 +2,8 @@
 
 use ranch_api::theft::{Theft, credentials};
 use ranch_proto::schema::{
-    BackupRecord, HomeZone, Loads, Loss, MoveReason, RecoveryStatus, RemovedNode, RepositoryRecord,
-    Revocation, SecretSetting, TenantRecord,
+    BackupRecord, HealingStatus, HomeZone, Loads, Loss, MoveReason, NodeHealing, RecoveryStatus,
+    RemovedNode, RepositoryRecord, Revocation, SecretSetting, TenantRecord, node_healing::Step,
 };
 
 use super::*;
@@ -144,6 +144,57 @@ fn a_shared_zone_is_a_warning_if_its_failure_stops_a_shard() {
 }
 
 #[test]
+fn the_tolerance_counts_the_working_voters_of_the_shards_and_the_meta_group() {
+    // The shard is on the first nodes, and all nodes vote in the meta group.
+    for (zones, replicas, down, expected) in [
+        ("-", 1, &[][..], "0 // single_copy"),
+        ("---", 3, &[], "1 //"),
+        ("---", 3, &[3], "0 // node_down tolerance_lost"),
+        ("-----", 5, &[], "2 //"),
+        ("-----", 5, &[5], "1 // node_down tolerance_lost"),
+        ("-----", 3, &[5], "1 // node_down"),
+        ("-----", 3, &[4, 5], "0 // node_down node_down tolerance_lost"),
+        ("abcab", 3, &[], "1 /abc/"),
+        ("abcaa", 3, &[], "1 /bc/a shared_zone"),
+        ("abcab", 3, &[5], "1 /bc/a node_down tolerance_lost"),
+        ("abc", 3, &[3], "0 /c/ab node_down tolerance_lost"),
+    ] {
+        let zones: Vec<_> =
+            zones.split_inclusive(|_| true).map(|it| it.trim_matches('-')).collect();
+        let directory = directory_of(&zones, replicas, replicas);
+        let mut replies = replies_of(&directory);
+        replies.extend(down.iter().map(|node| (NodeId(*node), None)));
+        let cluster = summarize(&directory, &replies);
+        let it = cluster.tolerance.as_ref().unwrap();
+        let (safe, critical) = (it.zones.concat(), it.critical_zones.concat());
+        let found = format!("{} /{safe}/{critical} {}", it.nodes, codes(&cluster).join(" "));
+        assert_eq!(found.trim_end(), expected, "{zones:?} without {down:?}");
+    }
+}
+
+#[test]
+fn healing_says_when_it_starts_and_that_a_replaced_node_holds_the_version_back() {
+    let mut directory = directory_of(&[""; 5], 3, 3);
+    let mut replies = replies_of(&directory);
+    let nodes = vec![
+        NodeHealing { node: 3, step: Step::ManyAway.into(), in_s: Some(420), replicas: 1 },
+        NodeHealing { node: 4, step: Step::Replaced.into(), in_s: None, replicas: 0 },
+    ];
+    let healing = Some(HealingStatus { delay_s: 600, paused_s: 0, nodes });
+    replies.get_mut(&NodeId(1)).unwrap().as_mut().unwrap().healing = healing;
+    for node in [3, 4].map(NodeId) {
+        replies.insert(node, None);
+        directory.nodes.get_mut(&node).unwrap().lost = true;
+    }
+    let cluster = summarize(&directory, &replies);
+    let nodes = &cluster.healing.as_ref().unwrap().nodes;
+    assert_eq!((&*nodes[0].step, nodes[0].replace_in_s), ("many_away", Some(420)));
+    assert!(nodes[1].message.contains("holds the cluster version back"));
+    assert!(cluster.checks.last().unwrap().message.ends_with("replacement starts in 7 min"));
+    assert_eq!((&*cluster.nodes[2].duty, &*cluster.nodes[3].duty), ("serving", "replaced"));
+}
+
+#[test]
 fn a_search_index_that_does_not_fit_is_a_warning_that_names_the_setting() {
     let directory = directory_of(&["a", "b", "c"], 3, 3);
     let mut replies = replies_of(&directory);
@@ -187,7 +238,16 @@ fn a_majority_is_lost_once_it_has_been_silent_or_empty_for_a_while() {
     recent.get_mut(&NodeId(1)).unwrap().as_mut().unwrap().started_ms = date::now_ms();
     assert_eq!(lost(&recent), None);
     let message = lost(&survivor([(2, 60_000), (3, 20_000)])).unwrap();
-    assert!(message.contains("node2, node3; `ranch recover --name"), "{message}");
+    assert!(message.contains("node2, node3; `ranch recover --name NAME`"), "{message}");
+    let advice = "node2, node3; `ranch recover --name node1 --lost node2,node3` on the machine";
+    let replicas = vec![group(0, 1, "follower", 4), group(1, 1, "follower", 4)];
+    let mut waiting = StatusReplies::from([status_reply(1, replicas)]);
+    let empty = NodeStatusReply { starting: true, lacks_data: true, ..Default::default() };
+    waiting.extend([2, 3].map(|node| (NodeId(node), Some(empty.clone()))));
+    let message = lost(&waiting).unwrap();
+    assert!(message.contains(advice) && message.ends_with("data: node2, node3"), "{message}");
+    waiting.insert(NodeId(3), Some(NodeStatusReply { lacks_data: false, ..empty }));
+    assert_eq!(lost(&waiting), None, "a starting node may have its replicas");
     let emptied = StatusReplies::from([
         status_reply(1, vec![leading(0, 1, 4, 100), group(1, 1, "follower", 4)]),
         status_reply(2, vec![]),

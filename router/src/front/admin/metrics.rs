@@ -5,7 +5,7 @@ mod load;
 pub(super) mod tenants;
 
 use http::header::HeaderValue;
-use ranch_api::admin::{Check, Cluster};
+use ranch_api::admin::{Check, Cluster, Healing, Tolerance};
 use ranch_proto::schema::{GroupStatus, MetricFamily};
 
 use crate::cluster::monitor::Monitor;
@@ -48,6 +48,8 @@ pub async fn respond(call: &Call<'_>, monitor: &Monitor) -> Response {
     let ready = cluster.is_ready();
     page.add(MetricFamily::gauge("ranch_ready", help).with(&[], f64::from(u8::from(ready))));
     page.add(findings(&cluster));
+    cluster.tolerance.iter().flat_map(tolerance).for_each(|family| page.add(family));
+    cluster.healing.iter().flat_map(healing).for_each(|family| page.add(family));
     for (node, status) in nodes {
         let Some(status) = status else { continue };
         let node = node.to_string();
@@ -81,6 +83,35 @@ fn findings(cluster: &Cluster) -> MetricFamily {
         family.push(&labels, count as f64);
     }
     family
+}
+
+fn tolerance(Tolerance { nodes, zones, critical_zones }: &Tolerance) -> [MetricFamily; 2] {
+    let help = "1 if every group would survive the failure of a zone; 0 otherwise.";
+    let mut by_zone = MetricFamily::gauge("ranch_zone_may_fail", help);
+    for (zones, value) in [(zones, 1.0), (critical_zones, 0.0)] {
+        for zone in zones {
+            by_zone.push(&[("zone", zone.as_str())], value);
+        }
+    }
+    let help = "Further nodes that may fail while every group keeps its majority.";
+    let total = MetricFamily::gauge("ranch_tolerated_node_failures", help);
+    [total.with(&[], f64::from(*nodes)), by_zone]
+}
+
+fn healing(status: &Healing) -> [MetricFamily; 3] {
+    let help = "1 for what the cluster does about an absent node, or waits for.";
+    let mut steps = MetricFamily::gauge("ranch_healing_step", help);
+    let help = "Time until the replacement of an absent node starts.";
+    let mut starts = MetricFamily::gauge("ranch_healing_starts_in_seconds", help);
+    for it in &status.nodes {
+        let node = it.node.to_string();
+        steps.push(&[("node", node.as_str()), ("step", it.step.as_str())], 1.0);
+        if let Some(seconds) = it.replace_in_s {
+            starts.push(&[("node", node.as_str())], seconds as f64);
+        }
+    }
+    let paused = MetricFamily::gauge("ranch_healing_paused_seconds", "The rest of a pause.");
+    [steps, starts, paused.with(&[], status.paused_s as f64)]
 }
 
 /// A Raft gauge: its name, its help text, and its value in the status of a group.

@@ -15,7 +15,8 @@ use ranch_sim::cluster::Host;
 use tokio::time::sleep;
 
 use crate::ranch::{
-    BRIEFLY, NODES, Ranch, meta_request, others_than, request, simulate, simulate_with, wait_until,
+    BRIEFLY, NODES, Ranch, findings, meta_request, others_than, request, simulate, simulate_with,
+    wait_until,
 };
 use crate::tenant::Tenant;
 use crate::tenant_moves::{begin_move, move_tenant};
@@ -98,6 +99,38 @@ fn a_survivor_whose_clock_is_not_set_carries_out_its_plan() {
         ranch.start(SURVIVOR).await;
         ranch.wait_for_directory(SURVIVOR, "the recovery", is_recovered).await;
         assert_eq!(ranch.read(&kept).await, "first;second;");
+    });
+}
+
+/// Node 2 is admitted again, but receives nothing before node 3 loses its disk too.
+#[test]
+fn nodes_that_run_with_empty_disks_are_reported_and_count_as_lost() {
+    simulate(async |ranch| {
+        let kept = ranch.add_tenant("kept", shards(ranch)[0], "kept").await;
+        let mut admin = ranch.start_router().await;
+        ranch.wait_until_converged().await;
+        ranch.exclude(LOST[0], GroupId::META);
+        for node in LOST {
+            ranch.kill(node);
+            ranch.cluster.wipe(node.into());
+            ranch.start(node).await;
+            let is_admitted = |it: &Directory| it.nodes[&LOST[0]].incarnation > 1;
+            ranch.wait_for_directory(SURVIVOR, "the admission", is_admitted).await;
+        }
+        sleep(std::time::Duration::from_secs(16)).await;
+        let message = findings(&mut admin, "majority_lost").await.concat();
+        assert!(message.contains("--name node1 --lost node2,node3`"), "{message}");
+
+        ranch.kill(SURVIVOR);
+        let options = ranch.cluster.node_options(SURVIVOR, &ranch.config).unwrap();
+        let lost = LOST.map(|node| node.to_string());
+        OfflineRecovery::plan(&options, &lost).await.unwrap().carry_out().unwrap();
+        ranch.start(SURVIVOR).await;
+        ranch.wait_for_directory(SURVIVOR, "the recovery", is_recovered).await;
+        assert_eq!(ranch.read(&kept).await, "kept");
+        let have_stopped = async || ranch.running() == [SURVIVOR];
+        wait_until("the empty nodes stop", have_stopped).await;
+        assert_eq!(ranch.cluster.take_exits().len(), LOST.len());
     });
 }
 

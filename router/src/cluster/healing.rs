@@ -1,0 +1,65 @@
+//! Puts into words what the meta group's leader does about absent nodes. The leader decides.
+
+use std::time::Duration;
+
+use ranch_api::admin::{Cluster, Healing, NodeHealing};
+use ranch_platform::plural::counted;
+use ranch_proto::schema::{self, node_healing::Step};
+use ranch_proto::{Directory, NodeId};
+
+use super::{StatusReplies, roughly};
+
+/// Needs the meta group of `cluster`.
+pub(super) fn summarize(
+    directory: &Directory,
+    replies: &StatusReplies,
+    cluster: &Cluster,
+) -> Option<Healing> {
+    let leader = NodeId(cluster.meta.as_ref()?.leader?);
+    let status = replies.get(&leader)?.as_ref()?.healing.as_ref()?;
+    let nodes = status.nodes.iter().filter_map(|it| {
+        Some(NodeHealing {
+            node: it.node,
+            step: it.step().as_str_name().to_lowercase(),
+            replace_in_s: it.in_s.filter(|_| it.step() != Step::Returning),
+            replicas: it.replicas,
+            message: message(&directory.nodes.get(&NodeId(it.node))?.name, it),
+        })
+    });
+    Some(Healing { delay_s: status.delay_s, paused_s: status.paused_s, nodes: nodes.collect() })
+}
+
+fn message(name: &str, healing: &schema::NodeHealing) -> String {
+    let time = healing.in_s.map(|seconds| roughly(Duration::from_secs(seconds)));
+    let when = time.map_or_else(|| "later".to_owned(), |time| format!("in {time}"));
+    match healing.step() {
+        Step::Delay => format!("{name} is away; its replacement starts {when}"),
+        Step::ManyAway => format!(
+            "{name} has vanished together with other nodes, as in a network failure; its \
+             replacement starts {when}"
+        ),
+        Step::Paused => format!("{name} is away; its replacement starts after the pause, {when}"),
+        Step::Off => format!(
+            "{name} is away, but healing is off; `ranch cluster set --replace-dead-after 10m` \
+             turns it on"
+        ),
+        Step::Moving if healing.replicas == 0 => format!("another node takes the vote of {name}"),
+        Step::Moving => {
+            format!("{name} is being replaced: {} left", counted(healing.replicas, "replica"))
+        }
+        Step::NoMachine => format!("no other node can replace {name}; add a machine"),
+        Step::NoSpace => {
+            format!(
+                "the other nodes lack the disk space to replace {name}; free some, or add a machine"
+            )
+        }
+        Step::NoMajority => {
+            format!("{name} cannot be replaced while one of its shards has no majority")
+        }
+        Step::Replaced => format!(
+            "{name} has been replaced, but holds the cluster version back until it returns, or \
+             you run `ranch node remove {name}`"
+        ),
+        Step::Returning => format!("{name} is back; it gets replicas and a vote again {when}"),
+    }
+}
