@@ -2,8 +2,12 @@
 //!
 //! The first choice is beside `ranch.toml`, because no node starts without that file's disk.
 
+use std::collections::BTreeSet;
+use std::fs::File;
 use std::os::unix::fs::MetadataExt as _;
+use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 use std::time::Duration;
 
 use clap::Args;
@@ -11,25 +15,29 @@ use ranch_cli::error::CliError;
 use ranch_cli::local::LocalConfig;
 use ranch_cli::options::LocalArgs;
 use ranch_cli::{output, user_directory};
-use ranch_config::NodeConfig;
+use ranch_config::{Config, NodeConfig};
 use ranch_node::MembershipRecord;
 use serde_json::json;
 
+use super::certs::join_secret;
 use super::process::ServerError;
 
 /// The records' directory within each place.
 const DIR: &str = "memberships";
 /// The units' places. Those of 0.8.0 can write only to the second, in their home directory.
 const OF_UNITS: [&str; 2] = ["/etc/ranch/memberships", "/var/lib/ranch/.config/ranch/memberships"];
-/// Interval between checks whether a volume has been mounted.
-const MOUNT_CHECK_INTERVAL: Duration = Duration::from_millis(100);
+/// Tells `ranch deploy` that the records are gone on purpose.
+const FORGOTTEN_FILE: &str = "forgotten";
+/// Interval between two checks while a node lacks its data.
+const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Arguments of `ranch node forget-cluster`.
 #[derive(Debug, Args)]
 #[command(after_help = "Example:
   ranch node forget-cluster --config /etc/ranch/ranch.toml
 
-Run it on every machine, after deleting the nodes' data. It deletes only the machine's records.")]
+Run it on every machine, after deleting the nodes' data. It deletes the machine's records, and its
+member list if it has the join secret.")]
 pub struct ForgetArgs {
     /// Empty data directories [default: those in ranch.toml].
     #[arg(value_name = "DIR")]
@@ -43,26 +51,23 @@ pub fn forget_cluster(args: ForgetArgs) -> Result<(), CliError> {
     if dirs.is_empty() {
         dirs.extend(local.config.nodes.iter().map(|node| node.data_dir.clone()));
     }
-    let mut forgotten = Vec::new();
-    for record in dirs.iter().map(|dir| find(local.config_file.as_deref(), dir)) {
-        if record.misses_data() {
-            record.forget().map_err(ServerError::from)?;
-            forgotten.push(record.data_dir().display().to_string());
-        }
+    let file = local.config_file.as_deref();
+    let mut records: Vec<_> = dirs.iter().map(|dir| find(file, dir)).collect();
+    records.retain(MembershipRecord::misses_data);
+    let is_member = local.config.nodes.iter().any(|node| find(file, &node.data_dir).has_data());
+    // The list goes first, because a waiting node may found a cluster once its record is gone.
+    if !records.is_empty() && !is_member {
+        join_secret::unregister(&local.config)?;
+        // Without the file, `ranch deploy` only refuses.
+        let _ = file.map(|it| File::create_new(it.with_file_name(DIR).join(FORGOTTEN_FILE)));
     }
+    records.iter().try_for_each(MembershipRecord::forget).map_err(ServerError::from)?;
+    // Machines often use the same path.
+    let forgotten: BTreeSet<_> = records.iter().map(|it| it.data_dir().to_string_lossy()).collect();
     let text = if forgotten.is_empty() {
         "Nothing was changed: this user finds no record of an empty data directory.".to_owned()
     } else {
-        let keys = local.config.tls.identity_dir.as_deref().filter(|dir| dir.exists());
-        let keys = keys.map(|dir| {
-            format!(
-                "\nIf its machines differ from the old cluster's, also delete {} on each, and give \
-                 them a new join secret.",
-                dir.display()
-            )
-        });
-        let (dirs, keys) = (forgotten.join(", "), keys.unwrap_or_default());
-        format!("A new cluster may now start in {dirs}.{keys}")
+        format!("A new cluster may now start in {}.", Vec::from_iter(forgotten.clone()).join(", "))
     };
     output::report(&json!({"forgotten": forgotten}), &text)
 }
@@ -110,7 +115,23 @@ pub async fn until_mounted_over(dir: &Path) -> ServerError {
     let id = || dir.metadata().ok().map(|it| (it.dev(), it.ino()));
     let opened = id();
     while id().is_none_or(|now| Some(now) == opened) {
-        tokio::time::sleep(MOUNT_CHECK_INTERVAL).await;
+        tokio::time::sleep(CHECK_INTERVAL).await;
     }
     ServerError::Mounted { dir: dir.to_owned() }
+}
+
+/// Starts this process again if its member list is deleted while its node waits for a cluster. The
+/// links and the configuration of the process have the old members. Returns only if that fails.
+pub async fn restart_once_forgotten(config: &Config, record: &MembershipRecord) -> ServerError {
+    let was_registered = !join_secret::is_unregistered(config);
+    while was_registered && !record.has_data() {
+        if join_secret::is_unregistered(config) {
+            let mut args = std::env::args_os();
+            let mut command = Command::new(std::env::current_exe().unwrap_or_default());
+            command.arg0(args.next().unwrap_or_default()).args(args).env_remove("LISTEN_FDS");
+            return ServerError::Forgotten { source: command.exec() };
+        }
+        tokio::time::sleep(CHECK_INTERVAL).await;
+    }
+    std::future::pending().await
 }

@@ -130,7 +130,7 @@ pub async fn run_until(
         config: Arc::clone(&config),
         config_file,
         node: node.clone(),
-        record,
+        record: record.clone(),
         admin_key: Some(admin_key),
         version: build::name().to_owned(),
         security: security.clone(),
@@ -155,6 +155,7 @@ pub async fn run_until(
         fault = running.fault() => Err(ServerError::from(fault)),
         result = routing => result.map(|()| StopCause::Other),
         mounted = memberships::until_mounted_over(&node.data_dir), if is_empty => Err(mounted),
+        error = memberships::restart_once_forgotten(&config, &record), if is_empty => Err(error),
         change = addresses::until_changed(&config, &node) => Err(change),
     };
     if let Some(router) = embedded {

@@ -52,6 +52,8 @@ pub enum ServerError {
     NoData { advice: String },
     #[error("a volume was mounted on {}: restart this process to use it", dir.display())]
     Mounted { dir: PathBuf },
+    #[error("this machine has forgotten its cluster: restart this process ({source})")]
+    Forgotten { source: io::Error },
     #[error("cannot generate a key: {reason}")]
     NoRandomness { reason: String },
     #[error(transparent)]

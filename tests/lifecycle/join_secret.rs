@@ -50,10 +50,10 @@ fn start(ranch: &mut Ranch, id: u32, secret: Option<&str>) {
     node.start().unwrap();
 }
 
-async fn on_first_machine(ranch: &Ranch, line: &str) -> Output {
+async fn on_machine(ranch: &Ranch, id: u32, line: &str) -> Output {
     let mut command = Command::from(binary());
-    command.args(line.split(' ')).arg("--config").arg(ranch.config()).envs(variables(ranch, 1));
-    command.env_remove("RANCH_URL").output().await.unwrap()
+    command.args(line.split(' ')).arg("--config").arg(ranch.config()).envs(variables(ranch, id));
+    command.env("RANCH_JOIN_SECRET", SECRET).env_remove("RANCH_URL").output().await.unwrap()
 }
 
 async fn wait_for_members(ranch: &Ranch, ids: &[u32]) {
@@ -115,7 +115,7 @@ async fn a_theft_ends_the_secret_and_only_listed_nodes_use_the_next() {
         client.get("/api/v2/admin/cluster").await.unwrap().status == 200
     };
     wait_until("all admin keys", async || works(&ranch, 2).await && works(&ranch, 3).await).await;
-    stdout(&on_first_machine(&ranch, "certs revoke node3 --stolen").await);
+    stdout(&on_machine(&ranch, 1, "certs revoke node3 --stolen").await);
     assert!(works(&ranch, 2).await && !works(&ranch, 3).await);
 
     start(&mut ranch, 2, Some(SECRET));
@@ -164,6 +164,26 @@ async fn machines_without_their_volumes_do_not_trust_each_others_new_keys() {
 }
 
 #[tokio::test]
+async fn waiting_nodes_forget_their_cluster_and_found_one_with_a_new_machine() {
+    let mut ranch = found().await;
+    ranch.kill_all_nodes().unwrap();
+    ranch.router().kill().unwrap();
+    for dir in [home(&ranch, 1).join("data"), home(&ranch, 2).join("data"), home(&ranch, 3)] {
+        fs::remove_dir_all(dir).unwrap();
+    }
+    for id in 1..=3 {
+        ranch.node(id).unwrap().start().unwrap();
+    }
+    wait_for_log(&mut ranch, &[1], "waiting for the other nodes of ranch.toml to answer").await;
+    for id in 1..=3 {
+        wait_for_log(&mut ranch, &[id], "run `ranch node forget-cluster").await;
+        stdout(&on_machine(&ranch, id, "node forget-cluster").await);
+    }
+    ranch.router().start().unwrap();
+    wait_for_members(&ranch, &[1, 2, 3]).await;
+}
+
+#[tokio::test]
 async fn nodes_say_whether_their_keys_or_their_data_are_missing() {
     let mut ranch = found().await;
     let identities = [1, 2, 3].map(|id| home(&ranch, id).join("identity"));
@@ -171,10 +191,12 @@ async fn nodes_say_whether_their_keys_or_their_data_are_missing() {
     for dir in &identities {
         fs::rename(dir, dir.with_extension("old")).unwrap();
     }
+    // Pods have no records.
+    fs::remove_dir_all(ranch.config().with_file_name("memberships")).unwrap();
     for id in 1..=3 {
         ranch.node(id).unwrap().start().unwrap();
     }
-    wait_for_log(&mut ranch, &[1], "restore its identity directory").await;
+    wait_for_log(&mut ranch, &[1], "node2 does not admit this node: it has a cluster's").await;
 
     // A new cluster in new paths, in which only the third machine has a new key.
     ranch.kill_all_nodes().unwrap();

@@ -143,7 +143,7 @@ impl Bootstrapper<'_> {
                 if joined? {
                     return Ok(StartMode::Member);
                 }
-            } else if self.has_lowest_id() && probes.len() == others && !self.record.exists() {
+            } else if self.has_lowest_id() && probes.len() == others && self.may_found() {
                 let mut id = [0; 16];
                 getrandom::fill(&mut id).map_err(|source| NodeError::Randomness { source })?;
                 identity.cluster_id = Bytes::copy_from_slice(&id);
@@ -172,6 +172,13 @@ impl Bootstrapper<'_> {
             }
             tokio::time::sleep(INTERVAL).await;
         }
+    }
+
+    /// `ranch node forget-cluster` may delete the member list before the record.
+    fn may_found(&self) -> bool {
+        let key = self.links.options().security.machine_key();
+        let key = key.filter(|_| self.config.uses_machine_keys());
+        !self.record.exists() && key.is_none_or(|key| !Members::read(&key.dir).all.is_empty())
     }
 
     fn has_lowest_id(&self) -> bool {

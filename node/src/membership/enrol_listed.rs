@@ -30,6 +30,15 @@ const INTERVAL: Duration = Duration::from_millis(200);
 const SLOW_INTERVAL: Duration = Duration::from_secs(3);
 /// Maximum wait for one answer.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(8);
+/// The advice for a node whose data has outlived its key, or has never had one.
+const NO_KEY: &str = "it has a cluster's data, but no registered key: restore its identity \
+                      directory, or the [tls] settings with which that cluster ran";
+
+/// Why this node takes no part in a first member list. A pod has no record, but may have data.
+pub(crate) fn why_no_founder(options: &NodeOptions) -> Option<&str> {
+    let record = &options.record;
+    record.has_data().then_some(NO_KEY).or_else(|| record.exists().then_some(&*record.advice))
+}
 
 /// Returns when this machine's key is in its member list. `record` describes this node.
 pub(crate) async fn obtain_members(
@@ -57,10 +66,9 @@ pub(crate) async fn obtain_members(
                 Err(why) => obstacles.push(format!("{name} at {addr}: {why}")),
             }
         }
-        if first.all.len() > others.len()
-            && first.all[0].id == record.id
-            && !options.record.exists()
-        {
+        if let Some(why) = why_no_founder(options) {
+            obstacles.push(format!("{}: {why}", record.name));
+        } else if first.all.len() > others.len() && first.all[0].id == record.id {
             let reply = JoinReply { members: first.to_toml(), ..JoinReply::default() };
             store(options, &own, &reply)?;
             // Until the others have fetched the list, they would log each probe as a stranger's.

@@ -49,7 +49,13 @@ impl MembershipRecord {
     /// Whether the directory has belonged to a cluster, and now has no member's data.
     #[must_use]
     pub fn misses_data(&self) -> bool {
-        self.exists() && !Identity::is_of_member(&self.data_dir)
+        self.exists() && !self.has_data()
+    }
+
+    /// Whether the directory has a member's data.
+    #[must_use]
+    pub fn has_data(&self) -> bool {
+        Identity::is_of_member(&self.data_dir)
     }
 
     /// Whether the data is missing, and the directory is no longer on the recorded volume.

@@ -1,13 +1,14 @@
 //! Prepares a machine that `ranch.toml` lists for its first start, in which the node registers the
 //! machine's key with the join secret.
 
+use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
 use ranch_cli::error::CliError;
 use ranch_cli::key_file;
 use ranch_cli::local::JOIN_SECRET_FILE;
-use ranch_config::members::Members;
+use ranch_config::members::{CA_LINKS_FILE, MEMBERS_FILE, Members};
 use ranch_config::own_address::OwnAddress;
 use ranch_config::{Config, NodeConfig};
 use ranch_net::tls::{CA_STEM, CertFiles, TlsError};
@@ -61,17 +62,36 @@ pub fn key_owner(dir: &Path) -> Option<u32> {
     Members::read(dir).owner(&machine::load(dir, None).ok()?.id.to_string())
 }
 
-/// Whether this machine has yet to register a key. One from `ranch init` joins only by token, so
-/// that it cannot found a second cluster.
+/// A machine from `ranch init` joins only by token, so that it cannot found a second cluster.
+fn is_listed(config: &Config) -> bool {
+    config.uses_machine_keys() && !config.own_address.as_ref().is_some_and(OwnAddress::is_generated)
+}
+
+/// Deletes the member list, if this machine can get another one with its secret.
+pub fn unregister(config: &Config) -> Result<(), CliError> {
+    let Some(dir) = config.tls.identity_dir.as_ref().filter(|_| is_listed(config)) else {
+        return Ok(());
+    };
+    if read(config)?.is_none() {
+        return Ok(());
+    }
+    // A founder hands out no CA that has predecessors.
+    for file in [CA_LINKS_FILE, MEMBERS_FILE].map(|name| dir.join(name)) {
+        if file.exists() {
+            fs::remove_file(&file).map_err(CliError::file("delete", &file))?;
+        }
+    }
+    Ok(())
+}
+
+/// Whether this machine has yet to register a key.
 pub fn is_unregistered(config: &Config) -> bool {
     let lacks_key = |dir: &Path| match machine::load(dir, None) {
         Ok(key) => Members::read(dir).owner(&key.id.to_string()).is_none(),
         // Loading the certificates reports a key that is damaged or unreadable.
         Err(error) => matches!(error, TlsError::NoMachineKey { .. }),
     };
-    config.uses_machine_keys()
-        && !config.own_address.as_ref().is_some_and(OwnAddress::is_generated)
-        && config.tls.identity_dir.as_deref().is_some_and(lacks_key)
+    is_listed(config) && config.tls.identity_dir.as_deref().is_some_and(lacks_key)
 }
 
 /// Returns when the machine has its member list and the HTTPS CA.

@@ -19,7 +19,7 @@ use ranch_proto::versions::SupportedVersions;
 
 use super::JoinServer;
 use crate::calls::now_ms;
-use crate::storage::identity::Identity;
+use crate::membership::enrol_listed::why_no_founder;
 
 /// Lifetime of the member's token, in milliseconds.
 const TOKEN_MS: u64 = 60_000;
@@ -27,9 +27,6 @@ const TOKEN_MS: u64 = 60_000;
 const OLD_LIST: &str = "it has no data, but an earlier member list without this machine's key. If \
                         that cluster is gone, delete the identity directory on every machine, and \
                         restart them with the join secret";
-/// The refusal by a node whose data has outlived its key, or has never had one.
-const NO_KEY: &str = "it has a cluster's data, but no registered key: restore its identity \
-                      directory, or the [tls] settings with which that cluster ran";
 
 impl JoinServer {
     /// Without a reply, the node tries again.
@@ -39,12 +36,10 @@ impl JoinServer {
         let mut members = Members::read(&own.dir);
         let is_new = self.options.config.uses_machine_keys() && members.owner(&own_key).is_none();
         let is_founder = self.is_founder(node, &members, &own.dir);
-        let has_data = || Identity::is_of_member(&self.options.node.data_dir);
         // The secret may have ended.
         if !is_new && !is_founder && self.freshness.catch_up().await.is_err() {
-            let is_afresh = !has_data() && !self.options.record.exists();
             let refusal = JoinReply { refused: OLD_LIST.to_owned(), ..JoinReply::default() };
-            return is_afresh.then_some(refusal);
+            return why_no_founder(&self.options).is_none().then_some(refusal);
         }
         // Read before the checks, so that they see a revocation that has preceded this CA.
         let (https_ca, https_ca_key) = self.https_ca(&own.dir).unwrap_or_default();
@@ -61,12 +56,8 @@ impl JoinServer {
             agreed.map_err(|error| error.to_string())?;
             let proof = secret.proof(cluster, &own_key, &node.machine_key).0.to_vec().into();
             let reply = JoinReply { proof, sender: self.cluster.node.0, ..JoinReply::default() };
-            if is_new && self.options.record.exists() {
-                let advice = if has_data() { NO_KEY } else { self.options.record.advice.as_str() };
-                return Err(advice.to_owned());
-            }
             if is_new {
-                return Ok(reply);
+                return why_no_founder(&self.options).map_or(Ok(reply), |why| Err(why.to_owned()));
             }
             if !is_founder {
                 let admitted = self.register(node, expected).await?;
