@@ -22,7 +22,7 @@ from typing import Any
 from api_server import run, wait_until
 from installation import CHART, Release, expect
 from kubelet import ZONES
-from pods import NODES, SERVICE, Pod
+from pods import ADDRESSES, NODES, SERVICE, Pod
 
 BINARY = os.environ["RANCH"]
 IMAGES = {
@@ -56,6 +56,21 @@ def check_backup(release: Release) -> None:
     without_key = subprocess.run(verify, check=False, capture_output=True, text=True)
     expect(without_key.returncode and "encrypted" in without_key.stderr, "the backup is encrypted")
     run(*verify, "--encryption-key-file", release.home / "backup.key")
+
+
+def check_rollback_of_backups(release: Release, values: str) -> None:
+    """The last upgrade has added the backup job. Only an explicit upgrade may end it."""
+
+    def has_job() -> bool:
+        return bool(release.api.get("apis/batch/v1", "cronjobs")["items"])
+
+    release.api.helm("rollback", "ranch")
+    expect(has_job(), "a rollback keeps the backup job")
+    refusal = release.try_upgrade("--reuse-values")
+    expect("would end the backups" in refusal, "the next upgrade does not drop it either")
+    release.upgrade("backup.schedule=")
+    expect(not has_job(), "an explicit upgrade ends it")
+    release.upgrade(values)
 
 
 def check_role(release: Release) -> None:
@@ -128,6 +143,17 @@ def check_eviction(release: Release) -> None:
     expect(not release.evict(NODES[0]) and not release.evict(NODES[2]), "sound pods stay")
     expect(release.evict(NODES[1]), "the broken pod can be evicted")
     release.kubelet.is_broken = lambda _: False
+    release.wait_for_rollout(3)
+
+
+def check_broken_link(release: Release) -> None:
+    """The first two nodes cannot reach each other, so both depend on the third."""
+    route = ["blackhole", ADDRESSES[NODES[1]]]
+    run("ip", "-n", NODES[0], "route", "add", *route)
+    release.wait_for_ready([NODES[0], NODES[2]])
+    time.sleep(QUIET_S)
+    expect(not release.evict(NODES[2]), "a broken link uses up the disruption budget")
+    run("ip", "-n", NODES[0], "route", "delete", *route)
     release.wait_for_rollout(3)
 
 
@@ -236,10 +262,12 @@ def new_installation(release: Release) -> None:
     expect("backup.loginSecret" in refusal, "a backup job without a login is refused")
     backup_key = release.ranch("admin-key", "add", "--label=backups")
     release.add_secret("login", {"admin.key": backup_key, "ca.crt": ca})
-    release.upgrade(f"{BACKUP},backup.loginSecret=login")
+    release.upgrade(with_backups := f"{BACKUP},backup.loginSecret=login")
+    check_rollback_of_backups(release, with_backups)
     check_backup(release)
     check_omitted_values(release, "backup.schedule", "shards")
     check_eviction(release)
+    check_broken_link(release)
     check_repair(release, "holdVersion=true")
     nodes = json.loads(release.request("admin/cluster"))["nodes"]
     held = {node["settings"]["[cluster] hold_version"] for node in nodes}
@@ -248,6 +276,8 @@ def new_installation(release: Release) -> None:
     check_scaling(release)
     check_volume_growth(release, 4)
     check_lost_volume(release)
+    release.api.helm("uninstall", "ranch")
+    wait_until("the job's end", lambda: not release.api.get("apis/batch/v1", "cronjobs")["items"])
 
 
 def own_ca(release: Release) -> None:

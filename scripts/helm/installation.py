@@ -142,7 +142,8 @@ class Release:
         response = connection.getresponse()
         text = response.read().decode()
         if response.status >= http.HTTPStatus.MULTIPLE_CHOICES:
-            raise ConnectionError(f"{path}: {response.status} {text}")
+            now = time.strftime("%T")
+            raise ConnectionError(f"{now} {address}: {path}: {response.status} {text}")
         return text
 
     def add_tenant(self, name: str) -> str:

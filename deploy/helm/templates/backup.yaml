@@ -23,6 +23,12 @@ apiVersion: batch/v1
 kind: CronJob
 metadata:
   name: {{ $.Release.Name }}-backup
+  {{- with dig "metadata" "uid" "" $.State.config }}
+  # A rollback to a revision without backups keeps the job. It goes with its owner instead.
+  annotations: {helm.sh/resource-policy: keep}
+  ownerReferences:
+    - {apiVersion: v1, kind: ConfigMap, name: {{ $.Release.Name }}, uid: {{ quote . }}}
+  {{- end }}
 spec:
   schedule: {{ .schedule | quote }}
   concurrencyPolicy: Forbid
@@ -97,5 +103,20 @@ spec:
             {{- with .claim }}
             - {name: backups, persistentVolumeClaim: {claimName: {{ . }}}}
             {{- end }}
+{{- else if $.State.config }}
+{{- with lookup "batch/v1" "CronJob" $.Release.Namespace (print $.Release.Name "-backup") }}
+{{- if not (or (hasKey $.State.given "backup.schedule") (eq (int $.Values.resetRevision) (int $.Release.Revision))) }}
+{{- fail "this upgrade would end the backups: give backup.schedule and the other backup values again. To end them, add --set backup.schedule=" }}
+{{- end }}
+# Helm replaces the kept job with this hook, and then deletes the hook.
+apiVersion: batch/v1
+kind: CronJob
+metadata:
+  name: {{ .metadata.name }}
+  annotations:
+    helm.sh/hook: post-upgrade
+    helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
+spec: {{ set .spec "suspend" true | toJson }}
+{{- end }}
 {{- end }}
 {{- end }}

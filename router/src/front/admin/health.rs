@@ -128,6 +128,7 @@ pub async fn ready(
         let is_own = |node: &&Node| u64::from(node.id) == app.options.identity.id;
         let is_serving = !is_starting(app) && serves_a_tenant(app, &cluster);
         ready |= is_serving && ready_pods(&cluster, was_ready).iter().any(is_own);
+        ready &= !cluster.nodes.iter().filter(is_own).any(|own| has_broken_link(&cluster, own));
     }
     let status = if ready { "ready" } else { "not ready" };
     let reason = app.directory().read().outdated.clone();
@@ -222,7 +223,7 @@ fn obstacles(cluster: &Cluster) -> impl Iterator<Item = &Finding> {
 /// that a rollout reaches last.
 fn ready_pods(cluster: &Cluster, was_ready: bool) -> Vec<&Node> {
     let mut up: Vec<_> = cluster.nodes.iter().filter(|node| node.state == "up").collect();
-    up.sort_by_key(|node| (node.name.len(), &node.name));
+    up.sort_by_key(|node| ordinal(node));
     let mut sound = up.clone();
     sound.retain(|node| {
         obstacles(cluster).all(|it| it.subject != node_subject(node.id, &node.name))
@@ -233,6 +234,22 @@ fn ready_pods(cluster: &Cluster, was_ready: bool) -> Vec<&Node> {
         ready.truncate(1);
     }
     ready
+}
+
+/// Orders nodes like the pods of a stateful set.
+fn ordinal(node: &Node) -> (usize, &str) {
+    (node.name.len(), &node.name)
+}
+
+/// Whether a node lacks its link to an earlier one that a third node reaches. Each end would blame
+/// the other, and so allow the third pod's eviction. The later end takes the blame instead.
+fn has_broken_link(cluster: &Cluster, own: &Node) -> bool {
+    let reaches = |from: &Node, to: &Node| from.round_trips.iter().any(|it| it.node == to.id);
+    let mut earlier = cluster.nodes.iter().filter(|node| ordinal(node) < ordinal(own));
+    earlier.any(|other| {
+        let is_linked = |it: &Node| reaches(it, other) && (other.state != "up" || reaches(other, it));
+        !is_linked(own) && cluster.nodes.iter().any(is_linked)
+    })
 }
 
 fn failed_checks(cluster: &Cluster) -> Vec<FailedCheck> {
@@ -292,6 +309,8 @@ pub const SERVING: Description = Description::new(
 
 #[cfg(test)]
 mod tests {
+    use ranch_api::admin::RoundTrip;
+
     use super::*;
 
     #[test]
@@ -309,5 +328,26 @@ mod tests {
         assert_eq!(ready(&[8], false), [9], "a restarted pod waits");
         assert_eq!(ready(&[8, 9, 10], true), [8]);
         assert_eq!(ready(&[], true), [8]);
+    }
+
+    #[test]
+    fn the_later_end_of_a_broken_link_is_to_blame() {
+        let blamed = |peers: [&[u32]; 3]| {
+            let trip = |&node: &u32| RoundTrip { node, min_us: 1, high_us: 1 };
+            let nodes = (1..=3).zip(peers).map(|(id, peers)| Node {
+                id,
+                name: format!("ranch-{id}"),
+                state: if peers.is_empty() { "down" } else { "up" }.to_owned(),
+                round_trips: peers.iter().map(trip).collect(),
+                ..Node::default()
+            });
+            let cluster = Cluster { nodes: nodes.collect(), ..Cluster::default() };
+            let blamed = cluster.nodes.iter().filter(|it| has_broken_link(&cluster, it));
+            blamed.map(|it| it.id).collect::<Vec<_>>()
+        };
+        assert_eq!(blamed([&[], &[3], &[1, 2]]), [2]);
+        assert_eq!(blamed([&[3], &[1, 3], &[1, 2]]), [2], "only one direction is broken");
+        assert!(blamed([&[], &[3], &[2]]).is_empty(), "the first node is dead");
+        assert!(blamed([&[], &[1, 3], &[1, 2]]).is_empty(), "it is slow");
     }
 }
