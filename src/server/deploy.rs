@@ -248,7 +248,18 @@ impl Deployment<'_> {
 
     /// Carries out the plan for a running cluster.
     async fn change(&self, plan: &Plan<'_>) -> Result<(), CliError> {
-        self.restart(plan).await?;
+        for machine in plan.needing(&[Action::Undrain]) {
+            self.await_nodes(&[machine]).await?;
+            self.rolling(false).undrain(&machine.target(), true).await?;
+            self.fleet.step(machine, "deploy_release_drain", &[]).await?;
+        }
+        // Unless the majority check would refuse, restarts go first: they try the file and the
+        // binary with a rollback, and a join may need the new binary.
+        let (mut restarting, is_repair) =
+            (plan.needing(&[Action::Upgrade, Action::Reconfigure]), plan.is_repair());
+        if !is_repair {
+            self.restart(&std::mem::take(&mut restarting)).await?;
+        }
         let (joining, mut outdated) =
             (plan.needing(&[Action::Join]), plan.needing(&[Action::Rewrite]));
         if !joining.is_empty() {
@@ -258,6 +269,11 @@ impl Deployment<'_> {
             }
             // The members admit the nodes in their own files, so the old secret must end first.
             self.on_all(&std::mem::take(&mut outdated), "deploy_rewrite").await?;
+            for machine in &restarting {
+                if let Some(text) = machine.with_nodes_of(self.fleet.config) {
+                    self.fleet.step(machine, "deploy_rewrite", &[("TEXT", &text)]).await?;
+                }
+            }
             self.start(&joining, &secret).await?;
             self.await_nodes(&joining).await?;
         }
@@ -265,7 +281,14 @@ impl Deployment<'_> {
             .await?;
         // The dead go first, because the cluster is not healthy with them.
         let (live, dead): (Vec<_>, Vec<_>) = plan.removals.iter().partition(|it| it.state == "up");
-        for node in dead.into_iter().chain(live) {
+        for node in dead {
+            self.remove(node).await?;
+        }
+        if !restarting.is_empty() {
+            self.await_cluster(unhealthy).await?;
+            self.restart(&restarting).await?;
+        }
+        for node in live {
             self.remove(node).await?;
         }
         self.on_all(&outdated, "deploy_rewrite").await?;
@@ -276,22 +299,17 @@ impl Deployment<'_> {
         self.await_cluster(unhealthy).await
     }
 
-    /// Gives the members their new binary and files, one at a time.
-    async fn restart(&self, plan: &Plan<'_>) -> Result<(), CliError> {
-        let Some(status) = &plan.status else { return Ok(()) };
-        let dead = plan.removals.iter().filter(|node| node.state != "up");
-        let skipped: Vec<_> = dead.map(|node| node.id).collect();
-        let (wait_s, is_single) = (self.wait_s, status.nodes.len() == 1);
-        let rolling = Rolling { admin: &self.fleet, wait_s, skipped: &skipped, is_single };
-        for machine in plan.needing(&[Action::Undrain]) {
-            self.await_nodes(&[machine]).await?;
-            rolling.undrain(&machine.target(), true).await?;
-            self.fleet.step(machine, "deploy_release_drain", &[]).await?;
-        }
-        let machines = plan.needing(&[Action::Upgrade, Action::Reconfigure]);
+    fn rolling(&self, is_single: bool) -> Rolling<'_> {
+        Rolling { admin: &self.fleet, wait_s: self.wait_s, skipped: &[], is_single }
+    }
+
+    /// Gives members their new binary and files, one at a time.
+    async fn restart(&self, machines: &[&Machine]) -> Result<(), CliError> {
         if machines.is_empty() {
             return Ok(());
         }
+        let status = self.fleet.ask_status(true).await?;
+        let rolling = self.rolling(status.nodes.len() == 1);
         let listed = |node: &Node| machines.iter().find(|it| it.node.id == node.id);
         let mut nodes = rolling.plan(&|node| listed(node).is_some()).await?;
         for node in &mut nodes {

@@ -4,7 +4,7 @@ use std::time::Instant;
 
 use super::upgrade::some_run;
 use super::{
-    Machines, after_deployment, assert_fails, follow, json, output_of, with_a_client,
+    Machines, after_deployment, after_init, assert_fails, follow, json, output_of, with_a_client,
     with_bare_servers,
 };
 
@@ -225,6 +225,38 @@ fn mistakes_leave_the_cluster_serving() {
         output_of(machines, "desk", "cp ~/ranch.toml /run/machines/ranch3/etc/ranch/ranch.toml");
         output_of(machines, "ranch3", "touch -d yesterday /etc/ranch/ranch.toml");
         refuses(machines, "", "no node was stopped");
+    });
+}
+
+#[test]
+fn a_cluster_from_init_is_adopted_repaired_and_started_afresh() {
+    const LOSE_DATA: &str = "systemctl stop ranch-node ranch-router; rm -r /var/lib/ranch/ranch?";
+    after_init(|machines| {
+        let status = json(machines, "ranch1", "ranch status --json");
+        let name = format!("[cluster]\nname = {}\n", status["name"]);
+        let setting = format!("{name}[storage]\nlog_keep_mb = 48");
+        with_a_client(machines, "desk", || {
+            write_file(machines, &[1, 2, 3], &name);
+            deploy(machines, "");
+            assert_finished(machines, &[1, 2, 3], "64");
+
+            // No node may restart before the dead one is replaced.
+            output_of(machines, "ranch1", "systemctl stop ranch-node ranch-router");
+            write_file(machines, &[2, 3, 4], &setting);
+            deploy(machines, "--remove ranch1");
+            assert_finished(machines, &[2, 3, 4], "48");
+        });
+
+        // The founder has lost its key too.
+        output_of(machines, "ranch2", &format!("{LOSE_DATA} /var/lib/ranch/identity"));
+        output_of(machines, "ranch3", LOSE_DATA);
+        output_of(machines, "ranch4", LOSE_DATA);
+        for machine in ["ranch2", "ranch3", "ranch4"] {
+            refuses(machines, "", "run `ranch node forget-cluster` on each");
+            output_of(machines, machine, "ranch node forget-cluster");
+        }
+        deploy(machines, "");
+        assert_finished(machines, &[2, 3, 4], "48");
     });
 }
 

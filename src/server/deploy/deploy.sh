@@ -13,6 +13,9 @@ listens() { ss -Hltnp | grep -q "pid=$(main_pid "$1"),"; }
 
 is_member() { grep -qs '^settled = true' "$DATA_DIR/identity.toml"; }
 
+# Whether `ranch node forget-cluster` has run, and the node has joined no cluster since.
+has_forgotten() { [ "$(ls /etc/ranch/memberships 2>/dev/null)" = forgotten ]; }
+
 is_ours() { [ "$(stat -c %U "$1")" = ranch ]; }
 
 # Sets $program, and $prefix, below which the units belong.
@@ -84,6 +87,7 @@ deploy_survey() {
     [ ! -e "$identity/members.toml" ] || fact members <"$identity/members.toml"
     [ ! -e "$root/join.secret" ] || fact secret <"$root/join.secret"
     [ ! -e "$STAGE/drain" ] || echo drain
+    if has_forgotten; then echo forgotten; fi
     [ ! -e $CONFIG ] || fact config <$CONFIG
     config | cmp -s - $CONFIG || echo other_text
     # Somebody has edited the file since the node has read it.
@@ -173,6 +177,10 @@ deploy_start() {
             case $root in /var/lib/ranch | /var/lib/ranch/*) ;; *) allow_root ;; esac
         fi
         if [ -n "$JOIN_SECRET" ]; then
+            # Without a secret, that command has kept the old member list.
+            if has_forgotten && [ ! -e "$root/join.secret" ]; then
+                for file in ca-links.crt members.toml; do rm -f "${IDENTITY_DIR:-$root/identity}/$file"; done
+            fi
             echo "$JOIN_SECRET" | install -m 600 -o ranch -g ranch /dev/stdin "$root/join.secret.new"
             mv -T "$root/join.secret.new" "$root/join.secret"
         fi
@@ -183,13 +191,13 @@ deploy_start() {
     systemctl $verb $UNITS 9>&-
 }
 
-# Installs a file that differs only in comments and other nodes, so it needs no restart.
+# Installs the file, or else $TEXT. It differs only in comments and other nodes, so it needs no restart.
 deploy_rewrite() {
     install -d -m 700 "$STAGE"
     lock
     file=$(readlink -f $CONFIG)
     cp -p "$file" "$file.new"
-    config >"$file.new"
+    if [ -n "${TEXT:-}" ]; then printf %s "$TEXT"; else config; fi >"$file.new"
     touch -r "$file" "$file.new"
     sync "$file.new"
     mv "$file.new" "$file"

@@ -93,6 +93,16 @@ impl Machine {
         Config::parse(self.facts.get("config")).ok().filter(|_| self.facts.has("config"))
     }
 
+    /// Its own file, in which only the other nodes are those of `config`.
+    pub fn with_nodes_of(&self, config: &Config) -> Option<String> {
+        let mut nodes = self.installed()?.nodes;
+        nodes.retain(|it| it.id == self.node.id);
+        nodes.extend(config.nodes.iter().filter(|it| it.id != self.node.id).cloned());
+        let mut file: toml::Table = self.facts.get("config").parse().ok()?;
+        file.insert("node".to_owned(), toml::Value::try_from(nodes).ok()?);
+        toml::to_string(&file).ok()
+    }
+
     pub fn status(&self) -> Option<Cluster> {
         parse_status(self.facts.get("status"))
     }

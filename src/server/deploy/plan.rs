@@ -39,7 +39,7 @@ pub enum Obstacle {
     OtherData { dir: String },
     #[error(
         "it was set up before, but no machine has the cluster's data: mount the volumes. To start \
-         afresh, run `ranch reset` on each machine"
+         afresh, run `ranch node forget-cluster` on each machine"
     )]
     NoData,
     #[error(
@@ -174,6 +174,15 @@ impl<'a> Plan<'a> {
         self.machines.iter().filter(needs).collect()
     }
 
+    /// Whether a member is dead or has lost its disk, so that no other one may restart yet.
+    pub fn is_repair(&self) -> bool {
+        let joining = self.needing(&[Action::Join]);
+        let is_replaced = |node: &Node| {
+            self.removals.contains(node) || joining.iter().any(|it| it.node.id == node.id)
+        };
+        self.status.iter().flat_map(|it| &it.nodes).any(|it| it.state != "up" && is_replaced(it))
+    }
+
     pub fn lines(&self) -> Vec<String> {
         let step =
             |(it, action): &(&Machine, Action)| format!("{}: {}", it.node.name, action.describe());
@@ -271,7 +280,9 @@ impl<'a> Known<'a> {
             Some(_) if facts.has("other_data") => {
                 Err(Obstacle::OtherData { dir: facts.get("other_data").to_owned() })
             }
-            Some(_) if was_set_up && self.witness.is_none() => Err(Obstacle::NoData),
+            Some(_) if was_set_up && self.witness.is_none() && !facts.has("forgotten") => {
+                Err(Obstacle::NoData)
+            }
             Some(_) if was_set_up => Ok(()),
             None if was_set_up => other("its ranch.toml does not have this node".to_owned()),
             _ if facts.has("other_data") => other(format!("see {}", facts.get("other_data"))),

@@ -247,7 +247,8 @@ fn has_broken_link(cluster: &Cluster, own: &Node) -> bool {
     let reaches = |from: &Node, to: &Node| from.round_trips.iter().any(|it| it.node == to.id);
     let mut earlier = cluster.nodes.iter().filter(|node| ordinal(node) < ordinal(own));
     earlier.any(|other| {
-        let is_linked = |it: &Node| reaches(it, other) && (other.state != "up" || reaches(other, it));
+        let is_linked =
+            |it: &Node| reaches(it, other) && (other.state != "up" || reaches(other, it));
         !is_linked(own) && cluster.nodes.iter().any(is_linked)
     })
 }
