@@ -5,7 +5,7 @@ use ranch_chaos::{Cluster, Layout};
 use crate::lifecycle::{LIMIT, TENANT, judge, load};
 use crate::support::launch;
 
-/// R1, R28: each victim leads the meta group, so three of its first five voters may die.
+/// R1, R28: each victim leads the meta group, so it has a vote that must move.
 #[tokio::test]
 async fn six_machines_lose_three_one_by_one() {
     let layout = Layout { nodes: 6, replace_dead_after_s: 10, ..Layout::default() };
@@ -17,7 +17,10 @@ async fn six_machines_lose_three_one_by_one() {
         let victim = meta_leader(&led.unwrap()).unwrap();
         ranch.node(victim).unwrap().kill().unwrap();
         living.retain(|id| *id != victim);
-        let is_healed = |cluster: &Cluster| cluster.is_redundant_on(&living, 3);
+        let is_healed = |cluster: &Cluster| {
+            let voters = cluster.meta.as_ref().map(|meta| meta.voters.len());
+            cluster.is_redundant_on(&living, 3) && voters == Some(living.len())
+        };
         ranch.wait_cluster("full redundancy", LIMIT, is_healed).await.unwrap();
         running.progress(50, LIMIT).await.expect("requests succeed");
         ranch.add_tenant(&format!("heir-of-{victim}")).await.expect("a tenant can be added");

@@ -20,6 +20,7 @@ mod endurance;
 mod erasure;
 mod freshness;
 mod full_disks;
+mod healing;
 mod jobs;
 mod leaders;
 mod limits;
