@@ -2,7 +2,7 @@
 //! /api/v2/admin/cluster`.
 
 pub use ranch_api::admin::Shard;
-use ranch_api::admin::{self, TenantShard};
+use ranch_api::admin::{self, TenantShard, Tolerance};
 use serde::Deserialize;
 
 use crate::client::Client;
@@ -49,9 +49,25 @@ impl Cluster {
     /// begins with one voter, and does not survive its loss until then.
     #[must_use]
     pub fn has_meta_voters(&self, nodes: usize) -> bool {
-        let is_complete =
-            |meta: &Shard| meta.voters.len() == nodes.min(META_VOTERS_MAX) && meta.lag == Some(0);
+        // With more voters, one zone might have too many of them.
+        let is_spread = self.survives_each_zone() == Some(true);
+        let is_complete = |meta: &Shard| {
+            (is_spread || meta.voters.len() == nodes.min(META_VOTERS_MAX)) && meta.lag == Some(0)
+        };
         self.meta.as_ref().is_some_and(is_complete)
+    }
+
+    /// Whether every group survives the loss of any zone; `None` with fewer than three zones.
+    #[must_use]
+    pub fn survives_each_zone(&self) -> Option<bool> {
+        let Tolerance { zones, critical_zones, .. } = self.tolerance.as_ref()?;
+        (zones.len() + critical_zones.len() >= 3).then_some(critical_zones.is_empty())
+    }
+
+    /// Whether a replaced node is back, but must still wait for its replicas and its vote.
+    #[must_use]
+    pub fn has_returning_node(&self) -> bool {
+        self.healing.iter().flat_map(|it| &it.nodes).any(|node| node.step == "returning")
     }
 
     /// Whether the check with this code fails.

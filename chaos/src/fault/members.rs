@@ -8,7 +8,7 @@ use crate::error::HarnessError;
 use crate::ranch::Ranch;
 
 /// Maximum wait until the fault takes effect.
-const EFFECT_TIMEOUT: Duration = Duration::from_mins(1);
+const EFFECT_TIMEOUT: Duration = Duration::from_mins(2);
 /// Maximum wait for the state of the cluster.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -67,6 +67,9 @@ impl MembershipChange {
                     .wait_cluster("other nodes to take over the replicas", EFFECT_TIMEOUT, replaced)
                     .await;
                 ranch.node(node)?.start()?;
+                // The time for the recovery begins when the ranch trusts the node again.
+                let is_back = |it: &crate::Cluster| it.replicas_on(node) > 0;
+                ranch.wait_cluster("the node to be taken back", EFFECT_TIMEOUT, is_back).await?;
                 Ok(if taken.is_ok() { replicas } else { 0 })
             }
         }

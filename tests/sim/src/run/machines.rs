@@ -26,7 +26,7 @@ pub struct Machines {
     /// Whether the first nodes have zones, which may be the home zones of tenants.
     pub has_zones: bool,
     /// Whether the nodes that join have zones, too.
-    has_zoned_spares: bool,
+    pub has_zoned_spares: bool,
     state: Mutex<State>,
 }
 

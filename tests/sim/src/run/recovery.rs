@@ -1,5 +1,6 @@
 //! What must be true within a simulated deadline after the faults have ended (R9, R10, R28).
 
+use std::cell::Cell;
 use std::time::{Duration, Instant};
 
 use ranch_chaos::nemesis::is_healthy;
@@ -23,7 +24,8 @@ const MOVING_HOME: &str = "the move to a shard of the zone has not ended";
 /// each tenant of the load has written.
 pub async fn wait_until_healthy(machines: &Machines, load: Option<&Load>) -> Result<(), Failure> {
     let load = load.map(|load| (load, load.elapsed()));
-    wait_while(async || {
+    let (began, since) = (Instant::now(), Cell::new(Instant::now()));
+    wait_while(&since, async || {
         if let Some(host) = machines.running_removed_node() {
             return Ok(Some(format!("{host} was removed and still runs")));
         }
@@ -34,15 +36,24 @@ pub async fn wait_until_healthy(machines: &Machines, load: Option<&Load>) -> Res
             Ok(status) => status,
             Err(error) => return Ok(Some(error.to_string())),
         };
+        if status.has_returning_node() && began.elapsed() < HEALING_TIMEOUT {
+            since.set(Instant::now());
+        }
         let (members, replicas) = (machines.member_ids(), machines.replicas());
         let is_settled = if machines.has_zones {
             // A home zone keeps its replicas, even if its node then has more than its share.
             let is_moving_home = status.checks.iter().any(|it| it.message.ends_with(MOVING_HOME));
-            status.is_complete_on(&members, replicas) && !is_moving_home
+            // Five replicas may have to share a zone.
+            let is_spread = !machines.has_zoned_spares
+                || replicas > 3
+                || status.survives_each_zone() != Some(false);
+            status.is_complete_on(&members, replicas) && !is_moving_home && is_spread
         } else {
-            status.is_settled_on(&members, replicas)
+            let voters = status.meta.as_ref().map(|meta| meta.voters.len());
+            status.is_settled_on(&members, replicas) && voters == Some(members.len().min(5))
         };
-        if !(is_settled && status.is_grown() && is_healthy(&status)) {
+        if !(is_settled && status.is_grown() && is_healthy(&status)) || status.has_returning_node()
+        {
             return Ok(Some(format!("{status:?}")));
         }
         compare_replicas().await
@@ -67,7 +78,7 @@ pub async fn wait_until_redundant(machines: &Machines, living: &[u32]) -> Result
 }
 
 pub async fn wait_for_newest_version() -> Result<(), Failure> {
-    wait_while(async || {
+    wait_while(&Cell::new(Instant::now()), async || {
         let status = admin::status().await;
         let is_raised = status.as_ref().is_ok_and(|status| status.cluster_version == FORMATS.max);
         Ok((!is_raised).then(|| format!("the cluster version has not risen: {status:?}")))
@@ -88,13 +99,13 @@ async fn compare_replicas() -> Result<Option<String>, Failure> {
     Ok((!groups.is_empty()).then_some(groups))
 }
 
-/// Waits while `obstacle` describes one.
+/// Waits while `obstacle` describes one. The time limit counts from `since`.
 async fn wait_while(
+    since: &Cell<Instant>,
     mut obstacle: impl AsyncFnMut() -> Result<Option<String>, Failure>,
 ) -> Result<(), Failure> {
-    let deadline = Instant::now() + RECOVERY_TIMEOUT;
     while let Some(state) = obstacle().await? {
-        if Instant::now() >= deadline {
+        if since.get().elapsed() >= RECOVERY_TIMEOUT {
             return Err(Failure::NotRecovered { timeout: RECOVERY_TIMEOUT, state });
         }
         tokio::time::sleep(POLL_INTERVAL).await;

@@ -28,7 +28,8 @@ async fn expect_replacement_after(ranch: &Ranch, admin: &mut Client, time: Durat
     sleep(time.saturating_sub(MARGIN)).await;
     assert_eq!(Status::ask(admin).await.unwrap().replicas_on(dead.0), replicas);
     let living: Vec<_> = ranch.running().iter().map(|node| node.0).collect();
-    let is_healed = async || Status::ask(admin).await.ok().filter(|it| it.is_redundant_on(&living, 3));
+    let is_healed =
+        async || Status::ask(admin).await.ok().filter(|it| it.is_redundant_on(&living, 3));
     until("full redundancy", MARGIN + SOON, is_healed).await.unwrap();
     assert_eq!(ranch.read(&tenant).await, "first;");
 }
@@ -46,7 +47,8 @@ fn a_pause_ends_by_itself() {
     simulate_with(four_nodes, async |ranch| {
         let mut admin = ranch.start_router().await;
         let change = r#"{"replace_dead_after_s": 10, "pause_healing_s": 60}"#;
-        let changed = admin.send(Method::PATCH, "/api/v2/admin/cluster", &[], change).await.unwrap();
+        let changed =
+            admin.send(Method::PATCH, "/api/v2/admin/cluster", &[], change).await.unwrap();
         assert!((200..300).contains(&changed.status), "{}", changed.text());
         expect_replacement_after(ranch, &mut admin, Duration::from_mins(1)).await;
     });
