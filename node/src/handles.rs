@@ -42,6 +42,7 @@ use crate::membership::locator::Locator;
 use crate::membership::removed_node::RemovalWatch;
 use crate::membership::version_hold::VersionHold;
 use crate::options::{NodeOptions, mib};
+use crate::placement::healing::HealingReport;
 use crate::placement::tenant_moves::MoveReports;
 use crate::replicas::groups::Groups;
 use crate::replicas::proposals::MetaProposer;
@@ -75,6 +76,7 @@ pub(crate) struct Handles {
     pub(crate) shortages: Arc<Shortages>,
     pub(crate) locator: Arc<Locator>,
     pub(crate) removal: Arc<RemovalWatch>,
+    pub(crate) healing: HealingReport,
 
     // Disaster recovery.
     pub(crate) recovery: Arc<Recovery>,
@@ -106,7 +108,6 @@ impl Handles {
     ) -> Result<Self, NodeError> {
         let (config, node, dir) =
             (&options.config, NodeId(options.node.id), &options.node.data_dir);
-        let raft_config = raft_config(options)?;
         let NodeData { identity, log, store, manifest, damage } = data;
         let manifest = Arc::new(manifest);
         let storage =
@@ -159,7 +160,7 @@ impl Handles {
         let embeddings = Embeddings::new(&config.embeddings, options.files().model_requests)?;
 
         let shared = ReplicaOptions {
-            raft_config,
+            raft_config: raft_config(options)?,
             queue_max: config.limits.max_queue as usize,
             work_admission: Arc::new(Admission::new(store.clone(), options.memory())),
             disk_admission: reports.admission.clone(),
@@ -196,6 +197,7 @@ impl Handles {
             shortages,
             locator: Arc::new(locator),
             removal: Arc::new(removal),
+            healing: Arc::default(),
             recovery,
             gate,
             fence,

@@ -8,31 +8,29 @@ mod add_shards;
 pub(crate) mod addresses;
 pub(crate) mod dead_shards;
 pub(crate) mod growth;
+pub(crate) mod healing;
 pub(crate) mod leader_balance;
 pub(crate) mod load_balance;
 mod membership_changes;
 mod membership_plan;
 mod new_shards;
 pub(crate) mod replica_gc;
-pub(crate) mod shard_moves;
 pub(crate) mod tenant_moves;
 
-use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use ranch_proto::directory::Directory;
-use ranch_proto::{GroupId, NodeId, ReplicaId};
-use ranch_raft::GroupCore;
+use ranch_proto::{GroupId, ReplicaId};
 use ranch_raft::group::Urgency;
 use ranch_store::MetaFeed;
 use tokio::sync::{mpsc, watch};
 use tokio::time::Interval;
 
+use self::healing::Healing;
 use self::leader_balance::LeaderBalance;
 use self::new_shards::UnstartedReplicas;
 use self::replica_gc::ReplicaGc;
-use self::shard_moves::{Absences, ClusterView, MoveLimits};
 use crate::cluster::Cluster;
 use crate::disaster_recovery::Recovery;
 use crate::disaster_recovery::fence::Fence;
@@ -70,7 +68,7 @@ pub(crate) struct Placement {
     pub(crate) upkeep: MetaUpkeep,
     /// This node's replica of the meta group.
     pub(crate) own_replica: ReplicaId,
-    pub(crate) limits: MoveLimits,
+    pub(crate) healing: Healing,
     pub(crate) timers: PlacementTimers,
 }
 
@@ -78,7 +76,6 @@ pub(crate) struct Placement {
 pub(crate) struct PlacementTimers {
     epochs: watch::Receiver<u64>,
     earliest_turn: tokio::time::Instant,
-    absences: Absences,
     unstarted: UnstartedReplicas,
     /// When this node learned that it was removed.
     removed_since: Option<Instant>,
@@ -89,7 +86,6 @@ impl PlacementTimers {
         Self {
             epochs: feed.epochs(),
             earliest_turn: tokio::time::Instant::now(),
-            absences: Absences::default(),
             unstarted: UnstartedReplicas::default(),
             removed_since: None,
         }
@@ -176,34 +172,12 @@ impl Placement {
         }
     }
 
-    /// Plans and starts moves of shards, if this node leads the meta group.
+    /// Replaces dead nodes and moves shards, if this node leads the meta group.
     async fn move_shards(&mut self) {
-        let Some(meta) = self.groups.core(GroupId::META).filter(GroupCore::is_leader) else {
-            self.timers.absences = Absences::default();
-            return;
-        };
-        let meta_voters = membership_plan::committed_voters(&meta.metrics());
-        let connected = self.connected_nodes();
-        let commands = {
-            let directory = self.cluster.directory();
-            let replicas = directory.cluster.as_ref().map_or(0, |cluster| cluster.replicas);
-            let replicas = if replicas == 0 { self.limits.replicas } else { replicas as usize };
-            let view = ClusterView {
-                limits: MoveLimits { replicas, ..self.limits },
-                connected: &connected,
-                meta_voters: meta_voters.as_ref(),
-            };
-            let changes = self.timers.absences.update(&directory, &view);
-            if changes.is_empty() { shard_moves::next_commands(&directory, &view) } else { changes }
-        };
+        let Some(meta) = self.groups.core(GroupId::META) else { return };
+        let commands = self.healing.next_commands(&self.cluster, &meta).await;
         for command in commands {
             self.proposer.propose_or_log(command).await;
         }
-    }
-
-    /// The connected nodes, including this one.
-    fn connected_nodes(&self) -> HashSet<NodeId> {
-        let nodes: Vec<NodeId> = self.directory(|d| d.nodes.keys().copied().collect());
-        nodes.into_iter().filter(|node| self.cluster.is_reachable(*node)).collect()
     }
 }

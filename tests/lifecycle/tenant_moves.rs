@@ -131,6 +131,8 @@ async fn impossible_changes_are_refused_and_change_nothing() {
         ("tenant move will --cancel", "not moving"),
         ("cluster set --shards 3", "shards"),
         ("cluster set --shards 2000", "1024"),
+        ("cluster set --replace-dead-after 5s", "from 10 seconds"),
+        ("cluster set --pause-healing 8d", "at most 7 days"),
         ("cluster set --replicas 2", "1, 3, 5 or 7"),
         ("cluster set --shards 8 --replicas 1", "deletes 2 of the 3 replicas"),
         ("cluster set --shards 8 --replicas 5", "5 replicas need as many nodes"),

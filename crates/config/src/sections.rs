@@ -107,9 +107,9 @@ section! {
     PlacementConfig {
         /// Maximum number of replicas that move at the same time.
         moves_at_once: u32 = 2,
-        /// Time after which the replicas of an unreachable node are placed on other nodes, in
-        /// seconds. 0 disables this: the ranch waits for the node, or for `ranch node remove`.
-        replace_dead_after_s: u64 = 0,
+        /// Time after which an unreachable node's replicas and vote move to other nodes, in
+        /// seconds. 0 turns this off. `ranch cluster set --replace-dead-after 30m` overrides it.
+        replace_dead_after_s: u64 = 600,
         /// Average shard size above which the cluster adds shards, in MiB, unless their number is
         /// fixed.
         shard_target_mb: u64 = 20_480,

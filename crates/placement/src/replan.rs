@@ -33,7 +33,7 @@ use super::replicas::{balance_leaders, distinct, tie_breaker};
 use super::{SIZE_UNIT_BYTES, WORK_UNIT_US};
 
 /// Percentage of its capacity up to which a node gets replicas.
-const FILL_PERCENT: u64 = 80;
+pub(super) const FILL_PERCENT: u64 = 80;
 /// Percentage of its capacity above which replicas leave a node.
 const FULL_PERCENT: u64 = 90;
 /// A shard is large if this many of its replicas weigh more than all replicas of an average node.
@@ -55,10 +55,26 @@ pub fn replan(
     replicas: usize,
     loads: &Loads,
 ) -> Vec<Vec<NodeId>> {
+    replan_within(nodes, shards, replicas, loads, None)
+}
+
+/// Like [`replan`], but with a strict limit. `room` has the exact sizes of the shards, and the
+/// bytes that each node may still get. A node that it does not list gets no replica.
+pub(super) fn replan_within(
+    nodes: &[(NodeId, &str)],
+    shards: &[ShardPlacement],
+    replicas: usize,
+    loads: &Loads,
+    room: Option<&Loads>,
+) -> Vec<Vec<NodeId>> {
     let mut plan = Replan::new(nodes, shards, loads);
     for (at, (_, current)) in shards.iter().enumerate() {
         plan.keep(at, current, replicas);
     }
+    plan.room = room.map(|room| Room {
+        left: nodes.iter().map(|(id, _)| room.capacity(*id)).collect(),
+        sizes: shards.iter().map(|(id, _)| room.of_shard(*id).bytes).collect(),
+    });
     (0..shards.len()).for_each(|at| plan.fill(at, replicas));
     // A later step can free the disk space that an earlier one lacked.
     while std::mem::take(&mut plan.is_changed) {
@@ -79,6 +95,13 @@ enum Site {
     NearClients(Vec<usize>),
 }
 
+/// The bytes that each node may still get, and that each shard takes. A replica that leaves frees
+/// nothing, because its node may get others first.
+struct Room {
+    left: Vec<Option<u64>>,
+    sizes: Vec<u64>,
+}
+
 /// The plan in progress. Nodes are indexes into `ids`, and shards into `shards`.
 struct Replan {
     ids: Vec<NodeId>,
@@ -92,6 +115,7 @@ struct Replan {
     hosted: Vec<Vec<usize>>,
     load: Vec<u64>,
     bytes: Vec<u64>,
+    room: Option<Room>,
     is_changed: bool,
 }
 
@@ -119,6 +143,7 @@ impl Replan {
             hosted: vec![Vec::new(); nodes.len()],
             load: vec![0; nodes.len()],
             bytes: vec![0; nodes.len()],
+            room: None,
             is_changed: true,
         }
     }
@@ -134,6 +159,7 @@ impl Replan {
 
     fn has_space(&self, at: usize, node: usize) -> bool {
         self.is_within(node, self.shards[at].bytes, FILL_PERCENT)
+            && self.room.as_ref().is_none_or(|room| room.left[node] >= Some(room.sizes[at]))
     }
 
     fn is_at_site(&self, at: usize, node: usize) -> bool {
@@ -169,6 +195,7 @@ impl Replan {
     fn fill(&mut self, at: usize, replicas: usize) {
         while self.placed[at].len() < replicas.min(self.ids.len()) {
             let free = (0..self.ids.len()).filter(|node| !self.placed[at].contains(node));
+            let free = free.filter(|&node| self.room.is_none() || self.has_space(at, node));
             let rank = |&node: &usize| {
                 let fit = (!self.has_space(at, node), self.shares_zone(at, node, None));
                 (fit, self.load[node], self.tie_breaker(at, node))
@@ -293,6 +320,9 @@ impl Replan {
         self.hosted[node].push(at);
         self.load[node] += self.weight(at);
         self.bytes[node] += self.shards[at].bytes;
+        if let Some(Room { left, sizes }) = &mut self.room {
+            left[node] = left[node].and_then(|bytes| bytes.checked_sub(sizes[at]));
+        }
     }
 
     fn replace(&mut self, at: usize, from: usize, to: usize) {

@@ -34,6 +34,11 @@ pub struct Survey {
 impl Survey {
     pub async fn take<S: Shards>(shards: &S) -> Self {
         let nodes: Vec<NodeId> = shards.directory().read().nodes.keys().copied().collect();
+        Self::of_nodes(shards, nodes).await
+    }
+
+    /// Asks only these nodes.
+    pub async fn of_nodes<S: Shards>(shards: &S, nodes: Vec<NodeId>) -> Self {
         let measure = |node| async move {
             Some((node, status_of(shards, node).await?, tenant_loads_of(shards, node).await))
         };
@@ -84,6 +89,26 @@ impl Survey {
             nodes: directory.nodes.keys().filter_map(node).collect(),
             ..recorded
         }
+    }
+
+    /// The exact sizes of the shards with their logs, and the capacities of the nodes that have
+    /// responded. A full disk has none.
+    pub fn space(&self, directory: &Directory) -> Loads {
+        let mut loads = self.loads(directory);
+        for status in self.statuses.values().flat_map(|status| &status.groups) {
+            if let Ok(at) = loads.shards.binary_search_by_key(&status.group, |load| load.shard) {
+                let bytes = status.bytes + status.history_bytes + status.log_bytes;
+                loads.shards[at].bytes = loads.shards[at].bytes.max(bytes);
+            }
+        }
+        loads.nodes.retain_mut(|node| {
+            let disk = self.statuses.get(&NodeId(node.node)).and_then(|status| status.disk);
+            if disk.is_some_and(|disk| disk.full) {
+                node.bytes = 0;
+            }
+            disk.is_some()
+        });
+        loads
     }
 
     /// The calls since an `earlier` survey, and the current delays.

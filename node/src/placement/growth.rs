@@ -8,10 +8,12 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
-use ranch_placement::{available_nodes, plan_home_zones, tenants_to_grow, tenants_to_move_home};
+use ranch_placement::{plan_home_zones, tenants_to_grow, tenants_to_move_home};
 use ranch_proto::GroupId;
 use ranch_proto::directory::Directory;
-use ranch_proto::schema::{HomeZones, MoveReason, MoveTenant, TenantMove, meta_command::Action};
+use ranch_proto::schema::{
+    HomeZones, MoveReason, MoveTenant, ShardRecord, TenantMove, meta_command::Action,
+};
 use ranch_proto::shards::LeaderTable;
 use tokio::sync::watch;
 use tokio::time::Interval;
@@ -74,11 +76,8 @@ impl Task for Growth {
         let commands = {
             let directory = self.cluster.directory();
             // Nobody has asked for these moves, so they wait while a node is down.
-            if directory.is_adding_shards()
-                && available_nodes(&directory)
-                    .iter()
-                    .any(|(node, _)| !self.cluster.is_reachable(*node))
-            {
+            let mut hosts = directory.shards.values().flat_map(ShardRecord::nodes);
+            if directory.is_adding_shards() && hosts.any(|node| !self.cluster.is_reachable(node)) {
                 return Ok(());
             }
             self.queue.next_commands(&directory, self.cluster.leaders.table())

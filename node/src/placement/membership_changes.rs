@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use ranch_placement::meta_voters;
 use ranch_proto::schema::{EndMove, ShardRecord, meta_command::Action};
 use ranch_proto::{GroupId, NodeId, ReplicaId};
 use ranch_raft::GroupCore;
@@ -12,15 +13,12 @@ use ranch_raft::group::{GroupError, Urgency};
 
 use super::Placement;
 use super::membership_plan::{
-    Member, MembershipChange, Readiness, TargetMembership, committed_voters, next_change,
+    MembershipChange, Readiness, TargetMembership, committed_voters, next_change,
 };
-use super::shard_moves::empty_nodes;
 use crate::replication::transfer_leadership::Successors;
 
 /// Maximum time for one change. The next iteration continues one that takes longer.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(5);
-/// Maximum voters of the meta group. Further nodes are learners.
-const META_VOTERS_MAX: usize = 5;
 
 impl Placement {
     /// Makes the next change in every group that this node leads.
@@ -78,19 +76,13 @@ impl Placement {
             // A new group keeps its initial members until the record says that it works.
             return record.filter(|record| record.initialized).map(TargetMembership::of_shard);
         }
-        let all: Vec<Member> = self.directory(|directory| {
-            let nodes = directory.nodes.values();
-            let empty: BTreeSet<u32> = empty_nodes(directory).collect();
-            let member = |node: &ranch_proto::schema::NodeRecord| Member {
-                replica: ReplicaId::new(NodeId(node.id), node.incarnation).0,
-                zone: node.zone.clone(),
-                leaving: node.leaving,
-                departing: empty.contains(&node.id),
-                connected: self.cluster.is_reachable(NodeId(node.id)),
-            };
-            nodes.map(member).collect()
-        });
-        (!all.is_empty()).then(|| TargetMembership::of_meta(&all, &core.metrics(), META_VOTERS_MAX))
+        let voting = core.metrics().membership_config.membership().voter_ids().collect();
+        let directory = self.cluster.directory();
+        let voters = meta_voters(&directory, &voting, |node| self.cluster.is_reachable(node));
+        let all =
+            directory.nodes.values().map(|it| ReplicaId::new(NodeId(it.id), it.incarnation).0);
+        let learners = all.filter(|replica| !voters.contains(replica)).collect();
+        (!directory.nodes.is_empty()).then_some(TargetMembership { voters, learners })
     }
 
     async fn apply(

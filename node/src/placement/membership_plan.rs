@@ -4,7 +4,7 @@
 //! No change of voters begins until a majority of the new voters is prompt, or writes would wait
 //! for them. A learner outside that majority delays no write, so it only has to keep pace.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::fmt;
 
 use openraft::RaftMetrics;
@@ -26,47 +26,6 @@ impl TargetMembership {
         let voters = all.filter(|id| *id != 0 && *id != record.removing).collect();
         Self { voters, learners: BTreeSet::new() }
     }
-
-    /// The members of the meta group: all nodes, of which at most `voters_max` vote. Nodes in zones
-    /// without a voter are preferred, and then the current voters.
-    pub(super) fn of_meta(
-        all: &[Member],
-        current: &RaftMetrics<TypeConfig>,
-        voters_max: usize,
-    ) -> Self {
-        let voting: BTreeSet<u64> = current.membership_config.membership().voter_ids().collect();
-        Self::choose(all, &voting, voters_max)
-    }
-
-    fn choose(all: &[Member], voting: &BTreeSet<u64>, voters_max: usize) -> Self {
-        // An even number of voters tolerates no more failures than the next lower number. It is
-        // still allowed, so that both nodes of a cluster of two hold the data.
-        let is_voter = |member: &Member| voting.contains(&member.replica);
-        // A learner that is down cannot catch up, so it would block the removal of a voter.
-        let is_voter_departing = all.iter().any(|member| member.departing && is_voter(member));
-        let may_vote = |member: &&Member| {
-            !member.departing && (is_voter(member) || member.connected || !is_voter_departing)
-        };
-        let mut remaining: Vec<&Member> = all.iter().filter(may_vote).collect();
-        if remaining.is_empty() {
-            remaining.extend(all.iter().filter(|member| is_voter(member)));
-        }
-        let mut zones: BTreeMap<&str, usize> = BTreeMap::new();
-        let mut voters = BTreeSet::new();
-        while voters.len() < voters_max && !remaining.is_empty() {
-            let rank = |member: &&&Member| {
-                let zone_voters = zones.get(member.zone.as_str()).copied().unwrap_or(0);
-                (member.leaving, zone_voters, !is_voter(member), member.replica)
-            };
-            let Some(next) = remaining.iter().min_by_key(rank).copied() else { break };
-            remaining.retain(|member| member.replica != next.replica);
-            *zones.entry(&next.zone).or_default() += 1;
-            voters.insert(next.replica);
-        }
-        let all = all.iter().map(|member| member.replica);
-        let learners = all.filter(|replica| !voters.contains(replica)).collect();
-        Self { voters, learners }
-    }
 }
 
 /// How well the target's voters follow their leader.
@@ -83,18 +42,6 @@ impl Readiness {
     pub(super) fn has_majority(&self, target: &TargetMembership) -> bool {
         target.voters.intersection(&self.prompt).count() * 2 > target.voters.len()
     }
-}
-
-/// A possible member of the meta group.
-#[derive(Clone, Debug)]
-pub(super) struct Member {
-    pub(super) replica: u64,
-    pub(super) zone: String,
-    /// The node is being removed. It votes only if there are too few others.
-    pub(super) leaving: bool,
-    /// The node is being removed and has no replicas left. It must stop voting before it exits.
-    pub(super) departing: bool,
-    pub(super) connected: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -238,48 +185,6 @@ mod tests {
             change_from(&found, &target(&[1, 2], &[3])),
             Some(MembershipChange::RemoveLearners(set(&[9])))
         );
-    }
-
-    fn members(zones: &[&str]) -> Vec<Member> {
-        let member = |(replica, zone): (u64, &&str)| {
-            let zone = (*zone).to_owned();
-            Member { replica, zone, leaving: false, departing: false, connected: true }
-        };
-        (1..).zip(zones).map(member).collect()
-    }
-
-    #[test]
-    fn the_meta_group_keeps_its_voters() {
-        let chosen = TargetMembership::choose(&members(&[""; 3]), &set(&[1]), 5);
-        assert_eq!(chosen, target(&[1, 2, 3], &[]));
-        let chosen = TargetMembership::choose(&members(&[""; 4]), &set(&[4, 2]), 3);
-        assert_eq!(chosen, target(&[1, 2, 4], &[3]));
-    }
-
-    #[test]
-    fn the_meta_group_has_voters_in_every_zone_and_avoids_leaving_nodes() {
-        let zones = members(&["a", "a", "a", "b", "c"]);
-        assert_eq!(
-            TargetMembership::choose(&zones, &set(&[1, 2, 3]), 3),
-            target(&[1, 4, 5], &[2, 3])
-        );
-        let mut four = members(&[""; 4]);
-        four[0].leaving = true;
-        assert_eq!(TargetMembership::choose(&four, &set(&[1, 2, 3]), 3), target(&[2, 3, 4], &[1]));
-        assert_eq!(
-            TargetMembership::choose(&four, &set(&[1, 2, 3]), 5),
-            target(&[1, 2, 3, 4], &[])
-        );
-    }
-
-    #[test]
-    fn a_departing_node_stops_voting_even_if_a_learner_is_down() {
-        let (mut nodes, voting) = (members(&[""; 5]), set(&[1, 2, 3]));
-        (nodes[0].leaving, nodes[0].departing) = (true, true);
-        assert_eq!(TargetMembership::choose(&nodes, &voting, 5), target(&[2, 3, 4, 5], &[1]));
-        nodes[3].connected = false;
-        assert_eq!(TargetMembership::choose(&nodes, &voting, 3), target(&[2, 3, 5], &[1, 4]));
-        assert_eq!(TargetMembership::choose(&nodes[..1], &set(&[1]), 3), target(&[1], &[]));
     }
 
     #[test]

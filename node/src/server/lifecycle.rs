@@ -145,6 +145,7 @@ fn request_handler(options: &NodeOptions, handles: &Handles) -> RequestHandler {
         verifier: handles.verifier.clone(),
         embeddings: handles.embeddings.clone(),
         tenant_moves: handles.tenant_moves.clone(),
+        healing: handles.healing.clone(),
         calls: handles.calls.clone(),
         recovery: handles.recovery.clone(),
         set_aside: handles.set_aside.clone(),

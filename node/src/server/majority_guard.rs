@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
+use ranch_placement::why_not_remove;
 use ranch_proto::directory::Directory;
 use ranch_proto::schema::{
     DrainNode, GroupStatus, MetaCommand, MetaResult, MetaStatus, NodeStatusReply, Request,
@@ -17,7 +18,6 @@ use ranch_proto::{GroupId, NodeId, ReplicaId, RequestId, ShardError, hex};
 use ranch_raft::MetaGroup;
 
 use super::request_handler::RequestHandler;
-use crate::placement::shard_moves::why_not_remove;
 
 /// Maximum wait for another node's reply.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(1);

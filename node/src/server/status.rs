@@ -19,6 +19,7 @@ use crate::embeddings::Embeddings;
 use crate::gossip::PeerReports;
 use crate::gossip::shortages::Shortages;
 use crate::leader::run_operations;
+use crate::placement::healing::HealingReport;
 use crate::placement::tenant_moves::MoveReports;
 use crate::replicas::groups::Groups;
 use crate::replication::catch_up::CatchUps;
@@ -42,6 +43,7 @@ pub(super) struct StatusReporter {
     pub(super) verifier: Arc<Verifier>,
     pub(super) embeddings: Arc<Embeddings>,
     pub(super) tenant_moves: Arc<MoveReports>,
+    pub(super) healing: HealingReport,
     pub(super) calls: Arc<CallCounters>,
     pub(super) recovery: Arc<Recovery>,
     pub(super) set_aside: Arc<SetAside>,
@@ -126,7 +128,7 @@ impl StatusReporter {
             bad_links,
             can_notify,
             absent_routers,
-            healing: None,
+            healing: self.healing.lock().clone(),
             clock_errors_ms: self.reports.wall_clocks.errors_ms().into_iter().collect(),
         }
     }

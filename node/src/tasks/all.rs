@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use ranch_config::Config;
 use ranch_config::members::Members;
+use ranch_placement::MoveSettings;
 use ranch_proto::ReplicaId;
 use ranch_raft::ShardGroup;
 use tokio::time::Instant;
@@ -35,10 +36,10 @@ use crate::membership::old_cluster::{self, RaiseOldVersion};
 use crate::options::{NodeOptions, mib};
 use crate::periodic_tasks::{self, FlushState, Heartbeats, WatchDatabases};
 use crate::placement::growth::{self, Growth};
+use crate::placement::healing::Healing;
 use crate::placement::leader_balance::LeaderBalance;
 use crate::placement::load_balance::{self, BalanceLoad};
 use crate::placement::replica_gc::ReplicaGc;
-use crate::placement::shard_moves::MoveLimits;
 use crate::placement::tenant_moves::{self, MoveTenants, MoverHandles};
 use crate::placement::{self, Placement, PlacementTimers};
 use crate::replication::catch_up::{self, TrackCatchUps};
@@ -205,12 +206,16 @@ pub(crate) fn spawn_placement(
     tasks: &mut Supervisor,
     options: &NodeOptions,
     handles: &Handles,
-    Loopback { client, .. }: &Loopback,
+    Loopback { client, shards, .. }: &Loopback,
     own_replica: ReplicaId,
 ) {
     let Handles { cluster, groups, replicas, proposer, leaderships, reports, .. } = handles;
     let config = &options.config;
-    let replace_after_s = config.placement.replace_dead_after_s;
+    let settings = MoveSettings {
+        replicas: config.cluster.replicas as usize,
+        concurrent_max: config.placement.moves_at_once as usize,
+        replace_dead_after_s: config.placement.replace_dead_after_s,
+    };
     let task = Placement {
         cluster: cluster.clone(),
         groups: groups.clone(),
@@ -253,11 +258,7 @@ pub(crate) fn spawn_placement(
             },
         },
         own_replica,
-        limits: MoveLimits {
-            replicas: config.cluster.replicas as usize,
-            concurrent_max: config.placement.moves_at_once as usize,
-            replace_after: (replace_after_s > 0).then(|| Duration::from_secs(replace_after_s)),
-        },
+        healing: Healing::new(shards.clone(), settings, handles.healing.clone()),
         timers: PlacementTimers::new(&cluster.feed),
     };
     tasks.spawn("place-replicas", placement::INTERVAL, task);

@@ -99,6 +99,12 @@ pub struct ClusterChanges {
     /// Whether tenants may create keys. Existing keys keep working.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub child_keys: Option<bool>,
+    /// Absence after which a node is replaced, in seconds; 0 for never. It overrides `ranch.toml`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub replace_dead_after_s: Option<u64>,
+    /// Time for which no node is replaced, in seconds, up to 7 days. 0 ends a pause.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub pause_healing_s: Option<u64>,
 }
 
 /// The settings after a change. Tenants and replicas move in the background.
@@ -113,6 +119,13 @@ pub struct ClusterSettings {
     /// Whether tenants may create keys.
     #[serde(default)]
     pub child_keys: bool,
+    /// Absence after which a node is replaced, in seconds. Absent while `ranch.toml` decides.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub replace_dead_after_s: Option<u64>,
+    /// The rest of the pause in healing, in seconds; 0 if there is none.
+    #[serde(default)]
+    pub healing_paused_s: u64,
     /// Tenants that have yet to move to added shards.
     pub tenants_to_move: u64,
 }

@@ -12,6 +12,7 @@ use ranch_api::admin::{
 use ranch_http_client::api::admin::{self, CLUSTER};
 use ranch_http_client::{Call, Http};
 use ranch_platform::plural::counted;
+use ranch_proto::history_retention::parse_period;
 
 use crate::connection::options::AdminArgs;
 use crate::error::{CliError, CommandError};
@@ -25,7 +26,7 @@ const EXPLAIN_AFTER: Duration = Duration::from_secs(15);
 /// Subcommands of `ranch cluster`.
 #[derive(Debug, Subcommand)]
 pub enum ClusterCommand {
-    /// Add shards, change the number of replicas, or turn a feature on or off.
+    /// Add shards, change the number of replicas, pause healing, or turn a feature on or off.
     Set(SetArgs),
     /// Show which replicas, leaders and tenants would move, and why.
     Plan(PlanArgs),
@@ -38,6 +39,7 @@ pub enum ClusterCommand {
   ranch cluster set --replicas 5
   ranch cluster set --replicas 3 --yes      lower the number of replicas
   ranch cluster set --balance-tenants on
+  ranch cluster set --pause-healing 2h      before maintenance
 
 The cluster stays online. `ranch status` shows the progress.")]
 pub struct SetArgs {
@@ -59,6 +61,12 @@ pub struct SetArgs {
     #[arg(long, value_name = "on|off", group = "changes", value_parser = BoolishValueParser::new(),
           hide_possible_values = true)]
     child_keys: Option<bool>,
+    /// Absence after which other nodes replace a node, such as 30m, or off. Overrides ranch.toml.
+    #[arg(long, value_name = "PERIOD|off", group = "changes", value_parser = period_or_off)]
+    replace_dead_after: Option<u64>,
+    /// Replace no node for this period, up to 7d. The value off ends a pause.
+    #[arg(long, value_name = "PERIOD|off", group = "changes", value_parser = period_or_off)]
+    pause_healing: Option<u64>,
     /// Confirm a lower number of replicas, which deletes copies of all shards.
     #[arg(long)]
     yes: bool,
@@ -67,6 +75,12 @@ pub struct SetArgs {
     wait: bool,
     #[command(flatten)]
     admin: AdminArgs,
+}
+
+/// Parses a period into seconds, and `off` into 0. Zero is refused: it could mean "immediately".
+fn period_or_off(text: &str) -> Result<u64, &'static str> {
+    let seconds = text.parse().ok().or_else(|| parse_period(text)).filter(|it| *it > 0);
+    seconds.or((text == "off").then_some(0)).ok_or("expected a period such as 30m or 2h, or off")
 }
 
 /// Arguments of `ranch cluster plan`.
@@ -124,7 +138,15 @@ async fn set(args: SetArgs) -> Result<(), CliError> {
             return Err(FewerReplicas { from, to }.into());
         }
     }
-    let changes = ClusterChanges { shards, replicas, balance_tenants, auto_shards, child_keys };
+    let changes = ClusterChanges {
+        shards,
+        replicas,
+        balance_tenants,
+        auto_shards,
+        child_keys,
+        replace_dead_after_s: args.replace_dead_after,
+        pause_healing_s: args.pause_healing,
+    };
     let call = Call::new(Method::PATCH, CLUSTER.to_owned(), "changing the cluster".to_owned());
     let mut settings: ClusterSettings = http.ask_json(&call.with_json(&changes)).await?;
     if args.wait {
@@ -139,6 +161,13 @@ async fn set(args: SetArgs) -> Result<(), CliError> {
     }
     if child_keys.is_some() {
         text += if settings.child_keys { ", child keys: on" } else { ", child keys: off" };
+    }
+    let period = |seconds| if seconds == 0 { "off".to_owned() } else { format!("{seconds} s") };
+    if let Some(seconds) = args.replace_dead_after {
+        text = format!("{text}, replace dead nodes after: {}", period(seconds));
+    }
+    if let Some(seconds) = args.pause_healing {
+        text = format!("{text}, pause in healing: {}", period(seconds));
     }
     if tenants_to_move == 0 {
         return output::report(&settings, &text);

@@ -2,6 +2,7 @@
 
 #![cfg(test)]
 
+mod healing;
 mod home_zones;
 mod near_leaders;
 mod placement;

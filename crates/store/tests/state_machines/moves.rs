@@ -3,9 +3,9 @@
 use prost::Message as _;
 use ranch_proto::ids::{GroupId, NodeId};
 use ranch_proto::schema::{
-    DrainNode, EndMove, JoinNode, JoinToken, MarkNodeLost, MetaStatus, NodeRecord, PlanShards,
-    RaiseVersion, Record, RemovedNode, ShardGoal, ShardRecord, StartMove, meta_command::Action,
-    record::Entity as Is,
+    ChangeCluster, DrainNode, EndMove, JoinNode, JoinToken, MarkNodeLost, MetaStatus, NodeRecord,
+    PlanShards, RaiseVersion, Record, RemovedNode, ShardGoal, ShardRecord, StartMove,
+    meta_command::Action, record::Entity as Is,
 };
 
 use crate::meta_support::*;
@@ -173,6 +173,22 @@ fn undraining_cancels_a_removal_and_lost_nodes_are_marked() {
     assert!(
         !node_record_of(&meta.run(Action::MarkNodeLost(MarkNodeLost { id: 3, lost: false }))).lost
     );
+}
+
+#[test]
+fn the_delay_and_the_pause_of_healing_need_version_10_and_change_separately() {
+    for (version, delay_s, pause_min) in [(9, None, 0), (10, Some(0), 1)] {
+        let mut meta = Meta::at_version(version, bootstrap());
+        let mut change = |replace_dead_after_s, pause_healing_s| {
+            let change = ChangeCluster { replace_dead_after_s, pause_healing_s, ..<_>::default() };
+            meta.accepted(Action::ChangeCluster(change));
+            let cluster = meta.directory().cluster.unwrap();
+            (cluster.replace_dead_after_s, cluster.healing_paused_until_ms / 60_000)
+        };
+        assert_eq!(change(None, Some(60)), (None, pause_min));
+        assert_eq!(change(Some(0), None), (delay_s, pause_min));
+        assert_eq!(change(None, Some(0)), (delay_s, 0));
+    }
 }
 
 #[test]

@@ -5,7 +5,9 @@ use std::collections::BTreeMap;
 use http::StatusCode;
 use ranch_api::admin::{ClusterChanges, ClusterSettings};
 use ranch_config::{REPLICAS_MAX, SHARDS_MAX};
-use ranch_placement::{Survey, adds_shards, available_nodes, goals, replan, tenants_to_grow};
+use ranch_placement::{
+    PAUSE_S_MAX, Survey, adds_shards, available_nodes, goals, paused_s, replan, tenants_to_grow,
+};
 use ranch_proto::child_key::ChildKeyError;
 use ranch_proto::schema::{ChangeCluster, NewShard, Sizing, meta_command::Action};
 use ranch_proto::versions::Feature;
@@ -17,6 +19,7 @@ use crate::core::describe::{Description, json};
 use crate::core::error::ApiError;
 use crate::core::request::call::Call;
 use crate::front::admin::tenants::input;
+use crate::http::date::now_ms;
 use crate::http::response::{self, Response};
 
 pub async fn change(call: &Call<'_>, body: &[u8]) -> Result<Response, ApiError> {
@@ -26,9 +29,15 @@ pub async fn change(call: &Call<'_>, body: &[u8]) -> Result<Response, ApiError> 
     if changes.child_keys.is_some() && !call.app.directory().read().allows(Feature::ChildKeys) {
         return Err(ChildKeyError::Version.into());
     }
+    let changes_healing = changes.replace_dead_after_s.or(changes.pause_healing_s).is_some();
+    if changes_healing && !call.app.directory().read().allows(Feature::Healing) {
+        let reason = "changing or pausing healing needs cluster version 10; finish the upgrade, or \
+                      set [placement] replace_dead_after_s on every node";
+        return Err(ApiError::NotNow { reason: reason.to_owned() });
+    }
     let survey = call.app.survey().await;
     let new_shards = plan_shards(&call.app.directory().read(), &survey, changes);
-    let ClusterChanges { shards, replicas, balance_tenants, auto_shards, child_keys } = changes;
+    let ClusterChanges { shards, replicas, balance_tenants, auto_shards, child_keys, .. } = changes;
     // Every cluster has outgrown the empty sizing, so it reviews its shards now.
     let sizing = (auto_shards == Some(true)).then(Sizing::default);
     let auto_shards = auto_shards.or(shards.and(Some(false)));
@@ -41,7 +50,8 @@ pub async fn change(call: &Call<'_>, body: &[u8]) -> Result<Response, ApiError> 
             auto_shards,
             sizing,
             forbids_child_keys: child_keys.map(|is_on| !is_on),
-            ..ChangeCluster::default()
+            replace_dead_after_s: changes.replace_dead_after_s,
+            pause_healing_s: changes.pause_healing_s,
         })
     });
     propose(call, action, "change cluster", "").await?;
@@ -53,6 +63,8 @@ pub async fn change(call: &Call<'_>, body: &[u8]) -> Result<Response, ApiError> 
         auto_shards: adds_shards(&directory, survey.statuses.values()),
         child_keys: directory.cluster.as_ref().is_some_and(|it| !it.forbids_child_keys)
             && directory.allows(Feature::ChildKeys),
+        replace_dead_after_s: directory.cluster.as_ref().and_then(|it| it.replace_dead_after_s),
+        healing_paused_s: paused_s(&directory, now_ms()),
         tenants_to_move: tenants_to_grow(&directory).len() as u64,
     };
     Ok(response::json(StatusCode::OK, &settings))
@@ -62,7 +74,7 @@ fn check_ranges(changes: ClusterChanges) -> Result<(), ApiError> {
     let refuse = |field, expected| Err(ApiError::BadParameter { field, expected });
     if changes == ClusterChanges::default() {
         let detail = "give at least one of shards, replicas and balance_tenants, or auto_shards \
-                      or child_keys"
+                      or child_keys, replace_dead_after_s or pause_healing_s"
             .to_owned();
         return Err(ApiError::BadJson { detail });
     }
@@ -72,6 +84,12 @@ fn check_ranges(changes: ClusterChanges) -> Result<(), ApiError> {
     if changes.replicas.is_some_and(|count| count.is_multiple_of(2) || count > REPLICAS_MAX) {
         let expected = "1, 3, 5 or 7; an even number survives no more failures than one less";
         return refuse("replicas", expected);
+    }
+    if changes.replace_dead_after_s.is_some_and(|it| !matches!(it, 0 | 10..=31_536_000)) {
+        return refuse("replace_dead_after_s", "0 (never), or from 10 seconds to 365 days");
+    }
+    if changes.pause_healing_s.is_some_and(|seconds| seconds > PAUSE_S_MAX) {
+        return refuse("pause_healing_s", "at most 7 days");
     }
     Ok(())
 }
@@ -97,7 +115,8 @@ fn plan_shards(
     let mut running = available.clone();
     running.retain(|(node, _)| survey.statuses.contains_key(node));
     // Existing shards get the rest of their replicas when the other nodes return.
-    let needed = if is_growing { replicas.min(available.len()) } else { replicas / 2 + 1 };
+    let members = directory.nodes.values().filter(|node| !node.leaving).count();
+    let needed = if is_growing { replicas.min(members) } else { replicas / 2 + 1 };
     if running.len() < needed {
         let reason = format!(
             "the change needs {needed} running nodes, and {} answer; see `ranch status`",
@@ -128,7 +147,7 @@ fn plan_shards(
 }
 
 pub const CHANGE: Description = Description::new(
-    "Add shards, change the number of replicas, or let tenants move for balance",
+    "Add shards, change the number of replicas, pause healing, or change another setting",
     &[],
     &[json::<ClusterSettings>(200, "The new settings.")],
 )

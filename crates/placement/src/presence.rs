@@ -1,0 +1,63 @@
+//! How long each node has been connected or away, as one node observes it.
+//!
+//! Every node observes, so a new leader of the meta group continues the count. A restarted node
+//! begins at zero, which can only delay healing. The time of day is never used.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use ranch_proto::{Directory, NodeId};
+
+/// Time for which a node must stay connected until its earlier losses are forgotten.
+const LOSSES_KEPT: Duration = Duration::from_hours(24);
+
+/// What is known about one node.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Presence {
+    pub(super) is_connected: bool,
+    /// Time since `is_connected` last changed.
+    pub(super) lasted: Duration,
+    /// How often the node has recently been marked as lost.
+    pub(super) losses: u32,
+    is_lost: bool,
+}
+
+/// The presence of all nodes, including the observer.
+#[derive(Clone, Debug, Default)]
+pub struct Presences(BTreeMap<NodeId, Presence>);
+
+impl Presences {
+    /// Records the current links, `elapsed` after the last call. The count restarts unless most of
+    /// the meta group's `voters` are connected, because the observer may be cut off itself.
+    pub fn observe(
+        &mut self,
+        directory: &Directory,
+        voters: &[NodeId],
+        is_connected: impl Fn(NodeId) -> bool,
+        elapsed: Duration,
+    ) {
+        let has_majority = voters.iter().filter(|id| is_connected(**id)).count() * 2 > voters.len();
+        let observe = |id: NodeId, is_lost: bool| {
+            let (is_connected, known) = (is_connected(id), self.0.get(&id));
+            let mut now = Presence { is_connected, is_lost, ..known.copied().unwrap_or_default() };
+            let is_marked = is_lost && !known.is_some_and(|it| it.is_lost);
+            // If only the leader misses a node, the next leader must not take it back immediately.
+            let is_same = known.is_some_and(|it| it.is_connected == is_connected)
+                && !(is_marked && is_connected);
+            now.lasted =
+                if is_same && has_majority { now.lasted + elapsed } else { Duration::ZERO };
+            let is_proven = is_connected && now.lasted >= LOSSES_KEPT;
+            now.losses = if is_proven { 0 } else { now.losses + u32::from(is_marked) };
+            (id, now)
+        };
+        self.0 = directory.nodes.iter().map(|(id, node)| observe(*id, node.lost)).collect();
+    }
+
+    pub fn is_connected(&self, node: NodeId) -> bool {
+        self.of(node).is_connected
+    }
+
+    pub(super) fn of(&self, node: NodeId) -> Presence {
+        self.0.get(&node).copied().unwrap_or_default()
+    }
+}
