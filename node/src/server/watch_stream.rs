@@ -56,6 +56,7 @@ pub(super) async fn send_events(
             let mut event = first.take().unwrap_or_else(|| feed.next_event(&mut position));
             let is_last = feed.is_complete(&position);
             suspensions.last = suspensions::last_entry(&storage);
+            event.sender = cluster.node.0;
             event.unconfirmed = !(is_confirmed && is_last);
             event.suspensions = is_last.then_some(suspensions);
             if events.send(event).await.is_err() {

@@ -54,8 +54,11 @@ pub(super) struct Follower {
     nearest: Arc<NearestNode>,
     epoch: watch::Sender<u64>,
     receiver: WatchReceiver,
-    /// When each node last sent an event.
+    /// When an event last came from each node's address.
     last_events: BTreeMap<NodeId, Instant>,
+    /// When each node last sent an event. A survivor at a lost node's address must not refute a
+    /// recovery.
+    last_heard: BTreeMap<NodeId, Instant>,
     /// Since when the router has reached the cluster without completing a round.
     waiting_since: Option<Instant>,
     /// When the current stream's unfinished round began.
@@ -82,6 +85,7 @@ impl Follower {
             epoch,
             receiver: WatchReceiver::default(),
             last_events: BTreeMap::new(),
+            last_heard: BTreeMap::new(),
             waiting_since: None,
             round_began: None,
             last_source: None,
@@ -129,7 +133,7 @@ impl Follower {
         };
         let epoch = self.directory.read().epoch;
         let mut request = self.receiver.begin(self.links.options().watch_request(epoch));
-        let ages = self.last_events.iter().map(|(id, at)| (id.0, at.elapsed().as_millis() as u64));
+        let ages = self.last_heard.iter().map(|(id, at)| (id.0, at.elapsed().as_millis() as u64));
         request.followed_ms_ago = ages.collect();
         let mut events = match timeout(SILENCE_TIMEOUT, client.watch(request)).await {
             Ok(Ok(response)) => response.into_inner(),
@@ -162,6 +166,8 @@ impl Follower {
 
     fn receive(&mut self, node: NodeId, mut event: WatchEvent) {
         self.last_events.insert(node, Instant::now());
+        let sender = if event.sender == 0 { node } else { NodeId(event.sender) };
+        self.last_heard.insert(sender, Instant::now());
         event.leaders.iter().for_each(|leader| self.leaders.learn_from(leader));
         event.records.iter().for_each(|record| self.learn_addresses(record));
         let update = self.receiver.receive(&mut event, &self.directory.read());

@@ -134,6 +134,18 @@ fn nodes_that_run_with_empty_disks_are_reported_and_count_as_lost() {
     });
 }
 
+#[test]
+fn a_router_does_not_take_a_survivor_for_the_lost_node_whose_address_it_has() {
+    simulate(async |ranch| {
+        let mut config = Config::clone(&ranch.config);
+        config.nodes[1].addr = config.nodes[0].addr.clone();
+        lose_majority(ranch, &[GroupId::META]).await;
+        ranch.cluster.start(Host::Router(1), config.into());
+        ranch.start(SURVIVOR).await;
+        ranch.wait_for_directory(SURVIVOR, "the recovery", is_recovered).await;
+    });
+}
+
 /// R19: the other nodes give the epochs of the survivor's last entries to other changes.
 #[test]
 fn entries_that_only_the_survivor_has_delete_no_rows() {
