@@ -36,13 +36,16 @@ impl RepositoryRecord {
 
     /// Begins a run that is due. Without `has_turns`, only the last machine is remembered.
     pub fn claim(&mut self, machine: String, stamp_ms: u64, has_turns: bool) {
+        // An earlier run may still report a backup that it has read before the change.
+        if !self.running && self.tried.is_empty() {
+            self.claim_covers_access = self.access_changed;
+        }
         if has_turns {
             take_turn(&mut self.tried, machine.clone());
         }
         let interval = |ms: u64| ms.checked_div(u64::from(self.interval_s) * 1_000);
         let has_backup = [self.claimed_ms, self.stored_ms].map(interval) == [interval(stamp_ms); 2];
         self.extra_runs = if self.access_changed && has_backup { self.extra_runs + 1 } else { 0 };
-        self.claim_covers_access = self.access_changed;
         (self.claimed_ms, self.machine, self.running) = (stamp_ms, machine, true);
     }
 

@@ -167,3 +167,16 @@ fn each_change_of_access_is_followed_by_a_run_but_a_flood_is_slowed() {
     revoke(&mut it);
     assert!(it.claim("a", START_MS + HOUR_MS) && it.all()[0].extra_runs == 0);
 }
+
+#[test]
+fn a_slow_run_does_not_settle_a_change_of_access_that_it_has_missed() {
+    let mut it = Cluster::hourly();
+    assert!(it.claim("a", START_MS));
+    it.0.backup.as_mut().unwrap().repositories[0].note_access_change();
+    // This machine finds the repository locked, and reports nothing.
+    assert!(it.claim("b", START_MS + 5 * MINUTE_MS));
+    it.end("s3", "", START_MS + 6 * MINUTE_MS);
+    assert!(it.claim("a", START_MS + 7 * MINUTE_MS));
+    it.end("s3", "", START_MS + 8 * MINUTE_MS);
+    assert!(!it.claim("a", START_MS + 30 * MINUTE_MS));
+}
