@@ -140,9 +140,11 @@ pub async fn repeat_lost(
     let Some((name, _)) = api.subject.clone() else { return Ok(()) };
     let (known, begun_ms) = (api.repositories().await?, parse_time(&last.begun));
     let name = names::among(&known, name).await;
-    let stored_at = known.iter().find(|it| it.name == name).and_then(|it| it.stored_at.as_deref());
+    // A disk may be mounted at another path than last time.
+    let id = repository.id().await?;
+    let same = known.iter().filter(|it| it.name == name || id.is_some() && it.id == id);
     // A cluster that remembers the backup's result also has every change that the backup saw.
-    if stored_at.and_then(parse_time) >= begun_ms {
+    if same.filter_map(|it| it.stored_at.as_deref().and_then(parse_time)).max() >= begun_ms {
         return Ok(());
     }
     let Some(saved) = unless_damaged(BackupRecords::read(repository, last).await)? else {
