@@ -110,10 +110,13 @@ async fn a_listing_may_have_any_namespace() {
 async fn only_a_b2_bucket_without_rules_or_object_lock_gets_a_lifecycle_rule() {
     let removed = |id: String| response(204, &format!("x-amz-version-id: {id}\r\n"), "");
     let (amazon, b2) = (removed(format!("{:0<32}", "4_z")), removed(format!("{:0<83}", "4_z")));
-    let (none, lock) = (failure(404, "None"), ok("<ObjectLockEnabled>Enabled</ObjectLockEnabled>"));
+    let none = failure(404, "NoSuchLifecycleConfiguration");
+    let lock = ok("<ObjectLockEnabled>Enabled</ObjectLockEnabled>");
     for (mut responses, is_added) in [
         (vec![b2, none, none], true),
         (vec![b2, none, lock], false),
+        (vec![b2, none, failure(403, "AccessDenied")], false),
+        (vec![b2, failure(404, "NotFound")], false),
         (vec![b2, ok("<Rule><Prefix>other/</Prefix></Rule>")], false),
         (vec![b2, failure(403, "AccessDenied")], false),
         (vec![amazon], false),
@@ -126,7 +129,7 @@ async fn only_a_b2_bucket_without_rules_or_object_lock_gets_a_lifecycle_rule() {
         // This gets the last response, unless the rule has.
         assert_eq!(s3.remove("b").await.is_err(), is_added);
         let last = String::from_utf8(requests.await.unwrap().pop().unwrap()).unwrap();
-        let is_rule = last.starts_with("PUT /barn/?") && last.contains("<Prefix>p/</Prefix>");
+        let is_rule = last.starts_with("PUT /barn/?") && last.contains("<Prefix>p/chunks/<");
         assert_eq!(is_rule, is_added, "{last}");
     }
 }

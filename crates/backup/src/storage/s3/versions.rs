@@ -1,9 +1,9 @@
 //! Lets pruning free space at Backblaze B2, whose buckets always keep removed and replaced objects.
 //!
 //! Ranch never deletes a version, because versions protect against a stolen machine. Instead, it
-//! gives a bucket a lifecycle rule for the repository, unless the owner has set any rule or Object
-//! Lock. Other providers keep versions only if the owner asks for that, so their buckets stay as
-//! they are.
+//! gives a bucket lifecycle rules for the repository's own objects, if it certainly has neither
+//! rules nor Object Lock. Other providers keep versions only if the owner asks for that, so their
+//! buckets stay as they are.
 
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -17,6 +17,8 @@ use crate::error::BackupError;
 
 /// Days for which an owner can still recover a removed object.
 const KEPT_DAYS: u32 = 30;
+/// How the keys of removed and replaced objects begin. The owner may store others beside them.
+const STARTS: [&str; 4] = ["chunks/", "backups/", "locks/", "index"];
 
 /// Whether B2 has sent this response. Its version ids have the form `4_zBUCKET_fFILE_…`, and are
 /// twice as long as Amazon's random ones. A proxy could hide its host name.
@@ -43,29 +45,37 @@ impl S3 {
     async fn add_rule(&self) -> Result<Option<String>, BackupError> {
         let prefix = self.location.prefix.replace('&', "&amp;").replace('<', "&lt;");
         let found = self.setting("lifecycle").await?;
-        let text = if found.status == StatusCode::NOT_FOUND {
+        let text = if found.code() == Some("NoSuchLifecycleConfiguration") {
             String::new()
         } else {
             let body = self.successful("read the lifecycle rules of", "", found)?.body;
             String::from_utf8_lossy(&body).into_owned()
         };
-        let rules: Vec<_> = text.split("<Rule>").skip(1).collect();
+        let rules: Vec<_> = text.split("<Rule").skip(1).collect();
+        let chunks = format!("{prefix}{}", STARTS[0]);
         let expires_versions = |rule: &&str| {
             let start = rule.split_once("<Prefix>").and_then(|it| it.1.split('<').next());
-            rule.contains("<NoncurrentDays>") && prefix.starts_with(start.unwrap_or_default())
+            rule.contains("<NoncurrentDays>") && chunks.starts_with(start.unwrap_or_default())
         };
         if rules.iter().any(expires_versions) {
             return Ok(None);
         }
-        let has_lock = |setting: Response| setting.element("ObjectLockEnabled") == Some("Enabled");
-        if !rules.is_empty() || has_lock(self.setting("object-lock").await?) {
+        if !rules.is_empty() || self.has_object_lock().await? {
             return Ok(Some("to free their space, add a lifecycle rule to the bucket".to_owned()));
         }
+        let rule = |start: &&str| {
+            format!(
+                "<Rule><ID>ranch-{}</ID><Filter><Prefix>{prefix}{start}</Prefix></Filter>\
+                 <Status>Enabled</Status><NoncurrentVersionExpiration>\
+                 <NoncurrentDays>{KEPT_DAYS}</NoncurrentDays></NoncurrentVersionExpiration></Rule>",
+                start.trim_end_matches('/')
+            )
+        };
+        // At the top of a bucket, the other names are too common.
+        let starts = if prefix.is_empty() { &STARTS[..1] } else { &STARTS[..] };
+        let added = starts.iter().map(rule).collect::<Vec<_>>().concat();
         let body = Bytes::from(format!(
-            "<LifecycleConfiguration xmlns=\"{NAMESPACE}\"><Rule><ID>ranch</ID>\
-             <Filter><Prefix>{prefix}</Prefix></Filter><Status>Enabled</Status>\
-             <NoncurrentVersionExpiration><NoncurrentDays>{KEPT_DAYS}</NoncurrentDays>\
-             </NoncurrentVersionExpiration></Rule></LifecycleConfiguration>"
+            "<LifecycleConfiguration xmlns=\"{NAMESPACE}\">{added}</LifecycleConfiguration>"
         ));
         let sign = |by: &Credentials| {
             let mut action = self.bucket.put_object(Some(by), "");
@@ -75,6 +85,15 @@ impl S3 {
         let action = "add a lifecycle rule for";
         self.successful(action, "", self.send(action, "", sign).await?)?;
         Ok(Some(format!("added a lifecycle rule that deletes them after {KEPT_DAYS} days")))
+    }
+
+    async fn has_object_lock(&self) -> Result<bool, BackupError> {
+        let found = self.setting("object-lock").await?;
+        if found.status == StatusCode::NOT_FOUND {
+            return Ok(false);
+        }
+        let found = self.successful("read the Object Lock setting of", "", found)?;
+        Ok(found.element("ObjectLockEnabled") == Some("Enabled"))
     }
 
     async fn setting(&self, name: &'static str) -> Result<Response, BackupError> {
