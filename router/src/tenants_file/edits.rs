@@ -141,7 +141,12 @@ pub(super) fn edits(
         }
         // A file is outdated if it was last changed before the latest edit of another copy.
         let is_old = previous.is_none() && entry.is_some_and(|entry| changed_ms < entry.edited_ms);
-        let edit = if is_old { Edit::default() } else { compare(recorded, previous, state) };
+        let mut edit = if is_old { Edit::default() } else { compare(recorded, previous, state) };
+        // The first entry seen for a restored tenant may be older than the end of its access.
+        let is_first = recorded.is_empty() && previous.is_none_or(|previous| !previous.listed);
+        if is_first && directory.tenants.get(id).is_some_and(|tenant| tenant.restored.is_some()) {
+            edit.enabled = edit.enabled.filter(|enabled| !enabled);
+        }
         let is_latest = recorded.last().is_none_or(|last| is_equivalent(last, state));
         if edit != Edit::default() {
             edits.by_id.insert(id.clone(), edit);

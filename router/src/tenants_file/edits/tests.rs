@@ -44,6 +44,18 @@ fn a_file_that_missed_changes_has_no_edits() {
 }
 
 #[test]
+fn only_an_edit_enables_a_restored_tenant() {
+    let mut directory = Directory::default();
+    let tenant = TenantRecord { id: "a".into(), restored: Some(<_>::default()), ..<_>::default() };
+    directory.apply(Record { entity: Some(Entity::Tenant(tenant)), removed: false });
+    let (on, off) = (states(&state(Some(true), 2)), states(&state(Some(false), 2)));
+    let enabled = |before, now| edits(&directory, before, now, 1).by_id["a"].enabled;
+    assert_eq!(enabled(None, &on), None);
+    assert_eq!(enabled(None, &off), Some(false));
+    assert_eq!(enabled(Some(&off), &on), Some(true));
+}
+
+#[test]
 fn an_operator_may_go_back_to_an_earlier_value() {
     let (by_operator, by_api) = (state(Some(true), 2), state(Some(false), 5));
     let recorded = [by_operator.clone(), by_api.clone()];
