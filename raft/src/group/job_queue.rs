@@ -18,10 +18,13 @@ use tokio::sync::futures::Notified;
 /// Longer than a request waits for a job, plus the pause before its router sends it again.
 const RENEWAL_GRACE: Duration = Duration::from_secs(2);
 
+/// By tenant and number.
+type Tickets = BTreeMap<String, BTreeMap<u64, Purpose>>;
+
 /// The tickets of all tenants of a shard.
 #[derive(Default)]
 pub(super) struct JobQueue {
-    tenants: Mutex<BTreeMap<String, BTreeMap<u64, Purpose>>>,
+    tenants: Mutex<Tickets>,
     changed: Notify,
     /// By tenant and address: until when a scroll waits for a renewal that has met a job.
     renewals: Mutex<BTreeMap<(String, Vec<u8>), Instant>>,
@@ -35,6 +38,8 @@ pub(super) enum Purpose {
     Reads(Arc<Spans>),
     /// It will begin a job with these scrolls.
     Begins(Arc<Spans>),
+    /// It has found room for its batch, which is not open yet.
+    Opens,
     /// Its client waits for the result of its job, until the deadline.
     Awaits { request_id: Bytes, deadline: Instant },
 }
@@ -48,7 +53,18 @@ pub(super) struct Ticket<'a> {
 
 impl JobQueue {
     pub(super) fn take<'a>(&'a self, tenant: &'a str, purpose: Purpose) -> Ticket<'a> {
+        self.add(&mut self.tenants.lock(), tenant, purpose)
+    }
+
+    /// Takes a ticket for opening a batch, unless `room` of them are taken.
+    pub(super) fn try_open<'a>(&'a self, tenant: &'a str, room: usize) -> Option<Ticket<'a>> {
         let mut tenants = self.tenants.lock();
+        let tickets = tenants.get(tenant).into_iter().flat_map(BTreeMap::values);
+        let taken = tickets.filter(|it| matches!(it, Purpose::Opens)).count();
+        (taken < room).then(|| self.add(&mut tenants, tenant, Purpose::Opens))
+    }
+
+    fn add<'a>(&'a self, tenants: &mut Tickets, tenant: &'a str, purpose: Purpose) -> Ticket<'a> {
         let tickets = tenants.entry(tenant.to_owned()).or_default();
         let number = tickets.last_key_value().map_or(0, |(last, _)| last + 1);
         tickets.insert(number, purpose);
@@ -61,7 +77,7 @@ impl JobQueue {
             Purpose::Awaits { request_id, deadline } => {
                 job.has_request_id(request_id) && Instant::now() < *deadline
             }
-            Purpose::Passes(_) | Purpose::Reads(_) | Purpose::Begins(_) => false,
+            Purpose::Passes(_) | Purpose::Reads(_) | Purpose::Begins(_) | Purpose::Opens => false,
         };
         self.tenants.lock().get(tenant).is_some_and(|tickets| tickets.values().any(awaits))
     }
@@ -97,7 +113,7 @@ impl Ticket<'_> {
         let goes_first = |(number, purpose): (&u64, &Purpose)| match purpose {
             Purpose::Passes(other) | Purpose::Reads(other) => other.overlaps(spans),
             Purpose::Begins(other) => *number < self.number && other.overlaps(spans),
-            Purpose::Awaits { .. } => false,
+            Purpose::Opens | Purpose::Awaits { .. } => false,
         };
         !self.queue.tenants.lock().get(self.tenant).into_iter().flatten().any(goes_first)
     }

@@ -4,7 +4,7 @@
 //! request, because the job holds its spans until it ends. A waiting request occupies no turn.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use futures_util::FutureExt as _;
@@ -33,6 +33,9 @@ use crate::admission::{Flow, TURN_TIMEOUT};
 const RETRY_PAUSE: Duration = Duration::from_millis(10);
 /// Maximum number of steps that travel to a distant majority together: about 70 ms of work.
 const STEPS_AHEAD_MAX: usize = 24;
+/// A batch waits while this many jobs of its tenant hold their spans. They change scrolls one at a
+/// time, so a further batch would only hold its scrolls, and might outlast its request.
+const HOLDING_MAX: usize = 2;
 /// Time for which a request without a deadline counts as waiting for its result.
 const DEFAULT_PATIENCE: Duration = Duration::from_secs(10);
 
@@ -90,7 +93,16 @@ impl Jobs {
         }
         let spans = Arc::new(Spans::of_command(command));
         let ticket = self.queue.take(tenant, Purpose::Begins(Arc::clone(&spans)));
-        let may_begin = || ticket.is_next(&spans) && !self.blocks(command, &spans);
+        let (is_batch, opening) =
+            (command.range.is_none() && !command.is_expiry(), OnceLock::new());
+        let finds_room = || {
+            let holding = self.reader.jobs().of(tenant).iter().filter(|it| it.is_holding()).count();
+            let found = self.queue.try_open(tenant, HOLDING_MAX.saturating_sub(holding));
+            found.is_some_and(|found| opening.set(found).is_ok())
+        };
+        let may_begin = || {
+            ticket.is_next(&spans) && !self.blocks(command, &spans) && (!is_batch || finds_room())
+        };
         let turn = async {
             self.until(|| may_begin() || !self.core.is_leader()).await;
             self.transfer.read().await
@@ -101,7 +113,7 @@ impl Jobs {
             return Ok(begun);
         }
         let result = self.task(tenant, begun.index, weight);
-        drop((turn, ticket));
+        drop((turn, ticket, opening));
         let detail = "the leader has begun the command, and could not finish it";
         let result = result.await.ok_or_else(|| ShardError::Unknown { detail: detail.into() })?;
         Ok(Arc::unwrap_or_clone(result))

@@ -69,6 +69,11 @@ impl OpenJob {
         idempotency.is_some_and(|it| it.key == key)
     }
 
+    /// Whether writes in the spans wait.
+    pub fn is_holding(&self) -> bool {
+        matches!(self.row.phase(), Phase::WholeTenant | Phase::Holding | Phase::Changing)
+    }
+
     /// Whether the job counts as applied, so that reads of its changes wait.
     pub fn has_taken_effect(&self) -> bool {
         matches!(self.row.phase(), Phase::WholeTenant | Phase::Changing)

@@ -269,14 +269,14 @@ fn no_replica_shows_half_of_a_batch_and_a_neighbour_writes_in_between() {
 #[test]
 fn a_read_of_the_totals_waits_for_only_one_of_many_batches() {
     simulate(async |ranch| {
-        let (tenant, leader) = ranch.first_tenant().await;
+        let (tenant, _) = ranch.first_tenant().await;
         ranch.set_fsync_ms(20);
         let write = async |number| {
             let request = edited(&tenant, |command| {
                 let op = Op { phext: format!("flood{number}"), ..command.ops[0].clone() };
                 command.ops = vec![op; APPENDS];
             });
-            ranch.ask(leader, request).await.unwrap();
+            ranch.call(request).await;
         };
         let read = async {
             tokio::time::sleep(BRIEFLY / 8).await;
