@@ -130,7 +130,7 @@ impl Healer<'_> {
         let (step, delay) = if self.is_one_of_many(node) {
             (Step::ManyAway, self.delay.saturating_mul(MANY_AWAY_FACTOR))
         } else {
-            (Step::Delay, self.delay)
+            (Step::Delay, self.delay.saturating_add(self.shared_outage(node)))
         };
         let left = delay.saturating_sub(self.view.presences.of(NodeId(node.id)).lasted);
         let extend = |(step, pause): (Step, Option<Duration>)| (step, pause.map(|it| it.max(left)));
@@ -149,6 +149,17 @@ impl Healer<'_> {
         let zone = || members().filter(|it| it.zone == node.zone);
         let away = members().filter(|it| is_along(it)).count();
         (away > 1 && away * 3 >= members().count()) || (zone().count() > 1 && zone().all(is_along))
+    }
+
+    /// The length of a long outage from which other nodes have returned, but not this one. Its
+    /// delay begins again with each such return, because machines boot at different speeds.
+    fn shared_outage(&self, node: &NodeRecord) -> Duration {
+        let away = self.view.presences.of(NodeId(node.id)).lasted;
+        let others = self.directory.nodes.keys().map(|id| self.view.presences.of(*id));
+        let returned = others.filter(|it| it.is_connected && it.lasted_before >= self.delay);
+        let along =
+            returned.filter(|it| (it.lasted + it.lasted_before).abs_diff(away) <= self.delay / 2);
+        along.map(|it| away.saturating_sub(it.lasted)).max().unwrap_or_default()
     }
 
     /// How much longer a lost node must stay connected. Otherwise, replicas would follow a node

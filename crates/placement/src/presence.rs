@@ -17,6 +17,8 @@ pub(super) struct Presence {
     pub(super) is_connected: bool,
     /// Time since `is_connected` last changed.
     pub(super) lasted: Duration,
+    /// Length of the state before that change: for a connected node, its last absence.
+    pub(super) lasted_before: Duration,
     /// How often the node has recently been marked as lost.
     pub(super) losses: u32,
     is_lost: bool,
@@ -41,6 +43,9 @@ impl Presences {
             let (is_connected, known) = (is_connected(id), self.0.get(&id));
             let mut now = Presence { is_connected, is_lost, ..known.copied().unwrap_or_default() };
             let is_marked = is_lost && !known.is_some_and(|it| it.is_lost);
+            if known.is_some_and(|it| it.is_connected != is_connected) {
+                now.lasted_before = now.lasted;
+            }
             // If only the leader misses a node, the next leader must not take it back immediately.
             let is_same = known.is_some_and(|it| it.is_connected == is_connected)
                 && !(is_marked && is_connected);

@@ -135,6 +135,20 @@ fn ceph_a_failed_zone_is_replaced_late_and_gets_its_replicas_back() {
     assert!(world.is_healed());
 }
 
+#[test]
+fn a_zone_that_returns_node_by_node_is_not_replaced() {
+    let mut world = World::new("aaabbbccc");
+    world.dead.extend([7, 8, 9]);
+    world.run(30);
+    for node in [7, 8] {
+        world.dead.remove(&node);
+        world.run(7);
+        assert_eq!((world.step(9), world.started_moves), (Some((Step::Delay, Some(4))), 0));
+    }
+    world.run(20);
+    assert_eq!(world.step(9), Some((Step::Replaced, None)));
+}
+
 /// Ceph's `noout` lasts until someone remembers to unset it.
 #[test]
 fn ceph_a_pause_ends_by_itself_and_off_does_not() {
