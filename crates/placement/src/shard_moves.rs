@@ -180,7 +180,9 @@ fn next_moves(directory: &Directory, view: &LeaderView<'_>, is_held: bool) -> Ve
         next.add != 0 && from.is_some_and(|node| node.lost && !node.leaving)
     };
     let moves = shards().filter_map(|shard| next_move(shard, view.presences));
-    let mut moves: Vec<_> = moves.filter(|next| !(is_held && heals(next))).collect();
+    // A replica works again when its node returns, and its move might give up a zone.
+    let waits = |next: &StartMove| heals(next) && (is_held || is_connected(next.remove));
+    let mut moves: Vec<_> = moves.filter(|next| !waits(next)).collect();
     // Shards with too few working replicas first.
     moves.sort_by_key(|next| (is_connected(next.remove), next.shard));
     let free = view.settings.concurrent_max.saturating_sub(running);

@@ -166,6 +166,19 @@ fn ceph_a_pause_ends_by_itself_and_off_does_not() {
 }
 
 #[test]
+fn no_replica_begins_to_leave_a_node_that_has_returned() {
+    let mut world = World::new("aabc");
+    world.dead.insert(4);
+    world.run(13);
+    let started = world.started_moves;
+    world.dead.clear();
+    world.run(8);
+    assert_eq!((started, world.started_moves, world.replicas_on(4)), (2, 2, 6));
+    world.run(30);
+    assert!(world.is_healed());
+}
+
+#[test]
 fn replicas_do_not_follow_a_node_that_comes_and_goes() {
     for (away, back, moves) in [(9, 1, 0), (20, 9, 6), (20, 19, 18)] {
         let mut world = World::new("----");
