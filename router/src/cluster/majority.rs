@@ -11,7 +11,7 @@ use super::voters::Voters;
 use super::{StatusReplies, listed, statuses_of};
 
 /// Time after which a replica counts as gone, in milliseconds. Elections and restarts take less.
-const GONE_AFTER_MS: u64 = 15_000;
+pub(super) const GONE_AFTER_MS: u64 = 15_000;
 
 pub(super) fn check(
     directory: &Directory,

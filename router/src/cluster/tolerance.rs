@@ -6,6 +6,7 @@ use ranch_api::admin::{Check, Cluster, Tolerance};
 use ranch_platform::plural::counted;
 use ranch_proto::{Directory, GroupId, NodeId};
 
+use super::majority::GONE_AFTER_MS;
 use super::voters::Voters;
 use super::{LISTED_MAX, StatusReplies};
 
@@ -26,8 +27,12 @@ pub(super) fn describe(directory: &Directory, replies: &StatusReplies, cluster: 
     for group in groups() {
         let voters = Voters::of(directory, replies, GroupId(group.id));
         let mut working = voters.nodes.clone();
+        // A voter may answer this router, but not its leader. In an idle group, it does not lag.
+        let leader = group.leader.and_then(|id| replies.get(&NodeId(id))?.as_ref());
         working.retain(|node| {
-            works(&voters, replies, *node) && group.catching_up.iter().all(|it| it.node != node.0)
+            let silence_ms = leader.and_then(|it| it.silence_ms.get(&node.0));
+            silence_ms.is_none_or(|ms| *ms < GONE_AFTER_MS)
+                && works(&voters, replies, *node) && group.catching_up.iter().all(|it| it.node != node.0)
         });
         let minority = voters.count().saturating_sub(1) / 2;
         let spare = minority.checked_sub(voters.nodes.len() - working.len());

@@ -173,6 +173,16 @@ fn the_tolerance_counts_the_working_voters_of_the_shards_and_the_meta_group() {
 }
 
 #[test]
+fn a_voter_that_its_leader_does_not_hear_lowers_the_tolerance() {
+    let directory = directory_of(&[""; 3], 3, 3);
+    let mut replies = replies_of(&directory);
+    for (silence_ms, nodes) in [(500, 1), (20_000, 0)] {
+        replies.get_mut(&NodeId(1)).unwrap().as_mut().unwrap().silence_ms.insert(3, silence_ms);
+        assert_eq!(summarize(&directory, &replies).tolerance.unwrap().nodes, nodes);
+    }
+}
+
+#[test]
 fn healing_says_when_it_starts_and_that_a_replaced_node_holds_the_version_back() {
     let mut directory = directory_of(&[""; 5], 3, 3);
     let mut replies = replies_of(&directory);
