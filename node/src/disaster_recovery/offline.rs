@@ -132,6 +132,22 @@ impl OfflineRecovery {
             });
         }
 
+        // A node that healing has given up is still a member, but easy to forget. The plan would
+        // wait for it until it expires.
+        let is_marked = |id: u32| directory.nodes.get(&NodeId(id)).is_some_and(|it| it.lost);
+        let forgotten: Vec<u32> =
+            survivors.iter().copied().filter(|id| is_silent(id) && is_marked(*id)).collect();
+        if !forgotten.is_empty() {
+            let absent = survey::names(&directory, &forgotten);
+            gone.extend(forgotten);
+            let all = survey::names(&directory, &gone).replace(", ", ",");
+            let reason = format!(
+                "the recovery would wait for {absent}, down since before the majority was lost: \
+                 start what still exists, or name all lost nodes: --lost {all}"
+            );
+            return Err(RecoveryError::Refused { reason });
+        }
+
         let (mut surveys, mut stopped_survivors) = (vec![node.survey()?], Vec::new());
         surveys[0].fenced = fence.state().lost.into_iter().collect();
         for &id in survivors.iter().filter(|id| **id != own.0) {

@@ -32,7 +32,8 @@ pub(super) fn describe(directory: &Directory, replies: &StatusReplies, cluster: 
         working.retain(|node| {
             let silence_ms = leader.and_then(|it| it.silence_ms.get(&node.0));
             silence_ms.is_none_or(|ms| *ms < GONE_AFTER_MS)
-                && works(&voters, replies, *node) && group.catching_up.iter().all(|it| it.node != node.0)
+                && works(&voters, replies, *node)
+                && group.catching_up.iter().all(|it| it.node != node.0)
         });
         let minority = voters.count().saturating_sub(1) / 2;
         let spare = minority.checked_sub(voters.nodes.len() - working.len());
