@@ -25,6 +25,8 @@ pub fn meta_voters(
     let replica = |node: &NodeRecord| ReplicaId::new(NodeId(node.id), node.incarnation).0;
     let has_vote = |node: &NodeRecord| voting.contains(&replica(node));
     let is_up = |node: &NodeRecord| is_connected(NodeId(node.id));
+    // A lost node that is back takes a free vote immediately. Only its replicas wait.
+    let is_dead = |node: &NodeRecord| node.lost && !is_up(node);
     // These nodes exit as soon as they have no vote.
     let departing: BTreeSet<u32> = empty_nodes(directory).collect();
     let nodes = || directory.nodes.values();
@@ -32,7 +34,7 @@ pub fn meta_voters(
     let is_urgent =
         nodes().any(|node| has_vote(node) && (node.lost || departing.contains(&node.id)));
     let may_vote = |node: &&NodeRecord| {
-        let may_begin = !node.lost && (is_up(node) || !is_urgent);
+        let may_begin = is_up(node) || !(node.lost || is_urgent);
         !departing.contains(&node.id) && (has_vote(node) || may_begin)
     };
     let mut remaining: Vec<&NodeRecord> = nodes().filter(may_vote).collect();
@@ -44,10 +46,11 @@ pub fn meta_voters(
     let mut ranked: Vec<&NodeRecord> = Vec::new();
     while ranked.len() < VOTERS_MAX {
         let rank = |it: &&NodeRecord| {
-            (it.lost, it.leaving, in_zone_of(it, &ranked), !has_vote(it), !is_up(it), it.id)
+            let duty = (is_dead(it), it.lost, it.leaving);
+            (duty, in_zone_of(it, &ranked), !has_vote(it), !is_up(it), it.id)
         };
         let best = remaining.iter().copied().min_by_key(rank);
-        let Some(next) = best.filter(|node| !node.lost || ranked.len() < least) else { break };
+        let Some(next) = best.filter(|node| !is_dead(node) || ranked.len() < least) else { break };
         remaining.retain(|node| node.id != next.id);
         ranked.push(next);
     }

@@ -60,6 +60,6 @@ fn message(name: &str, healing: &schema::NodeHealing) -> String {
             "{name} has been replaced, but holds the cluster version back until it returns, or \
              you run `ranch node remove {name}`"
         ),
-        Step::Returning => format!("{name} is back; it gets replicas and a vote again {when}"),
+        Step::Returning => format!("{name} is back; it gets replicas again {when}"),
     }
 }

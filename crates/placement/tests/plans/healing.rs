@@ -194,6 +194,17 @@ fn replicas_do_not_follow_a_node_that_comes_and_goes() {
     }
 }
 
+/// Otherwise, two further failures would stop the meta group, although three of five nodes run.
+#[test]
+fn a_returned_node_votes_before_it_gets_replicas() {
+    let mut world = World::new("-----");
+    world.dead.insert(1);
+    world.run(30);
+    world.dead.clear();
+    world.run(2);
+    assert_eq!((world.voters.len(), world.replicas_on(1)), (5, 0));
+}
+
 #[test]
 fn no_zone_holds_half_of_the_votes_if_that_is_avoidable() {
     for (zones, count) in [("aaabc", 3), ("aabc", 3), ("aaaabbc", 5), ("aaabb", 5), ("----", 4)] {
