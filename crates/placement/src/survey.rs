@@ -184,7 +184,7 @@ impl Survey {
     }
 
     /// Whether nothing is moving, and all nodes and replicas work. A full disk does not count,
-    /// because spreading the data is its remedy.
+    /// because spreading the data is its remedy. Neither does a node that has been replaced.
     pub fn is_healthy(&self, directory: &Directory) -> bool {
         let is_full = |replica| {
             let status = self.statuses.get(&ReplicaId(replica).node());
@@ -199,6 +199,7 @@ impl Survey {
         let voters: HashMap<_, _> = in_sync.map(|leader| (leader.group, &leader.voters)).collect();
         let is_in_place = |shard: &ShardRecord| {
             shard.move_ms == 0
+                && shard.nodes().iter().all(|id| directory.nodes.get(id).is_some_and(|it| !it.lost))
                 && shard.goal_nodes().iter().all(|node| shard.nodes().contains(node))
                 && voters
                     .get(&shard.id)
@@ -208,8 +209,8 @@ impl Survey {
             && directory.tenant_moves.is_empty()
             && directory.reconciliation().is_none()
             && !groups().any(|status| status.quarantined)
-            && directory.nodes.iter().all(|(id, node)| {
-                !(node.leaving || node.lost || node.draining)
+            && directory.nodes.iter().filter(|(_, node)| !node.lost).all(|(id, node)| {
+                !(node.leaving || node.draining)
                     && self.statuses.get(id).is_some_and(|status| !status.starting)
             })
     }

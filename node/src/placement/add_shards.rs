@@ -39,8 +39,9 @@ impl AddShards {
         let (now, mut planner) = {
             let directory = shards.directory().read();
             // Otherwise, settings and sizes may be missing.
-            let all_report =
-                survey.statuses.values().filter(|it| !it.starting).count() == directory.nodes.len();
+            let all_report = directory.nodes.iter().all(|(id, node)| {
+                node.lost || survey.statuses.get(id).is_some_and(|it| !it.starting)
+            });
             let cluster = directory.cluster.as_ref().filter(|cluster| {
                 all_report
                     && cluster.growth.is_none()
