@@ -17,6 +17,8 @@ use crate::server::local_shards::LocalShards;
 
 /// Time between two measurements of the disks, while a node is lost.
 const MEASURE_INTERVAL: Duration = Duration::from_secs(5);
+/// Maximum time that one observation stands for. A suspended process has not watched its links.
+const STEP_MAX: Duration = Duration::from_secs(5);
 
 /// The status of the latest decision; `None` unless this node leads the meta group.
 pub(crate) type HealingReport = Arc<Mutex<Option<HealingStatus>>>;
@@ -61,7 +63,7 @@ impl Healing {
         let (is_leader, metrics) = (meta.is_leader(), meta.metrics());
         let voters = metrics.membership_config.membership().voter_ids();
         let voters: Vec<_> = voters.map(|id| ReplicaId(id).node()).collect();
-        let elapsed = std::mem::replace(&mut self.observed, Instant::now()).elapsed();
+        let elapsed = std::mem::replace(&mut self.observed, Instant::now()).elapsed().min(STEP_MAX);
         let directory = cluster.directory();
         self.presences.observe(&directory, &voters, |node| cluster.is_reachable(node), elapsed);
         if !is_leader {
