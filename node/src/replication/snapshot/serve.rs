@@ -100,8 +100,11 @@ impl Transfer<'_> {
                     // The status must see that a receiver works even while it needs no rows.
                     if std::mem::replace(&mut steps, report.steps) != report.steps {
                         progress.bytes += report.encoded_len() as u64;
-                        let now = Instant::now().into_std();
-                        self.backlogs.record_snapshot_progress(self.receiver.1, now);
+                        // Writes do not slow down for a snapshot that yields to them.
+                        if !self.is_low_priority {
+                            let now = Instant::now().into_std();
+                            self.backlogs.record_snapshot_progress(self.receiver.1, now);
+                        }
                     }
                     if report.left_bytes.is_some() {
                         (progress.left_bytes, progress.missing_bytes) = (report.left_bytes, 0);
