@@ -14,6 +14,8 @@ use super::{Flow, TURN_TIMEOUT};
 
 /// Debt up to which a flow does not wait.
 const DEBT_FREE: Duration = Duration::from_millis(500);
+/// Maximum debt. It is below the default request deadline, so that a request can outwait it.
+const DEBT_MAX: Duration = Duration::from_secs(8);
 
 #[derive(Debug, Default)]
 pub(crate) struct Brake(Mutex<State>);
@@ -69,6 +71,19 @@ impl State {
         let others = self.debts.iter().filter(|(id, _)| **id != flow.id);
         let weights = flow.weight + others.map(|(_, (weight, _))| weight).sum::<u32>();
         let (_, paid) = self.debts.entry(flow.id).or_insert((flow.weight, now));
-        *paid = now.max(*paid) + time * weights / flow.weight;
+        *paid = (now.max(*paid) + time * weights / flow.weight).min(now + DEBT_MAX);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_long_job_delays_only_its_tenant_and_for_less_than_a_request_deadline() {
+        let (brake, loud, quiet) = (Brake::default(), Flow::new("loud", 1), Flow::new("quiet", 1));
+        assert_eq!(brake.try_pass(loud, Duration::from_mins(1)), None);
+        assert!(brake.try_pass(loud, Duration::ZERO).is_some_and(|wait| wait < DEBT_MAX));
+        assert_eq!(brake.try_pass(quiet, Duration::ZERO), None);
     }
 }

@@ -227,12 +227,16 @@ impl<C: EntryCodec> Proposer<C> {
         }
         // Only a leader makes commands wait. Any other replica replies `NotLeader` immediately.
         let is_bulk = queued.is_tenants_bulk() && self.core.is_leader();
-        let slowdown = if is_bulk { self.core.members().backlogs().slowdown(now) } else { None };
+        let (is_of_job, is_awaited) =
+            (C::is_of_job(&queued.command), C::is_awaited(&queued.command));
+        // Moves and expiries never wait, so their debt would keep the tenant's own writes out.
+        let is_charged = is_bulk && (is_of_job || !is_awaited);
+        let slowdown = if is_charged { self.core.members().backlogs().slowdown(now) } else { None };
         // A job leaves a long debt, for which its tenant's single commands need not wait.
-        let debtor = if C::is_of_job(&queued.command) { tenant } else { tenant.sibling() };
+        let debtor = if is_of_job { tenant } else { tenant.sibling() };
         let _memory = self.admission.reserve_memory(flow, size)?;
         let paid = match slowdown {
-            Some(slowdown) if !C::is_awaited(&queued.command) => {
+            Some(slowdown) if !is_awaited => {
                 Box::pin(self.brake.pass(debtor, work, slowdown)).await?;
                 queued.arrived = Instant::now();
                 work
@@ -269,7 +273,9 @@ impl<C: EntryCodec> Proposer<C> {
         }
         let outcome = outcome.await.unwrap_or_else(|_| Err(unknown("the replica stopped")));
         if let Some(slowdown) = slowdown.filter(|_| outcome.is_ok()) {
-            self.brake.settle(debtor, began, paid, slowdown);
+            // A command that travels to a distant majority gives no replica any work.
+            let travel = if is_distant(round_trip) { round_trip } else { Duration::ZERO };
+            self.brake.settle(debtor, began + travel, paid, slowdown);
         }
         outcome
     }
