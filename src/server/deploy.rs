@@ -408,7 +408,10 @@ impl Deployment<'_> {
 }
 
 fn moving(cluster: &Cluster) -> Option<String> {
-    let moves = cluster.moves.as_ref()?;
+    // A replaced node that has returned keeps its remaining replicas until it is taken back.
+    let healing = cluster.healing.iter().flat_map(|it| &it.nodes);
+    let kept: u32 = healing.filter(|it| it.step == "returning").map(|it| it.replicas).sum();
+    let moves = cluster.moves.as_ref().filter(|it| it.running > 0 || it.waiting > u64::from(kept))?;
     let left = output::human_bytes(moves.bytes_left);
     Some(format!("{MOVING}: {} of {} in place, {left} left", moves.placed, moves.wanted))
 }
@@ -423,4 +426,24 @@ fn unhealthy(cluster: &Cluster) -> Option<String> {
         .or_else(|| moving(cluster))
         .or_else(|| blocking_reason(cluster))
         .or_else(|| (!is_whole).then(|| "a shard lacks replicas".to_owned()))
+}
+
+#[cfg(test)]
+mod tests {
+    use ranch_api::admin::{Healing, Moves, NodeHealing};
+
+    use super::*;
+
+    #[test]
+    fn a_deployment_does_not_wait_until_a_returned_node_is_taken_back() {
+        let waits = |step: &str, running, waiting| {
+            let (step, message) = (step.to_owned(), String::new());
+            let node = NodeHealing { node: 4, step, replace_in_s: None, replicas: 2, message };
+            let healing = Some(Healing { delay_s: 600, paused_s: 0, nodes: vec![node] });
+            let moves = Some(Moves { running, waiting, ..Moves::default() });
+            moving(&Cluster { healing, moves, ..Cluster::default() }).is_some()
+        };
+        assert!(!waits("returning", 0, 2));
+        assert!(waits("returning", 1, 1) && waits("returning", 0, 3) && waits("moving", 0, 2));
+    }
 }
