@@ -80,11 +80,15 @@ pub(super) fn blocking_reason_without(cluster: &Cluster, skipped: &[u32]) -> Opt
     let expected = [Check::NODE_DOWN.code, Check::REPLICA_BEHIND.code];
     rest.checks.retain(|finding| !expected.contains(&finding.code.as_str()));
     for group in rest.shards.iter_mut().chain(&mut rest.meta) {
-        // The lag is the slowest replica's, which is the absent one.
-        if group.catching_up.is_empty() && group.replicas.iter().any(|it| skipped.contains(it)) {
-            group.lag = group.backlog.iter().map(|backlog| backlog.entries).max();
-        } else if let Some(behind) = group.catching_up.first() {
+        // Healing may start a long copy at any time, and the new replica does not vote yet.
+        let adding = group.moving.as_ref().and_then(|it| it.to);
+        if let Some(behind) = group.catching_up.iter().find(|it| Some(it.node) != adding) {
             return Some(format!("node {} is catching up", behind.node));
+        }
+        // The lag is the slowest replica's, which is the absent one.
+        if group.replicas.iter().any(|it| skipped.contains(it)) {
+            let in_place = group.backlog.iter().filter(|it| Some(it.node) != adding);
+            group.lag = in_place.map(|backlog| backlog.entries).max();
         }
     }
     rest.problems.clear();
@@ -93,6 +97,7 @@ pub(super) fn blocking_reason_without(cluster: &Cluster, skipped: &[u32]) -> Opt
 
 #[cfg(test)]
 mod tests {
+    use ranch_api::admin::{CatchUp, Moving};
     use serde_json::json;
 
     use super::*;
@@ -122,5 +127,14 @@ mod tests {
         assert!(reason(&[1, 2, 5], &[5]).unwrap().contains("group 1 cannot spare"));
         assert_eq!(reason(&[1, 2, 3], &[]).unwrap(), "n5 does not answer");
         assert_eq!(reason(&[1, 2, 3], &[4]).unwrap(), "n5 is down");
+    }
+
+    #[test]
+    fn a_replica_that_is_being_added_does_not_block_a_restart() {
+        let mut cluster = cluster(&[1, 2, 3]);
+        cluster.shards[0].catching_up.push(CatchUp { node: 4, ..CatchUp::default() });
+        assert_eq!(blocking_reason_without(&cluster, &[5]).unwrap(), "node 4 is catching up");
+        cluster.shards[0].moving = Some(Moving { to: Some(4), ..Moving::default() });
+        assert_eq!(blocking_reason_without(&cluster, &[5]), None);
     }
 }
