@@ -411,7 +411,8 @@ fn moving(cluster: &Cluster) -> Option<String> {
     // A replaced node that has returned keeps its remaining replicas until it is taken back.
     let healing = cluster.healing.iter().flat_map(|it| &it.nodes);
     let kept: u32 = healing.filter(|it| it.step == "returning").map(|it| it.replicas).sum();
-    let moves = cluster.moves.as_ref().filter(|it| it.running > 0 || it.waiting > u64::from(kept))?;
+    let moves =
+        cluster.moves.as_ref().filter(|it| it.running > 0 || it.waiting > u64::from(kept))?;
     let left = output::human_bytes(moves.bytes_left);
     Some(format!("{MOVING}: {} of {} in place, {left} left", moves.placed, moves.wanted))
 }

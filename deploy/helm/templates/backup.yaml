@@ -105,6 +105,8 @@ spec:
             {{- end }}
 {{- else if $.State.config }}
 {{- with lookup "batch/v1" "CronJob" $.Release.Namespace (print $.Release.Name "-backup") }}
+{{- /* A job with this name and without this owner is not kept, or is not the chart's. */}}
+{{- if contains $.State.config.metadata.uid (toJson .metadata) }}
 {{- if not (or (hasKey $.State.given "backup.schedule") (eq (int $.Values.resetRevision) (int $.Release.Revision))) }}
 {{- fail "this upgrade would end the backups: give backup.schedule and the other backup values again. To end them, add --set backup.schedule=" }}
 {{- end }}
@@ -117,6 +119,7 @@ metadata:
     helm.sh/hook: post-upgrade
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
 spec: {{ set .spec "suspend" true | toJson }}
+{{- end }}
 {{- end }}
 {{- end }}
 {{- end }}
