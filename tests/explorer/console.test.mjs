@@ -190,7 +190,7 @@ test('charts follow the requests; a drain ends during a failover', { skip }, asy
     await page.getByText('Node 3 (node3) does not answer.').waitFor();
     await page.getByText('Start the node or repair its network').waitFor();
     await page.getByText('No node', { exact: true }).waitFor();
-    await page.getByText('Healing: node3 is away').waitFor();
+    await page.getByText('Healing: no other node can replace node3').waitFor();
   } finally {
     process.kill(pid, 'SIGCONT');
   }
