@@ -1,6 +1,7 @@
 //! Sends snapshots to replicas that are new or lag too far behind, and receives them. At most two
 //! snapshots of each priority are sent at a time, all together at the [`SnapshotRate`].
 
+mod answer_queue;
 mod attempts;
 mod incoming;
 mod pull;

@@ -24,8 +24,8 @@ use tokio::time::Instant;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
 
-use super::SnapshotSender;
 use super::incoming::{IncomingSnapshot, refuse};
+use super::{SnapshotSender, answer_queue};
 use crate::storage::Storage;
 
 /// Time between two progress reports.
@@ -112,7 +112,7 @@ impl Pull {
         self: &Arc<Self>,
         snapshot: &mut IncomingSnapshot,
     ) -> Result<SnapshotHandle, StateError> {
-        let (arrived, answers) = mpsc::channel(2);
+        let (arrived, answers) = answer_queue::new();
         let (done, mut received) = oneshot::channel();
         let link = Link { pull: Arc::clone(self), answers: RefCell::new(answers) };
         let meta = snapshot_meta_to_wire(&snapshot.meta);
@@ -126,7 +126,8 @@ impl Pull {
         let forward = async move {
             while let Ok(Some(SnapshotPart { content: Some(Content::Answer(answer)) })) =
                 snapshot.parts.message().await
-                && arrived.send(answer).await.is_ok()
+                && let bytes = answer.page.len() as u64
+                && answer_queue::send(&arrived, answer, bytes).await
             {}
         };
         let result = tokio::select! {

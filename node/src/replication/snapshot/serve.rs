@@ -19,7 +19,7 @@ use tokio::time::{Instant, timeout};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
 
-use super::{Client, PART_TIMEOUT, SendError, Transfer};
+use super::{Client, PART_TIMEOUT, SendError, Transfer, answer_queue};
 
 /// Bytes that are sent between two waits for the rate limit. Most answers are far smaller, and a
 /// wait takes at least a millisecond.
@@ -35,7 +35,7 @@ impl Transfer<'_> {
         let blocks_reclaim = self.sender.store.blocks_reclaim();
         let (opened, opening) = oneshot::channel();
         let (queries, mut asked) = mpsc::channel::<SnapshotQuery>(SNAPSHOT_QUERIES_MAX);
-        let (answered, answers) = mpsc::channel(2);
+        let (answered, answers) = answer_queue::new();
         let pace = Arc::<Mutex<Pace>>::default();
         let compresses = {
             let (links, pace) = (Arc::clone(&self.sender.links), Arc::clone(&pace));
@@ -50,7 +50,10 @@ impl Transfer<'_> {
             Ok(server) => {
                 let server = server.compress_while(&compresses);
                 let _ = opened.send(Ok(server.meta().clone()));
-                let send = |answer| host::block_on(answered.send(answer)).is_ok();
+                let send = |answer: Result<SnapshotAnswer, StateError>| {
+                    let bytes = answer.as_ref().map_or(0, |answer| answer.size);
+                    host::block_on(answer_queue::send(&answered, answer, bytes))
+                };
                 while let Some(query) = host::block_on(asked.recv()) {
                     if let Err(error) = server.answer(&query, &mut |page| send(Ok(page))) {
                         send(Err(error));
@@ -62,7 +65,7 @@ impl Transfer<'_> {
         };
         background::spawn_urgent(format!("snapshot-{group}"), answer_all).map_err(|_| LOST)?;
         let head = self.head(opening.await.map_err(|_| LOST)??)?;
-        let (parts, outgoing) = mpsc::channel(2);
+        let (parts, outgoing) = answer_queue::new();
         let listening = async {
             let call = timeout(PART_TIMEOUT, client.offer_snapshot(ReceiverStream::new(outgoing)));
             self.listen(call.await.map_err(|_| silent())??.into_inner(), queries, blocks_reclaim)
@@ -129,8 +132,8 @@ impl Transfer<'_> {
         parts: mpsc::Sender<SnapshotPart>,
         pace: &Mutex<Pace>,
     ) -> StateError {
-        let (mut unpaid, mut packed_bytes) = (0, 0);
-        while parts.send(SnapshotPart { content: Some(part) }).await.is_ok() {
+        let (mut unpaid, mut bytes, mut packed_bytes) = (0, 0, 0);
+        while answer_queue::send(&parts, SnapshotPart { content: Some(part) }, bytes).await {
             pace.lock().record(packed_bytes, Instant::now().into_std());
             if unpaid >= BURST_BYTES {
                 self.sender
@@ -144,7 +147,7 @@ impl Transfer<'_> {
             };
             unpaid += answer.size;
             self.update(|progress| progress.bytes += answer.size);
-            packed_bytes = answer.page.len();
+            (bytes, packed_bytes) = (answer.size, answer.page.len());
             // Small answers wait for other tasks, not for the network.
             if answer.size >= BURST_BYTES {
                 pace.lock().begin_wait(Instant::now().into_std());
