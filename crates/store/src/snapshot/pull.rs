@@ -28,8 +28,9 @@ use crate::keys::{self, Bounds};
 pub const SNAPSHOT_QUERIES_MAX: usize = 1_024;
 /// Rows per block in each round of the comparison.
 const BLOCK_ROWS: [u64; 4] = [4_096, 256, 16, 1];
-/// Size up to which fetching a block is cheaper than splitting it, in bytes.
-const SMALL_BLOCK_BYTES: u64 = 512;
+/// Size up to which fetching a block is cheaper than splitting it, in bytes. Each query reads whole
+/// table blocks on both sides, however few rows it concerns.
+const SMALL_BLOCK_BYTES: u64 = 4 << 10;
 /// Number of samples that estimate how well the rows compress.
 const SAMPLES: u64 = 64;
 /// How often a transfer saves its inbox, within the limits for unsaved bytes.
