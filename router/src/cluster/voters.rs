@@ -33,7 +33,7 @@ impl<'a> Voters<'a> {
         newest.voters.contains(&replica.replica).then_some(replica)
     }
 
-    /// The number of voters. During a change of members, that of the smaller set.
+    /// The number of voters. While the members change, the smaller set counts.
     pub(super) fn count(&self) -> usize {
         self.newest.and_then(|it| it.effective_voters).map_or(self.nodes.len(), |it| it as usize)
     }

@@ -1,7 +1,7 @@
 //! Shows [`Stalls`] how a client reads a response, and lets it end the response.
 //!
 //! hyper does not poll a body while its client reads nothing. So the pieces report their progress,
-//! and a response ends with its task: that of the connection, or of the HTTP/2 stream.
+//! and a response ends with its connection's or HTTP/2 stream's task.
 
 use std::pin::Pin;
 use std::sync::Arc;
