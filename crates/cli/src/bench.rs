@@ -111,6 +111,10 @@ pub struct BenchArgs {
     /// addresses].
     #[arg(long, requires = "tenants")]
     pin_tenants: bool,
+    /// Choose a tenant at random for each request, like a service that acts for many users
+    /// [default: each client stays with one tenant].
+    #[arg(long, requires = "tenants", conflicts_with_all = ["pin_tenants", "key"])]
+    switch_tenants: bool,
     /// Comma-separated etcd addresses for `--target etcd`.
     #[arg(
         long,
@@ -211,7 +215,7 @@ pub async fn run(mut args: BenchArgs) -> Result<(), CliError> {
     let plan = Arc::new(Plan::new(&args)?);
     let mut stop = StopSignals::new().map_err(|source| CliError::Signals { source })?;
     let count = args.tenants.unwrap_or(1);
-    if count > args.clients && args.target != [TargetKind::Etcd] {
+    if count > args.clients && !args.switch_tenants && args.target != [TargetKind::Etcd] {
         return Err(BenchError::TooManyTenants { tenants: count, clients: args.clients }.into());
     }
     if args.key.is_some() || !args.target.contains(&TargetKind::Ranch) {

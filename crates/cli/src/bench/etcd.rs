@@ -107,6 +107,10 @@ impl Target for EtcdClient {
         self.url.clone()
     }
 
+    fn set_tenant(&mut self, tenant: usize) {
+        self.tenant = tenant;
+    }
+
     async fn read(&mut self, key: u32) -> Result<(), String> {
         let request = RangeRequest { key: key_bytes(self.tenant, key) };
         let answer: RangeResponse = self.call(RANGE, request).await?;

@@ -21,6 +21,9 @@ pub trait Target: Send + 'static {
     /// Name of the system in messages.
     fn name(&self) -> String;
 
+    /// Sends the following requests as the tenant with this index.
+    fn set_tenant(&mut self, tenant: usize);
+
     /// Reads the whole scroll with this number.
     fn read(&mut self, key: u32) -> impl Future<Output = Result<(), String>> + Send;
 
@@ -34,6 +37,8 @@ pub struct Plan {
     pub(super) read_percent: u8,
     /// Scrolls of each tenant.
     pub(super) keys: u32,
+    /// Number of tenants from which each request chooses; `None` if clients keep their tenant.
+    pub(super) switched_tenants: Option<u32>,
     pub(super) values: Values,
     pub(super) warmup: Duration,
     pub(super) measured: Duration,
@@ -58,6 +63,7 @@ impl Plan {
             mode: args.mode,
             read_percent: args.read_percent,
             keys: args.keys_per_tenant(),
+            switched_tenants: args.tenants.filter(|_| args.switch_tenants),
             values,
             warmup: Duration::from_secs(args.warmup_seconds),
             measured: Duration::from_secs(args.seconds),
@@ -103,7 +109,7 @@ fn histogram() -> Histogram<u64> {
 }
 
 /// Writes every scroll once, if any will be read. Clients are distributed over `tenants` tenants,
-/// and those of one tenant share its scrolls.
+/// and those of one tenant share its scrolls. If there are fewer clients, each fills several.
 pub async fn fill<T: Target>(
     plan: &Arc<Plan>,
     clients: Vec<T>,
@@ -119,9 +125,12 @@ pub async fn fill<T: Target>(
         let plan = Arc::clone(plan);
         let (rank, sharers) = (index / tenants, (count - index % tenants).div_ceil(tenants));
         fills.spawn(async move {
-            for key in (rank..plan.keys).step_by(sharers as usize) {
-                if let Err(reason) = client.write(key, plan.values.take()).await {
-                    return Err(BenchError::Unusable { target: client.name(), reason });
+            for tenant in (index % tenants..tenants).step_by(count as usize) {
+                client.set_tenant(tenant as usize);
+                for key in (rank..plan.keys).step_by(sharers as usize) {
+                    if let Err(reason) = client.write(key, plan.values.take()).await {
+                        return Err(BenchError::Unusable { target: client.name(), reason });
+                    }
                 }
             }
             Ok(client)

@@ -34,19 +34,22 @@ pub struct NatsClient {
 
 /// Creates the buckets, and distributes the clients over them and over the addresses.
 pub async fn clients(args: &BenchArgs) -> Result<Vec<NatsClient>, BenchError> {
-    let buckets = args.tenants.unwrap_or(1);
     let client = |Seat { tenant, address }| NatsClient {
         url: args.nats_url[address].clone(),
-        bucket: format!("ranch-bench-{tenant}"),
+        bucket: bucket(tenant),
         size: args.size as usize,
         connection: None,
     };
-    let mut clients: Vec<_> = seats(args, args.nats_url.len()).map(client).collect();
-    for client in clients.iter_mut().take(buckets as usize) {
-        let created = client.create_bucket(args.nats_url.len().min(REPLICAS_MAX)).await;
-        created.map_err(|reason| BenchError::Unusable { target: client.name(), reason })?;
+    for tenant in 0..args.tenants.unwrap_or(1) as usize {
+        let mut creator = client(Seat { tenant, address: 0 });
+        let created = creator.create_bucket(args.nats_url.len().min(REPLICAS_MAX)).await;
+        created.map_err(|reason| BenchError::Unusable { target: creator.name(), reason })?;
     }
-    Ok(clients)
+    Ok(seats(args, args.nats_url.len()).map(client).collect())
+}
+
+fn bucket(tenant: usize) -> String {
+    format!("ranch-bench-{tenant}")
 }
 
 /// The fields of a reply that are checked.
@@ -105,6 +108,10 @@ impl NatsClient {
 impl Target for NatsClient {
     fn name(&self) -> String {
         self.url.clone()
+    }
+
+    fn set_tenant(&mut self, tenant: usize) {
+        self.bucket = bucket(tenant);
     }
 
     async fn read(&mut self, key: u32) -> Result<(), String> {

@@ -77,7 +77,9 @@ impl Uris {
 
 pub struct RanchClient {
     router: Arc<Router>,
-    authorization: HeaderValue,
+    /// The `Authorization` header of each tenant.
+    authorizations: Arc<[HeaderValue]>,
+    tenant: usize,
     /// `None` before the first request and after a failure.
     connection: Option<SendRequest<Full<Bytes>>>,
 }
@@ -95,11 +97,11 @@ pub async fn clients(
         let unusable = |reason: String| BenchError::Unusable { target: url.to_owned(), reason };
         routers.push(Router::new(args, url, verbs).map_err(unusable)?);
     }
-    let headers: Result<Vec<_>, _> = keys.iter().map(authorization).collect();
-    let headers = headers?;
+    let headers = keys.iter().map(authorization).collect::<Result<Arc<[HeaderValue]>, _>>()?;
     let client = |seat: Seat| RanchClient {
         router: Arc::clone(&routers[seat.address]),
-        authorization: headers[seat.tenant].clone(),
+        authorizations: Arc::clone(&headers),
+        tenant: seat.tenant,
         connection: None,
     };
     let clients = seats(args, routers.len()).map(client).collect();
@@ -171,7 +173,7 @@ impl RanchClient {
         *request.method_mut() = method;
         *request.uri_mut() = uri;
         request.headers_mut().insert(HOST, self.router.host.clone());
-        request.headers_mut().insert(AUTHORIZATION, self.authorization.clone());
+        request.headers_mut().insert(AUTHORIZATION, self.authorizations[self.tenant].clone());
         let connection = self.connection().await?;
         connection.ready().await.map_err(|error| error.to_string())?;
         let sent = connection.send_request(request).await;
@@ -221,6 +223,10 @@ async fn connect(
 impl Target for RanchClient {
     fn name(&self) -> String {
         self.router.authority.clone()
+    }
+
+    fn set_tenant(&mut self, tenant: usize) {
+        self.tenant = tenant;
     }
 
     async fn read(&mut self, key: u32) -> Result<(), String> {

@@ -164,6 +164,9 @@ impl<T: Target> Client<T> {
     }
 
     async fn request(&mut self, begun: Instant, counted: bool) {
+        if let Some(tenants) = self.plan.switched_tenants {
+            self.target.set_tenant(fastrand::usize(..tenants as usize));
+        }
         let key = fastrand::u32(..self.plan.keys);
         let is_read = match self.plan.mode {
             Mode::Read => true,

@@ -12,7 +12,8 @@ use super::*;
 /// Records which scrolls were written; reads of others fail.
 #[derive(Clone, Default)]
 struct Memory {
-    written: Arc<Mutex<BTreeMap<u32, u32>>>,
+    written: Arc<Mutex<BTreeMap<(usize, u32), u32>>>,
+    tenant: usize,
 }
 
 impl Target for Memory {
@@ -20,15 +21,19 @@ impl Target for Memory {
         "memory".to_owned()
     }
 
+    fn set_tenant(&mut self, tenant: usize) {
+        self.tenant = tenant;
+    }
+
     async fn read(&mut self, key: u32) -> Result<(), String> {
         tokio::task::yield_now().await;
-        let known = self.written.lock().contains_key(&key);
+        let known = self.written.lock().contains_key(&(self.tenant, key));
         known.then_some(()).ok_or_else(|| "missing".to_owned())
     }
 
     async fn write(&mut self, key: u32, _: Bytes) -> Result<(), String> {
         tokio::task::yield_now().await;
-        *self.written.lock().entry(key).or_default() += 1;
+        *self.written.lock().entry((self.tenant, key)).or_default() += 1;
         Ok(())
     }
 }
@@ -38,6 +43,7 @@ fn plan(mode: Mode, rate: Option<u32>) -> Arc<Plan> {
         mode,
         read_percent: 80,
         keys: 10,
+        switched_tenants: None,
         values: Values::generated(1),
         warmup: Duration::ZERO,
         measured: Duration::from_secs(1),
@@ -64,16 +70,22 @@ async fn measurements_of(plan: &Arc<Plan>, clients: Vec<Memory>) -> Measurements
 
 #[tokio::test]
 async fn every_scroll_is_written_once_in_each_space_before_reads() {
-    for (clients, tenants) in [(1, 1), (3, 1), (5, 2), (4, 4), (20, 1)] {
-        let memories: Vec<_> = (0..tenants).map(|_| Memory::default()).collect();
-        let all = memories.iter().cycle().take(clients).cloned().collect();
-        fill(&plan(Mode::Read, None), all, tenants).await.unwrap();
-        for memory in &memories {
-            let written = memory.written.lock();
-            assert_eq!(written.len(), 10, "{clients} clients, {tenants} tenants");
-            assert!(written.values().all(|&times| times == 1));
-        }
+    for (clients, tenants) in [(1, 1), (3, 1), (5, 2), (4, 4), (20, 1), (1, 3), (2, 5)] {
+        let memory = Memory::default();
+        fill(&plan(Mode::Read, None), vec![memory.clone(); clients], tenants).await.unwrap();
+        let written = memory.written.lock();
+        assert_eq!(written.len(), 10 * tenants as usize, "{clients} clients, {tenants} tenants");
+        assert!(written.values().all(|&times| times == 1));
     }
+}
+
+#[tokio::test]
+async fn a_client_that_switches_writes_to_all_tenants() {
+    let mut plan = Arc::into_inner(plan(Mode::Write, Some(1_000))).unwrap();
+    plan.switched_tenants = Some(3);
+    let memory = Memory::default();
+    measurements_of(&Arc::new(plan), vec![memory.clone()]).await;
+    assert_eq!(memory.written.lock().len(), 30);
 }
 
 #[tokio::test]
