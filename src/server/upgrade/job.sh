@@ -210,10 +210,14 @@ upgrade() {
 # has no admin key, the command does it. A node that leaves is not shown as draining.
 undrain() {
     for _ in $(seq 30); do
-        [ -e ../drain ] && facts=$(status) || return
-        echo "$facts" | grep -qx 'node up draining' || return
-        if ! echo "$facts" | grep -q '^check replica_'; then
-            ranch node undrain "$(cat name)" && rm ../drain && return
+        [ -e ../drain ] || return
+        # A busy machine may miss one request for the status.
+        facts=$(status) || [ -e has-status ] || return
+        if echo "$facts" | grep -q '^node up '; then
+            echo "$facts" | grep -qx 'node up draining' || return
+            if ! echo "$facts" | grep -q '^check replica_'; then
+                ranch node undrain "$(cat name)" && rm ../drain && return
+            fi
         fi
         sleep 1
     done
