@@ -9,8 +9,8 @@ use ranch_cli::key_file;
 use ranch_cli::local::ADMIN_KEY_FILE;
 use ranch_cli::options::UrlArgs;
 use ranch_cli::output;
-use ranch_http_client::Http;
 use ranch_http_client::api::admin;
+use ranch_http_client::{ClientError, Http};
 use ranch_platform::atomic_file;
 
 use super::SetupError;
@@ -71,7 +71,14 @@ async fn connect(machine: &Machine) -> Result<Http, Box<dyn std::error::Error>> 
     let key = key_file::read(&Path::new(DATA_ROOT).join(ADMIN_KEY_FILE))?;
     let key = key.ok_or("the node has not started")?;
     let http = UrlArgs::default().or_local(&machine.local).http(Some(&key))?;
-    let cluster = admin::current_cluster(&http.without_retries(), "reading the status").await?;
+    let cluster = match admin::current_cluster(&http.without_retries(), "reading the status").await
+    {
+        // The router gets the cluster metadata from other nodes, so it can be ready before its own.
+        Err(ClientError::Refused { status, .. }) if status.as_u16() == 401 => {
+            return Err("the node has not registered its admin.key, or that key is revoked".into());
+        }
+        cluster => cluster?,
+    };
     let is_up = cluster.nodes.iter().any(|it| it.id == machine.node().id && it.state == "up");
     if is_up && cluster.is_ready() { Ok(http) } else { Err("the node is still starting".into()) }
 }
