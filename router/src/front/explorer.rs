@@ -9,6 +9,7 @@
 //! - A stored file never runs in the page's origin (`media.js`).
 //! - The key is only in session storage and in the `Authorization` header (`session.js`).
 
+pub(crate) mod backlinks;
 pub(crate) mod markdown;
 pub(crate) mod permissions;
 

@@ -51,7 +51,7 @@ use crate::front::admin::tenants::{
 use crate::front::admin::{
     self, admin_keys, health, metrics, notifications, overview, reload, secrets, verify,
 };
-use crate::front::explorer::{markdown, permissions};
+use crate::front::explorer::{backlinks, markdown, permissions};
 use crate::front::rest::{
     self, address, batch, diff, files, history, identity, list, operations, parts, phexts, ranges,
     search, touch, uploads, usage, watch,
@@ -191,6 +191,8 @@ syntax::routes! {
         GET|HEAD Reads  usage::SHOW        => usage::respond(call, caller);
     "permissions"       [OTHER,        Strict,  Rejected,      Zero]
         GET|HEAD Reads  permissions::SHOW  => ready(permissions::respond(call, caller));
+    "backlinks"         [OTHER,        Strict,  Rejected,      Always(PAGE)]
+        GET|HEAD Reads  backlinks::LIST    => backlinks::respond(call, caller);
     "markdown"          [OTHER,        Json,    Rejected,      ByHandler]
         POST     Reads  markdown::PARSE    => markdown::respond(call, caller, body);
 

@@ -1,4 +1,4 @@
-//! Moves that update links, and their undoing.
+//! Moves that update links, their undoing, and backlinks.
 
 use std::collections::BTreeMap;
 
@@ -55,6 +55,13 @@ async fn notes(client: &Client) -> BTreeMap<String, String> {
     let all = ok(&client.get("/api/v2/json-export").await);
     let text = |value: &Value| value.as_str().unwrap().to_owned();
     all.as_array().unwrap().iter().map(|it| (text(&it["coord"]), text(&it["scroll"]))).collect()
+}
+
+/// The addresses of the notes that link to a scroll, with spaces between them.
+async fn backlinks(client: &Client, c: &str) -> String {
+    let found = ok(&client.get(&format!("/api/v2/backlinks?c={c}")).await);
+    let results = found["results"].as_array().unwrap().iter();
+    results.map(|it| it["coordinate"].as_str().unwrap()).collect::<Vec<_>>().join(" ")
 }
 
 fn map(notes: &[(&str, &str)]) -> BTreeMap<String, String> {
@@ -252,6 +259,8 @@ async fn a_scope_limits_the_notes_that_are_read_and_edited() {
     }
 
     let blind = key(json!([{"in": "p/"}, {"in": "old/"}])).await;
+    assert_eq!(backlinks(&reading, "p/Plan.md").await, "Home.md");
+    assert_eq!(backlinks(&blind, "p/Plan.md").await, "");
     assert_eq!(ok(&blind.post(MOVE, "").await)["links"]["notes"], 1);
     assert_eq!(notes(&client).await, map(&[BEFORE[0], AFTER[1], AFTER[2], AFTER[3]]));
 }
@@ -355,4 +364,36 @@ async fn a_move_updates_canvases_and_bases_of_its_own_vault_or_names_them() {
         assert_eq!(report["links"]["warning"], warning);
     }
     assert_eq!(notes(&client).await, map(&[&staying[..], &after].concat()));
+}
+
+#[tokio::test]
+async fn backlinks_are_the_links_that_lead_to_a_scroll() {
+    let (_router, client) = Router::with_client(WILL).await;
+    let far = format!("[[Plan B]] {} [[Plan|it]]", "hay ".repeat(100));
+    let all = [
+        ("p/Plan.md", "---\naliases: [Goals, Taken]\n---\n[[Plan]] [[1.1.1/1.1.1/1.1.2]]"),
+        ("Taken.md", "Its name wins over the alias: [[Taken]]"),
+        ("a.md", "One\nSee [[goals]].\nThree"),
+        ("b.md", far.as_str()),
+        ("c.md", "![[Plan#Spring]]"),
+        ("d.md", "[it](p/Pl%61n.md)"),
+        ("e.canvas", r#"{"nodes": [{"type": "file", "file": "p/Plan.md"}]}"#),
+        ("code.md", "`[[Plan]]`\n\n```\n[[Plan]]\n```\n"),
+        ("q/Plan.md", "A namesake."),
+        ("q/Near.md", "[[Plan]]"),
+        ("v/.ranch-vault", "."),
+        ("v/Other.md", "[[Plan]] [[Goals]]"),
+    ];
+    write(&client, all).await;
+    assert_eq!(backlinks(&client, "p/Plan.md").await, "a.md b.md c.md d.md e.canvas");
+    assert_eq!(backlinks(&client, "q/Plan.md").await, "q/Near.md");
+    assert_eq!(backlinks(&client, "1.1.1/1.1.1/1.1.2").await, "p/Plan.md");
+    let found = ok(&client.get("/api/v2/backlinks?c=p/Plan.md").await);
+    let first = json!({"coordinate": "a.md", "before": "See [[", "after": "goals]]."});
+    assert_eq!((&found["results"][0], &found["complete"]), (&first, &json!(true)));
+
+    write(&client, (0..600).map(|number| (format!("many/{number}.md"), "[[Hub]]"))).await;
+    let found = ok(&client.get("/api/v2/backlinks?c=Hub.md").await);
+    assert_eq!(found["results"].as_array().unwrap().len(), 500);
+    assert_eq!(found["complete"], false);
 }

@@ -4,6 +4,7 @@
 //! the notes among them, and then follows the changes of the phext until the shard accepts the
 //! edits. It keeps names and edits in memory, but no texts.
 
+pub(crate) mod backlinks;
 mod late_links;
 mod plan;
 
@@ -273,7 +274,7 @@ impl LinkPlanner {
                     page.push(GetScroll { phext: self.phext.clone(), coordinate });
                 }
             }
-            let notes = self.read_texts(&self.source, &page).await?;
+            let notes = read_texts(&self.source, &page).await?;
             let (measured, (notes, parser_bytes)) =
                 self.compute(plan, 0, |plan| Ok(plan.measure(notes))).await?;
             let claim = move |plan: &mut Plan| Ok((plan.claim_names(&notes)?, notes));
@@ -283,29 +284,6 @@ impl LinkPlanner {
             (plan, ()) = self.compute(with_names, parser_bytes, add).await?;
         }
         Ok(plan)
-    }
-
-    /// Omits scrolls that have been deleted meanwhile. Those that have grown too large lack a text.
-    async fn read_texts(
-        &self,
-        source: &Source,
-        page: &[GetScroll],
-    ) -> Result<Vec<Scroll>, ApiError> {
-        let mut scrolls = Vec::with_capacity(page.len());
-        if page.is_empty() {
-            return Ok(scrolls);
-        }
-        for scroll in source.many(page, PAGE_BYTES as u32).await?.0.into_iter().flatten() {
-            if scroll.length > NOTE_BYTES_MAX {
-                scrolls.push(Scroll { text: None, ..scroll });
-            } else if scroll.text.is_some() && scroll.parts == 0 {
-                scrolls.push(scroll);
-            } else {
-                let scroll = Scroll { parts: scroll.parts.max(1), ..scroll };
-                scrolls.extend(source.whole(&self.phext, scroll).await?);
-            }
-        }
-        Ok(scrolls)
     }
 
     /// Runs `work` on one of the tenant's threads, with `extra_bytes` of memory beyond the plan's.
@@ -327,6 +305,24 @@ impl LinkPlanner {
         };
         budget.on_thread(self.source.owner(), run).await?
     }
+}
+
+/// Reads scrolls of one phext. Omits those that have been deleted meanwhile. Those that have grown
+/// too large lack a text.
+async fn read_texts(source: &Source, page: &[GetScroll]) -> Result<Vec<Scroll>, ApiError> {
+    let mut scrolls = Vec::with_capacity(page.len());
+    let Some(first) = page.first() else { return Ok(scrolls) };
+    for scroll in source.many(page, PAGE_BYTES as u32).await?.0.into_iter().flatten() {
+        if scroll.length > NOTE_BYTES_MAX {
+            scrolls.push(Scroll { text: None, ..scroll });
+        } else if scroll.text.is_some() && scroll.parts == 0 {
+            scrolls.push(scroll);
+        } else {
+            let scroll = Scroll { parts: scroll.parts.max(1), ..scroll };
+            scrolls.extend(source.whole(&first.phext, scroll).await?);
+        }
+    }
+    Ok(scrolls)
 }
 
 /// A sentence that ends with the names of some notes; `None` if there are none.

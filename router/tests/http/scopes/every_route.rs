@@ -57,6 +57,8 @@ const REQUESTS: &[(&str, u16, &str)] = &[
     ("GET key-proof?tenant=will&hint=0", 200, "\"proof\":\"\""),
     ("GET openapi.json", 200, "openapi"),
     ("POST markdown # a", 200, "a"),
+    ("GET backlinks?c=agents/anna/a", 200, r#""results":[]"#),
+    ("GET backlinks?c=agents/bob/plan", 403, "scope"),
     ("GET permissions?c=agents/bob/plan", 200, "false"),
     ("POST move?from=agents/anna/a&to=agents/anna/z&update_links=true&dry_run=true", 200, "links"),
     ("POST where hay", 200, "Calculated"),

@@ -11,7 +11,7 @@ use ranch_proto::schema::{GetScroll, Op, RangeProgress, Splice, TextEdit, op};
 use tokio::time::Instant;
 
 use super::plan::Plan;
-use super::{LinkPlanner, decode, naming};
+use super::{LinkPlanner, decode, naming, read_texts};
 use crate::core::accounting::budget::PAGE_MEMORY_BYTES;
 use crate::core::auth::Caller;
 use crate::core::error::ApiError;
@@ -146,7 +146,7 @@ impl LinkPlanner {
         coordinate: &Bytes,
     ) -> Result<Option<(u64, Bytes)>, ApiError> {
         let get = GetScroll { phext: self.phext.clone(), coordinate: coordinate.clone() };
-        let note = self.read_texts(source, &[get]).await?.pop().filter(|it| !it.is_file());
+        let note = read_texts(source, &[get]).await?.pop().filter(|it| !it.is_file());
         Ok(note.and_then(|note| Some((note.revision, note.text?))))
     }
 }

@@ -19,7 +19,7 @@ pub(super) const NOTE_BYTES_MAX: u64 = 8 << 20;
 /// Maximum memory for the names of a plan, in bytes.
 const NAMES_BYTES_MAX: u64 = 96 << 20;
 /// Memory for one scroll: a fixed part in bytes, and the number of copies of its name.
-const NAME_MEMORY: (u64, u64) = (320, 5);
+pub(super) const NAME_MEMORY: (u64, u64) = (320, 5);
 /// Maximum encoded size of the edits, in bytes. With the largest scope, they fit one log entry.
 const EDITS_BYTES_MAX: usize = 384 << 10;
 
@@ -216,7 +216,7 @@ fn sizes((edit, shown): &(TextEdit, Vec<LinkChange>)) -> [usize; 3] {
 }
 
 /// Empty for a file, whose links are never changed.
-fn text_of(note: &Scroll) -> &str {
+pub(super) fn text_of(note: &Scroll) -> &str {
     let text = note.text.as_ref().filter(|_| !note.is_file());
     text.and_then(|text| str::from_utf8(text).ok()).unwrap_or_default()
 }

@@ -1,0 +1,24 @@
+//! `backlinks`: the notes that link to a scroll, for the explorer.
+
+use http::StatusCode;
+
+use crate::core::auth::Caller;
+use crate::core::describe::{C, Description, P, json};
+use crate::core::error::ApiError;
+use crate::core::request::call::Call;
+use crate::core::scrolls::ScrollAddress;
+use crate::core::scrolls::links::backlinks::Backlinks;
+use crate::core::scrolls::source::Source;
+use crate::http::response::{self, Response};
+
+pub async fn respond(call: &Call<'_>, caller: &Caller) -> Result<Response, ApiError> {
+    let (source, address) = (Source::new(call, caller)?, ScrollAddress::of_query(call.query)?);
+    let found = Backlinks::find(source, address).await?;
+    Ok(response::json(StatusCode::OK, &found))
+}
+
+pub const LIST: Description = Description::new(
+    "List the notes that link to a scroll",
+    &[P, C],
+    &[json::<Backlinks>(200, "The notes, each with its first link to the scroll.")],
+);
