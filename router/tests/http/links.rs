@@ -278,6 +278,7 @@ async fn long_notes_and_folders_move_with_their_links() {
     assert_eq!(file.status, 200);
     let done = ok(&client.post("/api/v2/move?from=p&to=a/b&update_links=true", "").await);
     assert_eq!((&done["links"]["updated"], &done["skipped"]), (&json!(603), &json!(2)));
+    assert_eq!(done["links"]["warning"], "could not update all links in Dense.md, a/b/file.md");
     let found = notes(&client).await;
     assert!(found["a/b/Long.md"] == long("[a](../../Home.md)") && found["Dense.md"] == dense);
     assert_eq!(found["a/b/many/599.md"], "[a](../../../Home.md)");

@@ -199,11 +199,9 @@ impl Plan {
     }
 
     /// The addresses after the move of the texts that the user should check: those with an
-    /// incomplete edit, and the skipped canvases and bases of the vault.
+    /// incomplete edit, and the skipped ones of the vault.
     pub fn unfinished(&self) -> BTreeSet<String> {
-        let is_named = |at: &Coordinate| {
-            Format::of(at) != Some(Format::Note) && self.names.is_visible_from(at)
-        };
+        let is_named = |at: &Coordinate| self.names.is_visible_from(at);
         let skipped = self.skipped.iter().flat_map(|key| decode(key)).filter(is_named);
         let all = self.incomplete.iter().flat_map(|key| decode(key)).chain(skipped);
         all.map(|at| self.names.target(&at).unwrap_or(at).to_string()).collect()
