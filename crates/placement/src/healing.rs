@@ -11,7 +11,7 @@ use ranch_proto::schema::{
     HealingStatus, Loads, MarkNodeLost, NodeHealing, NodeRecord, ShardRecord, meta_command::Action,
     node_healing::Step,
 };
-use ranch_proto::{Directory, NodeId, ReplicaId};
+use ranch_proto::{Directory, GroupId, NodeId, ReplicaId};
 
 use super::shard_moves::{has_majority, next_commands, plan};
 use super::{Presences, available_nodes, meta_voters};
@@ -43,6 +43,8 @@ pub struct LeaderView<'a> {
     pub presences: &'a Presences,
     /// The meta group's voters. `None` while its members change.
     pub meta_voters: Option<&'a BTreeSet<u64>>,
+    /// The groups that this node or a connected one claims to lead.
+    pub led: &'a BTreeSet<GroupId>,
     /// A recent [`Survey::space`](super::Survey::space). It is read only while a node is lost.
     pub space: &'a Loads,
     /// The time of day, which only ends a pause.

@@ -166,10 +166,16 @@ fn obsolete_moves(directory: &Directory) -> Vec<Action> {
 }
 
 /// The next moves, up to the limit. Only moves that can end count towards the limit, so that a dead
-/// target or a shard without a majority does not block the others.
+/// target or a shard without a majority or a connected leader does not block the others.
 fn next_moves(directory: &Directory, view: &LeaderView<'_>, is_held: bool) -> Vec<Action> {
     let is_connected = |replica: u64| view.presences.is_connected(ReplicaId(replica).node());
-    let shards = || directory.shards.values().filter(|shard| has_majority(shard, view.presences));
+    // An absent node may be cut off only from this one. If it leads a shard, it learns of no move.
+    let can_move = |shard: &&ShardRecord| {
+        let is_complete = shard.replicas.iter().all(|it| is_connected(*it));
+        has_majority(shard, view.presences)
+            && (is_complete || view.led.contains(&GroupId(shard.id)))
+    };
+    let shards = || directory.shards.values().filter(can_move);
     let is_running = |shard: &&ShardRecord| {
         let target = if shard.adding == 0 { shard.removing } else { shard.adding };
         shard.move_ms != 0 && is_connected(target)

@@ -69,6 +69,11 @@ impl LeaderTracker {
         leaders.filter(|leader| leader.leader == node.0).collect()
     }
 
+    /// The groups that other nodes have last claimed to lead.
+    pub(crate) fn reported(&self) -> Vec<GroupLeader> {
+        self.reported.lock().values().copied().collect()
+    }
+
     /// Merges the groups that another node says it leads.
     pub(crate) fn merge(&self, node: NodeId, leading: &[GroupLeader]) {
         let mut reported = self.reported.lock();

@@ -1,13 +1,14 @@
 //! Gathers the inputs of [`heal`], and publishes its status. Every node observes the others, but
 //! only the meta group's leader decides.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use ranch_placement::{LeaderView, MoveSettings, Presences, Survey, heal};
-use ranch_proto::ReplicaId;
 use ranch_proto::schema::{HealingStatus, Loads, MarkNodeLost, meta_command::Action};
+use ranch_proto::{GroupId, NodeId, ReplicaId};
 use ranch_raft::GroupCore;
 
 use super::membership_plan::committed_voters;
@@ -71,10 +72,17 @@ impl Healing {
             return Vec::new();
         }
         let meta_voters = committed_voters(&metrics);
+        let leaders = cluster.leaders.led_by(cluster.node).into_iter();
+        let led: BTreeSet<GroupId> = leaders
+            .chain(cluster.leaders.reported())
+            .filter(|it| self.presences.is_connected(NodeId(it.leader)))
+            .map(|it| GroupId(it.group))
+            .collect();
         let view = LeaderView {
             settings: self.settings,
             presences: &self.presences,
             meta_voters: meta_voters.as_ref(),
+            led: &led,
             space: &self.space,
             now_ms: now_ms(),
         };

@@ -95,6 +95,19 @@ fn cockroachdb_shards_without_a_majority_block_no_others() {
     assert_eq!(world.step(*stuck.last().unwrap()), Some((Step::NoMajority, None)));
 }
 
+#[test]
+fn shards_that_a_cut_off_node_leads_block_no_others() {
+    let mut world = World::new("----");
+    let on_node = (1_u32..).zip(world.shards()).filter(|(_, nodes)| nodes.contains(&4));
+    world.led_elsewhere = on_node.map(|(id, _)| id).take(2).collect();
+    world.cut_off.insert(4);
+    world.run(30);
+    assert_eq!(world.replicas_on(4), 2);
+    world.led_elsewhere.clear();
+    world.run(5);
+    assert_eq!(world.replicas_on(4), 0);
+}
+
 /// Elasticsearch overshot its disk limits, because it ignored the copies that it had just planned.
 #[test]
 fn elasticsearch_planned_copies_count_towards_a_disk() {

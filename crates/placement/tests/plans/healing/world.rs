@@ -23,6 +23,8 @@ pub struct World {
     pub dead: BTreeSet<u32>,
     /// Nodes that reach only each other.
     pub cut_off: BTreeSet<u32>,
+    /// Shards whose leader does not reach the meta group's leader, and so learns of no move.
+    pub led_elsewhere: BTreeSet<u32>,
     /// Which of the voters with a majority leads.
     pub leader: usize,
     pub now_ms: u64,
@@ -126,7 +128,10 @@ impl World {
         self.change_members(&side);
         let (presences, meta_voters) = (&self.observers[leader], Some(&self.voters));
         let (space, now_ms) = (&self.space, self.now_ms);
-        let view = LeaderView { settings: SETTINGS, presences, meta_voters, space, now_ms };
+        let led = (1..=SHARDS).filter(|id| !self.led_elsewhere.contains(id));
+        let led: BTreeSet<GroupId> = led.map(GroupId).collect();
+        let view =
+            LeaderView { settings: SETTINGS, presences, meta_voters, led: &led, space, now_ms };
         let decision = heal(&self.directory, &view);
         self.status = decision.status;
         decision.commands.into_iter().for_each(|command| self.apply(command, &side));
@@ -142,6 +147,7 @@ impl World {
         }
         for shard in self.directory.shards.values_mut() {
             if side.contains(&node_of(shard.adding))
+                && !self.led_elsewhere.contains(&shard.id)
                 && is_majority(side, &nodes_of(&shard.replicas))
             {
                 let (adding, removing) = (shard.adding, shard.removing);
