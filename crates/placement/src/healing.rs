@@ -36,6 +36,14 @@ pub struct MoveSettings {
     pub replace_dead_after_s: u64,
 }
 
+impl MoveSettings {
+    /// The absence after which a node is replaced; zero for never.
+    pub fn delay(&self, directory: &Directory) -> Duration {
+        let delay_s = directory.cluster.as_ref().and_then(|it| it.replace_dead_after_s);
+        Duration::from_secs(delay_s.unwrap_or(self.replace_dead_after_s))
+    }
+}
+
 /// What the meta group's leader knows in addition to the directory.
 #[derive(Clone, Copy, Debug)]
 pub struct LeaderView<'a> {
@@ -63,12 +71,11 @@ pub struct Decision {
 pub fn heal(directory: &Directory, view: &LeaderView<'_>) -> Decision {
     let cluster = directory.cluster.as_ref();
     let replicas = cluster.map(|it| it.replicas as usize).filter(|replicas| *replicas > 0);
-    let delay_s = cluster.and_then(|it| it.replace_dead_after_s);
     let mut healer = Healer {
         directory,
         view,
         replicas: replicas.unwrap_or(view.settings.replicas),
-        delay: Duration::from_secs(delay_s.unwrap_or(view.settings.replace_dead_after_s)),
+        delay: view.settings.delay(directory),
         pause: Duration::from_secs(paused_s(directory, view.now_ms)),
         goals: Vec::new(),
     };

@@ -10,18 +10,22 @@ use ranch_proto::{Directory, NodeId};
 
 /// Time for which a node must stay connected until its earlier losses are forgotten.
 const LOSSES_KEPT: Duration = Duration::from_hours(24);
+/// A return ends an absence after a tenth of the delay, and at the latest after this time.
+const STAY_MAX: Duration = Duration::from_mins(1);
 
 /// What is known about one node.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Presence {
     pub(super) is_connected: bool,
-    /// Time since `is_connected` last changed.
+    /// Time since `is_connected` last changed. An absence includes brief returns, as in a crash loop.
     pub(super) lasted: Duration,
     /// Length of the state before that change: for a connected node, its last absence.
     pub(super) lasted_before: Duration,
     /// How often the node has recently been marked as lost.
     pub(super) losses: u32,
     is_lost: bool,
+    /// The absence that continues if the node is away at the next observation.
+    absence: Duration,
 }
 
 /// The presence of all nodes, including the observer.
@@ -31,12 +35,14 @@ pub struct Presences(BTreeMap<NodeId, Presence>);
 impl Presences {
     /// Records the current links, `elapsed` after the last call. The count restarts unless most of
     /// the meta group's `voters` are connected, because the observer may be cut off itself.
+    /// `delay` is the absence after which a node is replaced.
     pub fn observe(
         &mut self,
         directory: &Directory,
         voters: &[NodeId],
         is_connected: impl Fn(NodeId) -> bool,
         elapsed: Duration,
+        delay: Duration,
     ) {
         let has_majority = voters.iter().filter(|id| is_connected(**id)).count() * 2 > voters.len();
         let observe = |id: NodeId, is_lost: bool| {
@@ -49,8 +55,17 @@ impl Presences {
             // If only the leader misses a node, the next leader must not take it back immediately.
             let is_same = known.is_some_and(|it| it.is_connected == is_connected)
                 && !(is_marked && is_connected);
-            now.lasted =
-                if is_same && has_majority { now.lasted + elapsed } else { Duration::ZERO };
+            now.lasted = match () {
+                () if has_majority && is_same => now.lasted + elapsed,
+                () if has_majority && !is_connected => now.absence,
+                () => Duration::ZERO,
+            };
+            let is_brief = has_majority && now.lasted + elapsed < STAY_MAX.min(delay / 10);
+            now.absence = match () {
+                () if !is_connected => now.lasted,
+                () if is_brief && !is_lost => now.absence + elapsed,
+                () => Duration::ZERO,
+            };
             let is_proven = is_connected && now.lasted >= LOSSES_KEPT;
             now.losses = if is_proven { 0 } else { now.losses + u32::from(is_marked) };
             (id, now)
@@ -64,5 +79,28 @@ impl Presences {
 
     pub(super) fn of(&self, node: NodeId) -> Presence {
         self.0.get(&node).copied().unwrap_or_default()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use ranch_proto::schema::NodeRecord;
+
+    use super::*;
+
+    #[test]
+    fn an_absence_continues_through_a_crash_loop_but_not_through_longer_returns() {
+        let (own, other, mut directory) = (NodeId(1), NodeId(2), Directory::default());
+        directory.nodes.insert(other, NodeRecord::default());
+        let (step, delay) = (Duration::from_secs(1), Duration::from_mins(10));
+        for (up_s, is_due) in [(2_u64, true), (50, true), (70, false)] {
+            let mut presences = Presences::default();
+            // The node is down for five seconds at a time, also at the end.
+            for second in 0..(up_s + 5) * 200 {
+                let is_connected = |node: NodeId| node == own || second % (up_s + 5) < up_s;
+                presences.observe(&directory, &[own], is_connected, step, delay);
+            }
+            assert_eq!(presences.of(other).lasted >= delay, is_due, "up for {up_s} s");
+        }
     }
 }

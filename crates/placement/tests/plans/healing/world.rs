@@ -112,11 +112,12 @@ impl World {
         let voters = nodes_of(&self.voters);
         let ids: Vec<_> = voters.iter().copied().map(NodeId).collect();
         self.observers.retain(|id, _| !self.dead.contains(id));
+        let delay = SETTINGS.delay(&self.directory);
         for side in [&cut, &rest] {
             for id in side {
                 let (observer, minute) = (self.observers.entry(*id), Duration::from_mins(1));
                 let is_connected = |node: NodeId| side.contains(&node.0);
-                observer.or_default().observe(&self.directory, &ids, is_connected, minute);
+                observer.or_default().observe(&self.directory, &ids, is_connected, minute, delay);
             }
         }
         let side = [cut, rest].into_iter().find(|it| is_majority(it, &voters)).unwrap_or_default();
