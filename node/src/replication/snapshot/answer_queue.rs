@@ -5,18 +5,19 @@
 
 use tokio::sync::mpsc;
 
-/// Maximum number of small answers in a queue.
-const SMALL_ANSWERS_MAX: usize = 256;
-/// Maximum bytes of a small answer.
-const SMALL_BYTES_MAX: u64 = 4 << 10;
+/// Maximum number of answers in a queue.
+const ANSWERS_MAX: usize = 256;
+/// Bytes up to which a queue takes more than two answers of one size.
+const BYTES_MAX: u64 = 512 << 10;
 
 pub(super) fn new<T>() -> (mpsc::Sender<T>, mpsc::Receiver<T>) {
-    mpsc::channel(SMALL_ANSWERS_MAX)
+    mpsc::channel(ANSWERS_MAX)
 }
 
 /// Queues an answer of `bytes`. Returns false if the receiver is gone.
 pub(super) async fn send<T>(queue: &mpsc::Sender<T>, answer: T, bytes: u64) -> bool {
-    let room = if bytes <= SMALL_BYTES_MAX { 1 } else { SMALL_ANSWERS_MAX - 1 };
+    let length_max = ((BYTES_MAX / bytes.max(1)) as usize).clamp(2, ANSWERS_MAX);
+    let room = ANSWERS_MAX + 1 - length_max;
     let Some(permit) = queue.reserve_many(room).await.ok().and_then(|mut all| all.next()) else {
         return false;
     };
@@ -32,7 +33,7 @@ mod tests {
 
     #[test]
     fn a_queue_holds_many_small_answers_or_two_large_ones() {
-        for (bytes, expected) in [(SMALL_BYTES_MAX, SMALL_ANSWERS_MAX), (SMALL_BYTES_MAX + 1, 2)] {
+        for (bytes, expected) in [(0, ANSWERS_MAX), (8 << 10, 64), (256 << 10, 2), (1 << 20, 2)] {
             let (queue, _receiver) = new();
             let sent = std::iter::from_fn(|| send(&queue, (), bytes).now_or_never());
             assert_eq!(sent.count(), expected, "answers of {bytes} bytes");
