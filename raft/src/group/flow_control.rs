@@ -113,10 +113,10 @@ impl Backlogs {
         recovery.record_snapshot(applied.unwrap_or(0), entries.last(), now);
     }
 
-    /// Records that a follower is disconnected. It may have been repaired when it returns.
+    /// Records that a follower is disconnected.
     pub fn record_absence(&self, id: ReplicaId) {
         if let Some(follower) = self.0.lock().followers.get_mut(&id) {
-            follower.recovery = Recovery::default();
+            follower.recovery.record_absence();
         }
     }
 

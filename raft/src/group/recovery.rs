@@ -22,6 +22,8 @@ const PATIENCE_MIN: Duration = Duration::from_secs(10);
 const DEBT_FACTOR: u32 = 10;
 /// Debt from which no further help begins.
 const DEBT_MAX: Duration = Duration::from_mins(5);
+/// Number of times that an absence cancels the debt of a member that has not caught up since.
+const PARDONS_MAX: u32 = 3;
 
 /// How one member catches up.
 #[derive(Debug, Default)]
@@ -31,6 +33,7 @@ pub(super) struct Recovery {
     help: Option<Help>,
     progressed: Option<Instant>,
     debt: Duration,
+    pardons: u32,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -54,7 +57,7 @@ impl Recovery {
             self.round = (applied < last).then_some((last, now));
         }
         if applied >= last || (has_ended && took <= ROUND_MAX) {
-            self.help = None;
+            (self.help, self.pardons) = (None, 0);
         } else if let Some(help) = &mut self.help {
             if has_ended && help.best.is_none_or(|(best, _)| took < best * 7 / 8) {
                 help.best = Some((took, now));
@@ -75,6 +78,15 @@ impl Recovery {
             self.escalate(None);
         }
         self.record_progress(applied, last, now);
+    }
+
+    /// Records that the member is disconnected. It may have been repaired when it returns, but one
+    /// that comes and goes must not get help forever.
+    pub(super) fn record_absence(&mut self) {
+        (self.round, self.help) = (None, None);
+        if self.debt >= DEBT_MAX && self.pardons < PARDONS_MAX {
+            (self.debt, self.pardons) = (Duration::ZERO, self.pardons + 1);
+        }
     }
 
     /// Doubles the slowdown, or gives up for a while.
@@ -117,6 +129,21 @@ mod tests {
         }
         assert_eq!(recovery.slowdown(start + Duration::from_hours(1) + SILENCE_MAX), None);
         (has_caught_up, last / 360_000)
+    }
+
+    #[test]
+    fn a_member_that_comes_and_goes_rarely_slows_writes_down() {
+        let (mut recovery, start, mut slow_s) = (Recovery::default(), Instant::now(), 0);
+        for second in 0..3_600 {
+            let now = start + Duration::from_secs(second);
+            if second % 20 == 19 {
+                recovery.record_absence();
+            } else {
+                recovery.record_progress(second, 1_000_000, now);
+            }
+            slow_s += u32::from(recovery.slowdown(now).is_some());
+        }
+        assert!((100..720).contains(&slow_s), "{slow_s} s");
     }
 
     #[test]
