@@ -3,6 +3,8 @@
 //! Each flow runs into debt for the time that its bulk commands take, and its next command waits
 //! until the debt is nearly paid. The flows in debt divide the share by weight, and a flow without
 //! debt never waits. The time is measured, so the share is the same on fast and slow machines.
+//!
+//! The longer a command has waited, the more debt it may pass. So a flow's commands pass in order.
 
 use std::time::{Duration, Instant};
 
@@ -14,6 +16,8 @@ use super::{Flow, TURN_TIMEOUT};
 
 /// Debt up to which a flow does not wait.
 const DEBT_FREE: Duration = Duration::from_millis(500);
+/// Waiting time that lets a command pass one more unit of debt.
+const AGE_FACTOR: u32 = 4;
 /// Maximum debt. It is below the default request deadline, so that a request can outwait it.
 const DEBT_MAX: Duration = Duration::from_secs(8);
 
@@ -36,8 +40,9 @@ impl Brake {
         work: Duration,
         slowdown: u32,
     ) -> Result<(), ShardError> {
+        let arrived = Instant::now();
         let passing = async {
-            while let Some(wait) = self.try_pass(flow, work * slowdown) {
+            while let Some(wait) = self.try_pass(flow, work * slowdown, arrived.elapsed()) {
                 tokio::time::sleep(wait).await;
             }
         };
@@ -46,12 +51,14 @@ impl Brake {
         passed.map_err(|_| ShardError::Overloaded { detail: detail() })
     }
 
-    /// Charges a flow, or returns the time that it must wait first.
-    fn try_pass(&self, flow: Flow, time: Duration) -> Option<Duration> {
+    /// Charges a flow, or returns the time that a command of this `age` must wait first.
+    fn try_pass(&self, flow: Flow, time: Duration, age: Duration) -> Option<Duration> {
         let (mut state, now) = (self.0.lock(), Instant::now());
         let debt = state.debts.get(&flow.id).map_or(Duration::ZERO, |(_, paid)| *paid - now);
-        if debt > DEBT_FREE {
-            return debt.checked_sub(DEBT_FREE);
+        let excess = debt.saturating_sub(DEBT_FREE + age / AGE_FACTOR);
+        if !excess.is_zero() {
+            // The debt falls while the command ages.
+            return Some(excess * AGE_FACTOR / (AGE_FACTOR + 1));
         }
         state.charge(flow, time, now);
         None
@@ -82,8 +89,17 @@ mod tests {
     #[test]
     fn a_long_job_delays_only_its_tenant_and_for_less_than_a_request_deadline() {
         let (brake, loud, quiet) = (Brake::default(), Flow::new("loud", 1), Flow::new("quiet", 1));
-        assert_eq!(brake.try_pass(loud, Duration::from_mins(1)), None);
-        assert!(brake.try_pass(loud, Duration::ZERO).is_some_and(|wait| wait < DEBT_MAX));
-        assert_eq!(brake.try_pass(quiet, Duration::ZERO), None);
+        let zero = Duration::ZERO;
+        assert_eq!(brake.try_pass(loud, Duration::from_mins(1), zero), None);
+        assert!(brake.try_pass(loud, zero, zero).is_some_and(|wait| wait < DEBT_MAX));
+        assert_eq!(brake.try_pass(quiet, zero, zero), None);
+    }
+
+    #[test]
+    fn an_older_command_passes_before_a_new_one() {
+        let (brake, flow, zero) = (Brake::default(), Flow::new("loud", 1), Duration::ZERO);
+        assert_eq!(brake.try_pass(flow, Duration::from_secs(2), zero), None);
+        assert!(brake.try_pass(flow, zero, zero).is_some());
+        assert_eq!(brake.try_pass(flow, zero, Duration::from_secs(6)), None);
     }
 }
