@@ -101,6 +101,7 @@ fn summarize(directory: &Directory, replies: &StatusReplies, distrust: &Distrust
     majority::check(directory, replies, now_ms, &mut cluster);
     redundancy::check(directory, replies, &mut cluster);
     cluster.healing = healing::summarize(directory, replies, &cluster);
+    healing::check(directory, &mut cluster);
     tolerance::describe(directory, replies, &mut cluster);
     routers::check(directory, replies, &mut cluster);
     home_zones::check(directory, &mut cluster);

@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use ranch_api::admin::{Cluster, Healing, NodeHealing};
+use ranch_api::admin::{Check, Cluster, Healing, NodeHealing};
 use ranch_platform::plural::counted;
 use ranch_proto::schema::{self, node_healing::Step};
 use ranch_proto::{Directory, NodeId};
 
-use super::{StatusReplies, roughly};
+use super::{StatusReplies, roughly, tenant_moves};
 
 /// Needs the meta group of `cluster`.
 pub(super) fn summarize(
@@ -27,6 +27,18 @@ pub(super) fn summarize(
         })
     });
     Some(Healing { delay_s: status.delay_s, paused_s: status.paused_s, nodes: nodes.collect() })
+}
+
+/// Warns if only the leader's file turns healing off, and a spare node could take replicas. The
+/// example file of 0.8.0 has that setting, so it may not be a choice.
+pub(super) fn check(directory: &Directory, cluster: &mut Cluster) {
+    let is_off = cluster.healing.as_ref().is_some_and(|it| it.delay_s == 0);
+    let is_chosen = directory.cluster.as_ref().is_some_and(|it| it.replace_dead_after_s.is_some());
+    let has_spare = directory.nodes.len() > tenant_moves::replicas(directory) as usize;
+    if is_off && !is_chosen && has_spare {
+        let message = "no dead node is replaced, because [placement] replace_dead_after_s is 0";
+        cluster.report(Check::HEALING_OFF, message.to_owned());
+    }
 }
 
 fn message(name: &str, healing: &schema::NodeHealing) -> String {

@@ -175,6 +175,11 @@ checks! {
         "stop no other node. Bring the failed nodes back, or add a machine so that the cluster can \
          heal",
     );
+    HEALING_OFF = warning(
+        "healing_off",
+        "delete the setting on all machines, and restart the nodes one after the other. To keep \
+         healing off without this warning, run `ranch cluster set --replace-dead-after off`",
+    );
     TIMEOUT_SHORT = warning(
         "timeout_short",
         "raise the timeout in ranch.toml on all machines, and restart the nodes and routers one \

@@ -205,6 +205,18 @@ fn healing_says_when_it_starts_and_that_a_replaced_node_holds_the_version_back()
 }
 
 #[test]
+fn healing_that_only_a_file_turns_off_is_a_warning_if_there_is_a_spare_node() {
+    for (nodes, chosen, warns) in [(4, None, true), (4, Some(0), false), (3, None, false)] {
+        let mut directory = directory_of(&[""; 4][..nodes], 3, 3);
+        directory.cluster.as_mut().unwrap().replace_dead_after_s = chosen;
+        let mut replies = replies_of(&directory);
+        let healing = Some(HealingStatus::default());
+        replies.get_mut(&NodeId(1)).unwrap().as_mut().unwrap().healing = healing;
+        assert_eq!(codes(&summarize(&directory, &replies)).contains(&"healing_off"), warns);
+    }
+}
+
+#[test]
 fn a_search_index_that_does_not_fit_is_a_warning_that_names_the_setting() {
     let directory = directory_of(&["a", "b", "c"], 3, 3);
     let mut replies = replies_of(&directory);
