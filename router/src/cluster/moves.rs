@@ -11,10 +11,10 @@ pub(super) fn duty(directory: &Directory, node: &NodeRecord) -> &'static str {
     // A node is marked as lost before any replica has moved, even if none can.
     let has_replica = |shard: &ShardRecord| shard.nodes().iter().any(|it| it.0 == node.id);
     let is_replaced = node.lost && !directory.shards.values().any(has_replica);
-    match (node.leaving, is_replaced, node.draining) {
+    match (node.leaving, node.draining, is_replaced) {
         (true, ..) => "leaving",
-        (_, true, _) => "replaced",
-        (.., true) => "draining",
+        (_, true, _) => "draining",
+        (.., true) => "replaced",
         _ => "serving",
     }
 }

@@ -55,7 +55,8 @@ fn check_replicas(directory: &Directory, configured: usize, cluster: &mut Cluste
         let message = format!("{shards} fewer than the {configured} configured replicas");
         cluster.report(Check::REPLICAS_MISSING, message);
     } else if nodes < configured {
-        let message = format!("{configured} replicas need as many nodes, and there are {nodes}");
+        let message =
+            format!("{configured} replicas need as many nodes, and the cluster has {nodes}");
         cluster.report(Check::TOO_FEW_NODES, message);
     }
     if let Some(shards) = shards_with(directory, |shard| shard.replicas.len() == 1) {

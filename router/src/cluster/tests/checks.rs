@@ -202,6 +202,8 @@ fn healing_says_when_it_starts_and_that_a_replaced_node_holds_the_version_back()
     assert!(nodes[1].message.contains("holds the cluster version back"));
     assert!(cluster.checks.last().unwrap().message.ends_with("replacement starts in 7 min"));
     assert_eq!((&*cluster.nodes[2].duty, &*cluster.nodes[3].duty), ("serving", "replaced"));
+    directory.nodes.get_mut(&NodeId(4)).unwrap().draining = true;
+    assert_eq!(summarize(&directory, &replies).nodes[3].duty, "draining", "the drain is hidden");
 }
 
 #[test]
