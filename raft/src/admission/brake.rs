@@ -58,7 +58,7 @@ impl Brake {
         let excess = debt.saturating_sub(DEBT_FREE + age / AGE_FACTOR);
         if !excess.is_zero() {
             // The debt falls while the command ages.
-            return Some(excess * AGE_FACTOR / (AGE_FACTOR + 1));
+            return Some((excess * AGE_FACTOR / (AGE_FACTOR + 1)).max(Duration::from_millis(1)));
         }
         state.charge(flow, time, now);
         None
