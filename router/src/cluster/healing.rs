@@ -34,8 +34,10 @@ pub(super) fn summarize(
 pub(super) fn check(directory: &Directory, cluster: &mut Cluster) {
     let is_off = cluster.healing.as_ref().is_some_and(|it| it.delay_s == 0);
     let is_chosen = directory.cluster.as_ref().is_some_and(|it| it.replace_dead_after_s.is_some());
-    let has_spare = directory.nodes.len() > tenant_moves::replicas(directory) as usize;
-    if is_off && !is_chosen && has_spare {
+    // With fewer than three replicas, a dead node leaves no majority that could replace it.
+    let can_heal =
+        (3..directory.nodes.len()).contains(&(tenant_moves::replicas(directory) as usize));
+    if is_off && !is_chosen && can_heal {
         let message = "no dead node is replaced, because [placement] replace_dead_after_s is 0";
         cluster.report(Check::HEALING_OFF, message.to_owned());
     }
