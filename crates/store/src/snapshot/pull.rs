@@ -28,9 +28,11 @@ use crate::keys::{self, Bounds};
 pub const SNAPSHOT_QUERIES_MAX: usize = 1_024;
 /// Rows per block in each round of the comparison.
 const BLOCK_ROWS: [u64; 4] = [4_096, 256, 16, 1];
-/// Size up to which fetching a block is cheaper than splitting it, in bytes. Each query reads whole
+/// Size up to which splitting a block saves no traffic, in bytes.
+const SMALL_BLOCK_BYTES: u64 = 512;
+/// Size up to which fetching a block is faster than splitting it, in bytes. Each query reads whole
 /// table blocks on both sides, however few rows it concerns.
-const SMALL_BLOCK_BYTES: u64 = 4 << 10;
+const CHEAP_BLOCK_BYTES: u64 = 4 << 10;
 /// Number of samples that estimate how well the rows compress.
 const SAMPLES: u64 = 64;
 /// How often a transfer saves its inbox, within the limits for unsaved bytes.
@@ -116,9 +118,13 @@ impl Pull<'_> {
     /// Narrows the differences down to blocks of `rows` rows.
     fn split(&self, mut blocks: BlockList, rows: u64) -> Result<BlockList, StateError> {
         let mut differing = BlockList::new(&self.draft.inbox.store)?;
-        let query = |block: &SnapshotBlock| block.needs_split.then_some(Kind::BlockRows(rows));
+        // All fetched rows must fit on the disk, even those that turn out to be unchanged.
+        let has_room = self.link.free_bytes() >= self.link.reserve_bytes() + blocks.bytes;
+        let splits =
+            |it: &SnapshotBlock| it.needs_split && (it.bytes > CHEAP_BLOCK_BYTES || !has_room);
+        let query = |block: &SnapshotBlock| splits(block).then_some(Kind::BlockRows(rows));
         self.pipeline(&mut blocks, query, |block| {
-            if !block.needs_split {
+            if !splits(&block) {
                 return differing.push(&block);
             }
             self.receive_blocks(block, |part, own| {

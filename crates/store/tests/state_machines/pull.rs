@@ -1,5 +1,6 @@
 //! Differential snapshots: what they send, what survives an interruption, and what they refuse.
 
+use std::cell::Cell;
 use std::ops::Range;
 use std::time::Duration;
 
@@ -225,6 +226,31 @@ fn a_transfer_is_refused_only_if_its_stored_size_does_not_fit() {
     let mut on_full_disk = Link::to(smaller.store());
     on_full_disk.free_bytes = RESERVE * 3 / 4;
     on_full_disk.install(&mut target);
+}
+
+#[test]
+fn a_nearly_full_disk_needs_no_space_for_the_neighbours_of_changed_rows() {
+    let mut source = filled(0..1_000, 100);
+    let mut target = copy_of(&source);
+    fill(&mut source, (0..1_000).step_by(50), 90);
+    let mut needed_bytes = |free_bytes: u64, installs: bool| {
+        let needed = Cell::new(None);
+        let mut link = Link::to(source.store());
+        link.free_bytes = free_bytes;
+        link.filter = Box::new(|_, left| {
+            needed.set(needed.get().or(left));
+            installs || left.is_none()
+        });
+        if installs {
+            link.install(&mut target);
+        } else {
+            link.receive(target.store()).unwrap_err();
+        }
+        needed.get().unwrap()
+    };
+    let roomy = needed_bytes(1 << 40, false);
+    let tight = needed_bytes(RESERVE + roomy - 1, true);
+    assert!(tight < roomy, "{tight} of {roomy} bytes");
 }
 
 #[test]
