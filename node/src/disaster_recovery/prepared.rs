@@ -108,9 +108,11 @@ pub(super) async fn decide(recovery: &Recovery) {
                 tracing::warn!(
                     "the prepared recovery is dropped, and this node continues as before: {why}"
                 );
+                witness.set_dropped(why);
             }),
             Finding::Open(why) => {
-                witness.set_waiting(why);
+                let left = PLAN_LIFETIME_MINUTES.saturating_sub(plan.age_ms(witness) / 60_000);
+                witness.set_waiting(format!("{why}; the plan expires within {left} min"));
                 continue;
             }
         };

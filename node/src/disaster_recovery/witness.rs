@@ -48,6 +48,8 @@ struct State {
     /// The lost nodes of the plan that is prepared on this node.
     prepared: Vec<u32>,
     waits_for: String,
+    /// Why this process has dropped its plan; empty if it has not.
+    dropped: String,
     stored: Served,
     /// When each node of the other side of a split was last heard.
     split_ms: BTreeMap<u32, u64>,
@@ -181,16 +183,21 @@ impl Witness {
         state.waits_for = why;
     }
 
+    pub(super) fn set_dropped(&self, why: String) {
+        self.state.lock().dropped = why;
+    }
+
     pub(super) fn status(&self, fence: FenceState) -> Option<RecoveryStatus> {
         let state = self.state.lock();
         let is_begun = state.prepared.is_empty() && !fence.survivors.is_empty();
         let pending = if is_begun { Vec::from_iter(fence.lost) } else { state.prepared.clone() };
         let split = state.split_ms.iter().filter(|(_, heard_ms)| is_recent(**heard_ms));
         let split_from: Vec<u32> = split.map(|(node, _)| *node).collect();
-        let is_reported = !pending.is_empty() || !split_from.is_empty();
+        let waits_for = if pending.is_empty() { &state.dropped } else { &state.waits_for };
+        let is_reported = !pending.is_empty() || !split_from.is_empty() || !waits_for.is_empty();
         is_reported.then(|| RecoveryStatus {
             pending,
-            waits_for: state.waits_for.clone(),
+            waits_for: waits_for.clone(),
             split_from,
             set_aside: Vec::new(),
         })

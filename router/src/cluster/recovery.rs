@@ -71,6 +71,8 @@ fn check_node(directory: &Directory, node: NodeId, status: &RecoveryStatus, clus
             names(pending)
         );
         cluster.report_about(Check::RECOVERY_PENDING, &node, message);
+    } else if !waits_for.is_empty() && cluster.meta.as_ref().is_none_or(|it| it.leader.is_none()) {
+        cluster.notes.push(format!("{node} has dropped its prepared recovery: {waits_for}"));
     }
     if !set_aside.is_empty() {
         let message =

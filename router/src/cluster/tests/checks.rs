@@ -344,6 +344,18 @@ fn pending_recoveries_splits_and_marked_losses_are_problems() {
 }
 
 #[test]
+fn a_dropped_recovery_is_shown_while_the_meta_group_has_no_leader() {
+    let directory = directory_of(&[""; 3], 3, 3);
+    let mut replies = replies_of(&directory);
+    let recovery = RecoveryStatus { waits_for: "too old".to_owned(), ..Default::default() };
+    replies.get_mut(&NodeId(2)).unwrap().as_mut().unwrap().recovery = Some(recovery);
+    let note = "node 2 (node2) has dropped its prepared recovery: too old".to_owned();
+    assert!(!summarize(&directory, &replies).notes.contains(&note));
+    replies.insert(NodeId(1), None);
+    assert!(summarize(&directory, &replies).notes.contains(&note));
+}
+
+#[test]
 fn long_lists_are_cut() {
     assert_eq!(listed(&[1, 2]), "1, 2");
     assert!(listed(&(1..=1_000).collect::<Vec<_>>()).ends_with(" 9, 10 and 990 more"));
