@@ -1,12 +1,21 @@
 // Requests to the router. The key is private and is sent only in a header. After a 401, a request
 // waits for a new key and is sent again, so an expired key loses no text.
 
-import {sentence} from './dom.js';
+import {doubtAbout} from './action.js';
+import {count, plural} from './dom.js';
+import {load} from './load.js';
+import {awaited} from './notices.js';
+import {damaged, Refusal, refusalOf, unanswered} from './refusal.js';
+import {Hasher, hashOf} from './xxh3.js';
 
-/** Maximum wait for the head of an answer, in milliseconds. */
-const HEAD_MS_MAX = 30_000;
-/** Attempts of an action, about a second apart. */
-const ATTEMPTS_MAX = 30;
+export {damaged, Refusal};
+
+/** Maximum wait for the head of an answer, or for the body of a change's, in milliseconds. */
+const ANSWER_MS_MAX = 30_000;
+/** Time for which a change is repeated if there is no job that the user could cancel, in ms. */
+const UNATTENDED_MS_MAX = 30_000;
+/** The longest pause before a change is repeated, in seconds. */
+const PAUSE_S_MAX = 5;
 /** Time for which the server surely remembers an idempotency key, in milliseconds. */
 const REPEAT_MS_MAX = 540_000;
 
@@ -16,49 +25,12 @@ export function token() {
 	return [...random].map(n => n.toString(16).padStart(8, '0')).join('');
 }
 
-/** An answer that is not a success; status 0 when there was no answer. */
-export class Refusal extends Error {
-	/**
-	 * @param {number} status
-	 * @param {string} message
-	 * @param {{ retryAfter?: number, revision?: number, code?: string }} [more]
-	 */
-	constructor(status, message, {retryAfter = 0, revision, code = ''} = {}) {
-		super(message);
-		this.status = status;
-		this.retryAfter = retryAfter;
-		this.revision = revision;
-		this.code = code;
-	}
-
-	/** Whether the same request may succeed later. */
-	get isTemporary() {
-		const {status} = this;
-		return (
-			status === 0 ||
-			status === 408 ||
-			status === 429 ||
-			(status >= 500 && status !== 501 && (status !== 507 || this.retryAfter > 0))
-		);
-	}
-}
-
 function interrupted() {
 	throw new Refusal(0, 'The response of the server was interrupted.');
 }
 
 /** The hash of a request body or a response body. */
 export const HASH = 'X-Ranch-Hash';
-export const damaged = () => new Refusal(0, 'The bytes were damaged on the way.');
-
-/** Browsers remember a failed import, so the next one needs another URL. */
-let hashesUrl = './xxh3.js';
-/** @returns {Promise<typeof import('./xxh3.js')>} */
-const hashes = () =>
-	import(hashesUrl).catch(() => {
-		hashesUrl = `./xxh3.js?${token()}`;
-		return interrupted();
-	});
 
 /** The decoded length of a body; 0 if it is unknown. @param {Response} response */
 export function sizeOf({headers}) {
@@ -66,10 +38,10 @@ export function sizeOf({headers}) {
 }
 
 /** Lets a body fail at its end if it differs from its hash. @param {Response} response */
-async function verified(response) {
+function verified(response) {
 	const expected = response.headers.get(HASH);
 	if (!expected || !response.body) return response;
-	const hasher = new (await hashes()).Hasher();
+	const hasher = new Hasher();
 	const check = new TransformStream({
 		transform(piece, out) {
 			hasher.update(piece);
@@ -82,31 +54,40 @@ async function verified(response) {
 	return new Response(response.body.pipeThrough(check), response);
 }
 
-/** @param {Response} response */
-async function refusal(response) {
-	const text = await response.text().catch(() => '');
-	const code = response.headers.get('x-ranch-error') ?? '';
-	if (code === 'body-hash') return damaged();
-	const retryAfter = Number(response.headers.get('retry-after')) || 0;
-	let message = text.trim().split('\n', 1)[0] ?? '';
-	let revision;
-	if (response.headers.get('content-type')?.includes('json')) {
-		try {
-			const problem = JSON.parse(text);
-			message = problem.detail ?? problem.title ?? '';
-			revision = problem.revision;
-		} catch {
-			// The body is truncated, but the status identifies the error.
-		}
-	}
-	if (!message || message.startsWith('<')) message = `The server answered ${response.status}`;
-	return new Refusal(response.status, sentence(message), {retryAfter, revision, code});
+/** The JSON of a change's response, if any, with its `revision`. @param {Response} response */
+async function resultOf(response) {
+	const revision = Number(response.headers.get('x-ranch-revision'));
+	if (!response.headers.get('content-type')?.includes('json')) return {revision};
+	const json = await new Promise((resolve, reject) => {
+		const timer = setTimeout(reject, ANSWER_MS_MAX);
+		response
+			.json()
+			.then(resolve, reject)
+			.finally(() => clearTimeout(timer));
+	}).catch(interrupted);
+	return {revision, ...json};
+}
+
+/** Ends early when the signal is aborted. @param {number} seconds @param {AbortSignal} [signal] */
+function pause(seconds, signal) {
+	return new Promise(resolve => {
+		const end = () => {
+			signal?.removeEventListener('abort', end);
+			resolve(null);
+		};
+		setTimeout(end, 1000 * seconds);
+		signal?.addEventListener('abort', end);
+	});
 }
 
 export class Client {
 	#key = '';
 	/** @type {Promise<void> | null} */
 	#asking = null;
+	/** The page's client, which holds the key. @type {Client} */
+	#root = this;
+	/** @type {Job | undefined} */
+	#job;
 
 	/** The tenant an administrator looks at; '' for the key's own. */
 	tenant = '';
@@ -129,6 +110,19 @@ export class Client {
 		this.role = login?.role ?? 'open';
 	}
 
+	/**
+	 * A client for one job. It stays with the present tenant, and its requests show their waits and
+	 * can be cancelled.
+	 * @param {Job} job
+	 */
+	within(job) {
+		const {tenant, role, logins, keys} = this;
+		const client = Object.assign(new Client(), {tenant, role, logins, keys});
+		client.#root = this.#root;
+		client.#job = job;
+		return client;
+	}
+
 	/** Changes whenever the same request may mean another tenant. */
 	get scope() {
 		return `${this.logins} ${this.tenant}`;
@@ -136,7 +130,7 @@ export class Client {
 
 	/** Finds secrets in files, the key of this client among them. */
 	async secrets() {
-		return (await import('./secrets.js')).Secrets.load(this.#key);
+		return (await load('secrets.js')).Secrets.load(this.#root.#key);
 	}
 
 	/** Adopts a key if the server accepts it. @param {string} key */
@@ -148,13 +142,13 @@ export class Client {
 		if (answer.status === 403) {
 			// The admin key opens no tenant of its own. The status also works without a majority.
 			const admin = await this.#send('admin/overview', {}, key);
-			if (!admin.ok) throw await refusal(answer);
+			if (!admin.ok) throw await refusalOf(answer);
 			this.role = 'admin';
 		} else if (answer.ok || (answer.status === 429 && (await this.#send('keys', {}, key)).ok)) {
 			// The owner must be able to revoke an agent that has used up the tenant's calls.
 			this.role = 'tenant';
 		} else {
-			throw await refusal(answer);
+			throw await refusalOf(answer);
 		}
 		this.#key = key;
 		this.keys += 1;
@@ -182,11 +176,11 @@ export class Client {
 		}
 		// The commit verifies the parts of an upload.
 		if (body ? !path.startsWith('uploads/') : path.startsWith('read/'))
-			headers = {...headers, [HASH]: await (await hashes()).hashOf(body ?? '')};
+			headers = {...headers, [HASH]: await hashOf(body ?? '')};
 		const late = new AbortController();
-		const timer = setTimeout(() => late.abort(), HEAD_MS_MAX);
+		const timer = setTimeout(() => late.abort(), ANSWER_MS_MAX);
 		try {
-			return await fetch(url, {
+			const answer = fetch(url, {
 				method,
 				headers: {...headers, ...(key ? {Authorization: `Bearer ${key}`} : {})},
 				body: body ?? null,
@@ -194,9 +188,11 @@ export class Client {
 				referrerPolicy: 'no-referrer',
 				signal: signal ? AbortSignal.any([signal, late.signal]) : late.signal
 			});
-		} catch (error) {
-			if (signal?.aborted) throw error;
-			throw new Refusal(0, 'The server does not answer.');
+			// A watch waits on purpose.
+			return await (path.startsWith('watch') ? answer : awaited(answer, this.#job));
+		} catch {
+			signal?.throwIfAborted();
+			throw unanswered();
 		} finally {
 			clearTimeout(timer);
 		}
@@ -208,20 +204,33 @@ export class Client {
 	 * @param {RequestOptions} [options]
 	 */
 	async request(path, options = {}) {
+		const signals = [options.signal ?? [], this.#job?.signal ?? []].flat();
+		return this.#request(path, {...options, signal: AbortSignal.any(signals)});
+	}
+
+	/**
+	 * As `request`, but Cancel does not end it.
+	 * @param {string} path
+	 * @param {RequestOptions} options
+	 */
+	async #request(path, options) {
+		const root = this.#root;
 		for (;;) {
-			if (Date.now() - (options.applied?.since ?? Infinity) > REPEAT_MS_MAX)
-				throw new Refusal(400, 'It is too late to retry. The change may have been made.');
-			const key = this.#key;
+			if (Date.now() - (options.attempts?.appliedSince ?? Infinity) > REPEAT_MS_MAX)
+				throw new Refusal(400, 'It is too late to retry.', {code: 'too-late'});
+			if (this.logins !== root.logins) throw new Refusal(403, 'You have changed the key.');
+			const key = root.#key;
 			const response = await this.#send(path, options, key);
+			if (response.ok) this.#job?.waits('');
 			if (response.ok) return options.method === 'HEAD' ? response : verified(response);
-			if (response.status !== 401) throw await refusal(response);
+			if (response.status !== 401) throw await refusalOf(response);
 			// Several requests may find out together: the user is asked once.
-			if (key === this.#key) {
+			if (key === root.#key) {
 				const reason = key && 'Your key has expired or was revoked. Sign in with another one.';
-				this.#asking ??= this.askKey(reason).finally(() => {
-					this.#asking = null;
+				root.#asking ??= root.askKey(reason).finally(() => {
+					root.#asking = null;
 				});
-				await this.#asking;
+				await root.#asking;
 			}
 		}
 	}
@@ -233,35 +242,91 @@ export class Client {
 	 */
 	once({headers, params, ...rest}) {
 		const own = {Accept: 'application/json', 'Idempotency-Key': token(), ...headers};
-		return {applied: {}, ...rest, headers: own, params: {tenant: this.tenant, ...params}};
+		const attempts = {count: 0};
+		return {attempts, ...rest, headers: own, params: {tenant: this.tenant, ...params}};
 	}
 
 	/**
-	 * Changes something, and repeats the request while the cluster is unavailable. An idempotency key
-	 * makes it apply once.
+	 * Changes something, and repeats the request until the outcome is known. An idempotency key makes
+	 * it apply once. Within a job, it also waits for the end of a large operation.
 	 * @param {string} method
 	 * @param {string} path
-	 * @param {RequestOptions & { json?: unknown }} [options]
+	 * @param {RequestOptions & { json?: unknown, createsKey?: boolean }} [options] only its response
+	 *   has a new key, so such a change is followed to its end even after Cancel
 	 * @returns {Promise<any>} the JSON of the response, if any, with its `revision`
 	 */
-	async act(method, path, {json, ...options} = {}) {
+	async act(method, path, {json, createsKey, ...options} = {}) {
 		const request = this.once({body: JSON.stringify(json), ...options, method});
 		if (path.startsWith('admin/')) request.params = options.params;
-		const {applied = {}} = request;
-		for (let attempt = 1; ; attempt += 1) {
+		const attempts = Object.assign(request.attempts ?? {count: 0}, {createsKey});
+		const job = this.#job;
+		job?.signal.throwIfAborted();
+		try {
+			for (;;) {
+				const {isRunning, result} = await this.#insist(path, request, attempts);
+				if (!isRunning || !job) {
+					job?.settled(attempts, !request.params?.dry_run);
+					return result;
+				}
+				if (job.isCancelled) await this.#stop(result.id, request);
+				else if (!result.id) job.progress('Waiting for another operation on these notes …');
+				else job.progress(`${count(result.scrolls)} of ${plural(result.total, 'note')} …`);
+			}
+		} catch (error) {
+			job?.settled(attempts, false);
+			throw error;
+		}
+	}
+
+	/** Cancels a large operation. @param {string | undefined} id @param {RequestOptions} request */
+	async #stop(id, {params}) {
+		// One that is queued has no id, and starts only if its request is repeated.
+		if (!id) throw this.#job?.signal.reason;
+		const options = {method: 'DELETE', params: {tenant: params?.tenant}};
+		// The operation's next response tells whether this has worked.
+		await this.#request(`operations/${id}`, options).catch(() => {});
+	}
+
+	/**
+	 * Repeats a change until it gets a definite answer.
+	 * @param {string} path
+	 * @param {RequestOptions} request
+	 * @param {Attempts} attempts
+	 */
+	async #insist(path, request, attempts) {
+		const job = this.#job;
+		const isChange = !request.params?.dry_run;
+		const end = Date.now() + (job ? REPEAT_MS_MAX : UNATTENDED_MS_MAX);
+		let mayRepeat = attempts.createsKey;
+		for (let failures = 1; ; failures += 1) {
 			const began = Date.now();
+			attempts.count += 1;
+			const headers = {...request.headers, 'X-Ranch-Attempt': String(attempts.count)};
+			const sent = {...request, headers};
 			try {
-				const response = await this.request(path, request);
-				applied.since = began;
-				const revision = Number(response.headers.get('x-ranch-revision'));
-				const isJson = response.headers.get('content-type')?.includes('json');
-				return {revision, ...(isJson && (await response.json().catch(interrupted)))};
+				if (isChange) job?.sent(attempts);
+				const response = await (isChange ? this.#request(path, sent) : this.request(path, sent));
+				const result = await awaited(resultOf(response), job);
+				attempts.appliedSince = began;
+				return {isRunning: response.status === 202, result};
 			} catch (error) {
-				if (!(error instanceof Refusal) || !error.isTemporary) throw error;
-				const hadNoEffect = error.status === 503 && !['', 'outcome-unknown'].includes(error.code);
-				if (!hadNoEffect) applied.since ??= began;
-				if (attempt === ATTEMPTS_MAX || error.retryAfter > 5) throw error;
-				await new Promise(resolve => setTimeout(resolve, 1000 * (error.retryAfter || 1)));
+				if (!(error instanceof Refusal)) throw error;
+				if (isChange && error.isInconclusive) attempts.appliedSince ??= began;
+				const isInDoubt = attempts.appliedSince !== undefined;
+				if (!error.isTemporary || error.retryAfter > PAUSE_S_MAX || Date.now() > end) {
+					// Any other refusal also settles the earlier attempts.
+					const saysNothing =
+						error.isTemporary || [403, 507].includes(error.status) || error.code === 'too-late';
+					if (isInDoubt && saysNothing) error.message += ` ${doubtAbout(attempts)}`;
+					throw error;
+				}
+				if (!isInDoubt) job?.settled(attempts, false);
+				job?.waits(error.message);
+				if (!job?.isCancelled || (isInDoubt && mayRepeat))
+					await pause(error.retryAfter || Math.min(failures / 2, 2), job?.signal);
+				if (!job?.isCancelled) continue;
+				mayRepeat ||= isInDoubt && (await job.mayRepeat());
+				if (!isInDoubt || !mayRepeat) throw job.signal.reason;
 			}
 		}
 	}
@@ -271,9 +336,9 @@ export class Client {
 		const headers = {Accept: 'application/json', ...options.headers};
 		const response = await this.request(path, {...options, headers});
 		try {
-			return await response.json();
-		} catch (error) {
-			if (options.signal?.aborted) throw error;
+			return await awaited(response.json(), this.#job);
+		} catch {
+			for (const signal of [options.signal, this.#job?.signal]) signal?.throwIfAborted();
 			return interrupted();
 		}
 	}

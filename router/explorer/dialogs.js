@@ -1,8 +1,10 @@
 // The dialogs: the key, forms that ask before an action, "go to", and the keyboard help.
 
+import {Job} from './action.js';
 import {numbers, show} from './address.js';
 import {Refusal} from './client.js';
 import {button, h, RETRY_MS, replace} from './dom.js';
+import {placeNotices} from './notices.js';
 
 /** Closes the dialog around an element. @param {HTMLElement} element */
 const close = element => element.closest('dialog')?.close();
@@ -11,6 +13,7 @@ const close = element => element.closest('dialog')?.close();
 export function open(dialog) {
 	dialog.addEventListener('close', () => {
 		dialog.remove();
+		placeNotices();
 		// Chromium gives the focus back without a caret, so that the field takes no text.
 		const field = document.activeElement;
 		if (field instanceof HTMLElement) {
@@ -20,6 +23,7 @@ export function open(dialog) {
 	});
 	document.body.append(dialog);
 	dialog.showModal();
+	placeNotices();
 }
 
 /**
@@ -121,10 +125,34 @@ export function field({name, label, type = 'text', value, required, hint, option
 }
 
 /**
- * A dialog that stays open, with what the user has typed, until its action has succeeded.
+ * Words an error for a form, and puts the focus into the field at fault.
+ * @param {HTMLFormElement} form
+ * @param {Refusal} error
+ */
+function blame(form, {field: name, message}) {
+	const input = name && form.elements.namedItem(name);
+	if (!(input instanceof HTMLInputElement)) return message;
+	input.focus();
+	const label = input.labels?.[0]?.textContent;
+	return message.replace(/^\w+(?= must )/, word => (word.toLowerCase() === name && label) || word);
+}
+
+/** Until all callers use `job.progress`. @param {Job} job @returns {any} */
+const callable = job =>
+	new Proxy(job.progress, {
+		get: (_, name) => {
+			const value = Reflect.get(job, name);
+			return typeof value === 'function' ? value.bind(job) : value;
+		}
+	});
+
+/**
+ * A dialog that stays open, with what the user has typed, until its action has succeeded. Closing
+ * it cancels the action.
  * @param {Question} question
  */
-export function ask({title, text, fields = [], confirm, action, isDangerous, preview, run}) {
+export function ask(question) {
+	const {title, text, fields = [], confirm, action, isDangerous, errors, preview, run} = question;
 	const status = h('p', {role: 'alert'});
 	const shown = h('div', {class: 'preview', 'aria-live': 'polite'});
 	const submit = h('button', {class: isDangerous || confirm ? 'danger' : 'primary'}, action);
@@ -146,57 +174,56 @@ export function ask({title, text, fields = [], confirm, action, isDangerous, pre
 		Object.fromEntries(
 			[...new FormData(form)].map(([name, value]) => [name, String(value).trim()])
 		);
-	const tell = (/** @type {string} */ words, kind = '') => {
-		status.className = kind;
-		replace(status, words);
-	};
-	const fail = (/** @type {unknown} */ error) => {
-		if (!(error instanceof Refusal)) throw error;
-		tell(error.message, 'bad');
-	};
-	let [turn, isReady, isRunning] = [0, !preview, false];
+	/** The preview or the action that is under way. @type {Job | undefined} */
+	let job;
+	let [isReady, isRunning] = [!preview, false];
 	const refresh = async (/** @type {number} */ delay) => {
 		if (!preview || isRunning) return;
-		turn += 1;
-		const own = turn;
+		job?.cancel();
+		const own = new Job(title, status, error => {
+			if (error.isTemporary) setTimeout(() => isCurrent() && refresh(0), RETRY_MS);
+			return errors?.[error.code] ?? error.message;
+		});
+		job = own;
+		const isCurrent = () => job === own && dialog.open;
 		isReady = false;
 		submit.ariaDisabled = 'true';
-		tell('Loading …');
-		await new Promise(resolve => setTimeout(resolve, delay));
-		if (own !== turn) return;
-		try {
-			const node = await preview(values(), () => own === turn);
-			if (own !== turn) return;
-			replace(shown, node);
-			tell('');
-			isReady = true;
-			submit.ariaDisabled = null;
-		} catch (error) {
-			if (own !== turn) return;
-			replace(shown);
-			fail(error);
-			if (/** @type {Refusal} */ (error).isTemporary && dialog.open)
-				setTimeout(() => own === turn && refresh(0), RETRY_MS);
-		}
+		own.progress('Loading …');
+		const done = await own.run(async () => {
+			await new Promise(resolve => setTimeout(resolve, delay));
+			// Nobody waits for the errors of an outdated preview.
+			return isCurrent()
+				? preview(values(), isCurrent, own).catch(error => {
+						if (isCurrent()) throw error;
+					})
+				: null;
+		});
+		if (!isCurrent()) return;
+		replace(shown, done?.result ?? null);
+		isReady = Boolean(done);
+		submit.ariaDisabled = done ? null : 'true';
 	};
 	if (fields.length) form.oninput = () => refresh(TYPING_MS);
 	form.onsubmit = async event => {
 		event.preventDefault();
 		if (!run || !isReady || isRunning) return;
-		if (confirm && values().confirm !== confirm) return tell(`The name is not ${confirm}.`, 'bad');
-		isRunning = cancel.disabled = true;
-		tell('Working …');
-		try {
-			const next = await run(values(), tell);
-			if (typeof next === 'function') dialog.addEventListener('close', () => next());
-			dialog.close();
-		} catch (error) {
-			fail(error);
-		} finally {
-			isRunning = cancel.disabled = false;
-		}
+		isRunning = true;
+		submit.ariaDisabled = 'true';
+		job = new Job(title, status, error => errors?.[error.code] ?? blame(form, error));
+		job.progress('Working …');
+		const done = await job.run(own => {
+			if (!confirm || values().confirm === confirm) return run(values(), callable(own));
+			throw new Refusal(400, `The name is not ${confirm}.`, {field: 'confirm'});
+		});
+		isRunning = false;
+		submit.ariaDisabled = null;
+		if (!done) return;
+		const next = () => typeof done.result === 'function' && done.result();
+		if (!dialog.isConnected) return next();
+		dialog.addEventListener('close', next);
+		dialog.close();
 	};
-	dialog.oncancel = () => !isRunning;
+	dialog.addEventListener('close', () => job?.cancel());
 	open(dialog);
 	form.querySelector('input')?.select();
 	refresh(0);

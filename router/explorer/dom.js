@@ -119,6 +119,31 @@ export const button = (name, click, props = {}) =>
 	h('button', {type: 'button', click, ...props}, name);
 
 /**
+ * A button that copies a text, and then says whether that has worked.
+ * @param {string} name
+ * @param {() => string} text
+ * @param {Props} [props]
+ */
+export function copyButton(name, text, props = {}) {
+	// Without HTTPS, there is no `navigator.clipboard`.
+	const copySelection = () => {
+		const area = h('textarea', {readonly: true}, text());
+		element.after(area);
+		area.select();
+		const isCopied = document.execCommand('copy');
+		area.remove();
+		element.focus();
+		return isCopied;
+	};
+	const click = async () => {
+		const written = navigator.clipboard?.writeText(text()).then(() => true, copySelection);
+		replace(element, (await (written ?? copySelection())) ? 'Copied' : 'Could not copy');
+	};
+	const element = button(name, click, {'aria-live': 'polite', ...props});
+	return element;
+}
+
+/**
  * A button with an icon. Its name is visible if it has the class `named` and there is room.
  * @param {keyof typeof ICONS} picture
  * @param {string} name

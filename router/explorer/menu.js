@@ -1,5 +1,6 @@
 // A menu of actions beside the control that opened it.
 
+import {perform} from './action.js';
 import {open} from './dialogs.js';
 import {button, h} from './dom.js';
 
@@ -10,7 +11,7 @@ export function menu(anchor, label, items) {
 		const [name, action, key] = item;
 		const click = () => {
 			// The focus returns first, so that a dialog of the action can return it, too.
-			dialog.addEventListener('close', action);
+			dialog.addEventListener('close', () => perform(name, () => action()));
 			dialog.close();
 		};
 		const element = button(name, click);

@@ -1,6 +1,8 @@
 // Recognizes Ranch's own credentials and data before they leave the browser. The commands apply the
 // same rules; crates/api/src/secrets.rs describes their fields.
 
+import {loadJson} from './load.js';
+
 /** Minimum characters of a key that is also found within a text. */
 const KEY_MIN = 16;
 /** Bytes that are searched at once, and those that the next search repeats. No secret is longer. */
@@ -18,8 +20,7 @@ export class Secrets {
 
 	/** @param {string} key */
 	static async load(key) {
-		const response = await fetch('secrets.json');
-		return new Secrets(await response.json(), key);
+		return new Secrets(await loadJson('secrets.json'), key);
 	}
 
 	/** As `inFile`, piece by piece. @param {string} path @param {Blob} file */

@@ -1,8 +1,10 @@
 // The start page: all phexts, and what changed last.
 
+import {perform} from './action.js';
 import {encode, numbers} from './address.js';
 import {Refusal} from './client.js';
 import {button, bytes, count, failed, h, note, plural, replace, time, update} from './dom.js';
+import {load} from './load.js';
 import {format} from './route.js';
 
 /** Why a scroll is gone, by the cause of its deletion. @type {Record<string, string>} */
@@ -46,7 +48,8 @@ export class StartView {
 		this.changes = h('ol', {class: 'changes'});
 		const create = button('New phext', () => app.goTo(), {class: 'primary'});
 		const head = h('header', {}, h('h1', {}, 'Phexts'), this.summary, create);
-		this.undoKey = button('Undo a key’s changes…', () => this.#undoKey(), {hidden: true});
+		const undoKey = () => perform('Undo', () => this.#undoKey());
+		this.undoKey = button('Undo a key’s changes…', undoKey, {hidden: true});
 		const recent = h(
 			'section',
 			{'aria-labelledby': 'recent'},
@@ -163,7 +166,7 @@ export class StartView {
 			);
 		});
 		const table = h('table', {}, h('thead', {}, h('tr', {}, ...head)), h('tbody', {}, ...rows));
-		const more = () => this.#load(this.#phexts.at(-1)?.p);
+		const more = () => perform('More phexts', () => this.#load(this.#phexts.at(-1)?.p));
 		update(this.list, table, this.#hasMore && button('More phexts', more));
 	}
 
@@ -210,7 +213,7 @@ export class StartView {
 			const name = this.#authors.get(`${client.scope} ${id}`) ?? id;
 			return [id, name === id ? id : `${name} (${id})`];
 		});
-		(await import('./undo.js')).undoKey(this.#app, Object.fromEntries(options));
+		await (await load('undo.js')).undoKey(this.#app, Object.fromEntries(options));
 	}
 
 	#drawChanges() {
@@ -227,7 +230,8 @@ export class StartView {
 				colored(address)
 			);
 			const author = this.#author(change);
-			const undo = async () => (await import('./undo.js')).undoChange(this.#app, change);
+			const undo = () =>
+				perform('Undo', async () => (await load('undo.js')).undoChange(this.#app, change));
 			const props = {'aria-label': `Undo this change to ${address}`, 'data-key': change.revision};
 			return h(
 				'li',

@@ -6,10 +6,28 @@ type ClusterView = import('../../router/explorer/cluster.js').ClusterView;
 type Contents = import('../../router/explorer/contents.js').Contents;
 type Editor = import('../../router/explorer/editor.js').Editor;
 type Files = import('../../router/explorer/files.js').Files;
+type Job = import('../../router/explorer/action.js').Job;
 type Names = import('../../router/explorer/names.js').Names;
 type Secrets = import('../../router/explorer/secrets.js').Secrets;
 type SpaceView = import('../../router/explorer/space.js').SpaceView;
 type Traffic = import('../../router/explorer/charts.js').Traffic;
+
+/** The modules that are loaded on demand. */
+interface Modules {
+  'attach.js': typeof import('../../router/explorer/attach.js');
+  'backlinks.js': typeof import('../../router/explorer/backlinks.js');
+  'canvas.js': typeof import('../../router/explorer/canvas.js');
+  'cluster.js': typeof import('../../router/explorer/cluster.js');
+  'completion.js': typeof import('../../router/explorer/completion.js');
+  'conflicts.js': typeof import('../../router/explorer/conflicts.js');
+  'diff.js': typeof import('../../router/explorer/diff.js');
+  'keys.js': typeof import('../../router/explorer/keys.js');
+  'secrets.js': typeof import('../../router/explorer/secrets.js');
+  'space.js': typeof import('../../router/explorer/space.js');
+  'transfer.js': typeof import('../../router/explorer/transfer.js');
+  'undo.js': typeof import('../../router/explorer/undo.js');
+  'uploader.js': typeof import('../../router/explorer/uploader.js');
+}
 
 /** What the views may use. */
 interface App {
@@ -58,8 +76,15 @@ interface RequestOptions {
   headers?: Record<string, string>;
   body?: string | Blob;
   signal?: AbortSignal;
-  /** The earliest time at which a request with the same idempotency key may have been applied. */
-  applied?: { since?: number };
+  attempts?: Attempts;
+}
+
+/** The requests that share an idempotency key. */
+interface Attempts {
+  count: number;
+  /** The earliest time at which one of them may have been applied. */
+  appliedSince?: number;
+  createsKey?: boolean;
 }
 
 // Elements and dialogs.
@@ -98,10 +123,12 @@ interface Question {
   /** The label of the button. Without it, the dialog only informs. */
   action?: string;
   isDangerous?: boolean;
+  /** Messages for this form, by the code of an error. */
+  errors?: Record<string, string>;
   /** Follows the fields. The action is only possible while the preview succeeds. */
-  preview?(values: Values, isCurrent: () => boolean): Promise<Node | null>;
+  preview?(values: Values, isCurrent: () => boolean, job: Job): Promise<Node | null>;
   /** May return a function, which is called after the dialog has closed. */
-  run?(values: Values, progress: Progress): Promise<unknown>;
+  run?(values: Values, job: Job & Progress): Promise<unknown>;
 }
 
 // Phexts.

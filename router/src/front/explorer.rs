@@ -7,6 +7,7 @@
 //!
 //! - Text from the server becomes text nodes, never markup (`dom.js`).
 //! - A stored file never runs in the page's origin (`media.js`).
+//! - Every form and action ends visibly, and can be cancelled (`action.js`).
 //! - The key is only in session storage and in the `Authorization` header (`session.js`).
 
 pub(crate) mod backlinks;
@@ -65,7 +66,8 @@ static FILES: &[File] = files! {
         "permissions.js" "phext.js" "position.js" "properties.js" "reader.js" "route.js" "search.js"
         "secrets.js" "session.js" "sha256.js" "shards.js" "start.js" "tenant.js" "tenants.js"
         "text.js" "transfer.js" "tree.js" "undo.js" "upload.js" "uploader.js" "watch.js"
-        "xxh3.js" "gestures.js" "region.js" "scene.js" "space.js" "keys.js" "ignores.js";
+        "xxh3.js" "gestures.js" "region.js" "scene.js" "space.js" "keys.js" "ignores.js"
+        "action.js" "load.js" "notices.js" "refusal.js";
 };
 
 impl File {
