@@ -17,7 +17,7 @@ const STAY_MAX: Duration = Duration::from_mins(1);
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Presence {
     pub(super) is_connected: bool,
-    /// Time since `is_connected` last changed. An absence includes brief returns, as in a crash loop.
+    /// Time since `is_connected` last changed. Brief returns do not end an absence.
     pub(super) lasted: Duration,
     /// Length of the state before that change: for a connected node, its last absence.
     pub(super) lasted_before: Duration,
