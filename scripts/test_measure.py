@@ -1,4 +1,7 @@
-"""Tests how scripts/measure rejects bad arguments and disturbed runs. Part of `make verify`."""
+"""Tests how scripts/measure rejects bad arguments and disturbed runs, and how it judges results.
+
+Part of `make verify`.
+"""
 
 # Tests are described by their names, and use unittest so that they need no packages.
 # ruff: noqa: D102, PT009, PT027
@@ -13,7 +16,10 @@ from pathlib import Path
 
 sys.dont_write_bytecode = True
 
+from measurements.support.cluster import builds  # noqa: E402
+from measurements.support.figures import HEADER, derive  # noqa: E402
 from measurements.support.processes import POLL_S, undisturbed  # noqa: E402
+from measurements.writes import Result, comparison  # noqa: E402
 
 MEASURE = str(Path(__file__).with_name("measure"))
 
@@ -41,6 +47,43 @@ class Arguments(unittest.TestCase):
         self.assertEqual(result.returncode, 1)
         self.assertIn("measure: `/nope up` did not start", result.stderr)
         self.assertNotIn("Traceback", result.stderr)
+
+
+class Results(unittest.TestCase):
+    """Uses invented figures."""
+
+    def test_a_load_is_lost_only_if_every_round_is(self) -> None:
+        def lost(*rounds: tuple[float, float]) -> str:
+            ours = [Result(rate, 1, p99_ms, 1, 1, 1, 1) for rate, p99_ms in rounds]
+            return comparison(ours, [Result(100, 1, 10, 1, 1, 1, 1)] * len(ours))[-1]
+
+        self.assertEqual(lost((50, 20), (96, 10.9)), "")
+        self.assertEqual(lost((50, 20), (94, 10.9)), "rate")
+        self.assertEqual(lost((50, 20), (94, 11.1)), "rate, p99")
+
+    def test_several_baselines_have_distinct_names(self) -> None:
+        self.assertEqual(list(builds([])), ["Ranch"])
+        self.assertEqual(list(builds(["/b/old"])), ["Ranch", "baseline"])
+        names = list(builds(["/b/old/ranch", "/b/new/ranch"]))
+        self.assertEqual(names, ["Ranch", "`old/ranch`", "`new/ranch`"])
+
+    def test_the_readme_shows_the_least_favourable_load(self) -> None:
+        rates = "| per second | values | clients | nodes | Ranch | etcd | Ranch / etcd |\n|---|\n"
+        rates += "".join(
+            f"| {mode} | {values} | 1 | 3 | {rate} | 100 | {rate / 100:.2f} (one round) |\n"
+            for mode in ("writes", "reads")
+            for values in ("prose", "random")
+            for rate in (1011, 222, 333)
+        )
+        commands = "scale-out", "compare --h2load", "compare --no-nats", "compare --postgres"
+        latencies = "| load | Ranch divided by | median | p99 |\n|---|\n"
+        latencies += "| fixed | etcd | 0.50 (0.25 to 0.80) | 2.00 (one round) |\n"
+        outputs = dict.fromkeys(commands, rates) | {"writes --etcd": latencies}
+        readme, chart = derive(outputs, HEADER)
+        self.assertEqual(readme.count("| 2.22 (one round) |"), 5)
+        self.assertIn("median latency | 2.00 (1.25 to 4.00) |", readme)
+        self.assertIn("p99 latency | 0.50 (one round) |", readme)
+        self.assertEqual((chart.count(">222<"), chart.count(">333<")), (2, 0))
 
 
 class Disturbances(unittest.TestCase):

@@ -1,4 +1,4 @@
-"""Compare Ranch's throughput with etcd, NATS, PostgreSQL and another build.
+"""Compare Ranch's throughput with etcd, NATS, PostgreSQL and other builds.
 
 Each system has three nodes on this machine. Each run gets a new cluster, which runs alone, and the
 systems take turns. Cells have the median and range of all rounds, and ratios are taken within each
@@ -31,10 +31,10 @@ from itertools import product
 from statistics import median
 from typing import Any
 
-from .support.bench import TENANTS, add_load_arguments
-from .support.cluster import BINARY
+from .support.bench import TENANTS, add_load_arguments, add_loads
+from .support.cluster import builds
 from .support.common import (
-    add_baseline,
+    add_baselines,
     add_count,
     add_counts,
     alternate,
@@ -61,9 +61,8 @@ def choose_systems(options: Namespace) -> dict[str, System]:
     if options.h2load:
         check_version("h2load")
     on_ranch = h2load_on_ranch if options.h2load else run_on_ranch
-    binaries = {"Ranch": BINARY, "baseline": options.baseline}
     systems: dict[str, System] = {
-        name: partial(on_ranch, binary) for name, binary in binaries.items() if binary
+        name: partial(on_ranch, binary) for name, binary in builds(options.baselines).items()
     }
     if not options.no_etcd:
         check_version("etcd")
@@ -81,7 +80,10 @@ def choose_systems(options: Namespace) -> dict[str, System]:
 def describe(load: Load, options: Namespace) -> dict[str, object]:
     """Make the cells that tell a load from the others, by their headings."""
     varying = (it for it in ("clients", "tenants", "values") if len(getattr(options, it)) > 1)
-    return {name: getattr(load, name) for name in varying}
+    cells = {name: getattr(load, name) for name in varying}
+    if len(options.loads) > 1:
+        cells["load"] = "switching" if load.switches else "staying"
+    return cells
 
 
 def rates_and_ratios(results: Results) -> list[str]:
@@ -120,8 +122,9 @@ def print_costs(measured: dict[Load, Results], options: Namespace) -> None:
 
 def add_arguments(parser: ArgumentParser) -> None:
     """Add the options."""
-    add_baseline(parser)
+    add_baselines(parser)
     add_load_arguments(parser, seconds=4)
+    add_loads(parser)
     add_count(parser, "--keys", 1000, "scrolls of each tenant")
     add_count(parser, "--size", 1024, "bytes of each value")
     parser.add_argument(
@@ -151,14 +154,20 @@ def main(**given: Any) -> None:
     shape = placement, options.size, options.values, options.tenants, options.costs
     if options.h2load and shape != ("router", 1024, ["prose"], [TENANTS], False):
         sys.exit("h2load has fixed values, tenants and placement, and reports no --costs")
+    if "switching" in options.loads and (options.h2load or placement in {"sites", "homes"}):
+        sys.exit("clients cannot switch tenants with --h2load, or if each tenant has one site")
     if is_distant:
         isolate()
     names = "keys", "seconds", "size", "round_trip_ms", "uplink_mbit", "routers"
     fixed = {it: given[it] for it in names}
-    cases = product(options.modes, options.clients, options.tenants, options.values)
+    fixed["placement"] = placement
+    switches = (it == "switching" for it in options.loads)
+    cases = product(options.modes, options.clients, options.tenants, options.values, switches)
     loads = [
-        Load(mode, clients, min(clients, tenants), placement=placement, values=values, **fixed)
-        for mode, clients, tenants, values in cases
+        Load(
+            mode, clients, count if it else min(clients, count), values=values, switches=it, **fixed
+        )
+        for mode, clients, count, values, it in cases
     ]
     systems, measured = choose_systems(options), {}
     headings = (f"Ranch / {name}" for name in list(systems)[1:])

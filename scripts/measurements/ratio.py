@@ -7,37 +7,31 @@ of the rate of RANCH divided by that of the baseline, and likewise of the proces
 a request takes in all servers, and in the router alone. Fails if a router responds with an error,
 or if a generator ends early.
 
-Those pauses would hide compactions. With --sustained, each cluster therefore runs alone and without
-a pause, and the binaries alternate. Each tenant then has 5,000 scrolls with the given --values.
-Prose needs the Debian package linux-doc. Give it at least `--seconds 30`.
+Those pauses hide compactions and latencies, which `writes` measures.
 
 All clusters run under `ranch up`, with its stand-alone router.
 """
 
 import signal
 import subprocess
-import sys
 import time
 from argparse import ArgumentParser
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
-from functools import partial
 from itertools import product
 from operator import sub, truediv
 from typing import Any, NamedTuple
 
-from .support.bench import TENANTS, add_load_arguments, answered, workload
+from .support.bench import add_load_arguments, answered, workload
 from .support.cluster import BINARY, Ranch, start_ranch
-from .support.common import add_baseline, alternate, row, spread, table
+from .support.common import add_baseline, row, spread, table
 from .support.processes import processor_seconds, undisturbed
-from .support.systems import Load, run_on_ranch
-from .support.values import KINDS
 
 TURN_S = 0.1
 # Time in which a cluster completes the requests of its last turn.
 PAUSE_S = 0.06
 # Scrolls of each tenant.
-KEYS, SUSTAINED_KEYS = 100, 5000
+KEYS = 100
 # A mode, and a number of clients.
 Case = tuple[str, int]
 
@@ -112,38 +106,15 @@ def interleaved(
     return ratios
 
 
-def alone(
-    values: str, baseline: str, cases: list[Case], rounds: int, seconds: int
-) -> dict[Case, list[Result]]:
-    """Measure the ratios of clusters that run one after the other."""
-    systems = {"new": partial(run_on_ranch, BINARY), "old": partial(run_on_ranch, baseline)}
-    ratios = {}
-    for mode, count in cases:
-        load = Load(mode, count, min(count, TENANTS), SUSTAINED_KEYS, seconds, "router", values)
-        new, old = (
-            [Result(it.rate, it.processor_us[0], it.router_us) for it in each]
-            for each in alternate(systems, load, rounds).values()
-        )
-        ratios[mode, count] = list(map(Result.divided_by, new, old))
-    return ratios
-
-
 def add_arguments(parser: ArgumentParser) -> None:
     """Add the options."""
     add_baseline(parser, required=True)
     add_load_arguments(parser, seconds=3)
-    parser.add_argument("--sustained", action="store_true", help="include flushes and compactions")
-    parser.add_argument("--values", choices=KINDS, default="prose", help="with --sustained (prose)")
 
 
-def main(
-    *, sustained: bool, values: str, clients: list[int], modes: list[str], **options: Any
-) -> None:
+def main(clients: list[int], modes: list[str], **options: Any) -> None:
     """Print the ratio for each mode and number of clients."""
-    if values != "prose" and not sustained:
-        sys.exit("short runs always write generated letters: add --sustained, or omit --values")
-    options["cases"] = list(product(modes, clients))
-    ratios = alone(values, **options) if sustained else interleaved(**options)
+    ratios = interleaved(cases=list(product(modes, clients)), **options)
     headings = (f"{it}, Ranch / baseline" for it in ("rate", "CPU time", "router's CPU time"))
     table("", "clients", *headings)
     for (mode, count), each in ratios.items():

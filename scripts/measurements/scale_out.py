@@ -6,7 +6,7 @@ limited. Ranch keeps three replicas of each shard, whereas every etcd member sto
 
 During the start and the warm-up, the limit is rounded up to whole cores, so that Ranch chooses the
 same numbers of threads and shards as under the real limit. etcd gets that number as GOMAXPROCS.
-Each cluster is new, runs alone, and serves all modes. Ratios are taken within a round.
+Each cluster is new, runs alone, and serves all modes and loads. Ratios are taken within a round.
 
 Nodes flush every ten seconds, so shorter writes would include a flush only by chance. Links
 remember round trips just as long, so pass `--settle-seconds 10` to compare a change to them.
@@ -17,23 +17,20 @@ Debian package linux-doc.
 """
 
 import math
-import os
-import re
 import signal
 import sys
 import time
 from argparse import ArgumentParser, Namespace
-from collections.abc import Sequence
 from contextlib import ExitStack
 from functools import partial
 from itertools import islice, product
 from statistics import fmean, median
 from typing import Any, NamedTuple
 
-from .support.bench import add_modes, answered, metrics
-from .support.cluster import BINARY, Ranch
+from .support.bench import add_loads, add_modes, count_writes
+from .support.cluster import builds
 from .support.common import (
-    add_baseline,
+    add_baselines,
     add_count,
     add_counts,
     alternate,
@@ -42,7 +39,7 @@ from .support.common import (
     spread,
     table,
 )
-from .support.cpu_limit import CpuLimit
+from .support.cpu_limit import CORES, PERIOD_MS, check_limit
 from .support.etcd import Etcd
 from .support.network import SITES, Network
 from .support.peers import check_version
@@ -51,8 +48,8 @@ from .support.sites import ROUTERS, Sites
 from .support.systems import Load, generate
 from .support.values import KINDS
 
-# The kernel's bounds for a limit.
-QUOTA_MS_MIN, PERIOD_MS_MAX = 1, 1000
+# A mode, and a load.
+Case = tuple[str, str]
 
 
 class Result(NamedTuple):
@@ -61,15 +58,6 @@ class Result(NamedTuple):
     rate: float
     shares: list[float]
     writes_per_entry: float
-
-
-def count_writes(routers: Sequence[Ranch]) -> tuple[int, int]:
-    """Count the answered writes, and the entries in the logs of all shards."""
-    if not routers:
-        return 0, 0
-    series = r'ranch_raft_last_index{[^}]*group="([1-9]\d*)"[^}]*} (\d+)'
-    last = dict(sorted((group, int(at)) for group, at in re.findall(series, metrics(routers[0]))))
-    return sum(answered(router, "(?:write|files)") for router in routers), sum(last.values())
 
 
 def measure(load: Load, network: Network, cluster: Sites | Etcd, options: Namespace) -> Result:
@@ -85,8 +73,7 @@ def measure(load: Load, network: Network, cluster: Sites | Etcd, options: Namesp
         paused = time.monotonic()
         bench.send_signal(signal.SIGSTOP)
         counted = count_writes(routers)
-        for limit in network.limits:
-            limit.set(cores)
+        network.set_limits(cores)
         bench.send_signal(signal.SIGCONT)
         # Queues get at least half a second to fill.
         for _ in range(math.ceil(time.monotonic() - paused + 0.5) + options.settle_seconds):
@@ -95,8 +82,7 @@ def measure(load: Load, network: Network, cluster: Sites | Etcd, options: Namesp
         before = list(map(processor_seconds, machines))
         requests = sum(count for count, _ in islice(seconds, load.seconds))
         used = [processor_seconds(pids) - at for pids, at in zip(machines, before, strict=True)]
-    for limit in network.limits:
-        limit.set(math.ceil(cores))
+    network.set_limits(math.ceil(cores))
     if not requests:
         sys.exit("no request was answered: raise --cores or --seconds")
     writes, entries = (now - at for now, at in zip(count_writes(routers), counted, strict=True))
@@ -104,19 +90,19 @@ def measure(load: Load, network: Network, cluster: Sites | Etcd, options: Namesp
     return Result(requests / load.seconds, shares, writes / max(entries, 1))
 
 
-def run(binary: str | None, nodes: int, options: Namespace) -> dict[str, Result]:
-    """Measure each mode on a new cluster of Ranch, or of etcd if there is no binary."""
+def run(binary: str | None, nodes: int, options: Namespace) -> dict[Case, Result]:
+    """Measure each mode and load on a new cluster of Ranch, or of etcd if there is no binary."""
     shape = options.clients, options.tenants, options.keys
     seconds = {"write": options.seconds, "read": options.read_seconds}
     values = options.values, options.size
-    loads = [Load(mode, *shape, seconds[mode], "spread", *values) for mode in options.modes]
+    loads = {
+        (mode, it): Load(mode, *shape, seconds[mode], "spread", *values, switches=it == "switching")
+        for mode, it in product(options.modes, options.loads)
+    }
     with ExitStack() as stack:
-        limits = [CpuLimit(stack, options.period_ms) for _ in range(nodes)]
-        for limit in limits:
-            limit.set(math.ceil(options.cores))
-        network = Network(stack, limits=limits)
+        network = Network.limited(stack, nodes, options.cores, options.period_ms)
         cluster = Sites(binary, network, options.routers) if binary else Etcd(network)
-        return {load.mode: measure(load, network, cluster, options) for load in loads}
+        return {case: measure(load, network, cluster, options) for case, load in loads.items()}
 
 
 def details(rounds: list[Result], cores: float) -> list[str]:
@@ -129,12 +115,13 @@ def details(rounds: list[Result], cores: float) -> list[str]:
 
 def add_arguments(parser: ArgumentParser) -> None:
     """Add the options."""
-    add_baseline(parser)
+    add_baselines(parser)
     parser.add_argument("--no-etcd", action="store_true", help="leave etcd out")
     add_counts(parser, "--nodes", [3, 6, 9], "cluster sizes")
     add_modes(parser, ["write", "read"])
-    parser.add_argument("--cores", type=float, default=0.16, help="limit of each machine (0.16)")
-    add_count(parser, "--period-ms", 100, "period in which the kernel enforces the limit")
+    add_loads(parser)
+    parser.add_argument("--cores", type=float, default=CORES, help=f"limit of a machine ({CORES})")
+    add_count(parser, "--period-ms", PERIOD_MS, "period in which the kernel enforces the limit")
     meaning = "`unlimited` ones are stand-alone, and outside the limit (stand-alone)"
     parser.add_argument("--routers", choices=ROUTERS, default="stand-alone", help=meaning)
     add_count(parser, "--rounds", 5, "repetitions")
@@ -154,29 +141,27 @@ def main(**given: Any) -> None:
     sizes = sorted(set(options.nodes))
     if sizes[0] < SITES:
         sys.exit(f"--nodes must be at least {SITES}")
-    if not 0 < options.cores <= (os.cpu_count() or 1):
-        sys.exit("--cores must be above 0, and at most this computer's cores")
-    if options.cores * options.period_ms < QUOTA_MS_MIN or options.period_ms > PERIOD_MS_MAX:
-        sys.exit("--cores must allow at least 1 ms in each period, and a period is at most 1 s")
+    check_limit(options.cores, options.period_ms)
     if not options.no_etcd:
         check_version("etcd")
-    os.environ["GOMAXPROCS"] = str(math.ceil(options.cores))
-    binaries: dict[str, str | None] = {"Ranch": BINARY}
-    binaries |= {"baseline": options.baseline} if options.baseline else {}
+    binaries: dict[str, str | None] = {**builds(options.baselines)}
     binaries |= {} if options.no_etcd else {"etcd": None}
     runs = {(name, size): partial(run, binaries[name], size) for size in sizes for name in binaries}
     results = alternate(runs, options, options.rounds)
 
-    def rates(mode: str, name: str, size: int) -> list[float]:
-        return [each[mode].rate for each in results[name, size]]
+    def rates(case: Case, name: str, size: int) -> list[float]:
+        return [each[case].rate for each in results[name, size]]
 
-    table("per second", "nodes", *binaries, *(f"Ranch / {name}" for name in list(binaries)[1:]))
-    for mode, size in product(options.modes, sizes):
-        ours, *others = each = [rates(mode, name, size) for name in binaries]
-        row(f"{mode}s", size, *(spread(it, 0) for it in each), *(ratios(ours, it) for it in others))
+    cases = {(mode, it): (f"{mode}s", it) for mode, it in product(options.modes, options.loads)}
+    others = (f"Ranch / {name}" for name in list(binaries)[1:])
+    table("per second", "load", "nodes", *binaries, *others)
+    for case, size in product(cases, sizes):
+        ours, *theirs = each = [rates(case, name, size) for name in binaries]
+        cells = [*(spread(it, 0) for it in each), *(ratios(ours, it) for it in theirs)]
+        row(*cases[case], size, *cells)
     headings = "% of the limit, mean", "busiest", "CPU µs per request", "writes per log entry"
-    table("requests", "system", "nodes", f"rate relative to {sizes[0]} nodes", *headings)
-    for mode, name, size in product(options.modes, binaries, sizes):
-        growth = ratios(rates(mode, name, size), rates(mode, name, sizes[0]))
-        cells = details([it[mode] for it in results[name, size]], options.cores)
-        row(f"{mode}s", name, size, growth if size > sizes[0] else "", *cells)
+    table("requests", "load", "system", "nodes", f"rate relative to {sizes[0]} nodes", *headings)
+    for case, name, size in product(cases, binaries, sizes):
+        growth = ratios(rates(case, name, size), rates(case, name, sizes[0]))
+        cells = details([it[case] for it in results[name, size]], options.cores)
+        row(*cases[case], name, size, growth if size > sizes[0] else "", *cells)

@@ -2,12 +2,15 @@
 
 import re
 from argparse import ArgumentParser
+from collections.abc import Sequence
 
 from .client import Tenant
 from .cluster import Ranch
 from .common import add_count, add_counts
 
 TENANTS = 10
+# Whether a client stays with one tenant, or chooses one for each request.
+LOADS = ["staying", "switching"]
 
 
 def add_load_arguments(parser: ArgumentParser, seconds: int) -> None:
@@ -23,11 +26,19 @@ def add_modes(parser: ArgumentParser, modes: list[str]) -> None:
     parser.add_argument("--modes", choices=modes, nargs="+", default=modes, help="requests (both)")
 
 
-def workload(mode: str, clients: int, keys: int, tenants: int = TENANTS) -> str:
+def add_loads(parser: ArgumentParser) -> None:
+    """Add the option that chooses how clients use tenants."""
+    meaning = "whether clients stay with one tenant, or switch with each request (staying)"
+    parser.add_argument("--loads", choices=LOADS, nargs="+", default=["staying"], help=meaning)
+
+
+def workload(
+    mode: str, clients: int, keys: int, tenants: int = TENANTS, *, switches: bool = False
+) -> str:
     """Make the options for a load. Deleting its tenants would slow the next system down."""
-    tenants = min(clients, tenants)
+    tenants = tenants if switches else min(clients, tenants)
     words = f"--mode {mode} --clients {clients} --tenants {tenants} --keys {tenants * keys}"
-    return f"{words} --keep-tenants"
+    return f"{words} --keep-tenants{' --switch-tenants' if switches else ''}"
 
 
 def metrics(ranch: Ranch) -> str:
@@ -42,3 +53,12 @@ def answered(ranch: Ranch, mode: str) -> int:
     if set(counts) - {"2xx"}:
         raise RuntimeError(f"requests have failed: {counts}")
     return int(counts.get("2xx", 0))
+
+
+def count_writes(routers: Sequence[Ranch]) -> tuple[int, int]:
+    """Count the answered writes, and the entries in the logs of all shards."""
+    if not routers:
+        return 0, 0
+    series = r'ranch_raft_last_index{[^}]*group="([1-9]\d*)"[^}]*} (\d+)'
+    last = dict(sorted((group, int(at)) for group, at in re.findall(series, metrics(routers[0]))))
+    return sum(answered(router, "(?:write|files)") for router in routers), sum(last.values())

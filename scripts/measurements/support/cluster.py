@@ -47,6 +47,14 @@ def absolute(binary: str) -> str:
     return str(Path(shutil.which(binary) or binary).absolute())
 
 
+def builds(baselines: Sequence[str]) -> dict[str, str]:
+    """Name RANCH and its baselines. Several baselines are named by their differing paths."""
+    paths = list(dict.fromkeys(map(absolute, baselines)))
+    names = [os.path.relpath(it, os.path.commonpath(paths)) for it in paths]
+    labels = [f"`{it}`" for it in names] if len(paths) > 1 else ["baseline"]
+    return {"Ranch": BINARY} | dict(zip(labels, paths, strict=False))
+
+
 def output_of(process: subprocess.Popen[bytes]) -> bytes:
     """Wait for a command, which must succeed, and return its output."""
     output, _ = process.communicate()
@@ -73,8 +81,6 @@ class Servers(NamedTuple):
     urls: str
     pids: list[int]
     relay_pids: list[int]
-    # Those of `pids` that are stand-alone routers, if they are known.
-    router_pids: Sequence[int] = ()
 
 
 @dataclass

@@ -50,6 +50,19 @@ def add_baseline(parser: ArgumentParser, *, required: bool = False) -> None:
     )
 
 
+def add_baselines(parser: ArgumentParser) -> None:
+    """Add the option for any number of further binaries."""
+    parser.add_argument(
+        "--baseline",
+        type=ranch_binary,
+        metavar="BINARY",
+        action="append",
+        default=[],
+        dest="baselines",
+        help="another build of Ranch to compare with, or a script that execs one; can be repeated",
+    )
+
+
 def wait_until(condition: Callable[[], object], pause_s: float = 0.1, limit_s: int = 600) -> float:
     """Wait for a condition, and return the seconds that this took."""
     began = time.monotonic()

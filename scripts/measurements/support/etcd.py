@@ -4,6 +4,7 @@ A gRPC library would hide the socket, whose timestamps are measured.
 """
 
 import json
+import math
 import socket
 import time
 from collections.abc import Iterator
@@ -96,8 +97,11 @@ class Etcd:
         """Start or restart a member."""
         places = self._network.places
         members = ",".join(f"m{number}=http://{it.addr}" for number, it in enumerate(places))
-        place = places[site]
+        place, limits = places[site], self._network.limits
+        # Go would start a thread for each of the computer's cores.
+        threads = f"env GOMAXPROCS={math.ceil(limits[site].cores)}" if limits else ""
         words = f"""
+            {threads}
             etcd --name=m{site} --initial-cluster={members} --quota-backend-bytes={8 << 30}
             --listen-client-urls={place.url} --advertise-client-urls={place.url}
             --listen-peer-urls=http://{place.bind} --initial-advertise-peer-urls=http://{place.addr}

@@ -1,5 +1,6 @@
 """The network between the nodes of any system, and their processes. Clients bypass it."""
 
+import math
 import subprocess
 from collections.abc import Sequence
 from contextlib import ExitStack
@@ -64,6 +65,18 @@ class Network:
             for ip, pid in machines
         ]
         return network
+
+    @classmethod
+    def limited(cls, stack: ExitStack, nodes: int, cores: float, period_ms: int) -> "Network":
+        """Make a network of machines. Until `set_limits`, they have whole cores to start with."""
+        network = cls(stack, limits=[CpuLimit(stack, period_ms) for _ in range(nodes)])
+        network.set_limits(math.ceil(cores))
+        return network
+
+    def set_limits(self, cores: float) -> None:
+        """Change the CPU limit of every machine."""
+        for limit in self.limits:
+            limit.set(cores)
 
     def _on_machines(self, uplink_mbit: int) -> list[Place]:
         machines = [uplinks.add_machine(self._stack, it, uplink_mbit) for it in range(self.sites)]

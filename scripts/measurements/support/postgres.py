@@ -129,7 +129,7 @@ class Postgres:
 
 def run_on_postgres(load: Load) -> Result:
     """Measure the rate of PostgreSQL, after a second of warm-up."""
-    data, is_text = content(load.values), load.values == "prose"
+    data, is_text = content(load.values), load.values != "random"
     values = [data[end - load.size : end] for end in range(load.size, len(data), load.size)]
     if load.mode == "read":
         del values[load.tenants * load.keys :]

@@ -1,4 +1,4 @@
-"""The CPU time and the state of running processes."""
+"""The CPU time, disk writes and state of running processes."""
 
 import os
 from collections.abc import Iterable, Iterator
@@ -20,6 +20,18 @@ def _stat(pid: int) -> list[str]:
 def processor_seconds(pids: Iterable[int]) -> float:
     """Sum the processor time of processes."""
     return sum(int(it[11]) + int(it[12]) for it in map(_stat, pids)) / os.sysconf("SC_CLK_TCK")
+
+
+def idle_seconds() -> float:
+    """Sum the time in which the computer's cores were idle, or waited for the disk."""
+    _, _user, _nice, _system, idle, waiting, *_ = Path("/proc/stat").read_text().split()
+    return (int(idle) + int(waiting)) / os.sysconf("SC_CLK_TCK")
+
+
+def disk_bytes(pids: Iterable[int]) -> int:
+    """Sum the bytes that processes have written to disk, in whole pages."""
+    counters = (Path(f"/proc/{pid}/io").read_text().split() for pid in pids)
+    return sum(int(it[it.index("write_bytes:") + 1]) for it in counters)
 
 
 def _check(pids: list[int]) -> None:

@@ -41,6 +41,10 @@ class Load:
     round_trip_ms: int = 0
     uplink_mbit: int = 0
     routers: str = "stand-alone"
+    # Whether each request chooses its tenant.
+    switches: bool = False
+    # Arrivals per second, or 0 if clients send as fast as they are answered.
+    rate: int = 0
 
     @property
     def is_pinned(self) -> bool:
@@ -55,10 +59,27 @@ class Result(NamedTuple):
     mean_ms: float = 0
     # Processor time for a request: that of the servers, the relay and the generator.
     processor_us: Sequence[float] = ()
-    # The part of the servers' time that the router of `ranch up` takes.
-    router_us: float = 0
     # Tenants whose clients are all at their leader at the end.
     local_tenants: int | None = None
+
+
+@contextmanager
+def start_generator(
+    load: Load, options: str, environment: dict[str, str]
+) -> Iterator[subprocess.Popen[bytes]]:
+    """Start `ranch bench` with the options for its target and its duration."""
+    words = workload(load.mode, load.clients, load.keys, load.tenants, switches=load.switches)
+    words += f" {options} --size {load.size}{' --pin-tenants' if load.is_pinned else ''}"
+    words += f" --rate {load.rate}" if load.rate else ""
+    with ExitStack() as stack:
+        values = stack.enter_context(os.fdopen(os.memfd_create("values"), "wb", buffering=0))
+        values.write(content(load.values))
+        command = [absolute(BINARY), "bench", "--json", *words.split(), "--values", "/dev/stdin"]
+        bench = subprocess.Popen(
+            command, cwd="/", env=environment, stdin=values, stdout=subprocess.PIPE
+        )
+        stack.callback(stack.enter_context(bench).kill)
+        yield bench
 
 
 @contextmanager
@@ -66,21 +87,12 @@ def generate(
     load: Load, target: str, environment: dict[str, str]
 ) -> Iterator[tuple[subprocess.Popen[bytes], Iterator[tuple[int, float]]]]:
     """Run `ranch bench`. Yield its process, and its report of each second."""
-    words = f"bench --json {target} {workload(load.mode, load.clients, load.keys, load.tenants)}"
-    words += f" --warmup-seconds 0 --interval 1 --seconds {2 * FOLLOW_S + load.seconds}"
-    words += f" --size {load.size}{' --pin-tenants' if load.is_pinned else ''}"
-    with ExitStack() as stack:
-        values = stack.enter_context(os.fdopen(os.memfd_create("values"), "wb", buffering=0))
-        values.write(content(load.values))
-        command = [absolute(BINARY), *words.split(), "--values", "/dev/stdin"]
-        bench = subprocess.Popen(
-            command, cwd="/", env=environment, stdin=values, stdout=subprocess.PIPE
-        )
-        stack.callback(stack.enter_context(bench).kill)
+    options = f"{target} --warmup-seconds 0 --interval 1 --seconds {2 * FOLLOW_S + load.seconds}"
+    with start_generator(load, options, environment) as bench:
 
         def seconds() -> Iterator[tuple[int, float]]:
             yield from map(_parse_second, bench.stdout or [])
-            raise RuntimeError(f"`ranch {words}` has ended early")
+            raise RuntimeError(f"`ranch bench` has ended early: {bench.args!r}")
 
         yield bench, seconds()
 
@@ -98,15 +110,15 @@ def _run(
             next(seconds)
         if is_settled:
             _skip_until(is_settled, seconds)
-        groups = servers.pids, servers.relay_pids, [bench.pid], servers.router_pids
+        groups = servers.pids, servers.relay_pids, [bench.pid]
         before = [processor_seconds(pids) for pids in groups]
         measured = list(islice(seconds, load.seconds))
         used = [processor_seconds(pids) - at for pids, at in zip(groups, before, strict=True)]
     requests, total_ms = sum(count for count, _ in measured), sum(ms for _, ms in measured)
     if not requests:
         raise RuntimeError("`ranch bench` has got no response")
-    *processor_us, router_us = [each * 1e6 / requests for each in used]
-    return Result(requests / load.seconds, total_ms / requests, processor_us, router_us)
+    processor_us = [each * 1e6 / requests for each in used]
+    return Result(requests / load.seconds, total_ms / requests, processor_us)
 
 
 def _skip_until(is_settled: Callable[[], bool], seconds: Iterator[object]) -> None:
@@ -158,7 +170,7 @@ def run_on_ranch(binary: str, load: Load) -> Result:
     """Measure a build of Ranch."""
     if load.placement == "router":
         with start_ranch(binary=binary, log_level="info") as ranch:
-            servers = Servers("", ranch.pids(), [], ranch.router_pids())
+            servers = Servers("", ranch.pids(), [])
             return _run(load, "", servers, ranch.environment())
     with ExitStack() as stack:
         network = Network(stack, load.round_trip_ms, load.uplink_mbit)

@@ -1,4 +1,4 @@
-"""The content that comparisons write: English prose, or random bytes.
+"""The content that comparisons write: English prose, random ASCII text, or random bytes.
 
 The prose is the Linux kernel's documentation, by the kernel developers, from Debian's linux-doc.
 """
@@ -6,11 +6,14 @@ The prose is the Linux kernel's documentation, by the kernel developers, from De
 import gzip
 import random
 import re
+import string
 import sys
 from functools import cache
 from pathlib import Path
 
-KINDS = ["prose", "random"]
+KINDS = ["prose", "ascii", "random"]
+# Random text of these 85 characters compresses by at most a fifth, and contains no links.
+ALPHABET = (string.ascii_letters + string.digits + "!#$%&()*+-;<=>?@^_`{|}~").encode()
 RANDOM_BYTES = 16 << 20
 # Code, tables and markup have a lower share of letters, and would compress unusually well.
 LETTERS_MIN = 0.7
@@ -35,4 +38,7 @@ def _prose() -> bytes:
 @cache
 def content(kind: str) -> bytes:
     """Return the bytes from which values are cut."""
-    return _prose() if kind == "prose" else random.Random(1).randbytes(RANDOM_BYTES)
+    if kind == "prose":
+        return _prose()
+    data = random.Random(1).randbytes(RANDOM_BYTES)
+    return data.translate((ALPHABET * 4)[:256]) if kind == "ascii" else data
