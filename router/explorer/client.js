@@ -6,7 +6,6 @@ import {count, plural} from './dom.js';
 import {load} from './load.js';
 import {awaited} from './notices.js';
 import {damaged, Refusal, refusalOf, unanswered} from './refusal.js';
-import {Hasher, hashOf} from './xxh3.js';
 
 export {damaged, Refusal};
 
@@ -38,10 +37,10 @@ export function sizeOf({headers}) {
 }
 
 /** Lets a body fail at its end if it differs from its hash. @param {Response} response */
-function verified(response) {
+async function verified(response) {
 	const expected = response.headers.get(HASH);
 	if (!expected || !response.body) return response;
-	const hasher = new Hasher();
+	const hasher = new (await load('xxh3.js')).Hasher();
 	const check = new TransformStream({
 		transform(piece, out) {
 			hasher.update(piece);
@@ -176,7 +175,7 @@ export class Client {
 		}
 		// The commit verifies the parts of an upload.
 		if (body ? !path.startsWith('uploads/') : path.startsWith('read/'))
-			headers = {...headers, [HASH]: await hashOf(body ?? '')};
+			headers = {...headers, [HASH]: await (await load('xxh3.js')).hashOf(body ?? '')};
 		const late = new AbortController();
 		const timer = setTimeout(() => late.abort(), ANSWER_MS_MAX);
 		try {
@@ -308,7 +307,7 @@ export class Client {
 				const response = await (isChange ? this.#request(path, sent) : this.request(path, sent));
 				const result = await awaited(resultOf(response), job);
 				attempts.appliedSince = began;
-				return {isRunning: response.status === 202, result};
+				return {isRunning: response.status === 202 && request.params?.progress, result};
 			} catch (error) {
 				if (!(error instanceof Refusal)) throw error;
 				if (isChange && error.isInconclusive) attempts.appliedSince ??= began;

@@ -68,7 +68,7 @@ const WORDS = {
 	overloaded: 'The server is too busy.',
 	'upgrade-pending': 'The cluster is being upgraded.',
 	'rate-limited': ({wait}) => `There were too many requests. The next one is possible ${wait}.`,
-	'calls-exhausted': ({wait}) => `This tenant has used up today’s calls. It gets new ones ${wait}.`,
+	'calls-exhausted': ({wait}) => `This tenant has used up today’s calls. It gets more ${wait}.`,
 	'too-many-refusals': 'Another program of this tenant sends too many requests that fail.',
 	'quota-exceeded': 'This tenant’s storage is full. Delete something, or ask for a larger quota.',
 	'disk-full': 'The server’s disk is full. Tell the operator.',

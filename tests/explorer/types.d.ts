@@ -27,6 +27,7 @@ interface Modules {
   'transfer.js': typeof import('../../router/explorer/transfer.js');
   'undo.js': typeof import('../../router/explorer/undo.js');
   'uploader.js': typeof import('../../router/explorer/uploader.js');
+  'xxh3.js': typeof import('../../router/explorer/xxh3.js');
 }
 
 /** What the views may use. */

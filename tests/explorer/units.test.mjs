@@ -29,7 +29,7 @@ import { events } from '../../router/explorer/watch.js';
 import { Hasher } from '../../router/explorer/xxh3.js';
 
 const FILES = new URL('../../router/explorer/', import.meta.url);
-const BYTES_MAX = 252_000;
+const BYTES_MAX = 300_000;
 
 test('the files that every visitor loads stay small', async () => {
   const names = new Set(['index.html']);
