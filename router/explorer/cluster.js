@@ -3,6 +3,7 @@
 import {Traffic} from './charts.js';
 import {Refusal} from './client.js';
 import {h, note, update} from './dom.js';
+import {SLOW} from './notices.js';
 import {overview} from './overview.js';
 import {format} from './route.js';
 import {shardMap} from './shards.js';
@@ -10,6 +11,8 @@ import {TenantPage} from './tenant.js';
 import {TenantList} from './tenants.js';
 
 const POLL_MS = 2000;
+/** Wait for the status after which the last one no longer counts, in milliseconds. */
+const STALE_MS = 5000;
 const TABS = {'': 'Overview', shards: 'Shards', tenants: 'Tenants'};
 
 export class ClusterView {
@@ -30,6 +33,16 @@ export class ClusterView {
 		this.tenants = new TenantList(this);
 		this.tenant = new TenantPage(this);
 		this.element = h('main', {class: 'cluster'});
+	}
+
+	/** Whether `status` may be outdated. Nothing is shown as healthy then. */
+	get isStale() {
+		return this.#error !== '';
+	}
+
+	/** Whether a tenant's page is on the screen. @param {string} id */
+	shows(id) {
+		return this.element.isConnected && this.#params.id === id;
 	}
 
 	/** @param {Record<string, string>} params */
@@ -69,12 +82,19 @@ export class ClusterView {
 			await new Promise(resolve => setTimeout(resolve, POLL_MS));
 			const {tab, id} = this.#params;
 			const isWatched = this.element.isConnected && !document.hidden && tab === 'tenants';
-			if (isWatched && !id) this.tenants.poll();
-			await Promise.all([this.#loadStatus(), isWatched && id && this.tenant.load(id)]);
+			// These wait for a majority, and must not hold up the status.
+			if (isWatched && id) this.tenant.poll(id);
+			else if (isWatched) this.tenants.poll();
+			await this.#loadStatus();
 		}
 	}
 
 	async #loadStatus() {
+		const before = this.status;
+		const timer = setTimeout(() => {
+			if (this.status === before) this.#error ||= SLOW;
+			this.draw();
+		}, STALE_MS);
 		try {
 			this.status = await this.client.json('admin/overview');
 			this.#traffic.add(this.status);
@@ -83,6 +103,8 @@ export class ClusterView {
 			if (!(error instanceof Refusal)) throw error;
 			this.#error = error.message;
 			this.#isPolling &&= error.status !== 403;
+		} finally {
+			clearTimeout(timer);
 		}
 		this.draw();
 	}

@@ -98,7 +98,8 @@ const TYPING_MS = 300;
 let fieldCount = 0;
 
 /** @param {Field} field */
-export function field({name, label, type = 'text', value, required, hint, options, suggestions}) {
+export function field({name, label, type = 'text', value, required, hint, ...more}) {
+	const {options, suggestions, isReadOnly} = more;
 	fieldCount += 1;
 	const id = `field${fieldCount}`;
 	const choices = Object.entries(options ?? suggestions ?? {}).map(([choice, text]) =>
@@ -109,6 +110,7 @@ export function field({name, label, type = 'text', value, required, hint, option
 		type,
 		[type === 'checkbox' ? 'checked' : 'value']: value,
 		list: suggestions && `${id}-list`,
+		readonly: isReadOnly,
 		dir: 'auto',
 		autocomplete: 'off',
 		spellcheck: 'false'

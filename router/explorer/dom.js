@@ -173,8 +173,11 @@ export function table(label, headings, rows) {
 		if (typeof name !== 'string') return name;
 		return h('th', {scope: 'col', class: name[0] === '#' && 'number'}, name.replace('#', ''));
 	});
-	const cell = (/** @type {Child} */ child, /** @type {number} */ i) =>
-		h(i ? 'td' : 'th', {scope: !i && 'row', class: heads[i]?.className}, child ?? '–');
+	const cell = (/** @type {Child} */ child, /** @type {number} */ i) => {
+		const {className, textContent} = heads[i] ?? {};
+		const props = {scope: !i && 'row', class: className, 'data-heading': textContent};
+		return h(i ? 'td' : 'th', props, child ?? '–');
+	};
 	const body = h('tbody', {}, ...rows.map(row => h('tr', {}, ...row.map(cell))));
 	const all = h('table', {}, h('thead', {}, h('tr', {}, ...heads)), body);
 	return h('div', {class: 'wide', role: 'region', tabindex: 0, 'aria-label': label}, all);

@@ -1,80 +1,87 @@
 // Lists, creates and revokes keys: a tenant's own in a dialog, and all of them in the console.
 
-import {Refusal} from './client.js';
-import {ask, field} from './dialogs.js';
-import {button, h, note, table, time} from './dom.js';
+import {ask} from './dialogs.js';
+import {button, copyButton, h, note, table, time} from './dom.js';
+import {describeScope, ScopeFields} from './reach.js';
+import {Refusal} from './refusal.js';
 
-const ROLES = {rw: 'Read and write', ro: 'Read only'};
+/** @type {Record<string, string>} */
+const ROLES = {rw: 'Read and write', ro: 'Read only', metrics: 'Metrics only'};
+/** The longest life of a key that the form accepts, in days. */
+const DAYS_MAX = 36_500;
 
-/** @param {string} key */
-export function showKey(key) {
+/**
+ * @param {string} key
+ * @param {string} text whose key it is
+ * @param {HTMLElement[]} [reach]
+ */
+export function showKey(key, text, reach = []) {
 	const hint = 'Copy it now. Ranch stores only its hash and cannot show it again.';
-	ask({title: 'The new key', fields: [{name: 'key', label: 'Key', value: key, hint}]});
+	const copy = copyButton('Copy', () => key, {class: 'primary'});
+	const fields = [{name: 'key', label: 'Key', value: key, hint, isReadOnly: true}, copy, ...reach];
+	ask({title: 'The new key', text, fields});
+}
+
+/** @param {string | undefined} days */
+function expiry(days) {
+	if (!days) return undefined;
+	if (Number(days) > 0 && Number(days) <= DAYS_MAX)
+		return new Date(Date.now() + Number(days) * 86_400_000);
+	throw new Refusal(400, 'Enter more than 0 days and at most 100 years, or nothing.', {
+		field: 'days'
+	});
 }
 
 /**
- * The fields for a new key, and a function that makes a request body from their values.
- * @param {boolean} isChild whether a tenant creates the key
+ * Asks for a new key's rights, creates it and shows it.
+ * @param {Client} client
+ * @param {string} [tenant] for an administrator; without it, the key is a child of the one in use
+ * @param {() => unknown} [created]
  */
-export function keyForm(isChild) {
-	let parts = 0;
-	const add = button('Limit to a phext or folder', () => {
-		parts += 1;
-		const row = h(
-			'div',
-			{class: 'scope'},
-			field({name: `p${parts}`, label: 'Phext'}),
-			field({name: `in${parts}`, label: 'Folder or prefix'}),
-			field({name: `role${parts}`, label: 'Access', options: {'': 'As the key', ro: ROLES.ro}})
-		);
-		add.before(row);
-		row.querySelector('input')?.focus();
-	});
+export function createKey(client, tenant = '', created) {
+	const scope = new ScopeFields(client, tenant);
+	const {metrics: _, ...childRoles} = ROLES;
 	const hint = 'Who uses the key. The history of notes shows it.';
+	const rights = [
+		{name: 'manages_keys', label: 'May create keys', type: 'checkbox'},
+		{name: 'erases_history', label: 'May erase history', type: 'checkbox'}
+	];
 	const fields = [
-		{name: 'label', label: 'Label', hint, required: isChild},
-		{name: 'role', label: 'Role', options: isChild ? ROLES : {...ROLES, metrics: 'Metrics only'}},
+		{name: 'label', label: 'Label', hint, required: !tenant},
+		{name: 'role', label: 'Role', options: tenant ? ROLES : childRoles},
 		{
 			name: 'days',
 			label: 'Days until it expires',
 			type: 'number',
-			hint: `Leave it empty for a key that ${isChild ? 'lasts as long as yours' : 'does not expire'}.`
+			hint: `Leave it empty for a key that ${tenant ? 'does not expire' : 'lasts as long as yours'}.`
 		},
-		...(isChild ? [{name: 'manages', label: 'May create keys', type: 'checkbox'}] : []),
-		...(isChild ? [{name: 'erases', label: 'May erase history', type: 'checkbox'}] : []),
-		add
+		...(tenant ? [] : rights),
+		...scope.elements
 	];
-	/** @param {Values} values */
-	const json = ({label, role, days, manages, erases, ...values}) => {
-		const scope = Array.from({length: parts}, (_, i) =>
-			Object.fromEntries(
-				['p', 'in', 'role'].map(name => [name, values[name + (i + 1)] || undefined])
-			)
-		);
-		// An empty part must not widen the key to the whole tenant unnoticed.
-		const given = scope.filter(part => part.p || part.in);
-		if (parts && !given.length) throw new Refusal(400, 'Name a phext or a folder for the scope.');
-		const ms = Math.min(Number(days), 1e6) * 86_400_000;
-		return {
+	/** @type {Question['run']} */
+	const run = async ({label, role = '', days, manages_keys, erases_history}, job) => {
+		const json = {
 			label,
 			role,
-			expires_at: days ? new Date(Date.now() + ms) : undefined,
-			scope: parts ? given : undefined,
-			manages_keys: manages ? true : undefined,
-			erases_history: erases ? true : undefined
+			expires_at: expiry(days),
+			scope: scope.value,
+			manages_keys: manages_keys ? true : undefined,
+			erases_history: erases_history ? true : undefined
 		};
+		const path = tenant ? `admin/tenants/${encodeURIComponent(tenant)}/keys` : 'keys';
+		const key = await client.within(job).act('POST', path, {json, createsKey: true});
+		created?.();
+		/** The server may have reduced it to the parent's. @type {ScopeRule[]} */
+		const rules = key.scope ?? [];
+		const name = label ? `“${label}” (${key.key_id})` : key.key_id;
+		const access = `${ROLES[role]}${rules.length || role === 'metrics' ? '' : ', whole tenant'}`;
+		const reach = (/** @type {ScopeRule} */ rule) =>
+			h('p', {}, h('bdi', {class: 'wrap'}, describeScope([rule])), scope.line(rule));
+		return () => showKey(key.api_key, `${name} of ${key.tenant_id}. ${access}.`, rules.map(reach));
 	};
-	return {fields, json};
+	const title = tenant ? `Create a key for ${tenant}` : 'Create a key';
+	ask({title, fields, action: 'Create key', run});
 }
-
-/** @param {{ p?: string, in?: string, role?: string }[] | null} [scope] */
-const describeScope = scope =>
-	scope
-		?.map(
-			part =>
-				`${part.p ?? 'all phexts'}: ${part.in ?? 'everything'}${part.role ? ` (${part.role})` : ''}`
-		)
-		.join('; ') || 'whole tenant';
 
 /**
  * @param {any[]} keys
@@ -88,8 +95,8 @@ export function keyTable(keys, revoke) {
 		return [
 			h('code', {}, id),
 			label && h('bdi', {class: 'wrap'}, label),
-			key.role,
-			h('span', {class: 'wrap'}, describeScope(key.scope)),
+			ROLES[key.role] ?? key.role,
+			h('span', {class: 'wrap'}, key.role === 'metrics' ? 'no notes' : describeScope(key.scope)),
 			key.parent && h('code', {}, key.parent),
 			time(key.created),
 			key.status === 'expired' ? 'expired' : (key.expires_at?.slice(0, 10) ?? 'never'),
@@ -107,9 +114,10 @@ export function keyTable(keys, revoke) {
 export function manageKeys(client) {
 	/** @type {(id: string, question: Question) => Node} */
 	const revoke = (id, question) => {
-		const run = async () => {
-			await client.act('DELETE', `keys/${encodeURIComponent(id)}`);
-			return () => manageKeys(client);
+		/** @type {Question['run']} */
+		const run = async (_, job) => {
+			await client.within(job).act('DELETE', `keys/${encodeURIComponent(id)}`);
+			return () => job.isCancelled || manageKeys(client);
 		};
 		const click = (/** @type {MouseEvent} */ event) => {
 			/** @type {Element} */ (event.target).closest('dialog')?.close();
@@ -117,19 +125,11 @@ export function manageKeys(client) {
 		};
 		return button('Revoke', click, {'aria-label': `Revoke ${id}`});
 	};
-	const create = () => {
-		const {fields, json} = keyForm(true);
-		const run = async (/** @type {Values} */ values) => {
-			const {api_key: key} = await client.act('POST', 'keys', {json: json(values)});
-			return () => showKey(key);
-		};
-		ask({title: 'Create a key', fields, action: 'Create key', run});
-	};
 	ask({
 		title: 'Keys',
 		text: 'Give each agent and device its own key. These keys end when yours does.',
 		action: 'New key',
-		preview: async () => keyTable((await client.json('keys')).keys, revoke),
-		run: async () => create
+		preview: async (_, __, job) => keyTable((await client.within(job).json('keys')).keys, revoke),
+		run: async () => () => createKey(client)
 	});
 }

@@ -144,6 +144,18 @@ function toleranceFigure({tolerance, checks}) {
 	);
 }
 
+/**
+ * A node's state or duty, in one word.
+ * @param {ClusterView} view
+ * @param {ClusterNode} node
+ */
+export function nodeState({isStale, status: {cluster}}, {id, state, duty}) {
+	if (isStale) return 'unknown';
+	if (state !== 'up' || duty === 'serving') return state;
+	const leads = [cluster.meta, ...cluster.shards].some(group => group?.leader === id);
+	return duty === 'draining' && !leads ? 'drained' : duty;
+}
+
 /** @param {ClusterView} view @param {ClusterNode} node */
 function drainButton(view, {id, name, duty}) {
 	const verb = duty === 'draining' ? 'Undrain' : 'Drain';
@@ -152,11 +164,12 @@ function drainButton(view, {id, name, duty}) {
 			'Other nodes take over the shards that it leads. It keeps its replicas, and you can then stop it without failed requests.',
 		Undrain: 'The node may lead shards again.'
 	}[verb];
-	const run = async () => {
-		const {leads} = await view.client.act(
-			'POST',
-			`admin/cluster/nodes/${id}/${verb.toLowerCase()}`
-		);
+	/** @type {Question['run']} */
+	const run = async (_, job) => {
+		if (verb === 'Drain') job.progress('Handing over its shards …');
+		const {leads} = await view.client
+			.within(job)
+			.act('POST', `admin/cluster/nodes/${id}/${verb.toLowerCase()}`);
 		view.say(
 			verb === 'Undrain'
 				? `${name} may lead again.`
@@ -164,7 +177,7 @@ function drainButton(view, {id, name, duty}) {
 					? `${name} still leads ${plural(leads, 'group')}.`
 					: `${name} is drained.`
 		);
-		await view.refresh();
+		view.refresh();
 	};
 	const click = () => ask({title: `${verb} ${name}`, text, action: verb, run});
 	return button(verb, click, {
@@ -178,11 +191,11 @@ function drainButton(view, {id, name, duty}) {
 function nodeTable(view, traffic) {
 	const {cluster, resources} = view.status;
 	const rows = cluster.nodes.map(node => {
-		const own = resources[node.id];
+		const own = view.isStale ? undefined : resources[node.id];
 		const shards = cluster.shards.filter(shard => shard.replicas.includes(node.id));
 		const backlogs = shards.flatMap(shard => shard.backlog).filter(one => one.node === node.id);
 		const load = traffic.cpu.get(String(node.id))?.load ?? null;
-		const state = node.state === 'up' && node.duty !== 'serving' ? node.duty : node.state;
+		const state = nodeState(view, node);
 		return [
 			h('span', {}, node.name, h('small', {}, `${node.addr}, ${node.version}`)),
 			h('span', {class: `tag ${state}`}, state),
@@ -213,6 +226,14 @@ export function overview(view, traffic) {
 	const {nodes, shards, backup} = cluster;
 	const up = nodes.filter(node => node.state === 'up').length;
 	const served = shards.filter(shard => shard.leader).length;
+	const findings = [...grouped(cluster.checks), ...cluster.notes.map(message => ({message}))];
+	const list = h('ul', {class: 'findings'}, ...findings.map(findingItem));
+	// A router that has never reached the nodes knows nothing about tenants or backups.
+	if (view.isStale || !cluster.name) {
+		const unknown = card('The state of the cluster is unknown', list);
+		unknown.classList.add('verdict', 'unknown');
+		return [unknown, card('Nodes', nodeTable(view, traffic))];
+	}
 	const verdict = {
 		ok: cluster.checks.length ? 'The cluster works, but has warnings' : 'The cluster is healthy',
 		degraded: 'All tenants are served, but the cluster needs attention',
@@ -221,12 +242,12 @@ export function overview(view, traffic) {
 				? `${count(shards.length - served)} of ${plural(shards.length, 'shard')} cannot serve requests`
 				: 'The cluster is not ready yet'
 	}[status];
-	const findings = [...grouped(cluster.checks), ...cluster.notes.map(message => ({message}))];
-	const health = card(verdict, h('ul', {class: 'findings'}, ...findings.map(findingItem)));
+	const health = card(verdict, list);
 	health.classList.add('verdict', status);
 	const [first] = certificates.toSorted((a, b) => a.expires_in_s - b.expires_in_s);
 	const owner = nodes.find(node => node.id === first?.node)?.name ?? 'this router';
-	const expiry = !first ? 'No TLS' : first.expires_in_s > 0 ? span(first.expires_in_s) : 'Expired';
+	const none = up ? 'No TLS' : 'Unknown';
+	const expiry = !first ? none : first.expires_in_s > 0 ? span(first.expires_in_s) : 'Expired';
 	const age = backup?.age_s ?? null;
 	const {points} = traffic;
 	return [

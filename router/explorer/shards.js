@@ -2,7 +2,7 @@
 // marks its replicas.
 
 import {bytes, count, h, plural} from './dom.js';
-import {card} from './overview.js';
+import {card, nodeState} from './overview.js';
 
 /** Entries that a replica may lack before its shard is marked, as in the router. */
 const LAG_MAX = 1000;
@@ -10,7 +10,8 @@ const STATES = {
 	ok: 'healthy',
 	moving: 'moving',
 	degraded: 'replica down or behind',
-	down: 'no leader'
+	down: 'no leader',
+	unknown: 'unknown'
 };
 
 /**
@@ -25,9 +26,11 @@ export function shardMap(view, selected) {
 	const title = (/** @type {Shard} */ shard) => (shard.id ? `Shard ${shard.id}` : 'Meta group');
 	/** @type {(shard: Shard) => keyof typeof STATES} */
 	const stateOf = ({leader, replicas, lag, moving}) => {
+		if (view.isStale) return 'unknown';
 		if (!leader) return 'down';
 		if (Number(lag) > LAG_MAX || replicas.some(id => nodeOf(id)?.state === 'down'))
 			return 'degraded';
+		if (replicas.some(id => nodeOf(id)?.state === 'unknown')) return 'unknown';
 		return moving ? 'moving' : 'ok';
 	};
 	const chosen = groups.find(({id}) => String(id) === selected);
@@ -61,10 +64,14 @@ export function shardMap(view, selected) {
 	});
 	const key = (/** @type {string} */ kind, /** @type {string} */ text) =>
 		h('span', {}, h('i', {class: `chip ${kind}`}), text);
-	const legend = Object.entries(STATES).map(([state, text]) =>
-		key(state, `${count(shards.filter(shard => stateOf(shard) === state).length)} ${text}`)
-	);
-	const rows = nodes.map(({id, name, state, duty}) => {
+	const legend = Object.entries(STATES).map(([state, text]) => {
+		const {length} = shards.filter(shard => stateOf(shard) === state);
+		const isShown = length > 0 || (!view.isStale && state !== 'unknown');
+		return isShown && key(state, `${count(length)} ${text}`);
+	});
+	const rows = nodes.map(node => {
+		const {id, name} = node;
+		const state = nodeState(view, node);
 		const own = groups.filter(shard => shard.replicas.includes(id) || shard.moving?.to === id);
 		const chips = own.map(shard => {
 			const role =
@@ -74,20 +81,19 @@ export function shardMap(view, selected) {
 						? 'moving'
 						: 'follower';
 			const props = {
-				class: `chip ${state === 'down' ? state : role}${shard === chosen ? ' chosen' : ''}`,
+				class: `chip ${/down|unknown/.test(state) ? state : role}${shard === chosen ? ' chosen' : ''}`,
 				title: `${title(shard)}: ${role}`,
 				'data-shard': shard.id
 			};
 			return h('span', props, shard.id || 'M');
 		});
 		const leads = own.filter(shard => shard.id && shard.leader === id).length;
-		const label = state === 'up' && duty !== 'serving' ? duty : state;
 		const summary = `leads ${leads} of ${plural(own.filter(shard => shard.id).length, 'shard')}`;
 		const head = h(
 			'p',
 			{},
 			h('b', {}, name),
-			label !== 'up' && h('span', {class: `tag ${label}`}, label),
+			state !== 'up' && h('span', {class: `tag ${state}`}, state),
 			h('small', {}, summary)
 		);
 		return h('li', {}, head, h('div', {class: 'chips'}, ...chips));

@@ -3,7 +3,7 @@
 import {Refusal} from './client.js';
 import {ask} from './dialogs.js';
 import {button, bytes, count, h, note, plural} from './dom.js';
-import {keyForm, keyTable, showKey} from './keys.js';
+import {createKey, keyTable, showKey} from './keys.js';
 import {card, figure, moveProgress} from './overview.js';
 import {format} from './route.js';
 
@@ -40,13 +40,15 @@ export function addTenant(view) {
 	const hint = 'Lowercase letters, digits, - and _. Empty limits below mean no limit.';
 	ask({
 		title: 'Add a tenant',
-		fields: [{name: 'id', label: 'Id', required: true, hint}, ...limitFields()],
+		fields: [{name: 'tenant_id', label: 'Id', required: true, hint}, ...limitFields()],
 		action: 'Add',
-		run: async ({id = '', ...values}) => {
-			const json = {tenant_id: id, ...changedLimits(values)};
-			const {api_key: key} = await view.client.act('POST', 'admin/tenants/add', {json});
-			view.go({tab: 'tenants', id});
-			return () => showKey(key);
+		run: async ({tenant_id: id = '', ...values}, job) => {
+			const options = {json: {tenant_id: id, ...changedLimits(values)}, createsKey: true};
+			const {api_key: key} = await view.client
+				.within(job)
+				.act('POST', 'admin/tenants/add', options);
+			if (!job.isCancelled) view.go({tab: 'tenants', id});
+			return () => showKey(key, `The first key of ${id}. It can read and write all its notes.`);
 		}
 	});
 }
@@ -62,6 +64,7 @@ export class TenantPage {
 	#keys = [];
 	#error = '';
 	#turn = 0;
+	#loads = 0;
 
 	/** @param {ClusterView} view */
 	constructor(view) {
@@ -78,21 +81,32 @@ export class TenantPage {
 		this.#turn += 1;
 		const [{client}, path, turn] = [this.#view, this.#path, this.#turn];
 		// The usage comes from the shard. Without it, the tenant can still be administered.
-		client.json(`${path}/stats`).then(
-			stats => {
+		const measured = client
+			.json(`${path}/stats`)
+			.catch(() => null)
+			.then(stats => {
 				if (id === this.#id) this.#stats = stats;
 				this.#view.draw();
-			},
-			() => {}
-		);
+			});
+		this.#loads += 1;
 		try {
 			const [tenant, {keys}] = await Promise.all([client.json(path), client.json(`${path}/keys`)]);
 			if (turn === this.#turn) [this.#tenant, this.#keys, this.#error] = [tenant, keys, ''];
 		} catch (error) {
 			if (!(error instanceof Refusal)) throw error;
 			if (turn === this.#turn) this.#error = error.message;
+			if (turn === this.#turn && !error.isTemporary) this.#tenant = null;
+		} finally {
+			measured.finally(() => {
+				this.#loads -= 1;
+			});
 		}
 		this.#view.draw();
+	}
+
+	/** Loads the tenant again, unless the last requests still wait. @param {string} id */
+	poll(id) {
+		if (!this.#loads) this.load(id);
 	}
 
 	/**
@@ -100,36 +114,22 @@ export class TenantPage {
 	 * @param {string} name
 	 * @param {() => Omit<Question, 'run'>} question
 	 * @param {(values: Values) => [method: string, path: string, options?: any]} request
-	 * @param {(result: any) => unknown} [then]
+	 * @param {(result: any) => string} [outcome] says what has happened
 	 */
-	#action(name, question, request, then, label = name) {
+	#action(name, question, request, outcome, label = name) {
 		const view = this.#view;
 		const click = () => {
 			const [base, asked] = [this.#path, question()];
-			const run = async (/** @type {Values} */ values) => {
+			/** @type {Question['run']} */
+			const run = async (values, job) => {
 				const [method, path, options] = request(values);
-				const result = await view.client.act(method, base + path, options);
-				await view.refresh();
-				return () => (then ? then(result) : view.say(`${asked.title}: done.`));
+				const result = await view.client.within(job).act(method, base + path, options);
+				view.refresh();
+				return () => view.say(outcome?.(result) ?? `${asked.title}: done.`);
 			};
 			ask({action: name, ...asked, run});
 		};
 		return button(name, click, {'aria-label': label, 'data-key': label});
-	}
-
-	#newKey() {
-		/** @type {ReturnType<typeof keyForm>} */
-		let form;
-		const question = () => {
-			form = keyForm(false);
-			return {title: `Create a key for ${this.#id}`, fields: form.fields};
-		};
-		return this.#action(
-			'Create key',
-			question,
-			values => ['POST', '/keys', {json: form.json(values)}],
-			result => showKey(result.api_key)
-		);
 	}
 
 	#keyTable() {
@@ -172,6 +172,25 @@ export class TenantPage {
 				action: 'Save'
 			};
 		};
+		/** @type {(values: Values) => [string, string, RequestOptions]} */
+		const moveTo = params => {
+			if (Number(params.shard) !== this.#tenant?.shard) return ['POST', '/move', {params}];
+			throw new Refusal(400, `${id} is already on shard ${params.shard}.`, {field: 'shard'});
+		};
+		const deletion = this.#action(
+			'Delete',
+			() => ({
+				title: `Delete ${id}`,
+				text: 'This erases all its notes, their history and its keys.',
+				confirm: id
+			}),
+			() => ['DELETE', '', {params: {purge: true}}],
+			({status}) => {
+				if (view.shows(id)) view.go({tab: 'tenants'});
+				return status === 'purged' ? `Deleted ${id}.` : `${id} is being deleted.`;
+			}
+		);
+		if (this.#tenant.status === 'restoring') return [h('div', {class: 'bar'}, deletion)];
 		return [
 			h(
 				'div',
@@ -201,8 +220,8 @@ export class TenantPage {
 								text: 'The tenant is served during the move.',
 								fields: [shard()]
 							}),
-							params => ['POST', '/move', {params}],
-							() => view.say(`The move of ${id} has begun.`)
+							moveTo,
+							now => (now.move ? `The move of ${id} has begun.` : `${id} is on shard ${now.shard}.`)
 						),
 				isActive
 					? this.#action(
@@ -218,16 +237,7 @@ export class TenantPage {
 							() => ({title: `Enable ${id}`}),
 							() => ['POST', '/restore']
 						),
-				this.#action(
-					'Delete',
-					() => ({
-						title: `Delete ${id}`,
-						text: 'This erases all its notes, their history and its keys.',
-						confirm: id
-					}),
-					() => ['DELETE', '', {params: {purge: true}}],
-					() => view.go({tab: 'tenants'})
-				)
+				deletion
 			),
 			move && moveProgress(move)
 		];
@@ -237,13 +247,16 @@ export class TenantPage {
 	draw(id) {
 		const [tenant, stats] = [id === this.#id && this.#tenant, this.#stats];
 		if (!tenant) return [card(id, note((id === this.#id && this.#error) || 'Loading …'))];
+		if (tenant.status === 'purging') return [card(id, note('This tenant is being deleted.'))];
+		const state = this.#error || this.#view.isStale ? 'unknown' : tenant.status;
+		const create = () => createKey(this.#view.client, id, () => this.#view.refresh());
 		const limit = (/** @type {string} */ name, /** @type {string} */ unit) =>
 			tenant[name] === null ? 'no limit' : `at most ${count(tenant[name])} ${unit}`;
 		const home = tenant.home_zone ? `home zone ${tenant.home_zone}, ` : '';
 		return [
 			card(
 				id,
-				h('span', {class: `tag ${tenant.status}`}, tenant.status),
+				h('span', {class: `tag ${state}`}, state),
 				h('p', {class: 'bad'}, this.#error),
 				...this.#actions()
 			),
@@ -268,7 +281,7 @@ export class TenantPage {
 				),
 				figure('Shard', count(tenant.shard), `${home}created ${tenant.created.slice(0, 10)}`)
 			),
-			card('Keys', this.#newKey(), this.#keyTable())
+			card('Keys', button('Create key', create, {'data-key': 'Create key'}), this.#keyTable())
 		];
 	}
 }

@@ -34,6 +34,7 @@ export class TenantList {
 	#loading = new AbortController();
 	#due = 0;
 	#isMeasuring = false;
+	#hasMeasured = false;
 
 	/** @param {ClusterView} view */
 	constructor(view) {
@@ -71,7 +72,7 @@ export class TenantList {
 		// The status of the cluster shows why a measurement fails.
 		const load = await this.#view.client.json('admin/load').catch(() => null);
 		this.#loudest = load?.tenants.slice(0, LOUDEST_MAX) ?? null;
-		this.#isMeasuring = false;
+		[this.#isMeasuring, this.#hasMeasured] = [false, true];
 	}
 
 	/** @param {string} id */
@@ -97,7 +98,9 @@ export class TenantList {
 			return h('th', props, button(label.replace('#', ''), click, {'data-key': name}));
 		});
 		const rows = (this.#page?.tenants ?? []).map(tenant => {
-			const {storage_bytes: stored, quota_bytes: quota, status} = tenant;
+			const {storage_bytes: stored, quota_bytes: quota} = tenant;
+			const known = tenant.status === 'purging' ? 'deleting' : tenant.status;
+			const status = this.#error || this.#view.isStale ? 'unknown' : known;
 			const isKnown = stored !== null;
 			return [
 				this.#link(tenant.tenant_id),
@@ -125,9 +128,10 @@ export class TenantList {
 			`${rounded(one.rejections_per_s)} per s`,
 			one.shard
 		]);
+		const missing = this.#hasMeasured ? 'The load is unknown.' : 'Measuring …';
 		const loudest = loud?.length
 			? table('Loudest tenants', ['Tenant', 'Work', '#Waiting', '#Rejected', '#Shard'], loud)
-			: h('p', {class: 'hint'}, loud ? 'No tenant is active.' : 'Measuring …');
+			: h('p', {class: 'hint'}, loud ? 'No tenant is active.' : missing);
 		const turn = (
 			/** @type {string} */ name,
 			/** @type {number} */ step,
@@ -152,7 +156,7 @@ export class TenantList {
 						? `No usage from ${plural(page.shards_missing.length, 'shard')}, so the order may be wrong.`
 						: '')
 			),
-			page ? this.#table() : note('Loading …'),
+			page ? this.#table() : !this.#error && note('Loading …'),
 			!!page &&
 				page.total > PAGE &&
 				h(

@@ -175,7 +175,7 @@ test('charts follow the requests; a drain ends during a failover', { skip }, asy
   await told(page, name);
   await page
     .getByRole('row', { name: RegExp(name) })
-    .getByText('draining')
+    .getByText('drained')
     .waitFor();
   await press(page, `Undrain ${name}`);
   await page.locator('dialog').waitFor();

@@ -68,6 +68,8 @@ interface Route {
 
 type Login = { key: string; role: 'tenant' | 'admin' };
 
+type ScopeRule = { p?: string; in?: string; role?: string };
+
 type Permission = { write: boolean; scoped: boolean };
 
 interface RequestOptions {
@@ -109,6 +111,7 @@ interface Field {
   type?: string;
   value?: string | number | null;
   required?: boolean;
+  isReadOnly?: boolean;
   hint?: string;
   /** The values to choose from, with their labels. */
   options?: Record<string, string>;
