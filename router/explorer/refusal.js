@@ -100,6 +100,16 @@ const WORDS = {
 		/revoked ones/.test(detail)
 			? 'This tenant has too many keys, including revoked ones. Ask the operator.'
 			: 'This tenant has too many keys. Revoke one first.',
+	scope: ({detail}) => {
+		const [, index, part] = /^scope\[(\d+)\]\.(\w+)/.exec(detail) ?? [];
+		if (/metrics/.test(detail) && !index)
+			return 'A key for metrics reads no notes. Remove its limits.';
+		if (!index) return 'The key has too many limits. Remove some.';
+		return part === 'p'
+			? `Limit ${Number(index) + 1} needs a phext’s name. Leave it empty for all phexts.`
+			: `Limit ${Number(index) + 1} needs a folder such as notes/, or a prefix such as 1.5.2.`;
+	},
+	'phext-path': 'A phext’s name cannot contain a slash or two dots in a row.',
 	'label-taken': 'Another key has this label.',
 	'no-key': 'This key no longer exists.',
 	'tenant-taken': ({name}) => `There already is a tenant ${name}.`,
