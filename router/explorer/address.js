@@ -69,6 +69,9 @@ export const nameOf = path => unmarked(path).slice(folderOf(path).length).replac
 export const titleOf = address =>
 	numbers(address) ? address : nameOf(address).replace(/(.)\.md$/i, '$1');
 
+/** Whether an extension promises a text. @param {string} address */
+export const isNoteName = address => /\.(md|mdx|markdown|txt|canvas|base)$/i.test(address);
+
 /** @param {string} address */
 export const isCanvas = address => /\.canvas$/i.test(address);
 

@@ -2,6 +2,7 @@
 
 import {coordinate, encode, folderOf, literal} from './address.js';
 import {type} from './completion.js';
+import {load} from './load.js';
 import {endingOf} from './media.js';
 import {normalize} from './names.js';
 
@@ -64,7 +65,7 @@ export async function attach({client, names: namesOf}, {area, draft}, file) {
 		const secret = await (await client.secrets()).inBlob(file.name, file);
 		if (secret) throw new Error(`It ${secret}.`);
 		const address = (await folderFor(client, draft, vault)) + name;
-		const {store} = await import('./transfer.js');
+		const {store} = await load('transfer.js');
 		await store(client, {p, tenant, address: literal(address)}, file, {});
 		names.set(vault + name, false);
 		names.set(address, true);

@@ -1,5 +1,6 @@
 // What the user does with notes and folders: create, rename, move, delete, and bring back.
 
+import {perform} from './action.js';
 import {
 	coordinate,
 	encode,
@@ -14,6 +15,7 @@ import {
 import {Refusal} from './client.js';
 import {ask} from './dialogs.js';
 import {button, bytes, count, h, note, plural, replace, time} from './dom.js';
+import {load} from './load.js';
 import {menu} from './menu.js';
 import {withEnding} from './names.js';
 import {choose} from './upload.js';
@@ -70,11 +72,16 @@ export class Files {
 		const hasPaths = isFolder(address) && !numbers(address);
 		const kind = address ? 'folder' : 'phext';
 		const showConflicts = async () =>
-			(await import('./conflicts.js')).list(this.#app, this.#p, address);
+			(await load('conflicts.js')).list(this.#app, this.#p, address);
+		const download = () =>
+			perform(`Download ${this.#p}`, async job =>
+				(await load('phextfile.js')).download(this.#app, this.#p, job)
+			);
 		/** @type {MenuItem[]} */
 		const lists = [
 			isFolder(address) && ['Deleted notes', () => this.deleted(address)],
-			hasPaths && ['Conflict copies', showConflicts]
+			hasPaths && ['Conflict copies', showConflicts],
+			!address && ['Download as a phext file', download]
 		];
 		if (!this.#mayWrite) return lists;
 		return [
@@ -222,12 +229,11 @@ export class Files {
 					{...names, update_links: update && true},
 					progress
 				);
-				const {scrolls, links, skipped} = done;
+				const {scrolls, links} = done;
 				const sentences = [
 					`Moved ${scrolls === 1 ? from : plural(scrolls, 'note')} to ${to}`,
 					links?.updated &&
 						`and updated ${plural(links.updated, 'link')} in ${plural(links.notes, 'note')}`,
-					skipped && `(${plural(skipped, 'note')} could not be checked)`,
 					links?.warning && `(${links.warning})`
 				];
 				const mayUndo = links && done.undoable !== false;

@@ -48,9 +48,9 @@ export async function verifyParts(client, address, params, blob) {
  * @param {Client} client
  * @param {Target} target
  * @param {File} file
- * @param {{ overwrite?: boolean, progress?: (bytes: number) => void }} options
+ * @param {{ overwrite?: boolean, progress?: (bytes: number) => void, job?: Job }} options
  */
-export async function store(client, target, file, {overwrite, progress}) {
+export async function store(client, target, file, {overwrite, progress, job}) {
 	const {p, tenant} = target;
 	const path = encode(target.address);
 	const params = {p, tenant, mtime_ms: file.lastModified};
@@ -64,6 +64,7 @@ export async function store(client, target, file, {overwrite, progress}) {
 	if (stored && !overwrite) throw new Refusal(412, `${target.address} already exists.`);
 	const hasher = new Hasher();
 	const describe = (/** @type {Uint8Array} */ part) => {
+		job?.signal.throwIfAborted();
 		hasher.update(part);
 		return digest(part);
 	};
@@ -75,7 +76,8 @@ export async function store(client, target, file, {overwrite, progress}) {
 		try {
 			await send(client, `uploads/${path}`, {...own, size: file.size}, file, spans, {
 				base: {from: target.address, from_revision: stored?.revision},
-				progress
+				progress,
+				job
 			});
 			return await client.act('PUT', `files/${path}`, {params: {...params, upload, hash}, headers});
 		} catch (error) {
@@ -131,9 +133,9 @@ function nextSpan([first, ...rest], sentBytesMax) {
  * @param {Record<string, string | number>} own the parameters of all requests
  * @param {Blob} file
  * @param {Span[]} planned
- * @param {{ base: object, progress?: (bytes: number) => void }} options
+ * @param {{ base: object, progress?: (bytes: number) => void, job?: Job }} options
  */
-async function send(client, path, own, file, planned, {base, progress}) {
+async function send(client, path, own, file, planned, {base, progress, job}) {
 	// After a failure, only the server knows what has arrived. A request without bytes asks.
 	const question = {start: 0, end: 0};
 	let [spans, size, limit, most, failures] = [planned, FIRST_BYTES, SENT_BYTES_MAX, 0, 0];
@@ -168,7 +170,10 @@ async function send(client, path, own, file, planned, {base, progress}) {
 			if (error.status === 413 && body.size > FIRST_BYTES) size = limit = body.size / 2;
 			else if (copy && !error.isTemporary) spans = spans.map(({start, end}) => ({start, end}));
 			else if (!error.isTemporary || failures === FAILURES_MAX || error.retryAfter > 5) throw error;
-			else await new Promise(resolve => setTimeout(resolve, 1000 * (error.retryAfter || 1)));
+			else {
+				job?.waits(error.message);
+				await new Promise(resolve => setTimeout(resolve, 1000 * (error.retryAfter || 1)));
+			}
 		}
 	}
 }

@@ -1,10 +1,12 @@
 // Finds the files and folders that the user chooses or drops.
 
+import {perform} from './action.js';
 import {h} from './dom.js';
+import {load} from './load.js';
 
-/** @type {(app: App, p: string, folder: string, files: Upload[]) => Promise<void>} */
-const upload = async (app, p, folder, files) =>
-	(await import('./uploader.js')).upload(app, p, folder || (await app.names(p).home()), files);
+/** @type {(app: App, p: string, folder: string, files: Upload[]) => Promise<boolean>} */
+const upload = (app, p, folder, files) =>
+	perform('Upload', async job => (await load('uploader.js')).upload(app, p, folder, files, job));
 
 /**
  * @param {App} app

@@ -1,37 +1,108 @@
-// Asks where files go, and uploads them.
+// Asks where files go, and uploads them. For phext files, it first offers to load their scrolls.
 
-import {literal, unmarked} from './address.js';
+import {isNoteName, literal, unmarked} from './address.js';
 import {Refusal} from './client.js';
 import {ask} from './dialogs.js';
 import {bytes, count, h, plural} from './dom.js';
 import {ignored} from './ignores.js';
+import {load, loadJson} from './load.js';
 import {store} from './transfer.js';
 
 /** Limits of one batch. A larger file is sent by itself. */
 const [BATCH_FILES, BATCH_BYTES] = [200, 1 << 20];
 /** The limit for texts, and for files if the server cannot receive them in parts. */
 const WHOLE_BYTES_MAX = 64 << 20;
+/** Maximum rows in each list of a report. */
+const ROWS_MAX = 500;
+const NOT_UTF8 =
+	'These notes are not in UTF-8, so they were stored as files, which cannot be edited or searched. Save them as UTF-8, and upload them again:';
 
-/** @param {App} app @param {string} p @param {string} folder @param {Upload[]} chosen */
-export function upload(app, p, folder, chosen) {
-	const visible = chosen.filter(([path]) => !/(^|\/)\./.test(path));
+const isVisible = (/** @type {Upload} */ [path]) => !/(^|\/)\./.test(path);
+const isPhextFile = (/** @type {Upload} */ [path]) => /\.phext$/i.test(path);
+
+/**
+ * @param {App} app
+ * @param {string} p
+ * @param {string} opened the open folder, if any
+ * @param {Upload[]} chosen
+ * @param {Job} job
+ */
+export async function upload(app, p, opened, chosen, job) {
+	const client = app.client.within(job);
+	const isWanted = () => !job.isCancelled && client.scope === app.client.scope;
+	const folder = opened || (await app.names(p).home());
+	if (!isWanted()) return;
+	if (!chosen.some(isPhextFile)) return askForFolder(app, p, folder, chosen);
+	const {examine, offer} = await load('importer.js');
+	const {files, secrets} = await sift(client, chosen);
+	job.progress('Reading the phext files …');
+	const {phexts, remarks} = await examine(files.filter(isPhextFile), secrets);
+	const {results} = await client.json('list', {params: {p, limit: 1}});
+	if (!isWanted()) return;
+	const [first] = phexts;
+	if (!first) return askForFolder(app, p, folder, chosen, remarks);
+	// The user may have begun this phext for the file. Any other phext keeps its coordinates free.
+	if (phexts.length === 1 && !results.length) first.name = p;
+	const loaded = new Set(phexts.map(({path}) => path));
+	const others = chosen.filter(([path]) => !loaded.has(path));
+	offer(app, phexts, {
+		asFiles: () => askForFolder(app, p, folder, chosen),
+		done: (title, skipped, into) => {
+			if (others.some(isVisible)) askForFolder(app, p, folder, others, remarks);
+			else app.go({p: into, address: first.scrolls[0]?.c});
+			report(app, title, skipped);
+		}
+	});
+}
+
+/**
+ * The files that may leave the browser, and why the others that are not hidden may not.
+ * @param {Client} client
+ * @param {Upload[]} chosen
+ */
+async function sift(client, chosen) {
+	const visible = chosen.filter(isVisible);
+	const secrets = await client.secrets();
+	const own = [...(await secrets.folders(visible))];
+	const typos = await loadJson('typos.json');
+	const listed = await ignored(chosen, typos, !/Linux/.test(navigator.platform));
+	/** @type {Map<string, string>} */
+	const leftOut = new Map(own.map(([inner, what]) => [inner || '/', what]));
+	const files = visible.filter(([path]) => {
+		if (own.some(([inner]) => path.startsWith(inner))) return false;
+		const reason = listed.get(path);
+		if (reason) leftOut.set(path, reason);
+		return !reason;
+	});
+	return {files, leftOut, secrets};
+}
+
+/**
+ * @param {App} app
+ * @param {string} p
+ * @param {string} folder
+ * @param {Upload[]} chosen
+ * @param {string[]} remarks
+ */
+function askForFolder(app, p, folder, chosen, remarks = []) {
+	const visible = chosen.filter(isVisible);
 	const size = visible.reduce((sum, [, file]) => sum + file.size, 0);
 	/** Reasons by path. @type {Map<string, string>} */
 	const skipped = new Map();
-	/** Files that an earlier attempt has dealt with. */
-	let done = 0;
-	const {scope} = app.client;
+	/** The files that attempts have dealt with, by their new paths. @type {Upload[]} */
+	const done = [];
 	// A folder that is uploaded again must not end up inside itself.
 	const top = `${visible[0]?.[0].split('/')[0]}/`;
 	const again = visible.every(([path]) => path.startsWith(top))
 		? `/${folder}`.lastIndexOf(`/${top}`)
 		: -1;
+	const hidden =
+		visible.length < chosen.length
+			? 'Hidden files and folders are left out, and so is what .ranchignore or .gitignore lists.'
+			: '';
 	ask({
 		title: `Upload ${plural(visible.length, 'file')}, ${bytes(size)}`,
-		text:
-			visible.length < chosen.length
-				? 'Hidden files and folders are left out, and so is what .ranchignore or .gitignore lists.'
-				: '',
+		text: [...remarks, hidden].join(' ').trim(),
 		fields: [
 			{
 				name: 'folder',
@@ -42,59 +113,88 @@ export function upload(app, p, folder, chosen) {
 			{name: 'overwrite', label: 'Replace notes that exist', type: 'checkbox'}
 		],
 		action: 'Upload',
-		run: async ({folder: typed = '', overwrite}, progress) => {
+		run: async ({folder: typed = '', overwrite}, job) => {
 			const into = typed.replace(/^\/+/, '').replace(/([^/])$/, '$1/');
-			const secrets = await app.client.secrets();
-			const {file_max_bytes: bytesMax} = await app.client.json('identity');
-			const own = [...(await secrets.folders(visible))];
-			const typos = await (await fetch('typos.json')).json();
-			const listed = await ignored(chosen, typos, !/Linux/.test(navigator.platform));
-			/** @type {Map<string, string>} */
-			const leftOut = new Map(own.map(([inner, what]) => [inner || '/', what]));
-			const files = visible.filter(([path]) => {
-				if (own.some(([inner]) => path.startsWith(inner))) return false;
-				const reason = listed.get(path);
-				if (reason) leftOut.set(path, reason);
-				return !reason;
-			});
-			while (done < files.length) {
-				if (scope !== app.client.scope) return app.say('The upload was stopped.');
-				const counted = `${count(done)} of ${plural(files.length, 'file')}`;
-				progress(`${counted} …`);
+			const client = app.client.within(job);
+			const {files, leftOut, secrets} = await sift(client, chosen);
+			const {file_max_bytes: bytesMax} = await client.json('identity');
+			while (done.length < files.length) {
+				const counted = `${count(done.length)} of ${plural(files.length, 'file')}`;
+				job.progress(`${counted} …`);
 				let total = 0;
-				const batch = files.slice(done, done + BATCH_FILES).filter(([, file], i) => {
-					total += file.size;
-					return !i || total <= BATCH_BYTES;
-				});
-				await send(
-					app,
-					p,
-					batch.map(([path, file]) => [into + path, file]),
-					{overwrite: !!overwrite, secrets, skipped, bytesMax},
-					more => progress(`${counted}, ${more} …`)
-				);
-				done += batch.length;
+				/** @type {Upload[]} */
+				const batch = files
+					.slice(done.length, done.length + BATCH_FILES)
+					.filter(([, file], i) => {
+						total += file.size;
+						return !i || total <= BATCH_BYTES;
+					})
+					.map(([path, file]) => [into + path, file]);
+				const options = {overwrite: !!overwrite, secrets, skipped, bytesMax, job};
+				await send(client, p, batch, options, more => job.progress(`${counted}, ${more} …`));
+				done.push(...batch);
 			}
-			const stored = files.length - skipped.size;
-			const title = `Uploaded ${count(stored)} of ${plural(visible.length, 'file')}`;
-			if (!skipped.size && !leftOut.size) return app.say(`${title}.`);
-			const rows = [...skipped, ...leftOut]
-				.slice(0, 500)
-				.map(([path, why]) => h('li', {}, h('bdi', {}, path), h('span', {}, why)));
-			const list = h('ul', {class: 'rows', tabindex: 0, 'aria-label': 'Skipped files'}, ...rows);
-			return () => ask({title, text: 'These were not stored:', preview: async () => list});
+			const stored = done.filter(([path]) => !skipped.has(path));
+			const title = `Uploaded ${count(stored.length)} of ${plural(visible.length, 'file')}`;
+			const unreadable = await notInUtf8(stored);
+			return () => report(app, title, new Map([...skipped, ...leftOut]), unreadable);
 		}
 	});
 }
 
+/** The paths of the notes that the server cannot store as texts. @param {Upload[]} files */
+async function notInUtf8(files) {
+	const found = [];
+	for (const [path, file] of files) {
+		if (!isNoteName(path) || file.size > WHOLE_BYTES_MAX) continue;
+		try {
+			new TextDecoder('utf-8', {fatal: true}).decode(await file.arrayBuffer());
+		} catch (error) {
+			if (error instanceof TypeError) found.push(path);
+		}
+	}
+	return found;
+}
+
 /**
  * @param {App} app
+ * @param {string} title
+ * @param {Map<string, string>} skipped reasons by address
+ * @param {string[]} unreadable
+ */
+function report(app, title, skipped, unreadable = []) {
+	if (!skipped.size && !unreadable.length) return app.say(`${title}.`);
+	/** @type {(text: string, label: string, rows: string[][]) => Child[]} */
+	const section = (text, label, rows) => {
+		if (!rows.length) return [];
+		const items = rows
+			.slice(0, ROWS_MAX)
+			.map(([path, why]) => h('li', {}, h('bdi', {}, path), h('span', {}, why)));
+		const rest = rows.length > ROWS_MAX && h('li', {}, `and ${count(rows.length - ROWS_MAX)} more`);
+		const list = h('ul', {class: 'rows', tabindex: 0, 'aria-label': label}, ...items, rest);
+		return [h('p', {class: 'hint'}, text), list];
+	};
+	const lists = h(
+		'div',
+		{},
+		...section('These were not stored:', 'Skipped files', [...skipped]),
+		...section(
+			NOT_UTF8,
+			'Notes that are not in UTF-8',
+			unreadable.map(path => [path])
+		)
+	);
+	ask({title, preview: async () => lists});
+}
+
+/**
+ * @param {Client} client
  * @param {string} p
  * @param {Upload[]} files
- * @param {{ overwrite: boolean, secrets: Secrets, skipped: Map<string, string>, bytesMax: number }} job
- * @param {Progress} tell
+ * @param {{ overwrite: boolean, secrets: Secrets, skipped: Map<string, string>, bytesMax: number, job: Job }} options
+ * @param {(text: string) => void} tell
  */
-async function send({client}, p, files, {overwrite, secrets, skipped, bytesMax}, tell) {
+async function send(client, p, files, {overwrite, secrets, skipped, bytesMax, job}, tell) {
 	const params = {tenant: client.tenant};
 	/** @type {(path: string, status: number, error: string) => unknown} */
 	const skip = (path, status, error) =>
@@ -109,7 +209,7 @@ async function send({client}, p, files, {overwrite, secrets, skipped, bytesMax},
 			else if (file.size > BATCH_BYTES) {
 				const progress = (/** @type {number} */ sent) =>
 					tell(`${bytes(sent)} of ${bytes(file.size)}`);
-				await store(client, {...params, p, address}, file, {overwrite, progress});
+				await store(client, {...params, p, address}, file, {overwrite, progress, job});
 			} else {
 				const content = new Uint8Array(await file.arrayBuffer());
 				const base64 = btoa(Array.from(content, byte => String.fromCharCode(byte)).join(''));

@@ -7,7 +7,6 @@ are in ten top-level folders. Three of them change before each run, and the time
 import random
 from argparse import ArgumentParser
 from statistics import median
-from urllib.parse import urlencode
 
 from .costs import time_ms
 from .support.client import Tenant
@@ -16,11 +15,6 @@ from .support.common import add_count, row, table
 from .support.searches import wait_for_index
 
 LINKING_NOTES, FOLDERS, CHANGED_NOTES = 10, 10, 3
-# As `linkPattern` in router/explorer/backlinks.js makes it for Windmill.md.
-BACKLINKS = (
-    r'(?:(?:\[\[|\]\(<?|\]: <?)(?:[^\]\[)\n]*/)?|"file": ?"(?:[^"\n]*/)?)'
-    r'Windmill(?:\.md)?(?:[\]|#\\)>,;"]|\.?\s|\.?$)'
-)
 
 
 def path_of(number: int) -> str:
@@ -44,12 +38,11 @@ def run(tenant: Tenant, changed: list[str]) -> dict[str, float]:
     """Change some notes, and return the time of each request, in ms."""
     ops = [{"op": "append", "p": "notes", "c": path, "text": " more"} for path in changed]
     before = tenant.call("batch", {"ops": ops})["results"][0]["revision"] - 1
-    search = urlencode({"re": BACKLINKS, "order": "coordinate", "limit": 100})
     move, updated = "move?p=notes&update_links=true", f'"updated":{LINKING_NOTES},'
     times = {
         "`diff`": time_ms(tenant, f"diff?p=notes&at={before}", changed[-1]),
         "top-level folders": time_ms(tenant, "list?p=notes&group=3", "area0/"),
-        "backlinks": time_ms(tenant, f"search?p=notes&{search}", path_of(0)),
+        "backlinks": time_ms(tenant, "backlinks?p=notes&c=Windmill.md", path_of(0)),
         "rename with links": time_ms(tenant, f"{move}&from=Windmill.md&to=A.md", updated, "POST"),
     }
     time_ms(tenant, f"{move}&from=A.md&to=Windmill.md", updated, "POST")

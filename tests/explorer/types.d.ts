@@ -21,7 +21,9 @@ interface Modules {
   'completion.js': typeof import('../../router/explorer/completion.js');
   'conflicts.js': typeof import('../../router/explorer/conflicts.js');
   'diff.js': typeof import('../../router/explorer/diff.js');
+  'importer.js': typeof import('../../router/explorer/importer.js');
   'keys.js': typeof import('../../router/explorer/keys.js');
+  'phextfile.js': typeof import('../../router/explorer/phextfile.js');
   'secrets.js': typeof import('../../router/explorer/secrets.js');
   'space.js': typeof import('../../router/explorer/space.js');
   'transfer.js': typeof import('../../router/explorer/transfer.js');
@@ -149,6 +151,10 @@ type Result = {
 };
 type PlannedChange = { c: string; change: string };
 type Upload = [path: string, file: File];
+type PhextScroll = { c: string; text: string };
+/** `path` is that of its file. */
+type FoundPhext = { name: string; path: string; scrolls: PhextScroll[] };
+type Backlink = { coordinate: string; before: string; after: string };
 /** Items `a0` to `a1` of the first list became `b0` to `b1` of the second. */
 type Hunk = { a0: number; a1: number; b0: number; b1: number };
 type Cell = { group: Group; place: number[]; weight: number };

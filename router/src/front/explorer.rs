@@ -67,7 +67,7 @@ static FILES: &[File] = files! {
         "secrets.js" "session.js" "sha256.js" "shards.js" "start.js" "tenant.js" "tenants.js"
         "text.js" "transfer.js" "tree.js" "undo.js" "upload.js" "uploader.js" "watch.js"
         "xxh3.js" "gestures.js" "region.js" "scene.js" "space.js" "keys.js" "ignores.js"
-        "action.js" "load.js" "notices.js" "reach.js" "refusal.js";
+        "action.js" "importer.js" "load.js" "notices.js" "phextfile.js" "reach.js" "refusal.js";
 };
 
 impl File {
