@@ -15,7 +15,7 @@ export class Malformed extends Error {}
 
 /** Converts UTF-16, and removes a byte order mark. @param {Uint8Array} content */
 function decode(content) {
-	const mark = String(content.subarray(0, 2));
+	const mark = content.subarray(0, 2).join();
 	const encoding = {'255,254': 'utf-16le', '254,255': 'utf-16be'}[mark] ?? 'utf-8';
 	try {
 		return new TextDecoder(encoding, {fatal: true}).decode(content);
