@@ -213,6 +213,7 @@ export function ask(question) {
 		submit.ariaDisabled = 'true';
 		job = new Job(title, status, error => errors?.[error.code] ?? blame(form, error));
 		job.progress('Working …');
+		cancel.scrollIntoView({block: 'nearest'});
 		const done = await job.run(own => {
 			if (!confirm || values().confirm === confirm) return run(values(), callable(own));
 			throw new Refusal(400, `The name is not ${confirm}.`, {field: 'confirm'});

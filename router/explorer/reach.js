@@ -18,9 +18,9 @@ const SUGGESTIONS_MAX = 200;
 /** @param {ScopeRule[] | null} [scope] */
 export const describeScope = scope =>
 	scope
-		?.map(({p, in: pattern, role}) => {
+		?.map(({p, in: pattern = '*', role}) => {
 			const limit = role === 'ro' ? ' (read only)' : '';
-			return `${p ?? 'all phexts'}: ${pattern ?? 'everything'}${limit}`;
+			return `${p ?? 'all phexts'}: ${pattern === '*' ? 'everything' : pattern}${limit}`;
 		})
 		.join('; ') || 'whole tenant';
 

@@ -280,7 +280,7 @@ test('with stopped nodes, each form explains its wait and can be cancelled', { s
         .getByText(/not answer|unavailable/)
         .waitFor(SOON);
       await click(page, 'Cancel');
-      await page.locator('header .tag:not(.ok)').waitFor(SOON);
+      await page.locator('header .tag:is(.down, .unknown)').waitFor(SOON);
     };
     await Promise.all([create, revoke, add].map(submit));
   } finally {
