@@ -1,6 +1,7 @@
 // Stores a file that is pasted or dropped into the editor, and embeds it in the note.
 
 import {coordinate, encode, folderOf, literal} from './address.js';
+import {Refusal} from './client.js';
 import {type} from './completion.js';
 import {load} from './load.js';
 import {endingOf} from './media.js';
@@ -63,7 +64,7 @@ export async function attach({client, names: namesOf}, {area, draft}, file) {
 	names.set(vault + name, true);
 	try {
 		const secret = await (await client.secrets()).inBlob(file.name, file);
-		if (secret) throw new Error(`It ${secret}.`);
+		if (secret) throw new Refusal(400, `Not stored. It ${secret}.`);
 		const address = (await folderFor(client, draft, vault)) + name;
 		const {store} = await load('transfer.js');
 		await store(client, {p, tenant, address: literal(address)}, file, {});

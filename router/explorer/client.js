@@ -92,21 +92,21 @@ export class Client {
 	tenant = '';
 	/** @type {'open' | 'tenant' | 'admin'} */
 	role = 'open';
-	/** Counts the changes of the key that the user asked for. */
-	logins = 0;
+	/** Whether the page has received or holds an owner's data. */
+	isUsed = false;
 	/** Counts all changes of the key. */
 	keys = 0;
 	/** Asks the user for a key and calls `use`. @type {(reason: string) => Promise<void>} */
 	askKey = async () => {};
 
-	/** Called with a key that the server has accepted. @type {(login: Login) => void} */
-	accepted = () => {};
+	/** Decides what happens with a key that the server has accepted. @type {(login: Login) => unknown} */
+	accepted = login => this.adopt(login);
 
-	/** @param {Login | null} login */
-	adopt(login) {
-		this.#key = login?.key ?? '';
+	/** @param {Pick<Login, 'key' | 'role'>} login */
+	adopt({key, role}) {
+		this.#key = key;
 		this.keys += 1;
-		this.role = login?.role ?? 'open';
+		this.role = role;
 	}
 
 	/**
@@ -115,8 +115,8 @@ export class Client {
 	 * @param {Job} job
 	 */
 	within(job) {
-		const {tenant, role, logins, keys} = this;
-		const client = Object.assign(new Client(), {tenant, role, logins, keys});
+		const {tenant, role, keys} = this;
+		const client = Object.assign(new Client(), {tenant, role, keys});
 		client.#root = this.#root;
 		client.#job = job;
 		return client;
@@ -124,7 +124,7 @@ export class Client {
 
 	/** Changes whenever the same request may mean another tenant. */
 	get scope() {
-		return `${this.logins} ${this.tenant}`;
+		return this.tenant;
 	}
 
 	/** Finds secrets in files, the key of this client among them. */
@@ -132,26 +132,21 @@ export class Client {
 		return (await load('secrets.js')).Secrets.load(this.#root.#key);
 	}
 
-	/** Adopts a key if the server accepts it. @param {string} key */
+	/** Finds out whose key this is, and passes it to `accepted`. @param {string} key */
 	async use(key) {
 		if (!/^[\x21-\x7e]+$/.test(key)) throw new Refusal(401, 'A key has no spaces or accents.');
-		const answer = await this.#send('phexts', {params: {limit: 1}}, key);
+		const ask = (/** @type {string} */ path) => this.#send(path, {params: {tenant: ''}}, key);
+		const answer = await ask('identity');
 		if (answer.status === 401)
 			throw new Refusal(401, 'This key is unknown, has expired or was revoked.');
-		if (answer.status === 403) {
-			// The admin key opens no tenant of its own. The status also works without a majority.
-			const admin = await this.#send('admin/overview', {}, key);
-			if (!admin.ok) throw await refusalOf(answer);
-			this.role = 'admin';
-		} else if (answer.ok || (answer.status === 429 && (await this.#send('keys', {}, key)).ok)) {
-			// The owner must be able to revoke an agent that has used up the tenant's calls.
-			this.role = 'tenant';
-		} else {
-			throw await refusalOf(answer);
-		}
-		this.#key = key;
-		this.keys += 1;
-		this.accepted({key, role: this.role});
+		// The admin key opens no tenant of its own. The status also works without a majority.
+		if (answer.status === 403 && (await ask('admin/overview')).ok)
+			return this.accepted({key, role: 'admin', owner: '(admin)'});
+		// The owner must be able to revoke an agent that has used up the tenant's calls.
+		const named = answer.status === 429 ? await ask('keys') : answer;
+		if (!named.ok) throw await refusalOf(answer);
+		const {tenant_id: id, created = ''} = await named.json().catch(interrupted);
+		return this.accepted({key, role: 'tenant', owner: `${id} ${created}`});
 	}
 
 	/**
@@ -217,9 +212,9 @@ export class Client {
 		for (;;) {
 			if (Date.now() - (options.attempts?.appliedSince ?? Infinity) > REPEAT_MS_MAX)
 				throw new Refusal(400, 'It is too late to retry.', {code: 'too-late'});
-			if (this.logins !== root.logins) throw new Refusal(403, 'You have changed the key.');
 			const key = root.#key;
 			const response = await this.#send(path, options, key);
+			root.isUsed ||= response.ok;
 			if (response.ok) this.#job?.waits('');
 			if (response.ok) return options.method === 'HEAD' ? response : verified(response);
 			if (response.status !== 401) throw await refusalOf(response);
@@ -229,7 +224,14 @@ export class Client {
 				root.#asking ??= root.askKey(reason).finally(() => {
 					root.#asking = null;
 				});
+				// The user may leave for another tenant, and a refused change needs no warning then.
+				const {attempts} = options;
+				const isRefused =
+					attempts && attempts.appliedSince === undefined && !options.params?.dry_run;
+				if (isRefused) this.#job?.settled(attempts, false);
 				await root.#asking;
+				if (isRefused) this.#job?.signal.throwIfAborted();
+				if (isRefused) this.#job?.sent(attempts);
 			}
 		}
 	}

@@ -8,7 +8,7 @@ const ROWS_MAX = 8;
 /** Pause in typing after which the server is asked for aliases, in milliseconds. */
 const ALIASES_MS = 300;
 /** A link that is being typed, up to the caret. */
-const OPEN_LINK = /\[\[([^[\]|#\n]{0,100})$/;
+const OPEN_LINK = /\[\[([^[\]|\n]{0,100})$/;
 
 /**
  * Replaces a part of the text as typing would, so that the browser can undo it.
@@ -32,7 +32,7 @@ export class Completion {
 	#chosen = 0;
 	#timer = 0;
 
-	/** @param {HTMLTextAreaElement} area @param {Names} names @param {string} note */
+	/** @param {HTMLTextAreaElement} area @param {Names} names @param {NoteAddress} note */
 	constructor(area, names, note) {
 		this.#area = area;
 		this.#names = names;
@@ -62,10 +62,10 @@ export class Completion {
 		const rank = (/** @type {{ rank: number, address: string }} */ one) =>
 			one.rank + (typeOf(one.address) ? 900 : 0);
 		const best = this.#names.find(typed).sort((a, b) => rank(a) - rank(b));
-		const named = best.filter(({address}) => address !== this.#note).slice(0, ROWS_MAX);
+		const named = best.filter(({address}) => address !== this.#note.address).slice(0, ROWS_MAX);
 		this.#chosen = 0;
 		this.#show(named);
-		if (typed.length < 2 || named.length === ROWS_MAX) return;
+		if (typed.length < 2 || typed.includes('#') || named.length === ROWS_MAX) return;
 		const timer = window.setTimeout(async () => {
 			const aliased = await this.#names.findAliases([typed]).catch(() => []);
 			if (timer === this.#timer && isCurrent())
@@ -134,9 +134,13 @@ export class Completion {
 		const [, rest = '', tail] =
 			/^([^[\]|#\n]*)(\]\]|[|#][^[\]\n]*\]\])/.exec(value.slice(caret, caret + 300)) ?? [];
 		const keepsTail = tail && tail !== ']]';
-		const name = this.#names.spell(row.address, this.#note);
+		const from = this.#note.address;
+		const link = this.#names.markdownLink(row.address, from, row.alias);
+		const name = this.#names.spell(row.address, from);
 		const text = keepsTail ? name : `${name}${row.alias ? `|${row.alias}` : ''}]]`;
-		type(this.#area, text, caret - typed.length, caret + rest.length + (tail === ']]' ? 2 : 0));
+		const [start, end] = [caret - typed.length, caret + rest.length + (tail === ']]' ? 2 : 0)];
+		if (link && !keepsTail) type(this.#area, link, start - '[['.length, end);
+		else type(this.#area, text, start, end);
 		this.#close();
 	}
 

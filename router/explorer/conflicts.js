@@ -1,5 +1,6 @@
 // Lists the conflict copies that a sync has made, and compares each with its note.
 
+import {perform} from './action.js';
 import {encode, originalOf, selector} from './address.js';
 import {Refusal, sizeOf} from './client.js';
 import {ask} from './dialogs.js';
@@ -29,10 +30,17 @@ async function textOf(client, p, address) {
 	}
 }
 
-/** A copy beside its note, with links to both. @param {App} app @param {string} p @param {string} copy */
-async function comparison(app, p, copy) {
+/**
+ * A copy beside its note, with links to both.
+ * @param {App} app
+ * @param {Job} job
+ * @param {string} p
+ * @param {string} copy
+ */
+async function comparison(app, job, p, copy) {
+	const client = app.client.within(job);
 	const original = originalOf(copy);
-	const [kept, other] = await Promise.all([original, copy].map(at => textOf(app.client, p, at)));
+	const [kept, other] = await Promise.all([original, copy].map(at => textOf(client, p, at)));
 	/** @type {(address: string, name: string) => HTMLElement} */
 	const link = (address, name) =>
 		h('a', {href: app.href(p, address), click: () => links.closest('dialog')?.close()}, name);
@@ -46,7 +54,10 @@ async function comparison(app, p, copy) {
 
 /** @param {App} app @param {string} p @param {string} copy */
 export function compare(app, p, copy) {
-	ask({title: `Conflict in ${originalOf(copy)}`, preview: () => comparison(app, p, copy)});
+	ask({
+		title: `Conflict in ${originalOf(copy)}`,
+		preview: (_values, _isCurrent, job) => comparison(app, job, p, copy)
+	});
 }
 
 /** @param {App} app @param {string} p @param {string} folder */
@@ -55,28 +66,30 @@ export function list(app, p, folder) {
 	/** @param {{ coordinate: string, modified: string }} copy */
 	const row = ({coordinate, modified}) => {
 		const shown = h('div');
-		const toggle = async () =>
-			replace(shown, await comparison(app, p, coordinate).catch(error => error.message));
+		const status = h('p', {role: 'status'});
+		const show = async (/** @type {Job} */ job) =>
+			replace(shown, await comparison(app, job, p, coordinate));
+		const toggle = () => perform('Compare', show, {into: status});
 		const summary = h('summary', {}, h('bdi', {}, coordinate), ' ', time(modified));
-		return h('details', {toggle, open: !rows.firstChild}, summary, shown);
+		return h('details', {toggle, open: !rows.firstChild}, summary, status, shown);
 	};
-	/** @type {(after: string) => Promise<void>} */
-	const load = async after => {
+	/** @type {(after: string, job: Job) => Promise<void>} */
+	const load = async (after, job) => {
 		const pattern = `${selector(folder)}**/* (conflict *`;
-		const page = await app.client.json(`list/${encode(pattern)}`, {
+		const page = await app.client.within(job).json(`list/${encode(pattern)}`, {
 			params: {p, limit: PAGE, after}
 		});
 		rows.querySelector(':scope > button')?.remove();
 		for (const entry of page.results) if (originalOf(entry.coordinate)) rows.append(row(entry));
-		if (page.next && !rows.firstChild) return load(page.next);
-		const more = button('More', () => load(page.next).catch(error => replace(more, error.message)));
+		if (page.next && !rows.firstChild) return load(page.next, job);
+		const more = button('More', () => perform('More', own => load(page.next, own)));
 		if (page.next) rows.append(more);
 	};
 	ask({
 		title: `Conflict copies in ${folder || p}`,
 		text: 'A sync keeps both versions of a note that it cannot merge. Edit the note, then delete the copy.',
-		preview: async () => {
-			await load('');
+		preview: async (_values, _isCurrent, job) => {
+			await load('', job);
 			return rows.firstChild ? rows : note('There are no conflict copies here.');
 		}
 	});

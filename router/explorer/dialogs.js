@@ -31,9 +31,10 @@ export function open(dialog) {
  * @param {Client} client
  * @param {boolean} canCancel
  * @param {string} [reason] why the last key no longer works
+ * @param {Node} [more] shown below the form's buttons
  * @returns {Promise<boolean>} whether there is a new key
  */
-export function askKey(client, canCancel, reason = '') {
+export function askKey(client, canCancel, reason = '', more = undefined) {
 	return new Promise(resolve => {
 		const status = h('p', {role: 'alert', class: 'bad'}, reason);
 		const field = h('input', {
@@ -82,6 +83,7 @@ export function askKey(client, canCancel, reason = '') {
 			field,
 			status,
 			h('div', {class: 'bar'}, enter, canCancel && cancel),
+			more,
 			h('p', {class: 'hint'}, 'You stay signed in until you sign out or close the last tab.')
 		);
 		const dialog = h('dialog', {'aria-labelledby': 'key-title', class: 'key'}, form);
@@ -271,7 +273,7 @@ const KEYS = [
 	['Ctrl Enter', 'Save'],
 	['Esc', 'Leave the editor, the search or a dialog'],
 	['[  ]', 'Back and forward through what you visited'],
-	['Home', 'The origin, 1.1.1/1.1.1/1.1.1'],
+	['0', 'The origin, 1.1.1/1.1.1/1.1.1'],
 	['?', 'This help']
 ];
 

@@ -1,37 +1,29 @@
-// Edits one scroll. A save is repeated until the server gives a definite answer, with one
-// idempotency key, so that it applies once. The typed text stays in the editor until then, also
-// while the reader looks at other scrolls. The router merges it with what others have written.
+// Edits one scroll. The typed text stays in the editor until it is stored or discarded, even while
+// the reader looks at other scrolls. A save names the revision that was edited. If others were
+// faster, it follows their move, and the router merges the text with their edits.
 
-import {encode} from './address.js';
-import {Refusal, token} from './client.js';
-import {button, h, replace} from './dom.js';
+import {perform} from './action.js';
+import {button, copyButton, h, replace} from './dom.js';
+import {load} from './load.js';
 import {movedAway} from './moves.js';
-
-const PAUSE_S_MAX = 15;
+import {mergeScroll, readScroll, writeScroll} from './scroll.js';
 
 export class Editor {
 	#app;
-	#client;
 	/** @type {import('./completion.js').Completion | undefined} */
 	#completion;
 	/** Ends when the pasted files are stored. */
 	#attaching = Promise.resolve();
-	#isSaving = false;
+	/** The save in progress. @type {Job | undefined} */
+	#job;
 	#saveAgain = false;
 	#isClosed = false;
-	#skipPause = () => {};
 	#lineBreak;
 
-	/**
-	 * @param {App} app
-	 * @param {Draft} draft
-	 * @param {(revision: number | null, isMerged: boolean) => void} closed null means not saved
-	 */
-	constructor(app, draft, closed) {
+	/** @param {App} app @param {Draft} draft */
+	constructor(app, draft) {
 		this.#app = app;
-		this.#client = app.client;
 		this.draft = draft;
-		this.closed = closed;
 		// A text area turns every line break into "\n".
 		this.#lineBreak = /\r\n/.test(draft.base) && !/(^|[^\r])\n/.test(draft.base) ? '\r\n' : '\n';
 		this.area = h('textarea', {
@@ -39,25 +31,20 @@ export class Editor {
 			spellcheck: 'false',
 			keydown: event => this.#key(event),
 			input: () => this.#changed(),
+			focus: () => this.#complete(),
 			paste: event => this.#attach(event, event.clipboardData),
 			drop: event => this.#attach(event, event.dataTransfer)
 		});
 		this.area.value = draft.base;
 		this.area.setSelectionRange(0, 0);
 		this.status = h('p', {role: 'status'});
+		this.progress = h('p', {role: 'status'});
 		this.conflict = h('section', {class: 'conflict', 'aria-label': 'Conflict', hidden: true});
 		this.saveButton = button('Save', () => this.save(), {title: 'Ctrl+Enter', class: 'primary'});
 		const cancel = button('Cancel', () => this.cancel(), {title: 'Esc'});
-		const bar = h('div', {class: 'bar'}, this.saveButton, cancel, this.status);
+		const copy = copyButton('Copy', () => this.text);
+		const bar = h('div', {class: 'bar'}, this.saveButton, cancel, copy, this.status, this.progress);
 		this.element = h('div', {class: 'editor'}, bar, this.conflict, this.area);
-		// Readers do not need this module, and the editor works without it.
-		import('./completion.js').then(
-			({Completion}) => {
-				this.#completion = new Completion(this.area, app.names(draft.p), draft.address);
-				this.element.append(this.#completion.element);
-			},
-			() => {}
-		);
 	}
 
 	get text() {
@@ -70,8 +57,19 @@ export class Editor {
 		return this.area.value !== this.draft.base.replace(/\r\n?/g, '\n');
 	}
 
+	/** Readers do not need this module, and the editor works without it. */
+	async #complete() {
+		const module = await load('completion.js').catch(() => null);
+		// Only on the screen does `names` belong to the draft's tenant.
+		if (!module || this.#completion || !this.area.isConnected) return;
+		this.#completion = new module.Completion(this.area, this.#app.names(this.draft.p), this.draft);
+		this.element.append(this.#completion.element);
+	}
+
 	#changed() {
-		if (!this.#isSaving && this.status.className !== 'question') this.#say('');
+		if (this.status.className !== 'question') this.#say('');
+		if (!this.#job) replace(this.progress);
+		this.#app.drafts.changed();
 	}
 
 	/** @param {Event} event @param {DataTransfer | null} data */
@@ -82,13 +80,13 @@ export class Editor {
 		event.preventDefault();
 		event.stopPropagation();
 		for (const file of data.files) {
-			const stored = import('./attach.js')
-				.then(({attach}) => attach(this.#app, this, file))
-				.then(
-					() => this.#app.say(`Stored ${file.name || 'the picture'}.`),
-					error => this.#app.say(`The file was not stored. ${error.message}`)
-				);
-			this.#attaching = this.#attaching.then(() => stored);
+			const name = file.name || 'the picture';
+			const stored = perform(`Store ${name}`, async job => {
+				const app = {...this.#app, client: this.#app.client.within(job)};
+				await (await load('attach.js')).attach(app, this, file);
+				app.say(`Stored ${name}.`);
+			});
+			this.#attaching = this.#attaching.then(async () => void (await stored));
 		}
 	}
 
@@ -109,8 +107,8 @@ export class Editor {
 	}
 
 	cancel() {
-		if (!this.isChanged && !this.#isSaving) return this.#close(null);
-		const discard = button('Discard', () => this.#close(null));
+		if (!this.isChanged && !this.#job) return this.close();
+		const discard = button('Discard', () => this.close());
 		const keep = () => {
 			this.#say('');
 			this.area.focus();
@@ -120,165 +118,138 @@ export class Editor {
 		stay.focus();
 	}
 
-	/** @param {number | null} revision */
-	#close(revision, isMerged = false) {
+	/** Ends the draft, and a save in progress. */
+	close() {
+		if (this.#isClosed) return;
 		this.#isClosed = true;
-		this.#skipPause();
-		this.closed(revision, isMerged);
-	}
-
-	/**
-	 * Waits before the next attempt; the reader can cut that short.
-	 * @param {number} seconds
-	 * @param {string} reason
-	 */
-	async #pause(seconds, reason) {
-		await new Promise(resolve => {
-			const timer = setTimeout(resolve, seconds * 1000);
-			this.#skipPause = () => {
-				clearTimeout(timer);
-				resolve(null);
-			};
-			const retry = button('Try now', this.#skipPause);
-			const text = `Not saved yet. ${reason} Your text is safe here; trying again in ${seconds} s. `;
-			this.#say(text, 'waiting', retry);
-		});
-	}
-
-	/**
-	 * Repeats a request while it may succeed later.
-	 * @template T
-	 * @param {() => Promise<T>} attempt
-	 * @returns {Promise<T | null>} null when the editor was closed meanwhile
-	 */
-	async #insist(attempt) {
-		for (let pause = 1; !this.#isClosed; pause = Math.min(pause * 2, PAUSE_S_MAX)) {
-			try {
-				return await attempt();
-			} catch (error) {
-				if (!(error instanceof Refusal) || !error.isTemporary) throw error;
-				await this.#pause(Math.max(pause, error.retryAfter), error.message);
-				if (!this.#isClosed) this.#say('Saving …');
-			}
-		}
-		return null;
+		this.#job?.cancel();
+		this.#app.drafts.remove(this);
 	}
 
 	async save() {
-		if (this.#isSaving) {
-			this.#saveAgain = true;
-			this.#skipPause();
-			return;
-		}
-		this.#isSaving = true;
-		this.#saveAgain = false;
-		this.#say('Saving …');
-		await this.#attaching;
-		const {text, draft} = this;
-		/** @type {Record<string, string>} */
-		const headers = draft.revision ? {'If-Match': `"${draft.revision}"`} : {'If-None-Match': '*'};
-		try {
-			const answer = await this.#write(text, {params: {keep_ttl: draft.ttl && true}, headers});
-			if (answer) this.#saved(Number(answer.headers.get('x-ranch-revision')), text);
-		} catch (error) {
-			if (!(error instanceof Refusal)) throw error;
-			if (error.status === 412) await this.#merge();
-			else this.#say(`Not saved. ${error.message}`, 'bad');
-		} finally {
-			this.#isSaving = false;
-		}
-		if (this.#saveAgain && !this.#isClosed && this.conflict.hidden) await this.save();
-	}
-
-	/** @param {string} body @param {RequestOptions} options */
-	#write(body, {params, headers}) {
-		const {p, address, tenant} = this.draft;
-		const request = {
-			method: 'PUT',
-			params: {p, tenant, ...params},
-			headers: {
-				...headers,
-				'Idempotency-Key': token(),
-				'Content-Type': 'text/plain; charset=utf-8'
-			},
-			body
+		this.#saveAgain = Boolean(this.#job);
+		if (this.#job || this.#isClosed) return;
+		this.#say('');
+		const work = async (/** @type {Job} */ job) => {
+			const end = () => {
+				if (this.#job === job) [this.#job, this.area.readOnly] = [undefined, false];
+			};
+			this.#job = job;
+			// A cancelled job may wait long for its outcome, and must not block the editor.
+			job.signal.addEventListener('abort', end);
+			job.progress('Saving …');
+			try {
+				await this.#attaching;
+				const saved = await this.#store(this.#app.client.within(job), job);
+				end();
+				if (saved) this.#saved(saved);
+			} catch (error) {
+				if (!job.isCancelled) this.#say('Not saved.', 'bad');
+				throw error;
+			} finally {
+				end();
+			}
 		};
-		return this.#insist(() => this.#client.request(`write/${encode(address)}`, request));
+		const isDone = await perform(`Save ${this.draft.address}`, work, {into: this.progress});
+		if (isDone && this.#saveAgain && !this.#job && this.conflict.hidden) await this.save();
 	}
 
-	/** Another writer was faster. No revision could be the base of anything typed during a merge. */
-	async #merge() {
-		const {text, draft} = this;
-		this.area.readOnly = true;
-		try {
-			const answer = await this.#write(text, {
-				params: {merge_base: draft.revision, keep_ttl: true}
-			});
-			if (answer) this.#close(Number(answer.headers.get('x-ranch-revision')), true);
-		} catch (error) {
-			if (!(error instanceof Refusal)) throw error;
-			await this.#settle(text);
-		} finally {
-			this.area.readOnly = false;
-		}
-	}
-
-	/** @param {number} revision @param {string} text */
-	#saved(revision, text) {
-		this.draft.revision = revision;
-		this.draft.base = text;
-		if (this.text === text) this.#close(revision);
-		else this.#say('Saved. What you typed since is not.');
-	}
-
-	/** Shows both versions. @param {string} mine */
-	async #settle(mine) {
+	/**
+	 * @param {Client} client
+	 * @param {Job} job
+	 * @returns {Promise<Saved | void>} nothing after a conflict
+	 */
+	async #store(client, job) {
 		const {draft} = this;
-		let revision = 0;
-		let theirs = '';
-		try {
-			const answer = await this.#insist(() =>
-				this.#client.request(`read/${encode(draft.address)}`, {
-					params: {p: draft.p, tenant: draft.tenant}
-				})
-			);
-			if (!answer) return;
-			draft.ttl = answer.headers.get('x-ranch-ttl');
-			revision = Number(answer.headers.get('etag')?.replace(/\D/g, ''));
-			theirs = new TextDecoder('utf-8', {ignoreBOM: true}).decode(await answer.arrayBuffer());
-		} catch (error) {
-			if (!(error instanceof Refusal)) throw error;
-			if (error.status !== 404) return this.#say(`Not saved. ${error.message}`, 'bad');
-		}
+		let {text} = this;
+		let revision = await writeScroll(client, draft, draft, text);
+		if (revision) return {revision, text};
+		job.signal.throwIfAborted();
+		// No revision could be the base of anything typed during a merge.
+		this.area.readOnly = true;
+		text = this.text;
+		const from = draft.address;
+		const lost = await this.#follow(client);
+		const movedFrom = from === draft.address ? '' : from;
+		revision = lost ? 0 : await mergeScroll(client, draft, draft.revision, text);
+		if (revision) return {revision, text, movedFrom, isMerged: !movedFrom, mayDiffer: true};
+		const theirs = await readScroll(client, draft);
+		const isText = theirs.revision > 0 && !theirs.type && !theirs.isCut && !lost;
 		// An earlier attempt of this very save may have got through.
-		if (theirs === mine) return this.#saved(revision, mine);
-		const move = !revision && (await movedAway(this.#client, draft.p, draft.address));
-		const gone = move ? `moved to ${move.to?.coordinate ?? 'another place'}` : 'deleted';
+		if (isText && theirs.text === text) return {revision: theirs.revision, text, movedFrom};
+		if (isText && theirs.text === draft.base)
+			revision = await writeScroll(client, draft, theirs, text);
+		if (revision) return {revision, text, movedFrom};
+		const diff = await load('diff.js');
+		job.signal.throwIfAborted();
+		this.#showConflict(diff, theirs, text, lost);
+	}
+
+	/**
+	 * Takes the draft to its note's present address.
+	 * @param {Client} client
+	 * @returns {Promise<string>} where the note went, if the draft cannot follow
+	 */
+	async #follow(client) {
+		const {draft} = this;
+		const visited = new Set();
+		while (draft.revision && !visited.has(`${draft.p}\n${draft.address}`)) {
+			visited.add(`${draft.p}\n${draft.address}`);
+			const move = await movedAway(client, draft, draft.revision);
+			if (!move) break;
+			if (!move.to || !this.#app.drafts.move(this, move.to))
+				return move.to?.address ?? 'a place that your key cannot see';
+			this.area.ariaLabel = `Text of ${draft.address}`;
+		}
+		return '';
+	}
+
+	/** @param {Saved} saved */
+	#saved({revision, text, movedFrom, isMerged, mayDiffer}) {
+		const {draft} = this;
+		// After a merge, the text lacks the others' changes, so it is not based on the new revision.
+		if (!mayDiffer && revision > draft.revision) Object.assign(draft, {revision, base: text});
+		this.#app.drafts.changed();
+		if (this.text !== text) return this.#say('Saved. What you typed since is not.');
+		const facts = [
+			`Saved ${draft.address}`,
+			`revision ${revision}`,
+			isMerged && 'merged with changes by others',
+			movedFrom && `which was moved from ${movedFrom} while you were editing`
+		];
+		this.#app.say(`${facts.filter(Boolean).join(', ')}.`);
+		this.close();
+	}
+
+	/**
+	 * Shows both versions.
+	 * @param {Modules['diff.js']} diff
+	 * @param {Scroll} theirs
+	 * @param {string} mine
+	 * @param {string} movedTo
+	 */
+	#showConflict({compared, marked}, {revision, text: theirs, ttl}, mine, movedTo) {
 		this.#say('Not saved: this scroll changed while you were editing.', 'bad');
-		const {compared, marked} = await import('./diff.js');
-		const done = () => {
+		const edit = (/** @type {string} */ text) => {
 			// Only a choice changes the base. After a reload, the conflict must appear again.
-			Object.assign(draft, {revision, base: theirs});
+			Object.assign(this.draft, {revision, base: theirs, ttl});
 			this.conflict.hidden = true;
 			this.area.hidden = false;
 			this.saveButton.disabled = false;
-			this.#say('');
-		};
-		const edit = (/** @type {string} */ text) => () => {
-			done();
 			this.area.value = text;
 			this.area.focus();
+			this.#changed();
 		};
 		const choices = [
-			button('Edit mine', edit(mine)),
-			revision > 0 && button('Edit both together', edit(marked(theirs, mine))),
-			button('Save mine over theirs', () => {
-				done();
-				this.area.value = mine;
+			button('Edit mine', () => edit(mine)),
+			revision > 0 && button('Edit both together', () => edit(marked(theirs, mine))),
+			button(revision ? 'Save mine over theirs' : 'Save mine as a new note', () => {
+				edit(mine);
 				this.save();
 			}),
-			button('Keep theirs', () => this.#close(null))
+			button(revision ? 'Keep theirs' : 'Discard mine', () => this.close())
 		];
+		const gone = movedTo ? `moved to ${movedTo}` : 'deleted';
 		const what = revision ? `Theirs, revision ${revision}` : `Theirs: ${gone}`;
 		replace(
 			this.conflict,

@@ -7,20 +7,21 @@ import {
 	folderOf,
 	nameOf,
 	numbers,
-	titleOf,
 	addressOf,
 	selector,
+	show,
 	unmarked
 } from './address.js';
 import {Refusal} from './client.js';
 import {ask} from './dialogs.js';
-import {button, bytes, count, h, note, plural, replace, time} from './dom.js';
+import {button, count, h, plural} from './dom.js';
 import {load} from './load.js';
 import {menu} from './menu.js';
-import {withEnding} from './names.js';
+import {asNote, extensionOf, faultOf} from './names.js';
+import {readScroll, unchangedSince} from './scroll.js';
 import {choose} from './upload.js';
 
-const DELETED_PAGE = 200;
+/** @type {Record<string, string>} */
 export const AGES = {
 	'10m': '10 minutes ago',
 	'1h': '1 hour ago',
@@ -39,6 +40,18 @@ const isFolder = address =>
 /** @param {string} folder */
 const asFolder = folder => `${folder.trim()}/`.replace(/\/+/g, '/').replace(/^\//, '');
 
+/** A typed age, revision or local time, as the API takes it. @param {string} typed */
+export function momentOf(typed) {
+	const local = new Date(typed.replace(' ', 'T') + (/^[\d-]{10}$/.test(typed) ? 'T00:00' : ''));
+	return /^\d{4}-/.test(typed) && local.getTime() ? local.toISOString() : typed;
+}
+
+/** Refuses a name that would give a note without a usable address. @param {string} name @param {string} field */
+function check(name, field) {
+	const fault = faultOf(name);
+	if (fault) throw new Refusal(400, fault, {field});
+}
+
 /**
  * @param {PlannedChange[]} changes the first ones
  * @param {number} total
@@ -54,6 +67,8 @@ export function preview(changes, total, words) {
 
 export class Files {
 	#app;
+	/** An Undo button can outlive the tenant on the screen. */
+	#tenant;
 	#p;
 	#mayWrite;
 
@@ -61,6 +76,7 @@ export class Files {
 	constructor(app, p, mayWrite) {
 		this.#mayWrite = mayWrite;
 		this.#app = app;
+		this.#tenant = app.client.tenant;
 		this.#p = p;
 	}
 
@@ -115,23 +131,17 @@ export class Files {
 		return true;
 	}
 
-	/**
-	 * Runs an operation on many scrolls to its end.
-	 * @param {string} method
-	 * @param {string} path
-	 * @param {Record<string, any>} params
-	 * @param {Progress} [progress] without it, nothing is changed
-	 */
-	async range(method, path, params, progress) {
-		const {client} = this.#app;
-		const all = {p: this.#p, ...params, [progress ? 'progress' : 'dry_run']: true};
-		const options = client.once({params: all});
-		for (;;) {
-			const result = await client.act(method, path, options);
-			if (result.done || !progress) return result;
-			progress(`${count(result.scrolls)} of ${plural(result.total, 'note')} …`);
-		}
-	}
+	/** What an operation on many scrolls would do. @type {RangeRequest} */
+	plan = (job, method, path, params) => this.#act(job, method, path, {...params, dry_run: true});
+
+	/** Runs an operation on many scrolls to its end. @type {RangeRequest} */
+	apply = (job, method, path, params) => this.#act(job, method, path, {...params, progress: true});
+
+	/** @type {RangeRequest} */
+	#act = (job, method, path, params, headers) => {
+		const all = {tenant: this.#tenant, p: this.#p, ...params};
+		return this.#app.client.within(job).act(method, path, {params: all, headers});
+	};
 
 	/**
 	 * The path of an operation on all that is in a folder.
@@ -153,34 +163,37 @@ export class Files {
 				{name: 'folder', label: 'Folder', value, hint: 'Leave it empty for the top.'}
 			],
 			action: 'Create',
-			run: async ({name = '', folder = ''}) => {
-				const address = coordinate(name)
-					? name
-					: addressOf(withEnding(asFolder(folder) + name.replace(/^\/+/, '')));
-				const options = {params: {p: this.#p}};
-				try {
-					await (await this.#app.client.request(`read/${encode(address)}`, options)).body?.cancel();
-				} catch (error) {
-					if (!(error instanceof Refusal) || error.status !== 404) throw error;
-					return () => this.#app.write(this.#p, address);
-				}
-				throw new Refusal(409, `${address} already exists.`);
+			run: async ({name = '', folder = ''}, job) => {
+				check(name, 'name');
+				if (folder) check(asFolder(folder) + name.replace(/^\/+/, ''), 'folder');
+				const at = coordinate(name);
+				const address = at
+					? show(at)
+					: addressOf(asNote(asFolder(folder) + name.replace(/^\/+/, '')));
+				const note = {tenant: this.#tenant, p: this.#p, address};
+				if ((await readScroll(this.#app.client.within(job), note)).revision)
+					throw new Refusal(409, `${address} already exists.`, {field: 'name'});
+				return () => this.#app.write(this.#p, address);
 			}
 		});
 	}
 
 	/** @param {string} from */
 	rename(from) {
-		const ending = isFolder(from) ? '/' : nameOf(from).slice(titleOf(from).length);
-		const field = {
-			name: 'to',
-			label: 'Name',
-			value: isFolder(from) ? nameOf(from) : titleOf(from),
-			required: true
-		};
-		this.#move('Rename', from, field, name => {
-			const path = folderOf(from) + name.replace(/^\/+|\/+$/g, '');
-			return addressOf(path.endsWith(ending) ? path : path + ending);
+		const old = isFolder(from) ? '' : extensionOf(from);
+		const value = nameOf(from).slice(0, nameOf(from).length - old.length);
+		/** @type {Field[]} */
+		const fields = [{name: 'to', label: 'Name', value, required: true}];
+		if (old && old !== '.md')
+			fields.push({name: 'extension', label: 'Extension', value: old.slice(1)});
+		this.#move('Rename', from, fields, ({to = '', extension = old}) => {
+			const name = isFolder(from) ? to.replace(/\/+$/, '') : to;
+			check(name, 'to');
+			if (/[\s/]/.test(extension))
+				throw new Refusal(400, 'An extension has no spaces or slashes.', {field: 'extension'});
+			const ending = isFolder(from) ? '/' : extension.replace(/^\.*(?=.)/, '.');
+			const path = folderOf(from) + name.replace(/^\/+/, '');
+			return addressOf(path.toLowerCase().endsWith(ending.toLowerCase()) ? path : path + ending);
 		});
 	}
 
@@ -188,7 +201,7 @@ export class Files {
 	move(from) {
 		if (numbers(from)) {
 			const field = {name: 'to', label: 'Coordinate or path', value: from, required: true};
-			return this.#move('Move', from, field, to => to);
+			return this.#move('Move', from, [field], ({to = ''}) => to);
 		}
 		const hint = 'An existing or a new folder. Leave it empty for the top.';
 		const field = {
@@ -198,7 +211,7 @@ export class Files {
 			hint,
 			suggestions: this.#app.names(this.#p).folders()
 		};
-		this.#move('Move', from, field, folder =>
+		this.#move('Move', from, [field], ({to: folder = ''}) =>
 			addressOf(asFolder(folder) + unmarked(from).slice(folderOf(from).length))
 		);
 	}
@@ -206,29 +219,25 @@ export class Files {
 	/**
 	 * @param {string} action
 	 * @param {string} from
-	 * @param {Field} field
-	 * @param {(typed: string) => string} target
+	 * @param {Field[]} fields
+	 * @param {(values: Values) => string} target
 	 */
-	#move(action, from, field, target) {
+	#move(action, from, fields, target) {
 		if (this.#hasDraft(from)) return;
 		ask({
 			title: `${action} ${from}`,
 			text: 'The history moves along.',
-			fields: [field, {name: 'links', label: 'Update links', type: 'checkbox', value: 'on'}],
+			fields: [...fields, {name: 'links', label: 'Update links', type: 'checkbox', value: 'on'}],
 			action,
-			run: async ({to: typed = '', links: update}, progress) => {
-				const to = target(typed);
+			run: async (values, job) => {
+				const to = target(values);
 				if (to === from) return;
 				const names = {from: selector(from), to: selector(to)};
-				if (!isFolder(from) && (await this.range('POST', 'move', names)).total > 1) {
+				if (!isFolder(from) && (await this.plan(job, 'POST', 'move', names)).total > 1) {
 					throw new Refusal(409, `The folder ${from}/ would move, too. Rename it first.`);
 				}
-				const done = await this.range(
-					'POST',
-					'move',
-					{...names, update_links: update && true},
-					progress
-				);
+				const params = {...names, update_links: values.links && true};
+				const done = await this.apply(job, 'POST', 'move', params);
 				const {scrolls, links} = done;
 				const sentences = [
 					`Moved ${scrolls === 1 ? from : plural(scrolls, 'note')} to ${to}`,
@@ -239,7 +248,7 @@ export class Files {
 				const mayUndo = links && done.undoable !== false;
 				const undo = mayUndo && button('Undo', () => this.#undo(done, from, to));
 				this.#app.say(sentences.filter(Boolean).join(' '), undo);
-				return () => this.#app.moved(this.#p, from, to);
+				return () => this.#moved(from, to);
 			}
 		});
 	}
@@ -250,16 +259,17 @@ export class Files {
 	 * @param {string} from
 	 * @param {string} to
 	 */
-	async #undo({undo_at: at, revision: until}, from, to) {
-		const {say} = this.#app;
-		try {
-			await this.range('POST', 'restore/*', {recursive: true, at, until}, say);
-			say(`Moved ${to} back to ${from}`);
-			this.#app.moved(this.#p, to, from);
-		} catch (error) {
-			if (!(error instanceof Refusal)) throw error;
-			say(error.message);
-		}
+	#undo({undo_at: at, revision: until}, from, to) {
+		return perform('Undo the move', async job => {
+			await this.apply(job, 'POST', 'restore/*', {recursive: true, at, until});
+			this.#app.say(`Moved ${to} back to ${from}`);
+			this.#moved(to, from);
+		});
+	}
+
+	/** @param {string} from @param {string} to */
+	#moved(from, to) {
+		if (this.#tenant === this.#app.client.tenant) this.#app.moved(this.#p, from, to);
 	}
 
 	/** @param {string} address */
@@ -267,7 +277,8 @@ export class Files {
 		const has = this.#app
 			.unsaved()
 			.some(
-				({draft: {p, address: other}}) =>
+				({draft: {tenant, p, address: other}}) =>
+					tenant === this.#tenant &&
 					p === this.#p &&
 					(isFolder(address) ? unmarked(other).startsWith(address) : other === address)
 			);
@@ -278,8 +289,9 @@ export class Files {
 	/** @param {string} address */
 	delete(address) {
 		if (this.#hasDraft(address)) return;
-		const {client, say} = this.#app;
-		const params = {p: this.#p};
+		const path = this.#below('delete', address);
+		/** Of the scroll when the dialog opened. Nobody means to delete a version that came later. */
+		let revision = 0;
 		ask({
 			title: `Delete ${address || this.#p}`,
 			text: 'You can bring it back from the deleted notes as long as the history keeps it.',
@@ -287,90 +299,77 @@ export class Files {
 			confirm: address ? '' : this.#p,
 			action: 'Delete',
 			isDangerous: true,
-			preview: async () => {
-				if (!isFolder(address)) return null;
-				const {changes, total} = await this.range('DELETE', this.#below('delete', address), {
-					recursive: true
-				});
+			errors: {changed: 'The note has changed in the meantime. Look at it, and try again.'},
+			preview: async (_values, _isCurrent, job) => {
+				if (!isFolder(address)) {
+					const [newest] = await this.#versions(job, address);
+					if (!newest || newest.op === 'delete') throw new Refusal(404, 'There is no such note.');
+					revision = newest.revision;
+					return null;
+				}
+				const {changes, total} = await this.plan(job, 'DELETE', path, {recursive: true});
 				return preview(changes, total, {deleted: 'deleted'});
 			},
-			run: async (_, progress) => {
-				if (isFolder(address)) {
-					const {scrolls} = await this.range(
-						'DELETE',
-						this.#below('delete', address),
-						{recursive: true},
-						progress
-					);
-					return say(`Deleted ${plural(scrolls, 'note')}.`);
-				}
-				const {revision} = await client.act('DELETE', `delete/${encode(address)}`, {params});
-				const undo = () =>
-					this.#restore(address, revision - 1).then(say, error => say(error.message));
-				const versions = await client
-					.json(`history/${encode(address)}`, {params: {...params, limit: 2}})
-					.catch(() => null);
-				const before = versions?.results[1];
-				say(`Deleted ${address}.`, before && !before.dropped && button('Undo', undo));
-			}
+			run: (_, job) =>
+				isFolder(address) ? this.#deleteAll(job, path) : this.#deleteOne(job, address, revision)
 		});
+	}
+
+	/** The last two. @type {(job: Job, address: string) => Promise<Version[]>} */
+	async #versions(job, address) {
+		const params = {tenant: this.#tenant, p: this.#p, limit: 2};
+		return (await this.#app.client.within(job).json(`history/${encode(address)}`, {params}))
+			.results;
+	}
+
+	/** @param {Job} job @param {string} path */
+	async #deleteAll(job, path) {
+		const {say} = this.#app;
+		const {
+			scrolls,
+			undo_at: at,
+			undoable
+		} = await this.apply(job, 'DELETE', path, {recursive: true});
+		const undo = () =>
+			perform('Undo the deletion', async own => {
+				const params = {recursive: true, at, operation: true};
+				const restored = await this.apply(own, 'POST', 'restore/*', params);
+				say(`Restored ${plural(restored.scrolls, 'note')}.`);
+			});
+		const warning = undoable === false ? ' The history cannot bring them all back.' : '';
+		say(`Deleted ${plural(scrolls, 'note')}.${warning}`, undoable && button('Undo', undo));
+	}
+
+	/** @param {Job} job @param {string} address @param {number} seen its revision */
+	async #deleteOne(job, address, seen) {
+		const {say} = this.#app;
+		await this.#act(job, 'DELETE', `delete/${encode(address)}`, {}, unchangedSince(seen));
+		const undo = () =>
+			perform('Undo the deletion', async own => {
+				await this.restore(own, address, seen);
+				say(`Restored ${address}.`);
+			});
+		const versions = await this.#versions(job, address).catch(() => []);
+		const isKept = versions.some(({revision, dropped}) => revision === seen && !dropped);
+		say(`Deleted ${address}.`, isKept ? button('Undo', undo) : undefined);
 	}
 
 	/**
 	 * Brings a deleted scroll back, unless another one has its address by now.
+	 * @param {Job} job
 	 * @param {string} address
 	 * @param {number} at
 	 */
-	async #restore(address, at) {
-		const options = {params: {p: this.#p, at}, headers: {'If-None-Match': '*'}};
-		await this.#app.client.act('POST', `restore/${encode(address)}`, options);
-		return `Restored ${address}.`;
+	restore(job, address, at) {
+		return this.#act(job, 'POST', `restore/${encode(address)}`, {at}, unchangedSince(0));
 	}
 
 	/** @param {string} folder */
 	deleted(folder) {
-		const list = h('ul', {class: 'rows'});
-		/** @type {(after: string, more?: HTMLElement) => Promise<void>} */
-		const load = async (after, more) => {
-			const params = {p: this.#p, deleted: true, limit: DELETED_PAGE, after};
-			const {results, next} = await this.#app.client.json(`list/${encode(selector(folder))}`, {
-				params
-			});
-			more?.parentElement?.remove();
-			for (const {coordinate: address, size, revision, modified, cause} of results) {
-				if (cause === 'move') continue;
-				const status = h('span', {role: 'status'}, `${bytes(size)}, deleted `, time(modified));
-				const click = async () => {
-					replace(status, await this.#restore(address, revision).catch(error => error.message));
-				};
-				const href = this.#app.href(this.#p, address, {at: String(revision)});
-				const link = h(
-					'a',
-					{href, dir: 'auto', click: () => list.closest('dialog')?.close()},
-					address
-				);
-				list.append(
-					h(
-						'li',
-						{},
-						link,
-						status,
-						this.#mayWrite && button('Restore', click, {'aria-label': `Restore ${address}`})
-					)
-				);
-			}
-			if (next && !list.firstChild) return load(next);
-			const another = button('More', () =>
-				load(next, another).catch(error => replace(another, error.message))
-			);
-			if (next) list.append(h('li', {}, another));
-		};
-		ask({
-			title: `Deleted notes in ${folder || this.#p}`,
-			preview: async () => {
-				await load('');
-				return list.firstChild ? list : note('The history has no deleted notes here.');
-			}
+		return perform('Deleted notes', async () => {
+			const {showDeleted} = await load('deleted.js');
+			if (this.#tenant === this.#app.client.tenant)
+				showDeleted(this.#app, this.#p, folder, this.#mayWrite ? this : null);
 		});
 	}
 
@@ -393,17 +392,16 @@ export class Files {
 				}
 			],
 			action: 'Put back',
-			preview: async ({at: typed = ''}, isCurrent) => {
-				const local = new Date(
-					typed.replace(' ', 'T') + (/^[\d-]{10}$/.test(typed) ? 'T00:00' : '')
-				);
-				const moment = /^\d{4}-/.test(typed) && local.getTime() ? local.toISOString() : typed;
+			preview: async ({at: typed = ''}, isCurrent, job) => {
+				const moment = momentOf(typed);
 				const params = {p: this.#p, at: moment, limit: 1};
-				const listing = await this.#app.client.request(`list/${encode(selector(folder))}`, {
-					params
-				});
+				const listing = await this.#app.client
+					.within(job)
+					.request(`list/${encode(selector(folder))}`, {
+						params
+					});
 				const revision = listing.headers.get('x-ranch-revision') ?? moment;
-				const {changes, total, ...counts} = await this.range('POST', path(), {
+				const {changes, total, ...counts} = await this.plan(job, 'POST', path(), {
 					recursive: true,
 					at: revision
 				});
@@ -412,8 +410,8 @@ export class Files {
 				const summary = `${count(counts.created)} to bring back, ${count(counts.replaced)} to revert, ${count(counts.deleted)} to delete`;
 				return h('div', {}, h('p', {}, summary), preview(changes, total, RESTORED));
 			},
-			run: async (_, progress) => {
-				const result = await this.range('POST', path(), {recursive: true, at}, progress);
+			run: async (_, job) => {
+				const result = await this.apply(job, 'POST', path(), {recursive: true, at});
 				this.#app.say(
 					`Put ${plural(result.scrolls, 'note')} back. Revision ${result.undo_at} has the state before.`
 				);

@@ -1,9 +1,12 @@
 // Puts the page together: the header, the view that the address bar names, and the keyboard.
 
 import {numbers, titleOf, addressOf, unmarked} from './address.js';
-import {Client} from './client.js';
+import {Client, Refusal} from './client.js';
 import * as dialogs from './dialogs.js';
-import {button, h, replace, tool} from './dom.js';
+import {button, failed, h, replace, tool} from './dom.js';
+import {Drafts} from './drafts.js';
+import {load, loadStyle} from './load.js';
+import {Logins} from './logins.js';
 import {Media} from './media.js';
 import {menu} from './menu.js';
 import {Names} from './names.js';
@@ -11,7 +14,7 @@ import {Permissions} from './permissions.js';
 import {PhextView} from './phext.js';
 import {format, parse} from './route.js';
 import {SearchView} from './search.js';
-import {keepDrafts, remember, resume, signOut, stored} from './session.js';
+import {stored} from './session.js';
 import {StartView} from './start.js';
 import {Watch} from './watch.js';
 
@@ -20,10 +23,8 @@ const THEME = 'ranch-theme';
 const TYPING_MS = 140;
 
 const client = new Client();
-client.askKey = async reason => {
-	await dialogs.askKey(client, false, reason);
-};
-client.accepted = remember;
+const drafts = new Drafts(() => app);
+const logins = new Logins(client, drafts);
 
 /** The paths of phexts, by scope and name. @type {Map<string, Names>} */
 const names = new Map();
@@ -72,11 +73,12 @@ const app = {
 		if (!start.isLoaded) await start.load().catch(() => {});
 		return start.names;
 	},
-	unsaved: () => phext.reader.unsaved,
+	unsaved: () => drafts.unsaved,
 	write: async (p, address) => {
 		go({p, address});
+		const {hash} = location;
 		await shown;
-		phext.reader.edit();
+		if (hash === location.hash) phext.reader.edit();
 	},
 	moved: (p, from, to) => {
 		const {address} = route;
@@ -90,7 +92,7 @@ const app = {
 		live.title = {
 			live: 'Changes appear as they happen',
 			waiting: 'Not connected: trying again',
-			off: ''
+			off: app.watch.problem
 		}[app.watch.state];
 		start.changed();
 		if (!change) return;
@@ -117,11 +119,6 @@ const home = h(
 	h('span', {}, 'Ranch')
 );
 const place = h('span', {class: 'crumb'});
-const unsaved = h('a', {
-	class: 'unsaved',
-	hidden: true,
-	title: 'Go to the text that is not saved'
-});
 let typing = 0;
 /** Whether the search was begun in this field, so that "back" leads to where that was. */
 let wasLook = false;
@@ -181,55 +178,21 @@ const settings = tool('more', 'Settings', () => {
 		theme !== 'light' && ['Light colours', () => setTheme('light')],
 		theme !== 'dark' && ['Dark colours', () => setTheme('dark')],
 		theme !== '' && ['Colours of the system', () => setTheme('')],
-		client.role === 'tenant' && ['Keys', manageKeys],
+		client.role === 'tenant' && ['Keys', async () => (await load('keys.js')).manageKeys(client)],
 		['Keyboard shortcuts', dialogs.help, '?'],
-		[isSignedIn ? 'Use another key' : 'Sign in', changeKey],
-		isSignedIn && ['Sign out', leave]
+		[isSignedIn ? 'Use another key' : 'Sign in', () => logins.change()],
+		isSignedIn && ['Sign out', () => logins.leave()]
 	]);
 });
-const leaveButton = button('Sign out', leave, {class: 'leave', hidden: true});
+const leaveButton = button('Sign out', () => logins.leave(), {class: 'leave', hidden: true});
 const bar = h(
 	'header',
 	{class: 'top'},
 	h('div', {}, home, place),
 	form,
-	h('div', {}, unsaved, admin, live, leaveButton, settings)
+	h('div', {}, drafts.link, admin, live, leaveButton, settings)
 );
 document.body.append(bar, start.element, status);
-
-/** A text must not be lost, or end up with another tenant. */
-function hasDrafts() {
-	if (app.unsaved().length) say('Save or discard your texts first.');
-	return app.unsaved().length > 0;
-}
-
-function manageKeys() {
-	import('./keys.js').then(
-		module => module.manageKeys(client),
-		() => say('The keys could not be loaded. Reload the page.')
-	);
-}
-
-function leave() {
-	if (!hasDrafts()) signOut();
-}
-
-async function changeKey() {
-	if (hasDrafts() || !(await dialogs.askKey(client, true))) return;
-	client.logins += 1;
-	client.tenant = '';
-	go({});
-}
-
-function drafts() {
-	const editors = app.unsaved();
-	const [first] = editors;
-	unsaved.hidden = !first;
-	if (!first) return;
-	const {p, address, tenant} = first.draft;
-	unsaved.href = format({p, address, params: {tenant}});
-	replace(unsaved, `${editors.length} unsaved`);
-}
 
 /** @param {string} name '' follows the system */
 function setTheme(name) {
@@ -240,6 +203,29 @@ setTheme(stored(THEME));
 /** Ends when the view that was asked for last is complete. */
 let shown = Promise.resolve();
 
+/** @param {HTMLElement} element */
+function display(element) {
+	const current = document.querySelector('body > main');
+	if (current !== element) current?.replaceWith(element);
+}
+
+/** Loads a view that most visitors do not need, and shows it. @param {Route['view']} view */
+async function loadView(view) {
+	const isSpace = view === 'space';
+	try {
+		const [module] = await Promise.all([
+			isSpace ? load('space.js') : load('cluster.js'),
+			loadStyle(isSpace ? 'space.css' : 'console.css')
+		]);
+		if ('SpaceView' in module) space ??= new module.SpaceView(app);
+		else cluster ??= new module.ClusterView(app);
+		if (route.view === view) show();
+	} catch (error) {
+		if (!(error instanceof Refusal)) throw error;
+		if (route.view === view) display(h('main', {}, failed(error, show)));
+	}
+}
+
 function show() {
 	const wasPhext = route.view === 'phext';
 	route = parse(location.hash);
@@ -247,30 +233,19 @@ function show() {
 		// These belong to the previous tenant.
 		names.clear();
 		say('');
-		document.querySelector('dialog')?.close();
+		app.watch.stop();
+		start.clear();
+		for (const dialog of document.querySelectorAll('dialog'))
+			if (!dialog.matches('.key')) dialog.close();
 	}
 	client.tenant = route.params.tenant ?? '';
 	const {view, p, params} = route;
 	const next = {start, phext, search, cluster, space}[view];
 	if (view !== 'phext') phext.leave();
 	space?.leave();
-	if (!next) {
-		const isSpace = view === 'space';
-		const style = h('link', {rel: 'stylesheet', href: isSpace ? 'space.css' : 'console.css'});
-		const styled = new Promise((onload, onerror) => Object.assign(style, {onload, onerror}));
-		document.head.append(style);
-		Promise.all([isSpace ? import('./space.js') : import('./cluster.js'), styled]).then(
-			([module]) => {
-				if ('SpaceView' in module) space ??= new module.SpaceView(app);
-				else cluster ??= new module.ClusterView(app);
-				if (route.view === view) show();
-			},
-			() => say(`The ${isSpace ? '3D view' : 'console'} could not be loaded. Reload the page.`)
-		);
-		return;
-	}
-	const current = document.querySelector('body > main');
-	if (current !== next.element) current?.replaceWith(next.element);
+	if (!next) return void loadView(view);
+	app.watch.wake();
+	display(next.element);
 	replace(
 		place,
 		client.tenant && h('a', {href: app.href('', '')}, client.tenant),
@@ -309,9 +284,6 @@ addEventListener('hashchange', () => {
 	wasStep = false;
 	show();
 });
-addEventListener('beforeunload', event => {
-	if (app.unsaved().length) event.preventDefault();
-});
 addEventListener('keydown', event => {
 	const target = /** @type {HTMLElement} */ (event.target);
 	const isTyping = target.matches('input:not([type=checkbox]), textarea, select');
@@ -330,16 +302,5 @@ addEventListener('keydown', event => {
 	event.preventDefault();
 });
 
-resume(login => {
-	client.adopt(login);
-	if (login)
-		/** @type {HTMLDialogElement | null} */ (document.querySelector('dialog.key'))?.close();
-	// The user may keep the page for the sake of an unsaved text.
-	else say('You have signed out in another tab.');
-}).then(() => {
-	client.tenant = route.params.tenant ?? '';
-	const kept = keepDrafts(() => app.unsaved().map(({draft, text}) => ({draft, text})));
-	for (const {draft, text} of kept) phext.reader.addEditor(draft).area.value = text;
-	drafts();
-	show();
-});
+client.tenant = route.params.tenant ?? '';
+logins.resume(show).then(show);

@@ -1,7 +1,17 @@
 // The paths of one phext. They resolve links as Obsidian does, and find notes by their names
 // and aliases. `crates/markdown/src/links/names.rs` has the same rules for moves.
 
-import {coordinate, encode, folderOf, nameOf, show, unmarked} from './address.js';
+import {
+	coordinate,
+	encode,
+	folderOf,
+	isNoteName,
+	nameOf,
+	show,
+	titleOf,
+	unmarked
+} from './address.js';
+import {typeOf} from './media.js';
 import {aliasesOf, propertyPattern} from './properties.js';
 
 /** Paths that are loaded. Beyond them, each link is looked up on its own. */
@@ -233,6 +243,21 @@ export class Names {
 		return address ? {address, exists: true} : found;
 	}
 
+	/**
+	 * A link to a scroll whose path a wiki link cannot hold, such as `C# tips`; otherwise ''.
+	 * @param {string} address
+	 * @param {string} from
+	 * @param {string} [label]
+	 */
+	markdownLink(address, from, label = titleOf(address)) {
+		const path = this.spell(address, from);
+		if (!/[#|[\]]/.test(path)) return '';
+		const escaped = (/** @type {string} */ sign) =>
+			`%${sign.charCodeAt(0).toString(16).toUpperCase()}`;
+		const whole = address.endsWith('.md') && !path.endsWith('.md') ? `${path}.md` : path;
+		return `[${label.replace(/[[\]\\|]/g, '\\$&')}](${whole.replace(/[ "#$%():<>[\\\]`|]/g, escaped)})`;
+	}
+
 	/** The shortest text for a wiki link to a scroll. @param {string} address @param {string} from */
 	spell(address, from) {
 		const isUnique = this.#named(address).filter(other => this.#sees(from, other)).length === 1;
@@ -314,9 +339,27 @@ export class Names {
 	}
 }
 
-/**
- * A name with `.md`, unless it has the ending of a file or is a coordinate.
- * @param {string} path
- */
+/** Other files that links lead to. Any further dot belongs to a title, as in Node.js. */
+const DOCUMENT = /\.(pdf|csv|zip|docx|xlsx|pptx|phext)$/i;
+
+/** The path for a link's missing target: a note, unless it names a file. @param {string} path */
 export const withEnding = path =>
-	/\.[a-z][a-z\d]{0,7}$/i.test(path) || coordinate(path) ? path : `${path}.md`;
+	isNoteName(path) || DOCUMENT.test(path) || typeOf(path) || coordinate(path) ? path : `${path}.md`;
+
+/** The path for a new note's title. @param {string} path */
+export const asNote = path => (/\.(md|mdx|markdown|txt)$/i.test(path) ? path : `${path}.md`);
+
+/** The extension of a file with its dot, or ''. @param {string} path */
+export const extensionOf = path =>
+	/(?<=.)\.(?=\d*[a-z])[a-z\d]{1,8}$/i.exec(nameOf(path))?.[0] ?? '';
+
+/** Why a typed name cannot be used, or ''. It may begin with folders. @param {string} name */
+export function faultOf(name) {
+	const words = name.replace(/^\/+/, '').split('/');
+	if (!name.trim()) return 'Enter a name.';
+	if (/^\s*(\.md)?$/i.test(words.at(-1) ?? ''))
+		return 'Enter a name, not only a folder or an extension.';
+	if (words.some(word => /^\s*\.{0,2}\s*$/.test(word)))
+		return 'A name or folder cannot be empty, “.” or “..”.';
+	return words.some(word => word !== word.trim()) ? 'Remove the spaces next to the slash.' : '';
+}

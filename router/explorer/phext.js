@@ -142,6 +142,10 @@ export class PhextView {
 			this.#contents = new Contents(this.#app.client, p, () => this.#draw());
 			this.#scope = scope;
 			this.#address = '';
+			// Their menus would act on the new phext.
+			this.reader.clear();
+			this.position.clear();
+			this.#draw();
 		}
 		const contents = this.#contents;
 		this.#app.permissions.mayWrite(p).then(mayWrite => {
@@ -286,13 +290,23 @@ export class PhextView {
 			const start = performance.now();
 			const contents = this.#contents;
 			// Without an answer, the old counts stay until the next change.
+			const wasEmpty = contents?.peek('')?.groups.length === 0;
 			await contents?.refresh().catch(() => {});
+			if (wasEmpty && contents === this.#contents) this.#leaveEmptyOrigin(contents);
 			if (contents === this.#contents) await this.#loadTitles();
 			this.reader.document?.resolveLinks();
 			this.#pause = Math.max(REFRESH_MS, REFRESH_REST * (performance.now() - start));
 			this.#refresh = 0;
 			if (this.#contents?.hasChanged) this.#refreshSoon();
 		}, this.#pause);
+	}
+
+	/** An empty phext opens at its origin, and then at its first scroll. @param {Contents} contents */
+	#leaveEmptyOrigin(contents) {
+		const [first] = contents.peek('')?.groups ?? [];
+		const isWaiting =
+			this.#address === ORIGIN && this.element.isConnected && !this.reader.isEditing;
+		if (isWaiting && first && first.group !== '1.1.1') this.#app.go({p: contents.p}, 'replace');
 	}
 
 	/**
@@ -311,7 +325,7 @@ export class PhextView {
 		else if (key === 's') this.reader.toggleSource();
 		else if (key === '.') this.reader.menu();
 		else if (key === 'b') (isNarrow() ? this.drawer : this.fold).click();
-		else if (key === 'Home') this.open(ORIGIN);
+		else if (key === '0') this.open(ORIGIN);
 		else return this.files.key(key, this.#address);
 		return true;
 	}

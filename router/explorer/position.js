@@ -37,6 +37,10 @@ export class Position {
 		event.preventDefault();
 	}
 
+	clear() {
+		replace(this.element);
+	}
+
 	/** @param {string} address @param {string} p */
 	show(address, p) {
 		const at = coordinate(address);

@@ -1,85 +1,27 @@
 // Shows one scroll: its text with outline and backlinks, its earlier versions, and its editor.
+//
+// A text stays on the screen while the next scroll loads. So whatever the user can do with a text is
+// bound to the address and the revision from which it was rendered.
 
-import {encode, isCanvas, nameOf, originalOf} from './address.js';
-import {Refusal, sizeOf} from './client.js';
-import {TextView} from './text.js';
-import {
-	ago,
-	button,
-	bytes,
-	failed,
-	h,
-	note,
-	plural,
-	replace,
-	span,
-	time,
-	tool,
-	update
-} from './dom.js';
-import {Editor} from './editor.js';
+import {perform} from './action.js';
+import {isCanvas, nameOf, originalOf} from './address.js';
+import {Refusal} from './client.js';
+import {button, bytes, failed, h, note, replace, span, time, tool, update} from './dom.js';
+import {load} from './load.js';
 import {isMarkdown} from './markdown.js';
-import {typeOf} from './media.js';
+import {Media, typeOf} from './media.js';
 import {menu} from './menu.js';
 import {movedAway} from './moves.js';
+import {CUT_BYTES, isSameNote, mergeScroll, readScroll, writeScroll} from './scroll.js';
+import {TextView} from './text.js';
 
-/** Bytes up to which a text is loaded and can be edited, and those that are shown of a longer one. */
-const [WHOLE_BYTES_MAX, CUT_BYTES] = [8 << 20, 1 << 20];
 /** Bytes up to which a file is shown, because the browser has to load all of it first. */
 const SHOWN_BYTES_MAX = 64 << 20;
-/** The status with which `read` refuses a file. */
-const IS_FILE = 409;
-const VERSIONS_MAX = 200;
 const OUTLINE_MAX = 200;
 /** Time after which a slow answer is announced, in milliseconds. */
 const PATIENCE_MS = 250;
-
-/**
- * Reads the beginning of an answer and leaves the rest.
- * @param {Response} response
- * @returns {Promise<Scroll>}
- */
-async function beginning(response) {
-	const parts = [];
-	let size = 0;
-	const reader = response.body?.getReader();
-	const length = sizeOf(response);
-	const limit = length > WHOLE_BYTES_MAX ? CUT_BYTES : WHOLE_BYTES_MAX;
-	let isCut = false;
-	while (reader && !isCut) {
-		const {done, value} = await reader.read();
-		if (done) break;
-		parts.push(value.subarray(0, limit - size));
-		size += value.length;
-		isCut = size > limit;
-	}
-	if (isCut) reader?.cancel().catch(() => {});
-	// A byte order mark is a part of the text, and a character at the cut may be incomplete.
-	const decoder = new TextDecoder('utf-8', {ignoreBOM: true});
-	const text = parts.map(part => decoder.decode(part, {stream: true})).join('');
-	const {headers} = response;
-	const revision = headers.get('x-ranch-revision') ?? headers.get('etag') ?? '';
-	return {
-		text: text + (isCut ? '' : decoder.decode()),
-		isCut,
-		size: length || size,
-		revision: Number(revision.replace(/\D/g, '')),
-		modified: headers.get('last-modified'),
-		ttl: headers.get('x-ranch-ttl')
-	};
-}
-
-/** What a version is, and which key made it. @param {Version} version */
-function what({op, bytes: size, key_id: key, key_label: label, cause, c}) {
-	const causes = {expiry: 'expired', move: 'moved', copy: 'copied', restore: 'restored'};
-	const facts = [
-		op === 'delete' ? (cause === 'move' ? 'moved away' : 'deleted') : bytes(size),
-		cause && (op !== 'delete' || cause !== 'move') && causes[cause],
-		c && `as ${c}`,
-		key && `by ${label ? `${label} (${key})` : key}`
-	];
-	return facts.filter(Boolean).join(', ');
-}
+/** @type {NoteAddress} */
+const NOWHERE = {tenant: '', p: '', address: ''};
 
 export class Reader {
 	#app;
@@ -87,12 +29,14 @@ export class Reader {
 	#say;
 	#files;
 	#loading = new AbortController();
-	/** Open editors by scroll. @type {Map<string, Editor>} */
-	#editors = new Map();
 	/** @type {Contents | null} */
 	#contents = null;
-	#p = '';
-	#address = '';
+	/** Replaced on navigation, so that a late response can tell that it is late. */
+	#note = NOWHERE;
+	/** @type {import('./history.js').History | null} */
+	#history = null;
+	/** The revision for which the history was last found outdated. */
+	#outdatedAt = -1;
 	/** What to show of the text: words to mark, one a line, or a heading. */
 	#wanted = {find: '', heading: ''};
 	/** The user's choice for this scroll; otherwise its name and text decide. @type {boolean | null} */
@@ -118,17 +62,35 @@ export class Reader {
 		this.#files = files;
 		this.tools = h('div', {class: 'tools'});
 		this.facts = h('footer', {class: 'facts'});
-		this.history = h('div', {class: 'history', hidden: true});
 		this.body = h('div', {class: 'text', tabindex: 0, role: 'region', 'aria-label': 'Text'});
-		this.element = h('article', {}, this.history, this.body, this.facts);
+		this.element = h('article', {}, this.body, this.facts);
+		app.drafts.left = (from, to) => this.#editorLeft(from, to);
 	}
 
-	get unsaved() {
-		return [...this.#editors.values()].filter(editor => editor.isChanged);
+	get isEditing() {
+		return Boolean(this.#app.drafts.of(this.#note));
 	}
 
-	get #name() {
-		return `${this.#client.tenant}\n${this.#p}\n${this.#address}`;
+	/** Removes everything from the screen, because its phext is no longer the page's. */
+	clear() {
+		this.#turnTo(NOWHERE);
+		this.#blank();
+		this.#showText();
+	}
+
+	#blank() {
+		for (const element of [this.tools, this.body, this.facts]) replace(element);
+	}
+
+	/** @param {NoteAddress} to */
+	#turnTo(to) {
+		this.#loading.abort();
+		this.#note = to;
+		this.#scroll = null;
+		this.#shown = {scroll: null, isOld: false, known: 0};
+		this.#dropHistory();
+		this.#isRendered = null;
+		this.#backlinks = null;
 	}
 
 	/**
@@ -137,31 +99,39 @@ export class Reader {
 	 * @param {{ at?: string, find?: string, heading?: string }} params `at` is an earlier revision
 	 */
 	async show(contents, address, {at = '', find = '', heading = ''}) {
-		const isNew = contents !== this.#contents || address !== this.#address;
+		if (contents !== this.#contents || address !== this.#note.address)
+			this.#turnTo({tenant: this.#client.tenant, p: contents.p, address});
 		this.#contents = contents;
-		this.#p = contents.p;
-		this.#address = address;
 		this.#wanted = {find, heading};
-		if (isNew) {
-			this.#scroll = null;
-			this.#shown = {scroll: null, isOld: false, known: 0};
-			this.history.hidden = true;
-			this.#isRendered = null;
-			this.#backlinks = null;
-		}
-		const editor = this.#editors.get(this.#name);
+		const wanted = this.#note;
+		const editor = this.#app.drafts.of(wanted);
 		if (editor) return editor.element.isConnected ? undefined : this.#showEditor(editor);
 		if (!this.body.isConnected) this.#showText();
 		await this.#load(at);
-		if (at && this.history.hidden) await this.openHistory(Number(at));
+		if (at && !this.#history && wanted === this.#note) await this.openHistory(Number(at));
 	}
 
 	/** Another writer has changed a scroll of the phext. @param {string} address @param {number} revision */
 	changed(address, revision) {
-		if (this.#editors.has(this.#name) || !this.history.hidden || this.#ticking.count) return;
-		const isNewer = address === this.#address && revision > (this.#scroll?.revision ?? 0);
-		if (isNewer || (address !== this.#address && this.document?.embedded.addresses.has(address)))
-			this.#load('');
+		if (this.isEditing || this.#ticking.count || this.#note === NOWHERE) return;
+		const isOwn = address === this.#note.address;
+		if (
+			isOwn
+				? revision > (this.#scroll?.revision ?? 0)
+				: this.document?.embedded.addresses.has(address)
+		)
+			this.#reload();
+	}
+
+	/** Shows the scroll's present state, in the text and in the open history. */
+	async #reload() {
+		const history = this.#history;
+		if (!history) return this.#load('');
+		await history.load(this.#client).catch(error => {
+			if (!(error instanceof Refusal)) throw error;
+			// An outdated list would offer the wrong versions.
+			if (history === this.#history) this.#closeHistory();
+		});
 	}
 
 	/** Makes the links again when the phext turns out to have more paths than were known. */
@@ -172,63 +142,48 @@ export class Reader {
 		if (this.#contents?.known.size !== known) this.#render(scroll, isOld);
 	}
 
-	/** @param {string} at */
-	async #load(at) {
+	/** @param {string} at @param {boolean} [isCompared] with the newest version */
+	async #load(at, isCompared) {
 		this.#loading.abort();
-		const loading = new AbortController();
-		this.#loading = loading;
+		this.#loading = new AbortController();
+		const [{signal}, wanted] = [this.#loading, this.#note];
 		const timer = setTimeout(() => this.element.setAttribute('aria-busy', 'true'), PATIENCE_MS);
 		try {
 			const [scroll, mayWrite] = await Promise.all([
-				this.#read(at, loading.signal),
-				this.#app.permissions.mayWrite(this.#p, this.#address)
+				readScroll(this.#client, wanted, {at, signal}),
+				this.#app.permissions.mayWrite(wanted.p, wanted.address)
 			]);
-			if (loading.signal.aborted) return;
+			if (signal.aborted) return;
 			this.#mayWrite = mayWrite;
 			if (!at) this.#scroll = scroll;
 			await this.#render(scroll, Boolean(at));
+			if (isCompared) await this.#compare(scroll, signal);
+			const listed = this.#history?.revision ?? scroll.revision;
+			if (at || signal.aborted || [listed, this.#outdatedAt].includes(scroll.revision)) return;
+			this.#outdatedAt = scroll.revision;
+			this.#reload();
 		} catch (error) {
-			if (loading.signal.aborted) return;
+			if (signal.aborted) return;
 			if (!(error instanceof Refusal)) throw error;
-			replace(this.tools);
-			replace(this.facts);
-			replace(
-				this.body,
-				failed(error, () => this.#load(at))
-			);
+			this.#blank();
+			this.body.append(failed(error, () => wanted === this.#note && this.#load(at, isCompared)));
 		} finally {
 			clearTimeout(timer);
-			if (this.#loading === loading) this.element.removeAttribute('aria-busy');
-		}
-	}
-
-	/** @param {string} at @param {AbortSignal} signal @returns {Promise<Scroll>} */
-	async #read(at, signal) {
-		const [path, options] = [encode(this.#address), {params: {p: this.#p, at}, signal}];
-		try {
-			return await this.#client.request(`read/${path}`, options).then(beginning, async error => {
-				if (error.status !== IS_FILE) throw error;
-				const head = await this.#client.request(`files/${path}`, {...options, method: 'HEAD'});
-				const scroll = await beginning(head);
-				// An empty file is a note that has no text yet.
-				return {...scroll, type: (scroll.size && head.headers.get('content-type')) || ''};
-			});
-		} catch (error) {
-			if (!(error instanceof Refusal) || error.status !== 404) throw error;
-			return {text: '', isCut: false, size: 0, revision: 0, modified: null, ttl: null};
+			if (this.#loading.signal === signal) this.element.removeAttribute('aria-busy');
 		}
 	}
 
 	/** @param {Scroll} scroll @param {boolean} isOld */
 	async #render(scroll, isOld) {
 		const {text, isCut, size, revision, modified, ttl, type} = scroll;
-		const [p, address, known] = [this.#p, this.#address, this.#contents?.known ?? new Set()];
+		const [own, known] = [this.#note, this.#contents?.known ?? new Set()];
+		const {p, address} = own;
 		const isNew = !this.#shown.scroll;
 		const shown = {scroll, isOld, known: known.size};
 		this.#shown = shown;
 		const isPicture = !type && size > 0 && typeOf(address).startsWith('image/');
 		const canvas =
-			isCanvas(address) && this.#isRendered !== false ? await this.#canvas(text) : null;
+			isCanvas(address) && this.#isRendered !== false ? await this.#canvas(own, text) : null;
 		const isRendered =
 			this.#isRendered ?? (isPicture || Boolean(canvas) || isMarkdown(address, text));
 		const isFile = Boolean(type) || (isPicture && isRendered);
@@ -240,7 +195,7 @@ export class Reader {
 			isRendered || isFile
 		);
 		const mayEdit = this.#mayWrite && !isOld && !isCut && !type;
-		if (mayEdit && !canvas) view.tick = (index, box) => this.#tick(scroll, view, index, box);
+		if (mayEdit && !canvas) view.tick = (index, box) => this.#tick(own, scroll, index, box);
 		const outline = h('div', {class: 'outline'});
 		view.grown = () => {
 			const rows = view.headings.slice(1, OUTLINE_MAX).map((heading, i) =>
@@ -281,16 +236,19 @@ export class Reader {
 			...(revision ? facts : []).map(fact => fact && h('span', {}, fact))
 		);
 		const cut = `These are the first ${bytes(CUT_BYTES)} of ${bytes(size)}. `;
-		const whole = button('Download all of it', () => this.download(isOld ? revision : undefined));
-		if (isFile) replace(view.content, this.#file(scroll, isOld));
+		const whole = button('Download all of it', () =>
+			this.#download(own, isOld ? revision : undefined)
+		);
+		if (isFile) replace(view.content, this.#file(own, scroll, isOld));
 		else if (isCut) view.element.prepend(h('p', {class: 'cut'}, cut, whole));
 		if (originalOf(address) && !isOld) {
-			const compare = async () => (await import('./conflicts.js')).compare(this.#app, p, address);
+			const compare = () =>
+				perform('Compare', async () => (await load('conflicts.js')).compare(this.#app, p, address));
 			const offer = button('Compare with the note', compare);
 			view.element.prepend(h('p', {class: 'cut'}, 'This is a conflict copy. ', offer));
 		}
 		if (!revision)
-			replace(view.element, isOld ? note('There was no scroll here then.') : this.#absent());
+			replace(view.element, isOld ? note('There was no scroll here then.') : this.#absent(own));
 		const section = (/** @type {string} */ name, /** @type {Node} */ content) =>
 			h('details', {open: true}, h('summary', {}, name), content);
 		const aside = h(
@@ -309,25 +267,34 @@ export class Reader {
 		await view.mark(find.split('\n').filter(Boolean));
 	}
 
-	/** The Markdown that stands for the current canvas; null if it is invalid. @param {string} text */
-	async #canvas(text) {
-		const [names, address] = [this.#app.names(this.#p), this.#address];
-		const {canvasAsMarkdown} = await import('./canvas.js');
+	/**
+	 * The Markdown that stands for a canvas; null if it is invalid.
+	 * @param {NoteAddress} canvas
+	 * @param {string} text
+	 */
+	async #canvas({p, address}, text) {
+		const names = this.#app.names(p);
+		const {canvasAsMarkdown} = await load('canvas.js');
 		// Without the paths, the links lead to the most likely addresses.
 		await names.load().catch(() => {});
 		return canvasAsMarkdown(address, text, path => names.fromRoot(path, address));
 	}
 
-	/** Shows a file if the browser can, and offers it for download. @param {Scroll} scroll @param {boolean} isOld */
-	#file({revision, size}, isOld) {
-		const [address, at] = [this.#address, isOld ? revision : undefined];
-		const download = button(`Download, ${bytes(size)}`, () => this.download(at));
+	/**
+	 * Shows a file if the browser can, and offers it for download.
+	 * @param {NoteAddress} file
+	 * @param {Scroll} scroll
+	 * @param {boolean} isOld
+	 */
+	#file(file, {revision, size}, isOld) {
+		const [{p, address}, at] = [file, isOld ? revision : undefined];
+		const download = button(`Download, ${bytes(size)}`, () => this.#download(file, at));
 		const obstacle = !typeOf(address)
 			? 'This kind of file cannot be shown here.'
 			: size > SHOWN_BYTES_MAX && 'This file is too large to be shown here.';
 		const shown = h('p', {class: 'hint'}, obstacle || 'Loading …');
 		if (!obstacle) {
-			this.#app.media.element(this.#p, address, {at: revision}).then(
+			this.#app.media.element(p, address, {at: revision}).then(
 				element => replace(shown, element),
 				error =>
 					replace(shown, error.message ?? 'This file is damaged, or is not what its name says.')
@@ -336,20 +303,22 @@ export class Reader {
 		return h('div', {}, h('h1', {dir: 'auto'}, nameOf(address)), shown, download);
 	}
 
-	#absent() {
+	/** @param {NoteAddress} from */
+	#absent(from) {
 		const create = button('Create this note', () => this.edit(), {class: 'primary'});
 		const more =
 			'If there was one, History can bring it back. You can also drop files and folders here.';
 		const title = h('h2', {}, 'There is no scroll here.');
 		const hint = h('p', {}, this.#mayWrite && more);
-		movedAway(this.#client, this.#p, this.#address).then(move => {
+		const show = (/** @type {{ to?: NoteAddress } | null} */ move) => {
 			if (!move) return;
 			replace(title, 'This note was moved.');
-			const {p = '', coordinate: to = ''} = move.to ?? {};
+			const {p = '', address: to = ''} = move.to ?? {};
 			const link = h('a', {href: this.#app.href(p, to), dir: 'auto'}, to);
-			replace(hint, ...(to ? ['It is now at ', link, p !== this.#p && ` in ${p}`] : []));
+			replace(hint, ...(to ? ['It is now at ', link, p !== from.p && ` in ${p}`] : []));
 			create.className = '';
-		});
+		};
+		movedAway(this.#client, from).then(show, () => {});
 		return note(title, hint, this.#mayWrite && create);
 	}
 
@@ -358,11 +327,18 @@ export class Reader {
 		if (this.#backlinks) return this.#backlinks;
 		const element = h('div', {}, h('p', {class: 'hint'}, 'Searching …'));
 		this.#backlinks = element;
-		setTimeout(async () => {
-			const {backlinks} = await import('./backlinks.js');
-			if (this.#backlinks === element)
-				replace(element, await backlinks(this.#app, this.#p, this.#address));
-		}, PATIENCE_MS);
+		const {p, address} = this.#note;
+		const find = async () => {
+			if (this.#backlinks !== element) return;
+			try {
+				const {backlinks} = await load('backlinks.js');
+				if (this.#backlinks === element) replace(element, await backlinks(this.#app, p, address));
+			} catch (error) {
+				if (!(error instanceof Refusal)) throw error;
+				replace(element, failed(error, find));
+			}
+		};
+		setTimeout(find, PATIENCE_MS);
 		return element;
 	}
 
@@ -375,90 +351,71 @@ export class Reader {
 	}
 
 	menu() {
-		const {scroll, isOld} = this.#shown;
+		const [own, {scroll, isOld}] = [this.#note, this.#shown];
 		if (!scroll?.revision || this.tools.hidden) return;
-		menu(this.tools.lastElementChild ?? this.tools, this.#address, [
+		menu(this.tools.lastElementChild ?? this.tools, own.address, [
 			!scroll.isCut && !scroll.type && ['Copy the text', () => this.copy(scroll.text)],
-			['Download', () => this.download(isOld ? scroll.revision : undefined)],
-			...(isOld || !this.#mayWrite ? [] : this.#files().items(this.#address))
+			['Download', () => this.#download(own, isOld ? scroll.revision : undefined)],
+			...(isOld || !this.#mayWrite ? [] : this.#files().items(own.address))
 		]);
 	}
 
 	/**
 	 * Saves the state of a task, and keeps what others have written.
+	 * @param {NoteAddress} own
 	 * @param {Scroll} scroll
-	 * @param {TextView} view
 	 * @param {number} index of the opening bracket
 	 * @param {HTMLInputElement} box
 	 */
-	#tick(scroll, view, index, box) {
-		const [path, p, mark] = [`write/${encode(this.#address)}`, this.#p, box.checked ? 'x' : ' '];
-		const save = async () => {
+	#tick(own, scroll, index, box) {
+		const mark = box.checked ? 'x' : ' ';
+		let isShownRight = false;
+		const save = async (/** @type {Job} */ job) => {
+			const client = this.#client.within(job);
 			const at = scroll.text.indexOf('[', index) + 1;
-			const body = scroll.text.slice(0, at) + mark + scroll.text.slice(at + 1);
-			const options = {
-				params: {p, keep_ttl: scroll.ttl && true},
-				headers: {'If-Match': `"${scroll.revision}"`},
-				body
-			};
-			const merge = async (/** @type {Refusal} */ error) => {
-				if (error.status !== 412) throw error;
-				const params = {p, keep_ttl: true, merge_base: scroll.revision};
-				await this.#client.act('PUT', path, {params, body});
-				if (this.document === view) this.#load('');
-				// The text on the screen is still based on the old revision.
-				return scroll;
-			};
-			const {revision} = await this.#client.act('PUT', path, options).catch(merge);
-			Object.assign(scroll, {revision, text: body});
+			const text = scroll.text.slice(0, at) + mark + scroll.text.slice(at + 1);
+			const revision = await writeScroll(client, own, scroll, text);
+			isShownRight = revision > 0;
+			// After a merge, the text on the screen is still based on the old revision.
+			if (!revision && !(await mergeScroll(client, own, scroll.revision, text)))
+				throw new Refusal(412, 'Not saved, because the note has changed or moved.');
+			Object.assign(scroll, {revision: revision || scroll.revision, text});
 		};
 		this.#ticking.count += 1;
-		this.#ticking.done = this.#ticking.done
-			.then(save)
-			.catch(error => {
-				this.#say(`Not saved. ${error.status === 412 ? 'The note has changed.' : error.message}`);
-				if (this.document === view) this.#load('');
-			})
-			.finally(() => {
-				this.#ticking.count -= 1;
-			});
+		this.#ticking.done = this.#ticking.done.then(async () => {
+			await perform(`Task in ${own.address}`, save);
+			this.#ticking.count -= 1;
+			const isStale = !isShownRight || this.#history || scroll !== this.#shown.scroll;
+			if (isStale && isSameNote(own, this.#note) && !this.isEditing) this.#reload();
+		});
 	}
 
 	edit() {
 		const scroll = this.#scroll;
-		if (!scroll || scroll.isCut || scroll.type || this.#editors.has(this.#name)) return;
+		if (!scroll || scroll.isCut || scroll.type || this.isEditing) return;
 		if (!this.#mayWrite) return this.#say('Your key cannot change this scroll.');
-		const draft = {
-			p: this.#p,
-			address: this.#address,
-			tenant: this.#client.tenant,
-			revision: scroll.revision,
-			base: scroll.text,
-			ttl: scroll.ttl
-		};
-		this.#showEditor(this.addEditor(draft));
+		const {revision, text: base, ttl} = scroll;
+		this.#showEditor(this.#app.drafts.open({...this.#note, revision, base, ttl}));
 	}
 
-	/** Adds an editor, which appears whenever its scroll is shown. @param {Draft} draft */
-	addEditor(draft) {
-		const name = `${draft.tenant}\n${draft.p}\n${draft.address}`;
-		const editor = new Editor(this.#app, draft, (revision, isMerged) => {
-			this.#editors.delete(name);
-			this.#app.drafts();
-			const how = isMerged ? ', merged with changes by others' : '';
-			if (revision !== null) this.#say(`Saved ${draft.address}, revision ${revision}${how}.`);
-			if (this.#name !== name) return;
-			this.#showText();
-			this.#load('').then(() => this.body.focus());
+	/** @param {NoteAddress} from @param {NoteAddress} [to] if the editor has followed its note */
+	#editorLeft(from, to) {
+		if (!isSameNote(from, this.#note)) return;
+		const isShown = this.element.isConnected;
+		if (to && isShown) return this.#app.go(to, 'replace');
+		this.#showText();
+		this.#reload().then(() => {
+			if (document.activeElement === document.body) this.body.focus();
 		});
-		editor.area.addEventListener('input', this.#app.drafts);
-		this.#editors.set(name, editor);
-		return editor;
 	}
 
 	/** @param {Editor} editor */
 	#showEditor(editor) {
 		this.#loading.abort();
+		// Whatever the editor ends with, the text behind it may be outdated by then.
+		this.#scroll = null;
+		this.#shown = {...this.#shown};
+		this.#blank();
 		this.tools.hidden = true;
 		this.element.replaceChildren(editor.element);
 		(editor.conflict.hidden ? editor.area : editor.conflict.querySelector('button'))?.focus();
@@ -466,7 +423,7 @@ export class Reader {
 
 	#showText() {
 		this.tools.hidden = false;
-		this.element.replaceChildren(this.history, this.body, this.facts);
+		replace(this.element, this.#history?.element, this.body, this.facts);
 	}
 
 	/** @param {string} text */
@@ -481,115 +438,58 @@ export class Reader {
 		}
 	}
 
-	/** @param {number | undefined} at */
-	async download(at) {
-		this.#say('Downloading …');
-		try {
-			await this.#app.media.download(this.#p, this.#address, at);
+	/** @param {NoteAddress} file @param {number | undefined} at */
+	#download({p, address}, at) {
+		perform(`Download ${nameOf(address)}`, async job => {
+			job.progress('Downloading …');
+			await new Media(this.#client.within(job)).download(p, address, at).catch(error => {
+				throw error instanceof TypeError ? new Refusal(0, 'The download broke off.') : error;
+			});
 			this.#say('Downloaded.');
-		} catch (error) {
-			this.#say(error instanceof Refusal ? error.message : 'The download broke off.');
-		}
+		});
 	}
 
 	/**
-	 * Shows a slider over the versions; closes it when it is open.
+	 * Shows the versions; closes them when they are open.
 	 * @param {number} [revision] to begin with
 	 */
-	async openHistory(revision) {
-		if (!this.history.hidden && revision === undefined) {
-			this.history.hidden = true;
-			return this.#load('');
-		}
-		const name = this.#name;
-		try {
-			const {results, next} = await this.#client.json(`history/${encode(this.#address)}`, {
-				params: {p: this.#p, limit: VERSIONS_MAX}
+	async openHistory(revision = 0) {
+		if (this.#history) return this.#closeHistory();
+		const own = this.#note;
+		await perform('History', async job => {
+			const {History} = await load('history.js');
+			const mayWrite = await this.#app.permissions.mayWrite(own.p, own.address);
+			const isShown = () => history === this.#history && !this.isEditing;
+			const history = new History(this.#app, own, revision, {
+				mayWrite,
+				show: (at, isCompared) => isShown() && this.#load(at, isCompared),
+				close: () => isShown() && this.#closeHistory().then(() => this.body.focus())
 			});
-			if (name === this.#name) this.#showHistory(results, revision, Boolean(next));
-		} catch (error) {
-			if (!(error instanceof Refusal)) throw error;
-			this.#say(error.message);
-		}
-	}
-
-	/** @param {Version[]} versions @param {number | undefined} revision @param {boolean} hasMore */
-	#showHistory(versions, revision, hasMore) {
-		this.history.hidden = false;
-		if (!versions.length) {
-			return replace(this.history, h('p', {}, 'There are no earlier versions of this scroll.'));
-		}
-		const last = versions.length - 1;
-		const wanted = versions.findIndex(version => version.revision === revision);
-		const restore = h('button', {type: 'button', class: 'primary'}, 'Restore this version');
-		const compare = h('input', {type: 'checkbox', change: () => pick()});
-		const slider = h('input', {
-			type: 'range',
-			min: 0,
-			max: last,
-			value: last - Math.max(0, wanted),
-			'aria-label': 'Version',
-			input: () => pick()
+			await history.load(this.#client.within(job));
+			if (own !== this.#note || this.#history || this.isEditing) return;
+			this.#history = history;
+			this.element.prepend(history.element);
+			history.pick();
+			history.focus();
 		});
-		const pick = async () => {
-			const version = versions[last - Number(slider.value)];
-			if (!version) return;
-			const isNewest = version === versions[0];
-			slider.setAttribute(
-				'aria-valuetext',
-				`revision ${version.revision}, ${what(version)}, ${ago(version.modified)}`
-			);
-			for (const [i, row] of rows.entries()) row.ariaCurrent = String(versions[i] === version);
-			list.querySelector('[aria-current=true]')?.scrollIntoView({block: 'nearest'});
-			restore.disabled = isNewest || version.op === 'delete';
-			restore.onclick = () => this.#restore(version.revision);
-			await this.#load(isNewest ? '' : String(version.revision));
-			if (compare.checked && !isNewest) await this.#compare(version.revision);
-		};
-		const rows = versions.map((version, i) => {
-			const row = button(`Revision ${version.revision}`, () => {
-				slider.value = String(last - i);
-				pick();
-			});
-			row.append(time(version.modified), h('span', {}, what(version)));
-			return row;
-		});
-		const list = h('div', {class: 'versions'}, ...rows);
-		const close = button('Close', () => this.openHistory().then(() => this.body.focus()));
-		replace(
-			this.history,
-			h('span', {}, plural(versions.length, 'version'), hasMore && ' or more'),
-			slider,
-			h('label', {}, compare, ' Differences to now'),
-			this.#mayWrite && restore,
-			close,
-			list
-		);
-		slider.focus();
-		pick();
 	}
 
-	/** @param {number} revision */
-	async #compare(revision) {
-		const old = this.#shown.scroll?.text ?? '';
-		const now = this.#scroll ?? (await this.#read('', this.#loading.signal));
-		const {compared} = await import('./diff.js');
-		replace(this.body, compared(old, now.text, [`Revision ${revision}`, 'Now']));
+	#dropHistory() {
+		this.#history?.element.remove();
+		this.#history = null;
+		this.#outdatedAt = -1;
 	}
 
-	/** @param {number} revision */
-	async #restore(revision) {
-		try {
-			await this.#client.act('POST', `restore/${encode(this.#address)}`, {
-				params: {p: this.#p, at: revision}
-			});
-			this.#say(`Restored revision ${revision}.`);
-			this.history.hidden = true;
-			await this.#load('');
-			this.body.focus();
-		} catch (error) {
-			if (!(error instanceof Refusal)) throw error;
-			this.#say(`Not restored. ${error.message}`);
-		}
+	#closeHistory() {
+		this.#dropHistory();
+		return this.#load('');
+	}
+
+	/** @param {Scroll} old @param {AbortSignal} signal */
+	async #compare(old, signal) {
+		const now = await readScroll(this.#client, this.#note, {signal});
+		const {compared} = await load('diff.js');
+		if (!signal.aborted)
+			replace(this.body, compared(old.text, now.text, [`Revision ${old.revision}`, 'Now']));
 	}
 }

@@ -3,7 +3,7 @@
 import {coordinate, folderOf, show, titleOf} from './address.js';
 import {Refusal} from './client.js';
 import {button, failed, h, icon, plural, replace} from './dom.js';
-import {withEnding} from './names.js';
+import {asNote, faultOf} from './names.js';
 import {tagPattern} from './properties.js';
 import {colored} from './start.js';
 
@@ -140,11 +140,12 @@ export class SearchView {
 				place
 			);
 		});
-		const address = withEnding(q);
+		const address = asNote(q);
 		if (
 			p &&
 			q &&
 			!at &&
+			!faultOf(q) &&
 			!/["*?]/.test(q) &&
 			!best.some(one => titleOf(one.address) === titleOf(address))
 		) {

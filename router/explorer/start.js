@@ -11,8 +11,6 @@ import {format} from './route.js';
 const GONE = {move: 'moved away', expiry: 'expired'};
 const PAGE = 300;
 const CHANGES_MAX = 40;
-/** Revisions before the newest one whose changes are shown at first. */
-const REVISIONS_BACK = 200;
 const REFRESH_MS = 4000;
 const BURST_MS = 50;
 
@@ -32,8 +30,10 @@ export class StartView {
 	#order = 'name';
 	#refresh = 0;
 	#drawing = 0;
-	/** The scope whose phexts are shown and whose changes are followed. */
-	#scope = '';
+	/** Whether the phexts of the page's tenant are shown, and its changes followed. */
+	isLoaded = false;
+	/** Numbers the tenants that were shown, to ignore late responses. */
+	#turn = 0;
 	#mayWrite = false;
 	/** The names of keys, by scope and id. @type {Map<string, string>} */
 	#authors = new Map();
@@ -48,7 +48,7 @@ export class StartView {
 		this.changes = h('ol', {class: 'changes'});
 		const create = button('New phext', () => app.goTo(), {class: 'primary'});
 		const head = h('header', {}, h('h1', {}, 'Phexts'), this.summary, create);
-		const undoKey = () => perform('Undo', () => this.#undoKey());
+		const undoKey = () => this.#undoKey('');
 		this.undoKey = button('Undo a key’s changes…', undoKey, {hidden: true});
 		const recent = h(
 			'section',
@@ -59,37 +59,41 @@ export class StartView {
 		this.element = h('main', {class: 'start'}, h('section', {}, head, this.list), recent);
 	}
 
+	/** Forgets the previous tenant. */
+	clear() {
+		this.#turn += 1;
+		this.isLoaded = false;
+		[this.#phexts, this.#keyIds] = [[], []];
+		for (const element of [this.summary, this.list, this.changes]) replace(element);
+	}
+
 	/** Loads the phexts, and begins to follow the changes of a tenant that was not shown before. */
 	async load() {
-		const {client, watch} = this.#app;
-		const isNew = this.#scope !== client.scope;
-		if (isNew && !this.list.querySelector('.note button')) {
+		const turn = this.#turn;
+		if (!this.isLoaded && !this.list.querySelector('.note button')) {
 			replace(this.list, note('Loading …'));
 		}
 		await this.#load();
-		if (!isNew || this.isLoaded) return;
-		this.#scope = client.scope;
-		const newest = this.#phexts.reduce((max, {revision}) => Math.max(max, revision ?? 0), 0);
-		watch.start(newest ? Math.max(0, newest - REVISIONS_BACK) : null);
+		if (this.isLoaded || turn !== this.#turn) return;
+		this.isLoaded = true;
+		this.#app.watch.start(
+			this.#phexts.reduce((max, {revision}) => Math.max(max, revision ?? 0), 0)
+		);
 	}
 
 	get names() {
 		return this.#phexts.map(({p}) => p);
 	}
 
-	get isLoaded() {
-		return this.#scope === this.#app.client.scope;
-	}
-
 	async show() {
-		const {client} = this.#app;
+		const [{client}, turn] = [this.#app, this.#turn];
 		try {
 			await this.load();
 			this.#mayWrite = await this.#app.permissions.mayWrite('');
 			await this.#loadAuthors();
 		} catch (error) {
 			if (!(error instanceof Refusal)) throw error;
-			if (client.role === 'admin' && !client.tenant) return;
+			if (turn !== this.#turn || (client.role === 'admin' && !client.tenant)) return;
 			replace(
 				this.list,
 				failed(error, () => this.show())
@@ -101,7 +105,9 @@ export class StartView {
 	/** @param {string} [after] */
 	async #load(after) {
 		const limit = after ? PAGE : Math.max(PAGE, this.#phexts.length);
+		const turn = this.#turn;
 		const answer = await this.#app.client.json('phexts', {params: {limit, after}});
+		if (turn !== this.#turn) return;
 		this.#phexts = after ? this.#phexts.concat(answer.results) : answer.results;
 		this.#hasMore = Boolean(answer.next);
 		this.#draw();
@@ -176,6 +182,7 @@ export class StartView {
 		const [authors, own] = await Promise.all(
 			['authors', 'identity'].map(path => client.json(path).catch(() => null))
 		);
+		if (scope !== client.scope) return;
 		/** @type {{ key_id: string, key_label: string | null }[]} */
 		const keys = authors?.results ?? [];
 		this.#keyIds = keys.map(key => key.key_id).reverse();
@@ -205,15 +212,29 @@ export class StartView {
 		return this.#authors.get(key) ?? id;
 	}
 
-	async #undoKey() {
-		const {client, watch} = this.#app;
-		await this.#loadAuthors();
-		const ids = [...watch.recent.flatMap(change => change.key_id ?? []), ...this.#keyIds];
-		const options = ids.map(id => {
-			const name = this.#authors.get(`${client.scope} ${id}`) ?? id;
-			return [id, name === id ? id : `${name} (${id})`];
+	/** @param {string} by the key to begin with, if any */
+	#undoKey(by) {
+		const [{client, watch}, turn] = [this.#app, this.#turn];
+		return perform('Undo', async () => {
+			const [{undoKey}] = await Promise.all([load('undo.js'), this.#loadAuthors()]);
+			const ids = [...watch.recent.flatMap(change => change.key_id ?? []), ...this.#keyIds];
+			const options = ids.map(id => {
+				const name = this.#authors.get(`${client.scope} ${id}`) ?? id;
+				return [id, name === id ? id : `${name} (${id})`];
+			});
+			if (turn === this.#turn) undoKey(this.#app, Object.fromEntries(options), by);
 		});
-		await (await load('undo.js')).undoKey(this.#app, Object.fromEntries(options));
+	}
+
+	/** @param {Change} change */
+	#undo(change) {
+		const [turn, {key_id: by}] = [this.#turn, change];
+		const all =
+			by && button(`Undo all changes by ${this.#author(change)}…`, () => this.#undoKey(by));
+		return perform('Undo', async () => {
+			const {undoChange} = await load('undo.js');
+			if (turn === this.#turn) undoChange(this.#app, change, all || null);
+		});
 	}
 
 	#drawChanges() {
@@ -230,8 +251,7 @@ export class StartView {
 				colored(address)
 			);
 			const author = this.#author(change);
-			const undo = () =>
-				perform('Undo', async () => (await load('undo.js')).undoChange(this.#app, change));
+			const undo = () => this.#undo(change);
 			const props = {'aria-label': `Undo this change to ${address}`, 'data-key': change.revision};
 			return h(
 				'li',
@@ -245,11 +265,8 @@ export class StartView {
 		});
 		const hasKeys = this.#keyIds.length > 0 || watch.recent.some(change => change.key_id);
 		this.undoKey.hidden = !this.#mayWrite || !hasKeys;
-		const hint =
-			watch.state === 'off'
-				? 'This server does not report changes.'
-				: 'Changes appear here as they happen.';
-		update(this.changes, ...(items.length ? items : [h('li', {class: 'none'}, hint)]));
+		const hint = watch.problem || (!items.length && 'Changes appear here as they happen.');
+		update(this.changes, hint && h('li', {class: 'none'}, hint), ...items);
 	}
 
 	changed() {

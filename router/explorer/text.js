@@ -41,7 +41,7 @@ export class TextView {
 		if (entry?.isIntersecting) this.showUpTo(this.shownLength);
 	});
 	#adding = Promise.resolve();
-	/** @type {{ link: HTMLAnchorElement, path: string, heading: string }[]} */
+	/** @type {{ link: HTMLAnchorElement, whole: string, path: string, heading: string }[]} */
 	#links = [];
 	#retryTimer = 0;
 	/** Embeds that wait for the paths of the phext. @type {Embed[]} */
@@ -127,7 +127,8 @@ export class TextView {
 		/** @type {Hooks} */
 		const hooks = {
 			text: words => this.#linked(words),
-			link: (link, target, isWiki) => this.#links.push({link, ...splitTarget(target, isWiki)}),
+			link: (link, target, isWiki) =>
+				this.#links.push({link, whole: isWiki ? target : '', ...splitTarget(target, isWiki)}),
 			embed: embed => this.#embeds.push(embed),
 			tag: name => this.#app.href('', '', {q: `tag:${name}`, p: this.#place.p}),
 			footnotes: this.#footnotes,
@@ -184,9 +185,14 @@ export class TextView {
 		const {p, address: from} = this.#place;
 		const names = this.#app.names(p);
 		const point = (/** @type {boolean} */ isKnown) =>
-			this.#links.filter(({link, path, heading}) => {
-				const {address, exists} = names.follow(path, from);
-				link.href = this.#app.href(p, address, {heading});
+			this.#links.filter(({link, whole, path, heading}) => {
+				const split = names.follow(path, from);
+				// The # may belong to the title, as in C# tips.
+				const titled = !split.exists && heading && whole ? names.resolve(whole, from) : null;
+				const {address, exists} = titled?.exists ? titled : split;
+				link.href = this.#app.href(p, address, titled?.exists ? {} : {heading});
+				if (titled?.exists && link.textContent === whole.replaceAll('#', ' › '))
+					replace(link, whole);
 				link.classList.toggle('missing', isKnown && !exists);
 				link.title = isKnown && !exists ? `${address} does not exist yet` : address;
 				return !exists;

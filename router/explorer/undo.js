@@ -3,11 +3,13 @@
 import {Refusal} from './client.js';
 import {ask} from './dialogs.js';
 import {h, plural} from './dom.js';
-import {AGES, Files, preview, RESTORED} from './files.js';
+import {AGES, Files, momentOf, preview, RESTORED} from './files.js';
 
 /** @typedef {{ p: string, coordinate: string, change?: string, reason?: string }} Listed */
 
-const MINUTES = {'10m': 10, '1h': 60, '1d': 1440};
+const WHEN = new Intl.DateTimeFormat(undefined, {dateStyle: 'medium', timeStyle: 'short'});
+/** Notes that are counted before the chosen period. */
+const EARLIER_MAX = 1000;
 const WORDS = {
 	...RESTORED,
 	'changed-later': 'changed since',
@@ -16,8 +18,15 @@ const WORDS = {
 	missed: 'earlier version gone, or may expire'
 };
 
-/** @param {string} title @param {Listed[]} scrolls the first ones @param {number} total */
-function section(title, scrolls, total) {
+/** The undo of a key's edits keeps the later edits of others, so a note may not get its old text. */
+const KEY_WORDS = {...WORDS, replaced: 'loses this key’s edits'};
+
+/**
+ * @param {string} title
+ * @param {Listed[]} scrolls the first ones
+ * @param {number} total
+ */
+function section(title, scrolls, total, words = KEY_WORDS) {
 	const rows = scrolls.map(({p, coordinate, change, reason}) => ({
 		c: `${p}: ${coordinate}`,
 		change: change ?? reason ?? 'missed'
@@ -26,7 +35,7 @@ function section(title, scrolls, total) {
 		'div',
 		{},
 		h('p', {}, `${title}: ${plural(total, 'note')}`),
-		total > 0 && preview(rows, total, WORDS)
+		total > 0 && preview(rows, total, words)
 	);
 }
 
@@ -43,75 +52,127 @@ function leftOver({kept = {scrolls: [], total: 0}, missed = [], may_be_incomplet
 	return may_be_incomplete ? h('div', {}, h('p', {}, warning), list) : list;
 }
 
-/** @param {App} app @param {Change} change */
-export function undoChange(app, {p, coordinate, revision, op, cause}) {
+/**
+ * @param {App} app
+ * @param {Change} change
+ * @param {HTMLElement | null} all a button for all changes by the same key
+ */
+export function undoChange(app, {p, coordinate, revision, op, cause}, all) {
 	const isMove = cause === 'move';
 	// A move has two revisions: it writes the target, and then deletes the source.
 	const first = isMove && op === 'delete' ? revision - 1 : revision;
 	const params = {recursive: true, at: first - 1, until: first + Number(isMove)};
 	const files = new Files(app, isMove ? '*' : p, true);
+	all?.addEventListener('click', () => all.closest('dialog')?.close());
 	ask({
 		title: `Undo this ${isMove ? 'move' : 'change'}`,
 		text: `${isMove ? 'Links' : 'Other notes'} stay as they are. The history keeps the undone version.`,
+		fields: all ? [h('p', {}, all)] : [],
 		action: 'Undo',
-		preview: async () => {
-			const {changes, total} = await files.range('POST', 'restore/*', params);
+		preview: async (_values, _isCurrent, job) => {
+			const {changes, total} = await files.plan(job, 'POST', 'restore/*', params);
 			if (!total) throw new Refusal(400, 'There is nothing to undo.');
 			// Half of a move's undo would delete the note, or duplicate it.
 			if (isMove && total < 2)
 				throw new Refusal(403, 'Your key cannot undo both ends of this move.');
-			return section('To undo', changes, total);
+			return section('To undo', changes, total, WORDS);
 		},
-		run: async (_, progress) => {
-			const {scrolls} = await files.range('POST', 'restore/*', params, progress);
+		run: async (_, job) => {
+			const {scrolls} = await files.apply(job, 'POST', 'restore/*', params);
 			app.say(scrolls ? `Undid the change to ${coordinate}.` : 'There was nothing to undo.');
 		}
 	});
 }
 
-/** @param {App} app @param {Record<string, string>} options the names of keys, by their ids */
-export async function undoKey(app, options) {
-	const {client, watch} = app;
+/**
+ * The revisions of a key's undo, and what to tell the user about them.
+ * @param {Client} client
+ * @param {string} by
+ * @param {string} since '' for as far back as the history is complete
+ */
+async function period(client, by, since) {
+	const usage = await client.json('usage');
+	const start = usage.history_complete_from;
+	const diff = (/** @type {RequestOptions['params']} */ params) =>
+		client.json('diff', {params: {p: '*', by, ...params}});
+	const {at, until, results, next} = await diff({at: since ? momentOf(since) : start});
+	const earlier = at > start ? await diff({at: start, until: at, limit: EARLIER_MAX}) : null;
+	const left = earlier?.results.length;
+	/** @type {number[]} */
+	const times = results.map((/** @type {any} */ {after}) => Date.parse(after?.modified));
+	// A deletion has no time here.
+	const isDated = times.length > 0 && !next && times.every(Boolean);
+	const begin = usage.history_complete_since;
+	const lines = [
+		since ? `Period: since ${AGES[since] ?? since}.` : 'Period: all that the history has.',
+		isDated &&
+			`The key last wrote these notes on ${WHEN.formatRange(Math.min(...times), Math.max(...times))}.`
+	];
+	const gaps = [
+		left &&
+			`Left out: its earlier changes to ${plural(left, 'note')}${earlier.next ? ' or more' : ''}. To include them, empty “Since”.`,
+		start > 0 &&
+			`The history begins ${begin ? `on ${WHEN.format(new Date(begin))}` : `at revision ${start}`}. Changes before that stay.`
+	];
+	const told = [
+		h('p', {}, lines.filter(Boolean).join(' ')),
+		...gaps.map(gap => (gap ? h('p', {class: 'bad'}, gap) : null))
+	];
+	return {at, until, told, isPartial: Boolean(left)};
+}
+
+/**
+ * @param {App} app
+ * @param {Record<string, string>} options the names of keys, by their ids
+ * @param {string} value the key to begin with, if any
+ */
+export function undoKey(app, options, value) {
 	const files = new Files(app, '*', true);
-	const own = await client.json('identity').catch(() => null);
-	const minutes = (Date.now() - Date.parse(watch.recent[0]?.modified ?? '')) / 60_000;
-	const value = Object.entries(MINUTES).find(([, most]) => minutes < most)?.[0] ?? '7d';
-	const hint = 'An age such as 90s, 10m, 2h or 3d, or a revision.';
+	const hint =
+		'Leave it empty for all of its changes, or enter an age such as 10m, 2h or 3d, a time or a revision.';
 	/** Has revisions instead of an age, so that the undo does no more than its preview. */
-	let previewed = {};
+	let previewed = {params: {}, isPartial: false};
 	ask({
 		title: 'Undo a key’s changes',
 		text: 'This undoes the work of everybody who uses the key, or a key created with it, in all phexts. What other keys have written stays. The history keeps the undone versions.',
 		fields: [
-			{name: 'by', label: 'Key', options: {'': 'Choose a key', ...options}, required: true},
-			{name: 'since', label: 'Since', value, required: true, suggestions: AGES, hint}
+			{name: 'by', label: 'Key', value, options: {'': 'Choose a key', ...options}, required: true},
+			{name: 'since', label: 'Since', suggestions: AGES, hint}
 		],
 		action: 'Undo all of them',
 		isDangerous: true,
-		preview: async ({by, since}, isCurrent) => {
+		preview: async ({by, since = ''}, isCurrent, job) => {
 			// The form cannot be submitted without a key.
 			if (!by) return null;
-			const {at, until} = await client.json('diff', {params: {at: since, limit: 0}});
+			const client = app.client.within(job);
+			const own = await client.json('identity');
+			const {at, until, told, isPartial} = await period(client, by, since);
 			const params = {recursive: true, by, at, until};
-			const report = await files.range('POST', 'restore/*', params);
+			const report = await files.plan(job, 'POST', 'restore/*', params);
 			const {changes, total, deleted} = report;
 			const left = leftOver(report);
-			if (isCurrent()) previewed = params;
-			if (!total && !left) throw new Refusal(400, 'There is nothing to undo since then.');
+			if (isCurrent()) previewed = {params, isPartial};
+			if (!total && !left) {
+				const texts = told.map(line => line?.textContent);
+				throw new Refusal(400, ['There is nothing to undo.', ...texts].filter(Boolean).join(' '));
+			}
 			return h(
 				'div',
 				{},
-				by === own?.key_id && h('p', {class: 'bad'}, 'You are signed in with this key.'),
+				by === own.key_id && h('p', {class: 'bad'}, 'You are signed in with this key.'),
+				...told,
 				deleted > 0 && h('p', {class: 'bad'}, `This deletes ${plural(deleted, 'note')}.`),
 				section(`Changes by ${options[by]} to undo`, changes, total),
 				left
 			);
 		},
-		run: async (_, progress) => {
-			const report = await files.range('POST', 'restore/*', previewed, progress);
+		run: async (_, job) => {
+			const report = await files.apply(job, 'POST', 'restore/*', previewed.params);
 			const title = `Undid the changes in ${plural(report.scrolls, 'note')}`;
+			const rest = previewed.isPartial ? ' The key’s earlier changes stay.' : '';
 			const left = leftOver(report);
-			return left ? () => ask({title, preview: async () => left}) : app.say(`${title}.`);
+			if (!left) return app.say(`${title}.${rest}`);
+			return () => ask({title, text: rest.trim(), preview: async () => left});
 		}
 	});
 }

@@ -7,7 +7,14 @@ import {Refusal} from './client.js';
 const RECENT_MAX = 100;
 /** Silence after which the stream counts as broken: three bookmarks, in milliseconds. */
 const SILENCE_MS_MAX = 32_000;
-const PAUSE_MS_MAX = 30_000;
+const PAUSE_MS_MAX = 10_000;
+/** Revisions before the newest one whose changes are shown at first. */
+const REVISIONS_BACK = 200;
+/** The cursor of a listing that began at revision 1. Unlike `0`, it also gets the deletions. */
+const BEGINNING = '0-1';
+
+/** @param {number} newest */
+const before = newest => (newest > REVISIONS_BACK ? newest - REVISIONS_BACK : BEGINNING);
 
 /**
  * Splits a stream into server-sent events.
@@ -46,12 +53,14 @@ export class Watch {
 	#client;
 	#stop = new AbortController();
 	#wake = () => {};
-	/** @type {number | null} */
+	/** Null until the tenant's revision is known. @type {number | string | null} */
 	#revision = null;
 	/** Newest first, each scroll once. @type {Change[]} */
 	recent = [];
 	/** @type {'waiting' | 'live' | 'off'} */
 	state = 'off';
+	/** Why the server refuses the watch, which keeps trying. */
+	problem = '';
 
 	/**
 	 * @param {Client} client
@@ -66,16 +75,27 @@ export class Watch {
 		});
 	}
 
-	/** Follows changes after a revision, from now on for null. @param {number | null} revision */
-	start(revision) {
-		this.#stop.abort();
-		this.#wake();
+	/** Follows the changes, beginning with the latest. @param {number} newest a revision, or 0 */
+	start(newest) {
+		this.stop();
 		this.#set('waiting');
-		this.#revision = revision;
+		this.#revision = newest ? before(newest) : null;
+		this.#run(this.#stop);
+	}
+
+	/** Forgets the tenant. */
+	stop() {
+		this.#stop.abort();
+		this.#stop = new AbortController();
+		this.#wake();
 		this.recent = [];
-		const stop = new AbortController();
-		this.#stop = stop;
-		this.#run(stop);
+		this.problem = '';
+		this.#set('off');
+	}
+
+	/** Ends the pause before the next attempt, if the server has refused the last one. */
+	wake() {
+		if (this.state === 'off') this.#wake();
 	}
 
 	/** @param {Watch['state']} state */
@@ -90,21 +110,21 @@ export class Watch {
 		let stop = first;
 		let pause = 500;
 		while (this.#stop === stop) {
+			/** @type {Refusal | undefined} */
+			let refusal;
 			try {
 				await this.#follow(stop, () => {
 					pause = 500;
 				});
 			} catch (error) {
-				if (error instanceof Refusal) {
-					if (error.status === 410) this.#revision = error.revision ?? null;
-					else if (!error.isTemporary) {
-						if (this.#stop === stop) this.#set('off');
-						return;
-					}
-				}
+				if (error instanceof Refusal) refusal = error;
 			}
 			if (this.#stop !== stop) return;
-			this.#set('waiting');
+			if (refusal?.status === 410) this.#skipTo(refusal.revision ?? 0);
+			// A refusal may end, too: a disabled tenant can be enabled.
+			const isRefused = refusal && !refusal.isTemporary && refusal.status !== 410;
+			this.problem = (isRefused && refusal?.message) || '';
+			this.#set(isRefused ? 'off' : 'waiting');
 			await new Promise(resolve => {
 				this.#wake = () => resolve(null);
 				if (!document.hidden) setTimeout(resolve, pause);
@@ -116,14 +136,26 @@ export class Watch {
 		}
 	}
 
+	/** Starts over, with the latest changes if the server still has them. @param {number} newest */
+	#skipTo(newest) {
+		this.recent = [];
+		this.#revision = this.#revision === before(newest) ? newest : before(newest);
+	}
+
 	/** @param {AbortController} stop @param {() => void} connected */
 	async #follow(stop, connected) {
+		if (this.#revision === null) {
+			// The last phext may have been deleted.
+			const {revision} = await this.#client.json('watch', {params: {wait: 0}, signal: stop.signal});
+			stop.signal.throwIfAborted();
+			this.#revision = before(revision);
+		}
 		const response = await this.#client.request('watch', {
 			params: {from: this.#revision},
 			headers: {Accept: 'text/event-stream'},
 			signal: stop.signal
 		});
-		if (!response.body) return;
+		if (!response.body || stop.signal.aborted) return;
 		connected();
 		this.#set('live');
 		let timer = setTimeout(() => stop.abort(), SILENCE_MS_MAX);
@@ -133,6 +165,7 @@ export class Watch {
 		};
 		try {
 			for await (const event of events(response.body, heard)) {
+				if (stop.signal.aborted) return;
 				const data = JSON.parse(event.data);
 				if (typeof data.revision === 'number') this.#revision = data.revision;
 				if (event.name === 'change') this.#receive(data);

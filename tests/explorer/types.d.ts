@@ -4,6 +4,7 @@
 type Client = import('../../router/explorer/client.js').Client;
 type ClusterView = import('../../router/explorer/cluster.js').ClusterView;
 type Contents = import('../../router/explorer/contents.js').Contents;
+type Drafts = import('../../router/explorer/drafts.js').Drafts;
 type Editor = import('../../router/explorer/editor.js').Editor;
 type Files = import('../../router/explorer/files.js').Files;
 type Job = import('../../router/explorer/action.js').Job;
@@ -20,6 +21,8 @@ interface Modules {
   'cluster.js': typeof import('../../router/explorer/cluster.js');
   'completion.js': typeof import('../../router/explorer/completion.js');
   'conflicts.js': typeof import('../../router/explorer/conflicts.js');
+  'deleted.js': typeof import('../../router/explorer/deleted.js');
+  'history.js': typeof import('../../router/explorer/history.js');
   'diff.js': typeof import('../../router/explorer/diff.js');
   'importer.js': typeof import('../../router/explorer/importer.js');
   'keys.js': typeof import('../../router/explorer/keys.js');
@@ -40,8 +43,7 @@ interface App {
   watch: import('../../router/explorer/watch.js').Watch;
   /** Announces something that happened. */
   say(text: string, action?: Node): void;
-  /** Shows how many texts are not saved. */
-  drafts(): void;
+  drafts: Drafts;
   go(route: Partial<Route>, how?: 'push' | 'replace' | 'step'): void;
   /** Asks where to go. */
   goTo(): void;
@@ -68,7 +70,17 @@ interface Route {
 
 // Requests.
 
-type Login = { key: string; role: 'tenant' | 'admin' };
+/** `owner` names the tenant, or the administrator. */
+type Login = { key: string; role: 'tenant' | 'admin'; owner: string };
+
+type RangeRequest = (
+  job: Job,
+  method: string,
+  path: string,
+  params: RequestOptions['params'],
+  headers?: Record<string, string>,
+  // biome-ignore lint/suspicious/noExplicitAny: the JSON of a response.
+) => Promise<any>;
 
 type ScopeRule = { p?: string; in?: string; role?: string };
 
@@ -235,6 +247,8 @@ interface Version {
   key_id?: string;
   key_label?: string;
   cause?: 'expiry' | 'move' | 'copy' | 'restore';
+  /** Whether the history has lost its content. */
+  dropped?: boolean;
   /** Its address before a move. */
   c?: string;
 }
@@ -254,15 +268,27 @@ interface Scroll {
   type?: string;
 }
 
+/** `tenant` is '' unless an administrator has opened one. */
+type NoteAddress = { tenant: string; p: string; address: string };
+
+interface Saved {
+  revision: number;
+  text: string;
+  /** The address at which the edit began, if the note has moved since. */
+  movedFrom?: string;
+  isMerged?: boolean;
+  /** Whether the stored text may have more than `text`. */
+  mayDiffer?: boolean;
+}
+
 interface KeptDraft {
+  /** Absent in the drafts of older releases. */
+  owner?: string;
   draft: Draft;
   text: string;
 }
 
-interface Draft {
-  p: string;
-  address: string;
-  tenant: string;
+interface Draft extends NoteAddress {
   /** The revision that the text is based on, 0 for none. */
   revision: number;
   /** The text of that revision. */

@@ -8,6 +8,7 @@
 //! - Text from the server becomes text nodes, never markup (`dom.js`).
 //! - A stored file never runs in the page's origin (`media.js`).
 //! - Every form and action ends visibly, and can be cancelled (`action.js`).
+//! - A page has one owner (`logins.js`), and a change names what the user saw (`scroll.js`).
 //! - The key is only in session storage and in the `Authorization` header (`session.js`).
 
 pub(crate) mod backlinks;
@@ -67,7 +68,8 @@ static FILES: &[File] = files! {
         "secrets.js" "session.js" "sha256.js" "shards.js" "start.js" "tenant.js" "tenants.js"
         "text.js" "transfer.js" "tree.js" "undo.js" "upload.js" "uploader.js" "watch.js"
         "xxh3.js" "gestures.js" "region.js" "scene.js" "space.js" "keys.js" "ignores.js"
-        "action.js" "importer.js" "load.js" "notices.js" "phextfile.js" "reach.js" "refusal.js";
+        "action.js" "importer.js" "load.js" "notices.js" "phextfile.js" "reach.js" "refusal.js"
+        "deleted.js" "drafts.js" "history.js" "logins.js" "scroll.js";
 };
 
 impl File {
