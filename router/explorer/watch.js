@@ -10,11 +10,9 @@ const SILENCE_MS_MAX = 32_000;
 const PAUSE_MS_MAX = 10_000;
 /** Revisions before the newest one whose changes are shown at first. */
 const REVISIONS_BACK = 200;
-/** The cursor of a listing that began at revision 1. Unlike `0`, it also gets the deletions. */
-const BEGINNING = '0-1';
 
 /** @param {number} newest */
-const before = newest => (newest > REVISIONS_BACK ? newest - REVISIONS_BACK : BEGINNING);
+const before = newest => Math.max(0, newest - REVISIONS_BACK);
 
 /**
  * Splits a stream into server-sent events.
@@ -53,7 +51,7 @@ export class Watch {
 	#client;
 	#stop = new AbortController();
 	#wake = () => {};
-	/** Null until the tenant's revision is known. @type {number | string | null} */
+	/** Null until the tenant's revision is known. @type {number | null} */
 	#revision = null;
 	/** Newest first, each scroll once. @type {Change[]} */
 	recent = [];
@@ -142,14 +140,26 @@ export class Watch {
 		this.#revision = this.#revision === before(newest) ? newest : before(newest);
 	}
 
+	/** Finds the revision after which the stream begins. @param {AbortSignal} signal */
+	async #begin(signal) {
+		const poll = async () => {
+			const params = {from: this.#revision, wait: 0};
+			const answer = await this.#client.json('watch', {params, signal});
+			signal.throwIfAborted();
+			return answer;
+		};
+		// The last phext may have been deleted.
+		this.#revision ??= before((await poll()).revision);
+		if (this.#revision) return;
+		// A watch from 0 omits the deletions, so it only supplies revision 1.
+		const {changes, revision} = await poll();
+		if (changes[0]?.revision === 1) this.#receive(changes[0]);
+		this.#revision = Math.min(1, revision);
+	}
+
 	/** @param {AbortController} stop @param {() => void} connected */
 	async #follow(stop, connected) {
-		if (this.#revision === null) {
-			// The last phext may have been deleted.
-			const {revision} = await this.#client.json('watch', {params: {wait: 0}, signal: stop.signal});
-			stop.signal.throwIfAborted();
-			this.#revision = before(revision);
-		}
+		if (!this.#revision) await this.#begin(stop.signal);
 		const response = await this.#client.request('watch', {
 			params: {from: this.#revision},
 			headers: {Accept: 'text/event-stream'},

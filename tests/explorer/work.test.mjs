@@ -327,7 +327,9 @@ test('the late answer to a discarded save leaves the next draft alone', { skip }
   await click(page, 'Save');
   await click(page, 'Cancel');
   await click(page, 'Discard');
-  await edit(page, 'Second');
+  await shows(page, 'Old');
+  await page.keyboard.press('e');
+  await page.locator('.editor textarea').fill('Second');
   release();
   await told(page, 'Saved a.md');
   assert.equal(await page.locator('.editor textarea').inputValue(), 'Second');
