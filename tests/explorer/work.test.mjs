@@ -190,7 +190,7 @@ test('recent changes have the deletions, and outlive a disabled tenant', { skip 
   await page.reload();
   await row(/first.md.*deleted/);
   await ranch.api(`admin/tenants/${ann.id}`, { method: 'DELETE' });
-  await page.locator('.live[data-state=off]').waitFor();
+  await row(/This tenant is disabled/);
   await ranch.api(`admin/tenants/${ann.id}/restore`, { method: 'POST' });
   await ann.write({ 'later.md': 'c' });
   await row(/later.md/);
