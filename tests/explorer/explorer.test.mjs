@@ -280,7 +280,7 @@ test('no typed text is lost while writes fail', { skip }, async () => {
   relay.intercept = ({ method }) =>
     method === 'PUT' ? [503, 'no leader; outcome: unknown', { 'retry-after': '1' }] : null;
   await keyboard.press('Control+Enter');
-  await page.getByText('Not saved yet. No leader').waitFor();
+  await page.getByText('Saving … No leader').waitFor();
   await keyboard.type('second ');
   // Reading on meanwhile changes nothing.
   await page.locator('.tree .arm0').first().click();
