@@ -10,13 +10,14 @@ import base64
 import json
 import os
 import secrets
+import shutil
 import subprocess
 import sys
 import threading
 import time
 import traceback
 from pathlib import Path
-from tempfile import TemporaryDirectory
+from tempfile import mkdtemp
 from typing import Any
 
 from api_server import run, wait_until
@@ -98,9 +99,9 @@ def check_omitted_values(release: Release, *names: str) -> None:
         refusal = release.try_upgrade("--set=image=ranch:2", *flags)
         expect(all(name in refusal for name in names), f"an upgrade may not omit {names} {flags}")
     for flag in ["--reuse-values", "--reset-then-reuse-values"]:
-        expect(not release.try_upgrade("--set=image=ranch:2", flag), f"it may use {flag}")
-    explicit = release.try_upgrade("--reuse-values", "--set=backup.schedule=")
-    expect(not explicit, "it may end the backups explicitly")
+        release.expect_accepted(f"it may use {flag}", "--set=image=ranch:2", flag)
+    ending = ["--reuse-values", "--set=backup.schedule="]
+    release.expect_accepted("it may end the backups explicitly", *ending)
 
 
 def check_repair(release: Release, more_values: str) -> None:
@@ -180,6 +181,7 @@ def check_scaling(release: Release) -> None:
         release.upgrade("nodes.count=5")
         release.wait_for_rollout(5)
         wait_until("replicas on five nodes", lambda: is_balanced(release, 5))
+        release.wait_for_ready(NODES)
         check_omitted_values(release, "nodes.count")
         insisting = f"--set=nodes.count=4,nodes.forceRevision={release.revision() + 1}"
         expect("is a member" in release.try_upgrade("--reuse-values", insisting), "members stay")
@@ -214,7 +216,7 @@ def check_volume_growth(release: Release, count: int) -> None:
     release.upgrade("nodes.storage=40960Mi")
     release.wait_for_rollout(count)
     expect(not release.kubelet.deleted, "the volumes grow without a restart")
-    expect(not release.try_upgrade("--reuse-values"), "the next upgrade accepts their size")
+    release.expect_accepted("the next upgrade accepts their size", "--reuse-values")
 
 
 def check_lost_volume(release: Release) -> None:
@@ -340,10 +342,11 @@ def main() -> None:
         return
     unshare = ["unshare", "--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc"]
     for scenario in sys.argv[1:] or SCENARIOS:
-        with TemporaryDirectory() as home:
-            command = [*unshare, sys.executable, __file__, "--inside", scenario, home]
-            if code := subprocess.run(command, check=False).returncode:
-                sys.exit(code)
+        home = mkdtemp(prefix="ranch-helm-")
+        command = [*unshare, sys.executable, __file__, "--inside", scenario, home]
+        if subprocess.run(command, check=False).returncode:
+            sys.exit(f"{scenario} has failed; the logs and volumes are in {home}")
+        shutil.rmtree(home)
 
 
 if __name__ == "__main__":

@@ -57,6 +57,11 @@ class Release:
         """Why Helm would refuse an upgrade; empty if it would not."""
         return self.refusal("upgrade", "ranch", CHART, "--dry-run=server", *arguments)
 
+    def expect_accepted(self, what: str, *arguments: str) -> None:
+        """Fail with Helm's message if it would refuse an upgrade."""
+        refusal = self.try_upgrade(*arguments)
+        expect(not refusal, f"{what} {refusal}".strip())
+
     def revision(self) -> int:
         """The number of the last revision."""
         return int(json.loads(self.api.helm("history", "ranch", "--output=json"))[-1]["revision"])

@@ -99,6 +99,8 @@ class Kubelet:
                     failures = 0 if container.is_alive() and container.is_ready() else failures
             if reported != (ready := failures < probe["failureThreshold"]):
                 reported = ready
+                with (self._home / "kubelet.log").open("a") as log:
+                    log.write(f"{time.strftime('%T')} {place}: ready={ready}\n")
                 self._report(
                     pod, place, {"state": {"running": {}}, "lastState": last, "ready": ready}
                 )
