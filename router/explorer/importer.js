@@ -3,7 +3,7 @@
 
 import {nameOf} from './address.js';
 import {ask} from './dialogs.js';
-import {button, bytes, count, plural} from './dom.js';
+import {button, count, plural} from './dom.js';
 import {Malformed, phextsOf} from './phextfile.js';
 import {Refusal} from './refusal.js';
 import {store} from './transfer.js';
@@ -25,8 +25,7 @@ export async function examine(files, secrets) {
 	let room = LOADED_BYTES_MAX;
 	for (const [path, file] of files) {
 		try {
-			if (file.size > room)
-				throw new Malformed(`exceeds the page’s ${bytes(LOADED_BYTES_MAX)}; use ranch import`);
+			if (file.size > room) throw new Malformed('is too large for the page; use ranch import');
 			const secret = await secrets.inBlob(path, file);
 			if (secret) throw new Malformed(secret);
 			const name = nameOf(path).replace(/\.phext$/i, '');

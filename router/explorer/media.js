@@ -8,6 +8,7 @@
 import {encode, nameOf} from './address.js';
 import {HASH} from './client.js';
 import {h} from './dom.js';
+import {load} from './load.js';
 
 /** @type {Record<string, string>} */
 const TYPES = {
@@ -66,12 +67,12 @@ export class Media {
 
 	/**
 	 * Runs a download after earlier ones, unless the user has left by then.
-	 * @param {() => Promise<void>} load
+	 * @param {() => Promise<void>} work
 	 * @param {AbortSignal} signal
 	 */
-	queue(load, signal) {
+	queue(work, signal) {
 		const done = Promise.resolve(this.#lanes.shift()).then(() =>
-			signal.aborted ? undefined : load()
+			signal.aborted ? undefined : work()
 		);
 		this.#lanes.push(done.catch(() => {}));
 		return done;
@@ -101,9 +102,24 @@ export class Media {
 		const blob = new Blob([await response.blob()], {type});
 		if (!response.headers.has(HASH)) {
 			const params = {p, at: response.headers.get('x-ranch-revision')};
-			await (await import('./transfer.js')).verifyParts(this.#client, address, params, blob);
+			await (await load('transfer.js')).verifyParts(this.#client, address, params, blob);
 		}
 		return blob;
+	}
+
+	/**
+	 * A preview of a note that is stored as a file. It names the encoding, which may be a guess.
+	 * @param {string} p
+	 * @param {string} address
+	 * @param {{ at?: number }} options
+	 */
+	async text(p, address, {at}) {
+		const blob = await this.#fetch(p, address, at, 'application/octet-stream');
+		const {guess} = await load('encodings.js');
+		const {text, encoding} = guess(new Uint8Array(await blob.arrayBuffer()));
+		const cause = encoding === 'UTF-8' ? 'has control characters' : 'is not in UTF-8';
+		const hint = `This note ${cause}, so it cannot be edited or searched. It is shown as ${encoding}.`;
+		return h('div', {}, h('p', {class: 'cut'}, hint), h('pre', {class: 'source'}, text));
 	}
 
 	/**
@@ -114,13 +130,13 @@ export class Media {
 	 */
 	async element(p, address, {at, label = nameOf(address)}) {
 		const [key, type] = [this.#key(p, address, at), typeOf(address)];
-		const load = async () => {
+		const get = async () => {
 			const blob = await this.#fetch(p, address, at, type);
 			const url = type === TYPES.svg ? await dataUrl(blob) : URL.createObjectURL(blob);
 			this.#cachedBytes += blob.size;
 			return {url, size: blob.size};
 		};
-		const entry = this.#cache.get(key) ?? load();
+		const entry = this.#cache.get(key) ?? get();
 		this.#cache.delete(key);
 		this.#cache.set(key, entry);
 		const {url: src} = await entry.catch(error => {

@@ -3,6 +3,7 @@
 
 import {show} from './address.js';
 import {h, plural} from './dom.js';
+import {decode} from './encodings.js';
 import {Refusal} from './refusal.js';
 
 /** In the order of the components that they increment, from library to scroll. */
@@ -12,17 +13,6 @@ const [BREAK, CLOSE] = ['\x02', '\x03'];
 
 /** A file that is no phext text. The message continues a sentence about the file. */
 export class Malformed extends Error {}
-
-/** Converts UTF-16, and removes a byte order mark. @param {Uint8Array} content */
-function decode(content) {
-	const mark = content.subarray(0, 2).join();
-	const encoding = {'255,254': 'utf-16le', '254,255': 'utf-16be'}[mark] ?? 'utf-8';
-	try {
-		return new TextDecoder(encoding, {fatal: true}).decode(content);
-	} catch {
-		throw new Malformed('is not valid UTF-8');
-	}
-}
 
 /** The scrolls of a phext text that are not empty. @param {string} text */
 function scrollsOf(text) {
@@ -47,6 +37,7 @@ function scrollsOf(text) {
  */
 export function phextsOf(name, content) {
 	const text = decode(content);
+	if (text === null) throw new Malformed('is not in UTF-8');
 	const texts = text.split(BREAK).flatMap(part => part.split(CLOSE));
 	if (texts.length > 1) {
 		if (!text.trimEnd().endsWith(CLOSE))

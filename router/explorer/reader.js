@@ -4,7 +4,7 @@
 // bound to the address and the revision from which it was rendered.
 
 import {perform} from './action.js';
-import {isCanvas, nameOf, originalOf} from './address.js';
+import {isCanvas, isNoteName, nameOf, originalOf} from './address.js';
 import {Refusal} from './client.js';
 import {button, bytes, failed, h, note, replace, span, time, tool, update} from './dom.js';
 import {load} from './load.js';
@@ -289,13 +289,16 @@ export class Reader {
 	#file(file, {revision, size}, isOld) {
 		const [{p, address}, at] = [file, isOld ? revision : undefined];
 		const download = button(`Download, ${bytes(size)}`, () => this.#download(file, at));
-		const obstacle = !typeOf(address)
-			? 'This kind of file cannot be shown here.'
-			: size > SHOWN_BYTES_MAX && 'This file is too large to be shown here.';
+		const isText = isNoteName(address);
+		const isLarge = size > (isText ? CUT_BYTES : SHOWN_BYTES_MAX);
+		const obstacle =
+			isText || typeOf(address)
+				? isLarge && 'This file is too large to be shown here.'
+				: 'This kind of file cannot be shown here.';
 		const shown = h('p', {class: 'hint'}, obstacle || 'Loading …');
 		if (!obstacle) {
-			this.#app.media.element(p, address, {at: revision}).then(
-				element => replace(shown, element),
+			this.#app.media[isText ? 'text' : 'element'](p, address, {at: revision}).then(
+				element => (isText ? shown.replaceWith(element) : replace(shown, element)),
 				error =>
 					replace(shown, error.message ?? 'This file is damaged, or is not what its name says.')
 			);

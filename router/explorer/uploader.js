@@ -4,6 +4,7 @@ import {isNoteName, literal, unmarked} from './address.js';
 import {Refusal} from './client.js';
 import {ask} from './dialogs.js';
 import {bytes, count, h, plural} from './dom.js';
+import {decode} from './encodings.js';
 import {ignored} from './ignores.js';
 import {load, loadJson} from './load.js';
 import {store} from './transfer.js';
@@ -147,11 +148,8 @@ async function notInUtf8(files) {
 	const found = [];
 	for (const [path, file] of files) {
 		if (!isNoteName(path) || file.size > WHOLE_BYTES_MAX) continue;
-		try {
-			new TextDecoder('utf-8', {fatal: true}).decode(await file.arrayBuffer());
-		} catch (error) {
-			if (error instanceof TypeError) found.push(path);
-		}
+		const content = await file.arrayBuffer().catch(() => new ArrayBuffer(0));
+		if (decode(new Uint8Array(content), 'UTF-8') === null) found.push(path);
 	}
 	return found;
 }

@@ -24,6 +24,7 @@ interface Modules {
   'deleted.js': typeof import('../../router/explorer/deleted.js');
   'history.js': typeof import('../../router/explorer/history.js');
   'diff.js': typeof import('../../router/explorer/diff.js');
+  'encodings.js': typeof import('../../router/explorer/encodings.js');
   'importer.js': typeof import('../../router/explorer/importer.js');
   'keys.js': typeof import('../../router/explorer/keys.js');
   'phextfile.js': typeof import('../../router/explorer/phextfile.js');

@@ -69,7 +69,8 @@ static FILES: &[File] = files! {
         "text.js" "transfer.js" "tree.js" "undo.js" "upload.js" "uploader.js" "watch.js"
         "xxh3.js" "gestures.js" "region.js" "scene.js" "space.js" "keys.js" "ignores.js"
         "action.js" "importer.js" "load.js" "notices.js" "phextfile.js" "reach.js" "refusal.js"
-        "deleted.js" "drafts.js" "history.js" "logins.js" "scroll.js";
+        "deleted.js" "drafts.js" "history.js" "logins.js" "scroll.js"
+        "encodings.js";
 };
 
 impl File {
