@@ -28,6 +28,11 @@ function interrupted() {
 	throw new Refusal(0, 'The response of the server was interrupted.');
 }
 
+/** Marks an error that has prevented a request. @param {Refusal} error @returns {never} */
+function unsent({status, message}) {
+	throw new Refusal(status, message, {code: 'not-sent'});
+}
+
 /** The hash of a request body or a response body. */
 export const HASH = 'X-Ranch-Hash';
 
@@ -99,7 +104,7 @@ export class Client {
 	/** Asks the user for a key and calls `use`. @type {(reason: string) => Promise<void>} */
 	askKey = async () => {};
 
-	/** Decides what happens with a key that the server has accepted. @type {(login: Login) => unknown} */
+	/** Gets each key that the server has accepted. @type {(login: Login) => unknown} */
 	accepted = login => this.adopt(login);
 
 	/** @param {Pick<Login, 'key' | 'role'>} login */
@@ -135,18 +140,19 @@ export class Client {
 	/** Finds out whose key this is, and passes it to `accepted`. @param {string} key */
 	async use(key) {
 		if (!/^[\x21-\x7e]+$/.test(key)) throw new Refusal(401, 'A key has no spaces or accents.');
-		const ask = (/** @type {string} */ path) => this.#send(path, {params: {tenant: ''}}, key);
+		const options = {params: {tenant: ''}, signal: this.#job?.signal};
+		const ask = (/** @type {string} */ path) => this.#send(path, options, key);
 		const answer = await ask('identity');
 		if (answer.status === 401)
 			throw new Refusal(401, 'This key is unknown, has expired or was revoked.');
 		// The admin key opens no tenant of its own. The status also works without a majority.
 		if (answer.status === 403 && (await ask('admin/overview')).ok)
-			return this.accepted({key, role: 'admin', owner: '(admin)'});
+			return this.#root.accepted({key, role: 'admin', owner: '(admin)'});
 		// The owner must be able to revoke an agent that has used up the tenant's calls.
 		const named = answer.status === 429 ? await ask('keys') : answer;
 		if (!named.ok) throw await refusalOf(answer);
 		const {tenant_id: id, created = ''} = await named.json().catch(interrupted);
-		return this.accepted({key, role: 'tenant', owner: `${id} ${created}`});
+		return this.#root.accepted({key, role: 'tenant', owner: `${id} ${created}`});
 	}
 
 	/**
@@ -170,7 +176,7 @@ export class Client {
 		}
 		// The commit verifies the parts of an upload.
 		if (body ? !path.startsWith('uploads/') : path.startsWith('read/'))
-			headers = {...headers, [HASH]: await (await load('xxh3.js')).hashOf(body ?? '')};
+			headers = {...headers, [HASH]: await (await load('xxh3.js').catch(unsent)).hashOf(body ?? '')};
 		const late = new AbortController();
 		const timer = setTimeout(() => late.abort(), ANSWER_MS_MAX);
 		try {

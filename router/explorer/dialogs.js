@@ -55,21 +55,21 @@ export function askKey(client, canCancel, reason = '', more = undefined) {
 			hidden: true
 		});
 		const enter = h('button', {class: 'primary'}, 'Sign in');
+		/** @type {Job | undefined} */
+		let job;
 		const submit = async (/** @type {Event} */ event) => {
 			event.preventDefault();
-			enter.disabled = true;
+			job?.cancel();
+			// Without the dialog's Cancel button, the job shows its own.
+			const own = new Job('Sign in', status, canCancel ? error => error.message : undefined);
+			job = own;
 			replace(status);
-			try {
-				await client.use(field.value.trim());
+			if (await own.run(() => client.within(own).use(field.value.trim()))) {
 				resolve(true);
 				close(field);
-			} catch (error) {
-				if (!(error instanceof Refusal)) throw error;
-				replace(status, error.message);
+			} else if (job === own) {
 				field.select();
 				field.focus();
-			} finally {
-				enter.disabled = false;
 			}
 		};
 		const cancel = button('Cancel', () => close(field));
@@ -91,7 +91,10 @@ export function askKey(client, canCancel, reason = '', more = undefined) {
 			if (!canCancel) event.preventDefault();
 		});
 		// The dialog also closes when another tab sends its key.
-		dialog.addEventListener('close', () => resolve(false));
+		dialog.addEventListener('close', () => {
+			job?.cancel();
+			resolve(false);
+		});
 		open(dialog);
 	});
 }
@@ -140,15 +143,6 @@ function blame(form, {field: name, message}) {
 	const label = input.labels?.[0]?.textContent;
 	return message.replace(/^\w+(?= must )/, word => (word.toLowerCase() === name && label) || word);
 }
-
-/** Until all callers use `job.progress`. @param {Job} job @returns {any} */
-const callable = job =>
-	new Proxy(job.progress, {
-		get: (_, name) => {
-			const value = Reflect.get(job, name);
-			return typeof value === 'function' ? value.bind(job) : value;
-		}
-	});
 
 /**
  * A dialog that stays open, with what the user has typed, until its action has succeeded. Closing
@@ -217,7 +211,7 @@ export function ask(question) {
 		job.progress('Working …');
 		cancel.scrollIntoView({block: 'nearest'});
 		const done = await job.run(own => {
-			if (!confirm || values().confirm === confirm) return run(values(), callable(own));
+			if (!confirm || values().confirm === confirm) return run(values(), own);
 			throw new Refusal(400, `The name is not ${confirm}.`, {field: 'confirm'});
 		});
 		isRunning = false;

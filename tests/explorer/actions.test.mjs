@@ -2,9 +2,9 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { violations } from './browser.mjs';
+import { signIn, violations } from './browser.mjs';
 import { until } from './ranch.mjs';
-import { open, PHONE, ranch, setUp, skip, told } from './real.mjs';
+import { newPage, open, PHONE, ranch, setUp, skip, told } from './real.mjs';
 
 /** @typedef {import('playwright-core').Page} Page */
 
@@ -245,6 +245,18 @@ test('the console does not pretend: own shard, deleted tenant', { skip }, async 
   await ranch.api('admin/tenants/brief?purge=true', { method: 'DELETE' });
   await says(page, 'There is no tenant brief.');
   assert.equal(await page.locator('.cards button').count(), 0);
+});
+
+test('a sign-in that gets no answer says so, and can be cancelled', { skip }, async () => {
+  const page = await newPage(ranch.url);
+  await page.locator('#key').waitFor();
+  await page.route('**/api/v2/**', () => {});
+  await page.fill('#key', ranch.keys.demo);
+  await page.keyboard.press('Enter');
+  await says(page, 'The server has not answered yet.');
+  await click(page, 'Cancel');
+  await page.unroute('**/api/v2/**');
+  await signIn(page, ranch.keys.demo);
 });
 
 test('nothing is healthy while the router hangs', { skip }, async () => {

@@ -117,7 +117,6 @@ type Props = Record<string, Prop> & {
 };
 type MenuItem = [name: string, action: () => unknown, key?: string] | false;
 type Values = Record<string, string | undefined>;
-type Progress = (text: string) => void;
 
 interface Field {
   name: string;
@@ -147,7 +146,7 @@ interface Question {
   /** Follows the fields. The action is only possible while the preview succeeds. */
   preview?(values: Values, isCurrent: () => boolean, job: Job): Promise<Node | null>;
   /** May return a function, which is called after the dialog has closed. */
-  run?(values: Values, job: Job & Progress): Promise<unknown>;
+  run?(values: Values, job: Job): Promise<unknown>;
 }
 
 // Phexts.
