@@ -176,7 +176,10 @@ export class Client {
 		}
 		// The commit verifies the parts of an upload.
 		if (body ? !path.startsWith('uploads/') : path.startsWith('read/'))
-			headers = {...headers, [HASH]: await (await load('xxh3.js').catch(unsent)).hashOf(body ?? '')};
+			headers = {
+				...headers,
+				[HASH]: await (await load('xxh3.js').catch(unsent)).hashOf(body ?? '')
+			};
 		const late = new AbortController();
 		const timer = setTimeout(() => late.abort(), ANSWER_MS_MAX);
 		try {
