@@ -89,7 +89,7 @@ export function showDeleted(app, p, folder, files) {
 	const row = (title, size, notes) => {
 		const facts = h('span', {}, `${size}, deleted `, time(notes[0]?.modified ?? ''));
 		const status = h('span', {role: 'status'});
-		const name = `Restore ${notes.length > 1 ? `${size} in ` : ''}${title.textContent}`;
+		const name = `Restore ${notes.length > 1 ? `all ${size} in ` : ''}${title.textContent}`;
 		let isRunning = false;
 		const work = async (/** @type {Job} */ job) => {
 			const result = files && (await restore(files, notes, job));

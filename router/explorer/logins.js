@@ -84,10 +84,10 @@ export class Logins {
 	/** The page stays only for the sake of unsaved texts, behind the dialog that offers them. */
 	#signedOut() {
 		const client = this.#client;
+		this.#drafts.others = this.#drafts.others.filter(({owner}) => owner === OPEN);
 		if (this.#isSignedOut || client.role === 'open') return;
 		this.#isSignedOut = true;
 		client.adopt({key: INVALID_KEY, role: client.role});
-		this.#drafts.others = this.#drafts.others.filter(({owner}) => owner === OPEN);
 		if (this.#drafts.unsaved.length) client.request('identity').catch(() => {});
 		else restart();
 	}

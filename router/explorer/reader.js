@@ -403,6 +403,8 @@ export class Reader {
 
 	/** @param {NoteAddress} from @param {NoteAddress} [to] if the editor has followed its note */
 	#editorLeft(from, to) {
+		const arrived = to && isSameNote(to, this.#note) && this.#app.drafts.of(to);
+		if (arrived) return this.#showEditor(arrived);
 		if (!isSameNote(from, this.#note)) return;
 		const isShown = this.element.isConnected;
 		if (to && isShown) return this.#app.go(to, 'replace');

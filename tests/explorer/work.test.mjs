@@ -214,7 +214,7 @@ test('a deleted folder comes back with one action', { skip }, async () => {
   await page.reload();
   await click(page, 'Deleted notes');
   await page.locator('dialog .rows').waitFor();
-  await click(page, 'Restore 299 notes in f/');
+  await click(page, 'Restore all 299 notes in f/');
   await page.getByText('Restored 299 notes.').waitFor();
   assert.deepEqual([await count(), await ann.api('read/f/7.md?p=p')], [300, 'New']);
 });
