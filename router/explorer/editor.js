@@ -231,7 +231,9 @@ export class Editor {
 	#showConflict({compared, marked}, {revision, text: theirs, ttl}, mine, movedTo) {
 		this.#say('Not saved: this scroll changed while you were editing.', 'bad');
 		if (!this.element.isConnected)
-			this.#app.say(`${this.draft.address} is not saved, because it has changed. Open it to decide.`);
+			this.#app.say(
+				`${this.draft.address} is not saved, because it has changed. Open it to decide.`
+			);
 		const edit = (/** @type {string} */ text) => {
 			// Only a choice changes the base. After a reload, the conflict must appear again.
 			Object.assign(this.draft, {revision, base: theirs, ttl});

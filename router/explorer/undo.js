@@ -104,7 +104,9 @@ async function period(client, by, since) {
 	const isDated = times.length > 0 && !next && times.every(Boolean);
 	const begin = usage.history_complete_since;
 	const lines = [
-		since ? `Period: since ${AGES[since] ?? since.replace(/^\d+$/, 'revision $&').replace(/^\d+[smhd]$/, '$& ago')}.` : 'Period: all that the history has.',
+		since
+			? `Period: since ${AGES[since] ?? since.replace(/^\d+$/, 'revision $&').replace(/^\d+[smhd]$/, '$& ago')}.`
+			: 'Period: all that the history has.',
 		isDated &&
 			`The key last wrote these notes on ${WHEN.formatRange(Math.min(...times), Math.max(...times))}.`
 	];

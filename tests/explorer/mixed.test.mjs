@@ -162,7 +162,8 @@ class Run {
       await this.go();
       return this.page.locator('dialog.key').isVisible();
     });
-    await this.#signIn(this.pick(this.owners));
+    const others = this.owners.filter((owner) => owner !== this.owner);
+    await this.#signIn(this.pick([...this.owners, ...others]));
   }
 
   async change(owner = this.pick(this.owners)) {
@@ -226,7 +227,7 @@ const WEIGHTS = /** @type {const} */ ([
   ['rename', 1],
   ['cancelRequest', 1],
   ['reload', 1],
-  ['revoke', 1],
+  ['revoke', 2],
   ['change', 1],
 ]);
 
