@@ -59,9 +59,12 @@ impl Backlinks {
                 let page = pages.next().await?;
                 is_done = page.last;
                 for scroll in page.scrolls {
-                    target.record(&decode(&scroll.coordinate)?);
+                    let at = decode(&scroll.coordinate)?;
+                    target.record(&at);
                     bytes += NAME_MEMORY.0 + scroll.coordinate.len() as u64 * NAME_MEMORY.1;
-                    if reads && !scroll.is_file() && scroll.length <= NOTE_BYTES_MAX {
+                    // The scan also finds all of a vault's settings, such as large plugins.
+                    let is_note = !scroll.is_file() && Format::of(&at).is_some();
+                    if reads && is_note && scroll.length <= NOTE_BYTES_MAX {
                         unread.push((scroll.coordinate, scroll.length));
                     }
                 }
