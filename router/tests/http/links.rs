@@ -398,3 +398,21 @@ async fn backlinks_are_the_links_that_lead_to_a_scroll() {
     assert_eq!(found["results"].as_array().unwrap().len(), 500);
     assert_eq!(found["complete"], false);
 }
+
+#[tokio::test]
+async fn a_heading_belongs_to_the_name_if_the_link_leads_nowhere_without_it() {
+    let (_router, client) = Router::with_client(WILL).await;
+    let home = "[[C# tips]] ![[p/C# tips|it]] [[C# tricks]] [[F# tips]]";
+    let others = [("F.md", "# tips"), ("F# tips.md", "Hidden by the heading.")];
+    write(&client, [("Home.md", home), ("p/C# tips.md", "Hay")].into_iter().chain(others)).await;
+    assert_eq!(backlinks(&client, "p/C%23%20tips.md").await, "Home.md");
+    assert_eq!(backlinks(&client, "F%23%20tips.md").await, "");
+    for (names, expected) in [
+        ("from=p/C%23%20tips.md&to=p/Q%23.md", "[[Q#]] ![[p/Q#|it]]"),
+        ("from=p/Q%23.md&to=p/Tips.md", "[[Tips]] ![[p/Tips|it]]"),
+    ] {
+        ok(&client.post(&format!("/api/v2/move?{names}&update_links=true"), "").await);
+        let expected = format!("{expected} [[C# tricks]] [[F# tips]]");
+        assert_eq!(notes(&client).await["Home.md"], expected);
+    }
+}

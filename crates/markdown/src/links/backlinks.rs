@@ -5,7 +5,7 @@ use ranch_proto::Coordinate;
 
 use super::find::Link;
 use super::format::Format;
-use super::keys::{ALWAYS, Kind, key};
+use super::keys::{ALWAYS, of_stem};
 use super::names::{Names, fold, folder_of, listed, stem};
 use super::spelling::Syntax;
 use super::vaults::folders_above;
@@ -40,9 +40,8 @@ impl Target {
 
     /// The [keys](super::keys) of its namesakes, and of the texts that may link to it.
     pub fn keys(&self) -> Vec<u32> {
-        let stems = self.aliases.iter().chain([&self.name]).map(|name| stem(name));
-        let keys = stems.flat_map(|it| [key(Kind::Name, &it), key(Kind::Link, &it)]);
-        keys.chain([ALWAYS]).collect()
+        let names = self.aliases.iter().chain([&self.name]);
+        names.flat_map(|name| of_stem(&stem(name))).chain([ALWAYS]).collect()
     }
 
     /// Records that a scroll exists. [`Target::find`] needs those with one of [`Target::keys`].
@@ -54,7 +53,11 @@ impl Target {
     pub fn find(&self, note: &Coordinate, text: &str) -> Option<usize> {
         let name = listed(note);
         let links = Format::of(note).filter(|_| name != self.name)?.find(text);
-        links.iter().find(|link| self.is_meant(link, folder_of(&name))).map(|it| it.range.start)
+        let folder = folder_of(&name);
+        links.into_iter().find_map(|mut link| {
+            link.complete(text, &self.names, folder);
+            self.is_meant(&link, folder).then_some(link.range.start)
+        })
     }
 
     fn is_meant(&self, link: &Link, folder: &str) -> bool {

@@ -7,11 +7,14 @@ use pulldown_cmark::{CodeBlockKind, Event, LinkType, Parser, Tag, TagEnd};
 use ranch_proto::Coordinate;
 
 use super::base;
+use super::names::Names;
 use super::spelling::{Quotes, Spelling, Syntax};
 use crate::syntax::{self, OPTIONS};
 
 /// The ends of the fences that begin a base within a note.
 const BASE_FENCES: [&str; 2] = ["```base", "~~~base"];
+/// Maximum length of a name's end that a wiki link spells like a heading, in bytes.
+const NAME_END_BYTES_MAX: usize = 256;
 
 /// A link to a scroll or a folder.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -61,6 +64,29 @@ impl Link {
     /// The numeric coordinate that the link names.
     pub(super) fn coordinate(&self) -> Option<Coordinate> {
         Coordinate::parse(&self.path).ok().filter(Coordinate::is_numeric)
+    }
+
+    /// The wiki link that includes the heading in its path, as `[[C# tips]]` may be meant.
+    pub(super) fn with_heading(&self, text: &str) -> Option<Self> {
+        let rest = text.get(self.range.end..).filter(|_| self.spelling.syntax == Syntax::Wiki)?;
+        let end = rest.bytes().take(NAME_END_BYTES_MAX).position(|it| b"]|\\/".contains(&it))?;
+        let (heading, after) = (rest[..end].trim_end(), &rest[end..]);
+        let is_whole = ["]]", "|", "\\|"].iter().any(|mark| after.starts_with(mark));
+        (is_whole && heading.trim_start().starts_with('#')).then(|| Self {
+            range: self.range.start..self.range.end + heading.len(),
+            path: format!("{}{heading}", self.path),
+            spelling: self.spelling.clone(),
+        })
+    }
+
+    /// Includes the heading in the path if the link leads to a scroll only with it.
+    pub(super) fn complete(&mut self, text: &str, names: &Names, folder: &str) {
+        if let Some(whole) = self.with_heading(text)
+            && names.resolve(&whole.path, folder).is_some()
+            && names.resolve(&self.path, folder).is_none()
+        {
+            *self = whole;
+        }
     }
 
     fn shifted(self, offset: usize) -> Self {

@@ -38,6 +38,14 @@ pub(super) fn key(kind: Kind, word: &str) -> u32 {
     (hash << 1) | u32::from(matches!(kind, Kind::Name))
 }
 
+/// The keys of the scrolls with a [`stem`], and of the texts that may link to them. A wiki link to
+/// `C# tips` has the key of `C`, and means that scroll if it exists.
+pub(super) fn of_stem(whole: &str) -> Vec<u32> {
+    let start = whole.split_once('#').map(|(start, _)| stem(start.trim_end()));
+    let stems = start.as_deref().into_iter().chain([whole]);
+    stems.flat_map(|it| [key(Kind::Name, it), key(Kind::Link, it)]).collect()
+}
+
 /// Whether only addresses have this key, and never texts.
 pub fn is_of_name(key: u32) -> bool {
     key % 2 == 1

@@ -158,7 +158,11 @@ impl Move {
     ) -> Result<Rewrite<'a>, RewriteError> {
         let (old, new) = self.folders_of(note);
         let folders = Folders { old: &old, new: &new };
-        let (links, mut known) = (format.find(text), HashMap::new());
+        let mut links = format.find(text);
+        for link in &mut links {
+            link.complete(text, &self.before, folders.old);
+        }
+        let mut known = HashMap::new();
         let (mut rewrite, mut paths, mut last_changed) = (Rewrite::default(), Vec::new(), None);
         let (too_long, mut new_bytes) = (|| RewriteError::TooLong { note: note.to_string() }, 0);
         for link in &links {
@@ -196,7 +200,11 @@ impl Move {
         if sizes.is_none_or(|(old, new)| new > old + GROWTH_MEMORY_BYTES / 2) {
             return Err(too_long());
         }
-        let found = format.find(&new_text);
+        let mut found = format.find(&new_text);
+        // Obsidian does not follow a name with `#`, so no other link may get one.
+        for (link, _) in found.iter_mut().zip(&links).filter(|(_, it)| it.path.contains('#')) {
+            link.complete(&new_text, &self.after, folders.new);
+        }
         let is_wrong = |at: &usize| found.get(*at).map(|link| &link.path) != paths.get(*at);
         let Some(wrong) = (0..paths.len().max(found.len())).find(is_wrong) else {
             return Ok(rewrite);

@@ -14,8 +14,7 @@ impl Move {
     /// The [`keys`] of the namesakes of the known sources and their targets, and of all texts that
     /// stay and may need a change.
     pub fn keys(&self) -> Vec<u32> {
-        let of_stems = self.moved_stems.iter();
-        let of_stems = of_stems.flat_map(|it| [key(Kind::Name, it), key(Kind::Link, it)]);
+        let of_stems = self.moved_stems.iter().flat_map(|it| keys::of_stem(it.as_str()));
         let has_coordinates =
             self.source.as_ref().is_some_and(|it| it.is_numeric() && !self.rename.names(it));
         let others = [ALWAYS].into_iter().chain(has_coordinates.then_some(COORDINATES));
@@ -29,7 +28,9 @@ impl Move {
         let mut links = format.map(|format| format.find(text)).unwrap_or_default();
         links
             .retain(|it| old != new || keys::of_link(it).iter().any(|it| folder_keys.contains(it)));
-        links.iter().map(|link| key(Kind::Name, &stem(&link.path))).collect()
+        let whole = links.iter().filter_map(|link| link.with_heading(text).map(|it| it.path));
+        let stems = links.iter().map(|link| stem(&link.path)).chain(whole.map(|it| stem(&it)));
+        stems.map(|it| key(Kind::Name, &it)).collect()
     }
 
     /// Whether the sources are in the vault of a scroll.
