@@ -408,7 +408,7 @@ impl Restore<'_> {
         };
         let keys = records.keys.get(tenant.id()).into_iter().flatten().cloned();
         let (child_keys, keys) = keys.partition(|key| key.parent.is_some());
-        let closed = self.source.closed.keys.get(name).into_iter().flatten();
+        let dropped = self.source.closed.dropped.get(name).into_iter().flatten();
         Ok(RestoreTenant {
             tenant: Some(TenantRecord {
                 id: name.to_owned(),
@@ -421,7 +421,7 @@ impl Restore<'_> {
             }),
             keys,
             child_keys,
-            withdrawn_keys: closed.filter(|key| !key.revoked).map(|key| key.hash.clone()).collect(),
+            withdrawn_keys: dropped.cloned().collect(),
             salts: records.salts.clone(),
             all_keys_or_none: is_single,
             dead_shards: Vec::new(),

@@ -4,7 +4,7 @@
 //! Every backup has all its cluster's revocations and the state of each tenant. So pruning loses no
 //! end: it always keeps each cluster's newest backup. Backups have no admin keys or OAuth grants.
 
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
 use bytes::Bytes;
 use ranch_proto::backup::purge_mark;
@@ -27,6 +27,9 @@ pub struct Closed {
     pub tenants: HashSet<String>,
     /// By tenant. Those that are not revoked were dropped from a tenants file.
     pub keys: BTreeMap<String, Vec<KeyRecord>>,
+    /// By tenant, the hashes of the keys that a tenants file has dropped and not listed again,
+    /// even before the earlier records.
+    pub dropped: HashMap<String, BTreeSet<Bytes>>,
 }
 
 #[derive(Clone, Copy, PartialEq)]
@@ -41,6 +44,8 @@ enum State {
 struct Ends {
     revoked: HashSet<Bytes>,
     withdrawn: HashMap<Bytes, u64>,
+    /// For each cluster, its last [`BackupRecords::withdrawn_from`].
+    dropped: HashMap<String, HashMap<Bytes, String>>,
     /// For each cluster, the last state of the tenants that it has had.
     states: HashMap<String, HashMap<String, State>>,
 }
@@ -66,6 +71,7 @@ impl Ends {
         self.revoked.extend(revoked.map(|key| Bytes::copy_from_slice(&key.hash)));
         let withdrawn = later.withdrawn_keys.into_iter();
         self.withdrawn.extend(withdrawn.map(|(id, ms)| (Bytes::copy_from_slice(&id), ms)));
+        self.dropped.insert(cluster.to_owned(), later.withdrawn_from);
     }
 
     /// Ends the access in `records`. One cluster suffices to close a tenant, so that a forgotten
@@ -79,6 +85,9 @@ impl Ends {
                 closed.tenants.insert(id.clone());
             }
         }
+        for (hash, tenant) in self.dropped.values().flatten().filter(|(_, id)| !id.is_empty()) {
+            closed.dropped.entry(tenant.clone()).or_default().insert(hash.clone());
+        }
         for (tenant, keys) in &mut records.keys {
             let were_revoked: Vec<_> = keys.iter().map(|key| key.revoked).collect();
             for key in &mut *keys {
@@ -89,6 +98,10 @@ impl Ends {
             for (key, was_revoked) in keys.iter().zip(were_revoked) {
                 if !was_revoked && (key.revoked || is_withdrawn(key)) {
                     closed.keys.entry(tenant.clone()).or_default().push(key.clone());
+                }
+                // A key that was dropped below cluster version 10 names no tenant.
+                if !key.revoked && self.dropped.values().any(|it| it.contains_key(&key.hash)) {
+                    closed.dropped.entry(tenant.clone()).or_default().insert(key.hash.clone());
                 }
             }
             // Omit these keys instead of revoking them, because a tenants file may list them again.
@@ -108,6 +121,7 @@ pub async fn apply_later(
     reopens_purged: bool,
 ) -> Result<Closed, BackupError> {
     let (mut ends, mut last) = (Ends::default(), Vec::new());
+    ends.dropped.insert(backup.manifest.cluster_id.clone(), records.withdrawn_from.clone());
     for entry in index.catalog().into_iter().skip_while(|entry| entry.name != backup.name).skip(1) {
         let reading = async {
             let manifest = repository.read(&entry.name).await?.manifest;
@@ -190,6 +204,24 @@ mod tests {
             .tenants
             .extend((!["absent", "marked"].contains(&state)).then(|| ("ann".into(), ann)));
         records
+    }
+
+    #[test]
+    fn a_key_counts_as_dropped_until_its_cluster_lists_it_again() {
+        let hash = Bytes::from_static(b"hash");
+        // The tenant that the record names, and whether the earlier backup has the key.
+        for (owner, has_key) in [("ann", false), ("", true)] {
+            let (mut ends, mut earlier, mut later) =
+                (Ends::default(), ann_is("enabled"), ann_is("enabled"));
+            let key = KeyRecord { hash: hash.clone(), ..<_>::default() };
+            earlier.keys.extend(has_key.then(|| ("ann".to_owned(), vec![key])));
+            later.withdrawn_from.insert(hash.clone(), owner.to_owned());
+            ends.add(&earlier, later, "own", true);
+            ends.add(&earlier, ann_is("enabled"), "other", false);
+            assert!(ends.apply(&mut earlier, false).dropped["ann"].contains(&hash));
+            ends.add(&earlier, ann_is("enabled"), "own", true);
+            assert!(ends.apply(&mut earlier, false).dropped.is_empty());
+        }
     }
 
     #[test]

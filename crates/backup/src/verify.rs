@@ -99,6 +99,8 @@ pub struct BackupRecords {
     pub keys: HashMap<String, Vec<KeyRecord>>,
     /// When keys were removed from a tenants file, by hash.
     pub withdrawn_keys: HashMap<Bytes, u64>,
+    /// The tenants of these keys, by hash. Empty for keys removed below cluster version 10.
+    pub withdrawn_from: HashMap<Bytes, String>,
     /// Whether the operator had kept tenants from creating keys.
     pub forbids_child_keys: bool,
     /// Ids of the nodes that recoveries have removed.
@@ -141,6 +143,7 @@ impl BackupRecords {
                     read.keys.entry(key.tenant.clone()).or_default().push(key);
                 }
                 Some(Entity::WithdrawnKey(key)) => {
+                    read.withdrawn_from.insert(key.id.clone(), key.tenant);
                     read.withdrawn_keys.insert(key.id, key.revoked_ms);
                 }
                 Some(Entity::Backup(backup)) => read.schedules = backup.repositories,

@@ -322,8 +322,8 @@ mod tests {
                 ..<_>::default()
             }));
             if state == "revoked" {
-                entities
-                    .push(Entity::RevokedCertificate(Revocation { id: key.into(), revoked_ms: 1 }));
+                let revocation = Revocation { id: key.into(), ..<_>::default() };
+                entities.push(Entity::RevokedCertificate(revocation));
             }
             let group = |group| GroupStatus {
                 group,

@@ -122,7 +122,7 @@ mod tests {
                 Entity::Backup(BackupRecord::default()),
                 Entity::TenantMove(TenantMove { tenant: name.into(), ..<_>::default() }),
                 Entity::Loads(Loads::default()),
-                Entity::RevokedCertificate(Revocation { id: hash(), revoked_ms: 1 }),
+                Entity::RevokedCertificate(Revocation { id: hash(), ..<_>::default() }),
                 Entity::Secret(SecretSetting { name: name.into(), ..<_>::default() }),
                 Entity::Tenant(TenantRecord { id: name.into(), ..<_>::default() }),
                 Entity::Key(KeyRecord {
@@ -132,7 +132,7 @@ mod tests {
                 }),
                 // The admin key's entry has the empty id.
                 Entity::FileEntry(FileEntry { id: name.replace("ab", ""), ..<_>::default() }),
-                Entity::WithdrawnKey(Revocation { id: hash(), revoked_ms: 1 }),
+                Entity::WithdrawnKey(Revocation { id: hash(), ..<_>::default() }),
             ] {
                 directory.apply(Record { entity: Some(entity), removed: false });
             }

@@ -51,6 +51,8 @@ pub(super) struct Edit {
     pub(super) keys: bool,
     /// The home zone was added, changed or removed.
     pub(super) home_zone: bool,
+    /// The entry meets a restored tenant, so it may be older than the end of its keys.
+    pub(super) follows_restore: bool,
 }
 
 /// All edits, and entries that only look edited.
@@ -146,6 +148,7 @@ pub(super) fn edits(
         let is_first = recorded.is_empty() && previous.is_none_or(|previous| !previous.listed);
         if is_first && directory.tenants.get(id).is_some_and(|tenant| tenant.restored.is_some()) {
             edit.enabled = edit.enabled.filter(|enabled| !enabled);
+            edit.follows_restore = edit.keys;
         }
         let is_latest = recorded.last().is_none_or(|last| is_equivalent(last, state));
         if edit != Edit::default() {
@@ -166,7 +169,7 @@ pub(super) const fn is_newly_restored(tenant: &TenantRecord) -> bool {
 /// tenant, because a read-only file may have missed that an administrator has disabled it.
 pub(super) fn after_restore(directory: &Directory, entry: &FileTenant, edit: &mut Edit) {
     edit.enabled = edit.enabled.or(entry.enabled.filter(|it| !it));
-    edit.quota = true;
+    (edit.quota, edit.follows_restore) = (true, true);
     edit.home_zone |= entry.home_zone.is_some();
     // If no file has listed a key of this tenant, the entry may belong to a purged namesake.
     edit.keys |= directory.keys_of(&entry.id).any(|key| key.from_file);
@@ -200,6 +203,7 @@ fn compare(recorded: &[FileState], previous: Option<&FileState>, now: &FileState
         quota: is_edit(recorded, previous, now, |state| (state.quota_bytes, state.unlimited)),
         keys: is_edit(recorded, previous, now, |state| state.keys.clone()),
         home_zone: names_zone && is_edit(recorded, previous, now, |state| state.home_zone.clone()),
+        follows_restore: false,
     }
 }
 

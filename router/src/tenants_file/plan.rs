@@ -119,8 +119,18 @@ impl Plan {
             return Ok(());
         }
         let mut commands = Vec::new();
-        if edit.keys || current.is_none() {
-            commands = keys(directory, id, &entry.keys, Role::ReadWrite, &mut self.warnings)?;
+        let mut listed = entry.keys.clone();
+        listed.retain(|key| !(edit.follows_restore && is_dropped(directory, key)));
+        let is_outdated = listed.len() < entry.keys.len();
+        if is_outdated {
+            self.warnings.push(format!(
+                "the key given for {id:?} was dropped before the restore and remains invalid; \
+                 `ranch tenant key add {id} --tenant-key KEY` adds it again"
+            ));
+        }
+        // An entry with only dropped keys must not end their successor.
+        if (edit.keys || current.is_none()) && !(is_outdated && listed.is_empty()) {
+            commands = keys(directory, id, &listed, Role::ReadWrite, &mut self.warnings)?;
         }
         let home_zone = self.home_zone(directory, entry);
         let kind = match current {
@@ -171,6 +181,20 @@ impl Plan {
         }
         zone.cloned().unwrap_or_default()
     }
+}
+
+/// Whether a tenants file has dropped a key, in this cluster or in one whose backup was restored.
+fn is_dropped(directory: &Directory, key: &FileKey) -> bool {
+    let Some(cluster) = &directory.cluster else { return false };
+    let is_withdrawn = |hash: KeyHash| directory.withdrawn_keys.contains_key(&hash.0[..]);
+    let was_dropped = match key {
+        FileKey::Hash(hash) => is_withdrawn(*hash),
+        FileKey::Plain(secret) => std::iter::once(&cluster.key_salt)
+            .chain(&cluster.other_salts)
+            .filter_map(|salt| <&[u8; 32]>::try_from(&salt[..]).ok())
+            .any(|salt| is_withdrawn(KeyHash::of(salt, secret.expose()))),
+    };
+    was_dropped && key.hash(directory).is_some_and(|hash| !directory.has_key(&hash))
 }
 
 /// Whether a tenant is disabled only because a file lacked its entry. Below cluster version 3 this

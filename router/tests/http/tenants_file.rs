@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use http::Method;
 use ranch_memory_shards::apply_to_directory;
 use ranch_platform::host::processor_time;
+use ranch_proto::api_key::KeyHash;
 use ranch_proto::schema::{
     FinishRestore, KeyRecord, RestoreTenant, RestoredFrom, Role, TenantPurged, TenantRecord,
     meta_command::Action,
@@ -399,6 +400,49 @@ async fn an_entry_applies_to_a_tenant_that_is_restored_later() {
         assert_eq!((eve.enabled, eve.quota_bytes, eve.from_file), (false, Some(mb << 20), true));
         assert_eq!(directory.keys_of("eve").count(), 0);
         assert_eq!(place.json()["tenants"][0], list(mb)[0]);
+    }
+}
+
+#[tokio::test]
+async fn after_a_restore_only_an_edit_adds_a_dropped_key() {
+    const SALT: [u8; 32] = [77; 32];
+    let keys = ["pmb-v1-dropped-key", "pmb-v1-restored-key", "pmb-v1-newer-key"];
+    let hash = |key: &str| KeyHash::of(&SALT, key).0.to_vec();
+    let text = |key: &str| json!({"tenants": [{"id": "eve", "api_key": key}]}).to_string();
+    // The file is older or newer than the backup.
+    for (listed, expected) in [(keys[0], [false, true, false]), (keys[2], [false, false, true])] {
+        let shards = new_shards();
+        let restored =
+            Some(RestoredFrom { backup: vec![9; 32].into(), enabled: true, complete: false });
+        let key = KeyRecord {
+            hash: hash(keys[1]).into(),
+            key_id: "restored".into(),
+            tenant: "eve".into(),
+            role: Role::ReadWrite.into(),
+            from_file: true,
+            ..<_>::default()
+        };
+        let request = RestoreTenant {
+            tenant: Some(TenantRecord { id: "eve".into(), restored, ..<_>::default() }),
+            keys: vec![key],
+            salts: vec![SALT.to_vec().into()],
+            withdrawn_keys: vec![hash(keys[0]).into()],
+            ..<_>::default()
+        };
+        run_action(&shards, Action::RestoreTenant(request));
+        let generation = shards.directory().read().tenants["eve"].generation;
+        run_action(&shards, Action::FinishRestore(FinishRestore { id: "eve".into(), generation }));
+        let valid = || keys.map(|key| shards.directory().read().find_key(key).is_some());
+        let place = FileDirectory::with(&text(listed));
+        let file = follow(&shards, &place.path()).await;
+        assert_eq!(valid(), expected, "{listed}");
+
+        let mut edited = place.json();
+        let entries = edited["tenants"].as_array_mut().unwrap();
+        entries[0] = json!({"id": "eve", "api_key": keys[0]});
+        place.write(&edited.to_string());
+        file.reload().await.unwrap();
+        assert_eq!(valid(), [true, false, false], "{listed}");
     }
 }
 

@@ -68,6 +68,22 @@ fn a_restore_brings_back_no_revoked_key() {
     assert_eq!(valid(&meta, "will"), ["kept", "withdrawn"]);
 }
 
+#[test]
+fn a_dropped_key_names_its_tenant_and_is_restored_as_dropped_from_cluster_version_10_on() {
+    for (version, expected) in [(9, vec![""]), (10, vec!["will", "ann"])] {
+        let mut meta = after_purge(version);
+        let restored = Some(RestoredFrom { backup: vec![9; 32].into(), ..RestoredFrom::default() });
+        meta.accepted(Action::RestoreTenant(RestoreTenant {
+            tenant: Some(TenantRecord { restored, ..tenant("ann") }),
+            withdrawn_keys: vec![vec![5; 32].into()],
+            ..RestoreTenant::default()
+        }));
+        let directory = meta.directory();
+        let owners: Vec<_> = directory.withdrawn_keys.values().map(|it| &*it.tenant).collect();
+        assert_eq!(owners, expected);
+    }
+}
+
 /// R12: replicas of the previous release must have the same rows.
 #[test]
 fn an_older_cluster_version_keeps_nothing_of_a_purged_tenant() {

@@ -14,5 +14,6 @@ pub(super) fn revoke(directory: &Directory, id: Bytes, stamp_ms: u64) -> Result<
     if let Some(known) = directory.revoked_certificates.get(&id[..]) {
         return Ok(Plan::unchanged(Entity::RevokedCertificate(known.clone())));
     }
-    Ok(Plan::single(put(Entity::RevokedCertificate(Revocation { id, revoked_ms: stamp_ms }))))
+    let revocation = Revocation { id, revoked_ms: stamp_ms, ..<_>::default() };
+    Ok(Plan::single(put(Entity::RevokedCertificate(revocation))))
 }

@@ -30,7 +30,7 @@ pub(super) fn add(
     plan.records.extend(obsolete.into_iter().map(grants::removal));
     for id in marks {
         let earlier_ms = directory.withdrawn_keys.get(&id[..]).map_or(0, |mark| mark.revoked_ms);
-        let mark = Revocation { id, revoked_ms: created_ms.max(earlier_ms) };
+        let mark = Revocation { id, revoked_ms: created_ms.max(earlier_ms), ..<_>::default() };
         plan.records.push(put(Entity::WithdrawnKey(mark)));
     }
     Ok(plan)

@@ -191,7 +191,9 @@ fn revoke(
     }
     record.removed = true;
     let mut plan = Plan::single(record);
-    let withdrawn = Revocation { id: key.hash.clone(), revoked_ms: stamp_ms };
+    let tenant =
+        if directory.allows(Feature::EndedAccess) { key.tenant.clone() } else { String::new() };
+    let withdrawn = Revocation { id: key.hash.clone(), revoked_ms: stamp_ms, tenant };
     plan.records.push(put(Entity::WithdrawnKey(withdrawn)));
     Ok(plan)
 }

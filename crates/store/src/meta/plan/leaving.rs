@@ -71,7 +71,8 @@ pub(super) fn readmit(directory: &Directory, id: u32, stamp_ms: u64) -> Result<P
 /// Revokes a machine's key and its own admin keys.
 fn revoke_keys(directory: &Directory, old: &NodeRecord, stamp_ms: u64) -> Vec<Record> {
     let mut records = keys::revoke_of_machines(directory, &[old.id]);
-    let revocation = |id: Vec<u8>| Revocation { id: id.into(), revoked_ms: stamp_ms };
+    let revocation =
+        |id: Vec<u8>| Revocation { id: id.into(), revoked_ms: stamp_ms, ..<_>::default() };
     records.extend(
         hex::decode(&old.machine_key).map(revocation).map(Entity::RevokedCertificate).map(put),
     );

@@ -13,7 +13,7 @@ use ranch_proto::directory::Directory;
 use ranch_proto::ids::GroupId;
 use ranch_proto::schema::{
     ClusterRecord, FinishRestore, KeyRecord, MetaStatus, Record, RemoveKey, RestoreTenant,
-    RestoredFrom, TenantRecord, record::Entity,
+    RestoredFrom, Revocation, TenantRecord, record::Entity,
 };
 use ranch_proto::versions::Feature;
 
@@ -67,7 +67,7 @@ pub(super) fn begin(
         key.inherits_expiry &= directory.allows(Feature::InheritedExpiry);
     }
     revoke_forgotten(&mut listed, |mark| Some(directory.withdrawn_keys.get(mark)?.revoked_ms));
-    let keys = match keys(directory, &tenant.id, &listed) {
+    let mut keys = match keys(directory, &tenant.id, &listed) {
         Err(Refusal { status, .. })
             if request.all_keys_or_none && status == MetaStatus::MetaExists =>
         {
@@ -75,6 +75,7 @@ pub(super) fn begin(
         }
         keys => keys?,
     };
+    keys.extend(withdrawals(directory, &tenant.id, &request.withdrawn_keys, stamp_ms));
     let GroupId(shard) = choose_shard(directory, ring, &tenant.id, &request.dead_shards);
     let restored = Some(RestoredFrom { complete: false, ..from });
     let tenant = TenantRecord {
@@ -141,7 +142,23 @@ fn resume(
             plan.records.extend(remove_key(directory, &remove, stamp_ms)?.records);
         }
     }
+    plan.records.extend(withdrawals(directory, &known.id, &request.withdrawn_keys, stamp_ms));
     Ok(plan)
+}
+
+/// The records of dropped keys that this cluster does not know. They keep an outdated tenants file
+/// from adding these keys.
+fn withdrawals(directory: &Directory, owner: &str, hashes: &[Bytes], stamp_ms: u64) -> Vec<Record> {
+    if !directory.allows(Feature::EndedAccess) {
+        return Vec::new();
+    }
+    let is_unknown = |id: &&Bytes| {
+        KeyHash::from_slice(id).is_some_and(|hash| !directory.has_key(&hash))
+            && !directory.withdrawn_keys.contains_key(&id[..])
+    };
+    let withdrawal =
+        |id: &Bytes| Revocation { id: id.clone(), revoked_ms: stamp_ms, tenant: owner.to_owned() };
+    hashes.iter().filter(is_unknown).map(withdrawal).map(Entity::WithdrawnKey).map(put).collect()
 }
 
 fn check_same_backup(known: &TenantRecord, from: &RestoredFrom) -> Result<(), Refusal> {

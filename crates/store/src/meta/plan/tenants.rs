@@ -135,7 +135,7 @@ pub(super) fn purge(directory: &Directory, id: &str, stamp_ms: u64) -> Result<Pl
     if known.restored.as_ref().is_some_and(|from| from.complete)
         && directory.allows(Feature::EndedAccess)
     {
-        let mark = Revocation { id: purge_mark(known), revoked_ms: stamp_ms };
+        let mark = Revocation { id: purge_mark(known), revoked_ms: stamp_ms, ..<_>::default() };
         plan.records.push(put(Entity::WithdrawnKey(mark)));
     }
     Ok(plan)
