@@ -4,7 +4,8 @@
 //! until the debt is nearly paid. The flows in debt divide the share by weight, and a flow without
 //! debt never waits. The time is measured, so the share is the same on fast and slow machines.
 //!
-//! The longer a command has waited, the more debt it may pass. So a flow's commands pass in order.
+//! The longer a command has waited, the more debt it may pass, so a flow's commands pass roughly in
+//! order. A router resends a rejected command with the same deadline, which thus shows its age.
 
 use std::time::{Duration, Instant};
 
@@ -20,6 +21,11 @@ const DEBT_FREE: Duration = Duration::from_millis(500);
 const AGE_FACTOR: u32 = 4;
 /// Maximum debt. It is below the default request deadline, so that a request can outwait it.
 const DEBT_MAX: Duration = Duration::from_secs(8);
+/// Time before its deadline from which a command ages. This is the default request deadline.
+const AGING_TIME: Duration = Duration::from_secs(10);
+/// Time before its deadline from which a command has no priority. In a long queue, all commands
+/// would otherwise pass at the last moment, and their outcomes would be unknown.
+const LATE_TIME: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Default)]
 pub(crate) struct Brake(Mutex<State>);
@@ -33,16 +39,23 @@ struct State {
 }
 
 impl Brake {
-    /// Waits until a flow may begin a command, and charges it for the estimated `work`.
+    /// Waits until a flow may begin a command, and charges it for the estimated `work`. The command
+    /// has this time `left` until its deadline.
     pub(crate) async fn pass(
         &self,
         flow: Flow,
         work: Duration,
         slowdown: u32,
+        left: Duration,
     ) -> Result<(), ShardError> {
         let arrived = Instant::now();
+        let age = || {
+            let waited = arrived.elapsed();
+            let is_late = left < waited + LATE_TIME;
+            if is_late { Duration::ZERO } else { AGING_TIME.saturating_sub(left) + waited }
+        };
         let passing = async {
-            while let Some(wait) = self.try_pass(flow, work * slowdown, arrived.elapsed()) {
+            while let Some(wait) = self.try_pass(flow, work * slowdown, age()) {
                 tokio::time::sleep(wait).await;
             }
         };
@@ -84,6 +97,8 @@ impl State {
 
 #[cfg(test)]
 mod tests {
+    use futures_util::FutureExt as _;
+
     use super::*;
 
     #[test]
@@ -95,11 +110,14 @@ mod tests {
         assert_eq!(brake.try_pass(quiet, zero, zero), None);
     }
 
-    #[test]
-    fn an_older_command_passes_before_a_new_one() {
-        let (brake, flow, zero) = (Brake::default(), Flow::new("loud", 1), Duration::ZERO);
-        assert_eq!(brake.try_pass(flow, Duration::from_secs(2), zero), None);
-        assert!(brake.try_pass(flow, zero, zero).is_some());
-        assert_eq!(brake.try_pass(flow, zero, Duration::from_secs(6)), None);
+    #[tokio::test]
+    async fn a_resent_command_passes_before_a_new_one_unless_it_is_late() {
+        let (flow, zero) = (Flow::new("loud", 1), Duration::ZERO);
+        for (left_ms, passes) in [(10_000, false), (3_000, true), (900, false)] {
+            let brake = Brake::default();
+            assert_eq!(brake.try_pass(flow, Duration::from_secs(2), zero), None);
+            let passed = brake.pass(flow, zero, 4, Duration::from_millis(left_ms)).now_or_never();
+            assert_eq!(passed.is_some(), passes, "{left_ms} ms left");
+        }
     }
 }

@@ -237,7 +237,7 @@ impl<C: EntryCodec> Proposer<C> {
         let _memory = self.admission.reserve_memory(flow, size)?;
         let paid = match slowdown {
             Some(slowdown) if !is_awaited => {
-                Box::pin(self.brake.pass(debtor, work, slowdown)).await?;
+                Box::pin(self.brake.pass(debtor, work, slowdown, left)).await?;
                 queued.arrived = Instant::now();
                 work
             }
