@@ -121,10 +121,10 @@ export class Job {
 		const text = [this.#step, this.cause, doubt, this.cause && 'Still trying …']
 			.filter(Boolean)
 			.join(' ');
-		const cancel = !this.#explain && button('Cancel', () => this.cancel());
+		const cancel = button('Cancel', () => this.cancel());
 		if (this.#into?.isConnected) {
 			this.#into.classList.remove('bad');
-			update(this.#into, text && `${text} `, text && cancel);
+			update(this.#into, text && `${text} `, text && !this.#explain && cancel);
 			this.#drawn = this.#into.textContent ?? '';
 		} else if (text) this.#notice.show(`${this.#title}: ${text}`, cancel);
 		else this.#notice.remove();
@@ -176,12 +176,14 @@ export class Job {
  * Runs an action that has no form.
  * @param {string} title
  * @param {(job: Job) => unknown} work
- * @param {{ into?: HTMLElement }} [options] an element for waits and errors, in place of a notice
+ * @param {{ into?: HTMLElement, hasCancel?: boolean }} [options] an element for waits and errors, in
+ *   place of a notice, and whether a button beside it cancels the job
  * @returns {Promise<boolean>} whether it has succeeded
  */
-export async function perform(title, work, {into} = {}) {
+export async function perform(title, work, {into, hasCancel} = {}) {
 	into?.classList.remove('bad');
-	return Boolean(await new Job(title, into).run(work));
+	const job = new Job(title, into, hasCancel ? error => error.message : undefined);
+	return Boolean(await job.run(work));
 }
 
 /** Reports what would end unseen: an error that nobody handles, and a page that closes. */
@@ -199,15 +201,16 @@ function guardPage() {
 		sessionStorage.removeItem(LEFT_OPEN);
 		if (text) new Notice().end(`The page was closed during a request. ${text}`);
 		addEventListener('pagehide', () => {
-			const doubts = new Set([...unsettled.keys()].map(doubtAbout));
-			sessionStorage.setItem(LEFT_OPEN, [...doubts].join(' '));
+			// The next page finishes a request for a key.
+			const change = [...unsettled.keys()].find(({createsKey}) => !createsKey);
+			sessionStorage.setItem(LEFT_OPEN, change ? doubtAbout(change) : '');
 		});
 	} catch {
 		// Browsers can deny storage. The question before leaving must then suffice.
 	}
 }
 
-/** What the user must know if a change's outcome stays unknown. @param {Attempts} change */
+/** What the user must know if a change's outcome stays unknown. @param {{ createsKey?: boolean }} change */
 export const doubtAbout = ({createsKey}) =>
 	createsKey
 		? 'A key may have been created, which nobody has seen. Look for it in the list, and revoke it.'

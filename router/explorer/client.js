@@ -33,6 +33,8 @@ function unsent({status, message}) {
 	throw new Refusal(status, message, {code: 'not-sent'});
 }
 
+const tooLate = () => new Refusal(400, 'It is too late to retry.', {code: 'too-late'});
+
 /** The hash of a request body or a response body. */
 export const HASH = 'X-Ranch-Hash';
 
@@ -220,7 +222,7 @@ export class Client {
 		const root = this.#root;
 		for (;;) {
 			if (Date.now() - (options.attempts?.appliedSince ?? Infinity) > REPEAT_MS_MAX)
-				throw new Refusal(400, 'It is too late to retry.', {code: 'too-late'});
+				throw tooLate();
 			const key = root.#key;
 			const response = await this.#send(path, options, key);
 			root.isUsed ||= response.ok;
@@ -241,6 +243,8 @@ export class Client {
 				await root.#asking;
 				if (isRefused) this.#job?.signal.throwIfAborted();
 				if (isRefused) this.#job?.sent(attempts);
+				// With another key, the server would not recognize the retry.
+				else if (attempts?.createsKey) throw tooLate();
 			}
 		}
 	}

@@ -106,8 +106,10 @@ export class Editor {
 		replace(this.status, text, ...more);
 	}
 
+	/** Stops a save in progress, and otherwise leaves the editor. */
 	cancel() {
-		if (!this.isChanged && !this.#job) return this.close();
+		if (this.#job) return this.#job.cancel();
+		if (!this.isChanged) return this.close();
 		const discard = button('Discard', () => this.close());
 		const keep = () => {
 			this.#say('');
@@ -150,7 +152,8 @@ export class Editor {
 				end();
 			}
 		};
-		const isDone = await perform(`Save ${this.draft.address}`, work, {into: this.progress});
+		const options = {into: this.progress, hasCancel: true};
+		const isDone = await perform(`Save ${this.draft.address}`, work, options);
 		if (isDone && this.#saveAgain && !this.#job && this.conflict.hidden) await this.save();
 	}
 

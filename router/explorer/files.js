@@ -21,30 +21,11 @@ import {asNote, extensionOf, faultOf} from './names.js';
 import {readScroll, unchangedSince} from './scroll.js';
 import {choose} from './upload.js';
 
-/** @type {Record<string, string>} */
-export const AGES = {
-	'10m': '10 minutes ago',
-	'1h': '1 hour ago',
-	'1d': '1 day ago',
-	'7d': '1 week ago'
-};
-export const RESTORED = {
-	created: 'comes back',
-	replaced: 'gets its old text',
-	deleted: 'is deleted'
-};
-
 /** @param {string} address '' is the whole phext */
 const isFolder = address =>
 	!address || address.endsWith('/') || (numbers(address)?.length ?? 9) < 9;
 /** @param {string} folder */
 const asFolder = folder => `${folder.trim()}/`.replace(/\/+/g, '/').replace(/^\//, '');
-
-/** A typed age, revision or local time, as the API takes it. @param {string} typed */
-export function momentOf(typed) {
-	const local = new Date(typed.replace(' ', 'T') + (/^[\d-]{10}$/.test(typed) ? 'T00:00' : ''));
-	return /^\d{4}-/.test(typed) && local.getTime() ? local.toISOString() : typed;
-}
 
 /** Refuses a name that would give a note without a usable address. @param {string} name @param {string} field */
 function check(name, field) {
@@ -142,15 +123,6 @@ export class Files {
 		const all = {tenant: this.#tenant, p: this.#p, ...params};
 		return this.#app.client.within(job).act(method, path, {params: all, headers});
 	};
-
-	/**
-	 * The path of an operation on all that is in a folder.
-	 * @param {string} verb
-	 * @param {string} folder
-	 */
-	#below(verb, folder) {
-		return `${verb}/${encode(selector(folder)) || '*'}`;
-	}
 
 	/** @param {string} opened the open folder, if any */
 	async create(opened) {
@@ -289,7 +261,7 @@ export class Files {
 	/** @param {string} address */
 	delete(address) {
 		if (this.#hasDraft(address)) return;
-		const path = this.#below('delete', address);
+		const path = `delete/${encode(selector(address)) || '*'}`;
 		/** Of the scroll when the dialog opened. Nobody means to delete a version that came later. */
 		let revision = 0;
 		ask({
@@ -375,47 +347,9 @@ export class Files {
 
 	/** @param {string} folder */
 	putBack(folder) {
-		/** The moment of the preview. An age would mean a later one when the user confirms. */
-		let at = '';
-		const path = () => this.#below('restore', folder);
-		ask({
-			title: `Put ${folder || this.#p} back to…`,
-			text: 'The result is a new change, which you can undo in the same way.',
-			fields: [
-				{
-					name: 'at',
-					label: 'Time',
-					value: '10m',
-					required: true,
-					suggestions: AGES,
-					hint: 'An age such as 90s, 10m, 2h or 3d, a local time such as 2030-01-31 14:00, or a revision.'
-				}
-			],
-			action: 'Put back',
-			preview: async ({at: typed = ''}, isCurrent, job) => {
-				const moment = momentOf(typed);
-				const params = {p: this.#p, at: moment, limit: 1};
-				const listing = await this.#app.client
-					.within(job)
-					.request(`list/${encode(selector(folder))}`, {
-						params
-					});
-				const revision = listing.headers.get('x-ranch-revision') ?? moment;
-				const {changes, total, ...counts} = await this.plan(job, 'POST', path(), {
-					recursive: true,
-					at: revision
-				});
-				if (isCurrent()) at = revision;
-				if (!total) throw new Refusal(400, 'Nothing has changed here since then.');
-				const summary = `${count(counts.created)} to bring back, ${count(counts.replaced)} to revert, ${count(counts.deleted)} to delete`;
-				return h('div', {}, h('p', {}, summary), preview(changes, total, RESTORED));
-			},
-			run: async (_, job) => {
-				const result = await this.apply(job, 'POST', path(), {recursive: true, at});
-				this.#app.say(
-					`Put ${plural(result.scrolls, 'note')} back. Revision ${result.undo_at} has the state before.`
-				);
-			}
+		return perform('Put back', async () => {
+			const {putBack} = await load('undo.js');
+			if (this.#tenant === this.#app.client.tenant) putBack(this.#app, this.#p, folder);
 		});
 	}
 }

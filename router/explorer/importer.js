@@ -6,7 +6,7 @@ import {ask} from './dialogs.js';
 import {button, count, plural} from './dom.js';
 import {Malformed, phextsOf} from './phextfile.js';
 import {Refusal} from './refusal.js';
-import {store} from './transfer.js';
+import {rewordResult, store} from './transfer.js';
 
 /** Maximum size of all phext files of one upload, in bytes. The page holds their texts. */
 const LOADED_BYTES_MAX = 128 << 20;
@@ -124,8 +124,9 @@ async function send(client, p, scrolls, options) {
 	/** @type {Map<string, string>} */
 	const skipped = new Map();
 	for (const [i, {c}] of scrolls.entries()) {
-		const {status = 0, error = ''} = results[i] ?? {};
-		if (status >= 300) skipped.set(c, status === 412 ? 'already has another text' : error);
+		const result = results[i] ?? {status: 0};
+		if (result.status === 412) skipped.set(c, 'already has another text');
+		else if (result.status >= 300) skipped.set(c, rewordResult(result));
 	}
 	const existing = scrolls.filter((_, i) => results[i]?.status === 412);
 	if (!existing.length) return skipped;

@@ -1,9 +1,13 @@
 // Lists, creates and revokes keys: a tenant's own in a dialog, and all of them in the console.
 
+import {doubtAbout, perform} from './action.js';
+import {token} from './client.js';
 import {ask} from './dialogs.js';
 import {button, copyButton, h, note, table, time} from './dom.js';
+import {Notice} from './notices.js';
 import {describeScope, ScopeFields} from './reach.js';
 import {Refusal} from './refusal.js';
+import {keyRequests} from './session.js';
 
 /** @type {Record<string, string>} */
 const ROLES = {rw: 'Read and write', ro: 'Read only', metrics: 'Metrics only'};
@@ -20,6 +24,46 @@ export function showKey(key, text, reach = []) {
 	const copy = copyButton('Copy', () => key, {class: 'primary'});
 	const fields = [{name: 'key', label: 'Key', value: key, hint, isReadOnly: true}, copy, ...reach];
 	ask({title: 'The new key', text, fields});
+}
+
+/** @param {string} id */
+const forget = id => keyRequests(keyRequests().filter(other => other.id !== id));
+
+/**
+ * Sends a request whose response has a new key. The tab keeps the request until its outcome is known.
+ * @param {Client} client
+ * @param {string} path
+ * @param {unknown} json
+ */
+export function requestKey(client, path, json) {
+	const request = {id: token(), path, json, sentMs: Date.now()};
+	keyRequests([...keyRequests(), request]);
+	return send(client, request, {count: 0});
+}
+
+/** @param {Client} client @param {KeyRequest} request @param {Attempts} attempts */
+function send(client, {id, path = '', json}, attempts) {
+	const options = {json, attempts, headers: {'Idempotency-Key': id}, createsKey: true};
+	return client.act('POST', path, options).finally(() => forget(id));
+}
+
+/** Repeats the requests that this tab's earlier pages have left open. @param {Client} client */
+export function finishRequests(client) {
+	for (const request of keyRequests()) {
+		const {id, sentMs} = request;
+		if (!sentMs) {
+			new Notice().end(doubtAbout({createsKey: true}));
+			forget(id);
+			continue;
+		}
+		perform('Create key', async job => {
+			// The numbers must exceed those of the earlier attempts.
+			const attempts = {count: Math.max(0, Date.now() - sentMs), appliedSince: sentMs};
+			const {api_key: key, tenant_id, label} = await send(client.within(job), request, attempts);
+			const name = label ? `the key “${label}”` : 'this key';
+			showKey(key, `You asked for ${name} of ${tenant_id} before the page was reloaded.`);
+		});
+	}
 }
 
 /** @param {string | undefined} days */
@@ -69,7 +113,7 @@ export function createKey(client, tenant = '', created) {
 			erases_history: erases_history ? true : undefined
 		};
 		const path = tenant ? `admin/tenants/${encodeURIComponent(tenant)}/keys` : 'keys';
-		const key = await client.within(job).act('POST', path, {json, createsKey: true});
+		const key = await requestKey(client.within(job), path, json);
 		created?.();
 		/** The server may have reduced it to the parent's. @type {ScopeRule[]} */
 		const rules = key.scope ?? [];

@@ -14,7 +14,7 @@ import {Permissions} from './permissions.js';
 import {PhextView} from './phext.js';
 import {format, parse} from './route.js';
 import {SearchView} from './search.js';
-import {stored} from './session.js';
+import {keyRequests, stored} from './session.js';
 import {StartView} from './start.js';
 import {Watch} from './watch.js';
 
@@ -303,4 +303,7 @@ addEventListener('keydown', event => {
 });
 
 client.tenant = route.params.tenant ?? '';
-logins.resume(show).then(show);
+logins.resume(show).then(async () => {
+	show();
+	if (keyRequests().length) (await load('keys.js')).finishRequests(client);
+});

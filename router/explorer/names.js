@@ -244,6 +244,22 @@ export class Names {
 	}
 
 	/**
+	 * As `follow`, for a link with its heading. As in a move, the `#` of a wiki link belongs to the
+	 * name if the link leads to a scroll only so.
+	 * @param {string} target
+	 * @param {boolean} isWiki
+	 * @param {string} from
+	 */
+	followLink(target, isWiki, from) {
+		const {path, heading} = splitTarget(target, isWiki);
+		if (isWiki && /^[^#]*#[^/]*$/.test(target) && !this.resolve(path, from).exists) {
+			const titled = this.resolve(target.replace(/\\$/, '').trim(), from);
+			if (titled.exists) return {...titled, heading: '', isTitle: true};
+		}
+		return {...this.follow(path, from), heading, isTitle: false};
+	}
+
+	/**
 	 * A link to a scroll whose path a wiki link cannot hold, such as `C# tips`; otherwise ''.
 	 * @param {string} address
 	 * @param {string} from

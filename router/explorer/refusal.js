@@ -51,6 +51,7 @@ export const damaged = (code = '') => new Refusal(0, 'The bytes were damaged on 
 
 const NO_ADDRESS =
 	'This is neither a path such as notes/todo nor a coordinate such as 1.1.1/1.1.1/1.1.1.';
+const UPLOAD_LOST = 'The server has dropped the upload. Upload the file again.';
 const NO_TIME =
 	'Enter an age such as 10m, 2h or 3d, a past time such as 2026-01-31 14:00, or a revision.';
 
@@ -131,8 +132,40 @@ const WORDS = {
 		'A coordinate can only hold text. Choose a path such as pictures/horse.png.',
 	'not-utf8': 'The text is not in UTF-8.',
 	delimiter: 'The text contains a phext delimiter, which a single note cannot hold.',
-	coordinate: NO_ADDRESS,
+	coordinate: ({detail}) =>
+		/longer than|more than/.test(detail)
+			? 'This name is too long, or has too many folders.'
+			: /stands for a folder|is empty/.test(detail)
+				? 'A name or folder cannot be empty, “.” or “..”.'
+				: NO_ADDRESS,
 	pattern: NO_ADDRESS,
+	'phext-name': 'A phext needs a short name without control characters.',
+	'changed-later': ({name}) => `${name} has changed again since then. Use its history instead.`,
+	'links-not-updated': ({detail, name}) => {
+		const cause = /cannot express/.test(detail)
+			? `A wiki link in ${name} cannot hold #, | or brackets. Choose another name`
+			: /move fewer|too many/.test(detail)
+				? 'Too many notes would change. Move fewer at a time'
+				: /larger than/.test(detail)
+					? 'The new links would make a note too large. Choose a shorter name'
+					: 'The links cannot be updated now. Try again later';
+		return `${cause}, or untick “Update links”.`;
+	},
+	'undo-full': 'This key has changed as much as the history can undo. Ask the tenant’s owner.',
+	'admin-key-in-public': 'This address does not accept admin keys. Use the cluster’s own address.',
+	'no-similarity': 'The similarity is unknown now. Try again, or search without a minimum.',
+	'no-upload': UPLOAD_LOST,
+	'upload-incomplete': UPLOAD_LOST,
+	'upload-fragmented': UPLOAD_LOST,
+	'upload-size': UPLOAD_LOST,
+	'upload-hash': 'The file has changed, or was damaged on the way. Upload it again.',
+	'broken-body': 'The request was interrupted.',
+	'slow-body': 'The connection is too slow.',
+	garbled: 'The cluster gave an invalid answer. Tell the operator.',
+	'not-found': 'The server does not know this request. Reload the page.',
+	json: ({detail}) =>
+		/invalid (type|value)/.test(detail) ? 'Enter a smaller, whole number.' : detail,
+	'parameter shard': 'Enter the number of a shard.',
 	'parameter at': NO_TIME,
 	'parameter expires_at': 'The key must expire in the future.',
 	'parameter erases_history': 'A key that can only read cannot erase history.',

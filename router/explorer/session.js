@@ -7,6 +7,7 @@
 
 const LOGIN = 'ranch-login';
 const DRAFTS = 'ranch-drafts';
+const KEY_REQUESTS = 'ranch-key-requests';
 const EPOCH = 'ranch-epoch';
 /** Time that a new tab waits for the others before it shows anything, in milliseconds. */
 const REPLY_TIMEOUT_MS = 150;
@@ -49,8 +50,20 @@ function current() {
 	return null;
 }
 
+/**
+ * Reads or writes this tab's requests for new keys whose outcome is unknown.
+ * @param {KeyRequest[]} [all]
+ * @returns {KeyRequest[]}
+ */
+export const keyRequests = all =>
+	JSON.parse(stored(KEY_REQUESTS, all && JSON.stringify(all), 'sessionStorage') || '[]');
+
+/** With another login, a repeated request would create a second key. Only a reminder is left. */
+const disownKeyRequests = () => keyRequests(keyRequests().map(({id}) => ({id})));
+
 /** @param {Login} login */
 export function remember(login) {
+	if (login.key !== current()?.key) disownKeyRequests();
 	epoch = stored(EPOCH);
 	stored(LOGIN, JSON.stringify({...login, epoch}), 'sessionStorage');
 }
@@ -97,6 +110,7 @@ export function restart() {
 export function signOut() {
 	stored(EPOCH, String(Math.random()));
 	stored(LOGIN, '', 'sessionStorage');
+	disownKeyRequests();
 	restart();
 }
 

@@ -3,7 +3,7 @@
 import {Refusal} from './client.js';
 import {ask} from './dialogs.js';
 import {button, bytes, count, h, note, plural} from './dom.js';
-import {createKey, keyTable, showKey} from './keys.js';
+import {createKey, keyTable, requestKey, showKey} from './keys.js';
 import {card, figure, moveProgress} from './overview.js';
 import {format} from './route.js';
 
@@ -43,10 +43,8 @@ export function addTenant(view) {
 		fields: [{name: 'tenant_id', label: 'Id', required: true, hint}, ...limitFields()],
 		action: 'Add',
 		run: async ({tenant_id: id = '', ...values}, job) => {
-			const options = {json: {tenant_id: id, ...changedLimits(values)}, createsKey: true};
-			const {api_key: key} = await view.client
-				.within(job)
-				.act('POST', 'admin/tenants/add', options);
+			const json = {tenant_id: id, ...changedLimits(values)};
+			const {api_key: key} = await requestKey(view.client.within(job), 'admin/tenants/add', json);
 			if (!job.isCancelled) view.go({tab: 'tenants', id});
 			return () => showKey(key, `The first key of ${id}. It can read and write all its notes.`);
 		}

@@ -41,7 +41,7 @@ export class TextView {
 		if (entry?.isIntersecting) this.showUpTo(this.shownLength);
 	});
 	#adding = Promise.resolve();
-	/** @type {{ link: HTMLAnchorElement, whole: string, path: string, heading: string }[]} */
+	/** @type {{ link: HTMLAnchorElement, target: string, isWiki: boolean, path: string }[]} */
 	#links = [];
 	#retryTimer = 0;
 	/** Embeds that wait for the paths of the phext. @type {Embed[]} */
@@ -128,7 +128,7 @@ export class TextView {
 		const hooks = {
 			text: words => this.#linked(words),
 			link: (link, target, isWiki) =>
-				this.#links.push({link, whole: isWiki ? target : '', ...splitTarget(target, isWiki)}),
+				this.#links.push({link, target, isWiki, path: splitTarget(target, isWiki).path}),
 			embed: embed => this.#embeds.push(embed),
 			tag: name => this.#app.href('', '', {q: `tag:${name}`, p: this.#place.p}),
 			footnotes: this.#footnotes,
@@ -185,14 +185,10 @@ export class TextView {
 		const {p, address: from} = this.#place;
 		const names = this.#app.names(p);
 		const point = (/** @type {boolean} */ isKnown) =>
-			this.#links.filter(({link, whole, path, heading}) => {
-				const split = names.follow(path, from);
-				// The # may belong to the title, as in C# tips.
-				const titled = !split.exists && heading && whole ? names.resolve(whole, from) : null;
-				const {address, exists} = titled?.exists ? titled : split;
-				link.href = this.#app.href(p, address, titled?.exists ? {} : {heading});
-				if (titled?.exists && link.textContent === whole.replaceAll('#', ' › '))
-					replace(link, whole);
+			this.#links.filter(({link, target, isWiki}) => {
+				const {address, exists, heading, isTitle} = names.followLink(target, isWiki, from);
+				link.href = this.#app.href(p, address, {heading});
+				if (isTitle && link.textContent === target.replaceAll('#', ' › ')) replace(link, target);
 				link.classList.toggle('missing', isKnown && !exists);
 				link.title = isKnown && !exists ? `${address} does not exist yet` : address;
 				return !exists;
@@ -221,8 +217,8 @@ export class TextView {
 	#loadEmbeds() {
 		const {p, address: from, signal} = this.#place;
 		this.#embeds = this.#embeds.filter(embed => {
-			const {path, heading} = splitTarget(embed.target, embed.isWiki);
-			const {address, exists} = this.#app.names(p).follow(path, from);
+			const {target, isWiki} = embed;
+			const {address, exists, heading} = this.#app.names(p).followLink(target, isWiki, from);
 			if (!exists) return true;
 			this.embedded.addresses.add(address);
 			this.embedded.all += 1;

@@ -5,6 +5,7 @@
 import {encode} from './address.js';
 import {damaged, Refusal, token} from './client.js';
 import {cut, digest} from './parts.js';
+import {reword} from './refusal.js';
 import {Hasher} from './xxh3.js';
 
 /** Bytes up to which a file takes one request. */
@@ -176,4 +177,21 @@ async function send(client, path, own, file, planned, {base, progress, job}) {
 			}
 		}
 	}
+}
+
+/**
+ * Why a write in a batch has failed, in words for a person. Its result has no code.
+ * @param {{ status: number, error?: string }} result
+ */
+export function rewordResult({status, error = ''}) {
+	const codes = {
+		coordinate: /^malformed coordinate/,
+		'quota-exceeded': /storage quota/,
+		'undo-full': /keep for an undo/,
+		'scroll-too-large': /bytes a scroll may have/,
+		'out-of-scope': /scope of this key/,
+		'read-only-key': /may only read/
+	};
+	const code = Object.entries(codes).find(([, pattern]) => pattern.test(error))?.[0];
+	return code ? reword(code, error) : error || `The server answered ${status}.`;
 }

@@ -1,12 +1,25 @@
-// Undoes one change, or what one key has changed in all phexts. Both show a preview first.
+// Undoes one change, a folder's changes, or one key's in all phexts. Each shows a preview first.
 
+import {encode, selector} from './address.js';
 import {Refusal} from './client.js';
 import {ask} from './dialogs.js';
-import {h, plural} from './dom.js';
-import {AGES, Files, momentOf, preview, RESTORED} from './files.js';
+import {count, h, plural} from './dom.js';
+import {Files, preview} from './files.js';
 
 /** @typedef {{ p: string, coordinate: string, change?: string, reason?: string }} Listed */
 
+/** @type {Record<string, string>} */
+const AGES = {
+	'10m': '10 minutes ago',
+	'1h': '1 hour ago',
+	'1d': '1 day ago',
+	'7d': '1 week ago'
+};
+const RESTORED = {
+	created: 'comes back',
+	replaced: 'gets its old text',
+	deleted: 'is deleted'
+};
 const WHEN = new Intl.DateTimeFormat(undefined, {dateStyle: 'medium', timeStyle: 'short'});
 /** Notes that are counted before the chosen period. */
 const EARLIER_MAX = 1000;
@@ -20,6 +33,12 @@ const WORDS = {
 
 /** The undo of a key's edits keeps the later edits of others, so a note may not get its old text. */
 const KEY_WORDS = {...WORDS, replaced: 'loses this key’s edits'};
+
+/** A typed age, revision or local time, as the API takes it. @param {string} typed */
+function momentOf(typed) {
+	const local = new Date(typed.replace(' ', 'T') + (/^[\d-]{10}$/.test(typed) ? 'T00:00' : ''));
+	return /^\d{4}-/.test(typed) && local.getTime() ? local.toISOString() : typed;
+}
 
 /**
  * @param {string} title
@@ -175,6 +194,51 @@ export function undoKey(app, options, value) {
 			const left = leftOver(report);
 			if (!left) return app.say(`${title}.${rest}`);
 			return () => ask({title, text: rest.trim(), preview: async () => left});
+		}
+	});
+}
+
+/** @param {App} app @param {string} p @param {string} folder */
+export function putBack(app, p, folder) {
+	const files = new Files(app, p, true);
+	/** The moment of the preview. An age would mean a later one when the user confirms. */
+	let at = '';
+	const path = `restore/${encode(selector(folder)) || '*'}`;
+	ask({
+		title: `Put ${folder || p} back to…`,
+		text: 'The result is a new change, which you can undo in the same way.',
+		fields: [
+			{
+				name: 'at',
+				label: 'Time',
+				value: '10m',
+				required: true,
+				suggestions: AGES,
+				hint: 'An age such as 90s, 10m, 2h or 3d, a local time such as 2030-01-31 14:00, or a revision.'
+			}
+		],
+		action: 'Put back',
+		preview: async ({at: typed = ''}, isCurrent, job) => {
+			const moment = momentOf(typed);
+			const params = {p, at: moment, limit: 1};
+			const listing = await app.client.within(job).request(`list/${encode(selector(folder))}`, {
+				params
+			});
+			const revision = listing.headers.get('x-ranch-revision') ?? moment;
+			const {changes, total, ...counts} = await files.plan(job, 'POST', path, {
+				recursive: true,
+				at: revision
+			});
+			if (isCurrent()) at = revision;
+			if (!total) throw new Refusal(400, 'Nothing has changed here since then.');
+			const summary = `${count(counts.created)} to bring back, ${count(counts.replaced)} to revert, ${count(counts.deleted)} to delete`;
+			return h('div', {}, h('p', {}, summary), preview(changes, total, RESTORED));
+		},
+		run: async (_, job) => {
+			const result = await files.apply(job, 'POST', path, {recursive: true, at});
+			app.say(
+				`Put ${plural(result.scrolls, 'note')} back. Revision ${result.undo_at} has the state before.`
+			);
 		}
 	});
 }

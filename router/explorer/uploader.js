@@ -7,7 +7,7 @@ import {bytes, count, h, plural} from './dom.js';
 import {decode} from './encodings.js';
 import {ignored} from './ignores.js';
 import {load, loadJson} from './load.js';
-import {store} from './transfer.js';
+import {rewordResult, store} from './transfer.js';
 
 /** Limits of one batch. A larger file is sent by itself. */
 const [BATCH_FILES, BATCH_BYTES] = [200, 1 << 20];
@@ -223,6 +223,6 @@ async function send(client, p, files, {overwrite, secrets, skipped, bytesMax, jo
 	if (!ops.length) return;
 	const {results} = await client.act('POST', 'batch', {params, json: {atomic: false, ops}});
 	for (const [i, {c}] of ops.entries()) {
-		if (results[i].status >= 300) skip(unmarked(c), results[i].status, results[i].error);
+		if (results[i].status >= 300) skip(unmarked(c), results[i].status, rewordResult(results[i]));
 	}
 }

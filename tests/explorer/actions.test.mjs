@@ -91,7 +91,41 @@ test('a lost response neither loses a new key nor hides it', { skip }, async () 
   await create('reloaded');
   page.on('dialog', (dialog) => dialog.accept());
   await page.reload();
+  await says(page, 'It is not known yet');
+  await page.reload();
+  await says(page, 'It is not known yet');
+  created.isOn = false;
+  await says(page, 'You asked for the key “reloaded” of lost');
+  assert.equal(await tenantOfShownKey(page), 'lost');
+  assert.deepEqual((await labels('lost')).sort(), ['escaped', 'reloaded']);
+  await click(page, 'Close');
+
+  // With another login, a retry would create a second key.
+  await create('orphan');
+  await page.keyboard.press('Escape');
+  await click(page, 'Settings');
+  await click(page, 'Use another key');
+  await signIn(page, (await api('admin/keys', { label: 'other' })).api_key);
   await says(page, 'A key may have been created, which nobody has seen.');
+});
+
+test('notices cover no control, even on a phone with its keyboard', { skip }, async () => {
+  await ranch.write('covered', { 'a.md': 'a' });
+  const viewport = { width: 390, height: 360 };
+  const page = await open('#covered/a.md', ranch.keys.demo, { ...PHONE, viewport });
+  await page.getByText('No note links here.').waitFor();
+  await page.route('**/*', (route) => route.abort());
+  await click(page, 'History');
+  await click(page, 'More actions');
+  await click(page, 'Download');
+  await click(page, 'Settings');
+  await click(page, 'Keys');
+  await page.locator('body > .notices > :nth-child(3)').waitFor();
+  const [main, notices] = await Promise.all(
+    ['main', '.notices'].map((box) => page.locator(box).boundingBox()),
+  );
+  assert.ok(main && notices && main.y + main.height <= notices.y);
+  assert.deepEqual(await violations(page), []);
 });
 
 test('after Cancel, a change is sent again only with consent', { skip }, async () => {

@@ -128,7 +128,11 @@ class Run {
   }
 
   cancelRequest() {
-    return tryClick(this.page, '.editor [role=status] button, .notices button', 'Cancel');
+    return tryClick(
+      this.page,
+      '.editor:has([role=status]:last-child:not(:empty, .bad)) button',
+      'Cancel',
+    );
   }
 
   tick() {

@@ -74,6 +74,9 @@ interface Route {
 /** `owner` names the tenant, or the administrator. */
 type Login = { key: string; role: 'tenant' | 'admin'; owner: string };
 
+/** A request that creates a key. After a change of the login, only its idempotency key is left. */
+type KeyRequest = { id: string; path?: string; json?: unknown; sentMs?: number };
+
 type RangeRequest = (
   job: Job,
   method: string,

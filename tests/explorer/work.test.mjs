@@ -325,7 +325,12 @@ test('the late answer to a discarded save leaves the next draft alone', { skip }
   await edit(page, 'First');
   const release = await hold(page, /v2\/write/);
   await click(page, 'Save');
-  await click(page, 'Cancel');
+  await page.getByText('Saving …').waitFor();
+  // Its only Cancel button stops the save, and then leaves the editor.
+  const cancel = page.getByRole('button', { name: 'Cancel' });
+  await cancel.click();
+  await page.getByText('Finding out what happened').waitFor();
+  await cancel.click();
   await click(page, 'Discard');
   await shows(page, 'Old');
   await page.keyboard.press('e');
