@@ -5,7 +5,7 @@
 // job goes on in a notice until the outcome is known, or the user gives up.
 
 import {button, replace, update} from './dom.js';
-import {Notice} from './notices.js';
+import {awaited, Notice} from './notices.js';
 import {Cancelled, Refusal} from './refusal.js';
 
 /** In session storage: what the next page must say about a change that this one has left open. */
@@ -28,6 +28,8 @@ export class Job {
 	/** Whether the user waits to hear the outcome of a cancelled change. */
 	#owesOutcome = false;
 	#isHidden = false;
+	/** Whether the user has chosen to finish a cancelled change. */
+	#isResumed = false;
 	#isOver = false;
 	/** Why the job waits; '' if it does not. */
 	cause = '';
@@ -68,6 +70,21 @@ export class Job {
 		this.#draw();
 	}
 
+	/**
+	 * Waits for something that the job shares with the page. Cancel ends only the wait.
+	 * @template T
+	 * @param {Promise<T>} shared
+	 * @returns {Promise<T>}
+	 */
+	until(shared) {
+		const {signal} = this;
+		/** @type {Promise<never>} */
+		const cancelled = new Promise((_, reject) =>
+			signal.addEventListener('abort', () => reject(signal.reason))
+		);
+		return awaited(Promise.race([shared, cancelled]), this);
+	}
+
 	/** @param {Attempts} change */
 	sent(change) {
 		unsettled.set(change, this);
@@ -101,7 +118,7 @@ export class Job {
 				button('Leave it', () => resolve(false))
 			)
 		);
-		[this.#isHidden, this.#owesOutcome] = [false, mayRepeat];
+		[this.#isHidden, this.#owesOutcome, this.#isResumed] = [false, mayRepeat, mayRepeat];
 		this.#draw();
 		return mayRepeat;
 	}
@@ -162,7 +179,8 @@ export class Job {
 			end();
 			if (!this.isCancelled) return {result};
 			if (!this.#hasChanged) return null;
-			this.#notice.end(`${this.#title}: done. It was too late to cancel.`);
+			const why = this.#isResumed ? '' : ' It was too late to cancel.';
+			this.#notice.end(`${this.#title}: done.${why}`);
 			return {result};
 		} catch (error) {
 			end();

@@ -94,7 +94,8 @@ export function showDeleted(app, p, folder, files) {
 		const work = async (/** @type {Job} */ job) => {
 			const result = files && (await restore(files, notes, job));
 			replace(facts, result);
-			if (!list.isConnected && result) app.say(result);
+			// This also ends the message that offers to undo the deletion.
+			app.say((!list.isConnected && result) || '');
 		};
 		const click = async () => {
 			if (isRunning) return;

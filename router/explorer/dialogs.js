@@ -244,6 +244,8 @@ export function goTo(p, go) {
 		run: async ({place = ''}) => {
 			const text = place.replace(/^\/+/, '');
 			const [name = '', ...rest] = text.split('/');
+			if (!p && /\\|\.\./.test(name))
+				throw new Refusal(400, 'A phext’s name cannot contain \\ or two dots in a row.');
 			if (!p) return () => go(name, rest.join('/'));
 			const all = numbers(text);
 			if (all || !/^[\d\s./;]+$/.test(text)) return () => go(p, all ? show(all) : text);

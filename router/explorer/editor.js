@@ -131,6 +131,8 @@ export class Editor {
 	async save() {
 		this.#saveAgain = Boolean(this.#job);
 		if (this.#job || this.#isClosed) return;
+		// An earlier "Saved" must not pass for this save's result.
+		this.#app.say('');
 		this.#say('');
 		const work = async (/** @type {Job} */ job) => {
 			const end = () => {

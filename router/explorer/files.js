@@ -125,8 +125,15 @@ export class Files {
 	};
 
 	/** @param {string} opened the open folder, if any */
-	async create(opened) {
-		const value = opened || (await this.#app.names(this.#p).home());
+	create(opened) {
+		return perform('New note', async job => {
+			const folder = opened || (await job.until(this.#app.names(this.#p).home()));
+			if (this.#tenant === this.#app.client.tenant) this.#askForName(folder);
+		});
+	}
+
+	/** @param {string} value the suggested folder */
+	#askForName(value) {
 		const hint = 'A name such as Ideas or Plans/Spring, or a coordinate.';
 		ask({
 			title: 'New note',
@@ -183,9 +190,10 @@ export class Files {
 			hint,
 			suggestions: this.#app.names(this.#p).folders()
 		};
-		this.#move('Move', from, [field], ({to: folder = ''}) =>
-			addressOf(asFolder(folder) + unmarked(from).slice(folderOf(from).length))
-		);
+		this.#move('Move', from, [field], ({to: folder = ''}) => {
+			check(`${asFolder(folder)}note`, 'to');
+			return addressOf(asFolder(folder) + unmarked(from).slice(folderOf(from).length));
+		});
 	}
 
 	/**

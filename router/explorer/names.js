@@ -367,7 +367,7 @@ export const asNote = path => (/\.(md|mdx|markdown|txt)$/i.test(path) ? path : `
 
 /** The extension of a file with its dot, or ''. @param {string} path */
 export const extensionOf = path =>
-	/(?<=.)\.(?=\d*[a-z])[a-z\d]{1,8}$/i.exec(nameOf(path))?.[0] ?? '';
+	/(?<=.)(\.tar)?\.(?=\d*[a-z])[a-z\d]{1,8}$/i.exec(nameOf(path))?.[0] ?? '';
 
 /** Why a typed name cannot be used, or ''. It may begin with folders. @param {string} name */
 export function faultOf(name) {

@@ -186,8 +186,11 @@ export class PhextView {
 		} catch (error) {
 			if (!(error instanceof Refusal)) throw error;
 			if (turn !== this.#turn) return;
+			const retry = () => turn === this.#turn && this.show(route);
+			// Without a scroll, the reader would say "Loading …" for ever.
+			if (!this.#address) return this.reader.fail(error, retry);
 			this.#app.say(error.message);
-			if (error.isTemporary) setTimeout(() => turn === this.#turn && this.show(route), RETRY_MS);
+			if (error.isTemporary) setTimeout(retry, RETRY_MS);
 		}
 	}
 

@@ -78,6 +78,13 @@ export class Reader {
 		this.#showText();
 	}
 
+	/** Shows an error in place of the text. @param {Refusal} error @param {() => unknown} retry */
+	fail(error, retry) {
+		this.#backlinks = null;
+		this.#blank();
+		this.body.append(failed(error, retry));
+	}
+
 	#blank() {
 		for (const element of [this.tools, this.body, this.facts]) replace(element);
 	}
@@ -107,6 +114,7 @@ export class Reader {
 		const editor = this.#app.drafts.of(wanted);
 		if (editor) return editor.element.isConnected ? undefined : this.#showEditor(editor);
 		if (!this.body.isConnected) this.#showText();
+		this.#findBacklinks();
 		await this.#load(at);
 		if (at && !this.#history && wanted === this.#note) await this.openHistory(Number(at));
 	}
@@ -165,8 +173,7 @@ export class Reader {
 		} catch (error) {
 			if (signal.aborted) return;
 			if (!(error instanceof Refusal)) throw error;
-			this.#blank();
-			this.body.append(failed(error, () => wanted === this.#note && this.#load(at, isCompared)));
+			this.fail(error, () => wanted === this.#note && this.#load(at, isCompared));
 		} finally {
 			clearTimeout(timer);
 			if (this.#loading.signal === signal) this.element.removeAttribute('aria-busy');
@@ -247,6 +254,7 @@ export class Reader {
 			const offer = button('Compare with the note', compare);
 			view.element.prepend(h('p', {class: 'cut'}, 'This is a conflict copy. ', offer));
 		}
+		if (revision && !size) replace(view.element, note('This note is empty.'));
 		if (!revision)
 			replace(view.element, isOld ? note('There was no scroll here then.') : this.#absent(own));
 		const section = (/** @type {string} */ name, /** @type {Node} */ content) =>

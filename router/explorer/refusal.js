@@ -163,8 +163,8 @@ const WORDS = {
 	'slow-body': 'The connection is too slow.',
 	garbled: 'The cluster gave an invalid answer. Tell the operator.',
 	'not-found': 'The server does not know this request. Reload the page.',
-	json: ({detail}) =>
-		/invalid (type|value)/.test(detail) ? 'Enter a smaller, whole number.' : detail,
+	json: 'A number is too large, or must be a whole number.',
+	'parameter to': NO_ADDRESS,
 	'parameter shard': 'Enter the number of a shard.',
 	'parameter at': NO_TIME,
 	'parameter expires_at': 'The key must expire in the future.',

@@ -31,7 +31,7 @@ const isPhextFile = (/** @type {Upload} */ [path]) => /\.phext$/i.test(path);
 export async function upload(app, p, opened, chosen, job) {
 	const client = app.client.within(job);
 	const isWanted = () => !job.isCancelled && client.scope === app.client.scope;
-	const folder = opened || (await app.names(p).home());
+	const folder = opened || (await job.until(app.names(p).home()));
 	if (!isWanted()) return;
 	if (!chosen.some(isPhextFile)) return askForFolder(app, p, folder, chosen);
 	const {examine, offer} = await load('importer.js');

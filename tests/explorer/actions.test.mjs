@@ -252,6 +252,11 @@ test('forms have their own words', { skip }, async () => {
   await page.getByRole('button', { name: 'Edit', exact: true }).waitFor();
   await page.keyboard.press('F2');
   await refuses(page, 'Name', 'b', /^b\.md already exists\.( Choose another name\.)?$/);
+  await page.keyboard.press('m');
+  await refuses(page, 'Folder', 'x/..', /^A name or folder cannot be empty/);
+  await ranch.write('p', { 'c.md': '[[a]]' }, key);
+  await page.keyboard.press('F2');
+  await refuses(page, 'Name', 'x|y', /^A wiki link in c\.md cannot hold .* untick “Update links”/);
   await openKeyForm(page);
   await page.getByLabel('Label').fill('agent');
   await refuses(page, 'Days until it expires', '0', /^Enter more than 0 days/);
@@ -260,11 +265,13 @@ test('forms have their own words', { skip }, async () => {
   await click(admin, 'Set limits');
   await refuses(admin, 'Calls per second', '0', /^Calls per second must be a number above 0\.$/);
   await click(admin, 'Set limits');
+  await refuses(admin, 'Calls per day', '1.5', /must be a whole number/);
+  await click(admin, 'Set limits');
   await admin.getByLabel('Calls per day').fill('1');
   await click(admin, 'Save');
   await until(() => ranch.api('phexts', {}, key).then(() => false, Boolean));
   await page.keyboard.press('F2');
-  await refuses(page, 'Name', 'c', /used up today’s calls\. It gets more in \d\d? (h|min|s)\.$/);
+  await refuses(page, 'Name', 'd', /used up today’s calls\. It gets more in \d\d? (h|min|s)\.$/);
 });
 
 test('the console does not pretend: own shard, deleted tenant', { skip }, async () => {
@@ -279,6 +286,19 @@ test('the console does not pretend: own shard, deleted tenant', { skip }, async 
   await ranch.api('admin/tenants/brief?purge=true', { method: 'DELETE' });
   await says(page, 'There is no tenant brief.');
   assert.equal(await page.locator('.cards button').count(), 0);
+});
+
+test('New note can be cancelled while it waits for the folders', { skip }, async () => {
+  await ranch.write('waiting', { 'a.md': 'a' });
+  const page = await open('#waiting/a.md');
+  await page.getByText('No note links here.').waitFor();
+  const asked = page.waitForRequest(/v2\/list\?.*after=/);
+  await page.route(/v2\/list\?.*after=/, () => {});
+  await click(page, 'New note');
+  await asked;
+  await says(page, 'New note: The server has not answered yet.');
+  await click(page, 'Cancel');
+  await page.getByText('New note:').waitFor({ state: 'detached' });
 });
 
 test('a sign-in that gets no answer says so, and can be cancelled', { skip }, async () => {

@@ -130,7 +130,7 @@ class Run {
   cancelRequest() {
     return tryClick(
       this.page,
-      '.editor:has([role=status]:last-child:not(:empty, .bad)) button',
+      '.editor:has([role=status]:last-child:not(:empty, .bad)) button, .notices button',
       'Cancel',
     );
   }

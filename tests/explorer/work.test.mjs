@@ -371,3 +371,21 @@ test('an empty phext shows its first note when that arrives', { skip }, async ()
   await ann.api('write/b.md?p=new', 'PUT', 'Uploaded');
   await shows(page, 'Uploaded');
 });
+
+test('an earlier "Saved" does not stay beside a save that waits', { skip }, async () => {
+  const ann = await Owner.with({ 'a.md': 'Old' });
+  const page = await open('#p/a.md', ann.key);
+  await edit(page, 'First');
+  await click(page, 'Save');
+  await told(page, 'Saved a.md');
+  await edit(page, 'Second');
+  await hold(page, /v2\/write/);
+  await click(page, 'Save');
+  await page.getByText('Saving …').waitFor();
+  assert.equal(await page.locator('.message').innerText(), '');
+});
+
+test('a phext that cannot be opened says why, in place of "Loading"', { skip }, async () => {
+  const page = await open('#a..b');
+  await page.locator('.text').getByText('two dots in a row').waitFor({ timeout: 10_000 });
+});
