@@ -52,6 +52,7 @@ export class Reader {
 
 	/** @type {HTMLElement | null} */
 	#backlinks = null;
+	#backlinksAskedAt = 0;
 	#mayWrite = false;
 
 	/** @param {App} app @param {() => Files} files */
@@ -349,7 +350,8 @@ export class Reader {
 				replace(element, failed(error, find));
 			}
 		};
-		setTimeout(find, PATIENCE_MS);
+		setTimeout(find, Date.now() - this.#backlinksAskedAt < PATIENCE_MS ? PATIENCE_MS : 0);
+		this.#backlinksAskedAt = Date.now();
 		return element;
 	}
 
