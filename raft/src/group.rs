@@ -11,7 +11,6 @@ mod apply_lag;
 mod barrier;
 mod command_queue;
 mod core;
-mod cpu_pressure;
 mod distances;
 mod election_timer;
 mod flow_control;

@@ -6,9 +6,8 @@
 //! tenants take turns by work. Under pressure, bulk commands wait first. They get their turn again
 //! once small commands have done a comparable amount of work.
 //!
-//! An entry costs as much as several small commands. So while a group is busy, small commands are
-//! held until its entries in flight are applied, and then share one entry. After a slow entry, they
-//! also wait briefly for the next commands of its clients. Both waits grow under [`CpuPressure`].
+//! An entry costs as much as several small commands. So a busy group holds small commands until its
+//! entries in flight are applied, and for up to half that time again. See decision 004.
 //! With a distant majority, commands are held until the next tick instead, and the limits grow by
 //! what travels: see [`Pipeline`].
 
@@ -16,7 +15,6 @@ use std::time::{Duration, Instant};
 
 use ranch_proto::limit::Limit;
 
-use super::cpu_pressure::CpuPressure;
 use super::flow_control::{BULK_BACKLOG_MAX, SMALL_BACKLOG_MAX};
 use super::pipeline::{Pipeline, REPORT_ROUND_TRIPS};
 use crate::admission::{FairQueue, Flow, work};
@@ -26,17 +24,13 @@ use crate::admission::{FairQueue, Flow, work};
 const IN_FLIGHT_MAX: usize = 4;
 /// Small commands in flight from which further ones are held. Fewer clients never wait.
 const BUSY_COMMANDS: usize = 3;
-/// Small commands, waiting or in flight, from which a lack of CPU time extends their waits.
-const CROWD_MIN: u64 = 8;
 /// Number of held commands that are worth an entry of their own.
 const HELD_COMMANDS_MAX: u64 = 64;
-/// Maximum time after an entry for which small commands are held. Slower entries overlap.
-const HOLD_TIME_MAX: Duration = Duration::from_millis(20);
-/// Time that an entry must have taken for the next one to wait for its clients. Faster entries show
-/// that processors and disks keep up, so a wait would only add latency.
+/// Maximum time for which an entry in flight holds small commands. Slower entries overlap. This is
+/// a little more than the usual period of CPU limits.
+const HOLD_TIME_MAX: Duration = Duration::from_millis(120);
+/// Minimum duration of an entry that extends the hold. After a faster one, the machines keep up.
 const SLOW_ENTRY_MIN: Duration = Duration::from_millis(2);
-/// Maximum wait for the clients of an entry. The wait also ends after the time that the entry took.
-const CLIENT_WAIT_MAX: Duration = Duration::from_millis(8);
 /// Small commands that one tenant must send before another tenant's command may end a hold. This
 /// limits the additional entries.
 const COMMANDS_PER_RELEASE: u32 = 16;
@@ -105,10 +99,9 @@ pub(super) struct CommandQueue<T> {
     small_allowance: Duration,
     /// The end of the time in which small commands may be held.
     hold_end: Option<Instant>,
-    /// Number of small commands that the next entry waits for, see [`Self::await_clients`].
-    expected_commands: u64,
+    /// Small commands that end the hold once no entry is in flight.
+    wanted_commands: u64,
     pub(super) pipeline: Pipeline,
-    cpu: CpuPressure,
     /// Work by which recent bulk commands exceed small ones. While there is any, bulk commands
     /// would take the CPU time that waiting saves.
     bulk_surplus: Duration,
@@ -134,9 +127,8 @@ impl<T> CommandQueue<T> {
             shared_until: None,
             small_allowance: ENTRY_WORK_TARGET,
             hold_end: None,
-            expected_commands: 0,
+            wanted_commands: 0,
             pipeline,
-            cpu: CpuPressure::default(),
             bulk_surplus: Duration::ZERO,
             loud_flow: 0,
             loud_commands: 0,
@@ -189,28 +181,15 @@ impl<T> CommandQueue<T> {
     pub(super) fn held_until(&self) -> Option<Instant> {
         let waiting = self.small.waiting.size();
         let is_beside_bulk = self.has_bulk() || !self.bulk_surplus.is_zero();
-        let is_held = (self.small.commands_in_flight >= BUSY_COMMANDS
-            || waiting < self.expected_commands)
-            && (1..HELD_COMMANDS_MAX).contains(&waiting)
-            && (self.pipeline.is_distant() || !is_beside_bulk);
+        let is_busy = self.small.commands_in_flight >= BUSY_COMMANDS;
+        let wanted = if is_busy { HELD_COMMANDS_MAX } else { self.wanted_commands };
+        let is_held =
+            (1..wanted).contains(&waiting) && (self.pipeline.is_distant() || !is_beside_bulk);
         self.hold_end.filter(|_| is_held)
     }
 
     pub(super) fn end_hold(&mut self) {
         self.hold_end = None;
-    }
-
-    /// The time at which the caller must call [`Self::end_probe`].
-    pub(super) const fn probe_due(&self) -> Option<Instant> {
-        self.cpu.probe_due
-    }
-
-    /// Measures without a gap while a crowd is writing, or a pause could fall between two probes.
-    pub(super) fn end_probe(&mut self, now: Instant) {
-        self.cpu.end_probe(now);
-        if self.is_crowded(0) && !self.pipeline.is_distant() {
-            self.cpu.start_probe(now);
-        }
     }
 
     /// The class of the next entry; `None` if no command may be proposed now.
@@ -265,11 +244,11 @@ impl<T> CommandQueue<T> {
             self.bulk_surplus = ENTRY_WORK_TARGET.min(self.bulk_surplus + work);
         } else {
             self.bulk_surplus = self.bulk_surplus.saturating_sub(work);
-            self.expected_commands = 0;
+            self.wanted_commands = 0;
             self.hold_end = Some(if self.pipeline.is_distant() {
                 self.pipeline.next_tick(now)
             } else {
-                now + HOLD_TIME_MAX.max(self.patience(0, now) * 2)
+                now + HOLD_TIME_MAX
             });
             if self.has_bulk() {
                 self.small_allowance = self.small_allowance.saturating_sub(work);
@@ -286,38 +265,17 @@ impl<T> CommandQueue<T> {
         queue.work_in_flight -= cost.work;
     }
 
-    /// Holds small commands until most clients of a completed entry have written again. Otherwise
-    /// busy clients form two groups that take turns, with entries half as large.
-    pub(super) fn await_clients(&mut self, entry: EntryCost, now: Instant) {
+    /// Holds small commands for half as long as an applied entry took, or until as many new ones
+    /// have arrived as it had.
+    pub(super) fn extend_hold(&mut self, entry: EntryCost, now: Instant) {
+        let took = now - entry.proposed;
         let is_last = entry.class == Class::Small && self.small.entries_in_flight == 0;
-        if !is_last || self.pipeline.is_distant() {
-            return;
+        let is_busy = entry.commands >= BUSY_COMMANDS && took >= SLOW_ENTRY_MIN;
+        if is_last && is_busy && !self.pipeline.is_distant() {
+            self.wanted_commands =
+                HELD_COMMANDS_MAX.min(self.small.waiting.size() + entry.commands as u64);
+            self.hold_end = Some(now + took.min(HOLD_TIME_MAX) / 2);
         }
-        let (took, clients) = (now - entry.proposed, entry.commands as u64);
-        let (brief, patience) = (took.min(CLIENT_WAIT_MAX), self.patience(clients, now));
-        let awaited = if !patience.is_zero() {
-            clients - clients / 8
-        } else if entry.commands >= BUSY_COMMANDS && took >= SLOW_ENTRY_MIN {
-            clients * 3 / 4
-        } else {
-            return;
-        };
-        self.expected_commands = self.small.waiting.size() + awaited;
-        self.hold_end = Some(now + brief.max(patience));
-    }
-
-    /// Whether the small commands, with those just `answered`, come from many clients.
-    fn is_crowded(&self, answered: u64) -> bool {
-        answered + self.small.waiting.size() + self.small.commands_in_flight as u64 >= CROWD_MIN
-    }
-
-    /// How long small commands may wait for lack of CPU time. A crowd starts measuring this.
-    fn patience(&mut self, answered: u64, now: Instant) -> Duration {
-        if !self.is_crowded(answered) {
-            return Duration::ZERO;
-        }
-        self.cpu.start_probe(now);
-        self.cpu.patience(now)
     }
 
     /// Removes the oldest commands of each tenant as long as `has_expired` is true for them.
@@ -416,6 +374,54 @@ mod tests {
         assert_eq!(entries(&mut queue, Pressure::default()), [[0], [9]]);
     }
 
+    /// A queue whose entry of this size and duration was just applied, and the time of that.
+    fn queue_after_entry(commands: usize, took: Duration) -> (CommandQueue<usize>, Instant) {
+        let mut queue = queue_of(&vec![SMALL; commands]);
+        let (_, cost) = queue.take_entry(Class::Small);
+        queue.push(Flow::new("t", 1), SMALL, 0).unwrap();
+        queue.complete(cost);
+        queue.extend_hold(cost, cost.proposed + took);
+        (queue, cost.proposed + took)
+    }
+
+    #[test]
+    fn the_hold_ends_when_as_many_commands_have_arrived_as_were_answered() {
+        let (mut queue, _) = queue_after_entry(4, SLOW_ENTRY_MIN);
+        let add = |number| {
+            queue.push(Flow::new("other", 1), SMALL, number).unwrap();
+            entries(&mut queue, Pressure::default()).concat().len()
+        };
+        assert_eq!([1, 2, 3, 4].map(add), [0, 0, 0, 5]);
+    }
+
+    #[test]
+    fn the_hold_is_extended_briefly_and_only_after_busy_and_slow_entries() {
+        let wait = |(commands, took_ms)| {
+            let (queue, now) = queue_after_entry(commands, Duration::from_millis(took_ms));
+            queue.held_until().map(|end| end - now)
+        };
+        let expected = [Some(Duration::from_millis(3)), Some(HOLD_TIME_MAX / 2), None, None];
+        assert_eq!([(8, 6), (8, 500), (8, 1), (2, 5)].map(wait), expected);
+
+        let (mut queue, _) = queue_after_entry(8, SLOW_ENTRY_MIN);
+        queue.end_hold();
+        assert_eq!(entries(&mut queue, Pressure::default()), [[0]]);
+        queue.push(Flow::new("t", 1), SMALL, 1).unwrap();
+        assert_eq!(entries(&mut queue, Pressure::default()), [[1]], "the load has ended");
+    }
+
+    #[test]
+    fn small_commands_are_held_only_if_they_do_most_work() {
+        for (clients, is_held) in [(10, false), (250, true)] {
+            let mut queue = queue_of(&[vec![BULK], vec![SMALL; clients]].concat());
+            let [_, cost] = [Class::Bulk, Class::Small].map(|class| queue.take_entry(class).1);
+            queue.complete(cost);
+            queue.extend_hold(cost, cost.proposed + SLOW_ENTRY_MIN);
+            queue.push(Flow::new("t", 1), SMALL, 0).unwrap();
+            assert_eq!(queue.held_until().is_some(), is_held, "{clients}");
+        }
+    }
+
     #[test]
     fn a_quiet_tenant_does_not_wait_for_the_batch_of_a_loud_one() {
         for (commands, is_held) in [(BUSY_COMMANDS, true), (COMMANDS_PER_RELEASE as usize, false)] {
@@ -425,77 +431,6 @@ mod tests {
             queue.release_if_quiet(Flow::new("quiet", 1));
             queue.push(Flow::new("quiet", 1), SMALL, 0).unwrap();
             assert_eq!(queue.held_until().is_some(), is_held, "{commands}");
-        }
-    }
-
-    /// A queue with two waiting commands, after an entry that `took` this long. Also returns when
-    /// the entry completed.
-    fn queue_after_entry(commands: usize, took: Duration) -> (CommandQueue<usize>, Instant) {
-        let mut queue = queue_of(&vec![SMALL; commands]);
-        let (_, cost) = queue.take_entry(Class::Small);
-        (0..2).for_each(|number| queue.push(Flow::new("t", 1), SMALL, number).unwrap());
-        queue.complete(cost);
-        let now = cost.proposed + took;
-        queue.await_clients(cost, now);
-        (queue, now)
-    }
-
-    #[test]
-    fn the_clients_of_a_slow_entry_share_the_next_one_with_the_held_commands() {
-        let (mut queue, _) = queue_after_entry(8, SLOW_ENTRY_MIN);
-        let add = |number| {
-            queue.push(Flow::new("t", 1), SMALL, number).unwrap();
-            entries(&mut queue, Pressure::default()).concat().len()
-        };
-        assert_eq!([2, 3, 4, 5, 6, 7].map(add), [0, 0, 0, 0, 0, 8]);
-    }
-
-    #[test]
-    fn the_wait_for_clients_is_short_and_follows_only_busy_and_slow_entries() {
-        let wait_ms = |(commands, took_ms)| {
-            let (queue, now) = queue_after_entry(commands, Duration::from_millis(took_ms));
-            queue.held_until().map(|end| (end - now).as_millis())
-        };
-        assert_eq!([(8, 5), (8, 500), (8, 1), (2, 5)].map(wait_ms), [Some(5), Some(8), None, None]);
-
-        let (mut queue, _) = queue_after_entry(8, SLOW_ENTRY_MIN);
-        queue.end_hold();
-        assert_eq!(entries(&mut queue, Pressure::default()), [[0, 1]], "no client has returned");
-        queue.push(Flow::new("t", 1), SMALL, 2).unwrap();
-        assert_eq!(entries(&mut queue, Pressure::default()), [[2]], "none is expected any more");
-    }
-
-    #[test]
-    fn only_a_crowd_waits_longer_and_only_while_the_cpu_is_scarce() {
-        let ms = Duration::from_millis;
-        for (clients, lag_ms, age_ms, expected) in
-            [(8, 30, 0, 60), (8, 900, 0, 120), (4, 30, 0, 0), (8, 2, 0, 0), (8, 30, 500, 0)]
-        {
-            let mut queue = queue_of(&vec![SMALL; clients]);
-            let (_, cost) = queue.take_entry(Class::Small);
-            queue.cpu.start_probe(cost.proposed);
-            let fired = queue.probe_due().unwrap() + ms(lag_ms);
-            queue.end_probe(fired);
-            let now = fired + ms(age_ms);
-            queue.complete(cost);
-            queue.await_clients(EntryCost { proposed: now, ..cost }, now);
-            queue.push(Flow::new("t", 1), SMALL, 0).unwrap();
-            assert_eq!(queue.held_until().unwrap_or(now) - now, ms(expected), "{clients} {lag_ms}");
-        }
-    }
-
-    #[test]
-    fn small_commands_are_held_only_if_they_do_most_work() {
-        for (clients, is_held) in [(10, false), (250, true)] {
-            let mut queue = queue_of(&[vec![BULK], vec![SMALL; clients]].concat());
-            let [_, cost] = [Class::Bulk, Class::Small].map(|class| queue.take_entry(class).1);
-            queue.cpu.start_probe(cost.proposed);
-            let now = queue.probe_due().unwrap() + Duration::from_millis(50);
-            queue.end_probe(now);
-            queue.complete(cost);
-            queue.await_clients(cost, now);
-            queue.push(Flow::new("t", 1), SMALL, 0).unwrap();
-            assert_eq!(queue.held_until().is_some(), is_held, "{clients}");
         }
     }
 

@@ -351,15 +351,12 @@ impl<C: EntryCodec> Batcher<C> {
             let held_until = self.waiting.held_until();
             tokio::select! {
                 biased;
-                () = sleep_until(self.waiting.probe_due()) => {
-                    self.waiting.end_probe(Instant::now());
-                }
                 Some((result, replies, cost)) = self.in_flight.next() => {
                     self.waiting.complete(cost);
                     if let Ok(response) = &result {
                         let now = Instant::now();
                         self.waiting.pipeline.record(response.log_id.index, cost, now);
-                        self.waiting.await_clients(cost, now);
+                        self.waiting.extend_hold(cost, now);
                         self.pressure.backlog = self.update_backlog();
                     }
                     self.acknowledge_writes(result, replies);
