@@ -32,6 +32,13 @@ const EMBEDDINGS_BYTES: u64 = 32 << 20;
 /// Minimum and maximum memory for search indexes unless `search_index_mb` is set, in bytes.
 const INDEX_BYTES_MIN: u64 = 64 << 20;
 const INDEX_BYTES_MAX: u64 = 1 << 30;
+/// Minimum memory for the block cache, and for the write buffers, unless they are set, in bytes.
+const CACHE_BYTES_MIN: u64 = 32 << 20;
+/// Maximum size of the block cache unless it is set, in bytes. The kernel also caches files.
+const BLOCK_CACHE_BYTES_MAX: u64 = 1 << 30;
+/// The same for the write buffers. With larger ones, inserts cost more CPU time than fewer
+/// compactions save.
+const WRITE_BUFFERS_BYTES_MAX: u64 = 96 << 20;
 /// Minimum number of processors for which a node budgets memory.
 const PROCESSORS_MIN: u64 = 2;
 
@@ -46,6 +53,12 @@ pub struct NodeMemory {
     pub links_bytes: u64,
     /// Memory for search indexes, in bytes.
     pub search_index_bytes: u64,
+    /// Memory for the database's block cache, in bytes.
+    pub block_cache_bytes: u64,
+    /// Size of each of the database's three write buffers, in bytes.
+    pub write_buffer_bytes: u64,
+    /// Their size under sustained load, in bytes.
+    pub busy_write_buffer_bytes: u64,
     /// Number of processors that the node can keep busy with bulk work.
     pub processors: u32,
 }
@@ -57,16 +70,18 @@ impl NodeMemory {
         Self::new(config, node_bytes(&config.limits, has_router), processors)
     }
 
-    /// Divides `limit` bytes. Search indexes get up to half of the memory beyond `needed_bytes`. Of
-    /// the remainder, a quarter is for commands, half is for bulk work, and an eighth for links.
-    /// The rest is a margin for the allocator.
+    /// Divides `limit` bytes. Search indexes get up to half of the memory beyond `needed_bytes`.
+    /// The block cache and the write buffers each grow by a sixteenth of what is left. Of the
+    /// remainder, a quarter is for commands, half is for bulk work, and an eighth for links. The
+    /// rest is a margin for the allocator.
     pub fn new(config: &Config, limit: u64, processors: u64) -> Self {
         let storage = &config.storage;
-        // The database fills a third write buffer while two are being flushed.
-        let buffers_mb = storage.write_buffer_mb * 3 / 2;
+        let [blocks_min, buffers_min] = [storage.block_cache_mb, storage.write_buffer_mb]
+            .map(|mb| mb.map_or(CACHE_BYTES_MIN, |mb| mb << 20));
         let configured = storage.search_index_mb.map(|mb| mb << 20);
         let index_min = configured.unwrap_or(INDEX_BYTES_MIN);
-        let caches = ((storage.block_cache_mb + buffers_mb) << 20) + index_min;
+        // The database fills a third write buffer while two are being flushed.
+        let caches = blocks_min + buffers_min * 3 / 2 + index_min;
         // One large command at a time is in memory as parts, as rows, and briefly in a buffer.
         let large_command = config.limits.scroll_max_bytes.max(BATCH_BYTES) * 5 / 2;
         let embeddings = if config.embeddings.url.is_some() { EMBEDDINGS_BYTES } else { 0 };
@@ -81,12 +96,21 @@ impl NodeMemory {
         let wanted = configured.unwrap_or((limit / 4).clamp(INDEX_BYTES_MIN, INDEX_BYTES_MAX));
         let search_index_bytes = wanted.min(index_min + spare / 2);
         let spare = spare - (search_index_bytes - index_min);
+        let growth = |setting: Option<u64>, max: u64| {
+            if setting.is_some() { 0 } else { (spare / 16).min(max - CACHE_BYTES_MIN) }
+        };
+        let blocks_growth = growth(storage.block_cache_mb, BLOCK_CACHE_BYTES_MAX);
+        let buffers_growth = growth(storage.write_buffer_mb, WRITE_BUFFERS_BYTES_MAX);
+        let spare = spare - blocks_growth - buffers_growth * 3 / 2;
         let processors = processors.min(PROCESSORS_MIN + spare / 2 / PROCESSOR_BYTES);
         Self {
             needed_bytes,
             commands_bytes: COMMANDS_BYTES_MIN + spare / 4,
             links_bytes: LINKS_BYTES_MIN + spare / 8,
             search_index_bytes,
+            block_cache_bytes: blocks_min + blocks_growth,
+            write_buffer_bytes: buffers_min / 2,
+            busy_write_buffer_bytes: buffers_min / 2 + buffers_growth / 2,
             processors: processors.max(PROCESSORS_MIN) as u32,
         }
     }
@@ -154,6 +178,8 @@ mod tests {
             let added = (u64::from(node.processors) - PROCESSORS_MIN) * PROCESSOR_BYTES;
             let added = added + node.links_bytes - LINKS_BYTES_MIN;
             let added = added + node.search_index_bytes - INDEX_BYTES_MIN;
+            let added = added + node.block_cache_bytes - CACHE_BYTES_MIN;
+            let added = added + (node.busy_write_buffer_bytes - node.write_buffer_bytes) * 3;
             assert!(needed + added + node.commands_bytes - COMMANDS_BYTES_MIN <= limit);
         }
     }
@@ -168,6 +194,20 @@ mod tests {
         assert_eq!(index_mb(&config), [64, 80, 192, 256, 1_024]);
         config.storage.search_index_mb = Some(0);
         assert_eq!(index_mb(&config), [0; 5]);
+    }
+
+    #[test]
+    fn caches_grow_with_the_limit_unless_they_have_a_setting() {
+        let sizes_mb = |config: &Config| {
+            [256, 512, 2_048, 65_536].map(|mb: u64| {
+                let node = NodeMemory::new(config, mb << 20, 2);
+                (node.block_cache_bytes >> 20, node.busy_write_buffer_bytes >> 20)
+            })
+        };
+        let mut config = Config::default();
+        assert_eq!(sizes_mb(&config), [(32, 16), (33, 16), (102, 48), (1_024, 48)]);
+        (config.storage.block_cache_mb, config.storage.write_buffer_mb) = (Some(8), Some(600));
+        assert_eq!(sizes_mb(&config), [(8, 300); 4]);
     }
 
     #[test]

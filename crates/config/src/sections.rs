@@ -71,12 +71,15 @@ section! {
         /// group keeps what the replica lacks while that is cheaper than a snapshot and fits on the
         /// disk.
         log_keep_entries: Option<u64> = None,
-        /// Maximum size of the log that each group keeps although all replicas have it, in MiB.
+        /// Minimum size of the log that each group keeps for a replica that lags or is absent, in
+        /// MiB. Up to an eighth of it stays although all replicas have it.
         log_keep_mb: u64 = 64,
-        /// Size of a node's cache for blocks read from disk, in MiB.
-        block_cache_mb: u64 = 32,
-        /// Size of a node's memory for writes that are not flushed yet, in MiB.
-        write_buffer_mb: u64 = 32,
+        /// Size of a node's cache for blocks read from disk, in MiB. By default, it grows with the
+        /// node's memory limit, from 32 to 1024.
+        block_cache_mb: Option<u64> = None,
+        /// Size of a node's memory for writes that are not flushed yet, in MiB. By default 32, and
+        /// up to 96 under sustained load, depending on the node's memory limit.
+        write_buffer_mb: Option<u64> = None,
         /// Maximum memory of a node's search indexes, in MiB; 0 disables them. Their temporary
         /// files take up to 16 times as much disk space. By default, a quarter of the node's
         /// memory limit if it can spare that, from 64 to 1024.

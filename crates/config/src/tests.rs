@@ -57,6 +57,7 @@ fn the_lists_of_keys_are_complete() {
     config.tls.dir = Some("d".into());
     config.tls.identity_dir = Some("i".into());
     config.storage.search_index_mb = Some(1);
+    (config.storage.block_cache_mb, config.storage.write_buffer_mb) = (Some(1), Some(1));
     config.embeddings.url = Some("u".into());
     config.embeddings.model = Some("m".into());
     config.embeddings.key_file = Some("k".into());

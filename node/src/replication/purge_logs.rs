@@ -38,7 +38,7 @@ pub(crate) struct PurgeLogs {
     links: Arc<Links>,
     /// Entries kept for absent members, if the operator has fixed that number.
     keep_entries: Option<u64>,
-    /// Bytes kept of entries that all members have.
+    /// Minimum bytes kept for a member that lags. An eighth is kept even if no member lags.
     keep_bytes: u64,
     tick: u32,
 }
@@ -65,7 +65,9 @@ impl PurgeLogs {
             let held_min = self.keep_bytes.min(disk.reserve_bytes() / 4 / holding);
             (by_size(0).or(last.checked_sub(SCARCE_KEEP_ENTRIES)), held_min)
         } else {
-            (by_size(self.keep_bytes), self.keep_bytes)
+            // Files that are freed early are reused, whereas new ones are first filled with zeros.
+            let part = if self.keep_entries.is_some() { 1 } else { 8 };
+            (by_size(self.keep_bytes / part), self.keep_bytes)
         };
         // A member writes entries twice, to its log and to its state, and a snapshot only once.
         let lag_max = LAG_BYTES.max(self.groups.stored_bytes(group) / 2);

@@ -85,11 +85,13 @@ fn open(options: &NodeOptions, damage: DamageMarker) -> Result<NodeData, NodeErr
     let compaction_bytes_per_s = mib(storage.compaction_rate_mb_s);
     let log_options = LogOptions { compaction_bytes_per_s, ..LogOptions::default() };
     let log = LogStore::open(&dir.join("log"), log_options)?;
+    let memory = options.memory();
     let state_options = StateOptions {
-        block_cache_bytes: mib(storage.block_cache_mb) as usize,
-        write_buffer_bytes: mib(storage.write_buffer_mb) as usize / 2,
-        large_batches_max: options.memory().processors as usize * 2,
-        search_index_bytes: options.memory().search_index_bytes as usize,
+        block_cache_bytes: memory.block_cache_bytes as usize,
+        write_buffer_bytes: memory.write_buffer_bytes as usize,
+        busy_write_buffer_bytes: memory.busy_write_buffer_bytes as usize,
+        large_batches_max: memory.processors as usize * 2,
+        search_index_bytes: memory.search_index_bytes as usize,
         search_index_files_max: options.files().index_files as usize,
         open_files_max: i32::try_from(options.files().tables).unwrap_or(i32::MAX),
         compaction_bytes_per_s,

@@ -426,7 +426,7 @@ fn settings_that_are_not_in_effect_are_noted() {
         notes
     };
     let mut other = config.clone();
-    other.storage.block_cache_mb += 1;
+    other.storage.log_keep_mb += 1;
     other.cluster.shards = Some(directory.shards.len() as u32);
     assert!(notes([&config, &other, &other]).is_empty());
     (other.cluster.name, other.cluster.shards, other.cluster.replicas) = ("x".into(), Some(99), 3);

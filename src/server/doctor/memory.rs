@@ -133,7 +133,7 @@ mod tests {
         let memory = Memory { available: Some(8 << 30), limit: Some(1 << 30), ..Memory::default() };
         let mut config = Config::default();
         assert_eq!(judge(&memory, &config, 1).level, Level::Ok);
-        config.storage.block_cache_mb = 1_000;
+        config.storage.block_cache_mb = Some(1_000);
         assert_eq!(judge(&memory, &config, 1).level, Level::Problem);
     }
 

@@ -128,7 +128,7 @@ pub fn base_config() -> Config {
     config.nodes.clear();
     config.limits.memory_mb = 1_024;
     config.router.log_requests = false;
-    config.storage.block_cache_mb = 8;
+    config.storage.block_cache_mb = Some(8);
     config.storage.disk_reserve_mb = 16;
     config
 }

@@ -5,6 +5,7 @@ use ranch_api::admin::{Check, Cluster, Node};
 
 use crate::connection::local::LocalConfig;
 use crate::output;
+use crate::process::build;
 
 /// Describes the settings of this machine's configuration that differ from those with which its
 /// nodes were started.
@@ -15,8 +16,11 @@ pub fn pending_settings(local: &LocalConfig, running: &[Node]) -> Vec<String> {
     let running: Vec<&Node> = running.iter().filter(is_here).collect();
     let describe = |(setting, wanted): (String, String)| {
         let others = running.iter().filter_map(|node| {
-            let value = node.settings.get(&setting).filter(|value| **value != wanted)?;
-            Some(format!("{} runs with {value}", node.name))
+            // A node of another release may not know the setting.
+            let knows_setting = node.version == build::name() && !node.settings.is_empty();
+            let value = node.settings.get(&setting).map(String::as_str);
+            let value = value.or(knows_setting.then_some("the default"))?;
+            (value != wanted).then(|| format!("{} runs with {value}", node.name))
         });
         let others = others.collect::<Vec<_>>().join(", ");
         (!others.is_empty()).then(|| {
@@ -52,13 +56,18 @@ mod tests {
         let (addr, settings) = (config.nodes[0].addr.clone(), config.node_settings());
         let node = Node { id: 1, name: "node1".to_owned(), addr, settings, ..Node::default() };
         let of_other_ranch = Node { addr: "127.0.0.1:1".to_owned(), ..node.clone() };
-        let running = [node, of_other_ranch];
+        let mut running = [node, of_other_ranch];
         let (config_file, root) = (Some("ranch.toml".into()), "data".into());
         let mut local = LocalConfig { config, config_file, root, is_of_parent: false };
         assert!(pending_settings(&local, &running).is_empty());
-        local.config.storage.block_cache_mb = 99;
+        local.config.storage.log_keep_mb = 99;
         let notes = pending_settings(&local, &running);
-        let expected = "[storage] block_cache_mb = 99 is not in effect (node1 runs with 32):";
+        let expected = "[storage] log_keep_mb = 99 is not in effect (node1 runs with 64):";
         assert!(notes.len() == 1 && notes[0].contains(expected), "{notes:?}");
+
+        local.config.storage.block_cache_mb = Some(99);
+        assert_eq!(pending_settings(&local, &running), notes);
+        running[0].version = build::name().to_owned();
+        assert!(pending_settings(&local, &running)[0].contains("node1 runs with the default"));
     }
 }

@@ -16,6 +16,8 @@ pub struct StateOptions {
     pub block_cache_bytes: usize,
     /// Size of a write buffer, in bytes. There are at most three.
     pub write_buffer_bytes: usize,
+    /// Size to which write buffers grow under sustained load if disk space is ample, in bytes.
+    pub busy_write_buffer_bytes: usize,
     /// Maximum memory of search indexes, in bytes.
     pub search_index_bytes: usize,
     /// Maximum files of search indexes.
@@ -39,6 +41,7 @@ impl Default for StateOptions {
         Self {
             block_cache_bytes: 48 << 20,
             write_buffer_bytes: 16 << 20,
+            busy_write_buffer_bytes: 0,
             search_index_bytes: 64 << 20,
             search_index_files_max: 256,
             large_batches_max: 4,
@@ -63,13 +66,17 @@ const CACHE_SHARD_BYTES: usize = 8 << 20;
 const CHECK_FILES_MAX: i32 = 26;
 
 impl StateOptions {
+    pub(crate) fn write_buffer_bytes_max(&self) -> usize {
+        self.write_buffer_bytes.max(self.busy_write_buffer_bytes)
+    }
+
     pub(crate) fn database(&self) -> Options {
         let cache = cache(self.block_cache_bytes);
         let mut options = tables(&cache, self.compaction_bytes_per_s);
         options.create_if_missing(true);
         options.set_write_buffer_size(self.write_buffer_bytes);
         options.set_max_write_buffer_number(3);
-        options.set_db_write_buffer_size(self.write_buffer_bytes * 3);
+        options.set_db_write_buffer_size(self.write_buffer_bytes_max() * 3);
         options.set_max_bytes_for_level_base(BASE_LEVEL_BYTES);
         options.set_target_file_size_base(BASE_FILE_BYTES);
         options.set_target_file_size_multiplier(3);

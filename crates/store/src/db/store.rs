@@ -6,6 +6,7 @@
 use std::collections::HashMap;
 use std::fs;
 use std::path::Path;
+use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, OnceLock, Weak};
 
@@ -54,7 +55,9 @@ pub struct StateStore {
     pub(crate) inboxes: Inboxes,
     clocks: BootClocks,
     pub(crate) writer: Writer,
-    write_buffer_bytes: u64,
+    pub(super) options: StateOptions,
+    /// The current size of a write buffer.
+    pub(super) write_buffer_bytes: AtomicU64,
     plain: ReadOptions,
     machines: Mutex<HashMap<GroupId, Weak<Progress>>>,
     large_commands: Arc<LargeCommandLimiter>,
@@ -125,7 +128,8 @@ impl StateStore {
             clocks,
             inboxes: Inboxes::new(root.join(INBOXES_DIR)),
             writer: Writer::new(),
-            write_buffer_bytes: options.write_buffer_bytes as u64,
+            write_buffer_bytes: AtomicU64::new(options.write_buffer_bytes as u64),
+            options,
             plain: ReadOptions::default(),
             machines: Mutex::default(),
             large_commands: Arc::default(),
@@ -275,7 +279,8 @@ impl StateStore {
 
     /// Whether further small writes fit into memory, without starting a flush.
     pub fn has_room_in_memory(&self) -> bool {
-        self.property("rocksdb.cur-size-active-mem-table") < self.write_buffer_bytes / 4 * 3
+        let bytes_max = self.write_buffer_bytes.load(Relaxed) / 4 * 3;
+        self.property("rocksdb.cur-size-active-mem-table") < bytes_max
     }
 
     pub(crate) fn property(&self, name: &str) -> u64 {

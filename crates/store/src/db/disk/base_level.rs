@@ -5,9 +5,12 @@
 //! base level, new rows pass through more levels, which makes storing new scrolls about 10 %
 //! slower.
 //!
-//! Under sustained load, the base level is large, so that each compaction merges more flushed
-//! files. These files last only seconds, so they are not compressed. When the load ends, the
-//! postponed compactions run. Otherwise the next erasure would have to pay for them.
+//! Under sustained load, the write buffers and the base level are large, so that more overwrites
+//! stay in memory, and each compaction merges more flushed files. These files last only seconds, so
+//! they are not compressed. When the load ends, the postponed compactions run. Otherwise the next
+//! erasure would have to pay for them.
+
+use std::sync::atomic::Ordering::Relaxed;
 
 use crate::db::store::StateStore;
 use crate::error::StateError;
@@ -88,10 +91,19 @@ impl StateStore {
             (true, false, 1..) => Size::Large,
             _ => Size::Normal,
         };
-        if size != level.size {
+        // Shrinking the write buffers can start a flush.
+        if size != level.size && (level.size != Size::Large || self.can_flush()) {
             self.set_base_level(size.bytes())?;
-            let set = self.db().set_options(&[("compression_per_level", size.compression())]);
-            set.map_err(StateError::engine("change its compression"))?;
+            let buffer_bytes = match size {
+                Size::Small | Size::Normal => self.options.write_buffer_bytes,
+                Size::Large => self.options.write_buffer_bytes_max(),
+            };
+            let set = self.db().set_options(&[
+                ("compression_per_level", size.compression()),
+                ("write_buffer_size", &buffer_bytes.to_string()),
+            ]);
+            set.map_err(StateError::engine("change its flushes"))?;
+            self.write_buffer_bytes.store(buffer_bytes as u64, Relaxed);
             level.size = size;
         }
         Ok(())
@@ -204,6 +216,27 @@ mod tests {
             adjust();
         }
         assert!(table_bytes() < 1 << 20);
+    }
+
+    #[test]
+    fn write_buffers_grow_only_under_load_and_with_ample_disk_space() {
+        for (is_busy, scarce, grows) in
+            [(true, false, true), (false, false, false), (true, true, false)]
+        {
+            let dir = tempfile::tempdir().unwrap();
+            let (write_buffer_bytes, busy_write_buffer_bytes) = (1 << 20, 64 << 20);
+            let options =
+                StateOptions { write_buffer_bytes, busy_write_buffer_bytes, ..Default::default() };
+            let store = StateStore::open(dir.path(), options).unwrap();
+            let write = |rows| (0..rows).for_each(|_| store.db().put(b"key", [1; 999]).unwrap());
+            for rows in [0, if is_busy { BUSY_ROWS } else { 1 }] {
+                write(rows);
+                store.adjust_compactions(DiskSpace { scarce, ..DiskSpace::default() }).unwrap();
+            }
+            store.flush().unwrap();
+            write(8_000);
+            assert_eq!(store.unflushed_bytes() > 6 << 20, grows, "{is_busy} {scarce}");
+        }
     }
 
     #[test]
