@@ -23,7 +23,7 @@ jobs:
       - uses: actions/checkout@v6
       - run: scripts/previous-release --fetch
       - uses: actions/setup-node@v6
-        with: { node-version: 20 }
+        with: { node-version: 26 }
       - uses: mamba-org/setup-micromamba@v2
       # Only root can mount the small disks and create the machines that some tests need.
       - run: sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" make ${{ matrix.target }}

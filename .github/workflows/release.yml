@@ -12,7 +12,7 @@ permissions:
 
 env:
   # The Rust version that binaries are built with, so that they can be reproduced.
-  RUSTUP_TOOLCHAIN: "1.95.0"
+  RUSTUP_TOOLCHAIN: "1.100.1"
 
 jobs:
   version:

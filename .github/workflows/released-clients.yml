@@ -17,5 +17,5 @@ jobs:
       - uses: actions/checkout@v6
       - run: scripts/previous-release --fetch
       - uses: actions/setup-node@v6
-        with: { node-version: 20 }
+        with: { node-version: 26 }
       - run: make test-released-clients

@@ -13,7 +13,7 @@ permissions:
 
 env:
   # The oldest supported Rust. A new clippy must not fail an unrelated change.
-  RUSTUP_TOOLCHAIN: "1.95.0"
+  RUSTUP_TOOLCHAIN: "1.100.1"
 
 jobs:
   test:
@@ -25,7 +25,7 @@ jobs:
       - uses: actions/checkout@v6
       - run: scripts/previous-release --fetch
       - uses: actions/setup-node@v6
-        with: { node-version: 20 }
+        with: { node-version: 26 }
       - uses: mamba-org/setup-micromamba@v2
       - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal --component clippy,rustfmt
       - uses: Swatinem/rust-cache@v2

@@ -76,7 +76,7 @@ impl Ranch {
             let mut args: Vec<_> = role.iter().map(Into::into).collect();
             args.extend(["--config".into(), deployment.config.clone().into_os_string()]);
             let mut env = vec![("RANCH_ADMIN_KEY".to_owned(), ADMIN_KEY.to_owned())];
-            let mut wrapper = network.map(|network| network.on(name)).unwrap_or_default();
+            let mut wrapper = network.map_or_default(|network| network.on(name));
             if layout.clocks && name != ROUTER_NAME {
                 wrapper.extend(clock::own_boot_clock(name));
                 env.extend(clock::environment(name));

@@ -87,7 +87,7 @@ pub fn command(plan: &Plan) -> String {
     let only = if scenario.only.is_empty() { "" } else { " --only " };
     let (name, names) = (&scenario.name, scenario.only.join(","));
     let cgroup = scenario.neighbour.as_ref().and_then(|neighbour| neighbour.cgroup.as_ref());
-    let cgroup = cgroup.map(|dir| format!(" --cgroup {}", dir.display())).unwrap_or_default();
+    let cgroup = cgroup.map_or_default(|dir| format!(" --cgroup {}", dir.display()));
     let options = format!("--seed {seed} --minutes {minutes:.2} --slack {slack}");
     format!("ranch-chaos run {name} {options}{only}{names}{cgroup}")
 }

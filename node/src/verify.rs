@@ -151,7 +151,7 @@ impl Verifier {
         replica: ReplicaId,
         HashRows { index, slice }: HashRows,
     ) -> RowsHash {
-        let from = slice.as_ref().map(|slice| slice.from.clone()).unwrap_or_default();
+        let from = slice.as_ref().map_or_default(|slice| slice.from.clone());
         let hash =
             self.hashes.hash(storage, version, RowsAt { group, replica, index }, slice).await;
         match hash.state() {

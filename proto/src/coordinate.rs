@@ -54,7 +54,7 @@ const MARK_HINT: &str = "; a path of numbers begins with ./";
 #[error(
     "malformed coordinate {given}: {}expected nine numbers like 1.1.1/1.1.1/1.1.1, \
      a named form like agent.1.1/notes.x.1/1.1.1, or a path like notes/todo{}",
-    .fault.as_ref().map(|fault| format!("{fault}; ")).unwrap_or_default(),
+    .fault.as_ref().map_or_default(|fault| format!("{fault}; ")),
     parse::nearest(given)
         .map(|meant| format!("; did you mean {}?", Coordinate::Numeric(meant)))
         .or_else(|| (fault.is_none() && given.is_numeric_path()).then(|| MARK_HINT.into()))

@@ -20,8 +20,8 @@ pub fn decode(digits: &str) -> Option<Vec<u8>> {
     if !digits.len().is_multiple_of(2) {
         return None;
     }
-    let pairs = digits.as_bytes().chunks_exact(2);
-    pairs.map(|pair| Some(value(pair[0])? << 4 | value(pair[1])?)).collect()
+    let (pairs, _) = digits.as_bytes().as_chunks();
+    pairs.iter().map(|&[high, low]| Some(value(high)? << 4 | value(low)?)).collect()
 }
 
 #[cfg(test)]

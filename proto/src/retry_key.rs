@@ -41,7 +41,7 @@ impl RetryKey {
         MetaIdempotency {
             key: derive(&self.key, "key", &[], HASH_BYTES).into(),
             content: self.content.clone(),
-            sealed_secret: secret.map(seal).unwrap_or_default().into(),
+            sealed_secret: secret.map_or_default(seal).into(),
             order: None,
         }
     }

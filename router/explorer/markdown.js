@@ -39,7 +39,7 @@ export function* pieces(text) {
 	const definitions = text.length > PIECE_LENGTH && text.match(/^\[[^^\]\n]{1,99}\]: .{1,999}$/gm);
 	const references = definitions ? `\n\n${definitions.join('\n').slice(0, 8000)}` : '';
 	let fence = '';
-	for (let from = 0; from < text.length; ) {
+	for (let from = 0; from < text.length;) {
 		// The line break keeps a rule from being read as front matter.
 		const before = from ? `${fence}\n` : '';
 		let part = text.slice(from, from + PIECE_LENGTH);

@@ -211,7 +211,7 @@ pub fn node_subject(id: u32, name: &str) -> String {
 
 fn report_on_node(cluster: &mut Cluster, check: Check, id: u32, message: String) {
     let node = cluster.nodes.iter().find(|node| node.id == id);
-    let subject = node.map(|node| node_subject(id, &node.name)).unwrap_or_default();
+    let subject = node.map_or_default(|node| node_subject(id, &node.name));
     cluster.report_about(check, &subject, message);
 }
 
@@ -282,8 +282,7 @@ fn shard(
     let lag = leader.and_then(|(_, status)| lag_of(status, adding));
     let name = verified::name(id);
     let catching_up = leader
-        .map(|(_, status)| catch_up::check(&name, status, adding, replies, cluster))
-        .unwrap_or_default();
+        .map_or_default(|(_, status)| catch_up::check(&name, status, adding, replies, cluster));
     match (leader, last_leader, lag) {
         (None, Some((node, _)), _) => cluster.report(
             Check::NO_LEADER,
@@ -305,9 +304,8 @@ fn shard(
         }
         _ => {}
     }
-    let voters: Vec<ReplicaId> = leader
-        .map(|(_, status)| status.voters.iter().copied().map(ReplicaId).collect())
-        .unwrap_or_default();
+    let voters: Vec<ReplicaId> =
+        leader.map_or_default(|(_, status)| status.voters.iter().copied().map(ReplicaId).collect());
     let learners = leader.iter().flat_map(|(_, status)| &status.learners).copied();
     let members: Vec<_> = voters.iter().copied().chain(learners.map(ReplicaId)).collect();
     let all = statuses().map(|(_, status)| status);

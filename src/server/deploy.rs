@@ -313,7 +313,7 @@ impl Deployment<'_> {
         let listed = |node: &Node| machines.iter().find(|it| it.node.id == node.id);
         let mut nodes = rolling.plan(&|node| listed(node).is_some()).await?;
         for node in &mut nodes {
-            node.addr = listed(node).map(|it| it.node.addr.clone()).unwrap_or_default();
+            node.addr = listed(node).map_or_default(|it| it.node.addr.clone());
         }
         let (binary, cluster_version) = (self.binary, status.cluster_version);
         let rollout = Rollout { rolling, binary, nodes: &nodes, cluster_version };

@@ -84,7 +84,7 @@ pub async fn ask(config: &Config, node: &NodeConfig, more_addrs: &[String]) -> S
 
 /// Lists a member twice if the address book, which needs no majority, has another address.
 fn members(config: &Config) -> Members {
-    let mut members = config.tls.identity_dir.as_deref().map(Members::read).unwrap_or_default();
+    let mut members = config.tls.identity_dir.as_deref().map_or_default(Members::read);
     let book = config.address_book();
     let moved = members
         .current()

@@ -58,7 +58,7 @@ impl Threads {
 pub fn configured(local: &LocalArgs) -> LimitsConfig {
     let is_file = local.config.as_ref().is_none_or(|path| path.is_file());
     let loaded = is_file.then(|| LocalConfig::load(local).ok()).flatten();
-    loaded.map(|local| local.config.limits).unwrap_or_default()
+    loaded.map_or_default(|local| local.config.limits)
 }
 
 /// Raises the soft limits of this process, and fits its threads to them and to its memory.

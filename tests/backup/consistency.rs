@@ -64,7 +64,7 @@ fn replay(writes: &BTreeMap<u64, &Action>) -> (Option<u64>, String) {
         if action.replaces() {
             text.clear();
         }
-        text.push_str(&action.token().map(token::line).unwrap_or_default());
+        text.push_str(&action.token().map_or_default(token::line));
         revision = action.token().map(|_| *at);
     }
     (revision, text)

@@ -3,8 +3,6 @@
 //! A seed chooses a subject, and generates long, nested or repetitive input for it. Each seed runs
 //! in a process of its own, so the kernel enforces the caps, and a crash names its seed.
 
-#![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
-
 mod input;
 mod subjects;
 

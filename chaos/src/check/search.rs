@@ -129,7 +129,7 @@ fn describe(operation: &Operation) -> String {
         Action::Malformed(_) | Action::Measure | Action::Search(_) => "request",
         Action::Watch | Action::Event => "watch",
     };
-    let token = action.token().map(|token| format!(" of {token}")).unwrap_or_default();
+    let token = action.token().map_or_default(|token| format!(" of {token}"));
     let answer = match &operation.outcome {
         Outcome::Seen { tokens, .. } => format!(", answered with {} lines", tokens.len()),
         Outcome::Refused { status } => format!(", refused with {status}"),

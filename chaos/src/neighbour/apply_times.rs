@@ -14,7 +14,7 @@ impl ApplyTimes {
     /// Requests the metrics. Nodes that do not answer or lack the histogram are omitted.
     pub async fn ask(ranch: &Ranch) -> Self {
         let response = ranch.client(Some(ADMIN_KEY)).get("/api/v2/metrics").await;
-        response.map(|response| Self::parse(&response.text())).unwrap_or_default()
+        response.map_or_default(|response| Self::parse(&response.text()))
     }
 
     fn parse(metrics: &str) -> Self {

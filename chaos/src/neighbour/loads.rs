@@ -160,7 +160,7 @@ fn write_notes_file(tenant: &LoudTenant, notes: u32) -> Result<(), HarnessError>
     const SCROLL_BREAK: u8 = 0x17;
     const SECTION_BREAK: u8 = 0x18;
     let mut text = random_text(notes as usize * NOTE_BYTES, b"abcdefghijklmnopqrstuvwxyz ");
-    for (number, note) in text.chunks_exact_mut(NOTE_BYTES).enumerate().skip(1) {
+    for (number, note) in text.as_chunks_mut::<NOTE_BYTES>().0.iter_mut().enumerate().skip(1) {
         note[0] = if number % 500 == 0 { SECTION_BREAK } else { SCROLL_BREAK };
     }
     let doing = format!("writing {}", tenant.notes_file.display());

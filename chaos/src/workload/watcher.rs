@@ -118,6 +118,7 @@ impl Watcher {
     }
 
     /// Receives events until the stream ends.
+    #[expect(clippy::result_large_err, reason = "the error is rare, and is recorded as it is")]
     async fn stream(&mut self) -> Result<(), Operation> {
         let mut target = format!("/api/v2/watch?p={PHEXT}{}", self.options());
         let last = self.revision.to_string();
@@ -158,6 +159,7 @@ impl Watcher {
     }
 
     /// Receives the available changes, or waits for one.
+    #[expect(clippy::result_large_err, reason = "the error is rare, and is recorded as it is")]
     async fn poll(&mut self, wait_s: u32) -> Result<(), Operation> {
         let (from, options) = (self.revision, self.options());
         let target = format!("/api/v2/watch?p={PHEXT}&from={from}&wait={wait_s}{options}");

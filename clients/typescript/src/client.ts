@@ -1,7 +1,6 @@
 // The client.
 
 import { checkedText, checkOptions } from './arguments.js';
-import { fromBase64, toBase64 } from './base64.js';
 import { type ConnectionSettings, connection } from './connection.js';
 import { type Answer, ChangedError, documentOf, RanchError } from './errors.js';
 import { EventParser, type ServerEvent } from './events.js';
@@ -383,7 +382,7 @@ export class Ranch {
       if_rev: checked(op.ifRevision),
       ttl_s: 'ttlS' in op ? checked(op.ttlS, 'ttlS must be a number of seconds') : undefined,
       keep_ttl: ('keepTtl' in op && op.keepTtl) || undefined,
-      base64: 'data' in op ? toBase64(checkedBytes(op.data)) : undefined,
+      base64: 'data' in op ? checkedBytes(op.data).toBase64() : undefined,
       media_type: 'mediaType' in op ? op.mediaType : undefined,
       new_line: ('newLine' in op && op.newLine) || undefined,
       ...(op.op === 'write' && attributeParams(op)),
@@ -403,7 +402,7 @@ export class Ranch {
     return results.map(({ ttl_s: ttlS, base64, media_type, mtime_ms, executable, ...result }) => ({
       ...result,
       ...(ttlS && { ttlS }),
-      ...(base64 !== undefined && { data: fromBase64(base64) }),
+      ...(base64 !== undefined && { data: Uint8Array.fromBase64(base64) }),
       ...mediaType(media_type),
       ...attributes({ mtime_ms, executable }),
     }));

@@ -106,7 +106,7 @@ function findContext(name: string | undefined): Context | undefined {
   const context = contexts.get(name ?? current);
   if (!name) return context?.admin ? undefined : context;
   if (context) return context;
-  if (!builtin('fs')) throw new Error('contexts need Node.js 20.16 or later');
+  if (!builtin('fs')) throw new Error('contexts need Node.js');
   const known = [...contexts.keys()].join(', ') || 'none; `ranch login` stores one';
   throw new Error(`no context is named "${name}"; there are: ${known}`);
 }

@@ -1,14 +1,11 @@
 // What the library uses of Node.js, if it runs there. None of it is imported, so that bundlers for
 // browsers need no configuration.
 
-import { toBase64 } from './base64.js';
-
 interface Process {
   env?: Record<string, string | undefined>;
   platform?: string;
   versions?: Record<string, string | undefined>;
   emitWarning?(message: string): void;
-  /** Since Node.js 20.16. */
   getBuiltinModule?(name: string): unknown;
 }
 
@@ -79,7 +76,7 @@ export async function addressesOf(host: string): Promise<string[]> {
  */
 export function nodeFetch(ca: string | undefined, address?: string, proxy?: URL): Fetch {
   const [http, https, stream] = [builtin('http'), builtin('https'), builtin('stream')];
-  if (!http || !https || !stream) throw new Error('a private CA needs Node.js 20.16 or later');
+  if (!http || !https || !stream) throw new Error('a private CA needs Node.js');
   const tunnels = { keepAlive: true, timeout: IDLE_MS };
   const agent =
     proxy && Object.assign(new https.Agent(tunnels), { createConnection: tunnel(proxy) });
@@ -120,7 +117,7 @@ export function nodeFetch(ca: string | undefined, address?: string, proxy?: URL)
 /** The function with which an agent opens TLS connections through a proxy. */
 function tunnel(proxy: URL) {
   const user = builtin('querystring')?.unescape(`${proxy.username}:${proxy.password}`);
-  const basic = `Basic ${toBase64(new TextEncoder().encode(user))}`;
+  const basic = `Basic ${new TextEncoder().encode(user).toBase64()}`;
   return (
     options: { host: string; port: number; tunnelSignal?: AbortSignal },
     done: (error: Error | null, socket?: Socket) => void,

@@ -53,7 +53,7 @@ export async function cut(blob, { signal, read = readRange, describe = digest } 
   const parts = [];
   /** @type {Uint8Array} */
   let rest = new Uint8Array();
-  for (let start = 0; start < blob.size; ) {
+  for (let start = 0; start < blob.size;) {
     signal?.throwIfAborted();
     if (rest.length < Math.min(PART_BYTES_MAX, blob.size - start)) {
       rest = await read(blob, start, start + PIECE_BYTES);

@@ -3,7 +3,6 @@
 // Requests go by name through `fetch`, which programs may replace or give a proxy. Only after a
 // failure does Node.js use one of a name's addresses directly, and only one that passed a probe.
 
-import { toBase64 } from './base64.js';
 import type { Connection } from './connection.js';
 import { addressesOf, type Fetch, nodeFetch } from './node.js';
 import { isLoopback, proxyFor } from './proxy.js';
@@ -166,7 +165,7 @@ async function probe(
 ): Promise<'healthy' | 'failed' | 'closed'> {
   const url = new URL('../../health/serving', route.base);
   if (isLarge) {
-    const random = toBase64(crypto.getRandomValues(new Uint8Array(PADDING_BYTES)));
+    const random = crypto.getRandomValues(new Uint8Array(PADDING_BYTES)).toBase64();
     url.searchParams.set('padding', random.replace(/[+/]/g, 'X'));
   }
   const headers: Record<string, string> = key ? { Authorization: `Bearer ${key}` } : {};

@@ -100,7 +100,7 @@ export class Transfer {
     // After a failure, only the server knows what has arrived. A request without bytes asks.
     const question: Span = { start: 0, end: 0 };
     let [spans, most] = [planned, 0];
-    for (let span: Span | undefined = question; span; ) {
+    for (let span: Span | undefined = question; span;) {
       const { start, end, shift }: Span = span;
       const copy = shift !== undefined && {
         from: this.#path,

@@ -290,7 +290,7 @@ export class Transport {
     signal: AbortSignal | undefined,
   ): AsyncGenerator<Uint8Array, Failure> {
     const failures = new Map<Route, Failure>();
-    for (let [route] = this.#routers.routes(); ; ) {
+    for (let [route] = this.#routers.routes(); ;) {
       const next = this.#next(
         route,
         yield* this.#streamOn(route, request, silenceMs, signal),
@@ -304,7 +304,7 @@ export class Transport {
   /** Sends a request once, over the first route that connects. */
   async attempt(request: Request, signal: AbortSignal | undefined): Promise<Failure> {
     const failures = new Map<Route, Failure>();
-    for (let [route] = this.#routers.routes(); ; ) {
+    for (let [route] = this.#routers.routes(); ;) {
       const next = this.#next(route, await this.#attemptOn(route, request, signal), failures);
       if (!('base' in next)) return next;
       route = next;

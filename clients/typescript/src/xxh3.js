@@ -134,7 +134,7 @@ export class Hasher {
 
   /** @param {Uint8Array} bytes */
   update(bytes) {
-    for (let at = 0; at < bytes.length; ) {
+    for (let at = 0; at < bytes.length;) {
       // The last block is treated differently, so a full one waits for more bytes.
       if (this.#end === this.#buffer.length) this.#addBlock();
       const piece = bytes.subarray(at, at + this.#buffer.length - this.#end);

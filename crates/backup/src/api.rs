@@ -300,8 +300,7 @@ impl Api {
         let mut result = result.clone();
         if let Some((name, trigger)) = self.subject.clone() {
             let known = self.once.ask_json::<LastBackup>(&repositories_call()).await;
-            let name =
-                names::among(&known.map(|it| it.repositories).unwrap_or_default(), name).await;
+            let name = names::among(&known.map_or_default(|it| it.repositories), name).await;
             (result.repository, result.trigger) = (Some(name), trigger);
         }
         if let (Some(machine), Some(failure)) = (&self.machine, &mut result.failure) {

@@ -193,7 +193,7 @@ pub enum BackupError {
     TenantExists { tenant: String },
     #[error(
         "backup {name} has no tenant {tenant}{}",
-        newest.as_ref().map(|other| format!(": use --backup {other}")).unwrap_or_default()
+        newest.as_ref().map_or_default(|other| format!(": use --backup {other}"))
     )]
     NoTenant {
         name: String,

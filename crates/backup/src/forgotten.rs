@@ -76,6 +76,6 @@ async fn has_lost_nodes(
 ) -> Result<bool, BackupError> {
     let before = unless_damaged(BackupRecords::read(repository, previous).await)?;
     let after = unless_damaged(BackupRecords::read(repository, next).await)?;
-    let before = before.map(|records| records.lost_nodes).unwrap_or_default();
+    let before = before.map_or_default(|records| records.lost_nodes);
     Ok(after.is_none_or(|after| !after.lost_nodes.is_subset(&before)))
 }

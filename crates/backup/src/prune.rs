@@ -55,7 +55,7 @@ async fn check_and_prune(
     let Some(newest) = index.catalog().pop() else {
         return Err(BackupError::NoCompleteBackup { path });
     };
-    let cluster_id = newest.origin.map(|origin| origin.cluster_id).unwrap_or_default();
+    let cluster_id = newest.origin.map_or_default(|origin| origin.cluster_id);
     let pruned = prune(repository, &mut index, &chunks, &cluster_id, options.retention).await?;
     index.save(repository).await?;
     pruned.ok_or(BackupError::BeingRead { path })

@@ -77,7 +77,7 @@ impl AddressBook {
     }
 
     pub fn history(&self, id: u32) -> &[String] {
-        self.get(id).map(|entry| entry.history.as_slice()).unwrap_or_default()
+        self.get(id).map_or_default(|entry| entry.history.as_slice())
     }
 
     /// A member's newest address.

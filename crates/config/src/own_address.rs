@@ -105,7 +105,7 @@ impl Config {
     }
 
     pub fn address_book(&self) -> AddressBook {
-        self.tls.identity_dir.as_deref().map(AddressBook::read).unwrap_or_default()
+        self.tls.identity_dir.as_deref().map_or_default(AddressBook::read)
     }
 
     /// Whether this machine is a copy, or has a new address that the members have not accepted.

@@ -49,7 +49,7 @@ impl Proxy {
         let (user, server) = rest.split_at(rest.rfind('@').unwrap_or(0));
         let url = format!("{scheme}://{}{server}", utf8_percent_encode(user, UNENCODED));
         let any_server = Uri::from_static("https://server");
-        let proxy = Matcher::builder().https(url).build().intercept(&any_server)?;
+        let proxy = Matcher::builder().https(url).build_strict().ok()?.intercept(&any_server)?;
         let uri = proxy.uri();
         let has_valid_port = uri.port_u16().is_some() || uri.authority()? == uri.host()?;
         (uri.scheme() == Some(&Scheme::HTTP) && has_valid_port).then_some(Self(proxy))
@@ -76,7 +76,8 @@ fn is_exception(no_proxy: &str, host: &str, port: u16) -> bool {
     let hosts = entries.map(|entry| entry.split_once("://").map_or(entry, |(_, rest)| rest));
     let hosts = hosts.map(|entry| entry.strip_suffix(&port).unwrap_or(entry));
     let hosts = hosts.map(|entry| entry.trim_start_matches(['*', '.']).trim_matches(['[', ']']));
-    let matcher = Matcher::builder().https("proxy").no(hosts.collect::<Vec<_>>().join(",")).build();
+    let matcher =
+        Matcher::builder().https("proxy").no(hosts.collect::<Vec<_>>().join(",")).build_lossy();
     format!("https://{host}").parse().is_ok_and(|server: Uri| matcher.intercept(&server).is_none())
 }
 

@@ -76,7 +76,7 @@ impl Security {
     /// Error messages for the operator, one for each problem with the certificates.
     #[must_use]
     pub fn problems(&self) -> Vec<String> {
-        self.credentials().map(|credentials| credentials.problems()).unwrap_or_default()
+        self.credentials().map_or_default(|credentials| credentials.problems())
     }
 }
 

@@ -221,7 +221,7 @@ impl Survey {
         let mut rows: Vec<TenantUsageRow> = Vec::new();
         let node = nodes.into_iter().find(|node| self.statuses.contains_key(node))?;
         loop {
-            let after = rows.last().map(|row| row.tenant.clone()).unwrap_or_default();
+            let after = rows.last().map_or_default(|row| row.tenant.clone());
             let kind = Some(read_request::Kind::Usages(ListUsages { after, limit: 0 }));
             let read = ReadRequest { kind, stale: true, ..ReadRequest::default() };
             let reply = ask(shards, node, shard, request::Body::Read(read)).await;

@@ -50,6 +50,6 @@ impl Accents {
 
 /// The encoded accents of the first `bytes` of a word.
 pub(crate) fn of_prefix(accents: &[u8], bytes: usize) -> &[u8] {
-    let is_within = |letter: &&[u8]| usize::from(letter[0] & !HIGH_BIT) <= bytes;
-    &accents[..accents.chunks_exact(LETTER_BYTES).take_while(is_within).count() * LETTER_BYTES]
+    let is_within = |letter: &&[u8; LETTER_BYTES]| usize::from(letter[0] & !HIGH_BIT) <= bytes;
+    &accents[..accents.as_chunks().0.iter().take_while(is_within).count() * LETTER_BYTES]
 }

@@ -92,7 +92,7 @@ impl PreparedPlan {
 /// The witness of a node that starts in the data directory `dir`.
 pub(crate) fn witness(dir: &Path) -> Witness {
     let witness = Witness::open(dir);
-    witness.set_prepared(&PreparedPlan::load(dir).map(|plan| plan.lost).unwrap_or_default());
+    witness.set_prepared(&PreparedPlan::load(dir).map_or_default(|plan| plan.lost));
     witness
 }
 

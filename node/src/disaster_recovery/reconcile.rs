@@ -145,7 +145,7 @@ impl Reconciler {
     async fn fetch(&self, shard: GroupId) -> Result<(GroupId, Vec<InventoryItem>), String> {
         let mut items: Vec<InventoryItem> = Vec::new();
         loop {
-            let after = items.last().map(|last| last.id.clone()).unwrap_or_default();
+            let after = items.last().map_or_default(|last| last.id.clone());
             let reply = self.call(shard, request::Body::Inventory(after)).await?;
             let reply::Body::Inventory(page) = reply else {
                 return Err(format!("shard {shard} has sent an unexpected reply"));

@@ -174,7 +174,7 @@ fn may_have_left(
     record: &TenantRecord,
     shards: &BTreeMap<GroupId, Stored>,
 ) -> bool {
-    let fence = shards.get(&GroupId(record.shard)).map(|it| it.fence).unwrap_or_default();
+    let fence = shards.get(&GroupId(record.shard)).map_or_default(|it| it.fence);
     let is_known =
         directory.tenant_moves.get(&record.id).is_some_and(|it| it.attempt == fence.attempt);
     fence.state() == State::Held && !is_known && record.loss.is_none() && !record.purging

@@ -119,7 +119,7 @@ impl Backlogs {
             if before.as_ref().is_none_or(|before| before.message != message) {
                 tracing::warn!(tenant, "cannot embed passages: {message}");
             }
-            let mut backoff = before.map(|before| before.backoff).unwrap_or_default();
+            let mut backoff = before.map_or_default(|before| before.backoff);
             let retry_at = Instant::now() + backoff.next_pause().max(error.retry_after());
             backlog.failure = Some(Failure { message, backoff, retry_at });
             retry_at

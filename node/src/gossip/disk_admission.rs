@@ -165,7 +165,7 @@ impl DiskAdmission {
         if room < AMPLE_BYTES {
             room = room.saturating_sub(self.store.unflushed_bytes());
         }
-        let dropped_bits = (u64::BITS - room.leading_zeros()).saturating_sub(ROOM_BITS);
+        let dropped_bits = room.bit_width().saturating_sub(ROOM_BITS);
         self.set_room(self.node, Some(room >> dropped_bits << dropped_bits));
     }
 

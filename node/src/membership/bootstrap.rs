@@ -221,7 +221,7 @@ impl Bootstrapper<'_> {
     pub(crate) fn announcement(&self, identity: &Identity) -> NodeRecord {
         let key = self.links.options().security.machine_key();
         NodeRecord {
-            machine_key: key.map(|key| key.id.to_string()).unwrap_or_default(),
+            machine_key: key.map_or_default(|key| key.id.to_string()),
             router_url: self.config.router_url_at(self.node).unwrap_or_default(),
             ..node_record(
                 self.node,
@@ -317,7 +317,7 @@ impl Bootstrapper<'_> {
         };
         let has_machine_key = self.config.tls.identity_dir.is_some();
         let dir = self.config.tls.identity_dir.as_deref();
-        let members = dir.map(Members::read).unwrap_or_default();
+        let members = dir.map_or_default(Members::read);
         let nodes = self.config.nodes.iter().map(|node| {
             if has_machine_key && node.id == self.node.id {
                 return self.announcement(identity);
@@ -331,7 +331,7 @@ impl Bootstrapper<'_> {
             let member = members.current().find(|it| it.id == node.id);
             NodeRecord {
                 format_max: formats.max,
-                machine_key: member.map(|it| it.key.clone()).unwrap_or_default(),
+                machine_key: member.map_or_default(|it| it.key.clone()),
                 ..node_record(node, 1, probe.boot_nonce.clone(), self.version)
             }
         });

@@ -67,7 +67,7 @@ impl Locator {
     }
 
     pub(crate) fn members(&self) -> Members {
-        self.dir.as_deref().map(Members::read).unwrap_or_default()
+        self.dir.as_deref().map_or_default(Members::read)
     }
 
     /// Takes a step, unless its book cannot be stored. Blocks only if the book changes.

@@ -77,7 +77,7 @@ impl AddShards {
         // Joining fails only if the process is ending.
         let plan = host::spawn_blocking(move || planner.plan()).await.unwrap_or_default();
         self.planned = plan.is_none().then(|| now.clone());
-        plan.map(|plan| announce(plan, &now)).unwrap_or_default()
+        plan.map_or_default(|plan| announce(plan, &now))
     }
 
     /// Whether the cluster is healthy, and has outgrown both its shards and the last plan.

@@ -33,7 +33,7 @@ pub(crate) fn update_links(cluster: &Cluster, groups: &Groups, fence: &Fence) {
     fence.disconnect(links);
     // A removed node stays connected while it is a member of the meta group, so that it receives
     // the entry that removes it.
-    let meta = groups.meta().map(|meta| meta.core().status()).unwrap_or_default();
+    let meta = groups.meta().map_or_default(|meta| meta.core().status());
     let members = meta.voters.iter().chain(&meta.learners).map(|id| ReplicaId(*id).node());
     let members: HashSet<NodeId> = members.collect();
     for node in removed.into_iter().filter(|node| !members.contains(node)) {

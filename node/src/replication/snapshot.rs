@@ -240,7 +240,7 @@ impl SnapshotSender {
 
     fn is_low_priority(&self, receiver: Receiver, from: ReplicaId) -> bool {
         let (group, target) = receiver;
-        let voters = self.store.progress(group).map(|it| it.voters()).unwrap_or_default();
+        let voters = self.store.progress(group).map_or_default(|it| it.voters());
         // A voter on the target's node is the target itself, or a replica that has lost its data.
         let is_needed = voters.iter().any(|voter| {
             voter.node() == target.node()

@@ -133,7 +133,7 @@ pub(crate) async fn transfer(
     let last = transfer.last.as_ref().map(log_id_from_wire);
     let request = TransferLeaderRequest::<TypeConfig>::new(from, transfer.to, last);
     let result = core.raft().handle_transfer_leader(request).await.map_err(ShardError::stopped)?;
-    let refused = result.err().map(|error| error.to_string()).unwrap_or_default();
+    let refused = result.err().map_or_default(|error| error.to_string());
     Ok(wire::TransferReply { refused })
 }
 

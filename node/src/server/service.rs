@@ -187,7 +187,7 @@ impl Service {
     }
 
     fn is_removed_machine(&self, caller: &Caller, node: NodeId) -> bool {
-        let key = caller.certificate.map(|id| id.to_string()).unwrap_or_default();
+        let key = caller.certificate.map_or_default(|id| id.to_string());
         let owner = self.cluster.directory().owner_of_machine_key(&key);
         owner == Some(node) && self.was_removed_from_cluster(node) && !self.fence.contains(node)
     }
@@ -256,8 +256,8 @@ impl Service {
         if process.as_ref().is_some_and(|process| process.node != 0) {
             return None;
         }
-        let host = caller.addr.map(|addr| addr.ip().to_canonical().to_string()).unwrap_or_default();
-        let certificate = caller.certificate.map(|id| id.0.to_vec()).unwrap_or_default().into();
+        let host = caller.addr.map_or_default(|addr| addr.ip().to_canonical().to_string());
+        let certificate = caller.certificate.map_or_default(|id| id.0.to_vec()).into();
         Some(self.routers.register(RouterStatus { host, process, certificate }))
     }
 

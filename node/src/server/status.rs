@@ -108,7 +108,7 @@ impl StatusReporter {
             tls_problems: self.cluster.links.options().security.problems(),
             versions: Some(SupportedVersions::ours().to_wire()),
             starting: self.groups.is_starting(),
-            certificate: certificate.map(|id| id.0.to_vec().into()).unwrap_or_default(),
+            certificate: certificate.map_or_default(|id| id.0.to_vec().into()),
             expects_stop: self.drained.lock().is_some_and(|at| at.elapsed() < STOP_EXPECTED_FOR),
             waiting_for: self.reports.claims.waiting_for(),
             boot: self.cluster.links.options().boot,

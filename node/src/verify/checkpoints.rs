@@ -56,13 +56,13 @@ impl Checkpoints {
 
     /// Time since a group's last comparison ended.
     pub(super) fn age(&self, group: GroupId) -> Duration {
-        self.groups.lock().get(&group).map(Checkpoint::age).unwrap_or_default()
+        self.groups.lock().get(&group).map_or_default(Checkpoint::age)
     }
 
     /// The same without the time for which the leader may have skipped an unchanged shard.
     pub(crate) fn unverified(&self, group: GroupId) -> Duration {
         let groups = self.groups.lock();
-        groups.get(&group).map(|it| it.age().saturating_sub(it.unchanged)).unwrap_or_default()
+        groups.get(&group).map_or_default(|it| it.age().saturating_sub(it.unchanged))
     }
 
     /// Notes the time of a shard's last write. The caller repeats this.
@@ -75,7 +75,7 @@ impl Checkpoints {
     }
 
     pub(super) fn position(&self, group: GroupId) -> Vec<u8> {
-        self.groups.lock().get(&group).map(|it| it.position.clone()).unwrap_or_default()
+        self.groups.lock().get(&group).map_or_default(|it| it.position.clone())
     }
 
     pub(super) fn advance(&self, group: GroupId, position: &[u8]) {

@@ -58,7 +58,7 @@ pub(crate) fn compare(
         at_ms,
         replicas: answers.iter().map(replica_hash).collect(),
         kinds: differing_kinds(hashes.iter().map(|(_, hash)| *hash)),
-        majority: majority.map(|(hash, _)| hash.to_vec().into()).unwrap_or_default(),
+        majority: majority.map_or_default(|(hash, _)| hash.to_vec().into()),
     }
 }
 

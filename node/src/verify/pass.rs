@@ -77,7 +77,7 @@ fn merge(result: &mut VerifyResult, earlier: VerifyResult) {
     result.majority = sum(&result.majority, &earlier.majority);
     for one in &mut result.replicas {
         let before = earlier.replicas.iter().find(|before| before.replica == one.replica);
-        one.hash = before.map(|before| sum(&one.hash, &before.hash)).unwrap_or_default();
+        one.hash = before.map_or_default(|before| sum(&one.hash, &before.hash));
         if one.hash.is_empty() && one.missing.is_empty() {
             "has missed a part of the comparison".clone_into(&mut one.missing);
         }

@@ -38,7 +38,7 @@ impl TenantGroup {
         }
         Self {
             tenants: tenants.len() as u32,
-            last: tenants.last().map(|last| last.tenant.clone()).unwrap_or_default(),
+            last: tenants.last().map_or_default(|last| last.tenant.clone()),
             digest: Bytes::copy_from_slice(&hasher.finalize().as_bytes()[..GROUP_DIGEST_BYTES]),
             expiry_clocks_ms,
         }

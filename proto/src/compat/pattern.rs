@@ -104,7 +104,7 @@ impl OldPattern {
 
     /// The key prefixes of all matches.
     pub(crate) fn key_prefixes(&self) -> Vec<Vec<u8>> {
-        let mut prefixes = self.words.as_deref().map(words::key_prefixes).unwrap_or_default();
+        let mut prefixes = self.words.as_deref().map_or_default(words::key_prefixes);
         match &self.form {
             Some(Form::Arms(arms)) => prefixes.extend(arms.key_prefixes()),
             Some(Form::Path(parts)) => {

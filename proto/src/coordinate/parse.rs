@@ -159,7 +159,7 @@ pub(super) fn legacy(text: &str) -> Option<NamedCoordinate> {
 fn numeric(text: &str) -> Option<[u32; 9]> {
     let mut components = [0; 9];
     let mut arms = text.split(is_arm_separator);
-    for arm in components.chunks_exact_mut(3) {
+    for arm in components.as_chunks_mut::<3>().0 {
         let mut words = arms.next()?.split('.');
         for component in arm {
             *component = number(words.next()?)?;

@@ -27,7 +27,7 @@ impl Arms {
         let arms = self.0.iter();
         match coordinate {
             Coordinate::Numeric(components) => arms
-                .zip(components.chunks_exact(3))
+                .zip(components.as_chunks::<3>().0)
                 .all(|(parts, arm)| is_prefix(parts, arm, |part, &n| part.matches_number(n))),
             Coordinate::Named(named) => {
                 arms.zip(named.arms()).all(|(parts, arm)| is_prefix(parts, arm, Part::matches))

@@ -89,7 +89,7 @@ fn advice(
     if !all.is_empty() {
         command = format!("{command} --lost {all}");
     }
-    let place = survivor.map(|name| format!(" on the machine of {name}")).unwrap_or_default();
+    let place = survivor.map_or_default(|name| format!(" on the machine of {name}"));
     let mut advice = format!("`{command}`{place} shows what a recovery would lose");
     if !stopped.is_empty() {
         advice = format!("{advice}, after you stop {}", listed(&stopped));

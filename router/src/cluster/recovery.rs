@@ -19,7 +19,7 @@ pub(super) fn check(directory: &Directory, replies: &StatusReplies, cluster: &mu
         let tasks = replies.values().flatten().flat_map(|reply| &reply.tasks);
         let failed = tasks.filter(|task| task.name == "reconcile" && task.error.is_some());
         let error = failed.min_by_key(|task| task.error_age_ms).and_then(|it| it.error.as_ref());
-        let detail = error.map(|error| format!(" ({error})")).unwrap_or_default();
+        let detail = error.map_or_default(|error| format!(" ({error})"));
         cluster.report(Check::RECOVERY_PENDING, format!("{message}{detail}"));
     }
     for TenantRecord { id, .. } in

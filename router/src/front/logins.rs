@@ -41,7 +41,7 @@ pub async fn routers(
 
 pub async fn prove_key(app: &App, query: Option<&str>) -> Result<Response, ApiError> {
     let query = Query::parse(query)?;
-    let ca_id = presented(app).map(|(_, ca)| ca.id.to_string()).unwrap_or_default();
+    let ca_id = presented(app).map_or_default(|(_, ca)| ca.id.to_string());
     let mut proof = String::new();
     if let Some(hint) = query.get("hint").filter(|hint| !hint.is_empty() && !ca_id.is_empty()) {
         confirmations::confirm(app).await?;

@@ -74,7 +74,7 @@ impl Incoming {
 
     /// Marks the frames as gzip. The size hint then refers to the decoded bytes.
     pub fn set_gzip(&mut self, decoded_bytes: Option<u64>) {
-        self.gzip = Some(decoded_bytes.map(SizeHint::with_exact).unwrap_or_default());
+        self.gzip = Some(decoded_bytes.map_or_default(SizeHint::with_exact));
     }
 
     pub fn is_gzip(&self) -> bool {
@@ -122,10 +122,9 @@ impl Body for Incoming {
     }
 
     fn size_hint(&self) -> SizeHint {
-        self.gzip.as_ref().map_or_else(
-            || self.body.as_ref().map(Body::size_hint).unwrap_or_default(),
-            Clone::clone,
-        )
+        self.gzip
+            .as_ref()
+            .map_or_else(|| self.body.as_ref().map_or_default(Body::size_hint), Clone::clone)
     }
 }
 

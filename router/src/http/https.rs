@@ -54,7 +54,7 @@ impl Https {
     }
 
     fn make(cert: &Path, key: &Path, texts: &[Vec<u8>]) -> Result<Self, TlsError> {
-        let text = |index: usize| texts.get(index).map(Vec::as_slice).unwrap_or_default();
+        let text = |index: usize| texts.get(index).map_or_default(Vec::as_slice);
         let chain = certificates(cert, text(0))?;
         let private = private_key(key, text(1))?;
         // A router must start with a wrong clock. The status reports an expired certificate.

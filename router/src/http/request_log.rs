@@ -81,7 +81,7 @@ fn holds_key(text: &str) -> bool {
 fn hex(id: RequestId) -> Bytes {
     const DIGITS: &[u8; 16] = b"0123456789abcdef";
     let mut text = [0; 32];
-    for (pair, byte) in text.chunks_exact_mut(2).zip(id.0) {
+    for (pair, byte) in text.as_chunks_mut::<2>().0.iter_mut().zip(id.0) {
         pair[0] = DIGITS[usize::from(byte >> 4)];
         pair[1] = DIGITS[usize::from(byte & 15)];
     }

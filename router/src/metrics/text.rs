@@ -79,7 +79,7 @@ fn number(value: f64) -> String {
 fn line(out: &mut String, name: &str, labels: &[String], value: f64) {
     out.push_str(name);
     let mut separator = '{';
-    for pair in labels.chunks_exact(2) {
+    for pair in labels.as_chunks::<2>().0 {
         let text = pair[1].replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n");
         let _ = write!(out, "{separator}{}=\"{text}\"", pair[0]);
         separator = ',';

@@ -88,7 +88,7 @@ impl Webhook {
             pair.extend((!user.contains(':')).then_some(b':'));
             format!("Basic {}", STANDARD.encode(pair))
         });
-        let query = uri.query().map(|query| format!("?{query}")).unwrap_or_default();
+        let query = uri.query().map_or_default(|query| format!("?{query}"));
         let target = format!("{}{query}", uri.path());
         Some(Self { is_https, host, port: uri.port_u16(), target, authorization })
     }
@@ -149,7 +149,7 @@ impl Webhook {
         } else {
             None
         };
-        let port = self.port.map(|port| format!(":{port}")).unwrap_or_default();
+        let port = self.port.map_or_default(|port| format!(":{port}"));
         let origin = format!("{scheme}://{}{port}", self.host);
         Ok(Http::with_proxy(&origin, &Trust::System, None, proxy.as_ref())?)
     }

@@ -362,7 +362,7 @@ fn was_ignored(before: &States, now: &States, contents: &FileContents) -> bool {
 
 /// Identifies the cluster in a sidecar. A recovery may lose edits, so it makes the sidecar invalid.
 fn cluster(directory: &Directory) -> String {
-    let id = directory.cluster.as_ref().map(|c| hex::encode(&c.cluster_id)).unwrap_or_default();
+    let id = directory.cluster.as_ref().map_or_default(|c| hex::encode(&c.cluster_id));
     let lost = directory.removed_nodes.values().filter(|node| node.lost);
     lost.fold(id, |id, node| format!("{id}-{}", node.id))
 }

@@ -144,7 +144,7 @@ fn in_directory(dir: &Path, found: &mut Vec<(String, Mention)>) {
 
 /// The examples in the help of a command and its subcommands. Two spaces begin their explanation.
 fn in_help(command: &Command, found: &mut Vec<(String, Mention)>) {
-    let help = command.get_after_help().map(ToString::to_string).unwrap_or_default();
+    let help = command.get_after_help().map_or_default(ToString::to_string);
     for line in join_continued(&help).lines().filter(|line| line.starts_with("  ")) {
         let example = line.trim_start().split("  ").next().unwrap_or_default();
         let place = format!("the help of {}", command.get_name());

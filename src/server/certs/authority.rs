@@ -165,7 +165,7 @@ impl<'a> Authority<'a> {
 /// Host names and addresses of an existing certificate; none if it cannot be read.
 pub fn existing_names(certs: &CertFiles, subject: &Subject) -> Vec<String> {
     let read = read(&certs.cert(subject.stem()));
-    read.ok().and_then(|all| all.into_iter().next()).map(|leaf| leaf.names).unwrap_or_default()
+    read.ok().and_then(|all| all.into_iter().next()).map_or_default(|leaf| leaf.names)
 }
 
 /// Checks that a renewal would not replace the certificate of another ranch. A file with the

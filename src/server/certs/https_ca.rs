@@ -62,7 +62,7 @@ impl HttpsCa {
     }
 
     pub fn id(&self) -> String {
-        parse(&self.cert).first().map(|ca| ca.id.to_string()).unwrap_or_default()
+        parse(&self.cert).first().map_or_default(|ca| ca.id.to_string())
     }
 
     /// Whether this CA has replaced `other`. A lagging node or a recovery can bring `other` back.

@@ -124,7 +124,7 @@ fn known_machines(admin: &AdminArgs) -> Members {
     let Ok((http, local)) = admin.http() else { return Members::default() };
     let tls = &local.config.tls;
     let applies = tls.dir.is_none() && http.base() == local.configured_url();
-    tls.identity_dir.as_deref().filter(|_| applies).map(Members::read).unwrap_or_default()
+    tls.identity_dir.as_deref().filter(|_| applies).map_or_default(Members::read)
 }
 
 /// The id of a certificate, and that of its node unless it is a router's.

@@ -121,7 +121,7 @@ async fn store(http: &Http, setting: &str, theft: &Theft) -> Result<u64, CliErro
 /// The fingerprints of all secrets in the cluster's settings.
 async fn fingerprints(http: &Http) -> Result<BTreeSet<String>, CliError> {
     let backup = admin::current_cluster(http, "listing the schedules").await?.backup;
-    let repositories = backup.map(|it| it.repositories).unwrap_or_default();
+    let repositories = backup.map_or_default(|it| it.repositories);
     let mut names: Vec<_> = repositories.iter().map(|it| schedule_name(&it.name)).collect();
     names.push(NOTIFICATIONS.to_owned());
     let mut all = BTreeSet::new();

@@ -68,7 +68,7 @@ fn needed_files(local: &LocalConfig, mine: &[NodeConfig]) -> Vec<PathBuf> {
 /// A user's groups, such as `ssl-cert`; none if the user has no account.
 fn groups_of(user: u32) -> Vec<Gid> {
     let listed = Command::new("id").args(["-G", &user.to_string()]).output();
-    let listed = listed.map(|ended| ended.stdout).unwrap_or_default();
+    let listed = listed.map_or_default(|ended| ended.stdout);
     String::from_utf8_lossy(&listed)
         .split_whitespace()
         .flat_map(str::parse)

@@ -341,7 +341,7 @@ impl Change {
 
     /// The members in which responses report the attributes.
     fn attributes(&self) -> Shape {
-        let attributes = self.content.as_ref().map(|it| it.attributes).unwrap_or_default();
+        let attributes = self.content.as_ref().map_or_default(|it| it.attributes);
         fields! { "mtime_ms": attributes.mtime_ms, "executable": attributes.executable }
     }
 

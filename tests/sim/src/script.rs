@@ -25,7 +25,6 @@ const STACK_BYTES: usize = 8 << 20;
 ///
 /// # Panics
 /// If the test or a server panics.
-#[expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 pub fn run(test: impl AsyncFnOnce(Cluster) + Send + 'static) {
     let trace = env::var_os(TRACE).map(PathBuf::from);
     if env::var_os(THREADS).is_none_or(|threads| threads != "1") {

@@ -83,7 +83,7 @@ impl Provider {
 
     /// The line of the header, if the server sends it.
     pub fn retry_after(&self) -> String {
-        self.profile.retry_after_s.map(|it| format!("retry-after: {it}\r\n")).unwrap_or_default()
+        self.profile.retry_after_s.map_or_default(|it| format!("retry-after: {it}\r\n"))
     }
 
     /// Truncates the texts of a request, or returns the status that refuses it.

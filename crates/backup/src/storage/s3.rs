@@ -183,7 +183,8 @@ impl S3 {
         let objects = pages.into_iter().flat_map(|page| page.contents).filter_map(|listed| {
             let key = listed.key.strip_prefix(&self.location.prefix)?.to_owned();
             let bytes = listed.size.unwrap_or(0);
-            let version = listed.etag.or(listed.last_modified).unwrap_or_default();
+            let modified = || listed.last_modified.map_or_default(|time| time.to_string());
+            let version = listed.etag.unwrap_or_else(modified);
             Some(Object { key, bytes, stamp: stamp(&version, bytes) })
         });
         Ok(objects.collect())

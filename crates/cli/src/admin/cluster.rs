@@ -223,7 +223,7 @@ fn waiting_text(cluster: &Cluster, left: u64) -> String {
     lines.extend(cluster.shards.iter().filter_map(|shard| {
         let moving = shard.moving.as_ref()?;
         let percent = (100 * moving.sent_bytes).checked_div(moving.total_bytes);
-        let copied = percent.map(|it| format!(": {it} % copied")).unwrap_or_default();
+        let copied = percent.map_or_default(|it| format!(": {it} % copied"));
         Some(format!("shard {} moves to node {}{copied}", shard.id, moving.to?))
     }));
     let problems = cluster.checks.iter().filter(|finding| finding.blocks_upgrade);

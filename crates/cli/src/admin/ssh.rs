@@ -121,7 +121,7 @@ impl Ssh {
         variables: &[(&str, &str)],
         limit: Duration,
     ) -> Result<String, SshError> {
-        let pid = node.pid.map(|pid| pid.to_string()).unwrap_or_default();
+        let pid = node.pid.map_or_default(|pid| pid.to_string());
         let variables = [variables, &[("NODE_NAME", &node.name), ("NODE_PID", &pid)]].concat();
         self.run_unchecked(node, &format!("{CHECK_MACHINE}{script}"), &variables, limit).await
     }

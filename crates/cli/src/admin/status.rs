@@ -121,13 +121,13 @@ fn text(response: &ClusterResponse) -> String {
     let count = response.count_tenants(None);
     let version = cluster.cluster_version;
     let tenants = format!("cluster version {version}\n{}\n", counted(count, "tenant"));
-    let moves = cluster.moves.as_ref().map(moves_text).unwrap_or_default();
+    let moves = cluster.moves.as_ref().map_or_default(moves_text);
     let moves = moves + &super::cluster::progress_text(cluster) + &operations_text(cluster);
     let messages = [prefixed("NOTE", &cluster.notes), findings_text(cluster)].concat();
-    let backup = cluster.backup.as_ref().map(backup_text).unwrap_or_default();
+    let backup = cluster.backup.as_ref().map_or_default(backup_text);
     let round_trips = round_trips::text(&cluster.nodes);
-    let tolerance = cluster.tolerance.as_ref().map(tolerance_text).unwrap_or_default();
-    let tolerance = tolerance + &cluster.healing.as_ref().map(healing_text).unwrap_or_default();
+    let tolerance = cluster.tolerance.as_ref().map_or_default(tolerance_text);
+    let tolerance = tolerance + &cluster.healing.as_ref().map_or_default(healing_text);
     [nodes, shards, round_trips + &moves + &tolerance + &tenants + &backup, messages].join("\n")
 }
 

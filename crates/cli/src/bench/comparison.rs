@@ -83,7 +83,7 @@ impl Comparison {
         let heading = ["", "", "TARGET", "MEDIAN (RANGE)", "FIRST TARGET / THIS ONE"];
         let mut rows = vec![heading.map(str::to_owned).to_vec()];
         rows.extend(self.summary.iter().map(|row| {
-            let ratio = row.ratio.as_ref().map(Spread::text).unwrap_or_default();
+            let ratio = row.ratio.as_ref().map_or_default(Spread::text);
             let names = [row.operation, row.figure, &row.target].map(str::to_owned);
             names.into_iter().chain([row.value.text(), ratio]).collect()
         }));

@@ -68,7 +68,7 @@ impl Report {
             TargetKind::Nats => format!("nats {}", args.nats_url.join(",")),
         };
         let mode = args.mode.to_possible_value();
-        let mode = mode.map(|mode| mode.get_name().to_owned()).unwrap_or_default();
+        let mode = mode.map_or_default(|mode| mode.get_name().to_owned());
         let all = [("read", &measurements.reads), ("write", &measurements.writes)];
         let seen = all.into_iter().filter(|(_, times)| !times.is_empty());
         Self {

@@ -36,7 +36,7 @@ pub fn tenant_client(args: &AdminArgs) -> Option<Http> {
 
 /// Checks the address, the key and the tenant's shard. Returns the tenant.
 pub async fn served_tenant(http: &Http) -> Result<String, ClientError> {
-    let tenant = tenant_of_key(http).await?.map(|it| it.tenant_id).unwrap_or_default();
+    let tenant = tenant_of_key(http).await?.map_or_default(|it| it.tenant_id);
     let client = PhextClient { http: http.clone(), phext: None, tenant: None };
     // Only a shard with a leader answers a listing.
     match client.list(&Pattern::ALL, &Page { limit: 1, ..Page::default() }).await {

@@ -296,7 +296,7 @@ async fn ask_for_key(http: &Http, kept: Option<String>) -> Result<Option<Secret>
             Ok(_) | Err(ClientError::NoKey | ClientError::Refused { .. }) => {}
             Err(error) => return Err(explain(error)),
         }
-        let default = kept.map(|key| format!(" [Enter keeps {key}]")).unwrap_or_default();
+        let default = kept.map_or_default(|key| format!(" [Enter keeps {key}]"));
         prompt::hidden_line(&format!("Key for {}{default}: ", http.base())).await
     } else {
         prompt::first_line()

@@ -72,7 +72,7 @@ pub async fn run(args: DiffArgs) -> Result<(), CliError> {
             } else if args.patch {
                 print_patch(&client, &scroll).await?;
             } else {
-                let kept = scroll.kept.map(|reason| format!("\t{reason}")).unwrap_or_default();
+                let kept = scroll.kept.map_or_default(|reason| format!("\t{reason}"));
                 output::line(&format!("{}\t{}\t{}{kept}", scroll.change, scroll.p, scroll.c))?;
             }
         }

@@ -305,7 +305,7 @@ fn print(done: &RangeReport, past: &str, details: &str) -> Result<(), CliError> 
         return output::json(done);
     }
     for change in &done.changes {
-        let from = change.from.as_ref().map(|from| format!("\tfrom {from}")).unwrap_or_default();
+        let from = change.from.as_ref().map_or_default(|from| format!("\tfrom {from}"));
         output::line(&format!("{}\t{}\t{}{from}", change.change, change.p, change.c))?;
     }
     let more = done.scrolls.saturating_sub(done.changes.len() as u64);

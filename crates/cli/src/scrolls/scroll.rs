@@ -163,7 +163,7 @@ fn no_scroll(client: &PhextClient, at: Coordinate) -> CliError {
 /// Words such as " in phext journal" for a message. They are empty unless the user has named a
 /// phext, because most users need only one, and have not met the word.
 pub fn phext_clause(preposition: &str, client: &PhextClient) -> String {
-    client.phext.as_ref().map(|phext| format!(" {preposition} phext {phext}")).unwrap_or_default()
+    client.phext.as_ref().map_or_default(|phext| format!(" {preposition} phext {phext}"))
 }
 
 /// Replaces one scroll.

@@ -183,7 +183,7 @@ fn line(hit: &Hit, coloured: bool, with_similarity: bool) -> String {
     let (place, plain) = (code(PLACE), code(PLAIN));
     let (phext, coordinate) = (output::escaped(&hit.p), output::escaped(&hit.coordinate));
     let heading = hit.passage.as_ref().and_then(|passage| passage.heading.as_deref());
-    let heading = heading.map(|text| format!(" > {}", output::escaped(text))).unwrap_or_default();
+    let heading = heading.map_or_default(|text| format!(" > {}", output::escaped(text)));
     let mut line = format!("{place}{phext} {coordinate}{heading}{plain}: ");
     for (index, part) in hit.parts.iter().enumerate() {
         // Line breaks and other control characters would affect the terminal.

@@ -9,7 +9,6 @@ use ranch_proto::ids::CERTIFICATE_ID_BYTES;
 use rustls::pki_types::pem::{self, PemObject as _};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use x509_cert::der::Decode as _;
-use x509_cert::der::asn1::ObjectIdentifier;
 use x509_cert::ext::pkix::name::GeneralName;
 use x509_cert::ext::pkix::{BasicConstraints, SubjectAltName};
 
@@ -72,11 +71,12 @@ impl Certificate {
     /// A message that describes the defect.
     pub fn parse(der: CertificateDer<'static>) -> Result<Self, String> {
         let parsed = x509_cert::Certificate::from_der(&der);
-        let tbs = parsed.map_err(|error| format!("not a certificate: {error}"))?.tbs_certificate;
-        let names = tbs.get::<SubjectAltName>();
+        let parsed = parsed.map_err(|error| format!("not a certificate: {error}"))?;
+        let tbs = parsed.tbs_certificate();
+        let names = tbs.get_extension::<SubjectAltName>();
         let names = names.map_err(|error| format!("unreadable alternative names: {error}"))?;
         let (mut identities, mut hosts) = (Vec::new(), Vec::new());
-        for name in names.map(|(_, names)| names.0).unwrap_or_default() {
+        for name in names.map_or_default(|(_, names)| names.0) {
             match name {
                 GeneralName::UniformResourceIdentifier(uri) if uri.as_str().starts_with(SCHEME) => {
                     identities.push(uri.as_str().to_owned());
@@ -92,14 +92,19 @@ impl Certificate {
             _ => return Err(format!("it has several identities: {}", identities.join(", "))),
         };
         Ok(Self {
-            id: CertificateId::of(tbs.subject_public_key_info.subject_public_key.raw_bytes()),
-            common_name: common_name(&tbs.subject),
-            subject: tbs.subject.to_string(),
-            issuer: tbs.issuer.to_string(),
+            id: CertificateId::of(tbs.subject_public_key_info().subject_public_key.raw_bytes()),
+            common_name: tbs
+                .subject()
+                .common_name()
+                .ok()
+                .flatten()
+                .map(|it| it.value().into_owned()),
+            subject: tbs.subject().to_string(),
+            issuer: tbs.issuer().to_string(),
             identity,
             names: hosts,
-            not_before_s: tbs.validity.not_before.to_unix_duration().as_secs(),
-            not_after_s: tbs.validity.not_after.to_unix_duration().as_secs(),
+            not_before_s: tbs.validity().not_before.to_unix_duration().as_secs(),
+            not_after_s: tbs.validity().not_after.to_unix_duration().as_secs(),
             der,
         })
     }
@@ -108,7 +113,8 @@ impl Certificate {
     #[must_use]
     pub fn limits_path_length(&self) -> bool {
         let Ok(parsed) = x509_cert::Certificate::from_der(&self.der) else { return false };
-        let constraints = parsed.tbs_certificate.get::<BasicConstraints>().ok().flatten();
+        let constraints =
+            parsed.tbs_certificate().get_extension::<BasicConstraints>().ok().flatten();
         constraints.is_some_and(|(_, it)| it.path_len_constraint.is_some())
     }
 
@@ -152,16 +158,6 @@ pub(super) fn span(seconds: u64) -> String {
         _ => (seconds / 86_400, "day"),
     };
     format!("{count} {unit}{}", if count == 1 { "" } else { "s" })
-}
-
-/// The first common name, if it is valid UTF-8.
-fn common_name(name: &x509_cert::name::Name) -> Option<String> {
-    /// id-at-commonName of X.520.
-    const COMMON_NAME: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.5.4.3");
-
-    let mut attributes = name.0.iter().flat_map(|part| part.0.iter());
-    let value = &attributes.find(|attribute| attribute.oid == COMMON_NAME)?.value;
-    Some(std::str::from_utf8(value.value()).ok()?.to_owned())
 }
 
 fn address(bytes: &[u8]) -> Option<String> {

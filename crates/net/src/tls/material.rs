@@ -31,6 +31,7 @@ const ALPN: &[u8] = b"h2";
 
 /// The cryptography provider of all TLS connections: ring.
 #[must_use]
+#[expect(deprecated, reason = "the post-quantum provider needs a second, large C library")]
 pub fn provider() -> Arc<CryptoProvider> {
     Arc::new(rustls::crypto::ring::default_provider())
 }

@@ -115,12 +115,12 @@ impl<T: HasExpiry> Reloadable<T> {
         if !is_settled || state.failed.as_ref().is_some_and(|(failed, _)| *failed == found) {
             return;
         }
-        let first = self.paths.first().map(|path| path.display().to_string()).unwrap_or_default();
+        let first = self.paths.first().map_or_default(|path| path.display().to_string());
         match texts.and_then(|texts| (self.load)(&texts)) {
             Ok(value) => {
                 let expiry = value.expiries().iter().map(|expiry| expiry.not_after_s).min();
                 let left = expiry.map(|at| span(at.saturating_sub(now_s())));
-                let left = left.map(|left| format!("; they expire in {left}")).unwrap_or_default();
+                let left = left.map_or_default(|left| format!("; they expire in {left}"));
                 *self.current.write() = Arc::new(value);
                 state.loaded = found;
                 state.failed = None;

@@ -109,7 +109,7 @@ impl FeedPosition {
         let mut rest = directory.records_after(&after);
         let records = Self::fill(&mut rest);
         let is_last = rest.next().is_none();
-        let cursor = Bytes::from(records.last().map(Record::cursor).unwrap_or_default());
+        let cursor = Bytes::from(records.last().map_or_default(Record::cursor));
         (self.epoch, self.records) = (directory.epoch, 0);
         self.cursor = (!is_last).then(|| cursor.clone());
         let page = Some(CopyPage { is_first, cursor, is_last });

@@ -142,7 +142,7 @@ pub(crate) fn rejected_id(model: u64, hash: u128) -> PassageId {
 /// The address of a scroll within its phext.
 pub(crate) fn path_of(scroll: &[u8]) -> String {
     let key = keys::split_scroll_part(scroll).ok().map(|(_, coordinate)| coordinate);
-    key.and_then(|key| Coordinate::from_key(key).ok()).map(|it| it.to_string()).unwrap_or_default()
+    key.and_then(|key| Coordinate::from_key(key).ok()).map_or_default(|it| it.to_string())
 }
 
 /// The hash of a passage, if its vector is from this model.

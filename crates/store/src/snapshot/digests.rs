@@ -78,7 +78,7 @@ impl Sum {
 
     /// The block that ends with the last row.
     pub(super) fn into_block(self) -> SnapshotBlock {
-        let end = self.last.map(|row| after(&row.key)).unwrap_or_default();
+        let end = self.last.map_or_default(|row| after(&row.key));
         let (end, hash) = (end.into(), self.hash.to_be_bytes().to_vec().into());
         SnapshotBlock { end, hash, rows: self.rows, bytes: self.bytes, ..SnapshotBlock::default() }
     }

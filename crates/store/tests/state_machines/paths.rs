@@ -225,7 +225,7 @@ proptest! {
             let op = &entry.commands[0].ops[0];
             let (path, text) = (path_of(op), String::from_utf8(op.text.to_vec()).unwrap());
             let printed = Coordinate::parse(&path).unwrap().to_legacy();
-            let printed = printed.map(|c| c.to_string()).unwrap_or_default();
+            let printed = printed.map_or_default(|c| c.to_string());
             if at < count {
                 match op.kind() {
                     Kind::Write => { shared.insert(path, text); }
@@ -263,7 +263,7 @@ proptest! {
         prop_assert_eq!(one.rows(), each.rows());
         for path in PATHS {
             let printed = Coordinate::parse(path).unwrap().to_legacy();
-            let printed = printed.map(|c| c.to_string()).unwrap_or_default();
+            let printed = printed.map_or_default(|c| c.to_string());
             let expected = own.get(path).or_else(|| shared.get(&printed)).cloned();
             prop_assert_eq!(one.text(path), expected, "{}", path);
         }

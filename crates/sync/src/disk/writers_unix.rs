@@ -87,7 +87,7 @@ fn mappings() -> HashSet<(u64, String)> {
 fn run_lsof() -> HashSet<(u64, u64)> {
     let mut lsof = Command::new(if cfg!(target_os = "macos") { "/usr/sbin/lsof" } else { "lsof" });
     lsof.args(["-lnPw", "-S2", "-FaDi", "-u", &getuid().as_raw().to_string()]);
-    let output = lsof.stdin(Stdio::null()).output().map(|it| it.stdout).unwrap_or_default();
+    let output = lsof.stdin(Stdio::null()).output().map_or_default(|it| it.stdout);
     let (mut files, mut writes, mut device) = (HashSet::new(), false, None);
     // A file's access mode, device and inode are on separate lines, each after a letter.
     for line in String::from_utf8_lossy(&output).lines() {

@@ -216,7 +216,7 @@ impl GitRules {
         new: &RuleFile,
         catches_all: bool,
     ) -> Option<Withdrawal> {
-        let old = self.own_file(folder).map(|file| file.lines(catches_all)).unwrap_or_default();
+        let old = self.own_file(folder).map_or_default(|file| file.lines(catches_all));
         let new = new.lines(catches_all);
         let (folder, before, after) = (folder.to_owned(), old.join("\n"), new.join("\n"));
         is_weakened(old, new).then_some(Withdrawal { folder, before, after, origin: None })
@@ -323,7 +323,7 @@ impl GitRules {
         if self.withdrawn.is_empty() {
             return &[];
         }
-        self.withdrawn.get(&self.key(folder)).map(Vec::as_slice).unwrap_or_default()
+        self.withdrawn.get(&self.key(folder)).map_or_default(Vec::as_slice)
     }
 
     /// If the disk ignores case, a scroll can change the spelling of a folder.

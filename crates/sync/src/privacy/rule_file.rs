@@ -34,7 +34,7 @@ impl RuleFile {
         let compile = |lines: &[String]| {
             Patterns::parse(lines.iter().map(String::as_str), naming, |_, _| {}).ok()
         };
-        let lines = contents.map(lines_of).unwrap_or_default();
+        let lines = contents.map_or_default(lines_of);
         let all = contents.and_then(|_| compile(&lines));
         let mut file = Self { source, lines, all, specific: None, typos: None };
         for (probe, is_folder) in PROBES.repeat(if is_top { CATCH_ALLS_MAX } else { 0 }) {

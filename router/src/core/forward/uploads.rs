@@ -87,7 +87,7 @@ impl<S: Shards> Forward<S> {
         if permissions.is_some_and(|it| !it.scope(op::Kind::Write).contains(phext, coordinate)) {
             return Err(ForwardError::OutOfScope);
         }
-        let key = location.key.map(|key| key.hash().0.to_vec()).unwrap_or_default();
+        let key = location.key.map_or_default(|key| key.hash().0.to_vec());
         let fields = [&key[..], phext.as_bytes(), coordinate, name.as_bytes()].map(parts::hash);
         let id = Bytes::copy_from_slice(&parts::hash(fields.as_flattened())[..ID_BYTES]);
         Ok(UploadId { location, tenant: tenant.to_owned(), id })

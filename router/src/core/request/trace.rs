@@ -105,7 +105,7 @@ pub fn identify(tenant: &str, key: Option<&KeyRecord>, epoch: u64) {
             trace.key_id = key.key_id.clone().into();
         }
         let acts_for = if key.is_some_and(|key| key.tenant == tenant) { "" } else { tenant };
-        let hash = key.map(|key| key.hash.clone()).unwrap_or_default();
+        let hash = key.map_or_default(|key| key.hash.clone());
         trace.access = (hash, acts_for.to_owned(), epoch);
         if !trace.span.is_disabled() {
             trace.record_sender(&trace.span);

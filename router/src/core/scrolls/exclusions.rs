@@ -61,7 +61,7 @@ pub async fn check_transfer(
     let rules = {
         let directory = call.app.directory().read();
         let tenant = directory.tenants.get(&caller.tenant);
-        tenant.map(|tenant| tenant.embeddings_exclude.clone()).unwrap_or_default()
+        tenant.map_or_default(|tenant| tenant.embeddings_exclude.clone())
     };
     if rules.is_empty() {
         return Ok(());

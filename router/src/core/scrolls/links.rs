@@ -137,7 +137,7 @@ impl LinkPlanner {
         progress: &mut RangeProgress,
         dry_run: bool,
     ) -> LinkReport {
-        let mut unfinished = self.state.as_ref().map(Plan::unfinished).unwrap_or_default();
+        let mut unfinished = self.state.as_ref().map_or_default(Plan::unfinished);
         let has_moved = !dry_run && progress.state() == State::Done;
         let late =
             if has_moved { self.update_late_links(call, caller, progress).await } else { None };
@@ -145,7 +145,7 @@ impl LinkPlanner {
         let unfinished = naming("could not update all links", &unfinished);
         let warning = unfinished.into_iter().chain(late).reduce(|first, next| first + "; " + &next);
         let counts = progress.done.unwrap_or_default();
-        let edits = self.state.filter(|_| dry_run).map(|plan| plan.edits).unwrap_or_default();
+        let edits = self.state.filter(|_| dry_run).map_or_default(|plan| plan.edits);
         let changes = edits.into_values().flat_map(|(_, changes)| changes).collect();
         LinkReport { updated: counts.links, notes: counts.edited, changes, warning }
     }

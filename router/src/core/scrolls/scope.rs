@@ -73,7 +73,7 @@ pub(super) fn parse_rule(rule: &ScopeRule, key_role: KeyRole) -> Result<schema::
         Some(RuleRole::Rw) => return Err(".role is rw, but the role of the key is ro".to_owned()),
     };
     Ok(schema::ScopeRule {
-        phext: phext.map(PhextName::into_string).unwrap_or_default(),
+        phext: phext.map_or_default(PhextName::into_string),
         pattern: stored,
         access: access.into(),
     })

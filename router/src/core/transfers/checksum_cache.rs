@@ -41,7 +41,7 @@ impl ChecksumCache {
 /// Each key with a scope has checksums of its own.
 fn key(caller: &Caller, phext: &str) -> Vec<u8> {
     let mut key = caller.shard.generation.to_be_bytes().to_vec();
-    key.extend(caller.shard.scoped_key().map(|hash| hash.0).unwrap_or_default());
+    key.extend(caller.shard.scoped_key().map_or_default(|hash| hash.0));
     key.extend(phext.as_bytes());
     key
 }

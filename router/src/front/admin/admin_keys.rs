@@ -37,7 +37,7 @@ fn admin_key(call: &Call<'_>, key: Key, api_key: Option<String>) -> AdminKey {
     let Key { key_id, label, status, expires_at, created, .. } = key;
     let directory = call.app.directory().read();
     let record = directory.keys_of("").find(|record| record.key_id == key_id);
-    let nodes = record.map(|record| record.nodes.clone()).unwrap_or_default();
+    let nodes = record.map_or_default(|record| record.nodes.clone());
     AdminKey { key_id, api_key, role: AdminRole::Admin, label, status, expires_at, created, nodes }
 }
 

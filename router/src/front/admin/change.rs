@@ -76,7 +76,7 @@ pub async fn change_directory(
         Err(error) if call.retry_key.is_some() => (None, Some(error)),
         Err(error) => return Err(error),
     };
-    let details = action.as_ref().map(Details::of).unwrap_or_default();
+    let details = action.as_ref().map_or_default(Details::of);
     let idempotency = call.retry_key.map(|key| key.to_wire(secret.as_deref()));
     let command = MetaCommand { request_id: RequestId::random_bytes(), action, idempotency, force };
     let result = call.forward().meta(command).await?;

@@ -99,7 +99,7 @@ fn sum(families: &[MetricFamily], name: &'static str) -> f64 {
 }
 
 fn label<'a>(metric: &'a Metric, name: &str) -> &'a str {
-    let pair = metric.labels.chunks_exact(2).find(|pair| pair[0] == name);
+    let pair = metric.labels.as_chunks::<2>().0.iter().find(|pair| pair[0] == name);
     pair.map_or("", |pair| &pair[1])
 }
 

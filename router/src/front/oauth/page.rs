@@ -97,7 +97,7 @@ pub fn consent(
         voucher = Escaped(&voucher),
         host = Escaped(&applicant.redirect.name),
         advice = advice,
-        alert = error.map(alert).unwrap_or_default(),
+        alert = error.map_or_default(alert),
         phext = Escaped(answer.phext),
         folder = Escaped(answer.folder),
         read = flag(" checked", !answer.may_write),

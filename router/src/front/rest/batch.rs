@@ -292,7 +292,7 @@ fn read_outcome(op: &Op, scroll: Option<Scroll>) -> Result<OpResult, ApiError> {
         return Err(ApiError::IsFile);
     }
     Ok(OpResult {
-        media_type: scroll.as_ref().map(|scroll| scroll.media_type.clone()).unwrap_or_default(),
+        media_type: scroll.as_ref().map_or_default(|scroll| scroll.media_type.clone()),
         status: OpStatus::OpOk.into(),
         revision: found,
         bytes: scroll.as_ref().map_or(0, |scroll| scroll.length),

@@ -43,7 +43,7 @@ pub async fn respond(call: &Call<'_>, caller: &Caller, prefix: &str) -> Result<R
     }
     let scan = ScanScrolls {
         phext: scrolls::phext(call.query)?,
-        after: after.map(|coordinate| coordinate.to_key()).unwrap_or_default().into(),
+        after: after.map_or_default(|coordinate| coordinate.to_key()).into(),
         pattern: pattern.to_wire(),
         deleted,
         hashes: Some(call.query.flag("hashes")?),

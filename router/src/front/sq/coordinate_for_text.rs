@@ -102,8 +102,8 @@ fn step(at: &mut [u32; 9], delimiter: u8) {
 fn by_checksum(text: &[u8]) -> [u32; 9] {
     let digits = checksum_hex(xxh3_128(text)).into_bytes();
     let mut components = [0; 9];
-    for (component, pair) in components.iter_mut().zip(digits.chunks_exact(2)) {
-        *component = u32::from(u16::from_be_bytes([pair[0], pair[1]])) % 999;
+    for (component, pair) in components.iter_mut().zip(digits.as_chunks().0) {
+        *component = u32::from(u16::from_be_bytes(*pair)) % 999;
     }
     components
 }

@@ -153,7 +153,7 @@ impl Draw<'_> {
 
     pub(super) fn selection(&mut self) -> Selection {
         let (phext, pattern) = self.pattern();
-        Selection { phext: Some(phext).filter(|_| self.chance(70)), pattern }
+        Selection { phext: self.chance(70).then_some(phext), pattern }
     }
 
     /// A text, or a file that is empty, could be a text, or could not.

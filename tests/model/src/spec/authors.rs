@@ -287,7 +287,7 @@ impl<'a> Call<'a> {
             let previous = lists.iter().rfind(|(it, _)| {
                 !is_return || change.reverts_to == it.content.as_ref().map(|_| it.revision)
             });
-            let mut list = previous.map(|(_, list)| list.clone()).unwrap_or_default();
+            let mut list = previous.map_or_default(|(_, list)| list.clone());
             if !is_return {
                 list.push((change, change.origin.filter(|_| change.cause == Some("move"))));
             } else if let Some(moved) = list.last_mut().filter(|_| change.origin.is_some()) {
@@ -295,7 +295,7 @@ impl<'a> Call<'a> {
             }
             lists.push((change, list));
         }
-        let list = lists.pop().map(|(_, list)| list).unwrap_or_default();
+        let list = lists.pop().map_or_default(|(_, list)| list);
         list.into_iter().rev().filter(|(it, _)| it.revision > author.period.0).collect()
     }
 

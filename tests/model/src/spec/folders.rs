@@ -75,7 +75,7 @@ impl<'a> Call<'a> {
                 origin,
                 reverts_to,
                 deadline,
-                undone: merged.map(|(_, undone)| undone).unwrap_or_default(),
+                undone: merged.map_or_default(|(_, undone)| undone),
                 ..self.new_change(place, content)
             });
             if let Some(source) = source.filter(|_| cause == Some("move")) {

@@ -141,7 +141,7 @@ impl Tenant {
         let budget = self.quota.map_or(BUDGET_MIN, |quota| quota / 10 + quota.saturating_sub(used));
         let budget = budget.min(self.limits.history_bytes.unwrap_or(u64::MAX));
         let reserve = self.quota.map_or(budget / 22, |quota| (quota / 20).min(budget / 2));
-        Limits { budget, reserve, now: Some(time).filter(|_| self.retention.has_exact_times) }
+        Limits { budget, reserve, now: self.retention.has_exact_times.then_some(time) }
     }
 
     /// Charges the versions that the last changes have replaced. `usages` has the tenant's usage

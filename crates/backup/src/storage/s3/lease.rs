@@ -14,7 +14,6 @@ use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
 use bytes::Bytes;
-use chrono::DateTime;
 use futures_util::{StreamExt, stream};
 use http::StatusCode;
 use parking_lot::Mutex;
@@ -185,9 +184,9 @@ async fn others(s3: &S3, own: &str, access: Access) -> Result<Option<Others>, Ba
     let pages = s3.pages(&format!("{LOCKS}/"), false).await?;
     let locks = pages.into_iter().flat_map(|page| page.contents).filter_map(|listed| {
         let key = listed.key.strip_prefix(&s3.location.prefix)?.to_owned();
-        let modified = DateTime::parse_from_rfc3339(&listed.last_modified?).ok()?;
+        let modified_ms = listed.last_modified?.as_millisecond();
         let is_released = listed.size == Some(0);
-        Some(ListedLock { key, modified_ms: modified.timestamp_millis(), is_released })
+        Some(ListedLock { key, modified_ms, is_released })
     });
     let mut locks: Vec<_> = locks.collect();
     let Some(now_ms) = locks.iter().find(|lock| lock.key == own).map(|lock| lock.modified_ms)

@@ -133,8 +133,8 @@ fn locate(
         let found = Proxy::for_server(host, uri.port_u16().unwrap_or(443), variable);
         proxy = found.map_err(|error| error.to_string())?;
     }
-    let port = uri.port_u16().map(|port| format!(":{port}")).unwrap_or_default();
-    let query = uri.query().map(|query| format!("?{query}")).unwrap_or_default();
+    let port = uri.port_u16().map_or_default(|port| format!(":{port}"));
+    let query = uri.query().map_or_default(|query| format!("?{query}"));
     let endpoint = Endpoint { origin: format!("{scheme}://{host}{port}"), proxy, variable: name };
     Ok((endpoint, format!("{}{query}", uri.path())))
 }

@@ -41,7 +41,7 @@ fn parse_short(text: &str) -> ScopeRule {
 pub fn show(rules: &[ScopeRule]) -> String {
     let show = |rule: &ScopeRule| {
         let pattern = rule.pattern.as_deref().unwrap_or("*");
-        let phext = rule.p.as_ref().map(|phext| format!("{phext}:")).unwrap_or_default();
+        let phext = rule.p.as_ref().map_or_default(|phext| format!("{phext}:"));
         let suffix = match rule.role {
             Some(RuleRole::Ro) => ":ro",
             Some(RuleRole::Rw) => ":rw",

@@ -167,7 +167,7 @@ fn check(
     let at = record.scope.coordinate(name).map_err(Skip::Problem)?;
     let is_kept = |bytes: &&Bytes| {
         bytes.len() <= KEPT_FILE_BYTES_MAX
-            && room.fetch_update(Relaxed, Relaxed, |room| room.checked_sub(bytes.len())).is_ok()
+            && room.try_update(Relaxed, Relaxed, |room| room.checked_sub(bytes.len())).is_ok()
     };
     let kept = source.in_memory().filter(is_kept).map(|bytes| (bytes.clone(), attributes));
     let payload = Payload { source, media_type: record.media_type(name).cloned(), attributes };

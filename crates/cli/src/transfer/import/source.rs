@@ -412,7 +412,7 @@ fn payload_of(
     let not_text = |reason| ImportError::NotText { name: source.name.clone(), reason };
     let read_error = |error| source.read_error(error);
     let metadata = source.path().and_then(|path| fs::metadata(path).ok());
-    let attributes = metadata.as_ref().map(Attributes::of_file).unwrap_or_default();
+    let attributes = metadata.as_ref().map_or_default(Attributes::of_file);
     let may_be_file = at.path().is_some_and(|path| {
         text_folder::is_named_like_file(&source.name) || text_folder::is_named_like_file(&path)
     });

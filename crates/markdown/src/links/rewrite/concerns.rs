@@ -25,7 +25,7 @@ impl Move {
     pub fn keys_for(&self, note: &Coordinate, text: &str) -> Vec<u32> {
         let ((old, new), folder_keys) = (self.folders_of(note), self.folder_keys());
         let format = Format::of(note).filter(|_| old != new || !folder_keys.is_empty());
-        let mut links = format.map(|format| format.find(text)).unwrap_or_default();
+        let mut links = format.map_or_default(|format| format.find(text));
         links
             .retain(|it| old != new || keys::of_link(it).iter().any(|it| folder_keys.contains(it)));
         let whole = links.iter().filter_map(|link| link.with_heading(text).map(|it| it.path));

@@ -121,7 +121,7 @@ pub(super) fn advance(
         (Step::End, Some((Phase::RollingBack | Phase::Switched, known))) => {
             Plan { records: vec![removal(known)], answer: None }
         }
-        _ => known.cloned().map(Entity::TenantMove).map(Plan::unchanged).unwrap_or_default(),
+        _ => known.cloned().map(Entity::TenantMove).map_or_default(Plan::unchanged),
     })
 }
 

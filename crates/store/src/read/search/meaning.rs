@@ -314,7 +314,7 @@ impl Scrolls<'_> {
         let describe = |scroll: &Vec<u8>| {
             format!("the model rejects a passage of {}; it is tried again later", path_of(scroll))
         };
-        let error = rejected.first().map(describe).unwrap_or_default();
+        let error = rejected.first().map_or_default(describe);
         let (pending, rejected) = (self.pending()?, rejected.len() as u64);
         Ok(MeaningStatus { used: false, pending, error, rejected })
     }

@@ -216,7 +216,7 @@ impl ScrollExecutor {
         let expires_ms = self.clocks.deadline(&run.command.tenant, op, before)?;
         let attributes = match text {
             TextChange::Delete => FileAttributes::default(),
-            _ => before.map(|it| it.attributes).unwrap_or_default().updated(op.attributes),
+            _ => before.map_or_default(|it| it.attributes).updated(op.attributes),
         };
         let after = ScrollMeta {
             revision,

@@ -61,7 +61,7 @@ impl ScrollExecutor {
         let added = match text {
             TextChange::Append(bytes) if is_in_rows => Some(bytes),
             TextChange::Replace(bytes) | TextChange::Outgrow(bytes) => {
-                Some(bytes).filter(|_| self.format().needs_rows(after.length))
+                self.format().needs_rows(after.length).then_some(bytes)
             }
             _ => None,
         };

@@ -136,7 +136,7 @@ impl<F: Syncable> World<F> {
     fn change_lines(&self, who: usize, path: &str, files: &Files) {
         let mut line = self.author.borrow_mut().token().into_bytes();
         line.extend((path == "photo.png").then_some(0xff));
-        let mut all: Vec<_> = files.get(path).map(|it| lines(it).collect()).unwrap_or_default();
+        let mut all: Vec<_> = files.get(path).map_or_default(|it| lines(it).collect());
         let place = if self.happens(400) {
             all.len()
         } else {

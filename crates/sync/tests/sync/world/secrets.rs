@@ -163,7 +163,7 @@ impl<F: Syncable> World<F> {
         if files.iter().any(|(path, text)| is_inner(path) && text.contains(&b'!')) {
             return;
         }
-        let old = old.map(Vec::as_slice).unwrap_or_default();
+        let old = old.map_or_default(Vec::as_slice);
         if author == who && self.happens(400) {
             self.note(format!("{who}: only the ignore file lists the secret"));
             self.machines[who].folder.set_ignore_file(SILENCE);

@@ -49,7 +49,7 @@ async fn progress(call: &Call<'_>, tenant: &TenantRecord) -> Result<Response, Ap
     if let Some(mover) = record.as_ref().and_then(|it| call.app.leaders().leader(GroupId(it.from)))
     {
         let status = call.app.node_status(mover, PROGRESS_TIMEOUT).await;
-        reports = status.map(|status| status.tenant_moves).unwrap_or_default();
+        reports = status.map_or_default(|status| status.tenant_moves);
     }
     let moving = record.map(|it| tenant_moves::of_tenant(&it, reports.iter(), date::now_ms()));
     Ok(response::json(StatusCode::OK, &TenantMoveResponse { tenant: id.to_owned(), shard, moving }))

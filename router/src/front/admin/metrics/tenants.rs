@@ -131,7 +131,7 @@ pub async fn usages(app: &App, shard: GroupId) -> Result<Vec<(String, Usage)>, F
         let Some(read_reply::Kind::Usages(page)) = reply.kind else {
             return Err(ForwardError::InvalidReply);
         };
-        after = page.tenants.last().map(|row| row.tenant.clone()).unwrap_or_default();
+        after = page.tenants.last().map_or_default(|row| row.tenant.clone());
         let rows = page.tenants.into_iter();
         all.extend(rows.map(|row| (row.tenant, row.usage.unwrap_or_default())));
         if !page.more || after.is_empty() {

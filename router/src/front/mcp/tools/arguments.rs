@@ -34,7 +34,7 @@ pub fn normalize(schema: &JsonObject, arguments: Option<Value>) -> Value {
     };
     for (name, value) in &mut arguments {
         let property = schema.get("properties").and_then(|properties| properties.get(name));
-        let types = property.map(types_of).unwrap_or_default();
+        let types = property.map_or_default(types_of);
         let allows = |wanted: &str| types.iter().any(|allowed| allowed == wanted);
         if allows("null") && value.as_str() == Some("") {
             *value = Value::Null;

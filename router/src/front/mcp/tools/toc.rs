@@ -77,7 +77,7 @@ pub async fn toc(
     let after = after.as_deref().map(Coordinate::parse).transpose()?;
     let scan = ScanScrolls {
         phext: phext.clone(),
-        after: after.as_ref().map(Coordinate::to_key).unwrap_or_default().into(),
+        after: after.as_ref().map_or_default(Coordinate::to_key).into(),
         pattern: Pattern::parse(pattern)?.to_wire(),
         ..ScanScrolls::default()
     };

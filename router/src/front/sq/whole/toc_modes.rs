@@ -202,7 +202,7 @@ struct Sizes {
 
 impl Sizes {
     fn new(mode: &str, at: &[u64], scale: Option<usize>) -> Self {
-        let scale = scale.map(|scale| format!("\"scale\":{scale},")).unwrap_or_default();
+        let scale = scale.map_or_default(|scale| format!("\"scale\":{scale},"));
         let head = format!("{{\"mode\":\"{mode}\",{scale}\"at\":{},\"{mode}\":[", json!(at));
         Self { head, count: 0 }
     }

@@ -36,7 +36,7 @@ pub async fn watch(
     mut client: Client,
     folder: Option<usize>,
 ) -> Result<(), Failure> {
-    let filter = folder.map(|folder| format!("&in={}/", FOLDERS[folder])).unwrap_or_default();
+    let filter = folder.map_or_default(|folder| format!("&in={}/", FOLDERS[folder]));
     let slots = folder.map_or(0..SLOTS, model::slots);
     let (mut from, mut copy) = (0, Scrolls::default());
     while !shared.is_stopped() {

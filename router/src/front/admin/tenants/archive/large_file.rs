@@ -42,7 +42,7 @@ impl LargeFile {
         let line_bytes = (start.len() + LINE_END.len()) as u64 + scroll.length.div_ceil(3) * 4;
         // The reply has the first part.
         let parts = u32::from(scroll.text.is_some())..parts_of(scroll.length);
-        let rest = scroll.text.take().map(BytesMut::from).unwrap_or_default();
+        let rest = scroll.text.take().map_or_default(BytesMut::from);
         Ok(Some(Self { source, phext, scroll, start: Some(start), parts, rest, line_bytes }))
     }
 
