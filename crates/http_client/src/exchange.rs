@@ -206,7 +206,7 @@ impl Http {
             request = request.header(ACCEPT_ENCODING, coding);
         }
         for (name, value) in &call.headers {
-            request = request.header(*name, value);
+            request = request.header(*name, value.as_bytes());
         }
         if call.has_idempotency_key() {
             // After a refusal, the ranch stops the earlier attempts, however late they arrive.

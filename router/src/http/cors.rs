@@ -51,7 +51,7 @@ impl Cors {
             return Ok(Self::Any);
         }
         let values = origins.iter().map(|origin| {
-            let value = origin.trim_end_matches('/').parse();
+            let value = origin.trim_end_matches('/').as_bytes().try_into();
             value.map_err(|_| OriginError { origin: origin.clone() })
         });
         Ok(Self::Listed(values.collect::<Result<_, _>>()?))

@@ -115,7 +115,7 @@ mod tests {
     #[test]
     fn keeps_only_short_and_plain_ids_from_clients() {
         let with = |id: &str| {
-            let value = http::HeaderValue::from_str(id).unwrap();
+            let value = http::HeaderValue::from_bytes(id.as_bytes()).unwrap();
             id_of(&[(REQUEST_ID, value)].into_iter().collect())
         };
         let longest = "x".repeat(ID_MAX);

@@ -200,6 +200,6 @@ fn find_parent(call: &Call<'_>, key: &str) -> Result<(KeyRecord, KeyHash), Oauth
 fn redirect(uri: &str) -> Response {
     let mut response = response::empty(StatusCode::SEE_OTHER);
     // A redirect URI and percent-encoded values have only characters that a header allows.
-    response.headers_mut().extend(HeaderValue::try_from(uri).map(|uri| (LOCATION, uri)));
+    response.headers_mut().extend(HeaderValue::try_from(uri.as_bytes()).map(|uri| (LOCATION, uri)));
     page::protect(response)
 }
