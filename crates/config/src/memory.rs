@@ -36,8 +36,8 @@ const INDEX_BYTES_MAX: u64 = 1 << 30;
 const CACHE_BYTES_MIN: u64 = 32 << 20;
 /// Maximum size of the block cache unless it is set, in bytes. The kernel also caches files.
 const BLOCK_CACHE_BYTES_MAX: u64 = 1 << 30;
-/// The same for the write buffers. With larger ones, inserts cost more CPU time than fewer
-/// compactions save.
+/// Maximum memory for write buffers unless it is set, in bytes. With more, inserts cost more CPU
+/// time than fewer compactions save.
 const WRITE_BUFFERS_BYTES_MAX: u64 = 96 << 20;
 /// Minimum number of processors for which a node budgets memory.
 const PROCESSORS_MIN: u64 = 2;

@@ -71,8 +71,8 @@ section! {
         /// group keeps what the replica lacks while that is cheaper than a snapshot and fits on the
         /// disk.
         log_keep_entries: Option<u64> = None,
-        /// Minimum size of the log that each group keeps for a replica that lags or is absent, in
-        /// MiB. Up to an eighth of it stays although all replicas have it.
+        /// Log that each group may keep for a lagging or absent replica, even if a snapshot would
+        /// be cheaper, in MiB. Up to an eighth of it stays if no replica lags.
         log_keep_mb: u64 = 64,
         /// Size of a node's cache for blocks read from disk, in MiB. By default, it grows with the
         /// node's memory limit, from 32 to 1024.

@@ -135,10 +135,23 @@ fn check_word(number: usize, word: &str) -> Result<(), PathError> {
 pub(crate) fn looks_numeric(text: &str) -> bool {
     let mut before = None;
     let only = text.chars().all(|character| {
-        let sign = character == '-' && before.is_none_or(|before: char| !before.is_numeric());
+        let sign = character == '-' && before.is_none_or(|before| !is_numeral(before));
         before = Some(character);
         let other = matches!(character, '.' | '/' | ';' | ',' | '\\' | '+' | '*');
-        sign || other || character.is_numeric() || character.is_whitespace()
+        sign || other || is_numeral(character) || character.is_whitespace()
     });
-    only && text.contains(char::is_numeric)
+    only && text.contains(is_numeral)
+}
+
+/// Whether Unicode 17 has this numeral. Replicas must agree on paths, whichever Rust compiled them.
+fn is_numeral(character: char) -> bool {
+    character.is_numeric() && !matches!(u32::from(character), 0x1246f | 0x12475..=0x12686)
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn a_new_version_of_unicode_adds_no_numerals() {
+        assert_eq!(('\0'..=char::MAX).filter(|it| super::is_numeral(*it)).count(), 1_924);
+    }
 }

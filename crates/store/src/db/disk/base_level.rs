@@ -103,8 +103,12 @@ impl StateStore {
                 ("write_buffer_size", &buffer_bytes.to_string()),
             ]);
             set.map_err(StateError::engine("change its flushes"))?;
-            self.write_buffer_bytes.store(buffer_bytes as u64, Relaxed);
             level.size = size;
+            // The active buffer cannot grow, because its bloom filter has a fixed size.
+            if buffer_bytes as u64 > self.write_buffer_bytes.load(Relaxed) {
+                self.flush()?;
+            }
+            self.write_buffer_bytes.store(buffer_bytes as u64, Relaxed);
         }
         Ok(())
     }
@@ -233,9 +237,8 @@ mod tests {
                 write(rows);
                 store.adjust_compactions(DiskSpace { scarce, ..DiskSpace::default() }).unwrap();
             }
-            store.flush().unwrap();
             write(8_000);
-            assert_eq!(store.unflushed_bytes() > 6 << 20, grows, "{is_busy} {scarce}");
+            assert_eq!(store.unflushed_bytes() > 7_990_000, grows, "{is_busy} {scarce}");
         }
     }
 
