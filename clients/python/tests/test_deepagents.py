@@ -15,7 +15,8 @@ from typing import TYPE_CHECKING, Any
 import pytest
 from chats import cost_of
 from deepagents import create_deep_agent
-from deepagents.backends import FilesystemBackend, StoreBackend
+from deepagents.backends import FilesystemBackend, StoreBackend, filesystem
+from deepagents.backends.utils import perform_string_replacement
 from langchain_core.language_models.fake_chat_models import GenericFakeChatModel
 from langchain_core.messages import AIMessage, ToolMessage
 from langgraph.store.memory import InMemoryStore
@@ -71,6 +72,7 @@ def use(backend: BackendProtocol) -> list[object]:
     results += [backend.ls(path) for path in DIRECTORIES]
     results += [backend.glob(glob, path) for glob in GLOBS for path in (None, "/src", "/*")]
     results += [backend.grep(text) for text in TEXTS]
+    results += [backend.grep(text.upper(), ignore_case=True) for text in TEXTS]
     results += [backend.grep("hay", path, glob) for path in DIRECTORIES for glob in (None, "*.py")]
     results += [backend.grep("Buy", "/plan.md", max_count=count) for count in (0, 1, 2)]
     edits: list[Any] = [
@@ -112,6 +114,13 @@ def test_generated_operations_behave_as_on_a_disk(
 ) -> None:
     # With ripgrep, the results of `grep` keep carriage returns, unlike those of `read`.
     monkeypatch.setattr("deepagents.backends.filesystem._resolve_ripgrep_path", lambda: None)
+
+    # Ranch edits the text that `read` shows. `FilesystemBackend` first tries the raw line ends.
+    def replace_as_shown(text: str, old: str, new: str, every: bool) -> object:  # noqa: FBT001
+        text, old, new = (re.sub("\r\n?", "\n", one) for one in (text, old, new))
+        return perform_string_replacement(text, old, new, every)
+
+    monkeypatch.setattr(filesystem, "perform_string_replacement", replace_as_shown)
     chance = random.Random(seed)  # noqa: S311
     ours, theirs = RanchBackend(ranch), FilesystemBackend(tmp_path, virtual_mode=True)
 

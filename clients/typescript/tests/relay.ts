@@ -18,7 +18,7 @@ export async function withRelay<T>(use: (relay: Relay) => Promise<T>): Promise<T
     return Number((await lines.next()).value);
   };
   try {
-    return await use({ url: (await lines.next()).value, set });
+    return await use({ url: String((await lines.next()).value), set });
   } finally {
     child.stdin.end();
   }

@@ -193,11 +193,13 @@ class RanchBackend(BackendProtocol):
         glob: str | None = None,
         *,
         max_count: int | None = None,
+        ignore_case: bool = False,
     ) -> GrepResult:
         """Find the lines that contain a text. Reads only the files in which the server finds it."""
         root = self._scroll_path(path or "/")
-        paths = self._containing(pattern, root)
-        lines = self._lines(filter(_matcher(root, glob), paths) if glob else paths, pattern)
+        paths = self._containing(pattern, root, ignore_case=ignore_case)
+        wanted = re.compile(re.escape(pattern), re.IGNORECASE if ignore_case else 0)
+        lines = self._lines(filter(_matcher(root, glob), paths) if glob else paths, wanted)
         matches = list(itertools.islice(lines, None if max_count is None else max(max_count, 0)))
         return GrepResult(matches=matches, truncated=next(lines, None) is not None)
 
@@ -285,7 +287,7 @@ class RanchBackend(BackendProtocol):
         entries = self._ranch.list(root, phext=self._phext)
         return (entry for entry in entries if _is_within(entry.path, root))
 
-    def _containing(self, text: str, root: str) -> Iterator[str]:
+    def _containing(self, text: str, root: str, *, ignore_case: bool) -> Iterator[str]:
         """Return the paths of at least the files that contain a text."""
         if not text:
             return (entry.path for entry in self._entries(root))
@@ -295,7 +297,7 @@ class RanchBackend(BackendProtocol):
         hits = self._ranch.search(
             literal,
             regex=True,
-            case=True,
+            case=not ignore_case,
             pattern=root,
             phext=self._phext,
             order="coordinate",
@@ -303,12 +305,12 @@ class RanchBackend(BackendProtocol):
         )
         return (hit.path for hit in hits if _is_within(hit.path, root) and not hit.media_type)
 
-    def _lines(self, paths: Iterator[str], pattern: str) -> Iterator[GrepMatch]:
+    def _lines(self, paths: Iterator[str], wanted: re.Pattern[str]) -> Iterator[GrepMatch]:
         while page := list(itertools.islice(paths, _GREP_PAGE)):
             for path, content in zip(page, self._contents(page), strict=True):
                 lines = _lines_of(content) if isinstance(content, str) else []
                 for number, line in enumerate(lines, 1):
-                    if pattern in line:
+                    if wanted.search(line):
                         yield GrepMatch(path=self._file_path(path), line=number, text=line)
 
     def _contents(self, paths: list[str]) -> Iterator[str | bytes | None]:
