@@ -36,13 +36,28 @@ def stop_in_the_middle(done: int, size: int) -> None:
         raise InterruptedError
 
 
-def test_positions_match_the_golden_ones() -> None:
+@pytest.mark.parametrize("plain_searches", [0, 1000], ids=["NumPy", "plain"])
+def test_positions_match_the_golden_ones(
+    monkeypatch: pytest.MonkeyPatch, plain_searches: int
+) -> None:
+    monkeypatch.setattr(_parts, "_plain_searches", iter(range(plain_searches)))
+
     def lengths(data: bytes) -> list[int]:
         return [size for _, size, _ in _parts.match(io.BytesIO(data), 0, [])]
 
     assert lengths(noise(400_000)) == [84_832, 56_512, 47_292, 37_670, 127_552, 46_142]
     assert lengths(bytes(600_000)) == [262_144, 262_144, 75_712]
     assert _parts.last_cut(VIDEO) == sum(lengths(VIDEO)[:-1])
+
+
+def test_both_searches_agree_at_the_edges_of_steps() -> None:
+    plain, with_numpy = _parts._search, _parts._search_with_numpy  # noqa: SLF001
+    cut = plain(VIDEO)
+    assert cut
+    for end in (*range(40), *range((16 << 10) - 2, (16 << 10) + 40)):
+        data = (bytes(end) + VIDEO[:cut])[-end - 1 :]
+        assert with_numpy(data) == plain(data)
+    assert with_numpy(b"") is None
 
 
 def test_only_what_the_other_side_lacks_is_transferred(phext: str, tmp_path: Path) -> None:

@@ -1,12 +1,13 @@
 """Cuts contents into parts at the same positions as the server, and finds parts in other contents.
 
-The positions depend only on the nearby bytes, so an insertion changes one or two parts. Finding a
-position takes a loop over the bytes, which is slow in Python, so these functions avoid it.
+The positions depend only on the nearby bytes, so an insertion changes one or two parts. Libraries
+for such cuts have their own hash functions, so NumPy computes that of proto/src/parts.rs.
 """
 
 from __future__ import annotations
 
 import hashlib
+import struct
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, BinaryIO
 
@@ -17,6 +18,12 @@ PART_BYTES_MIN = 32 << 10
 PART_BYTES_MAX = 256 << 10
 _THRESHOLD = 1 << 17
 _MASK = 0xFFFFFFFF
+# A hash depends on this many bytes.
+_WINDOW_BYTES = 32
+# Bytes that NumPy hashes in one step. A larger step wastes more work behind the cut.
+_STEP_BYTES = 16 << 10
+# Importing NumPy takes as long as this many searches in plain Python. A small edit needs fewer.
+_plain_searches = iter(range(32))
 
 
 def _mix(byte: int) -> int:
@@ -27,6 +34,7 @@ def _mix(byte: int) -> int:
 
 
 _GEAR = tuple(map(_mix, range(256)))
+_GEAR_BYTES = struct.pack("=256I", *_GEAR)
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,12 +53,36 @@ def digest(data: bytes) -> str:
 
 def first_length(data: bytes) -> int:
     """Return the size of the first part, or of all bytes if they have no cut."""
+    search = _search_with_numpy if next(_plain_searches, None) is None else _search
+    found = search(data[PART_BYTES_MIN:PART_BYTES_MAX])
+    return PART_BYTES_MIN + found if found else min(len(data), PART_BYTES_MAX)
+
+
+def _search(data: bytes) -> int | None:
+    """Return the number of bytes up to the first cut."""
     state, gear = 0, _GEAR
-    for length, byte in enumerate(data[PART_BYTES_MIN:PART_BYTES_MAX], PART_BYTES_MIN + 1):
+    for length, byte in enumerate(data, 1):
         state = (state + state + gear[byte]) & _MASK
         if state < _THRESHOLD:
             return length
-    return min(len(data), PART_BYTES_MAX)
+    return None
+
+
+def _search_with_numpy(data: bytes) -> int | None:
+    """Do the same as `_search`, about twenty times as fast."""
+    import numpy as np  # noqa: PLC0415 (most programs never need it)
+
+    gear, values = np.frombuffer(_GEAR_BYTES, np.uint32), np.frombuffer(data, np.uint8)
+    for start in range(0, len(data), _STEP_BYTES):
+        before = min(start, _WINDOW_BYTES)
+        hashes = gear.take(values[start - before : start + _STEP_BYTES])
+        # Each round doubles the number of bytes that every hash covers.
+        for width in (1, 2, 4, 8, 16):
+            hashes[width:] += hashes[:-width] << width
+        is_cut = hashes[before:] < _THRESHOLD
+        if is_cut[first := int(is_cut.argmax())]:
+            return start + first + 1
+    return None
 
 
 def last_cut(data: bytes) -> int:
