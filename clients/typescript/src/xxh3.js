@@ -8,6 +8,11 @@ const [P32_1, P32_2, P32_3] = [0x9e3779b1n, 0x85ebca77n, 0xc2b2ae3dn];
 const [P64_1, P64_2, P64_3] = [0x9e3779b185ebca87n, 0xc2b2ae3d27d4eb4fn, 0x165667b19e3779f9n];
 const [P64_4, P64_5] = [0x85ebca77c2b2ae63n, 0x27d4eb2f165667c5n];
 const [MIX_1, MIX_2] = [0x165667919e3779f9n, 0x9fb21c651e98df25n];
+const SCRAMBLER = Number(P32_1);
+const FIRST_SUMS = Int32Array.from(
+  [P32_3, P64_1, P64_2, P64_3, P64_4, P32_2, P64_5, P32_1].flatMap((n) => [n, n >> 32n]),
+  (n) => Number(BigInt.asIntN(32, n)),
+);
 const SECRET_HEX =
   'b8fe6c3923a44bbe7c01812cf721ad1cded46de9839097db7240a4a4b7b3671fcb79e64eccc0e578825ad07dccff7221' +
   'b8084674f743248ee03590e6813a264c3c2852bb91c300cb88d0658b1b532ea371644897a20df94e3819ef46a9deacd8' +
@@ -104,28 +109,50 @@ function upTo240(input, size) {
 }
 
 /**
- * Adds up to 16 stripes to the accumulators. Numbers hold the sums exactly, and are faster.
- * @param {BigUint64Array} sums @param {DataView} input @param {number} from @param {number} to
+ * The high half of a sum below 2^72, given its exact low half and the sum as a rounded number. This
+ * avoids big integers, which take several times as long.
+ * @param {number} rounded @param {number} low
+ */
+const carry = (rounded, low) => Math.floor((rounded - (low >>> 0)) / 2 ** 32 + 0.5) | 0;
+
+/**
+ * Adds up to 16 stripes to the accumulators, of which each has a low and a high half.
+ * @param {Int32Array} sums @param {DataView} input @param {number} from @param {number} to
  */
 function accumulate(sums, input, from, to, keyAt = 0) {
   for (let lane = 0; lane < 8; lane += 1) {
-    let [from0, from16, from32] = [0, 0, 0];
+    let low = sums[2 * lane] ?? 0;
+    let high = sums[2 * lane + 1] ?? 0;
+    let rounded = low >>> 0;
+    const toOther = lane & 1 ? -8 : 8;
     for (let at = from, k = keyAt + 8 * lane; at < to; at += STRIPE_BYTES, k += 8) {
       const own = at + 8 * lane;
-      const other = at + 8 * (lane ^ 1);
-      const low = input.getInt32(own, true) ^ SECRET.getInt32(k, true);
-      const high = (input.getInt32(own + 4, true) ^ SECRET.getInt32(k + 4, true)) >>> 0;
-      from0 += (low & 0xffff) * high + input.getUint32(other, true);
-      from16 += (low >>> 16) * high;
-      from32 += input.getUint32(other + 4, true);
+      const a = input.getInt32(own, true) ^ SECRET.getInt32(k, true);
+      const b = input.getInt32(own + 4, true) ^ SECRET.getInt32(k + 4, true);
+      const other = input.getInt32(own + toOther, true);
+      low = (low + Math.imul(a, b) + other) | 0;
+      rounded += (a >>> 0) * (b >>> 0) + (other >>> 0);
+      high = (high + input.getInt32(own + toOther + 4, true)) | 0;
     }
-    const sum = BigInt(from0) + (BigInt(from16) << 16n) + (BigInt(from32) << 32n);
-    sums[lane] = (sums[lane] ?? 0n) + sum;
+    sums[2 * lane] = low;
+    sums[2 * lane + 1] = high + carry(rounded, low);
+  }
+}
+
+/** Mixes the accumulators after a block. @param {Int32Array} sums */
+function scramble(sums) {
+  for (let at = 0; at < 16; at += 2) {
+    const high = sums[at + 1] ?? 0;
+    const low = (sums[at] ?? 0) ^ (high >>> 15) ^ SECRET.getInt32(128 + 4 * at, true);
+    const product = Math.imul(low, SCRAMBLER);
+    const upper = Math.imul(high ^ SECRET.getInt32(132 + 4 * at, true), SCRAMBLER);
+    sums[at] = product;
+    sums[at + 1] = upper + carry((low >>> 0) * SCRAMBLER, product);
   }
 }
 
 export class Hasher {
-  #sums = BigUint64Array.of(P32_3, P64_1, P64_2, P64_3, P64_4, P32_2, P64_5, P32_1);
+  #sums = FIRST_SUMS.slice();
   /** The last stripe of the previous block, and then the present block. */
   #buffer = new Uint8Array(STRIPE_BYTES + BLOCK_BYTES);
   #view = new DataView(this.#buffer.buffer);
@@ -156,11 +183,8 @@ export class Hasher {
   }
 
   #addBlock() {
-    const sums = this.#sums;
-    accumulate(sums, this.#view, STRIPE_BYTES, this.#end);
-    for (let lane = 0; lane < 8; lane += 1) {
-      sums[lane] = (shifted(sums[lane] ?? 0n, 47n) ^ key(128 + 8 * lane)) * P32_1;
-    }
+    accumulate(this.#sums, this.#view, STRIPE_BYTES, this.#end);
+    scramble(this.#sums);
     this.#buffer.copyWithin(0, BLOCK_BYTES);
     this.#end = STRIPE_BYTES;
   }
@@ -170,10 +194,13 @@ export class Hasher {
     const [sums, last] = [this.#sums.slice(), this.#end - STRIPE_BYTES];
     accumulate(sums, this.#view, STRIPE_BYTES, last);
     accumulate(sums, this.#view, last, this.#end, 121);
+    /** @param {number} at */
+    const halfAt = (at) => BigInt((sums[at] ?? 0) >>> 0);
     /** @param {bigint} start @param {number} keyAt */
     const merged = (start, keyAt) => {
       /** @param {number} lane */
-      const keyed = (lane) => (sums[lane] ?? 0n) ^ key(keyAt + 8 * lane);
+      const keyed = (lane) =>
+        (halfAt(2 * lane) | (halfAt(2 * lane + 1) << 32n)) ^ key(keyAt + 8 * lane);
       return avalanche([0, 2, 4, 6].reduce((n, i) => n + fold(keyed(i), keyed(i + 1)), start));
     };
     const size = BigInt(this.#size);
